@@ -13,7 +13,7 @@ import (
 
 // about says what was compared.
 func about(o *options) string {
-	return fmt.Sprintf("%d PBFT replicas and %d etcd %s nodes on one machine, synced to disk; median of rounds: %d, %v each",
+	return fmt.Sprintf("%d PBFT replicas and %d etcd %s nodes on one machine, synced to disk; medians of %d × %v",
 		replicas, members, version.Version, o.rounds, o.duration)
 }
 
