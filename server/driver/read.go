@@ -1,9 +1,16 @@
 package driver
 
-import "github.com/pbft-go/pbft/server/consensus"
+import (
+	"slices"
 
-// maxReads is how many reads may wait for their batch. Others have to be ordered.
-const maxReads = 10_000
+	"github.com/pbft-go/pbft/server/consensus"
+)
+
+// So many reads may wait for their batch, with so many bytes each. Others have to be ordered.
+const (
+	maxReads     = 10_000
+	maxReadBytes = 4 << 10
+)
 
 // Read is an operation that a client wants to be answered without ordering (docs/protocol.md section 10).
 type Read struct {
@@ -19,12 +26,12 @@ type Read struct {
 // Read answers a read as soon as this replica has executed the batch that it needs.
 func (x *Executor) Read(r *Read) {
 	switch {
-	case !r.From.OK, x.Engine.LastExecuted() < r.From.N && len(x.reads) >= maxReads:
-		r.Answer(nil, false)
-	case x.Engine.LastExecuted() < r.From.N:
+	case r.From.OK && r.From.N <= x.Engine.LastExecuted():
+		x.answerRead(r)
+	case r.From.OK && len(x.reads) < maxReads && len(r.Op) <= maxReadBytes:
 		x.reads = append(x.reads, r)
 	default:
-		x.answerRead(r)
+		r.Answer(nil, false)
 	}
 }
 
@@ -40,31 +47,23 @@ func (x *Executor) answerRead(r *Read) {
 
 // answerReads answers the reads whose batch is executed.
 func (x *Executor) answerReads() {
-	done := 0
-	for done < len(x.reads) && x.reads[done].From.N <= x.Engine.LastExecuted() {
-		x.answerRead(x.reads[done])
-		done++
-	}
-	x.dropReads(done)
+	x.reads = slices.DeleteFunc(x.reads, func(r *Read) bool {
+		due := r.From.N <= x.Engine.LastExecuted()
+		if due {
+			x.answerRead(r)
+		}
+		return due
+	})
 }
 
 // refuseLateReads refuses the reads that have waited for a whole tick: the batch may never come.
 func (x *Executor) refuseLateReads() {
-	late := 0
-	for late < len(x.reads) && x.reads[late].late {
-		x.reads[late].Answer(nil, false)
-		late++
-	}
-	x.dropReads(late)
-	for _, r := range x.reads {
+	x.reads = slices.DeleteFunc(x.reads, func(r *Read) bool {
+		if r.late {
+			r.Answer(nil, false)
+			return true
+		}
 		r.late = true
-	}
-}
-
-func (x *Executor) dropReads(n int) {
-	if n > 0 {
-		rest := copy(x.reads, x.reads[n:])
-		clear(x.reads[rest:])
-		x.reads = x.reads[:rest]
-	}
+		return false
+	})
 }

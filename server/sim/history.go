@@ -107,7 +107,7 @@ func newHistory(w *world) history {
 	return history{
 		issued: map[requestKey]issuedRequest{}, answers: map[requestKey]*outcome{}, clients: map[string]*modelClient{},
 		app: p.application(), state: modelState{map[string][]byte{}, p.StateBytes}, window: uint64(p.ClientWindow),
-		rights: rights{p.Limits.Signed, w.keys.public(request.AdminClient), map[string]request.Grant{}},
+		values: firstValues(), rights: rights{p.Limits.Signed, w.keys.public(request.AdminClient), map[string]request.Grant{}},
 	}
 }
 

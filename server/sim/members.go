@@ -190,15 +190,15 @@ func (a *authority) nextChange() *request.Change {
 	return &request.Change{From: h.engine.SettingsDigest(), Settings: next}
 }
 
-// dispensable reports whether a correct replica may be removed: no client knows it alone, and no fault
-// needs it any more.
+// dispensable reports whether a correct replica may be removed: no client knows it alone, and it
+// is none of the f faulty ones.
 func (w *world) dispensable(h *host) bool {
 	for _, c := range w.clients {
 		if c.plan.OneReplica && c.gateway == h.id {
 			return false
 		}
 	}
-	return h.correct() && !h.down && w.plan.Losses.Count == 0 && len(w.plan.Faults) == 0
+	return h.correct() && !w.plan.losesData(h.id)
 }
 
 // enterMembers is called when a replica enters an epoch. The first one starts a replica that was added, and
@@ -211,11 +211,28 @@ func (h *host) enterMembers(m *message.EpochStart) {
 	if s[h.id] == 0 {
 		h.trace("is removed")
 		h.gone, h.down = true, true
+		h.handOver(m)
 		return
 	}
 	if last := h.w.plan.slots() - 1; h.w.plan.Members.Spare && s[last] > 0 && h.w.hosts[last].core == nil {
 		h.w.hosts[last].gone = false
 		h.w.hosts[last].start(true)
+	}
+}
+
+// handOver shows the proof of an epoch to the others until f+1 of them are in it, as package transport does for
+// a replica that was removed: it may be the only one that has the proof.
+func (h *host) handOver(m *message.EpochStart) {
+	w, there := h.w, 0
+	for _, i := range w.members(m.Number()) {
+		if o := w.hosts[i]; o.core != nil && o.core.Epoch() >= m.Number() {
+			there++
+		} else {
+			w.net.transmit(h.id, i, func() { o.learnEpoch(m) })
+		}
+	}
+	if there <= w.plan.F() {
+		w.after(w.plan.Retry, func() { h.handOver(m) })
 	}
 }
 

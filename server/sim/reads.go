@@ -134,15 +134,25 @@ type valueSince struct {
 	value string
 }
 
+const notFound = "NOT_FOUND"
+
+// firstValues returns what the keys have before the first batch.
+func firstValues() (values [6][]valueSince) {
+	for i := range values {
+		values[i] = []valueSince{{0, notFound}}
+	}
+	return values
+}
+
 // noteValues records the values that a batch has changed.
 func (h *history) noteValues(n uint64) {
 	for i := range h.values {
 		value, ok := h.state.entries[fmt.Sprintf("k%d", i)]
 		now, all := string(value), h.values[i]
 		if !ok {
-			now = "NOT_FOUND"
+			now = notFound
 		}
-		if len(all) == 0 || all[len(all)-1].value != now {
+		if all[len(all)-1].value != now {
 			h.values[i] = append(all, valueSince{n, now})
 		}
 	}
@@ -159,9 +169,6 @@ func (k *checker) read(key, value string, after uint64) {
 		}
 		at := max(v.n, after>>20)
 		k.answeredUpTo = max(k.answeredUpTo, at<<20|(1<<20-1))
-		return
-	}
-	if len(all) == 0 && value == "NOT_FOUND" {
 		return
 	}
 	k.fail("I18", "a read of %s gives %q, which it had at no time after batch %d: %v", key, value, after>>20, all[max(0, len(all)-8):])

@@ -75,7 +75,7 @@ func (l *lab) run(i int, x *consensus.Exec, edit func(*execution.Output)) {
 // answered returns a request of the client that was executed in batch 1, and its result.
 func (l *lab) answered(value string) (*operation, *request.Result) {
 	c := l.clients[0]
-	r := &operation{number: c.next}
+	r := &operation{number: c.next, op: []byte("get k")}
 	x := l.exec(1, "get k")
 	r.group = x.Batch.Groups[0]
 	l.run(0, x, nil)
@@ -282,6 +282,16 @@ func TestEveryCheckFindsItsViolation(t *testing.T) {
 			_, _ = l.open(&message.Body{Batch: b}, 0)
 			b.Body[len(b.Body)-80]++
 			l.k.checkUnchanged()
+		}},
+		{"I18", "a stale read", func(l *lab) {
+			l.run(0, l.exec(1, "put k0 a"), nil)
+			l.k.read("k0", notFound, 0) // it began before the answer
+			l.k.read("k0", notFound, 1<<20)
+		}},
+		{"I23", "a receipt for another operation", func(l *lab) {
+			r, _ := l.answered(notFound)
+			r.op = []byte("get other")
+			l.k.checkReceipts(l.clients[0], r, l.k.history.answers[requestKey{"c0", r.number}])
 		}},
 		{"I27", "two proposals for one number", func(l *lab) {
 			l.k.onProposal(l.hosts[0], &message.PrePrepare{Batch: l.exec(1, "put k a").Batch})

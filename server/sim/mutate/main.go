@@ -46,6 +46,9 @@ func main() {
 // caught finds the violation in the output of the test.
 var caught = regexp.MustCompile(`(?m)(seed \d+).*?\b((?:I|L)\d+)\b|panic: (.*)`)
 
+// violation finds it in the output of a scenario.
+var violation = regexp.MustCompile(`\b[IL]\d+\b`)
+
 // catch builds the simulator with the mutation and runs it.
 func (m *mutation) catch(seeds int) (string, error) {
 	dir, err := os.MkdirTemp("", "mutate")
@@ -70,7 +73,7 @@ func (m *mutation) catch(seeds int) (string, error) {
 		return "", fmt.Errorf("no violation in %d seeds", seeds)
 	}
 	if m.scenario != "" {
-		return "caught by " + m.scenario, nil
+		return strings.TrimSpace(fmt.Sprintf("caught by %s %s", m.scenario, violation.Find(out))), nil
 	}
 	if found := caught.FindSubmatch(out); found != nil {
 		if len(found[3]) > 0 {

@@ -133,7 +133,7 @@ var mutations = []mutation{
 	{id: "m41", what: "a replica that lost its disk votes immediately", patches: []patch{
 		{restoreFile, "		r.status, r.restart.restored = message.Starting, false\n", "		r.status, r.restart.restored = message.Normal, false\n"},
 	}},
-	{id: "m42", what: "a replica that lost its disk votes after two windows, in the same epoch", patches: []patch{
+	{id: "m42", what: "a replica that lost its disk votes after two windows, in the same epoch", scenario: "TestAForgottenViewChangeIsVoid", patches: []patch{
 		{stableFile, "	r.event(Event{Kind: EvStable, N: n})\n", "	r.event(Event{Kind: EvStable, N: n})\n	if r.status == message.Learner && n > 2*r.c.Window {\n		r.setStatus(message.Normal, \"a high checkpoint\")\n	}\n"},
 	}},
 	{id: "m42a", what: "a replica that lost its disk votes in any later epoch", patches: []patch{
@@ -199,6 +199,9 @@ var mutations = []mutation{
 	}},
 	{id: "m48", what: "a client believes f+1 equal answers to a read", patches: []patch{
 		{readsFile, "count >= r.w.quorum(a.epoch)", "count > r.w.plan.F()"},
+	}},
+	{id: "m49", what: "a client believes f equal replies", patches: []patch{
+		{"server/sim/client_replies.go", "len(equal) <= c.w.plan.F()", "len(equal) < c.w.plan.F()"},
 	}},
 	{id: "m77", what: "a replica that awaits the next epoch answers reads", patches: []patch{
 		{driverReadFile, "r.From.Epoch != x.Engine.Epoch()", "false"},

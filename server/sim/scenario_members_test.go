@@ -1,0 +1,70 @@
+package sim
+
+import (
+	"flag"
+	"testing"
+
+	"github.com/pbft-go/pbft/server/message"
+)
+
+var memberSeedsFlag = flag.Uint64("member-seeds", 8, "how many seeds TestReplicasAreAddedAndRemovedUnderFaults runs")
+
+// TestReplicasAreAddedAndRemovedUnderFaults runs the seeds whose plans have enough changes for both.
+func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
+	t.Parallel()
+	total := Coverage{}
+	for seed, runs := uint64(0), uint64(0); runs < *memberSeedsFlag; seed++ {
+		if p := draw(seed); !p.Members.Spare || p.Members.Changes < 4 || p.N > 5 {
+			continue
+		}
+		runs++
+		r := Run(seed, options())
+		judge(t, r)
+		total.Add(r.Coverage)
+	}
+	added, removed := total["replicas added"], total["replicas removed"]
+	if t.Logf("%d replicas were added, %d removed", added, removed); added == 0 || removed == 0 {
+		t.Error("want both")
+	}
+}
+
+// TestAForgottenViewChangeIsVoid is why a replica that lost its disk waits for an epoch, and not just for a high
+// checkpoint. Replica 3 asks for view 1, forgets that with its disk, and votes again. Then replica 2 is cut off,
+// and the others go on. At last replica 1 turns faulty, and leads view 1 with three view changes that know nothing
+// of the last batches: that of 2, a false one of its own, and the forgotten one.
+func TestAForgottenViewChangeIsVoid(t *testing.T) {
+	const second = 1_000_000
+	p := draw(1)
+	plain(p)
+	p.Durable, p.Timeout, p.MaxTimeout, p.Retry, p.End = true, 20, 400, second/5, 8*second
+	p.Clients[0].Requests, p.Clients[0].Pause = 600, 20_000
+	p.Liars = []LiarPlan{{Replica: 1, Behaviours: []string{"B20 view change forgets"}}}
+	p.Faults = []Fault{{Kind: Crash, Nodes: []int{3}, At: 2 * second, Until: 2*second + tick}}
+	w := newWorld(p, &Options{Ignore: []string{"I20", "I6"}}) // these would only say that it votes
+	var forgotten *message.ViewChange
+	w.net.drop = func(from, to int, m message.Message) bool {
+		_, gossip := m.(*message.Status)
+		vc, asks := m.(*message.ViewChange)
+		switch {
+		case w.now < 2*second && asks:
+			forgotten = vc
+			return true
+		case w.now < 2*second:
+			_, proposal := m.(*message.PrePrepare)
+			return w.now > second && to == 3 && !gossip && !proposal
+		case w.now < 5*second || w.now >= p.End:
+			return false
+		case w.now < 5*second+second/20:
+			return to == 2
+		}
+		return from == 0 || from == 3
+	}
+	w.at(5*second+second/10, func() { w.deliver(3, w.hosts[1], nil, forgotten) })
+	w.run()
+	if len(w.check.violations) > 0 {
+		t.Error(w.check.violations)
+	}
+	if w.cover["replicas rejoined"] != 1 {
+		t.Logf("%s", w.cover)
+	}
+}
