@@ -244,6 +244,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case <-r.removed:
+		poll(leaveTimeout, func() bool { return ctx.Err() != nil || r.transport.Load().HandedOver() })
 	case <-r.halted:
 		err = errors.New(*r.reason.Load())
 	case err = <-failed:
@@ -265,7 +266,9 @@ const (
 	handOverTimeout = time.Second
 	// answerTimeout bounds how long a replica that stops still works for waiting callers.
 	answerTimeout = time.Second
-	// pollInterval is the time between two checks of either.
+	// leaveTimeout bounds how long a replica that was removed waits until the members know it, too.
+	leaveTimeout = 10 * time.Minute
+	// pollInterval is the time between two checks of these.
 	pollInterval = 5 * time.Millisecond
 )
 

@@ -38,10 +38,10 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 	plain(p)
 	p.Durable, p.Timeout, p.MaxTimeout, p.Retry, p.End = true, 20, 400, second/5, 8*second
 	p.Clients[0].Requests, p.Clients[0].Pause = 600, 20_000
-	p.Liars = []LiarPlan{{Replica: 1, Behaviours: []string{"B20 view change forgets"}}}
+	p.Liars = []LiarPlan{{Replica: 1}}
 	p.Faults = []Fault{{Kind: Crash, Nodes: []int{3}, At: 2 * second, Until: 2*second + tick}}
 	w := newWorld(p, &Options{Ignore: []string{"I20", "I6"}}) // these would only say that it votes
-	var forgotten *message.ViewChange
+	var forgotten, lagging *message.ViewChange
 	w.net.drop = func(from, to int, m message.Message) bool {
 		_, gossip := m.(*message.Status)
 		vc, asks := m.(*message.ViewChange)
@@ -54,17 +54,25 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 			return w.now > second && to == 3 && !gossip && !proposal
 		case w.now < 5*second || w.now >= p.End:
 			return false
-		case w.now < 5*second+second/20:
-			return to == 2
+		case asks && from == 2:
+			lagging = vc
 		}
-		return from == 0 || from == 3
+		return !gossip && (to == 2 || w.now > 5*second+second/10)
 	}
-	w.at(5*second+second/10, func() { w.deliver(3, w.hosts[1], nil, forgotten) })
+	w.at(6*second, func() {
+		l := w.hosts[1].liar
+		own := l.forge(lagging, func(_ *Liar, m *message.ViewChange) { m.Replica = 1 })
+		set := []*message.ViewChange{own, lagging, forgotten}
+		d := decide(p, set)
+		for _, m := range []message.Message{l.NewView(1, set, d.digest()), own, forgotten} {
+			w.deliver(1, w.hosts[2], l.h.core.EpochStart(), m)
+		}
+	})
 	w.run()
 	if len(w.check.violations) > 0 {
 		t.Error(w.check.violations)
 	}
 	if w.cover["replicas rejoined"] != 1 {
-		t.Logf("%s", w.cover)
+		t.Errorf("replica 3 has not rejoined once:\n%s", w.cover)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/server/message"
 )
 
 // A replica that was removed, or got another key, may not know of it yet when all others are in the next
@@ -96,4 +97,22 @@ func (t *Transport) refuseDeparted(s stream, e *epoch, h *pbftv1.Hello) error {
 	}
 	_ = sayHello(s, e, i)
 	return status.Errorf(codes.Unavailable, "replica %d was removed or has another key since epoch %d", i, number(e.start))
+}
+
+// Leave ends all links of a replica that an epoch has removed. It goes on to show the proof in its hellos: it may
+// be the only one that has it, and the others may be no quorum of the old epoch without it.
+func (t *Transport) Leave(start *message.EpochStart) error {
+	t.leaving.Store(true)
+	return t.SetEpoch(start)
+}
+
+// HandedOver reports whether f+1 members have reached the epoch of Leave. A correct one tells the others.
+func (t *Transport) HandedOver() bool {
+	e, there := t.epoch.Load(), 0
+	for _, p := range t.peers {
+		if p != nil && e.votes(p.index) && p.epoch.Load() >= number(e.start) {
+			there++
+		}
+	}
+	return there >= e.weak
 }

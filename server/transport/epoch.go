@@ -103,10 +103,13 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 		}
 		theirs = m
 	}
+	t.peers[from].epoch.Store(number(theirs))
 	switch own := number(e.start); {
+	case t.leaving.Load():
+		return status.Errorf(codes.Unavailable, "replica %d was removed from the cluster", t.self)
 	case number(theirs) > own:
 		_, err := e.verifier.EpochStart(theirs)
-		if errors.Is(err, message.ErrStrangers) && e.votes(from) && t.vouchers.add(from, theirs.Digest(t.o.Config.ClusterID), e.weak) {
+		if errors.Is(err, message.ErrStrangers) && e.votes(from) && t.witnesses.add(from, theirs.Digest(t.o.Config.ClusterID), e.weak) {
 			err = nil
 		}
 		if err != nil {
@@ -123,14 +126,14 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 	return nil
 }
 
-// vouchers has the latest proof that each peer showed and whose signers this replica does not know.
-type vouchers struct {
+// witnesses has the latest proof that each peer showed and whose signers this replica does not know.
+type witnesses struct {
 	mu     sync.Mutex
 	proofs map[message.ReplicaID]crypto.Digest
 }
 
 // add notes a peer's proof, and reports whether as many peers as needed have shown it.
-func (v *vouchers) add(from message.ReplicaID, proof crypto.Digest, need int) bool {
+func (v *witnesses) add(from message.ReplicaID, proof crypto.Digest, need int) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.proofs[from] = proof

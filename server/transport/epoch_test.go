@@ -2,6 +2,7 @@ package transport
 
 import (
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/message"
@@ -9,7 +10,7 @@ import (
 
 // TestOneCorrectReplicaMustVouchForUnknownMembers: f faulty ones may show whatever they like.
 func TestOneCorrectReplicaMustVouchForUnknownMembers(t *testing.T) {
-	v := vouchers{proofs: make(map[message.ReplicaID]crypto.Digest)}
+	v := witnesses{proofs: make(map[message.ReplicaID]crypto.Digest)}
 	for i, step := range []struct {
 		from  message.ReplicaID
 		proof byte
@@ -23,6 +24,52 @@ func TestOneCorrectReplicaMustVouchForUnknownMembers(t *testing.T) {
 	} {
 		if got := v.add(step.from, crypto.Digest{step.proof}, 2); got != step.want {
 			t.Errorf("step %d: %t, want %t", i, got, step.want)
+		}
+	}
+}
+
+// nextEpoch returns the proof that the epoch after the first one began.
+func nextEpoch() *message.EpochStart {
+	v := testVerifier()
+	m := &message.EpochStart{Epoch: message.Epoch{Number: testEpoch + 1, Boundary: 128, Config: v.Config}}
+	for i := range v.Members {
+		m.Epoch.Replicas = append(m.Epoch.Replicas, m.Before.Incarnation(i))
+	}
+	m.State = message.State{
+		Epoch: testEpoch, N: 128, ConfigDigest: v.Config, NextConfigDigest: m.Epoch.ConfigDigest(testCluster, v.Config),
+	}
+	for i := range 3 {
+		vote := message.Checkpoint{
+			Epoch: testEpoch, Replica: message.ReplicaID(i), Incarnation: message.FirstIncarnation,
+			N: 128, Boundary: 128, Digest: message.CheckpointDigest(testCluster, &m.State),
+		}
+		vote.Signature = crypto.DevelopmentSigner(testCluster, i).Sign(testCluster, crypto.TagCheckpoint, vote.AppendSigned(nil))
+		m.Certificate.Votes = append(m.Certificate.Votes, vote)
+	}
+	return m
+}
+
+// TestAReplicaThatLeavesHandsItsProofOver: without its last vote, the others could not end their epoch.
+func TestAReplicaThatLeavesHandsItsProofOver(t *testing.T) {
+	nodes := cluster(t, 3, func(_ *Options, n *node) { n.epochs = make(chan *message.EpochStart, 1) })
+	leaving := nodes[1]
+	if err := leaving.Leave(nextEpoch()); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range []*node{nodes[0], nodes[2]} { // one is dialled, the other one dials
+		proof := <-n.epochs
+		if leaving.HandedOver() {
+			t.Fatal("handed over before f+1 replicas have followed")
+		}
+		if err := n.SetEpoch(proof); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for poll, late := time.Tick(time.Millisecond), time.After(20*time.Second); !leaving.HandedOver(); {
+		select {
+		case <-poll:
+		case <-late:
+			t.Fatal("f+1 replicas have followed, and it still waits")
 		}
 	}
 }

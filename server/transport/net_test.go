@@ -40,6 +40,7 @@ type node struct {
 	downs  chan message.ReplicaID
 	gate   chan struct{} // not nil: Receive waits until it is closed
 	served chan error
+	epochs chan *message.EpochStart // that peers proved; may be nil
 }
 
 func (n *node) Receive(from message.ReplicaID, _ uint64, msgs []message.Message, _ int) {
@@ -49,7 +50,12 @@ func (n *node) Receive(from message.ReplicaID, _ uint64, msgs []message.Message,
 	n.frames <- received{from, msgs}
 }
 
-func (n *node) EpochBegan(*message.EpochStart) {}
+func (n *node) EpochBegan(m *message.EpochStart) {
+	select {
+	case n.epochs <- m:
+	default:
+	}
+}
 
 func (n *node) Connected(peer message.ReplicaID, up bool) {
 	if up {

@@ -52,6 +52,7 @@ type peer struct {
 	channel credentials.TransportCredentials // to dial it
 
 	link    atomic.Pointer[link] // the link that messages are sent on
+	epoch   atomic.Uint64        // in its last hello
 	dropped atomic.Uint64
 	work    *rate.Limiter // signatures that this replica verifies for the peer
 

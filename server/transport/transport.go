@@ -69,6 +69,7 @@ type Transport struct {
 	peers   []*peer       // by index; nil for this replica and removed ones
 	digest  crypto.Digest // of the configuration
 	epoch   atomic.Pointer[epoch]
+	leaving atomic.Bool // see Leave
 	server  *grpc.Server
 	dial    []grpc.DialOption
 	accepts credentials.TransportCredentials // for the peer port
@@ -83,7 +84,7 @@ type Transport struct {
 
 	conns     conns
 	mismatch  mismatch
-	vouchers  vouchers
+	witnesses witnesses
 	strangers limiter
 	verified  verified
 }
@@ -107,9 +108,9 @@ func New(o Options, h Handler) (*Transport, error) {
 	}
 	t := &Transport{
 		o: o, h: h, log: o.Logger, self: message.ReplicaID(o.Index), digest: o.Config.Digest(),
-		loss:     rand.New(rand.NewPCG(o.Seed, uint64(o.Index))),
-		vouchers: vouchers{proofs: make(map[message.ReplicaID]crypto.Digest)},
-		mismatch: mismatch{tell: o.ConfigMismatch, digests: make(map[message.ReplicaID]crypto.Digest)},
+		loss:      rand.New(rand.NewPCG(o.Seed, uint64(o.Index))),
+		witnesses: witnesses{proofs: make(map[message.ReplicaID]crypto.Digest)},
+		mismatch:  mismatch{tell: o.ConfigMismatch, digests: make(map[message.ReplicaID]crypto.Digest)},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.conns.init(t, n)
