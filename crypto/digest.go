@@ -48,6 +48,9 @@ const (
 	TagConfig     Tag = "pbft1/config\x00"     // epoch configuration
 	TagRejoin     Tag = "pbft1/rejoin\x00"     // rejoin operation
 	TagOpen       Tag = "pbft1/open\x00"       // opening of a session
+
+	TagBlockVoucher Tag = "pbft1/vouch\x00"     // MAC of a reply block
+	TagReadVoucher  Tag = "pbft1/vouchread\x00" // MAC of a read's result
 )
 
 // ClusterID identifies a cluster. It is part of every digest and signature, so that

@@ -21,8 +21,12 @@ func requestPB(m *SessionRequest) *pbftv1.SessionRequest {
 		if o.Digests {
 			form = pbftv1.ReplyForm_REPLY_FORM_DIGESTS
 		}
+		var tickets []*pbftv1.Ticket
+		for _, t := range o.Tickets {
+			tickets = append(tickets, &pbftv1.Ticket{Replica: uint32(t.Replica), Ticket: t.Ticket[:]})
+		}
 		pb.Opens = append(pb.Opens, &pbftv1.Open{
-			Handle: o.Handle, Client: o.Client, Session: o.Session, Form: form, Signature: o.Signature,
+			Handle: o.Handle, Client: o.Client, Session: o.Session, Form: form, Signature: o.Signature, Tickets: tickets,
 		})
 	}
 	for _, g := range m.Groups {
@@ -44,7 +48,7 @@ func requestPB(m *SessionRequest) *pbftv1.SessionRequest {
 		pb.Outcomes = append(pb.Outcomes, &pbftv1.OutcomeQuery{Handle: q.Handle, Number: q.Number, Session: q.Session})
 	}
 	for _, q := range m.Reads {
-		pb.Reads = append(pb.Reads, &pbftv1.ReadQuery{Handle: q.Handle, Id: q.ID, Op: q.Op, Digest: q.Digest})
+		pb.Reads = append(pb.Reads, &pbftv1.ReadQuery{Handle: q.Handle, Id: q.ID, Op: q.Op, Digest: q.Digest, Vouched: q.Vouched})
 	}
 	return pb
 }
@@ -56,6 +60,7 @@ func responsePB(m *SessionResponse) *pbftv1.SessionResponse {
 			Index: uint32(i.Index), Replicas: uint32(i.Replicas), View: i.View, Epoch: i.Epoch,
 			ClusterId: i.Cluster[:], ClientWindow: i.ClientWindow, MaxGroup: uint32(i.MaxGroup),
 			MaxGroupBytes: uint32(i.MaxGroupBytes), MaxOperationBytes: uint32(i.MaxOperationBytes), Normal: i.Normal, Reads: i.Reads,
+			Ticket: unlessZero(i.Ticket[:]), VoucherKey: unlessZero(i.VoucherKey[:]), ManyClients: i.ManyClients,
 		}
 	}
 	for _, k := range m.Blocks {
@@ -99,7 +104,19 @@ func responsePB(m *SessionResponse) *pbftv1.SessionResponse {
 		}
 		pb.Reads = append(pb.Reads, answer)
 	}
+	for _, v := range m.Vouchers {
+		pb.Vouchers = append(pb.Vouchers, &pbftv1.Voucher{
+			Handle: v.Handle, Replica: uint32(v.Replica), N: v.N, Read: v.Read, Epoch: v.Epoch, Digest: v.Digest[:], Mac: v.MAC[:],
+		})
+	}
 	return pb
+}
+
+func unlessZero(b []byte) []byte {
+	if string(b) == string(make([]byte, len(b))) {
+		return nil
+	}
+	return b
 }
 
 func tombstonePB(r request.Result) *pbftv1.Tombstone {
@@ -133,6 +150,9 @@ func normalResponse(pb *pbftv1.SessionResponse) {
 	dropUnknown(pb.ProtoReflect())
 	if pb.GetInfo() != nil && len(pb.GetInfo().GetClusterId()) == 0 {
 		pb.Info.ClusterId = make([]byte, 32)
+	}
+	if i := pb.GetInfo(); i != nil {
+		i.Ticket, i.VoucherKey = unlessZero(i.GetTicket()), unlessZero(i.GetVoucherKey())
 	}
 	for _, k := range pb.GetBlocks() {
 		if string(k.GetDigest()) == string(make([]byte, 32)) {
@@ -198,6 +218,10 @@ func requestBounds(pb *pbftv1.SessionRequest) error {
 	c.most("reads", len(pb.GetReads()), 4096)
 	for _, o := range pb.GetOpens() {
 		c.want(o.GetForm() >= 0 && o.GetForm() <= 2, "form")
+		c.most("tickets", len(o.GetTickets()), 64)
+		for _, t := range o.GetTickets() {
+			c.want(t.GetReplica() < 64 && len(t.GetTicket()) == 16, "ticket")
+		}
 	}
 	total := 0
 	for _, g := range pb.GetGroups() {
@@ -221,6 +245,12 @@ func responseBounds(pb *pbftv1.SessionResponse) error {
 	for _, a := range pb.GetReads() {
 		c.digest(a.GetDigest(), true)
 	}
+	c.most("vouchers", len(pb.GetVouchers()), 4096)
+	for _, v := range pb.GetVouchers() {
+		c.want(v.GetReplica() <= 65535 && len(v.GetDigest()) == 32 && len(v.GetMac()) == 16, "voucher")
+	}
+	c.want(len(pb.GetInfo().GetTicket()) == 0 || len(pb.GetInfo().GetTicket()) == 16, "ticket")
+	c.digest(pb.GetInfo().GetVoucherKey(), true)
 	c.most("index", int(pb.GetInfo().GetIndex()), 65535)
 	c.most("replicas", int(pb.GetInfo().GetReplicas()), 65535)
 	c.digest(pb.GetInfo().GetClusterId(), true)

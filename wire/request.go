@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
@@ -28,6 +29,7 @@ func readQueryFields(c *protobuf.Coder, q *ReadQuery) {
 	protobuf.Int(c, 2, &q.ID)
 	c.Bytes(3, &q.Op)
 	c.Bool(4, &q.Digest)
+	c.Bool(5, &q.Vouched)
 }
 
 func openFields(c *protobuf.Coder, o *Open) {
@@ -43,6 +45,12 @@ func openFields(c *protobuf.Coder, o *Open) {
 		o.Digests = form == pbftv1.ReplyForm_REPLY_FORM_DIGESTS
 	}
 	c.Bytes(5, &o.Signature)
+	protobuf.Messages(c, 6, "tickets", &o.Tickets, protocol.MaxReplicas, ticketFields)
+}
+
+func ticketFields(c *protobuf.Coder, t *Ticket) {
+	protobuf.Range(c, 1, "replica", &t.Replica, 0, protocol.MaxReplicas-1)
+	c.Array(2, "ticket", t.Ticket[:])
 }
 
 func outcomeQueryFields(c *protobuf.Coder, q *OutcomeQuery) {

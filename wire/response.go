@@ -30,6 +30,17 @@ func responseRest(c *protobuf.Coder, m *SessionResponse) {
 	protobuf.Messages(c, 3, "singles", &m.Singles, MaxItems, singleFields)
 	protobuf.Messages(c, 4, "refusals", &m.Refusals, MaxItems, refusalFields)
 	protobuf.Messages(c, 5, "reads", &m.Reads, MaxItems, readAnswerFields)
+	protobuf.Messages(c, 6, "vouchers", &m.Vouchers, MaxItems, voucherFields)
+}
+
+func voucherFields(c *protobuf.Coder, v *Voucher) {
+	protobuf.Int(c, 1, &v.Handle)
+	protobuf.Range(c, 2, "replica", &v.Replica, 0, maxIndex)
+	protobuf.Int(c, 3, &v.N)
+	protobuf.Int(c, 4, &v.Read)
+	protobuf.Int(c, 5, &v.Epoch)
+	c.Array(6, "digest", v.Digest[:])
+	c.Array(7, "mac", v.MAC[:])
 }
 
 func readAnswerFields(c *protobuf.Coder, a *ReadAnswer) {
@@ -57,6 +68,13 @@ func infoFields(c *protobuf.Coder, s *ServerInfo) {
 	protobuf.Int32(c, 9, &s.MaxOperationBytes)
 	c.Bool(10, &s.Normal)
 	c.Bool(11, &s.Reads)
+	if protobuf.Has(c, 12, &s.Ticket) {
+		c.Array(12, "ticket", s.Ticket[:])
+	}
+	if protobuf.Has(c, 13, &s.VoucherKey) {
+		c.Array(13, "voucher_key", s.VoucherKey[:])
+	}
+	c.Bool(14, &s.ManyClients)
 }
 
 func singleFields(c *protobuf.Coder, s *Single) {
@@ -111,8 +129,9 @@ func (m *SessionResponse) Append(b []byte) []byte {
 	for i := range m.Blocks {
 		b = m.Blocks[i].append(b)
 	}
-	if len(m.Singles)+len(m.Refusals)+len(m.Reads) > 0 {
-		b = protobuf.Append(b, &SessionResponse{Singles: m.Singles, Refusals: m.Refusals, Reads: m.Reads}, responseRest)
+	if len(m.Singles)+len(m.Refusals)+len(m.Reads)+len(m.Vouchers) > 0 {
+		rest := &SessionResponse{Singles: m.Singles, Refusals: m.Refusals, Reads: m.Reads, Vouchers: m.Vouchers}
+		b = protobuf.Append(b, rest, responseRest)
 	}
 	return b
 }

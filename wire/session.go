@@ -6,12 +6,13 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/voucher"
 )
 
 // Limits of one session message. Two bytes on the wire may become a hundred in memory,
 // so limiting the size of a message is not enough.
 const (
-	MaxItems    = 4096    // per list: opens, groups, outcomes, closes, blocks, singles, refusals, reads
+	MaxItems    = 4096    // per list: opens, groups, outcomes, closes, blocks, singles, refusals, reads, vouchers
 	MaxRequests = 1 << 16 // requests of all groups, results of all blocks
 )
 
@@ -32,6 +33,13 @@ type Open struct {
 	Session   uint64
 	Digests   bool // one digest per batch is enough; false: full results
 	Signature []byte
+	Tickets   []Ticket // of the replicas whose vouchers this one passes on
+}
+
+// Ticket is the ticket that a client has of a replica.
+type Ticket struct {
+	Replica int
+	Ticket  voucher.Ticket
 }
 
 // Group is a number of requests that a session submits together.
@@ -58,14 +66,26 @@ type SessionResponse struct {
 	Singles  []Single
 	Refusals []Refusal
 	Reads    []ReadAnswer
+	Vouchers []Voucher
+}
+
+// Voucher counts as another replica's Block or ReadAnswer, if its MAC is right.
+type Voucher struct {
+	Handle  uint32
+	Replica int
+	N, Read uint64 // the batch, or else the id of the read
+	Epoch   uint64
+	Digest  crypto.Digest
+	MAC     voucher.MAC
 }
 
 // ReadQuery asks this replica for the result of an operation that changes nothing. The answer is a ReadAnswer.
 type ReadQuery struct {
-	Handle uint32
-	ID     uint64
-	Op     []byte
-	Digest bool // the result's digest is enough
+	Handle  uint32
+	ID      uint64
+	Op      []byte
+	Digest  bool // the result's digest is enough
+	Vouched bool // with the vouchers of a quorum
 }
 
 // ReadAnswer answers a ReadQuery.
@@ -88,6 +108,10 @@ type ServerInfo struct {
 	MaxOperationBytes int
 	Normal            bool // takes part in ordering
 	Reads             bool // answers reads without ordering
+
+	Ticket      voucher.Ticket // of this stream; zero: the replica vouches for nothing
+	VoucherKey  voucher.Key
+	ManyClients bool // are connected, so that one stream for each pays
 }
 
 // Block answers all requests of one session in one batch, in the order of the batch.

@@ -110,10 +110,19 @@ func (s source) digest() (d crypto.Digest) {
 	return d
 }
 
+func (s source) half() [16]byte {
+	d := s.digest()
+	return [16]byte(d[:])
+}
+
 func (s source) request() *SessionRequest {
 	m := new(SessionRequest)
 	for range s.IntN(4) {
-		m.Opens = append(m.Opens, Open{s.u32(), s.text(), s.u64(), s.flag(), s.bytes()})
+		var tickets []Ticket
+		for range s.IntN(4) {
+			tickets = append(tickets, Ticket{s.IntN(64), s.half()})
+		}
+		m.Opens = append(m.Opens, Open{s.u32(), s.text(), s.u64(), s.flag(), s.bytes(), tickets})
 	}
 	for range s.IntN(4) {
 		g := Group{Handle: s.u32(), Signature: s.bytes(), Alone: s.flag(), Retry: s.flag()}
@@ -136,7 +145,7 @@ func (s source) request() *SessionRequest {
 		m.Closes = append(m.Closes, s.u32())
 	}
 	for range s.IntN(4) {
-		m.Reads = append(m.Reads, ReadQuery{s.u32(), s.u64(), s.bytes(), s.flag()})
+		m.Reads = append(m.Reads, ReadQuery{s.u32(), s.u64(), s.bytes(), s.flag(), s.flag()})
 	}
 	return m
 }
@@ -156,7 +165,7 @@ func (s source) response() *SessionResponse {
 	if s.flag() {
 		m.Info = &ServerInfo{
 			s.IntN(65536), s.IntN(65536), s.u64(), s.u64(), crypto.ClusterID(s.digest()), s.u64(),
-			s.IntN(1 << 31), s.IntN(1 << 31), s.IntN(1 << 31), s.flag(), s.flag(),
+			s.IntN(1 << 31), s.IntN(1 << 31), s.IntN(1 << 31), s.flag(), s.flag(), s.half(), [32]byte(s.digest()), s.flag(),
 		}
 	}
 	for range s.IntN(4) {
@@ -176,6 +185,7 @@ func (s source) response() *SessionResponse {
 	}
 	for range s.IntN(4) {
 		m.Reads = append(m.Reads, ReadAnswer{s.u32(), s.u64(), s.u64(), s.digest(), s.bytes(), s.flag()})
+		m.Vouchers = append(m.Vouchers, Voucher{s.u32(), s.IntN(65536), s.u64(), s.u64(), s.u64(), s.digest(), s.half()})
 	}
 	return m
 }

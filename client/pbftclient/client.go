@@ -29,6 +29,7 @@ type Options struct {
 	ClientID  string             // of the default session; empty: random. With a Key, a name that was granted to it, or one that starts with that name and a slash
 	Retry     time.Duration      // time until a request is sent to all replicas, and half of it until another replica sends full results; 0: 1 s
 	Logger    *slog.Logger       // nil: discarded
+	Streams   Streams            // to how many replicas it stays connected; 0: it decides by the load
 }
 
 // FromConfig takes the replicas, the cluster id and the retry interval from a
@@ -86,10 +87,11 @@ type Client struct {
 	single      uint32                 // latest handle
 	waiting     []*Session             // with queued requests
 	clock       int64                  // cached time, for requests that are placed together
+	oldest      int64                  // when the oldest call in flight began, as of the last look
 	outstanding int                    // requests
 	questions   int                    // queries
 	reads       map[uint64]*reading    // by id
-	lastRead    uint64                 // id
+	streams     streams
 }
 
 // New creates a client. It returns at once and connects in the background, with
@@ -101,8 +103,12 @@ func New(o Options) (*Client, error) {
 	}
 	c := &Client{
 		o: o, log: o.Logger, began: time.Now(), spread: random(),
-		stirred: make(chan struct{}, 1), byID: make(map[string]*Session), singles: make(map[uint32]*Session), singleOf: make(map[singleKey]*Session), reads: make(map[uint64]*reading), arrived: make(chan struct{}),
+		stirred: make(chan struct{}, 1), byID: make(map[string]*Session), singles: make(map[uint32]*Session),
+		singleOf: make(map[singleKey]*Session), reads: make(map[uint64]*reading), arrived: make(chan struct{}),
 		asking: make(chan struct{}, maxAsking),
+	}
+	if o.Streams == AutoStreams {
+		c.streams.hold = firstHold
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for i, addr := range o.Replicas {
@@ -146,6 +152,8 @@ func (o *Options) check() error {
 		return fmt.Errorf("pbftclient: %d keys for %d replicas, need one for each, or none", len(o.Keys), n)
 	}
 	switch {
+	case o.Streams < AutoStreams || o.Streams > AllStreams:
+		return fmt.Errorf("pbftclient: Options.Streams is %d, allowed are AutoStreams, OneStream and AllStreams", o.Streams)
 	case o.Signed && o.Key == nil:
 		return errors.New("pbftclient: clients sign their requests in this cluster: set Options.Key, and ClientID to a name that was granted to it")
 	case o.Key != nil && o.Keys == nil:
@@ -223,12 +231,13 @@ func (c *Client) Go(ctx context.Context, op []byte, done func(Result, error)) {
 // ID returns the client id of the default session.
 func (c *Client) ID() string { return c.first.id }
 
-// Connected returns the number of replicas with an open stream.
+// Connected returns the number of replicas with an open stream, or that answer through another
+// one: see Streams.
 func (c *Client) Connected() (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, k := range c.conns {
-		if k.up {
+		if k.up || k.suspended {
 			n++
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/voucher"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -60,6 +61,11 @@ type conn struct {
 
 	slowUntil int64 // it is asked last for reads until then
 
+	voucherKey voucher.Key   // of the last ticket that was passed on; zero: none
+	suspended  bool          // the client uses vouchers instead of a stream
+	dismissed  bool          // the present stream ends for that reason
+	resume     chan struct{} // closed when the client needs a stream again
+
 	frame frame // used by the sender, with the mutex held
 
 	// Used by the reader only.
@@ -99,7 +105,7 @@ func newConn(c *Client, index int, addr, line string) (*conn, error) {
 		}
 		channel = credentials.NewTLS(pinned)
 	}
-	options := append(wire.DialOptions(maxMessage), grpc.WithTransportCredentials(channel))
+	options := append(wire.DialOptions(maxMessage), grpc.WithTransportCredentials(channel), grpc.WithIdleTimeout(idleTimeout))
 	var err error
 	if k.grpc, err = grpc.NewClient("passthrough:///"+addr, options...); err != nil {
 		return nil, fmt.Errorf("pbftclient: replica %d at %s: %w", index, addr, err)
@@ -130,8 +136,14 @@ func (k *conn) run() {
 	pause := redialFirst
 	for {
 		began := time.Now()
-		err := k.stream()
-		if k.down(err); k.ctx.Err() != nil {
+		if resume := k.down(k.stream()); resume != nil {
+			select {
+			case <-resume:
+				continue
+			case <-k.ctx.Done():
+			}
+		}
+		if k.ctx.Err() != nil {
 			return
 		}
 		if time.Since(began) > redialMost {
@@ -205,20 +217,21 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc) error {
 		return err
 	}
 	k.up, k.err, k.cancel = true, nil, cancel
-	close(c.arrived)
-	c.arrived = make(chan struct{})
+	c.announce()
 	t, _ := c.target()
 	c.each(func(s *Session) {
 		if !c.conns[s.source].up {
 			s.source = k.index
 		}
 		k.open(s)
+		for _, q := range s.queries {
+			k.ask(wire.OutcomeQuery{Handle: s.handle, Number: q.number})
+		}
 		if k != t {
 			s.askAll(k)
-			return
 		}
 		s.out.each(func(r *slot) {
-			if r.sent {
+			if sentToAll := r.wait > c.o.Retry; r.sent && (k == t || sentToAll) {
 				s.ask(r)
 				k.resend = append(k.resend, outstanding{s, r.number})
 			}
@@ -230,8 +243,8 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc) error {
 }
 
 // down marks the stream as failed. If the replica sent full results, another one takes
-// over.
-func (k *conn) down(err error) {
+// over. If the client has suspended the stream, down returns when to open the next one.
+func (k *conn) down(err error) (resume <-chan struct{}) {
 	if s, ok := status.FromError(err); ok {
 		err = errors.New(s.Message())
 	}
@@ -239,16 +252,22 @@ func (k *conn) down(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if k.replaced() || c.closed {
-		return
+		return nil
+	}
+	k.opens, k.closes, k.asks, k.resend, k.reads = nil, nil, nil, nil, nil
+	if k.dismissed {
+		k.dismissed = false
+		return k.resume
 	}
 	if k.err == nil || k.err.Error() != err.Error() {
 		c.log.Warn("no stream to replica", "replica", k.index, "addr", k.addr, "err", err)
 	}
 	wasUp := k.up
-	k.up, k.err, k.opens, k.closes, k.asks, k.resend, k.reads = false, err, nil, nil, nil, nil, nil
+	k.up, k.err = false, err
 	if !wasUp {
-		return
+		return nil
 	}
+	c.useAllStreams("a stream has failed")
 	c.each(func(s *Session) {
 		s.opening[k.index] = false
 		if s.source == k.index {
@@ -260,6 +279,7 @@ func (k *conn) down(err error) {
 	if k.moved != "" {
 		c.replace(k.index, k.moved, k.key)
 	}
+	return nil
 }
 
 // open queues the opening of a session: the session's source sends full results, the
@@ -279,83 +299,3 @@ func (k *conn) ask(q wire.OutcomeQuery) {
 		k.wakeUp()
 	}
 }
-
-// receive handles a message. Its error ends the stream.
-func (k *conn) receive(in *wire.SessionResponse) error {
-	k.digest(in) // without the mutex, because it is most of the work
-	ended, err := k.count(in)
-	finished(ended)
-	clear(ended)
-	return err
-}
-
-// count handles a message with the mutex held, and returns the calls that it completes.
-func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
-	c := k.c
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if k.replaced() {
-		return nil, errReplaced
-	}
-	if in.Info != nil {
-		if err := c.introduce(k, in.Info); err != nil {
-			return nil, err
-		}
-	}
-	if !c.settled {
-		return nil, nil // nothing was sent to any replica yet
-	}
-	ended := k.ended[:0]
-	for i := range in.Blocks {
-		b := &in.Blocks[i]
-		c.learn(k, b.View)
-		if s := c.at(b.Handle); s != nil && b.N > 0 && !k.digests[i].digest.IsZero() {
-			ended = s.onBlock(k, b, k.digests[i], ended)
-		}
-	}
-	for i := range in.Singles {
-		x := &in.Singles[i]
-		c.learn(k, x.View)
-		if s := c.at(x.Handle); s != nil {
-			ended = s.onSingle(k, x, ended)
-		}
-	}
-	for i := range in.Refusals {
-		x := &in.Refusals[i]
-		if s := c.at(x.Handle); s != nil {
-			ended = s.onRefusal(k, x, ended)
-		}
-	}
-	for i := range in.Reads {
-		ended = c.onRead(k, &in.Reads[i], ended)
-	}
-	k.ended = ended
-	return ended, nil
-}
-
-// digest hashes the results of every block.
-func (k *conn) digest(in *wire.SessionResponse) {
-	k.owners, k.digests = k.owners[:0], k.digests[:0]
-	k.c.mu.Lock()
-	for i := range in.Blocks {
-		k.owners = append(k.owners, k.c.at(in.Blocks[i].Handle))
-	}
-	k.c.mu.Unlock()
-	for i := range in.Blocks {
-		b := &in.Blocks[i]
-		d := blockDigest{digest: b.Digest}
-		if s := k.owners[i]; s != nil && len(b.Results) > 0 {
-			k.hasher.Reset(k.terms.cluster)
-			size := 0
-			for j := range b.Results {
-				k.hasher.Add(s.session, &b.Results[j])
-				size += resultBytes + len(b.Results[j].Value)
-			}
-			d = blockDigest{k.hasher.Sum(), size}
-		}
-		k.digests = append(k.digests, d)
-	}
-}
-
-// resultBytes is the approximate memory overhead of a result.
-const resultBytes = 128

@@ -1,11 +1,12 @@
 // Package pbftclient is a client for a cluster of PBFT replicas. It accepts a result
 // once f+1 replicas have confirmed it, so it need not trust any single one.
 //
-// A Client has one stream to every replica. Its sessions, one per client id, share the
+// A Client has a stream to every replica. Its sessions, one per client id, share the
 // streams, and any number of requests may be in flight; waiting requests are sent in
 // groups. A request goes to the primary, and to all replicas if no reply arrives in
 // time. One replica sends full results, the others a digest per batch. If that replica
-// is slow or fails, another one takes over.
+// is slow or fails, another one takes over. Where many programs have few requests in flight
+// each, a Client keeps one stream only, on which the others vouch for the results: see Streams.
 //
 // Submit is all that most programs need; Start is for those with very many requests. An
 // operation is executed at most once. If the context ends first, the error tells

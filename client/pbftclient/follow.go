@@ -65,6 +65,7 @@ func (c *Client) lookForEpoch() (done bool) {
 		return false // most of them will be there in a moment
 	}
 	c.following = false
+	c.announce()
 	if x.GetPresent().GetEpoch() > c.epoch && !c.closed {
 		if err := c.adopt(x); err != nil {
 			c.log.Warn("the cluster has another configuration, which this program does not understand", "err", err)
@@ -118,6 +119,7 @@ func (c *Client) adopt(r *pbftv1.GetConfigurationResponse) error {
 		return err
 	}
 	c.log.Info("the cluster has a new configuration", "epoch", x.GetEpoch(), "replicas", cfg.Present())
+	c.useAllStreams("an epoch begins")
 	for i, n := range cfg.Nodes {
 		addr, key := "", ""
 		if !n.Removed && slices.Contains(x.GetMembers(), uint32(i)) { // f of those that vote may be faulty, and any other
@@ -160,6 +162,10 @@ func (c *Client) replace(i int, addr, key string) {
 		return
 	}
 	c.conns[i] = k
+	if old == c.streams.through {
+		c.useAllStreams("the primary has moved")
+		old.up = false
+	}
 	c.each(func(s *Session) {
 		for len(s.opening) <= i {
 			s.opening = append(s.opening, false)

@@ -56,6 +56,7 @@ func (s *Session) Outcome(ctx context.Context, number uint64) (Outcome, error) {
 	}
 	s.queries = append(s.queries, q)
 	c.questions++
+	c.useAllStreams("nobody vouches for a stored result")
 	s.lookAtQueries(c.now())
 	c.stir()
 	c.mu.Unlock()

@@ -17,16 +17,16 @@ import (
 
 const (
 	// readHedge is how long the other replicas are left out, if one of the quorum is late.
-	readHedge = 20 * time.Millisecond
-	// readTimeout is when a read is ordered.
-	readTimeout = 200 * time.Millisecond
+	readHedge = 50 * time.Millisecond
 	// slowFor is how long a late replica is asked last.
 	slowFor = time.Second
 )
 
 // reading is a read that waits for answers.
 type reading struct {
-	id      uint64
+	id      uint64 // random: see voucher.Key.Read
+	epoch   uint64 // whose members are asked
+	through *conn  // asks the others, or nil
 	s       *Session
 	call    *Call
 	ctx     context.Context //nolint:containedctx // of the call
@@ -40,7 +40,6 @@ type reading struct {
 
 type readAnswer struct {
 	replica int
-	epoch   uint64
 	digest  crypto.Digest
 	result  []byte
 	full    bool // has the result
@@ -100,13 +99,8 @@ func (c *Client) awaitReplicas(ctx context.Context) {
 	late := time.After(time.Until(c.began.Add(c.o.Retry)))
 	for {
 		c.mu.Lock()
-		up, arrived := 0, c.arrived
-		for _, i := range c.members {
-			if c.conns[i].up {
-				up++
-			}
-		}
-		ready := c.settled && up >= c.quorum() || c.closed
+		arrived := c.arrived
+		ready := c.settled && !c.following && c.upMembers() >= c.quorum() || c.streams.phase != direct || c.closed
 		c.mu.Unlock()
 		if ready || time.Since(c.began) > c.o.Retry {
 			return
@@ -120,6 +114,12 @@ func (c *Client) awaitReplicas(ctx context.Context) {
 	}
 }
 
+// announce wakes awaitReplicas.
+func (c *Client) announce() {
+	close(c.arrived)
+	c.arrived = make(chan struct{})
+}
+
 // quorum returns how many equal answers a read needs.
 func (c *Client) quorum() int { return protocol.Quorum(c.n) }
 
@@ -129,13 +129,27 @@ func (s *Session) tryRead(ctx context.Context, call *Call, only bool) bool {
 	if !c.settled || c.closed || len(call.Op) > c.terms.operation {
 		return false
 	}
-	r := &reading{id: c.lastRead + 1, s: s, call: call, ctx: ctx, op: bytes.Clone(call.Op), begun: c.clock, only: only}
+	r := &reading{id: random(), epoch: c.epoch, s: s, call: call, ctx: ctx, op: bytes.Clone(call.Op), begun: c.clock, only: only}
 	call.Result, call.Err, call.Number = Result{}, nil, 0
-	if !c.askReplicas(r, c.quorum()) {
+	if !c.askThrough(r) && !c.askReplicas(r, c.quorum()) {
 		return false
 	}
-	c.lastRead++
 	c.reads[r.id] = r
+	return true
+}
+
+// askThrough asks the replica that passes vouchers on, if there is one.
+func (c *Client) askThrough(r *reading) bool {
+	k := c.streams.through
+	if k == nil || !k.up || !k.info.Reads {
+		return false
+	}
+	r.through, r.hedged, r.asked = k, true, 1<<k.index
+	for _, t := range c.streams.tickets {
+		r.asked |= 1 << t.Replica
+	}
+	k.reads = append(k.reads, wire.ReadQuery{Handle: r.s.handle, ID: r.id, Op: r.op, Vouched: true})
+	k.wakeUp()
 	return true
 }
 
@@ -175,8 +189,11 @@ func (c *Client) onRead(k *conn, x *wire.ReadAnswer, ended []*Call) []*Call {
 	if r == nil || r.asked&(1<<k.index) == 0 || r.answered(k.index) {
 		return ended
 	}
-	a := readAnswer{replica: k.index, epoch: x.Epoch, digest: x.Digest, result: x.Result, order: x.Order, full: x.Digest.IsZero() && !x.Order}
-	if a.full {
+	if r.epoch != c.epoch { // the client knows the quorums of one epoch only
+		return c.order(r, ended)
+	}
+	a := readAnswer{replica: k.index, digest: x.Digest, result: x.Result, order: x.Order || x.Epoch != r.epoch}
+	if a.full = x.Digest.IsZero() && !a.order; a.full {
 		a.digest = c.cluster.ValueDigest(a.result)
 	}
 	r.answers = append(r.answers, a)
@@ -186,7 +203,12 @@ func (c *Client) onRead(k *conn, x *wire.ReadAnswer, ended []*Call) []*Call {
 		delete(c.reads, r.id)
 		r.call.Result = Result{View: c.view, Value: full.result}
 		return append(ended, r.call)
-	case len(r.answers) < need:
+	case r.through == k: // its own answer comes after the vouchers
+		if !x.Order {
+			c.useAllStreams("a read lacks vouchers")
+		}
+		return c.order(r, ended)
+	case r.through != nil, len(r.answers) < need:
 	case !r.hedged:
 		c.askOthers(r)
 		fallthrough
@@ -207,12 +229,12 @@ func (r *reading) answered(replica int) bool {
 	return false
 }
 
-// agreed returns the size of the largest set of equal answers in one epoch, and one of them with the result.
+// agreed returns the size of the largest set of equal answers, and one of them with the result.
 func (r *reading) agreed() (most int, full *readAnswer) {
 	for i := range r.answers {
 		a, equal, with := &r.answers[i], 0, (*readAnswer)(nil)
 		for j := range r.answers {
-			if o := &r.answers[j]; !a.order && !o.order && o.epoch == a.epoch && o.digest == a.digest {
+			if o := &r.answers[j]; !a.order && !o.order && o.digest == a.digest {
 				equal++
 				if o.full {
 					with = o
@@ -257,6 +279,7 @@ func (c *Client) lookAtReads(now int64, ended []*Call) []*Call {
 			ended = append(ended, r.call)
 			continue
 		}
+		c.oldest = min(c.oldest, r.begun)
 		if age >= readHedge && !r.hedged {
 			for _, i := range c.members {
 				if r.asked&(1<<i) != 0 && !r.answered(i) {
@@ -265,7 +288,7 @@ func (c *Client) lookAtReads(now int64, ended []*Call) []*Call {
 			}
 			c.askOthers(r)
 		}
-		if age >= readTimeout {
+		if age > c.o.Retry/2 || r.through != nil && !r.through.up {
 			ended = c.order(r, ended)
 		}
 	}

@@ -57,6 +57,7 @@ func (c *Client) look() (ended []*Call, busy bool) {
 		// A replica that has not read the last retransmissions gets no more.
 		k.behind = !k.up || len(k.resend) > 0
 	}
+	c.oldest = now
 	c.each(func(s *Session) { ended = s.look(now, ended) })
 	for _, k := range c.conns {
 		if k.up && len(k.resend) > 0 {
@@ -65,6 +66,7 @@ func (c *Client) look() (ended []*Call, busy bool) {
 	}
 	c.wakeTarget()
 	ended = c.lookAtReads(now, ended)
+	c.chooseStreams(now, c.oldest)
 	return ended, c.outstanding+c.questions+len(c.reads) > 0
 }
 
@@ -78,6 +80,9 @@ func (s *Session) look(now int64, ended []*Call) []*Call {
 		if err := r.ctx.Err(); err != nil {
 			ended = append(ended, s.giveUp(r, err))
 			return
+		}
+		if !r.elsewhere {
+			s.c.oldest = min(s.c.oldest, r.begun)
 		}
 		if r.again != 0 && now >= r.again {
 			r.again = 0
@@ -95,6 +100,7 @@ func (s *Session) look(now int64, ended []*Call) []*Call {
 
 // retry sends a request to all replicas. It continues until the context ends.
 func (s *Session) retry(r *slot, now int64) {
+	s.c.useAllStreams("a request goes to all replicas")
 	s.ask(r)
 	r.due = now + int64(r.wait)
 	r.wait = min(2*r.wait, maxBackoff*s.c.o.Retry)

@@ -117,10 +117,12 @@ func (k *conn) gatherOpens(f *frame) {
 	n := min(len(k.opens), wire.MaxItems)
 	for _, s := range k.opens[:n] {
 		s.opening[k.index] = false
-		f.out.Opens = append(f.out.Opens, wire.Open{
-			Handle: s.handle, Client: s.id, Session: s.session, Digests: s.source != k.index,
-		})
-		f.size += 32 + len(s.id)
+		open := wire.Open{Handle: s.handle, Client: s.id, Session: s.session, Digests: s.source != k.index}
+		if k == k.c.streams.through {
+			open.Digests, open.Tickets = false, k.c.streams.tickets
+		}
+		f.out.Opens = append(f.out.Opens, open)
+		f.size += 32 + len(s.id) + 24*len(open.Tickets)
 		if s.isSingle() {
 			s.askAll(k) // the request may have been executed before the session was opened here
 		}

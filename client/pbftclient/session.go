@@ -66,6 +66,9 @@ func (s *Session) start(ctx context.Context, number *uint64, calls []*Call) (end
 	}
 	c.stir()
 	c.mu.Unlock()
+	if len(rest) == 0 {
+		return nil
+	}
 	return s.order(ctx, number, rest)
 }
 

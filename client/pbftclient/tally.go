@@ -102,6 +102,8 @@ func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal int, full
 			if o.results != nil {
 				full = o
 			}
+		default:
+			s.c.useAllStreams("two replicas contradict each other")
 		}
 	}
 	return equal, full

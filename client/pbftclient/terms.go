@@ -43,6 +43,9 @@ func (k *conn) termsOf(info *wire.ServerInfo) (terms, error) {
 
 // introduce handles a replica's first message. Its error ends the stream.
 func (c *Client) introduce(k *conn, info *wire.ServerInfo) error {
+	if old := k.info; k == c.streams.through && (info.View != old.View || info.Epoch != old.Epoch || !info.Normal) {
+		c.useAllStreams("the primary changes")
+	}
 	k.info = info
 	c.follow()
 	t, err := k.termsOf(info)
@@ -134,7 +137,7 @@ func (c *Client) stateFor(needed int) string {
 	var errs []string
 	for _, k := range c.conns {
 		switch {
-		case k.up:
+		case k.up || k.suspended:
 			up++
 		case k.err != nil:
 			errs = append(errs, fmt.Sprintf("replica %d at %s: %v", k.index, k.addr, k.err))

@@ -84,6 +84,9 @@ func (s *Session) onSingle(k *conn, x *wire.Single, ended []*Call) []*Call {
 		return ended
 	}
 	s.answerQueries(k.index, x)
+	if s.c.streams.phase == vouched && x.Result.Status != request.StatusNotExecuted && s.out.at(x.Result.Number) != nil {
+		s.c.useAllStreams("nobody vouches for a stored result")
+	}
 	return s.vote(k.index, vote{session: x.Session, result: x.Result}, ended)
 }
 

@@ -22,8 +22,8 @@ import (
 const root = "../.."
 
 // shared are the packages that any other may import: the numbers that all parts of the protocol
-// share, and the types of requests and results.
-var shared = []string{"internal/protocol", "internal/request"}
+// share, and the types of requests, results and vouchers.
+var shared = []string{"internal/protocol", "internal/request", "internal/voucher"}
 
 // mayImport says which packages of this module a package may import; x/... is
 // x and all below it, and a key without dots goes before one with them.
@@ -33,6 +33,7 @@ var shared = []string{"internal/protocol", "internal/request"}
 var mayImport = map[string][]string{
 	"internal/protocol":       {},
 	"internal/request":        {"crypto"},
+	"internal/voucher":        {"crypto"},
 	"config":                  {"crypto"},
 	"crypto":                  {"crypto/sha256pair"},
 	"crypto/sha256pair":       {},

@@ -218,18 +218,18 @@ func (d *proxy) Configuration(context.Context) (*pbftv1.GetConfigurationResponse
 }
 
 // AnswerRead implements gateway.Backend. The proxy is a cluster of one for its clients.
-func (d *proxy) AnswerRead(op []byte, answer func(epoch uint64, result []byte, ok bool)) {
+func (d *proxy) AnswerRead(_ int, op []byte, answer func(epoch uint64, result []byte, ok bool)) {
+	select {
+	case d.places <- struct{}{}:
+	default:
+		answer(0, nil, false)
+		return
+	}
 	d.orders.Go(func() {
-		result, ok, _ := d.Read(d.ctx, op)
-		answer(0, result, ok)
+		r, ok, _ := d.o.Client.TryRead(d.ctx, op) // if it is ordered, the caller gets the error
+		answer(0, r.Value, ok)
+		<-d.places
 	})
-}
-
-func (d *proxy) Read(ctx context.Context, op []byte) (result []byte, ok bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
-	defer cancel()
-	r, ok, err := d.o.Client.TryRead(ctx, op)
-	return r.Value, ok, err
 }
 
 // Receipt implements gateway.Backend.

@@ -30,7 +30,7 @@ type Env interface {
 	BeginEpoch(m *message.EpochStart)
 
 	// ReadFrom gets the state that a read needs from now on. It comes before the Commits that raise it.
-	ReadFrom(p consensus.ReadPoint)
+	ReadFrom(p consensus.ReadFloor)
 	// View gets the core's view, before Note gets the events about it.
 	View(view uint64)
 	Note(e *consensus.Event)
@@ -59,7 +59,7 @@ type Loop struct {
 	callers []func(consensus.Reason)  // of the groups in out.Admitted
 	refused map[message.ReplicaID]int // relays, by the peer with too many requests here
 	awaited awaited
-	reads   consensus.ReadPoint
+	reads   consensus.ReadFloor
 }
 
 // A peer may have a limited number of requests waiting at a replica, and relays beyond
@@ -139,7 +139,7 @@ func (l *Loop) Perform() {
 			l.held = l.held[:0]
 			l.Env.BeginEpoch(out.Epoch)
 		}
-		if p := l.Core.ReadPoint(); p != l.reads {
+		if p := l.Core.ReadFloor(); p != l.reads {
 			l.reads = p
 			l.Env.ReadFrom(p)
 		}

@@ -39,7 +39,7 @@ func (r *recorder) Answered(from message.ReplicaID, m message.Message) {
 	r.note(fmt.Sprintf("%T of %d", m, from))
 }
 func (r *recorder) View(uint64)                  {}
-func (r *recorder) ReadFrom(consensus.ReadPoint) {}
+func (r *recorder) ReadFrom(consensus.ReadFloor) {}
 func (r *recorder) Note(*consensus.Event)        {}
 func (r *recorder) Refused(consensus.Reason)     { r.note("refused") }
 func (r *recorder) PauseRelays(peer message.ReplicaID, ticks uint64) {

@@ -4,17 +4,15 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/message"
 )
 
-// So many reads may wait for their batch, with so many bytes each. Others have to be ordered.
-const (
-	maxReads     = 10_000
-	maxReadBytes = 4 << 10
-)
+// maxReads is how many reads may wait for their batch. Others have to be ordered.
+const maxReads = 10_000
 
 // Read is an operation that a client wants to be answered without ordering (docs/protocol.md section 10).
 type Read struct {
-	From consensus.ReadPoint // when it arrived
+	From consensus.ReadFloor // when it arrived
 	Op   []byte
 	// Answer is called once. The result is valid until it returns. ok is false if the operation has to
 	// be ordered.
@@ -28,7 +26,7 @@ func (x *Executor) Read(r *Read) {
 	switch {
 	case r.From.OK && r.From.N <= x.Engine.LastExecuted():
 		x.answerRead(r)
-	case r.From.OK && len(x.reads) < maxReads && len(r.Op) <= maxReadBytes:
+	case r.From.OK && len(x.reads) < maxReads && len(r.Op) <= message.MaxReadBytes:
 		x.reads = append(x.reads, r)
 	default:
 		r.Answer(nil, false)

@@ -231,12 +231,8 @@ func (f *fake) Receipt(_ context.Context, client string, number uint64) (*pbftv1
 	return &pbftv1.Receipt{Client: client, Number: number, N: r.N, Result: r.Value}, r, nil
 }
 
-func (f *fake) AnswerRead(op []byte, answer func(uint64, []byte, bool)) {
+func (f *fake) AnswerRead(_ int, op []byte, answer func(uint64, []byte, bool)) {
 	answer(0, append([]byte("read "), op...), string(op) != "write")
-}
-
-func (f *fake) Read(_ context.Context, op []byte) ([]byte, bool, error) {
-	return append([]byte("read "), op...), string(op) != "write", nil
 }
 
 func (f *fake) Configuration(context.Context) (*pbftv1.GetConfigurationResponse, error) {

@@ -4,7 +4,9 @@
 // A service (api.go) or a session stream (stream.go) validates a
 // request and encodes its group once; Backend.Submit passes it to the core. Outcomes
 // return through DeliverBlock to session streams, DeliverReply to callers that wait for
-// f+1 equal outcomes (collector.go), and PostReply to reply URLs.
+// f+1 equal outcomes (collector.go), and PostReply to reply URLs. For a client with one
+// connection, this replica collects vouchers (subscriptions.go, quorumread.go) or gives them
+// (vouch.go).
 //
 // No client can block the replica or make it use unbounded memory:
 //
@@ -25,6 +27,9 @@
 //	sessions                  maxHandles per stream,        the session is refused
 //	                          maxSessions in all
 //	streams per session       maxSubscribers                the oldest is unsubscribed
+//	sessions with vouchers    maxSubscriptions              the client connects to all
+//	reads for one caller      maxQuorumReads and            the read is ordered
+//	                          maxReadResults in all
 //	queued replies            outboxBytes per stream,       the stream is closed
 //	                          maxOutboxes in all
 //	scrapes of /metrics       maxScrapes at once            429

@@ -65,12 +65,15 @@ func (s *Server) watch() {
 	for last := s.backend.Info(); ; {
 		s.setReady(s.backend.Ready() == nil)
 		select {
-		case <-t.C:
+		case now := <-t.C:
+			s.reads.expire(now)
 		case <-s.changed:
 		case <-s.stopping:
 			return
 		}
-		if info := s.backend.Info(); info != last {
+		info := s.backend.Info()
+		streams, _ := s.sessions.size()
+		if info.ManyClients = streams >= manyClients; info != last {
 			last = info
 			s.sessions.announce(&info)
 		}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/internal/voucher"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -34,6 +35,9 @@ type outbox struct {
 	over chan struct{} // closed when the stream must end
 	all  *atomic.Int64 // bytes of all outboxes
 
+	ticket voucher.Ticket // of the stream, for each info
+	key    voucher.Key
+
 	mu      sync.Mutex
 	info    *wire.ServerInfo // the newest one, or nil
 	waiting []response
@@ -55,30 +59,47 @@ func newOutbox(all *atomic.Int64) *outbox {
 func (o *outbox) addInfo(info *wire.ServerInfo) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.info = info // replaces an older one that is still queued
+	own := *info
+	own.Ticket, own.VoucherKey = o.ticket, o.key
+	o.info = &own // replaces an older one that is still queued
 	o.signal()
 }
 
 func (o *outbox) addBlock(b wire.Block) {
-	o.add(blockSize(&b), len(b.Results), &wire.SessionResponse{Blocks: []wire.Block{b}})
+	o.queueBlock(b)
+	o.signal()
+}
+
+func (o *outbox) queueVoucher(v wire.Voucher) {
+	o.queue(voucherSize, 0, &wire.SessionResponse{Vouchers: []wire.Voucher{v}})
+}
+
+func (o *outbox) queueBlock(b wire.Block) {
+	o.queue(blockSize(&b), len(b.Results), &wire.SessionResponse{Blocks: []wire.Block{b}})
 }
 
 func (o *outbox) addSingle(x wire.Single) {
-	o.add(singleSize(&x), 0, &wire.SessionResponse{Singles: []wire.Single{x}})
+	o.add(singleSize(&x), &wire.SessionResponse{Singles: []wire.Single{x}})
 }
 
 func (o *outbox) addRead(a wire.ReadAnswer) {
-	o.add(readSize+len(a.Result), 0, &wire.SessionResponse{Reads: []wire.ReadAnswer{a}})
+	o.add(readSize+len(a.Result), &wire.SessionResponse{Reads: []wire.ReadAnswer{a}})
 }
 
 func (o *outbox) addRefusal(r wire.Refusal) {
 	r.Message = clip(r.Message, maxRefusalText)
-	o.add(refusalSize(&r), 0, &wire.SessionResponse{Refusals: []wire.Refusal{r}})
+	o.add(refusalSize(&r), &wire.SessionResponse{Refusals: []wire.Refusal{r}})
 }
 
-// add encodes one item of at most size bytes with the given number of results. If the
-// queue is full, it ends the stream.
-func (o *outbox) add(size, results int, item *wire.SessionResponse) {
+// add queues an item without results, and wakes the sender.
+func (o *outbox) add(size int, item *wire.SessionResponse) {
+	o.queue(size, 0, item)
+	o.signal()
+}
+
+// queue encodes one item of at most size bytes with the given number of results. It waits
+// for the next signal. If the queue is full, the stream ends.
+func (o *outbox) queue(size, results int, item *wire.SessionResponse) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.err != nil {
@@ -94,7 +115,6 @@ func (o *outbox) add(size, results int, item *wire.SessionResponse) {
 	r.items++
 	r.results += results
 	o.hold(len(r.data) - before)
-	o.signal()
 }
 
 // hold adds n, which may be negative, to the queued bytes.
@@ -188,7 +208,10 @@ func (o *outbox) release(message [][]byte) {
 
 // These sizes are upper bounds of those on the wire.
 
-const readSize = 96
+const (
+	readSize    = 96
+	voucherSize = 104
+)
 
 func blockSize(b *wire.Block) int {
 	size := 96

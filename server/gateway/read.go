@@ -3,8 +3,8 @@ package gateway
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -17,11 +17,26 @@ import (
 // read answers a client that compares the answers of a quorum. It does not wait.
 func (t *stream) read(q *wire.ReadQuery) {
 	out := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true}
-	if t.handles[q.Handle] == nil || t.reopen(q.Handle) != nil || t.s.checkOp("op", len(q.Op)) != nil {
+	h := t.handles[q.Handle]
+	// The right is checked for each read: no execution follows that would notice that it was revoked.
+	if h == nil || t.mayListen(h.key.client) != nil || t.s.checkOp("op", len(q.Op)) != nil {
 		t.out.addRead(out) // if it is ordered, it is refused with the reason
 		return
 	}
-	t.s.backend.AnswerRead(slices.Clone(q.Op), func(epoch uint64, result []byte, ok bool) {
+	if q.Vouched {
+		t.s.reads.begin(slices.Clone(q.Op), q.ID, h.tickets, func(r *quorumRead, ok bool) {
+			if ok {
+				out.Epoch, out.Result, out.Order = r.epoch, r.result, false
+				for _, v := range r.vouchers {
+					v.Handle, v.Read = out.Handle, out.ID
+					t.out.queueVoucher(v)
+				}
+			}
+			t.out.addRead(out)
+		})
+		return
+	}
+	t.s.backend.AnswerRead(t.s.index, slices.Clone(q.Op), func(epoch uint64, result []byte, ok bool) {
 		out.Epoch, out.Order = epoch, !ok
 		switch {
 		case !ok:
@@ -42,35 +57,73 @@ func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 	if err := a.checkOp("op", len(in.GetOp())); err != nil {
 		return nil, err
 	}
-	wait, cancel := withWait(ctx)
+	ctx, cancel := withWait(ctx)
 	defer cancel()
-	result, ok, err := a.backend.Read(wait, in.GetOp())
+	for range readAttempts {
+		if result, ok := a.readQuorum(ctx, in.GetOp()); ok {
+			return &pbftv1.ReadResponse{Result: result}, nil
+		}
+		if a.auth == nil {
+			return a.orderRead(ctx, in.GetOp())
+		}
+	}
+	return nil, status.Error(codes.FailedPrecondition, "no quorum gives the same answer without ordering, and this replica "+
+		"cannot order in a client's name: sign and submit the operation, or read through pbft serve")
+}
+
+// readAttempts is how often a read is tried that cannot be ordered. It may have met a write.
+const readAttempts = 8
+
+// readQuorum returns the result that a quorum gives without ordering, if there is one.
+func (s *Server) readQuorum(ctx context.Context, op []byte) (result []byte, ok bool) {
+	var all []wire.Ticket
+	for _, i := range *s.members.Load() {
+		all = append(all, wire.Ticket{Replica: i})
+	}
+	agreed := make(chan []byte, 1)
+	s.reads.begin(op, 0, all, func(r *quorumRead, ok bool) {
+		if ok {
+			agreed <- r.result
+		}
+		close(agreed)
+	})
+	select {
+	case result, ok = <-agreed:
+	case <-ctx.Done():
+	case <-s.stopping:
+	}
+	return result, ok
+}
+
+// orderRead orders an operation under a client id of this replica.
+func (s *Server) orderRead(ctx context.Context, op []byte) (*pbftv1.ReadResponse, error) {
+	client := fmt.Sprintf("reads/%d", s.index)
+	_, free, _, err := s.backend.ClientInfo(ctx, client)
 	if err != nil {
-		return nil, errUnavailable(wait, err)
+		return nil, errUnavailable(ctx, err)
 	}
-	if ok {
-		return &pbftv1.ReadResponse{Result: result}, nil
-	}
-	if a.auth != nil {
-		return nil, status.Error(codes.FailedPrecondition, "this operation has to be ordered, or the replica does not know the newest state: submit it, with a signature")
-	}
-	o, err := a.newOrder(ctx, &pbftv1.SubmitRequest{Client: fmt.Sprintf("reads/%d", a.index), Number: a.nextRead(), Op: in.GetOp()}, fieldNames{"number", "op", "reply_url", "client_time"})
+	// Under a session of its own, it is never answered with the stored result of an earlier read.
+	in := &pbftv1.SubmitRequest{Client: client, Session: rand.Uint64() | 1, Number: s.nextRead(free), Op: op}
+	o, err := s.newOrder(ctx, in, fieldNames{number: "number", op: "op"})
 	if err != nil {
 		return nil, err
 	}
-	got, err := a.submit(ctx, o)
+	got, err := s.submit(ctx, o)
 	if err != nil {
 		return nil, err
+	}
+	if got.result.Tombstone {
+		return nil, status.Errorf(codes.Unavailable, "the result of %d bytes is not kept any more: read again", got.result.Size)
 	}
 	return &pbftv1.ReadResponse{Result: got.result.Value}, nil
 }
 
-// nextRead returns the number of the next read that this replica orders. After a restart it is higher than
-// those before.
-func (s *Server) nextRead() uint64 {
+// nextRead returns the number of the next read that this replica orders, from free on. Numbers have no gaps,
+// which would close those of reads in flight.
+func (s *Server) nextRead(free uint64) uint64 {
 	for {
 		last := s.lastRead.Load()
-		if next := max(last+1, uint64(time.Now().UnixMicro())); s.lastRead.CompareAndSwap(last, next) {
+		if next := max(last+1, free); s.lastRead.CompareAndSwap(last, next) {
 			return next
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
@@ -24,9 +24,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/auth"
-	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/wire"
 	"github.com/pbft-go/pbft/wire/oneport"
 )
@@ -61,6 +59,11 @@ type Server struct {
 	collector *collector
 	sessions  *sessions
 
+	members       atomic.Pointer[[]int] // the replicas that vote
+	vouching      *vouching             // for the clients of other replicas
+	subscriptions *subscriptions        // to their vouchers, for the clients of this one
+	reads         *quorumReads
+
 	metrics          http.Handler
 	scrapes          atomic.Int32   // in progress
 	bodies           atomic.Int64   // bytes of request bodies held
@@ -93,6 +96,9 @@ func New(o Options, b Backend) (*Server, error) {
 		recvLimit: recvLimit{conns: make(map[*recvConn]struct{})},
 	}
 	s.setConfig(o.Config)
+	s.members.Store(&[]int{o.Index})
+	s.vouching, s.subscriptions, s.reads = newVouching(s), newSubscriptions(s), newQuorumReads(s)
+	s.lastRead.Store(uint64(time.Now().UnixMicro()))
 	if err := s.newGRPC(); err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
@@ -129,11 +135,12 @@ func (s *Server) setConfig(c *config.Config) {
 	s.ownHosts.Store(&own)
 }
 
-// Reconfigure takes the configuration of an epoch that began, in which so many of its replicas vote, and
+// Reconfigure takes the configuration of an epoch that began, the replicas that vote in it, and
 // this replica's key. Connections stay, and so do calls that wait.
-func (s *Server) Reconfigure(c *config.Config, members int, key ed25519.PrivateKey) error {
+func (s *Server) Reconfigure(c *config.Config, members []int, key ed25519.PrivateKey) error {
 	s.setConfig(c)
-	s.collector.resize(len(c.Nodes), protocol.WeakQuorum(members))
+	s.collector.resize(len(c.Nodes), protocol.WeakQuorum(len(members)))
+	s.members.Store(&members)
 	if s.own.Load() == nil {
 		return nil
 	}
@@ -240,85 +247,4 @@ func openFiles() uint64 {
 		return math.MaxUint64 // no limit is known
 	}
 	return uint64(l.Cur) //nolint:unconvert // signed on some systems
-}
-
-// Backend is what the gateway needs from its replica. All methods are safe for
-// concurrent use.
-type Backend interface {
-	// Info returns the replica's position and limits. It is cheap.
-	Info() wire.ServerInfo
-	// Ready returns nil while the replica orders requests, and the reason otherwise.
-	Ready() error
-	// Accepts returns nil while calls may wait here for their outcome. Unlike Ready, it
-	// stays nil during a short view change and during faults that the other replicas
-	// tolerate.
-	Accepts() error
-
-	// Submit queues a group whose encoding ParseGroup has checked. If it returns OK,
-	// admitted is called once with the core's decision; it runs on the replica's event
-	// loop and must not block. If the inbox is full, Submit returns another reason and
-	// admitted is not called.
-	Submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason
-	// RelayAll sends a group to every replica, and each starts its timer for it.
-	RelayAll(g request.GroupView)
-	// FetchReplies asks every replica, including this one, for the outcome of a
-	// request. Session 0 means any session. Replies arrive through Server.DeliverReply.
-	FetchReplies(client string, session, number uint64)
-
-	// Lookup returns this replica's own answer to FetchReplies. realSession is the
-	// session under which the request was executed.
-	Lookup(ctx context.Context, client string, session, number uint64) (view, realSession uint64, r request.Result, err error)
-	// AnswerRead calls answer with this replica's own result of an operation that changes nothing, in an
-	// epoch. ok is false if it has to be ordered. AnswerRead keeps op, and does not wait; answer must neither
-	// wait nor keep the result.
-	AnswerRead(op []byte, answer func(epoch uint64, result []byte, ok bool))
-	// Read returns the same for a caller who trusts this replica. It knows what the others have answered.
-	Read(ctx context.Context, op []byte) (result []byte, ok bool, err error)
-	// ClientInfo returns the lowest open number of a client, its highest executed
-	// number plus one, and the last executed sequence number.
-	ClientInfo(ctx context.Context, client string) (low, next, lastExecuted uint64, err error)
-	// Receipt returns the receipt of a request with this replica's signature, nil unless it was executed.
-	Receipt(ctx context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error)
-
-	// Configuration returns the configuration of the present epoch, and the next one.
-	Configuration(ctx context.Context) (*pbftv1.GetConfigurationResponse, error)
-
-	// Status, Log and Dump answer the admin service.
-	Status(ctx context.Context) (*pbftv1.GetStatusResponse, error)
-	Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error)
-	Dump(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error)
-
-	// PrepareBackup asks for the checkpoint at n, or the next one, and says how far the replica is.
-	PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBackupResponse, error)
-	// ReadBackup passes the backup of a stable checkpoint at n or above to send, part by part.
-	// A part is valid until send returns.
-	ReadBackup(ctx context.Context, n uint64, send func(part []byte) error) error
-
-	// Complain reports to the core that a client asks for a view change.
-	Complain()
-}
-
-// Options configure a Server.
-type Options struct {
-	Config  *config.Config
-	Index   int          // of this replica
-	Logger  *slog.Logger // nil: discarded
-	Version string       // of the program, reported by /healthz
-
-	// Key is this replica's key. If it is nil, the port serves plaintext. Otherwise it
-	// serves TLS with the given certificate, if any; clients that ask for
-	// identity.ServerName always get the replica's own.
-	Key                         ed25519.PrivateKey
-	Certificate, CertificateKey string
-
-	// Auth holds the access rights of clients; nil if clients have no keys.
-	Auth *auth.Auth
-
-	// Together is the number of replicas in this process, which share its file
-	// descriptors; 0 means one.
-	Together int
-
-	// Metrics are the replica's own metrics for /metrics, or nil. They must be safe for
-	// concurrent use, and are not collected before Serve.
-	Metrics prometheus.Collector
 }

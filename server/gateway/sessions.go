@@ -33,7 +33,8 @@ type sessionKey struct {
 type subscriber struct {
 	out     *outbox
 	handle  uint32
-	digests bool // large results may be replaced by one digest per batch
+	digests bool          // large results may be replaced by one digest per batch
+	vouched *subscription // nil: the client hears the other replicas itself
 }
 
 // sessions maps sessions to the streams that receive their replies.
@@ -51,6 +52,7 @@ func (s *sessions) join(o *outbox, info func() wire.ServerInfo) {
 	defer s.mu.Unlock()
 	s.streams[o] = struct{}{}
 	now := info()
+	now.ManyClients = len(s.streams) >= manyClients
 	o.addInfo(&now)
 }
 
@@ -139,6 +141,7 @@ func (s *sessions) size() (streams, open int) {
 // view is the replica's current view. It does not block: a stream whose queue is full
 // is closed.
 func (s *Server) DeliverBlock(n, view uint64, b *execution.Block) {
+	s.vouching.block(n, b)
 	s.sessions.each(sessionKey{b.Client, b.Session}, func(sub subscriber) {
 		out := wire.Block{Handle: sub.handle, N: n, View: view}
 		if sub.digests && !isSmall(b.Results) {
@@ -146,7 +149,11 @@ func (s *Server) DeliverBlock(n, view uint64, b *execution.Block) {
 		} else {
 			out.Results = b.Results
 		}
-		sub.out.addBlock(out)
+		if sub.vouched != nil {
+			s.subscriptions.block(sub.vouched, out)
+		} else {
+			sub.out.addBlock(out)
+		}
 	})
 }
 

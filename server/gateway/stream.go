@@ -38,17 +38,13 @@ type offer struct {
 	refusal wire.Refusal // to send if the core refuses the group
 }
 
-// handle is one session that is open on the stream.
-type handle struct {
-	key     sessionKey
-	digests bool
-	closed  bool // the caller had no right to use this client id when last checked
-}
-
 // Session serves one stream, which carries any number of sessions.
 func (a api) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.SessionResponse]) error {
 	s := a.Server
 	t := &stream{s: s, g: g, out: newOutbox(&s.replies), handles: map[uint32]*handle{}}
+	if s.o.Send != nil {
+		t.out.ticket, t.out.key = s.vouching.issuer.Issue()
+	}
 	s.sessions.join(t.out, s.backend.Info)
 	s.streams.Go(func() {
 		err := t.receive()
@@ -125,72 +121,6 @@ func (t *stream) receive() error {
 		for _, number := range in.Closes {
 			t.close(number)
 		}
-	}
-}
-
-// open opens a session on the stream. If it fails, the client gets a refusal, and later
-// one for each group of that session.
-func (t *stream) open(in *wire.Open) {
-	key := sessionKey{in.Client, in.Session}
-	if h := t.handles[in.Handle]; h != nil && h.key != key {
-		t.close(in.Handle)
-	}
-	reason, text := pbftv1.RefusalReason_REFUSAL_REASON_INVALID, ""
-	err := request.CheckClient(in.Client)
-	switch n := len(in.Signature); {
-	case err != nil:
-		text = err.Error()
-	case in.Session == 0:
-		text = "session is 0, draw a random number when the program starts"
-	case n != 0 && n != crypto.SignatureSize:
-		text = fmt.Sprintf("signature of %d bytes, allowed are none or %d", n, crypto.SignatureSize)
-	case len(t.handles) >= maxHandles && t.handles[in.Handle] == nil:
-		reason = pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA
-		text = fmt.Sprintf("%d sessions are open on this stream, the most allowed: close some", maxHandles)
-	default:
-		h := &handle{key: key, digests: in.Digests, closed: t.mayListen(in.Client) != nil}
-		if h.closed || t.listen(in.Handle, h) {
-			t.handles[in.Handle] = h
-			return
-		}
-		reason = pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED
-		text = fmt.Sprintf("too many sessions are open at this replica, the most allowed is %d: try another replica", maxSessions)
-	}
-	t.out.addRefusal(wire.Refusal{Handle: in.Handle, Reason: reason, Message: "open: " + text})
-}
-
-// listen subscribes the stream to a session's replies.
-func (t *stream) listen(number uint32, h *handle) bool {
-	return t.s.sessions.open(h.key, subscriber{out: t.out, handle: number, digests: h.digests}, len(t.handles))
-}
-
-// mayListen returns nil if the caller may receive a client's replies.
-func (t *stream) mayListen(client string) error {
-	if t.s.auth == nil {
-		return nil
-	}
-	_, err := t.s.auth.Speaks(callerOf(t.g.Context()), client)
-	return err
-}
-
-// reopen checks again whether the caller may use the client id: the right may have been
-// granted since the session was opened.
-func (t *stream) reopen(number uint32) error {
-	h := t.handles[number]
-	if h == nil || !h.closed {
-		return nil
-	}
-	if err := t.mayListen(h.key.client); err != nil {
-		return err
-	}
-	h.closed = !t.listen(number, h)
-	return nil
-}
-
-func (t *stream) close(number uint32) {
-	if h := t.handles[number]; h != nil {
-		t.s.sessions.close(h.key, t.out, number)
-		delete(t.handles, number)
 	}
 }
 

@@ -274,19 +274,6 @@ type FetchReply struct {
 	Session uint64
 }
 
-// FetchReadPoint asks from which state the receiver would answer a read that arrives now. A replica asks for the
-// callers who trust it alone (docs/protocol.md section 10).
-type FetchReadPoint struct {
-	Round uint64 // for the answer
-}
-
-// ReadPoint answers a FetchReadPoint.
-type ReadPoint struct {
-	Round uint64
-	N     uint64 // the last batch that the state must have
-	OK    bool   // the sender may answer reads
-}
-
 // Reply is the outcome of one request as its sender executed it. It never enters the
 // core: the gateway of the replica that waits for it counts replies.
 type Reply struct {
@@ -320,6 +307,4 @@ func (*FetchPieces) message()       {}
 func (*Piece) message()             {}
 func (*FetchReply) message()        {}
 func (*Reply) message()             {}
-func (*FetchReadPoint) message()    {}
-func (*ReadPoint) message()         {}
 func (*EpochStart) message()        {}

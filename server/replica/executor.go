@@ -182,7 +182,6 @@ func (x *executor) tick(k uint64) {
 			x.Engine.CheckHistory()
 		}
 		x.Tick(k)
-		x.r.reads.tick()
 		if x.r.checkSpace() == nil {
 			x.Refill()
 		}

@@ -149,6 +149,16 @@ func (r *Replica) post(s consensus.Send) {
 	}
 }
 
+// sendToGateway sends a message to the gateway of a peer, if that can take it.
+func (r *Replica) sendToGateway(to int, m message.Message) bool {
+	t := r.transport.Load()
+	if !t.Vouches(to) {
+		return false
+	}
+	t.Send(message.ReplicaID(to), m)
+	return true
+}
+
 // inbox is the event loop's queue for many goroutines: the reader of a peer that has
 // more than its share waiting blocks until the loop has taken some of it.
 type inbox struct {
@@ -254,11 +264,8 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 			if slices.Contains(r.members(), int(from)) {
 				r.gateway.DeliverReply(m)
 			}
-		case *message.FetchReadPoint:
-			p := r.readPoint()
-			r.transport.Load().Send(from, &message.ReadPoint{Round: m.Round, N: p.N, OK: p.OK && p.Epoch == epoch})
-		case *message.ReadPoint:
-			r.reads.take(from, epoch, m)
+		case *message.Subscribe, *message.Read, *message.Voucher:
+			r.gateway.Receive(int(from), m)
 		case *message.FetchReply:
 			r.exec.ask(int(from), 0, func() { r.exec.Reply(int(from), m.Client, m.Session, m.Number) })
 		default:
@@ -285,6 +292,7 @@ func (h *handler) EpochBegan(m *message.EpochStart) {
 // Connected makes both sides of a new link exchange their status.
 func (h *handler) Connected(peer message.ReplicaID, up bool) {
 	if up {
+		h.gateway.Linked(int(peer))
 		h.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InConnected, From: peer}})
 	}
 }

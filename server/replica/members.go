@@ -203,7 +203,7 @@ func (r *Replica) enterEpoch(m *message.EpochStart, before *membership) error {
 	n := len(now.cfg.Nodes)
 	r.inbox.grow(n)
 	r.exec.grow(n, now.members)
-	if err := r.gateway.Reconfigure(now.cfg, len(now.members), r.key); err != nil {
+	if err := r.gateway.Reconfigure(now.cfg, now.members, r.key); err != nil {
 		return err
 	}
 	if bytes.Equal(now.settings, before.settings) {

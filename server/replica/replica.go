@@ -92,7 +92,7 @@ type Replica struct {
 
 	// Written by the event loop, read by others.
 	view     atomic.Uint64
-	readFrom atomic.Pointer[consensus.ReadPoint]
+	readFrom atomic.Pointer[consensus.ReadFloor]
 	epoch    atomic.Pointer[message.EpochStart] // nil: it began with the configuration
 	moved    atomic.Int64                       // when it began here, in nanoseconds since 1970
 	status   atomic.Uint32                      // message.ReplicaStatus
@@ -105,8 +105,7 @@ type Replica struct {
 
 	stopping atomic.Bool
 
-	hasReads   bool // the application answers reads without ordering
-	reads      readIndex
+	hasReads   bool         // the application answers reads without ordering
 	backups    atomic.Int32 // that are being read
 	complaints atomic.Uint64
 	skipped    atomic.Uint64 // groups in batches whose clients had no right to them
@@ -134,7 +133,6 @@ func New(o Options) (*Replica, error) {
 		startingReason: "it has just started and asks its peers whether it is new",
 	}
 	r.log, r.logs = logqueue.New(o.Logger)
-	r.reads.start(r)
 	r.events.r, r.events.seen, r.events.refused = r, make(map[eventKey]*eventCount), make(map[consensus.Reason]uint64)
 	r.lies.init(r)
 	if err := r.build(); err != nil {
@@ -199,12 +197,12 @@ func (r *Replica) build() error {
 	r.transport.Store(links)
 	r.gateway, err = gateway.New(gateway.Options{
 		Config: r.config(), Index: r.o.Index, Logger: r.log, Version: r.o.Version, Together: r.o.Together, Metrics: &metrics{r: r, timeout: askTimeout},
-		Key: r.key, Certificate: r.o.TLSCert, CertificateKey: r.o.TLSKey, Auth: r.auth,
+		Key: r.key, Certificate: r.o.TLSCert, CertificateKey: r.o.TLSKey, Auth: r.auth, Send: r.sendToGateway,
 	}, backend{r})
 	if err != nil {
 		return err
 	}
-	return r.gateway.Reconfigure(r.config(), len(r.members()), r.key)
+	return r.gateway.Reconfigure(r.config(), r.members(), r.key)
 }
 
 // tick is the length of the core's tick.

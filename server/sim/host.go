@@ -66,7 +66,7 @@ type process struct {
 	lastStateTick uint64        // of the engine
 
 	callers  []*caller // that wait for f+1 replies
-	readFrom consensus.ReadPoint
+	readFrom consensus.ReadFloor
 }
 
 func newHost(w *world, id int) *host {

@@ -102,7 +102,7 @@ func (h *host) readStale(op []byte, answer func(uint64, string)) {
 }
 
 // ReadFrom keeps the state that reads need from now on.
-func (h loopEnv) ReadFrom(p consensus.ReadPoint) { h.readFrom = p }
+func (h loopEnv) ReadFrom(p consensus.ReadFloor) { h.readFrom = p }
 
 // receive accepts what a quorum of one epoch answers alike.
 func (r *reader) receive(id int, a readAnswer) {

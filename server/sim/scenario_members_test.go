@@ -67,6 +67,11 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 		for _, m := range []message.Message{l.NewView(1, set, d.digest()), own, forgotten} {
 			w.deliver(1, w.hosts[2], l.h.core.EpochStart(), m)
 		}
+		w.after(10*tick, func() {
+			if w.hosts[2].core.View() == 1 {
+				t.Errorf("I9: replica 2 is in a view that has lost batch %d", len(w.check.history.entries))
+			}
+		})
 	})
 	w.run()
 	if len(w.check.violations) > 0 {

@@ -86,8 +86,8 @@ func TestEveryMessageSurvivesTheWire(t *testing.T) {
 			t.Errorf("%T: sent\n%+v\ngot\n%+v", m, m, got)
 		}
 	}
-	if len(kinds) != 25 {
-		t.Errorf("%d kinds of messages tested, there are 25", len(kinds))
+	if len(kinds) != 26 {
+		t.Errorf("%d kinds of messages tested, there are 26", len(kinds))
 	}
 	all := everyMessage()
 	if got := decodeAll(t, frameOf(testEpoch, all...)); !reflect.DeepEqual(got, all) {
@@ -233,7 +233,8 @@ func largestMessages() []message.Message {
 		&message.Prepare{View: top, N: top}, &message.Commit{View: top, N: top}, &message.PrePrepare{View: top, Batch: batch},
 		&message.Body{Batch: batch}, &c.Votes[0], &message.StableCertificate{Certificate: c}, vc, nv, committed, fetch, status,
 		&message.FetchReply{Client: client, Number: top, Session: top},
-		&message.FetchReadPoint{Round: top}, &message.ReadPoint{Round: top, N: top, OK: true},
+		&message.Subscribe{ID: top, Client: client, Session: top}, &message.Voucher{ID: top, N: top, Epoch: top},
+		&message.Read{ID: top, Nonce: top, Op: make([]byte, message.MaxReadBytes)},
 		&message.Reply{View: top, Client: client, Session: top, Replica: 63, Result: request.Result{
 			N: top, Number: top, Status: request.StatusOK, Tombstone: true, Size: top,
 		}},

@@ -24,7 +24,7 @@ const (
 	kindBody       = 11
 	kindPing       = 24
 	kindPong       = 25
-	kindLast       = 27
+	kindLast       = 28
 )
 
 const (
@@ -49,7 +49,7 @@ func encode(m message.Message) (_ message.Message, size int) {
 		return m, sizeFew + len(m.Batch.Body)
 	}
 	num := kindOfType[reflect.TypeOf(m)]
-	b, outer, inner := beginMessage(nil, num)
+	b, outer, inner := beginMessage(make([]byte, 0, sizeFew), num)
 	b = endMessage(protobuf.Append(b, m, kinds[num].describe), outer, inner, 0)
 	return &encoded{m, b}, max(sizeFew, len(b))
 }

@@ -45,10 +45,12 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchCertificate{FetchCertificate: &pbftv1.FetchCertificate{Epoch: m.Epoch}}}
 	case *message.StableCertificate:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Certificate{Certificate: certificateToWire(&m.Certificate)}}
-	case *message.FetchReadPoint:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchReadPoint{FetchReadPoint: &pbftv1.FetchReadPoint{Round: m.Round}}}
-	case *message.ReadPoint:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_ReadPoint{ReadPoint: &pbftv1.ReadPoint{Round: m.Round, N: m.N, Ok: m.OK}}}
+	case *message.Subscribe:
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Subscribe{Subscribe: &pbftv1.Subscribe{Id: m.ID, Client: m.Client, Session: m.Session, Ticket: m.Ticket[:]}}}
+	case *message.Read:
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Read{Read: &pbftv1.PeerRead{Id: m.ID, Nonce: m.Nonce, Op: m.Op, Ticket: m.Ticket[:]}}}
+	case *message.Voucher:
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Voucher{Voucher: &pbftv1.PeerVoucher{Id: m.ID, N: m.N, Epoch: m.Epoch, Digest: m.Digest[:], Mac: m.MAC[:]}}}
 	case *message.FetchReply:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchReply{FetchReply: &pbftv1.FetchReply{Client: m.Client, Number: m.Number, Session: m.Session}}}
 	}

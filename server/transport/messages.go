@@ -49,8 +49,9 @@ var kinds = [...]kind{
 	23:             described(sizeFew+message.MaxFragment, piece),
 	kindPing:       {most: sizeFew},
 	kindPong:       {most: sizeFew},
-	26:             described(sizeFew, fetchReadPoint),
-	kindLast:       described(sizeFew, readPoint),
+	26:             described(sizeFew, subscribe),
+	27:             described(sizeFew+message.MaxReadBytes, read),
+	kindLast:       described(sizeFew, voucher),
 }
 
 // kindOfType are the fields in PeerMessage of the described messages.
@@ -230,10 +231,25 @@ func fetchReply(c *protobuf.Coder, m *message.FetchReply) {
 	c.Fixed64(3, &m.Session)
 }
 
-func fetchReadPoint(c *protobuf.Coder, m *message.FetchReadPoint) { protobuf.Int(c, 1, &m.Round) }
+func subscribe(c *protobuf.Coder, m *message.Subscribe) {
+	protobuf.Int(c, 1, &m.ID)
+	c.String(2, "client", &m.Client)
+	requestID(c, m.Client, 0)
+	c.Fixed64(3, &m.Session)
+	c.Array(4, "ticket", m.Ticket[:])
+}
 
-func readPoint(c *protobuf.Coder, m *message.ReadPoint) {
-	protobuf.Int(c, 1, &m.Round)
+func read(c *protobuf.Coder, m *message.Read) {
+	protobuf.Int(c, 1, &m.ID)
+	protobuf.Int(c, 2, &m.Nonce)
+	c.Bytes(3, &m.Op)
+	c.Array(4, "ticket", m.Ticket[:])
+}
+
+func voucher(c *protobuf.Coder, m *message.Voucher) {
+	protobuf.Int(c, 1, &m.ID)
 	protobuf.Int(c, 2, &m.N)
-	c.Bool(3, &m.OK)
+	protobuf.Int(c, 3, &m.Epoch)
+	c.Array(4, "digest", m.Digest[:])
+	c.Array(5, "mac", m.MAC[:])
 }

@@ -114,7 +114,9 @@ func everyMessage() []message.Message {
 		&message.FetchCertificate{Epoch: 3},
 		&message.StableCertificate{Certificate: testCertificate()},
 		&message.FetchReply{Client: "carol", Number: 7, Session: 1 << 63},
-		&message.FetchReadPoint{Round: 5}, &message.ReadPoint{Round: 5, N: 1 << 40, OK: true},
+		&message.Subscribe{ID: 5, Client: "carol", Session: 1 << 63, Ticket: [16]byte{1}},
+		&message.Read{ID: 6, Nonce: 1 << 63, Op: []byte("get k"), Ticket: [16]byte{2}},
+		&message.Voucher{ID: 5, N: 9, Epoch: 3, Digest: digestOf("block"), MAC: [16]byte{3}},
 		&message.FetchManifest{N: 128, Digest: digestOf("ckpt")},
 		&message.Manifest{State: message.State{
 			Epoch: 3, N: 128, AppRoot: digestOf("app"), ClientsRoot: digestOf("clients"), HistoryRoot: digestOf("history"),

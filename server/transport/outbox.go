@@ -15,13 +15,14 @@ const (
 	control   class = iota // votes and gossip
 	proposals              // PrePrepare
 	bodies                 // Body and state, on the Bulk stream
+	vouchers               // and what asks for them
 	numClasses
 )
 
 // maxQueued bounds the queue of each class and peer, in bytes. A full queue drops and
 // counts its oldest messages: Status repairs the loss, and newer messages are more
 // likely to be useful.
-var maxQueued = [numClasses]int{control: 8 << 20, proposals: 64 << 20, bodies: 64 << 20}
+var maxQueued = [numClasses]int{control: 8 << 20, proposals: 64 << 20, bodies: 64 << 20, vouchers: 8 << 20}
 
 const (
 	// maxFrame is the largest size of a frame with several messages.
@@ -37,6 +38,8 @@ func classOf(m message.Message) class {
 		return proposals
 	case *message.Body, *message.Manifest, *message.Nodes, *message.Piece:
 		return bodies
+	case *message.Subscribe, *message.Read, *message.Voucher:
+		return vouchers
 	}
 	return control
 }

@@ -53,6 +53,7 @@ type peer struct {
 
 	link    atomic.Pointer[link] // the link that messages are sent on
 	epoch   atomic.Uint64        // in its last hello
+	vouches atomic.Bool          // likewise
 	dropped atomic.Uint64
 	work    *rate.Limiter // signatures that this replica verifies for the peer
 

@@ -179,6 +179,15 @@ func (t *Transport) Send(to message.ReplicaID, msgs ...message.Message) {
 	}
 }
 
+// Vouches reports whether there is a link to a peer that understands Subscribe, Read and Voucher. An earlier
+// release would take them for a fault.
+func (t *Transport) Vouches(peer int) bool {
+	if peer >= len(t.peers) || t.peers[peer] == nil {
+		return false
+	}
+	return t.peers[peer].link.Load() != nil && t.peers[peer].vouches.Load()
+}
+
 // Broadcast queues a message for every peer.
 func (t *Transport) Broadcast(m message.Message) { t.send(m, t.peers...) }
 

@@ -470,7 +470,10 @@ type Open struct {
 	// Form of this replica's replies.
 	Form ReplyForm `protobuf:"varint,4,opt,name=form,proto3,enum=pbft.v1.ReplyForm" json:"form,omitempty"`
 	// The client's signature over the canonical bytes and the replica's index.
-	Signature     []byte `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
+	Signature []byte `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
+	// Tickets of other replicas. With them, this replica passes their vouchers on, and the
+	// client needs no other stream.
+	Tickets       []*Ticket `protobuf:"bytes,6,rep,name=tickets,proto3" json:"tickets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -540,6 +543,68 @@ func (x *Open) GetSignature() []byte {
 	return nil
 }
 
+func (x *Open) GetTickets() []*Ticket {
+	if x != nil {
+		return x.Tickets
+	}
+	return nil
+}
+
+// Ticket is what another replica gave the client in its ServerInfo.
+type Ticket struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Index of that replica.
+	Replica uint32 `protobuf:"varint,1,opt,name=replica,proto3" json:"replica,omitempty"`
+	// The ticket, 16 bytes.
+	Ticket        []byte `protobuf:"bytes,2,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ticket) Reset() {
+	*x = Ticket{}
+	mi := &file_pbft_v1_client_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ticket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ticket) ProtoMessage() {}
+
+func (x *Ticket) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_client_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ticket.ProtoReflect.Descriptor instead.
+func (*Ticket) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Ticket) GetReplica() uint32 {
+	if x != nil {
+		return x.Replica
+	}
+	return 0
+}
+
+func (x *Ticket) GetTicket() []byte {
+	if x != nil {
+		return x.Ticket
+	}
+	return nil
+}
+
 // Group is a group of requests of one session, which is signed, admitted and relayed
 // as one.
 type Group struct {
@@ -560,7 +625,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_pbft_v1_client_proto_msgTypes[4]
+	mi := &file_pbft_v1_client_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -572,7 +637,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[4]
+	mi := &file_pbft_v1_client_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -585,7 +650,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{4}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Group) GetHandle() uint32 {
@@ -642,7 +707,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_pbft_v1_client_proto_msgTypes[5]
+	mi := &file_pbft_v1_client_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -654,7 +719,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[5]
+	mi := &file_pbft_v1_client_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -667,7 +732,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{5}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Request) GetNumber() uint64 {
@@ -721,7 +786,7 @@ type OutcomeQuery struct {
 
 func (x *OutcomeQuery) Reset() {
 	*x = OutcomeQuery{}
-	mi := &file_pbft_v1_client_proto_msgTypes[6]
+	mi := &file_pbft_v1_client_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +798,7 @@ func (x *OutcomeQuery) String() string {
 func (*OutcomeQuery) ProtoMessage() {}
 
 func (x *OutcomeQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[6]
+	mi := &file_pbft_v1_client_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +811,7 @@ func (x *OutcomeQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeQuery.ProtoReflect.Descriptor instead.
 func (*OutcomeQuery) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{6}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *OutcomeQuery) GetHandle() uint32 {
@@ -777,19 +842,21 @@ type ReadQuery struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Session on this stream.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
-	// Chosen by the client, for the answer.
+	// Chosen by the client, for the answer. For vouchers it must be random.
 	Id uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
 	// The operation.
 	Op []byte `protobuf:"bytes,3,opt,name=op,proto3" json:"op,omitempty"`
 	// The digest of the result is enough.
-	Digest        bool `protobuf:"varint,4,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest bool `protobuf:"varint,4,opt,name=digest,proto3" json:"digest,omitempty"`
+	// Ask the replicas whose tickets the session has, too, and pass their vouchers on.
+	Vouched       bool `protobuf:"varint,5,opt,name=vouched,proto3" json:"vouched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadQuery) Reset() {
 	*x = ReadQuery{}
-	mi := &file_pbft_v1_client_proto_msgTypes[7]
+	mi := &file_pbft_v1_client_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +868,7 @@ func (x *ReadQuery) String() string {
 func (*ReadQuery) ProtoMessage() {}
 
 func (x *ReadQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[7]
+	mi := &file_pbft_v1_client_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +881,7 @@ func (x *ReadQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadQuery.ProtoReflect.Descriptor instead.
 func (*ReadQuery) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{7}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadQuery) GetHandle() uint32 {
@@ -845,6 +912,13 @@ func (x *ReadQuery) GetDigest() bool {
 	return false
 }
 
+func (x *ReadQuery) GetVouched() bool {
+	if x != nil {
+		return x.Vouched
+	}
+	return false
+}
+
 // SessionResponse is a frame with everything that was waiting at the replica.
 type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -857,14 +931,16 @@ type SessionResponse struct {
 	// Groups that were not admitted.
 	Refusals []*Refusal `protobuf:"bytes,4,rep,name=refusals,proto3" json:"refusals,omitempty"`
 	// Answers to reads.
-	Reads         []*ReadAnswer `protobuf:"bytes,5,rep,name=reads,proto3" json:"reads,omitempty"`
+	Reads []*ReadAnswer `protobuf:"bytes,5,rep,name=reads,proto3" json:"reads,omitempty"`
+	// Answers of other replicas, for sessions with tickets.
+	Vouchers      []*Voucher `protobuf:"bytes,6,rep,name=vouchers,proto3" json:"vouchers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionResponse) Reset() {
 	*x = SessionResponse{}
-	mi := &file_pbft_v1_client_proto_msgTypes[8]
+	mi := &file_pbft_v1_client_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +952,7 @@ func (x *SessionResponse) String() string {
 func (*SessionResponse) ProtoMessage() {}
 
 func (x *SessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[8]
+	mi := &file_pbft_v1_client_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +965,7 @@ func (x *SessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResponse.ProtoReflect.Descriptor instead.
 func (*SessionResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{8}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SessionResponse) GetInfo() *ServerInfo {
@@ -927,6 +1003,113 @@ func (x *SessionResponse) GetReads() []*ReadAnswer {
 	return nil
 }
 
+func (x *SessionResponse) GetVouchers() []*Voucher {
+	if x != nil {
+		return x.Vouchers
+	}
+	return nil
+}
+
+// Voucher counts as another replica's BlockReply or ReadAnswer, if its MAC is right.
+type Voucher struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Session on this stream.
+	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
+	// Index of the replica that vouches.
+	Replica uint32 `protobuf:"varint,2,opt,name=replica,proto3" json:"replica,omitempty"`
+	// Sequence number of the batch, 0 for a read.
+	N uint64 `protobuf:"varint,3,opt,name=n,proto3" json:"n,omitempty"`
+	// The id of the ReadQuery, 0 for a batch.
+	Read uint64 `protobuf:"varint,4,opt,name=read,proto3" json:"read,omitempty"`
+	// That replica's epoch.
+	Epoch uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Of the block or the result, 32 bytes.
+	Digest []byte `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`
+	// Under the key of that replica's ticket, 16 bytes.
+	Mac           []byte `protobuf:"bytes,7,opt,name=mac,proto3" json:"mac,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Voucher) Reset() {
+	*x = Voucher{}
+	mi := &file_pbft_v1_client_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Voucher) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Voucher) ProtoMessage() {}
+
+func (x *Voucher) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_client_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Voucher.ProtoReflect.Descriptor instead.
+func (*Voucher) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Voucher) GetHandle() uint32 {
+	if x != nil {
+		return x.Handle
+	}
+	return 0
+}
+
+func (x *Voucher) GetReplica() uint32 {
+	if x != nil {
+		return x.Replica
+	}
+	return 0
+}
+
+func (x *Voucher) GetN() uint64 {
+	if x != nil {
+		return x.N
+	}
+	return 0
+}
+
+func (x *Voucher) GetRead() uint64 {
+	if x != nil {
+		return x.Read
+	}
+	return 0
+}
+
+func (x *Voucher) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Voucher) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *Voucher) GetMac() []byte {
+	if x != nil {
+		return x.Mac
+	}
+	return nil
+}
+
 // ReadAnswer is this replica's answer to a ReadQuery.
 type ReadAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -948,7 +1131,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_pbft_v1_client_proto_msgTypes[9]
+	mi := &file_pbft_v1_client_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1143,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[9]
+	mi := &file_pbft_v1_client_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1156,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{9}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReadAnswer) GetHandle() uint32 {
@@ -1042,14 +1225,20 @@ type ServerInfo struct {
 	// Whether the replica takes part in ordering.
 	Normal bool `protobuf:"varint,10,opt,name=normal,proto3" json:"normal,omitempty"`
 	// Whether it answers reads without ordering, as far as the application can.
-	Reads         bool `protobuf:"varint,11,opt,name=reads,proto3" json:"reads,omitempty"`
+	Reads bool `protobuf:"varint,11,opt,name=reads,proto3" json:"reads,omitempty"`
+	// With this ticket, 16 bytes, another replica can ask this one for vouchers.
+	Ticket []byte `protobuf:"bytes,12,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// The secret key of those vouchers, 32 bytes.
+	VoucherKey []byte `protobuf:"bytes,13,opt,name=voucher_key,json=voucherKey,proto3" json:"voucher_key,omitempty"`
+	// Many clients are connected. Those with few requests in flight should use one stream.
+	ManyClients   bool `protobuf:"varint,14,opt,name=many_clients,json=manyClients,proto3" json:"many_clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_pbft_v1_client_proto_msgTypes[10]
+	mi := &file_pbft_v1_client_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1061,7 +1250,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[10]
+	mi := &file_pbft_v1_client_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1074,7 +1263,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{10}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ServerInfo) GetIndex() uint32 {
@@ -1154,6 +1343,27 @@ func (x *ServerInfo) GetReads() bool {
 	return false
 }
 
+func (x *ServerInfo) GetTicket() []byte {
+	if x != nil {
+		return x.Ticket
+	}
+	return nil
+}
+
+func (x *ServerInfo) GetVoucherKey() []byte {
+	if x != nil {
+		return x.VoucherKey
+	}
+	return nil
+}
+
+func (x *ServerInfo) GetManyClients() bool {
+	if x != nil {
+		return x.ManyClients
+	}
+	return false
+}
+
 // BlockReply has the outcomes of all requests of one session in one batch, or their
 // digest.
 type BlockReply struct {
@@ -1174,7 +1384,7 @@ type BlockReply struct {
 
 func (x *BlockReply) Reset() {
 	*x = BlockReply{}
-	mi := &file_pbft_v1_client_proto_msgTypes[11]
+	mi := &file_pbft_v1_client_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1186,7 +1396,7 @@ func (x *BlockReply) String() string {
 func (*BlockReply) ProtoMessage() {}
 
 func (x *BlockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[11]
+	mi := &file_pbft_v1_client_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1199,7 +1409,7 @@ func (x *BlockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockReply.ProtoReflect.Descriptor instead.
 func (*BlockReply) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{11}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *BlockReply) GetHandle() uint32 {
@@ -1259,7 +1469,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_pbft_v1_client_proto_msgTypes[12]
+	mi := &file_pbft_v1_client_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1271,7 +1481,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[12]
+	mi := &file_pbft_v1_client_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1284,7 +1494,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{12}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Result) GetN() uint64 {
@@ -1364,7 +1574,7 @@ type SingleReply struct {
 
 func (x *SingleReply) Reset() {
 	*x = SingleReply{}
-	mi := &file_pbft_v1_client_proto_msgTypes[13]
+	mi := &file_pbft_v1_client_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1376,7 +1586,7 @@ func (x *SingleReply) String() string {
 func (*SingleReply) ProtoMessage() {}
 
 func (x *SingleReply) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[13]
+	mi := &file_pbft_v1_client_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1389,7 +1599,7 @@ func (x *SingleReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SingleReply.ProtoReflect.Descriptor instead.
 func (*SingleReply) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{13}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SingleReply) GetHandle() uint32 {
@@ -1428,7 +1638,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_pbft_v1_client_proto_msgTypes[14]
+	mi := &file_pbft_v1_client_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1440,7 +1650,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[14]
+	mi := &file_pbft_v1_client_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1453,7 +1663,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{14}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Refusal) GetHandle() uint32 {
@@ -1509,7 +1719,7 @@ type GetClientInfoRequest struct {
 
 func (x *GetClientInfoRequest) Reset() {
 	*x = GetClientInfoRequest{}
-	mi := &file_pbft_v1_client_proto_msgTypes[15]
+	mi := &file_pbft_v1_client_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1731,7 @@ func (x *GetClientInfoRequest) String() string {
 func (*GetClientInfoRequest) ProtoMessage() {}
 
 func (x *GetClientInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[15]
+	mi := &file_pbft_v1_client_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1744,7 @@ func (x *GetClientInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClientInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetClientInfoRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{15}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetClientInfoRequest) GetClient() string {
@@ -1562,7 +1772,7 @@ type GetClientInfoResponse struct {
 
 func (x *GetClientInfoResponse) Reset() {
 	*x = GetClientInfoResponse{}
-	mi := &file_pbft_v1_client_proto_msgTypes[16]
+	mi := &file_pbft_v1_client_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1784,7 @@ func (x *GetClientInfoResponse) String() string {
 func (*GetClientInfoResponse) ProtoMessage() {}
 
 func (x *GetClientInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[16]
+	mi := &file_pbft_v1_client_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1797,7 @@ func (x *GetClientInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClientInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetClientInfoResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{16}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetClientInfoResponse) GetClient() string {
@@ -1633,7 +1843,7 @@ type GetOutcomeRequest struct {
 
 func (x *GetOutcomeRequest) Reset() {
 	*x = GetOutcomeRequest{}
-	mi := &file_pbft_v1_client_proto_msgTypes[17]
+	mi := &file_pbft_v1_client_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1645,7 +1855,7 @@ func (x *GetOutcomeRequest) String() string {
 func (*GetOutcomeRequest) ProtoMessage() {}
 
 func (x *GetOutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[17]
+	mi := &file_pbft_v1_client_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1658,7 +1868,7 @@ func (x *GetOutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutcomeRequest.ProtoReflect.Descriptor instead.
 func (*GetOutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{17}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetOutcomeRequest) GetClient() string {
@@ -1708,7 +1918,7 @@ type GetOutcomeResponse struct {
 
 func (x *GetOutcomeResponse) Reset() {
 	*x = GetOutcomeResponse{}
-	mi := &file_pbft_v1_client_proto_msgTypes[18]
+	mi := &file_pbft_v1_client_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1930,7 @@ func (x *GetOutcomeResponse) String() string {
 func (*GetOutcomeResponse) ProtoMessage() {}
 
 func (x *GetOutcomeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_client_proto_msgTypes[18]
+	mi := &file_pbft_v1_client_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +1943,7 @@ func (x *GetOutcomeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutcomeResponse.ProtoReflect.Descriptor instead.
 func (*GetOutcomeResponse) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_client_proto_rawDescGZIP(), []int{18}
+	return file_pbft_v1_client_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetOutcomeResponse) GetClient() string {
@@ -1823,13 +2033,17 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x06groups\x18\x02 \x03(\v2\x0e.pbft.v1.GroupR\x06groups\x121\n" +
 	"\boutcomes\x18\x03 \x03(\v2\x15.pbft.v1.OutcomeQueryR\boutcomes\x12\x16\n" +
 	"\x06closes\x18\x04 \x03(\rR\x06closes\x12(\n" +
-	"\x05reads\x18\x05 \x03(\v2\x12.pbft.v1.ReadQueryR\x05reads\"\x96\x01\n" +
+	"\x05reads\x18\x05 \x03(\v2\x12.pbft.v1.ReadQueryR\x05reads\"\xc1\x01\n" +
 	"\x04Open\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x06R\asession\x12&\n" +
 	"\x04form\x18\x04 \x01(\x0e2\x12.pbft.v1.ReplyFormR\x04form\x12\x1c\n" +
-	"\tsignature\x18\x05 \x01(\fR\tsignature\"\x97\x01\n" +
+	"\tsignature\x18\x05 \x01(\fR\tsignature\x12)\n" +
+	"\atickets\x18\x06 \x03(\v2\x0f.pbft.v1.TicketR\atickets\":\n" +
+	"\x06Ticket\x12\x18\n" +
+	"\areplica\x18\x01 \x01(\rR\areplica\x12\x16\n" +
+	"\x06ticket\x18\x02 \x01(\fR\x06ticket\"\x97\x01\n" +
 	"\x05Group\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12,\n" +
 	"\brequests\x18\x02 \x03(\v2\x10.pbft.v1.RequestR\brequests\x12\x1c\n" +
@@ -1847,18 +2061,28 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\fOutcomeQuery\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
-	"\asession\x18\x03 \x01(\x06R\asession\"[\n" +
+	"\asession\x18\x03 \x01(\x06R\asession\"u\n" +
 	"\tReadQuery\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x0e\n" +
 	"\x02op\x18\x03 \x01(\fR\x02op\x12\x16\n" +
-	"\x06digest\x18\x04 \x01(\bR\x06digest\"\xf0\x01\n" +
+	"\x06digest\x18\x04 \x01(\bR\x06digest\x12\x18\n" +
+	"\avouched\x18\x05 \x01(\bR\avouched\"\x9e\x02\n" +
 	"\x0fSessionResponse\x12'\n" +
 	"\x04info\x18\x01 \x01(\v2\x13.pbft.v1.ServerInfoR\x04info\x12+\n" +
 	"\x06blocks\x18\x02 \x03(\v2\x13.pbft.v1.BlockReplyR\x06blocks\x12.\n" +
 	"\asingles\x18\x03 \x03(\v2\x14.pbft.v1.SingleReplyR\asingles\x12,\n" +
 	"\brefusals\x18\x04 \x03(\v2\x10.pbft.v1.RefusalR\brefusals\x12)\n" +
-	"\x05reads\x18\x05 \x03(\v2\x13.pbft.v1.ReadAnswerR\x05reads\"\x90\x01\n" +
+	"\x05reads\x18\x05 \x03(\v2\x13.pbft.v1.ReadAnswerR\x05reads\x12,\n" +
+	"\bvouchers\x18\x06 \x03(\v2\x10.pbft.v1.VoucherR\bvouchers\"\x9d\x01\n" +
+	"\aVoucher\x12\x16\n" +
+	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x18\n" +
+	"\areplica\x18\x02 \x01(\rR\areplica\x12\f\n" +
+	"\x01n\x18\x03 \x01(\x04R\x01n\x12\x12\n" +
+	"\x04read\x18\x04 \x01(\x04R\x04read\x12\x14\n" +
+	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12\x16\n" +
+	"\x06digest\x18\x06 \x01(\fR\x06digest\x12\x10\n" +
+	"\x03mac\x18\a \x01(\fR\x03mac\"\x90\x01\n" +
 	"\n" +
 	"ReadAnswer\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x0e\n" +
@@ -1866,7 +2090,7 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\fR\x06digest\x12\x16\n" +
 	"\x06result\x18\x05 \x01(\fR\x06result\x12\x14\n" +
-	"\x05order\x18\x06 \x01(\bR\x05order\"\xcf\x02\n" +
+	"\x05order\x18\x06 \x01(\bR\x05order\"\xab\x03\n" +
 	"\n" +
 	"ServerInfo\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1a\n" +
@@ -1881,7 +2105,11 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x13max_operation_bytes\x18\t \x01(\rR\x11maxOperationBytes\x12\x16\n" +
 	"\x06normal\x18\n" +
 	" \x01(\bR\x06normal\x12\x14\n" +
-	"\x05reads\x18\v \x01(\bR\x05reads\"\x89\x01\n" +
+	"\x05reads\x18\v \x01(\bR\x05reads\x12\x16\n" +
+	"\x06ticket\x18\f \x01(\fR\x06ticket\x12\x1f\n" +
+	"\vvoucher_key\x18\r \x01(\fR\n" +
+	"voucherKey\x12!\n" +
+	"\fmany_clients\x18\x0e \x01(\bR\vmanyClients\"\x89\x01\n" +
 	"\n" +
 	"BlockReply\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\f\n" +
@@ -1959,7 +2187,7 @@ func file_pbft_v1_client_proto_rawDescGZIP() []byte {
 }
 
 var file_pbft_v1_client_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pbft_v1_client_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_pbft_v1_client_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_pbft_v1_client_proto_goTypes = []any{
 	(ReplyForm)(0),                // 0: pbft.v1.ReplyForm
 	(RefusalReason)(0),            // 1: pbft.v1.RefusalReason
@@ -1967,62 +2195,66 @@ var file_pbft_v1_client_proto_goTypes = []any{
 	(*SubmitResponse)(nil),        // 3: pbft.v1.SubmitResponse
 	(*SessionRequest)(nil),        // 4: pbft.v1.SessionRequest
 	(*Open)(nil),                  // 5: pbft.v1.Open
-	(*Group)(nil),                 // 6: pbft.v1.Group
-	(*Request)(nil),               // 7: pbft.v1.Request
-	(*OutcomeQuery)(nil),          // 8: pbft.v1.OutcomeQuery
-	(*ReadQuery)(nil),             // 9: pbft.v1.ReadQuery
-	(*SessionResponse)(nil),       // 10: pbft.v1.SessionResponse
-	(*ReadAnswer)(nil),            // 11: pbft.v1.ReadAnswer
-	(*ServerInfo)(nil),            // 12: pbft.v1.ServerInfo
-	(*BlockReply)(nil),            // 13: pbft.v1.BlockReply
-	(*Result)(nil),                // 14: pbft.v1.Result
-	(*SingleReply)(nil),           // 15: pbft.v1.SingleReply
-	(*Refusal)(nil),               // 16: pbft.v1.Refusal
-	(*GetClientInfoRequest)(nil),  // 17: pbft.v1.GetClientInfoRequest
-	(*GetClientInfoResponse)(nil), // 18: pbft.v1.GetClientInfoResponse
-	(*GetOutcomeRequest)(nil),     // 19: pbft.v1.GetOutcomeRequest
-	(*GetOutcomeResponse)(nil),    // 20: pbft.v1.GetOutcomeResponse
-	(RequestKind)(0),              // 21: pbft.v1.RequestKind
-	(ReplyStatus)(0),              // 22: pbft.v1.ReplyStatus
-	(*Tombstone)(nil),             // 23: pbft.v1.Tombstone
-	(*Reply)(nil),                 // 24: pbft.v1.Reply
+	(*Ticket)(nil),                // 6: pbft.v1.Ticket
+	(*Group)(nil),                 // 7: pbft.v1.Group
+	(*Request)(nil),               // 8: pbft.v1.Request
+	(*OutcomeQuery)(nil),          // 9: pbft.v1.OutcomeQuery
+	(*ReadQuery)(nil),             // 10: pbft.v1.ReadQuery
+	(*SessionResponse)(nil),       // 11: pbft.v1.SessionResponse
+	(*Voucher)(nil),               // 12: pbft.v1.Voucher
+	(*ReadAnswer)(nil),            // 13: pbft.v1.ReadAnswer
+	(*ServerInfo)(nil),            // 14: pbft.v1.ServerInfo
+	(*BlockReply)(nil),            // 15: pbft.v1.BlockReply
+	(*Result)(nil),                // 16: pbft.v1.Result
+	(*SingleReply)(nil),           // 17: pbft.v1.SingleReply
+	(*Refusal)(nil),               // 18: pbft.v1.Refusal
+	(*GetClientInfoRequest)(nil),  // 19: pbft.v1.GetClientInfoRequest
+	(*GetClientInfoResponse)(nil), // 20: pbft.v1.GetClientInfoResponse
+	(*GetOutcomeRequest)(nil),     // 21: pbft.v1.GetOutcomeRequest
+	(*GetOutcomeResponse)(nil),    // 22: pbft.v1.GetOutcomeResponse
+	(RequestKind)(0),              // 23: pbft.v1.RequestKind
+	(ReplyStatus)(0),              // 24: pbft.v1.ReplyStatus
+	(*Tombstone)(nil),             // 25: pbft.v1.Tombstone
+	(*Reply)(nil),                 // 26: pbft.v1.Reply
 }
 var file_pbft_v1_client_proto_depIdxs = []int32{
-	21, // 0: pbft.v1.SubmitRequest.kind:type_name -> pbft.v1.RequestKind
-	22, // 1: pbft.v1.SubmitResponse.status:type_name -> pbft.v1.ReplyStatus
-	23, // 2: pbft.v1.SubmitResponse.tombstone:type_name -> pbft.v1.Tombstone
+	23, // 0: pbft.v1.SubmitRequest.kind:type_name -> pbft.v1.RequestKind
+	24, // 1: pbft.v1.SubmitResponse.status:type_name -> pbft.v1.ReplyStatus
+	25, // 2: pbft.v1.SubmitResponse.tombstone:type_name -> pbft.v1.Tombstone
 	5,  // 3: pbft.v1.SessionRequest.opens:type_name -> pbft.v1.Open
-	6,  // 4: pbft.v1.SessionRequest.groups:type_name -> pbft.v1.Group
-	8,  // 5: pbft.v1.SessionRequest.outcomes:type_name -> pbft.v1.OutcomeQuery
-	9,  // 6: pbft.v1.SessionRequest.reads:type_name -> pbft.v1.ReadQuery
+	7,  // 4: pbft.v1.SessionRequest.groups:type_name -> pbft.v1.Group
+	9,  // 5: pbft.v1.SessionRequest.outcomes:type_name -> pbft.v1.OutcomeQuery
+	10, // 6: pbft.v1.SessionRequest.reads:type_name -> pbft.v1.ReadQuery
 	0,  // 7: pbft.v1.Open.form:type_name -> pbft.v1.ReplyForm
-	7,  // 8: pbft.v1.Group.requests:type_name -> pbft.v1.Request
-	21, // 9: pbft.v1.Request.kind:type_name -> pbft.v1.RequestKind
-	12, // 10: pbft.v1.SessionResponse.info:type_name -> pbft.v1.ServerInfo
-	13, // 11: pbft.v1.SessionResponse.blocks:type_name -> pbft.v1.BlockReply
-	15, // 12: pbft.v1.SessionResponse.singles:type_name -> pbft.v1.SingleReply
-	16, // 13: pbft.v1.SessionResponse.refusals:type_name -> pbft.v1.Refusal
-	11, // 14: pbft.v1.SessionResponse.reads:type_name -> pbft.v1.ReadAnswer
-	14, // 15: pbft.v1.BlockReply.results:type_name -> pbft.v1.Result
-	22, // 16: pbft.v1.Result.status:type_name -> pbft.v1.ReplyStatus
-	23, // 17: pbft.v1.Result.tombstone:type_name -> pbft.v1.Tombstone
-	24, // 18: pbft.v1.SingleReply.reply:type_name -> pbft.v1.Reply
-	1,  // 19: pbft.v1.Refusal.reason:type_name -> pbft.v1.RefusalReason
-	22, // 20: pbft.v1.GetOutcomeResponse.status:type_name -> pbft.v1.ReplyStatus
-	23, // 21: pbft.v1.GetOutcomeResponse.tombstone:type_name -> pbft.v1.Tombstone
-	2,  // 22: pbft.v1.ClientService.Submit:input_type -> pbft.v1.SubmitRequest
-	4,  // 23: pbft.v1.ClientService.Session:input_type -> pbft.v1.SessionRequest
-	17, // 24: pbft.v1.ClientService.GetClientInfo:input_type -> pbft.v1.GetClientInfoRequest
-	19, // 25: pbft.v1.ClientService.GetOutcome:input_type -> pbft.v1.GetOutcomeRequest
-	3,  // 26: pbft.v1.ClientService.Submit:output_type -> pbft.v1.SubmitResponse
-	10, // 27: pbft.v1.ClientService.Session:output_type -> pbft.v1.SessionResponse
-	18, // 28: pbft.v1.ClientService.GetClientInfo:output_type -> pbft.v1.GetClientInfoResponse
-	20, // 29: pbft.v1.ClientService.GetOutcome:output_type -> pbft.v1.GetOutcomeResponse
-	26, // [26:30] is the sub-list for method output_type
-	22, // [22:26] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	6,  // 8: pbft.v1.Open.tickets:type_name -> pbft.v1.Ticket
+	8,  // 9: pbft.v1.Group.requests:type_name -> pbft.v1.Request
+	23, // 10: pbft.v1.Request.kind:type_name -> pbft.v1.RequestKind
+	14, // 11: pbft.v1.SessionResponse.info:type_name -> pbft.v1.ServerInfo
+	15, // 12: pbft.v1.SessionResponse.blocks:type_name -> pbft.v1.BlockReply
+	17, // 13: pbft.v1.SessionResponse.singles:type_name -> pbft.v1.SingleReply
+	18, // 14: pbft.v1.SessionResponse.refusals:type_name -> pbft.v1.Refusal
+	13, // 15: pbft.v1.SessionResponse.reads:type_name -> pbft.v1.ReadAnswer
+	12, // 16: pbft.v1.SessionResponse.vouchers:type_name -> pbft.v1.Voucher
+	16, // 17: pbft.v1.BlockReply.results:type_name -> pbft.v1.Result
+	24, // 18: pbft.v1.Result.status:type_name -> pbft.v1.ReplyStatus
+	25, // 19: pbft.v1.Result.tombstone:type_name -> pbft.v1.Tombstone
+	26, // 20: pbft.v1.SingleReply.reply:type_name -> pbft.v1.Reply
+	1,  // 21: pbft.v1.Refusal.reason:type_name -> pbft.v1.RefusalReason
+	24, // 22: pbft.v1.GetOutcomeResponse.status:type_name -> pbft.v1.ReplyStatus
+	25, // 23: pbft.v1.GetOutcomeResponse.tombstone:type_name -> pbft.v1.Tombstone
+	2,  // 24: pbft.v1.ClientService.Submit:input_type -> pbft.v1.SubmitRequest
+	4,  // 25: pbft.v1.ClientService.Session:input_type -> pbft.v1.SessionRequest
+	19, // 26: pbft.v1.ClientService.GetClientInfo:input_type -> pbft.v1.GetClientInfoRequest
+	21, // 27: pbft.v1.ClientService.GetOutcome:input_type -> pbft.v1.GetOutcomeRequest
+	3,  // 28: pbft.v1.ClientService.Submit:output_type -> pbft.v1.SubmitResponse
+	11, // 29: pbft.v1.ClientService.Session:output_type -> pbft.v1.SessionResponse
+	20, // 30: pbft.v1.ClientService.GetClientInfo:output_type -> pbft.v1.GetClientInfoResponse
+	22, // 31: pbft.v1.ClientService.GetOutcome:output_type -> pbft.v1.GetOutcomeResponse
+	28, // [28:32] is the sub-list for method output_type
+	24, // [24:28] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_client_proto_init() }
@@ -2032,8 +2264,8 @@ func file_pbft_v1_client_proto_init() {
 	}
 	file_pbft_v1_types_proto_init()
 	file_pbft_v1_client_proto_msgTypes[0].OneofWrappers = []any{}
-	file_pbft_v1_client_proto_msgTypes[5].OneofWrappers = []any{}
-	file_pbft_v1_client_proto_msgTypes[12].OneofWrappers = []any{
+	file_pbft_v1_client_proto_msgTypes[6].OneofWrappers = []any{}
+	file_pbft_v1_client_proto_msgTypes[14].OneofWrappers = []any{
 		(*Result_Result)(nil),
 		(*Result_Tombstone)(nil),
 	}
@@ -2043,7 +2275,7 @@ func file_pbft_v1_client_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_client_proto_rawDesc), len(file_pbft_v1_client_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

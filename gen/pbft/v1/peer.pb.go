@@ -416,7 +416,9 @@ type Hello struct {
 	Values []*ConfigValue `protobuf:"bytes,7,rep,name=values,proto3" json:"values,omitempty"`
 	// Proof that the sender's epoch began, in canonical bytes. Without it the epoch began with the
 	// configuration.
-	EpochStart    []byte `protobuf:"bytes,8,opt,name=epoch_start,json=epochStart,proto3" json:"epoch_start,omitempty"`
+	EpochStart []byte `protobuf:"bytes,8,opt,name=epoch_start,json=epochStart,proto3" json:"epoch_start,omitempty"`
+	// The sender understands Subscribe, PeerRead and PeerVoucher.
+	Vouches       bool `protobuf:"varint,9,opt,name=vouches,proto3" json:"vouches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -507,6 +509,13 @@ func (x *Hello) GetEpochStart() []byte {
 	return nil
 }
 
+func (x *Hello) GetVouches() bool {
+	if x != nil {
+		return x.Vouches
+	}
+	return false
+}
+
 // ConfigValue is a setting that all replicas must agree on.
 type ConfigValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -594,8 +603,9 @@ type PeerMessage struct {
 	//	*PeerMessage_Piece
 	//	*PeerMessage_Ping
 	//	*PeerMessage_Pong
-	//	*PeerMessage_FetchReadPoint
-	//	*PeerMessage_ReadPoint
+	//	*PeerMessage_Subscribe
+	//	*PeerMessage_Read
+	//	*PeerMessage_Voucher
 	Message       isPeerMessage_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -863,19 +873,28 @@ func (x *PeerMessage) GetPong() *Pong {
 	return nil
 }
 
-func (x *PeerMessage) GetFetchReadPoint() *FetchReadPoint {
+func (x *PeerMessage) GetSubscribe() *Subscribe {
 	if x != nil {
-		if x, ok := x.Message.(*PeerMessage_FetchReadPoint); ok {
-			return x.FetchReadPoint
+		if x, ok := x.Message.(*PeerMessage_Subscribe); ok {
+			return x.Subscribe
 		}
 	}
 	return nil
 }
 
-func (x *PeerMessage) GetReadPoint() *ReadPoint {
+func (x *PeerMessage) GetRead() *PeerRead {
 	if x != nil {
-		if x, ok := x.Message.(*PeerMessage_ReadPoint); ok {
-			return x.ReadPoint
+		if x, ok := x.Message.(*PeerMessage_Read); ok {
+			return x.Read
+		}
+	}
+	return nil
+}
+
+func (x *PeerMessage) GetVoucher() *PeerVoucher {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_Voucher); ok {
+			return x.Voucher
 		}
 	}
 	return nil
@@ -1010,14 +1029,19 @@ type PeerMessage_Pong struct {
 	Pong *Pong `protobuf:"bytes,25,opt,name=pong,proto3,oneof"`
 }
 
-type PeerMessage_FetchReadPoint struct {
-	// Asks from which state a read would be answered.
-	FetchReadPoint *FetchReadPoint `protobuf:"bytes,26,opt,name=fetch_read_point,json=fetchReadPoint,proto3,oneof"`
+type PeerMessage_Subscribe struct {
+	// Asks for vouchers for the replies to a session.
+	Subscribe *Subscribe `protobuf:"bytes,26,opt,name=subscribe,proto3,oneof"`
 }
 
-type PeerMessage_ReadPoint struct {
-	// Says from which state a read would be answered.
-	ReadPoint *ReadPoint `protobuf:"bytes,27,opt,name=read_point,json=readPoint,proto3,oneof"`
+type PeerMessage_Read struct {
+	// Asks for a voucher for a read.
+	Read *PeerRead `protobuf:"bytes,27,opt,name=read,proto3,oneof"`
+}
+
+type PeerMessage_Voucher struct {
+	// Vouches for an answer.
+	Voucher *PeerVoucher `protobuf:"bytes,28,opt,name=voucher,proto3,oneof"`
 }
 
 func (*PeerMessage_PrePrepare) isPeerMessage_Message() {}
@@ -1070,9 +1094,11 @@ func (*PeerMessage_Ping) isPeerMessage_Message() {}
 
 func (*PeerMessage_Pong) isPeerMessage_Message() {}
 
-func (*PeerMessage_FetchReadPoint) isPeerMessage_Message() {}
+func (*PeerMessage_Subscribe) isPeerMessage_Message() {}
 
-func (*PeerMessage_ReadPoint) isPeerMessage_Message() {}
+func (*PeerMessage_Read) isPeerMessage_Message() {}
+
+func (*PeerMessage_Voucher) isPeerMessage_Message() {}
 
 // Status reports the sender's progress, so that the peer can send what it lacks.
 type Status struct {
@@ -1760,29 +1786,35 @@ func (x *FetchReply) GetSession() uint64 {
 	return 0
 }
 
-// FetchReadPoint asks from which state the receiver would answer a read that arrives now.
-type FetchReadPoint struct {
+// Subscribe asks for a PeerVoucher for each block of a session, as long as the link lasts.
+type Subscribe struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// For the answer.
-	Round         uint64 `protobuf:"varint,1,opt,name=round,proto3" json:"round,omitempty"`
+	// Chosen by the sender.
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Client id.
+	Client string `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	// Its session.
+	Session uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
+	// The ticket that the client has of the receiver, 16 bytes. Zeros end the subscription.
+	Ticket        []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *FetchReadPoint) Reset() {
-	*x = FetchReadPoint{}
+func (x *Subscribe) Reset() {
+	*x = Subscribe{}
 	mi := &file_pbft_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *FetchReadPoint) String() string {
+func (x *Subscribe) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*FetchReadPoint) ProtoMessage() {}
+func (*Subscribe) ProtoMessage() {}
 
-func (x *FetchReadPoint) ProtoReflect() protoreflect.Message {
+func (x *Subscribe) ProtoReflect() protoreflect.Message {
 	mi := &file_pbft_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1794,45 +1826,68 @@ func (x *FetchReadPoint) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use FetchReadPoint.ProtoReflect.Descriptor instead.
-func (*FetchReadPoint) Descriptor() ([]byte, []int) {
+// Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
+func (*Subscribe) Descriptor() ([]byte, []int) {
 	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
-func (x *FetchReadPoint) GetRound() uint64 {
+func (x *Subscribe) GetId() uint64 {
 	if x != nil {
-		return x.Round
+		return x.Id
 	}
 	return 0
 }
 
-// ReadPoint answers a FetchReadPoint.
-type ReadPoint struct {
+func (x *Subscribe) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *Subscribe) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *Subscribe) GetTicket() []byte {
+	if x != nil {
+		return x.Ticket
+	}
+	return nil
+}
+
+// PeerRead asks for a PeerVoucher for the result of an operation that changes nothing.
+type PeerRead struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of the question.
-	Round uint64 `protobuf:"varint,1,opt,name=round,proto3" json:"round,omitempty"`
-	// The last batch that the state must have.
-	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
-	// Whether the sender may answer reads.
-	Ok            bool `protobuf:"varint,3,opt,name=ok,proto3" json:"ok,omitempty"`
+	// Chosen by the sender.
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The id of the client's ReadQuery.
+	Nonce uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The operation, at most 4 KiB.
+	Op []byte `protobuf:"bytes,3,opt,name=op,proto3" json:"op,omitempty"`
+	// The ticket that the client has of the receiver, 16 bytes. Zeros: no MAC is needed.
+	Ticket        []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *ReadPoint) Reset() {
-	*x = ReadPoint{}
+func (x *PeerRead) Reset() {
+	*x = PeerRead{}
 	mi := &file_pbft_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *ReadPoint) String() string {
+func (x *PeerRead) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*ReadPoint) ProtoMessage() {}
+func (*PeerRead) ProtoMessage() {}
 
-func (x *ReadPoint) ProtoReflect() protoreflect.Message {
+func (x *PeerRead) ProtoReflect() protoreflect.Message {
 	mi := &file_pbft_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1844,30 +1899,119 @@ func (x *ReadPoint) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use ReadPoint.ProtoReflect.Descriptor instead.
-func (*ReadPoint) Descriptor() ([]byte, []int) {
+// Deprecated: Use PeerRead.ProtoReflect.Descriptor instead.
+func (*PeerRead) Descriptor() ([]byte, []int) {
 	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
-func (x *ReadPoint) GetRound() uint64 {
+func (x *PeerRead) GetId() uint64 {
 	if x != nil {
-		return x.Round
+		return x.Id
 	}
 	return 0
 }
 
-func (x *ReadPoint) GetN() uint64 {
+func (x *PeerRead) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *PeerRead) GetOp() []byte {
+	if x != nil {
+		return x.Op
+	}
+	return nil
+}
+
+func (x *PeerRead) GetTicket() []byte {
+	if x != nil {
+		return x.Ticket
+	}
+	return nil
+}
+
+// PeerVoucher is its sender's answer to a client of the receiver.
+type PeerVoucher struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Of the Subscribe or the PeerRead.
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Sequence number of the batch, 0 for a read.
+	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
+	// The sender's epoch.
+	Epoch uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Of the block or the result, 32 bytes. Zeros: the read has to be ordered.
+	Digest []byte `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
+	// For the client, 16 bytes.
+	Mac           []byte `protobuf:"bytes,5,opt,name=mac,proto3" json:"mac,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerVoucher) Reset() {
+	*x = PeerVoucher{}
+	mi := &file_pbft_v1_peer_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerVoucher) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerVoucher) ProtoMessage() {}
+
+func (x *PeerVoucher) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_peer_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerVoucher.ProtoReflect.Descriptor instead.
+func (*PeerVoucher) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *PeerVoucher) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *PeerVoucher) GetN() uint64 {
 	if x != nil {
 		return x.N
 	}
 	return 0
 }
 
-func (x *ReadPoint) GetOk() bool {
+func (x *PeerVoucher) GetEpoch() uint64 {
 	if x != nil {
-		return x.Ok
+		return x.Epoch
 	}
-	return false
+	return 0
+}
+
+func (x *PeerVoucher) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *PeerVoucher) GetMac() []byte {
+	if x != nil {
+		return x.Mac
+	}
+	return nil
 }
 
 // FetchManifest asks for the components of a certified state.
@@ -1883,7 +2027,7 @@ type FetchManifest struct {
 
 func (x *FetchManifest) Reset() {
 	*x = FetchManifest{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[20]
+	mi := &file_pbft_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1895,7 +2039,7 @@ func (x *FetchManifest) String() string {
 func (*FetchManifest) ProtoMessage() {}
 
 func (x *FetchManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[20]
+	mi := &file_pbft_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1908,7 +2052,7 @@ func (x *FetchManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchManifest.ProtoReflect.Descriptor instead.
 func (*FetchManifest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FetchManifest) GetN() uint64 {
@@ -1956,7 +2100,7 @@ type Manifest struct {
 
 func (x *Manifest) Reset() {
 	*x = Manifest{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[21]
+	mi := &file_pbft_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1968,7 +2112,7 @@ func (x *Manifest) String() string {
 func (*Manifest) ProtoMessage() {}
 
 func (x *Manifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[21]
+	mi := &file_pbft_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2125,7 @@ func (x *Manifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Manifest.ProtoReflect.Descriptor instead.
 func (*Manifest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Manifest) GetEpoch() uint64 {
@@ -2075,7 +2219,7 @@ type FetchNodes struct {
 
 func (x *FetchNodes) Reset() {
 	*x = FetchNodes{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[22]
+	mi := &file_pbft_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2087,7 +2231,7 @@ func (x *FetchNodes) String() string {
 func (*FetchNodes) ProtoMessage() {}
 
 func (x *FetchNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[22]
+	mi := &file_pbft_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2100,7 +2244,7 @@ func (x *FetchNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodes.ProtoReflect.Descriptor instead.
 func (*FetchNodes) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FetchNodes) GetN() uint64 {
@@ -2162,7 +2306,7 @@ type Nodes struct {
 
 func (x *Nodes) Reset() {
 	*x = Nodes{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[23]
+	mi := &file_pbft_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2174,7 +2318,7 @@ func (x *Nodes) String() string {
 func (*Nodes) ProtoMessage() {}
 
 func (x *Nodes) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[23]
+	mi := &file_pbft_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2187,7 +2331,7 @@ func (x *Nodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nodes.ProtoReflect.Descriptor instead.
 func (*Nodes) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Nodes) GetN() uint64 {
@@ -2261,7 +2405,7 @@ type FetchPieces struct {
 
 func (x *FetchPieces) Reset() {
 	*x = FetchPieces{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[24]
+	mi := &file_pbft_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +2417,7 @@ func (x *FetchPieces) String() string {
 func (*FetchPieces) ProtoMessage() {}
 
 func (x *FetchPieces) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[24]
+	mi := &file_pbft_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +2430,7 @@ func (x *FetchPieces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchPieces.ProtoReflect.Descriptor instead.
 func (*FetchPieces) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FetchPieces) GetN() uint64 {
@@ -2354,7 +2498,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[25]
+	mi := &file_pbft_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +2510,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[25]
+	mi := &file_pbft_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +2523,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Piece) GetN() uint64 {
@@ -2442,7 +2586,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[26]
+	mi := &file_pbft_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2454,7 +2598,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[26]
+	mi := &file_pbft_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2467,7 +2611,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Ping) GetNonce() uint64 {
@@ -2488,7 +2632,7 @@ type Pong struct {
 
 func (x *Pong) Reset() {
 	*x = Pong{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[27]
+	mi := &file_pbft_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2500,7 +2644,7 @@ func (x *Pong) String() string {
 func (*Pong) ProtoMessage() {}
 
 func (x *Pong) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[27]
+	mi := &file_pbft_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2513,7 +2657,7 @@ func (x *Pong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pong.ProtoReflect.Descriptor instead.
 func (*Pong) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Pong) GetNonce() uint64 {
@@ -2539,7 +2683,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\tPeerFrame\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12$\n" +
 	"\x05hello\x18\x02 \x01(\v2\x0e.pbft.v1.HelloR\x05hello\x120\n" +
-	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\"\xfc\x01\n" +
+	"\bmessages\x18\x03 \x03(\v2\x14.pbft.v1.PeerMessageR\bmessages\"\x96\x02\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -2550,10 +2694,11 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\rconfig_digest\x18\x06 \x01(\fR\fconfigDigest\x12,\n" +
 	"\x06values\x18\a \x03(\v2\x14.pbft.v1.ConfigValueR\x06values\x12\x1f\n" +
 	"\vepoch_start\x18\b \x01(\fR\n" +
-	"epochStart\"7\n" +
+	"epochStart\x12\x18\n" +
+	"\avouches\x18\t \x01(\bR\avouches\"7\n" +
 	"\vConfigValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\x91\v\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xa6\v\n" +
 	"\vPeerMessage\x126\n" +
 	"\vpre_prepare\x18\x01 \x01(\v2\x13.pbft.v1.PrePrepareH\x00R\n" +
 	"prePrepare\x12,\n" +
@@ -2587,10 +2732,10 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\ffetch_pieces\x18\x16 \x01(\v2\x14.pbft.v1.FetchPiecesH\x00R\vfetchPieces\x12&\n" +
 	"\x05piece\x18\x17 \x01(\v2\x0e.pbft.v1.PieceH\x00R\x05piece\x12#\n" +
 	"\x04ping\x18\x18 \x01(\v2\r.pbft.v1.PingH\x00R\x04ping\x12#\n" +
-	"\x04pong\x18\x19 \x01(\v2\r.pbft.v1.PongH\x00R\x04pong\x12C\n" +
-	"\x10fetch_read_point\x18\x1a \x01(\v2\x17.pbft.v1.FetchReadPointH\x00R\x0efetchReadPoint\x123\n" +
-	"\n" +
-	"read_point\x18\x1b \x01(\v2\x12.pbft.v1.ReadPointH\x00R\treadPointB\t\n" +
+	"\x04pong\x18\x19 \x01(\v2\r.pbft.v1.PongH\x00R\x04pong\x122\n" +
+	"\tsubscribe\x18\x1a \x01(\v2\x12.pbft.v1.SubscribeH\x00R\tsubscribe\x12'\n" +
+	"\x04read\x18\x1b \x01(\v2\x11.pbft.v1.PeerReadH\x00R\x04read\x120\n" +
+	"\avoucher\x18\x1c \x01(\v2\x14.pbft.v1.PeerVoucherH\x00R\avoucherB\t\n" +
 	"\amessage\"\xc6\x04\n" +
 	"\x06Status\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12.\n" +
@@ -2640,13 +2785,23 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"FetchReply\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
-	"\asession\x18\x03 \x01(\x06R\asession\"&\n" +
-	"\x0eFetchReadPoint\x12\x14\n" +
-	"\x05round\x18\x01 \x01(\x04R\x05round\"?\n" +
-	"\tReadPoint\x12\x14\n" +
-	"\x05round\x18\x01 \x01(\x04R\x05round\x12\f\n" +
-	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x0e\n" +
-	"\x02ok\x18\x03 \x01(\bR\x02ok\"5\n" +
+	"\asession\x18\x03 \x01(\x06R\asession\"e\n" +
+	"\tSubscribe\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
+	"\x06client\x18\x02 \x01(\tR\x06client\x12\x18\n" +
+	"\asession\x18\x03 \x01(\x06R\asession\x12\x16\n" +
+	"\x06ticket\x18\x04 \x01(\fR\x06ticket\"X\n" +
+	"\bPeerRead\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
+	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x12\x0e\n" +
+	"\x02op\x18\x03 \x01(\fR\x02op\x12\x16\n" +
+	"\x06ticket\x18\x04 \x01(\fR\x06ticket\"k\n" +
+	"\vPeerVoucher\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\f\n" +
+	"\x01n\x18\x02 \x01(\x04R\x01n\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x16\n" +
+	"\x06digest\x18\x04 \x01(\fR\x06digest\x12\x10\n" +
+	"\x03mac\x18\x05 \x01(\fR\x03mac\"5\n" +
 	"\rFetchManifest\x12\f\n" +
 	"\x01n\x18\x01 \x01(\x04R\x01n\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\"\xc9\x02\n" +
@@ -2729,7 +2884,7 @@ func file_pbft_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_pbft_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pbft_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_pbft_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_pbft_v1_peer_proto_goTypes = []any{
 	(ReplicaStatus)(0),       // 0: pbft.v1.ReplicaStatus
 	(Component)(0),           // 1: pbft.v1.Component
@@ -2751,27 +2906,28 @@ var file_pbft_v1_peer_proto_goTypes = []any{
 	(*CommittedEntry)(nil),   // 17: pbft.v1.CommittedEntry
 	(*FetchCertificate)(nil), // 18: pbft.v1.FetchCertificate
 	(*FetchReply)(nil),       // 19: pbft.v1.FetchReply
-	(*FetchReadPoint)(nil),   // 20: pbft.v1.FetchReadPoint
-	(*ReadPoint)(nil),        // 21: pbft.v1.ReadPoint
-	(*FetchManifest)(nil),    // 22: pbft.v1.FetchManifest
-	(*Manifest)(nil),         // 23: pbft.v1.Manifest
-	(*FetchNodes)(nil),       // 24: pbft.v1.FetchNodes
-	(*Nodes)(nil),            // 25: pbft.v1.Nodes
-	(*FetchPieces)(nil),      // 26: pbft.v1.FetchPieces
-	(*Piece)(nil),            // 27: pbft.v1.Piece
-	(*Ping)(nil),             // 28: pbft.v1.Ping
-	(*Pong)(nil),             // 29: pbft.v1.Pong
-	(*PrePrepare)(nil),       // 30: pbft.v1.PrePrepare
-	(*Prepare)(nil),          // 31: pbft.v1.Prepare
-	(*Commit)(nil),           // 32: pbft.v1.Commit
-	(*Checkpoint)(nil),       // 33: pbft.v1.Checkpoint
-	(*ViewChange)(nil),       // 34: pbft.v1.ViewChange
-	(*NewView)(nil),          // 35: pbft.v1.NewView
-	(*Reply)(nil),            // 36: pbft.v1.Reply
-	(*Certificate)(nil),      // 37: pbft.v1.Certificate
-	(*PQEntry)(nil),          // 38: pbft.v1.PQEntry
-	(*Header)(nil),           // 39: pbft.v1.Header
-	(*ViewChangeRef)(nil),    // 40: pbft.v1.ViewChangeRef
+	(*Subscribe)(nil),        // 20: pbft.v1.Subscribe
+	(*PeerRead)(nil),         // 21: pbft.v1.PeerRead
+	(*PeerVoucher)(nil),      // 22: pbft.v1.PeerVoucher
+	(*FetchManifest)(nil),    // 23: pbft.v1.FetchManifest
+	(*Manifest)(nil),         // 24: pbft.v1.Manifest
+	(*FetchNodes)(nil),       // 25: pbft.v1.FetchNodes
+	(*Nodes)(nil),            // 26: pbft.v1.Nodes
+	(*FetchPieces)(nil),      // 27: pbft.v1.FetchPieces
+	(*Piece)(nil),            // 28: pbft.v1.Piece
+	(*Ping)(nil),             // 29: pbft.v1.Ping
+	(*Pong)(nil),             // 30: pbft.v1.Pong
+	(*PrePrepare)(nil),       // 31: pbft.v1.PrePrepare
+	(*Prepare)(nil),          // 32: pbft.v1.Prepare
+	(*Commit)(nil),           // 33: pbft.v1.Commit
+	(*Checkpoint)(nil),       // 34: pbft.v1.Checkpoint
+	(*ViewChange)(nil),       // 35: pbft.v1.ViewChange
+	(*NewView)(nil),          // 36: pbft.v1.NewView
+	(*Reply)(nil),            // 37: pbft.v1.Reply
+	(*Certificate)(nil),      // 38: pbft.v1.Certificate
+	(*PQEntry)(nil),          // 39: pbft.v1.PQEntry
+	(*Header)(nil),           // 40: pbft.v1.Header
+	(*ViewChangeRef)(nil),    // 41: pbft.v1.ViewChangeRef
 }
 var file_pbft_v1_peer_proto_depIdxs = []int32{
 	6,  // 0: pbft.v1.ConnectRequest.frame:type_name -> pbft.v1.PeerFrame
@@ -2781,51 +2937,52 @@ var file_pbft_v1_peer_proto_depIdxs = []int32{
 	7,  // 4: pbft.v1.PeerFrame.hello:type_name -> pbft.v1.Hello
 	9,  // 5: pbft.v1.PeerFrame.messages:type_name -> pbft.v1.PeerMessage
 	8,  // 6: pbft.v1.Hello.values:type_name -> pbft.v1.ConfigValue
-	30, // 7: pbft.v1.PeerMessage.pre_prepare:type_name -> pbft.v1.PrePrepare
-	31, // 8: pbft.v1.PeerMessage.prepare:type_name -> pbft.v1.Prepare
-	32, // 9: pbft.v1.PeerMessage.commit:type_name -> pbft.v1.Commit
-	33, // 10: pbft.v1.PeerMessage.checkpoint:type_name -> pbft.v1.Checkpoint
-	34, // 11: pbft.v1.PeerMessage.view_change:type_name -> pbft.v1.ViewChange
-	35, // 12: pbft.v1.PeerMessage.new_view:type_name -> pbft.v1.NewView
+	31, // 7: pbft.v1.PeerMessage.pre_prepare:type_name -> pbft.v1.PrePrepare
+	32, // 8: pbft.v1.PeerMessage.prepare:type_name -> pbft.v1.Prepare
+	33, // 9: pbft.v1.PeerMessage.commit:type_name -> pbft.v1.Commit
+	34, // 10: pbft.v1.PeerMessage.checkpoint:type_name -> pbft.v1.Checkpoint
+	35, // 11: pbft.v1.PeerMessage.view_change:type_name -> pbft.v1.ViewChange
+	36, // 12: pbft.v1.PeerMessage.new_view:type_name -> pbft.v1.NewView
 	10, // 13: pbft.v1.PeerMessage.status:type_name -> pbft.v1.Status
 	11, // 14: pbft.v1.PeerMessage.relay:type_name -> pbft.v1.Relay
-	36, // 15: pbft.v1.PeerMessage.reply:type_name -> pbft.v1.Reply
+	37, // 15: pbft.v1.PeerMessage.reply:type_name -> pbft.v1.Reply
 	12, // 16: pbft.v1.PeerMessage.fetch_body:type_name -> pbft.v1.FetchBody
 	13, // 17: pbft.v1.PeerMessage.body:type_name -> pbft.v1.Body
 	14, // 18: pbft.v1.PeerMessage.fetch_view_change:type_name -> pbft.v1.FetchViewChange
 	15, // 19: pbft.v1.PeerMessage.fetch_committed:type_name -> pbft.v1.FetchCommitted
 	16, // 20: pbft.v1.PeerMessage.committed:type_name -> pbft.v1.Committed
 	18, // 21: pbft.v1.PeerMessage.fetch_certificate:type_name -> pbft.v1.FetchCertificate
-	37, // 22: pbft.v1.PeerMessage.certificate:type_name -> pbft.v1.Certificate
+	38, // 22: pbft.v1.PeerMessage.certificate:type_name -> pbft.v1.Certificate
 	19, // 23: pbft.v1.PeerMessage.fetch_reply:type_name -> pbft.v1.FetchReply
-	22, // 24: pbft.v1.PeerMessage.fetch_manifest:type_name -> pbft.v1.FetchManifest
-	23, // 25: pbft.v1.PeerMessage.manifest:type_name -> pbft.v1.Manifest
-	24, // 26: pbft.v1.PeerMessage.fetch_nodes:type_name -> pbft.v1.FetchNodes
-	25, // 27: pbft.v1.PeerMessage.nodes:type_name -> pbft.v1.Nodes
-	26, // 28: pbft.v1.PeerMessage.fetch_pieces:type_name -> pbft.v1.FetchPieces
-	27, // 29: pbft.v1.PeerMessage.piece:type_name -> pbft.v1.Piece
-	28, // 30: pbft.v1.PeerMessage.ping:type_name -> pbft.v1.Ping
-	29, // 31: pbft.v1.PeerMessage.pong:type_name -> pbft.v1.Pong
-	20, // 32: pbft.v1.PeerMessage.fetch_read_point:type_name -> pbft.v1.FetchReadPoint
-	21, // 33: pbft.v1.PeerMessage.read_point:type_name -> pbft.v1.ReadPoint
-	0,  // 34: pbft.v1.Status.status:type_name -> pbft.v1.ReplicaStatus
-	38, // 35: pbft.v1.Status.highest_vote:type_name -> pbft.v1.PQEntry
-	39, // 36: pbft.v1.Body.header:type_name -> pbft.v1.Header
-	40, // 37: pbft.v1.FetchViewChange.ref:type_name -> pbft.v1.ViewChangeRef
-	17, // 38: pbft.v1.Committed.entries:type_name -> pbft.v1.CommittedEntry
-	1,  // 39: pbft.v1.FetchNodes.component:type_name -> pbft.v1.Component
-	1,  // 40: pbft.v1.Nodes.component:type_name -> pbft.v1.Component
-	1,  // 41: pbft.v1.FetchPieces.component:type_name -> pbft.v1.Component
-	1,  // 42: pbft.v1.Piece.component:type_name -> pbft.v1.Component
-	2,  // 43: pbft.v1.PeerService.Connect:input_type -> pbft.v1.ConnectRequest
-	4,  // 44: pbft.v1.PeerService.Bulk:input_type -> pbft.v1.BulkRequest
-	3,  // 45: pbft.v1.PeerService.Connect:output_type -> pbft.v1.ConnectResponse
-	5,  // 46: pbft.v1.PeerService.Bulk:output_type -> pbft.v1.BulkResponse
-	45, // [45:47] is the sub-list for method output_type
-	43, // [43:45] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	23, // 24: pbft.v1.PeerMessage.fetch_manifest:type_name -> pbft.v1.FetchManifest
+	24, // 25: pbft.v1.PeerMessage.manifest:type_name -> pbft.v1.Manifest
+	25, // 26: pbft.v1.PeerMessage.fetch_nodes:type_name -> pbft.v1.FetchNodes
+	26, // 27: pbft.v1.PeerMessage.nodes:type_name -> pbft.v1.Nodes
+	27, // 28: pbft.v1.PeerMessage.fetch_pieces:type_name -> pbft.v1.FetchPieces
+	28, // 29: pbft.v1.PeerMessage.piece:type_name -> pbft.v1.Piece
+	29, // 30: pbft.v1.PeerMessage.ping:type_name -> pbft.v1.Ping
+	30, // 31: pbft.v1.PeerMessage.pong:type_name -> pbft.v1.Pong
+	20, // 32: pbft.v1.PeerMessage.subscribe:type_name -> pbft.v1.Subscribe
+	21, // 33: pbft.v1.PeerMessage.read:type_name -> pbft.v1.PeerRead
+	22, // 34: pbft.v1.PeerMessage.voucher:type_name -> pbft.v1.PeerVoucher
+	0,  // 35: pbft.v1.Status.status:type_name -> pbft.v1.ReplicaStatus
+	39, // 36: pbft.v1.Status.highest_vote:type_name -> pbft.v1.PQEntry
+	40, // 37: pbft.v1.Body.header:type_name -> pbft.v1.Header
+	41, // 38: pbft.v1.FetchViewChange.ref:type_name -> pbft.v1.ViewChangeRef
+	17, // 39: pbft.v1.Committed.entries:type_name -> pbft.v1.CommittedEntry
+	1,  // 40: pbft.v1.FetchNodes.component:type_name -> pbft.v1.Component
+	1,  // 41: pbft.v1.Nodes.component:type_name -> pbft.v1.Component
+	1,  // 42: pbft.v1.FetchPieces.component:type_name -> pbft.v1.Component
+	1,  // 43: pbft.v1.Piece.component:type_name -> pbft.v1.Component
+	2,  // 44: pbft.v1.PeerService.Connect:input_type -> pbft.v1.ConnectRequest
+	4,  // 45: pbft.v1.PeerService.Bulk:input_type -> pbft.v1.BulkRequest
+	3,  // 46: pbft.v1.PeerService.Connect:output_type -> pbft.v1.ConnectResponse
+	5,  // 47: pbft.v1.PeerService.Bulk:output_type -> pbft.v1.BulkResponse
+	46, // [46:48] is the sub-list for method output_type
+	44, // [44:46] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_peer_proto_init() }
@@ -2860,8 +3017,9 @@ func file_pbft_v1_peer_proto_init() {
 		(*PeerMessage_Piece)(nil),
 		(*PeerMessage_Ping)(nil),
 		(*PeerMessage_Pong)(nil),
-		(*PeerMessage_FetchReadPoint)(nil),
-		(*PeerMessage_ReadPoint)(nil),
+		(*PeerMessage_Subscribe)(nil),
+		(*PeerMessage_Read)(nil),
+		(*PeerMessage_Voucher)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2869,7 +3027,7 @@ func file_pbft_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_peer_proto_rawDesc), len(file_pbft_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,86 @@
+package pbftclient
+
+import "github.com/pbft-go/pbft/wire"
+
+// receive handles a message. Its error ends the stream.
+func (k *conn) receive(in *wire.SessionResponse) error {
+	k.digest(in) // without the mutex, because it is most of the work
+	ended, err := k.count(in)
+	finished(ended)
+	clear(ended)
+	return err
+}
+
+// count handles a message with the mutex held, and returns the calls that it completes.
+func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
+	c := k.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if k.replaced() {
+		return nil, errReplaced
+	}
+	if in.Info != nil {
+		if err := c.introduce(k, in.Info); err != nil {
+			return nil, err
+		}
+	}
+	if !c.settled {
+		return nil, nil // nothing was sent to any replica yet
+	}
+	ended := k.ended[:0]
+	for i := range in.Blocks {
+		b := &in.Blocks[i]
+		c.learn(k, b.View)
+		if s := c.at(b.Handle); s != nil && b.N > 0 && !k.digests[i].digest.IsZero() {
+			ended = s.onBlock(k, b, k.digests[i], ended)
+		}
+	}
+	for i := range in.Vouchers {
+		ended = c.onVoucher(&in.Vouchers[i], ended)
+	}
+	for i := range in.Singles {
+		x := &in.Singles[i]
+		c.learn(k, x.View)
+		if s := c.at(x.Handle); s != nil {
+			ended = s.onSingle(k, x, ended)
+		}
+	}
+	for i := range in.Refusals {
+		x := &in.Refusals[i]
+		if s := c.at(x.Handle); s != nil {
+			ended = s.onRefusal(k, x, ended)
+		}
+	}
+	for i := range in.Reads {
+		ended = c.onRead(k, &in.Reads[i], ended)
+	}
+	k.ended = ended
+	return ended, nil
+}
+
+// digest hashes the results of every block.
+func (k *conn) digest(in *wire.SessionResponse) {
+	k.owners, k.digests = k.owners[:0], k.digests[:0]
+	k.c.mu.Lock()
+	for i := range in.Blocks {
+		k.owners = append(k.owners, k.c.at(in.Blocks[i].Handle))
+	}
+	k.c.mu.Unlock()
+	for i := range in.Blocks {
+		b := &in.Blocks[i]
+		d := blockDigest{digest: b.Digest}
+		if s := k.owners[i]; s != nil && len(b.Results) > 0 {
+			k.hasher.Reset(k.terms.cluster)
+			size := 0
+			for j := range b.Results {
+				k.hasher.Add(s.session, &b.Results[j])
+				size += resultBytes + len(b.Results[j].Value)
+			}
+			d = blockDigest{k.hasher.Sum(), size}
+		}
+		k.digests = append(k.digests, d)
+	}
+}
+
+// resultBytes is the approximate memory overhead of a result.
+const resultBytes = 128

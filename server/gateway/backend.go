@@ -1,0 +1,100 @@
+package gateway
+
+import (
+	"context"
+	"crypto/ed25519"
+	"log/slog"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/pbft-go/pbft/config"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/auth"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/wire"
+)
+
+// Backend is what the gateway needs from its replica. All methods are safe for
+// concurrent use.
+type Backend interface {
+	// Info returns the replica's position and limits. It is cheap.
+	Info() wire.ServerInfo
+	// Ready returns nil while the replica orders requests, and the reason otherwise.
+	Ready() error
+	// Accepts returns nil while calls may wait here for their outcome. Unlike Ready, it
+	// stays nil during a short view change and during faults that the other replicas
+	// tolerate.
+	Accepts() error
+
+	// Submit queues a group whose encoding ParseGroup has checked. If it returns OK,
+	// admitted is called once with the core's decision; it runs on the replica's event
+	// loop and must not block. If the inbox is full, Submit returns another reason and
+	// admitted is not called.
+	Submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason
+	// RelayAll sends a group to every replica, and each starts its timer for it.
+	RelayAll(g request.GroupView)
+	// FetchReplies asks every replica, including this one, for the outcome of a
+	// request. Session 0 means any session. Replies arrive through Server.DeliverReply.
+	FetchReplies(client string, session, number uint64)
+
+	// Lookup returns this replica's own answer to FetchReplies. realSession is the
+	// session under which the request was executed.
+	Lookup(ctx context.Context, client string, session, number uint64) (view, realSession uint64, r request.Result, err error)
+	// AnswerRead calls answer with this replica's own result of an operation that changes nothing, in an
+	// epoch. ok is false if it has to be ordered. asker is the replica whose client waits. AnswerRead keeps op,
+	// and does not wait; answer must neither wait nor keep the result.
+	AnswerRead(asker int, op []byte, answer func(epoch uint64, result []byte, ok bool))
+	// ClientInfo returns the lowest open number of a client, its highest executed
+	// number plus one, and the last executed sequence number.
+	ClientInfo(ctx context.Context, client string) (low, next, lastExecuted uint64, err error)
+	// Receipt returns the receipt of a request with this replica's signature, nil unless it was executed.
+	Receipt(ctx context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error)
+
+	// Configuration returns the configuration of the present epoch, and the next one.
+	Configuration(ctx context.Context) (*pbftv1.GetConfigurationResponse, error)
+
+	// Status, Log and Dump answer the admin service.
+	Status(ctx context.Context) (*pbftv1.GetStatusResponse, error)
+	Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error)
+	Dump(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error)
+
+	// PrepareBackup asks for the checkpoint at n, or the next one, and says how far the replica is.
+	PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBackupResponse, error)
+	// ReadBackup passes the backup of a stable checkpoint at n or above to send, part by part.
+	// A part is valid until send returns.
+	ReadBackup(ctx context.Context, n uint64, send func(part []byte) error) error
+
+	// Complain reports to the core that a client asks for a view change.
+	Complain()
+}
+
+// Options configure a Server.
+type Options struct {
+	Config  *config.Config
+	Index   int          // of this replica
+	Logger  *slog.Logger // nil: discarded
+	Version string       // of the program, reported by /healthz
+
+	// Key is this replica's key. If it is nil, the port serves plaintext. Otherwise it
+	// serves TLS with the given certificate, if any; clients that ask for
+	// identity.ServerName always get the replica's own.
+	Key                         ed25519.PrivateKey
+	Certificate, CertificateKey string
+
+	// Auth holds the access rights of clients; nil if clients have no keys.
+	Auth *auth.Auth
+
+	// Send queues a message for Receive of another replica's gateway, and reports whether there is a link for it.
+	// It does not block. nil: there are no other replicas to ask.
+	Send func(to int, m message.Message) bool
+
+	// Together is the number of replicas in this process, which share its file
+	// descriptors; 0 means one.
+	Together int
+
+	// Metrics are the replica's own metrics for /metrics, or nil. They must be safe for
+	// concurrent use, and are not collected before Serve.
+	Metrics prometheus.Collector
+}
