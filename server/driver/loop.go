@@ -59,6 +59,7 @@ type Loop struct {
 	callers []func(consensus.Reason)  // of the groups in out.Admitted
 	refused map[message.ReplicaID]int // relays, by the peer with too many requests here
 	awaited awaited
+	standby standby
 	reads   consensus.ReadFloor
 }
 
@@ -118,6 +119,7 @@ func (l *Loop) Step(in consensus.Input) {
 		l.durable = max(l.durable, in.K)
 	}
 	l.in = in
+	l.observe(&l.in)
 	l.Core.Step(&l.in, &l.out)
 	if l.Stepped != nil {
 		l.Stepped(&l.in, &l.out)
@@ -136,7 +138,7 @@ func (l *Loop) Perform() {
 		}
 		if out.Epoch != nil {
 			clear(l.held)
-			l.held = l.held[:0]
+			l.held, l.standby = l.held[:0], standby{}
 			l.Env.BeginEpoch(out.Epoch)
 		}
 		if p := l.Core.ReadFloor(); p != l.reads {
@@ -148,6 +150,7 @@ func (l *Loop) Perform() {
 			l.Env.Install(out.Install)
 		}
 		for i := range out.Execs {
+			l.standby.committed(out.Execs[i].Batch)
 			l.Env.Execute(&out.Execs[i])
 		}
 		for i := range out.Resends {
@@ -200,14 +203,15 @@ func (l *Loop) report() {
 
 // send sends the messages whose records are durable, in order, but no votes of an abandoned view.
 func (l *Loop) send() {
+	l.release(false)
 	kept := l.held[:0]
 	for _, s := range l.held {
 		switch {
-		case s.Gen > 0 && s.Gen < l.out.LiveGen:
+		case l.abandoned(&s):
 		case s.After > l.durable:
 			kept = append(kept, s)
 		default:
-			l.Env.Send(s.To, s.Msg)
+			l.transmit(s)
 		}
 	}
 	clear(l.held[len(kept):])
@@ -216,7 +220,9 @@ func (l *Loop) send() {
 		if s.After > l.durable {
 			l.held = append(l.held, s)
 		} else {
-			l.Env.Send(s.To, s.Msg)
+			l.transmit(s)
 		}
 	}
 }
+
+func (l *Loop) abandoned(s *consensus.Send) bool { return s.Gen > 0 && s.Gen < l.out.LiveGen }

@@ -215,4 +215,5 @@ func (k *checker) answered(c *client, r *operation, res *request.Result, senders
 	}
 	k.answeredUpTo = max(k.answeredUpTo, o.position)
 	k.checkReceipts(c, r, o)
+	k.w.readAtOnce(c, r.op)
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -12,8 +13,8 @@ import (
 // own, so that all else of a seed stays as it was.
 type reader struct {
 	w    *world
-	rnd  *rand.Rand
-	node int // whose links it shares
+	rnd  *rand.Rand // nil: its messages take no time
+	node int        // whose links it shares
 
 	id      int    // of the present read
 	key     string // that it reads
@@ -44,6 +45,9 @@ func (w *world) startReaders() {
 
 // delay draws the time of a message. Some take much longer than others.
 func (r *reader) delay() int64 {
+	if r.rnd == nil {
+		return 0
+	}
 	p := &r.w.plan.Net
 	d := p.Delay + r.rnd.Int64N(p.Jitter+1)
 	if r.rnd.IntN(8) == 0 {
@@ -61,6 +65,18 @@ func (r *reader) issue() {
 		r.w.after(r.delay(), func() { h.read(r, id, op) })
 	}
 	r.w.after(4*r.delay()+4*r.w.plan.Exec, r.issue)
+}
+
+// readAtOnce reads the key of a put in the moment of its answer, when the fewest replicas have executed it.
+func (w *world) readAtOnce(c *client, op []byte) {
+	words := strings.Fields(string(op))
+	if w.plan.Application != "kv" || words[0] != "put" {
+		return
+	}
+	r := &reader{w: w, node: c.node, key: words[1], after: w.check.answeredUpTo}
+	for _, h := range w.hosts {
+		h.read(r, r.id, []byte("get "+r.key))
+	}
 }
 
 // read answers a reader, as package gateway does.

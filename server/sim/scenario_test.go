@@ -28,3 +28,33 @@ func TestFPlusOneViewChangesMoveEverybody(t *testing.T) {
 		t.Errorf("nobody joined:\n%s", w.cover)
 	}
 }
+
+// TestNoStaleReadWhileCommitsAreLost: replica 0 and a liar answer writes that the two others have only prepared.
+// With the liar, those two would be a quorum for the old value, also in the next view, which begins without
+// anything prepared.
+func TestNoStaleReadWhileCommitsAreLost(t *testing.T) {
+	p := draw(1)
+	plain(p)
+	p.Timeout, p.MaxTimeout, p.End, p.Liars = 20, 400, 2_000_000, []LiarPlan{{Replica: 3}}
+	p.Clients[0].Pause = 10_000
+	w := newWorld(p, &Options{})
+	w.net.drop = func(_, to int, m message.Message) bool {
+		if w.now < 200_000 || w.now >= p.End || to != 1 && to != 2 {
+			return false
+		}
+		switch m := m.(type) {
+		case *message.Commit, *message.Committed:
+			return true
+		case *message.Prepare:
+			return m.View > 0
+		}
+		return false
+	}
+	w.run()
+	if len(w.check.violations) > 0 {
+		t.Error(w.check.violations)
+	}
+	if w.cover["reads refused"] == 0 || w.cover["new view"] == 0 {
+		t.Errorf("no read was refused, or no view began:\n%s", w.cover)
+	}
+}

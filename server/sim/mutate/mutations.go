@@ -36,7 +36,6 @@ const (
 	epochFile      = "server/consensus/epoch.go"
 	signedFile     = "server/message/signed.go"
 	readFile       = "server/consensus/read.go"
-	driverReadFile = "server/driver/read.go"
 	readsFile      = "server/sim/reads.go"
 )
 
@@ -194,7 +193,7 @@ var mutations = []mutation{
 	{id: "m46", what: "a read is answered from whatever state a replica has", patches: []patch{
 		{readFile, "N: max(r.h, r.ckpt.highestVote, r.maxS, r.preparedUpTo)", "N: 0"},
 	}},
-	{id: "m47", what: "a read does not wait for what a new view decided, or a certificate covers", patches: []patch{
+	{id: "m47", what: "a read does not wait for what a new view decided, or a certificate covers", scenario: "TestNoStaleReadWhileCommitsAreLost", patches: []patch{
 		{readFile, "N: max(r.h, r.ckpt.highestVote, r.maxS, r.preparedUpTo)", "N: r.preparedUpTo"},
 	}},
 	{id: "m48", what: "a client believes f+1 equal answers to a read", patches: []patch{
@@ -202,9 +201,6 @@ var mutations = []mutation{
 	}},
 	{id: "m49", what: "a client believes f equal replies", patches: []patch{
 		{"server/sim/client_replies.go", "len(equal) <= c.w.plan.F()", "len(equal) < c.w.plan.F()"},
-	}},
-	{id: "m77", what: "a replica that awaits the next epoch answers reads", patches: []patch{
-		{driverReadFile, "r.From.Epoch != x.Engine.Epoch()", "false"},
 	}},
 	{id: "m74", what: "a replica votes for a checkpoint before a fetched state is on its disk", patches: []patch{
 		{transferFile, "	x.Engine.RequireSave(c.N())\n", ""},

@@ -1,0 +1,150 @@
+package driver
+
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// A small batch costs mostly wake-ups and syncs, and a quorum is enough to order it. So while small batches follow
+// each other quickly, the replicas beyond a quorum are standbys: they get proposals and votes once per tick, in one
+// frame, and sync them together (docs/protocol.md 4.11). To the protocol that is a slow link.
+
+const (
+	smallRequests = 16
+	smallBytes    = 8 << 10
+	// minPace is the number of batches per tick from which frames are worth sharing.
+	minPace = 3
+	// maxStandbyPause is the longest time between two attempts, in ticks.
+	maxStandbyPause = 256
+)
+
+// standby decides which messages wait for a later frame.
+type standby struct {
+	on       bool
+	deferred []deferredSend               // those of two ticks at most
+	prepared [protocol.MaxReplicas]uint64 // by replica: the number of its last Prepare
+
+	batches int  // committed in this tick
+	large   bool // one of them was not small
+
+	// Of the primary.
+	pace           int // batches in the last tick without standbys
+	pause, backoff int // ticks until the next attempt, and after the next failure
+}
+
+type deferredSend struct {
+	consensus.Send
+	n   uint64 // it waits for the receiver's Prepare of this number; 0: it is due
+	old bool   // a tick has passed
+}
+
+func isSmall(b *message.Batch) bool {
+	return b != nil && b.Header.Count > 0 && b.Header.Count <= smallRequests && len(b.Body) <= smallBytes
+}
+
+func (s *standby) committed(b *message.Batch) {
+	s.batches++
+	s.large = s.large || !isSmall(b)
+}
+
+// decide ends a tick. The primary goes on only while that keeps the pace: a replica of the quorum may be slow or
+// dead. A backup risks nothing, since the Prepare of a standby releases its votes.
+func (s *standby) decide(primary bool) {
+	switch {
+	case s.large:
+		s.on = false
+	case !primary:
+		s.on = s.batches >= minPace || s.on && s.batches > 0
+	case s.on && 3*s.batches > 2*s.pace:
+		s.backoff /= 2
+	case s.on:
+		s.on, s.pause, s.backoff = false, s.backoff, min(2*s.backoff+1, maxStandbyPause)
+	case s.pause > 0:
+		s.pause--
+	default:
+		s.on, s.pace = s.batches >= minPace, s.batches
+	}
+	s.batches, s.large = 0, false
+}
+
+// Deferred returns the number of messages that wait for the next frame to a standby.
+func (l *Loop) Deferred() int { return len(l.standby.deferred) }
+
+// observe notes the inputs that release deferred messages. A backup waits for a second tick, so that its votes
+// do not arrive before the proposal: the standby would fetch that.
+func (l *Loop) observe(in *consensus.Input) {
+	s := &l.standby
+	if m, ok := in.Msg.(*message.Prepare); ok {
+		s.prepared[in.From] = m.N
+	}
+	if in.Kind != consensus.InTick {
+		return
+	}
+	primary := l.Core.Rank(l.Core.Self()) == 0
+	s.decide(primary)
+	for i := range s.deferred {
+		if d := &s.deferred[i]; primary || d.old {
+			d.n = 0
+		} else {
+			d.old = true
+		}
+	}
+}
+
+// release sends the deferred messages that are due, or all, but no votes of an abandoned view.
+func (l *Loop) release(all bool) {
+	s := &l.standby
+	s.deferred = slices.DeleteFunc(s.deferred, func(d deferredSend) bool {
+		if l.abandoned(&d.Send) {
+			return true
+		}
+		due := all || !s.on || d.n <= s.prepared[d.To]
+		if due {
+			l.Env.Send(d.To, d.Msg)
+		}
+		return due
+	})
+}
+
+// transmit sends a message whose record is durable.
+func (l *Loop) transmit(send consensus.Send) {
+	s := &l.standby
+	if !s.on || send.To != consensus.Everyone {
+		l.Env.Send(send.To, send.Msg)
+		return
+	}
+	n := deferrable(send.Msg)
+	if n == 0 {
+		l.release(true) // there is a frame anyway
+		l.Env.Send(send.To, send.Msg)
+		return
+	}
+	for to := range l.Core.Replicas() {
+		switch {
+		case to == l.Core.Self():
+		case l.Core.Rank(to) >= l.Core.Quorum() && n > s.prepared[to]:
+			send.To = to
+			s.deferred = append(s.deferred, deferredSend{Send: send, n: n})
+		default:
+			l.Env.Send(to, send.Msg)
+		}
+	}
+}
+
+// deferrable returns the number of a vote or a small proposal, and 0 for other messages.
+func deferrable(m message.Message) uint64 {
+	switch m := m.(type) {
+	case *message.Prepare:
+		return m.N
+	case *message.Commit:
+		return m.N
+	case *message.PrePrepare:
+		if isSmall(m.Batch) {
+			return m.Batch.Header.N
+		}
+	}
+	return 0
+}

@@ -1,0 +1,62 @@
+package sim
+
+import (
+	"flag"
+	"testing"
+)
+
+var standbySeedsFlag = flag.Uint64("standby-seeds", 6, "how many seeds TestStandbysUnderFaultsAndLiars runs")
+
+// quick makes a plan in which several small batches fit into a tick.
+func quick(p *Plan, requests int) {
+	p.Net.Delay, p.Net.Jitter, p.Disk, p.Exec, p.LoopDelay = 200, 100, 100, 50, 0
+	p.Clients[0] = ClientPlan{Mode: ModeStream, Window: 1, Group: 1, Requests: requests, Pause: 200}
+}
+
+// TestStandbysUnderFaultsAndLiars: few drawn plans are quick enough for standbys.
+func TestStandbysUnderFaultsAndLiars(t *testing.T) {
+	t.Parallel()
+	total := Coverage{}
+	for seed := range *standbySeedsFlag {
+		r := Run(seed, Options{Edit: func(p *Plan) {
+			quick(p, 200)
+			p.Clients[0].Window, p.Clients[0].Pause = 32, 2000
+			for i := range p.Faults { // while the requests come
+				f := &p.Faults[i]
+				if f.Kind != OldBackup {
+					f.At /= 10
+				}
+			}
+		}})
+		judge(t, r)
+		total.Add(r.Coverage)
+	}
+	if total["iterations with standbys"] < 100 {
+		t.Errorf("hardly any standbys:\n%s", total)
+	}
+}
+
+// TestAStandbyTakesOverFromAReplicaOfTheQuorum, be that dead or slow: the pace stays.
+func TestAStandbyTakesOverFromAReplicaOfTheQuorum(t *testing.T) {
+	t.Parallel()
+	run := func(faults ...Fault) (answered, deferring int) {
+		p := draw(1)
+		plain(p)
+		quick(p, 1000)
+		p.Application, p.Interval, p.Window, p.End, p.Faults = "log", 64, 256, 1_000_000, faults
+		w := newWorld(p, &Options{})
+		if w.run(); len(w.check.violations) > 0 {
+			t.Error(w.check.violations)
+		}
+		return w.live.inTime, w.cover["iterations with standbys"]
+	}
+	healthy, deferring := run()
+	if deferring < healthy {
+		t.Errorf("%d requests, and %d iterations with standbys", healthy, deferring)
+	}
+	for _, f := range []Fault{{Kind: Stop, Nodes: []int{1}}, {Kind: Lag, Nodes: []int{2}, Amount: 3000, Until: 1_000_000}} {
+		if answered, _ := run(f); answered < healthy*3/4 {
+			t.Errorf("%s: %d requests in a second, and %d without the fault", &f, answered, healthy)
+		}
+	}
+}
