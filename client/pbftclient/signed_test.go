@@ -91,3 +91,17 @@ func TestAClusterThatWantsSignaturesSaysSo(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestARevokedClientReadsNoMoreOnItsOpenStreams(t *testing.T) {
+	cluster := replicatest.StartSigned(t, 4, "state_machine: kv")
+	admin, alice := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "alice", nil)
+	admin.grant(t, "alice", alice, request.RightSubmit)
+	if r, err := alice.Read(t.Context(), []byte("get a")); err != nil || string(r.Value) != "NOT_FOUND" {
+		t.Fatalf("before: %q, %v", r.Value, err)
+	}
+	admin.grant(t, "alice", nil, 0)
+	var refused *pbftclient.RefusedError
+	if r, err := alice.Read(t.Context(), []byte("get a")); !errors.As(err, &refused) {
+		t.Errorf("afterwards: %q, %v", r.Value, err)
+	}
+}

@@ -1,6 +1,7 @@
 package pbftclient
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/voucher"
@@ -72,6 +73,8 @@ func (c *Client) chooseStreams(now, oldest int64) {
 		c.useAllStreams("an answer is late")
 	case c.o.Streams == AutoStreams && load > heavyLoad, len(c.sessions) > maxVouchedSessions:
 		c.useAllStreams("the load is heavy")
+	case s.phase == vouched && slices.ContainsFunc(c.conns, func(k *conn) bool { return k != s.through && k.vouches() }):
+		c.useAllStreams("one more replica can vouch")
 	case s.phase == entering && oldest > s.since:
 		s.phase = vouched
 		c.log.Debug("one stream", "replica", s.through.index)

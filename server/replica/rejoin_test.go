@@ -13,6 +13,7 @@ import (
 // TestAReplicaThatLostItsDiskVotesAgain, one after the other, in an idle cluster and without an operator:
 // in the end the cluster needs the votes of those that lost theirs.
 func TestAReplicaThatLostItsDiskVotesAgain(t *testing.T) {
+	t.Parallel()
 	for _, how := range []string{"lost", "damaged"} {
 		t.Run(how, func(t *testing.T) {
 			c := replicatest.Start(t, 4, "durability: disk\nckpt_interval: 4\nstate_machine: kv\n")

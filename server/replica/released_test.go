@@ -75,6 +75,7 @@ func TestDataOfReleasedVersionsOpens(t *testing.T) {
 // TestCheckNamesEveryDamagedFile of the state and of the history, though a replica goes on
 // without the latter. What is left goes into the next epoch.
 func TestCheckNamesEveryDamagedFile(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(standing(t), "0")
 	files, lines := replicatest.MakeKeys(t, 4)
 	tables, err := filepath.Glob(filepath.Join(dir, "state", "*.sst"))

@@ -118,6 +118,7 @@ func (s *saves) manifest(t *testing.T) []byte {
 // TestAStateThatLostItsLastSavesIsFound: the database passes over the damaged end of
 // its manifest, and opens with an older state.
 func TestAStateThatLostItsLastSavesIsFound(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
 		kept  kept
 		back  uint64 // the save that is the last one when the disk is damaged

@@ -45,6 +45,7 @@ type options struct {
 	warmup   time.Duration
 	json     string
 	plot     string
+	tls      bool
 }
 
 func (o *options) define(fs *flag.FlagSet) {
@@ -53,6 +54,7 @@ func (o *options) define(fs *flag.FlagSet) {
 	fs.DurationVar(&o.warmup, "warmup", time.Second, "length of the part before it")
 	fs.StringVar(&o.json, "json", "", "write all figures to this `FILE`; a relative name starts at tools/compare")
 	fs.StringVar(&o.plot, "plot", "", "draw the throughput to this `FILE`, as SVG")
+	fs.BoolVar(&o.tls, "tls", false, "give the replicas keys, so that they use TLS; etcd stays without")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: go -C tools/compare run . [flags]\n\nflags:")
 		fs.PrintDefaults()

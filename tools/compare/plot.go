@@ -48,21 +48,17 @@ func plot(o *options, results []*result) []byte {
 		Ticks, Groups   []mark
 		Bars            []bar
 	}{Title: "Requests per second, by requests in flight", Subtitle: about(o), Colours: colours, Names: names}
-	var shown []*result
 	var values []float64
 	for _, r := range results {
-		if r.LeftOut == "" {
-			shown = append(shown, r)
-			values = append(values, mediansOf(r.Rounds[0]).Throughput, mediansOf(r.Rounds[1]).Throughput)
-		}
+		values = append(values, mediansOf(r.Rounds[0]).Throughput, mediansOf(r.Rounds[1]).Throughput)
 	}
 	a := newAxis(values)
 	for power := a.low; power <= a.high; power++ {
 		value := math.Pow10(power)
 		p.Ticks = append(p.Ticks, mark{a.at(value), []string{grouped(value)}})
 	}
-	width := float64(plotRight-plotLeft) / float64(len(shown))
-	for i, r := range shown {
+	width := float64(plotRight-plotLeft) / float64(len(results))
+	for i, r := range results {
 		middle := plotLeft + (float64(i)+0.5)*width
 		p.Groups = append(p.Groups, mark{middle, strings.Split(r.Name, ", ")})
 		for system := range names {

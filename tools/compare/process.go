@@ -75,20 +75,10 @@ func output(ctx context.Context, limit time.Duration, program string, args ...st
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		return nil, &failure{filepath.Base(program) + " " + strings.Join(args, " "), err, string(lastLines(stderr.Bytes()))}
+		return nil, fmt.Errorf("%s %s: %w\n%s", filepath.Base(program), strings.Join(args, " "), err, lastLines(stderr.Bytes()))
 	}
 	return stdout.Bytes(), nil
 }
-
-// failure is the error of a program that was run to its end.
-type failure struct {
-	command string
-	err     error
-	says    string // the end of its standard error
-}
-
-func (f *failure) Error() string { return fmt.Sprintf("%s: %v\n%s", f.command, f.err, f.says) }
-func (f *failure) Unwrap() error { return f.err }
 
 // shownLines is how much of a log an error shows.
 const shownLines = 10

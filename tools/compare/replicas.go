@@ -6,13 +6,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -22,6 +19,7 @@ const replicas = 4 // one of them may lie
 type pbft struct {
 	cluster
 	bin string // directory of pbftd and pbft
+	tls bool   // the replicas have keys
 }
 
 func (c *pbft) program(name string) string { return filepath.Join(c.bin, name) }
@@ -48,7 +46,15 @@ func (c *pbft) startAll(ctx context.Context) error {
 	}
 	config := []string{"state_machine: kv", "nodes:"}
 	for i := range replicas {
-		config = append(config, fmt.Sprintf("  - {host: %s, port: %d, peer_port: %d}", host, ports[2*i], ports[2*i+1]))
+		node := fmt.Sprintf("host: %s, port: %d, peer_port: %d", host, ports[2*i], ports[2*i+1])
+		if c.tls {
+			key, err := output(ctx, readyTimeout, c.program("pbftd"), "key", filepath.Join(c.dir, fmt.Sprintf("replica-%d.pem", i)))
+			if err != nil {
+				return err
+			}
+			node += ", key: " + string(bytes.TrimSpace(key))
+		}
+		config = append(config, "  - {"+node+"}")
 	}
 	if err := os.WriteFile(c.config(), []byte(lines(config...)), 0o644); err != nil {
 		return err
@@ -84,13 +90,7 @@ func (c *pbft) fill(ctx context.Context) error {
 	return nil
 }
 
-// refusedError says why this "pbft bench" cannot make a load.
-type refusedError struct{ why string }
-
-func (e *refusedError) Error() string { return "refused by pbft bench: " + e.why }
-
-// measure puts a load on the replicas. An older "pbft bench" has no workload that reads, and
-// says so with the exit code for a wrong command line.
+// measure puts a load on the replicas.
 func (c *pbft) measure(ctx context.Context, l *load) (*figures, error) {
 	args := []string{"bench", "--workload", "kv-put", "--size", strconv.Itoa(operationBytes)}
 	if l.Reads {
@@ -100,12 +100,6 @@ func (c *pbft) measure(ctx context.Context, l *load) (*figures, error) {
 		"--outstanding", strconv.Itoa(l.InFlight), "--connections", strconv.Itoa(l.Connections),
 		"--seed", strconv.Itoa(l.Seed), "--warmup", l.Warmup.String(), "--duration", l.Duration.String())
 	text, err := output(ctx, l.limit(), c.program("pbft"), args...)
-	var f *failure
-	var ended *exec.ExitError
-	if l.Reads && errors.As(err, &f) && errors.As(err, &ended) && ended.ExitCode() == exitUsage {
-		why, _, _ := strings.Cut(f.says, "\n")
-		return nil, &refusedError{why}
-	}
 	if err != nil {
 		return nil, err
 	}

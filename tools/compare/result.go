@@ -16,8 +16,7 @@ import (
 // result has the measurements of one shape.
 type result struct {
 	shape
-	LeftOut string        // why it was not measured, or empty
-	Rounds  [2][]*figures // by system
+	Rounds [2][]*figures // by system
 }
 
 // medians are those of all rounds of one system.
@@ -124,7 +123,6 @@ func report(o *options, results []*result) ([]byte, error) {
 	}
 	type row struct {
 		shape
-		LeftOut    string             `json:"left_out,omitempty"`
 		Systems    map[string]*system `json:"systems,omitempty"`
 		Throughput *ratio             `json:"throughput_ratio,omitempty"`
 		P50        *ratio             `json:"p50_ratio,omitempty"`
@@ -138,13 +136,10 @@ func report(o *options, results []*result) ([]byte, error) {
 		Shapes   []row   `json:"loads"`
 	}{version.Version, o.rounds, o.duration.Seconds(), o.warmup.Seconds(), keys, nil}
 	for _, r := range results {
-		x := row{shape: r.shape, LeftOut: r.LeftOut}
-		if r.LeftOut == "" {
-			t, p := r.ratio(throughput), r.ratio(p50)
-			x.Throughput, x.P50, x.Systems = &t, &p, map[string]*system{}
-			for i, name := range names {
-				x.Systems[name] = &system{mediansOf(r.Rounds[i]), r.Rounds[i]}
-			}
+		t, p := r.ratio(throughput), r.ratio(p50)
+		x := row{shape: r.shape, Throughput: &t, P50: &p, Systems: map[string]*system{}}
+		for i, name := range names {
+			x.Systems[name] = &system{mediansOf(r.Rounds[i]), r.Rounds[i]}
 		}
 		all.Shapes = append(all.Shapes, x)
 	}

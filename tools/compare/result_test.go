@@ -57,7 +57,6 @@ func results() []*result {
 	some.Rounds[1][1].Errors, some.Rounds[1][1].ErrorTexts = 3, map[string]int{"too many requests": 3}
 	return []*result{
 		measured("1 put", [2]float64{500, 800}, [2]float64{500, 800}), some,
-		{shape: shape{Name: "1 read", Reads: true}, LeftOut: "refused by pbft bench: no kv-get"},
 	}
 }
 
@@ -71,7 +70,6 @@ func TestTable(t *testing.T) {
                            etcd    4000        0.27  0.53  800.0
 
 200 puts, 200 connections, etcd, round 2: 3 requests failed: map[too many requests:3]
-1 read: left out, refused by pbft bench: no kv-get
 `
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -87,13 +85,12 @@ func TestReportHasAllFigures(t *testing.T) {
 		Loads []struct {
 			Name    string
 			Systems map[string]struct{ Rounds []figures }
-			LeftOut string `json:"left_out"`
 		}
 	}
 	if err := json.Unmarshal(text, &got); err != nil {
 		t.Fatal(err)
 	}
-	if len(got.Loads) != 3 || got.Loads[1].Systems["etcd"].Rounds[1].Errors != 3 || got.Loads[2].LeftOut == "" {
+	if len(got.Loads) != 2 || got.Loads[1].Systems["etcd"].Rounds[1].Errors != 3 {
 		t.Errorf("got %s", text)
 	}
 }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -35,7 +34,7 @@ func run(ctx context.Context, o *options) error {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	warnOfMemory(dir)
-	ours := &pbft{cluster: cluster{dir: filepath.Join(dir, names[0])}, bin: filepath.Join(dir, "bin")}
+	ours := &pbft{cluster: cluster{dir: filepath.Join(dir, names[0])}, bin: filepath.Join(dir, "bin"), tls: o.tls}
 	nodes := &etcd{cluster: cluster{dir: filepath.Join(dir, names[1])}}
 	for _, d := range []string{ours.bin, ours.dir, nodes.dir} {
 		if err := os.Mkdir(d, 0o755); err != nil {
@@ -75,14 +74,7 @@ func measureAll(ctx context.Context, o *options, systems [2]system) ([]*result, 
 		for _, r := range results {
 			for turn := range systems {
 				at := (round + turn) % len(systems)
-				if r.LeftOut != "" {
-					continue
-				}
 				f, err := systems[at].measure(ctx, &load{shape: r.shape, Seed: round + 1, Warmup: o.warmup, Duration: o.duration})
-				if refused := (*refusedError)(nil); errors.As(err, &refused) {
-					r.LeftOut = refused.Error()
-					continue
-				}
 				if err != nil {
 					return nil, fmt.Errorf("%s, %s: %w", names[at], r.Name, err)
 				}

@@ -13,8 +13,12 @@ import (
 
 // about says what was compared.
 func about(o *options) string {
-	return fmt.Sprintf("%d PBFT replicas and %d etcd %s nodes on one machine, synced to disk; medians of %d × %v",
-		replicas, members, version.Version, o.rounds, o.duration)
+	with := ""
+	if o.tls {
+		with = " with TLS"
+	}
+	return fmt.Sprintf("%d PBFT replicas%s and %d etcd %s nodes on one machine, synced to disk; medians of %d × %v",
+		replicas, with, members, version.Version, o.rounds, o.duration)
 }
 
 // table returns two lines for each shape, one for each system, and below them what went
@@ -27,10 +31,6 @@ func table(o *options, results []*result) []byte {
 	fmt.Fprintln(w, "IN FLIGHT\tSYSTEM\tREQUESTS/S\tP50\tP99\tCPU\tRATIO OF REQUESTS/S\tRATIO OF P50")
 	var remarks []string
 	for _, r := range results {
-		if r.LeftOut != "" {
-			remarks = append(remarks, fmt.Sprintf("%s: left out, %s", r.Name, r.LeftOut))
-			continue
-		}
 		ratios := fmt.Sprintf("\t%v\t%v", r.ratio(throughput), r.ratio(p50))
 		name := r.Name
 		for i, system := range names {

@@ -63,7 +63,7 @@ func (l *ledger) check(ops []operation, dump []entry) (problems []string) {
 
 	var missing findings
 	for _, o := range ops {
-		if o.Known && !executed[o.id()] {
+		if o.Known && !o.Read && !executed[o.id()] {
 			missing.add("[%s] %s", o.id(), o.Op)
 		}
 	}

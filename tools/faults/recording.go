@@ -29,6 +29,7 @@ type operation struct {
 	Call   int64  `json:"call"`
 	Return int64  `json:"return"`
 	Known  bool   `json:"known"`  // it was executed; otherwise it may have been
+	Read   bool   `json:"read"`   // without ordering: it has no number, and is in no dump
 	Gone   bool   `json:"gone"`   // its result is not known
 	Result string `json:"result"` // if known
 	Error  string `json:"error"`  // if not known
@@ -90,10 +91,10 @@ func readRecording(name string) ([]operation, error) {
 	return ops, nil
 }
 
-// answers returns the times at which operations were acknowledged, in order.
+// answers returns the times at which ordered operations were acknowledged, in order.
 func answers(ops []operation) (at []int64) {
 	for i := range ops {
-		if ops[i].Known {
+		if ops[i].Known && !ops[i].Read {
 			at = append(at, ops[i].Return)
 		}
 	}

@@ -95,6 +95,7 @@ type operation struct {
 	Call   int64  `json:"call"`
 	Return int64  `json:"return"`           // when the client continued
 	Known  bool   `json:"known"`            // it was executed
+	Read   bool   `json:"read,omitempty"`   // without ordering
 	Gone   bool   `json:"gone,omitempty"`   // but its result is no longer kept
 	Result string `json:"result,omitempty"` // if known
 	Error  string `json:"error,omitempty"`  // if not known
@@ -211,6 +212,12 @@ func (k *client) order(op *operation) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	op.Call = k.r.now()
+	if strings.HasPrefix(op.Op, "get") && k.random.IntN(2) == 0 {
+		if result, ok, _ := k.c.TryRead(ctx, []byte(op.Op)); ok {
+			op.Return, op.Known, op.Read, op.Result = k.r.now(), true, true, string(result.Value)
+			return
+		}
+	}
 	result, err := k.c.Submit(ctx, []byte(op.Op))
 	op.Return = k.r.now()
 	var unknown *pbftclient.UnknownError

@@ -1,0 +1,97 @@
+package pbftclient_test
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+)
+
+// front stands between clients and a real replica, and lies in its name.
+type front struct {
+	pbftv1.UnimplementedClientServiceServer
+	addr    string
+	server  *grpc.Server
+	replica pbftv1.ClientServiceClient
+	streams atomic.Int32 // that are open
+
+	mu   sync.Mutex
+	lies frontLies
+}
+
+// frontLies change messages in place. Either may be nil.
+type frontLies struct {
+	request  func(*pbftv1.SessionRequest)
+	response func(*pbftv1.SessionResponse)
+}
+
+func startFronts(t *testing.T, c *replicatest.Cluster) (all []*front) {
+	for i := range c.Config.Nodes {
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		f := &front{addr: ln.Addr().String(), server: grpc.NewServer(), replica: pbftv1.NewClientServiceClient(c.Conn(i))}
+		pbftv1.RegisterClientServiceServer(f.server, f)
+		go func() { _ = f.server.Serve(ln) }()
+		t.Cleanup(f.server.Stop)
+		all = append(all, f)
+	}
+	return all
+}
+
+func (f *front) lie(lies frontLies) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.lies = lies
+}
+
+func (f *front) Session(client grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.SessionResponse]) error {
+	f.streams.Add(1)
+	defer f.streams.Add(-1)
+	replica, err := f.replica.Session(client.Context())
+	if err != nil {
+		return err
+	}
+	go func() { _ = pass(f, client.Recv, &f.lies.request, replica.Send) }()
+	return pass(f, replica.Recv, &f.lies.response, client.Send)
+}
+
+func pass[M any](f *front, receive func() (M, error), change *func(M), send func(M) error) error {
+	for {
+		m, err := receive()
+		if err != nil {
+			return err
+		}
+		f.mu.Lock()
+		if *change != nil {
+			(*change)(m)
+		}
+		f.mu.Unlock()
+		if err := send(m); err != nil {
+			return err
+		}
+	}
+}
+
+// returns is a log handler that counts how often a client went back to all streams.
+type returns struct {
+	slog.Handler
+	count atomic.Int32
+}
+
+func (*returns) Enabled(context.Context, slog.Level) bool { return true }
+
+func (r *returns) Handle(_ context.Context, line slog.Record) error {
+	if line.Message == "streams to all replicas" {
+		r.count.Add(1)
+	}
+	return nil
+}

@@ -1,0 +1,286 @@
+package pbftclient_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+)
+
+// fronted is a client with a front before each replica.
+type fronted struct {
+	*pbftclient.Client
+	t       *testing.T
+	fronts  []*front
+	returns returns
+	count   int
+	dead    int // fronts
+}
+
+const (
+	frontRetry = 2 * time.Second
+	inTime     = 2 * frontRetry
+)
+
+func dialFronts(t *testing.T, c *replicatest.Cluster, streams pbftclient.Streams) *fronted {
+	k := &fronted{t: t, fronts: startFronts(t, c), returns: returns{Handler: slog.DiscardHandler}}
+	o := pbftclient.Options{Streams: streams, Retry: frontRetry, Logger: slog.New(&k.returns)}
+	for _, f := range k.fronts {
+		o.Replicas = append(o.Replicas, f.addr)
+	}
+	var err error
+	if k.Client, err = pbftclient.New(o); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = k.Close() })
+	return k
+}
+
+func (k *fronted) streams() (n int) {
+	for _, f := range k.fronts {
+		n += int(f.streams.Load())
+	}
+	return n
+}
+
+// expect wants a result in time.
+func (k *fronted) expect(call func(context.Context, []byte) (pbftclient.Result, error), op, want string) pbftclient.Result {
+	k.t.Helper()
+	ctx, cancel := context.WithTimeout(k.t.Context(), inTime)
+	defer cancel()
+	r, err := call(ctx, []byte(op))
+	if err != nil || string(r.Value) != want {
+		k.t.Fatalf("%.40s: %.40q, %v; want %.40q", op, r.Value, err, want)
+	}
+	return r
+}
+
+func (k *fronted) put() {
+	k.t.Helper()
+	k.count++
+	k.expect(k.Submit, fmt.Sprint("put ", k.ID(), " ", k.count), "OK")
+}
+
+func (k *fronted) read() pbftclient.Result {
+	k.t.Helper()
+	return k.expect(k.Read, "get "+k.ID(), fmt.Sprint(k.count))
+}
+
+// await does something until the client has so many streams.
+func (k *fronted) await(streams int, do func()) {
+	k.t.Helper()
+	late := deadline(k.t)
+	for do(); k.streams() != streams || k.Connected() < len(k.fronts)-k.dead; do() {
+		if late.Err() != nil {
+			k.t.Fatalf("%d streams, want %d", k.streams(), streams)
+		}
+	}
+}
+
+func TestOneStreamServesWritesAndReads(t *testing.T) {
+	for _, n := range []int{4, 7} {
+		k := dialFronts(t, replicatest.Start(t, n, "state_machine: kv"), pbftclient.OneStream)
+		k.await(1, k.put)
+		before, ordered := k.returns.count.Load(), 0
+		for range 20 {
+			if k.put(); k.read().N != 0 {
+				ordered++
+			}
+		}
+		if ordered > 5 { // a busy machine may delay some
+			t.Errorf("%d replicas: %d of 20 reads were ordered", n, ordered)
+		}
+		large := strings.Repeat("x", 20_000)
+		k.expect(k.Submit, "put large "+large, "OK")
+		k.expect(k.Submit, "get large", large)
+		k.expect(k.Read, "get large", large)
+		if k.returns.count.Load() != before || k.Connected() != n {
+			t.Errorf("%d replicas: it needed all streams, or only %d count as connected", n, k.Connected())
+		}
+	}
+}
+
+// liesOfThePrimary are made anew for each client, because some remember.
+func liesOfThePrimary() map[string]frontLies {
+	each := func(change func(*pbftv1.Voucher)) frontLies {
+		return frontLies{response: func(m *pbftv1.SessionResponse) {
+			for _, v := range m.GetVouchers() {
+				change(v)
+			}
+		}}
+	}
+	var earlier pbftv1.SessionResponse
+	return map[string]frontLies{
+		"withholds answers":    {response: func(m *pbftv1.SessionResponse) { m.Reset() }},
+		"withholds vouchers":   {response: func(m *pbftv1.SessionResponse) { m.Vouchers = nil }},
+		"withholds results":    {response: func(m *pbftv1.SessionResponse) { m.Blocks, m.Reads = nil, nil }},
+		"withholds requests":   {request: func(m *pbftv1.SessionRequest) { m.Reset() }},
+		"alters results":       {response: alterResults},
+		"alters MACs":          each(func(v *pbftv1.Voucher) { v.Mac[0]++ }),
+		"alters digests":       each(func(v *pbftv1.Voucher) { v.Digest[0]++ }),
+		"vouches itself":       each(func(v *pbftv1.Voucher) { v.Replica = 0 }),
+		"vouches for stranger": each(func(v *pbftv1.Voucher) { v.Replica = 60 }),
+		"answers late": {response: func(m *pbftv1.SessionResponse) {
+			m.Blocks, earlier.Blocks = earlier.GetBlocks(), m.GetBlocks()
+			m.Reads, earlier.Reads = earlier.GetReads(), m.GetReads()
+		}},
+	}
+}
+
+func alterResults(m *pbftv1.SessionResponse) {
+	for _, b := range m.GetBlocks() {
+		for _, r := range b.GetResults() {
+			r.Outcome = &pbftv1.Result_Result{Result: []byte("a lie")}
+		}
+	}
+	for _, a := range m.GetReads() {
+		a.Result = []byte("a lie")
+	}
+}
+
+func TestOthersTakeOverFromAConnectedReplicaThatLies(t *testing.T) {
+	c := replicatest.Start(t, 4, "state_machine: kv")
+	var all sync.WaitGroup // they mostly wait
+	defer all.Wait()
+	for name := range liesOfThePrimary() { //maporder: each for itself
+		for _, first := range []string{"write", "read"} {
+			all.Go(func() {
+				t.Run(name+", "+first, func(t *testing.T) {
+					k := dialFronts(t, c, pbftclient.OneStream)
+					k.await(1, k.put)
+					before := k.returns.count.Load()
+					k.fronts[0].lie(liesOfThePrimary()[name])
+					if first == "write" {
+						k.put()
+					}
+					if k.read(); k.returns.count.Load() == before {
+						t.Error("the client has not noticed")
+					}
+				})
+			})
+		}
+	}
+}
+
+// TestGenuineVouchersProveNoOtherAnswer: those of another client, of an earlier read, or of another key.
+func TestGenuineVouchersProveNoOtherAnswer(t *testing.T) {
+	c := replicatest.Start(t, 4, "state_machine: kv")
+	alice := dialFronts(t, c, pbftclient.OneStream)
+	alice.await(1, alice.put)
+	var kept pbftv1.SessionResponse
+	alice.fronts[0].lie(frontLies{response: func(m *pbftv1.SessionResponse) {
+		kept.Reads = append(kept.Reads, m.GetReads()...)
+		kept.Vouchers = append(kept.Vouchers, m.GetVouchers()...)
+	}})
+	alice.read()
+	alice.fronts[0].lie(frontLies{})
+	alice.put()
+	replay := frontLies{response: func(m *pbftv1.SessionResponse) {
+		m.Vouchers = slices.DeleteFunc(m.GetVouchers(), func(v *pbftv1.Voucher) bool { return v.GetN() == 0 })
+		for _, a := range m.GetReads() {
+			a.Result = kept.GetReads()[0].GetResult()
+			for _, v := range kept.GetVouchers() {
+				m.Vouchers = append(m.Vouchers, &pbftv1.Voucher{Replica: v.GetReplica(), Read: a.GetId(), Digest: v.GetDigest(), Mac: v.GetMac()})
+			}
+		}
+	}}
+	alice.fronts[0].lie(replay)
+	alice.read()
+
+	otherKey := frontLies{request: func(m *pbftv1.SessionRequest) {
+		for _, q := range m.GetReads() {
+			q.Op = []byte("get other")
+		}
+	}}
+	for _, lies := range []frontLies{replay, otherKey} {
+		bob := dialFronts(t, c, pbftclient.OneStream)
+		bob.count = 1_000_000
+		bob.await(1, bob.put)
+		bob.fronts[0].lie(lies)
+		bob.read()
+	}
+}
+
+// TestAReplicaCannotMixClients: it orders something else under another client id, with the same session, number and
+// tickets. The block of that looks the same, and the others vouch for it under the client's own keys.
+func TestAReplicaCannotMixClients(t *testing.T) {
+	k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
+	var open *pbftv1.Open
+	k.fronts[0].lie(frontLies{request: func(m *pbftv1.SessionRequest) {
+		for _, o := range m.GetOpens() {
+			open = &pbftv1.Open{Client: "mallory", Session: o.GetSession(), Tickets: o.GetTickets()}
+		}
+	}})
+	k.await(1, k.put)
+	k.fronts[0].lie(frontLies{request: func(m *pbftv1.SessionRequest) {
+		m.Opens = []*pbftv1.Open{open}
+		for _, g := range m.GetGroups() {
+			g.Requests[0].Op = []byte("get nothing")
+		}
+	}})
+	k.put()
+}
+
+func TestOthersTakeOverFromAConnectedReplicaThatDies(t *testing.T) {
+	c := replicatest.Start(t, 4, "state_machine: kv")
+	k := dialFronts(t, c, pbftclient.OneStream)
+	k.await(1, k.put)
+	k.fronts[0].server.Stop()
+	k.dead++
+	k.put()
+	c.StopReplica(0)
+	k.await(1, k.put) // to the next primary
+	k.read()
+}
+
+func TestOneStreamGivesWayToQuestionsAboutStoredResults(t *testing.T) {
+	k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
+	s := session(t, k.Client, "numbered")
+	first := func(ctx context.Context, op []byte) (pbftclient.Result, error) { return s.SubmitNumber(ctx, 1, op) }
+	for range 2 {
+		k.await(1, k.put)
+		k.expect(first, "put k v", "OK")
+	}
+	k.await(1, k.put)
+	if o, err := s.Outcome(deadline(t), 1); err != nil || !o.Executed {
+		t.Errorf("outcome %+v, %v", o, err)
+	}
+}
+
+func TestAClientChoosesItsStreamsByTheLoad(t *testing.T) {
+	c := replicatest.Start(t, 4, "state_machine: kv")
+	k := dialFronts(t, c, pbftclient.AutoStreams)
+	k.await(4, k.put)
+	for range 16 {
+		dial(t, c)
+	}
+	k.await(1, k.put)
+	k.await(4, func() {
+		var all sync.WaitGroup
+		for range 1000 {
+			all.Add(1)
+			k.Go(deadline(t), []byte("put k v"), func(_ pbftclient.Result, err error) {
+				if err != nil {
+					t.Error(err)
+				}
+				all.Done()
+			})
+		}
+		all.Wait()
+	})
+}
+
+func TestUnknownStreamsAreRefused(t *testing.T) {
+	_, err := pbftclient.New(pbftclient.Options{Replicas: []string{"127.0.0.1:1"}, Streams: 7})
+	if err == nil || !strings.Contains(err.Error(), "Options.Streams is 7") {
+		t.Errorf("got %v", err)
+	}
+}

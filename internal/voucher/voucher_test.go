@@ -1,0 +1,35 @@
+package voucher
+
+import (
+	"testing"
+
+	"github.com/pbft-go/pbft/crypto"
+)
+
+func TestOnlyItsIssuerKnowsTheKeyOfATicket(t *testing.T) {
+	i := NewIssuer()
+	ticket, key := i.Issue()
+	if i.Key(ticket) != key {
+		t.Error("the issuer derives another key")
+	}
+	if next, nextKey := i.Issue(); next == ticket || nextKey == key || NewIssuer().Key(ticket) == key {
+		t.Error("another client or replica has the same key")
+	}
+}
+
+func TestAVoucherServesForOneAnswerOnly(t *testing.T) {
+	k, other, d := &Key{1}, &Key{2}, crypto.Digest{1}
+	seen := map[MAC]int{}
+	for i, mac := range []MAC{
+		k.Block(1, 2, "a", 3, d), other.Block(1, 2, "a", 3, d), k.Block(9, 2, "a", 3, d), k.Block(1, 9, "a", 3, d),
+		k.Block(1, 2, "b", 3, d), k.Block(1, 2, "a", 9, d), k.Block(1, 2, "a", 3, crypto.Digest{9}),
+		k.Read(1, 2, append(crypto.AppendU64(nil, 3), 'a'), d), // the bytes of the first block
+		k.Read(1, 2, []byte("x"), d), k.Read(9, 2, []byte("x"), d), k.Read(1, 9, []byte("x"), d),
+		k.Read(1, 2, []byte("y"), d), k.Read(1, 2, []byte("x"), crypto.Digest{9}),
+	} {
+		if first, twice := seen[mac]; twice {
+			t.Errorf("answers %d and %d have the same MAC", first, i)
+		}
+		seen[mac] = i
+	}
+}

@@ -1,0 +1,121 @@
+package gateway
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/wire"
+)
+
+// withPeers returns the gateway of replica 2 of four, which does not serve, and what it sends to the others.
+func withPeers(t *testing.T) (*Server, *[]message.Message) {
+	c, err := config.Parse("sample", []byte(sample))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var sent []message.Message
+	send := func(_ int, m message.Message) bool {
+		sent = append(sent, m)
+		return true
+	}
+	s, err := New(Options{Config: c, Index: 2, Send: send}, start(t).fake)
+	if err == nil {
+		err = s.Reconfigure(c, []int{0, 1, 2, 3}, nil)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Stop(t.Context()) })
+	return s, &sent
+}
+
+var tickets = []wire.Ticket{{Replica: 0, Ticket: [16]byte{1}}, {Replica: 1, Ticket: [16]byte{2}}, {Replica: 3, Ticket: [16]byte{3}}}
+
+func TestAClientIsWokenOnceForABlockAndItsVouchers(t *testing.T) {
+	s, _ := withPeers(t)
+	out := newOutbox(&s.replies)
+	x := s.subscriptions.open(sessionKey{"alice", 1}, out, 0, tickets)
+	for i, step := range []struct {
+		from  int
+		n     uint64
+		wakes bool
+	}{{2, 1, false}, {0, 1, true}, {1, 1, false}, {3, 2, false}, {2, 2, true}, {2, 3, false}, {9, 3, false}, {1, 3, true}} {
+		if step.from == s.index {
+			s.subscriptions.block(x, wire.Block{N: step.n})
+		} else {
+			s.Receive(step.from, &message.Voucher{ID: x.id, N: step.n})
+		}
+		if woken := len(out.wake) > 0; woken != step.wakes {
+			t.Fatalf("step %d: woken: %t", i, woken)
+		} else if woken {
+			<-out.wake
+		}
+	}
+}
+
+func TestVouchersForBatchesThatNeverComeAreBounded(t *testing.T) {
+	s, _ := withPeers(t)
+	out := newOutbox(&s.replies)
+	x := s.subscriptions.open(sessionKey{"alice", 1}, out, 0, tickets)
+	for n := range uint64(100_000) {
+		s.Receive(0, &message.Voucher{ID: x.id, N: n + 1})
+	}
+	if out.bytes > maxAhead*voucherSize || out.cause() != nil {
+		t.Errorf("%d bytes wait, %v", out.bytes, out.cause())
+	}
+}
+
+func TestSubscriptionsOfAPeerAreBoundedAndEndWithItsLink(t *testing.T) {
+	s, sent := withPeers(t)
+	for i := range 3 * maxSubscriptions {
+		s.Receive(0, &message.Subscribe{ID: uint64(i), Client: fmt.Sprint(i / 2), Ticket: [16]byte{1}})
+	}
+	s.Receive(1, &message.Subscribe{ID: 7, Client: "0", Ticket: [16]byte{1}})
+	s.Receive(1, &message.Subscribe{ID: 6, Client: "0"}) // the end of an earlier one
+	if s.DeliverBlock(1, 0, &execution.Block{Client: "0"}); len(*sent) != 2 || len(s.vouching.routes) != maxSubscriptions {
+		t.Errorf("%d vouchers for two peers, %d sessions", len(*sent), len(s.vouching.routes))
+	}
+	s.subscriptions.open(sessionKey{"alice", 1}, newOutbox(&s.replies), 0, tickets)
+	*sent = nil
+	if s.Linked(0); len(s.vouching.routes) != 1 || len(*sent) != 1 {
+		t.Errorf("after a new link: %d sessions, %d subscriptions sent again, want one each", len(s.vouching.routes), len(*sent))
+	}
+}
+
+func TestAReadForOneCallerNeedsAQuorum(t *testing.T) {
+	s, sent := withPeers(t)
+	right, wrong := s.cluster.ValueDigest([]byte("read x")), crypto.Digest{1}
+	type answer struct {
+		from   int
+		epoch  uint64
+		digest crypto.Digest
+	}
+	for _, c := range []struct {
+		name    string
+		answers []answer
+		want    bool
+	}{
+		{"two agree", []answer{{0, 0, right}, {3, 0, right}}, true},
+		{"a liar is first", []answer{{1, 0, wrong}, {0, 0, right}, {3, 0, right}}, true},
+		{"one answers twice", []answer{{0, 0, right}, {0, 0, right}}, false},
+		{"no member", []answer{{0, 0, right}, {4, 0, right}}, false},
+		{"another epoch", []answer{{0, 0, right}, {1, 1, right}}, false},
+		{"this replica lags", []answer{{0, 0, wrong}, {1, 0, wrong}, {3, 0, wrong}}, false},
+	} {
+		var got []bool
+		s.reads.begin([]byte("x"), 1, tickets, func(_ *quorumRead, ok bool) { got = append(got, ok) })
+		id := (*sent)[len(*sent)-1].(*message.Read).ID
+		for _, a := range c.answers {
+			s.Receive(a.from, &message.Voucher{ID: id, Epoch: a.epoch, Digest: a.digest})
+		}
+		s.reads.expire(time.Now().Add(2 * readTimeout))
+		if len(got) != 1 || got[0] != c.want || s.reads.bytes != 0 {
+			t.Errorf("%s: %v, want %t once; %d bytes are held", c.name, got, c.want, s.reads.bytes)
+		}
+	}
+}
