@@ -5,7 +5,7 @@ BUF      := go tool -modfile=tools/go.mod buf
 FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race lint generate breaking vuln fuzz sim mutations faults ci run
+.PHONY: help build test race lint generate breaking vuln fuzz sim mutations faults compare ci run
 
 help: ## what there is
 	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -43,6 +43,9 @@ mutations: ## switch off one rule after the other, and see the simulator notice
 
 faults: ## real processes under load, killed, stopped, cut off (Linux, root)
 	go -C tools run ./faults
+
+compare: ## the same loads on this service and on etcd, by turns (Linux)
+	go -C tools/compare run .
 
 ci: ## all that a change must pass
 	bash .ci/run

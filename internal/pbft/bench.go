@@ -58,7 +58,7 @@ func (o *benchOptions) define(fs *pflag.FlagSet) {
 	fs.SortFlags = false
 	fs.Func("outstanding", fmt.Sprintf("requests in flight, of all clients together (default %d; with --rate at most so many, %d); a `LIST` such as 1,10,100 is a series", closedInFlight, openInFlight), o.outstandings.set("whole number", maxOutstanding, parseCount))
 	fs.IntVar(&o.clients, "clients", 0, fmt.Sprintf("client ids to share them (default: outstanding / %d, rounded up)", perClient))
-	fs.IntVar(&o.connections, "connections", 1, "connections to each replica to share the clients")
+	fs.IntVar(&o.connections, "connections", 1, "Go clients, each with its own connections, to share the client ids")
 	fs.Func("rate", "requests per second, latency counted from the intended time; 0: as fast as answers come; a `LIST` such as 100,1000 is a series", o.rates.set("number", maxBenchRate, parseRate))
 	fs.StringVar(&o.workload, "workload", "log", "kv-put, kv-get (without ordering), kv-mixed (half get, half put, all ordered), log, or KB of an operation and of its result as the PBFT paper has them: 0/0, 4/0 or 0/4")
 	fs.IntVar(&o.keys, "keys", 100_000, "different keys of the kv workloads")
