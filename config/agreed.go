@@ -20,7 +20,8 @@ type Value struct{ Name, Value string }
 
 // Agreed returns the values that determine which messages a replica accepts and what it
 // executes. They must be equal at all replicas; timeouts, quotas and addresses may
-// differ.
+// differ. A value that a later release adds is left out while it has the old behaviour, so that the
+// data directories and digests of earlier ones stay valid.
 func (c *Config) Agreed() []Value {
 	values := []Value{ // by replicas, removed ones are meant too
 		{"replicas", strconv.Itoa(len(c.Nodes))},

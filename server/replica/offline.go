@@ -71,7 +71,7 @@ func Check(dir string, out io.Writer) (err error) {
 	}
 	switch {
 	case p.Lost:
-		fmt.Fprintln(out, "this replica has lost votes that it sent, and never votes again")
+		fmt.Fprintln(out, "this replica has lost votes that it sent: it votes again once it has rejoined")
 	case !p.Joined:
 		fmt.Fprintln(out, "this replica never took part")
 	}

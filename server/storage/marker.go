@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -77,17 +76,20 @@ func readMarker(dir string) (*marker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("marker of the data directory: %w", err)
 	}
+	var first struct{ Format int } // a later format may have any other keys
+	switch err := yaml.Unmarshal(text, &first); {
+	case err != nil:
+		return nil, unreadable(name, err)
+	case first.Format == 0:
+		return nil, unreadable(name, errors.New("it names no format"))
+	case first.Format != Format:
+		return nil, fmt.Errorf("%s: format %d, this program reads format %d: run the version that wrote it", name, first.Format, Format)
+	}
 	m := &marker{}
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
-	if err := d.Decode(m); err != nil && !errors.Is(err, io.EOF) {
+	if err := d.Decode(m); err != nil {
 		return nil, unreadable(name, err)
-	}
-	if m.Format == 0 {
-		return nil, unreadable(name, errors.New("it names no format"))
-	}
-	if m.Format != Format {
-		return nil, fmt.Errorf("%s: format %d, this program reads format %d: run the version that wrote it", name, m.Format, Format)
 	}
 	return m, nil
 }

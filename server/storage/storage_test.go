@@ -168,3 +168,13 @@ func TestAnyLimitOfBatchesOpens(t *testing.T) {
 		}
 	}
 }
+
+func TestTheFormatOfAMarkerIsReadFirst(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, markerName), []byte("shoe: 4\nreplica: [a]\nformat: 9\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readMarker(dir); err == nil || !strings.Contains(err.Error(), "format 9, this program reads format 1") {
+		t.Errorf("error %v", err)
+	}
+}
