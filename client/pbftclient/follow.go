@@ -120,6 +120,10 @@ func (c *Client) adopt(r *pbftv1.GetConfigurationResponse) error {
 	}
 	c.log.Info("the cluster has a new configuration", "epoch", x.GetEpoch(), "replicas", cfg.Present())
 	c.useAllStreams("an epoch begins")
+	if c.streams.hold > firstHold { // changes come in series, and each would have it connect again
+		c.streams.hold = max(c.streams.hold, epochHold)
+		c.streams.since = c.now()
+	}
 	for i, n := range cfg.Nodes {
 		addr, key := "", ""
 		if !n.Removed && slices.Contains(x.GetMembers(), uint32(i)) { // f of those that vote may be faulty, and any other

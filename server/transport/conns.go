@@ -63,8 +63,8 @@ type conn struct {
 	heard int         // bytes read before it had a link; used by Read only
 
 	// Guarded by conns.mu.
-	linked bool
-	known  bool // it was logged, or had a link
+	links int  // two while one follows the other
+	known bool // it was logged, or had a link
 }
 
 func (s *conns) init(t *Transport, replicas int) {
@@ -83,13 +83,15 @@ func (s *conns) add(c net.Conn) *conn {
 	return w
 }
 
-// linked records whether the connection from remote has a link.
+// linked records that a link on the connection from remote begins, or ends.
 func (s *conns) linked(remote string, yes bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.open[remote]; c != nil {
-		c.linked, c.known = yes, true
-		if !yes {
+		if c.known = true; yes {
+			c.links++
+		} else {
+			c.links--
 			c.timer.Reset(introduceTimeout)
 		}
 	}
@@ -107,7 +109,7 @@ func (s *conns) known(remote string) {
 // expire closes a connection that had no link for too long.
 func (c *conn) expire() {
 	c.conns.mu.Lock()
-	linked := c.linked
+	linked := c.links > 0
 	c.conns.mu.Unlock()
 	if !linked {
 		_ = c.Close()
@@ -122,7 +124,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 	if c.heard += n; c.heard > maxIntroduction {
 		c.conns.mu.Lock()
-		linked := c.linked
+		linked := c.links > 0
 		c.conns.mu.Unlock()
 		if !linked {
 			return 0, errTalkative

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -23,24 +24,32 @@ const (
 )
 
 // redial keeps the link to a peer with a smaller index up until Stop, with exponential
-// backoff. A link that lasted for a while resets the backoff.
+// backoff. A link that lasted for a while resets the backoff, and so does a new epoch.
 func (p *peer) redial() {
+	defer p.hangUp()
 	pause := redialFirst
 	for p.t.ctx.Err() == nil {
-		wait := pause/2 + rand.N(pause/2)
-		l, err := p.dial()
+		e := p.t.epoch.Load()
+		l, err := p.dial(e)
 		if err == nil {
 			began := time.Now()
 			<-l.ended
-			if time.Since(began) > redialMost {
+			if err = l.cause(); time.Since(began) > redialMost {
 				pause = redialFirst
-			}
-			if errors.Is(l.cause(), errNewEpoch) {
-				wait = 0
 			}
 		} else if p.t.ctx.Err() == nil {
 			p.failed(err)
 			p.links.say(p.t.log, levelOf(err), "no link to peer", "peer", int(p.index), "addr", p.addr, "err", err)
+		}
+		// The connection outlives an epoch: clients would wait for the handshakes of all pairs.
+		wait := pause/2 + rand.N(pause/2)
+		switch {
+		case p.t.epoch.Load() != e:
+			wait, pause = 0, redialFirst/2
+		case errors.Is(err, errNewEpoch):
+			wait, pause = redialFirst/5, redialFirst/2
+		case p.epoch.Load() == number(e.start):
+			p.hangUp()
 		}
 		select {
 		case <-p.t.ctx.Done():
@@ -59,18 +68,28 @@ func levelOf(err error) slog.Level {
 	return slog.LevelWarn
 }
 
+func (p *peer) hangUp() {
+	if p.conn != nil {
+		_ = p.conn.Close() // it has no stream
+		p.conn = nil
+	}
+}
+
 // dial makes one attempt: connection, Connect, Bulk, each with its hellos. On success
 // the link is in use when dial returns.
-func (p *peer) dial() (*link, error) {
-	conn, err := grpc.NewClient("passthrough:///"+p.addr, append(slices.Clip(p.t.dial), grpc.WithTransportCredentials(p.channel))...)
-	if err != nil {
-		return nil, fmt.Errorf("dialling %s: %w", p.addr, err)
+func (p *peer) dial(e *epoch) (*link, error) {
+	if p.conn == nil || p.conn.GetState() != connectivity.Ready {
+		p.hangUp()
+		conn, err := grpc.NewClient("passthrough:///"+p.addr, append(slices.Clip(p.t.dial), grpc.WithTransportCredentials(p.channel))...)
+		if err != nil {
+			return nil, fmt.Errorf("dialling %s: %w", p.addr, err)
+		}
+		p.conn = conn
 	}
 	ctx, cancel := context.WithCancel(p.t.ctx)
-	e := p.t.epoch.Load()
-	l := newLink(p, p.addr, e, func() { cancel(); conn.Close() })
+	l := newLink(p, p.addr, e, cancel)
 	timeout := time.AfterFunc(helloTimeout, cancel)
-	connect, bulk, err := p.open(ctx, e, pbftv1.NewPeerServiceClient(conn))
+	connect, bulk, err := p.open(ctx, e, pbftv1.NewPeerServiceClient(p.conn))
 	if !timeout.Stop() && p.t.ctx.Err() == nil {
 		err = status.Errorf(codes.DeadlineExceeded, "%s does not say hello within %s", p.addr, helloTimeout)
 	}

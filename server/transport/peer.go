@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
@@ -50,6 +51,7 @@ type peer struct {
 	index   message.ReplicaID
 	addr    string
 	channel credentials.TransportCredentials // to dial it
+	conn    *grpc.ClientConn                 // of redial; may be nil
 
 	link    atomic.Pointer[link] // the link that messages are sent on
 	epoch   atomic.Uint64        // in its last hello
