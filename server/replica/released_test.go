@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -69,6 +70,27 @@ func TestDataOfReleasedVersionsOpens(t *testing.T) {
 				t.Errorf("a request that was answered then, again: %q", got)
 			}
 		})
+	}
+}
+
+// TestDumpsAreThoseOfTheReleasesThatWroteTheData: replica 0 was killed, and replica 3 stopped in order. Check
+// computes the roots of the state anew, and compares them with those that the release saved.
+func TestDumpsAreThoseOfTheReleasesThatWroteTheData(t *testing.T) {
+	for _, c := range []struct{ archive, replica, state, dump string }{
+		{"format1.tgz", "0", "after batch 296, 42 keys", "4719b94c5a5cafaec571d3d2b77055fb5909342cf872d0d2cdf41ea5cefd0a98"},
+		{"format1.tgz", "3", "after batch 296, 42 keys", "44cbf213d892d8ca3d72d83b283d59cf7bb6967e6e71086d2fdfe7e5ed116641"},
+		{"format3.tgz", "0", "after batch 240, 3 keys", "5ac3375be37fefff23e93b594d43a2b70a0e81b2cd6833ac7cf018955240115c"},
+		{"format3.tgz", "3", "after batch 240, 3 keys", "5ac3375be37fefff23e93b594d43a2b70a0e81b2cd6833ac7cf018955240115c"},
+	} {
+		dir := filepath.Join(unpack(t, filepath.Join("testdata", "released", c.archive)), c.replica)
+		var out strings.Builder
+		if err := replica.Check(dir, &out); err != nil || !strings.Contains(out.String(), c.state) {
+			t.Errorf("%s, replica %s: %v\n%s", c.archive, c.replica, err, &out)
+		}
+		sum := sha256.New()
+		if missing, err := replica.Dump(dir, sum); err != nil || len(missing) > 0 || fmt.Sprintf("%x", sum.Sum(nil)) != c.dump {
+			t.Errorf("%s, replica %s: dump %x without %v, %v", c.archive, c.replica, sum.Sum(nil), missing, err)
+		}
 	}
 }
 
