@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"maps"
+	"regexp"
+	"slices"
 	"strconv"
 
 	"gopkg.in/yaml.v3"
@@ -110,9 +113,9 @@ func Offline(id crypto.ClusterID, agreed map[string]string) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := Parse("the data directory's values", text)
+	c, err := Parse("agreed values", text)
 	if err != nil {
-		return nil, err
+		return nil, errors.New(lineNumbers.ReplaceAllString(err.Error(), "$1"))
 	}
 	unknown := maps.Clone(agreed)
 	for _, v := range c.Agreed() {
@@ -127,11 +130,14 @@ func Offline(id crypto.ClusterID, agreed map[string]string) (*Config, error) {
 		}
 		delete(unknown, v.Name)
 	}
-	for name := range unknown {
-		return nil, fmt.Errorf("%s is unknown: run the version that wrote the directory", name)
+	if names := slices.Sorted(maps.Keys(unknown)); len(names) > 0 { // the error may be a result, on which replicas must agree
+		return nil, fmt.Errorf("%s is unknown: run the version that wrote the directory", names[0])
 	}
 	return c, nil
 }
+
+// lineNumbers finds those of a file that nobody has seen.
+var lineNumbers = regexp.MustCompile(`(agreed values):\d+| in line \d+`)
 
 // offlineNode returns the entry of a replica for Offline. Where replicas have keys, a removed one has none.
 func offlineNode(agreed map[string]string, i int, keyed bool) map[string]string {

@@ -114,6 +114,9 @@ func (c *Config) Differs(settings []byte) (names []string) {
 	if !slices.Equal(c.Nodes, other.Nodes) {
 		names = append(names, keyNodes)
 	}
+	if !slices.Equal(c.Admins, other.Admins) {
+		names = append(names, keyAdmins)
+	}
 	from := keysOf(other)
 	for i, k := range keysOf(c) {
 		if k.agreed && k.kind.text() != from[i].kind.text() {
@@ -125,7 +128,10 @@ func (c *Config) Differs(settings []byte) (names []string) {
 
 // SetAgreed sets a value that all replicas agree on, by its name in the file.
 func (c *Config) SetAgreed(name, value string) error {
-	var names []string
+	if name == keyAdmins {
+		return c.setAdmins(value)
+	}
+	names := []string{keyAdmins}
 	for _, k := range keysOf(c) {
 		if !k.agreed {
 			continue
@@ -138,4 +144,18 @@ func (c *Config) SetAgreed(name, value string) error {
 		}
 	}
 	return fmt.Errorf("%q is no value that all replicas agree on, which are %s", name, strings.Join(names, ", "))
+}
+
+// setAdmins reads public keys with commas between them, in brackets or not.
+func (c *Config) setAdmins(list string) error {
+	var admins []string
+	for i, line := range strings.Split(strings.Trim(list, "[] "), ",") {
+		key, err := crypto.ParsePublicKey(strings.TrimSpace(line))
+		if err != nil {
+			return fmt.Errorf("%s[%d] is %w", keyAdmins, i, err)
+		}
+		admins = append(admins, crypto.FormatPublicKey(key))
+	}
+	c.Admins = admins
+	return nil
 }

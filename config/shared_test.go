@@ -91,3 +91,17 @@ func set(all []Value, name, value string) []Value {
 	}
 	return all
 }
+
+// TestAllReplicasRefuseSettingsWithTheSameWords: they are the result of an ordered request.
+func TestAllReplicasRefuseSettingsWithTheSameWords(t *testing.T) {
+	c, err := Parse("test", []byte("nodes: [{host: localhost, port: 30000}]"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	settings := EncodeValues(append(c.Shared(), Value{"shoe", "1"}, Value{"hat", "2"}, Value{"sock", "3"}))
+	for range 50 {
+		if _, err := ParseShared(c.ClusterID, settings); err == nil || !strings.HasPrefix(err.Error(), "hat is unknown") {
+			t.Fatalf("got %v", err)
+		}
+	}
+}

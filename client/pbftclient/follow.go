@@ -25,6 +25,12 @@ var errReplaced = errors.New("the replica is at another address now")
 // replaced reports whether another conn has taken this one's place.
 func (k *conn) replaced() bool { return k.c.conns[k.index] != k }
 
+// Members returns the number of replicas that vote, as far as the client knows.
+func (c *Client) Members() int {
+	n, _ := c.size()
+	return n
+}
+
 // size returns how many replicas there are, and how many of them may be faulty.
 func (c *Client) size() (n, f int) {
 	c.mu.Lock()

@@ -183,8 +183,9 @@ the file over the old one afterwards.`,
 func (p *program) memberSetCommand() *cobra.Command {
 	return p.changeCommand("set NAME=VALUE…", "Change values on which all replicas agree",
 		`set changes keys of the configuration file that all replicas must agree on, such as
-max_clients=20000. The file may keep its old values: the cluster keeps the new ones.`,
-		cli.Args(1, 100, "values"), func(_ *members, next *config.Config, args []string) (string, error) {
+max_clients=20000. The file may keep its old values: the cluster keeps the new ones.
+admins=KEY,KEY sets the administrators, among whom must be the one who asks.`,
+		cli.Args(1, 100, "values"), func(m *members, next *config.Config, args []string) (string, error) {
 			for _, arg := range args {
 				name, value, ok := strings.Cut(arg, "=")
 				if !ok {
@@ -194,7 +195,7 @@ max_clients=20000. The file may keep its old values: the cluster keeps the new o
 					return "", cli.Misused(err)
 				}
 			}
-			return "", nil
+			return "", m.checkAdmins(next)
 		})
 }
 

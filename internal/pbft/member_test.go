@@ -54,6 +54,7 @@ func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
 	r.wants(t, exitUsage, "which is no replica", "member", "remove", "4")
 	r.wants(t, exitFailed, "replica 2 has no next key", "member", "key", "2")
 	r.wants(t, exitUsage, "no value that all replicas agree on", "member", "set", "data_dir=/tmp")
+	r.wants(t, exitUsage, "agreed values: nodes[4].port", "member", "add", r.Addr(1), keyFile(t, filepath.Join(t.TempDir(), "x.pem")))
 	r.wants(t, exitFailed, "nothing would change", "member", "set", "max_clients=10000")
 
 	r.wants(t, exitOK, "epoch 1 begins after batch", "member", "set", "max_clients=20000", "ckpt_interval = 12")
@@ -84,4 +85,15 @@ func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
 	r.WaitRemoved(0)
 	r.wants(t, exitOK, "4 replicas vote", "member", "list")
 	r.want(t, exitOK, "--key", filepath.Join(filepath.Dir(r.file), adminKey), "status")
+}
+
+func TestTheAdministratorGetsAnotherKey(t *testing.T) {
+	r := startSigned(t)
+	file := filepath.Join(t.TempDir(), adminKey)
+	old, next := r.Config.Admins[0], keyFile(t, file)
+	r.wants(t, exitFailed, "admins lacks your own key", "member", "set", "admins="+next)
+	r.wants(t, exitOK, "epoch 1 begins", "member", "set", "admins="+old+", "+next)
+	r.wants(t, exitOK, "epoch 2 begins", "--key", file, "member", "set", "admins="+next)
+	r.want(t, exitOK, "--key", file, "submit", "put a b")
+	r.want(t, exitRefused, "submit", "--client", "admin", "put a c")
 }

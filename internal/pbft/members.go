@@ -3,6 +3,7 @@ package pbft
 import (
 	"cmp"
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
@@ -92,6 +93,18 @@ func (m *members) checkWithout(i int, removed bool) error {
 	return nil
 }
 
+// checkAdmins refuses other administrators without the one who asks: nothing would show that anybody has their keys.
+func (m *members) checkAdmins(next *config.Config) error {
+	key := m.c.clientOptions().Key
+	if key == nil || slices.Equal(next.Admins, m.c.cfg.Admins) {
+		return nil
+	}
+	if own := crypto.FormatPublicKey(key.Public().(ed25519.PublicKey)); !slices.Contains(next.Admins, own) {
+		return fmt.Errorf("admins lacks your own key %s: add the new key first, and use that one to remove yours", own)
+	}
+	return nil
+}
+
 func (m *members) table() []byte {
 	var b strings.Builder
 	fmt.Fprintf(&b, "epoch %d", m.latest.GetEpoch())
@@ -155,8 +168,8 @@ func (p *program) change(ctx context.Context, c *cluster, m *members, next *conf
 		return errors.New("nothing would change")
 	}
 	versions := map[string]bool{}
-	for _, s := range m.status {
-		if s.err == nil {
+	for i, s := range m.status {
+		if s.err == nil && next.Nodes[i].Addr() == c.cfg.Nodes[i].Addr() { // a liar must not prevent its own removal
 			versions[s.value.GetVersion()] = true
 		}
 	}

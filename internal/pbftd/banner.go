@@ -28,7 +28,7 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 	if made != "" {
 		fmt.Fprintf(w, "There was no %s. The new one describes a cluster on this machine: %s\n", file, cli.Quote(made))
 	}
-	fmt.Fprintf(w, "%d %s in this process; %d may be faulty. %s\nType in another terminal:\n\n", len(cfg.Nodes), noun, cfg.F(), whereTo(cfg))
+	fmt.Fprintf(w, "%d %s in this process; %d may be faulty. %s\nType in another terminal:\n\n", cfg.Present(), noun, cfg.F(), whereTo(cfg))
 	if cfg.Signed() {
 		fmt.Fprintf(w, "  %s submit '%s'\n  %s status\n", client, write, client)
 		fmt.Fprintf(w, "  %s serve\n\nThe last one lets curl and programs without keys in, at http://127.0.0.1:8080.\nStop with ctrl-c.\n", client)

@@ -123,7 +123,7 @@ func (p *program) restoreCluster(r *restoration, dir string) error {
 	}
 	hosts := r.hosts
 	if hosts == nil {
-		hosts = slices.Repeat([]string{"localhost"}, len(old.Nodes))
+		hosts = slices.Repeat([]string{"localhost"}, old.Present())
 	}
 	nodes, err := nodesOf(hosts)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/config"
@@ -40,6 +41,9 @@ func (p *program) serve(o *options) error {
 	indices, err := o.indices(len(cfg.Nodes))
 	if err != nil {
 		return err
+	}
+	if o.all {
+		indices = slices.DeleteFunc(indices, func(i int) bool { return cfg.Nodes[i].Removed })
 	}
 	if o.gomaxprocs > 0 {
 		runtime.GOMAXPROCS(o.gomaxprocs)

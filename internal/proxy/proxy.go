@@ -108,8 +108,9 @@ func (d *proxy) Info() wire.ServerInfo {
 }
 
 func (d *proxy) Ready() error {
-	if up, need := d.o.Client.Connected(), protocol.Quorum(len(d.o.Config.Nodes)); up < need {
-		return fmt.Errorf("%d of %d replicas are connected, %d are needed", up, len(d.o.Config.Nodes), need)
+	n := d.o.Client.Members()
+	if up, need := d.o.Client.Connected(), protocol.Quorum(n); up < need {
+		return fmt.Errorf("%d of %d replicas are connected, %d are needed", up, n, need)
 	}
 	return nil
 }

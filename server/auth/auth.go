@@ -59,12 +59,12 @@ func (a *Auth) Replace(n uint64, all []request.Grant, ids map[string]int) {
 }
 
 // SetAdmins replaces the administrators of the configuration.
-func (a *Auth) SetAdmins(admins []crypto.PublicKey) {
+func (a *Auth) SetAdmins(admins []key) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	clear(a.admins)
 	for _, k := range admins {
-		a.admins[key(k)] = true
+		a.admins[k] = true
 	}
 }
 

@@ -32,7 +32,7 @@ func (h *Header) verify(trusted *config.Config) error {
 		}
 	}
 	if got := h.Setting("replicas"); got != strconv.Itoa(n) {
-		return fmt.Errorf("it is of a cluster with %s replicas, the configuration has %d", got, n)
+		return fmt.Errorf("it is of a cluster with %s replicas, the configuration has %d: take the file that was valid at the time of the backup", got, n)
 	}
 	if !trusted.Derived() && h.Cluster != trusted.ClusterID {
 		return fmt.Errorf("it is of cluster %s, the configuration is that of cluster %s", crypto.Digest(h.Cluster).Hex(), crypto.Digest(trusted.ClusterID).Hex())

@@ -94,3 +94,6 @@ func (e *Engine) adoptParams() {
 		e.store.SetLimit(limitOf(&e.cfg))
 	}
 }
+
+// Admins returns the keys of the administrators for the next batch.
+func (e *Engine) Admins() [][32]byte { return e.cfg.Admins }

@@ -33,6 +33,9 @@ func memberConfig(c *Config) {
 		p.Interval = uint64(rest[0] - '0')
 		p.Window = 2 * p.Interval
 		p.MaxClients = int(rest[1]-'0')*10 + AdminIDs
+		if strings.HasSuffix(rest, "another admin") {
+			p.Admins = [][32]byte{{9}}
+		}
 		return p, nil
 	}
 }
@@ -97,5 +100,16 @@ func TestSection12_AnEpochBeginsWithACheckpointOfItsInterval(t *testing.T) {
 	}
 	if got, again := a.change(a.SettingsDigest(), "1234 78"); again == nil || again.Number != 1 || string(again.Settings) != "1234 78" {
 		t.Errorf("another limit meanwhile: %s: %+v", got, again)
+	}
+}
+
+// TestSection12_NobodyAwaitsWhatAFormerAdministratorSent: the next primary would refuse it, and lose its view.
+func TestSection12_NobodyAwaitsWhatAFormerAdministratorSent(t *testing.T) {
+	for settings, want := range map[string]string{"1234 49": "", "1234 49, another admin": request.AdminClient} {
+		a := &authority{lab: newLab(t, &echo{}, memberConfig)}
+		_, next := a.change(a.SettingsDigest(), settings)
+		if got := strings.Join(a.runTo(next.Boundary).Executed.Revoked, " "); got != want {
+			t.Errorf("%s: the boundary revokes %q, want %q", settings, got, want)
+		}
 	}
 }

@@ -172,7 +172,10 @@ func (e *Engine) takeRejoins(x *consensus.Exec) (taken []int) {
 // disk before this replica votes for it: no older one can be used in the next epoch.
 func (e *Engine) endEpoch(n uint64) {
 	if e.epochs.endAt(n) {
-		e.adoptParams()
+		before := e.cfg.Admins
+		if e.adoptParams(); !slices.Equal(before, e.cfg.Admins) { // nobody would order what a former one sent
+			e.out.Executed.Revoked = append(e.out.Executed.Revoked, request.AdminClient)
+		}
 		e.RequireSave(n)
 	}
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
@@ -63,7 +64,7 @@ func (r *Replica) ordering() error {
 		return err
 	}
 	if up, q := r.connected(), r.quorum(); up < q && !r.isMoving() {
-		return fmt.Errorf("replica %d reaches %d of %d replicas, itself included; a quorum is %d", r.o.Index, up, len(r.config().Nodes), q)
+		return fmt.Errorf("replica %d reaches %d of %d replicas, itself included; a quorum is %d", r.o.Index, up, len(r.members()), q)
 	}
 	return nil
 }
@@ -80,16 +81,16 @@ func (b backend) Ready() error {
 		return err
 	}
 	if n, q := b.voters(), b.quorum(); n < q && !b.isMoving() {
-		return fmt.Errorf("replica %d knows %d of %d replicas that take part, itself included; a quorum is %d: look for learners (pbft status)", b.o.Index, n, len(b.config().Nodes), q)
+		return fmt.Errorf("replica %d knows %d of %d replicas that take part, itself included; a quorum is %d: look for learners (pbft status)", b.o.Index, n, len(b.members()), q)
 	}
 	return nil
 }
 
-// connected returns the number of replicas with a link, this one included.
+// connected returns the number of members with a link, this one included.
 func (r *Replica) connected() int {
 	up := 1
 	for _, p := range r.transport.Load().Peers() {
-		if p.Connected {
+		if p.Connected && slices.Contains(r.members(), p.Index) {
 			up++
 		}
 	}

@@ -255,7 +255,8 @@ func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 			o.r.skipped.Add(1)
 		}
 	}
-	if len(out.Grants)+len(out.NewIDs) > 0 {
+	if len(out.Grants)+len(out.NewIDs)+len(out.Executed.Revoked) > 0 {
+		o.r.auth.SetAdmins(o.Engine.Admins())
 		o.r.auth.Change(e.N, out.Grants, out.NewIDs)
 	}
 }

@@ -210,13 +210,6 @@ func (r *Replica) enterEpoch(m *message.EpochStart, before *membership) error {
 		return r.transport.Load().SetEpoch(m)
 	}
 	r.log.Info("the configuration has changed", "epoch", m.Number(), "replicas", now.cfg.Present(), "with_a_vote", len(now.members))
-	if r.auth != nil {
-		all, err := admins(now.cfg)
-		if err != nil {
-			return err
-		}
-		r.auth.SetAdmins(all)
-	}
 	next, err := r.newTransport(m)
 	if err != nil {
 		return err

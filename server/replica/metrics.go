@@ -109,7 +109,7 @@ func (m *metrics) Collect(to chan<- prometheus.Metric) {
 
 func (r *Replica) collectStatus(to scrape) {
 	gauge(to, "pbft_build_info", "1, labelled by the program's version and Go's.", 1, "version", r.o.Version, "goversion", runtime.Version())
-	gauge(to, "pbft_replicas", "Replicas of the cluster, n.", len(r.config().Nodes))
+	gauge(to, "pbft_replicas", "Replicas of the cluster, n.", len(r.members()))
 	gauge(to, "pbft_quorum", "Replicas that must take part for anything to be ordered.", r.quorum())
 	gauge(to, "pbft_ready", "Whether the replica orders requests now, as /readyz says.", truth(backend{r}.Ready() == nil))
 	gauge(to, "pbft_epoch", "The replica's epoch.", r.epochNumber())

@@ -247,7 +247,7 @@ func (r *Replica) firstState() (*message.Certificate, error) {
 			c.Votes = append(c.Votes, m)
 		}
 	}
-	if q := protocol.Quorum(len(r.cfg.Nodes)); len(c.Votes) < q {
+	if q := protocol.Quorum(r.cfg.Present()); len(c.Votes) < q {
 		return nil, fmt.Errorf("epoch %d begins with the votes of %d replicas for its first state, and the configuration has %d: put the lines that \"pbftd seal\" printed under sealed, and keep them there", r.cfg.Epoch, q, len(c.Votes))
 	}
 	slices.SortFunc(c.Votes, func(a, b message.Checkpoint) int { return cmp.Compare(a.Replica, b.Replica) })
