@@ -28,8 +28,8 @@ type Config struct {
 	Reconfigure func(settings []byte) (Config, error)
 	Sign        SignFunc // nil: that of the epoch before
 
-	// Invited replicas joined a cluster that ran already: they have no vote in the epoch of the
-	// configuration file.
+	// Invited replicas know that their cluster ran before their data began: they have no vote in the
+	// epoch of the configuration file.
 	Invited bool
 
 	// Only for this replica.

@@ -33,7 +33,7 @@ func (r *Replica) onStart() {
 	if r.status == message.Learner {
 		why := "this replica lost what it promised, and must not vote again"
 		if r.c.Invited && r.c.Current == nil {
-			why = "this replica is new: it fetches the state, and then asks for its vote"
+			why = "this replica has no data of its running cluster: it fetches the state, and then asks for its vote"
 		}
 		r.setStatus(message.Learner, why)
 	}

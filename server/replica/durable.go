@@ -6,14 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -31,6 +28,9 @@ type disk struct {
 	w     *storage.Writer
 	lost  atomic.Bool // a part of the history is damaged, and the log says so
 	check atomic.Bool // the history must be read: a file of it was lost
+
+	opened  atomic.Bool           // the replica uses this data
+	failure atomic.Pointer[error] // of the saved state
 
 	saving sync.Mutex // held while the state is written
 	closed bool       // guarded by saving
@@ -82,7 +82,7 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 		return nil, err
 	}
 	if d.store, err = storage.Open(storage.Options{
-		Dir: dir, Limits: limits(r.cfg), Logger: r.log, Failed: r.diskFailed, Nodes: r.file.Nodes,
+		Dir: dir, Limits: limits(r.cfg), Logger: r.log, Failed: d.stateFailed, Nodes: r.file.Nodes,
 		Identity: *r.identity(), Expendable: execution.Expendable, Lost: r.fileLost,
 	}); err != nil {
 		return nil, err
@@ -100,6 +100,7 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 		return nil, err
 	}
 	c := r.coreConfig()
+	c.Invited = c.Invited || storage.HasAside(dir) // or a cluster whose disks are all damaged would begin anew, empty
 	if loaded.N == 0 {
 		if err := r.requireFirstState(&c, dir); err != nil {
 			return nil, err
@@ -132,56 +133,18 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	})
 	r.log.Info("data directory opened", "dir", dir, "new", d.store.New, "sync", d.store.Sync(), "took", time.Since(began).Round(time.Millisecond),
 		"view", at.View, "low_watermark", at.LowWatermark, "state", loaded.N, "committed", at.LastCommitted)
+	d.opened.Store(true)
+	if err := d.failure.Load(); err != nil {
+		return nil, *err
+	}
 	return engine, nil
 }
 
-// firstConfig returns the configuration with the values that the replicas agreed on when the data directory
-// was made. Its log and its state say how they changed since.
-func (r *Replica) firstConfig(dir string) (*config.Config, error) {
-	agreed, err := storage.Agreed(dir)
-	if err != nil || agreed == nil || slices.Equal(agreed, sorted(r.file.Agreed())) {
-		return r.file, err
+// stateFailed halts the replica, unless it still opens the data: then it can set that aside and go on.
+func (d *disk) stateFailed(err error) {
+	if d.failure.Store(&err); d.opened.Load() {
+		d.r.diskFailed(err)
 	}
-	if first, err := r.file.WithShared(config.EncodeValues(agreed)); err == nil && slices.Equal(agreed, sorted(first.Agreed())) {
-		return first, nil
-	}
-	return r.file, nil // storage says what differs
-}
-
-func sorted(values []config.Value) []config.Value {
-	slices.SortFunc(values, func(a, b config.Value) int { return strings.Compare(a.Name, b.Name) })
-	return values
-}
-
-// checkFile refuses a configuration file that differs from what the data says, unless the cluster has
-// changed its configuration since.
-func (r *Replica) checkFile(dir string) error {
-	var settings []byte
-	if start := r.core.EpochStart(); start != nil {
-		settings = start.Epoch.Settings
-	}
-	if settings == nil && r.cfg != r.file {
-		return storage.Matches(dir, &storage.Identity{Cluster: r.cluster, Replica: r.o.Index, Incarnation: incarnation, Agreed: r.file.Agreed()})
-	}
-	if settings != nil {
-		if names := r.file.Differs(settings); len(names) > 0 {
-			r.log.Info("the cluster has changed its configuration since this file was written, and keeps the change (pbft member list)", "differs", names)
-		}
-	}
-	return nil
-}
-
-// hasData reports whether there is a data directory.
-func (r *Replica) hasData() bool {
-	if r.cfg.Durability == config.Memory {
-		return false
-	}
-	dir, err := r.cfg.LocateData(r.o.Index)
-	if err != nil {
-		return false
-	}
-	agreed, err := storage.Agreed(dir)
-	return err == nil && agreed != nil
 }
 
 // stateError adds the data directory to an error of the state in it. If the state is not as it was
@@ -192,21 +155,6 @@ func stateError(dir string, err error) error {
 		return fmt.Errorf("data directory %s: %w", dir, err)
 	}
 	return fmt.Errorf("data directory %s: %w, though the disk's checksums hold. Nothing was changed. If other replicas say the same, start the release that ran before, and report it as a bug. Otherwise test this machine's memory, then move the directory away and start: the replica rejoins", dir, err)
-}
-
-// adoptClusterID uses the cluster id of the data directory, if this is the same cluster at other
-// addresses. The id is a hash of the addresses unless the configuration has one.
-func (r *Replica) adoptClusterID(dir string) error {
-	id, err := storage.SameCluster(dir, r.cfg)
-	if err != nil || id == r.cluster {
-		return err
-	}
-	r.log.Warn("the id that follows from the addresses is not that of the data, which the cluster keeps; write it into the configuration, since a replica without data cannot know it",
-		"cluster_id", crypto.Digest(id).Hex())
-	c := *r.cfg
-	c.ClusterID = id
-	r.cfg, r.file, r.cluster = &c, &c, id
-	return nil
 }
 
 // diskFailed halts the replica. After a failed write or sync nothing is known about the

@@ -140,6 +140,56 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 	}
 }
 
+// TestAReplicaWithADamagedStateRejoinsAtItsFirstStart: the database reports the damage while it is being opened,
+// which must not halt the replica that goes on without it.
+func TestAReplicaWithADamagedStateRejoinsAtItsFirstStart(t *testing.T) {
+	t.Parallel()
+	dir := unpack(t, filepath.Join("testdata", "released", released[0].archive))
+	damageState(t, dir, "2")
+	c := replicatest.StartOn(t, dir, 4, released[0].config)
+	if got := order(t, c, 2, "text", 100, "get city"); got != "Basel" {
+		t.Errorf("get city: %q", got)
+	}
+	if _, err := os.Stat(filepath.Join(dir, "2", "damaged")); err != nil {
+		t.Errorf("nothing was set aside: %v", err)
+	}
+}
+
+func TestAClusterWhoseDisksAreAllDamagedDoesNotBeginAnew(t *testing.T) {
+	t.Parallel()
+	dir := unpack(t, filepath.Join("testdata", "released", released[0].archive))
+	c := replicatest.StartOn(t, dir, 4, released[0].config)
+	c.Stop()
+	damageState(t, dir, "*")
+	for range 2 { // the second start finds no damage
+		for i := range 4 {
+			c.Restart(i)
+		}
+		for i := range 4 {
+			until(t, "it says that too many lost their data", func() bool {
+				return strings.Contains(c.Status(i).GetStatusReason(), "replicas lost their data")
+			})
+		}
+		c.Stop()
+	}
+}
+
+// damageState flips a bit in each table of the replicas that a pattern names.
+func damageState(t *testing.T, dir, replicas string) {
+	t.Helper()
+	tables, _ := filepath.Glob(filepath.Join(dir, replicas, "state", "*.sst"))
+	for _, name := range tables {
+		b, err := os.ReadFile(name)
+		if err == nil {
+			b[10] ^= 1
+			err = os.WriteFile(name, b, 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // order orders an operation, also while views change.
 func order(t *testing.T, c *replicatest.Cluster, to int, client string, number uint64, op string) string {
 	t.Helper()

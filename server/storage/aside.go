@@ -29,6 +29,12 @@ func SetAside(dir string) (aside string, err error) {
 	return filepath.Join(dir, asideName), nil
 }
 
+// HasAside reports whether a directory has data that was set aside.
+func HasAside(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, asideName))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
 // finishAside moves the data of a directory aside if SetAside was called. A crash may have come between.
 func finishAside(disk *file.Disk, dir string) error {
 	moving := filepath.Join(dir, movingName)
