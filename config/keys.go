@@ -3,6 +3,7 @@ package config
 import (
 	"time"
 
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -71,7 +72,7 @@ func keysOf(c *Config) []key {
 		{"client_window", "1024", yes, integer{64, 1 << 16, 64, &c.ClientWindow}, "requests that one client may have in flight"},
 		{"reply_bytes", "64 KiB", yes, size{kib, 16 * mib, &c.ReplyBytes}, "results kept per client, for retries"},
 		{"max_cached_result", "4 KiB", yes, size{64, 16 * mib, &c.MaxCachedResult}, "largest result kept for retries"},
-		{"max_clients", "10000", yes, integer{1, 1_000_000, 1, &c.MaxClients}, "clients whose used numbers are remembered"},
+		{"max_clients", "10000", yes, integer{1, protocol.MaxClients, 1, &c.MaxClients}, "clients whose used numbers are remembered"},
 		{"max_state_bytes", "1 GiB", yes, size{mib, tib, &c.MaxStateBytes}, "size of the application's keys and values"},
 		{"max_pending", "20000", no, integer{request.MaxGroup, 10_000_000, 1, &c.MaxPending}, "requests waiting to be ordered"},
 		{"max_pending_bytes", "64 MiB", no, size{minBatchBytes, 64 * gib, &c.MaxPendingBytes}, "size of all requests waiting to be ordered"},

@@ -20,10 +20,10 @@ import (
 
 // startSigned is a cluster whose clients have keys; that of the administrator lies beside
 // the file that describes it.
-func startSigned(t *testing.T) *running {
+func startSigned(t *testing.T, settings ...string) *running {
 	t.Helper()
 	dir := t.TempDir()
-	r := &running{Cluster: replicatest.StartSigned(t, 4, ""), file: filepath.Join(dir, "pbft.yaml")}
+	r := &running{Cluster: replicatest.StartSigned(t, 4, strings.Join(settings, "\n")), file: filepath.Join(dir, "pbft.yaml")}
 	text, err := r.Config.YAML()
 	if err != nil {
 		t.Fatal(err)

@@ -97,3 +97,13 @@ func TestTheAdministratorGetsAnotherKey(t *testing.T) {
 	r.want(t, exitOK, "--key", file, "submit", "put a b")
 	r.want(t, exitRefused, "submit", "--client", "admin", "put a c")
 }
+
+// TestBatchesAboveTheLimitOfTheFileSurviveARestart: to the log they are no damage.
+func TestBatchesAboveTheLimitOfTheFileSurviveARestart(t *testing.T) {
+	r := startSigned(t, "durability: disk\nckpt_interval: 8\nmax_batch_bytes: 260 KiB")
+	r.wants(t, exitOK, "epoch 1 begins", "member", "set", "max_batch_bytes=1 MiB")
+	r.RestartAll() // so that all of them tell the client the new limit
+	r.wants(t, exitOK, "0", "submit", "--client", "admin", strings.Repeat("x", 400_000))
+	r.RestartAll()
+	r.wants(t, exitOK, "1", "submit", "--client", "admin", "the second one")
+}

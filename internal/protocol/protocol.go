@@ -5,6 +5,9 @@ package protocol
 // MaxReplicas is the largest number of replicas: bitmaps of replicas have 64 bits.
 const MaxReplicas = 64
 
+// MaxClients is the largest max_clients.
+const MaxClients = 1_000_000
+
 // M is how many distinct fresh digests a replica accepts at one sequence number.
 const M = 2
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -72,6 +73,8 @@ func (e *Engine) checkChange(old, p *message.Params, next *message.Epoch) error 
 		return fmt.Errorf("client_window is %d and cannot change, since the state depends on it", e.cfg.ClientWindow)
 	case p.Limits.Signed != e.cfg.Limits.Signed:
 		return fmt.Errorf("client_auth cannot change while the cluster runs")
+	case p.Limits.MaxBatchBytes < old.Limits.MaxBatchBytes:
+		return fmt.Errorf("max_batch_bytes is %d and can only rise while the cluster runs, since requests of that size may wait", old.Limits.MaxBatchBytes)
 	case p.MaxClients < max(len(e.clients.byName), e.clients.grants.reserved):
 		return fmt.Errorf("max_clients would be %d, and %d are in use or reserved", p.MaxClients, max(len(e.clients.byName), e.clients.grants.reserved))
 	case next.Boundary%p.Interval == 0:
@@ -97,3 +100,20 @@ func (e *Engine) adoptParams() {
 
 // Admins returns the keys of the administrators for the next batch.
 func (e *Engine) Admins() [][32]byte { return e.cfg.Admins }
+
+// mostClients bounds the clients of a state that is loaded or fetched. Where administrators can raise max_clients, the
+// state may be of an epoch whose value this engine does not know yet.
+func (c *Config) mostClients() int {
+	if c.Limits.Signed {
+		return protocol.MaxClients
+	}
+	return c.MaxClients
+}
+
+// grantableIDs returns how many client ids all names together may have. They must fit into the next epoch, too.
+func (e *Engine) grantableIDs() int {
+	if next := e.epochs.next; next != nil {
+		return min(e.cfg.MaxClients, e.paramsOf(next).MaxClients)
+	}
+	return e.cfg.MaxClients
+}

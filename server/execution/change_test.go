@@ -2,11 +2,13 @@ package execution
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -36,6 +38,9 @@ func memberConfig(c *Config) {
 		if strings.HasSuffix(rest, "another admin") {
 			p.Admins = [][32]byte{{9}}
 		}
+		if strings.HasSuffix(rest, "smaller batches") {
+			p.Limits.MaxBatchBytes--
+		}
 		return p, nil
 	}
 }
@@ -52,10 +57,11 @@ func (a *authority) change(from crypto.Digest, settings string) (result string, 
 func TestSection12_AChangeThatWouldStopTheClusterIsRefused(t *testing.T) {
 	a := &authority{lab: newLab(t, &echo{}, memberConfig)}
 	for settings, want := range map[string]string{
-		"nothing":  "no settings",
-		"1230 49":  "3 replicas with a vote would be left",
-		"12305 49": "3 replicas with a vote would be left", // a new one has no vote yet
-		"123 49":   "3 replicas with a vote would be left",
+		"1234 49, smaller batches": "can only rise",
+		"nothing":                  "no settings",
+		"1230 49":                  "3 replicas with a vote would be left",
+		"12305 49":                 "3 replicas with a vote would be left", // a new one has no vote yet
+		"123 49":                   "3 replicas with a vote would be left",
 	} {
 		if got, next := a.change(a.SettingsDigest(), settings); !strings.HasPrefix(got, "ERROR ") || !strings.Contains(got, want) || next != nil {
 			t.Errorf("%q: %s, want %q", settings, got, want)
@@ -111,5 +117,46 @@ func TestSection12_NobodyAwaitsWhatAFormerAdministratorSent(t *testing.T) {
 		if got := strings.Join(a.runTo(next.Boundary).Executed.Revoked, " "); got != want {
 			t.Errorf("%s: the boundary revokes %q, want %q", settings, got, want)
 		}
+	}
+}
+
+// TestSection12_AStateAboveTheLimitsOfTheFileIsLoadedAndFetched: the file stays as it was when limits rise.
+func TestSection12_AStateAboveTheLimitsOfTheFileIsLoadedAndFetched(t *testing.T) {
+	cfg := labConfig()
+	memberConfig(&cfg)
+	cfg.MaxClients, cfg.SaveBytes, cfg.Self = 2, 1, 3
+	h := newHost(t, cfg, newKV)
+	for n := uint64(1); n <= 20; n++ {
+		var groups []request.GroupView
+		if n == 1 {
+			c := request.Change{From: h.SettingsDigest(), Settings: []byte("1234 49")}
+			groups = append(groups, signedBy(t, 0, "admin", request.KindConfig, 1, c.AppendOp(nil)))
+		} else if n > 12 { // the boundary
+			groups = append(groups, signedBy(t, 0, fmt.Sprint("admin/", n), request.KindOperation, 1, []byte("put k v")))
+		}
+		b := message.NewBatch(cfg.Cluster, message.Header{N: n}, groups)
+		h.execute(&consensus.Exec{N: n, TimeUS: int64(n), Digest: b.Digest, Batch: b, Checkpoint: n%4 == 0})
+		h.settle()
+	}
+	empty, err := New(cfg, newKV())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := newRing(t, 0, 0, puts)
+	r.engines = []*Engine{h.Engine, h.Engine, h.Engine, empty}
+	r.install(20)
+	if loaded := opened(t, h).Clients(); loaded != 9 || empty.Clients() != 9 {
+		t.Errorf("%d clients are loaded and %d fetched, want 9", loaded, empty.Clients())
+	}
+}
+
+func TestSection12_AGrantMustFitIntoTheNextEpoch(t *testing.T) {
+	a := &authority{lab: newLab(t, &echo{}, func(c *Config) {
+		memberConfig(c)
+		c.MaxClients = 90 + AdminIDs
+	})}
+	a.change(a.SettingsDigest(), "1234 41")
+	if got := a.ask(0, grantFor("alice", 1, request.RightSubmit, 11)); !strings.Contains(got, "are too many") {
+		t.Errorf("11 ids, where 10 will be free: %s", got)
 	}
 }

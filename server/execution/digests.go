@@ -55,7 +55,7 @@ func (t *transfer) onNodes(from int, m *message.Nodes) {
 }
 
 func (t *transfer) addClients(w want, m *message.Nodes) error {
-	if len(t.clientLeaves)+len(m.Digests) > t.e.cfg.MaxClients {
+	if len(t.clientLeaves)+len(m.Digests) > t.e.cfg.mostClients() {
 		return errors.New("more clients than there may be")
 	}
 	t.clientLeaves = append(t.clientLeaves, m.Digests...)

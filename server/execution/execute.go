@@ -286,7 +286,7 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 		case k.config != nil && k.config.Change != nil:
 			k.result.Value = []byte(e.change(k.config.Change, x))
 		case k.config != nil:
-			k.result.Value = []byte(e.clients.changeGrant(k.config.Grant, entry.Header.N, out))
+			k.result.Value = []byte(e.clients.changeGrant(k.config.Grant, entry.Header.N, e.grantableIDs(), out))
 		case k.original >= 0:
 			*k.result = *r.requests[k.original].result
 		}

@@ -103,7 +103,7 @@ func (e *Engine) authorizeBatch(b *message.Batch) (skipped []int) {
 }
 
 // changeGrant makes or revokes a grant from the batch after n on. It returns the client's result.
-func (t *clientTable) changeGrant(g request.Grant, n uint64, out *Output) (result string) {
+func (t *clientTable) changeGrant(g request.Grant, n uint64, most int, out *Output) (result string) {
 	c := t.byName[g.Name]
 	var old request.Grant
 	if c != nil && c.grant != nil {
@@ -125,8 +125,8 @@ func (t *clientTable) changeGrant(g request.Grant, n uint64, out *Output) (resul
 	if c == nil && t.grants.ids[g.Name] >= int(g.IDs) {
 		more++ // the name has ids name/… from before the keys, and now an entry of its own
 	}
-	if t.grants.reserved+more > t.cfg.MaxClients {
-		return fmt.Sprintf("ERROR %d client ids for %q are too many: all names together may have %d (max_clients), %d are left", g.IDs, g.Name, t.cfg.MaxClients, t.cfg.MaxClients-t.grants.reserved+before)
+	if t.grants.reserved+more > most {
+		return fmt.Sprintf("ERROR %d client ids for %q are too many: all names together may have %d (max_clients), %d are left", g.IDs, g.Name, most, most-t.grants.reserved+before)
 	}
 	t.grants.reserved += more
 	if (c == nil || c.grant == nil) && t.grants.ids[g.Name] > 0 {

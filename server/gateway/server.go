@@ -49,9 +49,10 @@ type Server struct {
 	receipts  *rate.Limiter                    // of signed ones
 	lastRead  atomic.Uint64                    // see nextRead
 
-	grpc   *grpc.Server
-	http   *http.Server
-	health *health.Server
+	maxMessage int // that grpc receives
+	grpc       *grpc.Server
+	http       *http.Server
+	health     *health.Server
 
 	hosts     hosts                 // of reply URLs
 	ownHosts  atomic.Pointer[hosts] // by which browsers know the replicas, beside IP addresses
@@ -147,9 +148,14 @@ func (s *Server) Reconfigure(c *config.Config, members []int, key ed25519.Privat
 	return s.setKey(key, c.Nodes[s.index].Host)
 }
 
+// MaxOperationBytes returns the size of the largest operation on a stream. An epoch may raise max_batch_bytes,
+// but not the limit of a running gRPC server.
+func (s *Server) MaxOperationBytes() int { return min(s.config().MaxOperationBytes(), s.maxMessage/2) }
+
 // newGRPC registers the services.
 func (s *Server) newGRPC() error {
-	options := wire.ServerOptions(max(messageBytes, 2*s.config().MaxBatchBytes))
+	s.maxMessage = max(messageBytes, 2*s.config().MaxBatchBytes)
+	options := wire.ServerOptions(s.maxMessage)
 	// A response holds at least one block, which may have many large results.
 	options = append(options, grpc.MaxSendMsgSize(outboxBytes+responseBytes), grpc.InTapHandle(countCall),
 		grpc.StatsHandler(recvStats{}), grpc.UnaryInterceptor(s.holdUnary), grpc.StreamInterceptor(smallStreams))

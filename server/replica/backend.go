@@ -26,7 +26,7 @@ func (b backend) Info() wire.ServerInfo {
 	return wire.ServerInfo{
 		Index: b.o.Index, Replicas: len(b.members()), Epoch: b.epochNumber(), View: b.view.Load(), Cluster: b.cluster,
 		ClientWindow: uint64(b.config().ClientWindow), MaxGroup: request.MaxGroup, MaxGroupBytes: request.MaxGroupBytes,
-		MaxOperationBytes: b.config().MaxOperationBytes(),
+		MaxOperationBytes: b.gateway.MaxOperationBytes(),
 		Normal:            status == message.Normal,
 		Reads:             b.hasReads,
 	}

@@ -18,6 +18,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 
@@ -141,9 +142,11 @@ func CheckContinuity(dir string, y *consensus.Recovery) error {
 }
 
 func (s *Storage) logOptions() wal.Options {
+	// An epoch may have raised the limits of batches. Those in the log were checked when they came.
+	limits := message.Limits{MaxBatch: math.MaxInt, MaxBatchBytes: math.MaxInt, Signed: s.o.Limits.Signed}
 	segment := max(wal.DefaultSegmentBytes, 2*int64(s.o.Limits.MaxBatchBytes))
 	return wal.Options{
-		FS: s.disk, Dir: filepath.Join(s.o.Dir, logName), Cluster: s.o.Identity.Cluster, Limits: s.o.Limits,
+		FS: s.disk, Dir: filepath.Join(s.o.Dir, logName), Cluster: s.o.Identity.Cluster, Limits: limits,
 		SegmentBytes: (segment + file.Block - 1) / file.Block * file.Block,
 		Bodies:       s.Bodies, ReadOnly: s.readOnly,
 	}

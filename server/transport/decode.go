@@ -266,7 +266,7 @@ func (d *decoder) batch(b []byte, num batchFields) (view uint64, _ *message.Batc
 	}
 	limits := d.limits
 	if num == bodyFields && h.Epoch < d.verifier.Epoch { // it was executed, perhaps by other rules: its digest is enough
-		limits.Past, limits.Signed = true, false
+		limits.Past, limits.Signed, limits.MaxBatch = true, false, math.MaxInt
 	}
 	batch, err := message.ParseBatch(d.cluster, limits, h, body)
 	if err == nil && !limits.Past {
