@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
@@ -149,16 +150,21 @@ func (k *conn) run() {
 		if time.Since(began) > redialMost {
 			pause = redialFirst
 		}
-		select {
-		case <-k.ctx.Done():
-			return
-		case <-time.After(pause/2 + rand.N(pause/2+1)):
-		}
+		k.backOff(pause/2 + rand.N(pause/2+1))
 		pause = min(2*pause, redialMost)
-		// This loop does the waiting. No delay is set before the first attempt, because
-		// gRPC reads it without its lock.
-		k.grpc.ResetConnectBackoff()
 	}
+}
+
+// backOff waits before the next stream. While the replica cannot be reached, gRPC dials by itself, and its
+// success ends the wait.
+func (k *conn) backOff(pause time.Duration) {
+	ctx, cancel := context.WithTimeout(k.ctx, pause)
+	defer cancel()
+	if k.grpc.GetState() == connectivity.TransientFailure {
+		k.grpc.WaitForStateChange(ctx, connectivity.TransientFailure)
+		return
+	}
+	<-ctx.Done()
 }
 
 // stream opens a stream and serves it until it fails.

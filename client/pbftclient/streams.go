@@ -31,7 +31,7 @@ const (
 	// A client keeps all streams for firstHold, which is longer than a short program runs. The time doubles
 	// whenever one stream did not last, up to maxHold, so a liar delays it seldom.
 	firstHold = 250 * time.Millisecond
-	epochHold = 10 * time.Second
+	epochHold = 10 * time.Second // at least, after an epoch began
 	maxHold   = time.Minute
 	// idleTimeout closes a connection without a stream.
 	idleTimeout = time.Second
