@@ -81,17 +81,24 @@ func pass[M any](f *front, receive func() (M, error), change *func(M), send func
 	}
 }
 
-// returns is a log handler that counts how often a client went back to all streams.
-type returns struct {
+// streamLog is a log handler that follows a client's choice of streams.
+type streamLog struct {
 	slog.Handler
-	count atomic.Int32
+	returns  atomic.Int64 // to all streams
+	vouching atomic.Int64 // replicas, while it has one stream
 }
 
-func (*returns) Enabled(context.Context, slog.Level) bool { return true }
+func (*streamLog) Enabled(context.Context, slog.Level) bool { return true }
 
-func (r *returns) Handle(_ context.Context, line slog.Record) error {
+func (l *streamLog) Handle(_ context.Context, line slog.Record) error {
 	if line.Message == "streams to all replicas" {
-		r.count.Add(1)
+		l.vouching.Store(0)
+		l.returns.Add(1)
+	}
+	for a := range line.Attrs {
+		if a.Key == "vouching" {
+			l.vouching.Store(a.Value.Int64())
+		}
 	}
 	return nil
 }

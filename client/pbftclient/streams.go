@@ -78,7 +78,7 @@ func (c *Client) chooseStreams(now, oldest int64) {
 		c.useAllStreams("one more replica can vouch")
 	case s.phase == entering && oldest > s.since:
 		s.phase = vouched
-		c.log.Debug("one stream", "replica", s.through.index)
+		c.log.Debug("one stream", "replica", s.through.index, "vouching", len(s.tickets))
 		for _, t := range s.tickets {
 			c.conns[t.Replica].suspend()
 		}

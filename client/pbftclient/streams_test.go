@@ -18,11 +18,11 @@ import (
 // fronted is a client with a front before each replica.
 type fronted struct {
 	*pbftclient.Client
-	t       *testing.T
-	fronts  []*front
-	returns returns
-	count   int
-	dead    int // fronts
+	t      *testing.T
+	fronts []*front
+	log    streamLog
+	count  int
+	dead   int // fronts
 }
 
 const (
@@ -31,8 +31,8 @@ const (
 )
 
 func dialFronts(t *testing.T, c *replicatest.Cluster, streams pbftclient.Streams) *fronted {
-	k := &fronted{t: t, fronts: startFronts(t, c), returns: returns{Handler: slog.DiscardHandler}}
-	o := pbftclient.Options{Streams: streams, Retry: frontRetry, Logger: slog.New(&k.returns)}
+	k := &fronted{t: t, fronts: startFronts(t, c), log: streamLog{Handler: slog.DiscardHandler}}
+	o := pbftclient.Options{Streams: streams, Retry: frontRetry, Logger: slog.New(&k.log)}
 	for _, f := range k.fronts {
 		o.Replicas = append(o.Replicas, f.addr)
 	}
@@ -74,22 +74,25 @@ func (k *fronted) read() pbftclient.Result {
 	return k.expect(k.Read, "get "+k.ID(), fmt.Sprint(k.count))
 }
 
-// await does something until the client has so many streams.
-func (k *fronted) await(streams int, do func()) {
+// await does something until the client has one stream, with vouchers of all others, or else all streams. It
+// returns how often the client went back to all streams before.
+func (k *fronted) await(streams int, do func()) (returns int64) {
 	k.t.Helper()
-	late := deadline(k.t)
-	for do(); k.streams() != streams || k.Connected() < len(k.fronts)-k.dead; do() {
-		if late.Err() != nil {
-			k.t.Fatalf("%d streams, want %d", k.streams(), streams)
+	for late := deadline(k.t); late.Err() == nil; {
+		do()
+		returns = k.log.returns.Load()
+		if k.streams() == streams && int(k.log.vouching.Load()) == len(k.fronts)-k.dead-streams {
+			return returns
 		}
 	}
+	k.t.Fatalf("%d streams, want %d", k.streams(), streams)
+	return 0
 }
 
 func TestOneStreamServesWritesAndReads(t *testing.T) {
 	for _, n := range []int{4, 7} {
 		k := dialFronts(t, replicatest.Start(t, n, "state_machine: kv"), pbftclient.OneStream)
-		k.await(1, k.put)
-		before, ordered := k.returns.count.Load(), 0
+		before, ordered := k.await(1, k.put), 0
 		for range 20 {
 			if k.put(); k.read().N != 0 {
 				ordered++
@@ -102,7 +105,7 @@ func TestOneStreamServesWritesAndReads(t *testing.T) {
 		k.expect(k.Submit, "put large "+large, "OK")
 		k.expect(k.Submit, "get large", large)
 		k.expect(k.Read, "get large", large)
-		if k.returns.count.Load() != before || k.Connected() != n {
+		if k.log.returns.Load() != before || k.Connected() != n {
 			t.Errorf("%d replicas: it needed all streams, or only %d count as connected", n, k.Connected())
 		}
 	}
@@ -129,8 +132,10 @@ func liesOfThePrimary() map[string]frontLies {
 		"vouches itself":       each(func(v *pbftv1.Voucher) { v.Replica = 0 }),
 		"vouches for stranger": each(func(v *pbftv1.Voucher) { v.Replica = 60 }),
 		"answers late": {response: func(m *pbftv1.SessionResponse) {
-			m.Blocks, earlier.Blocks = earlier.GetBlocks(), m.GetBlocks()
-			m.Reads, earlier.Reads = earlier.GetReads(), m.GetReads()
+			if len(m.GetBlocks())+len(m.GetReads()) > 0 { // each answer waits for the next one
+				m.Blocks, earlier.Blocks = earlier.GetBlocks(), m.GetBlocks()
+				m.Reads, earlier.Reads = earlier.GetReads(), m.GetReads()
+			}
 		}},
 	}
 }
@@ -155,13 +160,12 @@ func TestOthersTakeOverFromAConnectedReplicaThatLies(t *testing.T) {
 			all.Go(func() {
 				t.Run(name+", "+first, func(t *testing.T) {
 					k := dialFronts(t, c, pbftclient.OneStream)
-					k.await(1, k.put)
-					before := k.returns.count.Load()
+					before := k.await(1, k.put)
 					k.fronts[0].lie(liesOfThePrimary()[name])
 					if first == "write" {
 						k.put()
 					}
-					if k.read(); k.returns.count.Load() == before {
+					if k.read(); k.log.returns.Load() == before {
 						t.Error("the client has not noticed")
 					}
 				})
