@@ -9,7 +9,7 @@ import (
 const (
 	// lookInterval is how often outstanding requests are checked, unless Options.Retry
 	// is very short.
-	lookInterval = 10 * time.Millisecond
+	lookInterval = 20 * time.Millisecond
 	// maxBackoff bounds the exponential backoff, as a multiple of Options.Retry.
 	maxBackoff = 8
 )

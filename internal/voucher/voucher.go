@@ -40,29 +40,40 @@ func (i *Issuer) Issue() (t Ticket, k Key) {
 }
 
 // Key returns the key of a ticket.
-func (i *Issuer) Key(t Ticket) Key { return Key(i.secret.sum(t[:])) }
+func (i *Issuer) Key(t Ticket) Key { return i.secret.sum(t[:], nil) }
 
 // Block vouches for the digest of a session's results in batch n. The replica is in an epoch.
 func (k *Key) Block(epoch, n uint64, client string, session uint64, results crypto.Digest) MAC {
-	b := crypto.AppendU64(statement(crypto.TagBlockVoucher, epoch, n, results), session)
-	return MAC(k.sum(append(b, client...)))
+	who := append(crypto.AppendU64(make([]byte, 0, 72), session), client...)
+	return k.vouch(crypto.TagBlockVoucher, epoch, n, results, who)
 }
 
 // Read vouches for the digest of a read's result. The client must draw the nonce when the read begins: whoever
 // can foresee it can collect vouchers early, and pass them on when they are stale.
 func (k *Key) Read(epoch, nonce uint64, op []byte, result crypto.Digest) MAC {
-	return MAC(k.sum(append(statement(crypto.TagReadVoucher, epoch, nonce, result), op...)))
+	return k.vouch(crypto.TagReadVoucher, epoch, nonce, result, op)
 }
 
-func statement(tag crypto.Tag, epoch, n uint64, d crypto.Digest) []byte {
-	b := append(make([]byte, 0, 128), tag...)
-	return append(crypto.AppendU64(crypto.AppendU64(b, epoch), n), d[:]...)
+func (k *Key) vouch(tag crypto.Tag, epoch, n uint64, d crypto.Digest, rest []byte) MAC {
+	b := append(make([]byte, 0, 64), tag...)
+	sum := k.sum(append(crypto.AppendU64(crypto.AppendU64(b, epoch), n), d[:]...), rest)
+	return MAC(sum[:])
 }
 
-func (k *Key) sum(b []byte) []byte {
-	h := hmac.New(sha256.New, k[:])
-	_, _ = h.Write(b) // never fails
-	return h.Sum(nil)
+// sum is HMAC-SHA256 (RFC 2104) of head and rest. Package hmac allocates its states for each key, and a read
+// needs eight sums.
+func (k *Key) sum(head, rest []byte) [sha256.Size]byte {
+	var buf [256]byte
+	padded := func(pad byte) []byte {
+		b := buf[:sha256.BlockSize]
+		clear(b[copy(b, k[:]):])
+		for i := range b {
+			b[i] ^= pad
+		}
+		return b
+	}
+	inner := sha256.Sum256(append(append(padded(0x36), head...), rest...))
+	return sha256.Sum256(append(padded(0x5c), inner[:]...))
 }
 
 // Equal compares in constant time.

@@ -1,6 +1,9 @@
 package voucher
 
 import (
+	"bytes"
+	"crypto/hmac"
+	"crypto/sha256"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -31,5 +34,20 @@ func TestAVoucherServesForOneAnswerOnly(t *testing.T) {
 			t.Errorf("answers %d and %d have the same MAC", first, i)
 		}
 		seen[mac] = i
+	}
+}
+
+func TestTheSumIsHMACWithoutAllocations(t *testing.T) {
+	_, k := NewIssuer().Issue()
+	for size := range 600 {
+		text := bytes.Repeat([]byte{byte(size), 1, 2}, size)[:size]
+		h := hmac.New(sha256.New, k[:])
+		_, _ = h.Write(text)
+		if got := k.sum(text[:size/3], text[size/3:]); !bytes.Equal(got[:], h.Sum(nil)) {
+			t.Fatalf("%d bytes: %x, want %x", size, got, h.Sum(nil))
+		}
+	}
+	if n := testing.AllocsPerRun(10, func() { k.Block(1, 2, "alice", 3, crypto.Digest{}) }); n > 0 {
+		t.Errorf("%v allocations", n)
 	}
 }
