@@ -105,11 +105,12 @@ func ParseGroup(b []byte) (GroupView, error) {
 		return g, fmt.Errorf("group of client %q: %d requests, allowed are 1 to %d", g.Client, count, MaxGroup)
 	}
 	g.Count = int(count)
-	start := len(b) - r.Len()
-	if err := checkRequests(&r, g.Client, g.Count); err != nil {
+	g.requests = b[len(b)-r.Len():]
+	rest, err := checkRequests(g.requests, g.Client, g.Count)
+	if err != nil {
 		return g, err
 	}
-	g.requests = b[start : len(b)-r.Len()]
+	g.requests, r = g.requests[:len(g.requests)-len(rest)], crypto.NewReader(rest)
 	g.Signature = r.Bytes()
 	g.Origin = r.U16()
 	if err := r.Done(); err != nil {
@@ -124,30 +125,42 @@ func ParseGroup(b []byte) (GroupView, error) {
 	return g, nil
 }
 
-func checkRequests(r *crypto.Reader, client []byte, count int) error {
+// checkRequests checks the requests at the beginning of b, and returns what follows them.
+func checkRequests(b, client []byte, count int) (rest []byte, err error) {
 	last := uint64(0)
 	for i := range count {
-		number, kind := r.U64(), Kind(r.U8())
-		r.Bytes()
-		r.U64()
-		url := r.Bytes()
-		switch {
-		case r.Err() != nil:
-			return fmt.Errorf("group of client %q: request %d: %w", client, i, r.Err())
-		case number > MaxNumber:
-			return fmt.Errorf("group of client %q: number %d, the largest allowed is %d", client, number, uint64(MaxNumber))
-		case i > 0 && number <= last:
-			return fmt.Errorf("group of client %q: number %d behind %d, numbers must increase", client, number, last)
-		case kind < KindOperation || kind > KindRejoin:
-			return fmt.Errorf("group of client %q: request %d has unknown kind %d", client, number, kind)
-		case len(url) > MaxReplyURL:
-			return fmt.Errorf("group of client %q: reply_url of %d bytes, the most allowed is %d", client, len(url), MaxReplyURL)
-		case !utf8.Valid(url):
-			return fmt.Errorf("group of client %q: reply_url of request %d is no valid UTF-8", client, number)
+		_, afterOp, _ := cutBytes(b, 8+1)        // behind number and kind
+		url, next, whole := cutBytes(afterOp, 8) // behind the client's time
+		if !whole {
+			return nil, fmt.Errorf("group of client %q: request %d: %w: only %d bytes are left", client, i, crypto.ErrShort, len(b))
 		}
-		last = number
+		number, kind := binary.BigEndian.Uint64(b), Kind(b[8])
+		switch {
+		case number > MaxNumber:
+			return nil, fmt.Errorf("group of client %q: number %d, the largest allowed is %d", client, number, uint64(MaxNumber))
+		case i > 0 && number <= last:
+			return nil, fmt.Errorf("group of client %q: number %d behind %d, numbers must increase", client, number, last)
+		case kind < KindOperation || kind > KindRejoin:
+			return nil, fmt.Errorf("group of client %q: request %d has unknown kind %d", client, number, kind)
+		case len(url) > MaxReplyURL:
+			return nil, fmt.Errorf("group of client %q: reply_url of %d bytes, the most allowed is %d", client, len(url), MaxReplyURL)
+		case len(url) > 0 && !utf8.Valid(url):
+			return nil, fmt.Errorf("group of client %q: reply_url of request %d is no valid UTF-8", client, number)
+		}
+		last, b = number, next
 	}
-	return nil
+	return b, nil
+}
+
+// cutBytes returns the byte string at an offset of b, and what follows it. Unlike crypto.Reader it is inlined:
+// every replica does this twice for each request.
+func cutBytes(b []byte, at int) (v, rest []byte, ok bool) {
+	if len(b) >= at+4 {
+		if n, b := binary.BigEndian.Uint32(b[at:]), b[at+4:]; uint64(n) <= uint64(len(b)) {
+			return b[:n], b[n:], true
+		}
+	}
+	return nil, nil, false
 }
 
 // CheckClient validates a client id.

@@ -84,17 +84,20 @@ func (c *client) executed(x uint64) bool {
 func (c *client) reply(x uint64) *reply { return c.pages.find(x / pageSize).reply(x % pageSize) }
 
 // admit applies rules 1 to 3 to number x under session: it reports whether x is to be
-// executed, at n, and returns its outcome.
-func (c *client) admit(x, session, n uint64) (run bool, r request.Result) {
+// executed, at n, and writes its outcome to r, which must be zero.
+func (c *client) admit(x, session, n uint64, r *request.Result) (run bool) {
 	switch {
 	case x < c.low:
-		return false, request.Result{Number: x, Status: request.StatusExpired}
+		r.Number, r.Status = x, request.StatusExpired
+		return false
 	case c.executed(x):
-		return false, c.outcome(x, session)
+		*r = c.outcome(x, session)
+		return false
 	case x >= c.low+c.w:
 		c.slide(x - c.w + 1)
 	}
-	return true, request.Result{N: n, Number: x, Status: request.StatusOK}
+	r.N, r.Number, r.Status = n, x, request.StatusOK
+	return true
 }
 
 // outcome returns the outcome of executed number x for a request under session. It copies the value.

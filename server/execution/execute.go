@@ -136,6 +136,12 @@ func emptied[T any](list []T) []T {
 	return list[:0]
 }
 
+// extend adds an element to a list that has room, to be filled in place. It is zero, since the list was emptied.
+func extend[T any](list *[]T) *T {
+	*list = (*list)[:len(*list)+1]
+	return &(*list)[len(*list)-1]
+}
+
 // takeFirst removes the first element of a list, whose memory does not retain it.
 func takeFirst[T any](list *[]T) T {
 	x := (*list)[0]
@@ -223,8 +229,9 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 		}
 		block := &out.Blocks[at.block]
 		for cur := g.Cursor(); cur.Next(&req); {
-			k := batchRequest{client: c, original: -1}
-			fresh, result := c.admit(req.Number, g.Session, n)
+			k, result := extend(&r.requests), extend(&block.Results)
+			k.client, k.result, k.original = c, result, -1
+			fresh := c.admit(req.Number, g.Session, n, result)
 			switch {
 			case fresh && req.Kind == request.KindOperation:
 				k.operation = true
@@ -241,17 +248,14 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 				k.original = int(c.reply(req.Number).at)
 			}
 			if fresh {
-				c.markExecuted(req.Number, n, g.Session, result.Status, len(r.requests))
+				c.markExecuted(req.Number, n, g.Session, result.Status, len(r.requests)-1)
 			}
 			if g.Origin != 0 || len(req.ReplyURL) > 0 {
 				block.Singles = append(block.Singles, Single{
-					Result: len(block.Results), Origin: g.Origin,
+					Result: len(block.Results) - 1, Origin: g.Origin,
 					URL: req.ReplyURL, Op: req.Op, ClientTime: req.ClientTime, Executed: k.operation,
 				})
 			}
-			block.Results = append(block.Results, result)
-			k.result = &block.Results[len(block.Results)-1]
-			r.requests = append(r.requests, k)
 		}
 	}
 }

@@ -124,7 +124,7 @@ var mutations = []mutation{
 		{acceptFile, "	assertf(!s.accepted, \"second acceptance at %d in view %d\", n, r.view)\n", ""},
 	}},
 	{id: "m34", what: "executed requests are executed again", patches: []patch{
-		{windowFile, "	case c.executed(x):\n		return false, c.outcome(x, session)\n", ""},
+		{windowFile, "	case c.executed(x):\n		*r = c.outcome(x, session)\n		return false\n", ""},
 	}},
 	{id: "m40", what: "a fetched bucket is not compared with its digest", scenario: "TestALaggingReplicaTakesNothingWrong", patches: []patch{
 		{stagedFile, "; got != leaf {", "; got != leaf && i < 0 {"},

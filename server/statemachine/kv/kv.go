@@ -53,7 +53,7 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	for ops := b.Ops; len(ops) > 0; {
 		n := min(window, len(ops))
 		for i := range n {
-			kv.commands[i] = parse(ops[i].Data)
+			kv.commands[i].parse(ops[i].Data)
 			kv.keys[i] = kv.commands[i].key
 		}
 		st.Prefetch(kv.keys[:n])
@@ -68,7 +68,8 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 
 // Read answers get, and cas with twice the same value, which changes nothing.
 func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
-	c := parse(op)
+	var c command
+	c.parse(op)
 	if len(c.key) == 0 || len(c.key) > MaxKey {
 		return b, false
 	}
@@ -96,10 +97,9 @@ type command struct {
 	more            bool // a space follows the key
 }
 
-func parse(op []byte) (c command) {
+func (c *command) parse(op []byte) {
 	c.name, c.rest, _ = bytes.Cut(op, space)
 	c.key, c.rest, c.more = bytes.Cut(c.rest, space)
-	return c
 }
 
 func (c *command) run(st statemachine.State, r *statemachine.Results) {
