@@ -51,7 +51,7 @@ type options struct {
 func (o *options) define(fs *flag.FlagSet) {
 	fs.IntVar(&o.rounds, "rounds", 5, "how often each load is put on each system")
 	fs.DurationVar(&o.duration, "duration", 5*time.Second, "length of the measured part of a load")
-	fs.DurationVar(&o.warmup, "warmup", time.Second, "length of the part before it")
+	fs.DurationVar(&o.warmup, "warmup", 2*time.Second, "length of the part before it")
 	fs.StringVar(&o.json, "json", "", "write all figures to this `FILE`; a relative name starts at tools/compare")
 	fs.StringVar(&o.plot, "plot", "", "draw the throughput to this `FILE`, as SVG")
 	fs.BoolVar(&o.tls, "tls", false, "give the replicas keys, so that they use TLS; etcd stays without")
