@@ -127,7 +127,7 @@ func (c *Client) adopt(r *pbftv1.GetConfigurationResponse) error {
 	c.log.Info("the cluster has a new configuration", "epoch", x.GetEpoch(), "replicas", cfg.Present())
 	c.useAllStreams("an epoch begins")
 	if c.streams.hold > firstHold { // changes come in series, and each would have it connect again
-		c.streams.hold = max(c.streams.hold, epochHold)
+		c.streams.hold = max(c.streams.hold, longHold)
 		c.streams.since = c.now()
 	}
 	for i, n := range cfg.Nodes {

@@ -49,7 +49,7 @@ func TestReadsNeedAQuorumOfEqualAnswers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := startFakes(t, 4)
-			k := c.client(nil)
+			k := c.client(func(o *pbftclient.Options) { o.Retry = time.Second })
 			ask := func() string {
 				t.Helper()
 				r, err := k.Read(deadline(t), []byte("x"))
@@ -81,8 +81,10 @@ func TestReadsNeedAQuorumOfEqualAnswers(t *testing.T) {
 
 func TestAReadEndsWithItsContext(t *testing.T) {
 	c := startFakes(t, 4)
-	k := c.client(nil)
-	submit(t, k, "first")
+	k := c.client(func(o *pbftclient.Options) { o.Retry = time.Minute })
+	if _, err := k.Read(deadline(t), []byte("first")); err != nil {
+		t.Fatal(err)
+	}
 	for _, f := range c.replicas {
 		c.do(func() { f.read, f.ignore = noAnswer, true })
 	}

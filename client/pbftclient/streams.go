@@ -31,7 +31,7 @@ const (
 	// A client keeps all streams for firstHold, which is longer than a short program runs. The time doubles
 	// whenever one stream did not last, up to maxHold, so a liar delays it seldom.
 	firstHold = 250 * time.Millisecond
-	epochHold = 10 * time.Second // at least, after an epoch began
+	longHold  = 10 * time.Second // at least, after an epoch began or while a replica is missing
 	maxHold   = time.Minute
 	// idleTimeout closes a connection without a stream.
 	idleTimeout = time.Second
@@ -90,7 +90,9 @@ func (c *Client) wantsOneStream(load int) bool {
 	if !c.settled || !isPrimary || !k.vouches() || c.questions > 0 || len(c.sessions) > maxVouchedSessions {
 		return false
 	}
-	return c.o.Streams == OneStream || c.o.Streams == AutoStreams && k.info.ManyClients && load <= lightLoad
+	// A replica that comes later costs new connections to all.
+	complete := c.upMembers() == c.n || time.Duration(c.now()-c.streams.since) > longHold
+	return c.o.Streams == OneStream || c.o.Streams == AutoStreams && complete && k.info.ManyClients && load <= lightLoad
 }
 
 // vouches reports whether a replica gave a ticket, and is where the client believes the cluster to be.

@@ -135,7 +135,7 @@ func (m *Mux) Close() error { return m.close() }
 // sort passes raw to the listener of its protocol.
 func (m *Mux) sort(raw net.Conn, e *entry) {
 	defer m.waiting.remove(e)
-	c, to, err := m.classify(raw)
+	c, to, err := m.classify(raw, e)
 	if err != nil || !m.waiting.settle(e) {
 		raw.Close()
 		return
@@ -156,14 +156,14 @@ func (m *Mux) sort(raw net.Conn, e *entry) {
 // HTTP/1.1 method starts with it.
 var preface = []byte("PRI")
 
-func (m *Mux) classify(raw net.Conn) (*conn, *half, error) {
+func (m *Mux) classify(raw net.Conn, e *entry) (*conn, *half, error) {
 	if err := raw.SetDeadline(time.Now().Add(m.options.Timeout)); err != nil {
 		return nil, nil, err
 	}
 	c, first := raw, make([]byte, len(preface))
 	if m.options.Secure != nil {
 		var err error
-		if c, err = m.secure(raw); err != nil {
+		if c, err = m.secure(raw, e); err != nil {
 			return nil, nil, err
 		}
 	}

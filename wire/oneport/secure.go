@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync/atomic"
 )
 
 // handshake is the first byte of TLS (RFC 8446, section 5.1). HTTP and gRPC never start
@@ -21,13 +22,13 @@ const useHTTPS = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnec
 var errPlaintext = errors.New("plaintext on a port of TLS")
 
 // secure performs the TLS handshake, or tells a plaintext client to use TLS.
-func (m *Mux) secure(raw net.Conn) (net.Conn, error) {
+func (m *Mux) secure(raw net.Conn, e *entry) (net.Conn, error) {
 	first := make([]byte, len(preface))
 	if _, err := io.ReadFull(raw, first); err != nil {
 		return nil, err
 	}
 	if first[0] == handshake {
-		return m.options.Secure(&again{raw, first})
+		return m.options.Secure(&handshaking{Conn: &again{raw, first}, entry: e})
 	}
 	answer := []byte(useHTTPS)
 	if bytes.Equal(first, preface) {
@@ -44,6 +45,28 @@ func (m *Mux) secure(raw net.Conn) (net.Conn, error) {
 		_, _ = io.CopyN(io.Discard, raw, maxPlaintext)
 	}
 	return nil, errPlaintext
+}
+
+// handshaking tells its entry whom the handshake waits for.
+type handshaking struct {
+	net.Conn
+	entry    *entry
+	answered atomic.Bool
+}
+
+// Read implements net.Conn.
+func (c *handshaking) Read(p []byte) (int, error) {
+	if !c.answered.Load() {
+		c.entry.served.Store(false)
+		defer c.entry.served.Store(true)
+	}
+	return c.Conn.Read(p)
+}
+
+// Write implements net.Conn.
+func (c *handshaking) Write(p []byte) (int, error) {
+	c.answered.Store(true)
+	return c.Conn.Write(p)
 }
 
 // refuseHTTP2 speaks HTTP/2 (RFC 9113) up to the first call and fails that one, so that

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // waiting tracks the pending connections, oldest first.
@@ -20,7 +21,8 @@ type waiting struct {
 type entry struct {
 	conn    net.Conn
 	source  netip.Prefix
-	settled bool // classified, waits only for Accept
+	settled bool        // classified, waits only for Accept
+	served  atomic.Bool // its handshake waits for this side, or was answered
 }
 
 func newWaiting(most, mostSource int) waiting {
@@ -42,14 +44,15 @@ func (w *waiting) add(c net.Conn) *entry {
 }
 
 // makeRoom reports whether source may have one more connection, after closing another
-// one if necessary.
+// one if necessary. A source does not displace its own handshakes: when they wait for their turn,
+// each would be closed before it comes, and none of its clients would ever connect.
 func (w *waiting) makeRoom(source netip.Prefix) bool {
 	sourceFull := w.sources[source] >= w.maxSource
 	if !sourceFull && len(w.order) < w.max {
 		return true
 	}
 	for _, e := range w.order {
-		if !e.settled && (!sourceFull || e.source == source) {
+		if !e.settled && (!sourceFull || e.source == source && !e.served.Load()) {
 			e.conn.Close()
 			w.drop(e)
 			return true
