@@ -175,6 +175,9 @@ func (t *transfer) retrySources() {
 	if stuck {
 		t.abandonState()
 	}
+	if t.state != nil && len(t.fetches) == 0 && t.needsLeafSource() && !t.usable(t.leafSource) {
+		t.restart() // as when it is no member any more
+	}
 	if t.state != nil || t.e.tick < t.retryAt {
 		return
 	}

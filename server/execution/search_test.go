@@ -2,6 +2,7 @@ package execution
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -155,5 +156,22 @@ func TestSection6_5_NobodyKeepsACheckpointForEver(t *testing.T) {
 	wait(1, 2*leaseTicks)
 	if e.CheckpointState(20) != nil || len(e.leased) > 0 {
 		t.Fatalf("the checkpoint is kept for ever, %d old ones in all", len(e.leased))
+	}
+}
+
+// TestSection9_TheSourceOfTheDigestsMayLeaveTheCluster: it is not asked any more, so it never counts as late.
+func TestSection9_TheSourceOfTheDigestsMayLeaveTheCluster(t *testing.T) {
+	r := newRing(t, 8, 0, puts)
+	e, members := r.engines[3], []int{0, 1, 2, 3}
+	r.delay = 1
+	r.meanwhile = func(uint64) {
+		if x := e.transfer; x.state != nil && len(members) == 4 {
+			members = slices.Delete(members, x.leafSource, x.leafSource+1)
+			e.Install(r.certificate(8), members)
+		}
+	}
+	e.Install(r.certificate(8), members)
+	if r.run(2000); r.done == nil || len(members) != 3 {
+		t.Fatalf("installed: %+v, from the members %v", r.done, members)
 	}
 }

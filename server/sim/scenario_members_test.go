@@ -12,8 +12,11 @@ var memberSeedsFlag = flag.Uint64("member-seeds", 8, "how many seeds TestReplica
 // TestReplicasAreAddedAndRemovedUnderFaults runs the seeds whose plans have enough changes for both.
 func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
 	t.Parallel()
-	total := Coverage{}
-	for seed, runs := uint64(0), uint64(0); runs < *memberSeedsFlag; seed++ {
+	total, seeds := Coverage{}, *memberSeedsFlag
+	if testing.Short() {
+		seeds = 1 // too few to see both
+	}
+	for seed, runs := uint64(0), uint64(0); runs < seeds; seed++ {
 		if p := draw(seed); !p.Members.Spare || p.Members.Changes < 4 || p.N > 5 {
 			continue
 		}
@@ -23,7 +26,7 @@ func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
 		total.Add(r.Coverage)
 	}
 	added, removed := total["replicas added"], total["replicas removed"]
-	if t.Logf("%d replicas were added, %d removed", added, removed); added == 0 || removed == 0 {
+	if t.Logf("%d replicas were added, %d removed", added, removed); min(added, removed) == 0 && !testing.Short() {
 		t.Error("want both")
 	}
 }
