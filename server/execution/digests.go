@@ -129,6 +129,7 @@ func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
 func (t *transfer) verifyDigests() error {
 	c := t.e.cfg.Cluster
 	if t.nodes == nil && merkle.RootOf(c, t.leaves) != t.state.AppRoot || c.MerkleRoot(slices.Clone(t.clientLeaves)) != t.state.ClientsRoot {
+		t.digestsLeft++ // or it would seem that nothing is missing
 		return errors.New("its digests do not hash to the certified roots")
 	}
 	t.stage()

@@ -175,3 +175,21 @@ func TestSection9_TheSourceOfTheDigestsMayLeaveTheCluster(t *testing.T) {
 		t.Fatalf("installed: %+v, from the members %v", r.done, members)
 	}
 }
+
+// TestSection9_FalseDigestsOfClientsAreFoundLast, when no digest is missing any more. The state is not complete then.
+func TestSection9_FalseDigestsOfClientsAreFoundLast(t *testing.T) {
+	r, lied := newRing(t, 8, 0, puts), false
+	r.lie = func(_ int, m message.Message) message.Message {
+		if n, ok := m.(*message.Nodes); ok && n.Component == message.Clients && !lied {
+			x := *n
+			x.Digests, lied = nil, true
+			return &x
+		}
+		return m
+	}
+	r.engines[3].Install(r.certificate(8), []int{0, 1, 2, 3})
+	if r.run(2000); r.done == nil || !lied {
+		t.Fatalf("installed: %+v, lied: %t", r.done, lied)
+	}
+	r.same(9, puts)
+}

@@ -1,6 +1,11 @@
 package sim
 
-import "testing"
+import (
+	"slices"
+	"testing"
+
+	"github.com/pbft-go/pbft/server/message"
+)
 
 // TestALaggingReplicaCatchesUpInOneTransfer disconnects a replica until it needs the others'
 // state, and reconnects it under load. Checkpoints are replaced faster than a query travels.
@@ -20,17 +25,25 @@ func TestALaggingReplicaCatchesUpInOneTransfer(t *testing.T) {
 	}
 }
 
-// TestALaggingReplicaTakesNothingWrong from a source that changes values in buckets.
+// TestALaggingReplicaTakesNothingWrong although a value is changed in the first bucket that it gets.
 func TestALaggingReplicaTakesNothingWrong(t *testing.T) {
 	p := planLagging()
-	p.Seed, p.Liars = 7, []LiarPlan{{Replica: 2, Behaviours: []string{"B31 false state"}}}
-	w := newWorld(p, &Options{})
+	p.Clients[0].Requests, p.End = 3500, 7_000_000
+	w, changed := newWorld(p, &Options{Ignore: []string{"refuses a part"}}), 0 // its sender is the liar
+	w.net.drop = func(_, _ int, m message.Message) bool {
+		if x, ok := m.(*message.Piece); ok && x.Component == message.Application && len(x.Data) > 0 && changed == 0 {
+			x.Data = slices.Clone(x.Data)
+			x.Data[len(x.Data)-1] ^= 0x40
+			changed++
+		}
+		return false
+	}
 	w.run()
 	if len(w.check.violations) > 0 {
 		t.Error(w.check.violations)
 	}
-	if w.cover["states transferred"] == 0 || w.cover["lie: B31 part of a state wrong"] == 0 {
-		t.Errorf("%s", w.cover)
+	if w.cover["states transferred"] == 0 || changed == 0 {
+		t.Errorf("%d buckets changed\n%s", changed, w.cover)
 	}
 }
 

@@ -63,6 +63,9 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 		return !gossip && (to == 2 || w.now > 5*second+second/10)
 	}
 	w.at(6*second, func() {
+		if _, err := w.open(forgotten, w.hosts[2].core.Epoch()); err == nil && w.latestEpoch() > 0 {
+			t.Error("I21: a view change of an earlier epoch and incarnation is valid")
+		}
 		l := w.hosts[1].liar
 		own := l.forge(lagging, func(_ *Liar, m *message.ViewChange) { m.Replica = 1 })
 		set := []*message.ViewChange{own, lagging, forgotten}

@@ -138,7 +138,7 @@ var mutations = []mutation{
 	{id: "m42a", what: "a replica that lost its disk votes in any later epoch", patches: []patch{
 		{epochFile, "	hasVotes := r.takesPart() || r.status == message.Starting && r.restart.restored\n", "	hasVotes := true\n"},
 	}},
-	{id: "m43", what: "signatures of other epochs and incarnations are valid", patches: []patch{
+	{id: "m43", what: "signatures of other epochs and incarnations are valid", scenario: "TestAForgottenViewChangeIsVoid", patches: []patch{
 		{signedFile, "	case epoch != v.Epoch:\n", "	case false:\n"},
 		{signedFile, "	case incarnation != v.Members[from].Incarnation:\n", "	case false:\n"},
 	}},
