@@ -121,7 +121,7 @@ func (r *Replica) votesIn(next *message.Epoch) bool {
 		return true
 	}
 	hasVotes := r.takesPart() || r.status == message.Starting && r.restart.restored
-	return hasVotes && now.Nonce == r.c.Current.Incarnation(int(r.c.Self)).Nonce
+	return (hasVotes || r.isNewUntil(next)) && now.Nonce == r.c.Current.Incarnation(int(r.c.Self)).Nonce
 }
 
 // enterNextEpoch enters an epoch whose record is durable. Batches that are being executed come

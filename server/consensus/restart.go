@@ -99,7 +99,7 @@ func (r *Replica) resumeFromRecords() {
 func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 	p.answered, p.sawOwnVote = true, p.sawOwnVote || m.SeenYou
 	seen := r.countPeers(func(p *peer) bool { return p.answered && p.sawOwnVote })
-	fresh := 1 + r.countPeers(func(p *peer) bool { return p.answered && !p.sawOwnVote })
+	fresh := r.countUnseen()
 	switch {
 	case seen >= r.f+1:
 		r.becomeLearner("this replica started empty, but its peers hold votes of it")
@@ -116,6 +116,19 @@ func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 		r.setStatus(message.Learner, fmt.Sprintf("this replica started empty: %d others hold votes of it (%d prove a loss), %d replicas hold none, itself included (%d prove that it is new): it does not vote before the others answer",
 			seen, r.f+1, fresh, r.q))
 	}
+}
+
+// countUnseen returns how many replicas have seen no vote of this one, itself included.
+func (r *Replica) countUnseen() int {
+	return 1 + r.countPeers(func(p *peer) bool { return p.answered && !p.sawOwnVote })
+}
+
+// isNewUntil reports whether a replica that started empty knows that it is new when its epoch ends, and only
+// awaits a certificate. The last one of the epoch is here then. Otherwise a liar could keep it waiting, end the
+// epoch, and have it count as faulty.
+func (r *Replica) isNewUntil(next *message.Epoch) bool {
+	return r.status == message.Starting && !r.restart.restored && r.countUnseen() >= r.q &&
+		next.Number == r.c.Epoch+1 && r.ckpt.stable.N() == next.Boundary
 }
 
 // awaitsCertificate reports whether a peer claims a checkpoint whose certificate is not

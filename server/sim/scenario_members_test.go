@@ -87,3 +87,11 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 		t.Errorf("replica 3 has not rejoined once:\n%s", w.cover)
 	}
 }
+
+// TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt: it claims a certificate, which the replica awaits, and asks to
+// rejoin. If that replica became a learner, the liar's silence would stop the cluster.
+func TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt(t *testing.T) {
+	judge(t, Run(10901, Options{Edit: func(p *Plan) {
+		p.Fresh, p.Liars = true, []LiarPlan{{Replica: 0, Behaviours: []string{replaysVotes, "B36 false status"}}}
+	}}))
+}
