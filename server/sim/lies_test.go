@@ -22,7 +22,7 @@ func planLiars(p *Plan, n, first int, name string) {
 }
 
 // firstSeed is the first seed for behaviours that have an effect in few plans.
-var firstSeed = map[string]uint64{"B43 colluding primaries fill replicas": 12}
+var firstSeed = map[string]uint64{"B43 colluding primaries fill replicas": 16}
 
 // runLies runs each behaviour with f liars, in clusters of 4 and 7 replicas whose plans edit
 // makes. They must break no invariant, and have the expected effects.
