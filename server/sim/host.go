@@ -102,6 +102,9 @@ func (h *host) start(fresh bool) {
 	h.loadRights()
 	h.status = h.core.Info().Status
 	h.trace("starts: %s, view %d, executed %d", h.status, h.core.View(), h.engine.LastExecuted())
+	if h.stopIfRemoved(h.core.EpochStart()) {
+		return // as replica.New, which refuses such a directory
+	}
 	h.tick()
 	h.enqueueInput(consensus.Input{Kind: consensus.InStart})
 	if loaded != nil {

@@ -208,9 +208,7 @@ func (h *host) enterMembers(m *message.EpochStart) {
 		return
 	}
 	s := settings(m.Epoch.Settings)
-	if s[h.id] == 0 {
-		h.trace("is removed")
-		h.gone, h.down = true, true
+	if h.stopIfRemoved(m) {
 		h.handOver(m)
 		return
 	}
@@ -218,6 +216,16 @@ func (h *host) enterMembers(m *message.EpochStart) {
 		h.w.hosts[last].gone = false
 		h.w.hosts[last].start(true)
 	}
+}
+
+// stopIfRemoved stops a replica for good if the epoch that began with m removes it.
+func (h *host) stopIfRemoved(m *message.EpochStart) bool {
+	if m == nil || m.Epoch.Settings == nil || settings(m.Epoch.Settings)[h.id] != 0 {
+		return false
+	}
+	h.trace("is removed")
+	h.gone, h.down = true, true
+	return true
 }
 
 // handOver shows the proof of an epoch to the others until f+1 of them are in it, as package transport does for

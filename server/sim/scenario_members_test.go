@@ -95,3 +95,12 @@ func TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt(t *testing.T) {
 		p.Fresh, p.Liars = true, []LiarPlan{{Replica: 0, Behaviours: []string{replaysVotes, "B36 false status"}}}
 	}}))
 }
+
+// TestARemovedReplicaDoesNotStartAgain: it crashes with the epoch that removes it on its disk, before it enters it.
+func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
+	r := Run(11248, Options{})
+	judge(t, r)
+	if r.Coverage["replicas removed"] != 1 {
+		t.Errorf("no replica was removed:\n%s", r.Coverage)
+	}
+}
