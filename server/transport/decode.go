@@ -159,6 +159,9 @@ func (d *decoder) message(b []byte) (message.Message, error) {
 		m := &d.commits[0]
 		d.commits = d.commits[1:]
 		return m, vote(v, &m.View, &m.N, &m.Digest)
+	case kindVoucher: // it keeps nothing of v
+		m := new(message.Voucher)
+		return m, protobuf.Decode(v, m, voucher)
 	case kindPing, kindPong:
 		return nil, d.nonce(kind, v)
 	case kindRelay:

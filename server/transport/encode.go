@@ -24,7 +24,8 @@ const (
 	kindBody       = 11
 	kindPing       = 24
 	kindPong       = 25
-	kindLast       = 28
+	kindVoucher    = 28
+	kindLast       = kindVoucher
 )
 
 const (
@@ -37,11 +38,11 @@ const (
 )
 
 // encode encodes a message before it is queued, and returns an upper bound for its size.
-// Votes and batches stay as they are: encoding them with their frame needs no memory of
-// their own.
+// Votes, vouchers and batches stay as they are: encoding them with their frame needs no
+// memory of their own.
 func encode(m message.Message) (_ message.Message, size int) {
 	switch m := m.(type) {
-	case *message.Prepare, *message.Commit:
+	case *message.Prepare, *message.Commit, *message.Voucher:
 		return m, sizeFew
 	case *message.PrePrepare:
 		return m, sizeFew + len(m.Batch.Body)
@@ -126,6 +127,9 @@ func (e *encoder) add(m message.Message) {
 		e.buf = appendBatch(e.buf, kindPrePrepare, prePrepareFields, m.View, m.Batch)
 	case *message.Body:
 		e.buf = appendBatch(e.buf, kindBody, bodyFields, 0, m.Batch)
+	case *message.Voucher:
+		b, outer, inner := beginMessage(e.buf, kindVoucher)
+		e.buf = endMessage(protobuf.Append(b, m, voucher), outer, inner, 0)
 	case *encoded:
 		e.buf = append(e.buf, m.field...)
 	}

@@ -51,7 +51,7 @@ var kinds = [...]kind{
 	kindPong:       {most: sizeFew},
 	26:             described(sizeFew, subscribe),
 	27:             described(sizeFew+message.MaxReadBytes, read),
-	kindLast:       described(sizeFew, voucher),
+	kindVoucher:    described(sizeFew, voucher),
 }
 
 // kindOfType are the fields in PeerMessage of the described messages.

@@ -22,6 +22,10 @@ type Coder struct {
 	b        []byte // encoded so far, or to be decoded
 	decoding bool
 	err      error // the first one of decoding
+
+	// Where in b the fields of each number begin and end, so that a description does not read all of b for each
+	// field. Numbers that are equal modulo the length share an element.
+	spans [16]struct{ from, to uint32 }
 }
 
 var coders = sync.Pool{New: func() any { return new(Coder) }}
@@ -30,7 +34,7 @@ var coders = sync.Pool{New: func() any { return new(Coder) }}
 func Append[M any](b []byte, m M, describe func(*Coder, M)) []byte {
 	c := coders.Get().(*Coder)
 	defer coders.Put(c)
-	*c = Coder{b: b}
+	c.b, c.decoding, c.err = b, false, nil
 	describe(c, m)
 	b, c.b = c.b, nil
 	return b
@@ -48,7 +52,18 @@ func Decode[M any](b []byte, m M, describe func(*Coder, M)) error {
 
 // Decoder returns a Coder to call a description directly. Unlike Decode, this leaves the
 // message on the stack.
-func Decoder(b []byte) Coder { return Coder{b: b, decoding: true} }
+func Decoder(b []byte) Coder {
+	c, f := Coder{b: b, decoding: true}, Read(b)
+	for from := 0; f.Next(); from = f.pos {
+		s := &c.spans[(f.Key>>3)%len(c.spans)]
+		if s.to == 0 {
+			s.from = uint32(from)
+		}
+		s.to = uint32(f.pos)
+	}
+	c.err = f.Err
+	return c
+}
 
 // Err returns the first error of decoding.
 func (c *Coder) Err() error { return c.err }
@@ -82,16 +97,15 @@ func (c *Coder) fail(err error) {
 	}
 }
 
-// each calls do for each occurrence of a field. Reading the message once per field is
-// fast enough for short ones, and makes their order irrelevant.
+// each calls do for each occurrence of a field.
 func (c *Coder) each(num, wireType int, do func(num uint64, data []byte)) {
-	f := Read(c.b)
+	s := c.spans[num%len(c.spans)]
+	f := Read(c.b[s.from:s.to])
 	for f.Next() {
 		if f.Key == num<<3|wireType {
 			do(f.Num, f.Data())
 		}
 	}
-	c.fail(f.Err)
 }
 
 // last returns the last occurrence of a field, which counts, or zero values.
@@ -192,24 +206,11 @@ func (c *Coder) copy(name string, to, from []byte) {
 // Raw describes an element of a list that is bytes of a fixed length instead of a message.
 func (c *Coder) Raw(name string, v []byte) {
 	if c.decoding {
+		c.err = nil // Decoder has read the bytes as fields
 		c.copy(name, v, c.b)
 	} else {
 		c.b = append(c.b, v...)
 	}
-}
-
-// values returns the values of a list. It never holds more than most.
-func (c *Coder) values(num int, name string, most int) (values [][]byte) {
-	n := 0
-	c.each(num, Bytes, func(_ uint64, data []byte) {
-		if n++; n <= most {
-			values = append(values, data)
-		}
-	})
-	if c.Limit(name, n, most); c.err != nil {
-		return nil
-	}
-	return values
 }
 
 // Found reports whether a field of bytes or a message was found to decode, and is not
@@ -274,16 +275,22 @@ func Messages[T any](c *Coder, num int, name string, list *[]T, most int, descri
 		}
 		return
 	}
-	values := c.values(num, name, most)
-	if len(values) > 0 {
-		*list = make([]T, len(values))
+	n := 0
+	c.each(num, Bytes, func(uint64, []byte) { n++ })
+	if c.Limit(name, n, most); c.err != nil || n == 0 {
+		return
 	}
-	for i, v := range values {
-		if err := Decode(v, &(*list)[i], describe); err != nil {
-			c.in(fmt.Sprintf("%s[%d]", name, i), err)
+	*list = make([]T, n)
+	i := 0
+	c.each(num, Bytes, func(_ uint64, data []byte) {
+		if c.err != nil {
 			return
 		}
-	}
+		if err := Decode(data, &(*list)[i], describe); err != nil {
+			c.in(fmt.Sprintf("%s[%d]", name, i), err)
+		}
+		i++
+	})
 }
 
 // OneOf describes a oneof of bytes and a message. isMessage tells which of the two is set.
