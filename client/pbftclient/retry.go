@@ -10,6 +10,9 @@ const (
 	// lookInterval is how often outstanding requests are checked, unless Options.Retry
 	// is very short.
 	lookInterval = 20 * time.Millisecond
+	// vouchedInterval is the same with one stream. Clients use that when they are many, and together they
+	// would check more often than they send.
+	vouchedInterval = 100 * time.Millisecond
 	// maxBackoff bounds the exponential backoff, as a multiple of Options.Retry.
 	maxBackoff = 8
 )
@@ -24,8 +27,7 @@ func (c *Client) stir() {
 
 // watch checks outstanding requests until there are none.
 func (c *Client) watch() {
-	interval := max(time.Millisecond, min(lookInterval, c.o.Retry/4))
-	t := time.NewTimer(interval)
+	t := time.NewTimer(lookInterval)
 	defer t.Stop()
 	for {
 		select {
@@ -34,7 +36,7 @@ func (c *Client) watch() {
 			return
 		}
 		for busy := true; busy; {
-			t.Reset(interval)
+			t.Reset(c.untilLook())
 			select {
 			case <-t.C:
 			case <-c.ctx.Done():
@@ -45,6 +47,17 @@ func (c *Client) watch() {
 			finished(ended)
 		}
 	}
+}
+
+// untilLook returns the time until the next check.
+func (c *Client) untilLook() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	interval := max(time.Millisecond, min(lookInterval, c.o.Retry/4))
+	if c.streams.phase == vouched {
+		return max(interval, min(vouchedInterval, c.o.Retry/10))
+	}
+	return interval
 }
 
 // look ends calls whose context has ended, and retries requests that take too long. It

@@ -22,7 +22,8 @@ const (
 
 // send sends queued requests to this replica until the stream fails.
 func (k *conn) send(ctx context.Context, g grpc.ClientStream) error {
-	for {
+	defer context.AfterFunc(ctx, k.wakeUp)() // cheaper than a select for each message
+	for ctx.Err() == nil {
 		b, more := k.gather()
 		if len(b) > 0 {
 			if err := g.SendMsg(&wire.Segments{Parts: [][]byte{b}}); err != nil {
@@ -30,15 +31,11 @@ func (k *conn) send(ctx context.Context, g grpc.ClientStream) error {
 				return err // the reader has the reason
 			}
 		}
-		if more {
-			continue
-		}
-		select {
-		case <-k.wake:
-		case <-ctx.Done():
-			return ctx.Err()
+		if !more {
+			<-k.wake
 		}
 	}
+	return ctx.Err()
 }
 
 // wakeOther wakes another replica's sender when this one's stream fails.
