@@ -65,8 +65,7 @@ func (s *Server) watch() {
 	for last := s.backend.Info(); ; {
 		s.setReady(s.backend.Ready() == nil)
 		select {
-		case now := <-t.C:
-			s.reads.expire(now)
+		case <-t.C:
 		case <-s.changed:
 		case <-s.stopping:
 			return

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"math"
 	"math/bits"
 	"math/rand/v2"
 	"slices"
@@ -21,23 +22,36 @@ const (
 	readTimeout    = 250 * time.Millisecond
 )
 
-// quorumReads asks all replicas for callers that talk to this one only, and waits for a quorum of equal answers
-// (docs/protocol.md section 10).
-type quorumReads struct {
-	s *Server
+// A read asks the peers that answered first the last time. It asks the others too if these differ or are late.
+const (
+	// readHedge is the interval at which late reads are looked for.
+	readHedge = 25 * time.Millisecond
+	// One of so many reads asks all peers, to find the fastest. It is random, so that no liar can be fast only then.
+	readsPerProbe = 64
+)
 
-	mu    sync.Mutex
-	byID  map[uint64]*quorumRead
-	last  uint64 // id
-	bytes int    // of results
+// quorumReads asks other replicas for callers that talk to this one only, and waits for a quorum of equal answers
+// (docs/protocol.md section 10). Sets of peers have a bit for each.
+type quorumReads struct {
+	s     *Server
+	probe func() bool   // see readsPerProbe
+	began chan struct{} // wakes watch
+
+	mu      sync.Mutex
+	byID    map[uint64]*quorumRead
+	last    uint64 // id
+	bytes   int    // of results
+	fastest uint64 // the peers of the last quorum for which all were asked
 }
 
 // quorumRead is one of them.
 type quorumRead struct {
-	id      uint64
+	query   message.Read // without a ticket
+	tickets []wire.Ticket
 	members *[]int // of the epoch in which it began
 	began   time.Time
-	open    uint64                       // the peers that may still answer, one bit each
+	asked   uint64                       // peers
+	open    uint64                       // those of them that may still answer
 	done    func(r *quorumRead, ok bool) // must not block; without ok the read has to be ordered
 
 	epoch    uint64 // of this replica's answer
@@ -46,15 +60,21 @@ type quorumRead struct {
 	vouchers []wire.Voucher // once it has answered, only those that agree with it
 }
 
+const allPeers = math.MaxUint64
+
 func newQuorumReads(s *Server) *quorumReads {
-	// An answer to an earlier process must not be taken for a fresh one.
-	return &quorumReads{s: s, byID: map[uint64]*quorumRead{}, last: rand.Uint64()}
+	return &quorumReads{
+		s: s, byID: map[uint64]*quorumRead{}, began: make(chan struct{}, 1),
+		probe: func() bool { return rand.N(readsPerProbe) == 0 },
+		last:  rand.Uint64(), // an answer to an earlier process must not be taken for a fresh one
+	}
 }
 
-// begin asks this replica and the members among those with a ticket. It keeps op.
+// begin asks this replica and members with a ticket. It keeps op and tickets.
 func (q *quorumReads) begin(op []byte, nonce uint64, tickets []wire.Ticket, done func(*quorumRead, bool)) {
-	r := &quorumRead{members: q.s.members.Load(), began: time.Now(), done: done}
-	if !q.ask(r, op, nonce, tickets) {
+	r := &quorumRead{query: message.Read{Nonce: nonce, Op: op}, tickets: tickets, members: q.s.members.Load(), began: time.Now(), done: done}
+	r.vouchers = make([]wire.Voucher, 0, r.needs())
+	if !q.admit(r) {
 		done(r, false)
 		return
 	}
@@ -62,7 +82,7 @@ func (q *quorumReads) begin(op []byte, nonce uint64, tickets []wire.Ticket, done
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		switch {
-		case q.byID[r.id] == nil:
+		case q.byID[r.query.ID] == nil:
 		case !ok || q.bytes+len(result) > maxReadResults:
 			q.end(r, false)
 		default:
@@ -73,22 +93,43 @@ func (q *quorumReads) begin(op []byte, nonce uint64, tickets []wire.Ticket, done
 	})
 }
 
-// ask asks the peers, if there is room for the read.
-func (q *quorumReads) ask(r *quorumRead, op []byte, nonce uint64, tickets []wire.Ticket) bool {
+// needs returns how many peers must agree with this replica.
+func (r *quorumRead) needs() int { return protocol.Quorum(len(*r.members)) - 1 }
+
+// possible reports whether the peers that were asked can still be enough.
+func (r *quorumRead) possible() bool { return len(r.vouchers)+bits.OnesCount64(r.open) >= r.needs() }
+
+// admit asks the first peers, if there is room for the read.
+func (q *quorumReads) admit(r *quorumRead) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.byID) >= maxQuorumReads || len(op) > message.MaxReadBytes {
+	if len(q.byID) >= maxQuorumReads || len(r.query.Op) > message.MaxReadBytes {
 		return false
 	}
 	q.last++
-	r.id, q.byID[q.last] = q.last, r
-	for _, t := range tickets {
-		m := &message.Read{ID: r.id, Nonce: nonce, Op: op, Ticket: t.Ticket}
-		if t.Replica != q.s.index && slices.Contains(*r.members, t.Replica) && q.s.send(t.Replica, m) {
+	r.query.ID, q.byID[q.last] = q.last, r
+	if q.ask(r, q.fastest); !r.possible() || q.probe() {
+		q.ask(r, allPeers)
+	}
+	select {
+	case q.began <- struct{}{}:
+	default:
+	}
+	return true
+}
+
+// ask asks those of the peers that were not asked yet.
+func (q *quorumReads) ask(r *quorumRead, peers uint64) {
+	for _, t := range r.tickets {
+		if (peers&^r.asked)&(1<<t.Replica) == 0 || t.Replica == q.s.index || !slices.Contains(*r.members, t.Replica) {
+			continue
+		}
+		m := r.query
+		if m.Ticket = t.Ticket; q.s.send(t.Replica, &m) {
 			r.open |= 1 << t.Replica
 		}
 	}
-	return true
+	r.asked |= peers
 }
 
 // take counts a peer's answer.
@@ -109,27 +150,60 @@ func (q *quorumReads) take(from int, m *message.Voucher) {
 // decide ends a read once a quorum agrees with this replica, or cannot any more.
 func (q *quorumReads) decide(r *quorumRead) {
 	r.vouchers = slices.DeleteFunc(r.vouchers, func(v wire.Voucher) bool { return v.Epoch != r.epoch || v.Digest != r.digest })
-	switch equal, need := 1+len(r.vouchers), protocol.Quorum(len(*r.members)); {
-	case r.members != q.s.members.Load(), equal+bits.OnesCount64(r.open) < need:
+	if !r.possible() {
+		q.ask(r, allPeers)
+	}
+	switch {
+	case r.members != q.s.members.Load(), !r.possible():
 		q.end(r, false)
-	case equal >= need:
+	case len(r.vouchers) >= r.needs():
 		q.end(r, true)
 	}
 }
 
 func (q *quorumReads) end(r *quorumRead, ok bool) {
-	delete(q.byID, r.id)
+	if ok && r.asked == allPeers {
+		q.fastest = 0
+		for _, v := range r.vouchers[:r.needs()] {
+			q.fastest |= 1 << v.Replica
+		}
+	}
+	delete(q.byID, r.query.ID)
 	q.bytes -= len(r.result)
 	r.done(r, ok)
 }
 
-// expire ends the reads that have waited too long.
-func (q *quorumReads) expire(now time.Time) {
+// watch looks for late reads while there are any, until the server stops.
+func (q *quorumReads) watch() {
+	for {
+		select {
+		case <-q.began:
+		case <-q.s.stopping:
+			return
+		}
+		for waiting := true; waiting; {
+			select {
+			case now := <-time.After(readHedge):
+				waiting = q.expire(now)
+			case <-q.s.stopping:
+				return
+			}
+		}
+	}
+}
+
+// expire asks all peers for the reads that are late, and ends those that have waited too long. It reports
+// whether any are left.
+func (q *quorumReads) expire(now time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, r := range q.byID {
-		if now.Sub(r.began) > readTimeout {
+		switch age := now.Sub(r.began); {
+		case age > readTimeout:
 			q.end(r, false)
+		case age >= readHedge:
+			q.ask(r, allPeers)
 		}
 	}
+	return len(q.byID) > 0
 }

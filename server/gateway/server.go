@@ -184,6 +184,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	})
 	var wg sync.WaitGroup
 	wg.Go(s.watch)
+	wg.Go(s.reads.watch)
 	failed := make(chan error, 3)
 	wg.Go(func() { failed <- s.grpc.Serve(&recvListener{mux.GRPC, &s.recvLimit}) })
 	wg.Go(func() { failed <- s.http.Serve(mux.HTTP) })

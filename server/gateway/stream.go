@@ -55,20 +55,20 @@ func (a api) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.Se
 		t.out.fail(err)
 	})
 	s.streams.Go(func() { t.out.ended(t.send()) })
-	<-t.out.over
+	select {
+	case <-t.out.over:
+	case <-g.Context().Done():
+		t.out.fail(status.FromContextError(g.Context().Err()).Err())
+	case <-s.stopping:
+		t.out.fail(status.Error(codes.Unavailable, errStopping.Error()))
+	}
 	return t.out.cause()
 }
 
 // send sends the outbox until the stream ends, and returns the reason.
 func (t *stream) send() error {
 	for {
-		select {
-		case <-t.out.wake:
-		case <-t.g.Context().Done():
-			return status.FromContextError(t.g.Context().Err()).Err()
-		case <-t.s.stopping:
-			return status.Error(codes.Unavailable, errStopping.Error())
-		}
+		<-t.out.wake
 		messages, err := t.out.take()
 		if err != nil {
 			return err

@@ -55,9 +55,12 @@ func newSubscriptions(s *Server) *subscriptions {
 
 // open subscribes to the vouchers for a session. It returns nil if it gets none.
 func (u *subscriptions) open(key sessionKey, out *outbox, handle uint32, tickets []wire.Ticket) *subscription {
+	if len(tickets) == 0 {
+		return nil
+	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if len(tickets) == 0 || len(u.byID) >= maxSubscriptions {
+	if len(u.byID) >= maxSubscriptions {
 		return nil
 	}
 	u.last++

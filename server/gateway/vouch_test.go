@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -89,6 +90,7 @@ func TestSubscriptionsOfAPeerAreBoundedAndEndWithItsLink(t *testing.T) {
 
 func TestAReadForOneCallerNeedsAQuorum(t *testing.T) {
 	s, sent := withPeers(t)
+	s.reads.probe = func() bool { return true }
 	right, wrong := s.cluster.ValueDigest([]byte("read x")), crypto.Digest{1}
 	type answer struct {
 		from   int
@@ -116,6 +118,52 @@ func TestAReadForOneCallerNeedsAQuorum(t *testing.T) {
 		s.reads.expire(time.Now().Add(2 * readTimeout))
 		if len(got) != 1 || got[0] != c.want || s.reads.bytes != 0 {
 			t.Errorf("%s: %v, want %t once; %d bytes are held", c.name, got, c.want, s.reads.bytes)
+		}
+	}
+}
+
+func TestAReadAsksTheFastestQuorumAndThenTheOthers(t *testing.T) {
+	s, _ := withPeers(t)
+	var asked []int
+	down, answered := -1, 0
+	s.o.Send = func(to int, _ message.Message) bool {
+		asked = append(asked, to)
+		return to != down
+	}
+	s.reads.probe = func() bool { return false }
+	read := func() {
+		s.reads.begin([]byte("x"), 1, tickets, func(_ *quorumRead, ok bool) {
+			if ok {
+				answered++
+			}
+		})
+	}
+	answer := func(result string, peers ...int) {
+		for _, from := range peers {
+			s.Receive(from, &message.Voucher{ID: s.reads.last, Digest: s.cluster.ValueDigest([]byte(result))})
+		}
+	}
+	for _, step := range []struct {
+		name     string
+		do       func()
+		asked    []int
+		answered int
+	}{
+		{"the first read", read, []int{0, 1, 3}, 0},
+		{"0 is last", func() { answer("read x", 3, 1, 0) }, nil, 1},
+		{"0 is left out", read, []int{1, 3}, 1},
+		{"1 lies", func() { answer("wrong", 1) }, []int{0}, 1},
+		{"the others agree", func() { answer("read x", 0, 3) }, nil, 2},
+		{"1 is left out", read, []int{0, 3}, 2},
+		{"an answer without a question", func() { answer("read x", 0, 1) }, nil, 2},
+		{"3 is late", func() { s.reads.expire(s.reads.byID[s.reads.last].began.Add(readHedge)) }, []int{1}, 2},
+		{"1 answers instead", func() { answer("read x", 1) }, nil, 3},
+		{"3 is left out", read, []int{0, 1}, 3},
+		{"0 has no link", func() { down = 0; read() }, []int{0, 1, 3}, 3},
+	} {
+		asked = nil
+		if step.do(); !slices.Equal(asked, step.asked) || answered != step.answered {
+			t.Fatalf("%s: asked %v, %d reads answered, want %v and %d", step.name, asked, answered, step.asked, step.answered)
 		}
 	}
 }
