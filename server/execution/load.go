@@ -187,7 +187,7 @@ func (s *saver) loadClients(lastID uint64) (clients []*client, err error) {
 		c.leaf, c.clean = t.hashClient(&c.clientState), true
 	}
 	if len(clients) > t.cfg.mostClients() {
-		return nil, fmt.Errorf("execution: the saved state has %d clients, the configuration allows %d: all replicas must have kept it", len(clients), t.cfg.MaxClients)
+		return nil, fmt.Errorf("execution: the saved state has %d clients, the configuration allows %d: all replicas must have kept it", len(clients), t.cfg.mostClients())
 	}
 	return clients, nil
 }
