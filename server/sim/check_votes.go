@@ -51,7 +51,7 @@ func (k *checker) sent(h *host, m message.Message) {
 	case *message.NewView:
 		k.checkDurable(h, m, recordKey{kind: consensus.RecNewView, view: m.View}, m.DecisionDigest)
 	case *message.Committed:
-		if !s.barred || s.barredAtStart {
+		if (!s.barred || s.barredAtStart) && !k.crossedEpoch(h, m) {
 			k.checkVote(h, m) // otherwise the executor may still answer an earlier query
 		}
 		for _, e := range m.Entries {
@@ -60,6 +60,12 @@ func (k *checker) sent(h *host, m message.Message) {
 	case *message.Status:
 		k.checkStatus(h, m)
 	}
+}
+
+// crossedEpoch reports whether m is about an earlier epoch, and its sender waits for the first state of the present
+// one. It has kept its vote then, or it would be a learner.
+func (k *checker) crossedEpoch(h *host, m *message.Committed) bool {
+	return h.core.Info().Status == message.Starting && k.w.epochOf(m.Entries[len(m.Entries)-1].N) < k.replicas[h.id].epoch
 }
 
 // relayed reports whether the sender of a message only passes on another replica's vote.

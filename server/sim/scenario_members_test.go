@@ -104,3 +104,7 @@ func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
 		t.Errorf("no replica was removed:\n%s", r.Coverage)
 	}
 }
+
+// TestAQueryMayBeAnsweredInTheNextEpoch: a voter takes a query for committed batches. Before its executor answers,
+// it enters an epoch whose first state it lacks.
+func TestAQueryMayBeAnsweredInTheNextEpoch(t *testing.T) { judge(t, Run(19896, Options{})) }

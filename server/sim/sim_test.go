@@ -18,6 +18,11 @@ var (
 	seedsFlag  = flag.Int("seeds", 300, "how many seeds TestSeeds runs, from 0 on; 100 with -short")
 )
 
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // a run allocates much and holds little
+	m.Run()
+}
+
 func options() (o Options) {
 	if *ignoreFlag != "" {
 		o.Ignore = strings.Split(*ignoreFlag, "|")
@@ -46,7 +51,6 @@ func TestSeeds(t *testing.T) {
 	if *seedFlag >= 0 {
 		t.Skip("-seed is for TestSeed")
 	}
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // a run allocates much and holds little
 	seeds := *seedsFlag
 	if testing.Short() {
 		seeds = min(seeds, 24)
