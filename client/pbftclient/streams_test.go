@@ -245,6 +245,26 @@ func TestOthersTakeOverFromAConnectedReplicaThatDies(t *testing.T) {
 	k.read()
 }
 
+// pbft serve submits in this way: each request has a session, and so a subscription, of its own.
+func TestOneStreamServesRequestsWithNumbersOfTheirOwn(t *testing.T) {
+	k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
+	s, number := session(t, k.Client, "numbered"), uint64(0)
+	submit := func(ctx context.Context, op []byte) (pbftclient.Result, error) {
+		return s.SubmitNumber(ctx, number, op)
+	}
+	put := func() {
+		number++
+		k.expect(submit, fmt.Sprint("put k ", number), "OK")
+	}
+	before := k.await(1, put)
+	for range 20 {
+		put()
+	}
+	if k.log.returns.Load() != before {
+		t.Error("it needed all streams")
+	}
+}
+
 func TestOneStreamGivesWayToQuestionsAboutStoredResults(t *testing.T) {
 	k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
 	s := session(t, k.Client, "numbered")
