@@ -10,9 +10,6 @@ const (
 	// lookInterval is how often outstanding requests are checked, unless Options.Retry
 	// is very short.
 	lookInterval = 20 * time.Millisecond
-	// vouchedInterval is the same with one stream. Clients use that when they are many, and together they
-	// would check more often than they send.
-	vouchedInterval = 100 * time.Millisecond
 	// maxBackoff bounds the exponential backoff, as a multiple of Options.Retry.
 	maxBackoff = 8
 )
@@ -27,7 +24,8 @@ func (c *Client) stir() {
 
 // watch checks outstanding requests until there are none.
 func (c *Client) watch() {
-	t := time.NewTimer(lookInterval)
+	interval := max(time.Millisecond, min(lookInterval, c.o.Retry/4))
+	t := time.NewTimer(interval)
 	defer t.Stop()
 	for {
 		select {
@@ -36,7 +34,7 @@ func (c *Client) watch() {
 			return
 		}
 		for busy := true; busy; {
-			t.Reset(c.untilLook())
+			t.Reset(interval)
 			select {
 			case <-t.C:
 			case <-c.ctx.Done():
@@ -47,17 +45,6 @@ func (c *Client) watch() {
 			finished(ended)
 		}
 	}
-}
-
-// untilLook returns the time until the next check.
-func (c *Client) untilLook() time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	interval := max(time.Millisecond, min(lookInterval, c.o.Retry/4))
-	if c.streams.phase == vouched {
-		return max(interval, min(vouchedInterval, c.o.Retry/10))
-	}
-	return interval
 }
 
 // look ends calls whose context has ended, and retries requests that take too long. It
