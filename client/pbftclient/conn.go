@@ -70,6 +70,8 @@ type conn struct {
 	frame frame // used by the sender, with the mutex held
 
 	// Used by the reader only.
+	raw     wire.Raw
+	in      wire.SessionResponse
 	owners  []*Session // sessions of the blocks of one message
 	hasher  request.BlockHasher
 	digests []blockDigest
@@ -200,13 +202,13 @@ func (k *conn) stream() error {
 	return err
 }
 
+// read returns the next message. The next call overwrites it, but not what it refers to.
 func (k *conn) read(g grpc.ClientStream) (*wire.SessionResponse, error) {
-	var raw wire.Raw
-	if err := g.RecvMsg(&raw); err != nil {
+	k.raw, k.in = wire.Raw{}, wire.SessionResponse{} // an idle stream keeps no message alive
+	if err := g.RecvMsg(&k.raw); err != nil {
 		return nil, err
 	}
-	in := new(wire.SessionResponse)
-	return in, in.Parse(raw.Data)
+	return &k.in, k.in.Parse(k.raw.Data)
 }
 
 // begin marks the stream as up and opens the sessions on it. Replies may have been

@@ -134,6 +134,7 @@ func (s *Session) tryRead(ctx context.Context, call *Call, only bool) bool {
 	if !c.askThrough(r) && !c.askReplicas(r, c.quorum()) {
 		return false
 	}
+	r.answers = make([]readAnswer, 0, c.quorum())
 	c.reads[r.id] = r
 	return true
 }

@@ -82,8 +82,8 @@ func (o *outbox) addSingle(x wire.Single) {
 	o.add(singleSize(&x), &wire.SessionResponse{Singles: []wire.Single{x}})
 }
 
-func (o *outbox) addRead(a wire.ReadAnswer) {
-	o.add(readSize+len(a.Result), &wire.SessionResponse{Reads: []wire.ReadAnswer{a}})
+func (o *outbox) addRead(a wire.ReadAnswer, vouchers ...wire.Voucher) {
+	o.add(readSize+len(a.Result)+len(vouchers)*voucherSize, &wire.SessionResponse{Reads: []wire.ReadAnswer{a}, Vouchers: vouchers})
 }
 
 func (o *outbox) addRefusal(r wire.Refusal) {
@@ -109,10 +109,11 @@ func (o *outbox) queue(size, results int, item *wire.SessionResponse) {
 		o.end(status.Errorf(codes.ResourceExhausted, "more than %d bytes of replies wait because the client does not read: open another stream and ask again", max(most, 0)))
 		return
 	}
-	r := o.room(size, results)
+	items := max(1, len(item.Vouchers)) // a read has several
+	r := o.room(size, items, results)
 	before := len(r.data)
 	r.data = item.Append(r.data)
-	r.items++
+	r.items += items
 	r.results += results
 	o.hold(len(r.data) - before)
 }
@@ -125,10 +126,10 @@ func (o *outbox) hold(n int) {
 
 // room returns the response that the next item goes into: the last one, or a new one if
 // that is full.
-func (o *outbox) room(size, results int) *response {
+func (o *outbox) room(size, items, results int) *response {
 	if n := len(o.waiting); n > 0 {
 		r := &o.waiting[n-1]
-		if r.items < wire.MaxItems && len(r.data)+size <= responseBytes && r.results+results <= wire.MaxRequests {
+		if r.items+items <= wire.MaxItems && len(r.data)+size <= responseBytes && r.results+results <= wire.MaxRequests {
 			return r
 		}
 		o.usual = len(r.data)

@@ -25,14 +25,15 @@ func (t *stream) read(q *wire.ReadQuery) {
 	}
 	if q.Vouched {
 		t.s.reads.begin(slices.Clone(q.Op), q.ID, h.tickets, func(r *quorumRead, ok bool) {
-			if ok {
-				out.Epoch, out.Result, out.Order = r.epoch, r.result, false
-				for _, v := range r.vouchers {
-					v.Handle, v.Read = out.Handle, out.ID
-					t.out.queueVoucher(v)
-				}
+			if !ok {
+				t.out.addRead(out)
+				return
 			}
-			t.out.addRead(out)
+			out.Epoch, out.Result, out.Order = r.epoch, r.result, false
+			for i := range r.vouchers {
+				r.vouchers[i].Handle, r.vouchers[i].Read = out.Handle, out.ID
+			}
+			t.out.addRead(out, r.vouchers...)
 		})
 		return
 	}

@@ -167,3 +167,22 @@ func TestAReadAsksTheFastestQuorumAndThenTheOthers(t *testing.T) {
 		}
 	}
 }
+
+func TestVouchersOfManyReadsKeepTheLimitsOfAMessage(t *testing.T) {
+	s, _ := withPeers(t)
+	out, vouchers := newOutbox(&s.replies), 0
+	for range wire.MaxItems {
+		out.addRead(wire.ReadAnswer{}, make([]wire.Voucher, 3)...)
+	}
+	messages, err := out.take()
+	for _, parts := range messages {
+		var m wire.SessionResponse
+		if err := m.Parse(slices.Concat(parts...)); err != nil {
+			t.Fatal(err)
+		}
+		vouchers += len(m.Vouchers)
+	}
+	if err != nil || vouchers != 3*wire.MaxItems {
+		t.Errorf("%d vouchers, %v", vouchers, err)
+	}
+}
