@@ -98,6 +98,10 @@ type PendingSave struct {
 // N returns the number of its last batch.
 func (p *PendingSave) N() uint64 { return p.disk.state.N }
 
+// HasState reports whether it replaces the state on disk. Otherwise it has history or fetched pieces, and the
+// disk may be beyond N by now.
+func (p *PendingSave) HasState() bool { return !p.aside }
+
 // Urgent reports whether to commit at once: the replica votes for no checkpoint before, or the
 // next save waits for it. Any other state must wait until its checkpoint is stable. Else, if
 // all replicas restarted, a lagging one could get the last stable state from nobody, as the

@@ -73,3 +73,6 @@ func TestDamagedHistoryIsRefilled(t *testing.T) {
 		t.Error("nothing was refilled")
 	}
 }
+
+// TestASaveOfFetchedPiecesLeavesTheStateOnDisk: it begins before the save of a newer state, and ends after it.
+func TestASaveOfFetchedPiecesLeavesTheStateOnDisk(t *testing.T) { judge(t, Run(25188, Options{})) }

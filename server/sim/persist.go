@@ -152,7 +152,9 @@ func (d *disk) commitSave(p *execution.PendingSave) {
 		return
 	}
 	h.w.cover.add("states saved")
-	h.w.check.saved(h, p.N())
+	if p.HasState() {
+		h.w.check.saved(h, p.N())
+	}
 	h.enqueueFunc(func() {
 		h.engine.Saved(p)
 		d.queue.Saved(h.engine.SavedN())
