@@ -34,7 +34,7 @@ var coders = sync.Pool{New: func() any { return new(Coder) }}
 func Append[M any](b []byte, m M, describe func(*Coder, M)) []byte {
 	c := coders.Get().(*Coder)
 	defer coders.Put(c)
-	c.b, c.decoding, c.err = b, false, nil
+	*c = Coder{b: b}
 	describe(c, m)
 	b, c.b = c.b, nil
 	return b
