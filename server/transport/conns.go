@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/protocol"
@@ -18,7 +19,7 @@ const (
 	strangerConns = 64
 	// introduceTimeout is how long a connection may exist without a link.
 	introduceTimeout = 10 * time.Second
-	// maxIntroduction is how many bytes are read from a connection without a link: a
+	// maxIntroduction is how many bytes are read from a connection before its first link: a
 	// hello on each of some streams. The flow-control windows would allow far more.
 	maxIntroduction = 6 * maxHello
 )
@@ -62,6 +63,10 @@ type conn struct {
 	timer *time.Timer // closes the connection unless it has a link
 	heard int         // bytes read before it had a link; used by Read only
 
+	// introduced stays set when the link ends: frames still in flight must not close the
+	// connection before the peer has the reason.
+	introduced atomic.Bool
+
 	// Guarded by conns.mu.
 	links int  // two while one follows the other
 	known bool // it was logged, or had a link
@@ -90,6 +95,7 @@ func (s *conns) linked(remote string, yes bool) {
 	if c := s.open[remote]; c != nil {
 		if c.known = true; yes {
 			c.links++
+			c.introduced.Store(true)
 		} else {
 			c.links--
 			c.timer.Reset(introduceTimeout)
@@ -119,17 +125,11 @@ func (c *conn) expire() {
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if c.heard < 0 {
+	if c.introduced.Load() {
 		return n, err
 	}
 	if c.heard += n; c.heard > maxIntroduction {
-		c.conns.mu.Lock()
-		linked := c.links > 0
-		c.conns.mu.Unlock()
-		if !linked {
-			return 0, errTalkative
-		}
-		c.heard = -1
+		return 0, errTalkative
 	}
 	return n, err
 }

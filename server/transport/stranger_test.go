@@ -333,6 +333,20 @@ func TestStrangerCannotSendMuch(t *testing.T) {
 	}
 }
 
+// Frames may be in flight when a link ends. If they closed the connection, the peer would not learn the reason.
+func TestPeerIsNoStrangerAfterItsLinkEnded(t *testing.T) {
+	n := alone(t)
+	ours, theirs := net.Pipe()
+	c := n.conns.add(ours)
+	defer c.Close()
+	n.conns.linked(ours.RemoteAddr().String(), true)
+	n.conns.linked(ours.RemoteAddr().String(), false)
+	go func() { _, _ = theirs.Write(make([]byte, 2*maxIntroduction)) }()
+	if _, err := io.CopyN(io.Discard, c, 2*maxIntroduction); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestConnectionWithoutLinkExpires(t *testing.T) {
 	n := alone(t)
 	idle, linked := dialStranger(t, n.addr), dialStranger(t, n.addr)
