@@ -71,6 +71,7 @@ func (r *Replica) selectGroups() []request.GroupView {
 			}
 			o.deficit -= len(g.view.Raw)
 			p.dequeue(g)
+			g.proposed = r.lastProposed + 1
 			count += g.view.Count
 			size += 4 + len(g.view.Raw)
 			p.selected = append(p.selected, g.view)

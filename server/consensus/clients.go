@@ -10,12 +10,13 @@ import (
 // client is the core's view of one client: its window of executed numbers, and its
 // pending requests.
 type client struct {
-	id         string
-	known      bool     // the client is in the client table: low and bits are valid
-	low        uint64   // numbers below are closed
-	bits       []uint64 // executed numbers in [low, low+W), bit x mod W
-	pending    numbers
-	minPending uint64 // lower bound of the pending numbers
+	id           string
+	known        bool     // the client is in the client table: low and bits are valid
+	low          uint64   // numbers below are closed
+	bits         []uint64 // executed numbers in [low, low+W), bit x mod W
+	pending      numbers
+	minPending   uint64 // lower bound of the pending numbers
+	minUnordered uint64 // the same without those that are known to be committed
 
 	urgent list.List // of *group, proposed before the rest of this client's queue
 	queue  list.List // of *group: the other ones
@@ -120,19 +121,19 @@ func (c *client) closed(number uint64, window int) bool {
 	return c.bits[x/64]&(1<<(x%64)) != 0
 }
 
-// extendSpan reports whether number is W or more above a pending number, which would then
-// be closed unexecuted. It also updates minPending, the cached lower end of the span.
-func (c *client) extendSpan(number uint64, window int) bool {
-	if c.pending.count == 0 {
-		c.minPending = number
+// exceedsWindow reports whether number is W or more above a pending number, which could then be
+// closed unexecuted. Those in batches up to committed cannot, and their client may have its answers
+// from replicas that execute faster.
+func (c *client) exceedsWindow(number, window, committed uint64) bool {
+	if number < c.minUnordered+window {
 		return false
 	}
-	w := uint64(window)
-	c.minPending = min(c.minPending, number)
-	if number-c.minPending < w {
-		return false
-	}
-	c.minPending = number
-	c.pending.each(func(x uint64) { c.minPending = min(c.minPending, x) })
-	return number-c.minPending >= w
+	c.minPending, c.minUnordered = number, number
+	c.pending.each(func(x uint64) {
+		c.minPending = min(c.minPending, x)
+		if n := c.pending.get(x).proposed; n == 0 || n > committed {
+			c.minUnordered = min(c.minUnordered, x)
+		}
+	})
+	return number >= c.minUnordered+window
 }

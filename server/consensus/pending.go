@@ -53,6 +53,7 @@ type group struct {
 	watchedFor   int    // peer that asked to watch it, and whose quota it uses; -1: none
 	forwarded    bool   // to the present primary
 	since        uint64 // when it came, or was first watched, by Replica.serviceTime
+	proposed     uint64 // the batch in which this replica proposed it in this view; 0: none
 	from         int    // peer that relayed it, -1: a client of this replica
 
 	age   *list.Element // in all
@@ -63,9 +64,12 @@ type group struct {
 // addGroup queues a group with the given pending requests.
 func (p *pending) addGroup(c *client, view request.GroupView, open []uint64, from int) *group {
 	g := &group{view: view, client: c, open: len(open), from: from, watchedFor: -1}
+	if c.pending.count == 0 {
+		c.minPending, c.minUnordered = open[0], open[0]
+	}
 	for _, x := range open {
 		c.pending.put(x, g, &p.spareSlots)
-		c.minPending = min(c.minPending, x)
+		c.minPending, c.minUnordered = min(c.minPending, x), min(c.minUnordered, x)
 	}
 	p.requests += len(open)
 	p.bytes += len(view.Raw)
@@ -90,6 +94,9 @@ func (p *pending) enqueue(g *group) {
 	p.ready.requests += g.view.Count
 	p.ready.bytes += len(g.view.Raw) + 4
 	c := g.client
+	if g.proposed != 0 { // the view has changed
+		g.proposed, c.minUnordered = 0, c.minPending
+	}
 	if g.urgent {
 		g.place = c.urgent.PushBack(g)
 	} else {

@@ -1,6 +1,8 @@
 package consensus
 
 import (
+	"slices"
+
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -92,10 +94,8 @@ func (r *Replica) relayForAnswers(in *Input, c *client) {
 // that the primary has room for all that the backups watch.
 func (r *Replica) checkQuota(c *client, open []uint64, size int) Reason {
 	p := &r.pend
-	for _, x := range open {
-		if c.extendSpan(x, r.c.ClientWindow) {
-			return WindowExceeded
-		}
+	if c.exceedsWindow(slices.Max(open), uint64(r.c.ClientWindow), r.lastCommitted) {
+		return WindowExceeded
 	}
 	share, used := 1, p.own
 	if !r.isPrimary() {

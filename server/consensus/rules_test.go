@@ -292,6 +292,18 @@ func TestSection4_1_4_ClientWindow(t *testing.T) {
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("b", 74), Ticket: 4}), "admitted ticket=4 ok")
 }
 
+// Backups may answer before the primary has executed. The client then moves its window.
+func TestSection4_1_4_CommittedRequestsLeaveTheWindow(t *testing.T) {
+	l := newLab(t, 4, 0, nil)
+	l.do(Input{Kind: InRequest, Group: makeGroup("a", 10)})
+	l.do(Input{Kind: InRequest, Group: makeGroup("a", 11)})
+	for from := range message.ReplicaID(3) { // without a flush, so nothing is executed
+		l.step(Input{Kind: InMessage, From: from + 1, Msg: &message.Commit{N: 1, Digest: l.peek(1).digest}})
+	}
+	l.step(Input{Kind: InRequest, Group: makeGroup("a", 74), Ticket: 1})
+	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 75), Ticket: 2}), "ticket=1 ok", "ticket=2 window_exceeded")
+}
+
 func TestSection4_1_4_Quotas(t *testing.T) {
 	l := newLab(t, 4, 1, func(c *Config) { c.MaxPending = 8; c.ClientPendingBytes = 120 })
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Ticket: 1}), "ok")
