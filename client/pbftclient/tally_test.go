@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -39,6 +40,20 @@ func (s *Session) testCall(t testing.TB, number uint64) *Call {
 		t.Fatal(ended[0].Err)
 	}
 	return call
+}
+
+func TestRequestAheadOfThePrimaryIsSentAgainAtOnceButNotForEver(t *testing.T) {
+	c, s := settled(t, 4)
+	c.members = []int{0, 1, 2, 3}
+	s.testCall(t, 1)
+	primary := c.conns[0]
+	primary.gather()
+	for i := range quickRetries + 1 {
+		s.onRefusal(primary, &wire.Refusal{First: 1, Last: 1, Reason: pbftv1.RefusalReason_REFUSAL_REASON_WINDOW}, nil)
+		if sent, _ := primary.gather(); (len(sent) > 0) != (i < quickRetries) {
+			t.Errorf("after refusal %d: sent %d bytes", i+1, len(sent))
+		}
+	}
 }
 
 // full is a block of one result.

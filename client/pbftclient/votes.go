@@ -107,6 +107,10 @@ func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
 		r := s.out.at(number)
 		switch {
 		case r == nil || r.elsewhere:
+		case x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_WINDOW && r.refused < quickRetries:
+			r.refused++
+			s.enqueue(r)
+			s.c.wakeTarget()
 		case !final(x.Reason):
 			s.backOff(r, x.RetryAfter)
 		case s.refuse(r, k.index):
@@ -118,6 +122,10 @@ func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
 	}
 	return ended
 }
+
+// quickRetries is how often a request beyond the primary's window is sent again without a pause. It
+// fits the client's own window, so the commits that move the primary's are on their way.
+const quickRetries = 2
 
 func final(r pbftv1.RefusalReason) bool {
 	return r == pbftv1.RefusalReason_REFUSAL_REASON_INVALID || r == pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
