@@ -25,15 +25,29 @@ func (r *Replica) proposeBatches() {
 			return
 		}
 		full := !r.pend.shares.held && (ready.requests >= lim.MaxBatch || ready.bytes >= lim.MaxBatchBytes)
-		if inFlight >= r.c.Depth && !full && !r.isFilling() {
+		if inFlight >= r.depth() && !full && !r.isFilling() {
 			return
 		}
+		r.recentClients = max(r.pend.active.Len(), r.recentClients*7/8)
 		groups := r.selectGroups()
 		if len(groups) == 0 && !r.probe.due && !r.isFilling() {
 			return
 		}
 		r.proposeBatch(groups)
 	}
+}
+
+// manyClients is the number of clients per batch from which depth keeps a place free.
+const manyClients = 16
+
+// depth returns how many batches that are not full may be in flight. Many clients come back one by one after
+// their answers, and a batch for the first few costs as many messages and syncs as one for all. So the last of
+// several places waits until as many are back as recent batches had, or until a batch is committed.
+func (r *Replica) depth() int {
+	if r.recentClients >= manyClients && r.pend.active.Len() < r.recentClients {
+		return max(1, r.c.Depth-1)
+	}
+	return r.c.Depth
 }
 
 // selectGroups selects the groups of one batch by deficit round robin over the clients. Where

@@ -35,3 +35,30 @@ func TestSection4_2_ALargeRequestWaitsForFewRounds(t *testing.T) {
 		fill()
 	}
 }
+
+func TestSection4_2_TheLastPlaceWaitsForManyClients(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, second int // clients
+		commit        bool
+		proposed      uint64
+	}{
+		"after few clients":      {manyClients - 1, 1, false, 2},
+		"fewer than before":      {manyClients, manyClients - 1, false, 1},
+		"as many as before":      {manyClients, manyClients, false, 2},
+		"with nothing in flight": {manyClients, 1, true, 2},
+	} {
+		l := newLab(t, 4, 0, func(c *Config) { c.Depth, c.Limits.MaxBatch = 2, 100 })
+		for number, clients := range []int{c.first, c.second} {
+			for i := range clients {
+				l.step(Input{Kind: InRequest, Group: makeGroup(fmt.Sprint("c", i), uint64(number))})
+			}
+			l.flush()
+		}
+		if c.commit {
+			l.commit(1, l.peek(1).body(l.peek(1).digest))
+		}
+		if l.lastProposed != c.proposed {
+			t.Errorf("%s: %d proposals, want %d", name, l.lastProposed, c.proposed)
+		}
+	}
+}

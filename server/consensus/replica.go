@@ -39,6 +39,7 @@ type Replica struct {
 	tail          []slot // stable entries that are not executed here, (lastExec, lastExec+L] up to h, n at n mod L
 	freshBytes    int    // size of the fresh bodies above h in the present view
 	lastProposed  uint64
+	recentClients int    // the most clients that waited for one of the last proposals; it decays
 	preparedUpTo  uint64 // the highest number that is prepared in the present view
 	lastCommitted uint64 // every batch up to it is committed
 	execSent      uint64 // last number given to execution
