@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,9 +49,21 @@ func (w *Writer) notify() {
 	}
 }
 
+// yieldToSenders lets queued messages leave before a sync blocks the only thread that runs Go code.
+// Otherwise the backups would begin their sync of a proposal after the primary's, not beside it.
+func yieldToSenders() {
+	const turns = 3 // a link's sender, gRPC's writer, and that again after its own yield
+	if runtime.GOMAXPROCS(0) == 1 {
+		for range turns {
+			runtime.Gosched()
+		}
+	}
+}
+
 func (w *Writer) run() {
 	defer close(w.done)
 	for range w.bell {
+		yieldToSenders()
 		closed := w.closed.Load() // loaded first, so that Begin takes all records that came before Close
 		w.Begin()
 		ready, err := w.Finish()
