@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime"
 	"slices"
 	"sync/atomic"
 
@@ -45,9 +44,6 @@ func (p *program) serve(o *options) error {
 	if o.all {
 		indices = slices.DeleteFunc(indices, func(i int) bool { return cfg.Nodes[i].Removed })
 	}
-	if o.gomaxprocs > 0 {
-		runtime.GOMAXPROCS(o.gomaxprocs)
-	}
 	tuneGC(cfg.Durability)
 	logs, err := openLogs(p.stderr, o, indices)
 	if err != nil {
@@ -68,6 +64,7 @@ func (p *program) serve(o *options) error {
 		return err
 	}
 	announce(logs.process, cfg)
+	tuneThreads(logs.process, o, cfg, indices)
 	return proc.run(runners, func() {
 		if o.all {
 			printBanner(p.stdout, cfg, o.config, made, p.names.Other)

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package pbftd
+
+func raiseTimerSlack() bool { return false }
