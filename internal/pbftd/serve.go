@@ -59,12 +59,12 @@ func (p *program) serve(o *options) error {
 		}
 		defer stop()
 	}
+	tuneThreads(logs.process, o, cfg, indices)
 	runners, err := p.open(o, cfg, indices, logs)
 	if err != nil {
 		return err
 	}
 	announce(logs.process, cfg)
-	tuneThreads(logs.process, o, cfg, indices)
 	return proc.run(runners, func() {
 		if o.all {
 			printBanner(p.stdout, cfg, o.config, made, p.names.Other)
