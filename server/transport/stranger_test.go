@@ -338,7 +338,7 @@ func TestPeerIsNoStrangerAfterItsLinkEnded(t *testing.T) {
 	n := alone(t)
 	ours, theirs := net.Pipe()
 	c := n.conns.add(ours)
-	defer c.Close()
+	defer func() { _ = c.Close() }()
 	n.conns.linked(ours.RemoteAddr().String(), true)
 	n.conns.linked(ours.RemoteAddr().String(), false)
 	go func() { _, _ = theirs.Write(make([]byte, 2*maxIntroduction)) }()
