@@ -63,6 +63,7 @@ func TestWhatMayHaveBeenExecutedIsNotCalledNotExecuted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	sameDumps(t, c, []int{0, 1, 2, 3}, 2) // two replicas that lag would still know the result
 	o, err := s.Outcome(deadline(t), 1)
 	if !errors.Is(err, pbftclient.ErrExpired) || o.Status != "EXPIRED" || !strings.Contains(err.Error(), "may have been executed") {
 		t.Errorf("outcome %+v, %v", o, err)
