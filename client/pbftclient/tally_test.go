@@ -54,6 +54,9 @@ func TestRequestAheadOfThePrimaryIsSentAgainAtOnceButNotForEver(t *testing.T) {
 			t.Errorf("after refusal %d: sent %d bytes", i+1, len(sent))
 		}
 	}
+	if pause := s.out.at(1).again - c.now(); pause > int64(minBackoff) {
+		t.Errorf("the first pause is %d ns, want at most %v", pause, minBackoff)
+	}
 }
 
 // full is a block of one result.

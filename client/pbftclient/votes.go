@@ -107,8 +107,8 @@ func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
 		r := s.out.at(number)
 		switch {
 		case r == nil || r.elsewhere:
-		case x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_WINDOW && r.refused < quickRetries:
-			r.refused++
+		case x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_WINDOW && r.quick < quickRetries:
+			r.quick++
 			s.enqueue(r)
 			s.c.wakeTarget()
 		case !final(x.Reason):

@@ -25,7 +25,8 @@ type slot struct {
 	again int64         // when it is sent to the primary again after a refusal; 0: never
 	wait  time.Duration // from due to the next due
 
-	refused int // number of temporary refusals
+	refused int // number of temporary refusals that caused a pause
+	quick   int // and of those that did not: see quickRetries
 
 	elsewhere bool // only reserves the number for a request in another session
 
