@@ -21,8 +21,9 @@ func tuneThreads(log *slog.Logger, o *options, cfg *config.Config, indices []int
 	if o.gomaxprocs == 0 && os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(1)
 	}
+	raised := raiseTimerSlack()
 	log.Info("replicas share the CPUs of this machine",
-		"replicas", replicas, "cpus", cpus, "gomaxprocs", runtime.GOMAXPROCS(0), "timer_slack_raised", raiseTimerSlack())
+		"replicas", replicas, "cpus", cpus, "gomaxprocs", runtime.GOMAXPROCS(0), "timer_slack_raised", raised)
 }
 
 // onSameHost returns the number of replicas on the host of replica self, which is one of them.
