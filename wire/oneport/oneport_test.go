@@ -34,7 +34,10 @@ func start(t *testing.T, o Options) *Mux {
 	})}
 	serve(t, m)
 	var servers sync.WaitGroup
-	servers.Go(func() { ended(t, gs.Serve(m.GRPC)) })
+	accepting := make(chan struct{})
+	ln := observedListener{m.GRPC, sync.OnceFunc(func() { close(accepting) })}
+	servers.Go(func() { ended(t, gs.Serve(ln)) })
+	<-accepting // Serve fails if a short test stops the server first
 	servers.Go(func() { ended(t, hs.Serve(m.HTTP)) })
 	t.Cleanup(func() {
 		gs.Stop()
@@ -42,6 +45,17 @@ func start(t *testing.T, o Options) *Mux {
 		servers.Wait()
 	})
 	return m
+}
+
+// observedListener reports each call of Accept.
+type observedListener struct {
+	net.Listener
+	called func()
+}
+
+func (l observedListener) Accept() (net.Conn, error) {
+	l.called()
+	return l.Listener.Accept()
 }
 
 // serve runs m until the test ends.
