@@ -51,7 +51,7 @@ func (k *checker) sent(h *host, m message.Message) {
 	case *message.NewView:
 		k.checkDurable(h, m, recordKey{kind: consensus.RecNewView, view: m.View}, m.DecisionDigest)
 	case *message.Committed:
-		if (!s.barred || s.barredAtStart) && !k.crossedEpoch(h, m) {
+		if !s.barred || s.barredAtStart {
 			k.checkVote(h, m) // otherwise the executor may still answer an earlier query
 		}
 		for _, e := range m.Entries {
@@ -62,10 +62,11 @@ func (k *checker) sent(h *host, m message.Message) {
 	}
 }
 
-// crossedEpoch reports whether m is about an earlier epoch, and its sender waits for the first state of the present
-// one. It has kept its vote then, or it would be a learner.
-func (k *checker) crossedEpoch(h *host, m *message.Committed) bool {
-	return h.core.Info().Status == message.Starting && k.w.epochOf(m.Entries[len(m.Entries)-1].N) < k.replicas[h.id].epoch
+// crossedEpoch reports whether m states what an earlier epoch committed. Its sender may wait for the first state of
+// the present one: it has kept its vote then, or it would be a learner.
+func (k *checker) crossedEpoch(h *host, m message.Message) bool {
+	c, ok := m.(*message.Committed)
+	return ok && k.w.epochOf(c.Entries[len(c.Entries)-1].N) < k.replicas[h.id].epoch
 }
 
 // relayed reports whether the sender of a message only passes on another replica's vote.
@@ -99,7 +100,8 @@ func (k *checker) checkVote(h *host, m message.Message) {
 	}
 	seen := bits.OnesCount64(s.voteSeenBy) > len(k.w.members(s.epoch))-k.w.quorum(s.epoch)
 	status := h.core.Info().Status
-	if status == message.Learner || status == message.Starting || seen && !k.w.plan.Exceeds() {
+	starting := status == message.Starting && !k.crossedEpoch(h, m)
+	if status == message.Learner || starting || seen && !k.w.plan.Exceeds() {
 		k.fail("I20", "replica %d lost its data, is %s, and sends: %s", h.id, status, describe(m))
 	}
 }
@@ -161,6 +163,9 @@ func (k *checker) onProposal(h *host, m *message.PrePrepare) {
 		k.fail("I27", "replica %d proposes %s and %s at %d in view %d", h.id, d, m.Batch.Digest, at[1], at[0])
 	}
 	s.proposed[at] = m.Batch.Digest
+	if len(m.Batch.Groups) >= 16 {
+		k.w.cover.add("proposals of 16 groups or more")
+	}
 	k.checkViewNotLeft(h, m.View, m)
 }
 

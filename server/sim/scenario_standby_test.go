@@ -13,6 +13,15 @@ func quick(p *Plan, requests int) {
 	p.Clients[0] = ClientPlan{Mode: ModeStream, Window: 1, Group: 1, Requests: requests, Pause: 200}
 }
 
+// hastenFaults moves the faults to the start of the run, while clients that hardly pause still have requests.
+func hastenFaults(p *Plan) {
+	for i := range p.Faults {
+		if f := &p.Faults[i]; f.Kind != OldBackup {
+			f.At /= 10
+		}
+	}
+}
+
 // TestStandbysUnderFaultsAndLiars: few drawn plans are quick enough for standbys.
 func TestStandbysUnderFaultsAndLiars(t *testing.T) {
 	t.Parallel()
@@ -21,12 +30,7 @@ func TestStandbysUnderFaultsAndLiars(t *testing.T) {
 		r := Run(seed, Options{Edit: func(p *Plan) {
 			quick(p, 200)
 			p.Clients[0].Window, p.Clients[0].Pause = 32, 2000
-			for i := range p.Faults { // while the requests come
-				f := &p.Faults[i]
-				if f.Kind != OldBackup {
-					f.At /= 10
-				}
-			}
+			hastenFaults(p)
 		}})
 		judge(t, r)
 		total.Add(r.Coverage)

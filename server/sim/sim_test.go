@@ -15,7 +15,7 @@ var (
 	seedFlag   = flag.Int64("seed", -1, "the seed that TestSeed runs")
 	traceFlag  = flag.Bool("trace", false, "TestSeed prints one line per event")
 	ignoreFlag = flag.String("ignore", "", "do not report violations whose text holds one of these, separated by |")
-	seedsFlag  = flag.Int("seeds", 300, "how many seeds TestSeeds runs, from 0 on; 100 with -short")
+	seedsFlag  = flag.Int("seeds", 300, "how many seeds TestSeeds runs, from 0 on; 24 with -short")
 )
 
 func TestMain(m *testing.M) {
@@ -46,7 +46,7 @@ func TestSeed(t *testing.T) {
 	}
 }
 
-// TestSeeds runs many seeds. Every 16th is run twice, with equal results (I24).
+// TestSeeds runs many seeds. Every 32nd is run twice, with equal results (I24).
 func TestSeeds(t *testing.T) {
 	if *seedFlag >= 0 {
 		t.Skip("-seed is for TestSeed")

@@ -1,0 +1,31 @@
+package sim
+
+import (
+	"flag"
+	"testing"
+)
+
+var clientSeedsFlag = flag.Uint64("client-seeds", 4, "how many seeds TestManyClientsUnderFaultsAndLiars runs")
+
+// TestManyClientsUnderFaultsAndLiars: drawn plans have at most four clients, and a primary keeps a place in its
+// pipeline free only from 16 on. The clients end one after the other, so it waits for some that never come back.
+func TestManyClientsUnderFaultsAndLiars(t *testing.T) {
+	t.Parallel()
+	total := Coverage{}
+	for seed := range *clientSeedsFlag {
+		r := Run(seed, Options{Edit: func(p *Plan) {
+			p.Depth, p.Limits.MaxBatch = max(p.Depth, 2), 64
+			p.Pipeline = max(p.Pipeline, p.Depth)
+			p.Clients = nil
+			for i := range 32 {
+				p.Clients = append(p.Clients, ClientPlan{Mode: ModeStream, Window: 1, Group: 1, Requests: 2 + i/2, Pause: 200})
+			}
+			hastenFaults(p)
+		}})
+		judge(t, r)
+		total.Add(r.Coverage)
+	}
+	if total["proposals of 16 groups or more"] < 10 {
+		t.Errorf("hardly any batches of many clients:\n%s", total)
+	}
+}
