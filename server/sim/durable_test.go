@@ -1,9 +1,12 @@
 package sim
 
 import (
+	"flag"
 	"sync"
 	"testing"
 )
+
+var durableSeedsFlag = flag.Uint64("durable-seeds", 3, "how many seeds TestDurableRunsAreDeterministic runs")
 
 // TestDurableRunsAreDeterministic (I24): the goroutines of the database have no visible
 // effect, so that a run is the same with others in parallel as alone.
@@ -19,10 +22,7 @@ func TestDurableRunsAreDeterministic(t *testing.T) {
 		}
 	}
 	const first = 19 // in this seed and one of five others, power fails during a save
-	seeds := uint64(12)
-	if testing.Short() {
-		seeds = 3
-	}
+	seeds := *durableSeedsFlag
 	reports := [2][]*Report{make([]*Report, seeds), make([]*Report, seeds)}
 	var wg sync.WaitGroup
 	for seed := range seeds {

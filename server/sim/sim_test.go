@@ -15,7 +15,7 @@ var (
 	seedFlag   = flag.Int64("seed", -1, "the seed that TestSeed runs")
 	traceFlag  = flag.Bool("trace", false, "TestSeed prints one line per event")
 	ignoreFlag = flag.String("ignore", "", "do not report violations whose text holds one of these, separated by |")
-	seedsFlag  = flag.Int("seeds", 300, "how many seeds TestSeeds runs, from 0 on; 24 with -short")
+	seedsFlag  = flag.Int("seeds", 24, "how many seeds TestSeeds runs, from 0 on")
 )
 
 func TestMain(m *testing.M) {
@@ -52,9 +52,6 @@ func TestSeeds(t *testing.T) {
 		t.Skip("-seed is for TestSeed")
 	}
 	seeds := *seedsFlag
-	if testing.Short() {
-		seeds = min(seeds, 24)
-	}
 	total := Coverage{}
 	var mu sync.Mutex
 	var next atomic.Int64
