@@ -111,7 +111,7 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		harmed := bytes.Clone(whole)
-		harmed[len(harmed)/3] ^= 1
+		harmed[min(len(harmed)/3, 512)] ^= 1 // early in its block: Pebble searches for the bit at each read
 		for _, harmed := range [][]byte{whole[:len(whole)/2], harmed} {
 			if err := os.WriteFile(name, harmed, 0o600); err != nil {
 				t.Fatal(err)
