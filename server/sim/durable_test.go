@@ -76,3 +76,25 @@ func TestDamagedHistoryIsRefilled(t *testing.T) {
 
 // TestASaveOfFetchedPiecesLeavesTheStateOnDisk: it begins before the save of a newer state, and ends after it.
 func TestASaveOfFetchedPiecesLeavesTheStateOnDisk(t *testing.T) { judge(t, Run(25188, Options{})) }
+
+// TestAnIdleClusterRemembersWhoVoted: the first votes of a slow replica arrive after the last sync of their batch.
+// Then power fails everywhere, and that replica comes back without its disk. It must not pass as a new one.
+func TestAnIdleClusterRemembersWhoVoted(t *testing.T) {
+	p := draw(1)
+	plain(p)
+	quick(p, 1)
+	p.Durable, p.Fresh, p.End = true, true, 2_000_000
+	p.Clients[0].Pause = 20_000
+	p.Faults = []Fault{
+		{Kind: Lag, Nodes: []int{3}, Amount: 20_000, Until: 900_000},
+		{Kind: Crash, Nodes: []int{3}, At: 1_000_000, Until: 1_200_000},
+		{Kind: Reboot, Nodes: []int{0, 1, 2}, At: 1_000_000, Until: 1_100_000},
+	}
+	w := newWorld(p, &Options{})
+	if w.run(); len(w.check.violations) > 0 {
+		t.Error(w.check.violations)
+	}
+	if w.cover["replicas rejoined"] != 1 {
+		t.Errorf("the replica did not rejoin:\n%s", w.cover)
+	}
+}

@@ -69,10 +69,14 @@ func (r *retention) Floor() uint64 {
 const maxWaiting = 256
 
 // anyUrgent reports whether any of the records must be durable soon. Others may be lost in a crash,
-// because peers send their content again. Bodies are large, so they do not wait.
+// because peers send their content again. Bodies are large, so they do not wait. Nor does the first vote
+// of a peer in an epoch, which has no number: if that peer loses its disk, only this record shows that
+// it is not new, and an idle cluster writes nothing else.
 func anyUrgent(records []consensus.Record) bool {
 	for i := range records {
-		if k := records[i].Kind; k != consensus.RecCommitted && k != consensus.RecSeen {
+		r := &records[i]
+		mayWait := r.Kind == consensus.RecCommitted || r.Kind == consensus.RecSeen && r.N > 0
+		if !mayWait {
 			return true
 		}
 	}

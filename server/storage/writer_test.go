@@ -121,6 +121,15 @@ func TestARecordWithoutAPromiseWaitsForOne(t *testing.T) {
 	}
 }
 
+func TestTheFirstVoteOfAPeerIsRecordedAtOnce(t *testing.T) {
+	if !anyUrgent([]consensus.Record{{Kind: consensus.RecSeen, Replica: 1}}) {
+		t.Error("the record of a first vote waits")
+	}
+	if anyUrgent([]consensus.Record{{Kind: consensus.RecSeen, Replica: 1, N: 8}}) {
+		t.Error("the record of a later vote costs a sync")
+	}
+}
+
 func TestAStateWaitsUntilItIsStable(t *testing.T) {
 	l := &fakeLog{}
 	o := newTold()
