@@ -91,7 +91,7 @@ func (k *checker) addRecord(h *host, r *consensus.Record) {
 // I14, I16).
 func (k *checker) restored(h *host, c *contents) {
 	s := &k.replicas[h.id]
-	started, before := s.records != nil, s.durableState
+	started, before, saw := s.records != nil, s.durableState, s.sawVotesOf
 	if !started || h.lostAll || h.lostPart || h.liar != nil {
 		complete := s.executed == 0 && c.loaded.N == 0
 		k.started(h)
@@ -116,7 +116,7 @@ func (k *checker) restored(h *host, c *contents) {
 	s.executed, s.certified = c.loaded.N, s.stable
 	s.status.VCView, s.status.LastExecuted, s.status.LastCommitted = s.viewChange, c.loaded.N, 0
 	for i := range k.replicas {
-		if forgotten := s.sawVotesOf &^ s.seen; forgotten&(1<<i) != 0 {
+		if forgotten := saw &^ s.seen; forgotten&(1<<i) != 0 {
 			k.replicas[i].voteSeenBy &^= 1 << h.id
 		}
 	}

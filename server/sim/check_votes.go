@@ -100,7 +100,11 @@ func (k *checker) checkVote(h *host, m message.Message) {
 	}
 	seen := bits.OnesCount64(s.voteSeenBy) > len(k.w.members(s.epoch))-k.w.quorum(s.epoch)
 	status := h.core.Info().Status
-	starting := status == message.Starting && !k.crossedEpoch(h, m)
+	starting := status == message.Starting
+	if starting && k.crossedEpoch(h, m) {
+		k.w.cover.add("queries answered in the next epoch")
+		starting = false
+	}
 	if status == message.Learner || starting || seen && !k.w.plan.Exceeds() {
 		k.fail("I20", "replica %d lost its data, is %s, and sends: %s", h.id, status, describe(m))
 	}

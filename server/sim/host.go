@@ -103,6 +103,7 @@ func (h *host) start(fresh bool) {
 	h.status = h.core.Info().Status
 	h.trace("starts: %s, view %d, executed %d", h.status, h.core.View(), h.engine.LastExecuted())
 	if h.stopIfRemoved(h.core.EpochStart()) {
+		h.w.cover.add("starts of a removed replica")
 		return // as replica.New, which refuses such a directory
 	}
 	h.tick()

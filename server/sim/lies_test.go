@@ -21,9 +21,6 @@ func planLiars(p *Plan, n, first int, name string) {
 	}
 }
 
-// firstSeed is the first seed for behaviours that have an effect in few plans.
-var firstSeed = map[string]uint64{"B43 colluding primaries fill replicas": 16}
-
 // runLies runs each behaviour with f liars, in clusters of 4 and 7 replicas whose plans edit
 // makes. They must break no invariant, and have the expected effects.
 func runLies(t *testing.T, lies []lieTest, seeds int, edit func(p *Plan, n int, name string)) {
@@ -35,7 +32,6 @@ func runLies(t *testing.T, lies []lieTest, seeds int, edit func(p *Plan, n int, 
 				seeds = 1 // too few to see every effect
 			}
 			for seed := range uint64(seeds) {
-				seed += firstSeed[lie.name]
 				for _, n := range []int{4, 7} {
 					o := options()
 					o.Edit = func(p *Plan) { edit(p, n, lie.name) }

@@ -154,6 +154,8 @@ func (d *disk) commitSave(p *execution.PendingSave) {
 	h.w.cover.add("states saved")
 	if p.HasState() {
 		h.w.check.saved(h, p.N())
+	} else if p.N() < h.w.check.replicas[h.id].saved {
+		h.w.cover.add("saves of pieces behind the state on disk")
 	}
 	h.enqueueFunc(func() {
 		h.engine.Saved(p)
