@@ -107,6 +107,16 @@ func (c ClusterID) HashPairWith(tag Tag, hx, x, hy, y []byte) (Digest, Digest) {
 	return a, b
 }
 
+// HashAll sets each sums[i] to SHA-256(tag || c || heads[i] || bodies[i]). heads may be nil; tag and head
+// have at most 32 bytes together. With hardware support it is several times as fast as Hash for each.
+func (c ClusterID) HashAll(tag Tag, sums []Digest, heads, bodies [][]byte) {
+	var buf [64]byte
+	sha256pair.SumAll(sums, c.AppendPrefix(buf[:0], tag), heads, bodies)
+}
+
+// HashesAtOnce is a number of messages for HashAll that keeps the hardware busy, and fits on the stack.
+const HashesAtOnce = 32
+
 // ValueDigest returns the digest of one result.
 func (c ClusterID) ValueDigest(value []byte) Digest { return c.Hash(TagValue, value) }
 

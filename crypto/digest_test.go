@@ -52,6 +52,19 @@ func TestTwoAtOnceHashAsEachAlone(t *testing.T) {
 	}
 }
 
+func TestManyAtOnceHashAsEachAlone(t *testing.T) {
+	heads, bodies := [][]byte{{1, 2}, nil, {3}}, [][]byte{make([]byte, 700), []byte("y"), nil}
+	var sums [3]Digest
+	if n := testing.AllocsPerRun(1, func() { testCluster.HashAll(TagBucket, sums[:], heads, bodies) }); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+	for i, got := range sums {
+		if want := testCluster.Hash(TagBucket, heads[i], bodies[i]); got != want {
+			t.Errorf("message %d: %s, want %s", i, got, want)
+		}
+	}
+}
+
 func TestDigestText(t *testing.T) {
 	d := Digest{0x01, 0x23, 0x45, 0x67, 0x89}
 	if d.String() != "01234567" || d.Hex() != "0123456789"+strings.Repeat("0", 54) || ClusterID(d).String() != "01234567" {

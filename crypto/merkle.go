@@ -12,11 +12,7 @@ func (c ClusterID) MerkleRoot(leaves []Digest) Digest {
 		return Digest{}
 	}
 	for len(leaves) > 1 {
-		k := 0
-		for i := 0; i+1 < len(leaves); i += 2 {
-			leaves[k] = c.Node(leaves[i], leaves[i+1])
-			k++
-		}
+		k := c.hashLevel(leaves)
 		if len(leaves)%2 == 1 {
 			leaves[k] = leaves[len(leaves)-1]
 			k++
@@ -24,6 +20,22 @@ func (c ClusterID) MerkleRoot(leaves []Digest) Digest {
 		leaves = leaves[:k]
 	}
 	return leaves[0]
+}
+
+// hashLevel puts the nodes above each two digests at the start of the list, and returns their number.
+func (c ClusterID) hashLevel(level []Digest) (count int) {
+	var children [HashesAtOnce][2 * len(Digest{})]byte
+	var bodies [HashesAtOnce][]byte
+	count = len(level) / 2
+	for first := 0; first < count; first += HashesAtOnce {
+		n := min(HashesAtOnce, count-first)
+		for i := range n {
+			k := 2 * (first + i)
+			bodies[i] = append(append(children[i][:0], level[k][:]...), level[k+1][:]...)
+		}
+		c.HashAll(TagNode, level[first:], nil, bodies[:n])
+	}
+	return count
 }
 
 // Node returns the digest of an inner node.

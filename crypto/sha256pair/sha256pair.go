@@ -1,12 +1,15 @@
-// Package sha256pair hashes two messages at once.
+// Package sha256pair hashes messages side by side: in pairs with the SHA instructions of amd64, and
+// otherwise in the eight lanes of AVX-512 registers.
 //
 // The rounds of SHA-256 depend on each other. A processor's SHA instructions take four
 // cycles for two rounds, but could start two others after two cycles, so one message
-// leaves half of the unit idle. This package interleaves two messages.
+// leaves half of the unit idle. On AMD Zen 5, two interleaved messages of 4 KiB take 2.2 µs,
+// and 4.2 µs with crypto/sha256.
 //
-// On AMD Zen 5, two messages of 4 KiB take 2.2 µs, and 4.2 µs with crypto/sha256. If
-// one message is longer, its rest is hashed alone. Without the SHA instructions of
-// amd64, or with the build tag purego, crypto/sha256 hashes both.
+// Intel's Skylake and Cascade Lake servers have no SHA instructions. There a vector instruction does
+// the same step for eight messages.
+//
+// On other processors, or with the build tag purego, crypto/sha256 hashes one message after the other.
 package sha256pair
 
 import "crypto/sha256"

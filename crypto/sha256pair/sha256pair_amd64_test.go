@@ -4,6 +4,12 @@ package sha256pair
 
 import "testing"
 
+func init() {
+	if hasVectors { // also where SumAll prefers the SHA instructions
+		ways["eights"] = sumEights[[32]byte]
+	}
+}
+
 func TestWithoutTheInstructionsTheSumsAreTheSame(t *testing.T) {
 	defer func(had bool) { hasSHA = had }(hasSHA)
 	prefix, a, b := random(9, 44), random(10, 4096), random(11, 300)

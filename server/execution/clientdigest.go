@@ -126,12 +126,15 @@ func (t *clientTable) hashClient(c *clientState) crypto.Digest {
 	return t.cfg.Cluster.Hash(crypto.TagClient, b)
 }
 
-// hashNode returns a node of the tree over the clients' leaves, as ClusterID.MerkleRoot has it.
-func (t *clientTable) hashNode(children []crypto.Digest) crypto.Digest {
-	if len(children) == 1 {
-		return children[0]
+// hashNodes sets nodes of the tree over the clients' leaves, as ClusterID.MerkleRoot has them.
+func (t *clientTable) hashNodes(level, below []crypto.Digest, at []int) {
+	for _, i := range at {
+		if children := merkle.Children(below, i, 2); len(children) == 1 {
+			level[i] = children[0]
+		} else {
+			level[i] = t.cfg.Cluster.Node(children[0], children[1])
+		}
 	}
-	return t.cfg.Cluster.Node(children[0], children[1])
 }
 
 // clientVersion is the client table at a checkpoint, as far as it differs from the next

@@ -201,7 +201,7 @@ func (t *clientTable) replace(clients []*client) {
 	*t = clientTable{
 		cfg: t.cfg, cache: t.cache,
 		byName: make(map[string]*client, len(clients)), sorted: clients, byAge: slices.Clone(clients),
-		tree: merkle.NewTree(2, t.hashNode), version: t.version, nextID: t.nextID,
+		tree: merkle.NewTree(2, t.hashNodes), version: t.version, nextID: t.nextID,
 	}
 	for _, c := range clients {
 		t.byName[c.name] = c

@@ -137,12 +137,13 @@ func NewBatch(c crypto.ClusterID, h Header, groups []request.GroupView) *Batch {
 
 func groupsRoot(c crypto.ClusterID, groups []request.GroupView) crypto.Digest {
 	leaves := make([]crypto.Digest, len(groups))
-	i := 0
-	for ; i+1 < len(groups); i += 2 {
-		leaves[i], leaves[i+1] = c.HashPair(crypto.TagGroup, groups[i].Raw, groups[i+1].Raw)
-	}
-	if i < len(groups) {
-		leaves[i] = c.Hash(crypto.TagGroup, groups[i].Raw)
+	var bodies [crypto.HashesAtOnce][]byte
+	for first := 0; first < len(groups); first += len(bodies) {
+		n := min(len(bodies), len(groups)-first)
+		for i := range n {
+			bodies[i] = groups[first+i].Raw
+		}
+		c.HashAll(crypto.TagGroup, leaves[first:], nil, bodies[:n])
 	}
 	return c.MerkleRoot(leaves)
 }

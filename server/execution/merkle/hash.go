@@ -2,6 +2,7 @@ package merkle
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -16,19 +17,19 @@ type bucketTree struct {
 
 	c      crypto.ClusterID
 	values *values
-	// What all digests of a tag begin with, and a buffer, which spares an allocation for each.
-	bucketPrefix, nodePrefix, buf []byte
-	unhashed                      []unhashed // scratch
-	work                          []hashing  // scratch
-	touched                       uint64
+	// What the digests of buckets begin with, and a buffer, which spares an allocation for each.
+	bucketPrefix, buf []byte
+	unhashed          []unhashed // scratch
+	work              []hashing  // scratch
+	touched           uint64
 }
 
 func newBucketTree(c crypto.ClusterID, v *values) *bucketTree {
 	t := &bucketTree{
 		pending: newBitset(), c: c, values: v,
-		bucketPrefix: c.AppendPrefix(nil, crypto.TagBucket), nodePrefix: c.AppendPrefix(nil, crypto.TagNode),
+		bucketPrefix: c.AppendPrefix(nil, crypto.TagBucket),
 	}
-	t.Tree = NewTree(Fanout, t.node)
+	t.Tree = NewTree(Fanout, t.nodes)
 	t.Resize(NumBuckets)
 	return t
 }
@@ -81,30 +82,30 @@ type hashing struct {
 	copy  *Bucket // nil: it has not changed
 }
 
-// leaves hashes buckets whose long values are hashed, two at a time where each lies in one piece.
+// leaves hashes at most BatchSize buckets whose long values are hashed: together, where each lies in one piece.
 func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
-	var first *hashing // of two
+	var (
+		whole         [BatchSize]*hashing
+		indices       [BatchSize][2]byte
+		heads, bodies [BatchSize][]byte
+		sums          [BatchSize]crypto.Digest
+	)
+	n := 0
 	for k := range work {
-		w := &work[k]
-		switch {
+		switch w := &work[k]; {
 		case len(w.data) == 0 && w.copy != nil: // it was empty
 			t.setHashed(w, crypto.Digest{})
 		case len(w.data) == 0: // empty or split
 			t.leaf(w.index, &buckets[w.index])
-		case first == nil:
-			first = w
 		default:
-			var index [2][2]byte
-			a, b := t.c.HashPairWith(crypto.TagBucket,
-				crypto.AppendU16(index[0][:0], uint16(first.index)), first.data,
-				crypto.AppendU16(index[1][:0], uint16(w.index)), w.data)
-			t.setHashed(first, a)
-			t.setHashed(w, b)
-			first = nil
+			binary.BigEndian.PutUint16(indices[n][:], uint16(w.index))
+			whole[n], heads[n], bodies[n] = w, indices[n][:], w.data
+			n++
 		}
 	}
-	if first != nil {
-		t.setHashed(first, t.bucket(first.index, &chunk{data: first.data}))
+	t.c.HashAll(crypto.TagBucket, sums[:], heads[:n], bodies[:n])
+	for i, w := range whole[:n] {
+		t.setHashed(w, sums[i])
 	}
 }
 
@@ -138,17 +139,18 @@ func (t *bucketTree) prefetch(buckets []chunk, work []hashing) {
 // hashValues puts the digests of long values into the entries that lack them.
 func (t *bucketTree) hashValues(part *chunk) { t.fillIn(part.unhashed(t.values, t.unhashed[:0])) }
 
-// fillIn does the same for a list of such entries, two at a time.
+// fillIn does the same for a list of such entries.
 func (t *bucketTree) fillIn(list []unhashed) {
-	i := 0
-	for ; i+1 < len(list); i += 2 {
-		a, b := t.c.HashPair(crypto.TagValue, list[i].value, list[i+1].value)
-		copy(list[i].entry, a[:])
-		copy(list[i+1].entry, b[:])
-	}
-	if i < len(list) {
-		d := t.c.ValueDigest(list[i].value)
-		copy(list[i].entry, d[:])
+	for part := range slices.Chunk(list, BatchSize) {
+		var bodies [BatchSize][]byte
+		var sums [BatchSize]crypto.Digest
+		for i := range part {
+			bodies[i] = part[i].value
+		}
+		t.c.HashAll(crypto.TagValue, sums[:], nil, bodies[:len(part)])
+		for i := range part {
+			copy(part[i].entry, sums[i][:])
+		}
 	}
 	clear(list)
 	t.unhashed = list
@@ -169,26 +171,42 @@ func (t *bucketTree) bucket(i int, b *chunk) crypto.Digest {
 	return sha256.Sum256(buf)
 }
 
-func (t *bucketTree) node(children []crypto.Digest) crypto.Digest {
-	b := append(t.buf[:0], t.nodePrefix...)
-	empty := true
-	for i := range children {
-		empty = empty && children[i].IsZero()
-		b = append(b, children[i][:]...)
+// nodes implements NodeHasher.
+func (t *bucketTree) nodes(level, below []crypto.Digest, at []int) {
+	var (
+		filled [BatchSize]int // those of at with a key below them
+		bodies [BatchSize][]byte
+		sums   [BatchSize]crypto.Digest
+	)
+	b, n := slices.Grow(t.buf[:0], len(at)*Fanout*sha256.Size), 0
+	for _, i := range at {
+		start, empty := len(b), true
+		for _, d := range Children(below, i, Fanout) {
+			empty = empty && d.IsZero()
+			b = append(b, d[:]...)
+		}
+		if level[i] = (crypto.Digest{}); !empty {
+			filled[n], bodies[n] = i, b[start:]
+			n++
+		}
 	}
 	t.buf = b
-	if empty {
-		return crypto.Digest{}
+	t.c.HashAll(crypto.TagNode, sums[:], nil, bodies[:n])
+	for k, i := range filled[:n] {
+		level[i] = sums[k]
 	}
-	return sha256.Sum256(b)
 }
 
 // Parents returns the digests of the nodes above the given ones, which are all children of each.
 func Parents(c crypto.ClusterID, children []crypto.Digest) []crypto.Digest {
-	t := bucketTree{nodePrefix: c.AppendPrefix(nil, crypto.TagNode)}
-	nodes := make([]crypto.Digest, 0, len(children)/Fanout)
-	for list := range slices.Chunk(children, Fanout) {
-		nodes = append(nodes, t.node(list))
+	t := bucketTree{c: c}
+	nodes := make([]crypto.Digest, (len(children)+Fanout-1)/Fanout)
+	at := make([]int, 0, BatchSize)
+	for i := range nodes {
+		if at = append(at, i); len(at) == BatchSize || i == len(nodes)-1 {
+			t.nodes(nodes, children, at)
+			at = at[:0]
+		}
 	}
 	return nodes
 }

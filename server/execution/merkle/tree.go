@@ -9,7 +9,7 @@ import (
 // Tree is a Merkle tree that keeps its inner nodes: a new root costs only the paths to changed leaves.
 type Tree struct {
 	fanout int
-	hash   func(children []crypto.Digest) crypto.Digest
+	hash   NodeHasher
 	// levels[0] are the leaves, the last level is the root. The last node of a level may have
 	// fewer children than the others.
 	levels [][]crypto.Digest
@@ -19,13 +19,21 @@ type Tree struct {
 	batch  []int    // scratch
 }
 
+// NodeHasher sets the nodes of a level at up to BatchSize indices, from their children in the level below.
+type NodeHasher func(level, below []crypto.Digest, at []int)
+
+// Children returns the children of node i.
+func Children(below []crypto.Digest, i, fanout int) []crypto.Digest {
+	return below[i*fanout : min((i+1)*fanout, len(below))]
+}
+
 // NewTree returns a tree without leaves, whose inner nodes are made by hash.
-func NewTree(fanout int, hash func(children []crypto.Digest) crypto.Digest) *Tree {
+func NewTree(fanout int, hash NodeHasher) *Tree {
 	return &Tree{fanout: fanout, hash: hash}
 }
 
 // BatchSize is how many buckets or nodes are taken from a set at once.
-const BatchSize = 32
+const BatchSize = crypto.HashesAtOnce
 
 // Resize appends leaves, which the caller then sets, or removes the last. The tree is complete before.
 func (t *Tree) Resize(size int) {
@@ -68,10 +76,9 @@ func (t *Tree) Step(limit int) (done bool) {
 			if len(t.batch) == 0 {
 				break
 			}
-			below := t.levels[t.level-1]
-			for _, i := range t.batch {
-				t.levels[t.level][i] = t.hash(below[i*t.fanout : min((i+1)*t.fanout, len(below))])
-				if t.level+1 < len(t.levels) {
+			t.hash(t.levels[t.level], t.levels[t.level-1], t.batch)
+			if t.level+1 < len(t.levels) {
+				for _, i := range t.batch {
 					t.stale[t.level+1].add(i / t.fanout)
 				}
 			}

@@ -1,0 +1,43 @@
+package sha256pair
+
+import (
+	"crypto/sha256"
+	"fmt"
+)
+
+type digest interface{ ~[sha256.Size]byte }
+
+// SumAll sets each sums[i] to SHA-256(prefix || heads[i] || bodies[i]). heads may be nil. The prefix and a head
+// have at most 64 bytes together. SumAll does not allocate, and is safe for concurrent use.
+func SumAll[D digest](sums []D, prefix []byte, heads, bodies [][]byte) {
+	sumAll(sums[:len(bodies)], &messages{prefix, heads, bodies})
+}
+
+// messages are the arguments of SumAll.
+type messages struct {
+	prefix        []byte
+	heads, bodies [][]byte
+}
+
+// start appends what message i has before its body to an empty buffer.
+func (m *messages) start(b []byte, i int) []byte {
+	b = append(b, m.prefix...)
+	if m.heads != nil {
+		b = append(b, m.heads[i]...)
+	}
+	if len(b) > blockSize {
+		panic(fmt.Sprintf("sha256pair: %d bytes before a body, at most %d are allowed: move some into it", len(b), blockSize))
+	}
+	return b
+}
+
+func sumPairs[D digest](sums []D, m *messages) {
+	var a, b [blockSize]byte
+	i := 0
+	for ; i+1 < len(sums); i += 2 {
+		sums[i], sums[i+1] = Sum(m.start(a[:0], i), m.bodies[i], m.start(b[:0], i+1), m.bodies[i+1])
+	}
+	if i < len(sums) {
+		sums[i] = sumOne(m.start(a[:0], i), m.bodies[i])
+	}
+}

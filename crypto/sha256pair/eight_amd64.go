@@ -1,0 +1,93 @@
+//go:build !purego
+
+package sha256pair
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+
+	"golang.org/x/sys/cpu"
+)
+
+// hasVectors reports whether eight_amd64.s can run here.
+var hasVectors = cpu.X86.HasAVX2 && cpu.X86.HasAVX512F && cpu.X86.HasAVX512VL
+
+const lanes = 8
+
+// states has word a of all lanes, then word b, and so on.
+type states [8][lanes]uint32
+
+// initialWords are a to h at the start of a message.
+var initialWords = [8]uint32{0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19}
+
+// blocks8 hashes n blocks of 64 bytes from each p into its lane of s. n is at least 1.
+//
+//go:noescape
+func blocks8(s *states, p *[lanes]*byte, n uint64)
+
+// maxBlocks bounds one call of blocks8, which the scheduler cannot interrupt.
+const maxBlocks = 256
+
+func sumAll[D digest](sums []D, m *messages) {
+	if hasVectors && !hasSHA && len(sums) > 1 {
+		sumEights(sums, m)
+		return
+	}
+	sumPairs(sums, m)
+}
+
+// sumEights gives each message to the next lane that is free, so that their lengths may differ.
+func sumEights[D digest](sums []D, m *messages) {
+	var (
+		s       states
+		all     [lanes]lane
+		message [lanes]int // of each lane
+		at      [lanes]*byte
+		buf     [blockSize]byte
+	)
+	for waiting := 0; ; {
+		n, some := maxBlocks, (*byte)(nil)
+		for i := range all {
+			l := &all[i]
+			if l.done == l.total && waiting < len(sums) {
+				*l, message[i] = lane{}, waiting
+				l.init(m.start(buf[:0], waiting), m.bodies[waiting])
+				s.reset(i)
+				waiting++
+			}
+			if at[i] = nil; l.done < l.total {
+				p, blocks := l.next(m.bodies[message[i]])
+				at[i], some, n = p, p, min(n, blocks)
+			}
+		}
+		if some == nil {
+			return
+		}
+		for i := range at {
+			if at[i] == nil {
+				at[i] = some // an idle lane must read something
+			}
+		}
+		blocks8(&s, &at, uint64(n))
+		for i := range all {
+			if l := &all[i]; l.done < l.total {
+				if l.done += n; l.done == l.total {
+					sums[message[i]] = s.digest(i)
+				}
+			}
+		}
+	}
+}
+
+func (s *states) reset(lane int) {
+	for w := range s {
+		s[w][lane] = initialWords[w]
+	}
+}
+
+func (s *states) digest(lane int) (d [sha256.Size]byte) {
+	for w := range s {
+		binary.BigEndian.PutUint32(d[4*w:], s[w][lane])
+	}
+	return d
+}
