@@ -60,6 +60,9 @@ func (s *Session) Go(ctx context.Context, op []byte, done func(Result, error)) {
 // connected, and before a session's first request until they report the free numbers.
 // So Done must not call Start. The end of ctx is noticed within 25 ms.
 func (s *Session) Start(ctx context.Context, calls ...*Call) {
+	if ctx.Done() != nil {
+		s.c.watchContexts()
+	}
 	finished(s.start(ctx, nil, calls))
 }
 

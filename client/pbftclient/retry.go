@@ -10,6 +10,9 @@ const (
 	// lookInterval is how often outstanding requests are checked, unless Options.Retry
 	// is very short.
 	lookInterval = 20 * time.Millisecond
+	// calmInterval is the same while only a late answer can need a check. Clients with one stream are many, and
+	// at lookInterval they would check more often than they send.
+	calmInterval = 100 * time.Millisecond
 	// maxBackoff bounds the exponential backoff, as a multiple of Options.Retry.
 	maxBackoff = 8
 )
@@ -22,10 +25,35 @@ func (c *Client) stir() {
 	}
 }
 
+// hurry ends a wait of calmInterval. The client's mutex must be held.
+func (c *Client) hurry() {
+	if !c.calm {
+		return
+	}
+	c.calm = false
+	select {
+	case c.hurried <- struct{}{}:
+	default:
+	}
+}
+
+// watchContexts is called before a call whose context nobody else waits on.
+func (c *Client) watchContexts() {
+	if !c.contexts.Load() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.contexts.Store(true)
+		c.hurry()
+	}
+}
+
+func (c *Client) interval() time.Duration {
+	return max(time.Millisecond, min(lookInterval, c.o.Retry/4))
+}
+
 // watch checks outstanding requests until there are none.
 func (c *Client) watch() {
-	interval := max(time.Millisecond, min(lookInterval, c.o.Retry/4))
-	t := time.NewTimer(interval)
+	t := time.NewTimer(c.interval())
 	defer t.Stop()
 	for {
 		select {
@@ -33,23 +61,24 @@ func (c *Client) watch() {
 		case <-c.ctx.Done():
 			return
 		}
-		for busy := true; busy; {
-			t.Reset(interval)
+		for next := c.interval(); next > 0; {
+			t.Reset(next)
 			select {
 			case <-t.C:
+			case <-c.hurried:
 			case <-c.ctx.Done():
 				return
 			}
 			var ended []*Call
-			ended, busy = c.look()
+			ended, next = c.look()
 			finished(ended)
 		}
 	}
 }
 
 // look ends calls whose context has ended, and retries requests that take too long. It
-// reports whether any are left.
-func (c *Client) look() (ended []*Call, busy bool) {
+// returns the time until the next check, or 0 if no call is left.
+func (c *Client) look() (ended []*Call, next time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
@@ -57,7 +86,7 @@ func (c *Client) look() (ended []*Call, busy bool) {
 		// A replica that has not read the last retransmissions gets no more.
 		k.behind = !k.up || len(k.resend) > 0
 	}
-	c.oldest = now
+	c.oldest, c.calm = now, c.streams.phase == vouched && c.questions == 0 && !c.contexts.Load()
 	c.each(func(s *Session) { ended = s.look(now, ended) })
 	for _, k := range c.conns {
 		if k.up && len(k.resend) > 0 {
@@ -67,7 +96,13 @@ func (c *Client) look() (ended []*Call, busy bool) {
 	c.wakeTarget()
 	ended = c.lookAtReads(now, ended)
 	c.chooseStreams(now, c.oldest)
-	return ended, c.outstanding+c.questions+len(c.reads) > 0
+	switch {
+	case c.outstanding+c.questions+len(c.reads) == 0:
+		return ended, 0
+	case c.calm:
+		return ended, max(c.interval(), min(calmInterval, c.o.Retry/10))
+	}
+	return ended, c.interval()
 }
 
 // look checks one session.
@@ -88,6 +123,7 @@ func (s *Session) look(now int64, ended []*Call) []*Call {
 			r.again = 0
 			s.enqueue(r)
 		}
+		s.c.calm = s.c.calm && r.again == 0
 		if now >= r.due {
 			s.retry(r, now)
 		}

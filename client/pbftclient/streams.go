@@ -141,6 +141,7 @@ func (c *Client) useAllStreams(why string) {
 		}
 	}
 	c.stir()
+	c.hurry()
 }
 
 // suspend ends a stream until useAllStreams.

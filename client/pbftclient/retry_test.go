@@ -1,0 +1,39 @@
+package pbftclient
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/wire"
+)
+
+func TestOneStreamIsCheckedSeldomUntilSomethingIsDue(t *testing.T) {
+	start := func(ctx context.Context, s *Session) { s.Start(ctx, &Call{Done: func(*Call) {}}) }
+	for name, c := range map[string]struct {
+		event func(*Session)
+		hurry bool
+	}{
+		"a call without an end":  {func(s *Session) { start(context.WithoutCancel(t.Context()), s) }, false},
+		"a context that can end": {func(s *Session) { start(t.Context(), s) }, true},
+		"a fault":                {func(s *Session) { s.c.useAllStreams("a test") }, true},
+		"a refusal": {func(s *Session) {
+			x := wire.Refusal{First: 1, Last: 1, Reason: pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA, RetryAfter: time.Hour}
+			s.onRefusal(s.c.conns[0], &x, nil)
+		}, true},
+	} {
+		k, s := settled(t, 4)
+		k.began, k.o.Retry, k.hurried, s.drawn, s.next = time.Now(), time.Hour, make(chan struct{}, 1), true, 1
+		k.streams = streams{phase: vouched, through: k.conns[0]}
+		s.testCall(t, 1)
+		if _, next := k.look(); next != calmInterval {
+			t.Fatalf("the next check is in %v, want %v", next, calmInterval)
+		}
+		c.event(s)
+		woken := len(k.hurried) > 0
+		if _, next := k.look(); woken != c.hurry || (next == lookInterval) != c.hurry {
+			t.Errorf("%s: checked at once: %v, and then in %v", name, woken, next)
+		}
+	}
+}
