@@ -2,14 +2,18 @@
 // (docs/protocol.md 4.10).
 //
 // A replica gives each client a ticket and a key, on their own connection. The ticket is public. From it the
-// replica derives the key again, so it keeps nothing per client. A voucher is a MAC under that key: it convinces
+// replica derives the key again, so it need not keep anything per client. A voucher is a MAC under that key: it convinces
 // this client and nobody else.
 package voucher
 
 import (
+	"bytes"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/binary"
+	"sync"
 
 	"github.com/pbft-go/pbft/crypto"
 )
@@ -24,7 +28,21 @@ type (
 )
 
 // Issuer is a replica's secret. Its tickets end with it, when the process ends.
-type Issuer struct{ secret Key }
+type Issuer struct {
+	secret Key
+
+	// Each read names its ticket, and deriving the key costs as much as the voucher. So the last keys are kept, in
+	// a place that the ticket chooses.
+	mu     sync.Mutex
+	recent [recentKeys]issued
+}
+
+const recentKeys = 1 << 12
+
+type issued struct {
+	ticket Ticket
+	key    Key // zero: none
+}
 
 // NewIssuer draws a secret.
 func NewIssuer() *Issuer {
@@ -40,7 +58,15 @@ func (i *Issuer) Issue() (t Ticket, k Key) {
 }
 
 // Key returns the key of a ticket.
-func (i *Issuer) Key(t Ticket) Key { return i.secret.sum(t[:], nil) }
+func (i *Issuer) Key(t Ticket) Key {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	r := &i.recent[binary.BigEndian.Uint16(t[:])%recentKeys]
+	if r.ticket != t || r.key == (Key{}) {
+		*r = issued{t, i.secret.sum(t[:], nil)}
+	}
+	return r.key
+}
 
 // Block vouches for the digest of a session's results in batch n. The replica is in an epoch.
 func (k *Key) Block(epoch, n uint64, client string, session uint64, results crypto.Digest) MAC {
@@ -60,20 +86,21 @@ func (k *Key) vouch(tag crypto.Tag, epoch, n uint64, d crypto.Digest, rest []byt
 	return MAC(sum[:])
 }
 
+// Half a block of each pad of HMAC, which is as long as a key.
+var innerPad, outerPad = bytes.Repeat([]byte{0x36}, len(Key{})), bytes.Repeat([]byte{0x5c}, len(Key{}))
+
 // sum is HMAC-SHA256 (RFC 2104) of head and rest. Package hmac allocates its states for each key, and a read
-// needs eight sums.
+// needs four sums.
 func (k *Key) sum(head, rest []byte) [sha256.Size]byte {
 	var buf [256]byte
-	padded := func(pad byte) []byte {
+	padded := func(pad []byte) []byte {
 		b := buf[:sha256.BlockSize]
-		clear(b[copy(b, k[:]):])
-		for i := range b {
-			b[i] ^= pad
-		}
+		subtle.XORBytes(b, pad, k[:])
+		copy(b[len(k):], pad)
 		return b
 	}
-	inner := sha256.Sum256(append(append(padded(0x36), head...), rest...))
-	return sha256.Sum256(append(padded(0x5c), inner[:]...))
+	inner := sha256.Sum256(append(append(padded(innerPad), head...), rest...))
+	return sha256.Sum256(append(padded(outerPad), inner[:]...))
 }
 
 // Equal compares in constant time.

@@ -20,6 +20,15 @@ func TestOnlyItsIssuerKnowsTheKeyOfATicket(t *testing.T) {
 	}
 }
 
+func TestTicketsThatShareAPlaceKeepTheirKeys(t *testing.T) {
+	i := NewIssuer()
+	for _, ticket := range []Ticket{{}, {15: 1}, {15: 1}, {}, {15: 2}} {
+		if want := Key(i.secret.sum(ticket[:], nil)); i.Key(ticket) != want {
+			t.Errorf("ticket %x has the key of another one, or none", ticket)
+		}
+	}
+}
+
 func TestAVoucherServesForOneAnswerOnly(t *testing.T) {
 	k, other, d := &Key{1}, &Key{2}, crypto.Digest{1}
 	seen := map[MAC]int{}
