@@ -90,19 +90,16 @@ func (x *worker) submit() {
 
 // runClosed sends a request for each reply (closed loop).
 func (x *worker) runClosed() {
-	for {
-		select {
-		case <-x.l.ctx.Done():
-			return
-		case p := <-x.free:
-			now := time.Now()
-			x.add(p, now)
-			for range len(x.free) {
-				x.add(<-x.free, now)
-			}
-			x.submit()
+	p := <-x.free
+	for ; x.l.ctx.Err() == nil; p = <-x.free {
+		now := time.Now()
+		x.add(p, now)
+		for range len(x.free) {
+			x.add(<-x.free, now)
 		}
+		x.submit()
 	}
+	x.free <- p
 }
 
 // runOpen sends requests at a fixed rate (open loop), which the clients share. If there is
