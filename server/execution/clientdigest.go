@@ -71,7 +71,12 @@ func (t *clientTable) digest(limit int) (done bool) {
 	for len(t.unhashed) > 0 && limit > 0 {
 		rest := max(len(t.unhashed)-min(limit, merkle.BatchSize), 0)
 		batch := t.unhashed[rest:]
-		t.hashPages(batch)
+		for _, c := range batch {
+			if c.unhashed {
+				t.pages.add(t.cfg.Cluster, c.pages)
+			}
+		}
+		t.pages.flush(t.cfg.Cluster)
 		for _, c := range batch {
 			t.updateLeaf(c)
 		}
@@ -82,39 +87,16 @@ func (t *clientTable) digest(limit int) (done bool) {
 	return len(t.unhashed) == 0 && t.tree.Step(max(limit, 1)*nodesPerLeaf)
 }
 
-// hashPages hashes the changed pages of clients, two at a time. It may leave one.
-func (t *clientTable) hashPages(clients []*client) {
-	var first *page
-	for _, c := range clients {
-		for _, p := range c.pages {
-			switch {
-			case !c.unhashed || p == nil || p.clean || p.set == 0:
-			case first == nil:
-				first = p
-				t.scratch = p.append(t.scratch[:0])
-			default:
-				t.second = p.append(t.second[:0])
-				first.digest, p.digest = t.cfg.Cluster.HashPair(crypto.TagClientPage, t.scratch, t.second)
-				first.clean, p.clean, first = true, true, nil
-			}
-		}
-	}
-}
-
 // hashClient returns the leaf of a client: a digest of its id, low, last execution, the
 // root over its pages that are not empty, and its grant, if it has one.
 func (t *clientTable) hashClient(c *clientState) crypto.Digest {
+	t.pages.add(t.cfg.Cluster, c.pages)
+	t.pages.flush(t.cfg.Cluster)
 	pages := t.pageDigests[:0]
 	for i := range uint64(len(c.pages)) {
-		p := c.pages.find(c.low/pageSize + i)
-		if p == nil {
-			continue
+		if p := c.pages.find(c.low/pageSize + i); p != nil {
+			pages = append(pages, p.digest)
 		}
-		if !p.clean {
-			t.scratch = p.append(t.scratch[:0])
-			p.digest, p.clean = t.cfg.Cluster.Hash(crypto.TagClientPage, t.scratch), true
-		}
-		pages = append(pages, p.digest)
 	}
 	t.pageDigests = pages
 	root := t.cfg.Cluster.MerkleRoot(pages)

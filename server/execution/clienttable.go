@@ -30,8 +30,9 @@ type clientTable struct {
 	unhashed []*client // whose leaves may be missing
 	changed  []*client // since the digest began
 
-	scratch, second []byte
-	pageDigests     []crypto.Digest // scratch
+	pages       pageHasher
+	scratch     []byte
+	pageDigests []crypto.Digest // scratch
 
 	versions []*clientVersion // oldest first; copies go into the last one
 	version  uint64           // number of the last one

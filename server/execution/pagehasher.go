@@ -1,0 +1,44 @@
+package execution
+
+import "github.com/pbft-go/pbft/crypto"
+
+// maxPagesBytes is the size from which pages do not wait for more: it bounds the buffer.
+const maxPagesBytes = 256 << 10
+
+// pageHasher collects pages, because the processor hashes several at a time.
+type pageHasher struct {
+	pages []*page
+	ends  []int // of each in buf
+	buf   []byte
+}
+
+// add collects the changed pages of a client. They have their digests after flush.
+func (h *pageHasher) add(c crypto.ClusterID, ring pageRing) {
+	for _, p := range ring {
+		if p == nil || p.clean || p.set == 0 {
+			continue
+		}
+		h.buf = p.append(h.buf)
+		h.pages, h.ends = append(h.pages, p), append(h.ends, len(h.buf))
+		if len(h.pages) == crypto.HashesAtOnce || len(h.buf) >= maxPagesBytes {
+			h.flush(c)
+		}
+	}
+}
+
+func (h *pageHasher) flush(c crypto.ClusterID) {
+	if len(h.pages) == 0 {
+		return
+	}
+	var bodies [crypto.HashesAtOnce][]byte
+	var sums [crypto.HashesAtOnce]crypto.Digest
+	start := 0
+	for i, end := range h.ends {
+		bodies[i], start = h.buf[start:end], end
+	}
+	c.HashAll(crypto.TagClientPage, sums[:], nil, bodies[:len(h.pages)])
+	for i, p := range h.pages {
+		p.digest, p.clean = sums[i], true
+	}
+	h.pages, h.ends, h.buf = emptied(h.pages), h.ends[:0], h.buf[:0]
+}
