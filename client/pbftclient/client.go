@@ -65,7 +65,7 @@ type Client struct {
 	wg       sync.WaitGroup
 	first    *Session
 	stirred  chan struct{}
-	hurried  chan struct{}
+	lookNow  chan struct{} // see lookSoon
 	contexts atomic.Bool   // Start has had a context that can end
 	waited   atomic.Bool   // see awaitReplicas
 	asking   chan struct{} // one token per query for a client's numbers
@@ -90,7 +90,7 @@ type Client struct {
 	waiting     []*Session             // with queued requests
 	clock       int64                  // cached time, for requests that are placed together
 	oldest      int64                  // when the oldest call in flight began, as of the last look
-	calm        bool                   // the next look is calmInterval after the last
+	longWait    bool                   // the next look is longLookInterval after the last
 	outstanding int                    // requests
 	questions   int                    // queries
 	reads       map[uint64]*reading    // by id
@@ -108,7 +108,7 @@ func New(o Options) (*Client, error) {
 		o: o, log: o.Logger, began: time.Now(), spread: random(),
 		stirred: make(chan struct{}, 1), byID: make(map[string]*Session), singles: make(map[uint32]*Session),
 		singleOf: make(map[singleKey]*Session), reads: make(map[uint64]*reading), arrived: make(chan struct{}),
-		asking: make(chan struct{}, maxAsking), hurried: make(chan struct{}, 1),
+		asking: make(chan struct{}, maxAsking), lookNow: make(chan struct{}, 1),
 	}
 	if o.Streams == AutoStreams {
 		c.streams.hold = firstHold

@@ -10,9 +10,9 @@ const (
 	// lookInterval is how often outstanding requests are checked, unless Options.Retry
 	// is very short.
 	lookInterval = 20 * time.Millisecond
-	// calmInterval is the same while only a late answer can need a check. Clients with one stream are many, and
+	// longLookInterval is the same while only a late answer can need a check. Clients with one stream are many, and
 	// at lookInterval they would check more often than they send.
-	calmInterval = 100 * time.Millisecond
+	longLookInterval = 100 * time.Millisecond
 	// maxBackoff bounds the exponential backoff, as a multiple of Options.Retry.
 	maxBackoff = 8
 )
@@ -25,14 +25,14 @@ func (c *Client) stir() {
 	}
 }
 
-// hurry ends a wait of calmInterval. The client's mutex must be held.
-func (c *Client) hurry() {
-	if !c.calm {
+// lookSoon ends a wait of longLookInterval. The client's mutex must be held.
+func (c *Client) lookSoon() {
+	if !c.longWait {
 		return
 	}
-	c.calm = false
+	c.longWait = false
 	select {
-	case c.hurried <- struct{}{}:
+	case c.lookNow <- struct{}{}:
 	default:
 	}
 }
@@ -43,7 +43,7 @@ func (c *Client) watchContexts() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.contexts.Store(true)
-		c.hurry()
+		c.lookSoon()
 	}
 }
 
@@ -65,7 +65,7 @@ func (c *Client) watch() {
 			t.Reset(next)
 			select {
 			case <-t.C:
-			case <-c.hurried:
+			case <-c.lookNow:
 			case <-c.ctx.Done():
 				return
 			}
@@ -86,7 +86,7 @@ func (c *Client) look() (ended []*Call, next time.Duration) {
 		// A replica that has not read the last retransmissions gets no more.
 		k.behind = !k.up || len(k.resend) > 0
 	}
-	c.oldest, c.calm = now, c.streams.phase == vouched && c.questions == 0 && !c.contexts.Load()
+	c.oldest, c.longWait = now, c.streams.phase == vouched && c.questions == 0 && !c.contexts.Load()
 	c.each(func(s *Session) { ended = s.look(now, ended) })
 	for _, k := range c.conns {
 		if k.up && len(k.resend) > 0 {
@@ -99,8 +99,8 @@ func (c *Client) look() (ended []*Call, next time.Duration) {
 	switch {
 	case c.outstanding+c.questions+len(c.reads) == 0:
 		return ended, 0
-	case c.calm:
-		return ended, max(c.interval(), min(calmInterval, c.o.Retry/10))
+	case c.longWait:
+		return ended, max(c.interval(), min(longLookInterval, c.o.Retry/10))
 	}
 	return ended, c.interval()
 }
@@ -123,7 +123,7 @@ func (s *Session) look(now int64, ended []*Call) []*Call {
 			r.again = 0
 			s.enqueue(r)
 		}
-		s.c.calm = s.c.calm && r.again == 0
+		s.c.longWait = s.c.longWait && r.again == 0
 		if now >= r.due {
 			s.retry(r, now)
 		}

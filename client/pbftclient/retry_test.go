@@ -13,7 +13,7 @@ func TestOneStreamIsCheckedSeldomUntilSomethingIsDue(t *testing.T) {
 	start := func(ctx context.Context, s *Session) { s.Start(ctx, &Call{Done: func(*Call) {}}) }
 	for name, c := range map[string]struct {
 		event func(*Session)
-		hurry bool
+		due   bool
 	}{
 		"a call without an end":  {func(s *Session) { start(context.WithoutCancel(t.Context()), s) }, false},
 		"a context that can end": {func(s *Session) { start(t.Context(), s) }, true},
@@ -24,15 +24,15 @@ func TestOneStreamIsCheckedSeldomUntilSomethingIsDue(t *testing.T) {
 		}, true},
 	} {
 		k, s := settled(t, 4)
-		k.began, k.o.Retry, k.hurried, s.drawn, s.next = time.Now(), time.Hour, make(chan struct{}, 1), true, 1
+		k.began, k.o.Retry, k.lookNow, s.drawn, s.next = time.Now(), time.Hour, make(chan struct{}, 1), true, 1
 		k.streams = streams{phase: vouched, through: k.conns[0]}
 		s.testCall(t, 1)
-		if _, next := k.look(); next != calmInterval {
-			t.Fatalf("the next check is in %v, want %v", next, calmInterval)
+		if _, next := k.look(); next != longLookInterval {
+			t.Fatalf("the next check is in %v, want %v", next, longLookInterval)
 		}
 		c.event(s)
-		woken := len(k.hurried) > 0
-		if _, next := k.look(); woken != c.hurry || (next == lookInterval) != c.hurry {
+		woken := len(k.lookNow) > 0
+		if _, next := k.look(); woken != c.due || (next == lookInterval) != c.due {
 			t.Errorf("%s: checked at once: %v, and then in %v", name, woken, next)
 		}
 	}

@@ -141,7 +141,7 @@ func (c *Client) useAllStreams(why string) {
 		}
 	}
 	c.stir()
-	c.hurry()
+	c.lookSoon()
 }
 
 // suspend ends a stream until useAllStreams.

@@ -103,7 +103,7 @@ func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
 	if s.out.count == 0 {
 		return ended
 	}
-	s.c.hurry()
+	s.c.lookSoon()
 	for number := max(x.First, s.out.low); number <= x.Last && number < s.out.high; number++ {
 		r := s.out.at(number)
 		switch {

@@ -2,8 +2,8 @@
 // (docs/protocol.md 4.10).
 //
 // A replica gives each client a ticket and a key, on their own connection. The ticket is public. From it the
-// replica derives the key again, so it need not keep anything per client. A voucher is a MAC under that key: it convinces
-// this client and nobody else.
+// replica derives the key again, so it need not keep anything per client. A voucher is a MAC under that key: it
+// convinces this client and nobody else.
 package voucher
 
 import (
