@@ -96,13 +96,32 @@ func TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt(t *testing.T) {
 	}}))
 }
 
-// TestARemovedReplicaDoesNotStartAgain: it crashes with the epoch that removes it on its disk, before it enters it.
+// TestARemovedReplicaDoesNotStartAgain: it has the epoch that removes it on its disk, and power comes back.
 func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
-	r := Run(11248, Options{})
-	judge(t, r)
-	if r.Coverage["replicas removed"] != 1 {
-		t.Errorf("no replica was removed:\n%s", r.Coverage)
+	for seed := range uint64(20) { // not every run gets as far as a removal
+		p := draw(seed)
+		plain(p)
+		p.Durable, p.Limits.Signed, p.Members = true, true, MembersPlan{Changes: maxChanges, Spare: true}
+		w := newWorld(p, &Options{})
+		w.at(p.End-tick, func() {
+			for _, h := range w.hosts[:p.N] {
+				if h.gone {
+					h.disk.powerFails()
+					h.gone = false
+					if h.restart(); !h.down {
+						t.Errorf("seed %d: replica %d runs again", seed, h.id)
+					}
+				}
+			}
+		})
+		if w.run(); len(w.check.violations) > 0 {
+			t.Fatalf("seed %d: %v", seed, w.check.violations)
+		}
+		if w.cover["starts of a removed replica"] > 0 {
+			return
+		}
 	}
+	t.Error("no replica was removed")
 }
 
 // TestAQueryMayBeAnsweredInTheNextEpoch: a voter takes a query for committed batches. Before its executor answers,
