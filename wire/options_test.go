@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // A tap records what one end of a connection sends and receives.
@@ -175,13 +176,8 @@ func TestMessagesAboveTheLimitAreRefused(t *testing.T) {
 }
 
 func TestClientCallsFailAtOnceWithoutAConnection(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ln.Close() // nobody listens there now
-	cc := connect(t, ln.Addr().String(), DialOptions(1<<20)...)
-	_, err = pbftv1.NewClientServiceClient(cc).GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{})
+	cc := connect(t, testport.Addr(testport.Reserve(t)), DialOptions(1<<20)...) // nobody listens there
+	_, err := pbftv1.NewClientServiceClient(cc).GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{})
 	if got := status.Code(err); got != codes.Unavailable {
 		t.Errorf("%v, want %v", err, codes.Unavailable)
 	}

@@ -3,7 +3,6 @@ package pbftclient_test
 import (
 	"bytes"
 	"context"
-	"net"
 	"sync"
 	"testing"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -81,7 +81,7 @@ func startFakes(t *testing.T, n int) *fakes {
 		Replicas: n, Cluster: c.id, ClientWindow: 64, MaxGroup: 16, MaxGroupBytes: 4096, MaxOperationBytes: 10_000, Normal: true, Reads: true,
 	}
 	for i := range n {
-		f := &fake{c: c, index: i, addr: "127.0.0.1:0", got: make(chan wire.SessionRequest, 4096), streams: map[*fakeStream]bool{}}
+		f := &fake{c: c, index: i, addr: testport.Addr(testport.Reserve(t)), got: make(chan wire.SessionRequest, 4096), streams: map[*fakeStream]bool{}}
 		c.replicas = append(c.replicas, f)
 		f.start()
 	}
@@ -93,13 +93,8 @@ func startFakes(t *testing.T, n int) *fakes {
 	return c
 }
 
-// start listens, on the previous address if there is one.
 func (f *fake) start() {
-	ln, err := net.Listen("tcp", f.addr)
-	if err != nil {
-		f.c.t.Fatal(err)
-	}
-	f.addr = ln.Addr().String()
+	ln := testport.ListenOn(f.c.t, f.addr)
 	f.server = grpc.NewServer(wire.ServerOptions(4 << 20)...)
 	pbftv1.RegisterClientServiceServer(f.server, f)
 	pbftv1.RegisterAdminServiceServer(f.server, f)

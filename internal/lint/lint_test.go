@@ -33,6 +33,7 @@ var shared = []string{"internal/protocol", "internal/request", "internal/voucher
 var mayImport = map[string][]string{
 	"internal/protocol":       {},
 	"internal/request":        {"crypto"},
+	"internal/testport":       {},
 	"internal/voucher":        {"crypto"},
 	"config":                  {"crypto"},
 	"crypto":                  {"crypto/sha256pair"},
@@ -60,8 +61,8 @@ var mayImport = map[string][]string{
 	"server/perfbudget":       {}, // tests only: they measure the others
 	"server/logqueue":         {},
 	"server/message":          {"crypto"},
-	"server/replica":          {"config", "crypto", "gen/...", "internal/identity", "server/...", "wire/..."}, // gen: it fills in the admin service's answers
-	"server/replica/...":      {"config", "crypto", "gen/...", "internal/identity", "server/replica"},         // clusters for tests
+	"server/replica":          {"config", "crypto", "gen/...", "internal/identity", "server/...", "wire/..."},              // gen: it fills in the admin service's answers
+	"server/replica/...":      {"config", "crypto", "gen/...", "internal/identity", "internal/testport", "server/replica"}, // clusters for tests
 	"server/sim":              {"crypto", "server/auth", "server/consensus", "server/driver", "server/execution", "server/message", "server/statemachine/...", "server/storage/..."},
 	"server/sim/...":          {"server/sim"}, // programs that run it
 	"server/statemachine":     {},

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -25,10 +26,7 @@ type running struct {
 
 func startCluster(t *testing.T, extra string) *running {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	ln := testport.Listen(t)
 	t.Cleanup(func() { _ = ln.Close() })
 	r := &running{Cluster: replicatest.Start(t, 4, extra), replies: ln, file: filepath.Join(t.TempDir(), "pbft.yaml")}
 	cfg := *r.Config
@@ -94,10 +92,7 @@ func TestMessagesOfTheProofOfConcept(t *testing.T) {
 // reopen listens on the address of a closed listener.
 func reopen(t *testing.T, old net.Listener) net.Listener {
 	t.Helper()
-	ln, err := net.Listen("tcp", old.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	ln := testport.ListenOn(t, old.Addr().String())
 	t.Cleanup(func() { _ = ln.Close() })
 	return ln
 }

@@ -1,32 +1,19 @@
 package pbft
 
 import (
-	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // freeAddr returns an address of 127.0.0.1 whose port and peer port nobody uses.
 func freeAddr(t *testing.T) string {
 	t.Helper()
-	for {
-		public, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		port := public.Addr().(*net.TCPAddr).Port
-		peer, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port+peerPortOffset))
-		_ = public.Close()
-		if err == nil {
-			_ = peer.Close()
-			return public.Addr().String()
-		}
-	}
+	return testport.Addr(testport.ReservePair(t, peerPortOffset))
 }
 
 // keyFile makes a replica's key file, and returns its public key.

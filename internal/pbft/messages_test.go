@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // replicas are four HTTP servers that stand for replicas, and the messenger
@@ -169,14 +170,10 @@ func TestInterruptEndsWhateverIsWaitedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = gone.Close() // nobody answers there
+	gone := testport.Reserve(t) // nobody answers there
 	file := filepath.Join(t.TempDir(), "pbft.yaml")
 	text := fmt.Sprintf("nodes: [{host: 127.0.0.1, port: %d, peer_port: 1}]\nclients: [{host: 127.0.0.1, port: %d}]\n",
-		gone.Addr().(*net.TCPAddr).Port, ln.Addr().(*net.TCPAddr).Port)
+		gone, ln.Addr().(*net.TCPAddr).Port)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -22,6 +21,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/pbft-go/pbft/internal/cli"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // asServer makes this test binary behave as the server program.
@@ -46,22 +46,9 @@ func newProcesses(t *testing.T, more string) *processes {
 	p := &processes{t: t, dir: t.TempDir(), cmds: make([]*exec.Cmd, 4)}
 	var b strings.Builder
 	b.WriteString("nodes:\n")
-	var held []net.Listener
-	for range 4 {
-		var ports [2]int
-		for k := range ports {
-			ln, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
-			held = append(held, ln)
-			ports[k] = ln.Addr().(*net.TCPAddr).Port
-		}
-		p.ports = append(p.ports, ports[0])
-		fmt.Fprintf(&b, "  - {host: 127.0.0.1, port: %d, peer_port: %d}\n", ports[0], ports[1])
-	}
-	for _, ln := range held {
-		_ = ln.Close()
+	for i := range 4 {
+		p.ports = append(p.ports, testport.Reserve(t))
+		fmt.Fprintf(&b, "  - {host: 127.0.0.1, port: %d, peer_port: %d}\n", p.ports[i], testport.Reserve(t))
 	}
 	if err := os.WriteFile(filepath.Join(p.dir, "pbft.yaml"), []byte(b.String()+more), 0o600); err != nil {
 		t.Fatal(err)

@@ -3,7 +3,6 @@ package replica_test
 import (
 	"bytes"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -68,12 +68,7 @@ func TestAClusterKeepsItsDataWhenAnAddressChanges(t *testing.T) {
 		b.WriteString("nodes:\n")
 		for i, n := range c.Config.Nodes {
 			if i < nodes {
-				ln, err := net.Listen("tcp", "127.0.0.1:0")
-				if err != nil {
-					t.Fatal(err)
-				}
-				n.Port = ln.Addr().(*net.TCPAddr).Port
-				_ = ln.Close()
+				n.Port = testport.Reserve(t)
 			}
 			fmt.Fprintf(&b, "- {host: localhost, port: %d, peer_port: %d}\n", n.Port, n.PeerPort)
 		}

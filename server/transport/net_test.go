@@ -18,6 +18,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -140,19 +141,10 @@ func testConfig(t testing.TB, extra string) *config.Config {
 	return c
 }
 
-func listen(t testing.TB, addr string) net.Listener {
-	t.Helper()
-	ln, err := net.Listen("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return ln
-}
-
 // addrsOf opens n listeners.
 func addrsOf(t testing.TB, n int) (lns []net.Listener, addrs []string) {
 	for range n {
-		ln := listen(t, "127.0.0.1:0")
+		ln := testport.Listen(t)
 		lns, addrs = append(lns, ln), append(addrs, ln.Addr().String())
 	}
 	return lns, addrs

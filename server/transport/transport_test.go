@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -92,7 +93,7 @@ func TestLinkComesBackAfterEitherSideRestarts(t *testing.T) {
 			if peer := <-other.downs; int(peer) != restart {
 				t.Fatalf("link to %d broke, want %d", peer, restart)
 			}
-			nodes[restart] = serve(t, restart, listen(t, addrs[restart]), addrs)
+			nodes[restart] = serve(t, restart, testport.ListenOn(t, addrs[restart]), addrs)
 		}
 		for i, n := range nodes {
 			if peer := <-n.ups; int(peer) != 1-i {
@@ -241,7 +242,7 @@ func TestNewRefusesWhatCannotWork(t *testing.T) {
 }
 
 func TestStopBeforeServe(t *testing.T) {
-	ln := listen(t, "127.0.0.1:0")
+	ln := testport.Listen(t)
 	n, err := New(Options{Config: testConfig(t, ""), Index: 0, Verifier: testVerifier(), Limits: testLimits}, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -1,5 +1,5 @@
 // Package replicatest runs whole clusters inside a test: real replicas, real
-// sockets on 127.0.0.1, ports from the kernel.
+// sockets on 127.0.0.1, ports that stay theirs across restarts.
 package replicatest
 
 import (
@@ -27,6 +27,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica"
 )
 
@@ -109,7 +110,7 @@ func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
 	var nodes strings.Builder
 	nodes.WriteString("nodes:\n")
 	for i := range n {
-		a, b := listen(t, "127.0.0.1:0"), listen(t, "127.0.0.1:0")
+		a, b := testport.Listen(t), testport.Listen(t)
 		public, peer = append(public, a), append(peer, b)
 		fmt.Fprintf(&nodes, "  - {host: 127.0.0.1, port: %d, peer_port: %d%s}\n", port(a), port(b), keys[i])
 	}
@@ -129,14 +130,6 @@ func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
 		c.WaitReady(i)
 	}
 	return c
-}
-
-func listen(t testing.TB, addr string) net.Listener {
-	ln, err := net.Listen("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return ln
 }
 
 func port(ln net.Listener) int { return ln.Addr().(*net.TCPAddr).Port }
@@ -178,7 +171,7 @@ func (c *Cluster) RestartAll() {
 // Restart starts a stopped replica again, with what its disk has; with
 // durability memory that is nothing.
 func (c *Cluster) Restart(i int) {
-	public, peer := listen(c.t, c.Addr(i)), listen(c.t, c.Config.Nodes[i].PeerAddr())
+	public, peer := testport.ListenOn(c.t, c.Addr(i)), testport.ListenOn(c.t, c.Config.Nodes[i].PeerAddr())
 	if old := c.nodes[i].client; old != nil {
 		_ = old.Close()
 	}
@@ -190,7 +183,7 @@ func (c *Cluster) Join(cfg *config.Config, keyFile string) {
 	i := len(c.nodes)
 	cfg.DataDir, cfg.Durability = c.Config.DataDir, c.Config.Durability
 	c.Config, c.Keys = cfg, append(c.Keys, keyFile)
-	c.nodes = append(c.nodes, c.run(i, listen(c.t, c.Addr(i)), listen(c.t, cfg.Nodes[i].PeerAddr())))
+	c.nodes = append(c.nodes, c.run(i, testport.ListenOn(c.t, c.Addr(i)), testport.ListenOn(c.t, cfg.Nodes[i].PeerAddr())))
 }
 
 // WaitRemoved waits until a replica has stopped by itself, because it was removed.

@@ -1,0 +1,51 @@
+package testport
+
+import (
+	"errors"
+	"net"
+	"syscall"
+	"testing"
+)
+
+func TestAReservedPortOutlastsItsListeners(t *testing.T) {
+	port := Reserve(t)
+	for range 2 {
+		ln := ListenOn(t, Addr(port))
+		conn, err := net.Dial("tcp", Addr(port))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = conn.Close(), ln.Close()
+		if _, err := net.Dial("tcp", Addr(port)); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("a connection without a listener: %v, want a refusal", err)
+		}
+		if _, err := reserve(t, port); !errors.Is(err, syscall.EADDRINUSE) {
+			t.Errorf("a second reservation: %v, want the address in use", err)
+		}
+	}
+}
+
+// Without the reservations, dozens of these listeners and connections would get one of the ports.
+func TestTheKernelGivesAReservedPortToNobodyElse(t *testing.T) {
+	reserved := map[int]bool{}
+	for range 200 {
+		port := ReservePair(t, 101)
+		reserved[port], reserved[port+101] = true, true
+	}
+	for range 2000 {
+		ln, err := net.Listen("tcp", Addr(0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn, err := net.Dial("tcp", ln.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = ln.Close(), conn.Close() // in this order, no port stays in TIME_WAIT
+		for _, a := range []net.Addr{ln.Addr(), conn.LocalAddr()} {
+			if reserved[a.(*net.TCPAddr).Port] {
+				t.Fatalf("%v is reserved, and was given away", a)
+			}
+		}
+	}
+}
