@@ -2,6 +2,7 @@ package execution
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -38,12 +39,9 @@ func (t *transfer) stage() {
 		}
 	}
 	old := make(map[crypto.Digest]*client, len(s.clients))
-	for _, c := range t.own.clients.clients {
-		old[t.e.clients.clientAt(t.own.clients, c).leaf] = c
-	}
-	for _, c := range s.clients {
-		if c != nil {
-			old[c.leaf] = c
+	for _, c := range slices.Concat(t.own.clients.clients, s.clients) {
+		if c != nil { // an own client may have executed since: takeClients takes it as it was
+			old[t.e.clients.clientAt(t.own.clients, c).leaf] = c
 		}
 	}
 	s.clients = make([]*client, len(t.clientLeaves))
@@ -139,7 +137,9 @@ func (t *transfer) takeClients() []*client {
 			}
 			list[i] = old
 		}
-		c = list[i]
+		if c = list[i]; c.leaf != t.clientLeaves[i] {
+			panic("execution: a staged client has another leaf than the verified one (a bug: please report it)")
+		}
 		c.changed, c.unhashed, c.saved, c.onDisk = false, false, false, 0
 	}
 	return list

@@ -389,6 +389,48 @@ func TestSection9_ANewerTargetIsTakenWhenTheOldOneIsGone(t *testing.T) {
 	r.same(81, puts)
 }
 
+// TestSection9_AClientThatExecutesBetweenTwoTargetsIsInstalledAsTheSecondHasIt: the replica need not fetch
+// the client for the first target. Then it executes the client's last request itself, and takes a newer target.
+func TestSection9_AClientThatExecutesBetweenTwoTargetsIsInstalledAsTheSecondHasIt(t *testing.T) {
+	fill := func(n int) *message.Batch {
+		if n == 1 || n == 21 {
+			return labBatch(n, []labOp{{client: "rare", number: uint64(n), key: "k", value: []byte("v")}})
+		}
+		return puts(n)
+	}
+	execute := func(e *Engine, last uint64) {
+		for n := e.lastN + 1; n <= last; n++ {
+			b := fill(int(n))
+			e.Execute(&consensus.Exec{N: n, TimeUS: int64(1000 * n), Digest: b.Digest, Batch: b, Checkpoint: n%20 == 0, Stable: (n - 1) / 20 * 20})
+			e.finishCheckpoint()
+		}
+	}
+	r := newRing(t, 20, 0, fill)
+	e := r.engines[3]
+	execute(e, 10)
+	e.Install(r.certificate(20), four)
+	r.lie = func(_ int, m message.Message) message.Message {
+		if _, ok := m.(*message.Piece); ok {
+			return nil
+		}
+		return m
+	}
+	if r.run(10); r.done != nil || e.transfer.pieces == 0 {
+		t.Fatal("the replica does not wait for the pieces of the first target")
+	}
+	for _, source := range r.engines[:3] {
+		execute(source, 81)
+		source.Tick(10+leaseTicks+1, nil) // the first target is gone
+	}
+	r.lie = nil
+	e.Install(r.certificate(80), four)
+	execute(e, 45)
+	if r.runFrom(10+leaseTicks+1, 5000); r.done == nil || r.done.State.N != 80 {
+		t.Fatalf("installed %+v", r.done)
+	}
+	r.same(81, fill)
+}
+
 // TestSection9_OneTransferDoes: whatever became stable meanwhile, the log brings the
 // rest, and the core asks again if it does not.
 func TestSection9_OneTransferDoes(t *testing.T) {
