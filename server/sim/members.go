@@ -218,9 +218,14 @@ func (h *host) enterMembers(m *message.EpochStart) {
 	}
 }
 
+// removes reports whether the epoch that began with m, if any, does not have a replica.
+func removes(m *message.EpochStart, replica int) bool {
+	return m != nil && m.Epoch.Settings != nil && settings(m.Epoch.Settings)[replica] == 0
+}
+
 // stopIfRemoved stops a replica for good if the epoch that began with m removes it.
 func (h *host) stopIfRemoved(m *message.EpochStart) bool {
-	if m == nil || m.Epoch.Settings == nil || settings(m.Epoch.Settings)[h.id] != 0 {
+	if !removes(m, h.id) {
 		return false
 	}
 	h.trace("is removed")

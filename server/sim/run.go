@@ -42,7 +42,11 @@ func Run(seed uint64, o Options) *Report {
 	if o.Edit != nil {
 		o.Edit(p)
 	}
-	w := newWorld(p, &o)
+	return newWorld(p, &o).runAndReport(seed)
+}
+
+func (w *world) runAndReport(seed uint64) *Report {
+	p := w.plan
 	w.trace.line(w, "%s", p)
 	w.run()
 	r := &Report{

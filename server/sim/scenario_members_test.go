@@ -4,6 +4,7 @@ import (
 	"flag"
 	"testing"
 
+	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -96,6 +97,51 @@ func TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt(t *testing.T) {
 	}}))
 }
 
+// TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain: it crashes with the epoch that removes it on its
+// disk, before it enters it.
+func TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain(t *testing.T) {
+	for seed := range uint64(20) { // not every run gets as far as a removal
+		p := draw(11248)
+		p.Seed = seed
+		w := newWorld(p, &Options{})
+		crashes := crashBeforeRemoval(w)
+		r := w.runAndReport(11248)
+		if judge(t, r); *crashes == 0 {
+			continue
+		}
+		if r.Coverage["replicas removed"] != 1 || r.Coverage["starts of a removed replica"] != 1 {
+			t.Errorf("schedule %d: want one replica that is removed, and refuses to start:\n%s", seed, r.Coverage)
+		}
+		return
+	}
+	t.Error("no replica was removed")
+}
+
+// crashBeforeRemoval crashes a replica when its core is about to learn that the record of its removal is durable.
+func crashBeforeRemoval(w *world) (crashes *int) {
+	crashes = new(int)
+	var arm func()
+	arm = func() { // each start makes another loop
+		for _, h := range w.hosts {
+			if h.loop == nil || h.disk == nil {
+				continue
+			}
+			h.loop.Filter = func(in *consensus.Input) bool {
+				pass := h.checkInput(in)
+				if m := w.check.replicas[h.id].durableState.epoch; !h.down && removes(m, h.id) && h.core.Epoch() < m.Number() {
+					*crashes++
+					h.crash()
+					return false
+				}
+				return pass
+			}
+		}
+		w.after(tick, arm)
+	}
+	w.at(0, arm)
+	return crashes
+}
+
 // TestARemovedReplicaDoesNotStartAgain: it has the epoch that removes it on its disk, and power comes back.
 func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
 	for seed := range uint64(20) { // not every run gets as far as a removal
@@ -126,4 +172,6 @@ func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
 
 // TestAQueryMayBeAnsweredInTheNextEpoch: a voter takes a query for committed batches. Before its executor answers,
 // it enters an epoch whose first state it lacks.
-func TestAQueryMayBeAnsweredInTheNextEpoch(t *testing.T) { judge(t, Run(19896, Options{})) }
+func TestAQueryMayBeAnsweredInTheNextEpoch(t *testing.T) {
+	judgeSchedule(t, 19896, 75, "queries answered in the next epoch")
+}
