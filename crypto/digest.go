@@ -95,15 +95,9 @@ func (c ClusterID) Hash(tag Tag, parts ...[]byte) Digest {
 // HashPair returns SHA-256(tag || c || x) and SHA-256(tag || c || y). With hardware
 // support it takes little longer than one of them.
 func (c ClusterID) HashPair(tag Tag, x, y []byte) (Digest, Digest) {
-	return c.HashPairWith(tag, nil, x, nil, y)
-}
-
-// HashPairWith is HashPair of messages that begin with a few bytes of their own: it
-// returns SHA-256(tag || c || hx || x) and SHA-256(tag || c || hy || y).
-func (c ClusterID) HashPairWith(tag Tag, hx, x, hy, y []byte) (Digest, Digest) {
-	var bufs [2][64]byte
-	px, py := c.AppendPrefix(bufs[0][:0], tag), c.AppendPrefix(bufs[1][:0], tag)
-	a, b := sha256pair.Sum(append(px, hx...), x, append(py, hy...), y)
+	var buf [64]byte
+	prefix := c.AppendPrefix(buf[:0], tag)
+	a, b := sha256pair.Sum(prefix, x, prefix, y)
 	return a, b
 }
 

@@ -39,15 +39,12 @@ func TestShortInputsAreHashedWithoutAllocating(t *testing.T) {
 }
 
 func TestTwoAtOnceHashAsEachAlone(t *testing.T) {
-	x, y, hx, hy := make([]byte, 700), []byte("y"), []byte{1, 2}, []byte{3}
+	x, y := make([]byte, 700), []byte("y")
 	hash := testCluster.Hash
 	if a, b := testCluster.HashPair(TagValue, x, y); a != hash(TagValue, x) || b != hash(TagValue, y) {
 		t.Errorf("pair: %s, %s", a, b)
 	}
-	if a, b := testCluster.HashPairWith(TagBucket, hx, x, hy, y); a != hash(TagBucket, hx, x) || b != hash(TagBucket, hy, y) {
-		t.Errorf("pair with beginnings: %s, %s", a, b)
-	}
-	if n := testing.AllocsPerRun(10, func() { testCluster.HashPairWith(TagBucket, hx, x, hy, y) }); n > 0 {
+	if n := testing.AllocsPerRun(10, func() { testCluster.HashPair(TagValue, x, y) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -2,7 +2,6 @@ package merkle
 
 import (
 	"crypto/sha256"
-	"encoding/binary"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -98,8 +97,7 @@ func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 		case len(w.data) == 0: // empty or split
 			t.leaf(w.index, &buckets[w.index])
 		default:
-			binary.BigEndian.PutUint16(indices[n][:], uint16(w.index))
-			whole[n], heads[n], bodies[n] = w, indices[n][:], w.data
+			whole[n], heads[n], bodies[n] = w, crypto.AppendU16(indices[n][:0], uint16(w.index)), w.data
 			n++
 		}
 	}
