@@ -9,7 +9,7 @@ import (
 
 // To digest a state takes as long as hundreds of batches when much of it has changed. So it
 // is done in pieces, while later batches are executed, and what they are about to change is
-// digested first: Store.firstChange and clientTable.firstChange.
+// copied first: Store.firstChange and clientTable.firstChange.
 
 // checkpoint is a state that peers may fetch.
 type checkpoint struct {
@@ -48,6 +48,7 @@ func (c *checkpoint) release(t *clientTable) {
 const (
 	minPiece         = 64 // the smallest piece in buckets: some 30 us
 	bucketsPerClient = 16 // that a client counts for
+	pagesPerLeaf     = 4  // changed ones that take as long as the leaf of a client
 	nodesPerLeaf     = 8  // of the tree over the clients that take as long as the leaf of one
 )
 
@@ -70,9 +71,10 @@ func (e *Engine) beginCheckpoint(x *consensus.Exec) {
 
 // beginDigest begins to digest the present state, in so many pieces with the next batches.
 func (e *Engine) beginDigest(h *checkpoint, pieces int) {
-	work := e.store.Changed() + e.clients.beginDigest()*bucketsPerClient
+	clients, leaves := e.clients.beginDigest()
+	work := e.store.Changed() + leaves*bucketsPerClient
 	e.hashing, e.hashPiece = h, max(minPiece, work/max(1, pieces))
-	h.snapshot, h.clients = e.store.Checkpoint(), e.clients.beginVersion()
+	h.snapshot, h.clients = e.store.Checkpoint(), clients
 }
 
 func (e *Engine) newestCheckpoint() *checkpoint {

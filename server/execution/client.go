@@ -29,11 +29,11 @@ type client struct {
 	keptFrom uint64   // no page below this one keeps a result
 	bits     []uint64 // bit x mod W for each executed number x of the window: the pages' sets in one place
 
-	leafIndex int  // in the tree
-	clean     bool // leaf is up to date
-	unhashed  bool // the digest in progress needs its leaf
-	changed   bool // it is in clientTable.changed
-	saved     bool // the disk has it as it is, or the save in progress has it
+	leafIndex int          // in the tree
+	unhashed  *clientState // its own or a copy, whose leaf the digest in progress needs; or nil
+	clean     bool         // leaf is up to date
+	changed   bool         // it is in clientTable.changed
+	saved     bool         // the disk has it as it is, or the save in progress has it
 
 	id     uint64 // on disk, 0: none
 	onDisk uint64 // low as the disk has it, plus one; 0: the disk does not have it

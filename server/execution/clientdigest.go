@@ -8,16 +8,18 @@ import (
 )
 
 // The client table is digested like the store: in pieces, while later batches are
-// executed. A client that is about to change is hashed first.
+// executed. Of a client that changed meanwhile, the checkpoint's copy is hashed.
 
-// firstChange hashes and copies what checkpoints need of a client that is about to change.
+// firstChange copies what checkpoints need of a client that is about to change.
 func (t *clientTable) firstChange(c *client) {
-	t.updateLeaf(c)
 	if len(t.versions) > 0 && c.version != t.version {
 		c.version = t.version
 		m := c.clientState
 		m.pages = slices.Clone(m.pages)
 		t.versions[len(t.versions)-1].copies[c] = &m
+		if c.unhashed != nil {
+			c.unhashed = &m
+		}
 	}
 	if !c.changed {
 		c.changed = true
@@ -25,17 +27,30 @@ func (t *clientTable) firstChange(c *client) {
 	}
 }
 
-// beginDigest begins to digest the table as it is. It returns how much there is to do, in leaves.
-func (t *clientTable) beginDigest() (work int) {
-	moved := t.updateTree()
+// beginDigest begins to digest the table as it is, and returns that version of it, with one user.
+// work is how much there is to do, in leaves.
+func (t *clientTable) beginDigest() (v *clientVersion, work int) {
+	work = t.updateTree() / nodesPerLeaf
 	for _, c := range t.changed {
 		if c.changed = false; !c.evicted && !c.clean {
-			c.unhashed = true
+			c.unhashed = &c.clientState
 			t.unhashed = append(t.unhashed, c)
+			work += c.hashWork()
 		}
 	}
 	t.changed = emptied(t.changed)
-	return len(t.unhashed) + moved/nodesPerLeaf
+	return t.beginVersion(), work
+}
+
+// hashWork returns how long it takes to hash a client, in leaves of clients with one changed page.
+func (c *clientState) hashWork() int {
+	changed := 0
+	for _, p := range c.pages {
+		if p.needsDigest() {
+			changed++
+		}
+	}
+	return 1 + changed/pagesPerLeaf
 }
 
 // updateTree gives the tree a leaf for each client. It returns how many leaves moved: all
@@ -57,34 +72,30 @@ func (t *clientTable) updateTree() (moved int) {
 	return moved
 }
 
-// updateLeaf hashes a client if the digest in progress needs its leaf.
+// updateLeaf hashes a client as it was when the digest began. Its copy gets the leaf, too.
 func (t *clientTable) updateLeaf(c *client) {
-	if c.unhashed {
-		c.leaf, c.clean, c.unhashed = t.hashClient(&c.clientState), true, false
-		t.tree.Set(c.leafIndex, c.leaf)
-	}
+	m := c.unhashed
+	m.leaf = t.hashClient(m)
+	c.leaf, c.clean, c.unhashed = m.leaf, m == &c.clientState, nil
+	t.tree.Set(c.leafIndex, c.leaf)
 }
 
-// digest makes at most limit leaves, or as many nodes of the tree as take that long. It
+// digest makes about limit leaves, or as many pages or nodes of the tree as take that long. It
 // reports whether the digest is complete.
 func (t *clientTable) digest(limit int) (done bool) {
-	for len(t.unhashed) > 0 && limit > 0 {
-		rest := max(len(t.unhashed)-min(limit, merkle.BatchSize), 0)
-		batch := t.unhashed[rest:]
-		for _, c := range batch {
-			if c.unhashed {
-				t.pages.add(t.cfg.Cluster, c.pages)
-			}
-		}
-		t.pages.flush(t.cfg.Cluster)
-		for _, c := range batch {
-			t.updateLeaf(c)
-		}
-		limit -= len(batch)
-		clear(batch)
-		t.unhashed = t.unhashed[:rest]
+	rest := len(t.unhashed)
+	for ; rest > 0 && limit > 0; rest-- {
+		m := t.unhashed[rest-1].unhashed
+		limit -= m.hashWork()
+		t.pages.add(t.cfg.Cluster, m.pages)
 	}
-	return len(t.unhashed) == 0 && t.tree.Step(max(limit, 1)*nodesPerLeaf)
+	t.pages.flush(t.cfg.Cluster)
+	for _, c := range t.unhashed[rest:] {
+		t.updateLeaf(c)
+	}
+	clear(t.unhashed[rest:])
+	t.unhashed = t.unhashed[:rest]
+	return rest == 0 && t.tree.Step(max(limit, 1)*nodesPerLeaf)
 }
 
 // hashClient returns the leaf of a client: a digest of its id, low, last execution, the

@@ -27,7 +27,7 @@ type clientTable struct {
 	// The digest in progress is of the clients as they were when it began.
 	tree     *merkle.Tree
 	hashed   []*client // whose leaves the tree has, by id
-	unhashed []*client // whose leaves may be missing
+	unhashed []*client // whose leaves are missing
 	changed  []*client // since the digest began
 
 	pages       pageHasher

@@ -23,12 +23,17 @@ type treeDigests struct {
 // compare notes the digests as they are here: of staged buckets, or else of this replica's own.
 func (t *transfer) compare() {
 	t.leaves = t.own.snapshot.Leaves()
+	staged := false
 	for i := range t.leaves {
 		if leaf, ok := t.staged.buckets.Leaf(i); ok {
-			t.leaves[i] = leaf
+			t.leaves[i], staged = leaf, true
 		}
 	}
-	t.ownNodes = merkle.Parents(t.e.cfg.Cluster, t.leaves)
+	if staged {
+		t.ownNodes = merkle.Parents(t.e.cfg.Cluster, t.leaves)
+	} else {
+		t.ownNodes = t.own.snapshot.Nodes()
+	}
 }
 
 // onNodes takes digests.

@@ -25,11 +25,12 @@ func (s *staged) drop() {
 
 // stage asks for the pieces that neither this replica's state has nor an earlier fetch brought.
 func (t *transfer) stage() {
-	s, own := t.staged, t.own.snapshot.Leaves()
+	s := t.staged
+	t.todo = slices.Grow(t.todo, merkle.NumBuckets+len(t.clientLeaves))
 	for i := merkle.NumBuckets - 1; i >= 0; i-- {
 		leaf, ok := s.buckets.Leaf(i)
 		switch {
-		case own[i] == t.leaves[i]:
+		case t.own.snapshot.Leaf(i) == t.leaves[i]:
 			s.buckets.Drop(i)
 		case ok && leaf == t.leaves[i]:
 		case t.leaves[i].IsZero():
@@ -140,7 +141,7 @@ func (t *transfer) takeClients() []*client {
 		if c = list[i]; c.leaf != t.clientLeaves[i] {
 			panic("execution: a staged client has another leaf than the verified one (a bug: please report it)")
 		}
-		c.changed, c.unhashed, c.saved, c.onDisk = false, false, false, 0
+		c.changed, c.unhashed, c.saved, c.onDisk = false, nil, false, 0
 	}
 	return list
 }

@@ -63,6 +63,9 @@ const (
 	compactAbove  = 512     // bytes of buf that may belong to no reply, beside as many as do
 )
 
+// needsDigest reports whether p is a page with outcomes that changed since it was hashed.
+func (p *page) needsDigest() bool { return p != nil && !p.clean && p.set != 0 }
+
 // replyIndex returns the index in replies for the reply of number i.
 func (p *page) replyIndex(i uint64) int { return int(p.removed) + bits.OnesCount64(p.set&(1<<i-1)) }
 

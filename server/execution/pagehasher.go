@@ -15,7 +15,7 @@ type pageHasher struct {
 // add collects the changed pages of a client. They have their digests after flush.
 func (h *pageHasher) add(c crypto.ClusterID, ring pageRing) {
 	for _, p := range ring {
-		if p == nil || p.clean || p.set == 0 {
+		if !p.needsDigest() {
 			continue
 		}
 		h.buf = p.append(h.buf)

@@ -169,7 +169,7 @@ func (e *Engine) appendChildren(list []crypto.Digest, c *checkpoint, level uint3
 		return list
 	}
 	if c.nodes == nil {
-		c.nodes = merkle.Parents(e.cfg.Cluster, c.snapshot.Leaves())
+		c.nodes = c.snapshot.Nodes()
 	}
 	return append(list, c.nodes[first:first+merkle.Fanout]...)
 }

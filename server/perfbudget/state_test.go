@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"testing"
 	"time"
 
@@ -54,12 +53,8 @@ func (x *fetching) check(t *testing.T, changed, most float64) {
 	}
 }
 
-// A call may hold the executor for longestCall. On a slow processor, where a usual batch takes more than a tenth of
-// that, it may take as long as ten batches.
-const (
-	longestCall    = 20 * time.Millisecond
-	batchesPerCall = 10
-)
+// longestCall is how long a call may hold the executor.
+const longestCall = 20 * time.Millisecond
 
 // checkCalls executes batches of 1000 puts, with checkpoints and saves, while the other replica fetches
 // the state. The processor's time counts, without garbage collection. Other work on the machine makes
@@ -70,11 +65,10 @@ func (l *lagging) checkCalls(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	best := map[string]time.Duration{}
 	for run := 1; run <= 4; run++ {
-		l.longest, l.batches = map[string]time.Duration{}, nil
+		l.longest = map[string]time.Duration{}
 		l.write(storedKeys)
 		l.fetchUnderLoad(t).check(t, 100, 103)
-		slices.Sort(l.batches)
-		limit, long := max(longestCall, batchesPerCall*l.batches[len(l.batches)/2]), ""
+		long := ""
 		for _, call := range []string{"Execute", "Advance", "Serve", "Saved", "Receive", "Advance of the transfer"} {
 			took := l.longest[call]
 			if took == 0 {
@@ -84,7 +78,7 @@ func (l *lagging) checkCalls(t *testing.T) {
 				best[call] = took
 			}
 			t.Logf("run %d: the longest call of %s took %v", run, call, took)
-			if best[call] > limit {
+			if best[call] > longestCall {
 				long = call
 			}
 		}
@@ -92,7 +86,7 @@ func (l *lagging) checkCalls(t *testing.T) {
 			return
 		}
 		if run == 4 {
-			t.Errorf("%s takes %v, allowed are %v", long, best[long], limit)
+			t.Errorf("%s takes %v, allowed are %v", long, best[long], longestCall)
 		}
 	}
 }
@@ -101,11 +95,7 @@ func (l *lagging) checkCalls(t *testing.T) {
 func (l *lagging) call(what string, f func()) {
 	began := threadTime()
 	f()
-	took := threadTime() - began
-	l.longest[what] = max(l.longest[what], took)
-	if what == "Execute" {
-		l.batches = append(l.batches, took)
-	}
+	l.longest[what] = max(l.longest[what], threadTime()-began)
 }
 
 // fetchUnderLoad fetches the state while the source goes on. Each batch lets some messages through.

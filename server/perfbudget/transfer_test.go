@@ -21,7 +21,6 @@ type lagging struct {
 	tick            uint64
 	whole           int                      // bytes of a transfer of all
 	longest         map[string]time.Duration // by call
-	batches         []time.Duration          // of each call of Execute
 }
 
 func newLagging(tb testing.TB) *lagging {

@@ -91,6 +91,15 @@ func (s *Snapshot) Leaves() []crypto.Digest {
 	return leaves
 }
 
+// Nodes returns the digests of the nodes above the buckets.
+func (s *Snapshot) Nodes() []crypto.Digest {
+	if !s.isLast() {
+		return Parents(s.store.tree.c, s.Leaves())
+	}
+	s.store.CheckpointRoot()
+	return slices.Clone(s.store.tree.levels[1])
+}
+
 // Piece returns bucket i as peers fetch it: its entries with their values whole.
 func (s *Snapshot) Piece(i int) []byte {
 	bucket := s.Bucket(i, &Bucket{})

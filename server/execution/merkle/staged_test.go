@@ -2,6 +2,7 @@ package merkle
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -56,6 +57,11 @@ func TestStagedBucketsMakeTheOtherState(t *testing.T) {
 			}
 			if rnd.IntN(NumBuckets/2) == 0 {
 				s.Checkpoint().Release()
+			}
+		}
+		for _, x := range []*Snapshot{base, want} { // the second is its store's last one
+			if !slices.Equal(x.Nodes(), Parents(s.tree.c, x.Leaves())) {
+				t.Fatalf("round %d: a snapshot's nodes are not those above its leaves", round)
 			}
 		}
 		g.Install(base)
