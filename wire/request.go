@@ -12,7 +12,7 @@ import (
 )
 
 // The groups of a SessionRequest have a codec of their own, because they must be fast.
-// requestOpens describes what is before them, and requestRest what follows.
+// requestOpens describes what is before them, and requestRest what follows, up to the reads.
 
 func requestOpens(c *protobuf.Coder, m *SessionRequest) {
 	protobuf.Messages(c, 1, "opens", &m.Opens, MaxItems, openFields)
@@ -21,15 +21,6 @@ func requestOpens(c *protobuf.Coder, m *SessionRequest) {
 func requestRest(c *protobuf.Coder, m *SessionRequest) {
 	protobuf.Messages(c, 3, "outcomes", &m.Outcomes, MaxItems, outcomeQueryFields)
 	protobuf.Numbers(c, 4, protobuf.Varint, "closes", &m.Closes, MaxItems)
-	protobuf.Messages(c, 5, "reads", &m.Reads, MaxItems, readQueryFields)
-}
-
-func readQueryFields(c *protobuf.Coder, q *ReadQuery) {
-	protobuf.Int(c, 1, &q.Handle)
-	protobuf.Int(c, 2, &q.ID)
-	c.Bytes(3, &q.Op)
-	c.Bool(4, &q.Digest)
-	c.Bool(5, &q.Vouched)
 }
 
 func openFields(c *protobuf.Coder, o *Open) {
@@ -68,8 +59,11 @@ func (m *SessionRequest) Append(b []byte) []byte {
 	for i := range m.Groups {
 		b = m.Groups[i].append(b)
 	}
-	if len(m.Outcomes)+len(m.Closes)+len(m.Reads) > 0 {
-		b = protobuf.Append(b, &SessionRequest{Outcomes: m.Outcomes, Closes: m.Closes, Reads: m.Reads}, requestRest)
+	if len(m.Outcomes)+len(m.Closes) > 0 {
+		b = protobuf.Append(b, &SessionRequest{Outcomes: m.Outcomes, Closes: m.Closes}, requestRest)
+	}
+	for i := range m.Reads {
+		b = m.Reads[i].append(b)
 	}
 	return b
 }
@@ -100,17 +94,20 @@ func appendRequest(b []byte, r *request.Request) []byte {
 
 // Parse decodes a pbft.v1.SessionRequest. Byte slices of m alias b. It checks only the
 // limits of this package: an error of request.ParseGroup refuses one group, and not the
-// whole stream.
+// whole stream. It may reuse the memory of m.Reads.
 func (m *SessionRequest) Parse(b []byte) error {
-	*m = SessionRequest{}
-	groups, total, rest, err := count(b, "groups", "requests", 2, request.MaxGroup)
-	if err == nil && rest {
+	*m = SessionRequest{Reads: reusable(m.Reads)}
+	n, err := count(b, "groups", "requests", 2, request.MaxGroup)
+	if err == nil && n.others > 0 {
 		other := new(SessionRequest) // so that m can be on the stack
 		err = cmp.Or(protobuf.Decode(b, other, requestOpens), protobuf.Decode(b, other, requestRest))
-		*m = *other
+		m.Opens, m.Outcomes, m.Closes = other.Opens, other.Outcomes, other.Closes
 	}
 	if err == nil {
-		m.Groups, err = parseList(b, "groups", groups, total, (*Group).parse)
+		m.Reads, err = parseItems(m.Reads, b, fieldReads, "reads", n.reads, (*ReadQuery).parse)
+	}
+	if err == nil {
+		m.Groups, err = parseList(b, "groups", n.lists, n.elements, (*Group).parse)
 	}
 	if err != nil {
 		return fmt.Errorf("session request: %w", err)
@@ -173,31 +170,41 @@ func parseRequest(r *request.Request, b []byte) error {
 	return f.Err
 }
 
-// count counts the groups or blocks of a session message, and the elements that they have
-// together, in their field inner. So limits are checked before memory is allocated, and then
-// exactly enough is. rest reports whether there are other fields.
-func count(b []byte, list, elements string, inner, most int) (n, total int, rest bool, err error) {
+// counts are the numbers of fields in a session message.
+type counts struct {
+	lists, elements         int // groups or blocks, and what they have together
+	reads, vouchers, others int
+}
+
+// count counts the fields of a session message, and the elements that its groups or blocks have in
+// their field inner. So limits are checked before memory is allocated, and then exactly enough is.
+func count(b []byte, list, elements string, inner, most int) (n counts, err error) {
 	f := protobuf.Read(b)
 	for f.Next() {
-		if f.Key != 2<<3|protobuf.Bytes {
-			rest = true
-			continue
-		}
-		in, before := protobuf.Read(f.Data()), total
-		for in.Next() {
-			if in.Key == inner<<3|protobuf.Bytes {
-				total++
+		switch f.Key {
+		case 2<<3 | protobuf.Bytes:
+			in, before := protobuf.Read(f.Data()), n.elements
+			for in.Next() {
+				if in.Key == inner<<3|protobuf.Bytes {
+					n.elements++
+				}
 			}
+			if err := cmp.Or(in.Err, atMost(elements, n.elements-before, most)); err != nil {
+				return n, at(list, n.lists, err)
+			}
+			n.lists++
+		case fieldReads<<3 | protobuf.Bytes:
+			n.reads++
+		case fieldVouchers<<3 | protobuf.Bytes:
+			n.vouchers++
+		default:
+			n.others++
 		}
-		if err := cmp.Or(in.Err, atMost(elements, total-before, most)); err != nil {
-			return 0, 0, false, at(list, n, err)
-		}
-		n++
 	}
-	if total > MaxRequests {
-		return 0, 0, false, atMost(elements+" of all "+list, total, MaxRequests)
+	if n.elements > MaxRequests {
+		return n, atMost(elements+" of all "+list, n.elements, MaxRequests)
 	}
-	return n, total, rest, cmp.Or(f.Err, atMost(list, n, MaxItems))
+	return n, cmp.Or(f.Err, atMost(list, n.lists, MaxItems))
 }
 
 // parseList parses the groups or blocks of a session message, which count has counted. One

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/pbft-go/pbft/internal/request"
@@ -15,7 +16,7 @@ import (
 const maxIndex = math.MaxUint16
 
 // The blocks of a SessionResponse have a codec of their own, because they must be fast.
-// responseInfo describes what is before them, and responseRest what follows.
+// responseInfo describes what is before them, and responseRest what follows, up to the reads.
 
 func responseInfo(c *protobuf.Coder, m *SessionResponse) {
 	if c.Decoding() && c.Present(1) {
@@ -29,29 +30,6 @@ func responseInfo(c *protobuf.Coder, m *SessionResponse) {
 func responseRest(c *protobuf.Coder, m *SessionResponse) {
 	protobuf.Messages(c, 3, "singles", &m.Singles, MaxItems, singleFields)
 	protobuf.Messages(c, 4, "refusals", &m.Refusals, MaxItems, refusalFields)
-	protobuf.Messages(c, 5, "reads", &m.Reads, MaxItems, readAnswerFields)
-	protobuf.Messages(c, 6, "vouchers", &m.Vouchers, MaxItems, voucherFields)
-}
-
-func voucherFields(c *protobuf.Coder, v *Voucher) {
-	protobuf.Int(c, 1, &v.Handle)
-	protobuf.Range(c, 2, "replica", &v.Replica, 0, maxIndex)
-	protobuf.Int(c, 3, &v.N)
-	protobuf.Int(c, 4, &v.Read)
-	protobuf.Int(c, 5, &v.Epoch)
-	c.Array(6, "digest", v.Digest[:])
-	c.Array(7, "mac", v.MAC[:])
-}
-
-func readAnswerFields(c *protobuf.Coder, a *ReadAnswer) {
-	protobuf.Int(c, 1, &a.Handle)
-	protobuf.Int(c, 2, &a.ID)
-	protobuf.Int(c, 3, &a.Epoch)
-	if protobuf.Has(c, 4, &a.Digest) {
-		c.Array(4, "digest", a.Digest[:])
-	}
-	c.Bytes(5, &a.Result)
-	c.Bool(6, &a.Order)
 }
 
 func infoFields(c *protobuf.Coder, s *ServerInfo) {
@@ -123,15 +101,21 @@ func refusalFields(c *protobuf.Coder, r *Refusal) {
 
 // Append appends m as a pbft.v1.SessionResponse.
 func (m *SessionResponse) Append(b []byte) []byte {
+	// A Coder gets copies, so that m and its lists can be on the stack.
 	if m.Info != nil {
-		b = protobuf.Append(b, &SessionResponse{Info: m.Info}, responseInfo)
+		b = protobuf.Append(b, &SessionResponse{Info: new(*m.Info)}, responseInfo)
 	}
 	for i := range m.Blocks {
 		b = m.Blocks[i].append(b)
 	}
-	if len(m.Singles)+len(m.Refusals)+len(m.Reads)+len(m.Vouchers) > 0 {
-		rest := &SessionResponse{Singles: m.Singles, Refusals: m.Refusals, Reads: m.Reads, Vouchers: m.Vouchers}
-		b = protobuf.Append(b, rest, responseRest)
+	if len(m.Singles)+len(m.Refusals) > 0 {
+		b = protobuf.Append(b, &SessionResponse{Singles: slices.Clone(m.Singles), Refusals: slices.Clone(m.Refusals)}, responseRest)
+	}
+	for i := range m.Reads {
+		b = m.Reads[i].append(b)
+	}
+	for i := range m.Vouchers {
+		b = m.Vouchers[i].append(b)
 	}
 	return b
 }
@@ -161,17 +145,29 @@ func appendResult(b []byte, r *request.Result) []byte {
 	return protobuf.End(append(protobuf.AppendLength(b, 4, len(r.Value)), r.Value...), start, 0)
 }
 
-// Parse decodes a pbft.v1.SessionResponse. Byte slices of m alias b.
+// Reset empties m. It keeps the memory that Parse may reuse, and nothing of the last message.
+func (m *SessionResponse) Reset() {
+	*m = SessionResponse{Reads: reusable(m.Reads), Vouchers: reusable(m.Vouchers)}
+}
+
+// Parse decodes a pbft.v1.SessionResponse. Byte slices of m alias b. It may reuse the memory of
+// m.Reads and m.Vouchers.
 func (m *SessionResponse) Parse(b []byte) error {
-	*m = SessionResponse{}
-	blocks, total, rest, err := count(b, "blocks", "results", 5, math.MaxInt)
-	if err == nil && rest {
+	m.Reset()
+	n, err := count(b, "blocks", "results", 5, math.MaxInt)
+	if err == nil && n.others > 0 {
 		other := new(SessionResponse) // so that m can be on the stack
 		err = cmp.Or(protobuf.Decode(b, other, responseInfo), protobuf.Decode(b, other, responseRest))
-		*m = *other
+		m.Info, m.Singles, m.Refusals = other.Info, other.Singles, other.Refusals
 	}
 	if err == nil {
-		m.Blocks, err = parseList(b, "blocks", blocks, total, (*Block).parse)
+		m.Reads, err = parseItems(m.Reads, b, fieldReads, "reads", n.reads, (*ReadAnswer).parse)
+	}
+	if err == nil {
+		m.Vouchers, err = parseItems(m.Vouchers, b, fieldVouchers, "vouchers", n.vouchers, (*Voucher).parse)
+	}
+	if err == nil {
+		m.Blocks, err = parseList(b, "blocks", n.lists, n.elements, (*Block).parse)
 	}
 	if err != nil {
 		return fmt.Errorf("session response: %w", err)

@@ -204,7 +204,8 @@ func (k *conn) stream() error {
 
 // read returns the next message. The next call overwrites it, but not what it refers to.
 func (k *conn) read(g grpc.ClientStream) (*wire.SessionResponse, error) {
-	k.raw, k.in = wire.Raw{}, wire.SessionResponse{} // an idle stream keeps no message alive
+	k.raw = wire.Raw{} // an idle stream keeps no message alive
+	k.in.Reset()
 	if err := g.RecvMsg(&k.raw); err != nil {
 		return nil, err
 	}

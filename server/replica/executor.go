@@ -139,7 +139,7 @@ func (x *executor) run() {
 			if t.Do != nil {
 				t.Do()
 			} else {
-				x.Execute(&t.Exec)
+				x.Execute(new(t.Exec)) // a copy, so that only a batch allocates
 			}
 			began := now
 			now = time.Now()

@@ -24,6 +24,7 @@ const (
 	kindBody       = 11
 	kindPing       = 24
 	kindPong       = 25
+	kindRead       = 27
 	kindVoucher    = 28
 	kindLast       = kindVoucher
 )
@@ -38,12 +39,14 @@ const (
 )
 
 // encode encodes a message before it is queued, and returns an upper bound for its size.
-// Votes, vouchers and batches stay as they are: encoding them with their frame needs no
+// Votes, reads, vouchers and batches stay as they are: encoding them with their frame needs no
 // memory of their own.
 func encode(m message.Message) (_ message.Message, size int) {
 	switch m := m.(type) {
 	case *message.Prepare, *message.Commit, *message.Voucher:
 		return m, sizeFew
+	case *message.Read:
+		return m, sizeFew + len(m.Op)
 	case *message.PrePrepare:
 		return m, sizeFew + len(m.Batch.Body)
 	case *message.Body:
@@ -127,6 +130,9 @@ func (e *encoder) add(m message.Message) {
 		e.buf = appendBatch(e.buf, kindPrePrepare, prePrepareFields, m.View, m.Batch)
 	case *message.Body:
 		e.buf = appendBatch(e.buf, kindBody, bodyFields, 0, m.Batch)
+	case *message.Read:
+		b, outer, inner := beginMessage(e.buf, kindRead)
+		e.buf = endMessage(protobuf.Append(b, m, read), outer, inner, 0)
 	case *message.Voucher:
 		b, outer, inner := beginMessage(e.buf, kindVoucher)
 		e.buf = endMessage(protobuf.Append(b, m, voucher), outer, inner, 0)

@@ -50,7 +50,7 @@ var kinds = [...]kind{
 	kindPing:       {most: sizeFew},
 	kindPong:       {most: sizeFew},
 	26:             described(sizeFew, subscribe),
-	27:             described(sizeFew+message.MaxReadBytes, read),
+	kindRead:       described(sizeFew+message.MaxReadBytes, read),
 	kindVoucher:    described(sizeFew, voucher),
 }
 
