@@ -10,11 +10,6 @@ import (
 
 // Settings of every connection.
 const (
-	// bufferSize is the size of gRPC's read and write buffers per connection. With
-	// gRPC's default of 32 KiB, a busy connection needs a system call for each fragment
-	// of a batch; more than 128 KiB gains nothing.
-	bufferSize = 128 << 10
-
 	// pingAfter is how long a connection may be idle before it is pinged, and
 	// pingTimeout how long the answer may take. Their sum is the time after which a
 	// dead peer is noticed. gRPC clients allow no less than ten seconds.
@@ -46,6 +41,8 @@ type link struct {
 	// estimate, sends a ping per read and costs a third of the throughput.
 	streamWindow, connWindow int32
 
+	bufferSize int // of gRPC's read buffer, and of its write buffer
+
 	maxStreams   uint32 // per connection
 	waitForReady bool   // calls wait for a connection instead of failing
 	proxy        bool   // use the proxy from the environment
@@ -56,7 +53,8 @@ type link struct {
 var clientLink = link{
 	streamWindow: 1 << 20,
 	connWindow:   16 << 20,
-	maxStreams:   256, // unary calls in flight, each with up to a window of memory; sessions share one stream
+	bufferSize:   32 << 10, // there may be thousands of connections
+	maxStreams:   256,      // unary calls in flight, each with up to a window of memory; sessions share one stream
 	waitForReady: false,
 	proxy:        true,
 }
@@ -66,7 +64,8 @@ var clientLink = link{
 var peerLink = link{
 	streamWindow: 16 << 20,
 	connWindow:   16 << 20,
-	maxStreams:   16, // Connect and Bulk, and those that they replace
+	bufferSize:   128 << 10, // with 32 KiB, each fragment of a batch needs a system call; more gains nothing
+	maxStreams:   16,        // Connect and Bulk, and those that they replace
 	waitForReady: true,
 	proxy:        false,
 }
@@ -100,8 +99,8 @@ func (l link) server(maxMessageBytes int) []grpc.ServerOption {
 		grpc.ForceServerCodecV2(Codec()),
 		grpc.StaticStreamWindowSize(l.streamWindow),
 		grpc.StaticConnWindowSize(l.connWindow),
-		grpc.ReadBufferSize(bufferSize),
-		grpc.WriteBufferSize(bufferSize),
+		grpc.ReadBufferSize(l.bufferSize),
+		grpc.WriteBufferSize(l.bufferSize),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxSendMsgSize(maxMessageBytes),
 		grpc.MaxConcurrentStreams(l.maxStreams),
@@ -125,8 +124,8 @@ func (l link) dial(maxMessageBytes int) []grpc.DialOption {
 		),
 		grpc.WithStaticStreamWindowSize(l.streamWindow),
 		grpc.WithStaticConnWindowSize(l.connWindow),
-		grpc.WithReadBufferSize(bufferSize),
-		grpc.WithWriteBufferSize(bufferSize),
+		grpc.WithReadBufferSize(l.bufferSize),
+		grpc.WithWriteBufferSize(l.bufferSize),
 		grpc.WithMaxHeaderListSize(maxHeaderBytes),
 		// Retries would keep every message of a stream in memory.
 		grpc.WithDisableRetry(),
