@@ -90,6 +90,7 @@ type Client struct {
 	waiting     []*Session             // with queued requests
 	clock       int64                  // cached time, for requests that are placed together
 	oldest      int64                  // when the oldest call in flight began, as of the last look
+	gaveUp      int64                  // when a caller first gave up on a request that was sent, since the last answer; 0: none did
 	longWait    bool                   // the next look is longLookInterval after the last
 	outstanding int                    // requests
 	questions   int                    // queries

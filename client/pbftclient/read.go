@@ -275,18 +275,12 @@ func (c *Client) lookAtReads(now int64, ended []*Call) []*Call {
 	for _, r := range c.reads {
 		age := time.Duration(now - r.begun)
 		if err := r.ctx.Err(); err != nil {
-			delete(c.reads, r.id)
-			r.call.Err = fmt.Errorf("%w: %w (%s)", ErrNotSent, err, c.state())
-			ended = append(ended, r.call)
+			ended = append(ended, c.giveUpRead(r, err))
 			continue
 		}
 		c.oldest = min(c.oldest, r.begun)
 		if age >= readHedge && !r.hedged {
-			for _, i := range c.members {
-				if r.asked&(1<<i) != 0 && !r.answered(i) {
-					c.conns[i].slowUntil = now + int64(slowFor)
-				}
-			}
+			c.markSlow(r, now)
 			c.askOthers(r)
 		}
 		if age > c.o.Retry/2 || r.through != nil && !r.through.up {
@@ -296,13 +290,31 @@ func (c *Client) lookAtReads(now int64, ended []*Call) []*Call {
 	return ended
 }
 
+// markSlow has the replicas asked last that have not answered a read.
+func (c *Client) markSlow(r *reading, now int64) {
+	for _, i := range c.members {
+		if r.asked&(1<<i) != 0 && !r.answered(i) {
+			c.conns[i].slowUntil = now + int64(slowFor)
+		}
+	}
+}
+
+// giveUpRead ends a read whose context has ended. The next one may be as short, so it avoids whoever was silent.
+func (c *Client) giveUpRead(r *reading, cause error) *Call {
+	delete(c.reads, r.id)
+	if !r.hedged {
+		c.markSlow(r, c.now())
+	}
+	c.countLost(r.begun)
+	r.call.Err = fmt.Errorf("%w: %w (%s)", ErrNotSent, cause, c.state())
+	return r.call
+}
+
 // abandonRead ends a read whose caller waits no longer.
 func (c *Client) abandonRead(call *Call, cause error) []*Call {
 	for _, r := range c.reads {
 		if r.call == call {
-			delete(c.reads, r.id)
-			call.Err = fmt.Errorf("%w: %w (%s)", ErrNotSent, cause, c.state())
-			return []*Call{call}
+			return []*Call{c.giveUpRead(r, cause)}
 		}
 	}
 	return nil

@@ -111,6 +111,8 @@ func (s *Session) look(now int64, ended []*Call) []*Call {
 	if s.out.count == 0 {
 		return ended
 	}
+	// Calls with short deadlines end before they are due. The backups must hear of them nevertheless.
+	ignored := s.c.gaveUp != 0 && now-s.c.gaveUp >= int64(s.c.o.Retry)
 	s.out.each(func(r *slot) {
 		if err := r.ctx.Err(); err != nil {
 			ended = append(ended, s.giveUp(r, err))
@@ -124,7 +126,7 @@ func (s *Session) look(now int64, ended []*Call) []*Call {
 			s.enqueue(r)
 		}
 		s.c.longWait = s.c.longWait && r.again == 0
-		if now >= r.due {
+		if retried := r.wait > s.c.o.Retry; now >= r.due || ignored && !retried && !r.elsewhere {
 			s.retry(r, now)
 		}
 	})

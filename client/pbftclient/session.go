@@ -1,6 +1,7 @@
 package pbftclient
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -190,6 +191,9 @@ func (s *Session) enqueue(r *slot) {
 func (s *Session) end(r *slot, result Result, err error) *Call {
 	call := r.call
 	call.Result, call.Err = result, err
+	if err == nil {
+		s.c.gaveUp = 0
+	}
 	if r.votes != nil {
 		s.asked--
 	}
@@ -204,6 +208,8 @@ func (s *Session) giveUp(r *slot, cause error) *Call {
 	if !r.sent {
 		return s.end(r, Result{}, fmt.Errorf("%w: %w (%s)", ErrNotSent, cause, s.c.state()))
 	}
+	s.c.gaveUp = cmp.Or(s.c.gaveUp, s.c.now())
+	s.c.countLost(r.begun)
 	return s.end(r, Result{}, &UnknownError{Client: s.id, Number: r.number, Cause: cause, state: s.c.state()})
 }
 

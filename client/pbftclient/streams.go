@@ -54,6 +54,7 @@ type streams struct {
 	through *conn // passes vouchers on; nil in phase direct
 	tickets []wire.Ticket
 	hold    time.Duration
+	lost    time.Duration // that callers waited for it before they gave up, in all
 }
 
 // chooseStreams takes the next step. oldest is when the oldest call in flight began.
@@ -111,7 +112,7 @@ func (c *Client) subscribe(now int64) {
 		}
 	}
 	if s := &c.streams; len(tickets) > 0 && 1+len(tickets) >= c.quorum() {
-		s.phase, s.since, s.through, s.tickets = entering, now, through, tickets
+		s.phase, s.since, s.through, s.tickets, s.lost = entering, now, through, tickets, 0
 		c.reopen(through)
 	}
 }
@@ -120,6 +121,13 @@ func (c *Client) subscribe(now int64) {
 func (c *Client) reopen(k *conn) {
 	if k.up {
 		c.each(k.open)
+	}
+}
+
+// countLost counts the wait of a caller who gives up. Calls with short deadlines are never late one by one.
+func (c *Client) countLost(begun int64) {
+	if c.streams.lost += time.Duration(c.now() - begun); c.streams.lost > c.o.Retry/2 {
+		c.useAllStreams("callers have given up")
 	}
 }
 

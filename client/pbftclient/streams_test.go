@@ -174,6 +174,34 @@ func TestOthersTakeOverFromAConnectedReplicaThatLies(t *testing.T) {
 	}
 }
 
+// TestOthersTakeOverWhenCallersGiveUpEarly: no single call lasts long enough to be late, or to be sent to all.
+func TestOthersTakeOverWhenCallersGiveUpEarly(t *testing.T) {
+	c := replicatest.Start(t, 4, "state_machine: kv")
+	var all sync.WaitGroup // they mostly wait
+	defer all.Wait()
+	for _, name := range []string{"withholds answers", "withholds requests"} {
+		for _, kind := range []string{"write", "read"} {
+			all.Go(func() {
+				t.Run(name+", "+kind, func(t *testing.T) {
+					k := dialFronts(t, c, pbftclient.OneStream)
+					k.await(1, k.put)
+					k.fronts[0].lie(liesOfThePrimary()[name])
+					call := map[string]func(context.Context, []byte) (pbftclient.Result, error){"write": k.Submit, "read": k.Read}[kind]
+					const patience = frontRetry / 5
+					for range inTime / patience {
+						ctx, cancel := context.WithTimeout(t.Context(), patience)
+						r, err := call(ctx, []byte("get "+k.ID()))
+						if cancel(); err == nil && string(r.Value) == fmt.Sprint(k.count) {
+							return
+						}
+					}
+					t.Errorf("no call of %v was answered within %v", patience, inTime)
+				})
+			})
+		}
+	}
+}
+
 // TestGenuineVouchersProveNoOtherAnswer: those of another client, of an earlier read, or of another key.
 func TestGenuineVouchersProveNoOtherAnswer(t *testing.T) {
 	c := replicatest.Start(t, 4, "state_machine: kv")
