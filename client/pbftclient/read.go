@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -36,6 +37,15 @@ type reading struct {
 	begun   int64
 	hedged  bool // all replicas were asked
 	only    bool // it is not ordered if they do not agree
+}
+
+// readings has those that were answered, emptied.
+var readings = sync.Pool{New: func() any { return new(reading) }}
+
+func (r *reading) release() {
+	clear(r.answers)
+	*r = reading{answers: r.answers[:0]}
+	readings.Put(r)
 }
 
 type readAnswer struct {
@@ -129,12 +139,12 @@ func (s *Session) tryRead(ctx context.Context, call *Call, only bool) bool {
 	if !c.settled || c.closed || len(call.Op) > c.terms.operation {
 		return false
 	}
-	r := &reading{id: random(), epoch: c.epoch, s: s, call: call, ctx: ctx, op: bytes.Clone(call.Op), begun: c.clock, only: only}
+	r := readings.Get().(*reading)
+	r.id, r.epoch, r.s, r.call, r.ctx, r.op, r.begun, r.only = random(), c.epoch, s, call, ctx, bytes.Clone(call.Op), c.clock, only
 	call.Result, call.Err, call.Number = Result{}, nil, 0
 	if !c.askThrough(r) && !c.askReplicas(r, c.quorum()) {
 		return false
 	}
-	r.answers = make([]readAnswer, 0, c.quorum())
 	c.reads[r.id] = r
 	return true
 }
@@ -202,6 +212,7 @@ func (c *Client) onRead(k *conn, x *wire.ReadAnswer, ended []*Call) []*Call {
 	switch need := c.quorum(); {
 	case most >= need && full != nil:
 		delete(c.reads, r.id)
+		defer r.release()
 		r.call.Result = Result{View: c.view, Value: full.result}
 		return append(ended, r.call)
 	case r.through == k: // its own answer comes after the vouchers

@@ -34,7 +34,7 @@ var mayImport = map[string][]string{
 	"internal/protocol":       {},
 	"internal/request":        {"crypto"},
 	"internal/testport":       {},
-	"internal/voucher":        {"crypto"},
+	"internal/voucher":        {"crypto", "crypto/sha256pair"},
 	"config":                  {"crypto"},
 	"crypto":                  {"crypto/sha256pair"},
 	"crypto/sha256pair":       {},

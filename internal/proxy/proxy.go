@@ -218,19 +218,21 @@ func (d *proxy) Configuration(context.Context) (*pbftv1.GetConfigurationResponse
 	return nil, status.Error(codes.Unimplemented, "this is a proxy: ask a replica")
 }
 
-// AnswerRead implements gateway.Backend. The proxy is a cluster of one for its clients.
-func (d *proxy) AnswerRead(_ int, op []byte, answer func(epoch uint64, result []byte, ok bool)) {
-	select {
-	case d.places <- struct{}{}:
-	default:
-		answer(0, nil, false)
-		return
+// AnswerReads implements gateway.Backend. The proxy is a cluster of one for its clients.
+func (d *proxy) AnswerReads(_ int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
+	for i, op := range ops {
+		select {
+		case d.places <- struct{}{}:
+		default:
+			answer(i, 0, nil, false)
+			continue
+		}
+		d.orders.Go(func() {
+			r, ok, _ := d.o.Client.TryRead(d.ctx, op) // if it is ordered, the caller gets the error
+			answer(i, 0, r.Value, ok)
+			<-d.places
+		})
 	}
-	d.orders.Go(func() {
-		r, ok, _ := d.o.Client.TryRead(d.ctx, op) // if it is ordered, the caller gets the error
-		answer(0, r.Value, ok)
-		<-d.places
-	})
 }
 
 // Receipt implements gateway.Backend.

@@ -81,9 +81,16 @@ func (k *Key) Read(epoch, nonce uint64, op []byte, result crypto.Digest) MAC {
 }
 
 func (k *Key) vouch(tag crypto.Tag, epoch, n uint64, d crypto.Digest, rest []byte) MAC {
-	b := append(make([]byte, 0, 64), tag...)
-	sum := k.sum(append(crypto.AppendU64(crypto.AppendU64(b, epoch), n), d[:]...), rest)
+	sum := k.sum(appendHead(make([]byte, 0, headSize), tag, epoch, n, d), rest)
 	return MAC(sum[:])
+}
+
+// headSize is the most that appendHead appends.
+const headSize = 64
+
+// appendHead appends what every voucher begins with.
+func appendHead(b []byte, tag crypto.Tag, epoch, n uint64, d crypto.Digest) []byte {
+	return append(crypto.AppendU64(crypto.AppendU64(append(b, tag...), epoch), n), d[:]...)
 }
 
 // Half a block of each pad of HMAC, which is as long as a key.
@@ -93,14 +100,16 @@ var innerPad, outerPad = bytes.Repeat([]byte{0x36}, len(Key{})), bytes.Repeat([]
 // needs four sums.
 func (k *Key) sum(head, rest []byte) [sha256.Size]byte {
 	var buf [256]byte
-	padded := func(pad []byte) []byte {
-		b := buf[:sha256.BlockSize]
-		subtle.XORBytes(b, pad, k[:])
-		copy(b[len(k):], pad)
-		return b
-	}
-	inner := sha256.Sum256(append(append(padded(innerPad), head...), rest...))
-	return sha256.Sum256(append(padded(outerPad), inner[:]...))
+	block := buf[:sha256.BlockSize]
+	inner := sha256.Sum256(append(append(k.padded(block, innerPad), head...), rest...))
+	return sha256.Sum256(append(k.padded(block, outerPad), inner[:]...))
+}
+
+// padded fills a block with the key and a pad, and returns it.
+func (k *Key) padded(block, pad []byte) []byte {
+	subtle.XORBytes(block, pad, k[:])
+	copy(block[len(k):], pad)
+	return block
 }
 
 // Equal compares in constant time.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/hmac"
 	"crypto/sha256"
+	"slices"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -43,6 +44,21 @@ func TestAVoucherServesForOneAnswerOnly(t *testing.T) {
 			t.Errorf("answers %d and %d have the same MAC", first, i)
 		}
 		seen[mac] = i
+	}
+}
+
+func TestABatchMakesTheSameMACs(t *testing.T) {
+	var b Batch
+	for count := range 3 * batchSize {
+		got, want := make([]MAC, count), make([]MAC, count)
+		for i := range count {
+			k, op, d := Key{byte(i), byte(count)}, bytes.Repeat([]byte{byte(i)}, i*count%300), crypto.Digest{byte(i)}
+			b.Read(&got[i], k, uint64(count), uint64(i), op, d)
+			want[i] = k.Read(uint64(count), uint64(i), op, d)
+		}
+		if b.Flush(); !slices.Equal(got, want) {
+			t.Fatalf("%d vouchers: %x, want %x", count, got, want)
+		}
 	}
 }
 

@@ -42,10 +42,10 @@ type Backend interface {
 	// Lookup returns this replica's own answer to FetchReplies. realSession is the
 	// session under which the request was executed.
 	Lookup(ctx context.Context, client string, session, number uint64) (view, realSession uint64, r request.Result, err error)
-	// AnswerRead calls answer with this replica's own result of an operation that changes nothing, in an
-	// epoch. ok is false if it has to be ordered. asker is the replica whose client waits. AnswerRead keeps op,
+	// AnswerReads calls answer once for each of ops, which change nothing, with this replica's own result in an
+	// epoch. ok is false if it has to be ordered. asker is the replica whose clients wait. AnswerReads keeps ops,
 	// and does not wait; answer must neither wait nor keep the result.
-	AnswerRead(asker int, op []byte, answer func(epoch uint64, result []byte, ok bool))
+	AnswerReads(asker int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool))
 	// ClientInfo returns the lowest open number of a client, its highest executed
 	// number plus one, and the last executed sequence number.
 	ClientInfo(ctx context.Context, client string) (low, next, lastExecuted uint64, err error)

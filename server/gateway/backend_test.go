@@ -231,8 +231,10 @@ func (f *fake) Receipt(_ context.Context, client string, number uint64) (*pbftv1
 	return &pbftv1.Receipt{Client: client, Number: number, N: r.N, Result: r.Value}, r, nil
 }
 
-func (f *fake) AnswerRead(_ int, op []byte, answer func(uint64, []byte, bool)) {
-	answer(0, append([]byte("read "), op...), string(op) != "write")
+func (f *fake) AnswerReads(_ int, ops [][]byte, answer func(int, uint64, []byte, bool)) {
+	for i, op := range ops {
+		answer(i, 0, append([]byte("read "), op...), string(op) != "write")
+	}
 }
 
 func (f *fake) Configuration(context.Context) (*pbftv1.GetConfigurationResponse, error) {

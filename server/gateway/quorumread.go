@@ -78,7 +78,7 @@ func (q *quorumReads) begin(op []byte, nonce uint64, tickets []wire.Ticket, done
 		done(r, false)
 		return
 	}
-	q.s.backend.AnswerRead(q.s.index, op, func(epoch uint64, result []byte, ok bool) {
+	q.s.backend.AnswerReads(q.s.index, [][]byte{op}, func(_ int, epoch uint64, result []byte, ok bool) {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		switch {

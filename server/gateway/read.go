@@ -37,7 +37,7 @@ func (t *stream) read(q *wire.ReadQuery) {
 		})
 		return
 	}
-	t.s.backend.AnswerRead(t.s.index, slices.Clone(q.Op), func(epoch uint64, result []byte, ok bool) {
+	t.s.backend.AnswerReads(t.s.index, [][]byte{slices.Clone(q.Op)}, func(_ int, epoch uint64, result []byte, ok bool) {
 		out.Epoch, out.Order = epoch, !ok
 		switch {
 		case !ok:

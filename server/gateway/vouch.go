@@ -3,26 +3,33 @@ package gateway
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/voucher"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Receive takes a message of another replica's gateway. It does not block.
+// Receive takes a subscription or a voucher of another replica's gateway. It does not block.
 func (s *Server) Receive(from int, m message.Message) {
 	switch m := m.(type) {
 	case *message.Subscribe:
 		s.vouching.subscribe(from, m)
-	case *message.Read:
-		s.vouching.read(from, m)
 	case *message.Voucher:
 		if m.N == 0 {
 			s.reads.take(from, m)
 		} else {
 			s.subscriptions.take(from, m)
 		}
+	}
+}
+
+// ReceiveReads takes the reads of one frame of another replica. It keeps them, and does not block.
+func (s *Server) ReceiveReads(from int, reads []*message.Read) {
+	for some := range slices.Chunk(reads, crypto.HashesAtOnce) {
+		s.vouching.read(from, some)
 	}
 }
 
@@ -102,17 +109,33 @@ func (v *vouching) block(n uint64, b *execution.Block) {
 	}
 }
 
-// read vouches for the result of a read.
-func (v *vouching) read(peer int, m *message.Read) {
-	v.s.backend.AnswerRead(peer, m.Op, func(epoch uint64, result []byte, ok bool) {
-		out := &message.Voucher{ID: m.ID, Epoch: epoch}
-		if ok {
-			out.Digest = v.s.cluster.ValueDigest(result)
+// read vouches for the results of reads, once it has all of them: their MACs cost less together.
+func (v *vouching) read(peer int, reads []*message.Read) {
+	ops, out := make([][]byte, len(reads)), make([]message.Voucher, len(reads))
+	for i, m := range reads {
+		ops[i] = m.Op
+	}
+	var answered atomic.Int32
+	v.s.backend.AnswerReads(peer, ops, func(i int, epoch uint64, result []byte, ok bool) {
+		if out[i].ID, out[i].Epoch = reads[i].ID, epoch; ok {
+			out[i].Digest = v.s.cluster.ValueDigest(result)
 		}
-		if ok && m.Ticket != (voucher.Ticket{}) {
-			key := v.issuer.Key(m.Ticket)
-			out.MAC = key.Read(epoch, m.Nonce, m.Op, out.Digest)
+		if int(answered.Add(1)) == len(reads) {
+			v.sendReads(peer, reads, out)
 		}
-		v.s.send(peer, out)
 	})
+}
+
+// sendReads sends vouchers. Those that have a result, and a client with a ticket, get a MAC.
+func (v *vouching) sendReads(peer int, reads []*message.Read, out []message.Voucher) {
+	var batch voucher.Batch
+	for i, m := range reads {
+		if o := &out[i]; !o.Digest.IsZero() && m.Ticket != (voucher.Ticket{}) {
+			batch.Read(&o.MAC, v.issuer.Key(m.Ticket), o.Epoch, m.Nonce, m.Op, o.Digest)
+		}
+	}
+	batch.Flush()
+	for i := range out {
+		v.s.send(peer, &out[i])
+	}
 }

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -68,6 +69,29 @@ func TestVouchersForBatchesThatNeverComeAreBounded(t *testing.T) {
 	}
 	if out.bytes > maxAhead*voucherSize || out.cause() != nil {
 		t.Errorf("%d bytes wait, %v", out.bytes, out.cause())
+	}
+}
+
+// The reads of a frame are more than one query of the executor takes. Some must be ordered, some have no ticket.
+func TestEachReadOfAFrameGetsItsOwnVoucher(t *testing.T) {
+	s, sent := withPeers(t)
+	var reads []*message.Read
+	var want []message.Message
+	for i := range uint64(70) {
+		m := &message.Read{ID: i, Nonce: 100 + i, Op: fmt.Append(nil, "get ", i)}
+		v := &message.Voucher{ID: i, Digest: s.cluster.ValueDigest(fmt.Append(nil, "read get ", i))}
+		ticket, key := s.vouching.issuer.Issue()
+		switch i % 5 {
+		case 0:
+			m.Op, m.Ticket, v.Digest = []byte("write"), ticket, crypto.Digest{}
+		case 1:
+		default:
+			m.Ticket, v.MAC = ticket, key.Read(0, m.Nonce, m.Op, v.Digest)
+		}
+		reads, want = append(reads, m), append(want, v)
+	}
+	if s.ReceiveReads(0, reads); !reflect.DeepEqual(*sent, want) {
+		t.Errorf("vouchers %v, want %v", *sent, want)
 	}
 }
 

@@ -249,6 +249,7 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 	r := (*Replica)(h)
 	keep, work := msgs[:0], 0
 	var state []message.Message
+	var reads []*message.Read
 	put := func() {
 		r.inbox.put(driver.Item{From: int(from), Epoch: epoch, Bytes: bytes + len(keep)*driver.MessageCost, Work: work, Messages: keep})
 		bytes, work, keep = 0, 0, keep[len(keep):]
@@ -264,7 +265,9 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 			if slices.Contains(r.members(), int(from)) {
 				r.gateway.DeliverReply(m)
 			}
-		case *message.Subscribe, *message.Read, *message.Voucher:
+		case *message.Read:
+			reads = append(reads, m)
+		case *message.Subscribe, *message.Voucher:
 			r.gateway.Receive(int(from), m)
 		case *message.FetchReply:
 			r.exec.ask(int(from), 0, func() { r.exec.Reply(int(from), m.Client, m.Session, m.Number) })
@@ -276,6 +279,7 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 			keep, work = append(keep, m), work+w
 		}
 	}
+	r.gateway.ReceiveReads(int(from), reads)
 	if len(state) > 0 {
 		r.exec.receiveState(from, state)
 	}

@@ -11,15 +11,21 @@ import (
 // ReadFrom implements driver.Env.
 func (e *env) ReadFrom(p consensus.ReadFloor) { e.readFrom.Store(&p) }
 
-// AnswerRead queues a read for the executor, in the share of the replica that asks.
-func (b backend) AnswerRead(asker int, op []byte, answer func(epoch uint64, result []byte, ok bool)) {
-	from := b.readFrom.Load()
-	if from == nil {
-		answer(0, nil, false)
-		return
+// readCost is the memory of a read that waits, beside its operation.
+const readCost = 256
+
+// AnswerReads queues reads for the executor as one query, in the share of the replica that asks.
+func (b backend) AnswerReads(asker int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
+	from, bytes := b.readFrom.Load(), 0
+	for _, op := range ops {
+		bytes += readCost + len(op)
 	}
-	read := &driver.Read{From: *from, Op: op, Answer: func(result []byte, ok bool) { answer(from.Epoch, result, ok) }}
-	if !b.exec.ask(asker, len(op), func() { b.exec.Read(read) }) {
-		read.Answer(nil, false)
+	queued := from != nil && b.exec.ask(asker, bytes, func() {
+		for i, op := range ops {
+			b.exec.Read(&driver.Read{From: *from, Op: op, Answer: func(result []byte, ok bool) { answer(i, from.Epoch, result, ok) }})
+		}
+	})
+	for i := 0; !queued && i < len(ops); i++ {
+		answer(i, 0, nil, false)
 	}
 }

@@ -1,0 +1,49 @@
+package voucher
+
+import (
+	"crypto/sha256"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/crypto/sha256pair"
+)
+
+const batchSize = crypto.HashesAtOnce
+
+// Batch collects vouchers, because the processor hashes several messages at a time. Its zero value is empty.
+type Batch struct {
+	count int
+	keys  [batchSize]Key
+	texts [batchSize][]byte
+	macs  [batchSize]*MAC
+}
+
+// Read sets mac to what k.Read returns, with the next Flush at the latest.
+func (b *Batch) Read(mac *MAC, k Key, epoch, nonce uint64, op []byte, result crypto.Digest) {
+	text := appendHead(make([]byte, 0, headSize+len(op)), crypto.TagReadVoucher, epoch, nonce, result)
+	b.keys[b.count], b.texts[b.count], b.macs[b.count] = k, append(text, op...), mac
+	if b.count++; b.count == batchSize {
+		b.Flush()
+	}
+}
+
+// Flush makes the MACs that wait.
+func (b *Batch) Flush() {
+	var (
+		blocks       [batchSize][sha256.BlockSize]byte
+		heads, texts [batchSize][]byte
+		inner, outer [batchSize][sha256.Size]byte
+	)
+	n := b.count
+	for i := range n {
+		heads[i] = b.keys[i].padded(blocks[i][:], innerPad)
+	}
+	sha256pair.SumAll(inner[:], nil, heads[:n], b.texts[:n])
+	for i := range n {
+		heads[i], texts[i] = b.keys[i].padded(blocks[i][:], outerPad), inner[i][:]
+	}
+	sha256pair.SumAll(outer[:], nil, heads[:n], texts[:n])
+	for i, mac := range b.macs[:n] {
+		*mac = MAC(outer[i][:])
+	}
+	b.count = 0
+}
