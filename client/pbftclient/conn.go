@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -67,7 +68,10 @@ type conn struct {
 	dismissed  bool          // the present stream ends for that reason
 	resume     chan struct{} // closed when the client needs a stream again
 
-	frame frame // used by the sender, with the mutex held
+	// Guarded by sending, which the sender holds, or a caller in its place.
+	sending sync.Mutex
+	out     grpc.ClientStream // nil: there is no sender
+	frame   frame
 
 	// Used by the reader only.
 	raw     wire.Raw

@@ -82,8 +82,7 @@ func (s *Session) TryRead(ctx context.Context, op []byte) (r Result, ok bool, er
 		w.Err = errOrder
 		w.done <- struct{}{}
 	}
-	c.stir()
-	c.mu.Unlock()
+	c.sendAndUnlock()
 	r, err = s.await(ctx, w)
 	if errors.Is(err, errOrder) {
 		return r, false, nil
@@ -160,7 +159,6 @@ func (c *Client) askThrough(r *reading) bool {
 		r.asked |= 1 << t.Replica
 	}
 	k.reads = append(k.reads, wire.ReadQuery{Handle: r.s.handle, ID: r.id, Op: r.op, Vouched: true})
-	k.wakeUp()
 	return true
 }
 

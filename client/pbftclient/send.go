@@ -23,19 +23,67 @@ const (
 // send sends queued requests to this replica until the stream fails.
 func (k *conn) send(ctx context.Context, g grpc.ClientStream) error {
 	defer context.AfterFunc(ctx, k.wakeUp)() // cheaper than a select for each message
+	k.sending.Lock()
+	defer k.sending.Unlock()
+	k.out = g
+	defer func() { k.out = nil }()
 	for ctx.Err() == nil {
-		b, more := k.gather()
-		if len(b) > 0 {
-			if err := g.SendMsg(&wire.Segments{Parts: [][]byte{b}}); err != nil {
-				k.c.wakeOther(k)
-				return err // the reader has the reason
-			}
+		more, err := k.sendMessage()
+		if err != nil {
+			return err // the reader has the reason
 		}
 		if !more {
+			k.sending.Unlock()
 			<-k.wake
+			k.sending.Lock()
 		}
 	}
 	return ctx.Err()
+}
+
+// sendMessage sends one message if anything is queued, and reports whether more is left.
+func (k *conn) sendMessage() (more bool, err error) {
+	b, more := k.gather()
+	if len(b) > 0 {
+		if err = k.out.SendMsg(&wire.Segments{Parts: [][]byte{b}}); err != nil {
+			k.c.wakeOther(k)
+		}
+	}
+	return more, err
+}
+
+// sendAndUnlock has the calls sent that were just placed, and releases the client's mutex.
+//
+// The only call of a client with one stream is sent by its caller, which saves a wake-up. gRPC makes it wait only
+// behind earlier messages, and the replica has read those: it has answered all earlier calls.
+func (c *Client) sendAndUnlock() {
+	c.stir()
+	s, k := &c.streams, c.streams.through
+	alone := s.phase == vouched && s.served && s.lost == 0 && c.outstanding+len(c.reads) == 1
+	if target, _ := c.target(); alone && k == target {
+		c.mu.Unlock()
+		if !k.trySend() {
+			k.wakeUp()
+		}
+		return
+	}
+	defer c.mu.Unlock()
+	if c.wakeTarget(); k != nil && len(k.reads) > 0 {
+		k.wakeUp()
+	}
+}
+
+// trySend sends in place of the sender, unless that is busy. It reports whether all is sent.
+func (k *conn) trySend() bool {
+	if !k.sending.TryLock() {
+		return false
+	}
+	defer k.sending.Unlock()
+	if k.out == nil {
+		return false
+	}
+	more, err := k.sendMessage()
+	return !more && err == nil
 }
 
 // wakeOther wakes another replica's sender when this one's stream fails.

@@ -65,8 +65,7 @@ func (s *Session) start(ctx context.Context, number *uint64, calls []*Call) (end
 			rest = append(rest, call)
 		}
 	}
-	c.stir()
-	c.mu.Unlock()
+	c.sendAndUnlock()
 	if len(rest) == 0 {
 		return nil
 	}
@@ -80,7 +79,7 @@ func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (end
 	}
 	c := s.c
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.sendAndUnlock()
 	c.clock = c.now()
 	for i, call := range calls {
 		if err := s.place(ctx, number, call); err != nil {
@@ -95,8 +94,6 @@ func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (end
 			}
 		}
 	}
-	c.stir()
-	c.wakeTarget()
 	return ended
 }
 

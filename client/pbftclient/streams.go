@@ -55,6 +55,7 @@ type streams struct {
 	tickets []wire.Ticket
 	hold    time.Duration
 	lost    time.Duration // that callers waited for it before they gave up, in all
+	served  bool          // it has passed a genuine voucher on, so it has read the tickets, and all before them
 }
 
 // chooseStreams takes the next step. oldest is when the oldest call in flight began.
@@ -112,7 +113,7 @@ func (c *Client) subscribe(now int64) {
 		}
 	}
 	if s := &c.streams; len(tickets) > 0 && 1+len(tickets) >= c.quorum() {
-		s.phase, s.since, s.through, s.tickets, s.lost = entering, now, through, tickets, 0
+		*s = streams{phase: entering, since: now, through: through, tickets: tickets, hold: s.hold}
 		c.reopen(through)
 	}
 }

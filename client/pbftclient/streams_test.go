@@ -202,6 +202,26 @@ func TestOthersTakeOverWhenCallersGiveUpEarly(t *testing.T) {
 	}
 }
 
+// TestADeadlineHoldsWhileTheConnectedReplicaReadsNothing: the calls are far more than all windows and buffers take.
+func TestADeadlineHoldsWhileTheConnectedReplicaReadsNothing(t *testing.T) {
+	k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
+	k.await(1, k.put)
+	resume := make(chan struct{})
+	release := sync.OnceFunc(func() { close(resume) })
+	defer release()
+	k.fronts[0].lie(frontLies{request: func(*pbftv1.SessionRequest) { <-resume }})
+	stuck := time.AfterFunc(10*inTime, release)
+	op := []byte("put large " + strings.Repeat("x", 100_000))
+	for range 50 {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		_, _ = k.Submit(ctx, op) // it only has to return
+		cancel()
+	}
+	if !stuck.Stop() {
+		t.Error("a call has waited for the replica, beyond its deadline")
+	}
+}
+
 // TestGenuineVouchersProveNoOtherAnswer: those of another client, of an earlier read, or of another key.
 func TestGenuineVouchersProveNoOtherAnswer(t *testing.T) {
 	c := replicatest.Start(t, 4, "state_machine: kv")

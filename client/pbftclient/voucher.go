@@ -18,8 +18,10 @@ func (c *Client) onVoucher(v *wire.Voucher, ended []*Call) []*Call {
 	switch s, r := c.at(v.Handle), c.reads[v.Read]; {
 	case v.N > 0 && s == nil, v.N == 0 && r == nil: // its call has ended
 	case v.N > 0 && v.MAC.Equal(k.voucherKey.Block(v.Epoch, v.N, s.id, s.session, v.Digest)):
+		c.streams.served = true
 		return s.onBlock(k, &wire.Block{N: v.N}, blockDigest{digest: v.Digest}, ended)
 	case v.N == 0 && v.MAC.Equal(k.voucherKey.Read(v.Epoch, r.id, r.op, v.Digest)):
+		c.streams.served = true
 		return c.onRead(k, &wire.ReadAnswer{ID: r.id, Epoch: v.Epoch, Digest: v.Digest}, ended)
 	default:
 		c.useAllStreams("a voucher is wrong, or its replica has restarted")
