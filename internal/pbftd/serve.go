@@ -59,7 +59,9 @@ func (p *program) serve(o *options) error {
 		}
 		defer stop()
 	}
-	tuneThreads(logs.process, o, cfg, indices)
+	if tuneThreads(logs.process, o, cfg, indices) {
+		defer followLoad()()
+	}
 	runners, err := p.open(o, cfg, indices, logs)
 	if err != nil {
 		return err

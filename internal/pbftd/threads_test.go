@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/config"
 )
@@ -31,9 +32,20 @@ func TestOneThreadOnlyWhereReplicasOutnumberCPUs(t *testing.T) {
 		runtime.GOMAXPROCS(before)
 		t.Setenv("GOMAXPROCS", c.env)
 		nodes := append(slices.Repeat([]config.Node{{Host: c.host}}, runtime.NumCPU()), c.other)
-		tuneThreads(slog.New(slog.DiscardHandler), &c.o, &config.Config{Nodes: nodes}, []int{0})
+		chosen := tuneThreads(slog.New(slog.DiscardHandler), &c.o, &config.Config{Nodes: nodes}, []int{0})
+		if want := c.want == 1 && runtime.NumCPU() > 1; chosen != want {
+			t.Errorf("%s: the threads follow the load: %v, want %v", name, chosen, want)
+		}
 		if got := runtime.GOMAXPROCS(0); got != c.want {
 			t.Errorf("%s: %d threads, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestABusyReplicaGetsASecondThread(t *testing.T) {
+	for percent, want := range map[time.Duration]int{0: 1, 55: 1, 70: 2, 200: 2} { //maporder: each by itself
+		if got := threadsFor(percent*time.Second/100, time.Second); got != want {
+			t.Errorf("%d %% of a CPU: %d threads, want %d", percent, got, want)
 		}
 	}
 }
