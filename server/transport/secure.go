@@ -5,8 +5,12 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"os"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -104,13 +108,46 @@ type channel struct {
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (c *channel) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	waits := c.throttle.Conn(raw)
-	defer waits.End()
+	open := &handshaking{Conn: raw}
+	waits := c.throttle.Conn(open)
 	conn, info, err := c.TransportCredentials.ServerHandshake(waits)
-	if err != nil {
+	waits.End()
+	if open.done.Store(true); err != nil {
 		c.t.turnedAway(raw.RemoteAddr().String(), nil, fmt.Errorf("TLS: %w", err))
+		if !errors.As(err, new(tls.RecordHeaderError)) && !errors.Is(err, os.ErrDeadlineExceeded) { // those get no reason
+			linger(raw)
+		}
+		_ = raw.Close()
 	}
 	return conn, info, err
+}
+
+// handshaking is a connection that a failed handshake does not close.
+type handshaking struct {
+	net.Conn
+	done atomic.Bool
+}
+
+// Close implements net.Conn.
+func (c *handshaking) Close() error {
+	if !c.done.Load() {
+		return nil
+	}
+	return c.Conn.Close()
+}
+
+// A refused caller has so long to close first, and may send so much meanwhile.
+const (
+	lingerTime  = 2 * time.Second
+	lingerBytes = 4 << 10
+)
+
+// linger waits until a caller has read why it is refused, and closes its end. In TLS 1.3 the caller writes before it
+// reads that. On a closed connection, all that it would learn is that the write failed.
+func linger(c net.Conn) {
+	if c.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
+		_, _ = io.CopyN(io.Discard, c, lingerBytes) // however it ends
+	}
 }
 
 // explain adds what an operator can do about a failed TLS handshake. The refusing end

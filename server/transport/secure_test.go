@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"math/big"
+	"strings"
 	"testing"
 	"time"
 
@@ -173,5 +174,28 @@ func TestARefusedReplicaIsToldWhy(t *testing.T) {
 		b.log.await(t, test.name, test.dials)
 		a.close(t)
 		b.close(t)
+	}
+}
+
+// TestASlowCallerLearnsWhyItIsRefused: its first writes come after the refusal.
+func TestASlowCallerLearnsWhyItIsRefused(t *testing.T) {
+	lns, addrs := addrsOf(t, 1)
+	a := serve(t, 0, lns[0], append(addrs, "", "", ""), keyed)
+	stranger := identity.Pinned(publicOf(0))
+	stranger.Certificates, stranger.NextProtos = []tls.Certificate{certificateOf(t, 5)}, []string{"h2"}
+	c, err := tls.Dial("tcp", addrs[0], stranger)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	a.log.await(t, "the refusal", "is of no replica in this one's configuration")
+	for i := 0; i < 3 && err == nil; i++ { // the first one to a closed connection succeeds
+		_, err = c.Write([]byte("preface"))
+	}
+	if err == nil {
+		_, err = c.Read(make([]byte, 1))
+	}
+	if err == nil || !strings.Contains(err.Error(), "remote error: tls: ") {
+		t.Errorf("%v, want the alert", err)
 	}
 }
