@@ -187,7 +187,7 @@ func TestASlowCallerLearnsWhyItIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.Close()
+	defer func() { _ = c.Close() }()
 	a.log.await(t, "the refusal", "is of no replica in this one's configuration")
 	for i := 0; i < 3 && err == nil; i++ { // the first one to a closed connection succeeds
 		_, err = c.Write([]byte("preface"))
