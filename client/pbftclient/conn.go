@@ -206,7 +206,7 @@ func (k *conn) stream() error {
 	return err
 }
 
-// read returns the next message. The next call overwrites it, but not what it refers to.
+// read returns the next message. The next call overwrites it and its lists of reads and vouchers, but no results.
 func (k *conn) read(g grpc.ClientStream) (*wire.SessionResponse, error) {
 	k.raw = wire.Raw{} // an idle stream keeps no message alive
 	k.in.Reset()

@@ -87,16 +87,11 @@ func judge(t *testing.T, r *Report) {
 
 // judgeSchedule runs the plan of a seed under one schedule after the other, from first on, until a run counts
 // the rare event. A change of the replica changes all schedules: then the test finds another one by itself.
-func judgeSchedule(t *testing.T, seed, first uint64, event string, edits ...func(*Plan)) {
+func judgeSchedule(t *testing.T, seed, first uint64, event string) {
 	t.Helper()
 	const schedules = 500
 	for schedule := first; schedule < first+schedules; schedule++ {
-		r := Run(seed, Options{Edit: func(p *Plan) {
-			p.Seed = schedule
-			for _, edit := range edits {
-				edit(p)
-			}
-		}})
+		r := Run(seed, Options{Edit: func(p *Plan) { p.Seed = schedule }})
 		if len(r.Violations) > 0 || r.Coverage[event] > 0 {
 			t.Logf("schedule %d", schedule)
 			judge(t, r)

@@ -44,7 +44,7 @@ func (t *bucketTree) setLeaf(i int, d crypto.Digest) {
 // the copy of a bucket that has changed since the checkpoint, or nil.
 func (t *bucketTree) step(buckets []chunk, copied func(i int) *Bucket, limit int) (done bool) {
 	for limit > 0 {
-		t.at = t.pending.pop(t.from, min(BatchSize, limit), t.at[:0])
+		t.at = t.pending.pop(t.from, min(batchSize, limit), t.at[:0])
 		if len(t.at) == 0 {
 			return t.Step(limit)
 		}
@@ -81,13 +81,13 @@ type hashing struct {
 	copy  *Bucket // nil: it has not changed
 }
 
-// leaves hashes at most BatchSize buckets whose long values are hashed: together, where each lies in one piece.
+// leaves hashes at most batchSize buckets whose long values are hashed: together, where each lies in one piece.
 func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 	var (
-		whole         [BatchSize]*hashing
-		indices       [BatchSize][2]byte
-		heads, bodies [BatchSize][]byte
-		sums          [BatchSize]crypto.Digest
+		whole         [batchSize]*hashing
+		indices       [batchSize][2]byte
+		heads, bodies [batchSize][]byte
+		sums          [batchSize]crypto.Digest
 	)
 	n := 0
 	for k := range work {
@@ -139,9 +139,9 @@ func (t *bucketTree) hashValues(part *chunk) { t.fillIn(part.unhashed(t.values, 
 
 // fillIn does the same for a list of such entries.
 func (t *bucketTree) fillIn(list []unhashed) {
-	for part := range slices.Chunk(list, BatchSize) {
-		var bodies [BatchSize][]byte
-		var sums [BatchSize]crypto.Digest
+	for part := range slices.Chunk(list, batchSize) {
+		var bodies [batchSize][]byte
+		var sums [batchSize]crypto.Digest
 		for i := range part {
 			bodies[i] = part[i].value
 		}
@@ -172,9 +172,9 @@ func (t *bucketTree) bucket(i int, b *chunk) crypto.Digest {
 // nodes implements NodeHasher.
 func (t *bucketTree) nodes(level, below []crypto.Digest, at []int) {
 	var (
-		filled [BatchSize]int // those of at with a key below them
-		bodies [BatchSize][]byte
-		sums   [BatchSize]crypto.Digest
+		filled [batchSize]int // those of at with a key below them
+		bodies [batchSize][]byte
+		sums   [batchSize]crypto.Digest
 	)
 	b, n := slices.Grow(t.buf[:0], len(at)*Fanout*sha256.Size), 0
 	for _, i := range at {
@@ -199,9 +199,9 @@ func (t *bucketTree) nodes(level, below []crypto.Digest, at []int) {
 func Parents(c crypto.ClusterID, children []crypto.Digest) []crypto.Digest {
 	t := bucketTree{c: c}
 	nodes := make([]crypto.Digest, (len(children)+Fanout-1)/Fanout)
-	at := make([]int, 0, BatchSize)
+	at := make([]int, 0, batchSize)
 	for i := range nodes {
-		if at = append(at, i); len(at) == BatchSize || i == len(nodes)-1 {
+		if at = append(at, i); len(at) == batchSize || i == len(nodes)-1 {
 			t.nodes(nodes, children, at)
 			at = at[:0]
 		}

@@ -19,7 +19,7 @@ type Tree struct {
 	batch  []int    // scratch
 }
 
-// NodeHasher sets the nodes of a level at up to BatchSize indices, from their children in the level below.
+// NodeHasher sets the nodes of a level at up to batchSize indices, from their children in the level below.
 type NodeHasher func(level, below []crypto.Digest, at []int)
 
 // Children returns the children of node i.
@@ -32,8 +32,8 @@ func NewTree(fanout int, hash NodeHasher) *Tree {
 	return &Tree{fanout: fanout, hash: hash}
 }
 
-// BatchSize is how many buckets or nodes are taken from a set at once.
-const BatchSize = crypto.HashesAtOnce
+// batchSize is how many buckets or nodes are taken from a set at once.
+const batchSize = crypto.HashesAtOnce
 
 // Resize appends leaves, which the caller then sets, or removes the last. The tree is complete before.
 func (t *Tree) Resize(size int) {
@@ -72,7 +72,7 @@ func (t *Tree) Set(i int, leaf crypto.Digest) {
 func (t *Tree) Step(limit int) (done bool) {
 	for ; t.level < len(t.levels); t.level, t.next = t.level+1, 0 {
 		for {
-			t.batch = t.stale[t.level].pop(t.next, min(limit, BatchSize), t.batch[:0])
+			t.batch = t.stale[t.level].pop(t.next, min(limit, batchSize), t.batch[:0])
 			if len(t.batch) == 0 {
 				break
 			}
