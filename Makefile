@@ -35,8 +35,8 @@ vuln: ## known vulnerabilities, without asking a server
 fuzz: ## every fuzz target, FUZZTIME inputs each (500000x unless given)
 	FUZZTIME=$(FUZZTIME) bash .ci/run fuzz
 
-sim: ## clusters from seeds: SEEDS=20000 of them from FIRST=0 on, or FOR=10m
-	go run ./server/sim/explore $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),20000)) -first $(or $(FIRST),0)
+sim: ## clusters from seeds: SEEDS=20000 of them from FIRST=0 on, or FOR=10m; READS=1 takes those with liars and reads
+	go run ./server/sim/explore $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),20000)) -first $(or $(FIRST),0) $(if $(READS),-reads)
 
 mutations: ## switch off one rule after the other, and see the simulator notice
 	go run ./server/sim/mutate

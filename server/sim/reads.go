@@ -33,8 +33,17 @@ type readAnswer struct {
 // readers is how many there are.
 const readers = 2
 
+// hasReaders reports whether the application answers reads.
+func (p *Plan) hasReaders() bool { return p.Application == "kv" }
+
+// ReadsBesideLiars reports whether the run of a seed has both liars and readers.
+func ReadsBesideLiars(seed uint64) bool {
+	p := draw(seed)
+	return len(p.Liars) > 0 && p.hasReaders()
+}
+
 func (w *world) startReaders() {
-	if w.plan.Application != "kv" {
+	if !w.plan.hasReaders() {
 		return
 	}
 	for i := range readers {
@@ -70,7 +79,7 @@ func (r *reader) issue() {
 // readAtOnce reads the key of a put in the moment of its answer, when the fewest replicas have executed it.
 func (w *world) readAtOnce(c *client, op []byte) {
 	words := strings.Fields(string(op))
-	if w.plan.Application != "kv" || words[0] != "put" {
+	if !w.plan.hasReaders() || words[0] != "put" {
 		return
 	}
 	r := &reader{w: w, node: c.node, key: words[1], after: w.check.answeredUpTo}

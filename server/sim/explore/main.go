@@ -3,6 +3,7 @@
 //
 //	go run ./server/sim/explore -seeds 20000
 //	go run ./server/sim/explore -for 10m -first 1000000
+//	go run ./server/sim/explore -seeds 20000 -reads
 //
 // It shows its progress, and then what happened in all runs. After a violation it prints the
 // command that repeats the run, and exits with 1.
@@ -23,6 +24,7 @@ import (
 )
 
 var (
+	reads       = flag.Bool("reads", false, "run and count only the seeds that have liars and reads without ordering")
 	first       = flag.Uint64("first", 0, "the first seed")
 	seeds       = flag.Uint64("seeds", 0, "number of seeds; 0: no limit")
 	limit       = flag.Duration("for", 0, "duration; 0: no limit")
@@ -84,16 +86,16 @@ func explore(stop *atomic.Bool) <-chan result {
 		o.Ignore = strings.Split(*ignore, "|")
 	}
 	began, results := time.Now(), make(chan result)
-	var next atomic.Uint64
+	next := chooseSeeds(*first, *seeds, *reads)
 	var wg sync.WaitGroup
 	for range *workers {
 		wg.Go(func() {
 			for !stop.Load() && (*limit == 0 || time.Since(began) < *limit) {
-				i := next.Add(1) - 1
-				if *seeds > 0 && i >= *seeds {
+				seed, ok := next()
+				if !ok {
 					return
 				}
-				r := result{Report: sim.Run(*first+i, o)}
+				r := result{Report: sim.Run(seed, o)}
 				r.differs = *twice > 0 && r.Seed%*twice == 0 && sim.Differs(r.Seed, o)
 				results <- r
 			}
@@ -104,4 +106,20 @@ func explore(stop *atomic.Bool) <-chan result {
 		close(results)
 	}()
 	return results
+}
+
+// chooseSeeds returns a function that hands each seed to one worker, until there have been count. Zero is no limit.
+func chooseSeeds(from, count uint64, onlyReads bool) func() (seed uint64, ok bool) {
+	var mu sync.Mutex
+	var chosen uint64
+	return func() (uint64, bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		for onlyReads && !sim.ReadsBesideLiars(from) {
+			from++
+		}
+		from++
+		chosen++
+		return from - 1, count == 0 || chosen <= count
+	}
 }
