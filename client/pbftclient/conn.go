@@ -100,7 +100,7 @@ func newConn(c *Client, index int, addr, line string) (*conn, error) {
 	if addr == "" {
 		return k, nil
 	}
-	channel := insecure.NewCredentials()
+	options, channel := wire.DialOptions(maxMessage), insecure.NewCredentials()
 	if c.o.Keys != nil {
 		key, err := crypto.ParsePublicKey(line)
 		if err != nil {
@@ -111,8 +111,9 @@ func newConn(c *Client, index int, addr, line string) (*conn, error) {
 			return nil, fmt.Errorf("pbftclient: %w", err)
 		}
 		channel = credentials.NewTLS(pinned)
+		options = append(options, grpc.WithReadBufferSize(0)) // TLS has a buffer of its own
 	}
-	options := append(wire.DialOptions(maxMessage), grpc.WithTransportCredentials(channel), grpc.WithIdleTimeout(idleTimeout))
+	options = append(options, grpc.WithTransportCredentials(channel), grpc.WithIdleTimeout(idleTimeout))
 	var err error
 	if k.grpc, err = grpc.NewClient("passthrough:///"+addr, options...); err != nil {
 		return nil, fmt.Errorf("pbftclient: replica %d at %s: %w", index, addr, err)

@@ -203,6 +203,30 @@ func TestAPinnedKeyIsAllThatCounts(t *testing.T) {
 	}
 }
 
+// A reader gets one record at a time, and a writer makes a system call for each.
+func TestTheFirstMessageIsNotCutIntoSmallRecords(t *testing.T) {
+	key := newKey(t, 1)
+	own, err := Certificate(key, "a.example")
+	if err != nil {
+		t.Fatal(err)
+	}
+	a, b := net.Pipe()
+	var sender sync.WaitGroup
+	defer sender.Wait()
+	defer a.Close()
+	message := make([]byte, 12<<10)
+	sender.Go(func() {
+		defer b.Close()
+		if _, err := tls.Client(b, Pinned(key.Public().(ed25519.PublicKey))).Write(message); err != nil {
+			t.Error(err)
+		}
+	})
+	server := tls.Server(a, &tls.Config{Certificates: []tls.Certificate{own}, SessionTicketsDisabled: true})
+	if n, err := server.Read(make([]byte, len(message))); n != len(message) {
+		t.Errorf("the first record has %d of %d bytes: %v", n, len(message), err)
+	}
+}
+
 func TestARenewedCertificateIsReadAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()

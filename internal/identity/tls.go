@@ -13,13 +13,15 @@ const ServerName = "pbft"
 
 // Config returns TLS settings that accept the other end if check accepts its key.
 // Names, dates and chains are ignored. Session tickets are disabled, because a resumed
-// session would not notice that a key was removed.
+// session would not notice that a key was removed. Records have their full size from the
+// start: each costs a system call, and half a message is of no use to its reader.
 func Config(check func(crypto.PublicKey) error) *tls.Config {
 	return &tls.Config{
-		MinVersion:             tls.VersionTLS13,
-		ServerName:             ServerName,
-		InsecureSkipVerify:     true, // check replaces the usual verification
-		SessionTicketsDisabled: true,
+		MinVersion:                  tls.VersionTLS13,
+		ServerName:                  ServerName,
+		InsecureSkipVerify:          true, // check replaces the usual verification
+		SessionTicketsDisabled:      true,
+		DynamicRecordSizingDisabled: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			key, err := KeyOf(s.PeerCertificates)
 			if err != nil {

@@ -40,10 +40,11 @@ func (s *Server) secure() (func(net.Conn) (net.Conn, error), error) {
 	}
 	throttle := identity.NewThrottle().BySource()
 	config := &tls.Config{
-		MinVersion:             tls.VersionTLS13,
-		GetCertificate:         choose,
-		NextProtos:             []string{"http/1.1", "h2"}, // JSON is not served over HTTP/2
-		SessionTicketsDisabled: true,
+		MinVersion:                  tls.VersionTLS13,
+		GetCertificate:              choose,
+		NextProtos:                  []string{"http/1.1", "h2"}, // JSON is not served over HTTP/2
+		SessionTicketsDisabled:      true,
+		DynamicRecordSizingDisabled: true, // as in identity.Config
 	}
 	if s.auth != nil {
 		config.GetConfigForClient = askForKeys(config.Clone())

@@ -159,6 +159,9 @@ func (s *Server) newGRPC() error {
 	// A response holds at least one block, which may have many large results.
 	options = append(options, grpc.MaxSendMsgSize(outboxBytes+responseBytes), grpc.InTapHandle(countCall),
 		grpc.StatsHandler(recvStats{}), grpc.UnaryInterceptor(s.holdUnary), grpc.StreamInterceptor(smallStreams))
+	if s.o.Key != nil {
+		options = append(options, grpc.ReadBufferSize(0)) // TLS has a buffer of its own
+	}
 	s.grpc = grpc.NewServer(options...)
 	pbftv1.RegisterCompatServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterClientServiceServer(s.grpc, api{Server: s})
