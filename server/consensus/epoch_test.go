@@ -66,3 +66,45 @@ func TestSection5_6_OnlyTheDiskThatAskedVotesAsTheNextIncarnation(t *testing.T) 
 		})
 	}
 }
+
+// TestAVoteBehindTheRecordOfTheNextEpochIsVoid: a replica enters an epoch some time after it wrote the record.
+// Meanwhile its executor may finish a checkpoint of the old epoch, which had another interval.
+func TestAVoteBehindTheRecordOfTheNextEpochIsVoid(t *testing.T) {
+	restore := func(records ...Record) (Position, error) {
+		y, err := NewRecovery(testConfig(4, 1), testSigner(crypto.ClusterID{1}, 1), Restored{})
+		begins := Record{Kind: RecEpoch, N: 64, View: 1, Replica: 1, Selected: true, Msg: startOf(0)}
+		for _, rec := range append([]Record{begins}, records...) {
+			if err == nil {
+				err = y.Take(&rec)
+			}
+		}
+		y.Replica()
+		return y.Position(), err
+	}
+	checkpoint := func(epoch, n uint64, of message.ReplicaID) Record {
+		return Record{Kind: RecCheckpoint, N: n, Msg: &message.Checkpoint{Epoch: epoch, Replica: of, N: n}}
+	}
+	want, err := restore()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, tt := range map[string]struct {
+		record  Record
+		refusal string // empty: the record changes nothing
+	}{
+		"checkpoint":                    {checkpoint(0, 63, 1), ""},
+		"view change":                   {Record{Kind: RecViewChange, View: 900, Msg: &message.ViewChange{Replica: 1, NewView: 900}}, ""},
+		"checkpoint of another replica": {checkpoint(0, 63, 2), "the log is that of replica 2"},
+		"checkpoint of the new epoch":   {checkpoint(1, 67, 1), "record of checkpoint 67, but epoch 1 has one every 4 batches"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got, err := restore(tt.record)
+			switch {
+			case tt.refusal == "" && (err != nil || got != want):
+				t.Errorf("restored to %+v, error %v; want %+v", got, err, want)
+			case tt.refusal != "" && (err == nil || err.Error() != tt.refusal):
+				t.Errorf("error %v, want %q", err, tt.refusal)
+			}
+		})
+	}
+}

@@ -83,6 +83,10 @@ func (y *Recovery) takeEpoch(rec *Record) error {
 	return nil
 }
 
+// isOver reports whether the log has the record of a later epoch. Votes may follow that record, since
+// the replica enters the epoch only when it is durable. They are as void as those before it.
+func (y *Recovery) isOver(epoch uint64) bool { return y.r.epoch.began != nil && epoch < y.r.c.Epoch }
+
 // SavedRecord says that the state at n is on the disk of replica self, so that the log up to n may
 // be discarded. It is a RecSeen of the replica itself, which older versions ignore.
 func SavedRecord(self message.ReplicaID, n uint64) Record {
@@ -114,7 +118,7 @@ func (y *Recovery) Take(rec *Record) error {
 		if m.Replica != y.r.c.Self {
 			return foreign(m.Replica)
 		}
-		if rec.View > y.r.views.asked {
+		if rec.View > y.r.views.asked && !y.isOver(m.Epoch) {
 			y.r.views.asked, y.r.views.own = rec.View, m
 		}
 	case RecNewView:
@@ -251,11 +255,15 @@ func (y *Recovery) takeNewView(rec *Record) error {
 func (y *Recovery) takeCheckpoint(rec *Record) error {
 	r := y.r
 	m, ok := rec.Msg.(*message.Checkpoint)
-	if !ok || m.N != rec.N || m.N%r.c.Interval != 0 {
+	switch {
+	case !ok || m.N != rec.N:
 		return fmt.Errorf("record of checkpoint %d holds %T", rec.N, rec.Msg)
-	}
-	if m.Replica != r.c.Self {
+	case m.Replica != r.c.Self:
 		return foreign(m.Replica)
+	case y.isOver(m.Epoch):
+		return nil
+	case m.N%r.c.Interval != 0:
+		return fmt.Errorf("record of checkpoint %d, but epoch %d has one every %d batches", m.N, r.c.Epoch, r.c.Interval)
 	}
 	if r.inWindow(m.N) {
 		v := r.ckpt.at(m.N)
