@@ -33,6 +33,7 @@ var shared = []string{"internal/protocol", "internal/request", "internal/voucher
 var mayImport = map[string][]string{
 	"internal/protocol":       {},
 	"internal/request":        {"crypto"},
+	"internal/longtest":       {},
 	"internal/testport":       {},
 	"internal/voucher":        {"crypto", "crypto/sha256pair"},
 	"config":                  {"crypto"},
