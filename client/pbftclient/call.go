@@ -2,7 +2,6 @@ package pbftclient
 
 import (
 	"context"
-	"sync"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
@@ -72,14 +71,19 @@ type waiter struct {
 	done chan struct{}
 }
 
-var waiters = sync.Pool{New: func() any {
+// newWaiter returns a waiter from the client's pool. The pool is not shared between clients,
+// because a channel that was made in a bubble of testing/synctest must stay in it.
+func (c *Client) newWaiter() *waiter {
+	if w, ok := c.waiters.Get().(*waiter); ok {
+		return w
+	}
 	w := &waiter{done: make(chan struct{}, 1)}
 	w.Done = func(*Call) { w.done <- struct{}{} }
 	return w
-}}
+}
 
 func (s *Session) wait(ctx context.Context, op []byte, number *uint64) (Result, error) {
-	w := waiters.Get().(*waiter)
+	w := s.c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, false, Result{}, nil
 	finished(s.start(ctx, number, []*Call{&w.Call}))
 	return s.await(ctx, w)
@@ -94,7 +98,7 @@ func (s *Session) await(ctx context.Context, w *waiter) (Result, error) {
 	}
 	r, err := w.Result, w.Err
 	w.Op, w.Result, w.Err = nil, Result{}, nil
-	waiters.Put(w)
+	s.c.waiters.Put(w)
 	return r, err
 }
 

@@ -69,6 +69,7 @@ type Client struct {
 	contexts atomic.Bool   // Start has had a context that can end
 	waited   atomic.Bool   // see awaitReplicas
 	asking   chan struct{} // one token per query for a client's numbers
+	waiters  sync.Pool     // holds the waiters of calls that have ended
 
 	mu          sync.Mutex // guards the fields below, and those of sessions and conns
 	conns       []*conn    // by index

@@ -60,7 +60,7 @@ type readAnswer struct {
 // it has everything that any client was answered before. If the replicas cannot agree on it without ordering,
 // the operation is ordered, and Result.N is its batch. Errors are those of Submit.
 func (s *Session) Read(ctx context.Context, op []byte) (Result, error) {
-	w := waiters.Get().(*waiter)
+	w := s.c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
 	finished(s.start(ctx, nil, []*Call{&w.Call}))
 	return s.await(ctx, w)
@@ -74,7 +74,7 @@ var errOrder = errors.New("pbftclient: the replicas do not agree without orderin
 func (s *Session) TryRead(ctx context.Context, op []byte) (r Result, ok bool, err error) {
 	c := s.c
 	c.awaitReplicas(ctx)
-	w := waiters.Get().(*waiter)
+	w := c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
 	c.mu.Lock()
 	c.clock = c.now()
