@@ -6,6 +6,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
+
+	"github.com/pbft-go/pbft/internal/dialhook"
 )
 
 // Settings of every connection.
@@ -151,6 +153,9 @@ func (l link) dial(maxMessageBytes int) []grpc.DialOption {
 	}
 	if !l.proxy {
 		options = append(options, grpc.WithNoProxy())
+	}
+	if dial := dialhook.Get(); dial != nil {
+		options = append(options, grpc.WithContextDialer(dial))
 	}
 	return options
 }

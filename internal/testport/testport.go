@@ -2,6 +2,8 @@
 //
 // A port that a test merely closes may go to any listener or outgoing connection of the machine. Then
 // a server of the test cannot start again, or its clients reach a server of another test.
+//
+// A test that runs in Simulate gets ports in memory instead, and a fake clock.
 package testport
 
 import (
@@ -17,11 +19,19 @@ func Addr(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(p
 // listen on it, one at a time. While none does, it refuses connections.
 func Reserve(t testing.TB) int {
 	t.Helper()
-	port, err := reserve(t, 0)
+	port, err := reserveFor(t, 0)
 	if err != nil {
 		t.Fatalf("no port of 127.0.0.1 is free: %v", err)
 	}
 	return port
+}
+
+// reserveFor reserves the kind of port that the test uses, and any port for 0.
+func reserveFor(t testing.TB, port int) (int, error) {
+	if _, ok := simulated.Load(t); ok {
+		return reserveInMemory(t, port)
+	}
+	return reserve(t, port)
 }
 
 // ReservePair reserves two ports with a distance between them, and returns the lower one.
@@ -29,7 +39,7 @@ func ReservePair(t testing.TB, distance int) int {
 	t.Helper()
 	for { // Reserve ends the test when the ports run out
 		port := Reserve(t)
-		if _, err := reserve(t, port+distance); err == nil {
+		if _, err := reserveFor(t, port+distance); err == nil {
 			return port
 		}
 	}
@@ -44,7 +54,13 @@ func Listen(t testing.TB) net.Listener {
 // ListenOn does the same on the address of a reserved port.
 func ListenOn(t testing.TB, addr string) net.Listener {
 	t.Helper()
-	ln, err := net.Listen("tcp", addr)
+	var ln net.Listener
+	var err error
+	if _, ok := simulated.Load(t); ok {
+		ln, err = listenInMemory(addr)
+	} else {
+		ln, err = net.Listen("tcp", addr)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

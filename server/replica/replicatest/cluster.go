@@ -1,8 +1,15 @@
 // Package replicatest runs whole clusters inside a test: real replicas, real
-// sockets on 127.0.0.1, ports that stay theirs across restarts.
+// sockets on 127.0.0.1, ports that stay theirs across restarts. In this
+// module's tests that run on a fake clock, the sockets are in memory.
+//
+// Unless a test sets them, view_change_timeout and max_drift have their largest
+// values, so that a slow or paused machine does not cost the primary its view.
+// A cluster that starts on existing data keeps the usual view_change_timeout: it
+// begins with a view change, and the next primary may have lost its data.
 package replicatest
 
 import (
+	"os"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -16,6 +23,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -121,6 +129,13 @@ func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
 	if !strings.Contains(extra, "durability:") {
 		c.Config.Durability = config.Memory // quicker, and what most tests are not about
 	}
+	data, _ := os.ReadDir(dir) // A directory that is missing has no data either.
+	if len(data) == 0 && !strings.Contains(extra, "view_change_timeout:") {
+		c.Config.ViewChangeTimeout = config.MaxTimeout
+	}
+	if !strings.Contains(extra, "max_drift:") {
+		c.Config.MaxDrift = time.Hour
+	}
 	c.Config.DataDir = dir
 	for i := range n {
 		c.nodes = append(c.nodes, c.run(i, public[i], peer[i]))
@@ -182,6 +197,7 @@ func (c *Cluster) Restart(i int) {
 func (c *Cluster) Join(cfg *config.Config, keyFile string) {
 	i := len(c.nodes)
 	cfg.DataDir, cfg.Durability = c.Config.DataDir, c.Config.Durability
+	cfg.ViewChangeTimeout, cfg.MaxDrift = c.Config.ViewChangeTimeout, c.Config.MaxDrift
 	c.Config, c.Keys = cfg, append(c.Keys, keyFile)
 	c.nodes = append(c.nodes, c.run(i, testport.ListenOn(c.t, c.Addr(i)), testport.ListenOn(c.t, cfg.Nodes[i].PeerAddr())))
 }
@@ -210,7 +226,9 @@ func (c *Cluster) Conn(i int) *grpc.ClientConn {
 			channel = credentials.NewTLS(pinned)
 		}
 		var err error
-		if n.client, err = grpc.NewClient(c.Addr(i), grpc.WithTransportCredentials(channel)); err != nil {
+		n.client, err = grpc.NewClient("passthrough:///"+c.Addr(i),
+			grpc.WithTransportCredentials(channel), grpc.WithContextDialer(testport.Dial))
+		if err != nil {
 			c.t.Fatal(err)
 		}
 	})

@@ -1,0 +1,135 @@
+package testport
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"runtime/debug"
+	"strconv"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/dialhook"
+)
+
+// hangAfter is the fake time after which a simulated test is taken to hang. Package synctest
+// cannot tell by itself, because the clock of a replica keeps ticking.
+const hangAfter = 10 * time.Minute
+
+// Simulate runs f on the fake clock of testing/synctest, with a network in memory. The clock
+// advances only while all goroutines of the test wait, so timeouts take no real time, and they
+// expire in the same way on a machine of any speed.
+//
+// All ports that are reserved with the T passed to f are in memory. Clients and replicas reach
+// them by themselves; the test reaches them with Dial or Transport. A loop that waits for
+// something must sleep or use the network, or else the clock stands still. Nothing in f may
+// look up a host name: the resolver's state is shared by the whole process.
+func Simulate(t *testing.T, f func(t *testing.T)) {
+	t.Helper()
+	dialhook.Set(Dial)
+	synctest.Test(t, func(t *testing.T) {
+		simulated.Store(t, true)
+		watchdog := time.AfterFunc(hangAfter, func() {
+			debug.SetTraceback("all")
+			panic(fmt.Sprintf("%s has not ended after %v of simulated time", t.Name(), hangAfter))
+		})
+		t.Cleanup(func() {
+			watchdog.Stop()
+			simulated.Delete(t)
+			// The clock stops when the test ends, so goroutines that are still closing
+			// their connections need their time now.
+			time.Sleep(time.Minute)
+		})
+		f(t)
+	})
+}
+
+// simulated is the set of tests that run in Simulate.
+var simulated sync.Map
+
+// Ports in memory lie below those that kernels choose, so that Dial can tell the two kinds apart.
+const firstMemoryPort, lastMemoryPort = 2000, 9999
+
+// memory holds the reserved ports of all simulated tests.
+var memory = struct {
+	sync.Mutex
+	ports map[int]*listener // The listener is nil while nothing listens on the port.
+	turn  int               // counts the ports that were tried, so that none is reused soon
+}{ports: map[int]*listener{}}
+
+// reserveInMemory reserves a port in memory, or any port for 0.
+func reserveInMemory(t testing.TB, port int) (int, error) {
+	memory.Lock()
+	defer memory.Unlock()
+	const count = lastMemoryPort - firstMemoryPort + 1
+	for tries := 0; port == 0 && tries < count; tries++ {
+		next := firstMemoryPort + memory.turn%count
+		memory.turn++
+		if _, taken := memory.ports[next]; !taken {
+			port = next
+		}
+	}
+	if _, taken := memory.ports[port]; taken || port == 0 {
+		return 0, syscall.EADDRINUSE
+	}
+	memory.ports[port] = nil
+	t.Cleanup(func() {
+		memory.Lock()
+		defer memory.Unlock()
+		delete(memory.ports, port)
+	})
+	return port, nil
+}
+
+// portOf returns the port of an address, or 0 if it has none.
+func portOf(addr string) int {
+	_, text, _ := net.SplitHostPort(addr)
+	port, _ := strconv.Atoi(text)
+	return port
+}
+
+// listenInMemory listens on a port that was reserved in memory.
+func listenInMemory(addr string) (net.Listener, error) {
+	memory.Lock()
+	defer memory.Unlock()
+	port := portOf(addr)
+	switch ln, reserved := memory.ports[port]; {
+	case !reserved:
+		return nil, fmt.Errorf("listen on %s: the port was not reserved", addr)
+	case ln != nil && !ln.isClosed():
+		return nil, fmt.Errorf("listen on %s: %w", addr, syscall.EADDRINUSE)
+	}
+	ln := newListener(port)
+	memory.ports[port] = ln
+	return ln, nil
+}
+
+// Dial connects to a port, whether it is in memory or a real one.
+func Dial(ctx context.Context, addr string) (net.Conn, error) {
+	port := portOf(addr)
+	memory.Lock()
+	ln, inMemory := memory.ports[port]
+	memory.Unlock()
+	if !inMemory {
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	}
+	if ln != nil {
+		if c := ln.connect(); c != nil {
+			return c, nil
+		}
+	}
+	return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: loopback(port), Err: syscall.ECONNREFUSED}
+}
+
+// Transport returns an HTTP transport that connects with Dial. It keeps no idle connections,
+// which would outlive the test or the server.
+func Transport() *http.Transport {
+	return &http.Transport{
+		DialContext:       func(ctx context.Context, _, addr string) (net.Conn, error) { return Dial(ctx, addr) },
+		DisableKeepAlives: true,
+	}
+}
