@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -25,13 +26,15 @@ func dial(t *testing.T, c *replicatest.Cluster) *pbftclient.Client {
 	return k
 }
 
+// deadline returns a context that ends only if the test hangs.
 func deadline(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
 func TestSubmitReturnsTheResultThatReplicasAgreeOn(t *testing.T) {
+	t.Parallel()
 	c := replicatest.Start(t, 4, "")
 	k := dial(t, c)
 	for i := range 5 {
@@ -79,16 +82,16 @@ func sameDumps(t *testing.T, c *replicatest.Cluster, live []int, want int) {
 	for _, i := range live {
 		var lines []string
 		var seen map[string]bool
-		for waited := false; ; waited = true {
+		for late := deadline(t); ; {
 			lines, seen = lines[:0], map[string]bool{}
 			for _, e := range c.Dump(i) {
 				lines = append(lines, fmt.Sprintf("%s#%d %s", e.GetClient(), e.GetNumber(), e.GetOp()))
 				seen[lines[len(lines)-1]] = true
 			}
-			if len(lines) >= want || waited && t.Context().Err() != nil || deadline(t).Err() != nil {
+			if len(lines) >= want || late.Err() != nil {
 				break
 			}
-			c.Status(i) // the replica is catching up
+			time.Sleep(5 * time.Millisecond) // The replica is catching up.
 		}
 		if len(lines) != want || len(seen) != want {
 			t.Fatalf("replica %d lists %d requests, %d of them different; %d were submitted", i, len(lines), len(seen), want)
@@ -105,42 +108,53 @@ func sameDumps(t *testing.T, c *replicatest.Cluster, live []int, want int) {
 }
 
 func TestManyRequestsOfManyClients(t *testing.T) {
+	t.Parallel()
 	many(t, replicatest.Start(t, 4, ""), []int{0, 1, 2, 3}, 50, 40)
 }
 
 func TestLossLosesNothing(t *testing.T) {
-	many(t, replicatest.Start(t, 4, "loss%: 5\nsync_interval: 0.2\n"), []int{0, 1, 2, 3}, 20, 25)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		many(t, replicatest.Start(t, 4, "loss%: 5\nsync_interval: 0.2\n"), []int{0, 1, 2, 3}, 20, 25)
+	})
 }
 
 func TestOverloadIsPushedBackAndLosesNothing(t *testing.T) {
-	// Much more is outstanding than replicas queue: they refuse, and the client
-	// retries.
-	c := replicatest.Start(t, 4, "max_pending: 1024\n")
-	many(t, c, []int{0, 1, 2, 3}, 40, 200)
-	for _, x := range c.Status(0).GetCounters() {
-		if x.GetName() == "refused:overloaded" && x.GetValue() > 0 {
-			return
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		// Much more is outstanding than replicas queue: they refuse, and the client
+		// retries.
+		c := replicatest.Start(t, 4, "max_pending: 1024\n")
+		many(t, c, []int{0, 1, 2, 3}, 40, 200)
+		for _, x := range c.Status(0).GetCounters() {
+			if x.GetName() == "refused:overloaded" && x.GetValue() > 0 {
+				return
+			}
 		}
-	}
-	t.Fatalf("the primary refused nothing: %v", c.Status(0).GetCounters())
+		t.Fatalf("the primary refused nothing: %v", c.Status(0).GetCounters())
+	})
 }
 
 func TestAPrimaryThatStopsHandsOver(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	many(t, c, []int{0, 1, 2, 3}, 5, 5)
-	c.StopReplica(0)
-	k := dial(t, c)
-	for range 20 {
-		if _, err := k.Submit(deadline(t), []byte("after")); err != nil {
-			t.Fatal(err)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		many(t, c, []int{0, 1, 2, 3}, 5, 5)
+		c.StopReplica(0)
+		k := dial(t, c)
+		for range 20 {
+			if _, err := k.Submit(deadline(t), []byte("after")); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if s := c.Status(1); s.GetView() == 0 {
-		t.Fatalf("still in view 0: %v", s)
-	}
+		if s := c.Status(1); s.GetView() == 0 {
+			t.Fatalf("still in view 0: %v", s)
+		}
+	})
 }
 
 func TestOneBackupIsDispensable(t *testing.T) {
+	t.Parallel()
 	c := replicatest.Start(t, 4, "")
 	many(t, c, []int{0, 1, 2, 3}, 5, 5)
 	c.StopReplica(2)
@@ -153,62 +167,71 @@ func TestOneBackupIsDispensable(t *testing.T) {
 }
 
 func TestOutcomeUnknownWhenTimeIsUp(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	c.StopReplica(0)
-	c.StopReplica(1) // no quorum is left
-	k := dial(t, c)
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer cancel()
-	_, err := k.Submit(ctx, []byte("x"))
-	if !errors.Is(err, pbftclient.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("error %v", err)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		c.StopReplica(0)
+		c.StopReplica(1) // no quorum is left
+		k := dial(t, c)
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		_, err := k.Submit(ctx, []byte("x"))
+		if !errors.Is(err, pbftclient.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("error %v", err)
+		}
+	})
 }
 
 func TestNumberReusedAndOutcome(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	one, two := dial(t, c), dial(t, c)
-	s, _ := one.Session("shared")
-	r, err := s.SubmitNumber(deadline(t), 7, []byte("first"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	again, err := s.SubmitNumber(deadline(t), 7, []byte("first"))
-	if err != nil || again.N != r.N || string(again.Value) != string(r.Value) {
-		t.Fatalf("again: %+v %v, first %+v", again, err, r)
-	}
-	other, _ := two.Session("shared")
-	if _, err := other.SubmitNumber(deadline(t), 7, []byte("second")); !errors.Is(err, pbftclient.ErrNumberReused) {
-		t.Fatalf("error %v", err)
-	}
-	o, err := other.Outcome(deadline(t), 7)
-	if err != nil || !o.Executed || o.N != r.N {
-		t.Fatalf("outcome %+v %v", o, err)
-	}
-	if o, err = other.Outcome(deadline(t), 8); err != nil || o.Executed || o.Status != "NOT_EXECUTED" {
-		t.Fatalf("outcome of a number never used: %+v %v", o, err)
-	}
-	if _, err := s.SubmitNumber(deadline(t), 7000, []byte("far ahead")); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.SubmitNumber(deadline(t), 8, []byte("too late")); !errors.Is(err, pbftclient.ErrExpired) {
-		t.Fatalf("error %v", err)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		one, two := dial(t, c), dial(t, c)
+		s, _ := one.Session("shared")
+		r, err := s.SubmitNumber(deadline(t), 7, []byte("first"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		again, err := s.SubmitNumber(deadline(t), 7, []byte("first"))
+		if err != nil || again.N != r.N || string(again.Value) != string(r.Value) {
+			t.Fatalf("again: %+v %v, first %+v", again, err, r)
+		}
+		other, _ := two.Session("shared")
+		if _, err := other.SubmitNumber(deadline(t), 7, []byte("second")); !errors.Is(err, pbftclient.ErrNumberReused) {
+			t.Fatalf("error %v", err)
+		}
+		o, err := other.Outcome(deadline(t), 7)
+		if err != nil || !o.Executed || o.N != r.N {
+			t.Fatalf("outcome %+v %v", o, err)
+		}
+		if o, err = other.Outcome(deadline(t), 8); err != nil || o.Executed || o.Status != "NOT_EXECUTED" {
+			t.Fatalf("outcome of a number never used: %+v %v", o, err)
+		}
+		if _, err := s.SubmitNumber(deadline(t), 7000, []byte("far ahead")); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.SubmitNumber(deadline(t), 8, []byte("too late")); !errors.Is(err, pbftclient.ErrExpired) {
+			t.Fatalf("error %v", err)
+		}
+	})
 }
 
 func TestCloseEndsCalls(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	c.StopReplica(0)
-	c.StopReplica(1)
-	k := dial(t, c)
-	s, _ := k.Session("a")
-	got := make(chan error, 1)
-	s.Go(t.Context(), []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
-	_ = k.Close()
-	if err := <-got; !errors.Is(err, pbftclient.ErrClosed) {
-		t.Fatalf("error %v", err)
-	}
-	if _, err := k.Submit(t.Context(), []byte("x")); !errors.Is(err, pbftclient.ErrClosed) {
-		t.Fatalf("error %v", err)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		c.StopReplica(0)
+		c.StopReplica(1)
+		k := dial(t, c)
+		s, _ := k.Session("a")
+		got := make(chan error, 1)
+		s.Go(t.Context(), []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
+		_ = k.Close()
+		if err := <-got; !errors.Is(err, pbftclient.ErrClosed) {
+			t.Fatalf("error %v", err)
+		}
+		if _, err := k.Submit(t.Context(), []byte("x")); !errors.Is(err, pbftclient.ErrClosed) {
+			t.Fatalf("error %v", err)
+		}
+	})
 }

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakes are replicas that agree by sharing one log, over real sockets. Each can be made
+// fakes are replicas that agree by sharing one log, and serve gRPC. Each can be made
 // to lie, to refuse or to be silent.
 type fakes struct {
 	t        *testing.T

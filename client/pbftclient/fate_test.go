@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -24,192 +25,222 @@ func session(t *testing.T, k *pbftclient.Client, id string) *pbftclient.Session 
 }
 
 func TestAChosenNumberIsForOneOperation(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	for program := range 2 { // the second one has the same answers as the first
-		s := session(t, dial(t, c), "shop")
-		for range 2 {
-			r, err := s.SubmitNumber(deadline(t), 1, []byte("pay 5"))
-			if err != nil || string(r.Value) != "0" {
-				t.Errorf("program %d: result %q, %v, want that of the first time", program, r.Value, err)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		for program := range 2 { // the second one has the same answers as the first
+			s := session(t, dial(t, c), "shop")
+			for range 2 {
+				r, err := s.SubmitNumber(deadline(t), 1, []byte("pay 5"))
+				if err != nil || string(r.Value) != "0" {
+					t.Errorf("program %d: result %q, %v, want that of the first time", program, r.Value, err)
+				}
+			}
+			if r, err := s.SubmitNumber(deadline(t), 1, []byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
+				t.Errorf("program %d: another operation: %q, %v", program, r.Value, err)
 			}
 		}
-		if r, err := s.SubmitNumber(deadline(t), 1, []byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
-			t.Errorf("program %d: another operation: %q, %v", program, r.Value, err)
-		}
-	}
-	sameDumps(t, c, []int{0}, 1)
+		sameDumps(t, c, []int{0}, 1)
+	})
 }
 
 func TestTheResultOfSubmitIsStoredUnderItsNumber(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	first, err := session(t, dial(t, c), "shop").Submit(deadline(t), []byte("pay 5"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := session(t, dial(t, c), "shop") // of another program
-	if r, err := s.SubmitNumber(deadline(t), first.Number, []byte("pay 5")); err != nil || r.N != first.N || string(r.Value) != string(first.Value) {
-		t.Errorf("the same operation: %+v, %v, want %+v", r, err, first)
-	}
-	if r, err := s.SubmitNumber(deadline(t), first.Number, []byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
-		t.Errorf("another one: %q, %v", r.Value, err)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		first, err := session(t, dial(t, c), "shop").Submit(deadline(t), []byte("pay 5"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := session(t, dial(t, c), "shop") // of another program
+		if r, err := s.SubmitNumber(deadline(t), first.Number, []byte("pay 5")); err != nil || r.N != first.N || string(r.Value) != string(first.Value) {
+			t.Errorf("the same operation: %+v, %v, want %+v", r, err, first)
+		}
+		if r, err := s.SubmitNumber(deadline(t), first.Number, []byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
+			t.Errorf("another one: %q, %v", r.Value, err)
+		}
+	})
 }
 
 func TestWhatMayHaveBeenExecutedIsNotCalledNotExecuted(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	s := session(t, dial(t, c), "shop")
-	for _, number := range []uint64{1, 5000} {
-		if _, err := s.SubmitNumber(deadline(t), number, []byte("pay 5")); err != nil {
-			t.Fatal(err)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		s := session(t, dial(t, c), "shop")
+		for _, number := range []uint64{1, 5000} {
+			if _, err := s.SubmitNumber(deadline(t), number, []byte("pay 5")); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	sameDumps(t, c, []int{0, 1, 2, 3}, 2) // two replicas that lag would still know the result
-	o, err := s.Outcome(deadline(t), 1)
-	if !errors.Is(err, pbftclient.ErrExpired) || o.Status != "EXPIRED" || !strings.Contains(err.Error(), "may have been executed") {
-		t.Errorf("outcome %+v, %v", o, err)
-	}
-	if o, err := s.Outcome(deadline(t), 4999); err != nil || o.Status != "NOT_EXECUTED" {
-		t.Errorf("outcome of a free number %+v, %v", o, err)
-	}
+		sameDumps(t, c, []int{0, 1, 2, 3}, 2) // two replicas that lag would still know the result
+		o, err := s.Outcome(deadline(t), 1)
+		if !errors.Is(err, pbftclient.ErrExpired) || o.Status != "EXPIRED" || !strings.Contains(err.Error(), "may have been executed") {
+			t.Errorf("outcome %+v, %v", o, err)
+		}
+		if o, err := s.Outcome(deadline(t), 4999); err != nil || o.Status != "NOT_EXECUTED" {
+			t.Errorf("outcome of a free number %+v, %v", o, err)
+		}
+	})
 }
 
 func TestProgramsShareAClientID(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	const programs, each = 8, 5
-	var wg sync.WaitGroup
-	for i := range programs {
-		s := session(t, dial(t, c), "cron")
-		wg.Go(func() {
-			for j := range each {
-				if _, err := s.SubmitShared(deadline(t), []byte("the same for all")); err != nil {
-					t.Errorf("program %d, operation %d: %v", i, j, err)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		const programs, each = 8, 5
+		var wg sync.WaitGroup
+		for i := range programs {
+			s := session(t, dial(t, c), "cron")
+			wg.Go(func() {
+				for j := range each {
+					if _, err := s.SubmitShared(deadline(t), []byte("the same for all")); err != nil {
+						t.Errorf("program %d, operation %d: %v", i, j, err)
+					}
 				}
-			}
-		})
-	}
-	wg.Wait()
-	sameDumps(t, c, []int{0}, programs*each)
+			})
+		}
+		wg.Wait()
+		sameDumps(t, c, []int{0}, programs*each)
+	})
 }
 
 func TestASharedClientIDNeedsAllButFReplicas(t *testing.T) {
-	c := startFakes(t, 4)
-	for _, f := range c.replicas[2:] {
-		f.stop()
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	_, err := session(t, c.client(nil), "cron").SubmitShared(ctx, []byte("x"))
-	if !errors.Is(err, pbftclient.ErrNotSent) || !strings.Contains(err.Error(), "told a free number") || !strings.Contains(err.Error(), "3 needed") {
-		t.Errorf("error %v", err)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		for _, f := range c.replicas[2:] {
+			f.stop()
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		_, err := session(t, c.client(nil), "cron").SubmitShared(ctx, []byte("x"))
+		if !errors.Is(err, pbftclient.ErrNotSent) || !strings.Contains(err.Error(), "told a free number") || !strings.Contains(err.Error(), "3 needed") {
+			t.Errorf("error %v", err)
+		}
+	})
 }
 
 func TestReplicasThatLagHideNoUsedNumber(t *testing.T) {
-	c := startFakes(t, 4)
-	const used = 1_000_000
-	if _, err := session(t, c.client(nil), "cron").SubmitNumber(deadline(t), used, []byte("x")); err != nil {
-		t.Fatal(err)
-	}
-	c.replicas[3].stop()
-	c.do(func() {
-		for _, f := range c.replicas[1:3] {
-			asked := false
-			f.tells = func(next uint64) uint64 {
-				if !asked {
-					asked, next = true, 5
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		const used = 1_000_000
+		if _, err := session(t, c.client(nil), "cron").SubmitNumber(deadline(t), used, []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+		c.replicas[3].stop()
+		c.do(func() {
+			for _, f := range c.replicas[1:3] {
+				asked := false
+				f.tells = func(next uint64) uint64 {
+					if !asked {
+						asked, next = true, 5
+					}
+					return next
 				}
-				return next
 			}
+		})
+		if r, err := session(t, c.client(nil), "cron").SubmitShared(deadline(t), []byte("y")); err != nil || r.Number <= used {
+			t.Errorf("number %d, %v", r.Number, err)
 		}
 	})
-	if r, err := session(t, c.client(nil), "cron").SubmitShared(deadline(t), []byte("y")); err != nil || r.Number <= used {
-		t.Errorf("number %d, %v", r.Number, err)
-	}
 }
 
 func TestAClockThatWasAheadLocksNobodyOut(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	ahead := uint64(time.Now().Add(time.Hour).UnixMicro())
-	if _, err := session(t, dial(t, c), "shop").SubmitNumber(deadline(t), ahead, []byte("x")); err != nil {
-		t.Fatal(err)
-	}
-	if r, err := session(t, dial(t, c), "shop").Submit(deadline(t), []byte("x")); err != nil || r.Number <= ahead {
-		t.Errorf("Submit: number %d, %v", r.Number, err)
-	}
-	if r, err := session(t, dial(t, c), "shop").SubmitShared(deadline(t), []byte("x")); err != nil || r.Number <= ahead {
-		t.Errorf("SubmitShared: number %d, %v", r.Number, err)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		ahead := uint64(time.Now().Add(time.Hour).UnixMicro())
+		if _, err := session(t, dial(t, c), "shop").SubmitNumber(deadline(t), ahead, []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := session(t, dial(t, c), "shop").Submit(deadline(t), []byte("x")); err != nil || r.Number <= ahead {
+			t.Errorf("Submit: number %d, %v", r.Number, err)
+		}
+		if r, err := session(t, dial(t, c), "shop").SubmitShared(deadline(t), []byte("x")); err != nil || r.Number <= ahead {
+			t.Errorf("SubmitShared: number %d, %v", r.Number, err)
+		}
+	})
 }
 
 // TestWhatWasGivenUpIsSentAgain: Submit got no reply, and the same operation with its
 // number returns the result.
 func TestWhatWasGivenUpIsSentAgain(t *testing.T) {
-	c := startFakes(t, 4)
-	for _, f := range c.replicas {
-		f.say = func(*wire.SessionResponse) bool { return false }
-	}
-	k := c.client(nil)
-	ctx, cancel := context.WithCancel(t.Context())
-	got := make(chan error, 1)
-	k.Go(ctx, []byte("pay 5"), func(_ pbftclient.Result, err error) { got <- err })
-	c.replicas[0].next(deadline(t), hasGroups)
-	cancel()
-	var unknown *pbftclient.UnknownError
-	if err := <-got; !errors.As(err, &unknown) {
-		t.Fatal(err)
-	}
-	c.do(func() {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
 		for _, f := range c.replicas {
-			f.say = nil
+			f.say = func(*wire.SessionResponse) bool { return false }
+		}
+		k := c.client(nil)
+		ctx, cancel := context.WithCancel(t.Context())
+		got := make(chan error, 1)
+		k.Go(ctx, []byte("pay 5"), func(_ pbftclient.Result, err error) { got <- err })
+		c.replicas[0].next(deadline(t), hasGroups)
+		cancel()
+		var unknown *pbftclient.UnknownError
+		if err := <-got; !errors.As(err, &unknown) {
+			t.Fatal(err)
+		}
+		c.do(func() {
+			for _, f := range c.replicas {
+				f.say = nil
+			}
+		})
+		s := session(t, k, k.ID())
+		if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 5")); err != nil || string(r.Value) != "done pay 5" {
+			t.Errorf("the same operation: %q, %v", r.Value, err)
+		}
+		if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
+			t.Errorf("another one: %q, %v", r.Value, err)
+		}
+		c.do(func() {
+			for _, f := range c.replicas[1:] { // one that remembers may lie
+				f.forgets = true
+			}
+		})
+		if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 5")); !errors.Is(err, pbftclient.ErrExpired) {
+			t.Errorf("nobody knows the operation any more: %q, %v", r.Value, err)
 		}
 	})
-	s := session(t, k, k.ID())
-	if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 5")); err != nil || string(r.Value) != "done pay 5" {
-		t.Errorf("the same operation: %q, %v", r.Value, err)
-	}
-	if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
-		t.Errorf("another one: %q, %v", r.Value, err)
-	}
-	c.do(func() {
-		for _, f := range c.replicas[1:] { // one that remembers may lie
-			f.forgets = true
-		}
-	})
-	if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 5")); !errors.Is(err, pbftclient.ErrExpired) {
-		t.Errorf("nobody knows the operation any more: %q, %v", r.Value, err)
-	}
 }
 
 // TestManyProgramsSendTheSameRequest: a replica replies to some of them unasked, and to
 // all that ask.
 func TestManyProgramsSendTheSameRequest(t *testing.T) {
-	c := startFakes(t, 4)
-	var wg sync.WaitGroup
-	for i := range 10 {
-		s := session(t, c.client(nil), "leader")
-		wg.Go(func() {
-			if r, err := s.SubmitNumber(deadline(t), 7, []byte("elect")); err != nil || string(r.Value) != "done elect" {
-				t.Errorf("program %d: %q, %v", i, r.Value, err)
-			}
-		})
-	}
-	wg.Wait()
-	if n := c.executed(); n != 1 {
-		t.Errorf("executed %d requests", n)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		var wg sync.WaitGroup
+		for i := range 10 {
+			s := session(t, c.client(nil), "leader")
+			wg.Go(func() {
+				if r, err := s.SubmitNumber(deadline(t), 7, []byte("elect")); err != nil || string(r.Value) != "done elect" {
+					t.Errorf("program %d: %q, %v", i, r.Value, err)
+				}
+			})
+		}
+		wg.Wait()
+		if n := c.executed(); n != 1 {
+			t.Errorf("executed %d requests", n)
+		}
+	})
 }
 
 func TestNumbersOfDifferentOperationsRunSideBySide(t *testing.T) {
-	c := startFakes(t, 4)
-	s := session(t, c.client(nil), "shop")
-	var wg sync.WaitGroup
-	for i := range 50 {
-		wg.Go(func() {
-			op := fmt.Sprint("op ", i/2) // some share a session
-			if r, err := s.SubmitNumber(deadline(t), uint64(i), []byte(op)); err != nil || string(r.Value) != "done "+op {
-				t.Errorf("number %d: %q, %v", i, r.Value, err)
-			}
-		})
-	}
-	wg.Wait()
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		s := session(t, c.client(nil), "shop")
+		var wg sync.WaitGroup
+		for i := range 50 {
+			wg.Go(func() {
+				op := fmt.Sprint("op ", i/2) // some share a session
+				if r, err := s.SubmitNumber(deadline(t), uint64(i), []byte(op)); err != nil || string(r.Value) != "done "+op {
+					t.Errorf("number %d: %q, %v", i, r.Value, err)
+				}
+			})
+		}
+		wg.Wait()
+	})
 }

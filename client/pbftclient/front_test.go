@@ -3,14 +3,13 @@ package pbftclient_test
 import (
 	"context"
 	"log/slog"
-	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -22,7 +21,9 @@ type front struct {
 	replica pbftv1.ClientServiceClient
 	streams atomic.Int32 // that are open
 
-	mu   sync.Mutex
+	// lock holds a token while lies is in use. It is not a mutex, because a lie may block, and
+	// waiting for a mutex stops the fake clock.
+	lock chan struct{}
 	lies frontLies
 }
 
@@ -34,11 +35,9 @@ type frontLies struct {
 
 func startFronts(t *testing.T, c *replicatest.Cluster) (all []*front) {
 	for i := range c.Config.Nodes {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		ln := testport.Listen(t)
 		f := &front{addr: ln.Addr().String(), server: grpc.NewServer(), replica: pbftv1.NewClientServiceClient(c.Conn(i))}
+		f.lock = make(chan struct{}, 1)
 		pbftv1.RegisterClientServiceServer(f.server, f)
 		go func() { _ = f.server.Serve(ln) }()
 		t.Cleanup(f.server.Stop)
@@ -48,9 +47,9 @@ func startFronts(t *testing.T, c *replicatest.Cluster) (all []*front) {
 }
 
 func (f *front) lie(lies frontLies) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	f.lock <- struct{}{}
 	f.lies = lies
+	<-f.lock
 }
 
 func (f *front) Session(client grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.SessionResponse]) error {
@@ -70,11 +69,11 @@ func pass[M any](f *front, receive func() (M, error), change *func(M), send func
 		if err != nil {
 			return err
 		}
-		f.mu.Lock()
+		f.lock <- struct{}{}
 		if *change != nil {
 			(*change)(m)
 		}
-		f.mu.Unlock()
+		<-f.lock
 		if err := send(m); err != nil {
 			return err
 		}

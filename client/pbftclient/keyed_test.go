@@ -7,37 +7,41 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
 // TestAClientTrustsTheKeysOfTheConfigurationAlone: with the right keys it is served. If
 // one is another replica's, only that replica is rejected.
 func TestAClientTrustsTheKeysOfTheConfigurationAlone(t *testing.T) {
-	cluster := replicatest.StartKeyed(t, 4, "")
-	o := pbftclient.FromConfig(cluster.Config)
-	for name, keys := range map[string][]string{"right": o.Keys, "one wrong": {o.Keys[1], o.Keys[1], o.Keys[2], o.Keys[3]}} {
-		o.Keys = keys
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := replicatest.StartKeyed(t, 4, "")
+		o := pbftclient.FromConfig(cluster.Config)
+		for name, keys := range map[string][]string{"right": o.Keys, "one wrong": {o.Keys[1], o.Keys[1], o.Keys[2], o.Keys[3]}} {
+			o.Keys = keys
+			c, err := pbftclient.New(o)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := c.Submit(t.Context(), []byte(name)); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			c.Close()
+		}
+		o.Keys = nil
+		o.Retry = 50 * time.Millisecond
 		c, err := pbftclient.New(o)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Submit(t.Context(), []byte(name)); err != nil {
-			t.Errorf("%s: %v", name, err)
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.Submit(ctx, []byte("plaintext")); err == nil || !strings.Contains(err.Error(), "this port speaks TLS") {
+			t.Errorf("without keys: %v", err)
 		}
-		c.Close()
-	}
-	o.Keys = nil
-	o.Retry = 50 * time.Millisecond
-	c, err := pbftclient.New(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	if _, err := c.Submit(ctx, []byte("plaintext")); err == nil || !strings.Contains(err.Error(), "this port speaks TLS") {
-		t.Errorf("without keys: %v", err)
-	}
+	})
 }
 
 func TestKeysThatAreNoneAreRefused(t *testing.T) {

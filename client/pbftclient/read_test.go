@@ -8,6 +8,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -42,67 +43,76 @@ func otherRead(a *wire.ReadAnswer) bool {
 // TestReadsNeedAQuorumOfEqualAnswers: with one lying replica they are answered without ordering, or ordered if it
 // was to send the result itself; with two they are ordered.
 func TestReadsNeedAQuorumOfEqualAnswers(t *testing.T) {
+	t.Parallel()
 	for name, lie := range map[string]func(*wire.ReadAnswer) bool{ //maporder: each for itself
 		"silent": noAnswer, "wrong result": wrongAnswer, "wrong digest": wrongDigest, "another epoch": otherEpoch,
 		"refuses": mustOrder, "for another read": otherRead,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := startFakes(t, 4)
-			k := c.client(func(o *pbftclient.Options) { o.Retry = time.Second })
-			ask := func() string {
-				t.Helper()
-				r, err := k.Read(deadline(t), []byte("x"))
-				if err != nil {
-					t.Fatal(err)
+			testport.Simulate(t, func(t *testing.T) {
+				c := startFakes(t, 4)
+				k := c.client(func(o *pbftclient.Options) { o.Retry = time.Second })
+				ask := func() string {
+					t.Helper()
+					r, err := k.Read(deadline(t), []byte("x"))
+					if err != nil {
+						t.Fatal(err)
+					}
+					return string(r.Value)
 				}
-				return string(r.Value)
-			}
-			if got := ask(); got != "read x" {
-				t.Errorf("all are correct: %q", got)
-			}
-			for liar := range 4 {
-				c.do(func() { c.replicas[liar].read = lie })
-				if got := ask(); got != "read x" && got != "done x" {
-					t.Errorf("replica %d lies: %q", liar, got)
+				if got := ask(); got != "read x" {
+					t.Errorf("all are correct: %q", got)
 				}
-				c.do(func() { c.replicas[liar].read = nil })
-			}
-			c.do(func() { c.replicas[0].read, c.replicas[3].read = lie, lie })
-			if got := ask(); got != "done x" {
-				t.Errorf("two replicas lie: %q, want that of an ordered operation", got)
-			}
-			if _, ok, err := k.TryRead(deadline(t), []byte("x")); ok || err != nil {
-				t.Errorf("two replicas lie: it need not be ordered, %v", err)
-			}
+				for liar := range 4 {
+					c.do(func() { c.replicas[liar].read = lie })
+					if got := ask(); got != "read x" && got != "done x" {
+						t.Errorf("replica %d lies: %q", liar, got)
+					}
+					c.do(func() { c.replicas[liar].read = nil })
+				}
+				c.do(func() { c.replicas[0].read, c.replicas[3].read = lie, lie })
+				if got := ask(); got != "done x" {
+					t.Errorf("two replicas lie: %q, want that of an ordered operation", got)
+				}
+				if _, ok, err := k.TryRead(deadline(t), []byte("x")); ok || err != nil {
+					t.Errorf("two replicas lie: it need not be ordered, %v", err)
+				}
+			})
 		})
 	}
 }
 
 func TestAReadEndsWithItsContext(t *testing.T) {
-	c := startFakes(t, 4)
-	k := c.client(func(o *pbftclient.Options) { o.Retry = time.Minute })
-	if _, err := k.Read(deadline(t), []byte("first")); err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range c.replicas {
-		c.do(func() { f.read, f.ignore = noAnswer, true })
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
-	defer cancel()
-	if _, err := k.Read(ctx, []byte("x")); !errors.Is(err, pbftclient.ErrNotSent) {
-		t.Errorf("got %v, want ErrNotSent: nothing was executed", err)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		k := c.client(func(o *pbftclient.Options) { o.Retry = time.Minute })
+		if _, err := k.Read(deadline(t), []byte("first")); err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range c.replicas {
+			c.do(func() { f.read, f.ignore = noAnswer, true })
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
+		defer cancel()
+		if _, err := k.Read(ctx, []byte("x")); !errors.Is(err, pbftclient.ErrNotSent) {
+			t.Errorf("got %v, want ErrNotSent: nothing was executed", err)
+		}
+	})
 }
 
 // TestReadsOfAnOlderClusterAreOrdered: its replicas say nothing of reads, and would not answer.
 func TestReadsOfAnOlderClusterAreOrdered(t *testing.T) {
-	c := startFakes(t, 4)
-	for _, f := range c.replicas {
-		f.introduce = func(i *wire.ServerInfo) { i.Reads = false }
-	}
-	r, err := c.client(nil).Read(deadline(t), []byte("x"))
-	if err != nil || string(r.Value) != "done x" {
-		t.Errorf("got %q, %v", r.Value, err)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		for _, f := range c.replicas {
+			f.introduce = func(i *wire.ServerInfo) { i.Reads = false }
+		}
+		r, err := c.client(nil).Read(deadline(t), []byte("x"))
+		if err != nil || string(r.Value) != "done x" {
+			t.Errorf("got %q, %v", r.Value, err)
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -50,58 +51,67 @@ func (m *member) grant(t *testing.T, name string, to *member, r request.Rights) 
 }
 
 func TestClientsOrderWhatIsGrantedToThem(t *testing.T) {
-	cluster := replicatest.StartSigned(t, 4, "state_machine: kv")
-	admin, alice, eve := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "alice", nil), join(t, cluster, "alice", nil)
-	refused := func(who string, m *member, want string) {
-		t.Helper()
-		_, err := m.Submit(t.Context(), []byte("put a b"))
-		var r *pbftclient.RefusedError
-		if !errors.As(err, &r) || r.Reason != "UNAUTHENTICATED" || !strings.Contains(r.Message, want) {
-			t.Fatalf("%s: %v, want %q", who, err, want)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := replicatest.StartSigned(t, 4, "state_machine: kv")
+		admin, alice, eve := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "alice", nil), join(t, cluster, "alice", nil)
+		refused := func(who string, m *member, want string) {
+			t.Helper()
+			_, err := m.Submit(t.Context(), []byte("put a b"))
+			var r *pbftclient.RefusedError
+			if !errors.As(err, &r) || r.Reason != "UNAUTHENTICATED" || !strings.Contains(r.Message, want) {
+				t.Fatalf("%s: %v, want %q", who, err, want)
+			}
 		}
-	}
-	refused("alice, before", alice, `client "alice" is not known here`)
-	admin.grant(t, "alice", alice, request.RightSubmit)
-	for i := range 20 {
-		if r, err := alice.Submit(t.Context(), []byte("put a b")); err != nil || r.N == 0 {
-			t.Fatalf("request %d: %+v, %v", i, r, err)
+		refused("alice, before", alice, `client "alice" is not known here`)
+		admin.grant(t, "alice", alice, request.RightSubmit)
+		for i := range 20 {
+			if r, err := alice.Submit(t.Context(), []byte("put a b")); err != nil || r.N == 0 {
+				t.Fatalf("request %d: %+v, %v", i, r, err)
+			}
 		}
-	}
-	second, err := alice.Session("alice/2")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if r, err := second.SubmitNumber(t.Context(), 7, []byte("get a")); err != nil || string(r.Value) != "b" {
-		t.Errorf("under another id of the name: %q, %v", r.Value, err)
-	}
-	refused("eve as alice", eve, `client "alice" has another key`)
-	admin.grant(t, "alice", nil, 0)
-	refused("alice, afterwards", alice, `is not known here`)
-	for i := range 4 {
-		if v := cluster.Status(i).GetView(); v != 0 {
-			t.Errorf("replica %d is in view %d: a client's fault cost the primary its view", i, v)
+		second, err := alice.Session("alice/2")
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		if r, err := second.SubmitNumber(t.Context(), 7, []byte("get a")); err != nil || string(r.Value) != "b" {
+			t.Errorf("under another id of the name: %q, %v", r.Value, err)
+		}
+		refused("eve as alice", eve, `client "alice" has another key`)
+		admin.grant(t, "alice", nil, 0)
+		refused("alice, afterwards", alice, `is not known here`)
+		for i := range 4 {
+			if v := cluster.Status(i).GetView(); v != 0 {
+				t.Errorf("replica %d is in view %d: a client's fault cost the primary its view", i, v)
+			}
+		}
+	})
 }
 
 func TestAClusterThatWantsSignaturesSaysSo(t *testing.T) {
-	cluster := replicatest.StartSigned(t, 4, "")
-	o := pbftclient.FromConfig(cluster.Config)
-	if _, err := pbftclient.New(o); err == nil || !strings.Contains(err.Error(), "clients sign their requests in this cluster: set Options.Key") {
-		t.Error(err)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := replicatest.StartSigned(t, 4, "")
+		o := pbftclient.FromConfig(cluster.Config)
+		if _, err := pbftclient.New(o); err == nil || !strings.Contains(err.Error(), "clients sign their requests in this cluster: set Options.Key") {
+			t.Error(err)
+		}
+	})
 }
 
 func TestARevokedClientReadsNoMoreOnItsOpenStreams(t *testing.T) {
-	cluster := replicatest.StartSigned(t, 4, "state_machine: kv")
-	admin, alice := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "alice", nil)
-	admin.grant(t, "alice", alice, request.RightSubmit)
-	if r, err := alice.Read(t.Context(), []byte("get a")); err != nil || string(r.Value) != "NOT_FOUND" {
-		t.Fatalf("before: %q, %v", r.Value, err)
-	}
-	admin.grant(t, "alice", nil, 0)
-	var refused *pbftclient.RefusedError
-	if r, err := alice.Read(t.Context(), []byte("get a")); !errors.As(err, &refused) {
-		t.Errorf("afterwards: %q, %v", r.Value, err)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := replicatest.StartSigned(t, 4, "state_machine: kv")
+		admin, alice := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "alice", nil)
+		admin.grant(t, "alice", alice, request.RightSubmit)
+		if r, err := alice.Read(t.Context(), []byte("get a")); err != nil || string(r.Value) != "NOT_FOUND" {
+			t.Fatalf("before: %q, %v", r.Value, err)
+		}
+		admin.grant(t, "alice", nil, 0)
+		var refused *pbftclient.RefusedError
+		if r, err := alice.Read(t.Context(), []byte("get a")); !errors.As(err, &refused) {
+			t.Errorf("afterwards: %q, %v", r.Value, err)
+		}
+	})
 }

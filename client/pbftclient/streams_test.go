@@ -12,6 +12,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -90,25 +91,28 @@ func (k *fronted) await(streams int, do func()) (returns int64) {
 }
 
 func TestOneStreamServesWritesAndReads(t *testing.T) {
-	for _, n := range []int{4, 7} {
-		k := dialFronts(t, replicatest.Start(t, n, "state_machine: kv"), pbftclient.OneStream)
-		before, ordered := k.await(1, k.put), 0
-		for range 20 {
-			if k.put(); k.read().N != 0 {
-				ordered++
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		for _, n := range []int{4, 7} {
+			k := dialFronts(t, replicatest.Start(t, n, "state_machine: kv"), pbftclient.OneStream)
+			before, ordered := k.await(1, k.put), 0
+			for range 20 {
+				if k.put(); k.read().N != 0 {
+					ordered++
+				}
+			}
+			if ordered > 0 {
+				t.Errorf("%d replicas: %d of 20 reads were ordered", n, ordered)
+			}
+			large := strings.Repeat("x", 20_000)
+			k.expect(k.Submit, "put large "+large, "OK")
+			k.expect(k.Submit, "get large", large)
+			k.expect(k.Read, "get large", large)
+			if k.log.returns.Load() != before || k.Connected() != n {
+				t.Errorf("%d replicas: it needed all streams, or only %d count as connected", n, k.Connected())
 			}
 		}
-		if ordered > 5 { // a busy machine may delay some
-			t.Errorf("%d replicas: %d of 20 reads were ordered", n, ordered)
-		}
-		large := strings.Repeat("x", 20_000)
-		k.expect(k.Submit, "put large "+large, "OK")
-		k.expect(k.Submit, "get large", large)
-		k.expect(k.Read, "get large", large)
-		if k.log.returns.Load() != before || k.Connected() != n {
-			t.Errorf("%d replicas: it needed all streams, or only %d count as connected", n, k.Connected())
-		}
-	}
+	})
 }
 
 // liesOfThePrimary are made anew for each client, because some remember.
@@ -152,14 +156,13 @@ func alterResults(m *pbftv1.SessionResponse) {
 }
 
 func TestOthersTakeOverFromAConnectedReplicaThatLies(t *testing.T) {
-	c := replicatest.Start(t, 4, "state_machine: kv")
-	var all sync.WaitGroup // they mostly wait
-	defer all.Wait()
+	t.Parallel()
 	for name := range liesOfThePrimary() { //maporder: each for itself
 		for _, first := range []string{"write", "read"} {
-			all.Go(func() {
-				t.Run(name+", "+first, func(t *testing.T) {
-					k := dialFronts(t, c, pbftclient.OneStream)
+			t.Run(name+", "+first, func(t *testing.T) {
+				t.Parallel()
+				testport.Simulate(t, func(t *testing.T) {
+					k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
 					before := k.await(1, k.put)
 					k.fronts[0].lie(liesOfThePrimary()[name])
 					if first == "write" {
@@ -176,14 +179,13 @@ func TestOthersTakeOverFromAConnectedReplicaThatLies(t *testing.T) {
 
 // TestOthersTakeOverWhenCallersGiveUpEarly: no single call lasts long enough to be late, or to be sent to all.
 func TestOthersTakeOverWhenCallersGiveUpEarly(t *testing.T) {
-	c := replicatest.Start(t, 4, "state_machine: kv")
-	var all sync.WaitGroup // they mostly wait
-	defer all.Wait()
+	t.Parallel()
 	for _, name := range []string{"withholds answers", "withholds requests"} {
 		for _, kind := range []string{"write", "read"} {
-			all.Go(func() {
-				t.Run(name+", "+kind, func(t *testing.T) {
-					k := dialFronts(t, c, pbftclient.OneStream)
+			t.Run(name+", "+kind, func(t *testing.T) {
+				t.Parallel()
+				testport.Simulate(t, func(t *testing.T) {
+					k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
 					k.await(1, k.put)
 					k.fronts[0].lie(liesOfThePrimary()[name])
 					call := map[string]func(context.Context, []byte) (pbftclient.Result, error){"write": k.Submit, "read": k.Read}[kind]
@@ -204,149 +206,170 @@ func TestOthersTakeOverWhenCallersGiveUpEarly(t *testing.T) {
 
 // TestADeadlineHoldsWhileTheConnectedReplicaReadsNothing: the calls are far more than all windows and buffers take.
 func TestADeadlineHoldsWhileTheConnectedReplicaReadsNothing(t *testing.T) {
-	k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
-	k.await(1, k.put)
-	resume := make(chan struct{})
-	release := sync.OnceFunc(func() { close(resume) })
-	defer release()
-	k.fronts[0].lie(frontLies{request: func(*pbftv1.SessionRequest) { <-resume }})
-	stuck := time.AfterFunc(10*inTime, release)
-	op := []byte("put large " + strings.Repeat("x", 100_000))
-	for range 50 {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-		_, _ = k.Submit(ctx, op) // it only has to return
-		cancel()
-	}
-	if !stuck.Stop() {
-		t.Error("a call has waited for the replica, beyond its deadline")
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
+		k.await(1, k.put)
+		resume := make(chan struct{})
+		release := sync.OnceFunc(func() { close(resume) })
+		defer release()
+		k.fronts[0].lie(frontLies{request: func(*pbftv1.SessionRequest) { <-resume }})
+		stuck := time.AfterFunc(10*inTime, release)
+		op := []byte("put large " + strings.Repeat("x", 100_000))
+		for range 50 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			_, _ = k.Submit(ctx, op) // it only has to return
+			cancel()
+		}
+		if !stuck.Stop() {
+			t.Error("a call has waited for the replica, beyond its deadline")
+		}
+	})
 }
 
 // TestGenuineVouchersProveNoOtherAnswer: those of another client, of an earlier read, or of another key.
 func TestGenuineVouchersProveNoOtherAnswer(t *testing.T) {
-	c := replicatest.Start(t, 4, "state_machine: kv")
-	alice := dialFronts(t, c, pbftclient.OneStream)
-	alice.await(1, alice.put)
-	var kept pbftv1.SessionResponse
-	alice.fronts[0].lie(frontLies{response: func(m *pbftv1.SessionResponse) {
-		kept.Reads = append(kept.Reads, m.GetReads()...)
-		kept.Vouchers = append(kept.Vouchers, m.GetVouchers()...)
-	}})
-	alice.read()
-	alice.fronts[0].lie(frontLies{})
-	alice.put()
-	replay := frontLies{response: func(m *pbftv1.SessionResponse) {
-		m.Vouchers = slices.DeleteFunc(m.GetVouchers(), func(v *pbftv1.Voucher) bool { return v.GetN() == 0 })
-		for _, a := range m.GetReads() {
-			a.Result = kept.GetReads()[0].GetResult()
-			for _, v := range kept.GetVouchers() {
-				m.Vouchers = append(m.Vouchers, &pbftv1.Voucher{Replica: v.GetReplica(), Read: a.GetId(), Digest: v.GetDigest(), Mac: v.GetMac()})
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "state_machine: kv")
+		alice := dialFronts(t, c, pbftclient.OneStream)
+		alice.await(1, alice.put)
+		var kept pbftv1.SessionResponse
+		alice.fronts[0].lie(frontLies{response: func(m *pbftv1.SessionResponse) {
+			kept.Reads = append(kept.Reads, m.GetReads()...)
+			kept.Vouchers = append(kept.Vouchers, m.GetVouchers()...)
+		}})
+		alice.read()
+		alice.fronts[0].lie(frontLies{})
+		alice.put()
+		replay := frontLies{response: func(m *pbftv1.SessionResponse) {
+			m.Vouchers = slices.DeleteFunc(m.GetVouchers(), func(v *pbftv1.Voucher) bool { return v.GetN() == 0 })
+			for _, a := range m.GetReads() {
+				a.Result = kept.GetReads()[0].GetResult()
+				for _, v := range kept.GetVouchers() {
+					m.Vouchers = append(m.Vouchers, &pbftv1.Voucher{Replica: v.GetReplica(), Read: a.GetId(), Digest: v.GetDigest(), Mac: v.GetMac()})
+				}
 			}
-		}
-	}}
-	alice.fronts[0].lie(replay)
-	alice.read()
+		}}
+		alice.fronts[0].lie(replay)
+		alice.read()
 
-	otherKey := frontLies{request: func(m *pbftv1.SessionRequest) {
-		for _, q := range m.GetReads() {
-			q.Op = []byte("get other")
+		otherKey := frontLies{request: func(m *pbftv1.SessionRequest) {
+			for _, q := range m.GetReads() {
+				q.Op = []byte("get other")
+			}
+		}}
+		for _, lies := range []frontLies{replay, otherKey} {
+			bob := dialFronts(t, c, pbftclient.OneStream)
+			bob.count = 1_000_000
+			bob.await(1, bob.put)
+			bob.fronts[0].lie(lies)
+			bob.read()
 		}
-	}}
-	for _, lies := range []frontLies{replay, otherKey} {
-		bob := dialFronts(t, c, pbftclient.OneStream)
-		bob.count = 1_000_000
-		bob.await(1, bob.put)
-		bob.fronts[0].lie(lies)
-		bob.read()
-	}
+	})
 }
 
 // TestAReplicaCannotMixClients: it orders something else under another client id, with the same session, number and
 // tickets. The block of that looks the same, and the others vouch for it under the client's own keys.
 func TestAReplicaCannotMixClients(t *testing.T) {
-	k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
-	var open *pbftv1.Open
-	k.fronts[0].lie(frontLies{request: func(m *pbftv1.SessionRequest) {
-		for _, o := range m.GetOpens() {
-			open = &pbftv1.Open{Client: "mallory", Session: o.GetSession(), Tickets: o.GetTickets()}
-		}
-	}})
-	k.await(1, k.put)
-	k.fronts[0].lie(frontLies{request: func(m *pbftv1.SessionRequest) {
-		m.Opens = []*pbftv1.Open{open}
-		for _, g := range m.GetGroups() {
-			g.Requests[0].Op = []byte("get nothing")
-		}
-	}})
-	k.put()
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
+		var open *pbftv1.Open
+		k.fronts[0].lie(frontLies{request: func(m *pbftv1.SessionRequest) {
+			for _, o := range m.GetOpens() {
+				open = &pbftv1.Open{Client: "mallory", Session: o.GetSession(), Tickets: o.GetTickets()}
+			}
+		}})
+		k.await(1, k.put)
+		k.fronts[0].lie(frontLies{request: func(m *pbftv1.SessionRequest) {
+			m.Opens = []*pbftv1.Open{open}
+			for _, g := range m.GetGroups() {
+				g.Requests[0].Op = []byte("get nothing")
+			}
+		}})
+		k.put()
+	})
 }
 
 func TestOthersTakeOverFromAConnectedReplicaThatDies(t *testing.T) {
-	c := replicatest.Start(t, 4, "state_machine: kv")
-	k := dialFronts(t, c, pbftclient.OneStream)
-	k.await(1, k.put)
-	k.fronts[0].server.Stop()
-	k.dead++
-	k.put()
-	c.StopReplica(0)
-	k.await(1, k.put) // to the next primary
-	k.read()
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "state_machine: kv")
+		k := dialFronts(t, c, pbftclient.OneStream)
+		k.await(1, k.put)
+		k.fronts[0].server.Stop()
+		k.dead++
+		k.put()
+		c.StopReplica(0)
+		k.await(1, k.put) // to the next primary
+		k.read()
+	})
 }
 
 // pbft serve submits in this way: each request has a session, and so a subscription, of its own.
 func TestOneStreamServesRequestsWithNumbersOfTheirOwn(t *testing.T) {
-	k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
-	s, number := session(t, k.Client, "numbered"), uint64(0)
-	submit := func(ctx context.Context, op []byte) (pbftclient.Result, error) {
-		return s.SubmitNumber(ctx, number, op)
-	}
-	put := func() {
-		number++
-		k.expect(submit, fmt.Sprint("put k ", number), "OK")
-	}
-	before := k.await(1, put)
-	for range 20 {
-		put()
-	}
-	if k.log.returns.Load() != before {
-		t.Error("it needed all streams")
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
+		s, number := session(t, k.Client, "numbered"), uint64(0)
+		submit := func(ctx context.Context, op []byte) (pbftclient.Result, error) {
+			return s.SubmitNumber(ctx, number, op)
+		}
+		put := func() {
+			number++
+			k.expect(submit, fmt.Sprint("put k ", number), "OK")
+		}
+		before := k.await(1, put)
+		for range 20 {
+			put()
+		}
+		if k.log.returns.Load() != before {
+			t.Error("it needed all streams")
+		}
+	})
 }
 
 func TestOneStreamGivesWayToQuestionsAboutStoredResults(t *testing.T) {
-	k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
-	s := session(t, k.Client, "numbered")
-	first := func(ctx context.Context, op []byte) (pbftclient.Result, error) { return s.SubmitNumber(ctx, 1, op) }
-	for range 2 {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
+		s := session(t, k.Client, "numbered")
+		first := func(ctx context.Context, op []byte) (pbftclient.Result, error) { return s.SubmitNumber(ctx, 1, op) }
+		for range 2 {
+			k.await(1, k.put)
+			k.expect(first, "put k v", "OK")
+		}
 		k.await(1, k.put)
-		k.expect(first, "put k v", "OK")
-	}
-	k.await(1, k.put)
-	if o, err := s.Outcome(deadline(t), 1); err != nil || !o.Executed {
-		t.Errorf("outcome %+v, %v", o, err)
-	}
+		if o, err := s.Outcome(deadline(t), 1); err != nil || !o.Executed {
+			t.Errorf("outcome %+v, %v", o, err)
+		}
+	})
 }
 
 func TestAClientChoosesItsStreamsByTheLoad(t *testing.T) {
-	c := replicatest.Start(t, 4, "state_machine: kv")
-	k := dialFronts(t, c, pbftclient.AutoStreams)
-	k.await(4, k.put)
-	for range 16 {
-		dial(t, c)
-	}
-	k.await(1, k.put)
-	k.await(4, func() {
-		var all sync.WaitGroup
-		for range 1000 {
-			all.Add(1)
-			k.Go(deadline(t), []byte("put k v"), func(_ pbftclient.Result, err error) {
-				if err != nil {
-					t.Error(err)
-				}
-				all.Done()
-			})
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "state_machine: kv")
+		k := dialFronts(t, c, pbftclient.AutoStreams)
+		k.await(4, k.put)
+		for range 16 {
+			dial(t, c)
 		}
-		all.Wait()
+		k.await(1, k.put)
+		k.await(4, func() {
+			var all sync.WaitGroup
+			for range 1000 {
+				all.Add(1)
+				k.Go(deadline(t), []byte("put k v"), func(_ pbftclient.Result, err error) {
+					if err != nil {
+						t.Error(err)
+					}
+					all.Done()
+				})
+			}
+			all.Wait()
+		})
 	})
 }
 
