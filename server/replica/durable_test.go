@@ -40,65 +40,74 @@ func submit(t *testing.T, c *replicatest.Cluster, to int, number uint64) {
 
 // TestAClusterThatWasStoppedGoesOn stops all replicas, and starts them again.
 func TestAClusterThatWasStoppedGoesOn(t *testing.T) {
-	c := replicatest.Start(t, 4, "durability: disk\nckpt_interval: 4\n")
-	for number := range uint64(10) {
-		submit(t, c, int(number%4), number)
-	}
-	c.RestartAll()
-	if s := c.Status(0); s.GetDurability() != "disk" || s.GetLogBytes() == 0 || s.GetDataDir() == "" || len(s.GetSyncs().GetCounts()) == 0 {
-		t.Errorf("status says durability %q, data in %q, %d bytes of log", s.GetDurability(), s.GetDataDir(), s.GetLogBytes())
-	}
-	for number := range uint64(12) {
-		submit(t, c, 3, number) // the first ten are answered from what was kept
-	}
-	until(t, "replica 3 has executed 12 requests, each once", func() bool { return len(c.Dump(3)) == 12 })
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "durability: disk\nckpt_interval: 4\n")
+		for number := range uint64(10) {
+			submit(t, c, int(number%4), number)
+		}
+		c.RestartAll()
+		if s := c.Status(0); s.GetDurability() != "disk" || s.GetLogBytes() == 0 || s.GetDataDir() == "" || len(s.GetSyncs().GetCounts()) == 0 {
+			t.Errorf("status says durability %q, data in %q, %d bytes of log", s.GetDurability(), s.GetDataDir(), s.GetLogBytes())
+		}
+		for number := range uint64(12) {
+			submit(t, c, 3, number) // the first ten are answered from what was kept
+		}
+		until(t, "replica 3 has executed 12 requests, each once", func() bool { return len(c.Dump(3)) == 12 })
+	})
 }
 
 // TestAClusterKeepsItsDataWhenAnAddressChanges by itself for one address, and by
 // cluster_id for all of them.
 func TestAClusterKeepsItsDataWhenAnAddressChanges(t *testing.T) {
-	c := replicatest.Start(t, 4, "durability: disk\n")
-	for number := range uint64(4) {
-		submit(t, c, 0, number)
-	}
-	old := c.Config.ClusterID
-	move := func(nodes int, more string) {
-		t.Helper()
-		var b strings.Builder
-		b.WriteString("nodes:\n")
-		for i, n := range c.Config.Nodes {
-			if i < nodes {
-				n.Port = testport.Reserve(t)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "durability: disk\n")
+		for number := range uint64(4) {
+			submit(t, c, 0, number)
+		}
+		old := c.Config.ClusterID
+		move := func(nodes int, more string) {
+			t.Helper()
+			var b strings.Builder
+			b.WriteString("nodes:\n")
+			for i, n := range c.Config.Nodes {
+				if i < nodes {
+					n.Port = testport.Reserve(t)
+				}
+				fmt.Fprintf(&b, "- {host: localhost, port: %d, peer_port: %d}\n", n.Port, n.PeerPort)
 			}
-			fmt.Fprintf(&b, "- {host: localhost, port: %d, peer_port: %d}\n", n.Port, n.PeerPort)
+			moved, err := config.Parse("moved", []byte(b.String()+more))
+			if err != nil {
+				t.Fatal(err)
+			}
+			moved.DataDir = c.Config.DataDir
+			c.Config = moved
 		}
-		moved, err := config.Parse("moved", []byte(b.String()+more))
-		if err != nil {
-			t.Fatal(err)
-		}
-		moved.DataDir = c.Config.DataDir
-		c.Config = moved
-	}
-	move(1, "")
-	c.RestartAll()
-	submit(t, c, 1, 4)
-	c.Stop()
+		move(1, "")
+		c.RestartAll()
+		submit(t, c, 1, 4)
+		c.Stop()
 
-	move(4, "")
-	_, err := replica.New(replica.Options{Config: c.Config})
-	line := "cluster_id: " + crypto.Digest(old).Hex()
-	if err == nil || !strings.Contains(err.Error(), line) {
-		t.Fatalf("all addresses are others, and the way to keep the data is not told: %v", err)
-	}
-	move(0, line)
-	c.RestartAll()
-	submit(t, c, 2, 5)
-	until(t, "all requests are there", func() bool { return len(c.Dump(2)) == 6 }) // f+1 others may have answered first
+		move(4, "")
+		_, err := replica.New(replica.Options{
+			Config: c.Config, PublicListener: testport.Listen(t), PeerListener: testport.Listen(t),
+		})
+		line := "cluster_id: " + crypto.Digest(old).Hex()
+		if err == nil || !strings.Contains(err.Error(), line) {
+			t.Fatalf("all addresses are others, and the way to keep the data is not told: %v", err)
+		}
+		move(0, line)
+		c.RestartAll()
+		submit(t, c, 2, 5)
+		until(t, "all requests are there", func() bool { return len(c.Dump(2)) == 6 }) // f+1 others may have answered first
+	})
 }
 
 // TestADataDirectoryIsExaminedAndDumped while no replica uses it, and not while
 // one does.
 func TestADataDirectoryIsExaminedAndDumped(t *testing.T) {
+	t.Parallel()
 	c := replicatest.Start(t, 1, "durability: disk\nckpt_interval: 4\n")
 	for number := range uint64(6) {
 		submit(t, c, 0, number)

@@ -19,7 +19,7 @@ func started(t *testing.T) *Replica {
 }
 
 func TestAReplicaSaysWhatOfItStandsStill(t *testing.T) {
-	long := 3 * time.Second // the others give a primary up after 2
+	long := 61 * time.Second // The others give a primary up after 60.
 	for want, harm := range map[string]func(*Replica, *loopState){
 		"":                       func(*Replica, *loopState) {},
 		"its main loop":          func(_ *Replica, p *loopState) { p.at = p.at.Add(-long) },
@@ -27,7 +27,7 @@ func TestAReplicaSaysWhatOfItStandsStill(t *testing.T) {
 		"the application":        func(r *Replica, _ *loopState) { r.applying.since.Store(int64(time.Since(epoch)-long) | 1) },
 		"waits for a checkpoint": func(_ *Replica, p *loopState) { p.full = p.at.Add(-long) },
 	} {
-		epoch = time.Now().Add(-time.Minute) // else it may have begun less than 3 s ago
+		epoch = time.Now().Add(-2 * long) // A stopwatch cannot have started before the epoch.
 		r := started(t)
 		p := *r.loopState.Load()
 		harm(r, &p)

@@ -18,6 +18,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -37,7 +38,9 @@ func newPerson(t *testing.T, c *replicatest.Cluster, name string, key ed25519.Pr
 	}
 	p := &person{t: t, c: c, name: name, key: key}
 	var err error
-	if p.conn, err = grpc.NewClient("passthrough:///"+c.Addr(1), grpc.WithTransportCredentials(credentials.NewTLS(p.tls()))); err != nil {
+	p.conn, err = grpc.NewClient("passthrough:///"+c.Addr(1),
+		grpc.WithTransportCredentials(credentials.NewTLS(p.tls())), grpc.WithContextDialer(testport.Dial))
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.conn.Close() })
@@ -86,110 +89,118 @@ func (p *person) grant(number uint64, g request.Grant, to *person) {
 // TestHostileRequestsAreRefusedByReason: what clients, and those who are none, send to a
 // cluster that wants signatures.
 func TestHostileRequestsAreRefusedByReason(t *testing.T) {
-	c := replicatest.StartSigned(t, 4, "view_change_timeout: 60s") // however slow the machine is
-	admin := newPerson(t, c, "admin", c.Admin)
-	alice, bob, eve := newPerson(t, c, "alice", nil), newPerson(t, c, "bob", nil), newPerson(t, c, "eve", nil)
-	admin.grant(1, request.Grant{Name: "alice", Rights: request.RightSubmit, IDs: 2}, alice)
-	admin.grant(2, request.Grant{Name: "bob", Rights: request.RightRead, IDs: 2}, bob)
-	op := []byte("pay bob 1")
-	good := alice.sign("alice", 1, request.KindOperation, op)
-	if _, err := alice.submit(good); err != nil {
-		t.Fatal(err)
-	}
-	changed := func(f func(r *pbftv1.SubmitRequest)) *pbftv1.SubmitRequest {
-		r := alice.sign("alice", 2, request.KindOperation, op)
-		f(r)
-		return r
-	}
-	elsewhere := func() *pbftv1.SubmitRequest {
-		cfg := *c.Config
-		cfg.ClusterID[0]++
-		other := &replicatest.Cluster{Config: &cfg}
-		return (&person{t: t, c: other, key: alice.key}).sign("alice", 2, request.KindOperation, op)
-	}
-	config := request.Grant{Name: "eve", Rights: request.RightAdmin, IDs: 1}
-	copy(config.Key[:], eve.key.Public().(ed25519.PublicKey))
-	weak := config
-	weak.Key = [32]byte{1} // of small order: anybody could sign for it
-	for _, test := range []struct {
-		name string
-		by   *person
-		r    *pbftv1.SubmitRequest
-		code codes.Code
-		want string
-	}{
-		{"unsigned", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature = nil }), codes.Unauthenticated, "signature of 0 bytes, need 96"},
-		{"a signature without its key", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature = r.Signature[32:] }), codes.Unauthenticated, "signature of 64 bytes"},
-		{"a flipped bit", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature[50] ^= 1 }), codes.Unauthenticated, "does not verify"},
-		{"a second signature of the first", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature[95] |= 0xf0 }), codes.Unauthenticated, "does not verify"},
-		{"another operation", alice, changed(func(r *pbftv1.SubmitRequest) { r.Op = []byte("pay eve 1") }), codes.Unauthenticated, "does not verify"},
-		{"another number", alice, changed(func(r *pbftv1.SubmitRequest) { r.Number++ }), codes.Unauthenticated, "does not verify"},
-		{"signed for another cluster", alice, elsewhere(), codes.Unauthenticated, "does not verify"},
-		{"another's name", eve, eve.sign("alice", 2, request.KindOperation, op), codes.Unauthenticated, `client "alice" has another key`},
-		{"an id of another's name", bob, bob.sign("alice/x", 2, request.KindOperation, op), codes.Unauthenticated, `client "alice/x" is not yours`},
-		{"a stranger", eve, eve.sign("eve", 1, request.KindOperation, op), codes.Unauthenticated, `client "eve" is not known here`},
-		{"the right to read only", bob, bob.sign("bob", 1, request.KindOperation, op), codes.Unauthenticated, "may not order: its rights are read"},
-		{"a replica's name", alice, alice.sign("member/1", 1, request.KindOperation, op), codes.Unauthenticated, "reserved for the replicas"},
-		{"a grant to oneself", eve, eve.sign("admin", 9, request.KindConfig, config.AppendOp(nil)), codes.Unauthenticated, "is for administrators"},
-		{"a grant under another name", alice, alice.sign("alice", 3, request.KindConfig, config.AppendOp(nil)), codes.Unauthenticated, `only client "admin" may`},
-		{"a grant to a key of small order", admin, admin.sign("admin", 9, request.KindConfig, weak.AppendOp(nil)), codes.Unauthenticated, "small order"},
-		{"a grant that is none", admin, admin.sign("admin", 9, request.KindConfig, []byte("me")), codes.Unauthenticated, "grant"},
-		{"another operation under a used number", alice, alice.sign("alice", 1, request.KindOperation, []byte("pay bob 2")), codes.AlreadyExists, "was not executed"},
-	} {
-		r, err := test.by.submit(test.r)
-		if status.Code(err) != test.code || !strings.Contains(status.Convert(err).Message(), test.want) {
-			t.Errorf("%s: %v, %v, want %v with %q", test.name, r, err, test.code, test.want)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.StartSigned(t, 4, "")
+		admin := newPerson(t, c, "admin", c.Admin)
+		alice, bob, eve := newPerson(t, c, "alice", nil), newPerson(t, c, "bob", nil), newPerson(t, c, "eve", nil)
+		admin.grant(1, request.Grant{Name: "alice", Rights: request.RightSubmit, IDs: 2}, alice)
+		admin.grant(2, request.Grant{Name: "bob", Rights: request.RightRead, IDs: 2}, bob)
+		op := []byte("pay bob 1")
+		good := alice.sign("alice", 1, request.KindOperation, op)
+		if _, err := alice.submit(good); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if r, err := eve.submit(good); err != nil || r.GetN() != 3 { // what Alice signed, sent again by somebody else
-		t.Errorf("a replayed request: %v, %v, want what the first one got", r, err)
-	}
-	for i := range 4 {
-		until(t, "all have executed alice's request, and no other", func() bool { return len(c.Dump(i)) == 1 })
-		if s := c.Status(i); s.GetView() != 0 {
-			t.Errorf("replica %d is in view %d: a client's fault cost the primary its view", i, s.GetView())
+		changed := func(f func(r *pbftv1.SubmitRequest)) *pbftv1.SubmitRequest {
+			r := alice.sign("alice", 2, request.KindOperation, op)
+			f(r)
+			return r
 		}
-	}
+		elsewhere := func() *pbftv1.SubmitRequest {
+			cfg := *c.Config
+			cfg.ClusterID[0]++
+			other := &replicatest.Cluster{Config: &cfg}
+			return (&person{t: t, c: other, key: alice.key}).sign("alice", 2, request.KindOperation, op)
+		}
+		config := request.Grant{Name: "eve", Rights: request.RightAdmin, IDs: 1}
+		copy(config.Key[:], eve.key.Public().(ed25519.PublicKey))
+		weak := config
+		weak.Key = [32]byte{1} // of small order: anybody could sign for it
+		for _, test := range []struct {
+			name string
+			by   *person
+			r    *pbftv1.SubmitRequest
+			code codes.Code
+			want string
+		}{
+			{"unsigned", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature = nil }), codes.Unauthenticated, "signature of 0 bytes, need 96"},
+			{"a signature without its key", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature = r.Signature[32:] }), codes.Unauthenticated, "signature of 64 bytes"},
+			{"a flipped bit", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature[50] ^= 1 }), codes.Unauthenticated, "does not verify"},
+			{"a second signature of the first", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature[95] |= 0xf0 }), codes.Unauthenticated, "does not verify"},
+			{"another operation", alice, changed(func(r *pbftv1.SubmitRequest) { r.Op = []byte("pay eve 1") }), codes.Unauthenticated, "does not verify"},
+			{"another number", alice, changed(func(r *pbftv1.SubmitRequest) { r.Number++ }), codes.Unauthenticated, "does not verify"},
+			{"signed for another cluster", alice, elsewhere(), codes.Unauthenticated, "does not verify"},
+			{"another's name", eve, eve.sign("alice", 2, request.KindOperation, op), codes.Unauthenticated, `client "alice" has another key`},
+			{"an id of another's name", bob, bob.sign("alice/x", 2, request.KindOperation, op), codes.Unauthenticated, `client "alice/x" is not yours`},
+			{"a stranger", eve, eve.sign("eve", 1, request.KindOperation, op), codes.Unauthenticated, `client "eve" is not known here`},
+			{"the right to read only", bob, bob.sign("bob", 1, request.KindOperation, op), codes.Unauthenticated, "may not order: its rights are read"},
+			{"a replica's name", alice, alice.sign("member/1", 1, request.KindOperation, op), codes.Unauthenticated, "reserved for the replicas"},
+			{"a grant to oneself", eve, eve.sign("admin", 9, request.KindConfig, config.AppendOp(nil)), codes.Unauthenticated, "is for administrators"},
+			{"a grant under another name", alice, alice.sign("alice", 3, request.KindConfig, config.AppendOp(nil)), codes.Unauthenticated, `only client "admin" may`},
+			{"a grant to a key of small order", admin, admin.sign("admin", 9, request.KindConfig, weak.AppendOp(nil)), codes.Unauthenticated, "small order"},
+			{"a grant that is none", admin, admin.sign("admin", 9, request.KindConfig, []byte("me")), codes.Unauthenticated, "grant"},
+			{"another operation under a used number", alice, alice.sign("alice", 1, request.KindOperation, []byte("pay bob 2")), codes.AlreadyExists, "was not executed"},
+		} {
+			r, err := test.by.submit(test.r)
+			if status.Code(err) != test.code || !strings.Contains(status.Convert(err).Message(), test.want) {
+				t.Errorf("%s: %v, %v, want %v with %q", test.name, r, err, test.code, test.want)
+			}
+		}
+		if r, err := eve.submit(good); err != nil || r.GetN() != 3 { // what Alice signed, sent again by somebody else
+			t.Errorf("a replayed request: %v, %v, want what the first one got", r, err)
+		}
+		for i := range 4 {
+			until(t, "all have executed alice's request, and no other", func() bool { return len(c.Dump(i)) == 1 })
+			if s := c.Status(i); s.GetView() != 0 {
+				t.Errorf("replica %d is in view %d: a client's fault cost the primary its view", i, s.GetView())
+			}
+		}
+	})
 }
 
 // TestWhatIsReadNeedsTheRight: by HTTPS, with a key shown as curl --cert does.
 func TestWhatIsReadNeedsTheRight(t *testing.T) {
-	c := replicatest.StartSigned(t, 4, "")
-	admin := newPerson(t, c, "admin", c.Admin)
-	alice, bob := newPerson(t, c, "alice", nil), newPerson(t, c, "bob", nil)
-	admin.grant(1, request.Grant{Name: "alice", Rights: request.RightSubmit, IDs: 2}, alice)
-	admin.grant(2, request.Grant{Name: "bob", Rights: request.RightRead, IDs: 2}, bob)
-	nobody := newPerson(t, c, "nobody", nil)
-	get := func(p *person, path string, show bool) int {
-		config := p.tls()
-		if !show {
-			config.Certificates = nil
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.StartSigned(t, 4, "")
+		admin := newPerson(t, c, "admin", c.Admin)
+		alice, bob := newPerson(t, c, "alice", nil), newPerson(t, c, "bob", nil)
+		admin.grant(1, request.Grant{Name: "alice", Rights: request.RightSubmit, IDs: 2}, alice)
+		admin.grant(2, request.Grant{Name: "bob", Rights: request.RightRead, IDs: 2}, bob)
+		nobody := newPerson(t, c, "nobody", nil)
+		get := func(p *person, path string, show bool) int {
+			config := p.tls()
+			if !show {
+				config.Certificates = nil
+			}
+			transport := testport.Transport()
+			transport.TLSClientConfig = config
+			client := http.Client{Transport: transport}
+			r, err := client.Get("https://" + c.Addr(1) + path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer r.Body.Close()
+			_, _ = io.Copy(io.Discard, r.Body)
+			return r.StatusCode
 		}
-		client := http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
-		r, err := client.Get("https://" + c.Addr(1) + path)
-		if err != nil {
-			t.Fatal(err)
+		until(t, "the asked replica has executed the grants, too", func() bool { return get(bob, "/v1/status", true) == http.StatusOK })
+		for path, want := range map[string][4]int{ // bob, alice, nobody, and without a key
+			"/v1/status":                   {200, 403, 401, 401},
+			"/v1/log":                      {200, 403, 401, 401},
+			"/v1/dump":                     {200, 403, 401, 401},
+			"/v1/grants":                   {200, 403, 401, 401},
+			"/metrics":                     {200, 403, 401, 401},
+			"/v1/clients/alice":            {200, 200, 401, 401},
+			"/v1/clients/alice/outcomes/1": {200, 200, 401, 401},
+			"/v1/clients/bob":              {200, 403, 401, 401},
+			"/healthz":                     {200, 200, 200, 200},
+			"/readyz":                      {200, 200, 200, 200},
+			"/openapi.json":                {200, 200, 200, 200},
+		} {
+			if got := [4]int{get(bob, path, true), get(alice, path, true), get(nobody, path, true), get(bob, path, false)}; got != want {
+				t.Errorf("%s: %v, want %v", path, got, want)
+			}
 		}
-		defer r.Body.Close()
-		_, _ = io.Copy(io.Discard, r.Body)
-		return r.StatusCode
-	}
-	until(t, "the asked replica has executed the grants, too", func() bool { return get(bob, "/v1/status", true) == http.StatusOK })
-	for path, want := range map[string][4]int{ // bob, alice, nobody, and without a key
-		"/v1/status":                   {200, 403, 401, 401},
-		"/v1/log":                      {200, 403, 401, 401},
-		"/v1/dump":                     {200, 403, 401, 401},
-		"/v1/grants":                   {200, 403, 401, 401},
-		"/metrics":                     {200, 403, 401, 401},
-		"/v1/clients/alice":            {200, 200, 401, 401},
-		"/v1/clients/alice/outcomes/1": {200, 200, 401, 401},
-		"/v1/clients/bob":              {200, 403, 401, 401},
-		"/healthz":                     {200, 200, 200, 200},
-		"/readyz":                      {200, 200, 200, 200},
-		"/openapi.json":                {200, 200, 200, 200},
-	} {
-		if got := [4]int{get(bob, path, true), get(alice, path, true), get(nobody, path, true), get(bob, path, false)}; got != want {
-			t.Errorf("%s: %v, want %v", path, got, want)
-		}
-	}
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -114,22 +115,25 @@ func TestDurationsFallIntoTheBucketsOfGetStatus(t *testing.T) {
 
 // TestMetricsKeepTheirFormerNames compares what a scrape has under both names.
 func TestMetricsKeepTheirFormerNames(t *testing.T) {
-	r := idle(t)
-	go r.exec.run()
-	defer r.exec.close()
-	r.iterations.observe(time.Millisecond)
-	r.syncs.observe(time.Second)
-	r.events.refuse(consensus.Overloaded)
-	for _, k := range []consensus.EventKind{consensus.EvInstalled, consensus.EvDiverged, consensus.EvSplit} {
-		r.events.take(&consensus.Event{Kind: k})
-	}
-	got := gather(t, r, time.Second)
-	for name, former := range formerNames {
-		a, b := got[name], got[former]
-		if a == nil || b == nil || a.GetType() != b.GetType() || !slices.EqualFunc(a.GetMetric(), b.GetMetric(), func(x, y *dto.Metric) bool { return proto.Equal(x, y) }) {
-			t.Errorf("%s is %v, %s is %v", name, a, former, b)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := idle(t)
+		go r.exec.run()
+		defer r.exec.close()
+		r.iterations.observe(time.Millisecond)
+		r.syncs.observe(time.Second)
+		r.events.refuse(consensus.Overloaded)
+		for _, k := range []consensus.EventKind{consensus.EvInstalled, consensus.EvDiverged, consensus.EvSplit} {
+			r.events.take(&consensus.Event{Kind: k})
 		}
-	}
+		got := gather(t, r, time.Second)
+		for name, former := range formerNames {
+			a, b := got[name], got[former]
+			if a == nil || b == nil || a.GetType() != b.GetType() || !slices.EqualFunc(a.GetMetric(), b.GetMetric(), func(x, y *dto.Metric) bool { return proto.Equal(x, y) }) {
+				t.Errorf("%s is %v, %s is %v", name, a, former, b)
+			}
+		}
+	})
 }
 
 func TestTheInboxTellsWhatWaitsByClass(t *testing.T) {
@@ -148,17 +152,15 @@ func TestTheInboxTellsWhatWaitsByClass(t *testing.T) {
 	}
 }
 
-// idle makes a replica that never runs: its loop and executor answer nothing.
+// idle makes a replica that never runs: its loop and executor answer nothing. Its
+// view_change_timeout is long, so that a pause of the test does not make it report a stall.
 func idle(t *testing.T) *Replica {
 	var l [2]net.Listener
 	for i := range l {
-		var err error
-		if l[i], err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
-			t.Fatal(err)
-		}
+		l[i] = testport.Listen(t)
 		t.Cleanup(func() { _ = l[i].Close() })
 	}
-	cfg, err := config.Parse("test", fmt.Append(nil, "durability: memory\nnodes: [{host: 127.0.0.1, port: 1}, {host: 127.0.0.1, port: 2}, {host: 127.0.0.1, port: 3}, {host: 127.0.0.1, port: 4}]"))
+	cfg, err := config.Parse("test", fmt.Append(nil, "durability: memory\nview_change_timeout: 60\nnodes: [{host: 127.0.0.1, port: 1}, {host: 127.0.0.1, port: 2}, {host: 127.0.0.1, port: 3}, {host: 127.0.0.1, port: 4}]"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,6 +168,10 @@ func idle(t *testing.T) *Replica {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() {
+		_ = r.gateway.Stop(t.Context())
+		r.transport.Load().Stop()
+	})
 	return r
 }
 

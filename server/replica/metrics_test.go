@@ -3,7 +3,6 @@ package replica_test
 import (
 	"fmt"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,6 +14,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -23,7 +23,7 @@ type figures map[string]*dto.MetricFamily
 
 func scrape(t *testing.T, url string) figures {
 	t.Helper()
-	resp, err := http.Get(url) //nolint:noctx // bounded by the server
+	resp, err := web.Get(url) //nolint:noctx // bounded by the server
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,112 +67,127 @@ func (f figures) want(t *testing.T, value float64, name string, labels ...string
 }
 
 func TestAScrapeTellsWhatGetStatusTells(t *testing.T) {
-	c := replicatest.Start(t, 4, "ckpt_interval: 5\n")
-	for n := range 6 {
-		if code, m := post(t, c.URL(0, "/request"), fmt.Sprintf(`{"id":[1,%d],"data":"x"}`, n)); code != 200 {
-			t.Fatal(code, m)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "ckpt_interval: 5\n")
+		for n := range 6 {
+			if code, m := post(t, c.URL(0, "/request"), fmt.Sprintf(`{"id":[1,%d],"data":"x"}`, n)); code != 200 {
+				t.Fatal(code, m)
+			}
 		}
-	}
-	until(t, "checkpoint 5 is stable at replica 2, and batch 6 executed", func() bool {
-		s := c.Status(2)
-		return s.GetLowWatermark() == 5 && s.GetLastExecuted() == 6
+		until(t, "checkpoint 5 is stable at replica 2, and batch 6 executed", func() bool {
+			s := c.Status(2)
+			return s.GetLowWatermark() == 5 && s.GetLastExecuted() == 6
+		})
+		f := scrape(t, c.URL(2, "/metrics"))
+		f.want(t, 4, "pbft_replicas")
+		f.want(t, 3, "pbft_quorum")
+		f.want(t, float64(c.Status(2).GetView()), "pbft_view")
+		f.want(t, 1, "pbft_status", "status", "normal")
+		f.want(t, 0, "pbft_status", "status", "learner")
+		f.want(t, 1, "pbft_ready")
+		f.want(t, 1, "pbft_scrape_answered", "part", "loop")
+		f.want(t, 1, "pbft_scrape_answered", "part", "executor")
+		f.want(t, 5, "pbft_low_watermark")
+		f.want(t, 25, "pbft_high_watermark")
+		f.want(t, 6, "pbft_last_committed")
+		f.want(t, 6, "pbft_last_executed")
+		f.want(t, 0, "pbft_lag_batches")
+		f.want(t, 1, "pbft_stable_checkpoints_total")
+		f.want(t, 6, "pbft_executed_requests_total")
+		f.want(t, 6, "pbft_executed_batches_total")
+		f.want(t, 6, "pbft_batch_size_requests")
+		f.want(t, 1, "pbft_clients")
+		f.want(t, 0, "pbft_window_full_seconds_total")
+		f.want(t, 1, "pbft_peer_connected", "peer", "3")
+		f.want(t, 0, "pbft_peer_equivocations_total", "peer", "0")
+		f.want(t, 0, "pbft_reply_posts_total", "outcome", "dropped")
+		if f.value(t, "process_start_time_seconds") == 0 || f.value(t, "go_goroutines") == 0 {
+			t.Error("nothing of the process")
+		}
 	})
-	f := scrape(t, c.URL(2, "/metrics"))
-	f.want(t, 4, "pbft_replicas")
-	f.want(t, 3, "pbft_quorum")
-	f.want(t, float64(c.Status(2).GetView()), "pbft_view")
-	f.want(t, 1, "pbft_status", "status", "normal")
-	f.want(t, 0, "pbft_status", "status", "learner")
-	f.want(t, 1, "pbft_ready")
-	f.want(t, 1, "pbft_scrape_answered", "part", "loop")
-	f.want(t, 1, "pbft_scrape_answered", "part", "executor")
-	f.want(t, 5, "pbft_low_watermark")
-	f.want(t, 25, "pbft_high_watermark")
-	f.want(t, 6, "pbft_last_committed")
-	f.want(t, 6, "pbft_last_executed")
-	f.want(t, 0, "pbft_lag_batches")
-	f.want(t, 1, "pbft_stable_checkpoints_total")
-	f.want(t, 6, "pbft_executed_requests_total")
-	f.want(t, 6, "pbft_executed_batches_total")
-	f.want(t, 6, "pbft_batch_size_requests")
-	f.want(t, 1, "pbft_clients")
-	f.want(t, 0, "pbft_window_full_seconds_total")
-	f.want(t, 1, "pbft_peer_connected", "peer", "3")
-	f.want(t, 0, "pbft_peer_equivocations_total", "peer", "0")
-	f.want(t, 0, "pbft_reply_posts_total", "outcome", "dropped")
-	if f.value(t, "process_start_time_seconds") == 0 || f.value(t, "go_goroutines") == 0 {
-		t.Error("nothing of the process")
-	}
 }
 
 func TestAScrapeCountsViewChangesByCause(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	c.StopReplica(0) // hands over
-	until(t, "replica 1 leads", func() bool { return c.Status(1).GetView() == 1 })
-	f := scrape(t, c.URL(1, "/metrics"))
-	sum := f.value(t, "pbft_view_changes_total", "cause", "abdication") + f.value(t, "pbft_view_changes_total", "cause", "joined")
-	if sum == 0 || f.value(t, "pbft_view") == 0 || f.value(t, "pbft_new_views_total") == 0 {
-		t.Errorf("view %v, view changes %v", f["pbft_view"], f["pbft_view_changes_total"])
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		c.StopReplica(0) // hands over
+		until(t, "replica 1 leads", func() bool { return c.Status(1).GetView() == 1 })
+		f := scrape(t, c.URL(1, "/metrics"))
+		sum := f.value(t, "pbft_view_changes_total", "cause", "abdication") + f.value(t, "pbft_view_changes_total", "cause", "joined")
+		if sum == 0 || f.value(t, "pbft_view") == 0 || f.value(t, "pbft_new_views_total") == 0 {
+			t.Errorf("view %v, view changes %v", f["pbft_view"], f["pbft_view_changes_total"])
+		}
+	})
 }
 
 func TestALearnerShowsInAScrape(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	post(t, c.URL(0, "/request"), `{"id":[1,0],"data":"x"}`)
-	until(t, "replica 3 has executed", func() bool { return c.Status(3).GetLastExecuted() == 1 })
-	learnerFor(t, c, 3)
-	f := scrape(t, c.URL(3, "/metrics"))
-	f.want(t, 1, "pbft_status", "status", "learner")
-	f.want(t, 0, "pbft_ready")
-	f.want(t, 0, "pbft_status", "status", "normal")
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		post(t, c.URL(0, "/request"), `{"id":[1,0],"data":"x"}`)
+		until(t, "replica 3 has executed", func() bool { return c.Status(3).GetLastExecuted() == 1 })
+		learnerFor(t, c, 3)
+		f := scrape(t, c.URL(3, "/metrics"))
+		f.want(t, 1, "pbft_status", "status", "learner")
+		f.want(t, 0, "pbft_ready")
+		f.want(t, 0, "pbft_status", "status", "normal")
+	})
 }
 
 // TestEveryFigureIsDocumentedAndThereIsNoOther compares the documents with a scrape:
 // docs/metrics.md has every metric, and no document has another one.
 func TestEveryFigureIsDocumentedAndThereIsNoOther(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	got := scrape(t, c.URL(0, "/metrics"))
-	documents, err := filepath.Glob("../../docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	reference := map[string]bool{}
-	for _, document := range documents {
-		text, err := os.ReadFile(document)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		got := scrape(t, c.URL(0, "/metrics"))
+		documents, err := filepath.Glob("../../docs/*.md")
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range regexp.MustCompile(`\bpbft_[a-z0-9_]+`).FindAllString(string(text), -1) {
-			name = strings.TrimSuffix(name, "_bucket") // of a histogram, in queries
-			if got[name] == nil {
-				t.Errorf("%s names %s, and a scrape does not hold it", document, name)
+		reference := map[string]bool{}
+		for _, document := range documents {
+			text, err := os.ReadFile(document)
+			if err != nil {
+				t.Fatal(err)
 			}
-			if filepath.Base(document) == "metrics.md" {
-				reference[name] = true
+			for _, name := range regexp.MustCompile(`\bpbft_[a-z0-9_]+`).FindAllString(string(text), -1) {
+				name = strings.TrimSuffix(name, "_bucket") // of a histogram, in queries
+				if got[name] == nil {
+					t.Errorf("%s names %s, and a scrape does not hold it", document, name)
+				}
+				if filepath.Base(document) == "metrics.md" {
+					reference[name] = true
+				}
 			}
 		}
-	}
-	for name := range got {
-		if strings.HasPrefix(name, "pbft_") && !reference[name] {
-			t.Errorf("%s is scraped, and docs/metrics.md does not name it", name)
+		for name := range got {
+			if strings.HasPrefix(name, "pbft_") && !reference[name] {
+				t.Errorf("%s is scraped, and docs/metrics.md does not name it", name)
+			}
 		}
-	}
+	})
 }
 
 func TestFiguresAreNamedAsPrometheusAsksFor(t *testing.T) {
-	c := replicatest.Start(t, 1, "")
-	resp, err := http.Get(c.URL(0, "/metrics")) //nolint:noctx // bounded by the server
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	problems, err := promlint.New(resp.Body).Lint()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, p := range problems {
-		if strings.HasPrefix(p.Metric, "pbft_") {
-			t.Errorf("%s: %s", p.Metric, p.Text)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 1, "")
+		resp, err := web.Get(c.URL(0, "/metrics")) //nolint:noctx // bounded by the server
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		defer resp.Body.Close()
+		problems, err := promlint.New(resp.Body).Lint()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, p := range problems {
+			if strings.HasPrefix(p.Metric, "pbft_") {
+				t.Errorf("%s: %s", p.Metric, p.Text)
+			}
+		}
+	})
 }

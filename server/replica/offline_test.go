@@ -48,6 +48,7 @@ func settle(t *testing.T, e *execution.Engine) {
 // TestADirectoryNamesWhatItsHistoryLacks: the replica executed 2 batches, took the
 // others' state at 8, and executed 2 more.
 func TestADirectoryNamesWhatItsHistoryLacks(t *testing.T) {
+	t.Parallel()
 	cfg, err := config.Parse("test", []byte("nodes: [{host: a, port: 1}, {host: b, port: 1}, {host: c, port: 1}, {host: d, port: 1}]\n"))
 	if err != nil {
 		t.Fatal(err)

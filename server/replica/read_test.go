@@ -4,56 +4,59 @@ import (
 	"encoding/base64"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
 // TestReadsSeeEveryAnsweredWriteWithoutBeingOrdered, for clients that compare replicas and for curl.
 func TestReadsSeeEveryAnsweredWriteWithoutBeingOrdered(t *testing.T) {
-	c := replicatest.Start(t, 4, "state_machine: kv\n")
-	writer, err := pbftclient.New(pbftclient.FromConfig(c.Config))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = writer.Close() }()
-	reader, err := pbftclient.New(pbftclient.FromConfig(c.Config))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = reader.Close() }()
-	unordered := 0
-	for i := range 100 {
-		r, err := writer.Submit(t.Context(), fmt.Appendf(nil, "put k %d", i))
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "state_machine: kv\n")
+		writer, err := pbftclient.New(pbftclient.FromConfig(c.Config))
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := reader.Read(t.Context(), []byte("get k"))
-		if err != nil || string(got.Value) != fmt.Sprint(i) {
-			t.Fatalf("read %q after put %d, %v", got.Value, i, err)
-		}
-		if got.N == 0 {
-			unordered++
-		} else if got.N <= r.N {
-			t.Errorf("ordered as batch %d, after batch %d", got.N, r.N)
-		}
-		a, err := http.Post(c.URL(i%4, "/v1/read"), "application/json", strings.NewReader(`{"op":"Z2V0IGs="}`)) // get k
+		defer func() { _ = writer.Close() }()
+		reader, err := pbftclient.New(pbftclient.FromConfig(c.Config))
 		if err != nil {
 			t.Fatal(err)
 		}
-		text, _ := io.ReadAll(a.Body)
-		_ = a.Body.Close()
-		if want := fmt.Sprintf(`{"result":%q}`, base64.StdEncoding.EncodeToString([]byte(fmt.Sprint(i)))); strings.TrimSpace(string(text)) != want {
-			t.Fatalf("replica %d answers %s after put %d, want %s", i%4, text, i, want)
+		defer func() { _ = reader.Close() }()
+		unordered := 0
+		for i := range 100 {
+			r, err := writer.Submit(t.Context(), fmt.Appendf(nil, "put k %d", i))
+			if err != nil {
+				t.Fatal(err)
+			}
+			got, err := reader.Read(t.Context(), []byte("get k"))
+			if err != nil || string(got.Value) != fmt.Sprint(i) {
+				t.Fatalf("read %q after put %d, %v", got.Value, i, err)
+			}
+			if got.N == 0 {
+				unordered++
+			} else if got.N <= r.N {
+				t.Errorf("ordered as batch %d, after batch %d", got.N, r.N)
+			}
+			a, err := web.Post(c.URL(i%4, "/v1/read"), "application/json", strings.NewReader(`{"op":"Z2V0IGs="}`)) // get k
+			if err != nil {
+				t.Fatal(err)
+			}
+			text, _ := io.ReadAll(a.Body)
+			_ = a.Body.Close()
+			if want := fmt.Sprintf(`{"result":%q}`, base64.StdEncoding.EncodeToString([]byte(fmt.Sprint(i)))); strings.TrimSpace(string(text)) != want {
+				t.Fatalf("replica %d answers %s after put %d, want %s", i%4, text, i, want)
+			}
 		}
-	}
-	if unordered < 50 {
-		t.Errorf("only %d of 100 reads were answered without ordering", unordered)
-	}
-	if n, err := reader.Read(t.Context(), []byte("put k x")); err != nil || n.N == 0 {
-		t.Errorf("a write that claims to be a read is ordered: batch %d, %v", n.N, err)
-	}
+		if unordered < 50 {
+			t.Errorf("only %d of 100 reads were answered without ordering", unordered)
+		}
+		if n, err := reader.Read(t.Context(), []byte("put k x")); err != nil || n.N == 0 {
+			t.Errorf("a write that claims to be a read is ordered: batch %d, %v", n.N, err)
+		}
+	})
 }

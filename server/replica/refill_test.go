@@ -6,12 +6,14 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
 // TestAReplicaGetsItsDamagedHistoryBack from the others, once somebody has read it.
 func TestAReplicaGetsItsDamagedHistoryBack(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
 		release int
 		files   string
@@ -34,22 +36,25 @@ func TestAReplicaGetsItsDamagedHistoryBack(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := released[tt.release]
-			dir := unpack(t, filepath.Join("testdata", "released", r.archive))
-			files, err := filepath.Glob(filepath.Join(dir, "0", filepath.FromSlash(tt.files)))
-			if err != nil || len(files) < 3 {
-				t.Fatal(files, err)
-			}
-			tt.harm(t, files)
-			c := replicatest.StartOn(t, dir, 4, r.config)
-			if got := len(c.Dump(0)); got >= r.requests-1 {
-				t.Fatalf("%d of %d requests are there: the test shows nothing", got, r.requests)
-			}
-			until(t, "replica 0 has the whole history", func() bool { return len(c.Dump(0)) == r.requests })
-			c.StopReplica(0)
-			if err := replica.Check(filepath.Join(dir, "0"), io.Discard); err != nil {
-				t.Error(err)
-			}
+			t.Parallel()
+			testport.Simulate(t, func(t *testing.T) {
+				r := released[tt.release]
+				dir := unpack(t, filepath.Join("testdata", "released", r.archive))
+				files, err := filepath.Glob(filepath.Join(dir, "0", filepath.FromSlash(tt.files)))
+				if err != nil || len(files) < 3 {
+					t.Fatal(files, err)
+				}
+				tt.harm(t, files)
+				c := replicatest.StartOn(t, dir, 4, r.config)
+				if got := len(c.Dump(0)); got >= r.requests-1 {
+					t.Fatalf("%d of %d requests are there: the test shows nothing", got, r.requests)
+				}
+				until(t, "replica 0 has the whole history", func() bool { return len(c.Dump(0)) == r.requests })
+				c.StopReplica(0)
+				if err := replica.Check(filepath.Join(dir, "0"), io.Discard); err != nil {
+					t.Error(err)
+				}
+			})
 		})
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
@@ -16,27 +17,30 @@ func TestAReplicaThatLostItsDiskVotesAgain(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"lost", "damaged"} {
 		t.Run(how, func(t *testing.T) {
-			c := replicatest.Start(t, 4, "durability: disk\nckpt_interval: 4\nstate_machine: kv\n")
-			put := func(n int) {
-				t.Helper()
-				if code, m := post(t, c.URL(n%4, "/request"), fmt.Sprintf(`{"id":[1,%d],"data":"put k v%d"}`, n, n)); code != 200 {
-					t.Fatal(code, m)
+			t.Parallel()
+			testport.Simulate(t, func(t *testing.T) {
+				c := replicatest.Start(t, 4, "durability: disk\nckpt_interval: 4\nstate_machine: kv\n")
+				put := func(n int) {
+					t.Helper()
+					if code, m := post(t, c.URL(n%4, "/request"), fmt.Sprintf(`{"id":[1,%d],"data":"put k v%d"}`, n, n)); code != 200 {
+						t.Fatal(code, m)
+					}
 				}
-			}
-			put(0)
-			for i := range 4 {
-				until(t, fmt.Sprintf("replica %d votes, and the others know it", i), func() bool { return c.Status(i).GetLowWatermark() >= uint64(i) })
-				c.StopReplica(i)
-				lose(t, c.Config.ReplicaDir(i), how)
-				c.Restart(i)
-				until(t, fmt.Sprintf("replica %d votes again", i), func() bool {
-					s := c.Status(i)
-					return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && s.GetIncarnation() == 2 && s.GetEpoch() == uint64(i+1)
-				})
-				put(i + 1)
-			}
-			c.StopReplica(0)
-			put(9) // with the votes of all that rejoined
+				put(0)
+				for i := range 4 {
+					until(t, fmt.Sprintf("replica %d votes, and the others know it", i), func() bool { return c.Status(i).GetLowWatermark() >= uint64(i) })
+					c.StopReplica(i)
+					lose(t, c.Config.ReplicaDir(i), how)
+					c.Restart(i)
+					until(t, fmt.Sprintf("replica %d votes again", i), func() bool {
+						s := c.Status(i)
+						return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && s.GetIncarnation() == 2 && s.GetEpoch() == uint64(i+1)
+					})
+					put(i + 1)
+				}
+				c.StopReplica(0)
+				put(9) // with the votes of all that rejoined
+			})
 		})
 	}
 }

@@ -3,6 +3,7 @@ package replica_test
 import (
 	"bytes"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -15,9 +16,25 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
+
+// TestMain lets more tests run at once than there are cores, because those that use real
+// sockets and disks mostly wait. The flag -parallel still takes precedence.
+func TestMain(m *testing.M) {
+	if err := flag.Set("test.parallel", "8"); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
+
+// web is an HTTP client that reaches both real ports and those of simulated tests.
+var web = &http.Client{Transport: testport.Transport()}
+
+// patientPosts configures replicas so that they do not give up on posting a reply.
+const patientPosts = "misc: {network_timeout: 3600}\n"
 
 // listener is a client with a reply URL: it takes the POSTs of all replicas
 // and counts, per request, the replicas that sent one.
@@ -90,7 +107,7 @@ func (l *listener) wait(t *testing.T, id [2]uint64, timestamp float64, data stri
 
 func post(t *testing.T, url, body string) (int, map[string]any) {
 	t.Helper()
-	resp, err := http.Post(url, "application/x-www-form-urlencoded", strings.NewReader(body)) //nolint:noctx // bounded by the server
+	resp, err := web.Post(url, "application/x-www-form-urlencoded", strings.NewReader(body)) //nolint:noctx // bounded by the server
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +125,8 @@ func oldRequest(l *listener, id [2]uint64, timestamp float64, data string) strin
 }
 
 func TestProofOfConceptClientGetsRepliesWhicheverReplicaItAsks(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
+	t.Parallel()
+	c := replicatest.Start(t, 4, patientPosts)
 	l := newListener(t)
 	for i := range 4 {
 		id := [2]uint64{0, uint64(i)}
@@ -120,7 +138,8 @@ func TestProofOfConceptClientGetsRepliesWhicheverReplicaItAsks(t *testing.T) {
 }
 
 func TestTwentyOutstandingRequestsOutOfOrder(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
+	t.Parallel()
+	c := replicatest.Start(t, 4, patientPosts)
 	l := newListener(t)
 	var wg sync.WaitGroup
 	for i := range 20 {
@@ -141,7 +160,8 @@ func TestTwentyOutstandingRequestsOutOfOrder(t *testing.T) {
 }
 
 func TestRetransmissionIsAnsweredAgainNotExecutedAgain(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
+	t.Parallel()
+	c := replicatest.Start(t, 4, patientPosts)
 	l := newListener(t)
 	id := [2]uint64{5, 1}
 	post(t, c.URL(0, "/request"), oldRequest(l, id, 1, "same"))
@@ -161,84 +181,90 @@ func TestRetransmissionIsAnsweredAgainNotExecutedAgain(t *testing.T) {
 }
 
 func TestCurlGetsTheResultFromAnyReplica(t *testing.T) {
-	c := replicatest.Start(t, 4, "state_machine: kv\n")
-	for i := range 4 {
-		code, m := post(t, c.URL(i, "/request"), fmt.Sprintf(`{"id":[%d,0],"data":"put k%d v%d"}`, i, i, i))
-		if code != 200 || m["result"] != "OK" {
-			t.Fatalf("replica %d: %d %v", i, code, m)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "state_machine: kv\n")
+		for i := range 4 {
+			code, m := post(t, c.URL(i, "/request"), fmt.Sprintf(`{"id":[%d,0],"data":"put k%d v%d"}`, i, i, i))
+			if code != 200 || m["result"] != "OK" {
+				t.Fatalf("replica %d: %d %v", i, code, m)
+			}
+			code, m = post(t, c.URL(3-i, "/request"), fmt.Sprintf(`{"id":[%d,1],"data":"get k%d"}`, i, i))
+			if code != 200 || m["result"] != fmt.Sprintf("v%d", i) {
+				t.Fatalf("replica %d: %d %v", 3-i, code, m)
+			}
 		}
-		code, m = post(t, c.URL(3-i, "/request"), fmt.Sprintf(`{"id":[%d,1],"data":"get k%d"}`, i, i))
-		if code != 200 || m["result"] != fmt.Sprintf("v%d", i) {
-			t.Fatalf("replica %d: %d %v", 3-i, code, m)
-		}
-	}
+	})
 }
 
 func TestCheckpointsAreEqualAndDropTheLog(t *testing.T) {
-	c := replicatest.Start(t, 4, "ckpt_interval: 5\n")
-	for n := range 23 {
-		if code, m := post(t, c.URL(0, "/request"), fmt.Sprintf(`{"id":[1,%d],"data":"x"}`, n)); code != 200 {
-			t.Fatal(code, m)
-		}
-	}
-	for i := range 4 {
-		for c.Status(i).GetLowWatermark() < 20 {
-			if t.Context().Err() != nil {
-				t.Fatalf("replica %d: low watermark %d", i, c.Status(i).GetLowWatermark())
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "ckpt_interval: 5\n")
+		for n := range 23 {
+			if code, m := post(t, c.URL(0, "/request"), fmt.Sprintf(`{"id":[1,%d],"data":"x"}`, n)); code != 200 {
+				t.Fatal(code, m)
 			}
 		}
-		a, b := c.Status(0).GetCheckpoint(), c.Status(i).GetCheckpoint()
-		if !bytes.Equal(a.GetDigest(), b.GetDigest()) || !bytes.Equal(a.GetAppRoot(), b.GetAppRoot()) || len(b.GetAppRoot()) != 32 {
-			t.Fatalf("checkpoints of replicas 0 and %d: %v, %v", i, a, b)
+		for i := range 4 {
+			until(t, fmt.Sprintf("replica %d has the low watermark 20", i), func() bool { return c.Status(i).GetLowWatermark() >= 20 })
+			a, b := c.Status(0).GetCheckpoint(), c.Status(i).GetCheckpoint()
+			if !bytes.Equal(a.GetDigest(), b.GetDigest()) || !bytes.Equal(a.GetAppRoot(), b.GetAppRoot()) || len(b.GetAppRoot()) != 32 {
+				t.Fatalf("checkpoints of replicas 0 and %d: %v, %v", i, a, b)
+			}
 		}
-	}
+	})
 }
 
 func TestOneReplicaAloneIsACluster(t *testing.T) {
-	c := replicatest.Start(t, 1, "")
-	if code, m := post(t, c.URL(0, "/request"), `{"id":[1,1],"data":"x"}`); code != 200 || m["result"] != "0" {
-		t.Fatal(code, m)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 1, "")
+		if code, m := post(t, c.URL(0, "/request"), `{"id":[1,1],"data":"x"}`); code != 200 || m["result"] != "0" {
+			t.Fatal(code, m)
+		}
+	})
 }
 
 func TestNoQuorumIs503AndTheReplicaSaysWhy(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	c.StopReplica(2)
-	c.StopReplica(3)
-	for {
-		resp, err := http.Get(c.URL(0, "/readyz")) //nolint:noctx // bounded by the server
-		if err != nil {
-			t.Fatal(err)
-		}
-		b, _ := io.ReadAll(resp.Body)
-		_ = resp.Body.Close()
-		if resp.StatusCode == 503 {
-			if !strings.Contains(string(b), "reaches 2 of 4 replicas") {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		c.StopReplica(2)
+		c.StopReplica(3)
+		until(t, "replica 0 is not ready without a quorum", func() bool {
+			resp, err := web.Get(c.URL(0, "/readyz")) //nolint:noctx // bounded by the server
+			if err != nil {
+				t.Fatal(err)
+			}
+			b, _ := io.ReadAll(resp.Body)
+			_ = resp.Body.Close()
+			if resp.StatusCode == 503 && !strings.Contains(string(b), "reaches 2 of 4 replicas") {
 				t.Fatalf("readyz: %s", b)
 			}
-			break
+			return resp.StatusCode == 503
+		})
+		if code, m := post(t, c.URL(0, "/request"), `{"id":[1,1],"data":"x"}`); code != 503 || m["code"] != "UNAVAILABLE" {
+			t.Fatal(code, m)
 		}
-		if t.Context().Err() != nil {
-			t.Fatal("still ready without a quorum")
-		}
-	}
-	if code, m := post(t, c.URL(0, "/request"), `{"id":[1,1],"data":"x"}`); code != 503 || m["code"] != "UNAVAILABLE" {
-		t.Fatal(code, m)
-	}
+	})
 }
 
-// until waits for f, a minute at most.
+// until polls f until it returns true. The limit only turns a hang into a failure.
 func until(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); !f(); {
+	const limit = 3 * time.Minute
+	end := time.Now().Add(limit)
+	for pause := 5 * time.Millisecond; !f(); pause = min(2*pause, 100*time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("not within a minute: %s", what)
+			t.Fatalf("not within %v: %s", limit, what)
 		}
+		time.Sleep(pause)
 	}
 }
 
 // learnerFor restarts a replica without a disk twice. One that has just rejoined must wait for ten seconds
-// until it can do so again.
+// until it can do so again, so the test must run on a fake clock.
 func learnerFor(t *testing.T, c *replicatest.Cluster, i int) {
 	t.Helper()
 	for _, want := range []pbftv1.ReplicaStatus{pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL, pbftv1.ReplicaStatus_REPLICA_STATUS_LEARNER} {
@@ -249,92 +275,101 @@ func learnerFor(t *testing.T, c *replicatest.Cluster, i int) {
 }
 
 func TestReplicaThatLostItsMemoryStaysSilentAndSaysSo(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	for n := range 3 {
-		post(t, c.URL(0, "/request"), fmt.Sprintf(`{"id":[1,%d],"data":"x"}`, n))
-	}
-	until(t, "replica 3 has executed 3 batches", func() bool { return c.Status(3).GetLastExecuted() >= 3 })
-	learnerFor(t, c, 3)
-	if s := c.Status(3); !strings.Contains(s.GetStatusReason(), "votes") {
-		t.Fatalf("status %s: %s", s.GetStatus(), s.GetStatusReason())
-	}
-	resp, err := http.Get(c.URL(3, "/readyz")) //nolint:noctx // bounded by the server
-	if err != nil {
-		t.Fatal(err)
-	}
-	b, _ := io.ReadAll(resp.Body)
-	_ = resp.Body.Close()
-	if resp.StatusCode != 503 || !strings.Contains(string(b), "learner") {
-		t.Fatalf("readyz: %d %s", resp.StatusCode, b)
-	}
-	if code, m := post(t, c.URL(0, "/request"), `{"id":[1,9],"data":"after"}`); code != 200 {
-		t.Fatal(code, m)
-	}
-	until(t, "replica 3 follows", func() bool { return c.Status(3).GetLastExecuted() >= 4 })
-	if code, m := post(t, c.URL(3, "/request"), `{"id":[1,10],"data":"x"}`); code != 503 {
-		t.Fatalf("a learner admits a request: %d %v", code, m)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		for n := range 3 {
+			post(t, c.URL(0, "/request"), fmt.Sprintf(`{"id":[1,%d],"data":"x"}`, n))
+		}
+		until(t, "replica 3 has executed 3 batches", func() bool { return c.Status(3).GetLastExecuted() >= 3 })
+		learnerFor(t, c, 3)
+		if s := c.Status(3); !strings.Contains(s.GetStatusReason(), "votes") {
+			t.Fatalf("status %s: %s", s.GetStatus(), s.GetStatusReason())
+		}
+		resp, err := web.Get(c.URL(3, "/readyz")) //nolint:noctx // bounded by the server
+		if err != nil {
+			t.Fatal(err)
+		}
+		b, _ := io.ReadAll(resp.Body)
+		_ = resp.Body.Close()
+		if resp.StatusCode != 503 || !strings.Contains(string(b), "learner") {
+			t.Fatalf("readyz: %d %s", resp.StatusCode, b)
+		}
+		if code, m := post(t, c.URL(0, "/request"), `{"id":[1,9],"data":"after"}`); code != 200 {
+			t.Fatal(code, m)
+		}
+		until(t, "replica 3 follows", func() bool { return c.Status(3).GetLastExecuted() >= 4 })
+		if code, m := post(t, c.URL(3, "/request"), `{"id":[1,10],"data":"x"}`); code != 503 {
+			t.Fatalf("a learner admits a request: %d %v", code, m)
+		}
+	})
 }
 
 // TestReadinessCountsThoseWhoVote: links to replicas that lost their memory order nothing.
 func TestReadinessCountsThoseWhoVote(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	if code, m := post(t, c.URL(0, "/request"), `{"id":[1,0],"data":"x"}`); code != 200 {
-		t.Fatal(code, m)
-	}
-	for _, i := range []int{2, 3} {
-		until(t, "it has voted", func() bool { return c.Status(i).GetLastExecuted() >= 1 })
-	}
-	c.StopReplica(2)
-	c.StopReplica(3)
-	c.Restart(2)
-	c.Restart(3)
-	until(t, "replica 0 says that too few take part", func() bool {
-		code, m := post(t, c.URL(0, "/request"), `{"id":[1,0],"data":"x"}`) // answered before: it waits for nobody
-		return strings.Contains(c.Status(0).GetStatusReason(), "2 of 4 replicas that take part") || code == 503 && strings.Contains(fmt.Sprint(m), "changing")
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		if code, m := post(t, c.URL(0, "/request"), `{"id":[1,0],"data":"x"}`); code != 200 {
+			t.Fatal(code, m)
+		}
+		for _, i := range []int{2, 3} {
+			until(t, "it has voted", func() bool { return c.Status(i).GetLastExecuted() >= 1 })
+		}
+		c.StopReplica(2)
+		c.StopReplica(3)
+		c.Restart(2)
+		c.Restart(3)
+		until(t, "replica 0 says that too few take part", func() bool {
+			code, m := post(t, c.URL(0, "/request"), `{"id":[1,0],"data":"x"}`) // answered before: it waits for nobody
+			return strings.Contains(c.Status(0).GetStatusReason(), "2 of 4 replicas that take part") || code == 503 && strings.Contains(fmt.Sprint(m), "changing")
+		})
 	})
 }
 
 // TestAReplicaBeyondTheLogFetchesTheState: a learner whose peers have dropped
 // what it lacks takes a certified state over, and follows from there.
 func TestAReplicaBeyondTheLogFetchesTheState(t *testing.T) {
-	c := replicatest.Start(t, 4, "ckpt_interval: 2\nstate_machine: kv\nhistory_bytes: 1 MiB\n")
-	put := func(n int) {
-		t.Helper()
-		value := strings.Repeat("v", 50_000+n*100)
-		if code, m := post(t, c.URL(0, "/request"), fmt.Sprintf(`{"id":[%d,%d],"data":"put k%d %s"}`, n%5, n, n%17, value)); code != 200 {
-			t.Fatal(code, m)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "ckpt_interval: 2\nstate_machine: kv\nhistory_bytes: 1 MiB\n")
+		put := func(n int) {
+			t.Helper()
+			value := strings.Repeat("v", 50_000+n*100)
+			if code, m := post(t, c.URL(0, "/request"), fmt.Sprintf(`{"id":[%d,%d],"data":"put k%d %s"}`, n%5, n, n%17, value)); code != 200 {
+				t.Fatal(code, m)
+			}
 		}
-	}
-	put(0)
-	until(t, "replica 3 votes", func() bool { return c.Status(3).GetLastExecuted() >= 1 })
-	c.StopReplica(3)
-	for n := range 39 {
-		put(1 + n)
-	}
-	c.Restart(3)
-	until(t, "replica 3 has the others' state", func() bool {
-		return c.Status(3).GetLastExecuted() >= 40 && counter(c.Status(3), "states_installed") > 0
+		put(0)
+		until(t, "replica 3 votes", func() bool { return c.Status(3).GetLastExecuted() >= 1 })
+		c.StopReplica(3)
+		for n := range 39 {
+			put(1 + n)
+		}
+		c.Restart(3)
+		until(t, "replica 3 has the others' state", func() bool {
+			return c.Status(3).GetLastExecuted() >= 40 && counter(c.Status(3), "states_installed") > 0
+		})
+		until(t, "replica 3 rejoins", func() bool {
+			s := c.Status(3)
+			return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && s.GetEpoch() == 1 && s.GetIncarnation() == 2 && s.GetInstalling() == 0
+		})
+		for n := range 4 {
+			put(40 + n)
+		}
+		until(t, "replica 3 digests what the others digest", func() bool {
+			a, b := c.Status(0).GetCheckpoint(), c.Status(3).GetCheckpoint()
+			return a.GetN() >= 44 && a.GetN() == b.GetN() && len(b.GetAppRoot()) > 0 &&
+				string(a.GetAppRoot()) == string(b.GetAppRoot()) && string(a.GetClientsRoot()) == string(b.GetClientsRoot())
+		})
+		if n := counter(c.Status(3), "diverged"); n != 0 {
+			t.Fatal("its state differs from the certified one")
+		}
+		d, err := pbftv1.NewAdminServiceClient(c.Conn(3)).Dump(t.Context(), &pbftv1.DumpRequest{From: 1})
+		if err != nil || d.GetBegin() < 2 || d.GetBegin() != d.GetFirst() || d.GetEnd() < 45 {
+			t.Fatalf("its dump has batches %d up to %d, and begins with %d: %v", d.GetBegin(), d.GetEnd(), d.GetFirst(), err)
+		}
 	})
-	until(t, "replica 3 rejoins", func() bool {
-		s := c.Status(3)
-		return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && s.GetEpoch() == 1 && s.GetIncarnation() == 2 && s.GetInstalling() == 0
-	})
-	for n := range 4 {
-		put(40 + n)
-	}
-	until(t, "replica 3 digests what the others digest", func() bool {
-		a, b := c.Status(0).GetCheckpoint(), c.Status(3).GetCheckpoint()
-		return a.GetN() >= 44 && a.GetN() == b.GetN() && len(b.GetAppRoot()) > 0 &&
-			string(a.GetAppRoot()) == string(b.GetAppRoot()) && string(a.GetClientsRoot()) == string(b.GetClientsRoot())
-	})
-	if n := counter(c.Status(3), "diverged"); n != 0 {
-		t.Fatal("its state differs from the certified one")
-	}
-	d, err := pbftv1.NewAdminServiceClient(c.Conn(3)).Dump(t.Context(), &pbftv1.DumpRequest{From: 1})
-	if err != nil || d.GetBegin() < 2 || d.GetBegin() != d.GetFirst() || d.GetEnd() < 45 {
-		t.Fatalf("its dump has batches %d up to %d, and begins with %d: %v", d.GetBegin(), d.GetEnd(), d.GetFirst(), err)
-	}
 }
 
 func counter(s *pbftv1.GetStatusResponse, name string) uint64 {
@@ -347,16 +382,20 @@ func counter(s *pbftv1.GetStatusResponse, name string) uint64 {
 }
 
 func TestComplaintIsCounted(t *testing.T) {
-	c := replicatest.Start(t, 4, "")
-	if code, m := post(t, c.URL(1, "/view_change_request"), `{"action":"view change"}`); code != 200 {
-		t.Fatal(code, m)
-	}
-	if got := c.Status(1).GetComplaints(); got != 1 {
-		t.Fatalf("%d complaints counted", got)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 4, "")
+		if code, m := post(t, c.URL(1, "/view_change_request"), `{"action":"view change"}`); code != 200 {
+			t.Fatal(code, m)
+		}
+		if got := c.Status(1).GetComplaints(); got != 1 {
+			t.Fatalf("%d complaints counted", got)
+		}
+	})
 }
 
 func TestIndexOutOfRangeAndPortInUseAreNamed(t *testing.T) {
+	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -46,19 +46,13 @@ type alone struct {
 
 func startAlone(t *testing.T, c *config.Config) *alone {
 	t.Helper()
-	public, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	peer, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	public, peer := testport.Listen(t), testport.Listen(t)
 	r, err := replica.New(replica.Options{Config: c, StateMachine: &tally{}, PublicListener: public, PeerListener: peer, PeerAddrs: []string{peer.Addr().String()}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn, err := grpc.NewClient(public.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+public.Addr().String(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(testport.Dial))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,84 +80,90 @@ func (a *alone) submit(t *testing.T, number uint64) string {
 
 // TestAnApplicationOfAProgramMovesToANewCluster: it gets the state, and rebuilds what it keeps beside.
 func TestAnApplicationOfAProgramMovesToANewCluster(t *testing.T) {
-	parse := func(extra string) *config.Config {
-		t.Helper()
-		c, err := config.Parse("test", []byte("nodes: [{host: localhost, port: 1}]\nstate_machine: tally\n"+extra))
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		parse := func(extra string) *config.Config {
+			t.Helper()
+			c, err := config.Parse("test", []byte("nodes: [{host: localhost, port: 1}]\nstate_machine: tally\n"+extra))
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.DataDir = filepath.Join(t.TempDir(), "data")
+			return c
+		}
+		old := startAlone(t, parse(""))
+		for k := range uint64(3) {
+			old.submit(t, k)
+		}
+		admin := pbftv1.NewBackupServiceClient(old.conn)
+		at, err := admin.PrepareBackup(t.Context(), &pbftv1.PrepareBackupRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.DataDir = filepath.Join(t.TempDir(), "data")
-		return c
-	}
-	old := startAlone(t, parse(""))
-	for k := range uint64(3) {
-		old.submit(t, k)
-	}
-	admin := pbftv1.NewBackupServiceClient(old.conn)
-	at, err := admin.PrepareBackup(t.Context(), &pbftv1.PrepareBackupRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	from, err := admin.ReadBackup(t.Context(), &pbftv1.ReadBackupRequest{N: at.GetN()})
-	var file []byte
-	for err == nil {
-		var part *pbftv1.ReadBackupResponse
-		part, err = from.Recv()
-		file = append(file, part.GetData()...)
-	}
-	settings := "epoch: 1\ncluster_id: " + strings.Repeat("ab", 32) + "\n"
-	for _, test := range []struct{ settings, want string }{
-		{"epoch: 1\n", "write cluster_id: and 64 random hexadecimal digits"},
-		{settings[len("epoch: 1\n"):], "write epoch: 1"},
-		{settings + "durability: memory\n", "only a disk can keep the state"},
-		{settings + "client_window: 64\n", "client_window is 64 in the new configuration, and 1024 in the backup"},
-	} {
-		if _, err := replica.Restore(replica.RestoreOptions{Backup: bytes.NewReader(file), From: old.config, Config: parse(test.settings), KeyFiles: map[int]string{0: ""}}); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%q: %v, want %q", test.settings, err, test.want)
+		from, err := admin.ReadBackup(t.Context(), &pbftv1.ReadBackupRequest{N: at.GetN()})
+		var file []byte
+		for err == nil {
+			var part *pbftv1.ReadBackupResponse
+			part, err = from.Recv()
+			file = append(file, part.GetData()...)
 		}
-	}
-	next := parse(settings)
-	done, err := replica.Restore(replica.RestoreOptions{Backup: bytes.NewReader(file), From: old.config, Config: next, KeyFiles: map[int]string{0: ""}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var report bytes.Buffer
-	if err := replica.Check(done.Replicas[0].Dir, &report); err != nil || !strings.HasSuffix(report.String(), "log: none yet, epoch 1 begins with this state\n") {
-		t.Errorf("a check of the new directory: %v, %s", err, &report)
-	}
-	next.Sealed = []string{done.Replicas[0].Vote}
-	if got := startAlone(t, next).submit(t, 3); got != "4" {
-		t.Errorf("the application counts %s, want 4", got)
-	}
+		settings := "epoch: 1\ncluster_id: " + strings.Repeat("ab", 32) + "\n"
+		for _, test := range []struct{ settings, want string }{
+			{"epoch: 1\n", "write cluster_id: and 64 random hexadecimal digits"},
+			{settings[len("epoch: 1\n"):], "write epoch: 1"},
+			{settings + "durability: memory\n", "only a disk can keep the state"},
+			{settings + "client_window: 64\n", "client_window is 64 in the new configuration, and 1024 in the backup"},
+		} {
+			if _, err := replica.Restore(replica.RestoreOptions{Backup: bytes.NewReader(file), From: old.config, Config: parse(test.settings), KeyFiles: map[int]string{0: ""}}); err == nil || !strings.Contains(err.Error(), test.want) {
+				t.Errorf("%q: %v, want %q", test.settings, err, test.want)
+			}
+		}
+		next := parse(settings)
+		done, err := replica.Restore(replica.RestoreOptions{Backup: bytes.NewReader(file), From: old.config, Config: next, KeyFiles: map[int]string{0: ""}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var report bytes.Buffer
+		if err := replica.Check(done.Replicas[0].Dir, &report); err != nil || !strings.HasSuffix(report.String(), "log: none yet, epoch 1 begins with this state\n") {
+			t.Errorf("a check of the new directory: %v, %s", err, &report)
+		}
+		next.Sealed = []string{done.Replicas[0].Vote}
+		if got := startAlone(t, next).submit(t, 3); got != "4" {
+			t.Errorf("the application counts %s, want 4", got)
+		}
+	})
 }
 
 func TestAReplicaServesFewBackupsAtATime(t *testing.T) {
-	c := replicatest.Start(t, 1, "")
-	service := pbftv1.NewBackupServiceClient(c.Conn(0))
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	for range 2 { // these wait for a checkpoint that does not come
-		if _, err := service.ReadBackup(ctx, &pbftv1.ReadBackupRequest{N: 1 << 40}); err != nil {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.Start(t, 1, "")
+		service := pbftv1.NewBackupServiceClient(c.Conn(0))
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		for range 2 { // these wait for a checkpoint that does not come
+			if _, err := service.ReadBackup(ctx, &pbftv1.ReadBackupRequest{N: 1 << 40}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		read := func() error {
+			ctx, stop := context.WithCancel(ctx)
+			defer stop()
+			s, err := service.ReadBackup(ctx, &pbftv1.ReadBackupRequest{N: 128})
+			if err == nil {
+				_, err = s.Recv()
+			}
+			return err
+		}
+		if _, err := service.PrepareBackup(ctx, &pbftv1.PrepareBackupRequest{}); err != nil {
 			t.Fatal(err)
 		}
-	}
-	read := func() error {
-		ctx, stop := context.WithCancel(ctx)
-		defer stop()
-		s, err := service.ReadBackup(ctx, &pbftv1.ReadBackupRequest{N: 128})
-		if err == nil {
-			_, err = s.Recv()
-		}
-		return err
-	}
-	if _, err := service.PrepareBackup(ctx, &pbftv1.PrepareBackupRequest{}); err != nil {
-		t.Fatal(err)
-	}
-	until(t, "a third one is refused", func() bool {
-		err := read()
-		return err != nil && strings.Contains(err.Error(), "2 backups are read from replica 0 already: ask another one")
+		until(t, "a third one is refused", func() bool {
+			err := read()
+			return err != nil && strings.Contains(err.Error(), "2 backups are read from replica 0 already: ask another one")
+		})
+		stop()
+		ctx = t.Context()
+		until(t, "there is room again", func() bool { return read() == nil })
 	})
-	stop()
-	ctx = t.Context()
-	until(t, "there is room again", func() bool { return read() == nil })
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -53,143 +54,155 @@ func standing(t *testing.T) string {
 // with them keeps everything, and so does the way from there to other keys. Who lost its
 // disk before the second epoch votes in it.
 func TestReleasedDataGoesIntoAClusterWithKeys(t *testing.T) {
-	r := released[0]
-	dir := standing(t)
-	for epoch := 1; epoch <= 2; epoch++ {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := released[0]
+		dir := standing(t)
+		for epoch := 1; epoch <= 2; epoch++ {
+			files, lines := replicatest.MakeKeys(t, 4)
+			extra := fmt.Sprintf("%sepoch: %d\nmax_clients: %d\n", r.config, epoch, 5000+epoch)
+			next := nextEpoch(t, lines, extra)
+			sealed, state := "sealed:\n", ""
+			first := epoch - 1 // the first one that has its disk
+			for i := first; i < 4; i++ {
+				s, err := replica.Seal(replica.SealOptions{Dir: filepath.Join(dir, fmt.Sprint(i)), Config: next, Index: i, KeyFile: files[i]})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if got := fmt.Sprint(s.N, s.State); i > first && got != state {
+					t.Fatalf("replica %d seals %s, the others %s", i, got, state)
+				} else {
+					state = got
+				}
+				if i > 0 { // a quorum is enough
+					sealed += "  - " + s.Vote + "\n"
+				}
+			}
+			c := replicatest.StartWith(t, next.DataDir, files, lines, extra+sealed)
+			number := uint64(0)
+			for op, want := range r.answers { //maporder: reads
+				number++
+				if got := order(t, c, 0, fmt.Sprint("epoch", epoch), number, op); got != want {
+					t.Errorf("epoch %d: %s: %q, want %q", epoch, op, got, want)
+				}
+			}
+			if got := order(t, c, 1, "0", 0, "put key0 0"); got != "OK" {
+				t.Errorf("a request that was answered in epoch 0, again: %q", got)
+			}
+			for i := first; i < 4; i++ {
+				until(t, fmt.Sprintf("replica %d has the whole history", i), func() bool {
+					return len(c.Dump(i)) == r.requests+epoch*len(r.answers)
+				})
+			}
+			for i := range 4 {
+				until(t, fmt.Sprintf("replica %d votes", i), func() bool {
+					s := c.Status(i)
+					return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && s.GetLastExecuted() == c.Status(first).GetLastExecuted()
+				})
+			}
+			c.Stop()
+			dir = next.DataDir
+		}
+	})
+}
+
+// TestOneReplicaWithTheSealedStateIsEnough: the others have sealed it, too, but start
+// without data, as they do in a wrong working directory.
+func TestOneReplicaWithTheSealedStateIsEnough(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := released[0]
+		dir := standing(t)
 		files, lines := replicatest.MakeKeys(t, 4)
-		extra := fmt.Sprintf("%sepoch: %d\nmax_clients: %d\n", r.config, epoch, 5000+epoch)
+		extra := r.config + "epoch: 1\n"
 		next := nextEpoch(t, lines, extra)
-		sealed, state := "sealed:\n", ""
-		first := epoch - 1 // the first one that has its disk
-		for i := first; i < 4; i++ {
+		sealed := "sealed:\n"
+		for i := range 4 {
 			s, err := replica.Seal(replica.SealOptions{Dir: filepath.Join(dir, fmt.Sprint(i)), Config: next, Index: i, KeyFile: files[i]})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := fmt.Sprint(s.N, s.State); i > first && got != state {
-				t.Fatalf("replica %d seals %s, the others %s", i, got, state)
-			} else {
-				state = got
-			}
-			if i > 0 { // a quorum is enough
-				sealed += "  - " + s.Vote + "\n"
+			sealed += "  - " + s.Vote + "\n"
+			if i < 3 {
+				if err := os.RemoveAll(s.Dir); err != nil {
+					t.Fatal(err)
+				}
 			}
 		}
 		c := replicatest.StartWith(t, next.DataDir, files, lines, extra+sealed)
 		number := uint64(0)
 		for op, want := range r.answers { //maporder: reads
 			number++
-			if got := order(t, c, 0, fmt.Sprint("epoch", epoch), number, op); got != want {
-				t.Errorf("epoch %d: %s: %q, want %q", epoch, op, got, want)
+			if got := order(t, c, 0, "reader", number, op); got != want {
+				t.Errorf("%s: %q, want %q", op, got, want)
 			}
 		}
-		if got := order(t, c, 1, "0", 0, "put key0 0"); got != "OK" {
-			t.Errorf("a request that was answered in epoch 0, again: %q", got)
-		}
-		for i := first; i < 4; i++ {
-			until(t, fmt.Sprintf("replica %d has the whole history", i), func() bool {
-				return len(c.Dump(i)) == r.requests+epoch*len(r.answers)
-			})
-		}
-		for i := range 4 {
-			until(t, fmt.Sprintf("replica %d votes", i), func() bool {
-				s := c.Status(i)
-				return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && s.GetLastExecuted() == c.Status(first).GetLastExecuted()
-			})
-		}
-		c.Stop()
-		dir = next.DataDir
-	}
-}
-
-// TestOneReplicaWithTheSealedStateIsEnough: the others have sealed it, too, but start
-// without data, as they do in a wrong working directory.
-func TestOneReplicaWithTheSealedStateIsEnough(t *testing.T) {
-	r := released[0]
-	dir := standing(t)
-	files, lines := replicatest.MakeKeys(t, 4)
-	extra := r.config + "epoch: 1\n"
-	next := nextEpoch(t, lines, extra)
-	sealed := "sealed:\n"
-	for i := range 4 {
-		s, err := replica.Seal(replica.SealOptions{Dir: filepath.Join(dir, fmt.Sprint(i)), Config: next, Index: i, KeyFile: files[i]})
-		if err != nil {
-			t.Fatal(err)
-		}
-		sealed += "  - " + s.Vote + "\n"
-		if i < 3 {
-			if err := os.RemoveAll(s.Dir); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	c := replicatest.StartWith(t, next.DataDir, files, lines, extra+sealed)
-	number := uint64(0)
-	for op, want := range r.answers { //maporder: reads
-		number++
-		if got := order(t, c, 0, "reader", number, op); got != want {
-			t.Errorf("%s: %q, want %q", op, got, want)
-		}
-	}
+	})
 }
 
 func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
-	r := released[0]
-	dir := standing(t)
-	files, lines := replicatest.MakeKeys(t, 4)
-	seal := func(i int, next *config.Config) (string, error) {
-		s, err := replica.Seal(replica.SealOptions{Dir: filepath.Join(dir, fmt.Sprint(i)), Config: next, Index: i, KeyFile: files[i]})
-		if err != nil {
-			return "", err
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := released[0]
+		dir := standing(t)
+		files, lines := replicatest.MakeKeys(t, 4)
+		seal := func(i int, next *config.Config) (string, error) {
+			s, err := replica.Seal(replica.SealOptions{Dir: filepath.Join(dir, fmt.Sprint(i)), Config: next, Index: i, KeyFile: files[i]})
+			if err != nil {
+				return "", err
+			}
+			return s.Vote, nil
 		}
-		return s.Vote, nil
-	}
-	next := nextEpoch(t, lines, r.config+"epoch: 1\n")
-	var votes []string
-	for i := range 4 {
-		v, err := seal(i, next)
+		next := nextEpoch(t, lines, r.config+"epoch: 1\n")
+		var votes []string
+		for i := range 4 {
+			v, err := seal(i, next)
+			if err != nil {
+				t.Fatal(err)
+			}
+			votes = append(votes, v)
+		}
+		if _, err := seal(0, next); err == nil || !strings.Contains(err.Error(), "is there already: give the next epoch a data_dir of its own") {
+			t.Errorf("sealed twice: %v", err)
+		}
+		later := nextEpoch(t, lines, strings.Replace(r.config, "ckpt_interval: 8", "ckpt_interval: 64", 1)+"epoch: 1\n") // its first checkpoint is another one
+		other, err := seal(3, later)
 		if err != nil {
 			t.Fatal(err)
 		}
-		votes = append(votes, v)
-	}
-	if _, err := seal(0, next); err == nil || !strings.Contains(err.Error(), "is there already: give the next epoch a data_dir of its own") {
-		t.Errorf("sealed twice: %v", err)
-	}
-	later := nextEpoch(t, lines, strings.Replace(r.config, "ckpt_interval: 8", "ckpt_interval: 64", 1)+"epoch: 1\n") // its first checkpoint is another one
-	other, err := seal(3, later)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, test := range []struct {
-		sealed []string
-		want   string
-	}{
-		{nil, "begins with the votes of 3 replicas for its first state, and the configuration has 0: "},
-		{[]string{votes[1], votes[1], votes[2]}, "the configuration has 2"},
-		{[]string{votes[0], votes[1], "x" + votes[2]}, "sealed[2]: it is not as"},
-		{[]string{votes[0], votes[1], votes[2][:100]}, "sealed[2]: it is not as"},
-		{[]string{votes[0], votes[1], other}, "sealed[2]: replica 3 has sealed "},
-		{[]string{votes[0], votes[1], strings.Replace(votes[2], votes[2][:4], votes[3][:4], 1)}, "sealed[2]: "},
-	} {
-		next.Sealed = test.sealed
-		if _, err := replica.New(replica.Options{Config: next, Index: 0, KeyFile: files[0]}); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%d votes: %v, want %q", len(test.sealed), err, test.want)
+		for _, test := range []struct {
+			sealed []string
+			want   string
+		}{
+			{nil, "begins with the votes of 3 replicas for its first state, and the configuration has 0: "},
+			{[]string{votes[1], votes[1], votes[2]}, "the configuration has 2"},
+			{[]string{votes[0], votes[1], "x" + votes[2]}, "sealed[2]: it is not as"},
+			{[]string{votes[0], votes[1], votes[2][:100]}, "sealed[2]: it is not as"},
+			{[]string{votes[0], votes[1], other}, "sealed[2]: replica 3 has sealed "},
+			{[]string{votes[0], votes[1], strings.Replace(votes[2], votes[2][:4], votes[3][:4], 1)}, "sealed[2]: "},
+		} {
+			next.Sealed = test.sealed
+			_, err := replica.New(replica.Options{
+				Config: next, Index: 0, KeyFile: files[0], PublicListener: testport.Listen(t), PeerListener: testport.Listen(t),
+			})
+			if err == nil || !strings.Contains(err.Error(), test.want) {
+				t.Errorf("%d votes: %v, want %q", len(test.sealed), err, test.want)
+			}
 		}
-	}
-	for _, test := range []struct{ extra, want string }{
-		{"", "epoch is 0 in the new configuration, and 0 in"},
-		{"epoch: 2\n", "write epoch: 1"},
-		{"epoch: 1\nclient_window: 64\n", "client_window is 64 in the new configuration"},
-	} {
-		if _, err := seal(0, nextEpoch(t, lines, r.config+test.extra)); err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("%q: %v, want %q", test.extra, err, test.want)
+		for _, test := range []struct{ extra, want string }{
+			{"", "epoch is 0 in the new configuration, and 0 in"},
+			{"epoch: 2\n", "write epoch: 1"},
+			{"epoch: 1\nclient_window: 64\n", "client_window is 64 in the new configuration"},
+		} {
+			if _, err := seal(0, nextEpoch(t, lines, r.config+test.extra)); err == nil || !strings.Contains(err.Error(), test.want) {
+				t.Errorf("%q: %v, want %q", test.extra, err, test.want)
+			}
 		}
-	}
-	if _, err := seal(0, nextEpoch(t, lines, "epoch: 1\n")); err == nil || !strings.Contains(err.Error(), "keep this one by the line \"cluster_id: ") {
-		t.Errorf("another cluster: %v", err)
-	}
-	if _, err := os.Stat(filepath.Join(dir, "0", "log")); err != nil {
-		t.Errorf("the old directory is not as it was: %v", err)
-	}
+		if _, err := seal(0, nextEpoch(t, lines, "epoch: 1\n")); err == nil || !strings.Contains(err.Error(), "keep this one by the line \"cluster_id: ") {
+			t.Errorf("another cluster: %v", err)
+		}
+		if _, err := os.Stat(filepath.Join(dir, "0", "log")); err != nil {
+			t.Errorf("the old directory is not as it was: %v", err)
+		}
+	})
 }

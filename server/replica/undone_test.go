@@ -134,6 +134,7 @@ func TestAStateThatLostItsLastSavesIsFound(t *testing.T) {
 		"and the own one lost a save": {kept{behind: 40}, 4, "", true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := makeSaves(t, tt.kept)
 			if tt.back < lastSave {
 				s.undo(t, tt.back)
@@ -184,6 +185,7 @@ func (s *saves) undo(t *testing.T, n uint64) {
 // TestAStateWithAWrongDigestIsNotSetAside: the checksums hold, so it may be this release that is wrong,
 // and all replicas would lose their data at once.
 func TestAStateWithAWrongDigestIsNotSetAside(t *testing.T) {
+	t.Parallel()
 	s := makeSaves(t, kept{})
 	s.change(t)
 	r := &Replica{o: Options{Config: s.cfg}, file: s.cfg, cfg: s.cfg, cluster: s.cfg.ClusterID, log: slog.New(slog.DiscardHandler), syncs: newDurations()}
