@@ -9,17 +9,18 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -86,204 +87,225 @@ func (r *running) contents(t *testing.T, b []byte) map[string]string {
 }
 
 func TestABackupHasAllThatWasAnswered(t *testing.T) {
-	r := startCluster(t, "state_machine: kv")
-	r.want(t, exitOK, "submit", "put colour green")
-	file := filepath.Join(t.TempDir(), "state.pbft")
-	if out := r.want(t, exitOK, "backup", file); !strings.HasPrefix(out, file+": the state after batch 128, of ") || !strings.HasSuffix(out, "; 3 replicas signed it\n") {
-		t.Errorf("it says %q", out)
-	}
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := r.contents(t, b); len(got) != 1 || got["colour"] != "green" {
-		t.Errorf("it has %v", got)
-	}
-	if out := r.want(t, exitFailed, "backup", file); !strings.Contains(out, "is there already: name another file") {
-		t.Errorf("the same file again: %q", out)
-	}
-	piped := newTestbed("")
-	piped.want(t, exitOK, "backup", "-", "-c", r.file)
-	if got := r.contents(t, piped.stdout.Bytes()); got["colour"] != "green" {
-		t.Errorf("standard output has %v", got)
-	}
-}
-
-func TestAReplicaThatLiesInABackupIsNoticed(t *testing.T) {
-	r := startCluster(t, "state_machine: kv")
-	r.want(t, exitOK, "submit", "put colour green")
-	rewrite := func(b []byte) []byte { // with another value, and right checksums
-		in, err := backup.NewReader(bytes.NewReader(b), r.Config)
-		if err != nil {
-			return nil
-		}
-		out := backup.AppendHeader(nil, in.Header)
-		for {
-			p, err := in.Next()
-			if err != nil {
-				return backup.AppendEnd(out)
-			}
-			out = backup.AppendPiece(out, &execution.Piece{Component: p.Component, Index: p.Index, Data: bytes.Replace(p.Data, []byte("green"), []byte("black"), 1)})
-		}
-	}
-	for _, test := range []struct {
-		name  string
-		forge func([]byte) []byte
-		want  string
-	}{
-		{"a byte", func(b []byte) []byte { b[len(b)/2] ^= 1; return b }, ": at byte "},
-		{"a value", rewrite, "the keys and values hash to "},
-		{"half of it", func(b []byte) []byte { return b[:len(b)/2] }, "it is cut short here"},
-		{"nothing", func([]byte) []byte { return nil }, "it is no backup"},
-	} {
-		liar := &forger{real: pbftv1.NewBackupServiceClient(r.Conn(0)), forge: test.forge}
-		addr := serve(t, func(s *grpc.Server) { pbftv1.RegisterBackupServiceServer(s, liar) })
-		dir := t.TempDir()
-		file := filepath.Join(dir, "state.pbft")
-		one := fmt.Sprintf("%s,%s,%s,%s", addr, r.Addr(1), r.Addr(2), r.Addr(3))
-		if out := r.want(t, exitOK, "backup", file, "--replicas", one); !strings.Contains(out, "backup of replica 0 at "+addr) || !strings.Contains(out, test.want) {
-			t.Errorf("%s: it says %q, want %q", test.name, out, test.want)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "state_machine: kv")
+		r.want(t, exitOK, "submit", "put colour green")
+		file := filepath.Join(t.TempDir(), "state.pbft")
+		if out := r.want(t, exitOK, "backup", file); !strings.HasPrefix(out, file+": the state after batch 128, of ") || !strings.HasSuffix(out, "; 3 replicas signed it\n") {
+			t.Errorf("it says %q", out)
 		}
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := r.contents(t, b); got["colour"] != "green" {
-			t.Errorf("%s: the backup has %v", test.name, got)
+		if got := r.contents(t, b); len(got) != 1 || got["colour"] != "green" {
+			t.Errorf("it has %v", got)
 		}
-		if files, _ := os.ReadDir(dir); len(files) != 1 {
-			t.Errorf("%s: files are left: %v", test.name, files)
+		if out := r.want(t, exitFailed, "backup", file); !strings.Contains(out, "is there already: name another file") {
+			t.Errorf("the same file again: %q", out)
 		}
-	}
+		piped := newTestbed("")
+		piped.want(t, exitOK, "backup", "-", "-c", r.file)
+		if got := r.contents(t, piped.stdout.Bytes()); got["colour"] != "green" {
+			t.Errorf("standard output has %v", got)
+		}
+	})
+}
+
+func TestAReplicaThatLiesInABackupIsNoticed(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "state_machine: kv")
+		r.want(t, exitOK, "submit", "put colour green")
+		rewrite := func(b []byte) []byte { // with another value, and right checksums
+			in, err := backup.NewReader(bytes.NewReader(b), r.Config)
+			if err != nil {
+				return nil
+			}
+			out := backup.AppendHeader(nil, in.Header)
+			for {
+				p, err := in.Next()
+				if err != nil {
+					return backup.AppendEnd(out)
+				}
+				out = backup.AppendPiece(out, &execution.Piece{Component: p.Component, Index: p.Index, Data: bytes.Replace(p.Data, []byte("green"), []byte("black"), 1)})
+			}
+		}
+		for _, test := range []struct {
+			name  string
+			forge func([]byte) []byte
+			want  string
+		}{
+			{"a byte", func(b []byte) []byte { b[len(b)/2] ^= 1; return b }, ": at byte "},
+			{"a value", rewrite, "the keys and values hash to "},
+			{"half of it", func(b []byte) []byte { return b[:len(b)/2] }, "it is cut short here"},
+			{"nothing", func([]byte) []byte { return nil }, "it is no backup"},
+		} {
+			liar := &forger{real: pbftv1.NewBackupServiceClient(r.Conn(0)), forge: test.forge}
+			addr := serve(t, func(s *grpc.Server) { pbftv1.RegisterBackupServiceServer(s, liar) })
+			dir := t.TempDir()
+			file := filepath.Join(dir, "state.pbft")
+			one := fmt.Sprintf("%s,%s,%s,%s", addr, r.Addr(1), r.Addr(2), r.Addr(3))
+			if out := r.want(t, exitOK, "backup", file, "--replicas", one); !strings.Contains(out, "backup of replica 0 at "+addr) || !strings.Contains(out, test.want) {
+				t.Errorf("%s: it says %q, want %q", test.name, out, test.want)
+			}
+			b, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := r.contents(t, b); got["colour"] != "green" {
+				t.Errorf("%s: the backup has %v", test.name, got)
+			}
+			if files, _ := os.ReadDir(dir); len(files) != 1 {
+				t.Errorf("%s: files are left: %v", test.name, files)
+			}
+		}
+	})
 }
 
 func TestAFailedBackupLeavesNoFile(t *testing.T) {
-	r := startCluster(t, "state_machine: kv")
-	r.want(t, exitOK, "submit", "put text "+strings.Repeat("long ", 100<<10)) // more than is held back
-	var addrs []string
-	for i := range 4 {
-		liar := &forger{real: pbftv1.NewBackupServiceClient(r.Conn(i)), forge: func(b []byte) []byte { return b[:len(b)-1] }}
-		addrs = append(addrs, serve(t, func(s *grpc.Server) { pbftv1.RegisterBackupServiceServer(s, liar) }))
-	}
-	dir := t.TempDir()
-	if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "state.pbft"), "--replicas", strings.Join(addrs, ",")); strings.Count(out, "it is cut short here") != 4 {
-		t.Errorf("it says %q", out)
-	}
-	if files, _ := os.ReadDir(dir); len(files) > 0 {
-		t.Errorf("files are left: %v", files)
-	}
-	if out := r.want(t, exitFailed, "backup", "-", "--replicas", strings.Join(addrs, ",")); !strings.Contains(out, "the output is incomplete") {
-		t.Errorf("to standard output, it says %q", out)
-	}
-	b := newTestbed("")
-	b.want(t, exitUsage, "backup", "x", "--replicas", strings.Join(addrs, ","))
-	if !strings.Contains(b.stderr.String(), "name that file by -c") {
-		t.Errorf("without a configuration, it says %q", b.stderr.String())
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "state_machine: kv")
+		r.want(t, exitOK, "submit", "put text "+strings.Repeat("long ", 100<<10)) // more than is held back
+		var addrs []string
+		for i := range 4 {
+			liar := &forger{real: pbftv1.NewBackupServiceClient(r.Conn(i)), forge: func(b []byte) []byte { return b[:len(b)-1] }}
+			addrs = append(addrs, serve(t, func(s *grpc.Server) { pbftv1.RegisterBackupServiceServer(s, liar) }))
+		}
+		dir := t.TempDir()
+		if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "state.pbft"), "--replicas", strings.Join(addrs, ",")); strings.Count(out, "it is cut short here") != 4 {
+			t.Errorf("it says %q", out)
+		}
+		if files, _ := os.ReadDir(dir); len(files) > 0 {
+			t.Errorf("files are left: %v", files)
+		}
+		if out := r.want(t, exitFailed, "backup", "-", "--replicas", strings.Join(addrs, ",")); !strings.Contains(out, "the output is incomplete") {
+			t.Errorf("to standard output, it says %q", out)
+		}
+		b := newTestbed("")
+		b.want(t, exitUsage, "backup", "x", "--replicas", strings.Join(addrs, ","))
+		if !strings.Contains(b.stderr.String(), "name that file by -c") {
+			t.Errorf("without a configuration, it says %q", b.stderr.String())
+		}
+	})
 }
 
 // TestABackupAfterAReplicaRejoined: the epoch is another one than that of the configuration.
 func TestABackupAfterAReplicaRejoined(t *testing.T) {
-	r := startCluster(t, "state_machine: kv")
-	r.want(t, exitOK, "submit", "put colour green")
-	r.StopReplica(3)
-	r.Restart(3) // with durability memory it has lost its votes
-	r.WaitReady(3)
-	if s := r.Status(3); s.GetEpoch() == 0 {
-		t.Fatalf("replica 3 takes part again in epoch %d: %s", s.GetEpoch(), s.GetStatusReason())
-	}
-	r.want(t, exitOK, "submit", "put colour blue")
-	file := filepath.Join(t.TempDir(), "state.pbft")
-	r.want(t, exitOK, "backup", file)
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if out := r.restore(t, b).want(t, exitOK, "get", "colour"); out != "blue" {
-		t.Errorf("the new cluster has the colour %q", out)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "state_machine: kv")
+		r.want(t, exitOK, "submit", "put colour green")
+		r.StopReplica(3)
+		r.Restart(3) // with durability memory it has lost its votes
+		r.WaitReady(3)
+		if s := r.Status(3); s.GetEpoch() == 0 {
+			t.Fatalf("replica 3 takes part again in epoch %d: %s", s.GetEpoch(), s.GetStatusReason())
+		}
+		r.want(t, exitOK, "submit", "put colour blue")
+		file := filepath.Join(t.TempDir(), "state.pbft")
+		r.want(t, exitOK, "backup", file)
+		b, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if out := r.restore(t, b).want(t, exitOK, "get", "colour"); out != "blue" {
+			t.Errorf("the new cluster has the colour %q", out)
+		}
+	})
 }
 
 func TestTheRestOfAClusterStillGivesItsLastCheckpoint(t *testing.T) {
-	r := startCluster(t, "state_machine: kv")
-	r.want(t, exitOK, "submit", "put colour green")
-	dir := t.TempDir()
-	r.want(t, exitOK, "backup", filepath.Join(dir, "first")) // makes a checkpoint
-	r.StopReplica(0)
-	r.StopReplica(3)
-	if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "second")); !strings.Contains(out, "2 of 4 replicas answer, 3 are needed") {
-		t.Errorf("with two replicas: %s", out)
-	}
-	r.want(t, exitOK, "backup", "--stable", filepath.Join(dir, "second"))
-	b, err := os.ReadFile(filepath.Join(dir, "second"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := r.contents(t, b); got["colour"] != "green" {
-		t.Errorf("it has %v", got)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "state_machine: kv")
+		r.want(t, exitOK, "submit", "put colour green")
+		dir := t.TempDir()
+		r.want(t, exitOK, "backup", filepath.Join(dir, "first")) // makes a checkpoint
+		r.StopReplica(0)
+		r.StopReplica(3)
+		if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "second")); !strings.Contains(out, "2 of 4 replicas answer, 3 are needed") {
+			t.Errorf("with two replicas: %s", out)
+		}
+		r.want(t, exitOK, "backup", "--stable", filepath.Join(dir, "second"))
+		b, err := os.ReadFile(filepath.Join(dir, "second"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := r.contents(t, b); got["colour"] != "green" {
+			t.Errorf("it has %v", got)
+		}
+	})
 }
 
 func TestOnlyWhoMayReadGetsABackup(t *testing.T) {
-	r := startSigned(t)
-	dir := t.TempDir()
-	writer, file := filepath.Join(dir, "writer.pem"), filepath.Join(dir, "state.pbft")
-	made := newTestbed("")
-	made.want(t, exitOK, "key", writer)
-	r.want(t, exitOK, "grant", "writer", "--rights", "submit", strings.TrimSpace(made.stdout.String()))
-	if out := r.want(t, exitFailed, "backup", file, "--key", writer); !strings.Contains(out, `client "writer" has the rights submit, this needs read`) {
-		t.Errorf("a client without the right: %s", out)
-	}
-	r.want(t, exitOK, "backup", file)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		dir := t.TempDir()
+		writer, file := filepath.Join(dir, "writer.pem"), filepath.Join(dir, "state.pbft")
+		made := newTestbed("")
+		made.want(t, exitOK, "key", writer)
+		r.want(t, exitOK, "grant", "writer", "--rights", "submit", strings.TrimSpace(made.stdout.String()))
+		if out := r.want(t, exitFailed, "backup", file, "--key", writer); !strings.Contains(out, `client "writer" has the rights submit, this needs read`) {
+			t.Errorf("a client without the right: %s", out)
+		}
+		r.want(t, exitOK, "backup", file)
+	})
 }
 
 // TestABackupBecomesANewCluster: clients write while the backup is made. The new cluster goes on
 // from there, and executes nothing twice.
 func TestABackupBecomesANewCluster(t *testing.T) {
-	r := startCluster(t, "state_machine: kv\nckpt_interval: 16")
-	first := r.want(t, exitOK, "submit", "--client", "7", "--number", "1", "put colour green")
-	r.want(t, exitOK, "submit", "--client", "7", "--number", "2", "put colour blue")
-	file := filepath.Join(t.TempDir(), "state.pbft")
-	before := r.writeDuring(t, func() { r.want(t, exitOK, "backup", file) })
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "state_machine: kv\nckpt_interval: 16")
+		first := r.want(t, exitOK, "submit", "--client", "7", "--number", "1", "put colour green")
+		r.want(t, exitOK, "submit", "--client", "7", "--number", "2", "put colour blue")
+		file := filepath.Join(t.TempDir(), "state.pbft")
+		before := r.writeDuring(t, func() { r.want(t, exitOK, "backup", file) })
 
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	has := r.contents(t, b)
-	for w, count := range before {
-		for k := range count {
-			if has[fmt.Sprintf("%d/%d", w, k)] != "x" {
-				t.Fatalf("put %d/%d was answered before the backup, which has not got it", w, k)
+		b, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		has := r.contents(t, b)
+		for w, count := range before {
+			for k := range count {
+				if has[fmt.Sprintf("%d/%d", w, k)] != "x" {
+					t.Fatalf("put %d/%d was answered before the backup, which has not got it", w, k)
+				}
 			}
 		}
-	}
-	next := r.restore(t, b)
-	if out := next.want(t, exitOK, "get", "0/5"); out != "x" {
-		t.Errorf("a key of the old cluster has the value %q", out)
-	}
-	if out := next.want(t, exitOK, "submit", "--client", "7", "--number", "1", "put colour green"); out != first {
-		t.Errorf("a request of the old cluster, again: %q, the answer was %q", out, first)
-	}
-	one := &pbftv1.SubmitRequest{Client: "7", Number: 2, Op: []byte("put colour blue")}
-	if got, err := pbftv1.NewClientServiceClient(next.Conn(2)).Submit(t.Context(), one); err != nil || string(got.GetResult()) != "OK" {
-		t.Errorf("another one, by a single call: %v, %v", got, err)
-	}
-	next.want(t, exitExpired, "submit", "--client", "7", "--number", "1", "put colour red")
-	if out := next.want(t, exitOK, "get", "colour"); out != "blue" {
-		t.Errorf("a request was executed twice: the colour is %q", out)
-	}
-	if out := next.want(t, exitOK, "submit", "--client", "7", "--number", "3", "put colour grey"); out != "OK" {
-		t.Errorf("the next number: %q", out)
-	}
-	again := filepath.Join(t.TempDir(), "again.pbft")
-	next.want(t, exitOK, "backup", again)
-	if b, err = os.ReadFile(again); err != nil {
-		t.Fatal(err)
-	}
-	if got := next.contents(t, b); got["colour"] != "grey" || len(got) != len(has) {
-		t.Errorf("a backup of the new cluster has %d keys and the colour %q, the first one had %d", len(got), got["colour"], len(has))
-	}
+		next := r.restore(t, b)
+		if out := next.want(t, exitOK, "get", "0/5"); out != "x" {
+			t.Errorf("a key of the old cluster has the value %q", out)
+		}
+		if out := next.want(t, exitOK, "submit", "--client", "7", "--number", "1", "put colour green"); out != first {
+			t.Errorf("a request of the old cluster, again: %q, the answer was %q", out, first)
+		}
+		one := &pbftv1.SubmitRequest{Client: "7", Number: 2, Op: []byte("put colour blue")}
+		if got, err := pbftv1.NewClientServiceClient(next.Conn(2)).Submit(t.Context(), one); err != nil || string(got.GetResult()) != "OK" {
+			t.Errorf("another one, by a single call: %v, %v", got, err)
+		}
+		next.want(t, exitExpired, "submit", "--client", "7", "--number", "1", "put colour red")
+		if out := next.want(t, exitOK, "get", "colour"); out != "blue" {
+			t.Errorf("a request was executed twice: the colour is %q", out)
+		}
+		if out := next.want(t, exitOK, "submit", "--client", "7", "--number", "3", "put colour grey"); out != "OK" {
+			t.Errorf("the next number: %q", out)
+		}
+		again := filepath.Join(t.TempDir(), "again.pbft")
+		next.want(t, exitOK, "backup", again)
+		if b, err = os.ReadFile(again); err != nil {
+			t.Fatal(err)
+		}
+		if got := next.contents(t, b); got["colour"] != "grey" || len(got) != len(has) {
+			t.Errorf("a backup of the new cluster has %d keys and the colour %q, the first one had %d", len(got), got["colour"], len(has))
+		}
+	})
 }
 
 // writeDuring has three clients write keys before and while f runs. It returns how many requests
@@ -314,7 +336,7 @@ func (r *running) writeDuring(t *testing.T, f func()) (before [3]int) {
 	}
 	for w := range answered {
 		for answered[w].Load() < 100 {
-			runtime.Gosched()
+			time.Sleep(5 * time.Millisecond)
 		}
 	}
 	for w := range answered {

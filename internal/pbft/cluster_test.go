@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -50,25 +51,26 @@ func (r *running) want(t *testing.T, code int, args ...string) string {
 	return b.stdout.String() + b.stderr.String()
 }
 
-// bench runs a benchmark and returns its standard output. It measures until a request
-// was answered at every point.
+// bench runs a short benchmark and returns its standard output. On the fake clock, its
+// duration is enough for many requests.
 func (r *running) bench(t *testing.T, args ...string) string {
 	t.Helper()
-	for d := 100 * time.Millisecond; ; d *= 2 {
-		b := newTestbed("")
-		all := append([]string{"bench", "-c", r.file, "--warmup", "50ms", "--duration", d.String()}, args...)
-		switch code := b.main(all); {
-		case code == exitOK:
-			return b.stdout.String()
-		case code != exitFailed || !strings.Contains(b.stderr.String(), "no request was answered") || d > time.Minute:
-			t.Fatalf("%q: exit code %d\nstdout: %s\nstderr: %s", all, code, &b.stdout, &b.stderr)
-		}
-	}
+	b := newTestbed("")
+	b.want(t, exitOK, append([]string{"bench", "-c", r.file, "--warmup", "50ms", "--duration", "100ms"}, args...)...)
+	return b.stdout.String()
 }
 
 func TestMessagesOfTheProofOfConcept(t *testing.T) {
-	r := startCluster(t, "")
-	out := r.want(t, exitOK, "-id", "0", "-nm", "5")
+	t.Parallel()
+	r := startCluster(t, "misc: {network_timeout: 3600}\n")
+	// Replies are posted over real sockets, so this test runs in real time. On a slow machine the
+	// client may report that it is still waiting for its next number.
+	send := func(count string) string {
+		t.Helper()
+		out := r.want(t, exitOK, "-id", "0", "-nm", count)
+		return regexp.MustCompile(`(?m)^client 0: asking again: .*\n`).ReplaceAllString(out, "")
+	}
+	out := send("5")
 	var want, dump []string
 	for i := range 5 {
 		want = append(want, fmt.Sprintf("client 0: message %d sent successfully", i))
@@ -84,7 +86,7 @@ func TestMessagesOfTheProofOfConcept(t *testing.T) {
 	}
 	// A second run continues the numbers.
 	r.replies = reopen(t, r.replies)
-	if out := r.want(t, exitOK, "-id", "0", "-nm", "1"); out != "client 0: message 5 sent successfully\n" {
+	if out := send("1"); out != "client 0: message 5 sent successfully\n" {
 		t.Errorf("second run:\n%s", out)
 	}
 }
@@ -98,160 +100,179 @@ func reopen(t *testing.T, old net.Listener) net.Listener {
 }
 
 func TestSubmitOutcomeAndStatus(t *testing.T) {
-	r := startCluster(t, "")
-	if out := r.want(t, exitOK, "submit", "hello"); out != "0" {
-		t.Errorf("result %q, want the position in the log", out)
-	}
-	for range 2 { // the second time gets the stored result
-		if out := r.want(t, exitOK, "submit", "--client", "me", "--number", "7", "-"); out != "1" {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "")
+		if out := r.want(t, exitOK, "submit", "hello"); out != "0" {
+			t.Errorf("result %q, want the position in the log", out)
+		}
+		for range 2 { // the second time gets the stored result
+			if out := r.want(t, exitOK, "submit", "--client", "me", "--number", "7", "-"); out != "1" {
+				t.Errorf("result %q", out)
+			}
+		}
+		if out := r.want(t, exitReused, "submit", "--client", "me", "--number", "7", "other"); !strings.Contains(out, "used by another request, and this one was not executed\nclient: \"client -c "+r.file+" outcome me 7\" shows") {
+			t.Errorf("output %q", out)
+		}
+		if out := r.want(t, exitOK, "submit", "--client", "me", "--number", "9000", "x"); out != "2" {
 			t.Errorf("result %q", out)
 		}
-	}
-	if out := r.want(t, exitReused, "submit", "--client", "me", "--number", "7", "other"); !strings.Contains(out, "used by another request, and this one was not executed\nclient: \"client -c "+r.file+" outcome me 7\" shows") {
-		t.Errorf("output %q", out)
-	}
-	if out := r.want(t, exitOK, "submit", "--client", "me", "--number", "9000", "x"); out != "2" {
-		t.Errorf("result %q", out)
-	}
-	if out := r.want(t, exitExpired, "submit", "--client", "me", "--number", "6", "x"); !strings.Contains(out, "expired, the operation may have been executed") || !strings.Contains(out, "dump\" shows whether it was; if not,") {
-		t.Errorf("output %q", out)
-	}
-	if out := r.want(t, exitExpired, "outcome", "me", "7"); !strings.HasPrefix(out, "status: EXPIRED\n") || !strings.Contains(out, "may have been executed") || !strings.Contains(out, "dump\" shows") {
-		t.Errorf("outcome of an executed request that nobody remembers: %q", out)
-	}
-	if out := r.want(t, exitOK, "outcome", "me", "9000"); !strings.HasPrefix(out, "status: OK\nn: ") || !strings.HasSuffix(out, "\nresult: 2\n") {
-		t.Errorf("outcome %q", out)
-	}
-	if out := r.want(t, exitNotExecuted, "outcome", "me", "8999"); !strings.HasPrefix(out, "status: NOT_EXECUTED\n") || !strings.Contains(out, "it may be yet") {
-		t.Errorf("outcome %q", out)
-	}
-	if out := r.want(t, exitRefused, "submit", strings.Repeat("x", 2<<20)); !strings.Contains(out, "2097152 bytes") {
-		t.Errorf("output %.200q", out)
-	}
-	table := r.want(t, exitOK, "status")
-	if strings.Count(table, "normal") != 4 || strings.Count(table, "3/3") != 4 {
-		t.Errorf("status:\n%s", table)
-	}
-	lines := strings.Split(strings.TrimSpace(r.want(t, exitOK, "status", "--json")), "\n")
-	for i, line := range lines {
-		var said struct {
-			Index  int
-			Status struct{ Replicas, Quorum int }
+		if out := r.want(t, exitExpired, "submit", "--client", "me", "--number", "6", "x"); !strings.Contains(out, "expired, the operation may have been executed") || !strings.Contains(out, "dump\" shows whether it was; if not,") {
+			t.Errorf("output %q", out)
 		}
-		if err := json.Unmarshal([]byte(line), &said); err != nil || said.Index != i || said.Status.Replicas != 4 || said.Status.Quorum != 3 {
-			t.Errorf("line %s: %v", line, err)
+		if out := r.want(t, exitExpired, "outcome", "me", "7"); !strings.HasPrefix(out, "status: EXPIRED\n") || !strings.Contains(out, "may have been executed") || !strings.Contains(out, "dump\" shows") {
+			t.Errorf("outcome of an executed request that nobody remembers: %q", out)
 		}
-	}
-	if len(lines) != 4 {
-		t.Errorf("%d lines of JSON", len(lines))
-	}
+		if out := r.want(t, exitOK, "outcome", "me", "9000"); !strings.HasPrefix(out, "status: OK\nn: ") || !strings.HasSuffix(out, "\nresult: 2\n") {
+			t.Errorf("outcome %q", out)
+		}
+		if out := r.want(t, exitNotExecuted, "outcome", "me", "8999"); !strings.HasPrefix(out, "status: NOT_EXECUTED\n") || !strings.Contains(out, "it may be yet") {
+			t.Errorf("outcome %q", out)
+		}
+		if out := r.want(t, exitRefused, "submit", strings.Repeat("x", 2<<20)); !strings.Contains(out, "2097152 bytes") {
+			t.Errorf("output %.200q", out)
+		}
+		table := r.want(t, exitOK, "status")
+		if strings.Count(table, "normal") != 4 || strings.Count(table, "3/3") != 4 {
+			t.Errorf("status:\n%s", table)
+		}
+		lines := strings.Split(strings.TrimSpace(r.want(t, exitOK, "status", "--json")), "\n")
+		for i, line := range lines {
+			var said struct {
+				Index  int
+				Status struct{ Replicas, Quorum int }
+			}
+			if err := json.Unmarshal([]byte(line), &said); err != nil || said.Index != i || said.Status.Replicas != 4 || said.Status.Quorum != 3 {
+				t.Errorf("line %s: %v", line, err)
+			}
+		}
+		if len(lines) != 4 {
+			t.Errorf("%d lines of JSON", len(lines))
+		}
+	})
 }
 
 func TestValuesAndErrorsAreToldApart(t *testing.T) {
-	r := startCluster(t, "state_machine: kv\n")
-	for _, x := range []struct {
-		code int
-		args string
-		out  string
-	}{
-		{exitOK, "submit|put x NOT_FOUND", "OK"},
-		{exitOK, "submit|put y ERROR is a fine value\n", "OK"},
-		{exitOK, "submit|put z OK", "OK"},
-		{exitOK, "get|x", "NOT_FOUND"},
-		{exitOK, "get|y", "ERROR is a fine value\n"},
-		{exitOK, "get|z", "OK"},
-		{exitOK, "submit|get y", "ERROR is a fine value\n"},
-		{exitAbsent, "get|nothing", "client: key \"nothing\" does not exist\n"},
-		{exitApplication, "submit|put x", "ERROR put needs a value: put K V"},
-		{exitApplication, "submit|get x y", "ERROR get takes a key and nothing else"},
-		{exitApplication, "get|" + strings.Repeat("k", 1025), "ERROR the key has 1025 bytes"},
-	} {
-		if out := r.want(t, x.code, strings.Split(x.args, "|")...); x.code == exitOK && out != x.out || !strings.Contains(out, x.out) {
-			t.Errorf("%.40s: %q, want %q", x.args, out, x.out)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "state_machine: kv\n")
+		for _, x := range []struct {
+			code int
+			args string
+			out  string
+		}{
+			{exitOK, "submit|put x NOT_FOUND", "OK"},
+			{exitOK, "submit|put y ERROR is a fine value\n", "OK"},
+			{exitOK, "submit|put z OK", "OK"},
+			{exitOK, "get|x", "NOT_FOUND"},
+			{exitOK, "get|y", "ERROR is a fine value\n"},
+			{exitOK, "get|z", "OK"},
+			{exitOK, "submit|get y", "ERROR is a fine value\n"},
+			{exitAbsent, "get|nothing", "client: key \"nothing\" does not exist\n"},
+			{exitApplication, "submit|put x", "ERROR put needs a value: put K V"},
+			{exitApplication, "submit|get x y", "ERROR get takes a key and nothing else"},
+			{exitApplication, "get|" + strings.Repeat("k", 1025), "ERROR the key has 1025 bytes"},
+		} {
+			if out := r.want(t, x.code, strings.Split(x.args, "|")...); x.code == exitOK && out != x.out || !strings.Contains(out, x.out) {
+				t.Errorf("%.40s: %q, want %q", x.args, out, x.out)
+			}
 		}
-	}
+	})
 }
 
 func TestCommandsShareAClientID(t *testing.T) {
-	r := startCluster(t, "")
-	var wg sync.WaitGroup
-	for range 8 {
-		wg.Go(func() {
-			b := newTestbed("")
-			if code := b.main([]string{"submit", "--client", "cron", "x", "-c", r.file, "--timeout", "1m"}); code != exitOK {
-				t.Errorf("exit code %d, stderr %s", code, &b.stderr)
-			}
-		})
-	}
-	wg.Wait()
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "")
+		var wg sync.WaitGroup
+		for range 8 {
+			wg.Go(func() {
+				b := newTestbed("")
+				if code := b.main([]string{"submit", "--client", "cron", "x", "-c", r.file, "--timeout", "1m"}); code != exitOK {
+					t.Errorf("exit code %d, stderr %s", code, &b.stderr)
+				}
+			})
+		}
+		wg.Wait()
+	})
 }
 
 func TestDeadReplicasAreShown(t *testing.T) {
-	r := startCluster(t, "")
-	r.StopReplica(0)
-	if out := r.want(t, exitOK, "status"); strings.Count(out, "unreachable") != 1 {
-		t.Errorf("status:\n%s", out)
-	}
-	if out := r.want(t, exitOK, "dump"); out != "[]\n" { // of replica 1
-		t.Errorf("dump %q", out)
-	}
-	if out := r.want(t, exitFailed, "dump", "--replica", "0"); !strings.Contains(out, "replica 0 at "+r.Addr(0)) {
-		t.Errorf("dump of a dead replica: %q", out)
-	}
-	r.StopReplica(1)
-	if out := r.want(t, exitUnknown, "submit", "--client", "me", "--number", "3", "--timeout", "200ms", "x"); !strings.Contains(out, `"client -c `+r.file+` outcome me 3"`) {
-		t.Errorf("output %q", out)
-	}
-	if out := r.want(t, exitFailed, "status"); !strings.Contains(out, "2 of 4 replicas answered, a quorum is 3") {
-		t.Errorf("status:\n%s", out)
-	}
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "")
+		r.StopReplica(0)
+		if out := r.want(t, exitOK, "status"); strings.Count(out, "unreachable") != 1 {
+			t.Errorf("status:\n%s", out)
+		}
+		if out := r.want(t, exitOK, "dump"); out != "[]\n" { // of replica 1
+			t.Errorf("dump %q", out)
+		}
+		if out := r.want(t, exitFailed, "dump", "--replica", "0"); !strings.Contains(out, "replica 0 at "+r.Addr(0)) {
+			t.Errorf("dump of a dead replica: %q", out)
+		}
+		r.StopReplica(1)
+		if out := r.want(t, exitUnknown, "submit", "--client", "me", "--number", "3", "--timeout", "200ms", "x"); !strings.Contains(out, `"client -c `+r.file+` outcome me 3"`) {
+			t.Errorf("output %q", out)
+		}
+		if out := r.want(t, exitFailed, "status"); !strings.Contains(out, "2 of 4 replicas answered, a quorum is 3") {
+			t.Errorf("status:\n%s", out)
+		}
+	})
 }
 
 func TestBenchMeasures(t *testing.T) {
-	r := startCluster(t, "state_machine: kv\n")
-	for _, args := range []string{
-		"--workload kv-put --outstanding 64",
-		"--workload kv-mixed --outstanding 8 --clients 4 --connections 2",
-		"--workload kv-put --rate 500",
-	} {
-		file := filepath.Join(t.TempDir(), "figures.json")
-		all := append([]string{"bench", "--json", file, "--duration", "300ms", "--warmup", "100ms", "--keys", "50"}, strings.Fields(args)...)
-		if out := r.want(t, exitOK, all...); !strings.Contains(out, "throughput") {
-			t.Errorf("%s prints\n%s", args, out)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "state_machine: kv\n")
+		for _, args := range []string{
+			"--workload kv-put --outstanding 64",
+			"--workload kv-mixed --outstanding 8 --clients 4 --connections 2",
+			"--workload kv-put --rate 500",
+		} {
+			file := filepath.Join(t.TempDir(), "figures.json")
+			all := append([]string{"bench", "--json", file, "--duration", "300ms", "--warmup", "100ms", "--keys", "50"}, strings.Fields(args)...)
+			if out := r.want(t, exitOK, all...); !strings.Contains(out, "throughput") {
+				t.Errorf("%s prints\n%s", args, out)
+			}
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var f report
+			if err := json.Unmarshal(text, &f); err != nil {
+				t.Fatal(err)
+			}
+			l := f.Latency
+			if f.Requests == 0 || f.Errors != 0 || f.Throughput <= 0 || f.CPU.Total <= 0 || f.PeakMemory == 0 || f.Answered != 4 ||
+				l.P50 <= 0 || l.P50 > l.P90 || l.P90 > l.P99 || l.P99 > l.P999 || l.P999 > l.Max {
+				t.Errorf("%s gives\n%s", args, text)
+			}
 		}
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var f report
-		if err := json.Unmarshal(text, &f); err != nil {
-			t.Fatal(err)
-		}
-		l := f.Latency
-		if f.Requests == 0 || f.Errors != 0 || f.Throughput <= 0 || f.CPU.Total <= 0 || f.PeakMemory == 0 || f.Answered != 4 ||
-			l.P50 <= 0 || l.P50 > l.P90 || l.P90 > l.P99 || l.P99 > l.P999 || l.P999 > l.Max {
-			t.Errorf("%s gives\n%s", args, text)
-		}
-	}
+	})
 }
 
 func TestAnInterruptedBenchmarkShowsItsFigures(t *testing.T) {
-	r := startCluster(t, "")
-	for batches := uint64(100); ; batches *= 4 { // until the measured part has begun
-		signals := make(chan os.Signal, 1)
-		b := newTestbed("")
-		b.signals = signals
-		code := make(chan int, 1)
-		from := r.Status(0).GetLastExecuted()
-		go func() { code <- b.main([]string{"bench", "-c", r.file, "--warmup", "0s", "--duration", "1h"}) }()
-		for r.Status(0).GetLastExecuted() < from+batches && len(code) == 0 {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "")
+		for batches := uint64(100); ; batches *= 4 { // until the measured part has begun
+			signals := make(chan os.Signal, 1)
+			b := newTestbed("")
+			b.signals = signals
+			code := make(chan int, 1)
+			from := r.Status(0).GetLastExecuted()
+			go func() { code <- b.main([]string{"bench", "-c", r.file, "--warmup", "0s", "--duration", "1h"}) }()
+			for r.Status(0).GetLastExecuted() < from+batches && len(code) == 0 {
+				time.Sleep(5 * time.Millisecond)
+			}
+			signals <- syscall.SIGINT
+			if got := <-code; got != 130 || !strings.Contains(b.stderr.String(), "stopped by interrupt") {
+				t.Fatalf("exit code %d, stderr %s", got, &b.stderr)
+			}
+			if strings.Contains(b.stdout.String(), "throughput") {
+				return
+			}
 		}
-		signals <- syscall.SIGINT
-		if got := <-code; got != 130 || !strings.Contains(b.stderr.String(), "stopped by interrupt") {
-			t.Fatalf("exit code %d, stderr %s", got, &b.stderr)
-		}
-		if strings.Contains(b.stdout.String(), "throughput") {
-			return
-		}
-	}
+	})
 }

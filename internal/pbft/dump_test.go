@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // historian is a replica that only answers dumps.
@@ -38,10 +38,7 @@ func historians(t *testing.T, all []historian) string {
 // serve runs a gRPC server until the test ends, and returns its address.
 func serve(t *testing.T, register func(*grpc.Server)) string {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	ln := testport.Listen(t)
 	s := grpc.NewServer()
 	register(s)
 	go func() { _ = s.Serve(ln) }()
@@ -82,6 +79,7 @@ func (h historian) until(from uint64, p *pbftv1.DumpResponse, err error) histori
 }
 
 func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
+	t.Parallel()
 	gone := holds("").until(0, nil, errors.New("gone"))
 	for _, tt := range []struct {
 		name     string
@@ -118,18 +116,21 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			b := newTestbed("")
-			args := []string{"dump", "--replicas", historians(t, tt.replicas)}
-			if tt.replica != "" {
-				args = append(args, "--replica", tt.replica)
-			}
-			b.want(t, tt.code, args...)
-			if got := b.stderr.String(); !strings.HasSuffix(got, tt.says) || tt.says == "" && got != "" {
-				t.Errorf("standard error %q, want %q", got, tt.says)
-			}
-			if got := operations(t, b.stdout.Bytes()); got != tt.want {
-				t.Errorf("dump %q, want %q", got, tt.want)
-			}
+			t.Parallel()
+			testport.Simulate(t, func(t *testing.T) {
+				b := newTestbed("")
+				args := []string{"dump", "--replicas", historians(t, tt.replicas)}
+				if tt.replica != "" {
+					args = append(args, "--replica", tt.replica)
+				}
+				b.want(t, tt.code, args...)
+				if got := b.stderr.String(); !strings.HasSuffix(got, tt.says) || tt.says == "" && got != "" {
+					t.Errorf("standard error %q, want %q", got, tt.says)
+				}
+				if got := operations(t, b.stdout.Bytes()); got != tt.want {
+					t.Errorf("dump %q, want %q", got, tt.want)
+				}
+			})
 		})
 	}
 }

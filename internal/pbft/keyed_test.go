@@ -57,8 +57,10 @@ func post(t *testing.T, c *http.Client, url, body string) string {
 	return fmt.Sprint(answer.StatusCode, " ", string(text))
 }
 
-// TestAClientWithAKeyFromGrantToRevocation follows the commands of docs/security.md.
+// TestAClientWithAKeyFromGrantToRevocation follows the commands of docs/security.md. It
+// runs in real time, because the command certs opens real sockets.
 func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
+	t.Parallel()
 	r := startSigned(t)
 	alice := filepath.Join(t.TempDir(), "alice.pem")
 	made := newTestbed("")

@@ -35,62 +35,71 @@ func (r *running) wants(t *testing.T, code int, text string, args ...string) {
 // TestMembersChangeWhileTheClusterRuns follows the tasks of docs/operations.md: a replica joins, one gets
 // another key, a limit changes, and a replica leaves. The configuration file stays as it was.
 func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
-	r := startSigned(t)
-	r.wants(t, exitOK, "4 replicas vote, 1 of them may be faulty", "member", "list")
-	r.wants(t, exitFailed, "3 replicas would be left", "member", "remove", "1")
-	r.wants(t, exitUsage, "which is no replica", "member", "remove", "4")
-	r.wants(t, exitFailed, "replica 2 has no next key", "member", "key", "2")
-	r.wants(t, exitUsage, "no value that all replicas agree on", "member", "set", "data_dir=/tmp")
-	r.wants(t, exitUsage, "agreed values: nodes[4].port", "member", "add", r.Addr(1), keyFile(t, filepath.Join(t.TempDir(), "x.pem")))
-	r.wants(t, exitFailed, "nothing would change", "member", "set", "max_clients=10000")
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		r.wants(t, exitOK, "4 replicas vote, 1 of them may be faulty", "member", "list")
+		r.wants(t, exitFailed, "3 replicas would be left", "member", "remove", "1")
+		r.wants(t, exitUsage, "which is no replica", "member", "remove", "4")
+		r.wants(t, exitFailed, "replica 2 has no next key", "member", "key", "2")
+		r.wants(t, exitUsage, "no value that all replicas agree on", "member", "set", "data_dir=/tmp")
+		r.wants(t, exitUsage, "agreed values: nodes[4].port", "member", "add", r.Addr(1), keyFile(t, filepath.Join(t.TempDir(), "x.pem")))
+		r.wants(t, exitFailed, "nothing would change", "member", "set", "max_clients=10000")
 
-	r.wants(t, exitOK, "epoch 1 begins after batch", "member", "set", "max_clients=20000", "ckpt_interval = 12")
+		r.wants(t, exitOK, "epoch 1 begins after batch", "member", "set", "max_clients=20000", "ckpt_interval = 12")
 
-	joiner := filepath.Join(t.TempDir(), "replica-4.pem")
-	r.wants(t, exitOK, "Start replica 4 on its host", "member", "add", freeAddr(t), keyFile(t, joiner))
-	r.wants(t, exitFailed, "replica 4 has no vote yet", "member", "add", freeAddr(t), keyFile(t, joiner+"2"))
-	text := r.want(t, exitOK, "member", "list", "--file")
-	cfg, err := config.Parse("new.yaml", []byte(text))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if cfg.MaxClients != 20000 || cfg.CheckpointInterval != 12 || len(cfg.Nodes) != 5 {
-		t.Errorf("configuration for the new replica:\n%s", text)
-	}
-	r.Join(cfg, joiner)
-	r.WaitReady(4)
-	r.wants(t, exitOK, "5 replicas vote, 1 of them may be faulty", "member", "list")
+		joiner := filepath.Join(t.TempDir(), "replica-4.pem")
+		r.wants(t, exitOK, "Start replica 4 on its host", "member", "add", freeAddr(t), keyFile(t, joiner))
+		r.wants(t, exitFailed, "replica 4 has no vote yet", "member", "add", freeAddr(t), keyFile(t, joiner+"2"))
+		text := r.want(t, exitOK, "member", "list", "--file")
+		cfg, err := config.Parse("new.yaml", []byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if cfg.MaxClients != 20000 || cfg.CheckpointInterval != 12 || len(cfg.Nodes) != 5 {
+			t.Errorf("configuration for the new replica:\n%s", text)
+		}
+		r.Join(cfg, joiner)
+		r.WaitReady(4)
+		r.wants(t, exitOK, "5 replicas vote, 1 of them may be faulty", "member", "list")
 
-	next := keyFile(t, r.Keys[1]+".next")
-	r.wants(t, exitOK, "Replica 1 uses its next key now", "member", "key", "1")
-	r.wants(t, exitOK, next, "member", "list")
-	if err := os.Rename(r.Keys[1]+".next", r.Keys[1]); err != nil {
-		t.Fatal(err)
-	}
+		next := keyFile(t, r.Keys[1]+".next")
+		r.wants(t, exitOK, "Replica 1 uses its next key now", "member", "key", "1")
+		r.wants(t, exitOK, next, "member", "list")
+		if err := os.Rename(r.Keys[1]+".next", r.Keys[1]); err != nil {
+			t.Fatal(err)
+		}
 
-	r.wants(t, exitOK, "begins after batch", "member", "remove", "0")
-	r.WaitRemoved(0)
-	r.wants(t, exitOK, "4 replicas vote", "member", "list")
-	r.want(t, exitOK, "--key", filepath.Join(filepath.Dir(r.file), adminKey), "status")
+		r.wants(t, exitOK, "begins after batch", "member", "remove", "0")
+		r.WaitRemoved(0)
+		r.wants(t, exitOK, "4 replicas vote", "member", "list")
+		r.want(t, exitOK, "--key", filepath.Join(filepath.Dir(r.file), adminKey), "status")
+	})
 }
 
 func TestTheAdministratorGetsAnotherKey(t *testing.T) {
-	r := startSigned(t)
-	file := filepath.Join(t.TempDir(), adminKey)
-	old, next := r.Config.Admins[0], keyFile(t, file)
-	r.wants(t, exitFailed, "admins lacks your own key", "member", "set", "admins="+next)
-	r.wants(t, exitOK, "epoch 1 begins", "member", "set", "admins="+old+", "+next)
-	r.wants(t, exitOK, "epoch 2 begins", "--key", file, "member", "set", "admins="+next)
-	r.want(t, exitOK, "--key", file, "submit", "put a b")
-	r.want(t, exitRefused, "submit", "--client", "admin", "put a c")
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		file := filepath.Join(t.TempDir(), adminKey)
+		old, next := r.Config.Admins[0], keyFile(t, file)
+		r.wants(t, exitFailed, "admins lacks your own key", "member", "set", "admins="+next)
+		r.wants(t, exitOK, "epoch 1 begins", "member", "set", "admins="+old+", "+next)
+		r.wants(t, exitOK, "epoch 2 begins", "--key", file, "member", "set", "admins="+next)
+		r.want(t, exitOK, "--key", file, "submit", "put a b")
+		r.want(t, exitRefused, "submit", "--client", "admin", "put a c")
+	})
 }
 
 // TestBatchesAboveTheLimitOfTheFileSurviveARestart: to the log they are no damage.
 func TestBatchesAboveTheLimitOfTheFileSurviveARestart(t *testing.T) {
-	r := startSigned(t, "durability: disk\nckpt_interval: 8\nmax_batch_bytes: 260 KiB")
-	r.wants(t, exitOK, "epoch 1 begins", "member", "set", "max_batch_bytes=1 MiB")
-	r.RestartAll() // so that all of them tell the client the new limit
-	r.wants(t, exitOK, "0", "submit", "--client", "admin", strings.Repeat("x", 400_000))
-	r.RestartAll()
-	r.wants(t, exitOK, "1", "submit", "--client", "admin", "the second one")
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "durability: disk\nckpt_interval: 8\nmax_batch_bytes: 260 KiB")
+		r.wants(t, exitOK, "epoch 1 begins", "member", "set", "max_batch_bytes=1 MiB")
+		r.RestartAll() // so that all of them tell the client the new limit
+		r.wants(t, exitOK, "0", "submit", "--client", "admin", strings.Repeat("x", 400_000))
+		r.RestartAll()
+		r.wants(t, exitOK, "1", "submit", "--client", "admin", "the second one")
+	})
 }

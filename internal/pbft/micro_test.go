@@ -10,6 +10,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cli"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 func TestMicroBenchmarksHaveTheirSizesAndOneKeyPerClient(t *testing.T) {
@@ -80,29 +81,32 @@ func TestOnlyAGetOf4KBNeedsAKeyValueStore(t *testing.T) {
 }
 
 func TestBenchMeasuresTheMicroBenchmarks(t *testing.T) {
-	for _, tt := range []struct {
-		machine string
-		kinds   []string
-	}{
-		{"kv", []string{"0/0", "4/0", "0/4"}},
-		{"log", []string{"0/0", "4/0"}},
-	} {
-		r := startCluster(t, "state_machine: "+tt.machine+"\n")
-		for _, kind := range tt.kinds {
-			file := filepath.Join(t.TempDir(), "figures.json")
-			out := r.bench(t, "--workload", kind, "--outstanding", "8", "--clients", "3", "--json", file)
-			var f report // a single object, because this is not a series
-			if err := json.Unmarshal(read(t, file), &f); err != nil {
-				t.Fatal(err)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		for _, tt := range []struct {
+			machine string
+			kinds   []string
+		}{
+			{"kv", []string{"0/0", "4/0", "0/4"}},
+			{"log", []string{"0/0", "4/0"}},
+		} {
+			r := startCluster(t, "state_machine: "+tt.machine+"\n")
+			for _, kind := range tt.kinds {
+				file := filepath.Join(t.TempDir(), "figures.json")
+				out := r.bench(t, "--workload", kind, "--outstanding", "8", "--clients", "3", "--json", file)
+				var f report // a single object, because this is not a series
+				if err := json.Unmarshal(read(t, file), &f); err != nil {
+					t.Fatal(err)
+				}
+				if f.Requests == 0 || f.Errors != 0 || f.Workload != kind || f.OperationBytes != micros[kind].size {
+					t.Errorf("%s on %s prints\n%s", kind, tt.machine, out)
+				}
 			}
-			if f.Requests == 0 || f.Errors != 0 || f.Workload != kind || f.OperationBytes != micros[kind].size {
-				t.Errorf("%s on %s prints\n%s", kind, tt.machine, out)
+			if tt.machine == "log" {
+				if out := r.want(t, exitUsage, "bench", "--workload", "0/4"); !strings.Contains(out, `--workload 0/4 needs a key-value store, replica 0 runs state machine "log"`) {
+					t.Errorf("output %q", out)
+				}
 			}
 		}
-		if tt.machine == "log" {
-			if out := r.want(t, exitUsage, "bench", "--workload", "0/4"); !strings.Contains(out, `--workload 0/4 needs a key-value store, replica 0 runs state machine "log"`) {
-				t.Errorf("output %q", out)
-			}
-		}
-	}
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // numbered is a replica that only tells a client's next number.
@@ -24,30 +25,33 @@ func (r numbered) GetClientInfo(context.Context, *pbftv1.GetClientInfoRequest) (
 }
 
 func TestNextNumberIsVouchedForByACorrectReplica(t *testing.T) {
-	for _, tt := range []struct {
-		answers []uint64
-		want    uint64
-	}{
-		{[]uint64{0, 0, 0, 0}, 0},
-		{[]uint64{5, 5, 5, 5}, 5},
-		{[]uint64{5, 1 << 60, 5, 5}, 5},       // a liar cannot push it up
-		{[]uint64{0, 5, 5, 5}, 5},             // nor down
-		{[]uint64{10, 0, 0, 0}, 0},            // nobody else did
-		{[]uint64{3}, 3},                      // one replica
-		{[]uint64{9, 9, 2, 2, 2, 2, 2}, 2},    // two liars of seven
-		{[]uint64{0, 0, 5, 5, 5, 5, 5}, 5},    // two lag
-		{[]uint64{0, 0, 1 << 52, 0, 0, 0}, 0}, // first run, f = 1
-	} {
-		var addrs []string
-		for _, next := range tt.answers {
-			addrs = append(addrs, serve(t, func(s *grpc.Server) { pbftv1.RegisterClientServiceServer(s, numbered{next: next}) }))
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		for _, tt := range []struct {
+			answers []uint64
+			want    uint64
+		}{
+			{[]uint64{0, 0, 0, 0}, 0},
+			{[]uint64{5, 5, 5, 5}, 5},
+			{[]uint64{5, 1 << 60, 5, 5}, 5},       // a liar cannot push it up
+			{[]uint64{0, 5, 5, 5}, 5},             // nor down
+			{[]uint64{10, 0, 0, 0}, 0},            // nobody else did
+			{[]uint64{3}, 3},                      // one replica
+			{[]uint64{9, 9, 2, 2, 2, 2, 2}, 2},    // two liars of seven
+			{[]uint64{0, 0, 5, 5, 5, 5, 5}, 5},    // two lag
+			{[]uint64{0, 0, 1 << 52, 0, 0, 0}, 0}, // first run, f = 1
+		} {
+			var addrs []string
+			for _, next := range tt.answers {
+				addrs = append(addrs, serve(t, func(s *grpc.Server) { pbftv1.RegisterClientServiceServer(s, numbered{next: next}) }))
+			}
+			m := &messenger{p: &newTestbed("").program, c: &cluster{addrs: addrs}, client: "0"}
+			if got, err := m.askNextNumber(t.Context()); got != tt.want || err != nil {
+				t.Errorf("%v gives %d, want %d: %v", tt.answers, got, tt.want, err)
+			}
+			m.c.close()
 		}
-		m := &messenger{p: &newTestbed("").program, c: &cluster{addrs: addrs}, client: "0"}
-		if got, err := m.askNextNumber(t.Context()); got != tt.want || err != nil {
-			t.Errorf("%v gives %d, want %d: %v", tt.answers, got, tt.want, err)
-		}
-		m.c.close()
-	}
+	})
 }
 
 // replyBody is a reply of a replica to number 3 of client 0.

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 // parse reads the flags of bench.
@@ -108,41 +110,44 @@ func TestWrongSeriesAreRefused(t *testing.T) {
 }
 
 func TestBenchMeasuresASeries(t *testing.T) {
-	r := startCluster(t, "state_machine: kv\n")
-	for _, tt := range []struct {
-		args, first string
-		labels      []string
-		rates       []float64
-	}{
-		{"--workload 0/4 --outstanding 1,8,16 --clients 1", "IN FLIGHT", []string{"1", "8", "16"}, []float64{0, 0, 0}},
-		{"--workload kv-put --rate 200,400 --keys 50", "ASKED/S", []string{"200", "400"}, []float64{200, 400}},
-	} {
-		dir := t.TempDir()
-		figures, drawing := filepath.Join(dir, "figures.json"), filepath.Join(dir, "plot.svg")
-		out := r.bench(t, append(strings.Fields(tt.args), "--json", figures, "--plot", drawing)...)
-		lines := strings.Split(strings.TrimSpace(out), "\n")
-		if len(lines) != 2+len(tt.labels) || !strings.HasPrefix(strings.TrimSpace(lines[1]), tt.first) {
-			t.Fatalf("%s prints\n%s", tt.args, out)
-		}
-		var reports []report
-		if err := json.Unmarshal(read(t, figures), &reports); err != nil || len(reports) != len(tt.labels) {
-			t.Fatalf("%d reports: %v", len(reports), err)
-		}
-		svg := read(t, drawing)
-		checkXML(t, svg)
-		for i, f := range reports {
-			if f.Requests == 0 || f.Errors != 0 || f.Throughput <= 0 || f.Latency.P50 <= 0 || f.CPU.Total <= 0 || f.TargetRate != tt.rates[i] {
-				t.Errorf("point %d of %s gives %+v", i, tt.args, f)
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "state_machine: kv\n")
+		for _, tt := range []struct {
+			args, first string
+			labels      []string
+			rates       []float64
+		}{
+			{"--workload 0/4 --outstanding 1,8,16 --clients 1", "IN FLIGHT", []string{"1", "8", "16"}, []float64{0, 0, 0}},
+			{"--workload kv-put --rate 200,400 --keys 50", "ASKED/S", []string{"200", "400"}, []float64{200, 400}},
+		} {
+			dir := t.TempDir()
+			figures, drawing := filepath.Join(dir, "figures.json"), filepath.Join(dir, "plot.svg")
+			out := r.bench(t, append(strings.Fields(tt.args), "--json", figures, "--plot", drawing)...)
+			lines := strings.Split(strings.TrimSpace(out), "\n")
+			if len(lines) != 2+len(tt.labels) || !strings.HasPrefix(strings.TrimSpace(lines[1]), tt.first) {
+				t.Fatalf("%s prints\n%s", tt.args, out)
 			}
-			line := strings.Fields(lines[2+i])
-			if len(line) != 9 || line[0] != tt.labels[i] || line[1] != fmt.Sprintf("%.0f", f.Throughput) || line[3] != ms(f.Latency.P99) || line[8] != "0" {
-				t.Errorf("line %q of %+v", line, f)
+			var reports []report
+			if err := json.Unmarshal(read(t, figures), &reports); err != nil || len(reports) != len(tt.labels) {
+				t.Fatalf("%d reports: %v", len(reports), err)
 			}
-			if label := ">" + tt.labels[i] + "</text>"; !strings.Contains(string(svg), label) {
-				t.Errorf("the drawing lacks %s", label)
+			svg := read(t, drawing)
+			checkXML(t, svg)
+			for i, f := range reports {
+				if f.Requests == 0 || f.Errors != 0 || f.Throughput <= 0 || f.Latency.P50 <= 0 || f.CPU.Total <= 0 || f.TargetRate != tt.rates[i] {
+					t.Errorf("point %d of %s gives %+v", i, tt.args, f)
+				}
+				line := strings.Fields(lines[2+i])
+				if len(line) != 9 || line[0] != tt.labels[i] || line[1] != fmt.Sprintf("%.0f", f.Throughput) || line[3] != ms(f.Latency.P99) || line[8] != "0" {
+					t.Errorf("line %q of %+v", line, f)
+				}
+				if label := ">" + tt.labels[i] + "</text>"; !strings.Contains(string(svg), label) {
+					t.Errorf("the drawing lacks %s", label)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestASeriesOnStandardOutputIsOneArray(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
 )
 
 func TestStatusTellsHowFarAReplicaThatFetchesAStateIs(t *testing.T) {
@@ -38,30 +39,33 @@ func TestStatusTellsHowFarAReplicaThatFetchesAStateIs(t *testing.T) {
 }
 
 func TestWatchRepeatsTheTableUntilItIsInterrupted(t *testing.T) {
-	r := startCluster(t, "")
-	b := newTestbed("")
-	b.options.config = r.file
-	c, err := b.options.cluster()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.close()
-	ctx, interrupt := context.WithCancel(t.Context())
-	ticks := make(chan time.Time)
-	go func() {
-		ticks <- time.Time{} // taken after the first table
-		ticks <- time.Time{}
-		interrupt()
-	}()
-	var withLast []bool
-	err = b.watchStatus(ctx, c, ticks, func(answers, before []statusAnswer) ([]byte, error) {
-		withLast = append(withLast, before != nil)
-		return statusTable(c, answers, before), nil
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "")
+		b := newTestbed("")
+		b.options.config = r.file
+		c, err := b.options.cluster()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.close()
+		ctx, interrupt := context.WithCancel(t.Context())
+		ticks := make(chan time.Time)
+		go func() {
+			ticks <- time.Time{} // taken after the first table
+			ticks <- time.Time{}
+			interrupt()
+		}()
+		var withLast []bool
+		err = b.watchStatus(ctx, c, ticks, func(answers, before []statusAnswer) ([]byte, error) {
+			withLast = append(withLast, before != nil)
+			return statusTable(c, answers, before), nil
+		})
+		if tables := strings.Count(b.stdout.String(), "INDEX"); err != nil || tables < 2 || withLast[0] || !withLast[1] {
+			t.Errorf("%d tables, error %v", tables, err)
+		}
+		if bytes.Contains(b.stdout.Bytes(), []byte(clearScreen)) {
+			t.Error("a screen is cleared that is none")
+		}
 	})
-	if tables := strings.Count(b.stdout.String(), "INDEX"); err != nil || tables < 2 || withLast[0] || !withLast[1] {
-		t.Errorf("%d tables, error %v", tables, err)
-	}
-	if bytes.Contains(b.stdout.Bytes(), []byte(clearScreen)) {
-		t.Error("a screen is cleared that is none")
-	}
 }

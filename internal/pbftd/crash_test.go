@@ -27,9 +27,17 @@ import (
 // asServer makes this test binary behave as the server program.
 const asServer = "PBFT_TEST_AS_SERVER"
 
+// hangAfter limits each wait for a process. It only turns a hang into a failure.
+const hangAfter = 3 * time.Minute
+
 func TestMain(m *testing.M) {
 	if os.Getenv(asServer) != "" {
 		os.Exit(Main(cli.Names{Short: "server", Self: "server", Other: "client"}))
+	}
+	// Each start of the program allocates a gibibyte to ask for huge pages. That is free in a new
+	// process, but a heap that was used before has to be cleared.
+	if err := os.Setenv("GODEBUG", strings.TrimPrefix(os.Getenv("GODEBUG")+",disablethp=1", ",")); err != nil {
+		panic(err)
 	}
 	os.Exit(m.Run())
 }
@@ -114,7 +122,7 @@ func (p *processes) order(i, number int, data string) uint64 {
 
 // awaitReady waits until a replica takes part, by its health service.
 func (p *processes) awaitReady(i int) {
-	ctx, cancel := context.WithTimeout(p.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(p.t.Context(), hangAfter)
 	defer cancel()
 	conn, err := grpc.NewClient(fmt.Sprint("127.0.0.1:", p.ports[i]), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.5, MaxDelay: 100 * time.Millisecond}}))
@@ -155,6 +163,7 @@ const rounds, perRound = 5, 8 // of killing, and requests in each
 // four, between acknowledged requests. All replicas must then have each request once,
 // in the same order.
 func TestKilledAllAtOnceNothingIsForgotten(t *testing.T) {
+	t.Parallel()
 	p := newProcesses(t, "ckpt_interval: 4\nview_change_timeout: 1\nsync_interval: 0.1\n")
 	rng := rand.New(rand.NewPCG(8, 8))
 	number := 0
@@ -213,7 +222,7 @@ func TestKilledAllAtOnceNothingIsForgotten(t *testing.T) {
 
 // settled is the dump of a replica once it holds the last request.
 func (p *processes) settled(i int) (dump string) {
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(hangAfter); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		if dump = p.dump(i); strings.Contains(dump, fmt.Sprintf("[7,%d]", rounds*perRound)) {
 			return dump
 		}

@@ -17,6 +17,7 @@ func TestTheHeapLiesInHugePages(t *testing.T) {
 	if err != nil || !bytes.Contains(mode, []byte("[madvise]")) {
 		t.Skipf("transparent huge pages are %q here (%v), not given on advice", mode, err)
 	}
+	t.Setenv("GODEBUG", "") // TestMain has turned huge pages off.
 	adviseHugePages()
 	b := make([]byte, 128<<20) // fits nowhere below what was advised
 	at := uintptr(unsafe.Pointer(unsafe.SliceData(b))) + uintptr(len(b))/2

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -64,7 +65,8 @@ func (o *output) String() string {
 func (o *output) Len() int { return len(o.String()) }
 
 // testbed is a program with fake replicas, which sends itself signals once
-// all of them run.
+// all of them run. The program waits only a second for its log to be written, so
+// tests that read the log run on a fake clock.
 type testbed struct {
 	program
 	stdout, stderr output
@@ -74,14 +76,14 @@ type testbed struct {
 // newTestbed makes one that gets the given signals when expect replicas run.
 func newTestbed(expect int, run func(ctx context.Context) error, signals ...os.Signal) *testbed {
 	ch := make(chan os.Signal, 2)
-	var running sync.WaitGroup
-	running.Add(expect)
-	go func() {
-		running.Wait()
-		for _, s := range signals {
-			ch <- s
+	var running atomic.Int64
+	started := func() {
+		if running.Add(1) == int64(expect) {
+			for _, s := range signals {
+				ch <- s
+			}
 		}
-	}()
+	}
 	b := &testbed{}
 	b.program = program{
 		names:  cli.Names{Short: "server", Self: "go run ./server", Other: "go run ./client"},
@@ -89,7 +91,7 @@ func newTestbed(expect int, run func(ctx context.Context) error, signals ...os.S
 		exit: func(code int) { panic("exit " + strconv.Itoa(code)) },
 		start: func(o replica.Options) (runner, error) {
 			b.options = append(b.options, o)
-			return fake{running.Done, run}, nil
+			return fake{started, run}, nil
 		},
 	}
 	return b
@@ -134,69 +136,75 @@ func TestLogToFileMeansWhatItSays(t *testing.T) {
 	} {
 		t.Run(strings.Join(tt.args, " "), func(t *testing.T) {
 			t.Chdir(t.TempDir())
-			b := newTestbed(1, untilEnd, syscall.SIGTERM)
-			args := append([]string{"-i", "2", "-c", path + "/" + sample}, tt.args...)
-			if code := b.main(args); code != exitOK {
-				t.Fatalf("exit code %d: %s", code, &b.stderr)
-			}
-			text, err := os.ReadFile("log_2")
-			if (err == nil) != tt.file {
-				t.Errorf("log_2: %v, want a file: %t", err, tt.file)
-			}
-			if tt.file && (!strings.Contains(string(text), "replica=2") || b.stderr.Len() > 0) {
-				t.Errorf("log_2 is %q, stderr %q", text, &b.stderr)
-			}
-			if debug := b.options[0].Logger.Enabled(t.Context(), -4); debug != tt.file {
-				t.Errorf("level debug: %t", debug)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				b := newTestbed(1, untilEnd, syscall.SIGTERM)
+				args := append([]string{"-i", "2", "-c", path + "/" + sample}, tt.args...)
+				if code := b.main(args); code != exitOK {
+					t.Fatalf("exit code %d: %s", code, &b.stderr)
+				}
+				text, err := os.ReadFile("log_2")
+				if (err == nil) != tt.file {
+					t.Errorf("log_2: %v, want a file: %t", err, tt.file)
+				}
+				if tt.file && (!strings.Contains(string(text), "replica=2") || b.stderr.Len() > 0) {
+					t.Errorf("log_2 is %q, stderr %q", text, &b.stderr)
+				}
+				if debug := b.options[0].Logger.Enabled(t.Context(), -4); debug != tt.file {
+					t.Errorf("level debug: %t", debug)
+				}
+			})
 		})
 	}
 }
 
 func TestOneReplicaRunsUntilASignal(t *testing.T) {
-	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM} {
-		b := newTestbed(1, untilEnd, s)
-		if code := b.main([]string{"--index", "3", "--config", sample}); code != exitOK {
-			t.Fatalf("%v: exit code %d: %s", s, code, &b.stderr)
+	synctest.Test(t, func(t *testing.T) {
+		for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM} {
+			b := newTestbed(1, untilEnd, s)
+			if code := b.main([]string{"--index", "3", "--config", sample}); code != exitOK {
+				t.Fatalf("%v: exit code %d: %s", s, code, &b.stderr)
+			}
+			if len(b.options) != 1 || b.options[0].Index != 3 || b.options[0].Config.CheckpointInterval != 10 || b.options[0].Version == "" {
+				t.Errorf("options %+v", b.options)
+			}
+			if b.stdout.Len() > 0 || !strings.Contains(b.stderr.String(), "development keys") || !strings.Contains(b.stderr.String(), "pipeline lowered") {
+				t.Errorf("stdout %q, stderr %q", &b.stdout, &b.stderr)
+			}
 		}
-		if len(b.options) != 1 || b.options[0].Index != 3 || b.options[0].Config.CheckpointInterval != 10 || b.options[0].Version == "" {
-			t.Errorf("options %+v", b.options)
-		}
-		if b.stdout.Len() > 0 || !strings.Contains(b.stderr.String(), "development keys") || !strings.Contains(b.stderr.String(), "pipeline lowered") {
-			t.Errorf("stdout %q, stderr %q", &b.stdout, &b.stderr)
-		}
-	}
+	})
 }
 
 func TestAllRunsEveryReplicaAndSaysWhatToType(t *testing.T) {
-	b := newTestbed(4, untilEnd, syscall.SIGINT)
-	start := b.start
-	b.start = func(o replica.Options) (runner, error) {
-		o.Logger.Info("hello", "index", o.Index)
-		return start(o)
-	}
-	if code := b.main([]string{"--all", "-c", sample, "--log-format", "json"}); code != exitOK {
-		t.Fatalf("exit code %d: %s", code, &b.stderr)
-	}
-	for i, o := range b.options {
-		if o.Index != i {
-			t.Errorf("replica %d has index %d", i, o.Index)
+	synctest.Test(t, func(t *testing.T) {
+		b := newTestbed(4, untilEnd, syscall.SIGINT)
+		start := b.start
+		b.start = func(o replica.Options) (runner, error) {
+			o.Logger.Info("hello", "index", o.Index)
+			return start(o)
 		}
-		if want := fmt.Sprintf(`"replica":%d,"index":%d}`, i, i); !strings.Contains(b.stderr.String(), want) {
-			t.Errorf("the log lacks %s: %s", want, &b.stderr)
+		if code := b.main([]string{"--all", "-c", sample, "--log-format", "json"}); code != exitOK {
+			t.Fatalf("exit code %d: %s", code, &b.stderr)
 		}
-	}
-	for _, want := range []string{
-		`curl --data '{"id":[7,0],"data":"hello"}' http://localhost:30000/request`,
-		"grpcurl -plaintext -d '{",
-		"}' localhost:30000 pbft.v1.ClientService/Submit",
-		"go run ./client -c testdata/pbft.yaml -id 0 -nm 5",
-		"Stop with ctrl-c.",
-	} {
-		if !strings.Contains(b.stdout.String(), want) {
-			t.Errorf("stdout lacks %q:\n%s", want, &b.stdout)
+		for i, o := range b.options {
+			if o.Index != i {
+				t.Errorf("replica %d has index %d", i, o.Index)
+			}
+			if want := fmt.Sprintf(`"replica":%d,"index":%d}`, i, i); !strings.Contains(b.stderr.String(), want) {
+				t.Errorf("the log lacks %s: %s", want, &b.stderr)
+			}
 		}
-	}
+		for _, want := range []string{
+			`curl --data '{"id":[7,0],"data":"hello"}' http://localhost:30000/request`,
+			"grpcurl -plaintext -d '{",
+			"}' localhost:30000 pbft.v1.ClientService/Submit",
+			"go run ./client -c testdata/pbft.yaml -id 0 -nm 5",
+			"Stop with ctrl-c.",
+		} {
+			if !strings.Contains(b.stdout.String(), want) {
+				t.Errorf("stdout lacks %q:\n%s", want, &b.stdout)
+			}
+		}
+	})
 }
 
 // TestASecondSignalEndsTheProcessOnceTheViewIsHandedOver: process managers often send
@@ -218,25 +226,29 @@ func TestASecondSignalEndsTheProcessOnceTheViewIsHandedOver(t *testing.T) {
 }
 
 func TestAReplicaThatStopsInTimeForgivesASecondSignal(t *testing.T) {
-	b := newTestbed(1, untilEnd, syscall.SIGTERM, syscall.SIGTERM)
-	if code := b.main([]string{"-i", "0", "-c", sample}); code != exitOK {
-		t.Errorf("exit code %d", code)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		b := newTestbed(1, untilEnd, syscall.SIGTERM, syscall.SIGTERM)
+		if code := b.main([]string{"-i", "0", "-c", sample}); code != exitOK {
+			t.Errorf("exit code %d", code)
+		}
+	})
 }
 
 func TestASignalEndsAReplicaThatStillReadsItsDisk(t *testing.T) {
-	ch, ended := make(chan os.Signal, 1), make(chan int, 1)
-	b := newTestbed(1, untilEnd)
-	b.signals = func() <-chan os.Signal { return ch }
-	b.exit = func(code int) { ended <- code }
-	b.start = func(replica.Options) (runner, error) {
-		ch <- syscall.SIGTERM
-		return nil, fmt.Errorf("exit code %d", <-ended)
-	}
-	b.main([]string{"-i", "0", "-c", sample})
-	if s := b.stderr.String(); !strings.Contains(s, "server: exit code 0\n") || !strings.Contains(s, "signal=terminated") {
-		t.Errorf("stderr %q", s)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ch, ended := make(chan os.Signal, 1), make(chan int, 1)
+		b := newTestbed(1, untilEnd)
+		b.signals = func() <-chan os.Signal { return ch }
+		b.exit = func(code int) { ended <- code }
+		b.start = func(replica.Options) (runner, error) {
+			ch <- syscall.SIGTERM
+			return nil, fmt.Errorf("exit code %d", <-ended)
+		}
+		b.main([]string{"-i", "0", "-c", sample})
+		if s := b.stderr.String(); !strings.Contains(s, "server: exit code 0\n") || !strings.Contains(s, "signal=terminated") {
+			t.Errorf("stderr %q", s)
+		}
+	})
 }
 
 func TestOneHaltedReplicaDoesNotStopTheOthers(t *testing.T) {
