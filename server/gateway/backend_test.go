@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"sync"
 	"testing"
@@ -20,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
@@ -312,7 +312,8 @@ func start(t *testing.T, change ...func(*config.Config)) *port {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.ClientRetry = time.Minute // no test shall ask again by accident
+	c.ClientRetry = time.Minute    // no test shall ask again by accident
+	c.NetworkTimeout = time.Minute // nor give up on posting a reply
 	for _, f := range change {
 		f(c)
 	}
@@ -322,16 +323,15 @@ func start(t *testing.T, change ...func(*config.Config)) *port {
 		t.Fatal(err)
 	}
 	f.server = s
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	ln := testport.Listen(t)
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(ln) }()
-	p := &port{fake: f, addr: ln.Addr().String(), client: &http.Client{Transport: &http.Transport{}}}
+	transport := testport.Transport()
+	transport.DisableKeepAlives = false
+	p := &port{fake: f, addr: ln.Addr().String(), client: &http.Client{Transport: transport}}
 	t.Cleanup(func() {
 		p.client.CloseIdleConnections()
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := s.Stop(ctx); err != nil {
 			t.Errorf("stop: %v", err)

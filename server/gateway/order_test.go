@@ -18,6 +18,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -148,24 +149,28 @@ func TestWithoutAQuorumNothingIsOrdered(t *testing.T) {
 }
 
 func TestDeadlineLeavesTheOutcomeUnknown(t *testing.T) {
-	p := start(t)
-	p.locked(func() { p.stuck = true })
-	a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`, "Grpc-Timeout", "20m")
-	if a.status != 504 || a.field(t, "code") != "DEADLINE_EXCEEDED" || !strings.Contains(a.body, "outcome is unknown") {
-		t.Errorf("%d %s", a.status, a.body)
-	}
-	if a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`, "Grpc-Timeout", "soon"); a.status != 400 {
-		t.Errorf("odd timeout: %d %s", a.status, a.body)
-	}
+	testport.Simulate(t, func(t *testing.T) {
+		p := start(t)
+		p.locked(func() { p.stuck = true })
+		a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`, "Grpc-Timeout", "20m")
+		if a.status != 504 || a.field(t, "code") != "DEADLINE_EXCEEDED" || !strings.Contains(a.body, "outcome is unknown") {
+			t.Errorf("%d %s", a.status, a.body)
+		}
+		if a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`, "Grpc-Timeout", "soon"); a.status != 400 {
+			t.Errorf("odd timeout: %d %s", a.status, a.body)
+		}
+	})
 }
 
 func TestOneReplicaIsNotEnough(t *testing.T) {
-	p := start(t)
-	p.locked(func() { p.replies = only(2, 2, 2) })
-	a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`, "Grpc-Timeout", "20m")
-	if a.status != 504 {
-		t.Errorf("%d %s", a.status, a.body)
-	}
+	testport.Simulate(t, func(t *testing.T) {
+		p := start(t)
+		p.locked(func() { p.replies = only(2, 2, 2) })
+		a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`, "Grpc-Timeout", "20m")
+		if a.status != 504 {
+			t.Errorf("%d %s", a.status, a.body)
+		}
+	})
 }
 
 func TestALiarDoesNotDecide(t *testing.T) {
@@ -187,24 +192,26 @@ func TestALiarDoesNotDecide(t *testing.T) {
 }
 
 func TestCallerAsksAllReplicasAgain(t *testing.T) {
-	p := start(t, func(c *config.Config) { c.ClientRetry = time.Millisecond })
-	lost := 3
-	p.locked(func() {
-		p.replies = func(m message.Reply, to func(message.Reply)) {
-			if lost--; lost >= 0 {
-				return
+	testport.Simulate(t, func(t *testing.T) {
+		p := start(t, func(c *config.Config) { c.ClientRetry = time.Millisecond })
+		lost := 3
+		p.locked(func() {
+			p.replies = func(m message.Reply, to func(message.Reply)) {
+				if lost--; lost >= 0 {
+					return
+				}
+				only(0, 1)(m, to)
 			}
-			only(0, 1)(m, to)
+		})
+		a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`)
+		if a.status != 200 || a.field(t, "result") != "1:x" {
+			t.Errorf("%d %s", a.status, a.body)
 		}
-	})
-	a := p.curl(t, "/request", `{"id":[1,7],"data":"x"}`)
-	if a.status != 200 || a.field(t, "result") != "1:x" {
-		t.Errorf("%d %s", a.status, a.body)
-	}
-	p.locked(func() {
-		if p.relayed == 0 || p.asked == 0 {
-			t.Errorf("relayed %d times, asked %d times", p.relayed, p.asked)
-		}
+		p.locked(func() {
+			if p.relayed == 0 || p.asked == 0 {
+				t.Errorf("relayed %d times, asked %d times", p.relayed, p.asked)
+			}
+		})
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -34,14 +35,16 @@ func TestReadsOnAStream(t *testing.T) {
 }
 
 func TestJSONReads(t *testing.T) {
-	p := start(t)
-	for op, want := range map[string]string{ //maporder: each for itself
-		"eA==":     `{"result":"cmVhZCB4"}`,     // read x
-		"d3JpdGU=": `{"result":"MTp3cml0ZQ=="}`, // it is ordered as batch 1
-	} {
-		a := p.send(t, "POST", "/v1/read", strings.NewReader(`{"op":"`+op+`"}`))
-		if a.status != 200 || strings.TrimSpace(a.body) != want {
-			t.Errorf("%s: %d %s, want %s", op, a.status, a.body, want)
+	testport.Simulate(t, func(t *testing.T) {
+		p := start(t)
+		for op, want := range map[string]string{ //maporder: each for itself
+			"eA==":     `{"result":"cmVhZCB4"}`,     // read x
+			"d3JpdGU=": `{"result":"MTp3cml0ZQ=="}`, // it is ordered as batch 1
+		} {
+			a := p.send(t, "POST", "/v1/read", strings.NewReader(`{"op":"`+op+`"}`))
+			if a.status != 200 || strings.TrimSpace(a.body) != want {
+				t.Errorf("%s: %d %s, want %s", op, a.status, a.body, want)
+			}
 		}
-	}
+	})
 }

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"net"
-	"runtime"
 	"testing"
+	"time"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -148,7 +148,7 @@ func TestCallsThatEndedAreNotCounted(t *testing.T) {
 	}
 	conn.Close()
 	for p.server.recvLimit.calls.Load() > 0 { // each is counted down by a goroutine of its own
-		runtime.Gosched()
+		time.Sleep(time.Millisecond)
 	}
 }
 

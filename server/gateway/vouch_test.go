@@ -9,6 +9,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
@@ -113,83 +114,87 @@ func TestSubscriptionsOfAPeerAreBoundedAndEndWithItsLink(t *testing.T) {
 }
 
 func TestAReadForOneCallerNeedsAQuorum(t *testing.T) {
-	s, sent := withPeers(t)
-	s.reads.probe = func() bool { return true }
-	right, wrong := s.cluster.ValueDigest([]byte("read x")), crypto.Digest{1}
-	type answer struct {
-		from   int
-		epoch  uint64
-		digest crypto.Digest
-	}
-	for _, c := range []struct {
-		name    string
-		answers []answer
-		want    bool
-	}{
-		{"two agree", []answer{{0, 0, right}, {3, 0, right}}, true},
-		{"a liar is first", []answer{{1, 0, wrong}, {0, 0, right}, {3, 0, right}}, true},
-		{"one answers twice", []answer{{0, 0, right}, {0, 0, right}}, false},
-		{"no member", []answer{{0, 0, right}, {4, 0, right}}, false},
-		{"another epoch", []answer{{0, 0, right}, {1, 1, right}}, false},
-		{"this replica lags", []answer{{0, 0, wrong}, {1, 0, wrong}, {3, 0, wrong}}, false},
-	} {
-		var got []bool
-		s.reads.begin([]byte("x"), 1, tickets, func(_ *quorumRead, ok bool) { got = append(got, ok) })
-		id := (*sent)[len(*sent)-1].(*message.Read).ID
-		for _, a := range c.answers {
-			s.Receive(a.from, &message.Voucher{ID: id, Epoch: a.epoch, Digest: a.digest})
+	testport.Simulate(t, func(t *testing.T) {
+		s, sent := withPeers(t)
+		s.reads.probe = func() bool { return true }
+		right, wrong := s.cluster.ValueDigest([]byte("read x")), crypto.Digest{1}
+		type answer struct {
+			from   int
+			epoch  uint64
+			digest crypto.Digest
 		}
-		s.reads.expire(time.Now().Add(2 * readTimeout))
-		if len(got) != 1 || got[0] != c.want || s.reads.bytes != 0 {
-			t.Errorf("%s: %v, want %t once; %d bytes are held", c.name, got, c.want, s.reads.bytes)
+		for _, c := range []struct {
+			name    string
+			answers []answer
+			want    bool
+		}{
+			{"two agree", []answer{{0, 0, right}, {3, 0, right}}, true},
+			{"a liar is first", []answer{{1, 0, wrong}, {0, 0, right}, {3, 0, right}}, true},
+			{"one answers twice", []answer{{0, 0, right}, {0, 0, right}}, false},
+			{"no member", []answer{{0, 0, right}, {4, 0, right}}, false},
+			{"another epoch", []answer{{0, 0, right}, {1, 1, right}}, false},
+			{"this replica lags", []answer{{0, 0, wrong}, {1, 0, wrong}, {3, 0, wrong}}, false},
+		} {
+			var got []bool
+			s.reads.begin([]byte("x"), 1, tickets, func(_ *quorumRead, ok bool) { got = append(got, ok) })
+			id := (*sent)[len(*sent)-1].(*message.Read).ID
+			for _, a := range c.answers {
+				s.Receive(a.from, &message.Voucher{ID: id, Epoch: a.epoch, Digest: a.digest})
+			}
+			s.reads.expire(time.Now().Add(2 * readTimeout))
+			if len(got) != 1 || got[0] != c.want || s.reads.bytes != 0 {
+				t.Errorf("%s: %v, want %t once; %d bytes are held", c.name, got, c.want, s.reads.bytes)
+			}
 		}
-	}
+	})
 }
 
 func TestAReadAsksTheFastestQuorumAndThenTheOthers(t *testing.T) {
-	s, _ := withPeers(t)
-	var asked []int
-	down, answered := -1, 0
-	s.o.Send = func(to int, _ message.Message) bool {
-		asked = append(asked, to)
-		return to != down
-	}
-	s.reads.probe = func() bool { return false }
-	read := func() {
-		s.reads.begin([]byte("x"), 1, tickets, func(_ *quorumRead, ok bool) {
-			if ok {
-				answered++
+	testport.Simulate(t, func(t *testing.T) {
+		s, _ := withPeers(t)
+		var asked []int
+		down, answered := -1, 0
+		s.o.Send = func(to int, _ message.Message) bool {
+			asked = append(asked, to)
+			return to != down
+		}
+		s.reads.probe = func() bool { return false }
+		read := func() {
+			s.reads.begin([]byte("x"), 1, tickets, func(_ *quorumRead, ok bool) {
+				if ok {
+					answered++
+				}
+			})
+		}
+		answer := func(result string, peers ...int) {
+			for _, from := range peers {
+				s.Receive(from, &message.Voucher{ID: s.reads.last, Digest: s.cluster.ValueDigest([]byte(result))})
 			}
-		})
-	}
-	answer := func(result string, peers ...int) {
-		for _, from := range peers {
-			s.Receive(from, &message.Voucher{ID: s.reads.last, Digest: s.cluster.ValueDigest([]byte(result))})
 		}
-	}
-	for _, step := range []struct {
-		name     string
-		do       func()
-		asked    []int
-		answered int
-	}{
-		{"the first read", read, []int{0, 1, 3}, 0},
-		{"0 is last", func() { answer("read x", 3, 1, 0) }, nil, 1},
-		{"0 is left out", read, []int{1, 3}, 1},
-		{"1 lies", func() { answer("wrong", 1) }, []int{0}, 1},
-		{"the others agree", func() { answer("read x", 0, 3) }, nil, 2},
-		{"1 is left out", read, []int{0, 3}, 2},
-		{"an answer without a question", func() { answer("read x", 0, 1) }, nil, 2},
-		{"3 is late", func() { s.reads.expire(s.reads.byID[s.reads.last].began.Add(readHedge)) }, []int{1}, 2},
-		{"1 answers instead", func() { answer("read x", 1) }, nil, 3},
-		{"3 is left out", read, []int{0, 1}, 3},
-		{"0 has no link", func() { down = 0; read() }, []int{0, 1, 3}, 3},
-	} {
-		asked = nil
-		if step.do(); !slices.Equal(asked, step.asked) || answered != step.answered {
-			t.Fatalf("%s: asked %v, %d reads answered, want %v and %d", step.name, asked, answered, step.asked, step.answered)
+		for _, step := range []struct {
+			name     string
+			do       func()
+			asked    []int
+			answered int
+		}{
+			{"the first read", read, []int{0, 1, 3}, 0},
+			{"0 is last", func() { answer("read x", 3, 1, 0) }, nil, 1},
+			{"0 is left out", read, []int{1, 3}, 1},
+			{"1 lies", func() { answer("wrong", 1) }, []int{0}, 1},
+			{"the others agree", func() { answer("read x", 0, 3) }, nil, 2},
+			{"1 is left out", read, []int{0, 3}, 2},
+			{"an answer without a question", func() { answer("read x", 0, 1) }, nil, 2},
+			{"3 is late", func() { s.reads.expire(s.reads.byID[s.reads.last].began.Add(readHedge)) }, []int{1}, 2},
+			{"1 answers instead", func() { answer("read x", 1) }, nil, 3},
+			{"3 is left out", read, []int{0, 1}, 3},
+			{"0 has no link", func() { down = 0; read() }, []int{0, 1, 3}, 3},
+		} {
+			asked = nil
+			if step.do(); !slices.Equal(asked, step.asked) || answered != step.answered {
+				t.Fatalf("%s: asked %v, %d reads answered, want %v and %d", step.name, asked, answered, step.asked, step.answered)
+			}
 		}
-	}
+	})
 }
 
 func TestVouchersOfManyReadsKeepTheLimitsOfAMessage(t *testing.T) {

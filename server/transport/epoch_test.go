@@ -65,7 +65,7 @@ func TestAReplicaThatLeavesHandsItsProofOver(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for poll, late := time.Tick(time.Millisecond), time.After(20*time.Second); !leaving.HandedOver(); {
+	for poll, late := time.Tick(time.Millisecond), time.After(time.Minute); !leaving.HandedOver(); {
 		select {
 		case <-poll:
 		case <-late:

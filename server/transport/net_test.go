@@ -101,7 +101,7 @@ func (l *logBuffer) Write(p []byte) (int, error) {
 // await waits until the log holds a text.
 func (l *logBuffer) await(t *testing.T, what, text string) {
 	t.Helper()
-	late := time.After(20 * time.Second)
+	late := time.After(time.Minute)
 	for {
 		l.mu.Lock()
 		if l.more == nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -150,52 +151,61 @@ func TestAReplicaCannotSpeakAsAnother(t *testing.T) {
 // TestARefusedReplicaIsToldWhy: both ends log the cause, because operators usually see
 // only one log.
 func TestARefusedReplicaIsToldWhy(t *testing.T) {
-	plain := func(*Options, *node) {}
-	for _, test := range []struct {
-		name           string
-		accept, dial   func(*Options, *node)
-		accepts, dials string // in the logs of replicas 0 and 1
-	}{
-		{"another key", keyed, func(o *Options, n *node) {
-			keyed(o, n)
-			o.Key = keyOf(5)
-		}, "is of no replica in this one's configuration", "replica 0 refuses the key of this replica"},
-		{"mixed up addresses", keyed, func(o *Options, n *node) {
-			keyed(o, n)
-			o.Verifier.Members[0].Key = publicOf(3)
-		}, "", "who answers as replica 0 is refused: it has the key " + crypto.FormatPublicKey(publicOf(0))},
-		{"no keys where it dials from", keyed, plain, "first record does not look like a TLS handshake", "no link to peer"},
-		{"no keys where it dials to", plain, keyed, "", "replica 0 speaks no TLS: its configuration has no keys"},
-	} {
-		lns, addrs := addrsOf(t, 2)
-		addrs = append(addrs, "", "")
-		a, b := serve(t, 0, lns[0], addrs, test.accept), serve(t, 1, lns[1], addrs, test.dial)
-		a.log.await(t, test.name, test.accepts)
-		b.log.await(t, test.name, test.dials)
-		a.close(t)
-		b.close(t)
-	}
+	testport.Simulate(t, func(t *testing.T) {
+		plain := func(*Options, *node) {}
+		for _, test := range []struct {
+			name           string
+			accept, dial   func(*Options, *node)
+			accepts, dials string // in the logs of replicas 0 and 1
+		}{
+			{"another key", keyed, func(o *Options, n *node) {
+				keyed(o, n)
+				o.Key = keyOf(5)
+			}, "is of no replica in this one's configuration", "replica 0 refuses the key of this replica"},
+			{"mixed up addresses", keyed, func(o *Options, n *node) {
+				keyed(o, n)
+				o.Verifier.Members[0].Key = publicOf(3)
+			}, "", "who answers as replica 0 is refused: it has the key " + crypto.FormatPublicKey(publicOf(0))},
+			{"no keys where it dials from", keyed, plain, "first record does not look like a TLS handshake", "no link to peer"},
+			{"no keys where it dials to", plain, keyed, "", "replica 0 speaks no TLS: its configuration has no keys"},
+		} {
+			lns, addrs := addrsOf(t, 2)
+			addrs = append(addrs, "", "")
+			a, b := serve(t, 0, lns[0], addrs, test.accept), serve(t, 1, lns[1], addrs, test.dial)
+			a.log.await(t, test.name, test.accepts)
+			b.log.await(t, test.name, test.dials)
+			a.close(t)
+			b.close(t)
+		}
+	})
 }
 
 // TestASlowCallerLearnsWhyItIsRefused: its first writes come after the refusal.
 func TestASlowCallerLearnsWhyItIsRefused(t *testing.T) {
-	lns, addrs := addrsOf(t, 1)
-	a := serve(t, 0, lns[0], append(addrs, "", "", ""), keyed)
-	stranger := identity.Pinned(publicOf(0))
-	stranger.Certificates, stranger.NextProtos = []tls.Certificate{certificateOf(t, 5)}, []string{"h2"}
-	c, err := tls.Dial("tcp", addrs[0], stranger)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = c.Close() }()
-	a.log.await(t, "the refusal", "is of no replica in this one's configuration")
-	for i := 0; i < 3 && err == nil; i++ { // the first one to a closed connection succeeds
-		_, err = c.Write([]byte("preface"))
-	}
-	if err == nil {
-		_, err = c.Read(make([]byte, 1))
-	}
-	if err == nil || !strings.Contains(err.Error(), "remote error: tls: ") {
-		t.Errorf("%v, want the alert", err)
-	}
+	testport.Simulate(t, func(t *testing.T) {
+		lns, addrs := addrsOf(t, 1)
+		a := serve(t, 0, lns[0], append(addrs, "", "", ""), keyed)
+		stranger := identity.Pinned(publicOf(0))
+		stranger.Certificates, stranger.NextProtos = []tls.Certificate{certificateOf(t, 5)}, []string{"h2"}
+		raw, err := testport.Dial(t.Context(), addrs[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := tls.Client(raw, stranger)
+		defer func() { _ = c.Close() }()
+		if err := c.Handshake(); err != nil {
+			t.Fatal(err)
+		}
+		a.log.await(t, "the refusal", "is of no replica in this one's configuration")
+		time.Sleep(lingerTime / 2)
+		for i := 0; i < 3 && err == nil; i++ { // the first one to a closed connection succeeds
+			_, err = c.Write([]byte("preface"))
+		}
+		if err == nil {
+			_, err = c.Read(make([]byte, 1))
+		}
+		if err == nil || !strings.Contains(err.Error(), "remote error: tls: ") {
+			t.Errorf("%v, want the alert", err)
+		}
+	})
 }

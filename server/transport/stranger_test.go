@@ -15,6 +15,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -126,28 +127,32 @@ func TestClientsAreToldTheirPort(t *testing.T) {
 }
 
 func TestSecondConnectionIsRefusedWhileTheFirstLives(t *testing.T) {
-	nodes := cluster(t, 2)
-	err := end(dialStranger(t, nodes[0].addr).open(false, frameWith(helloOf(t, 1))))
-	wantStatus(t, err, codes.AlreadyExists, "replica 1 is connected from 127.0.0.1:")
-	nodes[1].Send(0, &message.Prepare{N: 7})
-	var pending []message.Message
-	if m := nodes[0].next(t, &pending, 1); m.(*message.Prepare).N != 7 || len(nodes[0].downs) > 0 {
-		t.Errorf("got %+v; %d links broke", m, len(nodes[0].downs))
-	}
+	testport.Simulate(t, func(t *testing.T) {
+		nodes := cluster(t, 2)
+		err := end(dialStranger(t, nodes[0].addr).open(false, frameWith(helloOf(t, 1))))
+		wantStatus(t, err, codes.AlreadyExists, "replica 1 is connected from 127.0.0.1:")
+		nodes[1].Send(0, &message.Prepare{N: 7})
+		var pending []message.Message
+		if m := nodes[0].next(t, &pending, 1); m.(*message.Prepare).N != 7 || len(nodes[0].downs) > 0 {
+			t.Errorf("got %+v; %d links broke", m, len(nodes[0].downs))
+		}
+	})
 }
 
 func TestSecondConnectionReplacesOneThatDoesNotAnswer(t *testing.T) {
-	n := alone(t)
-	dead := dialStranger(t, n.addr).connect(false, helloOf(t, 1)) // never reads the ping
-	second := dialStranger(t, n.addr)
-	call := second.connect(false, helloOf(t, 1))
-	wantStatus(t, end(dead), codes.Aborted, "another one takes its place")
-	second.send(call, frameOf(testEpoch, &message.Prepare{N: 7}))
-	var pending []message.Message
-	n.next(t, &pending, 1)
-	if a, down, b := <-n.ups, <-n.downs, <-n.ups; a != 1 || down != 1 || b != 1 {
-		t.Errorf("up %d, down %d, up %d", a, down, b)
-	}
+	testport.Simulate(t, func(t *testing.T) {
+		n := alone(t)
+		dead := dialStranger(t, n.addr).connect(false, helloOf(t, 1)) // never reads the ping
+		second := dialStranger(t, n.addr)
+		call := second.connect(false, helloOf(t, 1))
+		wantStatus(t, end(dead), codes.Aborted, "another one takes its place")
+		second.send(call, frameOf(testEpoch, &message.Prepare{N: 7}))
+		var pending []message.Message
+		n.next(t, &pending, 1)
+		if a, down, b := <-n.ups, <-n.downs, <-n.ups; a != 1 || down != 1 || b != 1 {
+			t.Errorf("up %d, down %d, up %d", a, down, b)
+		}
+	})
 }
 
 func TestPingIsAnsweredBeforeEverythingElse(t *testing.T) {
@@ -215,25 +220,27 @@ func TestReplyOfAnotherReplicaEndsTheLink(t *testing.T) {
 }
 
 func TestPeerThatSendsTooMuchInvalidIsKeptOut(t *testing.T) {
-	n := alone(t)
-	s := dialStranger(t, n.addr)
-	call := s.connect(false, helloOf(t, 1))
-	<-n.ups
-	s.send(call, frameOf(testEpoch, &message.Prepare{N: 1}))
-	bad := frameOf(testEpoch, &message.FetchReply{}) // of no client
-	for range maxInvalid + 1 {
-		s.send(call, bad)
-	}
-	wantStatus(t, end(call), codes.ResourceExhausted, "come back in 1s")
-	<-n.downs
-	wantStatus(t, end(s.open(false, frameWith(helloOf(t, 1)))), codes.ResourceExhausted, "come back in")
-	if p := n.Peers()[0]; p.Rejected != maxInvalid+1 || p.Reasons[Malformed] != maxInvalid+1 || !strings.Contains(p.LastError, "come back") {
-		t.Errorf("state: %+v", p)
-	}
-	s.connect(false, helloOf(t, 2)) // others come in
-	if peer := <-n.ups; peer != 2 {
-		t.Errorf("replica %d came in", peer)
-	}
+	testport.Simulate(t, func(t *testing.T) {
+		n := alone(t)
+		s := dialStranger(t, n.addr)
+		call := s.connect(false, helloOf(t, 1))
+		<-n.ups
+		s.send(call, frameOf(testEpoch, &message.Prepare{N: 1}))
+		bad := frameOf(testEpoch, &message.FetchReply{}) // of no client
+		for range maxInvalid + 1 {
+			s.send(call, bad)
+		}
+		wantStatus(t, end(call), codes.ResourceExhausted, "come back in 1s")
+		<-n.downs
+		wantStatus(t, end(s.open(false, frameWith(helloOf(t, 1)))), codes.ResourceExhausted, "come back in")
+		if p := n.Peers()[0]; p.Rejected != maxInvalid+1 || p.Reasons[Malformed] != maxInvalid+1 || !strings.Contains(p.LastError, "come back") {
+			t.Errorf("state: %+v", p)
+		}
+		s.connect(false, helloOf(t, 2)) // others come in
+		if peer := <-n.ups; peer != 2 {
+			t.Errorf("replica %d came in", peer)
+		}
+	})
 }
 
 // The ban doubles each time, and is forgotten in the end.
@@ -348,30 +355,32 @@ func TestPeerIsNoStrangerAfterItsLinkEnded(t *testing.T) {
 }
 
 func TestConnectionWithoutLinkExpires(t *testing.T) {
-	n := alone(t)
-	idle, linked := dialStranger(t, n.addr), dialStranger(t, n.addr)
-	err := end(idle.open(false, nil))
-	wantStatus(t, err, codes.InvalidArgument, "hello")
-	call := linked.connect(false, helloOf(t, 1))
-	<-n.ups
-	n.conns.mu.Lock()
-	var open []*conn
-	for _, c := range n.conns.open {
-		open = append(open, c)
-	}
-	n.conns.mu.Unlock()
-	if len(open) != 2 {
-		t.Fatalf("%d connections", len(open))
-	}
-	for _, c := range open {
-		c.expire()
-	}
-	linked.send(call, frameOf(testEpoch, &message.Prepare{}))
-	var pending []message.Message
-	n.next(t, &pending, 1)
-	n.conns.mu.Lock()
-	defer n.conns.mu.Unlock()
-	if len(n.conns.open) != 1 {
-		t.Errorf("%d connections stay", len(n.conns.open))
-	}
+	testport.Simulate(t, func(t *testing.T) {
+		n := alone(t)
+		idle, linked := dialStranger(t, n.addr), dialStranger(t, n.addr)
+		err := end(idle.open(false, nil))
+		wantStatus(t, err, codes.InvalidArgument, "hello")
+		call := linked.connect(false, helloOf(t, 1))
+		<-n.ups
+		n.conns.mu.Lock()
+		var open []*conn
+		for _, c := range n.conns.open {
+			open = append(open, c)
+		}
+		n.conns.mu.Unlock()
+		if len(open) != 2 {
+			t.Fatalf("%d connections", len(open))
+		}
+		for _, c := range open {
+			c.expire()
+		}
+		linked.send(call, frameOf(testEpoch, &message.Prepare{}))
+		var pending []message.Message
+		n.next(t, &pending, 1)
+		n.conns.mu.Lock()
+		defer n.conns.mu.Unlock()
+		if len(n.conns.open) != 1 {
+			t.Errorf("%d connections stay", len(n.conns.open))
+		}
+	})
 }

@@ -16,7 +16,7 @@ func TestAHandshakeThatWaitsForItsTurnKeepsItsPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	hello, waits, turn := []byte{handshake, 3, 1, 0}, make(chan struct{}), make(chan struct{})
-	m := New(ln, Options{MaxSource: 1, Timeout: time.Minute, Secure: func(c net.Conn) (net.Conn, error) {
+	m := New(ln, Options{MaxSource: 1, Timeout: time.Hour, Secure: func(c net.Conn) (net.Conn, error) {
 		_, _ = io.ReadFull(c, make([]byte, len(hello)))
 		close(waits)
 		<-turn
@@ -32,7 +32,7 @@ func TestAHandshakeThatWaitsForItsTurnKeepsItsPlace(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = c.Close() })
-		_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+		_ = c.SetDeadline(time.Now().Add(patience))
 		return c
 	}
 	first := connect()

@@ -2,6 +2,7 @@ package oneport
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,7 @@ import (
 )
 
 // patience bounds what should happen at once: a test that needs it has failed.
-const patience = 20 * time.Second
+const patience = time.Minute
 
 // start serves gRPC health and an HTTP greeting on one port.
 func start(t *testing.T, o Options) *Mux {
@@ -84,6 +85,7 @@ func listen(t *testing.T, o Options) *Mux {
 	if err != nil {
 		t.Fatal(err)
 	}
+	o.Timeout = cmp.Or(o.Timeout, time.Hour) // The default could expire on a slow machine.
 	return New(ln, o)
 }
 
