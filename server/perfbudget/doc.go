@@ -13,4 +13,7 @@
 // The paths are measured separately and without I/O: a group in the gateway, a proposal
 // at a backup, ordering in the cores of four replicas, execution, and the reply at both
 // ends. The transport's frames need a network and are not included.
+//
+// TestALargeState counts the bytes of state transfers, and the most work that a single call
+// of the execution engine does during one. Those budgets are in calls_test.go.
 package perfbudget

@@ -2,7 +2,6 @@ package perfbudget
 
 import (
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -19,15 +18,28 @@ type lagging struct {
 	lastN, stable   uint64
 	numbers         uint64 // that each writer used
 	tick            uint64
-	whole           int                      // bytes of a transfer of all
-	longest         map[string]time.Duration // by call
+	keys            int   // in the state
+	whole           int   // bytes of a transfer of all
+	posted          int   // bytes of state and digests that both engines have sent
+	pieces          int   // calls of the source since its last checkpoint
+	digests         []int // how many calls each digest of a checkpoint took
+
+	// call makes a call of an engine, and may measure it.
+	call func(what string, f func())
 }
 
-func newLagging(tb testing.TB) *lagging {
-	return &lagging{
-		tb: tb, source: newStoreEngine(tb, 0, openState(tb)), replica: newStoreEngine(tb, replicas-1, nil),
-		longest: map[string]time.Duration{},
+// newLagging returns a source that keeps a state of so many keys in db, and a replica that has
+// fetched all of it.
+func newLagging(tb testing.TB, keys int, db execution.StateStore) *lagging {
+	l := &lagging{
+		tb: tb, source: newStoreEngine(tb, 0, keys, db), replica: newStoreEngine(tb, replicas-1, keys, nil),
+		keys: keys, call: func(_ string, f func()) { f() },
 	}
+	l.write(keys)
+	x := l.fetch()
+	l.whole = x.bytes
+	tb.Logf("all keys: %.2f MB in %d messages", float64(x.bytes)/1e6, x.messages)
+	return l
 }
 
 // fetching is a transfer in progress.
@@ -45,14 +57,14 @@ type parcel struct {
 }
 
 // fetch fetches the source's state.
-func (l *lagging) fetch(t *testing.T) *fetching {
+func (l *lagging) fetch() *fetching {
 	x := l.beginFetch()
 	for range 1000 {
-		if x.step(t, 1<<30); x.done {
+		if x.step(1 << 30); x.done {
 			return x
 		}
 	}
-	t.Fatalf("nothing is installed after %d messages", x.messages)
+	l.tb.Fatalf("nothing is installed after %d messages", x.messages)
 	return nil
 }
 
@@ -68,11 +80,19 @@ func (l *lagging) beginFetch() *fetching {
 }
 
 func (x *fetching) post(from message.ReplicaID) execution.Post {
-	return func(to message.ReplicaID, m message.Message) { x.queue = append(x.queue, parcel{from, to, m}) }
+	return func(to message.ReplicaID, m message.Message) {
+		x.queue = append(x.queue, parcel{from, to, m})
+		switch m := m.(type) {
+		case *message.Piece:
+			x.posted += len(m.Data)
+		case *message.Nodes:
+			x.posted += len(m.Digests) * len(crypto.Digest{})
+		}
+	}
 }
 
 // step lets a tick pass, and delivers at most so many messages.
-func (x *fetching) step(t *testing.T, most int) {
+func (x *fetching) step(most int) {
 	const self = replicas - 1
 	x.tick++
 	x.source.Tick(x.tick, nil)
@@ -92,7 +112,7 @@ func (x *fetching) step(t *testing.T, most int) {
 		x.call("Receive", func() {
 			if done := x.replica.Receive(p.from, p.m, x.post(self)); done != nil {
 				if x.done = true; *done.State != *x.state {
-					t.Fatalf("installed %+v, want %+v", done.State, x.state)
+					x.tb.Fatalf("installed %+v, want %+v", done.State, x.state)
 				}
 			}
 		})
