@@ -14,6 +14,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -137,11 +138,28 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 	}
 }
 
+// places returns the offsets at which to damage the backup b. The default sample has the magic,
+// the head and the checksum of each record, and its first, last and every 29th byte of data.
+func places(b []byte) (list []int) {
+	for i := range len(magic) {
+		list = append(list, i)
+	}
+	for at := len(magic); at < len(b); {
+		data := at + recordHead
+		sum := data + int(binary.BigEndian.Uint32(b[at+5:]))
+		for ; at < sum+recordSum; at++ {
+			if longtest.Enabled() || at <= data || at >= sum-1 || at%29 == 0 {
+				list = append(list, at)
+			}
+		}
+	}
+	return list
+}
+
 func TestAChangedByteIsNoticed(t *testing.T) {
-	t.Parallel()
 	c := parse(t, nil, "")
 	b := file(t, c, nil)
-	for i := range b {
+	for _, i := range places(b) {
 		b[i] ^= 1 << (i % 8)
 		if _, err := read(b, c); err == nil {
 			t.Errorf("byte %d of %d was changed, and nobody noticed", i, len(b))
@@ -153,10 +171,9 @@ func TestAChangedByteIsNoticed(t *testing.T) {
 }
 
 func TestAShortFileIsNoticed(t *testing.T) {
-	t.Parallel()
 	c := parse(t, nil, "")
 	b := file(t, c, nil)
-	for i := range b {
+	for _, i := range places(b) {
 		want := fmt.Sprintf("at byte %d: it is cut short here", i)
 		if i < len(magic) {
 			want = "it is no backup"

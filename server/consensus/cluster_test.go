@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -21,8 +22,8 @@ type cluster struct {
 	queue  []envelope // messages on their way
 	tick   uint64
 	wallUS int64
-	trace  func(format string, args ...any)
-	manual bool // durable and executed are stepped by the test
+	trace  func(format string, args ...any) // may be nil, which saves formatting every effect
+	manual bool                             // durable and executed are stepped by the test
 	watch  *watcher
 }
 
@@ -76,7 +77,7 @@ func testSigner(c crypto.ClusterID, i int) SignFunc {
 }
 
 func newCluster(t testing.TB, n int, edit func(*Config)) *cluster {
-	c := &cluster{t: t, id: crypto.ClusterID{1}, wallUS: 1_000_000, trace: func(string, ...any) {}}
+	c := &cluster{t: t, id: crypto.ClusterID{1}, wallUS: 1_000_000}
 	for i := range n {
 		c.nodes = append(c.nodes, nil)
 		c.start(i, n, edit)
@@ -123,8 +124,10 @@ func (n *node) perform() (more bool) {
 	out := n.out
 	n.out = Effects{}
 	self := int(n.Replica.c.Self)
-	for _, line := range out.Describe() {
-		n.c.trace("%d: %s", self, line)
+	if n.c.trace != nil {
+		for _, line := range out.Describe() {
+			n.c.trace("%d: %s", self, line)
+		}
 	}
 	n.liveGen = max(n.liveGen, out.LiveGen)
 	if out.K != 0 && n.burns() {
@@ -321,7 +324,9 @@ func (c *cluster) deliver(i int) {
 	if n.stopped {
 		return
 	}
-	c.trace("%d <- %d: %s", e.to, e.from, Describe(e.msg))
+	if c.trace != nil {
+		c.trace("%d <- %d: %s", e.to, e.from, Describe(e.msg))
+	}
 	n.step(Input{Kind: InMessage, From: message.ReplicaID(e.from), Msg: e.msg})
 	n.flush()
 }
@@ -390,10 +395,7 @@ func (c *cluster) checkAgreement() {
 // TestRandomSchedules orders requests while messages are lost, repeated and
 // reordered, and one replica is cut off for a while.
 func TestRandomSchedules(t *testing.T) {
-	seeds := 60
-	if testing.Short() {
-		seeds = 10
-	}
+	seeds := longtest.Pick(15, 60) // 15 seeds combine each size with each depth
 	for seed := range seeds {
 		n := []int{1, 4, 5, 7, 10}[seed%5]
 		t.Run(fmt.Sprintf("seed=%d,n=%d", seed, n), func(t *testing.T) { runRandom(t, uint64(seed), n) })

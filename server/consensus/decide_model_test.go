@@ -332,7 +332,7 @@ func (m *voteModel) checkpoint(r *modelReplica) {
 func TestSection7_5_NoForkAndNoBlockedView(t *testing.T) {
 	for n := 4; n <= 7; n++ {
 		commits, views := 0, 0
-		for seed := range uint64(*decideSets / 50) {
+		for seed := range uint64(decideSets() / 50) {
 			m := newVoteModel(seed, n)
 			for range 300 {
 				if m.step(); m.fork != "" {
@@ -355,7 +355,7 @@ func TestSection7_5_NoForkAndNoBlockedView(t *testing.T) {
 				}
 			}
 		}
-		if commits < *decideSets/100 || views < *decideSets/200 {
+		if commits < decideSets()/100 || views < decideSets()/200 {
 			t.Errorf("n %d: %d commits and %d new views: the traces test too little", n, commits, views)
 		}
 	}

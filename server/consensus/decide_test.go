@@ -10,11 +10,15 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/message"
 )
 
-var decideSets = flag.Int("decide.sets", 25_000, "random sets of view changes per number of replicas")
+var decideSetsFlag = flag.Int("decide.sets", 0, "random sets of view changes per number of replicas (0 selects the default)")
+
+// decideSets returns how many random sets of view changes to try for each number of replicas.
+func decideSets() int { return cmp.Or(*decideSetsFlag, longtest.Pick(2500, 25_000)) }
 
 // letter is a digest that a test can name.
 func letter(c byte) (d crypto.Digest) {
@@ -136,7 +140,7 @@ func TestSection7_3_DecisionAgreesWithTheOracle(t *testing.T) {
 		c.Interval, c.Window = 2, 4
 		null := func(x uint64) crypto.Digest { return c.Cluster.NullDigest(c.Epoch, x) }
 		decided, selected, undecided := 0, 0, 0
-		for k := range *decideSets {
+		for k := range decideSets() {
 			set := randomSet(rnd, n, &c)
 			d := decider{c: &c, f: protocol.MaxFaulty(n), q: protocol.Quorum(n), set: set}
 			got, err := d.decide()
@@ -162,7 +166,7 @@ func TestSection7_3_DecisionAgreesWithTheOracle(t *testing.T) {
 				t.Fatalf("n %d, set %d: another order decides otherwise", n, k)
 			}
 		}
-		if decided < *decideSets/20 || undecided < *decideSets/20 || selected < *decideSets/20 {
+		if decided < decideSets()/20 || undecided < decideSets()/20 || selected < decideSets()/20 {
 			t.Errorf("n %d: %d sets decided, %d not, %d numbers selected: the sets test too little", n, decided, undecided, selected)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -193,8 +194,8 @@ func FuzzStep(f *testing.F) {
 // compares every effect: map order must not leak.
 func TestI24_SameInputsSameEffects(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
-	views := 0
-	for range 50 {
+	scripts, views := longtest.Pick(20, 50), 0
+	for range scripts {
 		b := make([]byte, 3000)
 		for i := range b {
 			b[i] = byte(rng.Uint32())
@@ -212,7 +213,7 @@ func TestI24_SameInputsSameEffects(t *testing.T) {
 			views++
 		}
 	}
-	if views < 5 {
-		t.Errorf("%d of 50 scripts came to another view: they test too little", views)
+	if views < scripts/10 {
+		t.Errorf("%d of %d scripts came to another view: they test too little", views, scripts)
 	}
 }

@@ -5,10 +5,12 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 func TestNumbersAreAMap(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range longtest.Pick[uint64](2, 20) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		var table numbers
 		var spare [][]numbered

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -77,10 +78,7 @@ func (n *node) lastTime() int64 {
 // between any two batches of records, and starts them again from what was
 // durable.
 func TestSection5_5_RandomRestarts(t *testing.T) {
-	seeds := 60
-	if testing.Short() {
-		seeds = 20
-	}
+	seeds := longtest.Pick(12, 60) // 12 seeds combine each size with each depth
 	for seed := range seeds {
 		n := []int{4, 1, 4, 7}[seed%4]
 		t.Run(fmt.Sprintf("seed=%d,n=%d", seed, n), func(t *testing.T) { runRestarts(t, uint64(seed), n) })

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -163,10 +164,7 @@ func TestSection7_2_OneReplicaAloneMovesNobody(t *testing.T) {
 // repeated and reordered, and replicas, primaries first, are cut off for a
 // while, at times so many that no quorum is left.
 func TestSection7_RandomViewChanges(t *testing.T) {
-	seeds := 40
-	if testing.Short() {
-		seeds = 8
-	}
+	seeds := longtest.Pick(12, 40) // 12 seeds combine each size with each depth
 	list := []int{
 		781, 1157, // a replica that gave its view up alone must pass its requests to all
 		1052, // the null batch has no body to fetch

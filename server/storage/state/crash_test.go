@@ -11,6 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 // disk lets a test stand between a database and its files.
@@ -103,10 +105,7 @@ func roundOf(t *testing.T, d *DB) int {
 // TestACrashAnywhereLeavesASaveWhole: at each operation on the files of a save
 // and of its commit.
 func TestACrashAnywhereLeavesASaveWhole(t *testing.T) {
-	step := 5
-	if testing.Short() {
-		step = 29
-	}
+	step := longtest.Pick(17, 5)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	mem := &disk{MemFS: vfs.NewCrashableMem()}
 	d, err := Open(Options{FS: errorfs.Wrap(mem, mem), Dir: "db", Small: true})

@@ -3,10 +3,12 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/storage/file"
 	"github.com/pbft-go/pbft/server/storage/file/crashfs"
@@ -26,12 +28,12 @@ func crashAt(d *crashfs.Disk, index int) *crashfs.Op {
 	return at
 }
 
-// stride is 1, or with -short the given one.
-func stride(short int) int {
-	if testing.Short() {
-		return short
+// offsets returns the offsets from first to last that are step apart, and last itself.
+func offsets(first, last, step int64) (list []int64) {
+	for off := first; off < last; off += step {
+		list = append(list, off)
 	}
-	return 1
+	return append(list, last)
 }
 
 // scriptEnd is the number that the script of these tests reaches. It rolls some
@@ -75,8 +77,24 @@ func (s *script) goesOn(l *Log, seed uint64) error {
 	return s.live(l, rand.New(rand.NewPCG(seed, 1)), 100, 105)
 }
 
-// cuts are ways in which an operation that is under way may come out.
-func cuts(op crashfs.Op, seed uint64) map[string]crashfs.Power {
+// cuts returns the outcomes to try for the operation with the given index. By default these are
+// an eighth of allCuts. The choice rotates with the index, so that the sample still interrupts
+// every operation and tries every outcome.
+func cuts(op crashfs.Op, index uint64) map[string]crashfs.Power {
+	all := allCuts(op, index)
+	if longtest.Enabled() {
+		return all
+	}
+	for i, name := range slices.Sorted(maps.Keys(all)) {
+		if (uint64(i)+index)%8 != 0 {
+			delete(all, name)
+		}
+	}
+	return all
+}
+
+// allCuts returns the ways in which an operation that is under way may come out.
+func allCuts(op crashfs.Op, seed uint64) map[string]crashfs.Power {
 	all := map[string]crashfs.Power{"nothing": {}, "everything": crashfs.Everything()}
 	for i := range uint64(6) {
 		all[fmt.Sprintf("part %d", i)] = crashfs.Random(rand.New(rand.NewPCG(seed, i)))
@@ -92,7 +110,7 @@ func cuts(op crashfs.Op, seed uint64) map[string]crashfs.Power {
 
 func TestACrashAtAnyOperationLosesNothingThatWasDurable(t *testing.T) {
 	ops := 0
-	for ; ; ops += stride(11) {
+	for ; ; ops++ {
 		d := crashfs.New()
 		op := crashAt(d, ops)
 		s, err := life(d)
@@ -122,7 +140,7 @@ func TestACrashAtAnyOperationLosesNothingThatWasDurable(t *testing.T) {
 }
 
 func TestASecondCrashWhileTheLogComesBack(t *testing.T) {
-	for first := 0; ; first += 3 * stride(2) {
+	for first := 0; ; first += longtest.Pick(13, 3) {
 		d := crashfs.New()
 		crashAt(d, first)
 		s, err := life(d)
@@ -155,7 +173,7 @@ type class struct {
 }
 
 // TestACrashAtEveryByteOfAWrite cuts one write of each kind behind every one of
-// its bytes.
+// its bytes. By default it cuts behind every byte of the header and a sample of the others.
 func TestACrashAtEveryByteOfAWrite(t *testing.T) {
 	done := map[class]bool{}
 	for ops := 0; ; ops++ {
@@ -181,9 +199,10 @@ func TestACrashAtEveryByteOfAWrite(t *testing.T) {
 		done[c] = true
 		h, err := parseHeader(frame)
 		must(t, err)
-		for n := 0; n <= headerSize+h.length; n += stride(13) { // padding alone changes nothing behind it
+		end := int64(headerSize + h.length) // padding alone changes nothing behind it
+		for _, n := range append(offsets(0, headerSize-1, 1), offsets(headerSize, end, longtest.Pick[int64](97, 1))...) {
 			then := s.clone()
-			if _, err := then.reopens(d.Copy().Crash(crashfs.Prefix(true, n))); err != nil {
+			if _, err := then.reopens(d.Copy().Crash(crashfs.Prefix(true, int(n)))); err != nil {
 				t.Fatalf("%s, kind %d, cut behind byte %d: %v", op, c.kind, n, err)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/storage/file"
 	"github.com/pbft-go/pbft/server/storage/file/crashfs"
@@ -36,7 +37,7 @@ func TestAFlippedBitInAnEarlierFrameIsDamage(t *testing.T) {
 			end = l.lastFrameAt(t, d)
 		}
 		name := filepath.Join(testDir, seg.name())
-		for off := int64(0); off < end; off += int64(37 * stride(5)) {
+		for _, off := range offsets(0, end-1, longtest.Pick[int64](7*37, 37)) {
 			hurt := d.Copy()
 			must(t, hurt.Flip(name, off, 1<<(off%8)))
 			before := hurt.Copy()
@@ -75,7 +76,7 @@ func TestAFlippedBitInTheLastFrame(t *testing.T) {
 	must(t, s.append(l, []consensus.Record{last}))
 	seg := l.segs[len(l.segs)-1]
 	d = d.Crash(crashfs.Power{})
-	for off := l.lastFrameAt(t, d); off < seg.used; off += int64(11 * stride(5)) {
+	for _, off := range offsets(l.lastFrameAt(t, d), seg.used-1, longtest.Pick[int64](5*11, 11)) {
 		hurt := d.Copy()
 		must(t, hurt.Flip(l.o.path(seg.name()), off, 1<<(off%8)))
 		then := s.clone()
