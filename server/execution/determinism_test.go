@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
@@ -19,7 +20,7 @@ func randomRun(t *testing.T, curious func(l *lab)) (states []message.State, bloc
 	rnd := rand.New(rand.NewPCG(9, 9))
 	l := newLab(t, kv.New(), func(c *Config) { c.MaxClients = 4 })
 	base := map[string]uint64{}
-	for range 200 {
+	for range longtest.Pick(60, 200) {
 		var groups []request.GroupView
 		for range rnd.IntN(5) {
 			groups = append(groups, randomCommands(t, rnd, base))
@@ -101,7 +102,7 @@ func TestCheckpointsOfAnyIntervalAgree(t *testing.T) {
 // A state that is digested in pieces, while batches change what it holds, has
 // the digest of one that is digested at once.
 func TestACheckpointIsOfTheStateWhenItBegan(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range longtest.Pick[uint64](4, 20) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		edit := func(c *Config) { c.MaxClients = 4 }
 		atOnce, slow := newLab(t, kv.New(), edit), newLab(t, kv.New(), edit)

@@ -5,23 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strconv"
 	"sync"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
 )
 
 // crowd are 400 keys in ten buckets.
-var crowd = sync.OnceValue(func() (keys []string) {
-	for i := 0; len(keys) < 400; i++ {
-		if k := strconv.Itoa(i); merkle.BucketOf([]byte(k)) < 10 {
-			keys = append(keys, k)
-		}
-	}
-	return keys
+var crowd = sync.OnceValue(func() []string {
+	return findKeys("", 400, func(bucket int) bool { return bucket < 10 })
 })
 
 // manyPerBucket is a batch of writes to a few of them.
@@ -99,7 +93,7 @@ func older(t *testing.T, from int, m message.Message, olds ...int) message.Messa
 }
 
 func TestSection9_SourcesOfThePreviousVersionAreAskedForAll(t *testing.T) {
-	for _, olds := range [][]int{{0}, {0, 1}, {1, 2}, {0, 1, 2}} {
+	for _, olds := range longtest.Pick([][]int{{0}, {0, 1, 2}}, [][]int{{0}, {0, 1}, {1, 2}, {0, 1, 2}}) {
 		for _, missed := range []int{1, 50} {
 			t.Run(fmt.Sprint(olds, " missed ", missed), func(t *testing.T) {
 				r := newNearlyCurrent(t, missed)

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
@@ -219,10 +220,7 @@ func (l *lives) finish() {
 // TestWhateverAReplicaWentThroughItIsLikeTheOthers: saves, crashes, loads and
 // transfers, in any order and within each other.
 func TestWhateverAReplicaWentThroughItIsLikeTheOthers(t *testing.T) {
-	seeds := uint64(12)
-	if testing.Short() {
-		seeds = 4
-	}
+	seeds := longtest.Pick[uint64](3, 12)
 	did := map[string]int{}
 	for seed := range seeds {
 		l := newLives(t, seed)

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
@@ -302,7 +303,15 @@ func TestWhatIsNotAsItWasSavedIsNotLoaded(t *testing.T) {
 	}
 	seen := map[byte]bool{}
 	for _, e := range entries {
-		for at := -1; at < len(e.value); at += 1 + len(e.value)/12 {
+		// The entry is deleted (-1), or one of its bytes is changed.
+		places := []int{-1}
+		for at := len(e.value) / 12; at < len(e.value); at += 1 + len(e.value)/12 {
+			places = append(places, at)
+		}
+		if !longtest.Enabled() && len(places) > 4 {
+			places = []int{-1, places[1], places[len(places)/2], places[len(places)-1]}
+		}
+		for _, at := range places {
 			if e.key[0] == tableHistory && at >= 0 && at < 16 {
 				continue // view and time are in no digest; Pebble's checksums hold for all
 			}

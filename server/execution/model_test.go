@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -175,10 +176,7 @@ func (m *model) root() crypto.Digest {
 }
 
 func TestClientTableIsTheModels(t *testing.T) {
-	seeds := uint64(20)
-	if testing.Short() {
-		seeds = 3
-	}
+	seeds := longtest.Pick[uint64](2, 20)
 	for seed := range seeds {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		l := newLab(t, &echo{}, func(c *Config) { c.MaxClients, c.MaxCachedResult, c.ReplyBytes, c.ResultCache = 3, 60, 300, 0 })

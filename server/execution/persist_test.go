@@ -6,12 +6,14 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -222,14 +224,21 @@ func (r *reference) sameHistory(h *host, from uint64) {
 }
 
 // crowded are keys that share a bucket.
-var crowded = sync.OnceValue(func() (keys []string) {
-	for i := 0; len(keys) < 40; i++ {
-		if k := fmt.Sprint("crowd", i); merkle.BucketOf([]byte(k)) == 77 {
-			keys = append(keys, k)
+var crowded = sync.OnceValue(func() []string {
+	return findKeys("crowd", 40, func(bucket int) bool { return bucket == 77 })
+})
+
+// findKeys returns the first count keys that consist of prefix and a number, and whose bucket
+// is wanted. It tries millions of candidates, so it allocates nothing for them.
+func findKeys(prefix string, count int, wanted func(bucket int) bool) (keys []string) {
+	k := []byte(prefix)
+	for i := int64(0); len(keys) < count; i++ {
+		if k = strconv.AppendInt(k[:len(prefix)], i, 10); wanted(merkle.BucketOf(k)) {
+			keys = append(keys, string(k))
 		}
 	}
 	return keys
-})
+}
 
 // randomExec is a batch of commands on few keys: some in one bucket, some with
 // long values, many of them equal.
@@ -293,10 +302,7 @@ func newKV() statemachine.StateMachine { return kv.New() }
 // TestACrashedReplicaComesBackAsOneThatNeverCrashed: power is lost anywhere, and
 // what the disk has, executed on from there, is what it would have been.
 func TestACrashedReplicaComesBackAsOneThatNeverCrashed(t *testing.T) {
-	seeds := uint64(12)
-	if testing.Short() {
-		seeds = 4
-	}
+	seeds := longtest.Pick[uint64](2, 12)
 	for seed := range seeds {
 		rnd := rand.New(rand.NewPCG(seed, 5))
 		cfg := persistConfig()

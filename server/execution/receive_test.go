@@ -3,11 +3,11 @@ package execution
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"slices"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -189,19 +189,18 @@ func TestSection9_WhatALiarKeepsHalfIsNotCountedAgainstOthers(t *testing.T) {
 }
 
 // TestSection9_TheFullestBucketTravels: a client that aims all its keys at one
-// bucket must not keep others from fetching the state.
+// bucket must not keep others from fetching the state. Filling a bucket to its limit takes
+// a gigabyte of memory, so by default the bucket is only large enough to need several answers.
 func TestSection9_TheFullestBucketTravels(t *testing.T) {
+	size, least := longtest.Pick(256<<10, 7<<20), longtest.Pick(2*answerBytes, merkle.MaxBucket*7/8)
 	var list []labOp
-	for i := 0; len(list) < 12; i++ {
-		if k := fmt.Sprint(i); merkle.BucketOf([]byte(k)) == merkle.BucketOf([]byte("0")) {
-			n := len(list)
-			list = append(list, labOp{client: "greedy", number: uint64(n), key: k, value: bytes.Repeat([]byte{byte(n)}, 7<<20)})
-		}
+	for n, k := range crowded()[:12] {
+		list = append(list, labOp{client: "greedy", number: uint64(n), key: k, value: bytes.Repeat([]byte{byte(n)}, size)})
 	}
 	r := newRing(t, 1, 0, func(n int) *message.Batch { return labBatch(n, list) })
 	r.engines[3].Install(r.certificate(1), four)
 	r.run(20 * answerTicks)
-	if e := r.engines[3]; r.done == nil || len(e.sourceErrors) > 0 || e.store.Size() < merkle.MaxBucket*7/8 || e.store.Size() > merkle.MaxBucket {
+	if e := r.engines[3]; r.done == nil || len(e.sourceErrors) > 0 || e.store.Size() < least || e.store.Size() > merkle.MaxBucket {
 		t.Fatalf("installed %v, %d bytes, %v", r.done != nil, e.store.Size(), errors.Join(e.sourceErrors...))
 	}
 }

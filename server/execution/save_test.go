@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -362,7 +363,9 @@ func TestASaveReleasesItsMemory(t *testing.T) {
 func TestTheDirectoryStaysSmall(t *testing.T) {
 	h, _ := quietHost(t, func(c *Config) { c.HistoryKeep = 50_000 })
 	value := bytes.Repeat([]byte("0123456789"), 40)
-	most := uint64(0)
+	// The state has 100 KB, the history 50 KB and a batch of as much; some saves
+	// wait for the compaction after them.
+	const limit = 4 << 20
 	for round := range 60 {
 		var list []op
 		for k := range 200 {
@@ -370,15 +373,15 @@ func TestTheDirectoryStaysSmall(t *testing.T) {
 		}
 		h.execute(h.batch(true, group(t, "a", 1, list...)))
 		h.settle()
-		most = max(most, h.db.DiskUsage())
+		// Compactions run in the background, and may fall behind on a busy machine.
+		for watchdog := time.Now().Add(2 * time.Minute); h.db.DiskUsage() > limit; time.Sleep(time.Millisecond) {
+			if time.Now().After(watchdog) {
+				t.Fatalf("round %d: %d bytes stay on disk", round, h.db.DiskUsage())
+			}
+		}
 	}
 	if h.saves != 60 {
 		t.Fatalf("%d saves", h.saves)
-	}
-	// The state has 100 KB, the history 50 KB and a batch of as much; some saves
-	// wait for the compaction after them.
-	if most > 4<<20 {
-		t.Fatalf("%d bytes on disk", most)
 	}
 	h.reload()
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -38,7 +39,8 @@ func TestSection9_ACheckpointNeedNotLiveUntilItIsAskedFor(t *testing.T) {
 		t.Run(fmt.Sprint(delay, " ticks"), func(t *testing.T) {
 			r := newRing(t, 20, 0, puts)
 			r.delay = delay
-			busy(r, 4)
+			// A checkpoint lives for three batches, so with a longer delay one batch per tick is enough.
+			busy(r, longtest.Pick(max(4/int(delay), 1), 4))
 			targets := map[uint64]bool{}
 			r.lie = func(_ int, m message.Message) message.Message {
 				if q, ok := m.(*message.FetchNodes); ok {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -148,8 +149,15 @@ func (r *ring) same(from int, fill func(n int) *message.Batch) {
 	}
 }
 
+// putsMade holds the batches of puts by number. Dozens of tests execute the same ones, and
+// nothing modifies a batch.
+var putsMade = map[int]*message.Batch{}
+
 // puts fills many keys, some long values, several clients, and leaves gaps.
 func puts(n int) *message.Batch {
+	if b := putsMade[n]; b != nil {
+		return b
+	}
 	var ops []labOp
 	for k := range 40 {
 		size := 20 + 13*k
@@ -158,7 +166,8 @@ func puts(n int) *message.Batch {
 		}
 		ops = append(ops, labOp{client: fmt.Sprint("c", (n+k)%7), number: uint64(n*40 + k), key: fmt.Sprint("key", (n*17+k*31)%900), value: bytes.Repeat([]byte{byte(n), byte(k)}, size/2)})
 	}
-	return labBatch(n, ops)
+	putsMade[n] = labBatch(n, ops)
+	return putsMade[n]
 }
 
 func TestSection9_ATransferredStateIsTheOwnFromThenOn(t *testing.T) {
@@ -343,7 +352,8 @@ func TestSection9_LiarsAreLeftOut(t *testing.T) {
 		},
 	}
 	for name, lie := range lies {
-		for faulty := range 3 {
+		// By default only replica 0 tells each lie: it is the source that is asked for the digests.
+		for faulty := range longtest.Pick(1, 3) {
 			t.Run(fmt.Sprint(name, " by ", faulty), func(t *testing.T) {
 				r := newRing(t, 20, 5, puts)
 				r.lie = func(from int, m message.Message) message.Message {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 // pieceOf is a piece of some entries, which have numbers, in a version of their values.
@@ -22,7 +23,7 @@ func pieceOf(version func(i int) int, count int) (piece []byte) {
 func TestADifferenceLeadsToThePieceAndHasOnlyWhatIsMissing(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	for _, count := range []int{1, 2, 15, shortPrints, shortPrints + 1, 2000} {
-		for range 200 {
+		for range longtest.Pick(20, 200) {
 			changed := 0
 			version := make([]int, count) // -1: the entry is not there
 			for i := range version {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 // TestADigestIsOfTheCheckpoint, whatever is written before it is complete: also into what was empty.
@@ -20,7 +22,7 @@ func TestADigestIsOfTheCheckpoint(t *testing.T) {
 		s.Put([]byte(k), []byte(v))
 		content[k] = v
 	}
-	for range 300 {
+	for range longtest.Pick(50, 300) {
 		for range 30 {
 			write()
 		}

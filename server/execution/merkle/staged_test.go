@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 // TestStagedBucketsMakeTheOtherState, whatever the store executed since the snapshot.
 func TestStagedBucketsMakeTheOtherState(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(5, 5))
-	for round := range 20 {
+	for round := range longtest.Pick(4, 20) {
 		s, other := New(testCluster), New(testCluster)
 		s.TrackUnsaved()
 		write := func(times int, stores ...*Store) {

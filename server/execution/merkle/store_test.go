@@ -6,10 +6,12 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 var testCluster = crypto.ClusterID{1}
@@ -17,9 +19,10 @@ var testCluster = crypto.ClusterID{1}
 // sameBucket finds keys that all fall into one bucket.
 var sameBucket = func() (keys [][]byte) {
 	want := BucketOf([]byte("0"))
-	for i := 0; len(keys) < 60; i++ {
-		if k := []byte(fmt.Sprint(i)); BucketOf(k) == want {
-			keys = append(keys, k)
+	var k []byte // reused, because it takes millions of candidates
+	for i := int64(0); len(keys) < 60; i++ {
+		if k = strconv.AppendInt(k[:0], i, 10); BucketOf(k) == want {
+			keys = append(keys, bytes.Clone(k))
 		}
 	}
 	return keys
@@ -48,8 +51,9 @@ func rootOf(s *Store) crypto.Digest {
 // Root hashes the whole snapshot anew.
 func (s *Snapshot) Root() crypto.Digest {
 	level := make([]crypto.Digest, NumBuckets)
+	var scratch Bucket
 	for i := range level {
-		b := s.Bucket(i, &Bucket{})
+		b := s.Bucket(i, &scratch)
 		level[i] = s.store.tree.bucket(i, &chunk{data: b.Entries})
 		if got := s.Leaf(i); got != level[i] {
 			panic(fmt.Sprintf("bucket %d has the digest %s, and hashes to %s", i, got, level[i]))
@@ -65,7 +69,7 @@ func TestRootIsThatOfThePresentState(t *testing.T) {
 	seen := map[crypto.Digest]bool{s.Root(): true}
 	var held *Snapshot
 	var then crypto.Digest
-	for step := range 60 {
+	for step := range longtest.Pick(32, 60) {
 		k, v := fmt.Sprint("k", step%20), strings.Repeat("v", step*50) // some of them are long
 		s.Put([]byte(k), []byte(v))
 		content[k] = v
@@ -91,7 +95,7 @@ func TestRootIsThatOfThePresentState(t *testing.T) {
 }
 
 func TestStoreIsAMap(t *testing.T) {
-	for seed := range uint64(10) {
+	for seed := range longtest.Pick[uint64](2, 10) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
 		s, m := New(testCluster), map[string]string{}
 		if seed%2 == 1 {
@@ -220,7 +224,7 @@ func TestSnapshotsAreUnaffectedByLaterWrites(t *testing.T) {
 	s := New(testCluster)
 	var moments []moment
 	model := contents{}
-	for round := range 200 {
+	for round := range longtest.Pick(52, 200) { // the oldest snapshot is released in round 50
 		for range 40 {
 			k := sameBucket[rnd.IntN(len(sameBucket))]
 			v := bytes.Repeat([]byte{byte(rnd.IntN(256))}, MaxInline+rnd.IntN(2)*rnd.IntN(2*slotStep))
