@@ -7,6 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // The members of a cluster, their addresses, and the values that its replicas agree on change while it
@@ -14,21 +15,7 @@ import (
 // client.
 
 // Shared returns the values that such a request changes: those of Agreed, and the replicas' addresses.
-func (c *Config) Shared() []Value { return append(c.Agreed(), c.places()...) }
-
-// places returns where the replicas are.
-func (c *Config) places() (values []Value) {
-	for i, n := range c.Nodes {
-		if !n.Removed {
-			values = append(values, Value{keyOfHost(i), n.Host}, Value{keyOfPort(i), fmt.Sprint(n.Port)}, Value{keyOfPeerPort(i), fmt.Sprint(n.PeerPort)})
-		}
-	}
-	return values
-}
-
-func keyOfHost(i int) string     { return fmt.Sprintf("%s[%d].host", keyNodes, i) }
-func keyOfPort(i int) string     { return fmt.Sprintf("%s[%d].port", keyNodes, i) }
-func keyOfPeerPort(i int) string { return fmt.Sprintf("%s[%d].peer_port", keyNodes, i) }
+func (c *Config) Shared() []Value { return append(c.Agreed(), valuesOf(c.settings().Addresses())...) }
 
 // EncodeValues encodes shared values, for a request and for the state.
 func EncodeValues(values []Value) []byte {
@@ -51,40 +38,27 @@ func DecodeValues(b []byte) (values []Value, err error) {
 	return values, nil
 }
 
-// ParseShared validates encoded values, without those of one replica or client. All replicas come to the
-// same result.
+// ParseShared validates encoded values, without those of one replica or client. It applies the frozen
+// rules by which replicas execute a change, not those of the file. Settings that a cluster has accepted
+// therefore stay valid even if a later release would refuse them in a file.
 func ParseShared(id crypto.ClusterID, settings []byte) (*Config, error) {
-	values, err := DecodeValues(settings)
+	s, err := rules.Read(id, settings)
 	if err != nil {
 		return nil, err
 	}
-	named := make(map[string]string, len(values))
-	for _, v := range values {
-		named[v.Name] = v.Value
-	}
-	if len(named) != len(values) {
-		return nil, fmt.Errorf("settings: a name stands there twice")
-	}
-	return Offline(id, named)
+	return configOf(id, s), nil
 }
 
 // WithShared returns the configuration with other shared values, encoded. Limits of this replica that are
 // too low for them are raised.
 func (c *Config) WithShared(settings []byte) (*Config, error) {
-	shared, err := ParseShared(c.ClusterID, settings)
+	s, err := rules.Read(c.ClusterID, settings)
 	if err != nil {
 		return nil, err
 	}
 	next := *c
-	next.Nodes, next.Admins, next.Notes = shared.Nodes, shared.Admins, nil
-	from := keysOf(shared)
-	for i, k := range keysOf(&next) {
-		if k.agreed {
-			if err := k.kind.read(scalar{from[i].kind.text(), from[i].kind.text()}); err != nil {
-				return nil, fmt.Errorf("%s: %w", k.name, err)
-			}
-		}
-	}
+	next.adopt(s)
+	next.Notes = nil
 	n := len(next.Nodes)
 	next.Pipeline = min(next.Pipeline, next.Window()-next.CheckpointInterval)
 	next.MaxPending = max(next.MaxPending, n*request.MaxGroup)

@@ -33,11 +33,12 @@ var shared = []string{"internal/protocol", "internal/request", "internal/voucher
 var mayImport = map[string][]string{
 	"internal/protocol":       {},
 	"internal/request":        {"crypto"},
+	"internal/rules":          {"crypto"},
 	"internal/longtest":       {},
 	"internal/dialhook":       {},
 	"internal/testport":       {"internal/dialhook"},
 	"internal/voucher":        {"crypto", "crypto/sha256pair"},
-	"config":                  {"crypto"},
+	"config":                  {"crypto", "internal/rules"},
 	"crypto":                  {"crypto/sha256pair"},
 	"crypto/sha256pair":       {},
 	"docs":                    {},
@@ -57,14 +58,14 @@ var mayImport = map[string][]string{
 	"server/backup":           {"config", "crypto", "server/execution", "server/message"},
 	"server/consensus":        {"crypto", "server/message"},
 	"server/driver":           {"crypto", "server/consensus", "server/execution", "server/message"},
-	"server/execution":        {"crypto", "server/consensus", "server/execution/...", "server/message", "server/statemachine"},
+	"server/execution":        {"crypto", "internal/rules", "server/consensus", "server/execution/...", "server/message", "server/statemachine"},
 	"server/execution/merkle": {"crypto"},
 	"server/gateway":          {"config", "crypto", "docs", "gen/...", "internal/identity", "server/auth", "server/consensus", "server/execution", "server/message", "wire/..."},
 	"server/perfbudget":       {}, // tests only: they measure the others
 	"server/logqueue":         {},
 	"server/message":          {"crypto"},
-	"server/replica":          {"config", "crypto", "gen/...", "internal/identity", "server/...", "wire/..."},              // gen: it fills in the admin service's answers
-	"server/replica/...":      {"config", "crypto", "gen/...", "internal/identity", "internal/testport", "server/replica"}, // clusters for tests
+	"server/replica":          {"config", "crypto", "gen/...", "internal/identity", "internal/rules", "server/...", "wire/..."}, // gen: it fills in the admin service's answers
+	"server/replica/...":      {"config", "crypto", "gen/...", "internal/identity", "internal/testport", "server/replica"},      // clusters for tests
 	"server/sim":              {"crypto", "server/auth", "server/consensus", "server/driver", "server/execution", "server/message", "server/statemachine/...", "server/storage/..."},
 	"server/sim/...":          {"server/sim"}, // programs that run it
 	"server/statemachine":     {},

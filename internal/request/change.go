@@ -29,6 +29,9 @@ type ConfigOp struct {
 
 // ParseConfigOp decodes an operation of KindConfig. Whether settings are valid is decided when they
 // are executed.
+//
+// Its errors never become results, because a batch with such an operation is invalid. What it accepts
+// must not change, though: a replica has to execute every operation in an old log.
 func ParseConfigOp(op []byte) (x ConfigOp, err error) {
 	if len(op) == 0 || op[0] != opChange {
 		x.Grant, err = ParseGrant(op)

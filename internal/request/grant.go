@@ -101,7 +101,8 @@ func (g *Grant) AppendOp(b []byte) []byte {
 	return crypto.AppendU32(append(b, byte(g.Rights)), g.IDs)
 }
 
-// ParseGrant decodes and validates an operation of KindConfig.
+// ParseGrant decodes and validates an operation of KindConfig. What it accepts must not change; see
+// ParseConfigOp.
 func ParseGrant(op []byte) (g Grant, err error) {
 	r := crypto.NewReader(op)
 	kind := r.U8()

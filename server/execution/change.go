@@ -1,12 +1,12 @@
 package execution
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -25,21 +25,22 @@ func (e *Engine) SettingsDigest() crypto.Digest {
 // LatestEpoch returns the last epoch that is ordered, or nil if it began with the configuration file.
 func (e *Engine) LatestEpoch() *message.Epoch { return e.epochs.latest() }
 
-// change orders an epoch with other settings. It returns the administrator's result.
+// change orders an epoch with other settings. It returns the administrator's result, which is
+// replicated state: its text and the order of the checks are frozen (see package rules).
 func (e *Engine) change(c *request.Change, x *consensus.Exec) (result string) {
 	if have := e.SettingsDigest(); c.From != have {
-		return "ERROR the configuration has changed meanwhile: look at it, and ask again"
+		return rules.Refusal(rules.ChangedMeanwhile.Err())
 	}
 	if e.cfg.Settle == nil {
-		return "ERROR this cluster cannot change its configuration"
+		return rules.Refusal(rules.CannotChange.Err())
 	}
 	p, err := e.cfg.Settle(c.Settings)
 	if err != nil {
-		return fmt.Sprintf("ERROR %v", err)
+		return rules.Refusal(err)
 	}
 	old, next := e.nextEpoch(x)
 	if err := e.checkChange(&old, &p, next); err != nil {
-		return fmt.Sprintf("ERROR %v", err)
+		return rules.Refusal(err)
 	}
 	// New members have no vote until they ask for it, and removed ones lose theirs. Another key is that
 	// of the same disk, or else its replica joins anew.
@@ -52,7 +53,7 @@ func (e *Engine) change(c *request.Change, x *consensus.Exec) (result string) {
 	}
 	next.Config, next.Settings, next.Replicas = p.ConfigDigest, slices.Clone(c.Settings), replicas
 	e.epochs.next = next
-	return fmt.Sprintf("epoch %d begins after batch %d", next.Number, next.Boundary)
+	return rules.EpochBegins.With(next.Number, next.Boundary)
 }
 
 // checkChange refuses what would stop the cluster, or what the state does not allow. It may move the end
@@ -66,21 +67,21 @@ func (e *Engine) checkChange(old, p *message.Params, next *message.Epoch) error 
 	}
 	switch {
 	case e.cfg.N == 1 || votes < 4:
-		return fmt.Errorf("%d replicas with a vote would be left: at least 4 tolerate a fault, and a cluster of one cannot grow", votes)
+		return rules.TooFewVotes.Err(votes)
 	case p.N < e.cfg.N:
-		return fmt.Errorf("%d replicas, there are %d: one that is removed keeps its number", p.N, e.cfg.N)
+		return rules.FewerReplicas.Err(p.N, e.cfg.N)
 	case p.ClientWindow != e.cfg.ClientWindow:
-		return fmt.Errorf("client_window is %d and cannot change, since the state depends on it", e.cfg.ClientWindow)
+		return rules.ClientWindowFixed.Err(e.cfg.ClientWindow)
 	case p.Limits.Signed != e.cfg.Limits.Signed:
-		return fmt.Errorf("client_auth cannot change while the cluster runs")
+		return rules.SigningFixed.Err()
 	case p.Limits.MaxBatchBytes < old.Limits.MaxBatchBytes:
-		return fmt.Errorf("max_batch_bytes is %d and can only rise while the cluster runs, since requests of that size may wait", old.Limits.MaxBatchBytes)
+		return rules.BatchBytesLowered.Err(old.Limits.MaxBatchBytes)
 	case p.MaxClients < max(len(e.clients.byName), e.clients.grants.reserved):
-		return fmt.Errorf("max_clients would be %d, and %d are in use or reserved", p.MaxClients, max(len(e.clients.byName), e.clients.grants.reserved))
+		return rules.MaxClientsInUse.Err(p.MaxClients, max(len(e.clients.byName), e.clients.grants.reserved))
 	case next.Boundary%p.Interval == 0:
 		return nil
 	case e.epochs.next != nil:
-		return fmt.Errorf("another epoch begins after batch %d, which is no multiple of the new ckpt_interval %d: ask again when it has begun", next.Boundary, p.Interval)
+		return rules.BoundaryFixed.Err(next.Boundary, p.Interval)
 	}
 	for next.Boundary%p.Interval != 0 { // the next epoch begins with a checkpoint of its own
 		next.Boundary += e.cfg.Interval

@@ -3,11 +3,11 @@ package execution
 import (
 	"container/heap"
 	"crypto/ed25519"
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -102,7 +102,8 @@ func (e *Engine) authorizeBatch(b *message.Batch) (skipped []int) {
 	return skipped
 }
 
-// changeGrant makes or revokes a grant from the batch after n on. It returns the client's result.
+// changeGrant makes or revokes a grant from the batch after n on. It returns the client's result,
+// which is replicated state: its text and the order of the checks are frozen (see package rules).
 func (t *clientTable) changeGrant(g request.Grant, n uint64, most int, out *Output) (result string) {
 	c := t.byName[g.Name]
 	var old request.Grant
@@ -111,11 +112,11 @@ func (t *clientTable) changeGrant(g request.Grant, n uint64, most int, out *Outp
 	}
 	switch owner := t.grants.owners[g.Key]; {
 	case g.Rights == 0 && old.Rights == 0:
-		return fmt.Sprintf("ERROR nothing is granted to %q", g.Name)
+		return rules.Refusal(rules.NothingGranted.Err(g.Name))
 	case g.Rights == 0:
 		g.IDs = old.IDs
 	case owner != nil && owner.name != g.Name:
-		return fmt.Sprintf("ERROR the key belongs to %q: revoke that name, or make another key", owner.name)
+		return rules.Refusal(rules.KeyTaken.Err(owner.name))
 	}
 	before := 0
 	if old.IDs > 0 {
@@ -126,7 +127,7 @@ func (t *clientTable) changeGrant(g request.Grant, n uint64, most int, out *Outp
 		more++ // the name has ids name/… from before the keys, and now an entry of its own
 	}
 	if t.grants.reserved+more > most {
-		return fmt.Sprintf("ERROR %d client ids for %q are too many: all names together may have %d (max_clients), %d are left", g.IDs, g.Name, most, most-t.grants.reserved+before)
+		return rules.Refusal(rules.TooManyIDs.Err(g.IDs, g.Name, most, most-t.grants.reserved+before))
 	}
 	t.grants.reserved += more
 	if (c == nil || c.grant == nil) && t.grants.ids[g.Name] > 0 {
@@ -148,9 +149,9 @@ func (t *clientTable) changeGrant(g request.Grant, n uint64, most int, out *Outp
 		out.Executed.Revoked = append(out.Executed.Revoked, g.Name, request.AdminClient) // it may have been an administrator
 	}
 	if g.Rights == 0 {
-		return "revoked"
+		return rules.Revoked.With()
 	}
-	return "granted"
+	return rules.Granted.With()
 }
 
 // IDs returns how many client ids each name has used.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
@@ -238,7 +239,8 @@ func (d *disk) close() {
 	}
 }
 
-// params returns the values that all replicas share.
+// params returns the values that all replicas share. For the configuration of a later epoch, they must
+// equal those of settledParams.
 func params(c *config.Config) message.Params {
 	all, _ := admins(c) // they were read when the configuration was checked, as the replicas' keys
 	members, _ := memberKeys(c)
@@ -250,8 +252,9 @@ func params(c *config.Config) message.Params {
 		Cluster: c.ClusterID, Epoch: c.Epoch, N: len(c.Nodes),
 		Interval: uint64(c.CheckpointInterval), Window: uint64(c.Window()),
 		Limits: limits(c), WindowBytes: c.WindowBytes, ClientWindow: c.ClientWindow,
-		RejoinPauseUS: rejoinPause.Microseconds(), MaxCachedResult: c.MaxCachedResult, ReplyBytes: c.ReplyBytes, MaxClients: c.MaxClients, MaxStateBytes: c.MaxStateBytes,
-		Admins: keys, ConfigDigest: c.Digest(), Keys: members, Settle: readSettings(c),
+		RejoinPauseUS: rules.RejoinPause.Microseconds(), MaxCachedResult: c.MaxCachedResult, ReplyBytes: c.ReplyBytes, MaxClients: c.MaxClients, MaxStateBytes: c.MaxStateBytes,
+		Admins: keys, ConfigDigest: c.Digest(), Keys: members,
+		Settle: readSettings(rules.Fixed{Cluster: c.ClusterID, StateMachine: c.StateMachine, ClientAuth: c.ClientAuth, Epoch: c.Epoch}),
 	}
 }
 
@@ -263,10 +266,6 @@ func engineConfig(c *config.Config, index int) execution.Config {
 		HistoryKeep: int64(c.HistoryKeep), // config.All is negative, as there
 	}
 }
-
-// rejoinPause is the least time between two incarnations of one replica, by the agreed time. Each one
-// costs an epoch, so a faulty replica must not ask for them without end.
-const rejoinPause = 10 * time.Second
 
 // coreConfig returns the configuration of a core that can ask to rejoin.
 func (r *Replica) coreConfig() consensus.Config {

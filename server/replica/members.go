@@ -64,25 +64,6 @@ func (r *Replica) leads() bool {
 	return len(all) > 1 && r.status.Load() == uint32(message.Normal) && all[protocol.Primary(r.view.Load(), len(all))] == r.o.Index
 }
 
-// readSettings returns the function that reads the settings of an epoch. What it refuses can only change while
-// the cluster is stopped.
-func readSettings(c *config.Config) func(settings []byte) (message.Params, error) {
-	return func(settings []byte) (message.Params, error) {
-		next, err := config.ParseShared(c.ClusterID, settings)
-		switch {
-		case err != nil:
-			return message.Params{}, err
-		case next.StateMachine != c.StateMachine:
-			return message.Params{}, fmt.Errorf("state_machine is %q and cannot change", c.StateMachine)
-		case next.ClientAuth != c.ClientAuth:
-			return message.Params{}, fmt.Errorf("client_auth is %q: to change it, stop the cluster and seal its state", c.ClientAuth)
-		case next.Epoch != c.Epoch:
-			return message.Params{}, fmt.Errorf("epoch is %d and changes by itself while the cluster runs", c.Epoch)
-		}
-		return params(next), nil
-	}
-}
-
 // reconfigure returns the core's configuration for an epoch's settings.
 func (r *Replica) reconfigure(settings []byte) (consensus.Config, error) {
 	cfg, err := r.file.WithShared(settings)

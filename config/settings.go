@@ -1,0 +1,78 @@
+package config
+
+import (
+	"math"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// The values that replicas share are replicated state, so package rules defines their
+// canonical form and decides which of them are valid. This file converts between its
+// settings and a Config. It validates nothing: what the rules have accepted must never fail
+// here, however strict the checks of the file become.
+
+// settings returns the shared values of c.
+func (c *Config) settings() *rules.Settings {
+	s := &rules.Settings{
+		Admins:             c.Admins,
+		Epoch:              c.Epoch,
+		StateMachine:       c.StateMachine,
+		ClientAuth:         c.ClientAuth,
+		CheckpointInterval: c.CheckpointInterval,
+		WindowCheckpoints:  c.WindowCheckpoints,
+		MaxBatch:           c.MaxBatch,
+		MaxBatchBytes:      c.MaxBatchBytes,
+		WindowBytes:        c.WindowBytes,
+		ClientWindow:       c.ClientWindow,
+		ReplyBytes:         c.ReplyBytes,
+		MaxCachedResult:    c.MaxCachedResult,
+		MaxClients:         c.MaxClients,
+		MaxStateBytes:      c.MaxStateBytes,
+	}
+	for _, n := range c.Nodes {
+		s.Nodes = append(s.Nodes, rules.Node(n))
+	}
+	return s
+}
+
+// adopt replaces the shared values of c, except for Epoch, which stays that of the file.
+func (c *Config) adopt(s *rules.Settings) {
+	c.Nodes = make([]Node, len(s.Nodes))
+	for i, n := range s.Nodes {
+		c.Nodes[i] = Node(n)
+	}
+	c.Admins = s.Admins
+	c.StateMachine = s.StateMachine
+	c.ClientAuth = s.ClientAuth
+	c.CheckpointInterval = s.CheckpointInterval
+	c.WindowCheckpoints = s.WindowCheckpoints
+	c.MaxBatch = s.MaxBatch
+	c.MaxBatchBytes = s.MaxBatchBytes
+	c.WindowBytes = s.WindowBytes
+	c.ClientWindow = s.ClientWindow
+	c.ReplyBytes = s.ReplyBytes
+	c.MaxCachedResult = s.MaxCachedResult
+	c.MaxClients = s.MaxClients
+	c.MaxStateBytes = s.MaxStateBytes
+}
+
+// configOf returns a configuration with the given settings. Its local values are the
+// defaults, except that its queues have room for any batch.
+func configOf(id crypto.ClusterID, s *rules.Settings) *Config {
+	const plenty = min(64*gib, math.MaxInt)
+	c := defaults()
+	c.adopt(s)
+	c.ClusterID, c.Epoch = id, s.Epoch
+	c.StatusBudget, c.MaxPendingBytes, c.ClientPendingBytes = gib, plenty, plenty
+	(&parser{config: c}).lowerPipeline()
+	return c
+}
+
+func valuesOf(from []rules.Value) []Value {
+	values := make([]Value, len(from))
+	for i, v := range from {
+		values[i] = Value(v)
+	}
+	return values
+}

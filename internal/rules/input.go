@@ -1,0 +1,102 @@
+package rules
+
+import (
+	"cmp"
+	"encoding/base64"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/pbft-go/pbft/crypto"
+)
+
+// The release that defined these rules validated settings by writing them as a YAML file
+// with sorted keys and loading that file. The order of the problems, and the way in which
+// they show a value, follow from that.
+
+// input holds the values to be validated, arranged as in that file.
+type input struct {
+	cluster crypto.ClusterID
+	admins  []*scalar
+	nodes   []map[string]*scalar // by key; nil for a replica that was removed
+	fields  map[string]*scalar   // the fields that are present, and the epoch
+}
+
+// newInput selects the values that apply to n replicas. It leaves the others to checkCanonical.
+func newInput(cluster crypto.ClusterID, values map[string]string, n int) *input {
+	in := &input{cluster: cluster, nodes: make([]map[string]*scalar, n)}
+	in.fields = map[string]*scalar{"epoch": newScalar(cmp.Or(values["epoch"], "0"))}
+	for _, f := range new(Settings).fields() {
+		if v, ok := values[f.name]; ok {
+			in.fields[f.name] = newScalar(v)
+		}
+	}
+	for i := range maxAdmins {
+		if v, ok := values[adminName(i)]; ok {
+			in.admins = append(in.admins, newScalar(v))
+		}
+	}
+	keyed := false
+	for i := range n {
+		keyed = keyed || values[nodeName(i, "key")] != ""
+	}
+	for i := range n {
+		key := values[nodeName(i, "key")]
+		if keyed && key == "" { // Where replicas have keys, one without a key was removed.
+			continue
+		}
+		in.nodes[i] = map[string]*scalar{
+			"host":      newScalar(cmp.Or(values[nodeName(i, "host")], "127.0.0.1")),
+			"port":      newScalar(cmp.Or(values[nodeName(i, "port")], strconv.Itoa(1024+2*i))),
+			"peer_port": newScalar(cmp.Or(values[nodeName(i, "peer_port")], strconv.Itoa(1025+2*i))),
+		}
+		if keyed {
+			in.nodes[i]["key"] = newScalar(key)
+		}
+	}
+	return in
+}
+
+// A scalar is one value of the input.
+type scalar struct {
+	given string // the value as it stands in the settings
+	value string // the value as YAML reads it back
+	bare  bool   // YAML does not take it for a string, so problems show it without quotes
+}
+
+func newScalar(given string) *scalar {
+	if !utf8.ValidString(given) {
+		return &scalar{given: given, value: binaryText(given), bare: true}
+	}
+	return &scalar{given: given, value: given, bare: given == "<<"} // "<<" is YAML's merge key.
+}
+
+// binaryText returns what YAML writes for bytes that are not UTF-8: base64, broken into
+// lines if it is long.
+func binaryText(s string) string {
+	const lineLength = 70
+	text := base64.StdEncoding.EncodeToString([]byte(s))
+	if len(text) < lineLength {
+		return text
+	}
+	var lines strings.Builder
+	for line := range slices.Chunk([]byte(text), lineLength) {
+		lines.Write(line)
+		lines.WriteByte('\n')
+	}
+	return lines.String()
+}
+
+// describe returns the value as a problem shows it.
+func (s *scalar) describe() string {
+	const maxShown = 80
+	text := s.value
+	if len(text) > maxShown {
+		text = shortened.With(strings.ToValidUTF8(text[:maxShown], ""))
+	}
+	if quoted := quote(text); !s.bare || quoted != `"`+text+`"` {
+		return quoted
+	}
+	return text
+}

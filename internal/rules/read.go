@@ -1,0 +1,135 @@
+package rules
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/pbft-go/pbft/crypto"
+)
+
+// Fixed holds the values that cannot change while a cluster runs.
+type Fixed struct {
+	Cluster      crypto.ClusterID
+	StateMachine string
+	ClientAuth   string
+	Epoch        uint64 // the epoch of the configuration file
+}
+
+// ReadChange validates the encoded settings that an administrator asks for. The message of
+// its error becomes part of the request's result.
+func ReadChange(fixed Fixed, settings []byte) (*Settings, error) {
+	s, err := Read(fixed.Cluster, settings)
+	switch {
+	case err != nil:
+		return nil, err
+	case s.StateMachine != fixed.StateMachine:
+		return nil, stateMachineFixed.Err(fixed.StateMachine)
+	case s.ClientAuth != fixed.ClientAuth:
+		return nil, clientAuthFixed.Err(fixed.ClientAuth)
+	case s.Epoch != fixed.Epoch:
+		return nil, epochFixed.Err(fixed.Epoch)
+	}
+	return s, nil
+}
+
+// Read decodes and validates settings, whatever the cluster's current ones are.
+func Read(cluster crypto.ClusterID, settings []byte) (*Settings, error) {
+	values, err := decode(settings)
+	if err != nil {
+		return nil, err
+	}
+	return ReadValues(cluster, values)
+}
+
+// ReadValues validates settings that are given by name. Addresses may be missing, as they
+// are in a data directory, and are then replaced by placeholders.
+func ReadValues(cluster crypto.ClusterID, values map[string]string) (*Settings, error) {
+	n, err := strconv.Atoi(values["replicas"])
+	if err != nil || n < 1 || n > maxReplicas {
+		return nil, badReplicas.Err(values["replicas"], maxReplicas)
+	}
+	in := newInput(cluster, values, n)
+	if err := in.rereadMultiline(); err != nil {
+		return nil, err
+	}
+	v := validator{in: in, settings: defaults()}
+	v.readValues()
+	if len(v.problems) == 0 {
+		v.checkCombinations()
+	}
+	if err := v.err(); err != nil {
+		return nil, err
+	}
+	if err := checkCanonical(v.settings, values); err != nil {
+		return nil, err
+	}
+	return v.settings, nil
+}
+
+// checkCanonical refuses values that are missing, unknown, or spelled in any other way than
+// the canonical one. Equal settings thus have equal digests.
+func checkCanonical(s *Settings, values map[string]string) error {
+	unknown := maps.Clone(values)
+	for _, v := range s.Agreed() {
+		if values[v.Name] != v.Value {
+			return valueNotCanonical.Err(v.Name, values[v.Name], v.Value)
+		}
+		delete(unknown, v.Name)
+	}
+	for _, v := range s.Addresses() {
+		if have, ok := values[v.Name]; ok && have != v.Value {
+			return addressNotCanonical.Err(v.Name, have, v.Value)
+		}
+		delete(unknown, v.Name)
+	}
+	if len(unknown) > 0 {
+		return unknownName.Err(slices.Min(slices.Collect(maps.Keys(unknown))))
+	}
+	return nil
+}
+
+// decode returns the values of encoded settings by name.
+func decode(settings []byte) (map[string]string, error) {
+	d := decoder{rest: settings}
+	values := map[string]string{}
+	count := d.length()
+	for i := uint64(0); i < count && d.err == nil; i++ {
+		name := string(d.take(d.length()))
+		values[name] = string(d.take(d.length()))
+	}
+	switch {
+	case d.err != nil:
+		return nil, d.err
+	case len(d.rest) > 0:
+		return nil, settingsLong.Err(len(d.rest))
+	case uint64(len(values)) != count:
+		return nil, nameTwice.Err()
+	}
+	return values, nil
+}
+
+// decoder reads canonical bytes as crypto.Reader does, but fails with the frozen texts.
+type decoder struct {
+	rest []byte
+	err  error // the first error
+}
+
+func (d *decoder) take(n uint64) (b []byte) {
+	if d.err == nil && n > uint64(len(d.rest)) {
+		d.err = settingsShort.Err(len(d.rest), n)
+	}
+	if d.err == nil {
+		b, d.rest = d.rest[:n], d.rest[n:]
+	}
+	return b
+}
+
+func (d *decoder) length() uint64 {
+	b := d.take(4)
+	if d.err != nil {
+		return 0
+	}
+	return uint64(binary.BigEndian.Uint32(b))
+}

@@ -1,0 +1,59 @@
+package replica
+
+import (
+	"crypto/ed25519"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// Execution reads the settings of an epoch through this file. The outcome is replicated
+// state, so it must depend on package rules alone and never on package config.
+
+// readSettings returns the function that reads the settings of an epoch.
+func readSettings(fixed rules.Fixed) func(settings []byte) (message.Params, error) {
+	return func(settings []byte) (message.Params, error) {
+		s, err := rules.ReadChange(fixed, settings)
+		if err != nil {
+			return message.Params{}, err
+		}
+		return settledParams(fixed, s), nil
+	}
+}
+
+// settledParams returns the values that all replicas share in an epoch with these settings.
+func settledParams(fixed rules.Fixed, s *rules.Settings) message.Params {
+	p := message.Params{
+		Cluster:         fixed.Cluster,
+		Epoch:           s.Epoch,
+		N:               len(s.Nodes),
+		Keys:            make([]crypto.PublicKey, len(s.Nodes)),
+		Interval:        uint64(s.CheckpointInterval),
+		Window:          uint64(s.Window()),
+		Limits:          message.Limits{MaxBatch: s.MaxBatch, MaxBatchBytes: s.MaxBatchBytes, Signed: s.Signed()},
+		WindowBytes:     s.WindowBytes,
+		ClientWindow:    s.ClientWindow,
+		MaxCachedResult: s.MaxCachedResult,
+		ReplyBytes:      s.ReplyBytes,
+		MaxClients:      s.MaxClients,
+		MaxStateBytes:   s.MaxStateBytes,
+		Admins:          make([][ed25519.PublicKeySize]byte, len(s.Admins)),
+		RejoinPauseUS:   rules.RejoinPause.Microseconds(),
+		ConfigDigest:    s.Digest(fixed.Cluster),
+		Settle:          readSettings(fixed),
+	}
+	for i, n := range s.Nodes {
+		switch {
+		case n.Removed:
+		case n.Key == "":
+			p.Keys[i] = crypto.DevelopmentSigner(fixed.Cluster, i).Public()
+		default:
+			p.Keys[i] = rules.KeyBytes(n.Key)
+		}
+	}
+	for i, key := range s.Admins {
+		copy(p.Admins[i][:], rules.KeyBytes(key))
+	}
+	return p
+}
