@@ -233,13 +233,35 @@ func unpack(t *testing.T, archive string) string {
 		if h.FileInfo().IsDir() {
 			err = os.MkdirAll(name, 0o700)
 		} else {
-			var b []byte
-			if b, err = io.ReadAll(r); err == nil {
-				err = os.WriteFile(name, b, 0o600)
-			}
+			err = writeSparse(name, r, h.Size)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
+}
+
+// writeSparse writes a file with holes in place of its blocks of zeros. Log segments consist
+// mostly of those, and writing them would take longer than the tests do.
+func writeSparse(name string, r io.Reader, size int64) (err error) {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	const blockSize = 64 << 10
+	buffer, zeros := make([]byte, blockSize), make([]byte, blockSize)
+	for at := int64(0); at < size; at += blockSize {
+		block := buffer[:min(blockSize, size-at)]
+		if _, err := io.ReadFull(r, block); err != nil {
+			return err
+		}
+		if bytes.Equal(block, zeros[:len(block)]) {
+			continue
+		}
+		if _, err := f.WriteAt(block, at); err != nil {
+			return err
+		}
+	}
+	return f.Truncate(size)
 }
