@@ -1,0 +1,43 @@
+package config
+
+import (
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// TestEveryAgreedKeyIsASetting guards against a key that the digest would not cover.
+func TestEveryAgreedKeyIsASetting(t *testing.T) {
+	c := defaults()
+	for _, k := range keysOf(c) {
+		if covered := slices.Contains(c.Agreed(), Value{k.name, k.kind.text()}); covered != k.agreed {
+			t.Errorf("%s: agreed is %v in the table of keys, but %v in package rules", k.name, k.agreed, covered)
+		}
+	}
+}
+
+// TestTheRulesAcceptWhatAFileMayContain fails if a range of the file is widened without a new
+// version of the rules. A cluster could start with such a file, but not change its members.
+func TestTheRulesAcceptWhatAFileMayContain(t *testing.T) {
+	for _, k := range keysOf(&Config{}) {
+		var bounds []int64
+		switch kind := k.kind.(type) {
+		case integer:
+			bounds = []int64{kind.low, kind.high}
+		case size:
+			bounds = []int64{kind.low, kind.high}
+		}
+		for _, bound := range bounds {
+			line := k.name + ": " + strconv.FormatInt(bound, 10)
+			c, err := Parse("f", []byte("nodes: [{host: localhost, port: 1}]\n"+line))
+			if err != nil {
+				continue // The bound does not go together with the other defaults.
+			}
+			if _, err := rules.Read(c.ClusterID, EncodeValues(c.Shared())); err != nil {
+				t.Errorf("%s: %v", line, err)
+			}
+		}
+	}
+}

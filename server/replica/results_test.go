@@ -1,0 +1,228 @@
+package replica
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// TestResultsAreThoseOfTheRelease executes the golden vectors on an engine that is
+// configured as a replica's is. testdata/results/README.md describes their format. There is
+// deliberately no flag that rewrites them: a difference means that old logs no longer replay.
+func TestResultsAreThoseOfTheRelease(t *testing.T) {
+	t.Parallel()
+	files, err := filepath.Glob(filepath.Join("testdata", "results", "*.txt"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no vectors: %v", err)
+	}
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		run := &vectorRun{t: t}
+		lines := strings.Split(string(text), "\n")
+		for i, line := range lines {
+			if line == "" || line[0] == '#' || line[0] == '\t' {
+				continue
+			}
+			// ASCII, because %q depends on Go's Unicode tables.
+			if got := "\t" + strconv.QuoteToASCII(run.do(line)); got != lines[i+1] {
+				t.Errorf("%s:%d: %s\ngot %s\nwant%s", file, i+1, line, got, lines[i+1])
+			}
+		}
+	}
+}
+
+// A vectorRun executes the commands of a file of vectors.
+type vectorRun struct {
+	t      *testing.T
+	file   *config.Config
+	params message.Params
+	engine *execution.Engine
+	number uint64 // the number of the last request
+}
+
+// vectorKey returns key i. Keys 0 to 4 are the replicas', and key 9 is the administrator's.
+func vectorKey(i int) crypto.PublicKey {
+	return crypto.DevelopmentSigner(crypto.ClusterID{1}, i).Public()
+}
+
+// do executes one command and returns its result.
+func (r *vectorRun) do(line string) string {
+	verb, args := r.parse(line)
+	switch verb {
+	case "start":
+		return r.start(args[0], args[1:])
+	case "change":
+		return r.change(r.engine.SettingsDigest(), r.edit(args))
+	case "stale-change":
+		return r.change(crypto.Digest{}, r.edit(args))
+	case "raw-change":
+		return r.change(r.engine.SettingsDigest(), []byte(args[0]))
+	case "params":
+		return r.describeNextEpoch()
+	case "grant":
+		g := request.Grant{Name: args[0], Rights: request.Rights(r.atoi(args[2])), IDs: uint32(r.atoi(args[3]))}
+		copy(g.Key[:], vectorKey(r.atoi(args[1])))
+		return r.order(request.KindConfig, g.AppendOp(nil))
+	case "revoke":
+		return r.order(request.KindConfig, (&request.Grant{Name: args[0]}).AppendOp(nil))
+	case "raw-config":
+		return r.order(request.KindConfig, []byte(args[0]))
+	case "submit":
+		return r.order(request.KindOperation, []byte(args[0]))
+	case "submit-padded":
+		return r.order(request.KindOperation, []byte(args[0]+strings.Repeat("x", r.atoi(args[1]))))
+	case "submit-batch":
+		return r.order(request.KindOperation, slices.Repeat([][]byte{[]byte(args[0])}, r.atoi(args[1]))...)
+	}
+	r.t.Fatalf("unknown command: %s", line)
+	return ""
+}
+
+// parse splits a command into its verb and its quoted arguments.
+func (r *vectorRun) parse(line string) (verb string, args []string) {
+	verb, rest, _ := strings.Cut(line, " ")
+	for rest != "" {
+		quoted, err := strconv.QuotedPrefix(rest)
+		if err != nil {
+			r.t.Fatalf("%s: %v", line, err)
+		}
+		arg, _ := strconv.Unquote(quoted) // QuotedPrefix has checked it.
+		args, rest = append(args, arg), strings.TrimPrefix(rest[len(quoted):], " ")
+	}
+	return verb, args
+}
+
+func (r *vectorRun) atoi(s string) int {
+	n, err := strconv.Atoi(s)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return n
+}
+
+// start replaces the engine by an empty one. It returns the digest of the configuration.
+func (r *vectorRun) start(application string, options []string) string {
+	text := "state_machine: " + application + "\nmax_state_bytes: 1 MiB\nclient_auth: signature\n" +
+		"admins: [" + crypto.FormatPublicKey(vectorKey(9)) + "]\nnodes:\n"
+	for i := range 5 {
+		text += fmt.Sprintf("- {host: h%d, port: 30000, key: %s}\n", i, crypto.FormatPublicKey(vectorKey(i)))
+	}
+	var err error
+	if r.file, err = config.Parse("vectors", []byte(text)); err != nil {
+		r.t.Fatal(err)
+	}
+	if slices.Contains(options, "zero-cluster-id") {
+		r.file.ClusterID = crypto.ClusterID{}
+	}
+	c := engineConfig(r.file, 0)
+	if slices.Contains(options, "no-settle") {
+		c.Settle = nil
+	}
+	if slices.Contains(options, "settle-without-client-keys") {
+		unsigned := *r.file
+		unsigned.ClientAuth = config.NoAuth
+		c.Settle = params(&unsigned).Settle
+	}
+	sm, err := stateMachine(application)
+	if err == nil {
+		r.engine, err = execution.New(c, sm)
+	}
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.params = c.Params
+	return c.ConfigDigest.Hex()
+}
+
+// edit returns the settings of the configuration file after some edits: NAME=VALUE sets a
+// value, +NAME=VALUE appends one, and -PREFIX deletes those whose names have that prefix.
+func (r *vectorRun) edit(edits []string) []byte {
+	values := r.file.Shared()
+	for _, e := range edits {
+		name, value, _ := strings.Cut(e, "=")
+		at := slices.IndexFunc(values, func(v config.Value) bool { return v.Name == name })
+		switch {
+		case e[0] == '-':
+			values = slices.DeleteFunc(values, func(v config.Value) bool { return strings.HasPrefix(v.Name, e[1:]) })
+		case at >= 0:
+			values[at].Value = value
+		default:
+			values = append(values, config.Value{Name: strings.TrimPrefix(name, "+"), Value: value})
+		}
+	}
+	return config.EncodeValues(values)
+}
+
+func (r *vectorRun) change(from crypto.Digest, settings []byte) string {
+	result := r.order(request.KindConfig, (&request.Change{From: from, Settings: settings}).AppendOp(nil))
+	if next := r.engine.LatestEpoch(); next != nil && bytes.Equal(next.Settings, settings) {
+		r.checkTheReplicaCanFollow(settings)
+	}
+	return result
+}
+
+// checkTheReplicaCanFollow checks that accepted settings also make a configuration, and
+// that the core gets the same parameters from it as the engine has.
+func (r *vectorRun) checkTheReplicaCanFollow(settings []byte) {
+	next, err := r.file.WithShared(settings)
+	if err != nil {
+		r.t.Fatalf("execution accepts settings that the replica cannot use: %v", err)
+	}
+	ofCore := params(next)
+	ofEngine, err := r.params.Settle(settings)
+	ofCore.Settle, ofEngine.Settle = nil, nil // Functions cannot be compared.
+	if err != nil || !reflect.DeepEqual(ofCore, ofEngine) {
+		r.t.Errorf("the core has %+v, the engine %+v, %v", ofCore, ofEngine, err)
+	}
+}
+
+// describeNextEpoch returns the parameters of the last epoch that was ordered.
+func (r *vectorRun) describeNextEpoch() string {
+	next := r.engine.LatestEpoch()
+	p, err := r.params.Settle(next.Settings)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return fmt.Sprintf("digest %s, keys %.4x, admins %.4x, limits %v", next.Config.Hex(), p.Keys, p.Admins, []any{
+		p.Epoch, p.N, p.Interval, p.Window, p.Limits.MaxBatch, p.Limits.MaxBatchBytes, p.Limits.Signed, p.WindowBytes,
+		p.ClientWindow, p.MaxCachedResult, p.ReplyBytes, p.MaxClients, p.MaxStateBytes, p.RejoinPauseUS,
+	})
+}
+
+// order executes one batch with requests of the administrator, and returns the last result.
+func (r *vectorRun) order(kind request.Kind, ops ...[]byte) string {
+	// The engine looks at the key in front of the signature, and leaves the rest to its caller.
+	g := request.Group{Client: request.AdminClient, Session: 1, Signature: make([]byte, request.GroupSignatureSize)}
+	copy(g.Signature, vectorKey(9))
+	for _, op := range ops {
+		r.number++
+		g.Requests = append(g.Requests, request.Request{Number: r.number, Kind: kind, Op: op, ClientTime: request.NoClientTime})
+	}
+	view, err := request.ParseGroup(g.Append(nil))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	if message.CheckGroup(&view, true) != nil {
+		return "(never ordered)"
+	}
+	n := r.engine.LastExecuted() + 1
+	b := message.NewBatch(r.file.ClusterID, message.Header{N: n}, []request.GroupView{view})
+	out := r.engine.Execute(&consensus.Exec{N: n, TimeUS: int64(n), Digest: b.Digest, Batch: b})
+	return string(out.Blocks[0].Results[len(ops)-1].Value)
+}
