@@ -140,12 +140,16 @@ func TestAPrimaryThatStopsHandsOver(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "")
 		many(t, c, []int{0, 1, 2, 3}, 5, 5)
+		began := time.Now()
 		c.StopReplica(0)
 		k := dial(t, c)
 		for range 20 {
 			if _, err := k.Submit(deadline(t), []byte("after")); err != nil {
 				t.Fatal(err)
 			}
+		}
+		if took := time.Since(began); took >= c.Config.ViewChangeTimeout {
+			t.Errorf("the requests took %v of simulated time: the backups waited for their timeout", took)
 		}
 		if s := c.Status(1); s.GetView() == 0 {
 			t.Fatalf("still in view 0: %v", s)
