@@ -1,12 +1,15 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
 	"sync"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-var durableSeedsFlag = flag.Uint64("durable-seeds", 3, "how many seeds TestDurableRunsAreDeterministic runs")
+var durableSeedsFlag = flag.Uint64("durable-seeds", 0, "how many seeds TestDurableRunsAreDeterministic runs, if not its default")
 
 // TestDurableRunsAreDeterministic (I24): the goroutines of the database have no visible
 // effect, so that a run is the same with others in parallel as alone.
@@ -22,7 +25,7 @@ func TestDurableRunsAreDeterministic(t *testing.T) {
 		}
 	}
 	const first = 19 // in this seed and one of five others, power fails during a save
-	seeds := *durableSeedsFlag
+	seeds := cmp.Or(*durableSeedsFlag, longtest.Pick[uint64](2, 12))
 	reports := [2][]*Report{make([]*Report, seeds), make([]*Report, seeds)}
 	var wg sync.WaitGroup
 	for seed := range seeds {
@@ -50,12 +53,12 @@ func TestDurableRunsAreDeterministic(t *testing.T) {
 
 // TestDamagedHistoryIsRefilled while replicas restart, and others lie.
 func TestDamagedHistoryIsRefilled(t *testing.T) {
-	seeds := uint64(8)
-	if testing.Short() {
-		seeds = 4
-	}
+	t.Parallel()
 	refilled := 0
-	for seed := range seeds {
+	for seed := range uint64(8) {
+		if sampleIsComplete(refilled > 0) {
+			break
+		}
 		r := Run(seed, Options{LoseBodies: true, Edit: func(p *Plan) {
 			p.Durable, p.SaveBytes, p.HistoryKeep = true, 2<<10, -1
 			for i := range p.N {
@@ -80,6 +83,7 @@ func TestASaveOfFetchedPiecesLeavesTheStateOnDisk(t *testing.T) { judge(t, Run(2
 // TestAnIdleClusterRemembersWhoVoted: the first votes of a slow replica arrive after the last sync of their batch.
 // Then power fails everywhere, and that replica comes back without its disk. It must not pass as a new one.
 func TestAnIdleClusterRemembersWhoVoted(t *testing.T) {
+	t.Parallel()
 	p := draw(1)
 	plain(p)
 	quick(p, 1)

@@ -1,11 +1,16 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
+)
 
 // TestNoFaultyPrimaryIsBackWithEveryEpoch: one liar starves a client as the first primary of the first
 // epoch, and another one rejoins without end. Each epoch must have another first primary.
 func TestNoFaultyPrimaryIsBackWithEveryEpoch(t *testing.T) {
-	for seed := range uint64(2) {
+	t.Parallel()
+	for seed := range longtest.Pick[uint64](1, 2) {
 		r := Run(seed, Options{Edit: func(p *Plan) {
 			plain(p)
 			p.Timeout, p.MaxTimeout, p.SyncInterval, p.Retry, p.End = 50, 100, 25, 250_000, 3_000_000

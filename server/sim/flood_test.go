@@ -3,14 +3,17 @@ package sim
 import (
 	"fmt"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 // TestL7AFloodLeavesTheOthersTheirShare runs the same cluster without and with a client that
 // offers ten times what the cluster can execute. The other clients, which need less than half
 // of that, must get at least 80 % of their answers.
 func TestL7AFloodLeavesTheOthersTheirShare(t *testing.T) {
+	t.Parallel()
 	for _, urgent := range []bool{false, true} {
-		for seed := range uint64(4) {
+		for seed := range longtest.Pick[uint64](1, 4) {
 			t.Run(fmt.Sprintf("seed=%d,urgent=%t", seed, urgent), func(t *testing.T) {
 				t.Parallel()
 				quiet := Run(seed, Options{Ignore: options().Ignore, Edit: func(p *Plan) { calmPlan(p) }})

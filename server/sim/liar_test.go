@@ -2,6 +2,8 @@ package sim
 
 import (
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 // forgetful restarts once without data and claims to be new.
@@ -19,7 +21,8 @@ func (f *forgetful) Tick(l *Liar) {
 
 // TestALiarMayRestart: behaviours can do more than change messages.
 func TestALiarMayRestart(t *testing.T) {
-	for seed := range uint64(6) {
+	t.Parallel()
+	for seed := range longtest.Pick[uint64](2, 6) {
 		p := draw(seed)
 		plain(p)
 		p.Liars = []LiarPlan{{Replica: int(seed % 4)}}
@@ -38,6 +41,7 @@ func TestALiarMayRestart(t *testing.T) {
 
 // TestLiarsHaveTheirOwnKeysOnly checks that liars cannot sign for a correct replica.
 func TestLiarsHaveTheirOwnKeysOnly(t *testing.T) {
+	t.Parallel()
 	p := draw(1)
 	plain(p)
 	p.Liars = []LiarPlan{{Replica: 2}}

@@ -1,6 +1,10 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
+)
 
 // liesC are behaviours that lose data.
 var liesC = []lieTest{
@@ -31,9 +35,11 @@ func TestLiarsC(t *testing.T) { runLies(t, liesC, 6, forgettingLiars) }
 // TestSection5_6_ReplicasThatLostDataRejoin: a replica that lost the end of its log, or has an old
 // copy of its disk, learns that from the others in most cases, and votes again in a later epoch only.
 func TestSection5_6_ReplicasThatLostDataRejoin(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []FaultKind{LostTail, OldBackup} {
-		total := Coverage{}
-		for seed := range uint64(12) {
+		total, runs := Coverage{}, 0
+		for seed := uint64(0); seed < 12; seed += longtest.Pick[uint64](4, 1) {
+			runs++
 			r := Run(seed, Options{Edit: func(p *Plan) {
 				plain(p)
 				p.Durable, p.Disk, p.End = true, 2000, 3_000_000
@@ -48,8 +54,8 @@ func TestSection5_6_ReplicasThatLostDataRejoin(t *testing.T) {
 			total.Add(r.Coverage)
 		}
 		// Some of the others halt: their saved state is newer than what is left of the log.
-		if k := total["replicas rejoined"]; k < 6 {
-			t.Errorf("%s: %d of 12 rejoined\n%s", kind, k, total)
+		if k := total["replicas rejoined"]; 2*k < runs {
+			t.Errorf("%s: %d of %d rejoined\n%s", kind, k, runs, total)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 )
 
-var liarSeedsFlag = flag.Int("liarseeds", 4, "how many seeds TestLiarsB runs for each lie and size; each lie needs a few to be told")
+var liarSeedsFlag = flag.Int("liarseeds", 4, "the maximum number of seeds that TestLiarsB runs for each lie and cluster size")
 
 // liesB are behaviours with views, checkpoints, state, statements, replies and status.
 var liesB = []lieTest{

@@ -21,31 +21,61 @@ func planLiars(p *Plan, n, first int, name string) {
 	}
 }
 
-// runLies runs each behaviour with f liars, in clusters of 4 and 7 replicas whose plans edit
-// makes. They must break no invariant, and have the expected effects.
+// missing returns the counts that a lie is expected to cause and that are still zero.
+func (lie lieTest) missing(total Coverage) []string {
+	return slices.DeleteFunc(slices.Clone(lie.counts), func(what string) bool { return total[what] > 0 })
+}
+
+// A liarRun is one run of a behaviour, in a cluster of n replicas.
+type liarRun struct {
+	n    int
+	seed uint64
+}
+
+// bestRuns names a run that has all the expected effects, for the behaviours that would
+// otherwise need many slow runs. It only saves time: if a change to the replica alters what the
+// seed does, the other runs follow.
+var bestRuns = map[string]liarRun{
+	"B34 data lost, claims to be new": {7, 0},
+	"B34 old backup":                  {4, 4},
+	"B34 lost tail":                   {4, 4},
+}
+
+// runs returns the runs of a behaviour: each seed with 4 and with 7 replicas, the best run first.
+func (lie lieTest) runs(seeds int) (runs []liarRun) {
+	for _, n := range []int{4, 7} {
+		for seed := range uint64(seeds) {
+			runs = append(runs, liarRun{n, seed})
+		}
+	}
+	if i := slices.Index(runs, bestRuns[lie.name]); i > 0 {
+		runs[0], runs[i] = runs[i], runs[0]
+	}
+	return runs
+}
+
+// runLies runs each behaviour with f liars, in clusters whose plans edit makes. They must break
+// no invariant, and have the expected effects. The sample of this sweep ends as soon as a
+// behaviour has had all its effects, which usually takes a single run.
 func runLies(t *testing.T, lies []lieTest, seeds int, edit func(p *Plan, n int, name string)) {
+	t.Parallel()
 	for _, lie := range lies {
 		t.Run(strings.ReplaceAll(lie.name, " ", "_"), func(t *testing.T) {
 			t.Parallel()
-			total, seeds := Coverage{}, seeds
-			if testing.Short() {
-				seeds = 1 // too few to see every effect
-			}
-			for seed := range uint64(seeds) {
-				for _, n := range []int{4, 7} {
-					o := options()
-					o.Edit = func(p *Plan) { edit(p, n, lie.name) }
-					r := Run(seed, o)
-					if len(r.Violations) > 0 {
-						t.Errorf("%d replicas: %s", n, r)
-					}
-					total.Add(r.Coverage)
+			total := Coverage{}
+			for _, run := range lie.runs(seeds) {
+				o := options()
+				o.Edit = func(p *Plan) { edit(p, run.n, lie.name) }
+				r := Run(run.seed, o)
+				if len(r.Violations) > 0 {
+					t.Errorf("%d replicas: %s", run.n, r)
+				}
+				if total.Add(r.Coverage); sampleIsComplete(len(lie.missing(total)) == 0) {
+					break
 				}
 			}
-			for _, what := range lie.counts {
-				if total[what] == 0 && !testing.Short() {
-					t.Errorf("nothing was counted as %q", what)
-				}
+			for _, what := range lie.missing(total) {
+				t.Errorf("nothing was counted as %q", what)
 			}
 			t.Logf("\n%s", total)
 		})

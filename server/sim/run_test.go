@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -12,6 +13,7 @@ import (
 // TestMoreThanFLiarsAreDetected runs four replicas with two liars, one too many: the plan
 // must say so, and violations must be found.
 func TestMoreThanFLiarsAreDetected(t *testing.T) {
+	t.Parallel()
 	var found []string
 	for seed := range uint64(30) {
 		r := Run(seed, Options{Edit: func(p *Plan) {
@@ -37,6 +39,7 @@ func TestMoreThanFLiarsAreDetected(t *testing.T) {
 
 // TestLivenessChecksFindViolations breaks each rule of progress.
 func TestLivenessChecksFindViolations(t *testing.T) {
+	t.Parallel()
 	cases := []struct {
 		want string
 		edit func(p *Plan)
@@ -81,6 +84,7 @@ func (withoutCheckpoints) Send(_ *Liar, to int, m message.Message) []Outgoing {
 
 // TestL2FindsEndlessViewChanges has every replica give up its view again and again.
 func TestL2FindsEndlessViewChanges(t *testing.T) {
+	t.Parallel()
 	p := draw(3)
 	plain(p)
 	p.End = 1_000_000
@@ -101,8 +105,9 @@ func TestL2FindsEndlessViewChanges(t *testing.T) {
 
 // TestHashesDiffer checks that the hash of a run depends on what happens in it.
 func TestHashesDiffer(t *testing.T) {
+	t.Parallel()
 	seen := map[uint64]uint64{}
-	for seed := range uint64(8) {
+	for seed := range longtest.Pick[uint64](2, 8) {
 		h := TraceHash(seed, Options{})
 		if other, ok := seen[h]; ok {
 			t.Errorf("seeds %d and %d have the same hash", seed, other)
@@ -113,6 +118,7 @@ func TestHashesDiffer(t *testing.T) {
 
 // TestTheTraceHasEveryDelivery compares the trace with the report.
 func TestTheTraceHasEveryDelivery(t *testing.T) {
+	t.Parallel()
 	var lines counter
 	r := Run(5, Options{Trace: &lines})
 	if lines.n < r.Deliveries/2 {
@@ -136,6 +142,7 @@ func (c *counter) Write(b []byte) (int, error) {
 }
 
 func TestPlansAreReadable(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(200) {
 		p := draw(seed)
 		if p.Exceeds() || len(p.Faults)+len(p.Liars) == 0 {

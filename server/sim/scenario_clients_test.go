@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-var clientSeedsFlag = flag.Uint64("client-seeds", 4, "how many seeds TestManyClientsUnderFaultsAndLiars runs")
+var clientSeedsFlag = flag.Uint64("client-seeds", 4, "the maximum number of seeds that TestManyClientsUnderFaultsAndLiars runs")
 
 // TestManyClientsUnderFaultsAndLiars: drawn plans have at most four clients, and a primary keeps a place in its
 // pipeline free only from 16 on. The clients end one after the other, so it waits for some that never come back.
@@ -13,6 +13,9 @@ func TestManyClientsUnderFaultsAndLiars(t *testing.T) {
 	t.Parallel()
 	total := Coverage{}
 	for seed := range *clientSeedsFlag {
+		if sampleIsComplete(total["proposals of 16 groups or more"] >= 10) {
+			break
+		}
 		r := Run(seed, Options{Edit: func(p *Plan) {
 			p.Depth, p.Limits.MaxBatch = max(p.Depth, 2), 64
 			p.Pipeline = max(p.Pipeline, p.Depth)

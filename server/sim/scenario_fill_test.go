@@ -33,17 +33,18 @@ func fillingWorld(n int, far bool, victims ...int) *world {
 // leave some of the others without room for a fresh batch at any number of the window. The
 // first correct primary must order requests all the same.
 func TestFilledReplicasStopNoCorrectPrimary(t *testing.T) {
+	t.Parallel()
 	for k := range 6 {
 		victims := []int{6, 5, 4, 3, 2}[:k]
 		t.Run(fmt.Sprint("victims=", victims), func(t *testing.T) {
 			t.Parallel()
 			w := fillingWorld(7, false, victims...)
 			w.run()
-			if len(w.check.violations) > 0 {
-				t.Fatal(w.check.violations)
-			}
 			if v := w.live.highestView(); v != 2 {
-				t.Errorf("view %d: a correct primary lost its own\n%s", v, w.cover)
+				w.check.fail("L2", "the cluster ends in view %d, want 2, which has the first correct primary", v)
+			}
+			if len(w.check.violations) > 0 {
+				t.Errorf("%v\n%s", w.check.violations, w.cover)
 			}
 		})
 	}
@@ -53,19 +54,21 @@ func TestFilledReplicasStopNoCorrectPrimary(t *testing.T) {
 // window, and joins replicas that suspect a primary. The victim must not suspect all later
 // primaries of an idle cluster.
 func TestNobodyAwaitsWhatAnotherViewProposed(t *testing.T) {
+	t.Parallel()
 	w := fillingWorld(4, true, 2)
 	w.run()
-	if len(w.check.violations) > 0 {
-		t.Fatal(w.check.violations)
-	}
 	if v := w.live.highestView(); v != 1 {
-		t.Errorf("view %d: only the liar's own should end\n%s", v, w.cover)
+		w.check.fail("L2", "the cluster ends in view %d, want 1, because only the liar's view should end", v)
+	}
+	if len(w.check.violations) > 0 {
+		t.Errorf("%v\n%s", w.check.violations, w.cover)
 	}
 }
 
 // TestARequestThatAPrimaryPassedOnIsWatched: the client knows one replica, and the primary
 // relays the requests to the others before that replica asks them to watch.
 func TestARequestThatAPrimaryPassedOnIsWatched(t *testing.T) {
+	t.Parallel()
 	p := draw(1)
 	plain(p)
 	p.Timeout, p.MaxTimeout, p.SyncInterval, p.Retry = 50, 400, 25, 250_000
@@ -84,6 +87,7 @@ func TestARequestThatAPrimaryPassedOnIsWatched(t *testing.T) {
 // TestAFarNetworkOrdersBatches: messages take longer than the first timeout, and longer than
 // clocks may differ.
 func TestAFarNetworkOrdersBatches(t *testing.T) {
+	t.Parallel()
 	p := draw(1)
 	plain(p)
 	p.Timeout, p.MaxTimeout, p.SyncInterval = 20, 400, 10

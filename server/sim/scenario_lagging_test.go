@@ -10,6 +10,7 @@ import (
 // TestALaggingReplicaCatchesUpInOneTransfer disconnects a replica until it needs the others'
 // state, and reconnects it under load. Checkpoints are replaced faster than a query travels.
 func TestALaggingReplicaCatchesUpInOneTransfer(t *testing.T) {
+	t.Parallel()
 	p := planLagging()
 	w := newWorld(p, &Options{})
 	var own, others uint64
@@ -27,6 +28,7 @@ func TestALaggingReplicaCatchesUpInOneTransfer(t *testing.T) {
 
 // TestALaggingReplicaTakesNothingWrong although a value is changed in the first bucket that it gets.
 func TestALaggingReplicaTakesNothingWrong(t *testing.T) {
+	t.Parallel()
 	p := planLagging()
 	p.Clients[0].Requests, p.End = 3500, 7_000_000
 	w, changed := newWorld(p, &Options{Ignore: []string{"refuses a part"}}), 0 // its sender is the liar

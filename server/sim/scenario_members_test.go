@@ -8,18 +8,18 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-var memberSeedsFlag = flag.Uint64("member-seeds", 8, "how many seeds TestReplicasAreAddedAndRemovedUnderFaults runs")
+var memberSeedsFlag = flag.Uint64("member-seeds", 8, "the maximum number of seeds that TestReplicasAreAddedAndRemovedUnderFaults runs")
 
 // TestReplicasAreAddedAndRemovedUnderFaults runs the seeds whose plans have enough changes for both.
 func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
 	t.Parallel()
 	total, seeds := Coverage{}, *memberSeedsFlag
-	if testing.Short() {
-		seeds = 1 // too few to see both
-	}
 	for seed, runs := uint64(0), uint64(0); runs < seeds; seed++ {
 		if p := draw(seed); !p.Members.Spare || p.Members.Changes < 4 || p.N > 5 {
 			continue
+		}
+		if sampleIsComplete(total["replicas added"] > 0 && total["replicas removed"] > 0) {
+			break
 		}
 		runs++
 		r := Run(seed, options())
@@ -27,7 +27,7 @@ func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
 		total.Add(r.Coverage)
 	}
 	added, removed := total["replicas added"], total["replicas removed"]
-	if t.Logf("%d replicas were added, %d removed", added, removed); min(added, removed) == 0 && !testing.Short() {
+	if t.Logf("%d replicas were added, %d removed", added, removed); min(added, removed) == 0 {
 		t.Error("want both")
 	}
 }
@@ -37,6 +37,7 @@ func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
 // and the others go on. At last replica 1 turns faulty, and leads view 1 with three view changes that know nothing
 // of the last batches: that of 2, a false one of its own, and the forgotten one.
 func TestAForgottenViewChangeIsVoid(t *testing.T) {
+	t.Parallel()
 	const second = 1_000_000
 	p := draw(1)
 	plain(p)
@@ -65,7 +66,7 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 	}
 	w.at(6*second, func() {
 		if _, err := w.open(forgotten, w.hosts[2].core.Epoch()); err == nil && w.latestEpoch() > 0 {
-			t.Error("I21: a view change of an earlier epoch and incarnation is valid")
+			w.check.fail("I21", "a view change of an earlier epoch and incarnation is valid")
 		}
 		l := w.hosts[1].liar
 		own := l.forge(lagging, func(_ *Liar, m *message.ViewChange) { m.Replica = 1 })
@@ -76,7 +77,7 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 		}
 		w.after(10*tick, func() {
 			if w.hosts[2].core.View() == 1 {
-				t.Errorf("I9: replica 2 is in a view that has lost batch %d", len(w.check.history.entries))
+				w.check.fail("I9", "replica 2 is in a view that has lost batch %d", len(w.check.history.entries))
 			}
 		})
 	})
@@ -92,6 +93,7 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 // TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt: it claims a certificate, which the replica awaits, and asks to
 // rejoin. If that replica became a learner, the liar's silence would stop the cluster.
 func TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt(t *testing.T) {
+	t.Parallel()
 	judge(t, Run(10901, Options{Edit: func(p *Plan) {
 		p.Fresh, p.Liars = true, []LiarPlan{{Replica: 0, Behaviours: []string{replaysVotes, "B36 false status"}}}
 	}}))
@@ -100,6 +102,7 @@ func TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt(t *testing.T) {
 // TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain: it crashes with the epoch that removes it on its
 // disk, before it enters it.
 func TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(20) { // not every run gets as far as a removal
 		p := draw(11248)
 		p.Seed = seed
@@ -144,6 +147,7 @@ func crashBeforeRemoval(w *world) (crashes *int) {
 
 // TestARemovedReplicaDoesNotStartAgain: it has the epoch that removes it on its disk, and power comes back.
 func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(20) { // not every run gets as far as a removal
 		p := draw(seed)
 		plain(p)
@@ -173,5 +177,6 @@ func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
 // TestAQueryMayBeAnsweredInTheNextEpoch: a voter takes a query for committed batches. Before its executor answers,
 // it enters an epoch whose first state it lacks.
 func TestAQueryMayBeAnsweredInTheNextEpoch(t *testing.T) {
+	t.Parallel()
 	judgeSchedule(t, 19896, 75, "queries answered in the next epoch")
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-var standbySeedsFlag = flag.Uint64("standby-seeds", 6, "how many seeds TestStandbysUnderFaultsAndLiars runs")
+var standbySeedsFlag = flag.Uint64("standby-seeds", 6, "the maximum number of seeds that TestStandbysUnderFaultsAndLiars runs")
 
 // quick makes a plan in which several small batches fit into a tick.
 func quick(p *Plan, requests int) {
@@ -27,6 +27,9 @@ func TestStandbysUnderFaultsAndLiars(t *testing.T) {
 	t.Parallel()
 	total := Coverage{}
 	for seed := range *standbySeedsFlag {
+		if sampleIsComplete(total["iterations with standbys"] >= 100) {
+			break
+		}
 		r := Run(seed, Options{Edit: func(p *Plan) {
 			quick(p, 200)
 			p.Clients[0].Window, p.Clients[0].Pause = 32, 2000

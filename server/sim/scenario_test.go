@@ -10,6 +10,7 @@ import (
 // others receive requests, so the third one never waits for anything: it must ask for the
 // next view because f+1 others do.
 func TestFPlusOneViewChangesMoveEverybody(t *testing.T) {
+	t.Parallel()
 	p := draw(1)
 	plain(p)
 	p.MaxTimeout = 400
@@ -33,6 +34,7 @@ func TestFPlusOneViewChangesMoveEverybody(t *testing.T) {
 // With the liar, those two would be a quorum for the old value, also in the next view, which begins without
 // anything prepared.
 func TestNoStaleReadWhileCommitsAreLost(t *testing.T) {
+	t.Parallel()
 	p := draw(1)
 	plain(p)
 	p.Timeout, p.MaxTimeout, p.End, p.Liars = 20, 400, 2_000_000, []LiarPlan{{Replica: 3}}

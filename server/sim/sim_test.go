@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
 	"os"
 	"runtime"
@@ -9,13 +10,16 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
 )
 
 var (
 	seedFlag   = flag.Int64("seed", -1, "the seed that TestSeed runs")
 	traceFlag  = flag.Bool("trace", false, "TestSeed prints one line per event")
 	ignoreFlag = flag.String("ignore", "", "do not report violations whose text holds one of these, separated by |")
-	seedsFlag  = flag.Int("seeds", 24, "how many seeds TestSeeds runs, from 0 on")
+	firstFlag  = flag.Uint64("first", 0, "the first seed that TestSeeds runs")
+	seedsFlag  = flag.Uint64("seeds", 0, "how many seeds TestSeeds runs, if not its default")
 )
 
 func TestMain(m *testing.M) {
@@ -46,26 +50,34 @@ func TestSeed(t *testing.T) {
 	}
 }
 
-// TestSeeds runs many seeds. Every 32nd is run twice, with equal results (I24).
+// TestSeeds runs many seeds, until one breaks an invariant. Every 32nd is run twice more, and
+// must give the same trace (I24).
 func TestSeeds(t *testing.T) {
 	if *seedFlag >= 0 {
 		t.Skip("-seed is for TestSeed")
 	}
-	seeds := *seedsFlag
+	seeds := cmp.Or(*seedsFlag, longtest.Pick[uint64](8, 300))
 	total := Coverage{}
 	var mu sync.Mutex
-	var next atomic.Int64
+	var started atomic.Uint64
+	var violated atomic.Bool
 	var wg sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		wg.Go(func() {
-			for seed := next.Add(1) - 1; seed < int64(seeds) && !t.Failed(); seed = next.Add(1) - 1 {
-				r := Run(uint64(seed), options())
+			for !violated.Load() {
+				i := started.Add(1) - 1
+				if i >= seeds {
+					return
+				}
+				r := Run(*firstFlag+i, options())
 				mu.Lock()
 				total.Add(r.Coverage)
 				mu.Unlock()
 				judge(t, r)
-				if seed%32 == 0 && Differs(r.Seed, options()) {
-					t.Errorf("I24: two runs of seed %d differ\nreplay: %s", seed, Replay(r.Seed))
+				if len(r.Violations) > 0 {
+					violated.Store(true)
+				} else if r.Seed%32 == 0 && Differs(r.Seed, options()) {
+					t.Errorf("I24: two runs of seed %d differ\nreplay: %s", r.Seed, Replay(r.Seed))
 				}
 			}
 		})
@@ -73,6 +85,10 @@ func TestSeeds(t *testing.T) {
 	wg.Wait()
 	t.Logf("%d seeds:\n%s", seeds, total)
 }
+
+// sampleIsComplete reports whether a sweep over seeds may end early. By default it ends once it
+// has reached the events that it is about; under make long it runs all its seeds.
+func sampleIsComplete(reached bool) bool { return reached && !longtest.Enabled() }
 
 // judge fails a test for a violation, and for a run that tests too little.
 func judge(t *testing.T, r *Report) {

@@ -1,127 +1,103 @@
-// Command mutate tests the simulator. It switches off one rule of the protocol after the
-// other, and runs seeds until a violation is found:
+// Command mutate tests the simulator. It switches off one rule of the protocol at a time, and
+// expects the simulator to report a broken invariant or a failed assertion:
 //
 //	go run ./server/sim/mutate              all mutations
 //	go run ./server/sim/mutate m17 m18      some of them
-//	go run ./server/sim/mutate -seeds 5000  with more seeds each
+//	go run ./server/sim/mutate -update      record the seeds that catch them
 //
-// The sources do not change: the compiler reads mutated copies (go build -overlay). It exits
-// with 1 if a mutation is not caught.
+// The simulator is built once, with all mutations in it, and an environment variable selects
+// one for each run. The sources do not change, because the compiler reads the mutated copies
+// through go build -overlay.
+//
+// Each mutation is first tried with the seed that seeds.txt records for it. Changes to the
+// replica or the simulator alter what a seed does, so if that seed no longer catches the
+// mutation, the command searches for another one.
+//
+// The command must be run from the root of the repository. It exits with 1 if a mutation is
+// not caught.
 package main
 
 import (
-	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 )
 
+var (
+	searchLimit = flag.Uint64("seeds", 6000, "maximum number of seeds to search for each mutation")
+	update      = flag.Bool("update", false, "record the seeds that were found in "+seedsFile)
+)
+
 func main() {
-	seeds := flag.Int("seeds", 6000, "maximum number of seeds for each mutation")
 	flag.Parse()
-	failed := 0
-	for _, m := range mutations {
-		if flag.NArg() > 0 && !slices.Contains(flag.Args(), m.id) {
-			continue
-		}
-		start := time.Now()
-		how, err := m.catch(*seeds)
-		if err != nil {
-			failed++
-			how = "NOT CAUGHT: " + err.Error()
-		}
-		fmt.Printf("%-4s %-62s %s (%.0f s)\n", m.id, m.what, how, time.Since(start).Seconds())
-	}
-	if failed > 0 {
+	if err := run(flag.Args()); err != nil {
+		fmt.Fprintln(os.Stderr, "mutate:", err)
 		os.Exit(1)
 	}
 }
 
-// caught finds the violation in the output of the test.
-var caught = regexp.MustCompile(`(?m)(seed \d+).*?\b((?:I|L)\d+)\b|panic: (.*)`)
-
-// violation finds it in the output of a scenario.
-var violation = regexp.MustCompile(`\b[IL]\d+\b`)
-
-// catch builds the simulator with the mutation and runs it.
-func (m *mutation) catch(seeds int) (string, error) {
+// run tries the mutations with the given ids, or all of them if there are no ids.
+func run(ids []string) error {
+	chosen, err := choose(ids)
+	if err != nil {
+		return err
+	}
+	seeds, err := readSeeds(seedsFile)
+	if err != nil {
+		return err
+	}
 	dir, err := os.MkdirTemp("", "mutate")
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	overlay, err := m.overlay(dir)
+	sim, err := buildSimulator(dir, mutations)
 	if err != nil {
-		return "", err
+		return err
 	}
-	bin := filepath.Join(dir, "sim.test")
-	if out, err := exec.Command("go", "test", "-c", "-overlay", overlay, "-o", bin, "./server/sim").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("does not build: %s", out)
-	}
-	args := []string{"-test.run", "^TestSeeds$", "-seeds", fmt.Sprint(seeds)}
-	if m.scenario != "" {
-		args = []string{"-test.run", "^" + m.scenario + "$"}
-	}
-	out, err := exec.Command(bin, args...).CombinedOutput()
-	if err == nil {
-		return "", fmt.Errorf("no violation in %d seeds", seeds)
-	}
-	if m.scenario != "" {
-		return strings.TrimSpace(fmt.Sprintf("caught by %s %s", m.scenario, violation.Find(out))), nil
-	}
-	if found := caught.FindSubmatch(out); found != nil {
-		if len(found[3]) > 0 {
-			return "caught by an assertion: " + string(found[3]), nil
+
+	missed, searched := 0, 0
+	for _, m := range chosen {
+		start := time.Now()
+		recorded, known := seeds[m.id]
+		c, err := catch(sim, m, recorded, *searchLimit)
+		outcome := c.String()
+		switch {
+		case err != nil:
+			missed++
+			outcome = "NOT CAUGHT: " + err.Error()
+		case m.scenario == "" && (!known || c.seed != recorded):
+			searched++
+			seeds[m.id] = c.seed
 		}
-		return fmt.Sprintf("caught by %s at %s", found[2], found[1]), nil
+		fmt.Printf("%-4s %-72s %s (%.1f s)\n", m.id, m.what, outcome, time.Since(start).Seconds())
 	}
-	return "caught: " + lastLine(string(out)), nil
+	if *update {
+		err = writeSeeds(seedsFile, seeds)
+	} else if searched > 0 {
+		fmt.Printf("%d recorded seeds are out of date; to avoid the search, run: go run ./server/sim/mutate -update\n", searched)
+	}
+	if missed > 0 {
+		err = errors.Join(err, fmt.Errorf("%d of %d mutations were not caught", missed, len(chosen)))
+	}
+	return err
 }
 
-func lastLine(s string) string {
-	lines := strings.Split(strings.TrimSpace(s), "\n")
-	return lines[len(lines)-1]
-}
-
-// overlay writes the mutated files, and the file that lists them for go build.
-func (m *mutation) overlay(dir string) (string, error) {
-	replace := make(map[string]string)
-	texts := make(map[string]string)
-	for _, p := range m.patches {
-		text, ok := texts[p.file]
-		if !ok {
-			b, err := os.ReadFile(p.file)
-			if err != nil {
-				return "", err
-			}
-			text = string(b)
-		}
-		if n := strings.Count(text, p.old); n != 1 {
-			return "", fmt.Errorf("%s contains this text %d times, want once: %q", p.file, n, p.old)
-		}
-		texts[p.file] = strings.Replace(text, p.old, p.new, 1)
+// choose returns the mutations with the given ids, or all of them if there are no ids.
+func choose(ids []string) ([]mutation, error) {
+	if len(ids) == 0 {
+		return mutations, nil
 	}
-	for file, text := range texts {
-		abs, err := filepath.Abs(file)
-		if err != nil {
-			return "", err
+	var chosen []mutation
+	for _, id := range ids {
+		i := slices.IndexFunc(mutations, func(m mutation) bool { return m.id == id })
+		if i < 0 {
+			return nil, fmt.Errorf("unknown mutation %q; server/sim/mutate/mutations.go lists them", id)
 		}
-		to := filepath.Join(dir, strings.ReplaceAll(file, "/", "_"))
-		if err := os.WriteFile(to, []byte(text), 0o600); err != nil {
-			return "", err
-		}
-		replace[abs] = to
+		chosen = append(chosen, mutations[i])
 	}
-	b, err := json.Marshal(map[string]any{"Replace": replace})
-	if err != nil {
-		return "", err
-	}
-	name := filepath.Join(dir, "overlay.json")
-	return name, os.WriteFile(name, b, 0o600)
+	return chosen, nil
 }

@@ -1,14 +1,17 @@
 package main
 
-// mutation switches one rule off.
+// A mutation switches one rule off.
 type mutation struct {
-	id       string
-	what     string
-	scenario string // the test of package sim that catches it; empty: TestSeeds
-	patches  []patch
+	id      string
+	what    string
+	patches []patch
+
+	// scenario names the test in package sim that catches the mutation. It is empty if
+	// random seeds do. The test must print the violations that it finds.
+	scenario string
 }
 
-// patch replaces a text that occurs once in a file.
+// A patch replaces a text that occurs once in a file, within the body of a function.
 type patch struct{ file, old, new string }
 
 const (
@@ -64,7 +67,7 @@ var mutations = []mutation{
 		{viewChangeFile, "Send{To: Everyone, Msg: m, After: k})", "Send{To: Everyone, Msg: m})"},
 	}},
 	{id: "m12", what: "a checkpoint vote is sent although the disk cannot restore its state", patches: []patch{
-		{saveFile, "func (s *saver) lacksRequired() bool {\n", "func (s *saver) lacksRequired() bool { return false }\n\nfunc (s *saver) _() bool {\n"},
+		{saveFile, "return s.gathering != nil && s.gathering.full || s.pending != nil && s.pending.full || s.requiredN > s.disk.state.N", "return false"},
 	}},
 	{id: "m12a", what: "a checkpoint vote is sent before its record is durable", patches: []patch{
 		{stableFile, "Send{To: Everyone, Msg: v.own, After: k})", "Send{To: Everyone, Msg: v.own})"},
@@ -106,7 +109,7 @@ var mutations = []mutation{
 	{id: "m26", what: "a new view accepted with one view change less", patches: []patch{
 		{newViewFile, "	case len(m.ViewChanges) < r.q || len", "	case len(m.ViewChanges) < r.q-1 || len"},
 		{newViewFile, "own := r.views.held[r.c.Self].m; len(set) < r.q ||", "own := r.views.held[r.c.Self].m; len(set) < r.q-1 ||"},
-		{decideFile, "	}) >= d.q\n}\n\n// conditionA2", "	}) >= d.q-1\n}\n\n// conditionA2"},
+		{decideFile, "w.prepared[0] == e)\n	}) >= d.q\n", "w.prepared[0] == e)\n	}) >= d.q-1\n"},
 		{decideFile, "len(w.prepared) == 0 }) >= d.q\n", "len(w.prepared) == 0 }) >= d.q-1\n"},
 	}},
 	{id: "m28", what: "P of an older view replaces a newer one", patches: []patch{
