@@ -5,7 +5,7 @@ BUF      := go tool -modfile=tools/go.mod buf
 FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race lint generate breaking vuln fuzz sim mutations faults compare ci run
+.PHONY: help build test long race lint generate breaking vuln fuzz sim mutations faults compare ci run
 
 help: ## what there is
 	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -13,10 +13,13 @@ help: ## what there is
 build: ## compile everything
 	go build ./...
 
-test: ## all tests
+test: ## all tests, with a sample of each exhaustive sweep
 	go test ./...
 
-race: ## the short tests under the race detector
+long: ## all tests, with the exhaustive sweeps in full
+	PBFT_LONG=1 go test -timeout 60m ./...
+
+race: ## the tests of concurrent code, under the race detector
 	bash .ci/run race
 
 lint: ## gofmt, go vet, buf lint and golangci-lint
