@@ -36,6 +36,8 @@ var mayImport = map[string][]string{
 	"internal/rules":          {"crypto"},
 	"internal/longtest":       {},
 	"internal/dialhook":       {},
+	"internal/trust":          {"crypto", "server/message"},
+	"internal/membership":     {"config", "crypto", "gen/...", "internal/trust", "server/message"},
 	"internal/testport":       {"internal/dialhook"},
 	"internal/voucher":        {"crypto", "crypto/sha256pair"},
 	"config":                  {"crypto", "internal/rules"},
@@ -51,11 +53,11 @@ var mayImport = map[string][]string{
 	"internal/cli":            {},
 	"internal/proxy":          {"client/pbftclient", "config", "crypto", "gen/...", "server/consensus", "server/gateway", "server/message", "wire/..."}, // a client that answers like a replica
 	"internal/identity":       {"crypto", "internal/cli"},
-	"internal/pbft":           {"client/pbftclient", "config", "crypto", "gen/...", "internal/cli", "internal/proxy", "internal/identity", "server/backup", "wire/..."},
-	"internal/pbftd":          {"config", "crypto", "internal/cli", "internal/identity", "server/backup", "server/logqueue", "server/replica", "server/statemachine/..."},
-	"client/pbftclient":       {"config", "crypto", "gen/...", "internal/identity", "wire/..."},
+	"internal/pbft":           {"client/pbftclient", "config", "crypto", "gen/...", "internal/cli", "internal/identity", "internal/membership", "internal/proxy", "internal/trust", "server/backup", "wire/..."},
+	"internal/pbftd":          {"config", "crypto", "internal/cli", "internal/identity", "internal/membership", "internal/trust", "server/backup", "server/logqueue", "server/replica", "server/statemachine/..."},
+	"client/pbftclient":       {"config", "crypto", "gen/...", "internal/identity", "internal/membership", "internal/trust", "wire/..."},
 	"server/auth":             {"crypto"},
-	"server/backup":           {"config", "crypto", "server/execution", "server/message"},
+	"server/backup":           {"config", "crypto", "internal/membership", "internal/trust", "server/execution", "server/message"},
 	"server/consensus":        {"crypto", "server/message"},
 	"server/driver":           {"crypto", "server/consensus", "server/execution", "server/message"},
 	"server/execution":        {"crypto", "internal/rules", "server/consensus", "server/execution/...", "server/message", "server/statemachine"},
@@ -64,15 +66,15 @@ var mayImport = map[string][]string{
 	"server/perfbudget":       {}, // tests only: they measure the others
 	"server/logqueue":         {},
 	"server/message":          {"crypto"},
-	"server/replica":          {"config", "crypto", "gen/...", "internal/identity", "internal/rules", "server/...", "wire/..."}, // gen: it fills in the admin service's answers
-	"server/replica/...":      {"config", "crypto", "gen/...", "internal/identity", "internal/testport", "server/replica"},      // clusters for tests
-	"server/sim":              {"crypto", "server/auth", "server/consensus", "server/driver", "server/execution", "server/message", "server/statemachine/...", "server/storage/..."},
+	"server/replica":          {"config", "crypto", "gen/...", "internal/identity", "internal/membership", "internal/rules", "internal/trust", "server/...", "wire/..."}, // gen: it fills in the admin service's answers
+	"server/replica/...":      {"config", "crypto", "gen/...", "internal/identity", "internal/testport", "server/replica"},                                               // clusters for tests
+	"server/sim":              {"crypto", "internal/trust", "server/auth", "server/consensus", "server/driver", "server/execution", "server/message", "server/statemachine/...", "server/storage/..."},
 	"server/sim/...":          {"server/sim"}, // programs that run it
 	"server/statemachine":     {},
 	"server/statemachine/...": {"server/statemachine"},
 	"server/storage":          {"config", "crypto", "server/consensus", "server/message", "server/storage/..."},
 	"server/storage/...":      {"crypto", "server/consensus", "server/message", "server/storage/file"},
-	"server/transport":        {"config", "crypto", "gen/...", "internal/identity", "server/auth", "server/message", "wire/..."},
+	"server/transport":        {"config", "crypto", "gen/...", "internal/identity", "internal/membership", "internal/trust", "server/auth", "server/message", "wire/..."},
 }
 
 // importRow is a row of the table of packages in docs/architecture.md.

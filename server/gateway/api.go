@@ -97,12 +97,23 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 	return out, nil
 }
 
-// GetConfiguration returns the configuration of the present epoch, and the next one.
-func (a api) GetConfiguration(ctx context.Context, _ *pbftv1.GetConfigurationRequest) (*pbftv1.GetConfigurationResponse, error) {
+// A prover is a Backend that keeps the proofs of earlier epochs.
+type prover interface {
+	// Proofs returns a page of the proofs of the epochs after the given one, and reports whether more follow.
+	Proofs(after uint64) (proofs [][]byte, more bool)
+}
+
+// GetConfiguration returns the configuration of the present epoch, the next one, and the proofs
+// that the caller asks for.
+func (a api) GetConfiguration(ctx context.Context, in *pbftv1.GetConfigurationRequest) (*pbftv1.GetConfigurationResponse, error) {
 	if err := a.may(ctx, request.RightSubmit|request.RightRead|request.RightAdmin); err != nil {
 		return nil, err
 	}
-	return answer(ctx, a.backend.Configuration)
+	out, err := answer(ctx, a.backend.Configuration)
+	if p, ok := a.backend.(prover); ok && err == nil && in.ProofsAfter != nil {
+		out.Proofs, out.MoreProofs = p.Proofs(in.GetProofsAfter())
+	}
+	return out, err
 }
 
 // Limits of the admin service. The proto file documents them.

@@ -168,6 +168,11 @@ func (b backend) Configuration(ctx context.Context) (*pbftv1.GetConfigurationRes
 	})
 }
 
+// Proofs returns a page of the proofs of the epochs after the given one.
+func (b backend) Proofs(after uint64) (proofs [][]byte, more bool) {
+	return b.known.Cluster().Chain().After(after).Page()
+}
+
 // configuration describes the configuration of an epoch; nil: that of the configuration file.
 func (r *Replica) configuration(e *message.Epoch) *pbftv1.Configuration {
 	out := &pbftv1.Configuration{Epoch: r.cfg.Epoch}

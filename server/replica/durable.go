@@ -53,14 +53,15 @@ func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.E
 // buildDurable makes core and engine from the data directory. Damaged data counts as lost: the
 // replica sets it aside, starts empty and rejoins.
 func (r *Replica) buildDurable(sm statemachine.StateMachine) (*execution.Engine, error) {
-	dir, err := r.cfg.LocateData(r.o.Index)
-	if err != nil {
-		return nil, err
-	}
-	if err := r.adoptClusterID(dir); err != nil {
-		return nil, err
-	}
+	dir := r.dir
 	engine, err := r.openData(dir, sm)
+	if errors.Is(err, errBlank) {
+		r.disk.close()
+		if err := r.reclaim(); err != nil {
+			return nil, err
+		}
+		engine, err = r.openData(dir, sm)
+	}
 	if _, damaged := errors.AsType[*file.DamageError](err); !damaged || len(r.cfg.Nodes) == 1 {
 		return engine, err
 	}
@@ -78,10 +79,6 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	began := time.Now()
 	d := &disk{r: r, dir: dir}
 	r.disk = d
-	r.cfg, err = r.firstConfig(dir)
-	if err != nil {
-		return nil, err
-	}
 	if d.store, err = storage.Open(storage.Options{
 		Dir: dir, Limits: limits(r.cfg), Logger: r.log, Failed: d.stateFailed, Nodes: r.file.Nodes,
 		Identity: *r.identity(), Expendable: execution.Expendable, Lost: r.fileLost,
@@ -119,10 +116,10 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 		return nil, errors.Join(err, log.Close())
 	}
 	r.core, r.loaded = y.Replica(), loaded.State
-	if err := r.checkFile(dir); err != nil {
+	at := y.Position()
+	if err := r.checkData(at, loaded.N); err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
-	at := y.Position()
 	if at.Saved > loaded.N {
 		r.log.Warn(lostSave(at.Saved, loaded.N), "dir", dir)
 	}

@@ -2,7 +2,10 @@ package replica
 
 import (
 	"crypto/ed25519"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"slices"
 
 	"github.com/pbft-go/pbft/config"
@@ -24,10 +27,12 @@ func (r *Replica) readKey() (err error) {
 const NextKey = ".next"
 
 // keyFor reads this replica's private key for a configuration, from its key file or that of the next key.
+// If the key file holds a key that belongs to no replica of the configuration, keyFor returns that key
+// together with the error.
 func (r *Replica) keyFor(c *config.Config) (ed25519.PrivateKey, error) {
 	i, name := r.o.Index, r.o.KeyFile
 	own := c.Nodes[i].Key
-	if own == "" {
+	if own == "" && !c.Keyed() {
 		if name != "" {
 			return nil, fmt.Errorf("key file %s: the configuration has no keys: put the public one of every replica there, as nodes[%d].key", name, i)
 		}
@@ -48,26 +53,53 @@ func (r *Replica) keyFor(c *config.Config) (ed25519.PrivateKey, error) {
 	case i:
 		return key, nil
 	case -1:
-		return nil, fmt.Errorf("key file %s belongs to %s, which is the key of no replica; nodes[%d].key is %s", name, line, i, own)
+		return key, fmt.Errorf("key file %s belongs to %s, which is the key of no replica; nodes[%d].key is %s; "+
+			"if the key was changed since the configuration file was written, use the one that \"pbft member list --file\" prints", name, line, i, own)
 	default:
 		return nil, fmt.Errorf("key file %s is that of replica %d, this is replica %d", name, owner, i)
 	}
+}
+
+// isRetired reports whether a key once belonged to a replica of the cluster, and no longer does.
+func (r *Replica) isRetired(key ed25519.PrivateKey) bool {
+	if key == nil {
+		return false
+	}
+	_, retired := r.known.Cluster().FormerIndex(publicLine(key))
+	return retired
+}
+
+// mayBeLaterKey reports whether a key that keyFor did not recognize could be this replica's key in an
+// epoch that its data has not reached.
+func (r *Replica) mayBeLaterKey(key ed25519.PrivateKey) bool { return key != nil && r.cfg.Signed() }
+
+// chooseFirstKey reads the key with which the replica starts. A replica without data must have the key
+// that the file names. Otherwise the data decides, in adoptEpoch.
+func (r *Replica) chooseFirstKey(hasData bool) (err error) {
+	if r.key, err = r.keyFor(r.cfg); hasData && (r.key != nil || r.cfg != r.file) {
+		return nil
+	}
+	return err
 }
 
 func publicLine(key ed25519.PrivateKey) string {
 	return crypto.FormatPublicKey(key.Public().(ed25519.PublicKey))
 }
 
-// nextKey returns the public half of the next key, if its file is there.
-func (r *Replica) nextKey() string {
+// nextKey returns the public half of the next key if its file is there, or why it cannot be read.
+func (r *Replica) nextKey() (line, problem string) {
 	if r.o.KeyFile == "" {
-		return ""
+		return "", ""
 	}
-	key, err := identity.ReadKey(r.o.KeyFile + NextKey)
+	name := r.o.KeyFile + NextKey
+	if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) {
+		return "", ""
+	}
+	key, err := identity.ReadKey(name)
 	if err != nil {
-		return ""
+		return "", err.Error()
 	}
-	return publicLine(key)
+	return publicLine(key), ""
 }
 
 // signer returns a signer with this replica's key, or with the development key if it has none.

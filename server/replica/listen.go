@@ -14,14 +14,36 @@ import (
 	"syscall"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/membership"
 )
+
+// ownNode returns this replica's entry with the address to listen at: the one that the cluster has
+// recorded, unless the file has an address of its own. It sets r.place.
+func (r *Replica) ownNode() (config.Node, error) {
+	node, known := r.file.Nodes[r.o.Index], r.known.Cluster()
+	r.place = membership.Replica{Addr: node.Addr(), PeerAddr: node.PeerAddr()}
+	routes := known.Routes(r.o.Index)
+	if len(routes) == 0 || routes[0].Addr == r.place.Addr && routes[0].PeerAddr == r.place.PeerAddr {
+		return node, nil
+	}
+	if next, _ := r.nextKey(); r.isRetired(r.key) && next != routes[0].Key {
+		return node, nil // another host has taken this one's place, and this one only hands over the proof
+	}
+	now, err := known.Config(r.cfg)
+	if err != nil {
+		return node, err
+	}
+	r.place = routes[0]
+	r.log.Info("this replica has moved since the configuration file was written", "from", node.Addr(), "to", r.place.Addr)
+	return now.Nodes[r.o.Index], nil
+}
 
 // listen opens both ports, unless Options has listeners.
 func (r *Replica) listen() error {
-	if r.o.PublicListener != nil && r.o.PeerListener != nil {
-		return nil
+	node, err := r.ownNode()
+	if err != nil || r.o.PublicListener != nil && r.o.PeerListener != nil {
+		return err
 	}
-	node := r.cfg.Nodes[r.o.Index]
 	addrs, err := listenAddresses(r.cfg.Listen, node.Host, lookup, r.log)
 	if err != nil {
 		return err

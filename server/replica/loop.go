@@ -23,7 +23,7 @@ func (r *Replica) loop() {
 	defer r.reportPanic()
 	clock := time.NewTicker(tick)
 	defer clock.Stop()
-	l := &eventLoop{Loop: driver.Loop{Core: r.core, Env: (*env)(r)}, r: r}
+	l := &eventLoop{Loop: driver.Loop{Core: r.core, Env: (*env)(r), Filter: r.filter}, r: r}
 	if lying {
 		l.Filter = func(in *consensus.Input) bool { return !r.lies.ignores(in) }
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
@@ -22,21 +21,20 @@ import (
 // (docs/protocol.md section 12). The core and the engine change by themselves. Here the links are made
 // anew, and the public port goes on with another configuration.
 
-// membership is what holds in the present epoch.
-type membership struct {
+// An epochConfig is what holds in the epoch that the core is in.
+type epochConfig struct {
 	cfg      *config.Config
 	settings []byte // that it follows from; nil: the configuration file
 	members  []int  // the replicas that vote
-	departed []transport.Departed
 }
 
 // config returns the configuration of the present epoch.
-func (r *Replica) config() *config.Config { return r.membership().cfg }
+func (r *Replica) config() *config.Config { return r.epochConfig().cfg }
 
-func (r *Replica) members() []int { return r.membership().members }
+func (r *Replica) members() []int { return r.epochConfig().members }
 func (r *Replica) quorum() int    { return protocol.Quorum(len(r.members())) }
 
-func (r *Replica) membership() *membership {
+func (r *Replica) epochConfig() *epochConfig {
 	if m := r.present.Load(); m != nil {
 		return m
 	}
@@ -44,8 +42,8 @@ func (r *Replica) membership() *membership {
 }
 
 // first returns what holds in the epoch of the configuration file.
-func (r *Replica) first() *membership {
-	return &membership{cfg: r.cfg, members: membersOf(r.cfg, nil)}
+func (r *Replica) first() *epochConfig {
+	return &epochConfig{cfg: r.cfg, members: membersOf(r.cfg, nil)}
 }
 
 // membersOf returns the replicas that vote in an epoch.
@@ -65,14 +63,19 @@ func (r *Replica) leads() bool {
 }
 
 // reconfigure returns the core's configuration for an epoch's settings.
+//
+// The replica need not have that epoch's private key. It may only be passing through the epoch while it
+// replays its log, long after the key was destroyed. Without the key it has no links, and so never votes.
 func (r *Replica) reconfigure(settings []byte) (consensus.Config, error) {
-	cfg, err := r.file.WithShared(settings)
+	cfg, err := r.cfg.WithShared(settings)
 	if err != nil {
 		return consensus.Config{}, err
 	}
-	key, err := r.keyFor(cfg)
-	if err != nil && !cfg.Nodes[r.o.Index].Removed {
-		return consensus.Config{}, err
+	key := r.key
+	if r.o.Index < len(cfg.Nodes) {
+		if own, err := r.keyFor(cfg); err == nil {
+			key = own
+		}
 	}
 	c := coreConfig(cfg, r.o.Index)
 	r.useKey(&c, key)
@@ -93,61 +96,36 @@ func (r *Replica) useKey(c *consensus.Config, key ed25519.PrivateKey) {
 	}
 }
 
-// adoptEpoch takes the configuration of the epoch in which the core is. Only New and the event loop call it.
-func (r *Replica) adoptEpoch(e *message.Epoch) error {
-	next := r.first()
-	next.members = membersOf(next.cfg, e)
-	if e != nil && e.Settings != nil {
-		cfg, err := r.file.WithShared(e.Settings)
-		if err != nil {
-			return err
+// adoptEpoch takes the configuration of the epoch in which the core is, unless this process has no part
+// in it. m is nil for the epoch that the data began with. Only New and the event loop call it.
+func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
+	next, epoch := r.first(), r.cfg.Epoch
+	if m != nil {
+		if err := r.known.Add(m); err != nil {
+			return nil, err
 		}
-		next = &membership{cfg: cfg, settings: e.Settings, members: membersOf(cfg, e)}
-		next.departed = departed(r.present.Load(), cfg)
-	}
-	if next.cfg.Nodes[r.o.Index].Removed {
-		return &RemovedError{r.o.Index, e.Number}
+		if next.settings = m.Epoch.Settings; next.settings != nil {
+			var err error
+			if next.cfg, err = r.cfg.WithShared(next.settings); err != nil {
+				return nil, err
+			}
+		}
+		next.members, epoch = membersOf(next.cfg, &m.Epoch), m.Number()
+		if d := r.departureFrom(next.cfg, epoch); d != nil {
+			return d, nil
+		}
 	}
 	key, err := r.keyFor(next.cfg)
-	if err != nil {
-		return err
+	switch {
+	case err == nil:
+	case r.mayBeLaterKey(key):
+		r.log.Warn("this replica's key is not that of its epoch, so it asks its peers for a later epoch", "epoch", epoch, "err", err)
+	default:
+		return nil, err
 	}
 	r.key = key
 	r.present.Store(next)
-	return nil
-}
-
-// maxDeparted bounds how many earlier replicas are told.
-const maxDeparted = 16
-
-// departed returns who was a replica before, or had another key, the latest ones last.
-func departed(before *membership, now *config.Config) (all []transport.Departed) {
-	if before == nil {
-		return nil
-	}
-	all = slices.Clone(before.departed)
-	for i, old := range before.cfg.Nodes {
-		if key, err := crypto.ParsePublicKey(old.Key); err == nil {
-			all = append(all, transport.Departed{Index: i, Addr: old.PeerAddr(), Key: key})
-		}
-	}
-	all = slices.DeleteFunc(all, func(d transport.Departed) bool {
-		return slices.ContainsFunc(now.Nodes, func(n config.Node) bool {
-			key, err := crypto.ParsePublicKey(n.Key)
-			return err == nil && key.Equal(d.Key)
-		})
-	})
-	return all[max(0, len(all)-maxDeparted):]
-}
-
-// RemovedError says that a replica is no member of its cluster any more.
-type RemovedError struct {
-	Index int
-	Epoch uint64
-}
-
-func (e *RemovedError) Error() string {
-	return fmt.Sprintf("replica %d was removed from its cluster: since epoch %d it has no part in it, and its data may be deleted", e.Index, e.Epoch)
+	return nil, nil
 }
 
 // newTransport returns the links of the present epoch.
@@ -157,7 +135,7 @@ func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport,
 	return transport.New(transport.Options{
 		Config: cfg, Index: r.o.Index, Verifier: message.NewVerifier(&p), Epoch: start, Limits: limits(cfg),
 		Logger: r.log, Addrs: r.o.PeerAddrs, ConfigMismatch: r.configMismatch, Key: r.key, Auth: r.auth,
-		Departed: r.membership().departed,
+		Cluster: r.known,
 	}, (*handler)(r))
 }
 
@@ -167,11 +145,11 @@ func (e *env) BeginEpoch(m *message.EpochStart) {
 	before := r.present.Load()
 	r.epoch.Store(m)
 	r.moved.Store(time.Now().UnixNano())
-	err := r.adoptEpoch(&m.Epoch)
-	if removed, ok := err.(*RemovedError); ok { //nolint:errorlint // adoptEpoch does not wrap it
-		err = r.transport.Load().Leave(m)
-		r.leave(removed)
-	} else if err == nil {
+	d, err := r.adoptEpoch(m)
+	switch {
+	case d != nil:
+		err = r.leave(m, d)
+	case err == nil:
 		err = r.enterEpoch(m, before)
 	}
 	if err != nil {
@@ -179,7 +157,7 @@ func (e *env) BeginEpoch(m *message.EpochStart) {
 	}
 }
 
-func (r *Replica) enterEpoch(m *message.EpochStart, before *membership) error {
+func (r *Replica) enterEpoch(m *message.EpochStart, before *epochConfig) error {
 	now := r.present.Load()
 	n := len(now.cfg.Nodes)
 	r.inbox.grow(n)
@@ -210,12 +188,4 @@ func (r *Replica) serveLinks(t *transport.Transport) {
 		}
 	})
 	t.Start()
-}
-
-// leave ends this replica's part in the cluster.
-func (r *Replica) leave(why *RemovedError) {
-	text := why.Error()
-	r.reason.Store(&text)
-	r.log.Warn("this replica stops: it was removed from the cluster, and its data may be deleted", "epoch", why.Epoch)
-	r.leaveOnce.Do(func() { close(r.removed) })
 }

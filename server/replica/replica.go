@@ -26,9 +26,11 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/logqueue"
 	"github.com/pbft-go/pbft/server/message"
@@ -65,8 +67,11 @@ type Replica struct {
 	o       Options
 	file    *config.Config // as the operator wrote it, with the cluster's id
 	cfg     *config.Config // with the values that held when the data directory was made; config returns the present ones
-	present atomic.Pointer[membership]
-	log     *slog.Logger // never waits
+	present atomic.Pointer[epochConfig]
+	known   *membership.Keeper // known holds the chain of proofs, and may be ahead of present.
+	place   membership.Replica // place is the address that the replica listens at.
+	dir     string             // dir is the data directory, or empty with durability memory.
+	log     *slog.Logger       // never waits
 	logs    *logqueue.Queue
 	cluster crypto.ClusterID
 	key     ed25519.PrivateKey // signs checkpoints, view changes and links
@@ -89,6 +94,7 @@ type Replica struct {
 	loopState atomic.Pointer[loopState] // nil before the first tick
 	space     diskSpace
 	lies      liar
+	filter    func(*consensus.Input) bool // filter lets a test drop inputs of the core; it is usually nil.
 
 	// Written by the event loop, read by others.
 	view     atomic.Uint64
@@ -100,8 +106,10 @@ type Replica struct {
 	halted   chan struct{} // closed when the core halts or panics
 	haltMu   sync.Once
 
-	removed   chan struct{} // closed when the replica is no member any more
-	leaveOnce sync.Once
+	removed         chan struct{} // removed is closed once departure is set.
+	departure       *departure
+	leaveOnce       sync.Once
+	leftBeforeStart bool // leftBeforeStart is set if the data already showed the departure.
 
 	stopping atomic.Bool
 
@@ -120,11 +128,8 @@ func New(o Options) (*Replica, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.Index < 0 || o.Index >= len(o.Config.Nodes) {
-		return nil, fmt.Errorf("replica index %d is out of range: the configuration has nodes 0 to %d", o.Index, len(o.Config.Nodes)-1)
-	}
-	if o.Config.Nodes[o.Index].Removed {
-		return nil, fmt.Errorf("replica %d was removed: nodes[%d] in the configuration says so", o.Index, o.Index)
+	if err := checkPlace(o.Config, o.Index); err != nil {
+		return nil, err
 	}
 	r := &Replica{
 		o: o, file: o.Config, cfg: o.Config, cluster: o.Config.ClusterID,
@@ -149,7 +154,11 @@ func New(o Options) (*Replica, error) {
 }
 
 func (r *Replica) build() error {
-	if err := r.readKey(); err != nil && !r.hasData() { // else the data may have a later configuration
+	hasData, err := r.resolveCluster()
+	if err != nil {
+		return err
+	}
+	if err := r.chooseFirstKey(hasData); err != nil {
 		return err
 	}
 	if err := r.listen(); err != nil {
@@ -157,7 +166,6 @@ func (r *Replica) build() error {
 	}
 	sm := r.o.StateMachine
 	if sm == nil {
-		var err error
 		if sm, err = stateMachine(r.cfg.StateMachine); err != nil {
 			return err
 		}
@@ -172,14 +180,22 @@ func (r *Replica) build() error {
 		return err
 	}
 	start := r.core.EpochStart()
-	if start != nil {
-		err = r.adoptEpoch(&start.Epoch)
-	} else {
-		err = r.adoptEpoch(nil)
+	departed, err := r.adoptEpoch(start)
+	if departed != nil {
+		err = r.checkRetired(departed)
 	}
 	if err != nil {
 		return err
 	}
+	if err := r.buildServices(engine, start); err != nil || departed == nil {
+		return err
+	}
+	r.leftBeforeStart = true
+	return r.leave(start, departed)
+}
+
+// buildServices makes the executor, the links and the public port for the epoch that the core is in.
+func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochStart) (err error) {
 	info := r.core.Info()
 	r.status.Store(uint32(info.Status))
 	r.view.Store(info.View)
@@ -242,7 +258,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case <-r.removed:
-		poll(leaveTimeout, func() bool { return ctx.Err() != nil || r.transport.Load().HandedOver() })
+		err = r.finishLeaving(ctx)
 	case <-r.halted:
 		err = errors.New(*r.reason.Load())
 	case err = <-failed:
@@ -264,8 +280,6 @@ const (
 	handOverTimeout = time.Second
 	// answerTimeout bounds how long a replica that stops still works for waiting callers.
 	answerTimeout = time.Second
-	// leaveTimeout bounds how long a replica that was removed waits until the members know it, too.
-	leaveTimeout = 10 * time.Minute
 	// pollInterval is the time between two checks of these.
 	pollInterval = 5 * time.Millisecond
 )

@@ -260,6 +260,12 @@ func (r *Replica) requireFirstState(c *consensus.Config, where string) error {
 		return nil
 	}
 	first, err := r.firstState()
+	if err != nil && (c.Invited || r.cfg != r.file) && c.N > 1 {
+		// The votes were signed by the members of that time. A replica that joins the running
+		// cluster does not need them, since it waits for the state of the others in any case.
+		c.Invited = true
+		return nil
+	}
 	if err != nil {
 		return err
 	}

@@ -38,11 +38,11 @@ func (b backend) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) 
 		PendingRequests: uint64(info.Pending), PendingBytes: uint64(info.PendingBytes),
 		Complaints: r.complaints.Load(), UptimeS: uint64(time.Since(r.started).Seconds()),
 		Pid: uint32(os.Getpid()), Durability: r.config().Durability, ClientAuth: r.config().ClientAuth,
-		StateMachine: r.config().StateMachine, DevelopmentKeys: true, LossPercent: r.config().LossPercent,
+		StateMachine: r.config().StateMachine, DevelopmentKeys: !r.config().Keyed(), LossPercent: r.config().LossPercent,
 		QuorumConnected: r.connected() >= r.quorum(),
 		Turns:           r.iterations.status(), Syncs: r.syncs.status(),
 	}
-	s.NextKey = r.nextKey()
+	s.NextKey, s.NextKeyError = r.nextKey()
 	addUsage(s)
 	if d := r.disk; d != nil {
 		s.DataDir = d.dir

@@ -146,7 +146,7 @@ func TestAStateThatLostItsLastSavesIsFound(t *testing.T) {
 			}
 			s.judge(t, "check", err, tt.lacks, tt.back)
 
-			r := &Replica{o: Options{Config: s.cfg}, file: s.cfg, cfg: s.cfg, cluster: s.cfg.ClusterID, log: slog.New(slog.DiscardHandler), syncs: newDurations()}
+			r := unopenedReplica(t, s.cfg)
 			_, err = r.openData(s.dir, noApplication{})
 			r.disk.close()
 			s.judge(t, "start", err, tt.lacks, tt.back)
@@ -188,7 +188,7 @@ func TestAStateWithAWrongDigestIsNotSetAside(t *testing.T) {
 	t.Parallel()
 	s := makeSaves(t, kept{})
 	s.change(t)
-	r := &Replica{o: Options{Config: s.cfg}, file: s.cfg, cfg: s.cfg, cluster: s.cfg.ClusterID, log: slog.New(slog.DiscardHandler), syncs: newDurations()}
+	r := unopenedReplica(t, s.cfg)
 	_, err := r.buildDurable(noApplication{})
 	r.disk.close()
 	for _, part := range []string{s.dir, "not as it was saved", "start the release that ran before"} {
@@ -230,4 +230,14 @@ func (s *saves) change(t *testing.T) {
 	if err := errors.Join(save.Commit(), db.Close()); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// unopenedReplica returns a replica that is ready to open its data directory, and has no ports.
+func unopenedReplica(t *testing.T, c *config.Config) *Replica {
+	t.Helper()
+	r := &Replica{o: Options{Config: c}, file: c, cfg: c, cluster: c.ClusterID, log: slog.New(slog.DiscardHandler), syncs: newDurations()}
+	if _, err := r.resolveCluster(); err != nil {
+		t.Fatal(err)
+	}
+	return r
 }

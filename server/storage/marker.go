@@ -115,7 +115,7 @@ func claim(dir string, id *Identity) (isNew bool, err error) {
 		return false, fmt.Errorf("data directory: %w", err)
 	}
 	for _, e := range entries {
-		if e.Name() != lockName && e.Name() != asideName && e.Name() != "lost+found" && filepath.Ext(e.Name()) != ".tmp" {
+		if e.Name() != lockName && e.Name() != asideName && e.Name() != proofsName && e.Name() != "lost+found" && filepath.Ext(e.Name()) != ".tmp" {
 			return false, fmt.Errorf("data directory %s holds %s but no %s: it is not one of this service, or was damaged; name another data_dir, or an empty one", dir, e.Name(), markerName)
 		}
 	}
@@ -143,6 +143,9 @@ func Matches(dir string, id *Identity) error {
 	}
 	return m.match(filepath.Join(dir, markerName), id.marker())
 }
+
+// Reclaim gives a data directory that holds no votes and no state to id.
+func Reclaim(dir string, id *Identity) error { return writeMarker(dir, id) }
 
 func writeMarker(dir string, id *Identity) error {
 	text, err := yaml.Marshal(id.marker())
@@ -172,8 +175,8 @@ func (m *marker) match(name string, want *marker) error {
 	for _, k := range slices.Sorted(maps.Keys(all)) {
 		if m.Agreed[k] != want.Agreed[k] {
 			return differs(k, cmp.Or(m.Agreed[k], "not there"), cmp.Or(want.Agreed[k], "not there"),
-				"this cannot change while a cluster lives; go back to what it was. "+
-					"A replica that starts without this data has lost its vote")
+				"editing the file does not change a value that the replicas have agreed on. "+
+					"Restore the old value; docs/operations.md explains how to change it with \"pbftd seal\"")
 		}
 	}
 	return nil

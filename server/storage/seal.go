@@ -63,12 +63,10 @@ func Seal(dir string, id *Identity) error {
 	if err := file.WriteFileAtomic(filepath.Join(dir, sealedName), []byte("This state begins an epoch: replica.yaml says which.\n")); err != nil {
 		return err
 	}
-	err := os.RemoveAll(filepath.Join(dir, logName))
-	if err == nil {
-		err = os.Remove(filepath.Join(dir, markerName))
-	}
-	if err != nil {
-		return fmt.Errorf("sealed directory: %w", err)
+	for _, name := range []string{logName, proofsName, retiredName, markerName} { // trust starts anew, with the next file
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return fmt.Errorf("sealed directory: %w", err)
+		}
 	}
 	return writeMarker(dir, id)
 }

@@ -39,7 +39,10 @@ func (p *peer) redial() {
 			}
 		} else if p.t.ctx.Err() == nil {
 			p.failed(err)
-			p.links.say(p.t.log, levelOf(err), "no link to peer", "peer", int(p.index), "addr", p.addr, "err", err)
+			p.links.say(p.t.log, levelOf(err), "no link to peer", "peer", int(p.index), "addr", p.addr(), "err", err)
+			if p.conn == nil || p.conn.GetState() != connectivity.Ready { // the peer is not at this address
+				p.route.Add(1)
+			}
 		}
 		// The connection outlives an epoch: clients would wait for the handshakes of all pairs.
 		wait := pause/2 + rand.N(pause/2)
@@ -80,18 +83,18 @@ func (p *peer) hangUp() {
 func (p *peer) dial(e *epoch) (*link, error) {
 	if p.conn == nil || p.conn.GetState() != connectivity.Ready {
 		p.hangUp()
-		conn, err := grpc.NewClient("passthrough:///"+p.addr, append(slices.Clip(p.t.dial), grpc.WithTransportCredentials(p.channel))...)
+		conn, err := grpc.NewClient("passthrough:///"+p.addr(), append(slices.Clip(p.t.dial), grpc.WithTransportCredentials(p.channel))...)
 		if err != nil {
-			return nil, fmt.Errorf("dialling %s: %w", p.addr, err)
+			return nil, fmt.Errorf("dialling %s: %w", p.addr(), err)
 		}
 		p.conn = conn
 	}
 	ctx, cancel := context.WithCancel(p.t.ctx)
-	l := newLink(p, p.addr, e, cancel)
+	l := newLink(p, p.addr(), e, cancel)
 	timeout := time.AfterFunc(helloTimeout, cancel)
 	connect, bulk, err := p.open(ctx, e, pbftv1.NewPeerServiceClient(p.conn))
 	if !timeout.Stop() && p.t.ctx.Err() == nil {
-		err = status.Errorf(codes.DeadlineExceeded, "%s does not say hello within %s", p.addr, helloTimeout)
+		err = status.Errorf(codes.DeadlineExceeded, "%s does not say hello within %s", p.addr(), helloTimeout)
 	}
 	if err == nil {
 		err = p.hold(ctx, l) // immediate, because no other dial is running

@@ -2,14 +2,13 @@ package transport
 
 import (
 	"errors"
-	"sync"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -17,8 +16,7 @@ import (
 // one that is behind gets the proof that a later epoch began, and follows. So no message of one
 // epoch is ever taken for one of another.
 //
-// If the members changed more than once meanwhile, the replica does not know those that signed the proof.
-// Then it follows once f+1 of the members that it knows have shown the same one: one of them is correct.
+// The hello has only the latest proof. If that is not enough, the two exchange the proofs before it (proofs.go).
 
 // epoch is what the links of an epoch share. It never changes.
 type epoch struct {
@@ -43,7 +41,10 @@ func number(m *message.EpochStart) uint64 {
 func (t *Transport) newEpoch(start *message.EpochStart) (*epoch, error) {
 	e := &epoch{start: start, verifier: t.o.Verifier}
 	if start != nil {
-		var err error
+		err := t.o.Cluster.Add(start)
+		if err != nil {
+			return nil, err
+		}
 		if e.verifier, err = t.o.Verifier.EpochStart(start); err != nil && !errors.Is(err, message.ErrStrangers) { // this replica trusts it already
 			return nil, err
 		}
@@ -91,31 +92,22 @@ func (t *Transport) SetEpoch(start *message.EpochStart) error {
 // checkEpoch compares the epoch in a peer's hello with that of the link. If the peer's is a later one,
 // this replica follows.
 func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID) error {
-	var theirs *message.EpochStart
+	var proofs trust.Chain
 	if b := h.GetEpochStart(); len(b) > 0 {
-		r := crypto.NewReader(b)
-		m, err := message.ReadEpochStart(&r)
-		if err == nil {
-			err = r.Done()
-		}
-		if err != nil {
+		var err error
+		if proofs, err = trust.Parse([][]byte{b}); err != nil {
 			return status.Errorf(codes.InvalidArgument, "epoch_start of replica %d: %v", from, err)
 		}
-		theirs = m
 	}
+	theirs := proofs.Latest()
 	t.peers[from].epoch.Store(number(theirs))
+	t.hear(t.o.Verifier.Members[from].Key, number(theirs), proofs)
 	switch own := number(e.start); {
 	case t.leaving.Load():
-		return status.Errorf(codes.Unavailable, "replica %d was removed from the cluster", t.self)
+		return status.Errorf(codes.Unavailable, "replica %d has left the cluster", t.self)
+	case number(theirs) > t.o.Cluster.Cluster().Epoch():
+		return status.Errorf(codes.PermissionDenied, "replica %d claims to be in epoch %d, which replica %d cannot verify from epoch %d without the proofs in between", from, number(theirs), t.self, own)
 	case number(theirs) > own:
-		_, err := e.verifier.EpochStart(theirs)
-		if errors.Is(err, message.ErrStrangers) && e.votes(from) && t.witnesses.add(from, theirs.Digest(t.o.Config.ClusterID), e.weak) {
-			err = nil
-		}
-		if err != nil {
-			return status.Errorf(codes.PermissionDenied, "replica %d: %v", from, err)
-		}
-		t.h.EpochBegan(theirs)
 		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d follows from epoch %d", from, theirs.Number(), t.self, own)
 	case number(theirs) < own:
 		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and this one in epoch %d: it must follow; a program of a version before epochs cannot", from, number(theirs), own)
@@ -124,24 +116,4 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 		return status.Errorf(codes.PermissionDenied, "incarnation of replica %d is %d, configured is %d", from, h.GetIncarnation(), want)
 	}
 	return nil
-}
-
-// witnesses has the latest proof that each peer showed and whose signers this replica does not know.
-type witnesses struct {
-	mu     sync.Mutex
-	proofs map[message.ReplicaID]crypto.Digest
-}
-
-// add notes a peer's proof, and reports whether as many peers as needed have shown it.
-func (v *witnesses) add(from message.ReplicaID, proof crypto.Digest, need int) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.proofs[from] = proof
-	equal := 0
-	for _, p := range v.proofs { //maporder: they are counted
-		if p == proof {
-			equal++
-		}
-	}
-	return equal >= need
 }

@@ -49,7 +49,8 @@ type PeerState struct {
 type peer struct {
 	t       *Transport
 	index   message.ReplicaID
-	addr    string
+	addrs   []string                         // addrs are dialled in turn until one gives a link.
+	route   atomic.Uint32                    // route is the position in addrs of the one in use.
 	channel credentials.TransportCredentials // to dial it
 	conn    *grpc.ClientConn                 // of redial; may be nil
 
@@ -74,15 +75,23 @@ type peer struct {
 	links, refusals limiter
 }
 
-func newPeer(t *Transport, i message.ReplicaID, addr string) *peer {
+func newPeer(t *Transport, i message.ReplicaID, addrs []string) *peer {
 	return &peer{
-		t: t, index: i, addr: addr, channel: insecure.NewCredentials(), rejected: make(map[Reason]uint64),
+		t: t, index: i, addrs: addrs, channel: insecure.NewCredentials(), rejected: make(map[Reason]uint64),
 		work: newWork(t.o.Config.CheckpointInterval),
 	}
 }
 
+// addr returns the address that is dialled for the peer, or "" if none is known.
+func (p *peer) addr() string {
+	if len(p.addrs) == 0 {
+		return ""
+	}
+	return p.addrs[int(p.route.Load())%len(p.addrs)]
+}
+
 func (p *peer) state() PeerState {
-	s := PeerState{Index: int(p.index), Address: p.addr, Dropped: p.dropped.Load()}
+	s := PeerState{Index: int(p.index), Address: p.addr(), Dropped: p.dropped.Load()}
 	if l := p.link.Load(); l != nil {
 		s.Connected, s.QueuedBytes = true, l.connect.queued()+l.bulk.queued()
 	}

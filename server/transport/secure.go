@@ -36,6 +36,14 @@ func (t *Transport) secure() error {
 	}
 	accept := identity.Config(t.admitKey)
 	accept.Certificates, accept.ClientAuth = []tls.Certificate{own}, tls.RequireAnyClientCert
+	anyKey := identity.Config(func(crypto.PublicKey) error { return nil })
+	anyKey.Certificates, anyKey.ClientAuth, anyKey.NextProtos = accept.Certificates, accept.ClientAuth, []string{"h2"}
+	accept.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
+		if h.ServerName == proofServerName && t.o.Config.Signed() {
+			return anyKey, nil
+		}
+		return nil, nil
+	}
 	throttle := identity.NewThrottle()
 	t.accepts = &channel{TransportCredentials: credentials.NewTLS(throttle.Config(accept)), t: t, throttle: throttle}
 	t.own = own
@@ -83,6 +91,9 @@ func (t *Transport) checkChannel(ctx context.Context, i message.ReplicaID) error
 	key, err := callerKey(ctx)
 	if err != nil {
 		return status.Errorf(codes.Unauthenticated, "replica %d: %v", i, err)
+	}
+	if err := t.admitKey(key); err != nil { // under proofServerName the handshake admits anybody
+		return status.Errorf(codes.PermissionDenied, "replica %d: %v", i, err)
 	}
 	if owner := t.ownerOf(key); owner != int(i) {
 		return status.Errorf(codes.PermissionDenied, "index is %d, but the key is that of replica %d", i, owner)

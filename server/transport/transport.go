@@ -19,6 +19,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/wire"
@@ -48,11 +49,15 @@ type Options struct {
 	Epoch    *message.EpochStart // the present epoch, if it began later; or nil
 	Limits   message.Limits
 	Logger   *slog.Logger
-	Addrs    []string           // of the replicas' peer ports, by index; nil: from Config
+	Addrs    []string           // of the replicas' peer ports, by index; nil: from Cluster
 	Key      ed25519.PrivateKey // of this replica, if Config has keys
 	Auth     *auth.Auth         // access rights of clients; nil if they have no keys
-	Departed []Departed         // whom to tell about the present epoch
+	Departed []Departed         // former replicas, in addition to those that Cluster knows
 	Seed     uint64             // for the simulated loss; 0: random
+
+	// Cluster holds the replica's chain of proofs, and outlives the transport. If it is nil,
+	// the transport starts a chain of its own from Config and Epoch.
+	Cluster *membership.Keeper
 
 	// ConfigMismatch is called when f+1 peers report the same other configuration
 	// digest, so that at least one correct replica runs with other values. differing
@@ -84,7 +89,6 @@ type Transport struct {
 
 	conns     conns
 	mismatch  mismatch
-	witnesses witnesses
 	strangers limiter
 	verified  verified
 }
@@ -95,12 +99,14 @@ func New(o Options, h Handler) (*Transport, error) {
 	if o.Index < 0 || o.Index >= n || n != len(o.Verifier.Members) {
 		return nil, fmt.Errorf("transport: index %d, %d replicas, %d members", o.Index, n, len(o.Verifier.Members))
 	}
-	if o.Addrs == nil {
-		for _, node := range o.Config.Nodes {
-			o.Addrs = append(o.Addrs, node.PeerAddr())
+	if o.Cluster == nil {
+		c, err := membership.FromFile(o.Config)
+		if err != nil {
+			return nil, fmt.Errorf("transport: %w", err)
 		}
+		o.Cluster = membership.NewKeeper(c, o.Verifier.Config, nil)
 	}
-	if len(o.Addrs) != n {
+	if o.Addrs != nil && len(o.Addrs) != n {
 		return nil, fmt.Errorf("transport: %d addresses for %d replicas", len(o.Addrs), n)
 	}
 	if o.Seed == 0 {
@@ -108,9 +114,8 @@ func New(o Options, h Handler) (*Transport, error) {
 	}
 	t := &Transport{
 		o: o, h: h, log: o.Logger, self: message.ReplicaID(o.Index), digest: o.Config.Digest(),
-		loss:      rand.New(rand.NewPCG(o.Seed, uint64(o.Index))),
-		witnesses: witnesses{proofs: make(map[message.ReplicaID]crypto.Digest)},
-		mismatch:  mismatch{tell: o.ConfigMismatch, digests: make(map[message.ReplicaID]crypto.Digest)},
+		loss:     rand.New(rand.NewPCG(o.Seed, uint64(o.Index))),
+		mismatch: mismatch{tell: o.ConfigMismatch, digests: make(map[message.ReplicaID]crypto.Digest)},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.conns.init(t, n)
@@ -123,7 +128,7 @@ func New(o Options, h Handler) (*Transport, error) {
 	t.peers = make([]*peer, n)
 	for i, node := range o.Config.Nodes {
 		if i != o.Index && !node.Removed {
-			t.peers[i] = newPeer(t, message.ReplicaID(i), o.Addrs[i])
+			t.peers[i] = newPeer(t, message.ReplicaID(i), o.peerAddrs(i))
 		}
 	}
 	if err := t.secure(); err != nil {
@@ -133,7 +138,19 @@ func New(o Options, h Handler) (*Transport, error) {
 	t.server = grpc.NewServer(append(wire.PeerServerOptions(maxReceived(o.Limits)),
 		grpc.Creds(t.accepts), grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(t.refuseClients))...)
 	pbftv1.RegisterPeerServiceServer(t.server, &service{t: t})
+	pbftv1.RegisterProofServiceServer(t.server, &proofService{t: t})
 	return t, nil
+}
+
+// peerAddrs returns the addresses at which to dial a peer, in the order in which to try them.
+func (o *Options) peerAddrs(i int) (addrs []string) {
+	if o.Addrs != nil {
+		return []string{o.Addrs[i]}
+	}
+	for _, route := range o.Cluster.Cluster().Routes(i) {
+		addrs = append(addrs, route.PeerAddr)
+	}
+	return addrs
 }
 
 // Serve accepts connections of peers with larger indexes until Stop. It closes ln.
@@ -145,14 +162,22 @@ func (t *Transport) Serve(ln net.Listener) error {
 	return err
 }
 
-// Start dials the peers with smaller indexes.
+// Start dials the peers with smaller indexes, and begins to exchange proofs with all others.
 func (t *Transport) Start() {
 	for _, p := range t.peers[:t.o.Index] {
-		if p != nil {
+		if p != nil && len(p.addrs) > 0 {
 			t.wg.Go(p.redial)
 		}
 	}
-	t.tellDeparted()
+	t.followKeeper()
+	if !t.o.Config.Signed() {
+		return // without administrators the keys never change, so a hello has all that a peer needs
+	}
+	for i := range t.o.Cluster.Cluster().Indexes() {
+		if i != t.o.Index {
+			t.wg.Go(func() { t.exchangeWith(i) })
+		}
+	}
 }
 
 // Stop closes all links and waits for their goroutines.

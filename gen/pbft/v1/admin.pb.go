@@ -154,7 +154,17 @@ type GetStatusResponse struct {
 	// How far the state that is being fetched has come, if installing is not 0.
 	StateTransfer *StateTransfer `protobuf:"bytes,45,opt,name=state_transfer,json=stateTransfer,proto3" json:"state_transfer,omitempty"`
 	// The replica's next public key, if it has one beside the present one.
-	NextKey       string `protobuf:"bytes,46,opt,name=next_key,json=nextKey,proto3" json:"next_key,omitempty"`
+	NextKey string `protobuf:"bytes,46,opt,name=next_key,json=nextKey,proto3" json:"next_key,omitempty"`
+	// Why the file with the next key cannot be read, if it exists.
+	NextKeyError string `protobuf:"bytes,47,opt,name=next_key_error,json=nextKeyError,proto3" json:"next_key_error,omitempty"`
+	// The version of the service's execution rules that the cluster has agreed on.
+	RulesVersion uint64 `protobuf:"varint,48,opt,name=rules_version,json=rulesVersion,proto3" json:"rules_version,omitempty"`
+	// The version of the application's rules that the cluster has agreed on.
+	AppVersion uint64 `protobuf:"varint,49,opt,name=app_version,json=appVersion,proto3" json:"app_version,omitempty"`
+	// The newest version of the service's rules that this replica's program supports.
+	MaxRulesVersion uint64 `protobuf:"varint,50,opt,name=max_rules_version,json=maxRulesVersion,proto3" json:"max_rules_version,omitempty"`
+	// The newest version of the application's rules that this replica's program supports.
+	MaxAppVersion uint64 `protobuf:"varint,51,opt,name=max_app_version,json=maxAppVersion,proto3" json:"max_app_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -509,6 +519,41 @@ func (x *GetStatusResponse) GetNextKey() string {
 		return x.NextKey
 	}
 	return ""
+}
+
+func (x *GetStatusResponse) GetNextKeyError() string {
+	if x != nil {
+		return x.NextKeyError
+	}
+	return ""
+}
+
+func (x *GetStatusResponse) GetRulesVersion() uint64 {
+	if x != nil {
+		return x.RulesVersion
+	}
+	return 0
+}
+
+func (x *GetStatusResponse) GetAppVersion() uint64 {
+	if x != nil {
+		return x.AppVersion
+	}
+	return 0
+}
+
+func (x *GetStatusResponse) GetMaxRulesVersion() uint64 {
+	if x != nil {
+		return x.MaxRulesVersion
+	}
+	return 0
+}
+
+func (x *GetStatusResponse) GetMaxAppVersion() uint64 {
+	if x != nil {
+		return x.MaxAppVersion
+	}
+	return 0
 }
 
 // StateTransfer is the progress of fetching a state from other replicas.
@@ -1449,7 +1494,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x12pbft/v1/peer.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xd8\f\n" +
+	"\x10GetStatusRequest\"\x98\x0e\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -1509,7 +1554,13 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"stateBytes\x12\x19\n" +
 	"\bdata_dir\x18, \x01(\tR\adataDir\x12=\n" +
 	"\x0estate_transfer\x18- \x01(\v2\x16.pbft.v1.StateTransferR\rstateTransfer\x12\x19\n" +
-	"\bnext_key\x18. \x01(\tR\anextKey\"}\n" +
+	"\bnext_key\x18. \x01(\tR\anextKey\x12$\n" +
+	"\x0enext_key_error\x18/ \x01(\tR\fnextKeyError\x12#\n" +
+	"\rrules_version\x180 \x01(\x04R\frulesVersion\x12\x1f\n" +
+	"\vapp_version\x181 \x01(\x04R\n" +
+	"appVersion\x12*\n" +
+	"\x11max_rules_version\x182 \x01(\x04R\x0fmaxRulesVersion\x12&\n" +
+	"\x0fmax_app_version\x183 \x01(\x04R\rmaxAppVersion\"}\n" +
 	"\rStateTransfer\x12\x16\n" +
 	"\x06pieces\x18\x01 \x01(\x04R\x06pieces\x12\x1f\n" +
 	"\vpieces_done\x18\x02 \x01(\x04R\n" +

@@ -23,9 +23,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// GetConfigurationRequest has no fields.
+// GetConfigurationRequest says which proofs the caller wants.
 type GetConfigurationRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If this is set, the response includes the proofs of the epochs after this one.
+	ProofsAfter   *uint64 `protobuf:"varint,1,opt,name=proofs_after,json=proofsAfter,proto3,oneof" json:"proofs_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -60,6 +62,13 @@ func (*GetConfigurationRequest) Descriptor() ([]byte, []int) {
 	return file_pbft_v1_configuration_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *GetConfigurationRequest) GetProofsAfter() uint64 {
+	if x != nil && x.ProofsAfter != nil {
+		return *x.ProofsAfter
+	}
+	return 0
+}
+
 // GetConfigurationResponse has the configuration of the present epoch, and the next one.
 type GetConfigurationResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -68,7 +77,12 @@ type GetConfigurationResponse struct {
 	// The present configuration.
 	Present *Configuration `protobuf:"bytes,2,opt,name=present,proto3" json:"present,omitempty"`
 	// The one that is ordered, if there is one.
-	Next          *Configuration `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`
+	Next *Configuration `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`
+	// The proofs of the epochs that changed the settings or the voters, and that of the latest
+	// epoch, in canonical bytes and sorted by epoch.
+	Proofs [][]byte `protobuf:"bytes,4,rep,name=proofs,proto3" json:"proofs,omitempty"`
+	// Whether more proofs follow the last one in this response.
+	MoreProofs    bool `protobuf:"varint,5,opt,name=more_proofs,json=moreProofs,proto3" json:"more_proofs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -124,6 +138,20 @@ func (x *GetConfigurationResponse) GetNext() *Configuration {
 	return nil
 }
 
+func (x *GetConfigurationResponse) GetProofs() [][]byte {
+	if x != nil {
+		return x.Proofs
+	}
+	return nil
+}
+
+func (x *GetConfigurationResponse) GetMoreProofs() bool {
+	if x != nil {
+		return x.MoreProofs
+	}
+	return false
+}
+
 // Configuration is the configuration of an epoch.
 type Configuration struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -137,7 +165,12 @@ type Configuration struct {
 	// The replicas that vote. Others are new and fetch the state, or were removed.
 	Members []uint32 `protobuf:"varint,4,rep,packed,name=members,proto3" json:"members,omitempty"`
 	// What a change of this configuration names, 32 bytes.
-	Digest        []byte `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest []byte `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The version of the service's execution rules. It is an agreed value, but is not listed in
+	// values, because older clients refuse values that they do not know.
+	RulesVersion uint64 `protobuf:"varint,6,opt,name=rules_version,json=rulesVersion,proto3" json:"rules_version,omitempty"`
+	// The version of the application's rules. Like rules_version, it is not listed in values.
+	AppVersion    uint64 `protobuf:"varint,7,opt,name=app_version,json=appVersion,proto3" json:"app_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -207,23 +240,45 @@ func (x *Configuration) GetDigest() []byte {
 	return nil
 }
 
+func (x *Configuration) GetRulesVersion() uint64 {
+	if x != nil {
+		return x.RulesVersion
+	}
+	return 0
+}
+
+func (x *Configuration) GetAppVersion() uint64 {
+	if x != nil {
+		return x.AppVersion
+	}
+	return 0
+}
+
 var File_pbft_v1_configuration_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_configuration_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpbft/v1/configuration.proto\x12\apbft.v1\x1a\x12pbft/v1/peer.proto\"\x19\n" +
-	"\x17GetConfigurationRequest\"\x97\x01\n" +
+	"\x1bpbft/v1/configuration.proto\x12\apbft.v1\x1a\x12pbft/v1/peer.proto\"R\n" +
+	"\x17GetConfigurationRequest\x12&\n" +
+	"\fproofs_after\x18\x01 \x01(\x04H\x00R\vproofsAfter\x88\x01\x01B\x0f\n" +
+	"\r_proofs_after\"\xd0\x01\n" +
 	"\x18GetConfigurationResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x120\n" +
 	"\apresent\x18\x02 \x01(\v2\x16.pbft.v1.ConfigurationR\apresent\x12*\n" +
-	"\x04next\x18\x03 \x01(\v2\x16.pbft.v1.ConfigurationR\x04next\"\xa8\x01\n" +
+	"\x04next\x18\x03 \x01(\v2\x16.pbft.v1.ConfigurationR\x04next\x12\x16\n" +
+	"\x06proofs\x18\x04 \x03(\fR\x06proofs\x12\x1f\n" +
+	"\vmore_proofs\x18\x05 \x01(\bR\n" +
+	"moreProofs\"\xee\x01\n" +
 	"\rConfiguration\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12!\n" +
 	"\fbegins_after\x18\x02 \x01(\x04R\vbeginsAfter\x12,\n" +
 	"\x06values\x18\x03 \x03(\v2\x14.pbft.v1.ConfigValueR\x06values\x12\x18\n" +
 	"\amembers\x18\x04 \x03(\rR\amembers\x12\x16\n" +
-	"\x06digest\x18\x05 \x01(\fR\x06digest2o\n" +
+	"\x06digest\x18\x05 \x01(\fR\x06digest\x12#\n" +
+	"\rrules_version\x18\x06 \x01(\x04R\frulesVersion\x12\x1f\n" +
+	"\vapp_version\x18\a \x01(\x04R\n" +
+	"appVersion2o\n" +
 	"\x14ConfigurationService\x12W\n" +
 	"\x10GetConfiguration\x12 .pbft.v1.GetConfigurationRequest\x1a!.pbft.v1.GetConfigurationResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
@@ -265,6 +320,7 @@ func file_pbft_v1_configuration_proto_init() {
 		return
 	}
 	file_pbft_v1_peer_proto_init()
+	file_pbft_v1_configuration_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

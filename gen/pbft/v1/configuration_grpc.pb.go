@@ -31,7 +31,7 @@ const (
 // ConfigurationService tells clients which replicas there are now.
 type ConfigurationServiceClient interface {
 	// GetConfiguration returns the members of the cluster and what they agreed on, as this
-	// replica knows it. Clients follow what f+1 of the replicas that they know say.
+	// replica knows it, with the proofs by which a client can verify how they changed.
 	GetConfiguration(ctx context.Context, in *GetConfigurationRequest, opts ...grpc.CallOption) (*GetConfigurationResponse, error)
 }
 
@@ -60,7 +60,7 @@ func (c *configurationServiceClient) GetConfiguration(ctx context.Context, in *G
 // ConfigurationService tells clients which replicas there are now.
 type ConfigurationServiceServer interface {
 	// GetConfiguration returns the members of the cluster and what they agreed on, as this
-	// replica knows it. Clients follow what f+1 of the replicas that they know say.
+	// replica knows it, with the proofs by which a client can verify how they changed.
 	GetConfiguration(context.Context, *GetConfigurationRequest) (*GetConfigurationResponse, error)
 	mustEmbedUnimplementedConfigurationServiceServer()
 }

@@ -1,0 +1,207 @@
+// Package membership answers one question for replicas, clients and commands: who is in the
+// cluster now, with which settings, and at which address does this party reach them?
+//
+// There are three sources, and each has one role. The configuration file says whom to trust
+// first, and how this party reaches them. The data directory of a replica says what the
+// cluster began with, and holds the proofs of the changes since. The cluster itself has the
+// last word on everything that its replicas share. A Cluster combines them, so that a file may
+// be older or newer than the other two.
+package membership
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// A Replica is where one replica is reached, and by which key it is recognized. The zero
+// value stands for a replica that was removed.
+type Replica struct {
+	Addr     string // Addr is the address of its public port.
+	PeerAddr string // PeerAddr is the address of its peer port. A client may not know it.
+	Key      string // Key is its public key as the file writes it, or empty in a cluster without keys.
+}
+
+// A Cluster is what one party knows about a cluster. It is never modified, and so is safe for
+// concurrent use; methods that learn something return a new one.
+type Cluster struct {
+	file   []Replica // file holds the entries of the party's own configuration file.
+	first  []Replica // first holds the replicas that the party trusted at first.
+	anchor trust.Anchor
+	chain  trust.Chain
+
+	// settings are the encoded shared values of the current epoch. They are nil as long as
+	// the party knows of no change.
+	settings []byte
+	current  []Replica
+
+	// recorded holds, by index, every address and key that the cluster is known to have
+	// recorded for a replica, oldest first.
+	recorded [][]Replica
+}
+
+// FromFile returns the cluster as a configuration file describes it.
+func FromFile(file *config.Config) (*Cluster, error) { return FromData(file, file, nil) }
+
+// FromData returns the cluster as a replica knows it from its data directory, which holds the
+// values that it began with and a chain of proofs. The file only contributes addresses.
+func FromData(file, first *config.Config, chain trust.Chain) (*Cluster, error) {
+	own, replicas := replicasOf(file.Nodes), replicasOf(first.Nodes)
+	for i := range replicas { // the cluster records no addresses before its first change
+		replicas[i].Addr, replicas[i].PeerAddr = "", ""
+		if i < len(own) && !first.Nodes[i].Removed {
+			replicas[i].Addr, replicas[i].PeerAddr = own[i].Addr, own[i].PeerAddr
+		}
+	}
+	c, err := FromReplicas(first.ClusterID, replicas)
+	if err != nil {
+		return nil, err
+	}
+	c.file, c.anchor.Epoch = own, first.Epoch
+	if len(chain) == 0 {
+		return c, nil
+	}
+	anchor, err := c.anchor.Enter(chain.Latest())
+	if err != nil {
+		return nil, err
+	}
+	return c.with(anchor, chain), nil
+}
+
+// FromReplicas returns the cluster of a party that was given only addresses and keys.
+func FromReplicas(id crypto.ClusterID, replicas []Replica) (*Cluster, error) {
+	keys, err := publicKeys(id, replicas)
+	if err != nil {
+		return nil, err
+	}
+	anchor := trust.NewAnchor(&message.Params{Cluster: id, Keys: keys, Settle: settle(id)})
+	return &Cluster{file: replicas, first: replicas, current: replicas, anchor: anchor}, nil
+}
+
+func replicasOf(nodes []config.Node) []Replica {
+	replicas := make([]Replica, len(nodes))
+	for i, n := range nodes {
+		if !n.Removed {
+			replicas[i] = Replica{Addr: n.Addr(), PeerAddr: n.PeerAddr(), Key: n.Key}
+		}
+	}
+	return replicas
+}
+
+// publicKeys returns the keys of the replicas by index. Replicas without keys of their own sign
+// with development keys, which anybody can derive.
+func publicKeys(id crypto.ClusterID, replicas []Replica) ([]crypto.PublicKey, error) {
+	keys := make([]crypto.PublicKey, len(replicas))
+	for i, r := range replicas {
+		var err error
+		switch {
+		case r == Replica{}:
+		case r.Key == "":
+			keys[i] = crypto.DevelopmentSigner(id, i).Public()
+		default:
+			if keys[i], err = crypto.ParsePublicKey(r.Key); err != nil {
+				return nil, fmt.Errorf("the key of replica %d is %w", i, err)
+			}
+		}
+	}
+	return keys, nil
+}
+
+// Follow returns the cluster after as many of the proofs as can be verified. They may come
+// from anybody. If none of them is accepted, Follow returns c itself.
+func (c *Cluster) Follow(proofs trust.Chain) *Cluster {
+	anchor, accepted := c.anchor.Follow(proofs)
+	if len(accepted) == 0 {
+		return c
+	}
+	chain := c.chain
+	for _, m := range accepted {
+		chain = chain.With(m)
+	}
+	return c.with(anchor, chain)
+}
+
+// with returns the cluster at the end of a verified chain.
+func (c *Cluster) with(anchor trust.Anchor, chain trust.Chain) *Cluster {
+	next := &Cluster{file: c.file, first: c.first, current: c.first, anchor: anchor, chain: chain}
+	for _, m := range chain {
+		if m.Before != nil {
+			next.record(m.Before.Settings)
+		}
+		next.record(m.File)
+		next.record(m.Epoch.Settings)
+	}
+	return next
+}
+
+// record makes settings the current ones, and remembers their addresses and keys.
+func (c *Cluster) record(settings []byte) {
+	if settings == nil {
+		return
+	}
+	replicas, _, err := readSettings(settings)
+	if err != nil {
+		return // cannot happen, because verifying a proof reads its settings
+	}
+	c.settings, c.current = settings, replicas
+	for i, r := range replicas {
+		if i == len(c.recorded) {
+			c.recorded = append(c.recorded, nil)
+		}
+		if r != (Replica{}) && !slices.Contains(c.recorded[i], r) {
+			c.recorded[i] = append(c.recorded[i], r)
+		}
+	}
+}
+
+// Anchor returns the keys and voters of the current epoch.
+func (c *Cluster) Anchor() trust.Anchor { return c.anchor }
+
+// Epoch returns the number of the current epoch.
+func (c *Cluster) Epoch() uint64 { return c.anchor.Epoch }
+
+// F returns the number of faulty voters that the current epoch tolerates.
+func (c *Cluster) F() int { return protocol.MaxFaulty(len(c.anchor.Voters)) }
+
+// Chain returns the proofs that the party has accepted.
+func (c *Cluster) Chain() trust.Chain { return c.chain }
+
+// Replicas returns the current replicas by index, with the addresses that the cluster has
+// recorded. The caller must not modify the result.
+func (c *Cluster) Replicas() []Replica { return c.current }
+
+// Config returns the local settings of a file together with the shared values of the current
+// epoch. Its addresses are those that the cluster has recorded; Routes says which ones to dial.
+func (c *Cluster) Config(file *config.Config) (*config.Config, error) {
+	if c.settings == nil {
+		return file, nil
+	}
+	return file.WithShared(c.settings)
+}
+
+// Knows reports whether a key belongs to a replica of the cluster, or once did.
+func (c *Cluster) Knows(key string) bool {
+	_, retired := c.FormerIndex(key)
+	return retired || slices.ContainsFunc(c.current, func(r Replica) bool { return r.Key == key })
+}
+
+// FormerIndex returns the index that a retired key belonged to. It reports false for a key that
+// a replica has now, or that no replica is known to have had.
+func (c *Cluster) FormerIndex(key string) (index int, ok bool) {
+	has := func(r Replica) bool { return r.Key == key }
+	if key == "" || slices.ContainsFunc(c.current, has) {
+		return 0, false
+	}
+	for i, history := range c.recorded {
+		if slices.ContainsFunc(history, has) {
+			return i, true
+		}
+	}
+	index = slices.IndexFunc(c.first, has)
+	return index, index >= 0
+}

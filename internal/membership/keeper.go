@@ -1,0 +1,85 @@
+package membership
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// A Keeper holds the Cluster of a running replica, and advances it with the replica's own
+// proofs and with those of its peers. It is safe for concurrent use. The Keeper may be ahead
+// of the replica's core, which enters an epoch only once the proof is in its log.
+type Keeper struct {
+	cluster atomic.Pointer[Cluster]
+	store   func(trust.Chain)
+
+	mu       sync.Mutex // mu guards follower, and orders the calls of store.
+	follower trust.Follower
+}
+
+// NewKeeper returns a Keeper that starts from c. first is the digest of the values that the
+// replica's data began with. If store is not nil, it is called with the chain whenever that has gained
+// a proof which changed the settings or the voters, before anybody else sees the proof.
+func NewKeeper(c *Cluster, first crypto.Digest, store func(trust.Chain)) *Keeper {
+	k := &Keeper{store: store, follower: trust.Follower{Anchor: c.anchor, Chain: c.chain, Usable: usableWith(c.anchor.Cluster, first)}}
+	k.cluster.Store(c)
+	return k
+}
+
+// usableWith returns a function that checks the parts of a proof that no signature covers, so
+// that a faulty peer cannot pass on a true proof in a form that would halt the replica.
+func usableWith(id crypto.ClusterID, first crypto.Digest) func(*message.EpochStart) bool {
+	return func(m *message.EpochStart) bool {
+		if m.NeedsFile() { // the state names only the digest of these settings, which leaves out the addresses
+			_, err := config.ParseShared(id, m.File)
+			return err == nil
+		}
+		return m.Epoch.Settings != nil || m.Epoch.Config == first
+	}
+}
+
+// Cluster returns what the replica knows now.
+func (k *Keeper) Cluster() *Cluster { return k.cluster.Load() }
+
+// Add records a proof that the replica has made itself, or has read from its log.
+func (k *Keeper) Add(m *message.EpochStart) (err error) {
+	k.update(func(f *trust.Follower) { err = f.Add(m) })
+	return err
+}
+
+// Hear takes proofs from the holder of a key, as trust.Follower.Hear describes. epoch is the
+// latest epoch that the holder claims to know.
+func (k *Keeper) Hear(from crypto.PublicKey, epoch uint64, proofs trust.Chain) {
+	k.update(func(f *trust.Follower) {
+		f.Hear(from, proofs)
+		f.HearEpoch(from, epoch)
+	})
+}
+
+// Spread reports whether f+1 of the current voters claim to know an epoch.
+func (k *Keeper) Spread(epoch uint64) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.follower.Spread(epoch)
+}
+
+func (k *Keeper) update(change func(*trust.Follower)) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	old := k.cluster.Load()
+	change(&k.follower)
+	chain := k.follower.Chain
+	if slices.Equal(chain, old.chain) {
+		return
+	}
+	gained := func(m *message.EpochStart) bool { return trust.Changes(m) && !old.chain.Has(m.Number()) }
+	if k.store != nil && slices.ContainsFunc(chain, gained) {
+		k.store(chain)
+	}
+	k.cluster.Store(old.with(k.follower.Anchor, chain))
+}

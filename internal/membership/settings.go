@@ -1,0 +1,65 @@
+package membership
+
+import (
+	"fmt"
+	"net"
+	"strconv"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// readSettings returns the replicas in the encoded settings of an epoch, and the values
+// other than addresses.
+//
+// It ignores values that it does not know, unlike the rules by which replicas execute a
+// change. A party can therefore follow a cluster whose rules are newer than its program.
+func readSettings(settings []byte) (replicas []Replica, agreed []config.Value, err error) {
+	values, err := config.DecodeValues(settings)
+	if err != nil {
+		return nil, nil, err
+	}
+	named := make(map[string]string, len(values))
+	for _, v := range values {
+		if _, twice := named[v.Name]; twice {
+			return nil, nil, fmt.Errorf("the settings have two values for %q", v.Name)
+		}
+		named[v.Name] = v.Value
+	}
+	n, err := strconv.Atoi(named["replicas"])
+	if err != nil || n < 1 || n > config.MaxNodes {
+		return nil, nil, fmt.Errorf("the number of replicas must be between 1 and %d, got %q", config.MaxNodes, named["replicas"])
+	}
+	take := func(i int, field string) string {
+		name := fmt.Sprintf("nodes[%d].%s", i, field)
+		defer delete(named, name)
+		return named[name]
+	}
+	replicas = make([]Replica, n)
+	for i := range replicas {
+		host, port, peerPort := take(i, "host"), take(i, "port"), take(i, "peer_port")
+		replicas[i].Key = named[fmt.Sprintf("nodes[%d].key", i)]
+		if host != "" && replicas[i].Key != "" {
+			replicas[i].Addr, replicas[i].PeerAddr = net.JoinHostPort(host, port), net.JoinHostPort(host, peerPort)
+		}
+	}
+	for _, v := range values {
+		if _, ok := named[v.Name]; ok {
+			agreed = append(agreed, v)
+		}
+	}
+	return replicas, agreed, nil
+}
+
+// settle returns the function with which package trust reads the settings of a cluster.
+func settle(id crypto.ClusterID) func([]byte) (message.Params, error) {
+	return func(settings []byte) (message.Params, error) {
+		replicas, agreed, err := readSettings(settings)
+		if err != nil {
+			return message.Params{}, err
+		}
+		keys, err := publicKeys(id, replicas)
+		return message.Params{Cluster: id, N: len(keys), Keys: keys, ConfigDigest: config.DigestOf(id, agreed)}, err
+	}
+}

@@ -1,0 +1,138 @@
+package trust
+
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// A Follower keeps a replica's anchor and chain up to date with what its peers report.
+// It is not safe for concurrent use.
+type Follower struct {
+	Anchor Anchor
+	Chain  Chain
+
+	// Usable, if it is not nil, rejects proofs that the replica could not start an epoch with.
+	Usable func(*message.EpochStart) bool
+
+	reports map[string]*report // reports holds what each voter has shown, by its key.
+}
+
+// A report is what one voter has shown over an authenticated connection.
+type report struct {
+	epoch  uint64 // epoch is the latest one that the voter claimed to know.
+	proofs map[crypto.Digest]bool
+}
+
+// maxReported bounds the number of proofs that are remembered for each voter.
+const maxReported = 1 << 13
+
+// Add records a proof that the replica has made itself, or has read from its own disk.
+func (f *Follower) Add(m *message.EpochStart) error {
+	if m.Number() > f.Anchor.Epoch {
+		next, err := f.Anchor.Enter(m)
+		if err != nil {
+			return err
+		}
+		f.Anchor = next
+	}
+	f.Chain = f.Chain.With(m)
+	return nil
+}
+
+// Hear takes proofs from the holder of a key, who may be anybody. They are accepted in three
+// ways:
+//
+//   - A proof of a later epoch that the anchor verifies needs no other support.
+//   - Any other proof of a later epoch is accepted once a quorum of the voters has shown it.
+//     That is how a replica with a new file and an empty disk finds the current epoch.
+//   - A proof of an earlier epoch fills a gap in the chain once f+1 voters have shown it. The
+//     replica only passes such proofs on, and their receivers verify them.
+func (f *Follower) Hear(from crypto.PublicKey, proofs Chain) {
+	if f.Usable != nil {
+		proofs = slices.DeleteFunc(slices.Clone(proofs), func(m *message.EpochStart) bool { return !f.Usable(m) })
+	}
+	f.follow(proofs)
+	f.note(from, proofs)
+	for _, m := range slices.Backward(proofs.After(f.Anchor.Epoch)) {
+		if f.witnesses(m) >= f.Anchor.Quorum && f.Add(m) == nil {
+			f.follow(proofs)
+			break
+		}
+	}
+	for _, m := range proofs.Until(f.Anchor.Epoch) {
+		if !Changes(m) || f.Chain.Has(m.Number()) || f.witnesses(m) < protocol.WeakQuorum(len(f.Anchor.Voters)) {
+			continue
+		}
+		if _, err := f.Anchor.Enter(m); err != nil {
+			return // the sender has tampered with its copies
+		}
+		f.Chain = f.Chain.With(m)
+	}
+}
+
+func (f *Follower) follow(proofs Chain) {
+	var accepted Chain
+	f.Anchor, accepted = f.Anchor.Follow(proofs)
+	for _, m := range accepted {
+		f.Chain = f.Chain.With(m)
+	}
+}
+
+// reportOf returns the report of a voter, or nil if the key is not a voter's.
+func (f *Follower) reportOf(key crypto.PublicKey) *report {
+	if f.Anchor.Voter(key) < 0 {
+		return nil
+	}
+	if f.reports == nil {
+		f.reports = make(map[string]*report)
+	}
+	if f.reports[string(key)] == nil {
+		f.reports[string(key)] = &report{proofs: make(map[crypto.Digest]bool)}
+	}
+	return f.reports[string(key)]
+}
+
+func (f *Follower) note(from crypto.PublicKey, proofs Chain) {
+	r := f.reportOf(from)
+	if r == nil {
+		return
+	}
+	for _, m := range proofs {
+		if len(r.proofs) >= maxReported {
+			clear(r.proofs)
+		}
+		r.proofs[m.Digest(f.Anchor.Cluster)] = true
+		r.epoch = max(r.epoch, m.Number())
+	}
+}
+
+// HearEpoch records that the holder of a key claims to know an epoch.
+func (f *Follower) HearEpoch(from crypto.PublicKey, epoch uint64) {
+	if r := f.reportOf(from); r != nil {
+		r.epoch = max(r.epoch, epoch)
+	}
+}
+
+// witnesses returns the number of voters that have shown a proof.
+func (f *Follower) witnesses(m *message.EpochStart) int {
+	digest := m.Digest(f.Anchor.Cluster)
+	return f.count(func(r *report) bool { return r.proofs[digest] })
+}
+
+// Spread reports whether f+1 voters claim to know an epoch. One of them is correct then, and
+// passes its proof on to the others.
+func (f *Follower) Spread(epoch uint64) bool {
+	return f.count(func(r *report) bool { return r.epoch >= epoch }) >= protocol.WeakQuorum(len(f.Anchor.Voters))
+}
+
+func (f *Follower) count(holds func(*report) bool) (n int) {
+	for _, i := range f.Anchor.Voters {
+		if r := f.reports[string(f.Anchor.Keys[i])]; r != nil && holds(r) {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,65 @@
+package trust
+
+import (
+	"errors"
+	"fmt"
+)
+
+const (
+	// PageBytes is the size of the proofs in one message, unless a single proof is larger.
+	// A proof takes about 3 KiB with four replicas, and up to 80 KiB with 64.
+	PageBytes = 256 << 10
+
+	// MaxChainBytes bounds how much of a chain is accepted from one source at a time.
+	MaxChainBytes = 16 << 20
+)
+
+// Page encodes the first proofs of the chain, as many as fit into one message. It reports
+// whether more proofs follow.
+func (c Chain) Page() (proofs [][]byte, more bool) {
+	size := 0
+	for _, m := range c {
+		b := m.Append(nil)
+		if size += len(b); size > PageBytes && len(proofs) > 0 {
+			return proofs, true
+		}
+		proofs = append(proofs, b)
+	}
+	return proofs, false
+}
+
+// Collect fetches the proofs of the epochs that follow after, page by page. It does not
+// verify them. A chain that exceeds MaxChainBytes is cut short; the caller can follow what it
+// got, and then ask again.
+func Collect(after uint64, fetch func(after uint64) (proofs [][]byte, more bool, err error)) (Chain, error) {
+	var all Chain
+	for size := 0; size < MaxChainBytes; {
+		proofs, more, err := fetch(after)
+		if err != nil {
+			return nil, err
+		}
+		page, err := Parse(proofs)
+		switch {
+		case err != nil:
+			return nil, err
+		case len(page) == 0 && more:
+			return nil, errors.New("an empty page of proofs announces more")
+		case len(page) > 0 && page[0].Number() <= after:
+			return nil, fmt.Errorf("asked for the proofs after epoch %d, got that of epoch %d", after, page[0].Number())
+		}
+		if all = append(all, page...); !more {
+			break
+		}
+		// Each page counts as at least a full one, so that tiny pages cannot prolong the exchange.
+		size += max(PageBytes, bytesOf(proofs))
+		after = page.Latest().Number()
+	}
+	return all, nil
+}
+
+func bytesOf(proofs [][]byte) (n int) {
+	for _, b := range proofs {
+		n += len(b)
+	}
+	return n
+}

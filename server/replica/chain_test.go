@@ -1,0 +1,236 @@
+package replica_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/replica"
+)
+
+// runningLab returns a lab whose four replicas have answered a request.
+func runningLab(t *testing.T) *epochLab {
+	l := newEpochLab(t, shortEpochs)
+	l.start(0, 1, 2, 3)
+	l.awaitVotes(0, 0, 1, 2, 3)
+	l.wantAnswer("put a 1")
+	return l
+}
+
+// finishRotation renames the next key of a replica, as the manual says. The old key is gone then.
+func (l *epochLab) finishRotation(i int) {
+	l.t.Helper()
+	if err := os.Rename(l.keys[i]+replica.NextKey, l.keys[i]); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *epochLab) wipe(i int) {
+	l.t.Helper()
+	if err := os.RemoveAll(l.file.ReplicaDir(i)); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *epochLab) move(c *config.Config, i int) {
+	c.Nodes[i].Port, c.Nodes[i].PeerPort = testport.Reserve(l.t), testport.Reserve(l.t)
+}
+
+func TestReplicasRestartAfterAllKeysWereRotated(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		for i := range 4 {
+			l.rotateKey(i)
+			l.awaitVotes(uint64(i+1), 0, 1, 2, 3)
+			l.finishRotation(i)
+		}
+		l.stop(0, 1, 2, 3)
+		l.start(0, 1, 2, 3)
+		l.awaitVotes(4, 0, 1, 2, 3)
+		l.wantAnswer("put a 2")
+	})
+}
+
+// TestOnePeerIsEnoughToCatchUp has a replica miss a new key and a new address for every peer. Its file
+// is the first one, so it cannot reach them, and it knows none of their keys.
+func TestOnePeerIsEnoughToCatchUp(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		l.stop(3)
+		epoch := uint64(0)
+		for i := range 3 {
+			l.rotateKey(i)
+			l.awaitVotes(epoch+1, 0, 1, 2)
+			l.change(func(c *config.Config) { l.move(c, i) })
+			if err := l.awaitEnd(i); err == nil || !strings.Contains(err.Error(), "has moved") {
+				t.Fatalf("replica %d ended with %v, want it to say that it has moved", i, err)
+			}
+			epoch += 2
+			l.startWith(l.present, i)
+			l.awaitVotes(epoch, 0, 1, 2)
+		}
+		l.stop(0, 1, 2)
+		l.start(3)
+		l.startWith(l.present, 1) // it has only its data directory to take the proofs from
+		l.await("replica 3 is in the last epoch", func() bool { return l.info(3).Epoch == epoch })
+		l.startWith(l.present, 0)
+		l.wantAnswer("put a 2")
+	})
+}
+
+func TestAFileMayBeNewerThanTheData(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		l.stop(3)
+		l.change(func(c *config.Config) { c.MaxClients++ })
+		l.awaitVotes(1, 0, 1, 2)
+		l.rotateKey(3) // the old key is lost
+		l.finishRotation(3)
+		l.awaitVotes(2, 0, 1, 2)
+		l.startWith(l.present, 3)
+		l.awaitVotes(2, 3)
+		l.stop(0)
+		l.wantAnswer("put a 2")
+	})
+}
+
+func TestAReplicaWithAnEmptyDiskGetsTheWholeChain(t *testing.T) {
+	for name, newer := range map[string]bool{"with the first file": false, "with the latest file": true} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				l := runningLab(t)
+				for i := range 3 {
+					l.rotateKey(i)
+					l.awaitVotes(uint64(i+1), 0, 1, 2, 3)
+				}
+				l.stop(3)
+				l.wipe(3)
+				if newer {
+					l.startWith(l.present, 3)
+				} else {
+					l.start(3)
+				}
+				l.awaitVotes(4, 0, 1, 2, 3)
+				l.await("replica 3 has all proofs", func() bool { return slices.Equal(l.replicas[3].ProvenEpochs(), []uint64{1, 2, 3, 4}) })
+			})
+		})
+	}
+}
+
+func TestDamagedProofsAreFetchedAgain(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		for i := range 2 {
+			l.rotateKey(i)
+			l.awaitVotes(uint64(i+1), 0, 1, 2, 3)
+		}
+		l.stop(3)
+		if err := os.Truncate(filepath.Join(l.file.ReplicaDir(3), "proofs"), 100); err != nil {
+			t.Fatal(err)
+		}
+		l.start(3)
+		l.awaitVotes(2, 3)
+		l.await("replica 3 has all proofs", func() bool { return slices.Equal(l.replicas[3].ProvenEpochs(), []uint64{1, 2}) })
+	})
+}
+
+func TestAMistypedFileCanBeCorrectedBeforeTheReplicaTookPart(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newEpochLab(t, shortEpochs)
+		mistyped := *l.file
+		mistyped.MaxClients *= 10
+		l.start(0, 1, 2)
+		l.startWith(&mistyped, 3)
+		if err := l.awaitEnd(3); err == nil || !strings.Contains(err.Error(), "max_clients") {
+			t.Fatalf("replica 3 ended with %v, want it to name max_clients", err)
+		}
+		l.start(3)
+		l.awaitVotes(0, 0, 1, 2, 3)
+	})
+}
+
+// TestAReplacedHostHandsItsProofOverAfterARestart has the old host of replica 1 get the last
+// certificate of the epoch alone, and stop before anybody has asked for it.
+func TestAReplacedHostHandsItsProofOverAfterARestart(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		l.pass(func(to int, in *consensus.Input) bool { return !endsEpoch(in) || to == 1 })
+		l.change(func(c *config.Config) {
+			c.Nodes[1].Key = l.strangersKey()
+			l.move(c, 1)
+		})
+		l.pass(func(to int, in *consensus.Input) bool {
+			return to == 1 && in.Kind != consensus.InCheckpointReady || to != 1 && !endsEpoch(in)
+		})
+		l.await("replica 1 has the last certificate", func() bool { x := l.info(1); return x.Boundary != 0 && x.LowWatermark == x.Boundary })
+		l.stop(0, 1, 2, 3)
+		l.pass(func(to int, in *consensus.Input) bool { return to == 1 || !endsEpoch(in) })
+		l.start(1)
+		l.await("replica 1 is in the next epoch", func() bool { return l.info(1).Epoch == 1 })
+		l.stop(1)
+
+		l.start(1, 0, 2, 3)
+		l.awaitVotes(1, 0, 2, 3)
+		ended := l.awaitEnd(1)
+		if ended == nil || !strings.Contains(ended.Error(), "holds a retired one") {
+			t.Fatalf("the old host ended with %v, want it to say that its key is retired", ended)
+		}
+		l.wantAnswer("put a 2")
+		if _, err := replica.New(l.options(l.file, 1, l.file.Nodes[1])); err == nil || err.Error() != ended.Error() {
+			t.Errorf("the next start gave %v, want it to fail at once with: %v", err, ended)
+		}
+	})
+}
+
+func TestARemovedReplicaLearnsOfItHoweverLateItReturns(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		added := l.add()
+		l.awaitVotes(2, 0, 1, 2, 3, added)
+		l.stop(0)
+		l.change(func(c *config.Config) { c.Nodes[0] = config.Node{Removed: true} })
+		l.awaitVotes(3, 1, 2, 3, added)
+		l.rotateKey(1)
+		l.awaitVotes(4, 1, 2, 3, added)
+		l.stop(1, 2, 3)
+		l.start(1, 2, 3)
+		time.Sleep(10 * time.Second)
+
+		l.start(0)
+		if err := l.awaitEnd(0); err != nil {
+			t.Fatalf("replica 0 ended with %v", err)
+		}
+		_, err := replica.New(l.options(l.file, 0, l.file.Nodes[0]))
+		if removed, ok := errors.AsType[*replica.RemovedError](err); !ok || removed.Index != 0 {
+			t.Errorf("the next start gave %v, want a RemovedError", err)
+		}
+	})
+}
+
+// TestReplicasKeepTheirOwnAddresses gives every replica a new address in the files alone, as when a
+// network is renumbered while the cluster is stopped.
+func TestReplicasKeepTheirOwnAddresses(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		l.change(func(c *config.Config) { c.MaxClients++ })
+		l.awaitVotes(1, 0, 1, 2, 3)
+		l.stop(0, 1, 2, 3)
+		renumbered := *l.file
+		renumbered.Nodes = slices.Clone(l.file.Nodes)
+		for i := range renumbered.Nodes {
+			l.move(&renumbered, i)
+		}
+		l.startWith(&renumbered, 0, 1, 2, 3)
+		l.await("all replicas vote", func() bool {
+			return !slices.ContainsFunc(l.replicas, func(r *replica.Replica) bool { return r.CoreInfo().Status != message.Normal })
+		})
+	})
+}

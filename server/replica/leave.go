@@ -1,0 +1,93 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/storage"
+)
+
+// A process has no part in an epoch if its replica was removed, has a key that the process lacks, or
+// has moved to another address. It may still be the only one with the proof of that epoch, so it stays
+// until the others have the proof, too. It does so after a restart as well.
+
+// leaveTimeout bounds how long a process that has left waits until the members know it.
+const leaveTimeout = 10 * time.Minute
+
+// RemovedError says that a replica is no member of its cluster any more.
+type RemovedError struct {
+	Index int
+	Epoch uint64
+}
+
+func (e *RemovedError) Error() string {
+	return fmt.Sprintf("replica %d was removed from its cluster: since epoch %d it has no part in it, and its data may be deleted", e.Index, e.Epoch)
+}
+
+// A departure is the reason why a process has no part in an epoch.
+type departure struct {
+	error
+	final bool // final is false if the next start will succeed.
+}
+
+func (d *departure) Unwrap() error { return d.error }
+
+// departureFrom returns why this process has no part in an epoch with the given configuration, or nil
+// if it has one.
+func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
+	i, known := r.o.Index, r.known.Cluster()
+	if epoch < known.Epoch() {
+		return nil // the core is about to enter a later epoch, which decides
+	}
+	if i >= len(c.Nodes) || c.Nodes[i].Removed {
+		return &departure{&RemovedError{i, epoch}, true}
+	}
+	if key, err := r.keyFor(c); err != nil && r.isRetired(key) {
+		return &departure{fmt.Errorf("replica %d has had the key %s since epoch %d or earlier, and %s holds a retired one: "+
+			"if this host was replaced, destroy that file; otherwise put the new key there", i, c.Nodes[i].Key, epoch, r.o.KeyFile), true}
+	}
+	if routes := known.Routes(i); len(routes) > 0 && (routes[0].Addr != r.place.Addr || routes[0].PeerAddr != r.place.PeerAddr) {
+		return &departure{fmt.Errorf("replica %d has moved from %s to %s by epoch %d: start it again on that host", i, r.place.Addr, routes[0].Addr, epoch), false}
+	}
+	return nil
+}
+
+// checkRetired returns the reason for a departure if nothing is left to hand over.
+func (r *Replica) checkRetired(d *departure) error {
+	if d.final && r.dir != "" && storage.Retired(r.dir) {
+		return d.error
+	}
+	return nil
+}
+
+// leave ends this process's part in the cluster. From now on it only offers the proof.
+func (r *Replica) leave(m *message.EpochStart, d *departure) error {
+	text := d.Error()
+	r.reason.Store(&text)
+	r.leaveOnce.Do(func() {
+		r.log.Warn("this replica stops once the others know of the change", "epoch", m.Number(), "reason", text)
+		r.departure = d
+		close(r.removed)
+	})
+	return r.transport.Load().Leave(m)
+}
+
+// finishLeaving waits until the others have the proof, and returns the error with which Run ends. A
+// replica that is removed while it runs has done nothing wrong, and ends without one.
+func (r *Replica) finishLeaving(ctx context.Context) error {
+	handedOver := r.transport.Load().HandedOver
+	poll(leaveTimeout, func() bool { return ctx.Err() != nil || handedOver() })
+	if handedOver() && r.departure.final && r.dir != "" {
+		if err := storage.MarkRetired(r.dir); err != nil {
+			r.log.Warn("cannot record that this replica has left", "err", err)
+		}
+	}
+	if _, removed := errors.AsType[*RemovedError](r.departure); removed && !r.leftBeforeStart {
+		return nil
+	}
+	return r.departure.error
+}

@@ -1,0 +1,64 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/server/storage/file"
+)
+
+const (
+	// proofsName is the file with the proofs of the epochs that changed the settings or the
+	// voters. The log keeps only the latest proof. The file stays in place when damaged data is
+	// set aside, because it says whom to trust.
+	proofsName  = "proofs"
+	proofsMagic = "pbft proofs 1\n"
+
+	// retiredName is a file that exists once a replica that has left its cluster knows that
+	// the others have the proof of that.
+	retiredName = "RETIRED"
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// WriteProofs replaces the encoded chain of proofs in a data directory.
+func WriteProofs(dir string, chain []byte) error {
+	b := append([]byte(proofsMagic), chain...)
+	return file.WriteFileAtomic(filepath.Join(dir, proofsName), crypto.AppendU32(b, crc32.Checksum(b, castagnoli)))
+}
+
+// ReadProofs returns what WriteProofs wrote, or nil if it was never called.
+func ReadProofs(dir string) ([]byte, error) {
+	name := filepath.Join(dir, proofsName)
+	b, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	end := max(len(b)-crc32.Size, 0)
+	chain, ok := bytes.CutPrefix(b[:end], []byte(proofsMagic))
+	if !ok || !bytes.Equal(b[end:], crypto.AppendU32(nil, crc32.Checksum(b[:end], castagnoli))) {
+		return nil, fmt.Errorf("%s is damaged: its checksum does not match", name)
+	}
+	return chain, nil
+}
+
+// MarkRetired records that the replica of a data directory has left its cluster, and has
+// nothing more to hand over.
+func MarkRetired(dir string) error {
+	return file.WriteFileAtomic(filepath.Join(dir, retiredName), []byte("This replica has left its cluster, and the others know it.\n"))
+}
+
+// Retired reports whether MarkRetired was called for a data directory.
+func Retired(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, retiredName))
+	return err == nil
+}

@@ -1,0 +1,173 @@
+package transport
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	grpcpeer "google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/trust"
+)
+
+// Two replicas cannot make a link if one of them has missed a change of keys or addresses, and
+// a hello carries only the latest proof. So a replica that lacks a link also calls that peer's
+// ProofService from time to time, and the two bring each other up to date. Neither end pins the
+// other's key for this call. Proofs carry their own signatures, and a key only matters when its
+// holder is counted as a witness.
+
+// proofServerName is the TLS server name by which a caller asks for the ProofService. Under
+// this name the handshake admits any key. Links are still checked against the configured keys.
+const proofServerName = "proofs.pbft"
+
+const (
+	// exchangeFirst is how long a link may be missing before proofs are exchanged. The links
+	// of a new epoch usually come up sooner.
+	exchangeFirst = 250 * time.Millisecond
+	// exchangeTimeout bounds one exchange. The peer closes a connection without a link soon after.
+	exchangeTimeout = introduceTimeout
+)
+
+// proofService serves callers on the peer port.
+type proofService struct {
+	pbftv1.UnimplementedProofServiceServer
+	t *Transport
+}
+
+// ExchangeProofs takes the caller's proofs, and returns those that it asks for.
+func (s *proofService) ExchangeProofs(ctx context.Context, in *pbftv1.ExchangeProofsRequest) (*pbftv1.ExchangeProofsResponse, error) {
+	key, err := callerKey(ctx)
+	if err != nil {
+		return nil, status.Errorf(codes.Unauthenticated, "proofs are exchanged only between replicas with keys: %v", err)
+	}
+	proofs, err := trust.Parse(in.GetProofs())
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	s.t.conns.known(remoteAddr(ctx))
+	s.t.hear(key, in.GetEpoch(), proofs)
+	c := s.t.o.Cluster.Cluster()
+	out := &pbftv1.ExchangeProofsResponse{Epoch: c.Epoch()}
+	if c.Knows(crypto.FormatPublicKey(key)) {
+		out.Proofs, out.More = c.Chain().After(in.GetAfter()).Page()
+	}
+	return out, nil
+}
+
+// hear passes a peer's proofs to the keeper, and tells the handler if a later epoch is proven.
+func (t *Transport) hear(from crypto.PublicKey, epoch uint64, proofs trust.Chain) {
+	t.o.Cluster.Hear(from, epoch, proofs)
+	t.followKeeper()
+}
+
+// followKeeper tells the handler if the keeper knows a later epoch than that of the links.
+func (t *Transport) followKeeper() {
+	if latest := t.o.Cluster.Cluster().Chain().Latest(); number(latest) > number(t.epoch.Load().start) {
+		t.h.EpochBegan(latest)
+	}
+}
+
+// exchangeWith exchanges proofs with the replica at an index until Stop, whenever there is no
+// link to it. If this replica's chain has gaps, it first asks for the whole chain.
+func (t *Transport) exchangeWith(index int) {
+	wantAll := !t.o.Cluster.Cluster().Chain().Complete()
+	for pause := exchangeFirst; ; {
+		select {
+		case <-t.ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+		if t.linked(index) && !wantAll {
+			pause = exchangeFirst
+			continue
+		}
+		pause = min(2*pause, redialMost)
+		for _, contact := range t.o.Cluster.Cluster().Contacts(index) {
+			err := t.exchange(contact.PeerAddr, wantAll)
+			if err == nil || status.Code(err) == codes.Unimplemented { // an earlier release has no chain
+				wantAll = false
+			}
+			if err != nil && t.ctx.Err() == nil {
+				t.log.Debug("no exchange of proofs", "peer", index, "addr", contact.PeerAddr, "err", err)
+			}
+		}
+	}
+}
+
+func (t *Transport) linked(index int) bool {
+	return index < len(t.peers) && t.peers[index] != nil && t.peers[index].link.Load() != nil
+}
+
+// exchange fetches the proofs that this replica lacks from whoever answers at an address, and
+// then delivers a page of those that the other end lacks.
+func (t *Transport) exchange(addr string, wantAll bool) error {
+	anyKey := identity.Config(func(crypto.PublicKey) error { return nil })
+	anyKey.ServerName, anyKey.Certificates = proofServerName, []tls.Certificate{t.own}
+	conn, err := grpc.NewClient("passthrough:///"+addr, append(slices.Clip(t.dial), grpc.WithTransportCredentials(credentials.NewTLS(anyKey)))...)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	ctx, cancel := context.WithTimeout(t.ctx, exchangeTimeout)
+	defer cancel()
+	x := &proofExchange{client: pbftv1.NewProofServiceClient(conn), ownEpoch: t.o.Cluster.Cluster().Epoch()}
+
+	after := x.ownEpoch
+	if wantAll {
+		after = 0
+	}
+	proofs, err := trust.Collect(after, func(after uint64) ([][]byte, bool, error) {
+		out, err := x.call(ctx, after, nil)
+		return out.GetProofs(), out.GetMore(), err
+	})
+	if err != nil {
+		return err
+	}
+	t.hear(x.key, x.peerEpoch, proofs)
+
+	page, _ := t.o.Cluster.Cluster().Chain().After(x.peerEpoch).Page()
+	if len(page) == 0 {
+		return nil
+	}
+	if _, err := x.call(ctx, x.ownEpoch, page); err != nil {
+		return err
+	}
+	t.hear(x.key, x.peerEpoch, nil)
+	return nil
+}
+
+// A proofExchange is a series of calls to one ProofService.
+type proofExchange struct {
+	client   pbftv1.ProofServiceClient
+	ownEpoch uint64
+
+	key       crypto.PublicKey // key is the one that the other end has proven.
+	peerEpoch uint64           // peerEpoch is the latest epoch that it claimed to know.
+}
+
+func (x *proofExchange) call(ctx context.Context, after uint64, deliver [][]byte) (*pbftv1.ExchangeProofsResponse, error) {
+	var p grpcpeer.Peer
+	in := &pbftv1.ExchangeProofsRequest{After: after, Epoch: x.ownEpoch, Proofs: deliver}
+	out, err := x.client.ExchangeProofs(ctx, in, grpc.Peer(&p), grpc.WaitForReady(false))
+	if err != nil {
+		return nil, err
+	}
+	key, err := callerKey(grpcpeer.NewContext(ctx, &p))
+	if err != nil {
+		return nil, err
+	}
+	if x.key != nil && !x.key.Equal(key) { // gRPC may have connected again between two calls
+		return nil, errors.New("the key at the other end changed during the exchange")
+	}
+	x.key, x.peerEpoch = key, out.GetEpoch()
+	return out, nil
+}
