@@ -134,6 +134,9 @@ func TestAReplicaThatComesBackGetsWhatIsOutstanding(t *testing.T) {
 
 // TestSessionsAreOpenBeforeTheyAreUsed: more of them than one message opens.
 func TestSessionsAreOpenBeforeTheyAreUsed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("thousands of sessions are slow under the race detector")
+	}
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)

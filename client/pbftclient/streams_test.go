@@ -159,6 +159,9 @@ func TestOthersTakeOverFromAConnectedReplicaThatLies(t *testing.T) {
 	t.Parallel()
 	for name := range liesOfThePrimary() { //maporder: each for itself
 		for _, first := range []string{"write", "read"} {
+			if testing.Short() && first == "read" {
+				continue // The other case reads, too, and the race detector makes each cluster slow.
+			}
 			t.Run(name+", "+first, func(t *testing.T) {
 				t.Parallel()
 				testport.Simulate(t, func(t *testing.T) {

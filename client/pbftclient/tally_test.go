@@ -132,6 +132,9 @@ func TestAReplicaThatChangesItsMindHasOneVote(t *testing.T) {
 }
 
 func TestHeldResultsAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and it has only one goroutine")
+	}
 	c, s := settled(t, 4)
 	c.first = s
 	big := string(make([]byte, 4<<20))

@@ -7,6 +7,9 @@ import (
 )
 
 func TestWindowFindsWhatIsOutstanding(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and it has only one goroutine")
+	}
 	const span = 100
 	rng := rand.New(rand.NewPCG(1, 2))
 	var w window

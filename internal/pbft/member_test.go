@@ -78,6 +78,9 @@ func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
 }
 
 func TestTheAdministratorGetsAnotherKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and TestMembersChangeWhileTheClusterRuns also changes settings")
+	}
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t)
@@ -93,6 +96,9 @@ func TestTheAdministratorGetsAnotherKey(t *testing.T) {
 
 // TestBatchesAboveTheLimitOfTheFileSurviveARestart: to the log they are no damage.
 func TestBatchesAboveTheLimitOfTheFileSurviveARestart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and other tests also change settings and restart clusters")
+	}
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "durability: disk\nckpt_interval: 8\nmax_batch_bytes: 260 KiB")

@@ -81,6 +81,9 @@ func TestOnlyAGetOf4KBNeedsAKeyValueStore(t *testing.T) {
 }
 
 func TestBenchMeasuresTheMicroBenchmarks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and TestBenchMeasuresASeries also runs a benchmark")
+	}
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		for _, tt := range []struct {

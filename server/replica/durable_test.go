@@ -60,6 +60,9 @@ func TestAClusterThatWasStoppedGoesOn(t *testing.T) {
 // TestAClusterKeepsItsDataWhenAnAddressChanges by itself for one address, and by
 // cluster_id for all of them.
 func TestAClusterKeepsItsDataWhenAnAddressChanges(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and TestAClusterThatWasStoppedGoesOn also restarts a cluster")
+	}
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "durability: disk\n")

@@ -27,8 +27,11 @@ func TestReadsSeeEveryAnsweredWriteWithoutBeingOrdered(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer func() { _ = reader.Close() }()
-		unordered := 0
-		for i := range 100 {
+		rounds, unordered := 100, 0
+		if testing.Short() {
+			rounds = 12
+		}
+		for i := range rounds {
 			r, err := writer.Submit(t.Context(), fmt.Appendf(nil, "put k %d", i))
 			if err != nil {
 				t.Fatal(err)
@@ -52,8 +55,8 @@ func TestReadsSeeEveryAnsweredWriteWithoutBeingOrdered(t *testing.T) {
 				t.Fatalf("replica %d answers %s after put %d, want %s", i%4, text, i, want)
 			}
 		}
-		if unordered < 50 {
-			t.Errorf("only %d of 100 reads were answered without ordering", unordered)
+		if unordered < rounds/2 {
+			t.Errorf("only %d of %d reads were answered without ordering", unordered, rounds)
 		}
 		if n, err := reader.Read(t.Context(), []byte("put k x")); err != nil || n.N == 0 {
 			t.Errorf("a write that claims to be a read is ordered: batch %d, %v", n.N, err)

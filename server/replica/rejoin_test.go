@@ -17,6 +17,9 @@ func TestAReplicaThatLostItsDiskVotesAgain(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"lost", "damaged"} {
 		t.Run(how, func(t *testing.T) {
+			if testing.Short() && how == "lost" {
+				t.Skip("slow under the race detector, and a replica with a damaged disk rejoins in the same way")
+			}
 			t.Parallel()
 			testport.Simulate(t, func(t *testing.T) {
 				c := replicatest.Start(t, 4, "durability: disk\nckpt_interval: 4\nstate_machine: kv\n")

@@ -54,6 +54,9 @@ func standing(t *testing.T) string {
 // with them keeps everything, and so does the way from there to other keys. Who lost its
 // disk before the second epoch votes in it.
 func TestReleasedDataGoesIntoAClusterWithKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and TestOneReplicaWithTheSealedStateIsEnough also begins an epoch")
+	}
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := released[0]
@@ -141,6 +144,9 @@ func TestOneReplicaWithTheSealedStateIsEnough(t *testing.T) {
 }
 
 func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and it is about replicas that do not start")
+	}
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := released[0]

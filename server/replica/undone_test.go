@@ -118,6 +118,9 @@ func (s *saves) manifest(t *testing.T) []byte {
 // TestAStateThatLostItsLastSavesIsFound: the database passes over the damaged end of
 // its manifest, and opens with an older state.
 func TestAStateThatLostItsLastSavesIsFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and it runs no replica")
+	}
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		kept  kept
