@@ -6,6 +6,7 @@ package descriptor
 import (
 	_ "embed" // for Set
 	"fmt"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
@@ -22,7 +23,12 @@ var Set []byte
 
 // Resolver returns the descriptors of Set. Others, such as the well-known types and the
 // health service, come from the program's own registry.
-func Resolver() (protodesc.Resolver, error) {
+func Resolver() (protodesc.Resolver, error) { return resolver() }
+
+// resolver is built once, because that takes longer than the rest of a replica's start.
+var resolver = sync.OnceValues(newResolver)
+
+func newResolver() (protodesc.Resolver, error) {
 	var fds descriptorpb.FileDescriptorSet
 	if err := proto.Unmarshal(Set, &fds); err != nil {
 		return nil, fmt.Errorf("descriptor set: %w; run make generate", err)
