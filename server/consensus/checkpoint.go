@@ -72,9 +72,9 @@ func (r *Replica) onCheckpointReady(s *message.State) {
 }
 
 // sendOwnCheckpoint records and sends the own vote once. A replica votes on checkpoints
-// during a view change too.
+// during a view change too, but not once it has recorded the next epoch.
 func (r *Replica) sendOwnCheckpoint(v *ckptVotes) {
-	if v.own == nil || v.sent || r.ckpt.diverged || !r.takesPart() {
+	if v.own == nil || v.sent || r.ckpt.diverged || !r.takesPart() || r.epoch.start != nil {
 		return
 	}
 	v.sent = true
