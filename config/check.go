@@ -25,6 +25,7 @@ func (p *parser) check() {
 	if p.config.ClusterID == (crypto.ClusterID{}) {
 		p.config.ClusterID = clusterIDOf(p.config.Nodes)
 	}
+	p.checkVersions()
 	p.checkViewChange()
 	p.checkBytes()
 	p.checkPending()

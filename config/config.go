@@ -45,6 +45,11 @@ type Config struct {
 	Listen       string   // host name or IP address that a replica listens on; empty: its host
 	HistoryKeep  int      // bytes of executed batches kept on disk; All: every one
 
+	// RulesVersion and AppVersion are the agreed versions of the service's execution rules and of
+	// the application's. A cluster that has never raised them has version 0.
+	RulesVersion uint64
+	AppVersion   uint64
+
 	LossPercent                float64 // share of messages between replicas that is dropped for tests, 0 to 100
 	RetryTimesBeforeViewChange int     // failed attempts before a client complains about the primary
 	SyncInterval               time.Duration

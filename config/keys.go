@@ -5,6 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // key is a key of the file with a single value. The same table is used to read,
@@ -47,6 +48,8 @@ func keysOf(c *Config) []key {
 	return []key{
 		{"state_machine", "log", yes, name{word{&c.StateMachine}}, "application: log, kv, or the name of your own"},
 		{"client_auth", NoAuth, yes, choice{[]string{NoAuth, Signature}, word{&c.ClientAuth}}, "who may send requests: everyone, or clients with granted rights"},
+		{rules.RulesVersionName, "0", yes, version{&c.RulesVersion}, "version of the service's execution rules"},
+		{rules.AppVersionName, "0", yes, version{&c.AppVersion}, "version of the application's rules"},
 		{"cluster_state", NewCluster, no, choice{[]string{NewCluster, Existing}, word{&c.ClusterState}}, "new, or existing: then a replica without data waits for the others' state"},
 		{"durability", Disk, no, choice{[]string{Disk, Memory}, word{&c.Durability}}, "disk: votes and state survive a restart; memory: they do not"},
 		{"data_dir", "data", no, path{word{&c.DataDir}}, "data directory; replica i uses its subdirectory i"},

@@ -15,7 +15,7 @@ import (
 func (c *Config) YAML() ([]byte, error) {
 	root := &yaml.Node{Kind: yaml.MappingNode}
 	digest := c.Digest()
-	root.HeadComment = fmt.Sprintf("replicas: %d, of which %d may be faulty\nconfig_digest: %s", len(c.Nodes), c.F(), digest.Hex())
+	root.HeadComment = fmt.Sprintf("replicas: %d, of which %d may be faulty\nconfig_digest: %s", c.Present(), c.F(), digest.Hex())
 	add(root, keyClusterID, str(hex.EncodeToString(c.ClusterID[:])))
 	if len(c.FormerIDs) > 0 {
 		former := make([]string, len(c.FormerIDs))
@@ -43,6 +43,10 @@ func (c *Config) YAML() ([]byte, error) {
 		switch k.kind.(type) {
 		case name, path, address:
 			v = str(v.Value)
+		case version:
+			if v.Value == "0" {
+				continue // Earlier releases do not know the key, and must be able to read the file.
+			}
 		}
 		v.LineComment = k.note
 		if rest, ok := strings.CutPrefix(k.name, keyMisc+"."); ok {

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 var update = flag.Bool("update", false, "write the table of keys into docs/configuration.md")
@@ -97,6 +99,8 @@ func allowedText(k kind) string {
 		return fmt.Sprintf("%v to %v", k.low, k.high)
 	case choice:
 		return strings.Join(k.allowed, ", ")
+	case version:
+		return fmt.Sprintf("0 to %d", rules.MaxVersion)
 	case name:
 		return "a name"
 	case path:

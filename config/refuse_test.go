@@ -13,7 +13,7 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 		{"empty", "", `f: is empty, needs at least the key "nodes"`},
 		{"comment only", "# nothing\n", `f: is empty, needs at least the key "nodes"`},
 		{"null", "~\n", `f: is empty, needs at least the key "nodes"`},
-		{"scalar", "nodes\n", `f:1: is "nodes", must hold keys: admins, allow_reply_hosts, ckpt_interval,`},
+		{"scalar", "nodes\n", `f:1: is "nodes", must hold keys: admins, allow_reply_hosts, app_version, ckpt_interval,`},
 		{"list", "- nodes\n", `f:1: is a list, must hold keys: admins, allow_reply_hosts,`},
 		{"syntax", "nodes: [\n", `f:1: no valid YAML: did not find expected node content`},
 		{"not text", "\xff\xfe\x00", "f:1: is \"\ufffd\", which holds a character that is not in UTF-8: save the file as UTF-8"},
@@ -22,7 +22,7 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 		{"bad second document", four + "---\n[\n", `no valid YAML: `},
 		{"too large", four + strings.Repeat("#\n", 1<<19), `f: larger than 1 MiB, the most that is read`},
 
-		{"unknown key", four + "los%: 3\n", `f:6: unknown key "los%", allowed are admins, allow_reply_hosts, ckpt_interval,`},
+		{"unknown key", four + "los%: 3\n", `f:6: unknown key "los%", allowed are admins, allow_reply_hosts, app_version, ckpt_interval,`},
 		{"key of another type", four + "1: 3\n", `f:6: unknown key 1, allowed are `},
 		{"merge key", four + "<<: {loss%: 1}\n", `f:6: unknown key <<, allowed are `},
 		{"unknown key in misc", four + "misc:\n  timeout: 3\n", `f:7: misc: unknown key "timeout", allowed are network_timeout`},

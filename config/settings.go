@@ -17,6 +17,7 @@ func (c *Config) settings() *rules.Settings {
 	s := &rules.Settings{
 		Admins:             c.Admins,
 		Epoch:              c.Epoch,
+		Versions:           c.versions(),
 		StateMachine:       c.StateMachine,
 		ClientAuth:         c.ClientAuth,
 		CheckpointInterval: c.CheckpointInterval,
@@ -43,6 +44,7 @@ func (c *Config) adopt(s *rules.Settings) {
 		c.Nodes[i] = Node(n)
 	}
 	c.Admins = s.Admins
+	c.RulesVersion, c.AppVersion = s.Versions.Rules, s.Versions.App
 	c.StateMachine = s.StateMachine
 	c.ClientAuth = s.ClientAuth
 	c.CheckpointInterval = s.CheckpointInterval

@@ -100,7 +100,8 @@ func (c *Config) Differs(settings []byte) (names []string) {
 	return names
 }
 
-// SetAgreed sets a value that all replicas agree on, by its name in the file.
+// SetAgreed sets a value that all replicas agree on, by its name in the file. It refuses to lower
+// a version, and raises RulesVersion if the value needs newer rules.
 func (c *Config) SetAgreed(name, value string) error {
 	if name == keyAdmins {
 		return c.setAdmins(value)
@@ -111,9 +112,14 @@ func (c *Config) SetAgreed(name, value string) error {
 			continue
 		}
 		if names = append(names, k.name); k.name == name {
-			if err := k.kind.read(scalar{strings.TrimSpace(value), value}); err != nil {
+			read := k.kind.read
+			if v, ok := k.kind.(version); ok {
+				read = v.raise
+			}
+			if err := read(scalar{strings.TrimSpace(value), value}); err != nil {
 				return fmt.Errorf("%s is %q, %w", name, value, err)
 			}
+			c.RulesVersion = c.versions().Rules
 			return nil
 		}
 	}

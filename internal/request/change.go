@@ -17,14 +17,35 @@ type Change struct {
 }
 
 // AppendOp appends the operation of KindConfig.
+//
+// Settings that name a version get an operation code of their own. Releases without versions treat it as
+// invalid in a batch, so they never execute such a change differently, and none is in their logs.
 func (c *Change) AppendOp(b []byte) []byte {
-	return crypto.AppendBytes(append(append(b, opChange), c.From[:]...), c.Settings)
+	code := byte(opChange)
+	if namesVersion(c.Settings) {
+		code = opVersionedChange
+	}
+	return crypto.AppendBytes(append(append(b, code), c.From[:]...), c.Settings)
+}
+
+// namesVersion reports whether encoded settings have a value for the version of the rules.
+func namesVersion(settings []byte) bool {
+	r := crypto.NewReader(settings)
+	for n := r.U32(); n > 0 && r.Err() == nil; n-- {
+		if name, _ := r.Bytes(), r.Bytes(); string(name) == "rules_version" {
+			return r.Err() == nil
+		}
+	}
+	return false
 }
 
 // ConfigOp is an operation of KindConfig: a grant or a change.
 type ConfigOp struct {
 	Grant  Grant
 	Change *Change // nil: it is a grant
+
+	// Versioned says that the change has the operation code that version 1 of the rules introduced.
+	Versioned bool
 }
 
 // ParseConfigOp decodes an operation of KindConfig. Whether settings are valid is decided when they
@@ -33,7 +54,7 @@ type ConfigOp struct {
 // Its errors never become results, because a batch with such an operation is invalid. What it accepts
 // must not change, though: a replica has to execute every operation in an old log.
 func ParseConfigOp(op []byte) (x ConfigOp, err error) {
-	if len(op) == 0 || op[0] != opChange {
+	if len(op) == 0 || op[0] != opChange && op[0] != opVersionedChange {
 		x.Grant, err = ParseGrant(op)
 		return x, err
 	}
@@ -44,6 +65,9 @@ func ParseConfigOp(op []byte) (x ConfigOp, err error) {
 	}
 	if n := len(x.Change.Settings); n == 0 || n > MaxSettings {
 		return x, fmt.Errorf("change of the configuration: settings of %d bytes, allowed are 1 to %d", n, MaxSettings)
+	}
+	if x.Versioned = op[0] == opVersionedChange; x.Versioned && !namesVersion(x.Change.Settings) {
+		return x, fmt.Errorf("change of the configuration: operation %d requires settings with a rules_version", opVersionedChange)
 	}
 	return x, nil
 }

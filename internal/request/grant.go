@@ -89,6 +89,8 @@ const (
 	opGrant  = 1
 	opRevoke = 2
 	opChange = 3
+
+	opVersionedChange = 4
 )
 
 // AppendOp appends the operation that puts g into effect.

@@ -96,9 +96,8 @@ func (v *validator) checkClients() {
 // checkViewChange makes sure that the largest view change fits into 1 MiB. The default
 // interval is lowered instead of being refused.
 func (v *validator) checkViewChange() {
-	const entry, vote, fixed = 64, 192, 256 // sizes in bytes
 	s, n := v.settings, len(v.settings.Nodes)
-	most := (mib - fixed - n*vote) / (entry * (n*freshDigests + 2))
+	most := longestWindow(n)
 	if s.Window() <= most {
 		return
 	}
@@ -108,6 +107,12 @@ func (v *validator) checkViewChange() {
 		return
 	}
 	v.failField("ckpt_interval", windowTooLong.With(s.Window(), s.WindowCheckpoints, n, most, interval))
+}
+
+// longestWindow returns how many batches a view change among n replicas can describe in 1 MiB.
+func longestWindow(n int) int {
+	const entry, vote, fixed = 64, 192, 256 // sizes in bytes
+	return (mib - fixed - n*vote) / (entry * (n*freshDigests + 2))
 }
 
 // checkBytes makes sure that two checkpoint intervals of full batches fit into the window.

@@ -1,4 +1,4 @@
-// Package rules holds version 0 of the rules by which replicas execute administrative
+// Package rules holds every version of the rules by which replicas execute administrative
 // requests: the texts of their results, and the validation of settings.
 //
 // A result is stored in the client table and hashed into the history, so its text is part of
@@ -6,7 +6,7 @@
 // earlier release, must accept the same settings and refuse the others in the same words.
 // Otherwise its state differs from the certified one, and it halts.
 //
-// For that reason nothing in this package may change its behavior, however awkward a text or
+// For that reason no released version may change its behavior, however awkward a text or
 // a rule may be. Better ones belong in a new version, to which all replicas switch at the
 // same point of the log. For the same reason the package shares no validation with packages
 // config and crypto, which are free to change, and it has its own copies of the library
@@ -14,8 +14,8 @@
 // syntax of IP addresses.
 //
 // Execution enters the package in two places. [ReadChange] decides on the settings of a
-// change, and every result is a [Text] from texts.go. Package config reads settings that
-// were accepted earlier with [Read] and [ReadValues].
+// change, and every result is a [Text] from texts.go or texts1.go. Package config reads
+// settings that were accepted earlier with [Read] and [ReadValues].
 //
 // docs/encoding.md lists the texts, and server/replica/testdata/results pins them.
 package rules

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"encoding/binary"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -17,19 +18,29 @@ type Fixed struct {
 	Epoch        uint64 // the epoch of the configuration file
 }
 
-// ReadChange validates the encoded settings that an administrator asks for. The message of
-// its error becomes part of the request's result.
+// ReadChange validates the encoded settings that an administrator asks for, under version 1 if
+// they name a version of the rules and under version 0 otherwise. The message of its error
+// becomes part of the request's result.
 func ReadChange(fixed Fixed, settings []byte) (*Settings, error) {
-	s, err := Read(fixed.Cluster, settings)
+	values, err := decode(settings)
+	if err != nil {
+		return nil, err
+	}
+	var s *Settings
+	if hasVersions(values) {
+		s, err = readVersion1(values, false)
+	} else {
+		s, err = readVersion0(fixed.Cluster, values)
+	}
 	switch {
 	case err != nil:
 		return nil, err
 	case s.StateMachine != fixed.StateMachine:
-		return nil, stateMachineFixed.Err(fixed.StateMachine)
+		return nil, stateMachineFixed.In(s.Versions.Rules).Err(fixed.StateMachine)
 	case s.ClientAuth != fixed.ClientAuth:
-		return nil, clientAuthFixed.Err(fixed.ClientAuth)
+		return nil, clientAuthFixed.In(s.Versions.Rules).Err(fixed.ClientAuth)
 	case s.Epoch != fixed.Epoch:
-		return nil, epochFixed.Err(fixed.Epoch)
+		return nil, epochFixed.In(s.Versions.Rules).Err(fixed.Epoch)
 	}
 	return s, nil
 }
@@ -45,7 +56,21 @@ func Read(cluster crypto.ClusterID, settings []byte) (*Settings, error) {
 
 // ReadValues validates settings that are given by name. Addresses may be missing, as they
 // are in a data directory, and are then replaced by placeholders.
+//
+// Settings for rules that are newer than this program are accepted as long as they use nothing
+// new, so that clients keep working. Whoever executes batches must call [Versions.Check].
 func ReadValues(cluster crypto.ClusterID, values map[string]string) (*Settings, error) {
+	if !hasVersions(values) {
+		return readVersion0(cluster, values)
+	}
+	s, err := readVersion1(values, true)
+	if v := versionsIn(values); err != nil && v.Rules > Latest {
+		return nil, fmt.Errorf("%w (%w)", v.Check(v.App), err)
+	}
+	return s, err
+}
+
+func readVersion0(cluster crypto.ClusterID, values map[string]string) (*Settings, error) {
 	n, err := strconv.Atoi(values["replicas"])
 	if err != nil || n < 1 || n > maxReplicas {
 		return nil, badReplicas.Err(values["replicas"], maxReplicas)

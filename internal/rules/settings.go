@@ -15,7 +15,7 @@ const (
 	tib = 1 << 40
 )
 
-// The limits of version 0. Other packages have constants with the same values, which are
+// The limits of versions 0 and 1. Other packages have constants with the same values, which are
 // not used here because a change to them must not change these rules.
 const (
 	maxReplicas   = 64
@@ -45,6 +45,8 @@ type Settings struct {
 	Nodes  []Node
 	Admins []string
 	Epoch  uint64
+
+	Versions Versions
 
 	StateMachine       string
 	ClientAuth         string
@@ -109,12 +111,8 @@ func (s *Settings) fields() []field {
 // Agreed returns the values that the digest covers, in canonical form and order. These are
 // all values except the addresses.
 func (s *Settings) Agreed() []Value {
-	values := []Value{
-		{"replicas", strconv.Itoa(len(s.Nodes))},
-		{"fresh_digests", strconv.Itoa(freshDigests)},
-		{"max_group", strconv.Itoa(maxGroup)},
-		{"max_group_bytes", sizeText(maxGroupBytes)},
-	}
+	values := append(s.Versions.Values(), Value{"replicas", strconv.Itoa(len(s.Nodes))})
+	values = append(values, protocolLimits()...)
 	for _, f := range s.fields() {
 		values = append(values, Value{f.name, f.text()})
 	}
@@ -130,6 +128,15 @@ func (s *Settings) Agreed() []Value {
 		values = append(values, Value{adminName(i), key})
 	}
 	return values
+}
+
+// protocolLimits returns the values that the digest covers although nobody can change them.
+func protocolLimits() []Value {
+	return []Value{
+		{"fresh_digests", strconv.Itoa(freshDigests)},
+		{"max_group", strconv.Itoa(maxGroup)},
+		{"max_group_bytes", sizeText(maxGroupBytes)},
+	}
 }
 
 // Addresses returns the hosts and ports of the replicas, in canonical form and order.

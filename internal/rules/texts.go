@@ -1,6 +1,6 @@
 package rules
 
-// This file has every text that the service itself puts into the replicated state. None of
+// This file has every text that version 0 puts into the replicated state. None of
 // them may be reworded; the package documentation says why.
 
 // The results of administrative requests.

@@ -1,6 +1,7 @@
 package execution
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -27,19 +28,28 @@ func (e *Engine) LatestEpoch() *message.Epoch { return e.epochs.latest() }
 
 // change orders an epoch with other settings. It returns the administrator's result, which is
 // replicated state: its text and the order of the checks are frozen (see package rules).
-func (e *Engine) change(c *request.Change, x *consensus.Exec) (result string) {
-	if have := e.SettingsDigest(); c.From != have {
-		return rules.Refusal(rules.ChangedMeanwhile.Err())
+func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec) (result string) {
+	old, next := e.nextEpoch(x)
+	// The rules in force decide, not those that the change asks for, so that a replica which does not
+	// know the latter still gets the same result. Only version 0 cannot, since it has no versions.
+	version := e.cfg.RulesVersion
+	if op.Versioned || old.RulesVersion > 0 {
+		version = max(version, 1)
+	}
+	if op.Change.From != e.SettingsDigest() {
+		return rules.Refusal(rules.ChangedMeanwhile.In(version).Err())
 	}
 	if e.cfg.Settle == nil {
 		return rules.Refusal(rules.CannotChange.Err())
 	}
-	p, err := e.cfg.Settle(c.Settings)
-	if err != nil {
-		return rules.Refusal(err)
+	settings, p, err := e.readChange(version, op.Change.Settings, &old)
+	if err == nil && version > 0 {
+		err = e.checkStep(&old, &p)
 	}
-	old, next := e.nextEpoch(x)
-	if err := e.checkChange(&old, &p, next); err != nil {
+	if err == nil {
+		err = e.checkChange(version, &old, &p, next)
+	}
+	if err != nil {
 		return rules.Refusal(err)
 	}
 	// New members have no vote until they ask for it, and removed ones lose theirs. Another key is that
@@ -51,14 +61,56 @@ func (e *Engine) change(c *request.Change, x *consensus.Exec) (result string) {
 			replicas[i] = message.Incarnation{}
 		}
 	}
-	next.Config, next.Settings, next.Replicas = p.ConfigDigest, slices.Clone(c.Settings), replicas
+	next.Config, next.Settings, next.Replicas = p.ConfigDigest, slices.Clone(settings), replicas
 	e.epochs.next = next
 	return rules.EpochBegins.With(next.Number, next.Boundary)
 }
 
+// readChange validates the settings that an administrator asks for. It returns the settings that the
+// next epoch would have, and the values that follow from them.
+func (e *Engine) readChange(version uint64, asked []byte, old *message.Params) (settings []byte, p message.Params, err error) {
+	if version == 0 {
+		if err = rules.RefuseVersions(e.cfg.Cluster, asked); err == nil {
+			p, err = e.cfg.Settle(asked)
+		}
+		return asked, p, err
+	}
+	settings = rules.KeepVersions(asked, versionsOf(old))
+	if len(settings) > request.MaxSettings {
+		return nil, p, rules.SettingsTooLarge.Err(request.MaxSettings, len(settings))
+	}
+	if p, err = e.cfg.Settle(settings); err != nil && !rules.WellFormed(settings) {
+		err = rules.Malformed.Err()
+	}
+	return settings, p, err
+}
+
+// checkStep makes the checks that version 1 of the rules added.
+//
+// A quorum of the present epoch certifies its last state. If several of those replicas could leave at
+// once, they and one faulty replica might be the only ones to have that state, and their retired keys
+// could certify a different one. The count therefore includes the changes that are already ordered.
+func (e *Engine) checkStep(old, p *message.Params) error {
+	retired := 0
+	for i, key := range e.cfg.Keys {
+		if key != nil && i < len(p.Keys) && !bytes.Equal(key, p.Keys[i]) {
+			retired++
+		}
+	}
+	switch {
+	case p.RulesVersion < old.RulesVersion:
+		return rules.VersionLowered.Err(rules.RulesVersionName, old.RulesVersion, p.RulesVersion)
+	case p.AppVersion < old.AppVersion:
+		return rules.VersionLowered.Err(rules.AppVersionName, old.AppVersion, p.AppVersion)
+	case retired > 1:
+		return rules.TooManyReplaced.Err(retired)
+	}
+	return nil
+}
+
 // checkChange refuses what would stop the cluster, or what the state does not allow. It may move the end
 // of the present epoch, unless that is known already.
-func (e *Engine) checkChange(old, p *message.Params, next *message.Epoch) error {
+func (e *Engine) checkChange(version uint64, old, p *message.Params, next *message.Epoch) error {
 	votes := 0
 	for i := range next.Replicas {
 		if i < p.N && p.Keys[i] != nil && old.Keys[i] != nil && next.Replicas[i].Number > 0 {
@@ -67,21 +119,21 @@ func (e *Engine) checkChange(old, p *message.Params, next *message.Epoch) error 
 	}
 	switch {
 	case e.cfg.N == 1 || votes < 4:
-		return rules.TooFewVotes.Err(votes)
+		return rules.TooFewVotes.In(version).Err(votes)
 	case p.N < e.cfg.N:
-		return rules.FewerReplicas.Err(p.N, e.cfg.N)
+		return rules.FewerReplicas.In(version).Err(p.N, e.cfg.N)
 	case p.ClientWindow != e.cfg.ClientWindow:
-		return rules.ClientWindowFixed.Err(e.cfg.ClientWindow)
+		return rules.ClientWindowFixed.In(version).Err(e.cfg.ClientWindow)
 	case p.Limits.Signed != e.cfg.Limits.Signed:
 		return rules.SigningFixed.Err()
 	case p.Limits.MaxBatchBytes < old.Limits.MaxBatchBytes:
-		return rules.BatchBytesLowered.Err(old.Limits.MaxBatchBytes)
+		return rules.BatchBytesLowered.In(version).Err(old.Limits.MaxBatchBytes)
 	case p.MaxClients < max(len(e.clients.byName), e.clients.grants.reserved):
-		return rules.MaxClientsInUse.Err(p.MaxClients, max(len(e.clients.byName), e.clients.grants.reserved))
+		return rules.MaxClientsInUse.In(version).Err(p.MaxClients, max(len(e.clients.byName), e.clients.grants.reserved))
 	case next.Boundary%p.Interval == 0:
 		return nil
 	case e.epochs.next != nil:
-		return rules.BoundaryFixed.Err(next.Boundary, p.Interval)
+		return rules.BoundaryFixed.In(version).Err(next.Boundary, p.Interval)
 	}
 	for next.Boundary%p.Interval != 0 { // the next epoch begins with a checkpoint of its own
 		next.Boundary += e.cfg.Interval

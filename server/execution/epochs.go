@@ -7,6 +7,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -145,6 +146,11 @@ func (e *Engine) paramsOf(x *message.Epoch) message.Params {
 		return e.cfg.Params
 	}
 	p, err := e.cfg.Settle(x.Settings)
+	if v := rules.VersionsOf(x.Settings); err != nil && v.Rules > rules.Latest {
+		// The settings use something that this program does not know. CheckVersions keeps it from executing.
+		p, err = e.cfg.Params, nil
+		p.RulesVersion, p.AppVersion, p.ConfigDigest = v.Rules, v.App, x.Config
+	}
 	if err != nil {
 		panic(fmt.Sprintf("execution: the settings of epoch %d: %v: run the version that the others run", x.Number, err))
 	}

@@ -44,6 +44,9 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 	if x.N != e.lastN+1 {
 		panic(fmt.Sprintf("execution: batch %d after %d (a bug: please report it)", x.N, e.lastN))
 	}
+	if err := e.CheckVersions(); err != nil {
+		panic(fmt.Sprintf("execution: batch %d must not be executed: %v", x.N, err))
+	}
 	e.lastN = x.N
 	e.releaseBelow(x.Stable)
 	e.run.reset()
@@ -95,6 +98,7 @@ type batchRun struct {
 	clients  []*client // whose requests it has, each once
 	requests []batchRequest
 	batch    statemachine.Batch
+	state    appState
 	results  statemachine.Results
 	outcomes []request.Result // of all requests, block by block
 	blocks   map[blockKey]int // index in Output.Blocks
@@ -266,8 +270,8 @@ func (e *Engine) applyOperations(x *consensus.Exec) {
 	if len(r.batch.Ops) == 0 {
 		return
 	}
-	r.batch.N, r.batch.TimeUS, r.batch.Seed = x.N, x.TimeUS, x.Digest
-	e.sm.Apply(&r.batch, e.store, &r.results)
+	r.batch.N, r.batch.TimeUS, r.batch.Seed, r.batch.Version = x.N, x.TimeUS, x.Digest, e.cfg.AppVersion
+	e.sm.Apply(&r.batch, e.appState(), &r.results)
 	if got, want := r.results.Len(), len(r.batch.Ops); got != want {
 		panic(fmt.Sprintf("execution: the application gave %d results for %d operations of batch %d", got, want, x.N))
 	}
@@ -288,7 +292,7 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 			k.result.Value = r.results.Get(next)
 			next++
 		case k.config != nil && k.config.Change != nil:
-			k.result.Value = []byte(e.change(k.config.Change, x))
+			k.result.Value = []byte(e.change(k.config, x))
 		case k.config != nil:
 			k.result.Value = []byte(e.clients.changeGrant(k.config.Grant, entry.Header.N, e.grantableIDs(), out))
 		case k.original >= 0:

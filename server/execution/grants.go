@@ -105,18 +105,18 @@ func (e *Engine) authorizeBatch(b *message.Batch) (skipped []int) {
 // changeGrant makes or revokes a grant from the batch after n on. It returns the client's result,
 // which is replicated state: its text and the order of the checks are frozen (see package rules).
 func (t *clientTable) changeGrant(g request.Grant, n uint64, most int, out *Output) (result string) {
-	c := t.byName[g.Name]
+	c, version := t.byName[g.Name], t.cfg.RulesVersion
 	var old request.Grant
 	if c != nil && c.grant != nil {
 		old = *c.grant
 	}
 	switch owner := t.grants.owners[g.Key]; {
 	case g.Rights == 0 && old.Rights == 0:
-		return rules.Refusal(rules.NothingGranted.Err(g.Name))
+		return rules.Refusal(rules.NothingGranted.In(version).Err(g.Name))
 	case g.Rights == 0:
 		g.IDs = old.IDs
 	case owner != nil && owner.name != g.Name:
-		return rules.Refusal(rules.KeyTaken.Err(owner.name))
+		return rules.Refusal(rules.KeyTaken.In(version).Err(owner.name))
 	}
 	before := 0
 	if old.IDs > 0 {
@@ -127,7 +127,7 @@ func (t *clientTable) changeGrant(g request.Grant, n uint64, most int, out *Outp
 		more++ // the name has ids name/… from before the keys, and now an entry of its own
 	}
 	if t.grants.reserved+more > most {
-		return rules.Refusal(rules.TooManyIDs.Err(g.IDs, g.Name, most, most-t.grants.reserved+before))
+		return rules.Refusal(rules.TooManyIDs.In(version).Err(g.IDs, g.Name, most, most-t.grants.reserved+before))
 	}
 	t.grants.reserved += more
 	if (c == nil || c.grant == nil) && t.grants.ids[g.Name] > 0 {

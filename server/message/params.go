@@ -29,6 +29,10 @@ type Params struct {
 	MaxStateBytes   int                           // bytes of the application's keys and values; 0: no bound
 	Admins          [][ed25519.PublicKeySize]byte // that may grant rights from the beginning
 
+	// RulesVersion and AppVersion are the agreed versions of the service's execution rules and of the
+	// application's.
+	RulesVersion, AppVersion uint64
+
 	RejoinPauseUS int64 // between two incarnations of one replica, at least
 
 	ConfigDigest crypto.Digest // of all values

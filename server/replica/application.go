@@ -30,6 +30,9 @@ func (a application) Apply(b *statemachine.Batch, st statemachine.State, r *stat
 	a.StateMachine.Apply(b, st, r)
 }
 
+// MaxVersion implements statemachine.Versioned.
+func (a application) MaxVersion() uint64 { return statemachine.MaxVersion(a.StateMachine) }
+
 // Restored implements statemachine.Restorer, if the application does.
 func (a application) Restored(n uint64, st statemachine.State) error {
 	if r, ok := a.StateMachine.(statemachine.Restorer); ok {
@@ -80,3 +83,7 @@ func stateMachine(name string) (statemachine.StateMachine, error) {
 	return nil, fmt.Errorf("state_machine: is %q, this program has %s; another one needs a program of its own, see docs/application.md",
 		name, strings.Join(slices.Sorted(maps.Keys(applications)), " and "))
 }
+
+// maxAppVersion returns the newest version of the application that this replica supports. The
+// built-in applications have only version 0.
+func (r *Replica) maxAppVersion() uint64 { return statemachine.MaxVersion(r.o.StateMachine) }

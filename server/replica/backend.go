@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -153,46 +152,9 @@ func (b backend) ClientInfo(ctx context.Context, client string) (low, next, last
 	return a.low, a.next, a.last, err
 }
 
-// Configuration returns the configuration of the present epoch, and the next one.
-func (b backend) Configuration(ctx context.Context) (*pbftv1.GetConfigurationResponse, error) {
-	return askExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.GetConfigurationResponse {
-		var now *message.Epoch
-		if start := b.epoch.Load(); start != nil {
-			now = &start.Epoch
-		}
-		out := &pbftv1.GetConfigurationResponse{ClusterId: b.cluster[:], Present: b.configuration(now)}
-		if next := e.LatestEpoch(); next != nil && next.Number > out.GetPresent().GetEpoch() { // the links to the others may not be ready yet
-			out.Next = b.configuration(next)
-		}
-		return out
-	})
-}
-
 // Proofs returns a page of the proofs of the epochs after the given one.
 func (b backend) Proofs(after uint64) (proofs [][]byte, more bool) {
 	return b.known.Cluster().Chain().After(after).Page()
-}
-
-// configuration describes the configuration of an epoch; nil: that of the configuration file.
-func (r *Replica) configuration(e *message.Epoch) *pbftv1.Configuration {
-	out := &pbftv1.Configuration{Epoch: r.cfg.Epoch}
-	cfg, digest := r.cfg, r.cfg.Digest()
-	if e != nil {
-		out.Epoch, out.BeginsAfter = e.Number, e.Boundary
-	}
-	if e != nil && e.Settings != nil {
-		if next, err := config.ParseShared(r.cluster, e.Settings); err == nil { // execution has read them
-			cfg, digest = next, r.cluster.ValueDigest(e.Settings)
-		}
-	}
-	for _, v := range cfg.Shared() {
-		out.Values = append(out.Values, &pbftv1.ConfigValue{Name: v.Name, Value: v.Value})
-	}
-	for _, i := range membersOf(cfg, e) {
-		out.Members = append(out.Members, uint32(i))
-	}
-	out.Digest = digest[:]
-	return out
 }
 
 // Log lists executed batches.

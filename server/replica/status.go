@@ -14,6 +14,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
@@ -42,6 +43,8 @@ func (b backend) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) 
 		QuorumConnected: r.connected() >= r.quorum(),
 		Turns:           r.iterations.status(), Syncs: r.syncs.status(),
 	}
+	s.RulesVersion, s.AppVersion = r.config().RulesVersion, r.config().AppVersion
+	s.MaxRulesVersion, s.MaxAppVersion = rules.Latest, r.maxAppVersion()
 	s.NextKey, s.NextKeyError = r.nextKey()
 	addUsage(s)
 	if d := r.disk; d != nil {

@@ -43,6 +43,9 @@ type Batch struct {
 	TimeUS int64    // agreed time, microseconds since 1970, strictly rising
 	Seed   [32]byte // agreed randomness; the same on every replica, known to the primary beforehand
 	Ops    []Op
+
+	// Version is the agreed version of the application, under which Ops must be executed; see Versioned.
+	Version uint64
 }
 
 // Op is one operation of a client.

@@ -1,0 +1,50 @@
+package config
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// version is an agreed version, which is left out of the digest while it is 0.
+type version struct{ field *uint64 }
+
+func (k version) read(v scalar) error {
+	n, err := v.decimal()
+	if err != nil || n < 0 || n > rules.MaxVersion {
+		return fmt.Errorf("but must be a whole number between 0 and %d%s", rules.MaxVersion, v.inDigits(err))
+	}
+	*k.field = uint64(n)
+	return nil
+}
+
+func (k version) text() string { return strconv.FormatUint(*k.field, 10) }
+
+// raise is read for a running cluster, whose versions never fall.
+func (k version) raise(v scalar) error {
+	var n uint64
+	if err := (version{&n}).read(v); err != nil {
+		return err
+	}
+	if n < *k.field {
+		return fmt.Errorf("but cannot be lowered from %d", *k.field)
+	}
+	*k.field = n
+	return nil
+}
+
+// versions returns the agreed versions. Version 0 of the rules knows nothing of the
+// application's version, so raising that one raises both.
+func (c *Config) versions() rules.Versions {
+	return rules.Versions{Rules: max(c.RulesVersion, min(c.AppVersion, 1)), App: c.AppVersion}
+}
+
+// checkVersions raises the version of the rules to the one that the other values need.
+func (p *parser) checkVersions() {
+	c := p.config
+	if needed := c.versions().Rules; c.RulesVersion < needed {
+		p.note("%s is raised from %d to %d, because %s needs it", rules.RulesVersionName, c.RulesVersion, needed, rules.AppVersionName)
+		c.RulesVersion = needed
+	}
+}

@@ -1,0 +1,66 @@
+package rules
+
+// This file has the texts of version 1. Like those of version 0, they must never be reworded.
+
+// In returns the wording that a version of the rules has for a text of version 0. The
+// arguments are the same in all versions.
+func (t Text) In(version uint64) Text {
+	if reworded, ok := version1[t]; ok && version >= 1 {
+		return reworded
+	}
+	return t
+}
+
+// version1 holds the texts of version 0 that version 1 words differently.
+var version1 = map[Text]Text{
+	NothingGranted: "the name %q has no rights to revoke",
+	KeyTaken:       "this key already belongs to %q: revoke that name first, or use a different key",
+	TooManyIDs:     "cannot grant %d client ids to %q: max_clients allows %d for all names together, and only %d are left",
+
+	ChangedMeanwhile:  "the configuration has changed since this request was made: review it and try again",
+	TooFewVotes:       "the change would leave %d voting replicas, but at least 4 must remain, and a single replica cannot change its configuration",
+	FewerReplicas:     "the change lists %d replicas, but must list at least %d, because a removed replica keeps its index",
+	ClientWindowFixed: "client_window must remain %d, because the stored state depends on it",
+	BatchBytesLowered: "max_batch_bytes cannot be lowered from %d while the cluster runs, because requests of that size may be waiting",
+	MaxClientsInUse:   "max_clients cannot be %d, because %d client ids are in use or reserved",
+	BoundaryFixed:     "the next epoch begins after batch %d, which is not a multiple of the new ckpt_interval %d: try again once it has begun",
+	stateMachineFixed: "state_machine must remain %q",
+	clientAuthFixed:   "client_auth must remain %q while the cluster runs: to change it, stop the cluster and seal its state",
+	epochFixed:        "the setting epoch must remain %d, because only sealing changes it",
+}
+
+// The reasons for refusing a change that are new in version 1.
+const (
+	VersionLowered   Text = "%s cannot be lowered from %d to %d"
+	TooManyReplaced  Text = "only one replica may be removed or get a new key in each epoch, but this change would make it %d: change them one at a time"
+	SettingsTooLarge Text = "the settings must be at most %d bytes long, got %d"
+	Malformed        Text = "the settings are not a well-formed list of distinct names and their values"
+)
+
+// The problems of a single value.
+const (
+	missingSetting Text = "the setting %s is missing"
+	unknownSetting Text = "the setting %q is unknown to version 1 of the rules"
+	invalidKey     Text = "%s must be a valid Ed25519 public key, written as 60 characters that begin with MCowBQYDK2VwAyEA"
+	mustBe         Text = "%s must be %s, got %q"
+
+	aNumber          Text = "a whole number between %d and %d"
+	aMultiple        Text = "a multiple of %d between %d and %d"
+	aSize            Text = "a size between %s and %s, written in the largest of the units GiB, MiB and KiB that divides it"
+	aName            Text = "a name of 1 to 64 letters, digits, '_', '-' and '.' that begins with a letter"
+	anAuthentication Text = "none or signature"
+	aHost            Text = "a lower-case host name or a canonical IP address that others can dial, with at most an interface name as its zone"
+)
+
+// The problems of values that do not go together.
+const (
+	tooFewReplicas       Text = "a cluster needs at least 4 replicas to tolerate a fault, got %d"
+	sharedPort           Text = "%s and %s both use port %d on %s"
+	sharedKey            Text = "%s and %s are the same, but every replica needs its own key"
+	adminsNeedSignatures Text = "admins can only be set if client_auth is signature"
+	signaturesNeedKeys   Text = "client_auth signature requires replicas with keys and at least one key in admins"
+	noRoomForClients     Text = "max_clients must be greater than the %d client ids that are reserved for administrators, got %d"
+	windowExceeds        Text = "ckpt_interval times window_checkpoints must be at most %d with %d replicas, got %d"
+	resultExceeds        Text = "max_cached_result must be at most reply_bytes (%s), got %s"
+	batchesExceed        Text = "window_bytes must be at least %s to hold two checkpoint intervals of full batches, got %s: raise it, or lower ckpt_interval or max_batch_bytes"
+)

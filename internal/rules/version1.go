@@ -1,0 +1,219 @@
+package rules
+
+import (
+	"cmp"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Version 1 accepts the same settings as version 0, with three differences: they name the
+// versions, a change must contain every address, and an IPv6 zone must look like the name of
+// an interface. Settings are written by programs, so it expects the canonical form at once
+// and reports only the first problem.
+
+// zoneName matches the name or the number of a network interface.
+var zoneName = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,32}$`)
+
+// A strictReader takes values from a map until it meets a problem.
+type strictReader struct {
+	rest         map[string]string // rest holds the values that have not been taken yet.
+	placeholders bool              // placeholders says whether addresses may be missing.
+	err          error             // err is the first problem.
+}
+
+// readVersion1 validates settings that name a version of the rules, even an unknown one.
+func readVersion1(values map[string]string, placeholders bool) (*Settings, error) {
+	r := &strictReader{rest: maps.Clone(values), placeholders: placeholders}
+	s := &Settings{}
+	s.Versions.Rules = uint64(r.number(RulesVersionName, MaxVersion))
+	if r.has(AppVersionName) {
+		s.Versions.App = uint64(r.number(AppVersionName, MaxVersion))
+	}
+	s.Nodes = make([]Node, r.number("replicas", maxReplicas))
+	for _, v := range protocolLimits() {
+		r.take(v.Name, v.Value, func(text string) bool { return text == v.Value })
+	}
+	for _, f := range s.fields() {
+		r.field(f)
+	}
+	if r.has("epoch") {
+		s.Epoch = uint64(r.number("epoch", maxEpoch))
+	}
+	r.nodes(s.Nodes)
+	for i := 0; i < maxAdmins && r.has(adminName(i)); i++ {
+		s.Admins = append(s.Admins, r.key(adminName(i)))
+	}
+	if r.err == nil && len(r.rest) > 0 {
+		r.err = unknownSetting.Err(shorten(slices.Min(slices.Collect(maps.Keys(r.rest)))))
+	}
+	if r.err != nil {
+		return nil, r.err
+	}
+	if err := cmp.Or(s.checkNodes(), s.checkAdmins(), s.checkWindow()); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func (r *strictReader) has(name string) bool {
+	_, ok := r.rest[name]
+	return ok
+}
+
+// take removes a value, and records a problem if it is missing or not valid.
+func (r *strictReader) take(name, requirement string, valid func(text string) bool) {
+	text, ok := r.rest[name]
+	delete(r.rest, name)
+	switch {
+	case r.err != nil:
+	case !ok:
+		r.err = missingSetting.Err(name)
+	case !valid(text):
+		r.err = mustBe.Err(name, requirement, shorten(text))
+	}
+}
+
+func (r *strictReader) field(f field) {
+	r.take(f.name, requirementOf(f.kind), func(text string) bool { return f.read(text) == nil && f.text() == text })
+}
+
+// number takes a number between 1 and high.
+func (r *strictReader) number(name string, high int64) (n int) {
+	r.field(field{name, integer{1, high, 1, &n}})
+	return n
+}
+
+// key takes a public key. The problem does not show the value, which may be a private key.
+func (r *strictReader) key(name string) (key string) {
+	text := r.rest[name]
+	delete(r.rest, name)
+	if r.err == nil && (publicKey(&key)(text) != nil || key != text) {
+		r.err = invalidKey.Err(name)
+	}
+	return key
+}
+
+// nodes takes the keys and addresses. Where replicas have keys, one without a key was removed.
+func (r *strictReader) nodes(nodes []Node) {
+	keyed := false
+	for i := range nodes {
+		keyed = keyed || r.has(nodeName(i, "key"))
+	}
+	for i := range nodes {
+		n := &nodes[i]
+		if n.Removed = keyed && !r.has(nodeName(i, "key")); n.Removed {
+			continue
+		}
+		if keyed {
+			n.Key = r.key(nodeName(i, "key"))
+		}
+		if r.placeholders {
+			r.fill(nodeName(i, "host"), "127.0.0.1")
+			r.fill(nodeName(i, "port"), strconv.Itoa(1024+2*i))
+			r.fill(nodeName(i, "peer_port"), strconv.Itoa(1025+2*i))
+		}
+		r.take(nodeName(i, "host"), aHost.With(), func(text string) bool {
+			_, zone, hasZone := strings.Cut(text, "%")
+			return host(&n.Host)(text) == nil && n.Host == text && (!hasZone || zoneName.MatchString(zone))
+		})
+		n.Port = r.number(nodeName(i, "port"), maxPort)
+		n.PeerPort = r.number(nodeName(i, "peer_port"), maxPort)
+	}
+}
+
+// fill supplies a value if it is missing.
+func (r *strictReader) fill(name, text string) {
+	if !r.has(name) {
+		r.rest[name] = text
+	}
+}
+
+// requirementOf describes the values that a kind accepts.
+func requirementOf(k kind) string {
+	switch k := k.(type) {
+	case integer:
+		if k.step > 1 {
+			return aMultiple.With(k.step, k.low, k.high)
+		}
+		return aNumber.With(k.low, k.high)
+	case size:
+		return aSize.With(sizeText(k.low), sizeText(k.high))
+	case identifier:
+		return aName.With()
+	default:
+		return anAuthentication.With()
+	}
+}
+
+// shorten bounds the part of a value that a refusal repeats.
+func shorten(text string) string {
+	const maxShown = 80
+	if len(text) > maxShown {
+		return shortened.With(text[:maxShown])
+	}
+	return text
+}
+
+// checkNodes checks the number of replicas, and that no two share an address or a key.
+func (s *Settings) checkNodes() error {
+	type address struct {
+		host string
+		port int
+	}
+	ports, keys, present := map[address]string{}, map[string]string{}, 0
+	for i, n := range s.Nodes {
+		if n.Removed {
+			continue
+		}
+		present++
+		if n.Host == "localhost" {
+			n.Host = "127.0.0.1"
+		}
+		for j, key := range []string{"port", "peer_port"} {
+			a := address{n.Host, []int{n.Port, n.PeerPort}[j]}
+			if owner, taken := ports[a]; taken {
+				return sharedPort.Err(owner, nodeName(i, key), a.port, a.host)
+			}
+			ports[a] = nodeName(i, key)
+		}
+		if owner, taken := keys[n.Key]; taken && n.Key != "" {
+			return sharedKey.Err(owner, nodeName(i, "key"))
+		}
+		keys[n.Key] = nodeName(i, "key")
+	}
+	if present == 2 || present == 3 {
+		return tooFewReplicas.Err(present)
+	}
+	return nil
+}
+
+// checkAdmins makes sure that there is an administrator exactly if clients need keys.
+func (s *Settings) checkAdmins() error {
+	switch {
+	case !s.Signed() && len(s.Admins) > 0:
+		return adminsNeedSignatures.Err()
+	case !s.Signed():
+	case len(s.Admins) == 0 || !slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Key != "" }):
+		return signaturesNeedKeys.Err()
+	case s.MaxClients <= adminIDs:
+		return noRoomForClients.Err(adminIDs, s.MaxClients)
+	}
+	return nil
+}
+
+// checkWindow checks the limits that depend on each other.
+func (s *Settings) checkWindow() error {
+	switch most := longestWindow(len(s.Nodes)); {
+	case s.Window() > most:
+		return windowExceeds.Err(most, len(s.Nodes), s.Window())
+	case s.MaxCachedResult > s.ReplyBytes:
+		return resultExceeds.Err(sizeText(int64(s.ReplyBytes)), sizeText(int64(s.MaxCachedResult)))
+	}
+	if least := 2 * int64(s.CheckpointInterval) * int64(s.MaxBatchBytes); int64(s.WindowBytes) < least {
+		return batchesExceed.Err(sizeText(least), sizeText(int64(s.WindowBytes)))
+	}
+	return nil
+}

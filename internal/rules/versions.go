@@ -1,0 +1,100 @@
+package rules
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strconv"
+
+	"github.com/pbft-go/pbft/crypto"
+)
+
+// Latest is the newest version of the rules that this program implements.
+const Latest = 1
+
+// MaxVersion is the largest version that settings may name.
+const MaxVersion = 1_000_000_000
+
+// The names of the versions in the settings.
+const (
+	RulesVersionName = "rules_version"
+	AppVersionName   = "app_version"
+)
+
+// Versions are the agreed versions of the service's rules and of the application's.
+type Versions struct{ Rules, App uint64 }
+
+// Values returns the versions as settings. A version of 0 is left out, so that the digests
+// of clusters that have never raised it stay as they are.
+func (v Versions) Values() (values []Value) {
+	if v.Rules > 0 {
+		values = append(values, Value{RulesVersionName, strconv.FormatUint(v.Rules, 10)})
+	}
+	if v.App > 0 {
+		values = append(values, Value{AppVersionName, strconv.FormatUint(v.App, 10)})
+	}
+	return values
+}
+
+// VersionsOf returns the versions in settings that a cluster has accepted. It ignores all
+// other values, and so also works for rules that are newer than this program.
+func VersionsOf(settings []byte) Versions {
+	values, _ := decode(settings) // Malformed settings have no versions.
+	return versionsIn(values)
+}
+
+func versionsIn(values map[string]string) (v Versions) {
+	v.Rules, _ = strconv.ParseUint(values[RulesVersionName], 10, 64) // A missing version is 0.
+	v.App, _ = strconv.ParseUint(values[AppVersionName], 10, 64)
+	return v
+}
+
+// Check returns an error unless this program can execute batches under the versions. maxApp
+// is the newest version that its application supports. The error never becomes a result.
+func (v Versions) Check(maxApp uint64) error {
+	const format = "the cluster uses %s %d, but this program supports only versions up to %d: replace it with %s"
+	switch {
+	case v.Rules > Latest:
+		return fmt.Errorf(format, RulesVersionName, v.Rules, Latest, "a newer release")
+	case v.App > maxApp:
+		return fmt.Errorf(format, AppVersionName, v.App, maxApp, "one that has the newer application")
+	}
+	return nil
+}
+
+// KeepVersions adds the cluster's versions to the settings of a change that names none, as
+// those of older clients do. It returns malformed settings as they are.
+func KeepVersions(settings []byte, v Versions) []byte {
+	values, err := decode(settings)
+	if err != nil || hasVersions(values) {
+		return settings
+	}
+	added := v.Values()
+	b := binary.BigEndian.AppendUint32(nil, uint32(len(added)+len(values)))
+	for _, x := range added {
+		b = crypto.AppendString(crypto.AppendString(b, x.Name), x.Value)
+	}
+	return append(b, settings[4:]...)
+}
+
+// WellFormed reports whether settings are a list of distinct names with their values.
+func WellFormed(settings []byte) bool {
+	_, err := decode(settings)
+	return err == nil
+}
+
+// RefuseVersions returns the error with which version 0 refuses settings that name a version
+// of the rules, and nil for all other settings. Old logs may hold such a change.
+func RefuseVersions(cluster crypto.ClusterID, settings []byte) error {
+	values, _ := decode(settings) // ReadChange refuses malformed settings in the same words.
+	if !hasVersions(values) {
+		return nil
+	}
+	_, err := readVersion0(cluster, values)
+	return err
+}
+
+// hasVersions reports whether values are subject to rules other than those of version 0.
+func hasVersions(values map[string]string) bool {
+	_, ok := values[RulesVersionName]
+	return ok
+}

@@ -1,0 +1,36 @@
+package execution
+
+import (
+	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/execution/merkle"
+	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// The agreed versions are settings of an epoch, so they change at its boundary and travel with
+// every saved or fetched state (docs/upgrade.md).
+
+func versionsOf(p *message.Params) rules.Versions {
+	return rules.Versions{Rules: p.RulesVersion, App: p.AppVersion}
+}
+
+// CheckVersions returns an error if this program does not support the versions of the next
+// batch. The caller must not pass that batch to Execute.
+func (e *Engine) CheckVersions() error {
+	return versionsOf(&e.cfg.Params).Check(statemachine.MaxVersion(e.sm))
+}
+
+// appState is the state as the application sees it.
+type appState struct {
+	*merkle.Store
+	version uint64
+}
+
+// AppVersion serves statemachine.VersionOf.
+func (s *appState) AppVersion() uint64 { return s.version }
+
+// appState returns the state that is passed to the application.
+func (e *Engine) appState() *appState {
+	e.run.state = appState{e.store, e.cfg.AppVersion}
+	return &e.run.state
+}

@@ -1,0 +1,45 @@
+package replica
+
+import (
+	"context"
+
+	"github.com/pbft-go/pbft/config"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// Configuration returns the configuration of the present epoch, and the next one.
+func (b backend) Configuration(ctx context.Context) (*pbftv1.GetConfigurationResponse, error) {
+	return askExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.GetConfigurationResponse {
+		var now *message.Epoch
+		if start := b.epoch.Load(); start != nil {
+			now = &start.Epoch
+		}
+		out := &pbftv1.GetConfigurationResponse{ClusterId: b.cluster[:], Present: b.configuration(now)}
+		if next := e.LatestEpoch(); next != nil && next.Number > out.GetPresent().GetEpoch() { // the links to the others may not be ready yet
+			out.Next = b.configuration(next)
+		}
+		return out
+	})
+}
+
+// configuration describes the configuration of an epoch. e is nil for the epoch that the data began with.
+func (r *Replica) configuration(e *message.Epoch) *pbftv1.Configuration {
+	cfg, digest := r.cfg, r.cfg.Digest()
+	if e != nil && e.Settings != nil {
+		if next, err := config.ParseShared(r.cluster, e.Settings); err == nil { // execution has read them
+			cfg, digest = next, r.cluster.ValueDigest(e.Settings)
+		}
+	}
+	out := membership.ConfigurationOf(cfg)
+	out.Epoch, out.Digest = r.cfg.Epoch, digest[:]
+	if e != nil {
+		out.Epoch, out.BeginsAfter = e.Number, e.Boundary
+	}
+	for _, i := range membersOf(cfg, e) {
+		out.Members = append(out.Members, uint32(i))
+	}
+	return out
+}

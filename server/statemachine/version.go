@@ -1,0 +1,43 @@
+package statemachine
+
+// Versioned is implemented by applications whose rules have changed since their first release.
+//
+// The replicas agree on one version, the setting app_version, which an administrator raises
+// once they have been upgraded. It changes between two batches, at the same point at every
+// replica. An application must keep the behavior of every earlier version, because it executes
+// old batches again when it replays its log. One that does not implement Versioned supports
+// only version 0.
+type Versioned interface {
+	// MaxVersion returns the newest version that this program supports. It must be constant, and
+	// may be called from any goroutine. A replica halts rather than use a newer version.
+	MaxVersion() uint64
+}
+
+// MaxVersion returns the newest version that an application supports.
+func MaxVersion(sm StateMachine) uint64 {
+	if v, ok := sm.(Versioned); ok {
+		return v.MaxVersion()
+	}
+	return 0
+}
+
+// VersionOf returns the agreed version of the application, for the state that a replica has
+// passed to Apply, Read or Restored. In Apply it equals Batch.Version, and otherwise it is the
+// version of the next batch. It returns 0 for a state without an AppVersion method.
+func VersionOf(st View) uint64 {
+	if v, ok := st.(interface{ AppVersion() uint64 }); ok {
+		return v.AppVersion()
+	}
+	return 0
+}
+
+// AtVersion returns a state for which VersionOf reports the given version. It is meant for the
+// tests of an application.
+func AtVersion(st State, version uint64) State { return versionedState{st, version} }
+
+type versionedState struct {
+	State
+	version uint64
+}
+
+func (s versionedState) AppVersion() uint64 { return s.version }
