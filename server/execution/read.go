@@ -9,10 +9,10 @@ func (e *Engine) Epoch() uint64 { return e.epochs.number(&e.cfg) }
 // until the next call.
 func (e *Engine) Answer(op []byte) (result []byte, ok bool) {
 	app, ok := e.sm.(statemachine.Reader)
-	if !ok {
+	if !ok || e.CheckVersions() != nil {
 		return nil, false
 	}
-	e.readBuffer, ok = app.Read(op, e.store, e.readBuffer[:0])
+	e.readBuffer, ok = app.Read(op, e.appState(), e.readBuffer[:0])
 	result = e.readBuffer
 	if cap(e.readBuffer) > maxReadBuffer {
 		e.readBuffer = nil

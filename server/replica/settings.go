@@ -39,6 +39,8 @@ func settledParams(fixed rules.Fixed, s *rules.Settings) message.Params {
 		MaxClients:      s.MaxClients,
 		MaxStateBytes:   s.MaxStateBytes,
 		Admins:          make([][ed25519.PublicKeySize]byte, len(s.Admins)),
+		RulesVersion:    s.Versions.Rules,
+		AppVersion:      s.Versions.App,
 		RejoinPauseUS:   rules.RejoinPause.Microseconds(),
 		ConfigDigest:    s.Digest(fixed.Cluster),
 		Settle:          readSettings(fixed),
