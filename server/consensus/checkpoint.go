@@ -14,8 +14,13 @@ type checkpoints struct {
 	interval    uint64
 	votes       []ckptVotes          // by (n/K) mod len
 	stable      *message.Certificate // certificate of h, or of the next h once its record is durable; never changed in place
-	diverged    bool                 // the own state differs from a certified one
 	highestVote uint64               // highest number that this replica voted for, or h at a restart
+	audit
+}
+
+// audit is what a replica knows about whether its state is right. It outlasts an epoch.
+type audit struct {
+	diverged bool // diverged is set while the state is known or suspected to be wrong.
 }
 
 // ckptVotes are the votes for one checkpoint: the first one of each replica.

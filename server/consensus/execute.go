@@ -17,9 +17,13 @@ func (r *Replica) tryExecute() {
 	}
 }
 
-// needsState reports whether this replica joined the cluster and has no state yet. It cannot execute the
-// batches from the beginning, since it does not know the configuration that held then.
-func (r *Replica) needsState() bool { return r.c.Invited && r.execSent == 0 }
+// needsState reports whether this replica has no state, and cannot execute the batches from the
+// beginning because it does not know the configuration that held then. Once the settings have
+// changed, its configuration file may be any of those that the cluster has had.
+func (r *Replica) needsState() bool {
+	changed := r.c.Current != nil && r.c.Current.Settings != nil
+	return r.execSent == 0 && (r.c.Invited || changed)
+}
 
 // isExecutable reports whether the batch at s is committed and its body is here.
 func (r *Replica) isExecutable(s *slot) bool { return s.committed && r.hasBody(s, s.committedDigest) }

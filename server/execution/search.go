@@ -102,7 +102,7 @@ func (t *transfer) chooseState() {
 	bestShared := false
 	for i := range t.sources {
 		s := &t.sources[i]
-		if s.banned || s.absent || s.state == nil || s.state.N <= t.e.lastN {
+		if s.banned || s.absent || s.state == nil || !t.canContinueFrom(s.state) {
 			continue
 		}
 		shared := t.countSources(s.state) > protocol.MaxFaulty(t.members())
@@ -122,6 +122,23 @@ func (t *transfer) chooseState() {
 		t.shared = true
 	default:
 		t.start(best, bestShared)
+	}
+}
+
+// canContinueFrom reports whether this replica could execute the batches that follow a state.
+//
+// A replica without a state may have a newer configuration file than the one that the cluster began
+// with, and the states from before the first change do not carry their settings. So unless a state
+// was made under this very file, it must not be older than the epoch that the certificate leads to.
+func (t *transfer) canContinueFrom(s *message.State) bool {
+	e, v := t.e, &t.cert.Votes[0]
+	switch {
+	case e.lastN > 0 || s.ConfigDigest == e.cfg.ConfigDigest:
+		return s.N > e.lastN
+	case v.Boundary == v.N:
+		return s.N >= v.N
+	default:
+		return s.N > 0 && s.Epoch >= v.Epoch
 	}
 }
 

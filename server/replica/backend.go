@@ -198,6 +198,11 @@ func askLoop[T any](ctx context.Context, r *Replica, f func() T) (answer T, err 
 
 // askExecutor runs f on the executor and returns its result.
 func askExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engine) T) (answer T, err error) {
+	return inspectExecutor(ctx, x, f)
+}
+
+// inspectExecutor is askExecutor for what an operator needs to diagnose a halted replica.
+func inspectExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engine) T) (answer T, err error) {
 	done := make(chan T, 1)
 	if !x.ask(x.Self, 0, func() { done <- f(x.Engine) }) {
 		return answer, errStopping

@@ -103,7 +103,15 @@ func TestAFileMayBeNewerThanTheData(t *testing.T) {
 }
 
 func TestAReplicaWithAnEmptyDiskGetsTheWholeChain(t *testing.T) {
-	for name, newer := range map[string]bool{"with the first file": false, "with the latest file": true} {
+	for name, file := range map[string]func(*epochLab) config.Config{
+		"with the first file":  func(l *epochLab) config.Config { return *l.file },
+		"with the latest file": func(l *epochLab) config.Config { return *l.present },
+		"with the latest file of an existing cluster": func(l *epochLab) config.Config {
+			file := *l.present
+			file.ClusterState = config.Existing
+			return file
+		},
+	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				l := runningLab(t)
@@ -113,12 +121,18 @@ func TestAReplicaWithAnEmptyDiskGetsTheWholeChain(t *testing.T) {
 				}
 				l.stop(3)
 				l.wipe(3)
-				if newer {
-					l.startWith(l.present, 3)
-				} else {
-					l.start(3)
-				}
+				first := l.info(0).LowWatermark
+				l.pass(func(to int, in *consensus.Input) bool {
+					if to == 3 && in.Executed != nil && in.Executed.N < first {
+						t.Errorf("replica 3 has the state at %d, from before the last change at %d", in.Executed.N, first)
+					}
+					return true
+				})
+				l.startWith(new(file(l)), 3)
 				l.awaitVotes(4, 0, 1, 2, 3)
+				if l.info(3).Diverged {
+					t.Error("replica 3 has diverged")
+				}
 				l.await("replica 3 has all proofs", func() bool { return slices.Equal(l.replicas[3].ProvenEpochs(), []uint64{1, 2, 3, 4}) })
 			})
 		})
