@@ -174,7 +174,7 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	}
 	*r = *fresh
 	r.out, r.recorded, r.durable = old.out, old.recorded, old.durable
-	r.pend, r.pend.c = old.pend, &r.c
+	r.pend, r.pend.c, r.ckpt.audit = old.pend, &r.c, old.ckpt.audit
 	r.execSent, r.lastExec, r.lastTimeUS, r.revoked = old.execSent, old.lastExec, old.lastTimeUS, old.revoked
 	r.tick, r.wallUS, r.outage, r.rejoin = old.tick, old.wallUS, old.outage, old.rejoin
 	r.timers.paused, r.timers.latency = old.timers.paused, old.timers.latency

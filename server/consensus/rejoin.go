@@ -55,7 +55,8 @@ func (r *Replica) othersCanOrder() bool {
 	if r.hasVote(r.c.Self) && lost > r.f && able < r.q && !r.restart.tooMany {
 		r.restart.tooMany = true
 		r.setStatus(message.Learner, fmt.Sprintf("%d of %d replicas lost their data, this one included, and only %d may: the others are no quorum of %d, and nothing can be ordered; "+
-			"put the data of one of them back if it is still there, or begin a new cluster from a backup or a dump", lost, len(r.members), r.f, r.q))
+			"stop all replicas and continue with \"pbftd seal\", which keeps what the others have executed (docs/recovery.md); "+
+			"or put the data of one of them back if it is still there, or begin a new cluster from a backup or a dump", lost, len(r.members), r.f, r.q))
 	}
 	return able >= r.q
 }

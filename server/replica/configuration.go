@@ -12,7 +12,7 @@ import (
 
 // Configuration returns the configuration of the present epoch, and the next one.
 func (b backend) Configuration(ctx context.Context) (*pbftv1.GetConfigurationResponse, error) {
-	return askExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.GetConfigurationResponse {
+	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.GetConfigurationResponse {
 		var now *message.Epoch
 		if start := b.epoch.Load(); start != nil {
 			now = &start.Epoch

@@ -105,7 +105,7 @@ func (r *Replica) position(ctx context.Context) (consensus.Info, message.Certifi
 func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse, cert *message.Certificate) error {
 	in, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	got, err := askExecutor(in, r.exec, func(e *execution.Engine) *pbftv1.GetStatusResponse {
+	got, err := inspectExecutor(in, r.exec, func(e *execution.Engine) *pbftv1.GetStatusResponse {
 		s := &pbftv1.GetStatusResponse{}
 		s.ExecutedRequests, s.HistoryFirst, s.Clients, s.Saved = e.ExecutedRequests(), e.HistoryFirst(), uint64(e.Clients()), e.SavedN()
 		if p := e.Progress(); p != nil {
