@@ -8,6 +8,12 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 )
 
+// backupFormats is implemented by a Backend that can write more than the first format of a backup.
+type backupFormats interface {
+	// ReadBackupAs is like ReadBackup, for a caller that reads the formats up to the given one.
+	ReadBackupAs(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error
+}
+
 // PrepareBackup asks for a checkpoint with everything that clients were answered so far.
 func (a api) PrepareBackup(ctx context.Context, in *pbftv1.PrepareBackupRequest) (*pbftv1.PrepareBackupResponse, error) {
 	if err := a.mayRead(ctx); err != nil {
@@ -33,9 +39,13 @@ func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingSe
 		case <-ctx.Done():
 		}
 	})
-	err := a.backend.ReadBackup(ctx, in.GetN(), func(part []byte) error {
-		return out.Send(&pbftv1.ReadBackupResponse{Data: part})
-	})
+	send := func(part []byte) error { return out.Send(&pbftv1.ReadBackupResponse{Data: part}) }
+	var err error
+	if b, ok := a.backend.(backupFormats); ok {
+		err = b.ReadBackupAs(ctx, in.GetN(), in.GetFormat(), send)
+	} else {
+		err = a.backend.ReadBackup(ctx, in.GetN(), send)
+	}
 	if err != nil {
 		return errUnavailable(out.Context(), err)
 	}
