@@ -121,7 +121,7 @@ func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
 	if err := before.Certificate(&m.Certificate); err != nil {
 		return fail("%w", err)
 	}
-	next.before, next.first = before, s.N
+	next.before, next.first = before, *first
 	if before.Config != v.Config || !slices.EqualFunc(before.Members, v.Members, func(a, b Member) bool { return a.Mute == b.Mute }) {
 		return next, fmt.Errorf("epoch %d: %w", m.Epoch.Number, ErrStrangers)
 	}
@@ -132,7 +132,7 @@ func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
 // configuration file: v's own, unless file has others.
 func (v *Verifier) of(number uint64, e *Epoch, file []byte) (*Verifier, error) {
 	other := *v
-	other.Epoch, other.before, other.first = number, nil, 0
+	other.Epoch, other.before, other.first = number, nil, Checkpoint{}
 	if settings := e.settings(); settings != nil {
 		file = settings
 	}

@@ -140,8 +140,8 @@ type Verifier struct {
 	Check func(key crypto.PublicKey, c crypto.ClusterID, tag crypto.Tag, signed, sig []byte) error
 
 	// The certificate of the state that an epoch begins with has votes of the epoch before.
-	before *Verifier // nil: the epoch began with the configuration file
-	first  uint64    // the number of that state
+	before *Verifier  // nil: the epoch began with the configuration file
+	first  Checkpoint // first is one of the votes for that state.
 }
 
 func (v *Verifier) verify(tag crypto.Tag, from ReplicaID, epoch uint64, incarnation uint32, signed, sig []byte) error {
@@ -180,7 +180,11 @@ func (v *Verifier) Certificate(c *Certificate) error {
 	if len(c.Votes) == 0 {
 		return nil
 	}
-	if v.before != nil && c.N() == v.first {
+	if v.before != nil && c.N() == v.first.N {
+		// The keys of the epoch before may be retired by now, so they cannot certify anything new.
+		if got := &c.Votes[0]; got.Digest != v.first.Digest || got.Boundary != v.first.Boundary {
+			return fmt.Errorf("certificate %d: it is not for the state that epoch %d began with", c.N(), v.Epoch)
+		}
 		before := *v.before
 		before.Check = v.Check
 		return before.Certificate(c)
