@@ -3,6 +3,7 @@ package consensus
 import (
 	"cmp"
 	"container/list"
+	"slices"
 
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -52,6 +53,19 @@ func (o *owner) next() *client {
 		return o.alone
 	}
 	return o.active.Front().Value.(*client)
+}
+
+// pendingID returns the client id under which a group is pending.
+//
+// Ordinary requests with the same client and number stand for each other, since executing one closes
+// the number. A request to rejoin closes none, so each one is pending under an id of its own.
+// Otherwise a faulty replica could have the backups wait for one that the primary takes for a
+// duplicate, and a faulty primary could make them forget one by ordering a forgery.
+func pendingID(g *request.GroupView) []byte {
+	if _, rejoins := g.Rejoin(); !rejoins {
+		return g.Client
+	}
+	return slices.Concat(g.Client, []byte{'/'}, g.Signed(), g.Signature)
 }
 
 // client returns the entry of a client, and adds it if it is new.

@@ -195,7 +195,7 @@ func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 	var req request.Request
 	for i := range b.Groups {
 		g := &b.Groups[i]
-		c := p.clients[string(g.Client)]
+		c := p.clients[string(pendingID(g))]
 		skip := len(skipped) > 0 && skipped[0] == i
 		if skip {
 			skipped = skipped[1:]

@@ -26,7 +26,7 @@ func (r *Replica) admitRequest(in *Input) Reason {
 	if !r.fitsBatch(&in.Group) {
 		return BadRequest
 	}
-	c := r.pend.client(in.Group.Client)
+	c := r.pend.client(pendingID(&in.Group))
 	defer r.pend.removeIdle(c)
 	answered := len(r.out.Resends)
 	open, known := r.sortRequests(c, Resend{Group: in.Group, Ticket: in.Ticket, Peer: -1, URL: true})
@@ -183,7 +183,7 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 		r.reject(from, BadRequest, 0)
 		return
 	}
-	c := r.pend.client(m.Group.Client)
+	c := r.pend.client(pendingID(&m.Group))
 	defer r.pend.removeIdle(c)
 	open, known := r.sortRequests(c, Resend{Group: m.Group, Peer: int(from), URL: m.Answer})
 	if m.Answer {
