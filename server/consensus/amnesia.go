@@ -22,6 +22,16 @@ func (r *Replica) recordPeerVotes() {
 	}
 }
 
+// noteSigners records that the signers of an epoch's proof have voted. This replica may not have
+// received their votes itself, because it was away, had lost its disk, or was no member yet.
+func (r *Replica) noteSigners(m *message.EpochStart) {
+	for i := range m.Certificate.Votes {
+		if signer := m.Certificate.Votes[i].Replica; r.hasVote(signer) && signer != r.c.Self {
+			r.notePeerVote(signer, message.PQ{})
+		}
+	}
+}
+
 // hasForgottenVote reports whether a peer holds a vote of this replica that its records
 // lack. Then the tail of the log was lost after it had been synced.
 func (r *Replica) hasForgottenVote(m *message.Status) bool {
@@ -58,7 +68,7 @@ func (r *Replica) becomeLearner(why string) {
 	if r.status != message.Starting && !r.restart.undecided || r.restart.restored {
 		r.record(Record{Kind: RecLost})
 	}
-	r.restart.undecided = false
+	r.restart.undecided, r.rejoin.lost = false, true
 	r.out.LiveGen = max(r.view, r.views.asked) + 2 // no held vote leaves
 	r.setStatus(message.Learner, why+": it must not vote again")
 }
@@ -69,8 +79,12 @@ func (r *Replica) becomeLearner(why string) {
 // not count, since it was given before the epoch.
 func (r *Replica) checkOwnSignature(c *message.Certificate) {
 	n := c.N()
-	own := slices.ContainsFunc(c.Votes, func(v message.Checkpoint) bool { return v.Replica == r.c.Self })
-	if own && n > max(r.ckpt.highestVote, r.c.First) && (r.status != message.Learner || r.restart.undecided) {
+	if r.hasSigned(c) && n > max(r.ckpt.highestVote, r.c.First) && (r.status != message.Learner || r.restart.undecided) {
 		r.becomeLearner(fmt.Sprintf("checkpoint %d is certified with this replica's signature, and it knows of no vote above %d: its disk or memory was lost, or is an old copy", n, r.ckpt.highestVote))
 	}
+}
+
+// hasSigned reports whether a certificate has a vote of this replica.
+func (r *Replica) hasSigned(c *message.Certificate) bool {
+	return slices.ContainsFunc(c.Votes, func(v message.Checkpoint) bool { return v.Replica == r.c.Self })
 }

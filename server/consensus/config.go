@@ -31,6 +31,8 @@ type Config struct {
 	// Invited replicas know that their cluster ran before their data began: they have no vote in the
 	// epoch of the configuration file.
 	Invited bool
+	// SetAside reports that the replica had data, which was damaged. It never takes itself for new.
+	SetAside bool
 
 	// Only for this replica.
 	Pipeline           int // own batches in flight

@@ -43,6 +43,9 @@ type deferred struct {
 
 // record adds a record to the batch of this event-loop iteration and returns the batch's number.
 func (r *Replica) record(rec Record) PersistID {
+	if r.epoch.start != nil { // a restart would take the record for one of the next epoch
+		assertf(rec.Kind == RecEpoch, "record of kind %d after that of epoch %d", rec.Kind, r.epoch.start.Number())
+	}
 	if r.out.K == 0 {
 		r.recorded++
 		r.out.K = r.recorded

@@ -64,10 +64,10 @@ const (
 	RecCheckpoint RecordKind = 6  // R6: own vote Msg at N
 	RecStable     RecordKind = 7  // R7: Certificate; the log up to N may be discarded
 	RecStarted    RecordKind = 8  // R8: proposed in this incarnation
-	RecSeen       RecordKind = 9  // R8: Replica voted in this epoch, last for Digest at N in View; for the replica itself see SavedRecord
+	RecSeen       RecordKind = 9  // R8: Replica has voted; if N > 0, last for Digest at N in View of this epoch; for the replica itself see SavedRecord
 	RecBody       RecordKind = 10 // R3: Batch, with Digest at N, which was committed without having been accepted here
 	RecJoined     RecordKind = 11 // R8: this replica takes part
-	RecLost       RecordKind = 12 // R8: peers hold votes of this replica that its disk lost: it must rejoin in this epoch
+	RecLost       RecordKind = 12 // R8: peers hold votes of this replica that its disk lost: it must rejoin
 	RecEpoch      RecordKind = 13 // R8: epoch View began after N, as Msg proves; Selected: Replica, this one, votes in it
 	RecRejoin     RecordKind = 14 // R8: this disk has the nonce View for the next incarnation
 )

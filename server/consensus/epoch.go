@@ -24,6 +24,7 @@ type epoch struct {
 	boundary uint64              // the last number; 0: not known
 	next     *message.Epoch      // as far as this replica executed it; nil: none is ordered
 	state    *message.State      // of this replica at the boundary; nil: it is not there yet
+	proven   *message.EpochStart // proven is a proof that this replica made in the present step.
 	start    *message.EpochStart // of the next epoch, once its record is written; nil before
 	durable  bool                // that record is durable
 }
@@ -79,8 +80,9 @@ func (r *Replica) reachedBoundary(s *message.State) {
 	}
 }
 
-// tryNextEpoch begins the next epoch once the state at the boundary is certified, and this
-// replica has it.
+// tryNextEpoch makes the proof of the next epoch once the state at the boundary is certified, and
+// this replica has it. The callers go on working in the present epoch, and may write more of its
+// records. So Step begins the next epoch only after they have returned.
 func (r *Replica) tryNextEpoch() {
 	e, proof := &r.epoch, r.ckpt.stable
 	if e.state == nil || e.next == nil || proof.N() != e.boundary || r.ckpt.diverged {
@@ -90,18 +92,21 @@ func (r *Replica) tryNextEpoch() {
 	if m.NeedsFile() {
 		m.File = r.c.File
 	}
-	r.beginEpoch(m)
+	e.proven = m
 }
 
 // beginEpoch leaves the present epoch. The proof is this replica's own, or that of a peer, which the
-// host verified. Until the record is durable this replica votes in no epoch.
+// host verified. Until the record is durable this replica votes in no epoch, and records nothing else.
 func (r *Replica) beginEpoch(m *message.EpochStart) {
-	if m.Number() <= r.c.Epoch || r.epoch.start != nil && r.epoch.start.Number() >= m.Number() {
+	r.epoch.proven = nil
+	if r.status == message.Halted || m.Number() <= r.c.Epoch || r.epoch.start != nil && r.epoch.start.Number() >= m.Number() {
 		return
 	}
-	votes := r.votesIn(&m.Epoch)
+	if r.epoch.start == nil {
+		r.noteSigners(m)
+	}
+	k := r.record(Record{Kind: RecEpoch, N: m.State.N, View: m.Number(), Replica: r.c.Self, Selected: r.votesIn(&m.Epoch), Msg: m})
 	r.epoch.start, r.epoch.durable = m, false
-	k := r.record(Record{Kind: RecEpoch, N: m.State.N, View: m.Number(), Replica: r.c.Self, Selected: votes, Msg: m})
 	r.whenDurable(k, enterEpoch, m.Number())
 	if r.takesPart() { // as in a view change, requests are accepted and wait
 		r.setStatus(message.Changing, fmt.Sprintf("epoch %d begins after batch %d", m.Number(), m.State.N))
@@ -121,7 +126,7 @@ func (r *Replica) votesIn(next *message.Epoch) bool {
 		return true
 	}
 	hasVotes := r.takesPart() || r.status == message.Starting && r.restart.restored
-	return (hasVotes || r.isNewUntil(next)) && now.Nonce == r.c.Current.Incarnation(int(r.c.Self)).Nonce
+	return hasVotes && now.Nonce == r.c.Current.Incarnation(int(r.c.Self)).Nonce
 }
 
 // enterNextEpoch enters an epoch whose record is durable. Batches that are being executed come
@@ -131,7 +136,7 @@ func (r *Replica) enterNextEpoch() {
 	if m == nil || !r.epoch.durable || r.execSent != r.lastExec {
 		return
 	}
-	votes := r.votesIn(&m.Epoch)
+	votes, wasVoting := r.votesIn(&m.Epoch), r.takesPart()
 	if err := r.resetForEpoch(m); err != nil {
 		r.halt(fmt.Sprintf("epoch %d cannot begin here: %v", m.Number(), err))
 		return
@@ -139,15 +144,22 @@ func (r *Replica) enterNextEpoch() {
 	clear(r.out.Sends)
 	r.out.Sends, r.out.LiveGen, r.out.Epoch = r.out.Sends[:0], 0, m
 	r.event(Event{Kind: EvEpoch, N: m.Number()})
+	r.restart.startedAt, r.restart.restored = r.tick, r.restart.restored && votes
+	r.rejoin.lost = r.rejoin.lost && !votes
+	r.spendNonce()
 	switch {
 	case !r.hasVote(r.c.Self):
 		r.setStatus(message.Learner, fmt.Sprintf("epoch %d began, and this replica has no vote in it", m.Number()))
+	case !votes && r.mayBeNew():
+		r.setStatus(message.Starting, fmt.Sprintf("epoch %d began, and this replica has never taken part: it asks whether its peers hold votes of it", m.Number()))
 	case !votes:
 		r.setStatus(message.Learner, fmt.Sprintf("epoch %d began, and this replica has lost its votes: it must not vote again in it", m.Number()))
-	case r.hasFirstState():
+	case wasVoting && r.hasFirstState():
 		r.joinEpoch()
 	default:
-		r.restart.restored = true // it votes as soon as it has the state
+		// It votes once it has the state, and its peers hold no vote that it has lost. Its disk may be an
+		// old copy, of a replica that has voted in this epoch already.
+		r.restart.restored = true
 		r.setStatus(message.Starting, fmt.Sprintf("epoch %d began after batch %d, and this replica has executed %d", m.Number(), r.c.First, r.lastExec))
 	}
 	r.startCatchUp()
@@ -165,7 +177,7 @@ func (r *Replica) joinEpoch() {
 func (r *Replica) hasFirstState() bool { return r.epoch.began == nil || r.lastExec >= r.c.First }
 
 // resetForEpoch empties the log and forgets all votes. What belongs to no epoch stays: pending
-// requests, what was executed, clocks, and the numbering of records.
+// requests, what was executed, which peers have ever voted, clocks, and the numbering of records.
 func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	old := *r
 	fresh, err := newForEpoch(&r.c, r.sign, m)
@@ -177,6 +189,7 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	r.pend, r.pend.c, r.ckpt.audit = old.pend, &r.c, old.ckpt.audit
 	r.execSent, r.lastExec, r.lastTimeUS, r.revoked = old.execSent, old.lastExec, old.lastTimeUS, old.revoked
 	r.tick, r.wallUS, r.outage, r.rejoin = old.tick, old.wallUS, old.outage, old.rejoin
+	r.restart.restored = old.restart.restored
 	r.timers.paused, r.timers.latency = old.timers.paused, old.timers.latency
 	r.timers.progressed(r.tick)
 	r.timers.servingSince = r.serviceTime()
@@ -184,7 +197,7 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	r.views.noSuspicionSince = r.lastExec
 	for i := range min(len(r.peers), len(old.peers)) {
 		p, was := &r.peers[i], &old.peers[i]
-		p.load, p.watched, p.heardAt = was.load, was.watched, was.heardAt
+		p.load, p.watched, p.heardAt, p.hasVoted = was.load, was.watched, was.heardAt, was.hasVoted
 	}
 	r.adoptStart(m)
 	return nil
@@ -201,7 +214,7 @@ func newForEpoch(c *Config, sign SignFunc, m *message.EpochStart) (*Replica, err
 		if next, err = c.Reconfigure(settings); err != nil {
 			return nil, err
 		}
-		next.Nonce, next.File, next.Invited = c.Nonce, c.File, c.Invited
+		next.Nonce, next.File, next.Invited, next.SetAside = c.Nonce, c.File, c.Invited, c.SetAside
 		if next.Sign != nil {
 			sign = next.Sign
 		}

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"fmt"
+	"math/bits"
 
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
@@ -16,6 +17,19 @@ type rejoin struct {
 	nonce    uint64    // of the next incarnation, which this disk may use; 0: none was asked for
 	recorded PersistID // has the nonce; 0: it was there at the start
 	askAt    uint64    // tick
+	lost     bool      // lost reports that this replica has found that it lost votes, in whichever epoch.
+}
+
+// spendNonce forgets the nonce once its incarnation has begun. A replica that loses votes of that
+// incarnation, too, must ask for another one.
+func (r *Replica) spendNonce() {
+	spent := r.c.Current.Incarnation(int(r.c.Self)).Nonce
+	if r.rejoin.nonce == spent {
+		r.rejoin.nonce = 0
+	}
+	if r.c.Nonce == spent {
+		r.c.Nonce = bits.Reverse64(spent) // the core has no randomness, and this is as random as the first
+	}
 }
 
 // askToRejoin asks for the next incarnation, once a second until it is ordered. A replica

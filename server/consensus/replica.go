@@ -72,7 +72,7 @@ type Replica struct {
 type peer struct {
 	votes             bool   // it is a member that votes
 	heardAt           uint64 // tick of its last message
-	hasVoted          bool   // it sent a vote in this epoch
+	hasVoted          bool   // it sent a vote, in this epoch or an earlier one
 	answered          bool   // it answered whether it has seen votes of this replica (5.6)
 	sawOwnVote        bool   // it has seen votes of this replica
 	hasForgotten      bool   // it has seen a vote that this replica has lost
@@ -168,6 +168,9 @@ func (r *Replica) Step(in *Input, out *Effects) {
 				r.relayPending()
 			}
 		}
+	}
+	if r.epoch.proven != nil {
+		r.beginEpoch(r.epoch.proven)
 	}
 	r.out = nil
 }

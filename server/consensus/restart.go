@@ -12,7 +12,7 @@ import (
 // restart is the state of a replica that starts, until it takes part.
 type restart struct {
 	restored        bool
-	startedAt       uint64   // tick of InStart
+	startedAt       uint64   // tick of InStart, or at which the epoch was entered
 	highestRecorded uint64   // highest number in the records
 	answeredUpTo    uint64   // up to here clients may have had their replies before the restart
 	batches         []*slot  // to execute again, from the state on disk up to h
@@ -81,6 +81,7 @@ func (r *Replica) resumeFromRecords() {
 		r.acceptSelected(c.n, c.digest)
 	}
 	r.restart.chosen = nil
+	r.requeuePending() // requests of the epoch before
 	r.processEarlyVotes()
 	r.eachSlot(func(s *slot) {
 		if s.commitOK {
@@ -91,7 +92,7 @@ func (r *Replica) resumeFromRecords() {
 }
 
 // countStartAnswers decides whether a replica that started empty may vote (5.6). If a
-// quorum, itself included, has seen no vote of it, the replica is new and takes part. If
+// quorum, itself included, has seen no vote of it in any epoch, it is new and takes part. If
 // f+1 have seen one, it has forgotten votes and must stay silent; so it must if a
 // certificate has its signature (checkOwnSignature). If the answers of a quorum leave it
 // open, it is a learner until the missing replicas answer: one liar must not keep a new
@@ -103,7 +104,7 @@ func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 	switch {
 	case seen >= r.f+1:
 		r.becomeLearner("this replica started empty, but its peers hold votes of it")
-	case fresh >= r.q && r.ckpt.stable.N() >= r.c.First && !r.awaitsCertificate():
+	case fresh >= r.q && r.ckpt.stable.N() >= r.c.First && r.hasFirstState() && !r.awaitsCertificate():
 		r.restart.undecided = false
 		r.timers.progressed(r.tick)
 		r.record(Record{Kind: RecJoined}) // before any record of a vote
@@ -123,12 +124,13 @@ func (r *Replica) countUnseen() int {
 	return 1 + r.countPeers(func(p *peer) bool { return p.answered && !p.sawOwnVote })
 }
 
-// isNewUntil reports whether a replica that started empty knows that it is new when its epoch ends, and only
-// awaits a certificate. The last one of the epoch is here then. Otherwise a liar could keep it waiting, end the
-// epoch, and have it count as faulty.
-func (r *Replica) isNewUntil(next *message.Epoch) bool {
-	return r.status == message.Starting && !r.restart.restored && r.countUnseen() >= r.q &&
-		next.Number == r.c.Epoch+1 && r.ckpt.stable.N() == next.Boundary
+// mayBeNew reports whether a replica that entered the present epoch without votes may never have
+// given any. If so, it asks its peers, as in the first epoch. Otherwise a replica that merely starts
+// late would count as faulty until it has rejoined. Any later incarnation belongs to the disk that
+// has its nonce.
+func (r *Replica) mayBeNew() bool {
+	first := r.hasVote(r.c.Self) && r.c.Current.Incarnation(int(r.c.Self)).Nonce == 0
+	return first && !r.rejoin.lost && !r.c.SetAside && !r.hasSigned(&r.epoch.began.Certificate)
 }
 
 // awaitsCertificate reports whether a peer claims a checkpoint whose certificate is not

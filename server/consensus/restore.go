@@ -71,20 +71,22 @@ func (y *Recovery) takeEpoch(rec *Record) error {
 	if m.Number() <= y.r.c.Epoch {
 		return nil // the copy of a record that came before
 	}
-	nonce := y.r.rejoin.nonce
 	r, err := newForEpoch(&y.r.c, y.r.sign, m)
 	if err != nil {
 		return fmt.Errorf("epoch %d: %w", m.Number(), err)
 	}
+	r.rejoin.nonce = y.r.rejoin.nonce
+	for i := range min(len(r.peers), len(y.r.peers)) {
+		r.peers[i].hasVoted = y.r.peers[i].hasVoted
+	}
 	y.begin(r)
-	y.r.rejoin.nonce = nonce
 	y.r.adoptStart(m)
-	y.joined, y.lost = rec.Selected, !rec.Selected
+	y.joined, y.lost = rec.Selected, y.lost && !rec.Selected
 	return nil
 }
 
-// isOver reports whether the log has the record of a later epoch. Votes may follow that record, since
-// the replica enters the epoch only when it is durable. They are as void as those before it.
+// isOver reports whether the log has the record of a later epoch. Earlier releases wrote votes and new
+// views of the old epoch after that record. They are as void as those before it.
 func (y *Recovery) isOver(epoch uint64) bool { return y.r.epoch.began != nil && epoch < y.r.c.Epoch }
 
 // SavedRecord says that the state at n is on the disk of replica self, so that the log up to n may
@@ -233,6 +235,9 @@ func (y *Recovery) takeNewView(rec *Record) error {
 	if !ok || m.View != rec.View || len(rec.Set) != len(m.ViewChanges) {
 		return fmt.Errorf("record of new view %d holds %T with %d view changes", rec.View, rec.Msg, len(rec.Set))
 	}
+	if y.isOver(m.Epoch) {
+		return nil
+	}
 	x, err := (&decider{c: &r.c, f: r.f, q: r.q, set: rec.Set}).decideAs(m.DecisionDigest)
 	if err != nil {
 		return fmt.Errorf("record of new view %d: %w", rec.View, err)
@@ -296,9 +301,18 @@ func (y *Recovery) Replica() *Replica {
 		}
 	})
 	r.restart.chosen = y.chosen
+	r.spendNonce()
+	y.restoreStatus()
+	return r
+}
+
+// restoreStatus decides what the replica must find out before it votes.
+func (y *Recovery) restoreStatus() {
+	r := y.r
+	y.lost = y.lost || !y.joined && r.epoch.began != nil && !r.mayBeNew()
 	switch {
 	case y.lost:
-		r.status = message.Learner
+		r.status, r.rejoin.lost = message.Learner, true
 	case r.c.N == 1:
 	case r.c.Invited && r.c.Current == nil && !y.joined:
 		r.status = message.Learner
@@ -307,7 +321,6 @@ func (y *Recovery) Replica() *Replica {
 	default: // it never took part, so it asks whether it is new
 		r.status, r.restart.restored = message.Starting, false
 	}
-	return r
 }
 
 // Position is where the replica stands according to its log.

@@ -6,8 +6,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// notePeerVote records that a peer voted in this epoch. If the peer starts empty later,
-// this shows that it has forgotten votes (5.6).
+// notePeerVote records that a peer voted. If the peer starts empty later, this shows that it has
+// forgotten votes (5.6).
 func (r *Replica) notePeerVote(from message.ReplicaID, v message.PQ) {
 	p := &r.peers[from]
 	if !p.hasVoted {

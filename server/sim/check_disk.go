@@ -21,7 +21,8 @@ type durableState struct {
 	stable      uint64                 // R7: the highest number
 	view        uint64                 // R5: the highest view
 	viewChange  uint64                 // R4: the highest view
-	mustNotVote bool                   // R8
+	mustNotVote bool                   // R8: it lost votes, or entered the epoch without any and has not joined since
+	lostVotes   bool                   // R8: it has recorded a loss, and has not rejoined since
 	saved       uint64                 // R9: the number of the saved state
 	epoch       *message.EpochStart    // R8: nil: the first one
 	epochRecord consensus.Record
@@ -34,7 +35,7 @@ func newDurableState() durableState {
 // beginEpoch forgets the votes of the epoch before.
 func (l *durableState) beginEpoch(r *consensus.Record) {
 	l.epochRecord, l.epoch = *r, r.Msg.(*message.EpochStart)
-	l.view, l.viewChange, l.seen, l.mustNotVote = 0, 0, 0, !r.Selected
+	l.view, l.viewChange, l.mustNotVote, l.lostVotes = 0, 0, !r.Selected, l.lostVotes && !r.Selected
 	l.stable = max(l.stable, r.N)
 	maps.DeleteFunc(l.records, func(k recordKey, _ crypto.Digest) bool {
 		switch k.kind {
@@ -69,7 +70,9 @@ func (l *durableState) add(r *consensus.Record) {
 	case consensus.RecSeen:
 		l.seen |= 1 << r.Replica
 	case consensus.RecLost:
-		l.mustNotVote = true
+		l.mustNotVote, l.lostVotes = true, true
+	case consensus.RecJoined:
+		l.mustNotVote = l.lostVotes
 	case consensus.RecEpoch:
 		l.beginEpoch(r)
 	}
@@ -82,6 +85,9 @@ func (l *durableState) add(r *consensus.Record) {
 // addRecord adds a durable record of a replica.
 func (k *checker) addRecord(h *host, r *consensus.Record) {
 	k.replicas[h.id].add(r)
+	if r.Kind == consensus.RecJoined && h.liar == nil {
+		k.joined(h)
+	}
 	if r.Kind == consensus.RecPrepared && k.correct(h.id) {
 		k.votesFor(r.N, r.View, r.Digest).durable |= 1 << h.id
 	}

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"slices"
+
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -57,6 +59,23 @@ func (k *checker) rejoined(h *host, m *message.EpochStart) {
 			votes[i].durable &^= 1 << h.id
 		}
 	}
+}
+
+// joined checks that a replica takes itself for new only in its first incarnation, and only if it
+// has not signed the proof of its epoch (I20). checkVote checks what its peers have seen.
+func (k *checker) joined(h *host) {
+	s := &k.replicas[h.id]
+	m := s.durableState.epoch
+	if m == nil {
+		return
+	}
+	k.w.cover.add("replicas joined after the first epoch")
+	signed := slices.ContainsFunc(m.Certificate.Votes, func(v message.Checkpoint) bool { return int(v.Replica) == h.id })
+	if x := m.Epoch.Incarnation(h.id); signed || x.Nonce != 0 || s.lostVotes {
+		k.fail("I20", "replica %d takes itself for new in epoch %d: it signed the proof %t, recorded a loss %t, and has the nonce %d",
+			h.id, m.Number(), signed, s.lostVotes, x.Nonce)
+	}
+	s.barred, s.barredAtStart = s.barred && s.mustNotVote, s.barredAtStart && s.mustNotVote
 }
 
 // isOver reports whether a message belongs to an epoch whose end the replica has recorded.

@@ -98,7 +98,11 @@ func (k *checker) checkVote(h *host, m message.Message) {
 	if !h.lostAll {
 		return
 	}
-	seen := bits.OnesCount64(s.voteSeenBy) > len(k.w.members(s.epoch))-k.w.quorum(s.epoch)
+	members, witnesses := k.w.members(s.epoch), 0
+	for _, i := range members {
+		witnesses += int(s.voteSeenBy >> i & 1)
+	}
+	seen := witnesses > len(members)-k.w.quorum(s.epoch)
 	status := h.core.Info().Status
 	starting := status == message.Starting
 	if starting && k.crossedEpoch(h, m) {

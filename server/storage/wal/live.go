@@ -21,8 +21,9 @@ type liveRecord struct {
 // liveRecords are sorted by rank: first those about the replica itself, then certificates by
 // number, then votes and views. A replica restores them in this order.
 type liveRecords struct {
-	all  []liveRecord
-	free [][]byte // memory of deleted ones
+	all   []liveRecord
+	free  [][]byte // memory of deleted ones
+	epoch uint64   // epoch is that of the newest RecEpoch.
 }
 
 // rank returns the position of a kind among the live records, 0 if it is never one.
@@ -39,7 +40,7 @@ const stableKept = 2
 
 // note replaces the live records that a new record replaces.
 func (s *liveRecords) note(r *consensus.Record) {
-	if rank(r.Kind) == 0 {
+	if rank(r.Kind) == 0 || s.isOver(r) {
 		return
 	}
 	switch r.Kind {
@@ -61,18 +62,25 @@ func (s *liveRecords) note(r *consensus.Record) {
 	}
 }
 
-// endEpoch deletes what a new epoch makes void: all votes, and what was seen of other replicas. That
-// a state was saved is recorded like a vote of the replica itself, and stays.
+// isOver reports whether a record has a message of an epoch that has ended. Earlier releases wrote
+// such records.
+func (s *liveRecords) isOver(r *consensus.Record) bool {
+	return r.Msg != nil && epochOf(r.Msg) < s.epoch
+}
+
+// endEpoch deletes what a new epoch makes void: all votes, and which ones were seen of other replicas.
+// The fact that a peer has voted stays, and so does a loss of votes until the replica has rejoined.
+// That a state was saved is recorded like a vote of the replica itself, and stays too.
 func (s *liveRecords) endEpoch(r *consensus.Record) {
+	s.epoch = r.View
 	for i := len(s.all) - 1; i >= 0; i-- {
-		switch f := &s.all[i]; f.kind {
-		case consensus.RecRejoin, consensus.RecStable:
-		case consensus.RecSeen:
-			if f.key != uint64(r.Replica) {
-				s.remove(i)
-			}
-		default:
+		switch f := &s.all[i]; {
+		case f.kind == consensus.RecRejoin, f.kind == consensus.RecStable:
+		case f.kind == consensus.RecLost && !r.Selected:
+		case f.kind != consensus.RecSeen:
 			s.remove(i)
+		case f.key != uint64(r.Replica):
+			f.bytes = appendRecord(f.bytes[:0], &consensus.Record{Kind: consensus.RecSeen, Replica: message.ReplicaID(f.key)})
 		}
 	}
 }
@@ -126,6 +134,10 @@ func epochOf(m message.Message) uint64 {
 		return m.Epoch
 	case *message.ViewChange:
 		return m.Epoch
+	case *message.Checkpoint:
+		return m.Epoch
+	case *message.EpochStart:
+		return m.Number()
 	default:
 		return 0
 	}

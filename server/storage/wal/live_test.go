@@ -32,6 +32,8 @@ func recycled(t *testing.T, records []consensus.Record) []consensus.Record {
 
 func TestFactsOutliveTheirSegments(t *testing.T) {
 	joined, lost, started := consensus.Record{Kind: consensus.RecJoined}, consensus.Record{Kind: consensus.RecLost}, consensus.Record{Kind: consensus.RecStarted}
+	withoutVote := epochBegan(1, 16)
+	withoutVote.Selected = false
 	later := installed(7, 40)
 	later.Set[0].Signature[3]++ // another one of the same view
 	for name, c := range map[string]struct{ written, want []consensus.Record }{
@@ -49,12 +51,17 @@ func TestFactsOutliveTheirSegments(t *testing.T) {
 		"a view change without a view":   {[]consensus.Record{changed(8, 8)}, []consensus.Record{changed(8, 8)}},
 		"an old view change":             {[]consensus.Record{installed(7, 8), changed(7, 8), changed(6, 8)}, []consensus.Record{installed(7, 8)}},
 		"what an epoch makes void": {
-			[]consensus.Record{joined, started, seen(1), {Kind: consensus.RecSeen, Replica: 3, N: 8}, stable(8), checkpoint(16), installed(3, 8), changed(7, 8), epochBegan(1, 16)},
-			[]consensus.Record{epochBegan(1, 16), {Kind: consensus.RecSeen, Replica: 3, N: 8}, stable(8)},
+			[]consensus.Record{joined, started, {Kind: consensus.RecSeen, Replica: 1, N: 9, View: 3}, {Kind: consensus.RecSeen, Replica: 3, N: 8}, stable(8), checkpoint(16), installed(3, 8), changed(7, 8), epochBegan(1, 16)},
+			[]consensus.Record{epochBegan(1, 16), seen(1), {Kind: consensus.RecSeen, Replica: 3, N: 8}, stable(8)},
 		},
 		"the newest epoch, and what was asked for": {
 			[]consensus.Record{epochBegan(1, 16), lost, {Kind: consensus.RecRejoin, View: 5}, epochBegan(2, 32), started},
 			[]consensus.Record{epochBegan(2, 32), {Kind: consensus.RecRejoin, View: 5}, started},
+		},
+		"a loss that is not made good": {[]consensus.Record{joined, lost, withoutVote}, []consensus.Record{withoutVote, lost}},
+		"votes of an epoch that is over": {
+			[]consensus.Record{epochBegan(2, 32), installed(3, 8), changed(7, 8), checkpoint(32)},
+			[]consensus.Record{epochBegan(2, 32)},
 		},
 		"a view change overtaken": {[]consensus.Record{installed(3, 8), changed(7, 8), installed(5, 8)}, []consensus.Record{installed(5, 8), changed(7, 8)}},
 	} {
