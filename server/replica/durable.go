@@ -98,7 +98,8 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 		return nil, err
 	}
 	c := r.coreConfig()
-	c.Invited = c.Invited || storage.HasAside(dir) // or a cluster whose disks are all damaged would begin anew, empty
+	c.SetAside = storage.HasAside(dir)
+	c.Invited = c.Invited || c.SetAside // or a cluster whose disks are all damaged would begin anew, empty
 	if loaded.N == 0 {
 		if err := r.requireFirstState(&c, dir); err != nil {
 			return nil, err
