@@ -141,10 +141,10 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 // places returns the offsets at which to damage the backup b. The default sample has the magic,
 // the head and the checksum of each record, and its first, last and every 29th byte of data.
 func places(b []byte) (list []int) {
-	for i := range len(magic) {
+	for i := range startSize {
 		list = append(list, i)
 	}
-	for at := len(magic); at < len(b); {
+	for at := startSize; at < len(b); {
 		data := at + recordHead
 		sum := data + int(binary.BigEndian.Uint32(b[at+5:]))
 		for ; at < sum+recordSum; at++ {
@@ -163,7 +163,7 @@ func TestAChangedByteIsNoticed(t *testing.T) {
 		b[i] ^= 1 << (i % 8)
 		if _, err := read(b, c); err == nil {
 			t.Errorf("byte %d of %d was changed, and nobody noticed", i, len(b))
-		} else if i >= len(magic) && !strings.HasPrefix(err.Error(), "at byte ") {
+		} else if i >= startSize && !strings.HasPrefix(err.Error(), "at byte ") {
 			t.Errorf("byte %d was changed, and the error names no place: %v", i, err)
 		}
 		b[i] ^= 1 << (i % 8)
@@ -175,7 +175,7 @@ func TestAShortFileIsNoticed(t *testing.T) {
 	b := file(t, c, nil)
 	for _, i := range places(b) {
 		want := fmt.Sprintf("at byte %d: it is cut short here", i)
-		if i < len(magic) {
+		if i < startSize {
 			want = "it is no backup"
 		}
 		if _, err := read(b[:i], c); err == nil || !strings.Contains(err.Error(), want) {
@@ -257,8 +257,8 @@ func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 		trusted *config.Config
 		want    string
 	}{
-		"other keys":      {parse(t, others, ""), "replica 0 had the key"},
-		"no keys":         {parse(t, nil, ""), "replica 0 had the key"},
+		"other keys":      {parse(t, others, ""), "has the keys of 0 of the replicas that signed it, and 2 are needed"},
+		"no keys":         {parse(t, nil, ""), "has the keys of 0 of the replicas that signed it, and 2 are needed"},
 		"another cluster": {parse(t, keys, "cluster_id: "+strings.Repeat("ab", 32)), "the configuration is that of cluster abab"},
 	} {
 		if _, err := read(b, test.trusted); err == nil || !strings.Contains(err.Error(), test.want) {
@@ -273,7 +273,7 @@ func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 // resum corrects the checksums of all records, so that more is read than the first one.
 func resum(b []byte) []byte {
 	b = bytes.Clone(b)
-	for at := len(magic); at+recordHead <= len(b); {
+	for at := startSize; at+recordHead <= len(b); {
 		end := at + recordHead + int(binary.BigEndian.Uint32(b[at+5:]))
 		if end+recordSum > len(b) {
 			break

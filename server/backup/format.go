@@ -1,5 +1,6 @@
-// Package backup is the file of a backup: the state of a checkpoint, and the proof that a quorum of
-// the cluster's replicas certified it. docs/encoding.md describes the format.
+// Package backup reads and writes backups. A backup holds the state of a checkpoint, the
+// signatures of the quorum that certified it, and the proofs of how the cluster's keys have
+// changed until then. docs/backup.md describes the format.
 //
 // A replica writes it, and whoever reads it verifies it (Reader): the client that fetches it, and
 // the program that makes a new cluster of it.
@@ -7,15 +8,27 @@ package backup
 
 import (
 	"hash/crc32"
+	"slices"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// magic is what the file begins with; the last two bytes are the version.
-const magic = "pbft backup\n\x00\x01"
+// A file begins with magic, which is followed by the version of its format in two bytes.
+const (
+	magic     = "pbft backup\n"
+	startSize = len(magic) + 2
+)
+
+// latestFormat is the newest version of the format.
+const latestFormat = 2
+
+// LatestFormat returns the newest version of the format. All earlier ones can be read and written
+// as well.
+func LatestFormat() uint32 { return latestFormat }
 
 // The kinds of records. Those between have pieces of the state, and the number of their component.
 const (
@@ -27,7 +40,7 @@ const (
 	recordHead = 1 + 4 + 4 // kind, index, size
 	recordSum  = 4
 	// maxHeader and maxPiece bound the data of records.
-	maxHeader = 1 << 20
+	maxHeader = 1<<20 + trust.MaxChainBytes
 	maxPiece  = 1 << 27
 )
 
@@ -40,6 +53,20 @@ type Header struct {
 	State       message.State
 	Epoch       *message.Epoch      // of State, nil: it began with the configuration
 	Certificate message.Certificate // of State
+
+	// Format is the version of the file format; 0 means 1. Version 1 lacks the fields below.
+	Format uint32
+
+	// Next is the epoch that was ordered in State but had not begun, or nil if there is none.
+	Next *message.Epoch
+
+	// Chain holds the proofs that lead to the epoch of State. They are not trusted until Verify
+	// has followed them.
+	Chain trust.Chain
+
+	// Reached is the last batch that a replica reported as ordered when a backup of an older
+	// state was taken, or 0. No signature covers it.
+	Reached uint64
 }
 
 // appendRecord appends a record. Its checksum finds damage, and names the place; who changes a
@@ -64,7 +91,24 @@ func AppendHeader(b []byte, h *Header) []byte {
 		v := &h.Certificate.Votes[i]
 		data = append(v.AppendSigned(data), v.Signature[:]...)
 	}
-	return appendRecord(append(b, magic...), kindHeader, 0, data)
+	if h.Format >= 2 {
+		data = message.AppendEpoch(data, h.Next)
+		data = crypto.AppendU64(data, h.Reached)
+		data = newest(h.Chain).Append(data)
+	}
+	b = crypto.AppendU16(append(b, magic...), uint16(max(h.Format, 1)))
+	return appendRecord(b, kindHeader, 0, data)
+}
+
+// newest returns the end of a chain, as much of it as fits into a header.
+func newest(c trust.Chain) trust.Chain {
+	size := 0
+	for i, m := range slices.Backward(c) {
+		if size += 4 + len(m.Append(nil)); size > trust.MaxChainBytes {
+			return c[i+1:]
+		}
+	}
+	return c
 }
 
 // AppendPiece appends a piece of the state.
@@ -76,9 +120,9 @@ func AppendPiece(b []byte, p *execution.Piece) []byte {
 func AppendEnd(b []byte) []byte { return appendRecord(b, kindEnd, 0, nil) }
 
 // readHeader decodes the data of the first record.
-func readHeader(data []byte) (h *Header, err error) {
+func readHeader(format uint32, data []byte) (h *Header, err error) {
 	r := crypto.NewReader(data)
-	h = &Header{Cluster: crypto.ClusterID(r.Digest()), State: message.ReadState(&r)}
+	h = &Header{Format: format, Cluster: crypto.ClusterID(r.Digest()), State: message.ReadState(&r)}
 	for n := r.U32(); n > 0 && r.Err() == nil; n-- {
 		h.Agreed = append(h.Agreed, config.Value{Name: string(r.Bytes()), Value: string(r.Bytes())})
 	}
@@ -91,6 +135,15 @@ func readHeader(data []byte) (h *Header, err error) {
 			return nil, err
 		}
 		h.Certificate.Votes = append(h.Certificate.Votes, v)
+	}
+	if format >= 2 {
+		if h.Next, err = message.ReadOptionalEpoch(&r); err != nil {
+			return nil, err
+		}
+		h.Reached = r.U64()
+		if h.Chain, err = trust.ReadChain(&r); err != nil {
+			return nil, err
+		}
 	}
 	return h, r.Done()
 }

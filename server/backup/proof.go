@@ -1,66 +1,185 @@
 package backup
 
 import (
-	"cmp"
+	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Setting returns what the replicas agreed on under a name.
-func (h *Header) Setting(name string) string {
-	for _, v := range h.Agreed {
-		if v.Name == name {
-			return v.Value
-		}
-	}
-	return ""
+// A Proof says what had to be trusted to accept a header.
+type Proof struct {
+	// Signers lists the replicas that signed the state, by their index at that time.
+	Signers []int
+
+	// Known is the number of signers whose keys are in the trusted configuration.
+	Known int
+
+	// Followed is the number of proofs that led from the trusted configuration to the signers.
+	Followed int
+
+	// Retired lists the replicas of the trusted configuration whose keys the backup shows to
+	// have been replaced or removed.
+	Retired []int
+
+	// Partial is true if the trusted configuration has other keys than the signers' epoch, and
+	// no chain leads from the one to the other. The state then rests on the Known signers alone.
+	Partial bool
 }
 
-// verify checks that a quorum of the replicas of a trusted configuration certified the state, and
-// with it all agreed values. Without keys that proves nothing: everybody can sign for everybody.
-func (h *Header) verify(trusted *config.Config) error {
-	n, members := len(trusted.Nodes), 0
-	for i, node := range trusted.Nodes {
-		if !node.Removed && h.Epoch.Incarnation(i).Number > 0 {
-			members++
-		}
-	}
-	if got := h.Setting("replicas"); got != strconv.Itoa(n) {
-		return fmt.Errorf("it is of a cluster with %s replicas, the configuration has %d: take the file that was valid at the time of the backup", got, n)
-	}
+// Verify checks that the header describes a state that the cluster has certified, given a
+// configuration of that cluster. The state must have the signatures of a quorum of its own
+// epoch, and one of the following must hold:
+//
+//   - The keys of that epoch are those of the configuration, or the header's chain leads from
+//     the configuration's keys to them, and a quorum of them have signed.
+//   - More than f of the signers have keys that are in the configuration. One of them is correct
+//     then, and a correct replica signs only its true state. This is all that a configuration
+//     can prove if it is newer than the backup.
+//
+// The chain is never followed backwards, because a configuration with current keys would then
+// trust retired ones. Without keys nothing is proved, since anybody can sign for any replica.
+func (h *Header) Verify(trusted *config.Config) (*Proof, error) {
 	if !trusted.Derived() && h.Cluster != trusted.ClusterID {
-		return fmt.Errorf("it is of cluster %s, the configuration is that of cluster %s", crypto.Digest(h.Cluster).Hex(), crypto.Digest(trusted.ClusterID).Hex())
+		return nil, fmt.Errorf("it is of cluster %s, the configuration is that of cluster %s: use a configuration file of the cluster that was backed up",
+			crypto.Digest(h.Cluster).Hex(), crypto.Digest(trusted.ClusterID).Hex())
 	}
-	file := config.DigestOf(h.Cluster, h.Agreed)
-	if e := h.Epoch; e.ConfigDigest(h.Cluster, file) != h.State.ConfigDigest || e != nil && (e.Config != file || len(e.Replicas) != n) {
-		return errors.New("its settings are not those of its state")
+	keys, err := h.checkCertificate()
+	if err != nil {
+		return nil, err
 	}
-	v := &message.Verifier{Cluster: h.Cluster, Epoch: h.State.Epoch, Quorum: max(protocol.Quorum(members), trusted.F()+1)} // one of f+1 is correct, so the epoch is right, too
-	for i, node := range trusted.Nodes {
-		if node.Removed {
-			v.Members = append(v.Members, message.Member{})
-			continue
+	file := *trusted
+	file.ClusterID, file.Epoch = h.Cluster, 0 // a file from after a seal may still have the keys from before it
+	cluster, err := membership.FromFile(&file)
+	if err != nil {
+		return nil, err
+	}
+	first := cluster.Anchor()
+	last, followed := first.Follow(h.Chain.Until(h.State.Epoch))
+	p := &Proof{Known: h.signersAmong(first, keys)}
+	for _, v := range h.Certificate.Votes {
+		p.Signers = append(p.Signers, int(v.Replica))
+	}
+	switch {
+	case sameKeys(last.Keys, keys) && h.signersAmong(last, keys) >= last.Quorum:
+		if !sameKeys(first.Keys, keys) {
+			p.Followed = len(followed)
 		}
-		key := crypto.DevelopmentSigner(h.Cluster, i).Public()
-		if had := h.Setting(fmt.Sprintf("nodes[%d].key", i)); had != node.Key {
-			return fmt.Errorf("replica %d had the key %q, the configuration has %q: name the one that was valid then, with epoch: %s", i, had, node.Key, cmp.Or(h.Setting("epoch"), "0"))
-		}
-		if node.Key != "" {
-			var err error
-			if key, err = crypto.ParsePublicKey(node.Key); err != nil {
-				return fmt.Errorf("the key of replica %d is %w", i, err)
-			}
-		}
-		v.Members = append(v.Members, message.Member{Key: key, Incarnation: h.Epoch.Incarnation(i).Number})
+	case p.Known >= protocol.WeakQuorum(len(first.Voters)):
+		p.Partial = !sameKeys(first.Keys, keys)
+	default:
+		return nil, h.errUntrusted(p.Known, protocol.WeakQuorum(len(first.Voters)))
+	}
+	if !p.Partial {
+		p.Retired = h.retired(trusted)
+	}
+	return p, nil
+}
+
+// minVoters is the least number of voters that a change can leave.
+const minVoters = 4
+
+// checkCertificate checks that the header is consistent in itself, which anybody can achieve with
+// keys of their own. It returns the keys of the state's epoch.
+func (h *Header) checkCertificate() ([]crypto.PublicKey, error) {
+	agreed := config.DigestOf(h.Cluster, h.Agreed)
+	if e := h.Epoch; e.ConfigDigest(h.Cluster, agreed) != h.State.ConfigDigest || e != nil && e.Config != agreed {
+		return nil, errors.New("its settings are not those of its state")
+	}
+	if h.Format >= 2 && h.Next.ConfigDigest(h.Cluster, crypto.Digest{}) != h.State.NextConfigDigest {
+		return nil, errors.New("its next epoch is not the one that its state names")
 	}
 	if votes := h.Certificate.Votes; len(votes) == 0 || votes[0].N != h.State.N || votes[0].Digest != message.CheckpointDigest(h.Cluster, &h.State) {
-		return errors.New("it has no signatures of its state")
+		return nil, errors.New("it has no signatures of its state")
 	}
-	return v.Certificate(&h.Certificate)
+	keys, err := h.keys()
+	if err != nil {
+		return nil, err
+	}
+	own := trust.Anchor{Cluster: h.Cluster, Epoch: h.State.Epoch, Keys: keys}
+	for i, key := range keys {
+		if key != nil && h.Epoch.Incarnation(i).Number > 0 {
+			own.Voters = append(own.Voters, i)
+		}
+	}
+	if least := min(minVoters, len(keys)); len(own.Voters) < least {
+		return nil, fmt.Errorf("its epoch must have at least %d voters, got %d", least, len(own.Voters))
+	}
+	return keys, own.Verifier(h.Epoch).Certificate(&h.Certificate)
+}
+
+// keys returns the replicas' keys in the state's epoch, with nil for a removed replica.
+func (h *Header) keys() ([]crypto.PublicKey, error) {
+	n, err := strconv.Atoi(h.Setting("replicas"))
+	if err != nil || n < 1 || n > config.MaxNodes {
+		return nil, fmt.Errorf("its number of replicas must be between 1 and %d, got %q", config.MaxNodes, h.Setting("replicas"))
+	}
+	keys, keyed := make([]crypto.PublicKey, n), h.keyed()
+	for i := range keys {
+		switch line := h.Setting(keyName(i)); {
+		case !keyed:
+			keys[i] = crypto.DevelopmentSigner(h.Cluster, i).Public()
+		case line != "":
+			if keys[i], err = crypto.ParsePublicKey(line); err != nil {
+				return nil, fmt.Errorf("the key of replica %d is %w", i, err)
+			}
+		}
+	}
+	return keys, nil
+}
+
+func sameKeys(a, b []crypto.PublicKey) bool {
+	return slices.EqualFunc(a, b, func(x, y crypto.PublicKey) bool { return bytes.Equal(x, y) })
+}
+
+// signersAmong returns how many of an anchor's voters have signed the state. The certificate must
+// have been checked against keys.
+func (h *Header) signersAmong(a trust.Anchor, keys []crypto.PublicKey) int {
+	signed := make(map[int]bool) // a forged header could list one key for several replicas
+	for _, v := range h.Certificate.Votes {
+		if i := a.Voter(keys[v.Replica]); i >= 0 {
+			signed[i] = true
+		}
+	}
+	return len(signed)
+}
+
+// retired returns the replicas of a configuration whose keys are not in the latest settings.
+func (h *Header) retired(trusted *config.Config) (replicas []int) {
+	latest := valuesWith(h.Latest(), isKey)
+	for i, node := range trusted.Nodes {
+		if node.Key != "" && !slices.Contains(latest, node.Key) {
+			replicas = append(replicas, i)
+		}
+	}
+	return replicas
+}
+
+// errUntrusted explains which configuration would prove the state.
+func (h *Header) errUntrusted(known, needed int) error {
+	if !h.keyed() {
+		return errors.New("it is of a cluster without keys, so the keys in the configuration cannot prove it: use the configuration file that the cluster had then")
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "the configuration has the keys of %d of the replicas that signed it, and %d are needed. Use the configuration file of the time of the backup (epoch %d, %s)",
+		known, needed, h.State.Epoch, h.when())
+	if len(h.Chain) > 0 && h.Chain.Complete() {
+		b.WriteString(", or any earlier one since the cluster was created or last sealed")
+	}
+	b.WriteString(". If there is no such file left, ask the operators of the replicas to confirm the following keys, which are only what the backup claims, and put them into a copy of your file:")
+	for _, v := range h.Agreed {
+		if key, err := crypto.ParsePublicKey(v.Value); err == nil && isKey(v.Name) {
+			fmt.Fprintf(&b, "\n  %s: %s", printable(v.Name), crypto.FormatPublicKey(key))
+		}
+	}
+	return errors.New(b.String())
 }

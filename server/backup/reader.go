@@ -3,12 +3,12 @@ package backup
 import (
 	"bufio"
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"strconv"
-	"time"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -19,6 +19,7 @@ import (
 // Reader reads a backup, and verifies it meanwhile. What it returned is proven once Next returned io.EOF.
 type Reader struct {
 	Header *Header
+	Proof  *Proof // Proof says why Header is trusted.
 
 	in     *bufio.Reader
 	at     int64 // offset of the last record
@@ -27,20 +28,27 @@ type Reader struct {
 	check  *execution.PieceChecker
 }
 
-// NewReader reads the header. trusted is the configuration of the cluster whose state it must be.
+// NewReader reads the header, and verifies it by a configuration of the cluster whose state it
+// must be. Header.Verify says how old or new that configuration may be.
 func NewReader(in io.Reader, trusted *config.Config) (*Reader, error) {
+	return NewReaderFunc(in, func(h *Header) (*Proof, error) { return h.Verify(trusted) })
+}
+
+// NewReaderFunc is like NewReader, but calls verify to decide whether the header is trusted.
+func NewReaderFunc(in io.Reader, verify func(*Header) (*Proof, error)) (*Reader, error) {
 	r := &Reader{in: bufio.NewReaderSize(in, 1<<17)}
-	if _, err := io.CopyN(&r.record, r.in, int64(len(magic))); err != nil && !errors.Is(err, io.EOF) {
+	if _, err := io.CopyN(&r.record, r.in, int64(startSize)); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	switch got := r.record.String(); {
-	case got == magic:
-	case len(got) == len(magic) && got[:len(magic)-2] == magic[:len(magic)-2]:
-		return nil, fmt.Errorf("it has format %d, this program reads 1: use the version that wrote it", int(got[len(magic)-2])<<8|int(got[len(magic)-1]))
-	default:
+	version, ok := bytes.CutPrefix(r.record.Bytes(), []byte(magic))
+	if !ok || len(version) != 2 {
 		return nil, errors.New("it is no backup: \"pbft backup\" makes one")
 	}
-	r.size = int64(len(magic))
+	format := uint32(binary.BigEndian.Uint16(version))
+	if format < 1 || format > latestFormat {
+		return nil, fmt.Errorf("it has format %d, and this program reads formats 1 to %d: use the release that wrote it", format, latestFormat)
+	}
+	r.size = int64(startSize)
 	kind, _, data, err := r.next()
 	if err != nil {
 		return nil, err
@@ -48,10 +56,10 @@ func NewReader(in io.Reader, trusted *config.Config) (*Reader, error) {
 	if kind != kindHeader {
 		return nil, r.fail(errors.New("there should be the header"))
 	}
-	if r.Header, err = readHeader(data); err != nil {
+	if r.Header, err = readHeader(format, data); err != nil {
 		return nil, r.fail(err)
 	}
-	if err := r.Header.verify(trusted); err != nil {
+	if r.Proof, err = verify(r.Header); err != nil {
 		return nil, err
 	}
 	window, err := strconv.Atoi(r.Header.Setting("client_window")) // on which the client table depends
@@ -97,16 +105,6 @@ func (r *Reader) Raw() []byte { return r.record.Bytes() }
 
 // Size returns how many bytes were read so far.
 func (r *Reader) Size() int64 { return r.size }
-
-// Describe says in one line what was read.
-func (r *Reader) Describe() string {
-	s := &r.Header.State
-	at := "before any request"
-	if s.LastTimeUS > 0 {
-		at = "of " + time.UnixMicro(s.LastTimeUS).UTC().Format(time.RFC3339)
-	}
-	return fmt.Sprintf("the state after batch %d, %s, in %d bytes; %d replicas signed it", s.N, at, r.size, len(r.Header.Certificate.Votes))
-}
 
 // DamageError says that a backup is not what was written, or is none of a certified state.
 type DamageError struct {

@@ -47,6 +47,10 @@ func (r *Reading) State() *message.State { return r.c.state }
 // Epoch returns the epoch of the checkpoint, nil if it began with the configuration.
 func (r *Reading) Epoch() *message.Epoch { return r.c.epochs.now }
 
+// NextEpoch returns the epoch that was ordered but had not begun at the checkpoint, or nil if there
+// is none.
+func (r *Reading) NextEpoch() *message.Epoch { return r.c.epochs.next }
+
 // Release ends the reading. It may be called again.
 func (r *Reading) Release() {
 	if r.c.snapshot != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -29,19 +30,30 @@ const (
 // PrepareBackup asks the core for a checkpoint, which it makes if this replica is the primary.
 func (b backend) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBackupResponse, error) {
 	got, err := askLoop(ctx, b.Replica, func() *pbftv1.PrepareBackupResponse {
-		return &pbftv1.PrepareBackupResponse{N: b.core.CoveringCheckpoint(), Stable: b.core.Certificate().N()}
+		covering := b.core.CoveringCheckpoint()
+		if start := b.core.EpochStart(); start != nil {
+			// The state that an epoch begins with is signed by the previous members. The next
+			// checkpoint has the signatures of those in a current configuration file.
+			covering = max(covering, start.State.N+uint64(b.config().CheckpointInterval))
+		}
+		return &pbftv1.PrepareBackupResponse{N: covering, Stable: b.core.Certificate().N()}
 	})
 	if err != nil {
 		return nil, err
 	}
 	got.Primary = b.leads()
-	b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InWantCheckpoint, N: n}})
+	b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InWantCheckpoint, N: max(n, got.GetN())}})
 	return got, nil
 }
 
-// ReadBackup passes the state of a stable checkpoint at n or above to send, in parts, with the
-// certificate that proves it.
+// ReadBackup is ReadBackupAs in the first format.
 func (b backend) ReadBackup(ctx context.Context, n uint64, send func(part []byte) error) error {
+	return b.ReadBackupAs(ctx, n, 1, send)
+}
+
+// ReadBackupAs passes the state of a stable checkpoint at n or above to send, in parts, with its
+// proof. format is the newest version of the file format that the caller can read.
+func (b backend) ReadBackupAs(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	context.AfterFunc(ctx, func() { b.backups.Add(-1) }) // a reader that stalls holds up send, but no place
@@ -58,7 +70,10 @@ func (b backend) ReadBackup(ctx context.Context, n uint64, send func(part []byte
 	}
 	late = time.AfterFunc(readerWait, func() { cancel(fmt.Errorf("nobody took a part of the backup for %v", readerWait)) })
 	defer late.Stop()
-	h := &backup.Header{Cluster: b.cluster, Agreed: b.config().Agreed(), State: *c.read.State(), Epoch: c.read.Epoch(), Certificate: *c.proof}
+	h, err := b.backupHeader(c, format)
+	if err != nil {
+		return err
+	}
 	buf := backup.AppendHeader(nil, h)
 	for done := false; !done; {
 		var pieces []execution.Piece
@@ -83,6 +98,37 @@ func (b backend) ReadBackup(ctx context.Context, n uint64, send func(part []byte
 		buf = append(buf[:0], rest...)
 	}
 	return nil
+}
+
+// backupHeader returns the header for a checkpoint. The checkpoint may belong to an earlier epoch
+// than the replica is in, so the current settings are not necessarily its own.
+func (b backend) backupHeader(c certified, format uint32) (*backup.Header, error) {
+	state, chain := c.read.State(), b.known.Cluster().Chain()
+	h := &backup.Header{
+		Format: min(format, backup.LatestFormat()), Cluster: b.cluster, State: *state, Certificate: *c.proof,
+		Epoch: c.read.Epoch(), Next: c.read.NextEpoch(), Chain: chain.Until(state.Epoch),
+	}
+	want := state.ConfigDigest
+	var candidates [][]byte
+	if h.Epoch != nil {
+		want, candidates = h.Epoch.Config, append(candidates, h.Epoch.Settings)
+	}
+	if b.cfg.Digest() == want {
+		h.Agreed = b.cfg.Agreed()
+		return h, nil
+	}
+	for _, m := range chain {
+		if m.NeedsFile() { // a replica that joined later has the cluster's first settings only here
+			candidates = append(candidates, m.File)
+		}
+	}
+	for _, settings := range candidates {
+		if cfg, err := config.ParseShared(b.cluster, settings); err == nil && cfg.Digest() == want {
+			h.Agreed = cfg.Agreed()
+			return h, nil
+		}
+	}
+	return nil, fmt.Errorf("replica %d does not have the settings of epoch %d yet: ask another one", b.o.Index, state.Epoch)
 }
 
 // certified is a checkpoint that is read, and its certificate.

@@ -137,7 +137,10 @@ func (x *PrepareBackupResponse) GetPrimary() bool {
 type ReadBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The smallest sequence number that the checkpoint may have.
-	N             uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
+	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
+	// The newest version of the file format that the caller can read; 0 means 1. A replica
+	// sends the newest version that both know.
+	Format        uint32 `protobuf:"varint,2,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -175,6 +178,13 @@ func (*ReadBackupRequest) Descriptor() ([]byte, []int) {
 func (x *ReadBackupRequest) GetN() uint64 {
 	if x != nil {
 		return x.N
+	}
+	return 0
+}
+
+func (x *ReadBackupRequest) GetFormat() uint32 {
+	if x != nil {
+		return x.Format
 	}
 	return 0
 }
@@ -235,9 +245,10 @@ const file_pbft_v1_backup_proto_rawDesc = "" +
 	"\x15PrepareBackupResponse\x12\f\n" +
 	"\x01n\x18\x01 \x01(\x04R\x01n\x12\x16\n" +
 	"\x06stable\x18\x02 \x01(\x04R\x06stable\x12\x18\n" +
-	"\aprimary\x18\x03 \x01(\bR\aprimary\"!\n" +
+	"\aprimary\x18\x03 \x01(\bR\aprimary\"9\n" +
 	"\x11ReadBackupRequest\x12\f\n" +
-	"\x01n\x18\x01 \x01(\x04R\x01n\"(\n" +
+	"\x01n\x18\x01 \x01(\x04R\x01n\x12\x16\n" +
+	"\x06format\x18\x02 \x01(\rR\x06format\"(\n" +
 	"\x12ReadBackupResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data2\xa8\x01\n" +
 	"\rBackupService\x12N\n" +

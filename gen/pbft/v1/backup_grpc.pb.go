@@ -36,7 +36,7 @@ type BackupServiceClient interface {
 	// replicas: the f+1st highest n is that checkpoint.
 	PrepareBackup(ctx context.Context, in *PrepareBackupRequest, opts ...grpc.CallOption) (*PrepareBackupResponse, error)
 	// ReadBackup sends the state of a stable checkpoint with its proof, as the file that
-	// "pbft backup" writes. docs/encoding.md describes it. The caller must verify it.
+	// "pbft backup" writes. docs/backup.md describes it. The caller must verify it.
 	ReadBackup(ctx context.Context, in *ReadBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadBackupResponse], error)
 }
 
@@ -88,7 +88,7 @@ type BackupServiceServer interface {
 	// replicas: the f+1st highest n is that checkpoint.
 	PrepareBackup(context.Context, *PrepareBackupRequest) (*PrepareBackupResponse, error)
 	// ReadBackup sends the state of a stable checkpoint with its proof, as the file that
-	// "pbft backup" writes. docs/encoding.md describes it. The caller must verify it.
+	// "pbft backup" writes. docs/backup.md describes it. The caller must verify it.
 	ReadBackup(*ReadBackupRequest, grpc.ServerStreamingServer[ReadBackupResponse]) error
 	mustEmbedUnimplementedBackupServiceServer()
 }

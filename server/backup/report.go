@@ -1,0 +1,107 @@
+package backup
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Describe says in one line what was read.
+func (r *Reader) Describe() string {
+	h := r.Header
+	return fmt.Sprintf("the state after batch %d, %s, in %d bytes; %d replicas signed it", h.State.N, h.when(), r.size, len(h.Certificate.Votes))
+}
+
+// when says when the last batch of the state was ordered.
+func (h *Header) when() string {
+	if h.State.LastTimeUS <= 0 {
+		return "before any request"
+	}
+	return "of " + time.UnixMicro(h.State.LastTimeUS).UTC().Format(time.RFC3339)
+}
+
+// DescribeSettings lists the administrators, limits and versions of Latest, one on each line.
+func (h *Header) DescribeSettings() string {
+	var b strings.Builder
+	line := func(name, value string) { fmt.Fprintf(&b, "  %-19s %s\n", name, value) }
+	for _, key := range h.Admins() {
+		line("administrator", key)
+	}
+	limits := Limits(h.Latest())
+	for _, v := range limits {
+		line(printable(v.Name), printable(v.Value))
+	}
+	for _, name := range []string{"rules_version", "app_version"} {
+		if valueOf(limits, name) == "" {
+			line(name, "0")
+		}
+	}
+	return b.String()
+}
+
+// printable quotes text that could disturb a terminal. Anybody can make a backup of a cluster
+// without keys.
+func printable(s string) string {
+	if quoted := strconv.Quote(s); quoted[1:len(quoted)-1] != s {
+		return quoted
+	}
+	return s
+}
+
+// DescribeTrust says why the state is believed. file is the name of the trusted configuration.
+func (r *Reader) DescribeTrust(file string) string {
+	p := r.Proof
+	switch {
+	case !r.Header.keyed():
+		return "nothing: the replicas had no keys, so anybody could have made this backup"
+	case p.Followed > 0:
+		return fmt.Sprintf("the keys in %s, which lead by %s to the keys of %s", file, count(uint64(p.Followed), "proof", "proofs"), replicas(p.Signers))
+	}
+	return fmt.Sprintf("the keys in %s, which has those of %d of the %d signers", file, p.Known, len(p.Signers))
+}
+
+// Warnings returns what somebody who relies on the backup should know about the keys that were
+// trusted, and about what the backup lacks. file is the name of the trusted configuration.
+func (r *Reader) Warnings(file string) []string {
+	return append(r.Proof.Warnings(file), r.Header.Warnings()...)
+}
+
+// Warnings returns the weaknesses of the proof. file is the name of the trusted configuration.
+func (p *Proof) Warnings(file string) []string {
+	switch {
+	case len(p.Retired) > 0:
+		return []string{fmt.Sprintf("%s is older than the backup, so the proof trusts keys that have since been retired (%s). Whoever has obtained enough retired keys can forge a backup that this file accepts; prefer a current file, as \"pbft member list --file\" prints it",
+			file, replicas(p.Retired))}
+	case p.Partial:
+		return []string{fmt.Sprintf("%s has other replicas or keys than the cluster had at the time of the backup. The proof rests on the %d signers whose keys it has, which is enough unless all of them are faulty. Changes that were made after the backup are not in it",
+			file, p.Known)}
+	}
+	return nil
+}
+
+// Warnings returns what the backup is known to lack.
+func (h *Header) Warnings() (list []string) {
+	if h.Reached > h.State.N {
+		list = append(list, fmt.Sprintf("the backup lacks at least %s (%d to %d) that the cluster had already ordered, with any requests answered in them. While a replica still has its data, \"pbftd seal\" can recover the cluster without this loss: see docs/recovery.md",
+			count(h.Reached-h.State.N, "batch", "batches"), h.State.N+1, h.Reached))
+	}
+	if h.Format < 2 && !h.State.NextConfigDigest.IsZero() {
+		list = append(list, "a new epoch had been ordered but had not begun, and format 1 does not record it. If it changed administrators or limits, the backup lacks that change: check them, and repeat it with \"pbft member set\"")
+	}
+	return list
+}
+
+func count(n uint64, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
+func replicas(indexes []int) string {
+	if len(indexes) == 1 {
+		return fmt.Sprintf("replica %d", indexes[0])
+	}
+	return "replicas " + strings.ReplaceAll(strings.Trim(fmt.Sprint(indexes), "[]"), " ", ", ")
+}
