@@ -12,6 +12,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 const (
@@ -60,7 +61,9 @@ func (p *parser) host(to *string) reader {
 		switch {
 		case !ok:
 			return errors.New("allowed is a host name or an IP address, without port and brackets")
-		case ip.IsUnspecified():
+		case ip.Zone() != "" && !rules.ValidZone(ip.Zone()):
+			return errors.New("but the zone after % must be the name or the number of a network interface, such as eth0")
+		case ip.WithZone("").IsUnspecified():
 			return fmt.Errorf("which others cannot dial: name an address of this host here, and %s under %s", ip, keyListen)
 		}
 		*to = host

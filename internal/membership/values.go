@@ -32,9 +32,3 @@ func ConfigurationOf(c *config.Config) *pbftv1.Configuration {
 	}
 	return x
 }
-
-// Versions returns the versions of the current epoch. It reports false if the party knows of no
-// change, so that they are those that the cluster began with.
-func (c *Cluster) Versions() (v rules.Versions, ok bool) {
-	return rules.VersionsOf(c.settings), c.settings != nil
-}

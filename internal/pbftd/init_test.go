@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // TestInitMakesAClusterWithKeys: replicas start with the files that init writes, and
@@ -25,6 +26,9 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 	cfg, err := config.Load(file)
 	if err != nil || !cfg.Keyed() || cfg.Derived() {
 		t.Fatalf("keyed %t, %v", cfg.Keyed(), err)
+	}
+	if cfg.RulesVersion != rules.Latest {
+		t.Errorf("rules_version is %d, want %d", cfg.RulesVersion, rules.Latest)
 	}
 	if want := filepath.Join(dir, "data"); cfg.DataDir != want {
 		t.Errorf("its data are in %s, want %s", cfg.DataDir, want)
@@ -57,7 +61,11 @@ func TestInitForHosts(t *testing.T) {
 	for _, test := range []struct{ hosts, want string }{
 		{"a.example,b.example:4000,10.0.0.3,[fd00::1]", "a.example:30000 b.example:4000 10.0.0.3:30000 [fd00::1]:30000"},
 		{"a.example,a.example,a.example,a.example", "a.example:30000 a.example:30001 a.example:30002 a.example:30003"},
-		{"a.example,b.example:x", `"b.example:x" is no HOST or HOST:PORT`},
+		{"a.example,b.example:x", `must be HOST or HOST:PORT, got "b.example:x"`},
+		{"a.example, B.Example., c.example:4000 , d.example", "a.example:30000 b.example:30000 c.example:4000 d.example:30000"},
+		{"a.example,b.example,c.example,[fe80::1%eth0]:4000", "[fe80::1%eth0]:4000"},
+		{"a.example,b.example,c.example,[fe80::1%a/b]:4000", "the zone after % must be the name"},
+		{"a.example,b.example,c.example,d.example,", `got ""`},
 		{"a.example,b.example", "2 replicas tolerate no faulty one"},
 	} {
 		dir := filepath.Join(t.TempDir(), "c")

@@ -20,6 +20,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // Names of the files beside the configuration.
@@ -65,9 +66,11 @@ func (p *program) initCluster(dir string, hosts []string) error {
 			return err
 		}
 	}
-	if _, err := config.Parse(file, configOf(nodes, "", data)); err != nil { // before any file is written
+	checked, err := config.Parse(file, configOf(nodes, "", data)) // before any file is written
+	if err != nil {
 		return cli.BadConfig(err)
 	}
+	nodes = checked.Nodes // The certificates need the hosts in canonical form.
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -115,14 +118,16 @@ func nodesOf(hosts []string) ([]config.Node, error) {
 	onHost := map[string]int{}
 	nodes := make([]config.Node, len(hosts))
 	for i, h := range hosts {
+		h = strings.TrimSpace(h)
 		host, port, err := net.SplitHostPort(h)
 		if err != nil { // the host has no port
-			host, port = strings.Trim(h, "[]"), strconv.Itoa(firstPort+onHost[h])
-			onHost[h]++
+			host = strings.Trim(h, "[]")
+			port = strconv.Itoa(firstPort + onHost[host])
+			onHost[host]++
 		}
 		number, err := strconv.Atoi(port)
 		if err != nil || host == "" {
-			return nil, fmt.Errorf("--hosts: %q is no HOST or HOST:PORT", h)
+			return nil, fmt.Errorf("--hosts: each entry must be HOST or HOST:PORT, got %q", h)
 		}
 		nodes[i] = config.Node{Host: host, Port: number}
 	}
@@ -136,7 +141,8 @@ func configOf(nodes []config.Node, admin, data string) []byte {
 	var id crypto.ClusterID
 	_, _ = rand.Read(id[:]) // never fails
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "# All replicas and clients have this file. It holds no secret.\ncluster_id: %x\nnodes:\n", id[:])
+	fmt.Fprintf(&b, "# All replicas and clients have this file. It holds no secret.\ncluster_id: %x\n", id[:])
+	fmt.Fprintf(&b, "%s: %d\nnodes:\n", rules.RulesVersionName, rules.Latest)
 	for _, n := range nodes {
 		key := ""
 		if n.Key != "" {

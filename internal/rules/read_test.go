@@ -21,7 +21,9 @@ func FuzzRead(f *testing.F) {
 	s := defaults()
 	for _, host := range []string{"localhost", "fe80::1%eth0", " two\nlines", "\xff"} {
 		s.Nodes = []Node{{Host: host, Port: 1, PeerPort: 2}}
-		f.Add(encode(append(s.Agreed(), s.Addresses()...)))
+		for _, s.Versions = range []Versions{{}, {Rules: 1, App: 2}} {
+			f.Add(encode(append(s.Agreed(), s.Addresses()...)))
+		}
 	}
 	f.Fuzz(func(t *testing.T, settings []byte) {
 		cluster := crypto.ClusterID{1}

@@ -3,7 +3,6 @@ package rules
 import (
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/pbft-go/pbft/crypto"
 )
@@ -28,10 +27,6 @@ const (
 	maxGroupBytes = 256 * kib
 	minBatchBytes = maxGroupBytes + 4*kib
 )
-
-// RejoinPause is the least time between two incarnations of one replica, by the agreed time.
-// Each incarnation costs an epoch, so a faulty replica must not ask for them without end.
-const RejoinPause = 10 * time.Second
 
 // The values of ClientAuth.
 const (

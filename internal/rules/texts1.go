@@ -32,7 +32,7 @@ var version1 = map[Text]Text{
 // The reasons for refusing a change that are new in version 1.
 const (
 	VersionLowered   Text = "%s cannot be lowered from %d to %d"
-	TooManyReplaced  Text = "only one replica may be removed or get a new key in each epoch, but this change would make it %d: change them one at a time"
+	TooManyReplaced  Text = "only one voting replica may be removed or get a new key in each epoch, but this change would make it %d: change them one at a time"
 	SettingsTooLarge Text = "the settings must be at most %d bytes long, got %d"
 	Malformed        Text = "the settings are not a well-formed list of distinct names and their values"
 )

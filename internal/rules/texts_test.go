@@ -42,9 +42,14 @@ func literals(t *testing.T, name string) (all []string) {
 	return all
 }
 
+func ruleTexts(t *testing.T) []string {
+	t.Helper()
+	return append(literals(t, "texts.go"), literals(t, "texts1.go")...)
+}
+
 func frozenTexts(t *testing.T) []string {
 	t.Helper()
-	return append(literals(t, "texts.go"), literals(t, kvSource)...)
+	return append(ruleTexts(t), literals(t, kvSource)...)
 }
 
 func readFile(t *testing.T, name string) string {
@@ -90,7 +95,7 @@ func TestEveryTextHasAVector(t *testing.T) {
 
 func TestEveryTextIsDocumented(t *testing.T) {
 	doc := readFile(t, encodingDoc)
-	for _, text := range literals(t, "texts.go") {
+	for _, text := range ruleTexts(t) {
 		if !strings.Contains(doc, "\n"+text+"\n") {
 			t.Errorf("docs/encoding.md has no line with the text %q", text)
 		}

@@ -14,8 +14,11 @@ import (
 // an interface. Settings are written by programs, so it expects the canonical form at once
 // and reports only the first problem.
 
-// zoneName matches the name or the number of a network interface.
 var zoneName = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,32}$`)
+
+// ValidZone reports whether the zone of an IPv6 address can be the name or the number of a
+// network interface.
+func ValidZone(zone string) bool { return zoneName.MatchString(zone) }
 
 // A strictReader takes values from a map until it meets a problem.
 type strictReader struct {
@@ -117,7 +120,7 @@ func (r *strictReader) nodes(nodes []Node) {
 		}
 		r.take(nodeName(i, "host"), aHost.With(), func(text string) bool {
 			_, zone, hasZone := strings.Cut(text, "%")
-			return host(&n.Host)(text) == nil && n.Host == text && (!hasZone || zoneName.MatchString(zone))
+			return host(&n.Host)(text) == nil && n.Host == text && (!hasZone || ValidZone(zone))
 		})
 		n.Port = r.number(nodeName(i, "port"), maxPort)
 		n.PeerPort = r.number(nodeName(i, "peer_port"), maxPort)

@@ -44,7 +44,7 @@ func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec) (result string)
 	}
 	settings, p, err := e.readChange(version, op.Change.Settings, &old)
 	if err == nil && version > 0 {
-		err = e.checkStep(&old, &p)
+		err = e.checkStep(&old, &p, next)
 	}
 	if err == nil {
 		err = e.checkChange(version, &old, &p, next)
@@ -90,10 +90,10 @@ func (e *Engine) readChange(version uint64, asked []byte, old *message.Params) (
 // A quorum of the present epoch certifies its last state. If several of those replicas could leave at
 // once, they and one faulty replica might be the only ones to have that state, and their retired keys
 // could certify a different one. The count therefore includes the changes that are already ordered.
-func (e *Engine) checkStep(old, p *message.Params) error {
+func (e *Engine) checkStep(old, p *message.Params, next *message.Epoch) error {
 	retired := 0
-	for i, key := range e.cfg.Keys {
-		if key != nil && i < len(p.Keys) && !bytes.Equal(key, p.Keys[i]) {
+	for _, i := range e.cfg.Members(e.epochs.now) {
+		if i < p.N && (next.Replicas[i].Number == 0 || !bytes.Equal(e.cfg.Keys[i], p.Keys[i])) {
 			retired++
 		}
 	}

@@ -104,10 +104,14 @@ func (e *Engine) rejoin(r request.Rejoin, g *request.GroupView, x *consensus.Exe
 		return
 	}
 	old := &next.Replicas[r.Replica]
-	if r.Incarnation != old.Number+1 || x.TimeUS-old.BeganUS < e.cfg.RejoinPauseUS {
+	nowUS := x.TimeUS
+	if e.cfg.RulesVersion > 0 {
+		nowUS = x.Batch.Header.WallUS
+	}
+	if r.Incarnation != old.Number+1 || !rules.PauseIsOver(e.cfg.RulesVersion, nowUS-old.BeganUS, e.cfg.RejoinPauseUS) {
 		return
 	}
-	*old = message.Incarnation{Number: r.Incarnation, Nonce: r.Nonce, BeganUS: x.TimeUS}
+	*old = message.Incarnation{Number: r.Incarnation, Nonce: r.Nonce, BeganUS: nowUS}
 	e.epochs.next = next
 }
 

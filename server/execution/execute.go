@@ -44,9 +44,6 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 	if x.N != e.lastN+1 {
 		panic(fmt.Sprintf("execution: batch %d after %d (a bug: please report it)", x.N, e.lastN))
 	}
-	if err := e.CheckVersions(); err != nil {
-		panic(fmt.Sprintf("execution: batch %d must not be executed: %v", x.N, err))
-	}
 	e.lastN = x.N
 	e.releaseBelow(x.Stable)
 	e.run.reset()
@@ -155,6 +152,9 @@ func takeFirst[T any](list *[]T) T {
 }
 
 func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
+	if err := e.CheckVersions(); err != nil { // Hosts do not enter such an epoch.
+		panic(fmt.Sprintf("execution: batch %d must not be executed: %v", x.N, err))
+	}
 	out.Executed.Skipped = e.takeRejoins(x)
 	if e.cfg.Limits.Signed {
 		out.Executed.Skipped = e.authorizeBatch(x.Batch) // among them those to rejoin, which are no client's

@@ -27,7 +27,7 @@ type Incarnation struct {
 	// incarnation. Numbers do not suffice: a replica that loses its disk twice, and hears of the
 	// first loss late, would ask for the same number again.
 	Nonce   uint64
-	BeganUS int64 // agreed time of the batch in which it was ordered
+	BeganUS int64 // time of the batch in which it was ordered; see rules.PauseIsOver
 }
 
 const (

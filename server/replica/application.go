@@ -83,7 +83,3 @@ func stateMachine(name string) (statemachine.StateMachine, error) {
 	return nil, fmt.Errorf("state_machine: is %q, this program has %s; another one needs a program of its own, see docs/application.md",
 		name, strings.Join(slices.Sorted(maps.Keys(applications)), " and "))
 }
-
-// maxAppVersion returns the newest version of the application that this replica supports. The
-// built-in applications have only version 0.
-func (r *Replica) maxAppVersion() uint64 { return statemachine.MaxVersion(r.o.StateMachine) }

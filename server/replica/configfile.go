@@ -24,6 +24,7 @@ import (
 func (r *Replica) resolveCluster() (hasData bool, err error) {
 	var chain trust.Chain
 	var store func(trust.Chain)
+	r.limitFileVersions()
 	if r.file.Durability != config.Memory {
 		if r.dir, err = r.file.LocateData(r.o.Index); err != nil {
 			return false, err

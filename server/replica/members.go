@@ -115,6 +115,9 @@ func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
 			return d, nil
 		}
 	}
+	if err := r.checkSupport(next.cfg); err != nil {
+		return nil, err
+	}
 	key, err := r.keyFor(next.cfg)
 	switch {
 	case err == nil:

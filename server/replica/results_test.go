@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
@@ -69,6 +70,15 @@ func (r *vectorRun) do(line string) string {
 		return r.start(args[0], args[1:])
 	case "change":
 		return r.change(r.engine.SettingsDigest(), r.edit(args))
+	case "unversioned-change":
+		op := (&request.Change{From: r.engine.SettingsDigest(), Settings: r.edit(args)}).AppendOp(nil)
+		op[0] = 3 // the only code that d59798c has for a change
+		return r.order(request.KindConfig, op)
+	case "padded-change":
+		padding := r.atoi(args[0]) - len(r.edit([]string{"-rules_version", "padding="}))
+		return r.change(r.engine.SettingsDigest(), r.edit([]string{"-rules_version", "padding=" + strings.Repeat("x", padding)}))
+	case "versions":
+		return fmt.Sprintf("%+v", rules.VersionsOf(r.engine.LatestEpoch().Settings))
 	case "stale-change":
 		return r.change(crypto.Digest{}, r.edit(args))
 	case "raw-change":
@@ -126,6 +136,9 @@ func (r *vectorRun) start(application string, options []string) string {
 	var err error
 	if r.file, err = config.Parse("vectors", []byte(text)); err != nil {
 		r.t.Fatal(err)
+	}
+	if slices.Contains(options, "version-1") {
+		r.file.RulesVersion = 1
 	}
 	if slices.Contains(options, "zero-cluster-id") {
 		r.file.ClusterID = crypto.ClusterID{}

@@ -1,0 +1,61 @@
+package config
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestVersion0IsLeftOut(t *testing.T) {
+	absent, zero := parse(t, nodesOnly(4)), parse(t, nodesOnly(4)+"rules_version: 0\napp_version: 0\n")
+	text, err := zero.YAML()
+	if err != nil || zero.Digest() != absent.Digest() || bytes.Contains(text, []byte("_version")) {
+		t.Errorf("version 0 shows in the digest or in the file: %v\n%s", err, text)
+	}
+}
+
+func TestVersionsAreSharedValues(t *testing.T) {
+	old, raised := parse(t, nodesOnly(4)), parse(t, nodesOnly(4)+"app_version: 3\n")
+	if raised.RulesVersion != 1 || raised.Digest() == old.Digest() {
+		t.Fatalf("app_version 3 gives rules_version %d and digest %s", raised.RulesVersion, raised.Digest())
+	}
+	settings := EncodeValues(raised.Shared())
+	if got := old.Differs(settings); !slices.Equal(got, []string{"rules_version", "app_version"}) {
+		t.Errorf("the files differ in %q", got)
+	}
+	next, err := old.WithShared(settings)
+	if err != nil || next.Digest() != raised.Digest() {
+		t.Fatalf("WithShared loses the versions: %v", err)
+	}
+	if text, err := next.YAML(); err != nil || parse(t, string(text)).Digest() != raised.Digest() {
+		t.Errorf("YAML loses the versions: %v", err)
+	}
+}
+
+func TestSetAgreedOnlyRaisesVersions(t *testing.T) {
+	c := parse(t, nodesOnly(4))
+	if err := c.SetAgreed("app_version", "2"); err != nil || c.AppVersion != 2 || c.RulesVersion != 1 {
+		t.Fatalf("the versions are %d and %d, %v", c.RulesVersion, c.AppVersion, err)
+	}
+	for _, test := range []struct{ name, value, want string }{
+		{"app_version", "1", "cannot be lowered from 2"},
+		{"rules_version", "0", "cannot be lowered from 1"},
+		{"app_version", "v3", "must be a whole number between 0 and"},
+	} {
+		if err := c.SetAgreed(test.name, test.value); err == nil || !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%s=%s: got %v, want %q", test.name, test.value, err, test.want)
+		}
+	}
+}
+
+func TestSettingsOfNewerRulesAreReadIfTheyUseNothingNew(t *testing.T) {
+	c := parse(t, nodesOnly(4)+"rules_version: 9\n")
+	if got, err := ParseShared(c.ClusterID, EncodeValues(c.Shared())); err != nil || got.RulesVersion != 9 {
+		t.Errorf("got %v, want rules_version 9", err)
+	}
+	_, err := ParseShared(c.ClusterID, EncodeValues(append(c.Shared(), Value{"novelty", "1"})))
+	if err == nil || !strings.Contains(err.Error(), "replace it with a newer release") {
+		t.Errorf("got %v, want advice to upgrade", err)
+	}
+}
