@@ -54,7 +54,7 @@ var mayImport = map[string][]string{
 	"internal/proxy":          {"client/pbftclient", "config", "crypto", "gen/...", "server/consensus", "server/gateway", "server/message", "wire/..."}, // a client that answers like a replica
 	"internal/identity":       {"crypto", "internal/cli"},
 	"internal/pbft":           {"client/pbftclient", "config", "crypto", "gen/...", "internal/cli", "internal/identity", "internal/membership", "internal/proxy", "internal/trust", "server/backup", "wire/..."},
-	"internal/pbftd":          {"config", "crypto", "internal/cli", "internal/identity", "internal/membership", "internal/trust", "server/backup", "server/logqueue", "server/replica", "server/statemachine/..."},
+	"internal/pbftd":          {"config", "crypto", "internal/cli", "internal/identity", "internal/membership", "internal/rules", "internal/trust", "server/backup", "server/logqueue", "server/replica", "server/statemachine/..."},
 	"client/pbftclient":       {"config", "crypto", "gen/...", "internal/identity", "internal/membership", "internal/trust", "wire/..."},
 	"server/auth":             {"crypto"},
 	"server/backup":           {"config", "crypto", "internal/membership", "internal/trust", "server/execution", "server/message"},

@@ -131,10 +131,7 @@ func (e *Engine) replaceState(c *checkpoint, clients []*client) {
 
 // notifyRestored passes the state to the application, if it implements Restorer.
 func (e *Engine) notifyRestored() error {
-	if r, ok := e.sm.(statemachine.Restorer); ok {
-		if err := e.CheckVersions(); err != nil {
-			return err
-		}
+	if r, ok := e.sm.(statemachine.Restorer); ok && e.CheckVersions() == nil { // Otherwise the replica is about to halt.
 		if err := r.Restored(e.lastN, e.appState()); err != nil {
 			return fmt.Errorf("execution: the application refuses the state at %d: %w", e.lastN, err)
 		}

@@ -30,6 +30,9 @@ type Loaded struct {
 // not as it was saved. The host calls TakeSave after each Execute and Advance.
 func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Loaded, error) {
 	e, err := load(c, sm, db)
+	if err == nil {
+		err = e.CheckVersions()
+	}
 	if err != nil {
 		return nil, nil, err
 	}

@@ -58,8 +58,12 @@ func (l *eventLog) take(e *consensus.Event) {
 			e.Text += "; its data directory is " + l.r.disk.dir
 		}
 		text := e.Text
-		l.r.reason.Store(&text)
-		l.r.status.Store(uint32(e.Status))
+		select {
+		case <-l.r.halted: // The core does not know that its host has halted, and must not replace the reason.
+		default:
+			l.r.reason.Store(&text)
+			l.r.status.Store(uint32(e.Status))
+		}
 		l.r.gateway.Changed()
 	}
 	level := eventLevel(e)

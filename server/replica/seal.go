@@ -148,6 +148,9 @@ func (r *Replica) finishEpoch(dir string, old *config.Config, sm statemachine.St
 		return wrongEpoch(r.cfg.Epoch, now, "the data")
 	}
 	last, timeUS := executeLog(y, e, loaded)
+	if err := checkSealedVersions(e, r.cfg); err != nil {
+		return err
+	}
 	e.LeaveEpochs(r.cfg.Epoch, r.cfg.Digest())
 	interval := uint64(r.cfg.CheckpointInterval)
 	end := (last/interval + 1) * interval
