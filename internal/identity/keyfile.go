@@ -27,7 +27,13 @@ const (
 	maxKeyFile = 64 << 10
 )
 
-const makeOne = "make one by: openssl genpkey -algorithm ed25519"
+const (
+	makeOne = "make one by: openssl genpkey -algorithm ed25519"
+
+	// restoreIt is the advice for a damaged file. A new key would not help, since the cluster
+	// knows only the old one.
+	restoreIt = "restore the file from its backup; if there is none, the key is lost, and an administrator has to replace it in the cluster"
+)
 
 // ReadKey reads a private key from a file. It refuses a file that other users can read.
 func ReadKey(name string) (ed25519.PrivateKey, error) {
@@ -75,7 +81,7 @@ func parseKey(text []byte) (ed25519.PrivateKey, error) {
 		}
 		key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("holds a damaged private key: %w", err)
+			return nil, fmt.Errorf("holds a damaged private key (%w): %s", err, restoreIt)
 		}
 		k, ok := key.(ed25519.PrivateKey)
 		if !ok {
@@ -89,12 +95,14 @@ func parseKey(text []byte) (ed25519.PrivateKey, error) {
 	switch {
 	case found != nil:
 		return found, nil
+	case bytes.Contains(text, []byte("BEGIN "+privateKey)): // package pem skips a block that it cannot decode
+		return nil, errors.New("holds a damaged private key: " + restoreIt)
 	case other == "ENCRYPTED "+privateKey:
 		return nil, errors.New("its key needs a passphrase, which nobody types when a replica restarts; without one: openssl pkey -in FILE -out NEWFILE")
 	case other != "":
 		return nil, fmt.Errorf("holds %q, need %q: %s", other, privateKey, makeOne)
 	}
-	return nil, errors.New("holds no private key in PEM: " + makeOne)
+	return nil, errors.New("holds no private key in PEM, so it is damaged or the wrong file: " + restoreIt)
 }
 
 // MakeKey writes a new private key to a file that only its owner can read. It fails if
