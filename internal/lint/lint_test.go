@@ -37,7 +37,7 @@ var mayImport = map[string][]string{
 	"internal/longtest":       {},
 	"internal/dialhook":       {},
 	"internal/trust":          {"crypto", "server/message"},
-	"internal/membership":     {"config", "crypto", "gen/...", "internal/rules", "internal/trust", "server/message"},
+	"internal/membership":     {"config", "crypto", "gen/...", "internal/identity", "internal/rules", "internal/trust", "server/message"},
 	"internal/testport":       {"internal/dialhook"},
 	"internal/voucher":        {"crypto", "crypto/sha256pair"},
 	"config":                  {"crypto", "internal/rules"},
