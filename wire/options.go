@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -77,6 +78,10 @@ var peerLink = link{
 func ServerOptions(maxMessageBytes int) []grpc.ServerOption {
 	return clientLink.server(maxMessageBytes)
 }
+
+// Target returns the gRPC target for a host and port. A target is a URL, so the percent sign
+// before the zone of an IPv6 address must be escaped.
+func Target(addr string) string { return "passthrough:///" + strings.ReplaceAll(addr, "%", "%25") }
 
 // DialOptions returns the options of a client of the public port. Calls fail at once
 // without a connection, so that the caller can use another replica; pass

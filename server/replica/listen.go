@@ -70,6 +70,9 @@ func hint(err error, taken string) string {
 }
 
 func lookup(host string) ([]netip.Addr, error) {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return []netip.Addr{ip}, nil // The resolver would drop its zone.
+	}
 	return net.DefaultResolver.LookupNetIP(context.Background(), "ip", host)
 }
 

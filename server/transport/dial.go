@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/wire"
 )
 
 const (
@@ -83,7 +84,7 @@ func (p *peer) hangUp() {
 func (p *peer) dial(e *epoch) (*link, error) {
 	if p.conn == nil || p.conn.GetState() != connectivity.Ready {
 		p.hangUp()
-		conn, err := grpc.NewClient("passthrough:///"+p.addr(), append(slices.Clip(p.t.dial), grpc.WithTransportCredentials(p.channel))...)
+		conn, err := grpc.NewClient(wire.Target(p.addr()), append(slices.Clip(p.t.dial), grpc.WithTransportCredentials(p.channel))...)
 		if err != nil {
 			return nil, fmt.Errorf("dialling %s: %w", p.addr(), err)
 		}

@@ -17,6 +17,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/wire"
 )
 
 // Two replicas cannot make a link if one of them has missed a change of keys or addresses, and
@@ -112,7 +113,7 @@ func (t *Transport) linked(index int) bool {
 func (t *Transport) exchange(addr string, wantAll bool) error {
 	anyKey := identity.Config(func(crypto.PublicKey) error { return nil })
 	anyKey.ServerName, anyKey.Certificates = proofServerName, []tls.Certificate{t.own}
-	conn, err := grpc.NewClient("passthrough:///"+addr, append(slices.Clip(t.dial), grpc.WithTransportCredentials(credentials.NewTLS(anyKey)))...)
+	conn, err := grpc.NewClient(wire.Target(addr), append(slices.Clip(t.dial), grpc.WithTransportCredentials(credentials.NewTLS(anyKey)))...)
 	if err != nil {
 		return err
 	}
