@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"maps"
 	"os"
@@ -45,6 +46,7 @@ func (b backend) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) 
 	}
 	s.RulesVersion, s.AppVersion = r.config().RulesVersion, r.config().AppVersion
 	s.MaxRulesVersion, s.MaxAppVersion = rules.Latest, r.maxAppVersion()
+	s.ClusterIdHex = hex.EncodeToString(r.cluster[:])
 	s.NextKey, s.NextKeyError = r.nextKey()
 	addUsage(s)
 	if d := r.disk; d != nil {

@@ -165,6 +165,8 @@ type GetStatusResponse struct {
 	MaxRulesVersion uint64 `protobuf:"varint,50,opt,name=max_rules_version,json=maxRulesVersion,proto3" json:"max_rules_version,omitempty"`
 	// The newest version of the application's rules that this replica's program supports.
 	MaxAppVersion uint64 `protobuf:"varint,51,opt,name=max_app_version,json=maxAppVersion,proto3" json:"max_app_version,omitempty"`
+	// The cluster id in hexadecimal, as pbft.yaml has it. JSON shows cluster_id in base64.
+	ClusterIdHex  string `protobuf:"bytes,52,opt,name=cluster_id_hex,json=clusterIdHex,proto3" json:"cluster_id_hex,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -554,6 +556,13 @@ func (x *GetStatusResponse) GetMaxAppVersion() uint64 {
 		return x.MaxAppVersion
 	}
 	return 0
+}
+
+func (x *GetStatusResponse) GetClusterIdHex() string {
+	if x != nil {
+		return x.ClusterIdHex
+	}
+	return ""
 }
 
 // StateTransfer is the progress of fetching a state from other replicas.
@@ -1494,7 +1503,7 @@ var File_pbft_v1_admin_proto protoreflect.FileDescriptor
 const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x13pbft/v1/admin.proto\x12\apbft.v1\x1a\x12pbft/v1/peer.proto\x1a\x13pbft/v1/types.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\x98\x0e\n" +
+	"\x10GetStatusRequest\"\xbe\x0e\n" +
 	"\x11GetStatusResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1d\n" +
 	"\n" +
@@ -1560,7 +1569,8 @@ const file_pbft_v1_admin_proto_rawDesc = "" +
 	"\vapp_version\x181 \x01(\x04R\n" +
 	"appVersion\x12*\n" +
 	"\x11max_rules_version\x182 \x01(\x04R\x0fmaxRulesVersion\x12&\n" +
-	"\x0fmax_app_version\x183 \x01(\x04R\rmaxAppVersion\"}\n" +
+	"\x0fmax_app_version\x183 \x01(\x04R\rmaxAppVersion\x12$\n" +
+	"\x0ecluster_id_hex\x184 \x01(\tR\fclusterIdHex\"}\n" +
 	"\rStateTransfer\x12\x16\n" +
 	"\x06pieces\x18\x01 \x01(\x04R\x06pieces\x12\x1f\n" +
 	"\vpieces_done\x18\x02 \x01(\x04R\n" +
