@@ -115,7 +115,7 @@ func newConn(c *Client, index int, addr, line string) (*conn, error) {
 	}
 	options = append(options, grpc.WithTransportCredentials(channel), grpc.WithIdleTimeout(idleTimeout))
 	var err error
-	if k.grpc, err = grpc.NewClient("passthrough:///"+addr, options...); err != nil {
+	if k.grpc, err = grpc.NewClient(wire.Target(addr), options...); err != nil {
 		return nil, fmt.Errorf("pbftclient: replica %d at %s: %w", index, addr, err)
 	}
 	return k, nil
