@@ -168,7 +168,7 @@ func (w *world) params() message.Params {
 		MaxCachedResult: p.MaxCachedResult, ReplyBytes: p.ReplyBytes,
 		MaxClients: 1000 + execution.AdminIDs, MaxStateBytes: p.StateBytes,
 		Admins: [][32]byte{w.keys.public(request.AdminClient)}, ConfigDigest: crypto.Digest{1},
-		RejoinPauseUS: p.End / 20,
+		RejoinPauseUS: p.End / 20, RulesVersion: p.Seed % 2,
 	}
 }
 
