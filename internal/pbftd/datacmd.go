@@ -43,6 +43,7 @@ missing. It changes nothing.`,
 
 func (p *program) sealCommand() *cobra.Command {
 	var o options
+	var replay, borrowed bool
 	cmd := &cobra.Command{
 		Use:   "seal DIR -i INDEX -c FILE",
 		Short: "Take a stopped replica's data into the next epoch",
@@ -52,7 +53,12 @@ change: keys, limits, the state machine's settings. All replicas must stand stil
 and have executed the same.
 
 It prints a state, which must be the same on all hosts, and a vote for it. Put the
-votes of a quorum under sealed in FILE, and start the replicas with it.`,
+votes of a quorum under sealed in FILE, and start the replicas with it.
+
+seal also continues a cluster that has lost too many disks, or whose replicas
+disagree (docs/recovery.md). Batches that no orderly stop has saved are executed
+again by this program. Standard error names the first answer that changes, the
+batches that are dropped, and the settings that differ from the cluster's.`,
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("index") || !cmd.Flags().Changed("config") {
@@ -65,11 +71,14 @@ votes of a quorum under sealed in FILE, and start the replicas with it.`,
 			if _, err := o.indices(len(cfg.Nodes)); err != nil {
 				return err
 			}
-			s, err := replica.Seal(replica.SealOptions{Dir: args[0], Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile})
+			s, err := replica.Seal(replica.SealOptions{
+				Dir: args[0], Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile, Replay: replay, Borrowed: borrowed,
+			})
 			if err != nil {
 				return err
 			}
 			fmt.Fprintf(p.stderr, "sealed at %d %s in %s\n", s.N, s.State.Hex(), s.Dir)
+			p.reportSeal(s)
 			fmt.Fprintf(p.stdout, "  - %s\n", s.Vote)
 			return nil
 		},
@@ -78,5 +87,22 @@ votes of a quorum under sealed in FILE, and start the replicas with it.`,
 	fs.IntVarP(&o.Index, "index", "i", 0, "whose data it is: `INDEX` from 0")
 	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE` of the next epoch")
 	fs.StringVar(&o.KeyFile, "key", "", "`FILE` with the replica's private key in that epoch (default: replica-INDEX.pem beside the configuration)")
+	fs.BoolVar(&replay, "replay", false, "execute the batches after the last stable checkpoint again, even if an orderly stop saved them")
+	fs.BoolVar(&borrowed, "borrowed", false, "DIR holds the data of another replica, which you trust")
 	return cmd
+}
+
+// reportSeal tells the operator what starting the sealed state would change or lose.
+func (p *program) reportSeal(s *replica.Sealed) {
+	fmt.Fprintf(p.stderr, "the state contains the batches up to %d\n%s", s.Executed, s.Settings)
+	if s.ChangedAt > 0 {
+		fmt.Fprintf(p.stderr, "warning: %s; later answers may have changed too\n", s.Changed)
+	}
+	if s.Lacks > 0 {
+		fmt.Fprintf(p.stderr, "warning: the state lacks %d later batches that were committed, and their answered requests would be lost; "+
+			"let this replica catch up first, or seal the data of one that has them with --borrowed\n", s.Lacks)
+	}
+	if s.Undecided > 0 {
+		fmt.Fprintf(p.stderr, "warning: %d more batches were still being ordered, and are dropped; other replicas may have answered them\n", s.Undecided)
+	}
 }

@@ -62,6 +62,8 @@ func (r *Replica) restartCatchUpClock() {
 // continueCatchUp asks for the committed batches up to h. It asks for the state instead
 // if no batch comes, or if the others execute faster than this replica.
 func (r *Replica) continueCatchUp() {
+	r.noteCertificate() // an epoch may have begun with one
+	r.discardWrongState()
 	c := &r.catchUp
 	if r.h <= r.execSent {
 		c.askAt, c.installing = 0, 0
@@ -161,7 +163,7 @@ func (r *Replica) onStateInstalled(s *message.State, windows []Window, next *mes
 	r.lastCommitted = max(r.lastCommitted, s.N)
 	r.highest, r.awaited = max(r.highest, s.N), max(r.awaited, s.N)
 	r.advanceCommitted()
-	r.ckpt.diverged = false // the certified state has replaced this replica's own
+	r.ckpt.diverged, r.ckpt.floor, r.ckpt.confirmed = false, 0, s.N // the certified state has replaced this replica's own
 	r.orderedEpoch(next)
 	r.reachedBoundary(s)
 	r.replaceWindows(windows)

@@ -18,11 +18,6 @@ type checkpoints struct {
 	audit
 }
 
-// audit is what a replica knows about whether its state is right. It outlasts an epoch.
-type audit struct {
-	diverged bool // diverged is set while the state is known or suspected to be wrong.
-}
-
 // ckptVotes are the votes for one checkpoint: the first one of each replica.
 type ckptVotes struct {
 	n     uint64
@@ -53,7 +48,12 @@ func (k *checkpoints) at(n uint64) *ckptVotes {
 // onCheckpointReady signs a vote for this replica's state at n.
 func (r *Replica) onCheckpointReady(s *message.State) {
 	digest := message.CheckpointDigest(r.c.Cluster, s)
+	r.noteCertificate()
+	r.ckpt.own = stateAt{s.N, digest}
 	r.compareWithCertificate(s.N, digest)
+	if r.ckpt.diverged {
+		return
+	}
 	r.reachedBoundary(s)
 	if !r.inWindow(s.N) {
 		return // stable already
@@ -68,7 +68,8 @@ func (r *Replica) onCheckpointReady(s *message.State) {
 	m.Signature = r.sign(crypto.TagCheckpoint, m.AppendSigned(nil))
 	v := r.ckpt.at(s.N)
 	if v.own != nil && v.own.Digest != digest { // it was executed again after a restart
-		r.halt(fmt.Sprintf("the state at %d, executed again, is %s; this replica voted for %s: its disk is damaged, or the application is not deterministic",
+		r.halt(fmt.Sprintf("the state at %d, executed again, is %s; this replica voted for %s: its program was replaced, its disk is damaged, or the application is not deterministic. "+
+			"If the other replicas go on, start this one with an empty data directory. If they say the same, start the previous program, or continue with the corrected one through \"pbftd seal\" (docs/recovery.md)",
 			v.n, digest.Hex(), v.own.Digest.Hex()))
 		return
 	}
@@ -214,6 +215,7 @@ func (r *Replica) adoptCertificate(c *message.Certificate) {
 	r.ckpt.stable = c
 	r.readBoundary(c)
 	r.checkOwnSignature(c)
+	r.noteCertificate()
 	if r.inWindow(n) {
 		if own := r.ckpt.at(n).own; own != nil {
 			r.compareWithCertificate(n, own.Digest)
@@ -224,17 +226,6 @@ func (r *Replica) adoptCertificate(c *message.Certificate) {
 	r.whenDurable(k, discardLog, n)
 	r.event(Event{Kind: EvStable, N: n})
 	r.tryNextEpoch()
-}
-
-// compareWithCertificate compares the digest of this replica's state at n with the
-// certified one, if the certificate is for n.
-func (r *Replica) compareWithCertificate(n uint64, own crypto.Digest) {
-	c := r.ckpt.stable
-	if c.N() != n || r.ckpt.diverged || own == c.Votes[0].Digest {
-		return
-	}
-	r.ckpt.diverged = true
-	r.event(Event{Kind: EvDiverged, N: n, Text: fmt.Sprintf("own state at %d is %s, a quorum certified %s", n, own.Hex(), c.Votes[0].Digest.Hex())})
 }
 
 // advanceWatermark sets h to n and discards the log up to n, which the certificate at n replaces.

@@ -6,8 +6,8 @@ import (
 
 // tryExecute gives committed batches to execution, strictly by number. Execution is never undone.
 func (r *Replica) tryExecute() {
-	if r.epoch.start != nil || r.needsState() {
-		return // the next epoch waits for the executor
+	if r.epoch.start != nil || r.ckpt.diverged || r.needsState() {
+		return // the next epoch, or another state, waits for the executor
 	}
 	for s := r.peek(r.execSent + 1); s != nil && r.isExecutable(s); s = r.peek(r.execSent + 1) {
 		if b := s.takeUnrecorded(s.committedDigest); b != nil {
@@ -19,10 +19,11 @@ func (r *Replica) tryExecute() {
 
 // needsState reports whether this replica has no state, and cannot execute the batches from the
 // beginning because it does not know the configuration that held then. Once the settings have
-// changed, its configuration file may be any of those that the cluster has had.
+// changed, its configuration file may be any of those that the cluster has had. The same holds for
+// a replica that has discarded a wrong state.
 func (r *Replica) needsState() bool {
 	changed := r.c.Current != nil && r.c.Current.Settings != nil
-	return r.execSent == 0 && (r.c.Invited || changed)
+	return r.execSent == 0 && (r.c.Invited || changed || r.ckpt.diverged)
 }
 
 // isExecutable reports whether the batch at s is committed and its body is here.
@@ -47,7 +48,7 @@ func (r *Replica) sendToExecution(s *slot) {
 // It may have replied to batches that it executes again after a restart; a client that
 // got no reply asks again.
 func (r *Replica) repliesToClients(n uint64) bool {
-	return r.status != message.Learner && r.status != message.Starting && !r.ckpt.diverged && n > r.restart.answeredUpTo
+	return r.status != message.Learner && r.status != message.Starting && n > r.restart.answeredUpTo
 }
 
 // agreedTime returns the time that the operations of the next batch see: the primary's

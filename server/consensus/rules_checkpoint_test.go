@@ -51,8 +51,8 @@ func TestSection6_3_OwnStateThatDiffersStopsAnswersAndVotes(t *testing.T) {
 	}
 	l.want(l.hear(3, l.vote(3, 4, crypto.Digest{7})), "diverged")
 	l.commit(5, l.batch(5, "a", 5))
-	if x := l.executed[4]; x.Answer {
-		t.Fatal("a diverged replica answers clients")
+	if len(l.executed) > 4 {
+		t.Fatal("a diverged replica goes on executing")
 	}
 	if s := l.slot(5); !s.committed {
 		t.Fatal("a diverged replica stopped learning")

@@ -58,6 +58,9 @@ type Executor struct {
 // Execute executes a batch, tells the core and answers the clients. It skips batches that an
 // installed state covers.
 func (x *Executor) Execute(e *consensus.Exec) {
+	if x.Engine.Discarded() {
+		panic("driver: a batch for a state that was discarded (a bug: please report it)")
+	}
 	if e.N <= x.Engine.LastExecuted() {
 		return
 	}
@@ -78,6 +81,13 @@ func (x *Executor) Execute(e *consensus.Exec) {
 
 // Advance continues the checkpoint in progress.
 func (x *Executor) Advance() { x.ready(x.Engine.Advance()) }
+
+// FinishCheckpoint completes the checkpoint in progress, if there is one.
+func (x *Executor) FinishCheckpoint() {
+	for x.Engine.Digesting() {
+		x.Advance()
+	}
+}
 
 // ready passes on a checkpoint's state, if there is one, and what is to be saved.
 func (x *Executor) ready(s *message.State) {

@@ -101,6 +101,9 @@ func (e *Engine) Advance() *message.State {
 	return s.report(state)
 }
 
+// Digesting reports whether the digest of a checkpoint is still in progress.
+func (e *Engine) Digesting() bool { return e.hashing != nil }
+
 // HasWork reports whether Advance has something to do.
 func (e *Engine) HasWork() bool {
 	s := e.saver

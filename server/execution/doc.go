@@ -34,6 +34,7 @@
 //	Answers                                  receive.go, digests.go, piece.go
 //	Only what differs travels                difference.go
 //	The replica's state is replaced          install.go
+//	Also if it is ahead, but wrong           discard.go
 //	What was fetched survives a restart      progress.go
 //	The side that serves                     serve.go
 //

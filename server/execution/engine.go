@@ -89,6 +89,7 @@ type Engine struct {
 	searchedAt  uint64        // tick at which a peer last looked for a state, plus one; 0: never
 	cachedPiece cachedPiece
 
+	discardedTo  uint64    // the oldest state that may replace this one, if it is wrong; else 0
 	transfer     *transfer // that replaces this state by one of other replicas, or nil
 	fetched      *staged   // by an earlier process, for the next transfer; or nil
 	received     uint64    // bytes of other replicas' states
@@ -118,7 +119,7 @@ func limitOf(c *Config) int { return cmp.Or(c.MaxStateBytes, math.MaxInt) }
 
 // replaceState replaces all but the application's state by a verified one, whose checkpoint is c.
 func (e *Engine) replaceState(c *checkpoint, clients []*client) {
-	e.leased, e.offer, e.hashing = nil, nil, nil
+	e.leased, e.offer, e.hashing, e.discardedTo = nil, nil, nil, 0
 	e.frontier = c.frontier.Clone()
 	e.lastN, e.lastTimeUS, e.checkpointN = c.state.N, c.state.LastTimeUS, c.state.N
 	e.epochs = c.epochs

@@ -95,13 +95,13 @@ func (t *transfer) stagePiece(w want, data []byte, difference bool) (size int, e
 // install makes the staged state this replica's, as a whole, if its own is still older.
 func (t *transfer) install() *Installed {
 	e := t.e
-	if e.lastN >= t.state.N {
+	if e.reached() >= t.state.N {
 		t.end() // the batches came first
-		return &Installed{State: t.state}
+		return &Installed{State: t.state, Overtaken: true}
 	}
 	clients := t.takeClients()
 	if e.saver != nil {
-		e.saver.abortSave()
+		e.saver.abortSave(t.state.N)
 		e.saver.endProgress()
 	}
 	t.staged.buckets.Install(t.own.snapshot)

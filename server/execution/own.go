@@ -90,7 +90,7 @@ func (t *transfer) newQuery(w want, to int) *query {
 		differences: t.sources[to].sendsDifferences() && !t.whole[w],
 	}
 	if w.component == message.Clients {
-		if q.differences {
+		if q.differences && !t.e.Discarded() { // a difference builds on results that this replica has right
 			q.since = t.own.state.N
 		}
 		switch {

@@ -2,6 +2,7 @@ package execution
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -59,6 +60,7 @@ type saver struct {
 
 	bytes     int          // executed since the last save began
 	startedAt uint64       // the batch at which it began
+	wanted    bool         // see SaveSoon
 	headStart int          // see saveTurns; 0 after the first save
 	large     []bool       // by bucket: it has long values on disk
 	disk      position     // of the durable state; state.N 0: there is none
@@ -107,6 +109,9 @@ func (p *PendingSave) HasState() bool { return !p.aside }
 // all replicas restarted, a lagging one could get the last stable state from nobody, as the
 // others would only have later ones.
 func (p *PendingSave) Urgent() bool { return p.full || p.required || p.aside }
+
+// Fetched reports whether the state came from other replicas.
+func (p *PendingSave) Fetched() bool { return p.full }
 
 // Commit makes the state durable. It waits for the disk: call it once, from another goroutine
 // than the engine's. It also returns an error that occurred while the state was gathered.
@@ -197,7 +202,7 @@ func (s *saver) due(n uint64) bool {
 	bytes, batches := s.e.cfg.SaveBytes, saveBatches
 	bytes -= bytes * s.headStart / saveTurns
 	batches -= batches * s.headStart / saveTurns
-	return s.bytes >= bytes || n-s.startedAt >= uint64(batches) || s.requiredN > s.disk.state.N
+	return s.wanted || s.bytes >= bytes || n-s.startedAt >= uint64(batches) || s.requiredN > s.disk.state.N
 }
 
 // lacksRequired reports whether the state and the log on disk do not lead to the present
@@ -217,6 +222,16 @@ func (e *Engine) RequireSave(n uint64) {
 	}
 }
 
+// VoteAwaitsSave reports whether checkpoints are held back until a state is durable.
+func (e *Engine) VoteAwaitsSave() bool { return e.saver != nil && e.saver.lacksRequired() }
+
+// SaveSoon makes the engine save the next checkpoint that it can.
+func (e *Engine) SaveSoon() {
+	if e.saver != nil {
+		e.saver.wanted = true
+	}
+}
+
 // report returns the checkpoint to report: the given one, or else the oldest deferred one.
 func (s *saver) report(state *message.State) *message.State {
 	if state != nil {
@@ -229,13 +244,14 @@ func (s *saver) report(state *message.State) *message.State {
 }
 
 // abortSave aborts the save in progress, because its state is replaced. The history in memory
-// is, too: its unsaved entries are kept for the next save.
-func (s *saver) abortSave() {
+// is, too: its unsaved entries are kept for the next save, up to the new state at n.
+func (s *saver) abortSave(n uint64) {
 	from := s.disk.state.N + 1
 	if s.pending != nil {
 		from = s.pending.N() + 1
 	}
 	s.unsaved = append(s.unsaved, s.e.history.from(from)...)
+	s.unsaved = slices.DeleteFunc(s.unsaved, func(x *LogEntry) bool { return x.Header.N > n })
 	if s.gathering != nil {
 		s.bytes += s.gathering.bytes
 		if s.gathering.save != nil {

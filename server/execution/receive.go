@@ -13,6 +13,9 @@ type Installed struct {
 	State   *message.State
 	Windows []consensus.Window // of all clients
 	Next    *message.Epoch     // that was ordered; nil: none
+
+	// Overtaken is set if the batches came first, so that the replica has kept its own state.
+	Overtaken bool
 }
 
 // Receive takes a part of a state that is being fetched. Once the state is complete, it replaces

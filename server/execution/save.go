@@ -49,7 +49,7 @@ func (s *saver) begin(c *checkpoint, full bool) {
 	}
 	work := len(w.buckets) + clientUnits*len(w.clients) + w.bytes/unitBytes
 	w.piece = max(minUnits, work/max(1, pieces))
-	s.gathering, s.bytes, s.startedAt, s.headStart = w, 0, c.state.N, 0
+	s.gathering, s.bytes, s.startedAt, s.headStart, s.wanted = w, 0, c.state.N, 0, false
 }
 
 // mustWait reports whether what is on disk is about to change, and the save depends on it.

@@ -134,7 +134,7 @@ func (t *transfer) canContinueFrom(s *message.State) bool {
 	e, v := t.e, &t.cert.Votes[0]
 	switch {
 	case e.lastN > 0 || s.ConfigDigest == e.cfg.ConfigDigest:
-		return s.N > e.lastN
+		return s.N > e.reached()
 	case v.Boundary == v.N:
 		return s.N >= v.N
 	default:

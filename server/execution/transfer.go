@@ -154,7 +154,7 @@ func (e *Engine) Tick(tick uint64, post Post) {
 		e.cachedPiece = cachedPiece{}
 	}
 	if t := e.transfer; t != nil {
-		if e.lastN >= t.cert.N() {
+		if e.reached() >= t.cert.N() {
 			t.end() // the batches came first
 			return
 		}

@@ -96,9 +96,9 @@ func (r *Replica) connected() int {
 	return up
 }
 
-// Submit queues a client's group for the core, if there is enough disk space.
+// Submit queues a client's group for the core, if the replica serves and has enough disk space.
 func (b backend) Submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
-	if b.checkSpace() != nil {
+	if b.checkSpace() != nil || b.withheld() != nil {
 		b.events.refuse(consensus.NotReady)
 		return consensus.NotReady
 	}
@@ -159,7 +159,7 @@ func (b backend) Proofs(after uint64) (proofs [][]byte, more bool) {
 
 // Log lists executed batches.
 func (b backend) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
-	return askExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.ListLogResponse {
+	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.ListLogResponse {
 		resp := &pbftv1.ListLogResponse{First: e.HistoryFirst()}
 		for _, entry := range e.Log(from, limit) {
 			resp.Entries = append(resp.Entries, logEntry(&entry))
@@ -170,7 +170,7 @@ func (b backend) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListL
 
 // Dump lists executed requests.
 func (b backend) Dump(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error) {
-	return askExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.DumpResponse {
+	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.DumpResponse {
 		page := e.Dump(from, limitBytes)
 		resp := &pbftv1.DumpResponse{First: e.HistoryFirst(), Next: page.Next, Begin: page.Begin, End: page.End}
 		for i := range page.Entries {
@@ -196,9 +196,19 @@ func askLoop[T any](ctx context.Context, r *Replica, f func() T) (answer T, err 
 	return await(ctx, r, done)
 }
 
-// askExecutor runs f on the executor and returns its result.
+// askExecutor runs f on the executor and returns its result, unless the replica must serve nothing.
 func askExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engine) T) (answer T, err error) {
-	return inspectExecutor(ctx, x, f)
+	var withheld error
+	answer, err = inspectExecutor(ctx, x, func(e *execution.Engine) (answer T) {
+		if withheld = x.r.withheld(); withheld == nil {
+			answer = f(e)
+		}
+		return answer
+	})
+	if err != nil {
+		return answer, err
+	}
+	return answer, withheld
 }
 
 // inspectExecutor is askExecutor for what an operator needs to diagnose a halted replica.

@@ -32,7 +32,7 @@ type diskSpace struct {
 	busy      time.Time // since when it rises although the disk is low, without a long pause; zero: it does not
 }
 
-// watchDiskSpace checks the free space periodically.
+// watchDiskSpace periodically checks the free space, and makes the record of answers durable.
 func (r *Replica) watchDiskSpace(ctx context.Context) {
 	if r.disk == nil {
 		return
@@ -42,10 +42,13 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 	application := 0
 	for {
 		in, cancel := context.WithTimeout(ctx, checkInterval)
-		if n, err := askExecutor(in, r.exec, func(e *execution.Engine) int { return e.StateBytes() }); err == nil {
+		if n, err := inspectExecutor(in, r.exec, func(e *execution.Engine) int { return e.StateBytes() }); err == nil {
 			application = n // a busy executor has about as much as before
 		}
 		cancel()
+		if err := r.disk.past.answers.Sync(); err != nil { // here no request waits for it
+			r.diskFailed(err)
+		}
 		now, err := r.disk.store.Space(application)
 		if err == nil { // otherwise the next write fails
 			r.updateSpace(now)

@@ -30,6 +30,8 @@ type disk struct {
 	lost  atomic.Bool // a part of the history is damaged, and the log says so
 	check atomic.Bool // the history must be read: a file of it was lost
 
+	past past
+
 	opened  atomic.Bool           // the replica uses this data
 	failure atomic.Pointer[error] // of the saved state
 
@@ -47,7 +49,7 @@ func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.E
 	if r.core, err = consensus.New(c, r.sign()); err != nil {
 		return nil, err
 	}
-	return execution.New(engineConfig(r.cfg, r.o.Index), sm)
+	return execution.New(engineConfig(r.cfg, r.o.Index), &guardedReader{hosted: application{sm, &r.applying}, log: r.log})
 }
 
 // buildDurable makes core and engine from the data directory. Damaged data counts as lost: the
@@ -77,7 +79,7 @@ func (r *Replica) buildDurable(sm statemachine.StateMachine) (*execution.Engine,
 // openData makes core and engine from a data directory.
 func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *execution.Engine, err error) {
 	began := time.Now()
-	d := &disk{r: r, dir: dir}
+	d := &disk{r: r, dir: dir, past: past{app: &recorder{application: application{sm, &r.applying}, limit: maxEffects}}}
 	r.disk = d
 	if d.store, err = storage.Open(storage.Options{
 		Dir: dir, Limits: limits(r.cfg), Logger: r.log, Failed: d.stateFailed, Nodes: r.file.Nodes,
@@ -87,7 +89,7 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	}
 	of := engineConfig(r.cfg, r.o.Index)
 	of.Lost, of.Refilled, of.Bodies = r.batchLost, r.historyRefilled, d.store.Bodies
-	engine, loaded, err := execution.Open(of, sm, d.store.State)
+	engine, loaded, err := execution.Open(of, &guardedReader{hosted: d.past.app, log: r.log}, d.store.State)
 	if err != nil {
 		return nil, stateError(dir, err)
 	}
@@ -120,6 +122,9 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	at := y.Position()
 	if err := r.checkData(at, loaded.N); err != nil {
 		return nil, errors.Join(err, log.Close())
+	}
+	if err := d.past.open(d, loaded.N); err != nil {
+		return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), log.Close())
 	}
 	if at.Saved > loaded.N {
 		r.log.Warn(lostSave(at.Saved, loaded.N), "dir", dir)
@@ -195,9 +200,9 @@ func (r *Replica) historyRefilled(x execution.Refilled) {
 	}
 }
 
-// save writes a state that the engine has collected, once the records that led to it are
+// commit writes a state that the engine has collected, once the records that led to it are
 // durable and its checkpoint is stable.
-func (d *disk) save(p *execution.PendingSave) {
+func (d *disk) commit(p *execution.PendingSave) {
 	n := p.N()
 	if p.Urgent() {
 		n = 0
@@ -216,6 +221,9 @@ func (d *disk) save(p *execution.PendingSave) {
 			e := d.r.exec.Engine
 			e.Saved(p)
 			d.w.Saved(e.SavedN())
+			if p.HasState() {
+				d.saved(p.N())
+			}
 		})
 	})
 }
@@ -232,7 +240,11 @@ func (d *disk) close() {
 	d.saving.Lock()
 	defer d.saving.Unlock()
 	d.closed = true
-	if err := d.store.Close(); err != nil {
+	var err error
+	if answers := d.past.answers; answers != nil {
+		err, d.past.answers = answers.Close(), nil
+	}
+	if err := errors.Join(err, d.store.Close()); err != nil {
 		d.r.log.Error("data directory", "err", err)
 	}
 }

@@ -28,6 +28,8 @@ type executor struct {
 	idle   *time.Timer          // of run
 	sizes  prometheus.Histogram // of executed batches
 
+	logged chan []consensus.Exec // logged gets the batches that the log had at the start.
+
 	frames  []chan struct{} // by peer: those with state that wait
 	stopped chan struct{}   // closed by close
 	ticked  uint64          // of the event loop
@@ -42,7 +44,7 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 	n := len(r.config().Nodes)
 	x := &executor{
 		r: r, queue: driver.NewQueue(n, r.o.Index), bell: make(bell, 1), idle: time.NewTimer(digestPause),
-		sizes: newBatchSizes(), stopped: make(chan struct{}),
+		sizes: newBatchSizes(), stopped: make(chan struct{}), logged: make(chan []consensus.Exec, 1),
 	}
 	x.Executor = driver.Executor{Engine: e, Out: (*outlet)(x), Self: r.o.Index, Replicas: n, Members: r.members(), MaxReply: r.config().MaxBatchBytes, Cluster: r.cluster}
 	for range protocol.MaxReplicas {
@@ -124,6 +126,14 @@ const (
 	maxQueriesAtOnce = 64
 )
 
+// start replays the log, and then runs the executor until it is closed.
+func (x *executor) start() {
+	defer x.close()
+	defer x.r.reportPanic()
+	x.replay()
+	x.run()
+}
+
 func (x *executor) run() {
 	defer x.close() // also after a panic, so that no caller waits forever
 	defer x.r.reportPanic()
@@ -178,8 +188,11 @@ func (x *executor) tick(k uint64) {
 	x.ticked = k
 	x.do(func() {
 		x.ticking.Store(false)
-		if d := x.r.disk; d != nil && d.check.Swap(false) {
-			x.Engine.CheckHistory()
+		if d := x.r.disk; d != nil {
+			d.proceed()
+			if d.check.Swap(false) {
+				x.Engine.CheckHistory()
+			}
 		}
 		x.Tick(k)
 		if x.r.checkSpace() == nil {
@@ -221,6 +234,9 @@ func (o *outlet) State(*message.State) {}
 func (o *outlet) Dead() bool           { return false }
 
 func (o *outlet) Send(to int, m message.Message) {
+	if isFromState(m) && o.r.withheld() != nil {
+		return
+	}
 	if r, ok := m.(*message.Reply); ok {
 		o.r.lies.reply(r)
 	}
@@ -228,16 +244,25 @@ func (o *outlet) Send(to int, m message.Message) {
 }
 
 func (o *outlet) Answer(n, view uint64, b *execution.Block) {
+	if o.r.withheld() != nil {
+		return
+	}
 	o.r.lies.block(b)
 	o.r.gateway.DeliverBlock(n, view, b)
 }
 
 func (o *outlet) Reply(m *message.Reply) {
+	if o.r.withheld() != nil {
+		return
+	}
 	o.r.lies.reply(m)
 	o.r.gateway.DeliverReply(m)
 }
 
 func (o *outlet) Callback(c *driver.Callback) {
+	if o.r.withheld() != nil {
+		return
+	}
 	o.r.gateway.PostReply(gateway.Posting{
 		View: c.View, Client: c.Client, Number: c.Result.Number, N: c.Result.N,
 		URL: c.URL, ClientTime: c.Time, Op: c.Op, Result: c.Result,
@@ -245,6 +270,9 @@ func (o *outlet) Callback(c *driver.Callback) {
 }
 
 func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
+	if o.r.disk != nil {
+		o.r.disk.executed(e, out.Blocks)
+	}
 	requests := uint32(0) // the null batch has none
 	if e.Batch != nil {
 		requests = e.Batch.Header.Count
@@ -263,7 +291,12 @@ func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 
 func (o *outlet) Save(p *execution.PendingSave) { o.r.disk.save(p) }
 
-func (o *outlet) Installed(*execution.Installed) { (*executor)(o).replaceGrants() }
+func (o *outlet) Installed(s *execution.Installed) {
+	if o.r.disk != nil && !s.Overtaken {
+		o.r.disk.installed()
+	}
+	(*executor)(o).replaceGrants()
+}
 
 func (o *outlet) StateRejected(from message.ReplicaID, why error) {
 	o.r.log.Warn("state of another replica refused", "peer", int(from), "err", why)

@@ -54,20 +54,15 @@ func since(t *time.Time, now time.Time, holds bool) {
 }
 
 // effectiveStatus returns the status that clients and operators see, and the reason for it.
-// A replica with a wrong state still votes, but its results are wrong, so it counts as
-// halted. So do all replicas if no quorum has the same state.
+// A replica whose state may be wrong still votes for the order of batches, but it serves nothing,
+// so it counts as halted.
 func (r *Replica) effectiveStatus() (s message.ReplicaStatus, why string) {
 	s = message.ReplicaStatus(r.status.Load())
 	if text := r.reason.Load(); text != nil {
 		why = *text
 	}
-	p := r.loopState.Load()
-	switch {
-	case p == nil || s == message.Halted:
-	case p.info.Split > 0:
-		return message.Halted, fmt.Sprintf("the replicas have different states at checkpoint %d and no quorum agrees: the application breaks a rule of docs/application.md, or more replicas are faulty than the %d that may be; nothing is ordered for long, so stop all of them", p.info.Split, r.config().F())
-	case p.info.Diverged:
-		return message.Halted, "its state is not the one that a quorum certified: its memory is faulty, its program is another one, or the application is not deterministic"
+	if doubt := r.distrust(); doubt != "" && s != message.Halted {
+		return message.Halted, doubt
 	}
 	return s, why
 }

@@ -32,7 +32,10 @@ func (r *Replica) loop() {
 	if r.loaded != nil { // the replica continues from the state and the log on its disk
 		l.step(consensus.Input{Kind: consensus.InCheckpointReady, State: r.loaded})
 	}
-	l.Perform()
+	r.replaying = []consensus.Exec{}
+	l.perform()
+	r.exec.logged <- r.replaying
+	r.replaying = nil
 	var spare []driver.Item
 	for {
 		items, closed := r.inbox.take(spare)
@@ -45,7 +48,7 @@ func (r *Replica) loop() {
 			case <-clock.C:
 				began := time.Now()
 				l.tick(began)
-				l.Perform()
+				l.perform()
 				r.iterations.observe(time.Since(began))
 			}
 			spare = items
@@ -60,7 +63,7 @@ func (r *Replica) loop() {
 		for i := range items {
 			l.Take(&items[i])
 		}
-		l.Perform()
+		l.perform()
 		r.iterations.observe(time.Since(began))
 		clear(items)
 		spare = items
@@ -75,6 +78,12 @@ func (r *Replica) reportPanic() {
 		r.halt(fmt.Sprint(v))
 		r.inbox.close()
 	}
+}
+
+// perform ends an iteration.
+func (l *eventLoop) perform() {
+	l.r.judge()
+	l.Perform()
 }
 
 func (l *eventLoop) step(in consensus.Input) { l.Take(&driver.Item{From: driver.FromSelf, Input: in}) }
@@ -111,7 +120,14 @@ func (e *env) Install(c *message.Certificate) {
 	}
 }
 
-func (e *env) Execute(x *consensus.Exec)    { e.exec.execute(x) }
+func (e *env) Execute(x *consensus.Exec) {
+	if e.replaying != nil {
+		e.replaying = append(e.replaying, *x)
+		return
+	}
+	e.exec.execute(x)
+}
+
 func (e *env) Resend(s *consensus.Resend)   { e.exec.ask(e.exec.Resend(s)) }
 func (e *env) View(view uint64)             { (*Replica)(e).view.Store(view) }
 func (e *env) Refused(why consensus.Reason) { e.events.refuse(why) }

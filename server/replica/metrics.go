@@ -227,7 +227,7 @@ func (m *metrics) collectExecutor(to scrape) bool {
 		sizes                            *dto.Histogram
 	}
 	x := m.r.exec
-	a, err := askExecutor(ctx, x, func(e *execution.Engine) answer {
+	a, err := inspectExecutor(ctx, x, func(e *execution.Engine) answer {
 		return answer{e.ExecutedRequests(), e.HistoryFirst(), e.SavedN(), e.Received(), e.Clients(), e.StateBytes(), snapshot(x.sizes)}
 	})
 	if err != nil {

@@ -2,14 +2,17 @@ package replica
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
 	"github.com/pbft-go/pbft/wire"
@@ -23,13 +26,64 @@ func Check(dir string, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, i.Close()) }()
-	fmt.Fprintf(out, "%s: replica %d of %d, cluster %s, incarnation %d\n", dir, i.Replica, len(i.Config.Nodes), i.Cluster, i.Incarnation)
+	var details bytes.Buffer // they follow the line about the members, which needs the log
+	start, err := checkContent(dir, i, &details)
+	var now *message.Epoch
+	epoch, members := i.Config.Epoch, membersOf(i.Config, nil)
+	if start != nil {
+		now, epoch, members = &start.Epoch, start.Number(), nil
+		for index, x := range now.Replicas {
+			if x.Number > 0 {
+				members = append(members, index)
+			}
+		}
+	}
+	fmt.Fprintf(out, "%s: replica %d of %d, cluster %s, incarnation %d\n", dir, i.Replica, len(members), i.Cluster, now.Incarnation(i.Replica).Number)
+	fmt.Fprintf(out, "configuration: epoch %d, with the members %v\n", epoch, members)
+	_, _ = details.WriteTo(out)
+	return errors.Join(err, checkProofs(dir, out), checkEffects(i, out))
+}
 
+// checkProofs verifies the checksum and the encoding of the file of proofs.
+func checkProofs(dir string, out io.Writer) error {
+	b, err := storage.ReadProofs(dir)
+	var chain trust.Chain
+	if err == nil && b != nil {
+		chain, err = trust.ReadChain(new(crypto.NewReader(b)))
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("proofs of earlier epochs: %w; the replica can start, and fetches them from the others", err)
+	case len(chain) == 0:
+		fmt.Fprintln(out, "proofs: none")
+	case chain.Complete():
+		fmt.Fprintf(out, "proofs: %d, up to epoch %d\n", len(chain), chain.Latest().Number())
+	default:
+		fmt.Fprintf(out, "proofs: %d, up to epoch %d; some earlier ones are missing\n", len(chain), chain.Latest().Number())
+	}
+	return nil
+}
+
+// checkEffects verifies what the last orderly stop has saved.
+func checkEffects(i *storage.Inspection, out io.Writer) error {
+	list, err := i.ReadEffects()
+	if err != nil {
+		return fmt.Errorf("%w; start the replica with the program that ran before, which executes the rest again", err)
+	}
+	if len(list) > 0 {
+		fmt.Fprintf(out, "effects: the state after batch %d was saved by an orderly stop\n", list[len(list)-1].N)
+	}
+	return nil
+}
+
+// checkContent verifies the state and the log. It returns the proof of the epoch that the log ends in, or
+// nil if that is the first one.
+func checkContent(dir string, i *storage.Inspection, out io.Writer) (start *message.EpochStart, err error) {
 	c := engineConfig(i.Config, i.Replica)
 	c.Bodies = i.Bodies
 	sum, lost := execution.Inspect(c, i.State)
 	if lost != nil && !errors.Is(lost, execution.ErrHistory) {
-		return stateError(dir, lost)
+		return nil, stateError(dir, lost)
 	}
 	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are right\n", sum.N, sum.Keys, sum.KeyBytes, sum.Clients)
 	if len(sum.History) > 0 {
@@ -41,11 +95,11 @@ func Check(dir string, out io.Writer) (err error) {
 	}
 	if sealed, err := i.Sealed(); sealed || err != nil {
 		fmt.Fprintf(out, "log: none yet, epoch %d begins with this state\n", i.Config.Epoch)
-		return errors.Join(err, lost)
+		return nil, errors.Join(err, lost)
 	}
 	y, err := consensus.NewRecovery(coreConfig(i.Config, i.Replica), noSignature, consensus.Restored{N: sum.N})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	records := 0
 	stats, err := i.Replay(func(r *consensus.Record) error {
@@ -53,17 +107,17 @@ func Check(dir string, out io.Writer) (err error) {
 		return y.Take(r)
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	clean := "it ends with a crash"
 	if stats.Clean {
 		clean = "it ends with an orderly stop"
 	}
 	if err := storage.CheckContinuity(dir, y); err != nil {
-		return err
+		return nil, err
 	}
 	fmt.Fprintf(out, "log: %d segments, %d bytes, %d records in frames %d to %d; %s\n", stats.Segments, stats.Bytes, records, stats.First, stats.Last, clean)
-	y.Replica()
+	start = y.Replica().EpochStart()
 	p := y.Position()
 	fmt.Fprintf(out, "position: view %d, asked for view %d, low watermark %d, committed up to %d, accepted up to %d\n", p.View, p.Asked, p.LowWatermark, p.LastCommitted, p.Highest)
 	if p.Saved > sum.N {
@@ -78,7 +132,7 @@ func Check(dir string, out io.Writer) (err error) {
 	if i.Lost != nil { // this error names the files
 		lost = fmt.Errorf("%w: %w", i.Lost, execution.ErrHistory)
 	}
-	return lost
+	return start, lost
 }
 
 // lostSave describes a disk that lost a saved state, but no batch: the log still has them.

@@ -22,7 +22,12 @@ func (b backend) AnswerReads(asker int, ops [][]byte, answer func(i int, epoch u
 	}
 	queued := from != nil && b.exec.ask(asker, bytes, func() {
 		for i, op := range ops {
-			b.exec.Read(&driver.Read{From: *from, Op: op, Answer: func(result []byte, ok bool) { answer(i, from.Epoch, result, ok) }})
+			b.exec.Read(&driver.Read{From: *from, Op: op, Answer: func(result []byte, ok bool) {
+				if b.withheld() != nil {
+					result, ok = nil, false
+				}
+				answer(i, from.Epoch, result, ok)
+			}})
 		}
 	})
 	for i := 0; !queued && i < len(ops); i++ {

@@ -89,6 +89,8 @@ type Replica struct {
 	startingReason string         // why it is starting
 	started        time.Time
 
+	replaying []consensus.Exec // replaying collects the batches of the first iteration, and is nil after it.
+
 	events    eventLog
 	window    windowClock
 	loopState atomic.Pointer[loopState] // nil before the first tick
@@ -105,6 +107,12 @@ type Replica struct {
 	reason   atomic.Pointer[string]
 	halted   chan struct{} // closed when the core halts or panics
 	haltMu   sync.Once
+
+	// What is known about the state: see withhold.go.
+	verdict   consensus.Verdict      // verdict is the last one that the event loop has published.
+	disputed  atomic.Uint64          // disputed is verdict.Disputed.
+	confirmed atomic.Uint64          // confirmed is verdict.Confirmed.
+	changed   atomic.Pointer[string] // changed describes an answer that differs from an earlier run.
 
 	removed         chan struct{} // removed is closed once departure is set.
 	departure       *departure
@@ -175,7 +183,7 @@ func (r *Replica) build() error {
 	if r.cfg.Durability == config.Memory {
 		build = r.buildMemory
 	}
-	engine, err := build(application{sm, &r.applying})
+	engine, err := build(sm)
 	if err != nil {
 		return err
 	}
@@ -240,7 +248,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	r.started = time.Now() // New may have taken long
 	var wg sync.WaitGroup
 	failed := make(chan error, 1)
-	wg.Go(r.exec.run)
+	wg.Go(r.exec.start)
 	wg.Go(func() { r.logReadiness(ctx) })
 	wg.Go(func() { r.watchDiskSpace(ctx) })
 	r.peerPort = newPeerPort(r.o.PeerListener)
@@ -266,6 +274,9 @@ func (r *Replica) Run(ctx context.Context) error {
 	cancel()
 	r.stop()
 	wg.Wait()
+	if failed := r.disk.saveEffects(); failed != nil {
+		err = errors.Join(err, failed)
+	}
 	r.disk.close()
 	if s, why := r.effectiveStatus(); err == nil && s == message.Halted {
 		err = fmt.Errorf("replica %d was stopped, and must not be trusted: %s", r.o.Index, why)
@@ -295,7 +306,7 @@ func (r *Replica) handOver() {
 	inTime := poll(handOverTimeout, func() bool {
 		p := r.loopState.Load() // view and status of one moment
 		done = p != nil && p.info.Status == message.Normal && p.info.Primary != r.o.Index
-		possible := r.connected() >= r.quorum() && r.status.Load() != uint32(message.Halted)
+		possible := r.connected() >= r.quorum() && !r.hasHalted()
 		return done || !possible
 	})
 	if done {

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
-	"math"
 	"os"
 	"slices"
 
@@ -34,6 +32,12 @@ type SealOptions struct {
 	Index        int                       // of the replica
 	KeyFile      string                    // of the replica, where Config has keys
 	StateMachine statemachine.StateMachine // nil: the one that the old configuration names
+
+	// Replay executes the batches after the last stable checkpoint again, even if an orderly stop
+	// has saved their effects.
+	Replay bool
+	// Borrowed allows Dir to hold the data of another replica, which the caller then trusts.
+	Borrowed bool
 }
 
 // Sealed is a sealed state and the vote for it.
@@ -42,11 +46,26 @@ type Sealed struct {
 	State crypto.Digest // equal at all replicas
 	Dir   string        // of the next epoch
 	Vote  string        // for the key sealed in the next configuration
+
+	// The remaining fields are set by Seal only. The caller should show them to the operator.
+
+	Executed  uint64 // Executed is the last batch of the old epoch that the state contains.
+	Lacks     uint64 // Lacks counts the later batches that are known to be committed, and are dropped.
+	Undecided uint64 // Undecided counts the batches after those that the replica accepted, and others may have answered.
+	ChangedAt uint64 // ChangedAt is the first batch at which the replay differed from the earlier run, or 0.
+	Changed   string // Changed describes that difference.
+	Settings  string // Settings has a line for each agreed value that differs from the cluster's latest one.
 }
 
 // Seal makes the data directory with which a replica begins the next epoch. It does not change
 // the old one: until a quorum has sealed the same state, the old epoch can continue.
+//
+// Seal succeeds even if the program gives other answers than the one before it, or if batches are
+// missing. The result says so.
 func Seal(o SealOptions) (s *Sealed, err error) {
+	if err := checkPlace(o.Config, o.Index); err != nil {
+		return nil, err
+	}
 	r := &Replica{o: Options{Config: o.Config, Index: o.Index, KeyFile: o.KeyFile}, cfg: o.Config, cluster: o.Config.ClusterID}
 	if err := r.readKey(); err != nil {
 		return nil, err
@@ -70,13 +89,13 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 	if err := errors.Join(os.RemoveAll(work), storage.Copy(o.Dir, work)); err != nil { // a failed attempt may have left it
 		return nil, err
 	}
-	if err := r.finishEpoch(work, old.Config, o.StateMachine); err != nil {
+	s = &Sealed{Dir: dir}
+	if err := (&finisher{o: &o, old: old, report: s}).run(work); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
 	if err := storage.Seal(work, r.identity()); err != nil {
 		return nil, err
 	}
-	s = &Sealed{Dir: dir}
 	if err := r.voteFor(work, s); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
@@ -87,78 +106,19 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 func checkNextEpoch(old *storage.Inspection, o *SealOptions) error {
 	next := o.Config
 	switch {
-	case old.Replica != o.Index:
-		return fmt.Errorf("%s is the data of replica %d, not %d", o.Dir, old.Replica, o.Index)
+	case old.Replica != o.Index && !o.Borrowed:
+		return fmt.Errorf("%s is the data of replica %d, not %d; to continue from another replica's data, add --borrowed", o.Dir, old.Replica, o.Index)
 	case next.ClusterID != old.Cluster:
 		return fmt.Errorf("the new configuration is that of another cluster: keep this one by the line \"cluster_id: %s\" in it", crypto.Digest(old.Cluster).Hex())
-	case next.Epoch <= old.Config.Epoch:
-		return wrongEpoch(next.Epoch, old.Config.Epoch, o.Dir)
 	case next.ClientWindow != old.Config.ClientWindow:
 		return fmt.Errorf("client_window is %d in the new configuration, and %d in %s: it cannot change, since the state depends on it", next.ClientWindow, old.Config.ClientWindow, o.Dir)
 	}
 	return nil
 }
 
-// wrongEpoch is the error for a configuration that does not follow the present epoch.
-func wrongEpoch(next, now uint64, dir string) error {
-	return fmt.Errorf("epoch is %d in the new configuration, and %d in %s: write epoch: %d", next, now, dir, now+1)
-}
-
 // identity returns the identity of this replica's data directory.
 func (r *Replica) identity() *storage.Identity {
 	return &storage.Identity{Cluster: r.cluster, Replica: r.o.Index, Incarnation: incarnation, Agreed: r.cfg.Agreed()}
-}
-
-// finishEpoch executes the batches in the log of a data directory, then null batches up to the
-// next checkpoint, and saves the state as one of the next epoch.
-func (r *Replica) finishEpoch(dir string, old *config.Config, sm statemachine.StateMachine) (err error) {
-	if sm == nil {
-		if sm, err = stateMachine(old.StateMachine); err != nil {
-			return err
-		}
-	}
-	var failed error
-	store, err := storage.Open(storage.Options{
-		Dir: dir, Limits: limits(old), Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { failed = err }, Expendable: execution.Expendable,
-		Identity: storage.Identity{Cluster: r.cluster, Replica: r.o.Index, Incarnation: incarnation, Agreed: old.Agreed()},
-	})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, store.Close(), failed) }()
-	c := engineConfig(old, r.o.Index)
-	c.Bodies = store.Bodies
-	c.Epoch, c.ConfigDigest, c.SaveBytes = r.cfg.Epoch, r.cfg.Digest(), math.MaxInt
-	e, loaded, err := execution.Open(c, sm, store.State)
-	if err != nil {
-		return err
-	}
-	y, err := recovery(coreConfig(old, r.o.Index), noSignature, loaded)
-	if err != nil {
-		return err
-	}
-	log, err := store.Replay(y.Take)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(storage.CheckContinuity(dir, y), log.Close()); err != nil {
-		return err
-	}
-	if now := y.Position().Epoch; r.cfg.Epoch != now+1 { // replicas that rejoined have begun epochs
-		return wrongEpoch(r.cfg.Epoch, now, "the data")
-	}
-	last, timeUS := executeLog(y, e, loaded)
-	if err := checkSealedVersions(e, r.cfg); err != nil {
-		return err
-	}
-	e.LeaveEpochs(r.cfg.Epoch, r.cfg.Digest())
-	interval := uint64(r.cfg.CheckpointInterval)
-	end := (last/interval + 1) * interval
-	e.RequireSave(end)
-	for n := last + 1; n <= end; n++ {
-		e.Execute(&consensus.Exec{Epoch: old.Epoch, N: n, TimeUS: timeUS, Digest: r.cluster.NullDigest(old.Epoch, n), Checkpoint: n == end})
-	}
-	return errors.Join(save(e, end), e.CopyBodies()) // the log is deleted afterwards
 }
 
 // save writes the engine's state at n.

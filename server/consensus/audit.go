@@ -1,0 +1,132 @@
+package consensus
+
+import (
+	"fmt"
+
+	"github.com/pbft-go/pbft/crypto"
+)
+
+// A replica compares its state with what the others sign (docs/recovery.md). If it differs from a
+// certificate, the replica stops executing, gives up its state, and fetches a certified one as if
+// it had never had any. It goes on voting for the order of batches, which needs no state.
+
+// recentProofs is the number of certified digests that a replica remembers, so that it can check
+// its state even if it always executes a few checkpoints behind the others.
+const recentProofs = 16
+
+// stateAt is the digest of the state after batch n.
+type stateAt struct {
+	n      uint64
+	digest crypto.Digest
+}
+
+// audit is what a replica knows about whether its state is right. It outlasts an epoch.
+type audit struct {
+	diverged  bool   // diverged is set while the state is known or suspected to be wrong.
+	floor     uint64 // floor is the oldest state that may replace a wrong one.
+	confirmed uint64 // confirmed is the newest checkpoint at which the state matched a certificate.
+
+	own    stateAt               // own is the last checkpoint that execution has reported.
+	proofs [recentProofs]stateAt // proofs holds the latest certified digests, newest first.
+}
+
+// A Verdict says what the votes of the other replicas show about this replica's state.
+type Verdict struct {
+	Diverged  bool   // Diverged is set if the state is wrong, and must be replaced by a certified one.
+	Disputed  uint64 // Disputed is a checkpoint for which f+1 other voters signed another digest, or 0.
+	Split     uint64 // Split is a checkpoint that can no longer get a quorum, or 0.
+	Confirmed uint64 // Confirmed is the newest checkpoint at which the state matched a certificate.
+
+	// Discard is not 0 while the core has given up the state. The host must then replace it with
+	// one of at least this number, however far it has executed. An Install follows.
+	Discard uint64
+}
+
+// Verdict returns the present verdict. It is cheap enough to be called after every input.
+func (r *Replica) Verdict() Verdict {
+	a := &r.ckpt.audit
+	v := Verdict{Diverged: a.diverged, Disputed: r.disputedAt(), Split: r.splitAt(), Confirmed: a.confirmed}
+	if a.diverged && r.execSent == 0 {
+		v.Discard = a.floor
+	}
+	return v
+}
+
+// Distrust tells the core that batch n has given other results than it did before a restart. The
+// core treats the state as wrong until a certified one that includes the batch has replaced it.
+func (r *Replica) Distrust(n uint64) {
+	r.ckpt.diverged, r.ckpt.floor = true, max(r.ckpt.floor, n)
+}
+
+// disputedAt returns the first checkpoint above the stable one for which f+1 other voters have
+// signed another digest than this replica, or 0. One of them is correct, so correct replicas differ.
+func (r *Replica) disputedAt() (n uint64) {
+	for i := range r.ckpt.votes {
+		v := &r.ckpt.votes[i]
+		if v.own == nil || v.n <= r.ckpt.stable.N() || n != 0 && v.n >= n {
+			continue
+		}
+		others := 0
+		for _, m := range v.votes {
+			if m != nil && m.Replica != r.c.Self && m.Digest != v.own.Digest {
+				others++
+			}
+		}
+		if others > r.f {
+			n = v.n
+		}
+	}
+	return n
+}
+
+// noteCertificate remembers the digest of the stable checkpoint if it is a new one, and compares it
+// with the last checkpoint of this replica.
+func (r *Replica) noteCertificate() {
+	a, c := &r.ckpt.audit, r.ckpt.stable
+	if c.N() <= a.proofs[0].n {
+		return
+	}
+	copy(a.proofs[1:], a.proofs[:])
+	a.proofs[0] = stateAt{c.N(), c.Votes[0].Digest}
+	r.compareWithCertificate(a.own.n, a.own.digest)
+}
+
+// compareWithCertificate compares the digest of this replica's state at n with the certified one,
+// if that is known.
+func (r *Replica) compareWithCertificate(n uint64, own crypto.Digest) {
+	a := &r.ckpt.audit
+	for _, p := range a.proofs {
+		switch {
+		case a.diverged || n == 0 || p.n != n:
+		case p.digest == own:
+			a.confirmed = max(a.confirmed, n)
+		default:
+			r.Distrust(n)
+			r.event(Event{Kind: EvDiverged, N: n, Text: fmt.Sprintf("own state at %d is %s, a quorum certified %s", n, own.Hex(), p.digest.Hex())})
+		}
+	}
+}
+
+// discardWrongState gives up a wrong state, so that catching up fetches a certified one.
+//
+// It first waits for a certificate of the last checkpoint that this replica has reached. From there
+// on the replica has neither voted nor saved anything, so it never has to contradict itself.
+func (r *Replica) discardWrongState() {
+	a := &r.ckpt.audit
+	if !a.diverged || r.c.N == 1 || r.execSent == 0 || r.execSent != r.lastExec || r.catchUp.installing != 0 {
+		return
+	}
+	floor := max(a.floor, r.ckpt.highestVote, r.lastExec/r.c.Interval*r.c.Interval)
+	if r.h < floor {
+		return
+	}
+	for i := range r.tail {
+		if t := &r.tail[i]; t.n != 0 {
+			r.freeSlot(t)
+		}
+	}
+	a.floor, a.own = floor, stateAt{}
+	r.execSent, r.lastExec, r.catchUp.askAt = 0, 0, 0
+	r.epoch.state = nil
+	r.startCatchUp()
+}

@@ -1,0 +1,187 @@
+package replica
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/storage"
+)
+
+// A restart replays the log from the saved state, possibly with another program. So a replica
+// remembers what its application has written and answered since that state, and an orderly stop
+// saves these effects. The next start repeats them instead of calling the application. The saved
+// state and the log stay as they are, and the replay passes through every checkpoint, so the
+// replica can still serve the certified state, or go back to it.
+
+const (
+	// effectsPerSave is the size of the effects, in bytes, at which the state is saved early.
+	effectsPerSave = 96 << 20
+	// maxEffects bounds the effects in memory, in bytes. Batches beyond it are not remembered:
+	// the next start executes them again and compares their results, as it does after a crash.
+	maxEffects = 4 * effectsPerSave
+	// maxEffectsBuffer is the largest buffer that is kept for the next batch.
+	maxEffectsBuffer = 4 << 20
+)
+
+// The kinds of entries in storage.Effects.Data.
+const (
+	effectPut    = 1
+	effectDelete = 2
+	effectResult = 3
+)
+
+// A recorder is an application that executes each batch only once, and remembers its effects.
+type recorder struct {
+	application
+	effects []storage.Effects // effects holds those above the saved state, in the order of their batches.
+	size    int               // size is the total size of their data, in bytes.
+	fresh   int               // fresh is the size of the effects since a save last began.
+	limit   int               // limit bounds size. If it is 0, nothing new is remembered.
+	state   recordingState
+
+	// stale is set while the state has changes that the application has not seen, so that any
+	// caches that it keeps are out of date.
+	stale bool
+}
+
+// load takes the effects that a stop has saved, as far as they lie above the state at n.
+func (c *recorder) load(list []storage.Effects, n uint64) {
+	c.effects, c.size = list, 0
+	for i := range list {
+		c.size += len(list[i].Data)
+	}
+	c.release(n)
+}
+
+// release forgets the effects up to batch n.
+func (c *recorder) release(n uint64) {
+	covered := c.upTo(n)
+	for i := range covered {
+		c.size -= len(covered[i].Data)
+	}
+	c.effects = slices.Delete(c.effects, 0, len(covered))
+}
+
+// upTo returns the effects of the batches up to n.
+func (c *recorder) upTo(n uint64) []storage.Effects {
+	i := len(c.effects)
+	if i > 0 && c.effects[i-1].N > n {
+		i, _ = slices.BinarySearchFunc(c.effects, n, func(e storage.Effects, n uint64) int {
+			if e.N <= n {
+				return -1
+			}
+			return 1
+		})
+	}
+	return c.effects[:i]
+}
+
+// Apply implements statemachine.StateMachine.
+func (c *recorder) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	at := len(c.upTo(b.N - 1))
+	if at < len(c.effects) && c.effects[at].N == b.N {
+		if c.effects[at].Batch != b.Seed {
+			panic(fmt.Sprintf("the effects that were saved for batch %d belong to another batch: the data directory mixes files of different copies", b.N))
+		}
+		repeat(&c.effects[at], st, r)
+		if c.stale = true; at == len(c.effects)-1 {
+			c.refresh(b.N, st)
+		}
+		return
+	}
+	c.refresh(b.N-1, st)
+	s := &c.state
+	*s = recordingState{State: st, buf: s.buf[:0], room: c.limit - c.size}
+	c.application.Apply(b, s, r)
+	for i := range r.Len() {
+		s.add(effectResult, nil, r.Get(i))
+	}
+	if c.fresh += s.size; s.size <= s.room {
+		c.effects = slices.Insert(c.effects, at, storage.Effects{N: b.N, Batch: b.Seed, Data: bytes.Clone(s.buf)})
+		c.size += len(s.buf)
+	}
+	if cap(s.buf) > maxEffectsBuffer {
+		s.buf = nil
+	}
+}
+
+// refresh shows the application the state after batch n, if it has missed changes.
+func (c *recorder) refresh(n uint64, st statemachine.State) {
+	if !c.stale {
+		return
+	}
+	if err := c.Restored(n, st); err != nil {
+		panic(fmt.Sprintf("the application refuses the state at %d: %v", n, err))
+	}
+}
+
+// Restored implements statemachine.Restorer.
+func (c *recorder) Restored(n uint64, st statemachine.State) error {
+	c.stale = false
+	return c.application.Restored(n, st)
+}
+
+// Read implements statemachine.Reader.
+func (c *recorder) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
+	if c.stale {
+		return b, false
+	}
+	return c.application.Read(op, st, b)
+}
+
+// repeat makes the writes of a batch again, and adds its results to r.
+func repeat(e *storage.Effects, st statemachine.State, r *statemachine.Results) {
+	for in := crypto.NewReader(e.Data); in.Len() > 0; {
+		kind, key, value := in.U8(), in.Bytes(), in.Bytes()
+		ok := in.Err() == nil
+		switch {
+		case ok && kind == effectPut:
+			ok = st.Put(key, value)
+		case ok && kind == effectDelete:
+			st.Delete(key)
+		case ok && kind == effectResult:
+			r.Add(value)
+		default:
+			ok = false
+		}
+		if !ok {
+			panic(fmt.Sprintf("the effects that were saved for batch %d do not fit the state", e.N))
+		}
+	}
+}
+
+// recordingState is a State that notes the writes of one batch.
+type recordingState struct {
+	statemachine.State
+	buf  []byte
+	size int // size is the encoded size of all entries. If it exceeds room, buf is incomplete.
+	room int
+}
+
+func (s *recordingState) add(kind byte, key, value []byte) {
+	if s.size += 9 + len(key) + len(value); s.size <= s.room {
+		s.buf = crypto.AppendBytes(crypto.AppendBytes(append(s.buf, kind), key), value)
+	}
+}
+
+// Put notes the write before it makes it, because key and value may be slices of the state.
+func (s *recordingState) Put(key, value []byte) bool {
+	end, size := len(s.buf), s.size
+	s.add(effectPut, key, value)
+	if s.State.Put(key, value) {
+		return true
+	}
+	s.buf, s.size = s.buf[:end], size
+	return false
+}
+
+func (s *recordingState) Delete(key []byte) {
+	s.add(effectDelete, key, nil)
+	s.State.Delete(key)
+}
+
+// AppVersion serves statemachine.VersionOf.
+func (s *recordingState) AppVersion() uint64 { return statemachine.VersionOf(s.State) }

@@ -1,0 +1,193 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/storage"
+)
+
+// A finisher brings the copy of a data directory to the end of its epoch, for Seal. It replays the
+// log as a start would: under the configuration and the versions that held for each batch, and with
+// the effects that an orderly stop has saved. Unlike a start, it goes on when an answer changes.
+type finisher struct {
+	o      *SealOptions
+	old    *storage.Inspection
+	report *Sealed
+
+	engine  *execution.Engine
+	earlier map[uint64]storage.Answers
+}
+
+// run executes the batches in the log of a data directory, then null batches up to the next
+// checkpoint, and saves the state as one of the next epoch.
+func (f *finisher) run(dir string) (err error) {
+	first, sm := f.old.Config, f.o.StateMachine
+	if sm == nil {
+		if sm, err = stateMachine(first.StateMachine); err != nil {
+			return err
+		}
+	}
+	if err := (rules.Versions{Rules: f.o.Config.RulesVersion, App: f.o.Config.AppVersion}).Check(statemachine.MaxVersion(sm)); err != nil {
+		return fmt.Errorf("new configuration: %w", err)
+	}
+	var failed error
+	store, err := storage.Open(storage.Options{
+		Dir: dir, Limits: limits(first), Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { failed = err }, Expendable: execution.Expendable,
+		Identity: storage.Identity{Cluster: f.old.Cluster, Replica: f.old.Replica, Incarnation: incarnation, Agreed: first.Agreed()},
+	})
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if v := recover(); v != nil { // the application has panicked, or does not support a version
+			err = fmt.Errorf("cannot replay the log: %v", v)
+		}
+		err = errors.Join(err, store.Close(), failed)
+	}()
+	c := engineConfig(first, f.old.Replica)
+	c.Bodies, c.SaveBytes = store.Bodies, math.MaxInt
+	app := &recorder{application: application{sm, &stopwatch{}}}
+	var loaded *execution.Loaded
+	if f.engine, loaded, err = execution.Open(c, app, store.State); err != nil {
+		return err
+	}
+	y, err := f.readLog(dir, store, loaded)
+	if err != nil {
+		return err
+	}
+	core := y.Replica()
+	at := y.Position()
+	if next := f.o.Config.Epoch; next != at.Epoch+1 { // changes and replicas that rejoined have begun epochs
+		return fmt.Errorf("epoch is %d in the new configuration, and %d in %s: write epoch: %d", next, at.Epoch, f.o.Dir, at.Epoch+1)
+	}
+	effects, _ := store.ReadEffects() // what a damaged file lacks is executed again, and compared
+	if app.load(effects, loaded.N); f.o.Replay {
+		app.effects = app.upTo(at.LowWatermark)
+	}
+	last, timeUS := f.replay(core, loaded)
+	known := max(at.LastCommitted, last)
+	for n := range f.earlier {
+		known = max(known, n)
+	}
+	f.report.Executed, f.report.Lacks, f.report.Undecided = last, known-last, max(at.Highest, known)-known
+	if err := f.compareSettings(); err != nil {
+		return err
+	}
+	return f.endEpoch(last, timeUS)
+}
+
+// readLog restores the core from the log. A crash may have kept the last batches from being recorded
+// as committed there, but those in the record of answers were executed, and so were committed.
+func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution.Loaded) (*consensus.Recovery, error) {
+	y, err := recovery(coreConfig(f.old.Config, f.old.Replica), noSignature, loaded)
+	if err != nil {
+		return nil, err
+	}
+	log, err := store.Replay(y.Take)
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(storage.CheckContinuity(dir, y), log.Close()); err != nil {
+		return nil, err
+	}
+	answers, earlier, err := store.OpenAnswers()
+	if err != nil {
+		return nil, err
+	}
+	f.earlier, err = earlier, answers.Close()
+	for _, n := range slices.Sorted(maps.Keys(earlier)) {
+		if a := earlier[n]; err == nil && n > loaded.N {
+			err = y.Take(&consensus.Record{Kind: consensus.RecCommitted, N: n, View: a.View, Digest: a.Batch})
+		}
+	}
+	return y, err
+}
+
+// replay executes the batches that the log has and the loaded state has not, and reports the first
+// change. It returns the number and the time of the last batch.
+func (f *finisher) replay(core *consensus.Replica, from *execution.Loaded) (last uint64, timeUS int64) {
+	last, timeUS = from.N, from.LastTimeUS
+	var out consensus.Effects
+	core.Step(&consensus.Input{Kind: consensus.InStart}, &out)
+	e, proof := f.engine, core.Certificate()
+	for i := range out.Execs {
+		x := &out.Execs[i]
+		x.Checkpoint = x.N == proof.N()
+		blocks := e.Execute(x).Blocks
+		if earlier, ok := f.earlier[x.N]; ok {
+			f.noteChange(x.N, changedAnswer(&earlier, blocks))
+		}
+		for e.Digesting() {
+			e.Advance()
+		}
+		if x.Checkpoint && message.CheckpointDigest(f.old.Cluster, e.CheckpointState(x.N)) != proof.Votes[0].Digest {
+			f.noteChange(x.N, fmt.Sprintf("the state after batch %d is not the one that a quorum certified", x.N))
+		}
+		last, timeUS = x.N, x.TimeUS
+	}
+	return last, timeUS
+}
+
+func (f *finisher) noteChange(n uint64, what string) {
+	if what != "" && f.report.ChangedAt == 0 {
+		f.report.ChangedAt, f.report.Changed = n, what
+	}
+}
+
+// compareSettings reports how the new configuration differs from the cluster's latest one, since a
+// file that is out of date would undo changes. It refuses versions that cannot follow.
+func (f *finisher) compareSettings() (err error) {
+	now, next := f.old.Config, f.o.Config
+	if e := f.engine.LatestEpoch(); e != nil && e.Settings != nil {
+		if now, err = now.WithShared(e.Settings); err != nil {
+			return err
+		}
+	}
+	f.report.Settings = describeChanges(now.Agreed(), next.Agreed())
+	return checkSealedVersions(f.engine, next)
+}
+
+// describeChanges returns a line for each value that differs, except for the epoch.
+func describeChanges(from, to []config.Value) string {
+	values := make(map[string][2]string)
+	for i, list := range [][]config.Value{from, to} {
+		for _, v := range list {
+			pair := values[v.Name]
+			pair[i] = v.Value
+			values[v.Name] = pair
+		}
+	}
+	var b strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if v := values[name]; v[0] != v[1] && name != "epoch" {
+			fmt.Fprintf(&b, "%s changes from %s to %s\n", name, cmp.Or(v[0], "(not set)"), cmp.Or(v[1], "(not set)"))
+		}
+	}
+	return b.String()
+}
+
+// endEpoch executes null batches up to a checkpoint of the next epoch, and saves that.
+func (f *finisher) endEpoch(last uint64, timeUS int64) error {
+	e, next := f.engine, f.o.Config
+	e.LeaveEpochs(next.Epoch, next.Digest())
+	interval, epoch := uint64(next.CheckpointInterval), next.Epoch-1
+	end := (last/interval + 1) * interval
+	e.RequireSave(end)
+	for n := last + 1; n <= end; n++ {
+		e.Execute(&consensus.Exec{Epoch: epoch, N: n, TimeUS: timeUS, Digest: f.old.Cluster.NullDigest(epoch, n), Checkpoint: n == end})
+	}
+	return errors.Join(save(e, end), e.CopyBodies()) // the log is deleted afterwards
+}

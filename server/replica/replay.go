@@ -1,0 +1,202 @@
+package replica
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"math"
+
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/storage"
+)
+
+// A replica must not answer differently after a restart than it did before. After an orderly stop
+// it repeats the saved effects (effects.go). After a crash it has to execute the log again, and
+// compares the results with the fingerprints that it wrote before each answer left.
+
+// past is what a replica keeps about the batches above its saved state. It belongs to the executor.
+type past struct {
+	app     *recorder
+	answers *storage.AnswerLog
+	earlier map[uint64]storage.Answers // earlier holds the answers of earlier runs that were not compared yet.
+	blocks  []uint64
+	written uint64 // written is the last batch in the file of effects, or 0.
+
+	// checked is set once the replay at the start has been compared with all that the disk has.
+	checked bool
+	// held is a state that is not saved yet, because nothing shows that it is right.
+	held *execution.PendingSave
+}
+
+// open reads the effects and the answers above the state at n.
+func (p *past) open(d *disk, n uint64) (err error) {
+	list, err := d.store.ReadEffects()
+	if err != nil {
+		d.r.log.Warn("cannot read all that the last stop saved; this replica executes the rest again and compares the results", "err", err)
+	}
+	if len(list) > 0 {
+		p.written = list[len(list)-1].N
+	}
+	p.app.load(list, n)
+	p.answers, p.earlier, err = d.store.OpenAnswers()
+	maps.DeleteFunc(p.earlier, func(batch uint64, _ storage.Answers) bool { return batch <= n })
+	return err
+}
+
+func fingerprint(b *execution.Block) uint64 { return binary.BigEndian.Uint64(b.Digest[:]) }
+
+// changedAnswer describes the first answer of a batch that differs from an earlier run. It returns
+// the empty string if there is none.
+func changedAnswer(earlier *storage.Answers, blocks []execution.Block) string {
+	for i := range blocks {
+		b := &blocks[i]
+		if i < len(earlier.Blocks) && earlier.Blocks[i] == fingerprint(b) {
+			continue
+		}
+		which := fmt.Sprintf("request %d", b.Results[0].Number)
+		if n := len(b.Results); n > 1 {
+			which = fmt.Sprintf("one of the %d requests from %d to %d", n, b.Results[0].Number, b.Results[n-1].Number)
+		}
+		return fmt.Sprintf("batch %d gives another answer than it did before, to %s of client %q", earlier.N, which, b.Client)
+	}
+	if len(blocks) < len(earlier.Blocks) {
+		return fmt.Sprintf("batch %d answers fewer clients than it did before", earlier.N)
+	}
+	return ""
+}
+
+// replay executes the batches of the log before the executor answers any query, and waits until the
+// core has compared their checkpoints with its votes and certificates.
+func (x *executor) replay() {
+	var batches []consensus.Exec
+	select {
+	case batches = <-x.logged:
+	case <-x.r.halted:
+		return
+	}
+	for i := range batches {
+		x.Execute(&batches[i])
+	}
+	x.FinishCheckpoint()
+	judged := make(chan struct{})
+	if !x.r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { x.r.judge(); close(judged) }}) {
+		return
+	}
+	select {
+	case <-judged:
+	case <-x.stopped:
+		return
+	case <-x.r.halted:
+		return
+	}
+	if d := x.r.disk; d != nil {
+		d.past.checked = true
+		d.proceed()
+	}
+}
+
+// executed compares the results of a batch with those of an earlier run, or else records them.
+func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
+	p, r := &d.past, d.r
+	if earlier, ok := p.earlier[e.N]; ok {
+		delete(p.earlier, e.N)
+		if what := changedAnswer(&earlier, blocks); what != "" && r.changed.CompareAndSwap(nil, &what) {
+			n := e.N
+			r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { r.core.Distrust(n) }})
+		}
+	} else {
+		p.blocks = p.blocks[:0]
+		for i := range blocks {
+			p.blocks = append(p.blocks, fingerprint(&blocks[i]))
+		}
+		p.answers.Add(&storage.Answers{N: e.N, View: e.View, Batch: e.Digest, Blocks: p.blocks})
+	}
+	if p.app.fresh >= effectsPerSave {
+		p.app.fresh = 0
+		r.exec.Engine.SaveSoon()
+	}
+	d.proceed()
+}
+
+// proceed writes what has waited for the state to be trusted. Results that nobody can get are not
+// recorded, or a start with the wrong program would make the right one look wrong.
+//
+// A state replaces the one on disk only once a certificate has confirmed it, so that the replica can
+// always go back to a certified state. The exception is a state that the next vote waits for.
+func (d *disk) proceed() {
+	p := &d.past
+	if !p.checked || d.r.withheld() != nil {
+		return
+	}
+	if err := p.answers.Flush(); err != nil {
+		d.r.diskFailed(err)
+	}
+	if p.held != nil && (p.held.N() <= d.r.confirmed.Load() || d.r.exec.Engine.VoteAwaitsSave()) {
+		d.commit(p.held)
+		p.held = nil
+	}
+}
+
+// save takes a state, or a part of the history, that the engine has collected.
+func (d *disk) save(s *execution.PendingSave) {
+	if !s.HasState() || s.Fetched() {
+		d.commit(s)
+		return
+	}
+	d.past.held, d.past.app.fresh = s, 0
+	d.proceed()
+}
+
+// saved forgets the batches up to n, which the state on disk now contains.
+func (d *disk) saved(n uint64) {
+	p := &d.past
+	p.app.release(n)
+	err := p.answers.Release(n)
+	if err == nil && p.written != 0 && p.written <= n {
+		p.written, err = 0, d.store.WriteEffects(nil)
+	}
+	if err != nil {
+		d.r.diskFailed(err)
+	}
+}
+
+// installed forgets all that the replica has computed itself, since a certified state has replaced it.
+func (d *disk) installed() {
+	p := &d.past
+	p.app.release(math.MaxUint64)
+	p.earlier, p.written = nil, 0
+	err := p.answers.Reset()
+	if err == nil {
+		err = d.store.WriteEffects(nil)
+	}
+	if err != nil {
+		d.r.diskFailed(err)
+	}
+	if p.held != nil { // the save of the new state waits for this one, and then replaces all of it
+		d.commit(p.held)
+		p.held = nil
+	}
+	d.r.changed.Store(nil)
+}
+
+// saveEffects is the last step of a stop, after the event loop and the executor have ended. If the
+// replicas disagree, it saves only what is certified, so that a corrected program executes the rest.
+// If this replica is known to be wrong, it leaves the effects of the previous stop in place.
+func (d *disk) saveEffects() error {
+	if d == nil || !d.past.checked || d.r.hasHalted() {
+		return nil
+	}
+	v, last := d.r.core.Verdict(), uint64(math.MaxUint64)
+	switch {
+	case v.Diverged || d.r.changed.Load() != nil:
+		return nil
+	case v.Disputed > 0 || v.Split > 0:
+		last = v.Confirmed
+	}
+	if err := d.store.WriteEffects(d.past.app.upTo(last)); err != nil {
+		return fmt.Errorf("replica %d could not save its state, so start it with the same program again: %w", d.r.o.Index, err)
+	}
+	return nil
+}

@@ -1,0 +1,126 @@
+package replica
+
+import (
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"time"
+
+	"github.com/pbft-go/pbft/server/gateway"
+	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// A replica whose state may be wrong serves nothing that comes from that state. Only the executor
+// has the state, and whatever leaves it passes withheld: what it sends through its outlet, and what
+// callers fetch through askExecutor and AnswerReads.
+
+// sealRemedy is the way out if no quorum of replicas has the same state.
+const sealRemedy = "stop all replicas, correct the program, and continue with \"pbftd seal\" (docs/recovery.md)"
+
+// withheld returns why the replica must not serve anything, or nil if it may.
+func (r *Replica) withheld() error {
+	if s, why := r.effectiveStatus(); s == message.Halted {
+		return gateway.Lasting(fmt.Errorf("replica %d is %s: %s", r.o.Index, s, why))
+	}
+	return nil
+}
+
+// distrust returns why the state may be wrong, or the empty string.
+func (r *Replica) distrust() string {
+	if what := r.changed.Load(); what != nil {
+		return *what + ": the program was replaced after a crash, or the application is not deterministic. " +
+			"If a quorum of the others goes on, this replica fetches their next certified state. Otherwise start the previous program " +
+			"and stop it in order before you replace it; or, to accept the change, " + sealRemedy
+	}
+	p, disputed := r.loopState.Load(), r.disputed.Load()
+	switch {
+	case p == nil:
+	case p.info.Diverged:
+		return "its state is not the one that a quorum certified: its memory is faulty, its program is another one, or the application is not deterministic. " +
+			"It fetches the certified state from the others. If none of them has that, start the previous program, or " + sealRemedy
+	case p.info.Split > 0:
+		return fmt.Sprintf("the replicas have different states at checkpoint %d and no quorum agrees: the application breaks a rule of docs/application.md, "+
+			"or more replicas are faulty than the %d that may be; %s", p.info.Split, r.config().F(), sealRemedy)
+	case disputed > 0:
+		return fmt.Sprintf("more than %d other replicas have signed another state at checkpoint %d, so it waits for a quorum to agree on one. If none does, %s",
+			r.config().F(), disputed, sealRemedy)
+	}
+	return ""
+}
+
+// hasHalted reports whether the replica has stopped for good.
+func (r *Replica) hasHalted() bool { return r.status.Load() == uint32(message.Halted) }
+
+// judge publishes the core's verdict on the state. The event loop calls it before it performs the
+// effects of an iteration, so that none of them is served under an outdated verdict.
+func (r *Replica) judge() {
+	v, old := r.core.Verdict(), r.verdict
+	if v == old {
+		return
+	}
+	r.verdict = v
+	r.confirmed.Store(v.Confirmed)
+	if old.Confirmed = v.Confirmed; v == old {
+		return
+	}
+	if v.Discard != 0 && old.Discard == 0 {
+		r.exec.do(func() { r.exec.Engine.Discard(v.Discard) })
+	}
+	r.disputed.Store(v.Disputed)
+	r.publish(time.Now(), new(r.core.Info()))
+	r.gateway.Changed()
+	switch why := r.distrust(); {
+	case why == "":
+		r.log.Info("this replica serves again: its state is the one that a quorum certified")
+	case !old.Diverged:
+		r.log.Error("this replica serves nothing", "reason", why)
+	}
+}
+
+// isFromState reports whether a message to a peer tells it something about this replica's state.
+// Committed batches do not: they were agreed on before they were executed.
+func isFromState(m message.Message) bool {
+	switch m.(type) {
+	case *message.Committed, *message.Body, *message.FetchCommitted, *message.FetchBody,
+		*message.FetchManifest, *message.FetchNodes, *message.FetchPieces:
+		return false
+	}
+	return true
+}
+
+// failedRead is the result of a read in which the application panicked. It is the same at all
+// replicas, so that a client accepts it. If the read were refused instead, the client would have it
+// ordered, and the same fault in Apply would stop every replica.
+const failedRead = "ERROR the application failed to answer this read"
+
+// guardedReader is an application whose reads may panic without stopping the replica.
+type guardedReader struct {
+	hosted
+	log    *slog.Logger
+	logged time.Time
+}
+
+// hosted is an application with all its optional methods.
+type hosted interface {
+	statemachine.StateMachine
+	statemachine.Restorer
+	statemachine.Reader
+	statemachine.Versioned
+}
+
+// Read implements statemachine.Reader.
+func (g *guardedReader) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
+	defer func() {
+		v := recover()
+		if v == nil {
+			return
+		}
+		result, ok = append(b, failedRead...), true
+		if now := time.Now(); now.Sub(g.logged) >= logInterval {
+			g.logged = now
+			g.log.Error("the application panicked in a read", "panic", fmt.Sprint(v), "stack", string(debug.Stack()))
+		}
+	}()
+	return g.hosted.Read(op, st, b)
+}

@@ -1,0 +1,170 @@
+package storage
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/server/storage/file"
+)
+
+// answersNames are the two files of an AnswerLog. They lie beside the segments of the write-ahead
+// log, where older releases ignore them, and are set aside or removed together with it.
+var answersNames = [2]string{"answers.0", "answers.1"}
+
+// Answers holds fingerprints of the results that one batch gave.
+type Answers struct {
+	N, View uint64
+	Batch   crypto.Digest // Batch is the digest of the batch.
+	Blocks  []uint64      // Blocks has a fingerprint for each session of a client in the batch.
+}
+
+// An AnswerLog records the Answers of the batches above the saved state, so that a replay can be
+// compared with them. It appends to one of two files, and empties the other one once a saved
+// state covers it. Only Sync may be called concurrently with the other methods.
+type AnswerLog struct {
+	files   [2]*os.File
+	last    [2]uint64 // last is the highest batch in each file.
+	current int
+	buf     []byte // buf holds the records that Flush has not written yet.
+	added   uint64 // added is the highest batch in buf.
+	dirty   [2]atomic.Bool
+}
+
+// appendFrame appends the bytes that payload appends, with their length and a checksum.
+func appendFrame(b []byte, payload func([]byte) []byte) []byte {
+	start := len(b)
+	b = payload(crypto.AppendU32(b, 0))
+	binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-4))
+	return crypto.AppendU32(b, crc32.Checksum(b[start:], castagnoli))
+}
+
+// cutFrame returns the payload of the first frame. It reports false if there is no intact one.
+func cutFrame(b []byte) (payload, rest []byte, ok bool) {
+	if len(b) < 8 || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-8) {
+		return nil, b, false
+	}
+	end := 4 + int(binary.BigEndian.Uint32(b))
+	if crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]) {
+		return nil, b, false
+	}
+	return b[4:end], b[end+4:], true
+}
+
+// readAnswers adds the intact records at the start of a file to all. It returns their size, and the
+// highest batch among them.
+func readAnswers(name string, all map[uint64]Answers) (size int, last uint64, err error) {
+	b, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, 0, nil
+	}
+	for payload, rest, ok := cutFrame(b); ok; payload, rest, ok = cutFrame(rest) {
+		r := crypto.NewReader(payload)
+		a := Answers{N: r.U64(), View: r.U64(), Batch: r.Digest()}
+		for r.Len() > 0 && r.Err() == nil {
+			a.Blocks = append(a.Blocks, r.U64())
+		}
+		if r.Err() != nil {
+			break
+		}
+		all[a.N], size, last = a, len(b)-len(rest), max(last, a.N)
+	}
+	return size, last, err
+}
+
+// OpenAnswers opens the AnswerLog of the directory, and returns its records by batch. Replay must
+// have been called. A record that a loss of power has torn is dropped, together with all later ones.
+func (s *Storage) OpenAnswers() (*AnswerLog, map[uint64]Answers, error) {
+	l, all, dir := &AnswerLog{}, make(map[uint64]Answers), filepath.Join(s.o.Dir, logName)
+	for i, name := range answersNames {
+		name = filepath.Join(dir, name)
+		size, last, err := readAnswers(name, all)
+		if err == nil {
+			l.files[i], err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+		}
+		if err == nil {
+			err = l.files[i].Truncate(int64(size))
+		}
+		if err != nil {
+			return nil, nil, errors.Join(fmt.Errorf("record of answers: %w", err), l.Close())
+		}
+		if l.last[i] = last; last > l.last[l.current] {
+			l.current = i
+		}
+	}
+	if err := file.OS().SyncDir(dir); err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("record of answers: %w", err), l.Close())
+	}
+	return l, all, nil
+}
+
+// Add adds a record in memory. It does not keep a.
+func (l *AnswerLog) Add(a *Answers) {
+	l.added = a.N
+	l.buf = appendFrame(l.buf, func(b []byte) []byte {
+		b = append(crypto.AppendU64(crypto.AppendU64(b, a.N), a.View), a.Batch[:]...)
+		for _, fingerprint := range a.Blocks {
+			b = crypto.AppendU64(b, fingerprint)
+		}
+		return b
+	})
+}
+
+// Flush hands the added records to the operating system, so that they outlive the process. It does
+// not wait for the disk.
+func (l *AnswerLog) Flush() error {
+	if len(l.buf) == 0 {
+		return nil
+	}
+	_, err := l.files[l.current].Write(l.buf)
+	l.buf, l.last[l.current] = l.buf[:0], max(l.last[l.current], l.added)
+	l.dirty[l.current].Store(true)
+	return err
+}
+
+// Sync makes the flushed records durable.
+func (l *AnswerLog) Sync() (err error) {
+	for i, f := range l.files {
+		if l.dirty[i].Swap(false) {
+			err = errors.Join(err, f.Sync())
+		}
+	}
+	return err
+}
+
+// Release allows the log to drop the records up to batch n, which a saved state contains.
+func (l *AnswerLog) Release(n uint64) error {
+	other := 1 - l.current
+	if l.last[other] > n {
+		return nil
+	}
+	l.current, l.last[other] = other, 0
+	return l.files[other].Truncate(0)
+}
+
+// Reset drops all records.
+func (l *AnswerLog) Reset() (err error) {
+	l.buf, l.last = l.buf[:0], [2]uint64{}
+	for i, f := range l.files {
+		err = errors.Join(err, f.Truncate(0))
+		l.dirty[i].Store(true)
+	}
+	return err
+}
+
+// Close syncs and closes the files. Records that were not flushed are dropped.
+func (l *AnswerLog) Close() error {
+	err := l.Sync()
+	for _, f := range l.files {
+		if f != nil {
+			err = errors.Join(err, f.Close())
+		}
+	}
+	return err
+}
