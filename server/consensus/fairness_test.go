@@ -3,7 +3,6 @@ package consensus
 import (
 	"testing"
 
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -19,7 +18,7 @@ func TestSection7_2_AWindowThatIsFullNowAndThenExcusesNobody(t *testing.T) {
 			l.commit(n, l.batch(n, "b", n))
 		}
 		l.ticks(1)
-		l.hear(0, l.proof(n, crypto.Digest{5}))
+		l.hear(0, l.proof(n, l.ckpt.own.digest))
 		if l.ticks(99); l.tick > 5*l.Replica.c.Timeout {
 			t.Fatalf("one client waits for %d ticks, and nobody is suspected", l.tick)
 		}

@@ -40,8 +40,9 @@ func Check(dir string, out io.Writer) (err error) {
 	}
 	fmt.Fprintf(out, "%s: replica %d of %d, cluster %s, incarnation %d\n", dir, i.Replica, len(members), i.Cluster, now.Incarnation(i.Replica).Number)
 	fmt.Fprintf(out, "configuration: epoch %d, with the members %v\n", epoch, members)
+	err = errors.Join(err, checkProofs(dir, out), checkEffects(i, out))
 	_, _ = details.WriteTo(out)
-	return errors.Join(err, checkProofs(dir, out), checkEffects(i, out))
+	return err
 }
 
 // checkProofs verifies the checksum and the encoding of the file of proofs.
