@@ -1,10 +1,11 @@
 package pbftd
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"io/fs"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -34,18 +35,22 @@ func (p *program) restoreCommand() *cobra.Command {
 		Use:   "restore FILE DIR --from OLD",
 		Short: "Make a new cluster of a backup",
 		Long: `restore makes DIR with a new cluster that begins with the state in FILE, which
-"` + p.names.Other + ` backup" wrote. OLD is the configuration of the cluster that was backed up:
-the signatures in FILE are verified by its keys, and the new cluster has its
-settings. Like init, it makes new keys for the replicas, which run on this machine,
-or on those of --hosts. Clients keep their keys and their numbers.
+"` + p.names.Other + ` backup" wrote. DIR may be an empty directory. FILE - is standard input.
 
-Where no key may leave its host, write a configuration with epoch: 1, a cluster_id
-of its own, and the old one under former_ids. On each host, run
+OLD is a configuration of the cluster that was backed up. Its keys verify the
+signatures in FILE, and it may be older or somewhat newer than the backup. The
+administrators, limits and versions of the new cluster come from FILE; only local
+settings, such as timeouts, come from OLD. Like init, restore makes new keys for the
+replicas, which run on this machine, or on those of --hosts, and the key of one more
+administrator. Clients keep their keys and their numbers.
+
+Where no key may leave its host, copy OLD to NEW. Give it the new nodes, epoch: 1, a
+cluster_id of its own, the old one under former_ids, and the settings that
+"` + p.names.Other + ` backup verify FILE" prints. On each host, run
 
   restore FILE --from OLD -c NEW -i INDEX
 
-and put the lines that this prints under sealed, in all files. FILE - is standard
-input.`,
+and put the lines that this prints under sealed, in all files.`,
 		Args: cli.Args(1, 2, "a file, and a directory for the new cluster"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.file = args[0]
@@ -56,10 +61,12 @@ input.`,
 			if one == (len(args) == 2) || one && r.hosts != nil {
 				return cli.Misused(errors.New("restore needs either a directory for the new cluster, or -c and -i for one replica of it"))
 			}
-			if one {
-				return p.restoreReplica(r)
-			}
-			return p.restoreCluster(r, args[1])
+			return p.withBackup(r, func(b *openBackup) error {
+				if one {
+					return p.restoreReplica(r, b)
+				}
+				return p.restoreCluster(r, b, args[1])
+			})
 		},
 	}
 	fs := cmd.Flags()
@@ -71,33 +78,64 @@ input.`,
 	return cmd
 }
 
-// restoreFile makes the data of replicas.
-func (p *program) restoreFile(r *restoration, old, next *config.Config, keys map[int]string) (*replica.Restored, error) {
-	in, name := p.stdin, "the backup"
+// An openBackup is a backup whose header has been verified.
+type openBackup struct {
+	name  string
+	from  *config.Config
+	head  *backup.Reader // head has read only the header.
+	whole io.Reader      // whole reads the backup from its first byte.
+}
+
+// withBackup verifies the header of the backup, prints what the user should know before relying on
+// it, and calls restore.
+func (p *program) withBackup(r *restoration, restore func(*openBackup) error) (err error) {
+	b := &openBackup{name: "the backup"}
+	if b.from, err = config.Load(r.from); err != nil {
+		return cli.BadConfig(err)
+	}
+	in := p.stdin
 	if r.file != "-" {
 		f, err := os.Open(r.file)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		defer func() { _ = f.Close() }()
-		in, name = f, r.file
+		in, b.name = f, r.file
 	}
-	done, err := replica.Restore(replica.RestoreOptions{Backup: in, From: old, Config: next, KeyFiles: keys})
-	if damage := (*backup.DamageError)(nil); errors.As(err, &damage) {
-		err = fmt.Errorf("%w; use another copy of it, or another backup", err)
+	var start bytes.Buffer // standard input cannot be read twice
+	if b.head, err = backup.NewReader(io.TeeReader(in, &start), b.from); err != nil {
+		return b.explain(err)
 	}
+	b.whole = io.MultiReader(&start, in)
+	p.warnAll(b.head.Warnings(r.from))
+	return restore(b)
+}
+
+func (p *program) warnAll(warnings []string) {
+	for _, w := range warnings {
+		fmt.Fprintf(p.stderr, "%s: warning: %s\n", p.names.Short, w)
+	}
+}
+
+// restore makes the data of replicas.
+func (b *openBackup) restore(next *config.Config, keys map[int]string) (*replica.Restored, error) {
+	done, err := replica.Restore(replica.RestoreOptions{Backup: b.whole, From: b.from, Config: next, KeyFiles: keys})
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+		return nil, b.explain(err)
 	}
 	return done, nil
 }
 
-// restoreReplica makes the data of one replica, and prints its vote.
-func (p *program) restoreReplica(r *restoration) error {
-	old, err := config.Load(r.from)
-	if err != nil {
-		return cli.BadConfig(err)
+// explain adds the backup's name to an error, and the remedy for damage.
+func (b *openBackup) explain(err error) error {
+	if _, damaged := errors.AsType[*backup.DamageError](err); damaged {
+		err = fmt.Errorf("%w; use another copy of it, or another backup", err)
 	}
+	return fmt.Errorf("%s: %w", b.name, err)
+}
+
+// restoreReplica makes the data of one replica, and prints its vote.
+func (p *program) restoreReplica(r *restoration, b *openBackup) error {
 	next, err := config.Load(r.config)
 	if err != nil {
 		return cli.BadConfig(err)
@@ -105,97 +143,109 @@ func (p *program) restoreReplica(r *restoration) error {
 	if _, err := r.indices(len(next.Nodes)); err != nil {
 		return err
 	}
-	done, err := p.restoreFile(r, old, next, map[int]string{r.Index: r.of(next, r.Index).KeyFile})
+	done, err := b.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile})
 	if err != nil {
 		return err
 	}
 	s := done.Replicas[0]
-	fmt.Fprintf(p.stderr, "%s\nrestored at %d %s in %s\n", done.Backup, s.N, s.State.Hex(), s.Dir)
+	fmt.Fprintf(p.stderr, "%s\nThe backup has these settings:\n%s", done.Backup, b.head.Header.DescribeSettings())
+	p.warnAll(done.Differences)
+	if len(done.Differences) > 0 {
+		fmt.Fprintf(p.stderr, "If that is not intended, correct %s, delete %s, and restore again.\n", r.config, s.Dir)
+	}
+	fmt.Fprintf(p.stderr, "restored at %d %s in %s\n", s.N, s.State.Hex(), s.Dir)
 	fmt.Fprintf(p.stdout, "  - %s\n", s.Vote)
 	return nil
 }
 
 // restoreCluster makes the files of a new cluster.
-func (p *program) restoreCluster(r *restoration, dir string) error {
-	old, err := config.Load(r.from)
-	if err != nil {
-		return cli.BadConfig(err)
-	}
-	hosts := r.hosts
-	if hosts == nil {
-		hosts = slices.Repeat([]string{"localhost"}, old.Present())
-	}
-	nodes, err := nodesOf(hosts)
-	if err != nil {
-		return cli.Misused(err)
-	}
-	data, err := filepath.Abs(filepath.Join(dir, "data"))
+func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) error {
+	next, err := r.newConfig(b, dir)
 	if err != nil {
 		return err
 	}
-	fresh, err := config.Parse(filepath.Join(dir, defaultConfig), configOf(nodes, "", data))
+	target, err := openClusterDir(dir)
 	if err != nil {
-		return cli.BadConfig(err)
-	}
-	next := *old
-	next.ClusterID, next.Nodes, next.DataDir = fresh.ClusterID, fresh.Nodes, data
-	next.Epoch, next.Sealed, next.Durability = 1, nil, config.Disk
-	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
 		return err
 	}
-	if err := os.Mkdir(dir, 0o755); errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s is there already: name another directory (%w)", dir, fs.ErrExist)
-	} else if err != nil {
-		return err
+	done, text, err := r.fillCluster(b, dir, next)
+	if err == nil {
+		err = target.commit(text)
 	}
-	done, err := p.fillCluster(r, dir, old, &next)
 	if err != nil {
-		return errors.Join(err, os.RemoveAll(dir)) // all of it was made here
+		return errors.Join(err, target.abandon())
 	}
 	p.printMade(dir, next.Nodes, next.Signed(), r.hosts != nil)
-	fmt.Fprintf(p.stdout, "\nIt begins with %s.\n", done.Backup)
+	fmt.Fprintf(p.stdout, "\nIt begins with %s.\nThese settings come from the backup:\n\n%s", done.Backup, b.head.Header.DescribeSettings())
+	if next.Signed() {
+		fmt.Fprintf(p.stdout, "\n%s is the key of one more administrator, %s.\n", adminKey, next.Admins[0])
+	}
 	if r.hosts != nil {
-		fmt.Fprintf(p.stdout, "Give each host its directory of %s, too: data/0 to replica 0.\n", cli.Quote(filepath.Join(dir, "data")))
+		fmt.Fprintf(p.stdout, "\nGive each host its directory of %s, too: data/0 to replica 0.\n", cli.Quote(filepath.Join(dir, dataName)))
 	}
 	return nil
 }
 
-// fillCluster makes keys, data and configuration in an empty directory.
-func (p *program) fillCluster(r *restoration, dir string, old, next *config.Config) (*replica.Restored, error) {
+// newConfig returns the configuration of the new cluster, as yet without keys. What replicas agree on
+// comes from the backup, where it is certified, since the file may be of another time.
+func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, error) {
+	next, err := b.from.WithShared(config.EncodeValues(b.head.Header.Latest()))
+	if err != nil {
+		return nil, b.explain(fmt.Errorf("its settings: %w", err))
+	}
+	hosts := r.hosts
+	if hosts == nil {
+		hosts = slices.Repeat([]string{"localhost"}, next.Present())
+	}
+	nodes, err := nodesOf(hosts)
+	if err != nil {
+		return nil, cli.Misused(err)
+	}
+	data, err := filepath.Abs(filepath.Join(dir, dataName))
+	if err != nil {
+		return nil, err
+	}
+	fresh, err := config.Parse(filepath.Join(dir, defaultConfig), configOf(nodes, "", data))
+	if err != nil {
+		return nil, cli.BadConfig(err)
+	}
+	next.ClusterID, next.Nodes, next.DataDir = fresh.ClusterID, fresh.Nodes, data
+	next.Epoch, next.Sealed, next.Durability, next.ClusterState = 1, nil, config.Disk, fresh.ClusterState
+	next.FormerIDs = append([]crypto.ClusterID{b.head.Header.Cluster}, b.from.FormerIDs...)
+	return next, nil
+}
+
+// fillCluster makes the keys and the data of a cluster, and returns the text of its configuration.
+func (r *restoration) fillCluster(b *openBackup, dir string, next *config.Config) (done *replica.Restored, text []byte, err error) {
 	file := filepath.Join(dir, defaultConfig)
 	if err := makeKeys(file, next.Nodes); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if next.Signed() {
 		admin, err := identity.MakeClient(filepath.Join(dir, adminKey), request.AdminClient)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		next.Admins = append([]string{crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey))}, old.Admins...)
+		next.Admins = append([]string{crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey))}, next.Admins...)
 	}
 	if _, err := textOf(file, next); err != nil { // before the state is read
-		return nil, err
+		return nil, nil, err
 	}
 	keys := make(map[int]string)
 	for i := range next.Nodes {
 		keys[i] = keyFile(file, i)
 	}
-	done, err := p.restoreFile(r, old, next, keys)
-	if err != nil {
-		return nil, err
+	if done, err = b.restore(next, keys); err != nil {
+		return nil, nil, err
 	}
 	for _, s := range done.Replicas {
 		next.Sealed = append(next.Sealed, s.Vote)
 	}
-	next.FormerIDs = append([]crypto.ClusterID{done.Of}, old.FormerIDs...)
 	if r.hosts != nil {
-		next.DataDir = "data"
+		next.DataDir = dataName
 	}
-	text, err := textOf(file, next)
-	if err != nil {
-		return nil, err
-	}
-	return done, identity.WriteNew(file, text, 0o644)
+	text, err = textOf(file, next)
+	return done, text, err
 }
 
 // textOf returns the file of a configuration, if it is valid.

@@ -1,20 +1,18 @@
 package replica
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"maps"
 	"math"
-	"os"
 	"slices"
 	"strconv"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -39,42 +37,57 @@ type Restored struct {
 	Of       crypto.ClusterID // the cluster of the backup, for the key former_ids
 	Backup   string           // describes it
 	Replicas []*Sealed        // by rising index
+
+	// Differences has one sentence for each way in which the new configuration departs from the
+	// administrators, limits and versions in the backup.
+	Differences []string
 }
 
 // Restore makes the data directories with which replicas begin a new cluster out of a backup.
+// Each of them must be missing or empty, or hold only what an interrupted Restore has left.
 func Restore(o RestoreOptions) (done *Restored, err error) {
-	done = &Restored{}
+	in, err := backup.NewReader(o.Backup, o.From)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkNewCluster(o.Config, in.Header); err != nil {
+		return nil, err
+	}
+	old, err := config.ParseShared(in.Header.Cluster, config.EncodeValues(in.Header.Latest()))
+	if err != nil {
+		return nil, fmt.Errorf("its settings: %w", err)
+	}
+	done = &Restored{Of: in.Header.Cluster}
+	if done.Differences, err = compareSettings(o.Config, old, in.Header); err != nil {
+		return nil, err
+	}
 	var replicas []*Replica
-	var dirs []string
+	var dirs []*restoreDir
+	defer func() {
+		for _, dir := range dirs {
+			err = errors.Join(err, dir.close(err == nil))
+		}
+	}()
 	for _, i := range slices.Sorted(maps.Keys(o.KeyFiles)) {
+		if err := checkPlace(o.Config, i); err != nil {
+			return nil, err
+		}
 		r := &Replica{o: Options{Config: o.Config, Index: i, KeyFile: o.KeyFiles[i]}, cfg: o.Config, cluster: o.Config.ClusterID}
 		if err := r.readKey(); err != nil {
 			return nil, err
 		}
-		dir, err := o.Config.LocateData(i)
+		dir, err := openRestoreDir(o.Config, i)
 		if err != nil {
 			return nil, err
 		}
-		if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%s is there already: give the new cluster a data_dir of its own (%w)", dir, cmp.Or(err, fs.ErrExist))
-		}
 		replicas, dirs = append(replicas, r), append(dirs, dir)
 	}
-	const suffix = ".new"
-	defer func() {
-		for _, dir := range dirs {
-			err = errors.Join(err, os.RemoveAll(dir+suffix))
-		}
-	}()
 	for i, r := range replicas {
-		work := dirs[i] + suffix
-		if err := os.RemoveAll(work); err != nil { // a failed attempt may have left it
-			return nil, err
-		}
+		work := dirs[i].work()
 		if i == 0 {
-			err = r.writeState(work, &o, done)
+			err = r.writeState(work, in, old)
 		} else {
-			err = storage.Copy(dirs[0]+suffix, work) // the state is the same at all replicas
+			err = storage.Copy(dirs[0].work(), work) // the state is the same at all replicas
 		}
 		if err != nil {
 			return nil, err
@@ -82,17 +95,18 @@ func Restore(o RestoreOptions) (done *Restored, err error) {
 		if err := storage.Seal(work, r.identity()); err != nil {
 			return nil, err
 		}
-		s := &Sealed{Dir: dirs[i]}
+		s := &Sealed{Dir: dirs[i].path}
 		if err := r.voteFor(work, s); err != nil {
 			return nil, err
 		}
 		done.Replicas = append(done.Replicas, s)
 	}
 	for _, dir := range dirs {
-		if err := os.Rename(dir+suffix, dir); err != nil {
+		if err := dir.commit(); err != nil {
 			return nil, err
 		}
 	}
+	done.Backup = in.Describe()
 	return done, nil
 }
 
@@ -114,15 +128,56 @@ func checkNewCluster(next *config.Config, of *backup.Header) error {
 	return nil
 }
 
+// compareSettings compares a new configuration with old, the latest settings in a backup.
+// Operators may have good reasons for a difference, such as a lost administrator's key, so most are
+// only described. It refuses those that would undo what the old cluster had answered.
+func compareSettings(next, old *config.Config, of *backup.Header) (differences []string, err error) {
+	const lowered = "%s is %d in the new configuration, and %d in the backup: a version cannot be lowered, so write \"%[1]s: %[3]d\""
+	switch {
+	case next.RulesVersion < old.RulesVersion:
+		return nil, fmt.Errorf(lowered, rules.RulesVersionName, next.RulesVersion, old.RulesVersion)
+	case next.AppVersion < old.AppVersion:
+		return nil, fmt.Errorf(lowered, rules.AppVersionName, next.AppVersion, old.AppVersion)
+	}
+	note := func(format string, args ...any) { differences = append(differences, fmt.Sprintf(format, args...)) }
+	for _, key := range next.Admins {
+		if of.Withdrawn(key) {
+			return nil, fmt.Errorf("the new configuration has the administrator %s, who was removed before the backup: delete that key from admins; \"pbft member set\" can add it again later", key)
+		}
+		if !slices.Contains(old.Admins, key) {
+			note("the new configuration has the administrator %s, who is not in the backup", key)
+		}
+	}
+	for _, key := range old.Admins {
+		if !slices.Contains(next.Admins, key) {
+			note("the new configuration lacks the backup's administrator %s", key)
+		}
+	}
+	for _, v := range backup.Limits(next.Agreed()) {
+		was := "0" // only the versions can be absent
+		if i := slices.IndexFunc(old.Agreed(), func(w config.Value) bool { return w.Name == v.Name }); i >= 0 {
+			was = old.Agreed()[i].Value
+		}
+		if was != v.Value {
+			note("%s is %s in the new configuration, and %s in the backup", v.Name, v.Value, was)
+		}
+	}
+	if !slices.Contains(next.FormerIDs, of.Cluster) {
+		note("former_ids in the new configuration lacks %s, so clients that repeat a request will not recognize their old one", crypto.Digest(of.Cluster).Hex())
+	}
+	return differences, nil
+}
+
+// anyVersion stands in for the application during a restore. It gets no operations, so it suits
+// every version.
+type anyVersion struct{ noApplication }
+
+// MaxVersion implements statemachine.Versioned.
+func (anyVersion) MaxVersion() uint64 { return math.MaxUint64 }
+
 // writeState makes a data directory with the state of the backup, as one of the new cluster.
-func (r *Replica) writeState(dir string, o *RestoreOptions, done *Restored) (err error) {
-	in, err := backup.NewReader(o.Backup, o.From)
-	if err != nil {
-		return err
-	}
-	if err := checkNewCluster(r.cfg, in.Header); err != nil {
-		return err
-	}
+// old holds the latest settings in the backup.
+func (r *Replica) writeState(dir string, in *backup.Reader, old *config.Config) (err error) {
 	var failed error
 	store, err := storage.Open(storage.Options{
 		Dir: dir, Identity: *r.identity(), Limits: limits(r.cfg), Logger: slog.New(slog.DiscardHandler),
@@ -134,14 +189,19 @@ func (r *Replica) writeState(dir string, o *RestoreOptions, done *Restored) (err
 	defer func() { err = errors.Join(err, store.Close(), failed) }()
 	c := engineConfig(r.cfg, r.o.Index)
 	c.SaveBytes = math.MaxInt
-	e, _, err := execution.Open(c, noApplication{}, store.State)
+	if c.MaxStateBytes >= old.MaxStateBytes {
+		c.MaxStateBytes = math.MaxInt // the old cluster may have lowered its limit below the size of its state
+	}
+	e, _, err := execution.Open(c, anyVersion{}, store.State)
 	if err != nil {
+		return err
+	}
+	if err := e.CheckVersions(); err != nil {
 		return err
 	}
 	if err := adopt(e, in); err != nil {
 		return err
 	}
-	done.Of, done.Backup = in.Header.Cluster, in.Describe()
 	return executeNull(e, r, &in.Header.State)
 }
 

@@ -1,0 +1,116 @@
+package pbftd
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+)
+
+const (
+	// dataName is the directory with the replicas' data, beside the configuration.
+	dataName = "data"
+
+	// unfinishedName marks a directory that restore has not completed. The last step renames it
+	// to the configuration file, so a directory is never both usable and marked.
+	unfinishedName = defaultConfig + ".restoring"
+)
+
+// A clusterDir is the directory that restore fills with the files of a new cluster.
+type clusterDir struct {
+	path string
+	made bool     // made is true if the directory did not exist before.
+	mark *os.File // mark is locked, so that no other restore takes the directory for abandoned.
+}
+
+// openClusterDir claims a directory that is missing or empty, or that an interrupted restore has
+// left behind.
+func openClusterDir(path string) (*clusterDir, error) {
+	_, err := os.Stat(path)
+	d := &clusterDir{path: path, made: errors.Is(err, fs.ErrNotExist)}
+	if err := os.MkdirAll(path, 0o755); err != nil {
+		return nil, err
+	}
+	if _, err := d.leftovers(); err != nil { // before the mark is put among somebody's files
+		return nil, err
+	}
+	if d.mark, err = os.OpenFile(filepath.Join(path, unfinishedName), os.O_WRONLY|os.O_CREATE, 0o644); err != nil { //nolint:gosec // the configuration is public
+		return nil, err
+	}
+	if err = syscall.Flock(int(d.mark.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+		err = fmt.Errorf("another restore is filling %s: wait for it, or name another directory", path)
+	} else { // other errors mean a file system without locks, which the data directories report
+		err = d.clear()
+	}
+	if err != nil {
+		return nil, errors.Join(err, d.mark.Close())
+	}
+	return d, nil
+}
+
+// leftovers returns the files of an unfinished restore. It fails if the directory has any others.
+func (d *clusterDir) leftovers() (names []string, err error) {
+	entries, err := os.ReadDir(d.path)
+	if err != nil {
+		return nil, err
+	}
+	marked := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == unfinishedName })
+	for _, e := range entries {
+		name := e.Name()
+		isKey, _ := filepath.Match("replica-*.pem", name) // the pattern is valid
+		switch {
+		case name == unfinishedName || name == "lost+found":
+		case marked && (isKey || name == adminKey || name == certificates || name == dataName):
+			names = append(names, name)
+		default:
+			return nil, fmt.Errorf("%s is there already: name another directory, or an empty one; this one has %s (%w)", d.path, name, fs.ErrExist)
+		}
+	}
+	return names, nil
+}
+
+// clear removes the files of an unfinished restore, except its mark.
+func (d *clusterDir) clear() error {
+	names, err := d.leftovers()
+	for _, name := range names {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(d.path, name)))
+	}
+	return err
+}
+
+// commit completes the directory with the text of its configuration file.
+func (d *clusterDir) commit(text []byte) error {
+	if err := d.mark.Truncate(0); err != nil {
+		return err
+	}
+	if _, err := d.mark.Write(text); err != nil {
+		return err
+	}
+	if err := d.mark.Sync(); err != nil {
+		return err
+	}
+	if err := os.Rename(d.mark.Name(), filepath.Join(d.path, defaultConfig)); err != nil {
+		return err
+	}
+	dir, err := os.Open(d.path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close(), d.mark.Close())
+}
+
+// abandon leaves the directory as restore found it, or empty.
+func (d *clusterDir) abandon() error {
+	defer func() { _ = d.mark.Close() }()
+	err := d.clear()
+	if err == nil {
+		err = os.Remove(d.mark.Name())
+	}
+	if err == nil && d.made {
+		err = os.Remove(d.path)
+	}
+	return err
+}
