@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 const (
@@ -28,7 +30,7 @@ type cluster struct {
 
 	dir      string
 	addrs    []string // public, by index
-	procs    []*process
+	procs    []*process.Process
 	excluded []bool // ended on purpose, or faulty
 	forgot   []bool // lost its data, and so its old history
 	logged   []int  // size of its log at its last start
@@ -42,7 +44,7 @@ func newCluster(dir string, o *options, f *fault, r *result) *cluster {
 	n := max(replicas, 3*len(f.liars)+1)
 	return &cluster{
 		o: o, f: f, result: r, dir: dir,
-		procs: make([]*process, n), excluded: make([]bool, n), forgot: make([]bool, n), logged: make([]int, n),
+		procs: make([]*process.Process, n), excluded: make([]bool, n), forgot: make([]bool, n), logged: make([]int, n),
 	}
 }
 
@@ -110,7 +112,7 @@ func (c *cluster) start(i int) error {
 		cmd.Env = []string{"PBFT_LIE=" + c.f.lie, "PBFT_VICTIM=" + strconv.Itoa(firstClient)}
 	}
 	if !c.f.network {
-		c.procs[i], err = start(cmd)
+		c.procs[i], err = process.Start(cmd)
 		return err
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
@@ -118,7 +120,7 @@ func (c *cluster) start(i int) error {
 	if err != nil {
 		return err
 	}
-	if c.procs[i], err = start(cmd); err != nil {
+	if c.procs[i], err = process.Start(cmd); err != nil {
 		return err
 	}
 	if err := attach(i, cmd.Process.Pid); err != nil {
@@ -149,18 +151,18 @@ func (c *cluster) included() (all []int) {
 func (c *cluster) kill(all ...int) {
 	for _, i := range all {
 		c.excluded[i] = true
-		_ = c.procs[i].signal(syscall.SIGKILL) // it may have ended by itself, which the case detects later
+		_ = c.procs[i].Signal(syscall.SIGKILL) // it may have ended by itself, which the case detects later
 	}
 	for _, i := range all {
-		<-c.procs[i].done
+		<-c.procs[i].Done
 	}
 }
 
 // waitForFailure waits until replica i has ended with an error, and returns its log since its last start.
 func (c *cluster) waitForFailure(ctx context.Context, i int, limit time.Duration) (log string, err error) {
 	c.excluded[i] = true
-	_ = c.procs[i].wait(ctx, limit)
-	if state := c.procs[i].cmd.ProcessState; state.ExitCode() <= 0 {
+	_ = c.procs[i].Wait(ctx, limit)
+	if state := c.procs[i].Cmd.ProcessState; state.ExitCode() <= 0 {
 		return "", fmt.Errorf("replica %d should end with an error within %v, but: %v; its log: %s", i, limit, state, c.lastLogLine(i))
 	}
 	return c.newLog(i), nil
@@ -176,7 +178,7 @@ func (c *cluster) newLog(i int) string {
 func (c *cluster) close() {
 	for _, p := range c.procs {
 		if p != nil {
-			p.kill()
+			p.Kill()
 		}
 	}
 	if !c.o.keep {

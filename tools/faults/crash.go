@@ -9,6 +9,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 // Limits of the random choices of crash.
@@ -85,7 +87,7 @@ func (k *crash) round(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer rec.kill()
+	defer rec.Kill()
 	kills, err := k.killReplicas(ctx, rec, think)
 	if err != nil {
 		return err
@@ -103,15 +105,15 @@ func (k *crash) round(ctx context.Context) error {
 func (k *crash) killReplicas(ctx context.Context, rec *recording, think time.Duration) (kills []killing, err error) {
 	wait := k.upTo(100*time.Millisecond + 40*think)
 	for range 1 + k.random.IntN(killsPerRound) {
-		if err := sleep(ctx, wait); err != nil {
+		if err := process.Sleep(ctx, wait); err != nil {
 			return nil, err
 		}
-		if len(kills) > 0 && !rec.running() {
+		if len(kills) > 0 && !rec.Running() {
 			break
 		}
 		all := k.victims()
 		k.c.kill(all...)
-		if err := sleep(ctx, k.upTo(500*time.Millisecond)); err != nil {
+		if err := process.Sleep(ctx, k.upTo(500*time.Millisecond)); err != nil {
 			return nil, err
 		}
 		if i := all[0]; k.random.IntN(4) == 0 {
@@ -120,7 +122,7 @@ func (k *crash) killReplicas(ctx context.Context, rec *recording, think time.Dur
 			}
 		}
 		for _, i := range all {
-			if err := sleep(ctx, k.upTo(100*time.Millisecond)); err != nil {
+			if err := process.Sleep(ctx, k.upTo(100*time.Millisecond)); err != nil {
 				return nil, err
 			}
 			if err := k.c.start(i); err != nil {

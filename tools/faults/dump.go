@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 // entry is one executed operation, as JSON text.
@@ -35,7 +37,7 @@ func (c *cluster) dump(ctx context.Context, i int) ([]entry, error) {
 		return nil, err
 	}
 	if p.stderr.Len() > 0 && !c.forgot[i] {
-		return nil, fmt.Errorf("the dump of replica %d is not complete: %s", i, tail(p.stderr.String()))
+		return nil, fmt.Errorf("the dump of replica %d is not complete: %s", i, process.Tail(p.stderr.String()))
 	}
 	return readDump(&p.stdout)
 }

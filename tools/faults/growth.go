@@ -29,7 +29,7 @@ func testBounds(ctx context.Context, c *cluster) error {
 	if err != nil {
 		return err
 	}
-	defer b.kill()
+	defer b.Kill()
 	began := time.Now()
 	var points [][]usage
 	for _, percent := range []uint64{10, 50, 100} {
@@ -43,7 +43,7 @@ func testBounds(ctx context.Context, c *cluster) error {
 		points = append(points, used)
 	}
 	took := time.Since(began)
-	b.kill()
+	b.Kill()
 	r := c.result
 	r.note = fmt.Sprintf("%d requests at %.0f/s; MiB on disk and in memory at 10, 50, 100 %%:",
 		c.o.requests, float64(c.o.requests)/took.Seconds())
@@ -76,7 +76,7 @@ func (c *cluster) waitForRequests(ctx context.Context, load *bench, n uint64) er
 			return "", nil
 		}
 		missing := fmt.Sprintf("%d of %d requests were executed (%v)", least, n, busy)
-		if !load.running() {
+		if !load.Running() {
 			return "", errors.New("the load has ended: " + missing)
 		}
 		return missing, nil

@@ -38,7 +38,7 @@ func testLoopLatency(ctx context.Context, c *cluster) error {
 	if err != nil {
 		return err
 	}
-	defer b.kill()
+	defer b.Kill()
 	r := c.result
 	report, err := b.report(ctx)
 	r.check(err)

@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 const (
@@ -66,7 +68,7 @@ func (l *oneLiar) runPhase(ctx context.Context, now phase) error {
 	if err != nil {
 		return err
 	}
-	defer b.kill()
+	defer b.Kill()
 	if err := follow(ctx); err != nil {
 		return err
 	}
@@ -83,11 +85,11 @@ func (l *oneLiar) checkViewsStable(ctx context.Context) error {
 		return err
 	}
 	first := min(answerLimit, l.length/2) // timeouts grow exponentially, so a later check might miss them
-	if err := sleep(ctx, first); err != nil {
+	if err := process.Sleep(ctx, first); err != nil {
 		return err
 	}
 	view := l.highestView(ctx)
-	if err := sleep(ctx, l.length-first); err != nil {
+	if err := process.Sleep(ctx, l.length-first); err != nil {
 		return err
 	}
 	if now := l.highestView(ctx); now != view {
@@ -109,7 +111,7 @@ func (l *oneLiar) checkViewsStable(ctx context.Context) error {
 // restartOthers restarts every correct replica in turn, as an operator does.
 func (l *oneLiar) restartOthers(ctx context.Context) error {
 	for _, i := range l.included() {
-		if err := sleep(ctx, rollingRest); err != nil {
+		if err := process.Sleep(ctx, rollingRest); err != nil {
 			return err
 		}
 		if err := rollingRestart(ctx, l.cluster, i); err != nil {

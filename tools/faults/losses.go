@@ -24,7 +24,7 @@ func testLosses(ctx context.Context, c *cluster) error {
 	if err != nil {
 		return err
 	}
-	defer rec.kill()
+	defer rec.Kill()
 	began := time.Now()
 	var longest time.Duration
 	for n := range lossRounds * len(c.procs) {

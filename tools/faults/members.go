@@ -16,6 +16,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 const (
@@ -33,7 +35,7 @@ type keyedCluster struct {
 }
 
 type keyed struct {
-	*process
+	*process.Process
 	key string // its file
 }
 
@@ -49,7 +51,7 @@ func testMembers(ctx context.Context, c *cluster) error {
 	if err != nil {
 		return err
 	}
-	defer rec.kill()
+	defer rec.Kill()
 	changes := 0
 	for _, step := range k.steps() {
 		if err := step(ctx); err != nil {
@@ -160,7 +162,7 @@ func (k *keyedCluster) startMember(i int, file string) error {
 	defer func() { _ = log.Close() }()
 	cmd := exec.Command(filepath.Join(k.o.bin, "server"), "-i", strconv.Itoa(i), "-c", file, "--key", k.procs[i].key)
 	cmd.Stdout, cmd.Stderr = log, log
-	k.procs[i].process, err = start(cmd)
+	k.procs[i].Process, err = process.Start(cmd)
 	return err
 }
 
@@ -221,7 +223,7 @@ func (k *keyedCluster) remove(ctx context.Context, i int) error {
 	if _, err := k.member(ctx, "remove", strconv.Itoa(i)); err != nil {
 		return err
 	}
-	return k.procs[i].wait(ctx, catchUpTimeout) // it stops by itself
+	return k.procs[i].Wait(ctx, catchUpTimeout) // it stops by itself
 }
 
 func (k *keyedCluster) replace(ctx context.Context, i int) error {
@@ -233,7 +235,7 @@ func (k *keyedCluster) replace(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
-	_ = old.wait(ctx, catchUpTimeout) // it stops by itself, with an error
+	_ = old.Wait(ctx, catchUpTimeout) // it stops by itself, with an error
 	return k.join(ctx, i, k.data()+"-new")
 }
 
@@ -257,12 +259,12 @@ func (k *keyedCluster) rotate(ctx context.Context, i int) error {
 }
 
 func (k *keyedCluster) end() {
-	running := slices.DeleteFunc(k.procs, func(p *keyed) bool { return p == nil || p.process == nil })
+	running := slices.DeleteFunc(k.procs, func(p *keyed) bool { return p == nil || p.Process == nil })
 	for _, p := range running {
-		_ = p.signal(syscall.SIGKILL)
+		_ = p.Signal(syscall.SIGKILL)
 	}
 	for _, p := range running {
-		<-p.done
+		<-p.Done
 	}
 	if !k.o.keep {
 		_ = os.RemoveAll(k.data() + "-new")

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"time"
 	"unsafe"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 // mountedReplica has a file system of its own: it is the first primary.
@@ -123,6 +125,6 @@ func endsWith(reason string) action {
 				return nil
 			}
 		}
-		return fmt.Errorf("no line of replica %d says %q of a file in %s: %s", i, reason, c.dataOf(i), tail(log))
+		return fmt.Errorf("no line of replica %d says %q of a file in %s: %s", i, reason, c.dataOf(i), process.Tail(log))
 	}
 }

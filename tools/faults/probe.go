@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 const (
@@ -74,7 +76,7 @@ func (p *probe) end() {
 // client runs one client. ctx is that of its requests.
 func (p *probe) client(ctx, running context.Context, index int) {
 	replica := index % len(p.addrs)
-	for number := 0; sleep(running, thinkTime) == nil; {
+	for number := 0; process.Sleep(running, thinkTime) == nil; {
 		if p.paused.Load() {
 			continue
 		}
@@ -111,7 +113,7 @@ func (p *probe) submit(ctx context.Context, replica, client, number int, op stri
 		if !p.sticky {
 			replica = (replica + 1) % len(p.addrs)
 		}
-		if sleep(ctx, retryAfter) != nil {
+		if process.Sleep(ctx, retryAfter) != nil {
 			return replica, fmt.Errorf("not acknowledged within %v, at last: %w", probeTimeout, err)
 		}
 	}

@@ -62,7 +62,7 @@ func (c *cluster) startRecording(flags []string) (*recording, error) {
 
 // stop lets the clients finish their current operations and returns all records.
 func (r *recording) stop(ctx context.Context) ([]operation, error) {
-	_ = r.signal(syscall.SIGTERM) // it may have ended already
+	_ = r.Signal(syscall.SIGTERM) // it may have ended already
 	return r.result(ctx, answerTimeout+10*time.Second)
 }
 

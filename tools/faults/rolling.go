@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 const (
@@ -28,8 +30,8 @@ func testRollingRestarts(ctx context.Context, c *cluster) error {
 	if err != nil {
 		return err
 	}
-	defer rec.kill()
-	if err := sleep(ctx, rollingRest); err != nil {
+	defer rec.Kill()
+	if err := process.Sleep(ctx, rollingRest); err != nil {
 		return err
 	}
 	times := []int64{time.Now().UnixNano()} // between the restarts
@@ -37,7 +39,7 @@ func testRollingRestarts(ctx context.Context, c *cluster) error {
 		if err := rollingRestart(ctx, c, i); err != nil {
 			return err
 		}
-		if err := sleep(ctx, rollingRest); err != nil {
+		if err := process.Sleep(ctx, rollingRest); err != nil {
 			return err
 		}
 		times = append(times, time.Now().UnixNano())

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 const (
@@ -93,10 +95,10 @@ func (c *cluster) test(ctx context.Context) error {
 	if c.bench, err = c.startBench(length, cmp.Or(c.f.rate, c.o.rate), c.f.load...); err != nil {
 		return err
 	}
-	defer c.bench.kill()
+	defer c.bench.Kill()
 	p := newProbe(c.addrs)
 	p.start(ctx)
-	if err = sleep(ctx, c.o.duration/5); err == nil {
+	if err = process.Sleep(ctx, c.o.duration/5); err == nil {
 		err = c.inject(ctx)
 	}
 	c.result.check(err)

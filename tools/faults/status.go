@@ -87,10 +87,10 @@ func (c *cluster) primary(ctx context.Context) (int, error) {
 
 // ended returns an error if replica i does not run.
 func (c *cluster) ended(i int) error {
-	if c.procs[i].running() {
+	if c.procs[i].Running() {
 		return nil
 	}
-	return fmt.Errorf("replica %d ended by itself: %v; its log: %s", i, c.procs[i].cmd.ProcessState, c.lastLogLine(i))
+	return fmt.Errorf("replica %d ended by itself: %v; its log: %s", i, c.procs[i].Cmd.ProcessState, c.lastLogLine(i))
 }
 
 // waitUntilReady waits until all replicas are connected and take part.

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 // action is a part of a case: it harms replica i, ends that, or waits.
@@ -37,7 +39,7 @@ func (c *cluster) inject(ctx context.Context) error {
 	}
 	for n := range count {
 		i := (first + c.f.place + n) % len(c.procs)
-		if !c.bench.running() {
+		if !c.bench.Running() {
 			return fmt.Errorf("the load has ended before replica %d was to fail: give a longer --duration", i)
 		}
 		for _, do := range c.f.steps {
@@ -52,13 +54,13 @@ func (c *cluster) inject(ctx context.Context) error {
 // rest waits. share is that of the usual duration of a fault.
 func rest(share float64) action {
 	return func(ctx context.Context, c *cluster, _ int) error {
-		return sleep(ctx, time.Duration(share*float64(c.o.duration/3)))
+		return process.Sleep(ctx, time.Duration(share*float64(c.o.duration/3)))
 	}
 }
 
 // send sends a signal that does not end the process.
 func send(s syscall.Signal) action {
-	return func(_ context.Context, c *cluster, i int) error { return c.procs[i].signal(s) }
+	return func(_ context.Context, c *cluster, i int) error { return c.procs[i].Signal(s) }
 }
 
 func catchUp(ctx context.Context, c *cluster, i int) error {
@@ -76,9 +78,9 @@ func kill(_ context.Context, c *cluster, i int) error {
 // terminate stops a replica gracefully.
 func terminate(ctx context.Context, c *cluster, i int) error {
 	c.excluded[i] = true
-	err := c.procs[i].signal(syscall.SIGTERM)
+	err := c.procs[i].Signal(syscall.SIGTERM)
 	if err == nil {
-		err = c.procs[i].wait(ctx, stopTimeout)
+		err = c.procs[i].Wait(ctx, stopTimeout)
 	}
 	if err != nil {
 		return fmt.Errorf("replica %d after SIGTERM: %w; its log: %s", i, err, c.lastLogLine(i))

@@ -25,7 +25,7 @@ type usage struct {
 func (c *cluster) usages() (all []usage, err error) {
 	for _, i := range c.included() {
 		u := usage{replica: i}
-		if u.cpu, u.memory, err = processUsage(c.procs[i].cmd.Process.Pid); err != nil {
+		if u.cpu, u.memory, err = processUsage(c.procs[i].Cmd.Process.Pid); err != nil {
 			return nil, fmt.Errorf("replica %d: %w", i, err)
 		}
 		if u.disk, err = diskUsage(c.dataOf(i)); err != nil {
