@@ -12,6 +12,7 @@ tool (
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
+	go.yaml.in/yaml/v3 v3.0.5
 	golang.org/x/vulndb v0.0.0-20261105234957-e22db6528018
 )
 
@@ -91,7 +92,6 @@ require (
 	go.opentelemetry.io/otel/trace v1.47.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	go.uber.org/zap v1.28.0 // indirect
-	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	golang.org/x/crypto v0.61.0 // indirect
 	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f // indirect
 	golang.org/x/mod v0.44.0 // indirect

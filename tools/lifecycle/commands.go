@@ -1,0 +1,207 @@
+//go:build linux
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
+)
+
+// slowStart is how long a slow command waits for its first answers. It exceeds the time
+// after which a client retries.
+const slowStart = 1300 * time.Millisecond
+
+// A commandError is the failure of a command that ran to its end.
+type commandError struct {
+	line, stderr string
+	code         int
+}
+
+func (e *commandError) Error() string {
+	return fmt.Sprintf("%s: exit code %d: %s", e.line, e.code, process.Tail(e.stderr))
+}
+
+// The exit codes of pbft that a timeout can cause.
+const (
+	exitFailed  = 1
+	exitUnknown = 4
+)
+
+var timeoutText = regexp.MustCompile(`(?i)deadline ?exceeded|timed out|within \d`)
+
+// timedOut reports whether a command gave up waiting, which says nothing about the product on
+// a slow machine. Any other failure is a refusal or a wrong answer.
+func timedOut(err error) bool {
+	e, ok := errors.AsType[*commandError](err)
+	return ok && (e.code == exitUnknown || e.code == exitFailed && timeoutText.MatchString(e.stderr))
+}
+
+// execute runs a command line in a directory, and returns its standard output.
+func (r *run) execute(ctx context.Context, dir string, line ...string) (string, error) {
+	var stdout, stderr bytes.Buffer
+	cmd := exec.Command(line[0], line[1:]...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &stdout, &stderr
+	text := strings.ReplaceAll(strings.Join(line, " "), r.dir+"/", "")
+	p, err := process.Start(cmd)
+	if err != nil {
+		return "", err
+	}
+	err = p.Wait(ctx, 2*r.patience) // the command's own timeouts come first
+	r.logf("%s: %v\n%.300s%s", text, cmd.ProcessState, &stdout, &stderr)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return "", &commandError{text, stderr.String(), exit.ExitCode()}
+	} else if err != nil {
+		return "", fmt.Errorf("%s: %w", text, err)
+	}
+	return stdout.String(), checkLog(text, stderr.Bytes())
+}
+
+// insist runs a command that is safe to repeat until it does not time out.
+func (r *run) insist(ctx context.Context, line ...string) (out string, err error) {
+	err = process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
+		if out, err = r.execute(ctx, r.dir, line...); timedOut(err) {
+			r.timeouts.Add(1)
+			return err.Error(), nil
+		}
+		return "", err
+	})
+	return out, err
+}
+
+// pbft returns a command line for the administrator of a model.
+func (r *run) pbft(m *model, file string, args ...string) []string {
+	return append([]string{r.program(m, "pbft"), "-c", file, "--key", r.keyFiles[m.admin()]}, args...)
+}
+
+// pbftd runs a subcommand of pbftd on a host.
+func (r *run) pbftd(ctx context.Context, m *model, host int, args ...string) (string, error) {
+	if err := os.MkdirAll(r.onHost(host), 0o755); err != nil {
+		return "", err
+	}
+	return r.execute(ctx, r.onHost(host), append([]string{r.program(m, "pbftd")}, args...)...)
+}
+
+// replicaKey makes the key of replica i in a file on its host, unless that file exists.
+func (r *run) replicaKey(ctx context.Context, m *model, i int, file string) error {
+	out, err := r.pbftd(ctx, m, m.members[i].host, "key", file)
+	r.keys[m.members[i].key] = strings.TrimSpace(out)
+	return err
+}
+
+// clientKey makes the key file of a client, or takes a copy of an existing one.
+func (r *run) clientKey(ctx context.Context, m *model, key int, name, existing string) error {
+	file := filepath.Join(r.dir, "keys", fmt.Sprint(key), name+".pem")
+	err := os.MkdirAll(filepath.Dir(file), 0o700)
+	if err == nil && existing != "" {
+		err = copyFile(existing, file)
+	}
+	if err != nil {
+		return err
+	}
+	out, err := r.execute(ctx, r.dir, r.program(m, "pbft"), "key", file)
+	r.keys[key], r.keyFiles[key] = strings.TrimSpace(out), file
+	return err
+}
+
+// change runs the administrator's command that takes the cluster from one model to another,
+// under the circumstances of a step.
+func (r *run) change(ctx context.Context, s *step, from, to *model, args ...string) error {
+	file := filepath.Join(r.dir, "admin.yaml")
+	if err := copyFile(r.file(s.file), file); err != nil {
+		return err
+	}
+	write := s.write && !r.released
+	if write {
+		args = append(slices.Clone(args), "--write")
+	}
+	switch s.slow {
+	case tunneled:
+		closeTunnels, err := openTunnels(ctx, file)
+		if err != nil {
+			return err
+		}
+		defer closeTunnels()
+	case paused:
+		r.signalAll(syscall.SIGSTOP)
+		resumed := make(chan struct{})
+		time.AfterFunc(slowStart, func() {
+			r.signalAll(syscall.SIGCONT)
+			close(resumed)
+		})
+		defer func() { <-resumed }()
+	}
+	line := r.pbft(from, file, args...)
+	_, err := r.execute(ctx, r.dir, line...)
+	switch {
+	case timedOut(err):
+		return r.settleOutcome(ctx, to, line, err)
+	case err == nil && write:
+		return r.checkFile(file, to, s.slow == tunneled)
+	}
+	return err
+}
+
+// settleOutcome repeats a command that has timed out until its change has taken effect. The first
+// attempt may still be executed, and then a later one is rightly refused; so a refusal ends the
+// repetition, and is an error unless the change shows up.
+func (r *run) settleOutcome(ctx context.Context, to *model, line []string, last error) error {
+	return process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
+		for _, i := range r.running(to) {
+			if o, err := r.observe(ctx, to, i); err == nil && differences(o.facts(), r.facts(to)) == "" {
+				return "", nil
+			}
+		}
+		if timedOut(last) {
+			r.timeouts.Add(1)
+			if _, last = r.execute(ctx, r.dir, line...); last == nil {
+				return "", nil
+			}
+		}
+		return last.Error(), nil
+	})
+}
+
+// checkFile compares a file that pbft has written with a model. If the caller's file named
+// tunnels, the new one must still do so.
+func (r *run) checkFile(path string, m *model, tunnels bool) error {
+	f, err := readConfig(path)
+	if err != nil {
+		return err
+	}
+	if tunnels && f.replacePort(tunnelPort, publicPort) == 0 {
+		return fmt.Errorf("%s has lost the addresses of its tunnels", path)
+	}
+	if diff := fileDifferences(f, r.facts(m)); diff != "" {
+		return fmt.Errorf("%s says that %s", path, diff)
+	}
+	return nil
+}
+
+// list saves the output of "pbft member list --file" after a step, and checks it.
+func (r *run) list(ctx context.Context, s *step, with int, path string) error {
+	out, err := r.insist(ctx, r.pbft(s.after, r.file(with), "member", "list", "--file")...)
+	if err == nil {
+		err = os.WriteFile(path, []byte(out), 0o644)
+	}
+	if err != nil {
+		return err
+	}
+	return r.checkFile(path, s.after, false)
+}
+
+// publish makes the file that describes the cluster after a step.
+func (r *run) publish(ctx context.Context, s *step) error {
+	return r.list(ctx, s, s.file, r.file(s.number))
+}

@@ -1,0 +1,193 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+)
+
+// A kind is an operation of the manual.
+type kind struct {
+	name  string
+	theme theme
+
+	possible func(*model) bool                        // possible is nil if the operation always is.
+	plan     func(*planner, *step)                    // plan draws the arguments, and updates the step's model.
+	run      func(*run, context.Context, *step) error // run does what an operator would.
+
+	command   string // command is the subcommand of pbft that orders the change, if there is one.
+	faults    int    // faults is the number of replicas that the operation itself takes away for a while.
+	growth    int    // growth is the change in the number of replicas.
+	forgets   bool   // forgets is true if the target starts without its current data.
+	offline   bool   // offline is true if the whole cluster stops.
+	onRelease bool   // onRelease is true if the operation may come before the upgrade.
+}
+
+var kinds = []*kind{
+	{name: "add", theme: growing, possible: canGrow, plan: planAdd, run: (*run).add, command: "member", growth: 1, onRelease: true},
+	{name: "remove", theme: growing, possible: canShrink, plan: planRemove, run: (*run).remove, command: "member", growth: -1, onRelease: true},
+	{name: "remove-dead", theme: growing, possible: canShrink, plan: planRemove, run: afterDeath((*run).remove), command: "member", growth: -1, faults: 1},
+	{name: "replace", theme: hosts, plan: planReplace, run: (*run).replace, command: "member", faults: 1},
+	{name: "replace-dead", theme: hosts, plan: planReplace, run: afterDeath((*run).replace), command: "member", faults: 1},
+	{name: "move", theme: disks, plan: planMove, run: afterDeath((*run).move), command: "member", faults: 1},
+	{name: "move-running", theme: hosts, plan: planMove, run: (*run).move, command: "member", faults: 1},
+	{name: "rotate", theme: upgrading, plan: planRotate, run: (*run).rotate, command: "member", faults: 1, onRelease: true},
+	{name: "lose-key", theme: disks, plan: planLoseKey, run: afterDeath((*run).loseKey), command: "member", faults: 1},
+	{name: "set", theme: upgrading, plan: planSet, run: (*run).set, command: "member", onRelease: true},
+	{name: "admins", theme: hosts, plan: planAdmins, run: (*run).changeAdmins, command: "member"},
+	{name: "grant", theme: upgrading, plan: planGrant, run: (*run).grant, command: "grant", onRelease: true},
+	{name: "revoke", theme: upgrading, possible: canRevoke, plan: planRevoke, run: (*run).revoke, command: "revoke", onRelease: true},
+	{name: "lose-disk", theme: disks, plan: planLoseDisk, run: afterDeath((*run).loseDisk), faults: 1, forgets: true},
+	{name: "old-disk", theme: disks, possible: hasOldDisk, plan: planOldDisk, run: afterDeath((*run).returnWithOldDisk), faults: 1, forgets: true},
+	{name: "restore", theme: disks, plan: planRestore, run: (*run).restore, offline: true},
+	{name: "restore-by-host", theme: hosts, plan: planNewCluster, run: (*run).restoreByHost, offline: true},
+	{name: "seal", theme: hosts, plan: planSeal, run: (*run).seal, offline: true},
+	{name: "seal-lost-disks", theme: disks, plan: planSealLostDisks, run: (*run).sealLostDisks, offline: true},
+	{name: "upgrade", theme: upgrading, possible: canUpgrade, plan: planUpgrade, run: (*run).upgrade, onRelease: true},
+	{name: "raise", theme: upgrading, possible: canRaise, plan: planRaise, run: (*run).raise, command: "member"},
+}
+
+// guests are the clients whose rights come and go.
+var guests = []string{"alice", "bob"}
+
+func canGrow(m *model) bool    { return m.size() < maxReplicas }
+func canShrink(m *model) bool  { return m.size() > minReplicas }
+func canRevoke(m *model) bool  { return len(grantedGuests(m)) > 0 }
+func hasOldDisk(m *model) bool { return len(withOldDisk(m)) > 0 }
+func canUpgrade(m *model) bool { return m.released }
+func canRaise(m *model) bool   { return !m.raised }
+
+func grantedGuests(m *model) []string {
+	return slices.DeleteFunc(slices.Clone(guests), func(name string) bool { return m.grants[name].key == 0 })
+}
+
+func withOldDisk(m *model) []int {
+	return slices.DeleteFunc(m.indexes(), func(i int) bool { return !m.members[i].oldDisk })
+}
+
+// chooseTarget picks any replica, and returns it in the model after the step.
+func (p *planner) chooseTarget(s *step) *member {
+	s.target = pick(p, s.before.indexes()...)
+	return &s.after.members[s.target]
+}
+
+func planAdd(p *planner, s *step) {
+	if s.target = slices.Index(s.after.members, member{}); s.target < 0 {
+		s.target, s.after.members = len(s.after.members), append(s.after.members, member{})
+	}
+	s.after.members[s.target] = p.newMember(s.number)
+}
+
+func planRemove(p *planner, s *step)   { *p.chooseTarget(s) = member{} }
+func planReplace(p *planner, s *step)  { *p.chooseTarget(s) = p.newMember(s.number) }
+func planRotate(p *planner, s *step)   { p.chooseTarget(s).key = p.newKey() }
+func planLoseDisk(p *planner, s *step) { p.chooseTarget(s) }
+func planOldDisk(p *planner, s *step) {
+	s.target = pick(p, withOldDisk(s.before)...)
+	s.after.members[s.target].oldDisk = false
+}
+
+func planMove(p *planner, s *step) {
+	r := p.chooseTarget(s)
+	r.host, r.file = p.newHost(), s.number
+}
+
+func planLoseKey(p *planner, s *step) {
+	r := p.chooseTarget(s)
+	r.key, r.file = p.newKey(), s.number
+}
+
+// limits lists the agreed values that a plan changes, each with values that differ from its default.
+var limits = []struct {
+	name   string
+	values []int
+}{
+	{"max_clients", []int{15_000, 20_000, 30_000}},
+	{"reply_bytes", []int{128 << 10, 256 << 10}},
+	{"max_cached_result", []int{2 << 10, 8 << 10}},
+	{"max_state_bytes", []int{64 << 20, 4 << 30}},
+	{"max_batch", []int{1024, 4096}},
+	{"window_bytes", []int{128 << 20, 192 << 20}},
+	{"ckpt_interval", []int{4, 6, 8}},
+	{"window_checkpoints", []int{5, 6}},
+}
+
+func (s *step) set(name string, value int) {
+	s.after.settings[name], s.values = value, append(s.values, fmt.Sprintf("%s=%d", name, value))
+}
+
+// changeLimit gives limits[i] another value.
+func (p *planner) changeLimit(s *step, i int) {
+	name := limits[i].name
+	s.set(name, pick(p, slices.DeleteFunc(slices.Clone(limits[i].values), func(v int) bool { return v == s.before.settings[name] })...))
+}
+
+func planSet(p *planner, s *step) {
+	for _, i := range p.Perm(len(limits))[:1+p.IntN(2)] {
+		p.changeLimit(s, i)
+	}
+	if size := s.before.settings["max_batch_bytes"]; size < 1<<20 && p.chance(4) {
+		s.set("max_batch_bytes", size+128<<10) // it can only rise
+	}
+}
+
+// planAdmins adds an administrator, who usually removes all the others.
+func planAdmins(p *planner, s *step) {
+	s.after.admins = append(s.after.admins, p.newKey())
+	if !p.chance(4) {
+		s.after.admins, s.after.shutOut = []int{s.after.admin()}, s.before.admin()
+	}
+}
+
+func planGrant(p *planner, s *step) {
+	s.client = pick(p, guests...)
+	if old := s.before.grants[s.client].key; old != 0 {
+		s.after.shutOut = old
+	}
+	s.after.grants[s.client] = grant{p.newKey(), pick(p, "submit,read", "submit", "read"), pick(p, 4, 16)}
+}
+
+func planRevoke(p *planner, s *step) {
+	s.client = pick(p, grantedGuests(s.before)...)
+	old := s.before.grants[s.client]
+	s.after.grants[s.client], s.after.shutOut = grant{ids: old.ids}, old.key
+}
+
+func planNewCluster(p *planner, s *step) {
+	s.after.members, s.after.firstFile, s.after.dataDir = nil, s.number, "data"
+	for range minReplicas + p.IntN(2) {
+		s.after.members = append(s.after.members, p.newMember(s.number))
+	}
+}
+
+// planRestore plans a restore into a directory, which makes one more administrator.
+func planRestore(p *planner, s *step) {
+	planNewCluster(p, s)
+	s.after.admins = append(s.after.admins, p.newKey())
+}
+
+// planSeal plans a seal that may change a limit, or replace a lost administrator key.
+func planSeal(p *planner, s *step) {
+	s.after.firstFile, s.after.dataDir = s.number, fmt.Sprint("data-", s.number)
+	for _, i := range s.after.indexes() {
+		r := &s.after.members[i]
+		r.firstFile, r.file, r.oldDisk = s.number, s.number, false
+	}
+	if p.chance(2) {
+		p.changeLimit(s, p.IntN(len(limits)))
+	}
+	if p.chance(3) {
+		s.after.admins, s.after.shutOut = []int{p.newKey()}, s.before.admin()
+	}
+}
+
+// planSealLostDisks loses the smallest number of disks that leaves no quorum.
+func planSealLostDisks(p *planner, s *step) {
+	s.lost = p.some(s.before.indexes(), s.before.size()-s.before.quorum()+1)
+	planSeal(p, s)
+}
+
+func planUpgrade(_ *planner, s *step) { s.after.released, s.after.firstFile = false, s.number }
+func planRaise(_ *planner, s *step)   { s.after.raised = true }

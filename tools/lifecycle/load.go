@@ -1,0 +1,205 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
+)
+
+// thinkTime is the pause between two requests of the Go client.
+const thinkTime = 100 * time.Millisecond
+
+// The Go client has one session that numbers its requests, and one that leaves that to the library.
+const (
+	numberedSession = libraryClient + "/numbered"
+	plainSession    = libraryClient + "/plain"
+)
+
+// A loader is the process with the long-lived Go client; see the directory loader.
+type loader struct {
+	*daemon
+	requests *json.Encoder
+	replies  *json.Decoder
+}
+
+// startLoader starts the Go client with a file, in place of the one before. The load must be paused.
+func (r *run) startLoader(ctx context.Context, m *model, file int) error {
+	if r.loader != nil {
+		r.loader.mayEnd.Store(true)
+		r.loader.Kill()
+	}
+	cmd := exec.Command(r.program(m, "loader"), r.file(file), r.keyFiles[m.grants[libraryClient].key])
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	d, err := r.startDaemon("loader", cmd)
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, d.Kill)
+	r.loader = &loader{d, json.NewEncoder(in), json.NewDecoder(out)}
+	return nil
+}
+
+// ask sends a request through the Go client. The client never gives up, so the caller needs a
+// watchdog; the end of the run ends the process, and with it this call.
+func (l *loader) ask(q *request) (string, error) {
+	var reply struct{ Result, Error string }
+	err := l.requests.Encode(q)
+	if err == nil {
+		err = l.replies.Decode(&reply)
+	}
+	if err != nil {
+		return "", fmt.Errorf("the Go client has ended (see loader.log): %w", err)
+	}
+	if reply.Error != "" {
+		return "", fmt.Errorf("the Go client failed request %d of %s, %q: %s", q.Number, q.Client, q.Op, reply.Error)
+	}
+	return reply.Result, nil
+}
+
+// order sends the next request of a session of the Go client, and checks its result.
+func (r *run) order(session string) error {
+	q := r.ledger.begin(session)
+	if session == plainSession {
+		q.Number = 0
+	}
+	result, err := r.loader.ask(q)
+	if err != nil {
+		return err
+	}
+	return r.ledger.finish(q, result)
+}
+
+// read reads a counter through the Go client, if the application has any.
+func (r *run) read(client string) error {
+	if r.ledger.machine != "kv" {
+		return nil
+	}
+	result, err := r.loader.ask(&request{Client: plainSession, Op: "get " + client, Read: true})
+	if err != nil {
+		return err
+	}
+	return r.ledger.checkCounter(client, result)
+}
+
+// generateLoad keeps the Go client busy whenever it can take the turn, until ctx ends.
+func (r *run) generateLoad(ctx context.Context) {
+	for n := 0; process.Sleep(ctx, thinkTime) == nil; n++ {
+		select {
+		case <-r.turn:
+		case <-ctx.Done():
+			return
+		}
+		session := []string{numberedSession, plainSession}[n%2]
+		err := r.order(session)
+		if err == nil {
+			err = r.read(session)
+		}
+		if err != nil {
+			r.abort(err)
+			return
+		}
+		r.turn <- struct{}{}
+	}
+}
+
+// pauseLoad waits for the answer to the request in flight, and lets no other one follow.
+func (r *run) pauseLoad(ctx context.Context) error {
+	if r.loadPaused {
+		return nil
+	}
+	select {
+	case <-r.turn:
+		r.loadPaused = true
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(r.patience):
+		return fmt.Errorf("the Go client got no answer within %v", r.patience)
+	}
+}
+
+func (r *run) resumeLoad() {
+	if r.loadPaused {
+		r.loadPaused = false
+		r.turn <- struct{}{}
+	}
+}
+
+// submitLine returns the command that sends a request with the key of its client.
+func (r *run) submitLine(m *model, file int, q *request) []string {
+	name, _, _ := strings.Cut(q.Client, "/")
+	return []string{
+		r.program(m, "pbft"), "-c", r.file(file), "--key", r.keyFiles[m.grants[name].key],
+		"submit", "--client", q.Client, "--number", fmt.Sprint(q.Number), "--timeout", r.patience.String(), q.Op,
+	}
+}
+
+// startSubmit sends the next request of a client with "pbft submit" in the background. The
+// function that it returns waits for the result to be checked.
+func (r *run) startSubmit(ctx context.Context, m *model, file int, client string) (wait func() error) {
+	q := r.ledger.begin(client)
+	line := r.submitLine(m, file, q)
+	done := make(chan error, 1)
+	r.background.Go(func() {
+		result, err := r.insist(ctx, line...)
+		if err == nil {
+			err = r.ledger.finish(q, result)
+		}
+		done <- err
+	})
+	return func() error { return <-done }
+}
+
+func (r *run) submit(ctx context.Context, m *model, file int, client string) error {
+	return r.startSubmit(ctx, m, file, client)()
+}
+
+// checkRequests checks that the cluster still has every answered request exactly once, and that it
+// still gives the same answers. The load must be paused.
+func (r *run) checkRequests(ctx context.Context, s *step) error {
+	for _, q := range r.ledger.sample(commandClient, 1) {
+		result, err := r.insist(ctx, r.submitLine(s.after, s.checkFile, q)...)
+		if err == nil {
+			err = checkRepeat(q, result)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if strings.Contains(s.after.grants[s.client].rights, "submit") {
+		if err := r.submit(ctx, s.after, s.checkFile, s.client); err != nil {
+			return err
+		}
+	}
+	watchdog := time.AfterFunc(r.patience, func() { r.abort(fmt.Errorf("the Go client got no answer within %v", r.patience)) })
+	defer watchdog.Stop()
+	for _, q := range r.ledger.sample(numberedSession, 8) {
+		result, err := r.loader.ask(q)
+		if err == nil {
+			err = checkRepeat(q, result)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for _, client := range append([]string{numberedSession, plainSession, commandClient}, guests...) {
+		if err := r.read(client); err != nil {
+			return err
+		}
+	}
+	return r.order(numberedSession)
+}

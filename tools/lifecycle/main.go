@@ -1,0 +1,156 @@
+//go:build linux
+
+// Command lifecycle takes clusters of real replica processes through random sequences of the
+// operations in the manual, and checks after each one that nothing was lost or changed unasked:
+//
+//	go -C tools run ./lifecycle                        eight seeds
+//	go -C tools run ./lifecycle -first 1000 -for 30m   new seeds for half an hour
+//	go -C tools run ./lifecycle -first 17 -seeds 1     one seed
+//
+// It exits with 0 if every seed passed, 1 if one failed, 2 for a wrong command line, and 130
+// after a signal. See docs/lifecycle.md.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math"
+	"os"
+	"os/signal"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// maxSteps keeps a plan within the hosts of one subnet: a step needs five new ones at most.
+const maxSteps = (maxHost - minReplicas) / (minReplicas + 1)
+
+type options struct {
+	seeds, first    uint64
+	steps, parallel int
+	duration        time.Duration
+	patience        time.Duration
+	bin, old        string
+	released        bool
+	keep, planOnly  bool
+
+	newPrograms, oldPrograms programs
+}
+
+func parseFlags() (*options, error) {
+	o := &options{}
+	flag.Uint64Var(&o.seeds, "seeds", 8, "`number` of seeds")
+	flag.Uint64Var(&o.first, "first", 0, "first `seed`")
+	flag.DurationVar(&o.duration, "for", 0, "start new seeds for this `long`, instead of -seeds")
+	flag.IntVar(&o.steps, "steps", 20, "`number` of steps per seed")
+	flag.IntVar(&o.parallel, "parallel", 4, "`number` of seeds that run at the same time")
+	flag.DurationVar(&o.patience, "patience", 2*time.Minute, "how `long` to wait for anything before a seed fails")
+	flag.StringVar(&o.bin, "bin", "", "`directory` with pbftd and pbft (default: build them)")
+	flag.StringVar(&o.old, "old", "", "`directory` with pbftd and pbft of commit "+release+" (default: build them from the history)")
+	flag.BoolVar(&o.released, "released", false, "test the programs of -old throughout, without the commands that they lack")
+	flag.BoolVar(&o.keep, "keep", false, "keep the directories of seeds that pass, too")
+	flag.BoolVar(&o.planOnly, "plan", false, "print the steps of the seeds without running them")
+	flag.Parse()
+	switch {
+	case flag.NArg() > 0:
+		return nil, fmt.Errorf("unexpected argument %q; -h lists the flags", flag.Arg(0))
+	case o.steps < 1 || o.steps > maxSteps:
+		return nil, fmt.Errorf("-steps must be between 1 and %d, got %d", maxSteps, o.steps)
+	case o.seeds < 1 || o.parallel < 1 || o.patience <= 0 || o.duration < 0:
+		return nil, errors.New("-seeds, -parallel, -patience and -for must be positive")
+	case o.planOnly && o.duration > 0:
+		return nil, errors.New("-plan needs -seeds, not -for")
+	case o.duration > 0:
+		o.seeds = math.MaxUint64
+	}
+	return o, nil
+}
+
+func main() {
+	o, err := parseFlags()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "lifecycle:", err)
+		os.Exit(2)
+	}
+	if o.planOnly {
+		printPlans(o)
+		return
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err = runAll(ctx, o)
+	interrupted := ctx.Err() != nil
+	stop()
+	switch {
+	case interrupted:
+		os.Exit(130)
+	case err != nil:
+		fmt.Fprintln(os.Stderr, "lifecycle:", err)
+		os.Exit(1)
+	}
+}
+
+func printPlans(o *options) {
+	for n := range o.seeds {
+		first, steps := plan(o.first+n, o.steps, !o.released)
+		fmt.Printf("seed %d, state_machine %s\n%s", o.first+n, first.machine, describe(steps))
+	}
+}
+
+func runAll(ctx context.Context, o *options) error {
+	temp, err := os.MkdirTemp("", "lifecycle-programs-")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(temp) }()
+	if err := o.prepare(ctx, temp); err != nil {
+		return err
+	}
+	total, begin := newTally(), time.Now()
+	var started atomic.Uint64
+	var wg sync.WaitGroup
+	for range o.parallel {
+		wg.Go(func() {
+			for ctx.Err() == nil && (o.duration == 0 || time.Since(begin) < o.duration) {
+				n := started.Add(1) - 1
+				if n >= o.seeds {
+					return
+				}
+				runSeed(ctx, o, o.first+n, total)
+			}
+		})
+	}
+	wg.Wait()
+	fmt.Print(total)
+	if len(total.failed) > 0 {
+		return fmt.Errorf("these seeds failed: %v", total.failed)
+	}
+	return nil
+}
+
+// runSeed runs one seed, and reports its outcome.
+func runSeed(ctx context.Context, o *options, seed uint64, total *tally) {
+	first, steps := plan(seed, o.steps, !o.released)
+	dir, err := os.MkdirTemp("", fmt.Sprintf("lifecycle-%d-", seed))
+	r, begin := newRun(o, dir, first), time.Now()
+	if err == nil {
+		err = r.carryOut(ctx, first, steps)
+	}
+	switch {
+	case ctx.Err() != nil:
+	case err != nil:
+		total.add(seed, r, steps[:max(0, r.stepNumber-1)], false)
+		fmt.Printf("FAIL seed %d, step %d: %v\n%slogs: %s\nrepeat: %s\n\n", seed, r.stepNumber, err, describe(steps[:r.stepNumber]), dir, o.repeat(seed, r.stepNumber))
+		return
+	default:
+		total.add(seed, r, steps, true)
+		fmt.Printf("ok   seed %d: %d steps, %d requests, %v\n", seed, len(steps), r.ledger.count(), time.Since(begin).Round(time.Second))
+	}
+	if o.keep {
+		fmt.Println("logs:", dir)
+	} else {
+		_ = os.RemoveAll(dir)
+	}
+}

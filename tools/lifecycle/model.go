@@ -1,0 +1,81 @@
+//go:build linux
+
+package main
+
+import (
+	"maps"
+	"slices"
+)
+
+// A model is what the cluster must look like between two steps. It follows from the seed alone,
+// so hosts and keys are numbers here; a run maps them to addresses and real keys.
+//
+// Configuration files are numbers, too: file n describes the cluster after step n.
+type model struct {
+	members  []member         // members holds the replicas by index.
+	admins   []int            // admins holds the administrators' keys. The last one gives the commands.
+	grants   map[string]grant // grants holds the clients' rights by name.
+	settings map[string]int   // settings holds the agreed values that the plan varies.
+	shutOut  int              // shutOut is the key that most recently lost its rights, or 0.
+
+	machine  string // machine is the application, "log" or "kv".
+	dataDir  string
+	released bool // released is true while the replicas run the programs of the release.
+	raised   bool // raised is true if rules_version is the newest one, and false if it is 0.
+
+	// firstFile is the oldest file from which a newcomer can reach the current epoch. A seal and a
+	// restore begin a new chain of proofs, and the release kept none.
+	firstFile int
+}
+
+// A member is a replica on its host. The zero value is an index whose replica was removed.
+type member struct {
+	host, key int
+	firstFile int  // firstFile is the oldest file that fits the replica's data directory.
+	file      int  // file is the file that the replica starts with.
+	oldDisk   bool // oldDisk is true if the host has an earlier copy of the data directory.
+}
+
+func (m member) present() bool { return m.host != 0 }
+
+// sameEntry reports whether two members have the same entry in a configuration file.
+func (m member) sameEntry(other member) bool {
+	return m.present() && m.host == other.host && m.key == other.key
+}
+
+// A grant holds the rights of a client. A revoked one keeps only its ids.
+type grant struct {
+	key    int
+	rights string
+	ids    int
+}
+
+func (m *model) clone() *model {
+	c := *m
+	c.members, c.admins = slices.Clone(m.members), slices.Clone(m.admins)
+	c.grants, c.settings = maps.Clone(m.grants), maps.Clone(m.settings)
+	return &c
+}
+
+// member returns the member with index i, which need not exist.
+func (m *model) member(i int) member {
+	if i < 0 || i >= len(m.members) {
+		return member{}
+	}
+	return m.members[i]
+}
+
+// indexes returns the indexes of all members but the given ones.
+func (m *model) indexes(except ...int) (all []int) {
+	for i, r := range m.members {
+		if r.present() && !slices.Contains(except, i) {
+			all = append(all, i)
+		}
+	}
+	return all
+}
+
+func (m *model) size() int   { return len(m.indexes()) }
+func (m *model) f() int      { return (m.size() - 1) / 3 }
+func (m *model) quorum() int { return (m.size()+m.f())/2 + 1 }
+func (m *model) admin() int  { return m.admins[len(m.admins)-1] }

@@ -1,0 +1,201 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
+)
+
+const (
+	pollInterval = 100 * time.Millisecond
+	queryTimeout = 10 * time.Second // a query that takes longer is repeated
+)
+
+// An observation holds the answers of one replica. The test asks replicas directly, over
+// HTTPS, so that it sees each of them and does not rely on the client that it tests.
+type observation struct {
+	index  int
+	status struct {
+		Status          string
+		Reason          string `json:"status_reason"`
+		Epoch           int
+		LastExecuted    int `json:"last_executed"`
+		MaxRulesVersion int `json:"max_rules_version"`
+	}
+	configuration struct {
+		Present epoch
+		Next    *epoch
+	}
+	grants struct {
+		Grants []struct {
+			Name, Key string
+			Rights    []string
+			ClientIDs int `json:"client_ids"`
+		}
+	}
+}
+
+type epoch struct {
+	Epoch        int
+	Values       []struct{ Name, Value string }
+	Members      []int
+	RulesVersion int `json:"rules_version"`
+	AppVersion   int `json:"app_version"`
+}
+
+// A caller is a client's key together with the key that it expects a replica to have.
+type caller struct{ key, replicaKey int }
+
+// httpClient returns a client that shows one key, and accepts only the other.
+func (r *run) httpClient(c caller) (*http.Client, error) {
+	if client := r.callers[c]; client != nil {
+		return client, nil
+	}
+	own, err := tls.LoadX509KeyPair(r.keyFiles[c.key], r.keyFiles[c.key])
+	if err != nil {
+		return nil, err
+	}
+	want := r.keys[c.replicaKey]
+	r.callers[c] = &http.Client{Timeout: queryTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{
+		Certificates:       []tls.Certificate{own},
+		InsecureSkipVerify: true, // there is no authority; VerifyConnection pins the key instead
+		VerifyConnection: func(s tls.ConnectionState) error {
+			if got := base64.StdEncoding.EncodeToString(s.PeerCertificates[0].RawSubjectPublicKeyInfo); got != want {
+				return fmt.Errorf("it shows the key %s, want %s", got, want)
+			}
+			return nil
+		},
+	}}}
+	return r.callers[c], nil
+}
+
+// get decodes a replica's answer to a GET request that shows the given key.
+func (r *run) get(ctx context.Context, replica member, key int, path string, answer any) error {
+	client, err := r.httpClient(caller{key, replica.key})
+	if err != nil {
+		return err
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+r.endpoint(replica.host)+path, nil)
+	if err != nil {
+		return err
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	switch {
+	case err != nil:
+		return err
+	case resp.StatusCode != http.StatusOK:
+		return fmt.Errorf("%s: %s: %s", path, resp.Status, body)
+	}
+	return json.Unmarshal(body, answer)
+}
+
+// observe asks replica i of a model. It asks for the status first, so the rest is at least as recent.
+func (r *run) observe(ctx context.Context, m *model, i int) (*observation, error) {
+	o := &observation{index: i}
+	err := r.get(ctx, m.members[i], m.admin(), "/v1/status", &o.status)
+	if err == nil {
+		err = r.get(ctx, m.members[i], m.admin(), "/v1/configuration", &o.configuration)
+	}
+	if err == nil {
+		err = r.get(ctx, m.members[i], m.admin(), "/v1/grants", &o.grants)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("replica %d on host-%d does not answer: %w", i, m.members[i].host, err)
+	}
+	return o, nil
+}
+
+// await polls the running replicas of a model until they all answer and nothing is missing.
+func (r *run) await(ctx context.Context, m *model, missing func([]*observation) string) (all []*observation, err error) {
+	err = process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
+		if err := r.checkLogs(); err != nil {
+			return "", err
+		}
+		all = nil
+		for _, i := range r.running(m) {
+			o, err := r.observe(ctx, m, i)
+			if err != nil {
+				return err.Error(), nil
+			}
+			all = append(all, o)
+		}
+		return missing(all), nil
+	})
+	return all, err
+}
+
+// unsettled says why replicas are not yet all voting in one epoch with a given batch executed.
+func unsettled(all []*observation, executed int) string {
+	for _, o := range all {
+		present := &o.configuration.Present
+		switch {
+		case o.status.Status != "REPLICA_STATUS_NORMAL":
+			return fmt.Sprintf("replica %d has the status %s: %s", o.index, o.status.Status, o.status.Reason)
+		case o.configuration.Next != nil:
+			return fmt.Sprintf("replica %d has not begun epoch %d", o.index, o.configuration.Next.Epoch)
+		case o.status.Epoch != present.Epoch || present.Epoch != all[0].status.Epoch:
+			return fmt.Sprintf("replica %d is in epoch %d, and replica %d in epoch %d", o.index, present.Epoch, all[0].index, all[0].status.Epoch)
+		case !slices.Contains(present.Members, o.index):
+			return fmt.Sprintf("replica %d has no vote", o.index)
+		case o.status.LastExecuted < executed:
+			return fmt.Sprintf("replica %d has executed batch %d, but not batch %d", o.index, o.status.LastExecuted, executed)
+		}
+	}
+	return ""
+}
+
+// settle waits until every running replica votes and has caught up with the others.
+func (r *run) settle(ctx context.Context, m *model) ([]*observation, error) {
+	executed := -1
+	return r.await(ctx, m, func(all []*observation) string {
+		if executed < 0 {
+			for _, o := range all {
+				executed = max(executed, o.status.LastExecuted)
+			}
+		}
+		return unsettled(all, executed)
+	})
+}
+
+// checkCluster waits until the cluster has settled, and compares every running replica with the model.
+func (r *run) checkCluster(ctx context.Context, m *model) error {
+	all, err := r.settle(ctx, m)
+	if err != nil {
+		return err
+	}
+	for _, o := range all {
+		r.newest = max(r.newest, o.status.MaxRulesVersion)
+		if err := checkReplica(o, m.indexes(), r.facts(m)); err != nil {
+			return err
+		}
+		if m.shutOut != 0 && r.get(ctx, m.members[o.index], m.shutOut, "/v1/grants", new(any)) == nil {
+			return fmt.Errorf("replica %d accepts %s, which has lost its rights", o.index, r.keyFiles[m.shutOut])
+		}
+	}
+	return nil
+}
+
+func checkReplica(o *observation, voters []int, want facts) error {
+	if got := o.configuration.Present.Members; !slices.Equal(got, voters) {
+		return fmt.Errorf("replica %d says that the voters are %v, want %v", o.index, got, voters)
+	}
+	if diff := differences(o.facts(), want); diff != "" {
+		return fmt.Errorf("replica %d says that %s", o.index, diff)
+	}
+	return nil
+}

@@ -1,0 +1,247 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// This file has the operations that make a cluster, or stop it as a whole.
+
+// initialize makes the first cluster, starts it, and lets the clients of the load in.
+func (r *run) initialize(ctx context.Context, m *model) error {
+	made := filepath.Join(r.dir, "made-0")
+	if _, err := r.execute(ctx, r.dir, r.program(m, "pbftd"), "init", made, "--hosts", r.endpoints(m)); err != nil {
+		return err
+	}
+	if err := r.distribute(ctx, m, made); err != nil {
+		return err
+	}
+	f, err := readConfig(filepath.Join(made, "pbft.yaml"))
+	if err != nil {
+		return err
+	}
+	for name, value := range m.settings {
+		f[name] = value
+	}
+	// Short timeouts make the run faster. A slow machine only sees more retries and view changes.
+	f["state_machine"], f["view_change_timeout"], f["client_retry"], f["sync_interval"] = m.machine, 1, 0.5, 0.25
+	if err := f.write(r.file(0)); err != nil {
+		return err
+	}
+	if err := r.start(m, m.indexes()...); err != nil {
+		return err
+	}
+	all, err := r.settle(ctx, m)
+	if err != nil {
+		return err
+	}
+	r.defaults = all[0].facts()
+	maps.DeleteFunc(r.defaults, func(name, _ string) bool { return strings.HasPrefix(name, "replica ") })
+	for _, name := range []string{libraryClient, commandClient} {
+		args, err := r.grantArgs(ctx, m, name)
+		if err != nil {
+			return err
+		}
+		if _, err := r.insist(ctx, r.pbft(m, r.file(0), args...)...); err != nil {
+			return err
+		}
+	}
+	return r.checkCluster(ctx, m)
+}
+
+func (r *run) endpoints(m *model) string {
+	var all []string
+	for _, replica := range m.members {
+		all = append(all, r.endpoint(replica.host))
+	}
+	return strings.Join(all, ",")
+}
+
+// distribute hands out the keys that "pbftd init" or "pbftd restore" has made in a directory.
+func (r *run) distribute(ctx context.Context, m *model, made string) error {
+	for i, replica := range m.members {
+		if err := os.MkdirAll(r.onHost(replica.host, m.dataDir), 0o755); err != nil {
+			return err
+		}
+		if err := os.Rename(filepath.Join(made, keyName(i)), r.onHost(replica.host, keyName(i))); err != nil {
+			return err
+		}
+		if err := r.replicaKey(ctx, m, i, keyName(i)); err != nil {
+			return err
+		}
+	}
+	return r.clientKey(ctx, m, m.admin(), "admin", filepath.Join(made, "admin.pem"))
+}
+
+// abandon takes a last backup of the cluster, and destroys it.
+func (r *run) abandon(ctx context.Context, s *step) (backup string, err error) {
+	backup = filepath.Join(r.dir, "backups", fmt.Sprintf("before-%d.pbft", s.number))
+	if _, err := r.insist(ctx, r.pbft(s.before, r.file(s.file), "backup", backup)...); err != nil {
+		return "", err
+	}
+	if err := r.stop(ctx, s.before, true, s.before.indexes()...); err != nil {
+		return "", err
+	}
+	for _, i := range s.before.indexes() {
+		if err := os.RemoveAll(r.onHost(s.before.members[i].host)); err != nil {
+			return "", err
+		}
+	}
+	return backup, nil
+}
+
+func (r *run) restore(ctx context.Context, s *step) error {
+	backup, err := r.abandon(ctx, s)
+	if err != nil {
+		return err
+	}
+	m, made := s.after, filepath.Join(r.dir, fmt.Sprint("made-", s.number))
+	if _, err := r.execute(ctx, r.dir, r.program(m, "pbftd"), "restore", backup, made, "--from", r.file(s.file), "--hosts", r.endpoints(m)); err != nil {
+		return err
+	}
+	if err := r.distribute(ctx, m, made); err != nil {
+		return err
+	}
+	for i := range m.members {
+		if err := os.Rename(filepath.Join(made, "data", strconv.Itoa(i)), r.disk(m, i)); err != nil {
+			return err
+		}
+	}
+	if err := copyFile(filepath.Join(made, "pbft.yaml"), r.file(s.number)); err != nil {
+		return err
+	}
+	return r.start(m, m.indexes()...)
+}
+
+// restoreByHost restores a backup in the way that lets no key leave its host.
+func (r *run) restoreByHost(ctx context.Context, s *step) error {
+	backup, err := r.abandon(ctx, s)
+	if err != nil {
+		return err
+	}
+	f, err := readConfig(r.file(s.number - 1))
+	if err != nil {
+		return err
+	}
+	var nodes []any
+	for i, replica := range s.after.members {
+		if err := r.replicaKey(ctx, s.after, i, keyName(i)); err != nil {
+			return err
+		}
+		nodes = append(nodes, map[string]any{"host": r.address(replica.host), "port": publicPort, "key": r.keys[replica.key]})
+	}
+	var id [32]byte
+	_, _ = rand.Read(id[:]) // never fails
+	f["former_ids"] = append([]any{f["cluster_id"]}, listOf[any](f["former_ids"])...)
+	f["cluster_id"], f["nodes"], f["epoch"] = hex.EncodeToString(id[:]), nodes, 1
+	return r.beginEpoch(ctx, s, f, func(int) []string { return []string{"restore", backup, "--from", r.file(s.file)} })
+}
+
+// beginEpoch has every host run a command that makes its data for the new file and prints a vote.
+// It then puts the votes into the file, and starts the replicas.
+func (r *run) beginEpoch(ctx context.Context, s *step, f configFile, command func(i int) []string) error {
+	delete(f, "sealed")
+	f["data_dir"] = s.after.dataDir
+	var votes []string
+	for _, i := range s.after.indexes() {
+		host := s.after.members[i].host
+		if err := f.write(r.onHost(host, "new.yaml")); err != nil {
+			return err
+		}
+		out, err := r.pbftd(ctx, s.after, host, append(command(i), "-i", strconv.Itoa(i), "-c", "new.yaml")...)
+		if err != nil {
+			return err
+		}
+		votes = append(votes, strings.TrimPrefix(strings.TrimSpace(out), "- "))
+	}
+	f["sealed"] = votes
+	if err := f.write(r.file(s.number)); err != nil {
+		return err
+	}
+	return r.start(s.after, s.after.indexes()...)
+}
+
+// standstill waits until all replicas have executed the same batches, and returns their epoch.
+func (r *run) standstill(ctx context.Context, m *model, least int) (epoch, executed int, err error) {
+	all, err := r.await(ctx, m, func(all []*observation) string {
+		for _, o := range all {
+			if a, b := &o.status, &all[0].status; a.LastExecuted < least || a.LastExecuted != b.LastExecuted || a.Epoch != b.Epoch {
+				return fmt.Sprintf("replica %d is at batch %d of epoch %d, replica %d at batch %d of epoch %d, and all must reach batch %d",
+					o.index, a.LastExecuted, a.Epoch, all[0].index, b.LastExecuted, b.Epoch, least)
+			}
+		}
+		return ""
+	})
+	if err != nil {
+		return 0, 0, err
+	}
+	return all[0].status.Epoch, all[0].status.LastExecuted, nil
+}
+
+func (r *run) seal(ctx context.Context, s *step) error {
+	epoch, _, err := r.standstill(ctx, s.before, 0)
+	if err != nil {
+		return err
+	}
+	if err := r.stop(ctx, s.before, s.kill, s.before.indexes()...); err != nil {
+		return err
+	}
+	f, err := readConfig(r.file(s.number - 1))
+	if err != nil {
+		return err
+	}
+	if s.after.admin() != s.before.admin() {
+		if err := r.clientKey(ctx, s.after, s.after.admin(), "admin", ""); err != nil {
+			return err
+		}
+	}
+	for name, value := range s.after.settings {
+		f[name] = value
+	}
+	delete(f, "pipeline") // the printed value may not fit another window
+	f["epoch"], f["admins"] = epoch+1, r.adminKeys(s.after)
+	if err := r.beginEpoch(ctx, s, f, func(i int) []string { return []string{"seal", r.disk(s.before, i)} }); err != nil {
+		return err
+	}
+	for _, i := range s.before.indexes() {
+		if err := os.RemoveAll(r.disk(s.before, i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sealLostDisks recovers from the loss of so many disks that no quorum is left. The empty
+// replicas fetch the state from the others, and then all of them seal it.
+func (r *run) sealLostDisks(ctx context.Context, s *step) error {
+	_, executed, err := r.standstill(ctx, s.before, 0)
+	if err != nil {
+		return err
+	}
+	if err := r.stop(ctx, s.before, true, s.lost...); err != nil {
+		return err
+	}
+	empty := s.before.clone()
+	for _, i := range s.lost {
+		if err := os.RemoveAll(r.disk(s.before, i)); err != nil {
+			return err
+		}
+		empty.members[i].file = s.number - 1
+	}
+	if err := r.start(empty, s.lost...); err != nil {
+		return err
+	}
+	if _, _, err := r.standstill(ctx, s.before, executed); err != nil {
+		return err
+	}
+	return r.seal(ctx, s)
+}

@@ -1,0 +1,231 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// This file has the operations that an operator carries out while the cluster runs.
+
+type operation = func(*run, context.Context, *step) error
+
+// afterDeath returns an operation that begins with its target stopped.
+func afterDeath(op operation) operation {
+	return func(r *run, ctx context.Context, s *step) error {
+		if err := r.stop(ctx, s.before, s.kill, s.target); err != nil {
+			return err
+		}
+		return op(r, ctx, s)
+	}
+}
+
+// member runs a subcommand of "pbft member", and publishes the new file.
+func (r *run) member(ctx context.Context, s *step, args ...string) error {
+	if err := r.change(ctx, s, s.before, s.after, append([]string{"member"}, args...)...); err != nil {
+		return err
+	}
+	return r.publish(ctx, s)
+}
+
+// reassign gives the target's index the address and the key that it has after the step.
+func (r *run) reassign(ctx context.Context, s *step) error {
+	next := s.after.members[s.target]
+	r.expectEnd(s.before, s.target)
+	return r.member(ctx, s, "replace", strconv.Itoa(s.target), r.endpoint(next.host), r.keys[next.key])
+}
+
+func (r *run) add(ctx context.Context, s *step) error {
+	if err := r.replicaKey(ctx, s.after, s.target, keyName(s.target)); err != nil {
+		return err
+	}
+	next := s.after.members[s.target]
+	if err := r.member(ctx, s, "add", r.endpoint(next.host), r.keys[next.key]); err != nil {
+		return err
+	}
+	return r.start(s.after, s.target)
+}
+
+func (r *run) remove(ctx context.Context, s *step) error {
+	r.expectEnd(s.before, s.target)
+	if err := r.member(ctx, s, "remove", strconv.Itoa(s.target)); err != nil {
+		return err
+	}
+	return r.awaitEnd(ctx, s.before, s.target, true)
+}
+
+func (r *run) replace(ctx context.Context, s *step) error {
+	if err := r.replicaKey(ctx, s.after, s.target, keyName(s.target)); err != nil {
+		return err
+	}
+	if err := r.reassign(ctx, s); err != nil {
+		return err
+	}
+	if err := r.start(s.after, s.target); err != nil {
+		return err
+	}
+	return r.awaitEnd(ctx, s.before, s.target, false)
+}
+
+// move takes a replica to a new address together with its disk and its key.
+func (r *run) move(ctx context.Context, s *step) error {
+	if err := r.reassign(ctx, s); err != nil {
+		return err
+	}
+	if err := r.awaitEnd(ctx, s.before, s.target, false); err != nil {
+		return err
+	}
+	host := s.after.members[s.target].host
+	if err := os.Rename(r.onHost(s.before.members[s.target].host), r.onHost(host)); err != nil {
+		return err
+	}
+	if _, err := r.pbftd(ctx, s.after, host, "check", r.disk(s.after, s.target)); err != nil {
+		return err
+	}
+	return r.start(s.after, s.target)
+}
+
+func (r *run) rotate(ctx context.Context, s *step) error {
+	file := r.onHost(s.after.members[s.target].host, keyName(s.target))
+	if err := r.replicaKey(ctx, s.after, s.target, file+".next"); err != nil {
+		return err
+	}
+	if err := r.member(ctx, s, "key", strconv.Itoa(s.target)); err != nil {
+		return err
+	}
+	if s.before.released {
+		// The release may report the change before the replica has entered the new epoch.
+		if _, err := r.settle(ctx, s.after); err != nil {
+			return err
+		}
+	}
+	return os.Rename(file+".next", file) // this destroys the old key
+}
+
+// loseKey gives a new key to a replica that has lost its key file but not its data.
+func (r *run) loseKey(ctx context.Context, s *step) error {
+	if err := os.Remove(r.onHost(s.after.members[s.target].host, keyName(s.target))); err != nil {
+		return err
+	}
+	if err := r.replicaKey(ctx, s.after, s.target, keyName(s.target)); err != nil {
+		return err
+	}
+	if err := r.reassign(ctx, s); err != nil {
+		return err
+	}
+	return r.start(s.after, s.target)
+}
+
+func (r *run) set(ctx context.Context, s *step) error {
+	return r.member(ctx, s, append([]string{"set"}, s.values...)...)
+}
+
+// changeAdmins adds the new administrator, and then uses the new key to remove the others.
+func (r *run) changeAdmins(ctx context.Context, s *step) error {
+	if err := r.clientKey(ctx, s.after, s.after.admin(), "admin", ""); err != nil {
+		return err
+	}
+	setAdmins := func(from, to *model) error {
+		return r.change(ctx, s, from, to, "member", "set", "admins="+strings.Join(r.adminKeys(to), ","))
+	}
+	both := s.before.clone()
+	both.admins = append(both.admins, s.after.admin())
+	if err := setAdmins(s.before, both); err != nil {
+		return err
+	}
+	if !slices.Equal(both.admins, s.after.admins) {
+		if err := setAdmins(both, s.after); err != nil {
+			return err
+		}
+	}
+	return r.publish(ctx, s)
+}
+
+// grantArgs makes a key for a client of the model, and returns the command that grants it.
+func (r *run) grantArgs(ctx context.Context, m *model, name string) ([]string, error) {
+	g := m.grants[name]
+	err := r.clientKey(ctx, m, g.key, name, "")
+	return []string{"grant", name, r.keys[g.key], "--rights", g.rights, "--ids", strconv.Itoa(g.ids)}, err
+}
+
+func (r *run) grant(ctx context.Context, s *step) error {
+	args, err := r.grantArgs(ctx, s.after, s.client)
+	if err != nil {
+		return err
+	}
+	if err := r.change(ctx, s, s.before, s.after, args...); err != nil {
+		return err
+	}
+	return r.publish(ctx, s)
+}
+
+func (r *run) revoke(ctx context.Context, s *step) error {
+	if err := r.change(ctx, s, s.before, s.after, "revoke", s.client); err != nil {
+		return err
+	}
+	return r.publish(ctx, s)
+}
+
+func (r *run) loseDisk(ctx context.Context, s *step) error {
+	if err := os.RemoveAll(r.disk(s.after, s.target)); err != nil {
+		return err
+	}
+	if err := r.start(s.after, s.target); err != nil {
+		return err
+	}
+	return r.publish(ctx, s)
+}
+
+// oldDisk is the name of the earlier copy of a data directory on its host.
+const oldDisk = "old-disk"
+
+func (r *run) returnWithOldDisk(ctx context.Context, s *step) error {
+	disk := r.disk(s.after, s.target)
+	if err := os.RemoveAll(disk); err != nil {
+		return err
+	}
+	if err := os.Rename(r.onHost(s.after.members[s.target].host, oldDisk), disk); err != nil {
+		return err
+	}
+	if err := r.start(s.after, s.target); err != nil {
+		return err
+	}
+	return r.publish(ctx, s)
+}
+
+// upgrade restarts one replica after the other with the new program. The commands of both
+// versions must work at every stage.
+func (r *run) upgrade(ctx context.Context, s *step) error {
+	for _, i := range s.before.indexes() {
+		if err := r.stop(ctx, s.before, false, i); err != nil {
+			return err
+		}
+		mixed := s.after.clone()
+		mixed.members[i].file = s.before.members[i].file
+		if err := r.start(mixed, i); err != nil {
+			return err
+		}
+		if err := r.checkCluster(ctx, s.before); err != nil {
+			return fmt.Errorf("after the upgrade of replica %d: %w", i, err)
+		}
+		for _, m := range []*model{s.before, s.after} {
+			if err := r.submit(ctx, m, s.file, commandClient+"/upgrade"); err != nil {
+				return fmt.Errorf("after the upgrade of replica %d: %w", i, err)
+			}
+		}
+	}
+	return r.publish(ctx, s)
+}
+
+func (r *run) raise(ctx context.Context, s *step) error {
+	args := []string{"set", fmt.Sprint("rules_version=", r.newest)}
+	if len(s.down) > 0 {
+		args = append(args, "--force") // a replica that is down cannot show its support
+	}
+	return r.member(ctx, s, args...)
+}

@@ -1,0 +1,211 @@
+//go:build linux
+
+package main
+
+import (
+	"math/rand/v2"
+	"slices"
+)
+
+// A theme is a group of operations that a seed prefers, so that a few short plans cover all of them.
+type theme uint64
+
+const (
+	upgrading theme = iota // the plan begins on the programs of the release
+	growing                // the cluster grows to seven replicas and shrinks again
+	disks
+	hosts
+	themes
+)
+
+const (
+	minReplicas = 4
+	maxReplicas = 7
+
+	// These clients carry the load, and keep their grants throughout.
+	libraryClient = "app"
+	commandClient = "cli"
+)
+
+// A planner draws the steps of a seed. A shorter plan is a prefix of a longer one.
+type planner struct {
+	*rand.Rand
+	theme    theme
+	history  []*model // history holds the model after each step, which is what the file of that number says.
+	last     *step
+	used     map[*kind]bool
+	shrinks  bool // shrinks is true from the time the cluster has seven replicas until it has four.
+	lastHost int
+	lastKey  int
+}
+
+// plan returns the first model of a seed and n steps. If upgrade is false, it never changes programs.
+func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
+	p := &planner{Rand: rand.New(rand.NewPCG(seed, 0)), theme: theme(seed) % themes, used: map[*kind]bool{}, last: &step{}}
+	m := &model{
+		machine: pick(p, "log", "log", "kv"), dataDir: "data", admins: []int{p.newKey()},
+		settings: map[string]int{"ckpt_interval": pick(p, 4, 8), "max_batch_bytes": 512 << 10},
+		grants:   map[string]grant{libraryClient: {p.newKey(), "submit,read", 16}, commandClient: {p.newKey(), "submit", 16}},
+		released: upgrade && p.theme == upgrading,
+	}
+	m.raised = !m.released
+	for range minReplicas {
+		m.members = append(m.members, p.newMember(0))
+	}
+	p.history = []*model{m}
+	steps := make([]*step, n)
+	for i := range steps {
+		steps[i] = p.next()
+	}
+	return m, steps
+}
+
+func (p *planner) next() *step {
+	m := p.history[len(p.history)-1]
+	s := &step{number: len(p.history), kind: p.chooseKind(m), before: m, after: m.clone(), target: -1, copyDisk: -1}
+	s.kind.plan(p, s)
+	if m.released {
+		// The release has faults of its own in all the harder circumstances.
+		s.file, s.checkFile = s.number-1, s.number
+	} else {
+		p.chooseOutage(s)
+		p.chooseClients(s)
+	}
+	if !s.after.released {
+		p.chooseRestart(s)
+	}
+	p.history, p.last, p.used[s.kind] = append(p.history, s.after), s, true
+	if size := s.after.size(); size == minReplicas || size == maxReplicas {
+		p.shrinks = size == maxReplicas
+	}
+	return s
+}
+
+func (p *planner) chooseKind(m *model) *kind {
+	var lots []*kind
+	for _, k := range kinds {
+		if m.released && !k.onRelease || k.possible != nil && !k.possible(m) {
+			continue
+		}
+		weight := 1
+		switch {
+		case p.theme == growing && k.growth != 0:
+			if k.growth < 0 == p.shrinks {
+				weight = 100
+			}
+		case m.released && k.name == "upgrade":
+			weight = 20 * (len(p.history) - 1) // something should happen on the release first
+		case !p.used[k] && k.theme == p.theme:
+			weight = 20
+		case !p.used[k]:
+			weight = 2
+		}
+		lots = append(lots, slices.Repeat([]*kind{k}, weight)...)
+	}
+	return pick(p, lots...)
+}
+
+// chooseOutage stops as many replicas as the cluster tolerates besides the operation itself.
+func (p *planner) chooseOutage(s *step) {
+	spare := min(s.before.f(), s.after.f()) - s.kind.faults
+	if s.kind.offline || spare <= 0 {
+		return
+	}
+	if old := p.last.down; p.last.linger && len(old) <= spare && !slices.Contains(old, s.target) {
+		s.down = old
+	} else if p.chance(2) {
+		s.down = p.some(s.before.indexes(s.target), 1+p.IntN(spare))
+		s.linger = p.chance(3)
+	}
+	for _, i := range s.down {
+		if !s.linger && p.chance(2) {
+			s.after.members[i].file = s.number // it returns with a file that is newer than its data
+		}
+	}
+}
+
+// chooseClients decides how the commands and the load reach the cluster.
+func (p *planner) chooseClients(s *step) {
+	s.load = pick(p, "", "", "", idle, asleep)
+	if s.kind.offline {
+		s.load, s.file, s.checkFile = idle, p.usableFile(s, member{}), s.number
+		return
+	}
+	s.file, s.checkFile = p.usableFile(s, member{}), s.number
+	if p.chance(2) {
+		s.checkFile = p.usableFile(s, member{})
+	}
+	if s.kind.command != "" {
+		s.slow = pick(p, "", "", "", paused, tunneled)
+		s.write = s.kind.command == "member" && p.chance(3)
+	}
+	if s.kind.forgets {
+		r := &s.after.members[s.target]
+		r.file = p.usableFile(s, *r)
+	}
+}
+
+// usableFile returns a file from before the step that still leads to the cluster: it has the address
+// and the key of a replica that stays up. If own is present, the file has its entry as well, because
+// a replica without its data has nothing else to recognize itself by.
+func (p *planner) usableFile(s *step, own member) int {
+	var files []int
+	for n := s.before.firstFile; n < s.number; n++ {
+		then := p.history[n]
+		leads := slices.ContainsFunc(s.before.indexes(append([]int{s.target}, s.down...)...), func(i int) bool {
+			return then.member(i).sameEntry(s.before.members[i])
+		})
+		if leads && (!own.present() || then.member(s.target).sameEntry(own)) {
+			files = append(files, n)
+		}
+	}
+	return pick(p, files[0], pick(p, files...), files[len(files)-1])
+}
+
+// chooseRestart picks the replicas that are restarted after the operation.
+func (p *planner) chooseRestart(s *step) {
+	s.restart = s.after.indexes()
+	if s.linger {
+		s.restart = s.after.indexes(s.down...)
+	}
+	if p.chance(2) {
+		s.restart = p.some(s.restart, 1+p.IntN(len(s.restart)))
+	}
+	s.kill = p.chance(2)
+	for _, i := range s.restart {
+		r := &s.after.members[i]
+		if i != s.target && !slices.Contains(s.down, i) { // those keep the file that they have just started with
+			r.file = pick(p, r.file, r.firstFile, r.firstFile+p.IntN(s.number-r.firstFile+1), s.number)
+		}
+	}
+	if i := pick(p, s.restart...); !s.after.members[i].oldDisk {
+		s.copyDisk, s.after.members[i].oldDisk = i, true
+	}
+}
+
+func (p *planner) newKey() int {
+	p.lastKey++
+	return p.lastKey
+}
+
+func (p *planner) newHost() int {
+	p.lastHost++
+	return p.lastHost
+}
+
+// newMember returns a replica on a new host that begins with the given file.
+func (p *planner) newMember(file int) member {
+	return member{host: p.newHost(), key: p.newKey(), firstFile: file, file: file}
+}
+
+// chance returns true once in n times.
+func (p *planner) chance(n int) bool { return p.IntN(n) == 0 }
+
+// some returns n of the indexes, in ascending order.
+func (p *planner) some(indexes []int, n int) []int {
+	indexes = slices.Clone(indexes)
+	p.Shuffle(len(indexes), func(i, j int) { indexes[i], indexes[j] = indexes[j], indexes[i] })
+	return slices.Sorted(slices.Values(indexes[:n]))
+}
+
+func pick[T any](p *planner, from ...T) T { return from[p.IntN(len(from))] }

@@ -1,0 +1,134 @@
+//go:build linux
+
+package main
+
+import (
+	"os"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"testing"
+)
+
+func TestAPlanFollowsFromItsSeedAlone(t *testing.T) {
+	for seed := range uint64(20) {
+		_, long := plan(seed, 30, true)
+		_, short := plan(seed, 12, true)
+		if !reflect.DeepEqual(long[:12], short) {
+			t.Fatalf("seed %d: the short plan is not a prefix of the long one:\n%s\n%s", seed, describe(short), describe(long))
+		}
+		if _, other := plan(seed+uint64(themes), 12, true); describe(other) == describe(short) {
+			t.Fatalf("seeds %d and %d have the same plan", seed, seed+uint64(themes))
+		}
+	}
+}
+
+// forEachStep calls check with the steps of many plans and the models before them.
+func forEachStep(t *testing.T, check func(s *step, history []*model) (problem string)) {
+	t.Helper()
+	for seed := range uint64(100) {
+		first, steps := plan(seed, maxSteps, true)
+		history := []*model{first}
+		for _, s := range steps {
+			history = append(history, s.after)
+			if problem := check(s, history); problem != "" {
+				t.Fatalf("seed %d: %s:\n%v", seed, problem, s)
+			}
+		}
+	}
+}
+
+func TestPlansStayWithinWhatTheClusterTolerates(t *testing.T) {
+	forEachStep(t, func(s *step, _ []*model) string {
+		switch {
+		case s.after.size() < minReplicas || s.after.size() > maxReplicas:
+			return "the number of replicas is out of range"
+		case len(s.down)+s.kind.faults > min(s.before.f(), s.after.f()):
+			return "more than f replicas are faulty"
+		case slices.Contains(s.down, s.target):
+			return "the target is down"
+		case s.linger && slices.ContainsFunc(s.restart, func(i int) bool { return slices.Contains(s.down, i) }):
+			return "a replica that stays down is restarted"
+		case !s.after.released && len(s.restart) == 0:
+			return "nothing is restarted"
+		case s.lost != nil && s.before.size()-len(s.lost) >= s.before.quorum():
+			return "the lost disks leave a quorum, so no seal is needed"
+		case s.lost != nil && s.before.size()-len(s.lost) <= s.before.f():
+			return "too few disks are left to vouch for the state"
+		case slices.ContainsFunc(s.after.members, func(m member) bool { return m.host > maxHost }):
+			return "a host has no address"
+		}
+		return ""
+	})
+}
+
+func TestPlansUseOnlyFilesThatCanWork(t *testing.T) {
+	forEachStep(t, func(s *step, history []*model) string {
+		if s.file < s.before.firstFile || s.file >= s.number || s.checkFile < s.after.firstFile || s.checkFile > s.number {
+			return "a client's file is from another chain, or does not exist yet"
+		}
+		if !slices.ContainsFunc(s.before.indexes(s.down...), func(i int) bool { return history[s.file].member(i).sameEntry(s.before.members[i]) }) {
+			return "the client's file names no running replica"
+		}
+		for _, i := range s.after.indexes() {
+			r := s.after.members[i]
+			if r.file > s.number || !history[r.file].member(i).present() {
+				return "a replica's file does not name it"
+			}
+			if s.kind.forgets && i == s.target && !history[r.file].member(i).sameEntry(r) {
+				return "a replica without its data has a file with another key or address"
+			}
+		}
+		return ""
+	})
+}
+
+func TestTheSeedsOfCICoverEverything(t *testing.T) {
+	script, err := os.ReadFile("../../.ci/run")
+	if err != nil {
+		t.Fatal(err)
+	}
+	match := regexp.MustCompile(`\./lifecycle -first (\d+) -seeds (\d+) -steps (\d+)`).FindSubmatch(script)
+	if match == nil {
+		t.Fatal(".ci/run does not run the lifecycle test with -first, -seeds and -steps")
+	}
+	number := func(i int) int {
+		n, _ := strconv.Atoi(string(match[i])) // the pattern allows only digits
+		return n
+	}
+	first, seeds, steps := number(1), number(2), number(3)
+	missing := uncovered(first, seeds, steps)
+	if len(missing) == 0 {
+		return
+	}
+	t.Errorf("the seeds of .ci/run never try %q", missing)
+	for first := range 100_000 {
+		if len(uncovered(first, seeds, steps)) == 0 {
+			t.Fatalf("use -first %d", first)
+		}
+	}
+}
+
+// uncovered returns the kinds of steps and the circumstances that a range of seeds lacks.
+func uncovered(first, seeds, n int) (missing []string) {
+	total := newTally()
+	for i := range seeds {
+		_, steps := plan(uint64(first+i), n, true)
+		total.addSteps(steps)
+	}
+	for _, k := range kinds {
+		if total.kinds[k.name] == 0 {
+			missing = append(missing, k.name)
+		}
+	}
+	for _, name := range []string{
+		"f rises", "f falls", "replicas down", "long outage", "stale client file", "stale replica file", "newer replica file",
+		"--write", string(paused), string(tunneled), string(idle), string(asleep), "SIGKILL", "SIGTERM",
+	} {
+		if total.circumstances[name] == 0 {
+			missing = append(missing, name)
+		}
+	}
+	return missing
+}

@@ -1,0 +1,229 @@
+//go:build linux
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+)
+
+// A run carries out the plan of one seed in a directory. One goroutine drives it; the load and
+// a command in the background use only the ledger, the loader, the log and the counters.
+type run struct {
+	*options
+	names
+	dir   string
+	log   *log.Logger
+	abort context.CancelCauseFunc // abort fails the run from any goroutine.
+
+	stepNumber int
+	keyFiles   map[int]string  // keyFiles holds the files of the clients' keys.
+	replicas   map[int]*daemon // replicas holds the running replicas by host.
+	daemons    []*daemon       // daemons holds everything that was ever started.
+	logs       map[string]int  // logs holds the number of bytes that have been checked, by path.
+	callers    map[caller]*http.Client
+
+	ledger     *ledger
+	loader     *loader
+	turn       chan struct{} // turn holds a token while nobody uses the loader.
+	loadPaused bool          // loadPaused is true while the driving goroutine has the token.
+	background sync.WaitGroup
+	timeouts   atomic.Int64 // timeouts counts the commands that were repeated.
+}
+
+func newRun(o *options, dir string, first *model) *run {
+	return &run{
+		options: o, dir: dir, names: names{keys: map[int]string{}},
+		keyFiles: map[int]string{}, replicas: map[int]*daemon{}, logs: map[string]int{}, callers: map[caller]*http.Client{},
+		ledger: newLedger(first.machine), turn: make(chan struct{}, 1), loadPaused: true,
+	}
+}
+
+func (r *run) logf(format string, args ...any) { r.log.Printf(format, args...) }
+
+// carryOut runs a plan. After a failure, stepNumber is that of the failed step, or 0 for the start.
+func (r *run) carryOut(ctx context.Context, first *model, steps []*step) error {
+	for _, name := range []string{"files", "backups"} {
+		if err := os.MkdirAll(filepath.Join(r.dir, name), 0o755); err != nil {
+			return err
+		}
+	}
+	logFile, err := os.Create(filepath.Join(r.dir, "run.log"))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = logFile.Close() }()
+	r.log = log.New(logFile, "", log.Ltime|log.Lmicroseconds)
+	subnet, lease, err := leaseSubnet()
+	if err != nil {
+		return err
+	}
+	defer lease.Close()
+	r.subnet = subnet
+
+	ctx, r.abort = context.WithCancelCause(ctx)
+	defer r.shutDown()
+	err = r.initialize(ctx, first)
+	if err == nil {
+		err = r.startLoader(ctx, first, 0)
+	}
+	r.background.Go(func() { r.generateLoad(ctx) })
+	for i := 0; err == nil && i < len(steps); i++ {
+		err = r.step(ctx, steps[i])
+	}
+	return cmp.Or(context.Cause(ctx), err, r.checkLogs())
+}
+
+// shutDown ends everything that the run has started.
+func (r *run) shutDown() {
+	r.abort(nil)
+	for _, d := range r.daemons {
+		d.mayEnd.Store(true)
+		d.Kill()
+	}
+	r.background.Wait()
+	for _, client := range r.callers {
+		client.CloseIdleConnections()
+	}
+}
+
+func (r *run) step(ctx context.Context, s *step) error {
+	r.stepNumber = s.number
+	r.logf("=== %v", s)
+	phases := []struct {
+		name string
+		do   func(context.Context, *step) error
+	}{
+		{"before the operation", r.prepare},
+		{"in the operation", r.operate},
+		{"after the operation", r.conclude},
+		{"after the restart", r.restart},
+		{"in the backup", r.backUp},
+		{"in the check of the requests", r.audit},
+	}
+	for _, phase := range phases {
+		if err := phase.do(ctx, s); err != nil {
+			return fmt.Errorf("%s: %w", phase.name, err)
+		}
+	}
+	return nil
+}
+
+// prepare leaves exactly the step's replicas down, and starts the load unless the step is idle.
+func (r *run) prepare(ctx context.Context, s *step) error {
+	if returning := s.before.indexes(append(r.running(s.before), s.down...)...); len(returning) > 0 {
+		if err := r.start(s.before, returning...); err != nil {
+			return err
+		}
+		if err := r.checkCluster(ctx, s.before); err != nil {
+			return err
+		}
+	}
+	if s.load != idle {
+		r.resumeLoad()
+	}
+	leaving := slices.DeleteFunc(r.running(s.before), func(i int) bool { return !slices.Contains(s.down, i) })
+	return r.stop(ctx, s.before, s.kill, leaving...)
+}
+
+// operate runs the operation while a short-lived command submits a request.
+func (r *run) operate(ctx context.Context, s *step) error {
+	if s.load == idle {
+		return s.kind.run(r, ctx, s)
+	}
+	if s.load == asleep {
+		_ = r.loader.Signal(syscall.SIGSTOP) // an unexpected end is reported by startDaemon
+		defer func() { _ = r.loader.Signal(syscall.SIGCONT) }()
+	}
+	wait := r.startSubmit(ctx, s.before, s.file, commandClient)
+	if err := s.kind.run(r, ctx, s); err != nil {
+		return err
+	}
+	return wait()
+}
+
+// conclude checks the cluster, first without the replicas that were down and then with them.
+func (r *run) conclude(ctx context.Context, s *step) error {
+	if err := r.checkCluster(ctx, s.after); err != nil || len(s.down) == 0 || s.linger {
+		return err
+	}
+	if err := r.start(s.after, s.down...); err != nil {
+		return err
+	}
+	return r.checkCluster(ctx, s.after)
+}
+
+func (r *run) restart(ctx context.Context, s *step) error {
+	if len(s.restart) == 0 {
+		return nil
+	}
+	if err := r.stop(ctx, s.after, s.kill, s.restart...); err != nil {
+		return err
+	}
+	if s.copyDisk >= 0 {
+		to := r.onHost(s.after.members[s.copyDisk].host, oldDisk)
+		if err := os.RemoveAll(to); err != nil { // a seal leaves a useless copy behind
+			return err
+		}
+		if _, err := r.execute(ctx, r.dir, "cp", "-a", "--sparse=always", r.disk(s.after, s.copyDisk), to); err != nil {
+			return err
+		}
+	}
+	if err := r.start(s.after, s.restart...); err != nil {
+		return err
+	}
+	return r.checkCluster(ctx, s.after)
+}
+
+// backUp takes a backup and verifies it with a file that may be older. It also verifies the
+// backup of the step before with the current file, which may be newer.
+func (r *run) backUp(ctx context.Context, s *step) error {
+	if s.after.released {
+		return nil // the release cannot take a backup at every moment
+	}
+	backup := func(n int) string { return filepath.Join(r.dir, "backups", fmt.Sprintf("%d.pbft", n)) }
+	lines := [][]string{r.pbft(s.after, r.file(s.checkFile), "backup", backup(s.number))}
+	if !r.released {
+		lines = append(lines, r.pbft(s.after, r.file(s.checkFile), "backup", "verify", backup(s.number)))
+		if s.number > max(1, s.after.firstFile) {
+			lines = append(lines, r.pbft(s.after, r.file(s.number), "backup", "verify", backup(s.number-1)))
+		}
+	}
+	for _, line := range lines {
+		if _, err := r.insist(ctx, line...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *run) audit(ctx context.Context, s *step) error {
+	if err := r.pauseLoad(ctx); err != nil {
+		return err
+	}
+	if s.kind.offline {
+		// Clients need the new file, and what the new cluster lists must be right, too.
+		if err := r.startLoader(ctx, s.after, s.number); err != nil {
+			return err
+		}
+		if err := r.list(ctx, s, s.number, filepath.Join(r.dir, "listed.yaml")); err != nil {
+			return err
+		}
+	}
+	if err := r.checkRequests(ctx, s); err != nil {
+		return err
+	}
+	if s.before.released && !s.after.released {
+		return r.startLoader(ctx, s.after, s.number) // the application is upgraded last
+	}
+	return nil
+}

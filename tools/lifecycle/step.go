@@ -1,0 +1,108 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"strings"
+)
+
+// A step is one operation of the manual, with every decision about how it is carried out.
+type step struct {
+	number        int // number counts from 1.
+	kind          *kind
+	before, after *model
+
+	target int      // target is the index of the replica that the operation is about, or -1.
+	client string   // client is the name in a grant or a revocation.
+	values []string // values holds the NAME=VALUE arguments of "member set", or the edits of a seal.
+	lost   []int    // lost holds the replicas that lose their disks before a seal.
+
+	// The circumstances of the operation.
+	down   []int    // down holds the replicas that are stopped throughout the operation.
+	linger bool     // linger is true if they stay down until the next step.
+	file   int      // file is the file that the commands use.
+	write  bool     // write is true if "pbft member" updates that file in place.
+	slow   slowness // slow says how the administrator's command is delayed.
+	load   loadMode
+
+	// The checks that follow it.
+	restart   []int // restart holds the replicas that are restarted together.
+	kill      bool  // kill is true if this step stops replicas with SIGKILL instead of SIGTERM.
+	copyDisk  int   // copyDisk is the replica whose disk is copied during the restart, or -1.
+	checkFile int   // checkFile is the file that the checks use.
+}
+
+type slowness string
+
+const (
+	paused   slowness = "paused replicas" // all replicas are suspended while the command starts
+	tunneled slowness = "slow tunnels"    // the command reaches the replicas through tunnels that open late
+)
+
+type loadMode string
+
+const (
+	idle   loadMode = "idle cluster"     // no request is sent until the backup has been taken
+	asleep loadMode = "suspended client" // the Go client misses the whole operation
+)
+
+// circumstances returns the names of everything that makes the step harder, for the statistics.
+func (s *step) circumstances() (names []string) {
+	add := func(applies bool, name string) {
+		if applies {
+			names = append(names, name)
+		}
+	}
+	staleHost, newerHost := false, false
+	for _, i := range s.after.indexes() {
+		staleHost = staleHost || s.after.members[i].file < s.number-1
+	}
+	for _, i := range s.down {
+		newerHost = newerHost || s.after.members[i].file == s.number
+	}
+	add(s.before.f() < s.after.f(), "f rises")
+	add(s.before.f() > s.after.f(), "f falls")
+	add(len(s.down) > 0, "replicas down")
+	add(s.linger, "long outage")
+	add(s.file < s.number-1, "stale client file")
+	add(staleHost, "stale replica file")
+	add(newerHost, "newer replica file")
+	add(s.write, "--write")
+	add(s.slow != "", string(s.slow))
+	add(s.load != "", string(s.load))
+	add(len(s.restart) > 0 && s.kill, "SIGKILL")
+	add(len(s.restart) > 0 && !s.kill, "SIGTERM")
+	return names
+}
+
+func (s *step) String() string {
+	what := s.kind.name
+	if s.target >= 0 {
+		what += fmt.Sprint(" ", s.target)
+	}
+	if s.lost != nil {
+		what += fmt.Sprint(" ", s.lost)
+	}
+	parts := []string{strings.Join(strings.Fields(what+" "+s.client+" "+strings.Join(s.values, " ")), " "), fmt.Sprint("file ", s.file)}
+	add := func(applies bool, format string, args ...any) {
+		if applies {
+			parts = append(parts, fmt.Sprintf(format, args...))
+		}
+	}
+	add(s.before.released, "on the release")
+	add(s.write, "--write")
+	add(s.slow != "", "%s", s.slow)
+	add(s.load != "", "%s", s.load)
+	add(len(s.down) > 0 && !s.linger, "%v down", s.down)
+	add(s.linger, "%v down until the next step", s.down)
+	add(len(s.restart) > 0 && s.kill, "kill %v", s.restart)
+	add(len(s.restart) > 0 && !s.kill, "restart %v", s.restart)
+	add(s.copyDisk >= 0, "copy disk %d", s.copyDisk)
+	add(true, "check with file %d", s.checkFile)
+	var hosts []string
+	for _, i := range s.after.indexes() {
+		hosts = append(hosts, fmt.Sprintf("%d:host-%d/file %d", i, s.after.members[i].host, s.after.members[i].file))
+	}
+	return fmt.Sprintf("%2d. %s (%s)", s.number, strings.Join(parts, ", "), strings.Join(hosts, ", "))
+}

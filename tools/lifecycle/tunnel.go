@@ -1,0 +1,92 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
+)
+
+// replacePort changes the public port of the replicas that have the old one, and counts them.
+func (f configFile) replacePort(old, port int) (n int) {
+	for _, node := range f.nodes() {
+		if node["port"] == old {
+			node["port"], node["peer_port"] = port, peerPort
+			n++
+		}
+	}
+	return n
+}
+
+// openTunnels opens a tunnel to each replica in a file, and makes the file name the tunnels.
+// They pass nothing on until slowStart has passed.
+func openTunnels(ctx context.Context, path string) (closeAll func(), err error) {
+	f, err := readConfig(path)
+	if err != nil {
+		return nil, err
+	}
+	f.replacePort(publicPort, tunnelPort)
+	if err := f.write(path); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	var listeners []net.Listener
+	closeAll = func() {
+		cancel()
+		for _, l := range listeners {
+			l.Close()
+		}
+		wg.Wait()
+	}
+	open := make(chan struct{})
+	wg.Go(func() {
+		_ = process.Sleep(ctx, slowStart)
+		close(open)
+	})
+	for _, node := range f.nodes() {
+		host, ok := node["host"].(string)
+		if !ok {
+			continue // the replica was removed
+		}
+		l, err := net.Listen("tcp", fmt.Sprintf("%s:%d", host, tunnelPort))
+		if err != nil {
+			closeAll()
+			return nil, err
+		}
+		listeners = append(listeners, l)
+		wg.Go(func() {
+			for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+				wg.Go(func() {
+					<-open
+					forward(ctx, c, fmt.Sprintf("%s:%d", host, publicPort))
+				})
+			}
+		})
+	}
+	return closeAll, nil
+}
+
+// forward connects a client to an address until either side closes or ctx ends.
+func forward(ctx context.Context, client net.Conn, address string) {
+	defer client.Close()
+	replica, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return
+	}
+	defer replica.Close()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	pipe := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from) // either side learns of an error by the end of its connection
+		cancel()
+	}
+	go pipe(client, replica)
+	go pipe(replica, client)
+	<-ctx.Done()
+}
