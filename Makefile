@@ -5,7 +5,7 @@ BUF      := go tool -modfile=tools/go.mod buf
 FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
-.PHONY: help build test long race lint generate breaking vuln fuzz sim mutations faults compare ci run
+.PHONY: help build test long race lint generate breaking vuln fuzz sim mutations faults lifecycle compare ci run
 
 help: ## what there is
 	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -46,6 +46,9 @@ mutations: ## switch off one rule after the other, and see the simulator notice
 
 faults: ## real processes under load, killed, stopped, cut off (Linux, root)
 	go -C tools run ./faults
+
+lifecycle: ## real clusters through random operations of the manual: SEEDS=8 from FIRST=0 on, or FOR=30m (Linux)
+	go -C tools run ./lifecycle $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),8)) -first $(or $(FIRST),0)
 
 compare: ## the same loads on this service and on etcd, by turns (Linux)
 	go -C tools/compare run .
