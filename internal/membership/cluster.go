@@ -35,6 +35,9 @@ type Cluster struct {
 	anchor trust.Anchor
 	chain  trust.Chain
 
+	unnamed bool // unnamed is set as long as the party does not know the cluster's id.
+	vouched bool // vouched is set if the anchor rests on the word of a quorum, and not on a proof.
+
 	// settings are the encoded shared values of the current epoch. They are nil as long as
 	// the party knows of no change.
 	settings []byte

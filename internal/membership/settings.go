@@ -3,7 +3,9 @@ package membership
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -37,10 +39,11 @@ func readSettings(settings []byte) (replicas []Replica, agreed []config.Value, e
 		return named[name]
 	}
 	replicas = make([]Replica, n)
+	keyed := slices.ContainsFunc(values, func(v config.Value) bool { return strings.HasSuffix(v.Name, "].key") })
 	for i := range replicas {
 		host, port, peerPort := take(i, "host"), take(i, "port"), take(i, "peer_port")
 		replicas[i].Key = named[fmt.Sprintf("nodes[%d].key", i)]
-		if host != "" && replicas[i].Key != "" {
+		if host != "" && (replicas[i].Key != "" || !keyed) {
 			replicas[i].Addr, replicas[i].PeerAddr = net.JoinHostPort(host, port), net.JoinHostPort(host, peerPort)
 		}
 	}

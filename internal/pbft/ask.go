@@ -9,8 +9,9 @@ import (
 	"sync"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/pbft-go/pbft/internal/membership"
 )
 
 // query is a call to one replica.
@@ -77,15 +78,7 @@ func askAgreed[T proto.Message](ctx context.Context, c *cluster, ask query[T]) (
 
 // short returns a gRPC error without its wrapping.
 func short(err error) string {
-	s, ok := status.FromError(err)
-	if !ok {
-		return err.Error()
-	}
-	text := s.Message()
-	// "connection error: desc = "transport: Error while dialing: dial tcp …""
-	if _, inner, found := strings.Cut(text, "Error while dialing: "); found {
-		text = strings.TrimSuffix(inner, `"`)
-	}
+	text := membership.Describe(err)
 	if strings.Contains(text, "this port speaks TLS") {
 		return "it speaks TLS, and only the configuration has its key: name that file by -c"
 	}

@@ -13,15 +13,10 @@ import (
 	"strconv"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
-
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cli"
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -35,26 +30,34 @@ const askTimeout = 5 * time.Second
 
 // cluster is the cluster to which a command connects.
 type cluster struct {
-	addrs []string           // public ports, by index; empty: the replica was removed
-	cfg   *config.Config     // nil if --replicas is given instead
-	key   ed25519.PrivateKey // of this client, if the cluster requires one
-	name  string             // from the key file
-	conns []*grpc.ClientConn // by index; nil: the replica was removed
-	open  []io.Closer        // everything that close closes
+	file *config.Config     // file is the configuration file, or nil if only --replicas is given.
+	own  []string           // own holds the addresses from the file or from --replicas, by index.
+	key  ed25519.PrivateKey // key is this client's key, if the cluster requires one.
+	name string             // name is the client's name from the key file.
+	open []io.Closer        // open holds the clients that close closes.
 
-	voters []uint32 // the replicas that vote; nil: all in the configuration file
+	// These fields start out as the file has them, and resolve brings them up to date.
+	known *membership.Cluster // known has the epoch, its keys and voters, and the chain of proofs.
+	cfg   *config.Config      // cfg is the file with the cluster's id and shared values, or nil.
+	addrs []string            // addrs holds the preferred address of each replica, or "" if it was removed.
+	conns []*membership.Link  // conns holds the connection to each replica, or nil if it was removed.
+
+	found       membership.Resolution // found is the result of the last call of resolve.
+	unconfirmed error                 // unconfirmed says why no quorum has confirmed known, or is nil.
 }
 
 func (c *cluster) n() int { return len(c.addrs) }
 func (c *cluster) f() int {
-	if c.voters != nil {
-		return protocol.MaxFaulty(len(c.voters))
+	if c.known != nil {
+		return c.known.F()
 	}
 	return protocol.MaxFaulty(c.present())
 }
 
 // votes reports whether a replica votes: f of these may be faulty, and any other.
-func (c *cluster) votes(i int) bool { return c.voters == nil || slices.Contains(c.voters, uint32(i)) }
+func (c *cluster) votes(i int) bool {
+	return c.known == nil || slices.Contains(c.known.Anchor().Voters, i)
+}
 
 // present returns how many replicas there are, without removed ones.
 func (c *cluster) present() (n int) {
@@ -66,13 +69,13 @@ func (c *cluster) present() (n int) {
 	return n
 }
 
-// clientOptions returns the options for a pbftclient.
+// clientOptions returns the options for a pbftclient, which finds the current members by itself.
 func (c *cluster) clientOptions() pbftclient.Options {
-	if c.cfg == nil {
-		return pbftclient.Options{Replicas: c.addrs}
+	if c.file == nil {
+		return pbftclient.Options{Replicas: c.own}
 	}
-	o := pbftclient.FromConfig(c.cfg)
-	o.Replicas, o.Key, o.ClientID = c.addrs, c.key, c.name
+	o := pbftclient.FromConfig(c.file)
+	o.Replicas, o.Key, o.ClientID = c.own, c.key, c.name
 	return o
 }
 
@@ -100,10 +103,10 @@ func (c *cluster) session(id string) (*pbftclient.Session, error) {
 	return client.Session(client.ID())
 }
 
-// cluster connects to the cluster of the flags. The configuration is read if it is
+// cluster returns the cluster as the flags describe it. The configuration is read if it is
 // given, or if --replicas is not.
 func (o *options) cluster() (*cluster, error) {
-	c := &cluster{addrs: o.replicas}
+	c := &cluster{own: o.replicas}
 	if o.replicas != nil {
 		if err := checkReplicas(o.replicas); err != nil {
 			return nil, cli.Misused(err)
@@ -117,26 +120,30 @@ func (o *options) cluster() (*cluster, error) {
 			return nil, err
 		}
 	}
-	if err := c.dialAll(); err != nil {
-		return nil, err
+	first, err := c.first()
+	if err == nil {
+		err = c.adopt(first)
 	}
-	if o.replicas == nil {
-		if err := c.follow(); err != nil {
-			c.close()
-			return nil, err
-		}
-	}
-	return c, nil
+	return c, err
 }
 
-func (c *cluster) dialAll() error {
-	for i, a := range c.addrs {
-		if err := c.dial(i); err != nil {
-			c.close()
-			return fmt.Errorf("replica %d at %s: %w", i, a, err)
-		}
+// first returns the cluster that the command trusts at first.
+func (c *cluster) first() (*membership.Cluster, error) {
+	file := config.Config{Nodes: make([]config.Node, len(c.own))}
+	if c.file != nil {
+		file = *c.file
+		file.Nodes = slices.Clone(file.Nodes)
 	}
-	return nil
+	for i, addr := range c.own {
+		host, port, _ := net.SplitHostPort(addr) // checked by checkReplicas
+		file.Nodes[i].Host = host
+		file.Nodes[i].Port, _ = strconv.Atoi(port)
+	}
+	first, err := membership.FromFile(&file)
+	if err == nil && (c.file == nil || c.file.Derived()) {
+		first = first.WithoutID()
+	}
+	return first, err
 }
 
 // load reads the configuration. --replicas replaces its addresses.
@@ -148,12 +155,12 @@ func (c *cluster) load(file string) error {
 	if err != nil {
 		return cli.BadConfig(err)
 	}
-	c.cfg = cfg
-	if c.addrs == nil {
-		c.addrs = addrsOf(cfg)
+	c.file, c.cfg = cfg, cfg
+	if c.own == nil {
+		c.own = addrsOf(cfg)
 	}
-	if len(c.addrs) != len(cfg.Nodes) {
-		return cli.Misused(fmt.Errorf("--replicas names %d addresses, %s has %d nodes: name one for each", len(c.addrs), file, len(cfg.Nodes)))
+	if len(c.own) != len(cfg.Nodes) {
+		return cli.Misused(fmt.Errorf("--replicas names %d addresses, %s has %d nodes: name one for each", len(c.own), file, len(cfg.Nodes)))
 	}
 	return nil
 }
@@ -187,63 +194,34 @@ func checkReplicas(addrs []string) error {
 	return nil
 }
 
-// pinned returns the TLS settings for replica i, or nil without a configuration or
-// keys.
-func (c *cluster) pinned(i int) (*tls.Config, error) {
-	if c.cfg == nil || !c.cfg.Keyed() {
-		return nil, nil
-	}
-	key, err := crypto.ParsePublicKey(c.cfg.Nodes[i].Key)
-	if err != nil {
-		return nil, fmt.Errorf("its key is %w", err)
-	}
-	pinned := identity.Pinned(key)
-	if c.key != nil {
-		own, err := identity.ClientCertificate(c.key, c.name)
-		if err != nil {
-			return nil, err
-		}
-		pinned.Certificates = []tls.Certificate{own}
-	}
-	return pinned, nil
+func (c *cluster) dialer() membership.Dialer {
+	return membership.Dialer{Key: c.key, Name: c.name, Options: wire.DialOptions(maxMessage)}
 }
 
 // dialTLS connects to replica i, for HTTP.
-func (c *cluster) dialTLS(ctx context.Context, i int) (net.Conn, error) {
-	pinned, err := c.pinned(i)
+func (c *cluster) dialTLS(ctx context.Context, i int) (conn net.Conn, err error) {
+	e := c.known.Endpoint(i)
+	pinned, err := c.dialer().TLS(e.Key)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
 	pinned.NextProtos = []string{"http/1.1"}
-	return (&tls.Dialer{Config: pinned}).DialContext(ctx, "tcp", c.addrs[i])
-}
-
-// dial prepares the connection to replica i, for gRPC. The first query opens it.
-func (c *cluster) dial(i int) error {
-	if c.addrs[i] == "" {
-		c.conns = append(c.conns, nil)
-		return nil
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: askTimeout}, Config: pinned}
+	for _, addr := range e.Addrs {
+		if conn, err = dialer.DialContext(ctx, "tcp", addr); err == nil {
+			break
+		}
 	}
-	channel := insecure.NewCredentials()
-	pinned, err := c.pinned(i)
-	if err != nil {
-		return err
-	}
-	if pinned != nil {
-		channel = credentials.NewTLS(pinned)
-	}
-	g, err := grpc.NewClient("passthrough:///"+c.addrs[i], append(wire.DialOptions(maxMessage), grpc.WithTransportCredentials(channel))...)
-	if err != nil {
-		return err
-	}
-	c.conns, c.open = append(c.conns, g), append(c.open, g)
-	return nil
+	return conn, err
 }
 
 func (c *cluster) close() {
 	for _, x := range c.open {
 		_ = x.Close()
+	}
+	for _, l := range c.conns {
+		if l != nil {
+			_ = l.Close()
+		}
 	}
 }

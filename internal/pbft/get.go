@@ -50,7 +50,7 @@ error; the others as "` + p.names.Self + ` --help" has them.`,
 			}
 			return checkTimeout(timeout)
 		},
-		RunE: p.withCluster(func(ctx context.Context, c *cluster, args []string) error {
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			return p.get(ctx, c, args[0])

@@ -34,7 +34,7 @@ gets the new one instead. It holds at once, and needs an administrator's key.
 Rights are submit (order operations), read (status, log, history, figures) and
 admin (grant and revoke).`,
 		Args: cli.Args(2, 2, "a name and a key"),
-		RunE: p.withCluster(func(ctx context.Context, c *cluster, args []string) error {
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			g := request.Grant{Name: args[0], IDs: ids}
 			key, err := crypto.ParsePublicKey(args[1])
 			if err != nil {
@@ -59,7 +59,7 @@ func (p *program) revokeCommand() *cobra.Command {
 		Long: `revoke takes all rights from NAME. It holds at once. What its holder has ordered
 stays, and so do its client ids.`,
 		Args: cli.Args(1, 1, "a name"),
-		RunE: p.withCluster(func(ctx context.Context, c *cluster, args []string) error {
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			return p.grant(ctx, c, request.Grant{Name: args[0]})
 		}),
 	}
@@ -97,7 +97,7 @@ func (p *program) grantsCommand() *cobra.Command {
 		Use:   "grants",
 		Short: "List what clients may do",
 		Args:  cli.Args(0, 0, "no arguments"),
-		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+		RunE: p.withQuorum(func(ctx context.Context, c *cluster, _ []string) error {
 			all, err := c.grants(ctx)
 			if err != nil {
 				return err

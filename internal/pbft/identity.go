@@ -92,7 +92,7 @@ func (p *program) certsCommand() *cobra.Command {
 the configuration names, and writes them all into FILE (default: standard
 output): curl --cacert FILE, grpcurl -cacert FILE. All replicas must answer.`,
 		Args: cli.Args(0, 1, "one file"),
-		RunE: p.withCluster(func(ctx context.Context, c *cluster, args []string) error {
+		RunE: p.withQuorum(func(ctx context.Context, c *cluster, args []string) error {
 			all, err := c.certificates(ctx)
 			if err != nil {
 				return err

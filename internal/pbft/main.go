@@ -120,7 +120,7 @@ func (p *program) command() *cobra.Command {
 			}
 			return nil
 		},
-		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error { return p.sendMessages(ctx, c, id, count) }),
+		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error { return p.sendMessages(ctx, c, id, count) }),
 	}
 	cmd.Flags().SortFlags = false
 	cmd.Flags().IntVar(&id, "client_id", 0, "also -id: which entry of the configuration's clients to be, `ID` from 0")
@@ -130,22 +130,6 @@ func (p *program) command() *cobra.Command {
 	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(), p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
 		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.serveCommand(), p.certsCommand(), p.benchCommand())
 	return cmd
-}
-
-type clusterCommand func(ctx context.Context, c *cluster, args []string) error
-
-// withCluster returns a command that connects to the cluster first.
-func (p *program) withCluster(run clusterCommand) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error {
-		// The original client always needs the configuration: it has the client's address.
-		p.options.configGiven = cmd.Flags().Changed("config") || !cmd.HasParent()
-		c, err := p.options.cluster()
-		if err != nil {
-			return err
-		}
-		defer c.close()
-		return run(cmd.Context(), c, args)
-	}
 }
 
 // Exit codes. The help text lists them.

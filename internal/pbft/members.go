@@ -12,10 +12,13 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cli"
+	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -44,6 +47,10 @@ func (c *cluster) members(ctx context.Context) (*members, error) {
 		return nil, fmt.Errorf("%w\nif the members have changed since the configuration file was written, take the latest one", err)
 	}
 	return &members{c, cmp.Or(x.GetNext(), x.GetPresent()), askAll(ctx, c, getStatus)}, nil
+}
+
+func getConfiguration(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetConfigurationResponse, error) {
+	return pbftv1.NewConfigurationServiceClient(g).GetConfiguration(ctx, &pbftv1.GetConfigurationRequest{})
 }
 
 // votes reports whether a replica has a vote.
@@ -164,7 +171,7 @@ func (p *program) change(ctx context.Context, c *cluster, m *members, next *conf
 	if _, err := c.cfg.WithShared(settings); err != nil {
 		return cli.Misused(err)
 	}
-	if string(settings) == string(settingsOf(m.latest)) {
+	if string(settings) == string(membership.SettingsOf(m.latest)) {
 		return errors.New("nothing would change")
 	}
 	versions := map[string]bool{}
@@ -200,7 +207,7 @@ func (c *cluster) awaitSettings(ctx context.Context, settings []byte) error {
 	for {
 		reached := 0
 		for _, a := range askAll(ctx, c, getConfiguration) {
-			if a.err == nil && string(settingsOf(a.value.GetPresent())) == string(settings) {
+			if a.err == nil && string(membership.SettingsOf(a.value.GetPresent())) == string(settings) {
 				reached++
 			}
 		}

@@ -27,7 +27,7 @@ more, 7 not executed so far, 4 no f+1 replicas agree within the timeout; the
 others as "` + p.names.Self + ` --help" has them.`,
 		Args:    cli.Args(2, 2, "a client id and a number"),
 		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(timeout) },
-		RunE: p.withCluster(func(ctx context.Context, c *cluster, args []string) error {
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			id, number, err := parseRequestID(args)
 			if err != nil {
 				return err

@@ -32,7 +32,7 @@ Exit codes: 0 signed by f+1 replicas or more, 5 expired: too old for a receipt,
 7 not executed so far; the others as "` + p.names.Self + ` --help" has them.`,
 		Args:    cli.Args(2, 2, "a client id and a number"),
 		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(timeout) },
-		RunE: p.withCluster(func(ctx context.Context, c *cluster, args []string) error {
+		RunE: p.withQuorum(func(ctx context.Context, c *cluster, args []string) error {
 			client, number, err := parseRequestID(args)
 			if err != nil {
 				return err

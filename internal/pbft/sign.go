@@ -29,7 +29,7 @@ replica is asked: the key may be on a machine without a network. curl believes t
 replica that answers; submit believes f+1.`,
 		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
 		PreRunE: o.check,
-		RunE:    p.withCluster(func(ctx context.Context, c *cluster, args []string) error { return p.sign(ctx, c, &o, args) }),
+		RunE:    p.withQuorum(func(ctx context.Context, c *cluster, args []string) error { return p.sign(ctx, c, &o, args) }),
 	}
 	o.define(cmd.Flags())
 	return cmd

@@ -46,7 +46,7 @@ executed, 6 number used by another request: not executed, 8 executed, but the
 result begins with ERROR; the others as "` + p.names.Self + ` --help" has them.`,
 		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
 		PreRunE: o.check,
-		RunE: p.withCluster(func(ctx context.Context, c *cluster, args []string) error {
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			op, err := p.operation(ctx, args)
 			if err != nil {
 				return err

@@ -1,0 +1,140 @@
+package membership
+
+import (
+	"crypto/ed25519"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/resolver/manual"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/identity"
+)
+
+// An Endpoint tells a client how to reach the public port of one replica.
+type Endpoint struct {
+	Index int
+	Key   string   // Key is the replica's public key, or empty in a cluster without keys.
+	Addrs []string // Addrs lists the addresses in the order in which to try them. A removed replica has none.
+}
+
+// Endpoint returns how a client reaches a replica. Its addresses are those of Routes. An address
+// in the client's file that the cluster has never recorded is kept as a last resort, since it
+// may be a tunnel that now leads to the replica's successor.
+func (c *Cluster) Endpoint(i int) Endpoint {
+	e := Endpoint{Index: i}
+	add := func(addr string) {
+		if addr != "" && !slices.Contains(e.Addrs, addr) {
+			e.Addrs = append(e.Addrs, addr)
+		}
+	}
+	for _, r := range c.Routes(i) {
+		e.Key = r.Key
+		add(r.Addr)
+	}
+	if e.Addrs != nil && i < len(c.file) && !c.WasRecorded(i, c.file[i].Addr) {
+		add(c.file[i].Addr)
+	}
+	return e
+}
+
+// WasRecorded reports whether the cluster is known to have recorded an address for a replica.
+func (c *Cluster) WasRecorded(i int, addr string) bool {
+	return i < len(c.recorded) && slices.ContainsFunc(c.recorded[i], func(r Replica) bool { return r.Addr == addr })
+}
+
+// A Dialer connects a client to replicas.
+type Dialer struct {
+	Key     ed25519.PrivateKey // Key is the client's own key, or nil if it has none.
+	Name    string             // Name is the name that was granted to Key.
+	Options []grpc.DialOption
+}
+
+// A Link is a connection to one replica, at the first of its addresses that works.
+type Link struct {
+	*grpc.ClientConn
+	addrs *manual.Resolver
+}
+
+// TLS returns the settings of a connection to the holder of a key.
+func (d Dialer) TLS(key string) (*tls.Config, error) {
+	public, err := crypto.ParsePublicKey(key)
+	if err != nil {
+		return nil, fmt.Errorf("its key is %w", err)
+	}
+	return d.showKey(identity.Pinned(public))
+}
+
+func (d Dialer) showKey(c *tls.Config) (*tls.Config, error) {
+	if d.Key == nil {
+		return c, nil
+	}
+	own, err := identity.ClientCertificate(d.Key, d.Name)
+	c.Certificates = []tls.Certificate{own}
+	return c, err
+}
+
+// Dial prepares a link to an endpoint, which must have an address. The first call connects it.
+func (d Dialer) Dial(e Endpoint) (*Link, error) {
+	if e.Key == "" {
+		return d.dial(e.Addrs, nil)
+	}
+	pinned, err := d.TLS(e.Key)
+	if err != nil {
+		return nil, err
+	}
+	return d.dial(e.Addrs, pinned)
+}
+
+// dialAnybody prepares a link to whoever answers at the addresses. Nothing that arrives on it
+// may be believed unless it carries its own proof.
+func (d Dialer) dialAnybody(addrs []string) (*Link, error) {
+	unpinned, err := d.showKey(identity.Config(func(crypto.PublicKey) error { return nil }))
+	if err != nil {
+		return nil, err
+	}
+	return d.dial(addrs, unpinned)
+}
+
+func (d Dialer) dial(addrs []string, secure *tls.Config) (*Link, error) {
+	l := &Link{addrs: manual.NewBuilderWithScheme("replica")}
+	l.SetAddrs(addrs)
+	options, channel := slices.Clone(d.Options), insecure.NewCredentials()
+	if secure != nil {
+		channel = credentials.NewTLS(secure)
+		options = append(options, grpc.WithReadBufferSize(0)) // TLS has a buffer of its own
+	}
+	options = append(options, grpc.WithTransportCredentials(channel), grpc.WithResolvers(l.addrs))
+	target := url.URL{Scheme: l.addrs.Scheme(), Path: "/" + withoutZone(addrs[0])}
+	var err error
+	if l.ClientConn, err = grpc.NewClient(target.String(), options...); err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
+// SetAddrs replaces the addresses of the link. An open connection to one of them stays open.
+func (l *Link) SetAddrs(addrs []string) {
+	var state resolver.State
+	for _, addr := range addrs {
+		state.Addresses = append(state.Addresses, resolver.Address{Addr: addr, ServerName: withoutZone(addr)})
+	}
+	l.addrs.UpdateState(state)
+}
+
+// withoutZone removes the zone from an IPv6 address, because it only has a meaning on this host.
+func withoutZone(addr string) string {
+	host, port, err := net.SplitHostPort(addr)
+	if host, _, zoned := strings.Cut(host, "%"); err == nil && zoned {
+		return net.JoinHostPort(host, port)
+	}
+	return addr
+}

@@ -1,0 +1,113 @@
+package membership
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+)
+
+// A Latest is the last configuration that a cluster has ordered.
+type Latest struct {
+	Epoch       uint64
+	BeginsAfter uint64 // BeginsAfter is the batch after which the epoch begins, or 0 for the first epoch.
+	Pending     bool   // Pending is set if the epoch has not begun yet.
+	Voters      []int
+	Digest      crypto.Digest // Digest is what a change of this configuration must name.
+
+	// Config has the shared values only, and owes nothing to the caller's file.
+	Config *config.Config
+}
+
+// Latest returns the last ordered configuration that f+1 voters report. One of them is correct,
+// provided that the resolution is confirmed.
+func (r Resolution) Latest() (*Latest, error) {
+	type statement struct {
+		*claim
+		from int
+		x    *pbftv1.Configuration
+	}
+	c := r.Cluster
+	var all []statement
+	for _, i := range c.anchor.Voters {
+		response := r.Responses[i]
+		for _, x := range []*pbftv1.Configuration{response.GetPresent(), response.GetNext()} {
+			cl, err := readClaim(response.GetClusterId(), x)
+			if err == nil && cl.id == c.anchor.Cluster && cl.epoch >= c.Epoch() {
+				all = append(all, statement{cl, i, x})
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b statement) int { return cmp.Compare(b.epoch, a.epoch) })
+	for _, s := range all {
+		witnesses := make(map[int]*claim)
+		for _, o := range all {
+			if o.digest == s.digest && o.x.GetBeginsAfter() == s.x.GetBeginsAfter() {
+				witnesses[o.from] = o.claim
+			}
+		}
+		if len(witnesses) <= c.F() || len(s.x.GetDigest()) != len(crypto.Digest{}) {
+			continue
+		}
+		settings := s.settings
+		if settings == nil {
+			var err error
+			if settings, err = c.firstSettings(SettingsOf(s.x), witnesses); err != nil {
+				return nil, err
+			}
+		}
+		cfg, err := config.ParseShared(s.id, settings)
+		if err != nil {
+			return nil, fmt.Errorf("this program does not understand the cluster's configuration, and may need an upgrade: %w", err)
+		}
+		return &Latest{s.epoch, s.x.GetBeginsAfter(), s.epoch > c.Epoch(), s.voters, crypto.Digest(s.x.GetDigest()), cfg}, nil
+	}
+	return nil, fmt.Errorf("%w: no %d voters report the same configuration for epoch %d", ErrUnconfirmed, c.F()+1, c.Epoch())
+}
+
+// firstSettings returns the settings of a cluster that has never been changed. Such a cluster has
+// recorded no addresses, so they are chosen from those in the witnesses' files.
+func (c *Cluster) firstSettings(reported []byte, witnesses map[int]*claim) ([]byte, error) {
+	replicas, values, err := readSettings(reported)
+	if err != nil {
+		return nil, err
+	}
+	for i, r := range replicas {
+		if r == (Replica{}) {
+			continue
+		}
+		if r = c.commonAddress(i, witnesses); r == (Replica{}) {
+			return nil, fmt.Errorf("%w: the replicas' files disagree on the address of replica %d, which does not answer; start it, or correct the files", ErrUnconfirmed, i)
+		}
+		host, port, _ := net.SplitHostPort(r.Addr) // ParseShared refuses an address that is malformed
+		_, peerPort, _ := net.SplitHostPort(r.PeerAddr)
+		name := "nodes[" + strconv.Itoa(i) + "]."
+		values = append(values, config.Value{Name: name + "host", Value: host},
+			config.Value{Name: name + "port", Value: port}, config.Value{Name: name + "peer_port", Value: peerPort})
+	}
+	return config.EncodeValues(values), nil
+}
+
+// commonAddress returns the entry that most witnesses have for replica i, if more than f have
+// it. In a tie, and if no entry is that common, the replica's own entry decides.
+func (c *Cluster) commonAddress(i int, witnesses map[int]*claim) Replica {
+	votes := make(map[Replica]int)
+	for _, w := range witnesses {
+		votes[w.replicas[i]]++
+	}
+	var best Replica
+	if own := witnesses[i]; own != nil {
+		best = own.replicas[i]
+	}
+	for _, k := range c.anchor.Voters {
+		if w := witnesses[k]; w != nil && votes[w.replicas[i]] > max(c.F(), votes[best]) {
+			best = w.replicas[i]
+		}
+	}
+	return best
+}

@@ -1,0 +1,112 @@
+package membership
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// count returns the number of current voters whose last report satisfies holds.
+func (s *search) count(holds func(*report) bool) (n int) {
+	for _, i := range s.cluster.anchor.Voters {
+		if src := s.current[i]; src.heard && holds(&src.last) {
+			n++
+		}
+	}
+	return n
+}
+
+func answered(r *report) bool { return r.present != nil || r.unchanging() }
+
+// agreed returns the cluster after whatever enough of its voters agree on without a proof.
+func (s *search) agreed() *Cluster {
+	c := s.cluster
+	for _, i := range c.anchor.Voters {
+		cl := s.current[i].last.present
+		if cl == nil {
+			continue
+		}
+		// The id decides nothing about whom to trust, so one correct voter is enough for it.
+		if c.unnamed && s.count(func(r *report) bool { return r.present != nil && r.present.id == cl.id }) > c.F() {
+			c = c.named(cl.id)
+		}
+		same := s.count(func(r *report) bool { return r.present != nil && r.present.digest == cl.digest })
+		if same >= c.anchor.Quorum && !c.unnamed && cl.id == c.anchor.Cluster && c.isNews(cl) {
+			return c.believe(cl)
+		}
+	}
+	return c
+}
+
+// isNews reports whether a claim would add to what the party knows.
+func (c *Cluster) isNews(cl *claim) bool {
+	switch {
+	case !c.established(), cl.epoch > c.Epoch():
+		return true
+	case cl.epoch == c.Epoch() && c.settings == nil && !c.vouched:
+		return !cl.sameMembers(c.anchor) // the proofs name no keys, and one in the file is wrong
+	}
+	return false
+}
+
+// established reports whether the epoch and its voters are known from the cluster itself. A file
+// only approximates them.
+func (c *Cluster) established() bool { return c.vouched || len(c.chain) > 0 }
+
+// confirms reports whether a replica agrees with the party's keys and voters, and knows no later epoch.
+func (c *Cluster) confirms(r *report) bool {
+	if r.unchanging() {
+		return c.settings == nil
+	}
+	return c.established() && r.present != nil && r.present.epoch <= c.Epoch() && r.present.sameMembers(c.anchor)
+}
+
+// verdict returns nil if a quorum of the voters confirms the epoch, and otherwise explains why not.
+func (s *search) verdict() error {
+	c := s.cluster
+	quorum, voters := c.anchor.Quorum, len(c.anchor.Voters)
+	confirming := s.count(c.confirms)
+	// Before the first change, replicas of a release that cannot answer may be mixed with others.
+	if !c.established() && s.count((*report).unchanging) > 0 {
+		confirming += s.count(func(r *report) bool { return r.present != nil && r.present.sameMembers(c.named(r.id).anchor) })
+	}
+	if confirming >= quorum {
+		return nil
+	}
+	// Right after a grant, up to n-f-1 replicas may not have executed it yet.
+	denying, heard := s.count((*report).denied), s.count(func(*report) bool { return true })
+	if denying >= quorum || denying > c.F() && heard == voters && s.count(answered) == 0 {
+		i := slices.IndexFunc(c.anchor.Voters, func(i int) bool { return s.current[i].last.denied() })
+		return fmt.Errorf("%w: %s", ErrDenied, Describe(s.current[c.anchor.Voters[i]].last.err))
+	}
+	var b strings.Builder
+	for _, i := range c.anchor.Voters {
+		if why := s.objection(s.current[i]); why != "" {
+			fmt.Fprintf(&b, "; replica %d at %s: %s", i, s.current[i].Addrs[0], why)
+		}
+	}
+	if answering := s.count(answered); answering < quorum {
+		return fmt.Errorf("%w: %d of %d voters answer, and a quorum is %d%s", ErrUnconfirmed, answering, voters, quorum, &b)
+	}
+	return fmt.Errorf("%w: no %d of the %d voters agree on them%s", ErrUnconfirmed, quorum, voters, &b)
+}
+
+// objection returns why a source does not confirm the epoch, or "" if it has no objection.
+func (s *search) objection(src *source) string {
+	c, r := s.cluster, &src.last
+	switch {
+	case !src.heard:
+		return "it has not answered"
+	case r.unchanging():
+		return ""
+	case r.err != nil:
+		return Describe(r.err)
+	case !c.unnamed && r.id != c.anchor.Cluster:
+		return fmt.Sprintf("it belongs to cluster %s, not %s", r.id, c.anchor.Cluster)
+	case !r.present.sameMembers(c.named(r.id).anchor):
+		return fmt.Sprintf("it is in epoch %d, with other members", r.present.epoch)
+	case c.established() && r.present.epoch > c.Epoch():
+		return fmt.Sprintf("it is in epoch %d, and sends no proof of that", r.present.epoch)
+	}
+	return ""
+}

@@ -1,0 +1,168 @@
+package pbft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"github.com/pbft-go/pbft/internal/membership"
+)
+
+const (
+	// resolveTimeout bounds how long a command that needs a quorum waits for slow replicas.
+	resolveTimeout = time.Minute
+
+	// resolveGrace is how long a command waits for the other replicas once a quorum has answered.
+	resolveGrace = 200 * time.Millisecond
+)
+
+type clusterCommand func(ctx context.Context, c *cluster, args []string) error
+
+// withFile returns a command that starts from the configuration file as it is. It is for commands
+// that leave it to a pbftclient to find the current members, or that call resolve themselves.
+func (p *program) withFile(run clusterCommand) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		// The original client always needs the configuration: it has the client's address.
+		p.options.configGiven = cmd.Flags().Changed("config") || !cmd.HasParent()
+		c, err := p.options.cluster()
+		if err != nil {
+			return err
+		}
+		defer c.close()
+		return run(cmd.Context(), c, args)
+	}
+}
+
+// withQuorum returns a command that fails unless a quorum confirms the cluster's current members.
+func (p *program) withQuorum(run clusterCommand) func(*cobra.Command, []string) error {
+	return p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+		if err := c.confirm(ctx); err != nil {
+			return err
+		}
+		return run(ctx, c, args)
+	})
+}
+
+// withCluster returns a command that also works without a quorum. It then runs with the latest
+// members that could be verified, and says so on standard error. c.unconfirmed tells the cases apart.
+func (p *program) withCluster(run clusterCommand) func(*cobra.Command, []string) error {
+	return p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+		if err := c.resolve(ctx, askTimeout); err != nil {
+			return err
+		}
+		p.warnUnconfirmed(c)
+		return run(ctx, c, args)
+	})
+}
+
+func (p *program) warnUnconfirmed(c *cluster) {
+	if c.unconfirmed == nil || !c.canChange() {
+		return
+	}
+	source := "in " + p.options.config
+	if c.known.Epoch() > c.file.Epoch {
+		source = fmt.Sprintf("of epoch %d", c.known.Epoch())
+	}
+	fmt.Fprintf(p.stderr, "%s: warning: using the members %s, which may be out of date: %s\n", p.names.Short, source, printable(c.unconfirmed.Error()))
+}
+
+// canChange reports whether the cluster's members can change while it runs.
+func (c *cluster) canChange() bool { return c.file != nil && c.file.Signed() }
+
+// confirm finds the cluster's current members, and fails unless a quorum confirms them. Members
+// that cannot change need no confirmation.
+func (c *cluster) confirm(ctx context.Context) error {
+	if !c.canChange() {
+		return c.resolve(ctx, askTimeout)
+	}
+	if err := c.resolve(ctx, resolveTimeout); err != nil {
+		return err
+	}
+	return c.needQuorum()
+}
+
+// needQuorum returns the error for a command that cannot go on with unconfirmed members, or nil
+// if they are confirmed.
+func (c *cluster) needQuorum() error {
+	if c.unconfirmed == nil {
+		return nil
+	}
+	if errors.Is(c.unconfirmed, membership.ErrDenied) {
+		return errors.New(printable(c.unconfirmed.Error()))
+	}
+	return fmt.Errorf("%s\nstart more replicas; if all of them have moved since the configuration file was written, get a current file", printable(c.unconfirmed.Error()))
+}
+
+// resolve brings c up to date with the cluster. The lack of a confirmation is not an error here,
+// and is recorded in c.unconfirmed.
+func (c *cluster) resolve(ctx context.Context, timeout time.Duration) error {
+	return c.resolveWith(ctx, timeout, resolveGrace)
+}
+
+// resolveWith is like resolve, but waits for the slowest replicas for as long as grace.
+func (c *cluster) resolveWith(ctx context.Context, timeout, grace time.Duration) error {
+	if c.file == nil { // --replicas alone says all that there is to know
+		return nil
+	}
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var failed error
+	found, err := membership.Resolver{
+		Dialer: c.dialer(), Grace: grace,
+		Conn: func(e membership.Endpoint) grpc.ClientConnInterface {
+			if failed != nil {
+				return nil
+			}
+			return c.conns[e.Index]
+		},
+		Learned: func(known *membership.Cluster) { failed = errors.Join(failed, c.adopt(known)) },
+	}.Resolve(limited, c.known)
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case failed != nil:
+		return failed
+	case errors.Is(err, membership.ErrConflict):
+		return err
+	}
+	c.found, c.unconfirmed = found, err
+	file := *c.file
+	file.ClusterID, _ = c.known.ID()
+	if c.cfg, err = c.known.Config(&file); err != nil {
+		return fmt.Errorf("this program does not understand the cluster's configuration, and may need an upgrade: %w", err)
+	}
+	return nil
+}
+
+// adopt makes known the state of the cluster, and prepares a connection to each of its replicas.
+func (c *cluster) adopt(known *membership.Cluster) error {
+	n := len(known.Replicas())
+	addrs, conns := make([]string, n), make([]*membership.Link, n)
+	for i := range n {
+		e := known.Endpoint(i)
+		if len(e.Addrs) == 0 {
+			continue
+		}
+		addrs[i] = e.Addrs[0]
+		if i < len(c.conns) && c.conns[i] != nil && c.known.Endpoint(i).Key == e.Key {
+			conns[i] = c.conns[i]
+			conns[i].SetAddrs(e.Addrs)
+			continue
+		}
+		var err error
+		if conns[i], err = c.dialer().Dial(e); err != nil {
+			return fmt.Errorf("replica %d at %s: %w", i, addrs[i], err)
+		}
+	}
+	for i, old := range c.conns {
+		if old != nil && (i >= n || conns[i] != old) {
+			_ = old.Close() // nothing is left to send
+		}
+	}
+	c.known, c.addrs, c.conns = known, addrs, conns
+	return nil
+}
