@@ -181,8 +181,10 @@ func TestAFailedBackupLeavesNoFile(t *testing.T) {
 		if files, _ := os.ReadDir(dir); len(files) > 0 {
 			t.Errorf("files are left: %v", files)
 		}
-		if out := r.want(t, exitFailed, "backup", "-", "--replicas", strings.Join(addrs, ",")); !strings.Contains(out, "the output is incomplete") {
-			t.Errorf("to standard output, it says %q", out)
+		piped := newTestbed("")
+		piped.want(t, exitFailed, "backup", "-", "-c", r.file, "--replicas", strings.Join(addrs, ","))
+		if piped.stdout.Len() > 0 {
+			t.Errorf("standard output got %d bytes of a backup that failed", piped.stdout.Len())
 		}
 		b := newTestbed("")
 		b.want(t, exitUsage, "backup", "x", "--replicas", strings.Join(addrs, ","))
@@ -226,7 +228,7 @@ func TestTheRestOfAClusterStillGivesItsLastCheckpoint(t *testing.T) {
 		r.want(t, exitOK, "backup", filepath.Join(dir, "first")) // makes a checkpoint
 		r.StopReplica(0)
 		r.StopReplica(3)
-		if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "second")); !strings.Contains(out, "2 of 4 replicas answer, 3 are needed") {
+		if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "second")); !strings.Contains(out, "2 of 4 voters answer, and a backup needs 3") {
 			t.Errorf("with two replicas: %s", out)
 		}
 		r.want(t, exitOK, "backup", "--stable", filepath.Join(dir, "second"))

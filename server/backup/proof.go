@@ -34,6 +34,10 @@ type Proof struct {
 	// Partial is true if the trusted configuration has other keys than the signers' epoch, and
 	// no chain leads from the one to the other. The state then rests on the Known signers alone.
 	Partial bool
+
+	// Unlisted holds the backup's administrators whom the trusted configuration lacks, unless the
+	// backup shows that configuration to be older. They may have been removed after the backup.
+	Unlisted []string
 }
 
 // Verify checks that the header describes a state that the cluster has certified, given a
@@ -81,6 +85,9 @@ func (h *Header) Verify(trusted *config.Config) (*Proof, error) {
 	}
 	if !p.Partial {
 		p.Retired = h.retired(trusted)
+	}
+	if !h.passedThrough(trusted) {
+		p.Unlisted = slices.DeleteFunc(h.Admins(), func(key string) bool { return slices.Contains(trusted.Admins, key) })
 	}
 	return p, nil
 }
@@ -162,6 +169,15 @@ func (h *Header) retired(trusted *config.Config) (replicas []int) {
 		}
 	}
 	return replicas
+}
+
+// passedThrough reports whether the cluster had the values of a configuration, at the time of the
+// state or before it.
+func (h *Header) passedThrough(c *config.Config) bool {
+	digest := config.DigestOf(h.Cluster, c.Agreed())
+	return digest == config.DigestOf(h.Cluster, h.Agreed) || slices.ContainsFunc(h.Chain, func(m *message.EpochStart) bool {
+		return m.State.ConfigDigest == digest || m.Before != nil && m.Before.Config == digest
+	})
 }
 
 // errUntrusted explains which configuration would prove the state.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"os"
 	"strconv"
 
 	"github.com/pbft-go/pbft/config"
@@ -26,6 +27,24 @@ type Reader struct {
 	size   int64 // of what was read
 	record bytes.Buffer
 	check  *execution.PieceChecker
+
+	keys, clients uint64 // keys and clients count what the pieces so far have held.
+}
+
+// IsFile reports whether name is a regular file that begins like a backup. Commands that expect
+// something else use it to give better advice.
+func IsFile(name string) bool {
+	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }()
+	start := make([]byte, len(magic))
+	_, err = io.ReadFull(f, start)
+	return err == nil && string(start) == magic
 }
 
 // NewReader reads the header, and verifies it by a configuration of the cluster whose state it
@@ -96,6 +115,12 @@ func (r *Reader) Next() (*execution.Piece, error) {
 	p := &execution.Piece{Component: kind, Index: index, Data: data}
 	if err := r.check.Add(p); err != nil {
 		return nil, r.fail(err)
+	}
+	switch kind {
+	case message.Application:
+		r.keys += p.Keys()
+	case message.Clients:
+		r.clients++
 	}
 	return p, nil
 }

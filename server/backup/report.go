@@ -13,6 +13,11 @@ func (r *Reader) Describe() string {
 	return fmt.Sprintf("the state after batch %d, %s, in %d bytes; %d replicas signed it", h.State.N, h.when(), r.size, len(h.Certificate.Votes))
 }
 
+// DescribeContents says how many keys and clients were read.
+func (r *Reader) DescribeContents() string {
+	return count(r.keys, "key", "keys") + " of the application and " + count(r.clients, "client id", "client ids")
+}
+
 // when says when the last batch of the state was ordered.
 func (h *Header) when() string {
 	if h.State.LastTimeUS <= 0 {
@@ -64,7 +69,12 @@ func (r *Reader) DescribeTrust(file string) string {
 // Warnings returns what somebody who relies on the backup should know about the keys that were
 // trusted, and about what the backup lacks. file is the name of the trusted configuration.
 func (r *Reader) Warnings(file string) []string {
-	return append(r.Proof.Warnings(file), r.Header.Warnings()...)
+	list := append(r.Proof.Warnings(file), r.Header.Warnings()...)
+	for _, key := range r.Proof.Unlisted {
+		list = append(list, fmt.Sprintf("the backup has the administrator %s, and %s does not. If that key was removed after the backup, remove it from the restored cluster again, with \"pbft member set admins=…\"",
+			printable(key), file))
+	}
+	return list
 }
 
 // Warnings returns the weaknesses of the proof. file is the name of the trusted configuration.
@@ -83,8 +93,8 @@ func (p *Proof) Warnings(file string) []string {
 // Warnings returns what the backup is known to lack.
 func (h *Header) Warnings() (list []string) {
 	if h.Reached > h.State.N {
-		list = append(list, fmt.Sprintf("the backup lacks at least %s (%d to %d) that the cluster had already ordered, with any requests answered in them. While a replica still has its data, \"pbftd seal\" can recover the cluster without this loss: see docs/recovery.md",
-			count(h.Reached-h.State.N, "batch", "batches"), h.State.N+1, h.Reached))
+		list = append(list, fmt.Sprintf("the backup lacks at least %s that the cluster had already ordered (up to batch %d), and any requests that were answered there. While a replica still has its data, \"pbftd seal\" can recover the cluster without this loss: see docs/recovery.md",
+			count(h.Reached-h.State.N, "batch", "batches"), h.Reached))
 	}
 	if h.Format < 2 && !h.State.NextConfigDigest.IsZero() {
 		list = append(list, "a new epoch had been ordered but had not begun, and format 1 does not record it. If it changed administrators or limits, the backup lacks that change: check them, and repeat it with \"pbft member set\"")

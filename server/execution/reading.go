@@ -18,6 +18,15 @@ type Piece struct {
 	Data      []byte
 }
 
+// Keys returns the number of keys in a piece of the application's state that has been checked.
+func (p *Piece) Keys() (n uint64) {
+	_ = merkle.Entries(p.Data, func(_, _ []byte) error { // a checked piece is well formed
+		n++
+		return nil
+	})
+	return n
+}
+
 // Reading reads the state of a checkpoint, which is kept until Release.
 type Reading struct {
 	e    *Engine

@@ -1,0 +1,232 @@
+package pbft
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol"
+)
+
+const (
+	// checkpointTimeout bounds the wait for a checkpoint. An idle cluster needs a few hundred
+	// empty batches for it, and a view change may come between.
+	checkpointTimeout = time.Minute
+
+	// checkpointPause is the time between two questions whether it is stable.
+	checkpointPause = 20 * time.Millisecond
+
+	// quorumPause is the time between two checks that there is still a quorum to make it, and
+	// quorumGrace is how long there may be none. Links are down briefly when an epoch begins.
+	quorumPause = 500 * time.Millisecond
+	quorumGrace = 3 * time.Second
+)
+
+// withoutQuorum says what to do if a cluster cannot make a checkpoint.
+const withoutQuorum = `If the replicas cannot be brought back, "pbftd seal" recovers the cluster from the data that is left, and loses nothing: see docs/recovery.md. "pbft backup --stable" needs only one replica, but may lack the newest requests`
+
+// A source is a replica to ask for a backup, and the least number that its state may have.
+type source struct {
+	index int
+	n     uint64
+}
+
+// sources are the replicas to ask for a backup, in order.
+type sources struct {
+	replicas []source
+
+	// reached is the last batch that a replica reports as ordered, if the sources may have only
+	// an older state.
+	reached uint64
+}
+
+// prepared is a replica's answer before a backup.
+type prepared = answer[*pbftv1.PrepareBackupResponse]
+
+// prepare asks replicas for the checkpoint at n, or the next one.
+func prepare(n uint64) query[*pbftv1.PrepareBackupResponse] {
+	return func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.PrepareBackupResponse, error) {
+		return pbftv1.NewBackupServiceClient(g).PrepareBackup(ctx, &pbftv1.PrepareBackupRequest{N: n})
+	}
+}
+
+func askProgress(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetStatusResponse, error) {
+	return pbftv1.NewAdminServiceClient(g).GetStatus(ctx, &pbftv1.GetStatusRequest{})
+}
+
+// prepareAll asks all replicas for the next checkpoint. It fails if they refuse this client, since
+// waiting for a quorum or recovering the cluster would not help then.
+func (c *cluster) prepareAll(ctx context.Context) ([]prepared, error) {
+	refusals := make(chan error, c.n())
+	answers := askAll(ctx, c, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.PrepareBackupResponse, error) {
+		a, err := prepare(0)(ctx, g)
+		if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
+			refusals <- err
+		}
+		return a, err
+	})
+	if len(refusals) > c.f() && !slices.ContainsFunc(answers, func(a prepared) bool { return a.err == nil }) {
+		return nil, errors.New(printable(short(<-refusals)))
+	}
+	return answers, nil
+}
+
+// askAnswering sends a query to the replicas that answered before, so that one that hangs costs
+// its timeout only once. The others keep their errors.
+func askAnswering[T any](ctx context.Context, c *cluster, before []prepared, ask query[T]) []answer[T] {
+	answers := make([]answer[T], len(before))
+	var wg sync.WaitGroup
+	for i := range answers {
+		if answers[i].err = before[i].err; answers[i].err == nil {
+			wg.Go(func() { answers[i].value, answers[i].err = askOne(ctx, c, i, ask) })
+		}
+	}
+	wg.Wait()
+	return answers
+}
+
+// stableStates returns the replicas that have a stable checkpoint, the newest first.
+func (c *cluster) stableStates(ctx context.Context) (at sources, err error) {
+	answers, err := c.prepareAll(ctx)
+	if err != nil {
+		return at, err
+	}
+	var errs []error
+	for i, a := range answers {
+		switch {
+		case c.addrs[i] == "":
+		case a.err != nil:
+			errs = append(errs, fmt.Errorf("replica %d at %s: %w", i, c.addrs[i], a.err))
+		case a.value.GetStable() > 0: // it is held to its claim, or it could push ahead with an old state
+			at.replicas = append(at.replicas, source{i, a.value.GetStable()})
+		}
+	}
+	if len(at.replicas) == 0 {
+		return at, errors.Join(append(errs, errors.New(`no replica that answers has a stable checkpoint; "pbftd seal" recovers a cluster from its data directories: see docs/recovery.md`))...)
+	}
+	slices.SortStableFunc(at.replicas, func(a, b source) int { return cmp.Compare(b.n, a.n) })
+	for _, s := range askAnswering(ctx, c, answers, askProgress) {
+		at.reached = max(at.reached, s.value.GetLastExecuted(), s.value.GetLastCommitted())
+	}
+	return at, nil
+}
+
+// currentStates waits until more than f voters have a stable checkpoint with everything that
+// clients were answered so far. It returns them, with the primary last: it has the most to do.
+func (c *cluster) currentStates(ctx context.Context) (at sources, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, checkpointTimeout,
+		fmt.Errorf("no checkpoint became stable for %v; \"pbft status\" shows why. %s", checkpointTimeout, withoutQuorum))
+	defer cancel()
+	var n uint64 // n is the checkpoint to wait for, once a quorum has answered.
+	answers, err := c.prepareAll(ctx)
+	if err != nil {
+		return at, err
+	}
+	for checked, hadQuorum := time.Now(), time.Now(); ; {
+		if n == 0 {
+			n = c.covering(answers)
+		}
+		if at.replicas = c.stableAt(answers, n); n > 0 && len(at.replicas) > c.f() {
+			return at, nil
+		}
+		select {
+		case <-time.After(checkpointPause):
+		case <-ctx.Done():
+			return at, context.Cause(ctx)
+		}
+		if time.Since(checked) < quorumPause {
+			answers = askAnswering(ctx, c, answers, prepare(n))
+			continue
+		}
+		if c.covering(answers) == 0 { // some of the missing ones are needed
+			answers = askAll(ctx, c, prepare(n))
+		}
+		switch err := c.checkQuorum(ctx, answers); {
+		case err == nil:
+			hadQuorum = time.Now()
+		case ctx.Err() == nil && time.Since(hadQuorum) > quorumGrace:
+			return at, err
+		}
+		checked = time.Now()
+	}
+}
+
+// covering returns the first checkpoint that has all answered requests, which is the f+1st highest
+// that voters name, or 0 if no quorum of them has answered.
+func (c *cluster) covering(answers []prepared) uint64 {
+	var numbers []uint64
+	voters := c.known.Anchor().Voters
+	for _, i := range voters {
+		if answers[i].err == nil {
+			numbers = append(numbers, answers[i].value.GetN())
+		}
+	}
+	if len(numbers) < protocol.Quorum(len(voters)) {
+		return 0
+	}
+	slices.Sort(numbers)
+	n := numbers[len(numbers)-1-c.f()]
+	for _, r := range c.found.Responses {
+		if r.GetPresent().GetBeginsAfter() == n { // earlier releases cannot back up the state that an epoch begins with
+			return n + uint64(c.cfg.CheckpointInterval)
+		}
+	}
+	return n
+}
+
+// stableAt returns the voters that have a stable checkpoint at n or above, with the primary last.
+func (c *cluster) stableAt(answers []prepared, n uint64) []source {
+	var backups, primaries []source
+	for _, i := range c.known.Anchor().Voters {
+		switch a := answers[i]; {
+		case a.err != nil || a.value.GetStable() < n:
+		case a.value.GetPrimary():
+			primaries = append(primaries, source{i, n})
+		default:
+			backups = append(backups, source{i, n})
+		}
+	}
+	return append(backups, primaries...)
+}
+
+// checkQuorum returns an error if too few voters answer, or can take part in making a checkpoint.
+func (c *cluster) checkQuorum(ctx context.Context, answers []prepared) error {
+	var errs []error
+	voters, statuses, verb := c.known.Anchor().Voters, askAnswering(ctx, c, answers, askProgress), "answer"
+	for _, i := range voters {
+		err := answers[i].err
+		if err == nil {
+			if err = whyIdle(statuses[i].value); err != nil {
+				verb = "take part"
+			}
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("replica %d at %s: %w", i, c.addrs[i], err))
+		}
+	}
+	up, quorum := len(voters)-len(errs), protocol.Quorum(len(voters))
+	if up >= quorum {
+		return nil
+	}
+	return errors.Join(append(errs, fmt.Errorf("%d of %d voters %s, and a backup needs %d. %s", up, len(voters), verb, quorum, withoutQuorum))...)
+}
+
+// whyIdle returns why a replica with this status cannot vote for a checkpoint, or nil if it may.
+func whyIdle(s *pbftv1.GetStatusResponse) error {
+	switch s.GetStatus() {
+	case pbftv1.ReplicaStatus_REPLICA_STATUS_LEARNER:
+		return errors.New("it is a learner, and has no vote until a quorum lets it rejoin")
+	case pbftv1.ReplicaStatus_REPLICA_STATUS_HALTED:
+		return errors.New("it has halted")
+	}
+	return nil
+}
