@@ -26,6 +26,9 @@ const programName = "pbft client"
 func Main(names cli.Names) int {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // otherwise nohup started the process
+		signal.Notify(signals, syscall.SIGHUP)
+	}
 	p := &program{names: names, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, listen: net.Listen}
 	return p.main(os.Args[1:])
 }

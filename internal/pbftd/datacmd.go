@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/internal/cli"
+	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/replica"
 )
 
@@ -18,7 +19,12 @@ func (p *program) checkCommand() *cobra.Command {
 data/0: every record of its log, every key of its state, and the digests over
 them. It changes nothing. Exit codes: 0 whole, 1 damaged or in use.`,
 		Args: cli.Args(1, 1, "one directory"),
-		RunE: func(_ *cobra.Command, args []string) error { return replica.Check(args[0], p.stdout) },
+		RunE: func(_ *cobra.Command, args []string) error {
+			if backup.IsFile(args[0]) {
+				return fmt.Errorf("%s is a backup, not a data directory: check it with \"%s backup verify\"", args[0], p.names.Other)
+			}
+			return replica.Check(args[0], p.stdout)
+		},
 	}
 }
 
