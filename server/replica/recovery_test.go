@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
@@ -361,5 +362,21 @@ func TestSealKeepsSavedAnswersUnlessToldToReplay(t *testing.T) {
 		}
 		l.start(everyone...)
 		l.wantResult("get", 24)
+	})
+}
+
+func TestSealCountsTheBatchesThatItLacks(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := adderLab(t, steps(1))
+		l.count(0, 1)
+		l.pass(func(to int, in *consensus.Input) bool { // replica 3 learns of the checkpoint, but fetches nothing
+			_, vote := in.Msg.(*message.Checkpoint)
+			return to != 3 || vote || in.Kind == consensus.InDurable
+		})
+		l.count(1, 4)
+		l.stop(everyone...)
+		if s := l.seal(1, map[int]int{3: 3}, nil); s.Executed != 1 || s.Lacks != 3 {
+			t.Errorf("seal reported %+v, want batch 1, and 3 that it lacks", s)
+		}
 	})
 }
