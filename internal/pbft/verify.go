@@ -17,6 +17,7 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -38,6 +39,9 @@ no keys.`,
 			cfg, err := config.Load(p.options.config)
 			if err != nil {
 				return cli.BadConfig(err)
+			}
+			if backup.IsFile(args[0]) {
+				return cli.Misused(fmt.Errorf("%s is a backup, not a receipt: check it with \"%s backup verify\"", args[0], p.names.Self))
 			}
 			r, err := p.readReceipt(args[0])
 			if err != nil {
