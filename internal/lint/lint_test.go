@@ -133,6 +133,8 @@ var foreign = map[string]string{
 	"admin.pem":            "a file that pbftd init makes",
 	"alice.pem":            "a user's",
 	"cluster.crt":          "a file that pbftd init makes",
+	"run.log":              "a file that the lifecycle test writes",
+	"loader.log":           "a file that the lifecycle test writes",
 	"ACCEPTED":             "a text in JSON",
 	"misc.network_timeout": "a key of pbft.yaml in another one",
 }

@@ -131,7 +131,7 @@ type Status struct {
 	Accepted          []uint64 // first 8 bytes of the digests, 0 if none; at most StatusSpan
 	ViewChanges       uint64   // bitmap by replica
 	HasNewView        bool
-	SeenYou           bool // the sender saw a vote of the receiver in this epoch
+	SeenYou           bool // the sender has seen a vote of the receiver, in this epoch or an earlier one
 	HighestVote       PQ   // the highest one of the receiver; zero if none
 	HighestViewChange uint64
 	WantStatus        bool // the receiver should answer with a Status

@@ -26,7 +26,7 @@ type epoch struct {
 	weak     int      // f+1 of the replicas that vote
 }
 
-// votes reports whether a replica votes in the epoch: f of the others may be faulty, and any without a vote.
+// votes reports whether a replica votes in the epoch.
 func (e *epoch) votes(i message.ReplicaID) bool { return !e.verifier.Members[i].Mute }
 
 // number returns the number of an epoch that began while the cluster ran, 0 for any other.

@@ -1128,7 +1128,8 @@ type Status struct {
 	ViewChanges uint64 `protobuf:"fixed64,11,opt,name=view_changes,json=viewChanges,proto3" json:"view_changes,omitempty"`
 	// The sender has the new view message of its view.
 	HasNewView bool `protobuf:"varint,12,opt,name=has_new_view,json=hasNewView,proto3" json:"has_new_view,omitempty"`
-	// The sender has seen a vote or view change of the receiver in this epoch.
+	// The sender has seen a vote or view change of the receiver, in this epoch or an earlier one.
+	// Earlier releases report only this epoch.
 	SeenYou bool `protobuf:"varint,13,opt,name=seen_you,json=seenYou,proto3" json:"seen_you,omitempty"`
 	// The receiver's highest vote that the sender knows.
 	HighestVote *PQEntry `protobuf:"bytes,14,opt,name=highest_vote,json=highestVote,proto3" json:"highest_vote,omitempty"`
