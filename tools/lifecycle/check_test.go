@@ -138,15 +138,19 @@ func TestAClusterHasSettledOnlyIfEveryReplicaHas(t *testing.T) {
 	for _, c := range []struct{ old, changed, want string }{
 		{"", "", ""},
 		{"NORMAL", "LEARNER", "LEARNER"},
+		{"NORMAL", "CHANGING", ""},
 		{`{"present"`, `{"next": {"epoch": 4}, "present"`, "has not begun epoch 4"},
 		{`"epoch": 3`, `"epoch": 2`, "is in epoch 2"},
 		{"[0,2]", "[0]", "has no vote"},
 		{"40", "39", "not batch 40"},
 	} {
-		got := unsettled([]*observation{observed(t, 0, "", ""), observed(t, 2, c.old, c.changed)}, 40)
+		got := unsettled([]*observation{observed(t, 0, "", ""), observed(t, 2, c.old, c.changed)}, 1, 40)
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("with %s: got %q, want %q", c.changed, got, c.want)
 		}
+	}
+	if unsettled([]*observation{observed(t, 0, "NORMAL", "CHANGING"), observed(t, 2, "NORMAL", "CHANGING")}, 1, 40) == "" {
+		t.Error("a cluster has settled although f+1 replicas are changing views")
 	}
 }
 

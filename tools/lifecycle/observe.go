@@ -139,12 +139,17 @@ func (r *run) await(ctx context.Context, m *model, missing func([]*observation) 
 	return all, err
 }
 
-// unsettled says why replicas are not yet all voting in one epoch with a given batch executed.
-func unsettled(all []*observation, executed int) string {
+// unsettled says why replicas are not yet all voters of one epoch that have executed a given batch.
+// Up to f of them may have asked for a view alone: the protocol lets them wait for the others to follow.
+func unsettled(all []*observation, f, executed int) string {
+	ahead := 0
 	for _, o := range all {
-		present := &o.configuration.Present
+		present, changing := &o.configuration.Present, o.status.Status == "REPLICA_STATUS_CHANGING"
+		if changing {
+			ahead++
+		}
 		switch {
-		case o.status.Status != "REPLICA_STATUS_NORMAL":
+		case changing && ahead > f, !changing && o.status.Status != "REPLICA_STATUS_NORMAL":
 			return fmt.Sprintf("replica %d has the status %s: %s", o.index, o.status.Status, o.status.Reason)
 		case o.configuration.Next != nil:
 			return fmt.Sprintf("replica %d has not begun epoch %d", o.index, o.configuration.Next.Epoch)
@@ -159,7 +164,7 @@ func unsettled(all []*observation, executed int) string {
 	return ""
 }
 
-// settle waits until every running replica votes and has caught up with the others.
+// settle waits until every running replica has a vote and has caught up with the others.
 func (r *run) settle(ctx context.Context, m *model) ([]*observation, error) {
 	executed := -1
 	return r.await(ctx, m, func(all []*observation) string {
@@ -168,7 +173,7 @@ func (r *run) settle(ctx context.Context, m *model) ([]*observation, error) {
 				executed = max(executed, o.status.LastExecuted)
 			}
 		}
-		return unsettled(all, executed)
+		return unsettled(all, m.f(), executed)
 	})
 }
 
