@@ -45,6 +45,7 @@ var kinds = []*kind{
 	{name: "restore-by-host", theme: hosts, plan: planNewCluster, run: (*run).restoreByHost, offline: true},
 	{name: "seal", theme: hosts, plan: planSeal, run: (*run).seal, offline: true},
 	{name: "seal-lost-disks", theme: disks, plan: planSealLostDisks, run: (*run).sealLostDisks, offline: true},
+	{name: "seal-borrowed", theme: hosts, plan: planSealBorrowed, run: (*run).sealBorrowed, offline: true},
 	{name: "upgrade", theme: upgrading, possible: canUpgrade, plan: planUpgrade, run: (*run).upgrade, onRelease: true},
 	{name: "raise", theme: upgrading, possible: canRaise, plan: planRaise, run: (*run).raise, command: "member"},
 }
@@ -186,6 +187,12 @@ func planSeal(p *planner, s *step) {
 // planSealLostDisks loses the smallest number of disks that leaves no quorum.
 func planSealLostDisks(p *planner, s *step) {
 	s.lost = p.some(s.before.indexes(), s.before.size()-s.before.quorum()+1)
+	planSeal(p, s)
+}
+
+// planSealBorrowed loses every disk but that of the target.
+func planSealBorrowed(p *planner, s *step) {
+	p.chooseTarget(s)
 	planSeal(p, s)
 }
 

@@ -188,6 +188,16 @@ func (r *run) standstill(ctx context.Context, m *model, least int) (epoch, execu
 }
 
 func (r *run) seal(ctx context.Context, s *step) error {
+	return r.sealWith(ctx, s, func(i int) []string { return []string{"seal", r.disk(s.before, i)} })
+}
+
+// sealBorrowed has every host seal the data of the target, as if no other disk had survived.
+func (r *run) sealBorrowed(ctx context.Context, s *step) error {
+	return r.sealWith(ctx, s, func(int) []string { return []string{"seal", r.disk(s.before, s.target), "--borrowed"} })
+}
+
+// sealWith stops the cluster, seals it with the command for each host, and deletes the old data.
+func (r *run) sealWith(ctx context.Context, s *step, command func(i int) []string) error {
 	epoch, _, err := r.standstill(ctx, s.before, 0)
 	if err != nil {
 		return err
@@ -209,7 +219,7 @@ func (r *run) seal(ctx context.Context, s *step) error {
 	}
 	delete(f, "pipeline") // the printed value may not fit another window
 	f["epoch"], f["admins"] = epoch+1, r.adminKeys(s.after)
-	if err := r.beginEpoch(ctx, s, f, func(i int) []string { return []string{"seal", r.disk(s.before, i)} }); err != nil {
+	if err := r.beginEpoch(ctx, s, f, command); err != nil {
 		return err
 	}
 	for _, i := range s.before.indexes() {
