@@ -28,8 +28,8 @@ type Config struct {
 	Reconfigure func(settings []byte) (Config, error)
 	Sign        SignFunc // nil: that of the epoch before
 
-	// Invited replicas know that their cluster ran before their data began: they have no vote in the
-	// epoch of the configuration file.
+	// Invited replicas know that their cluster ran before their data began: they start as learners, and
+	// fetch the state.
 	Invited bool
 	// SetAside reports that the replica had data, which was damaged. It never takes itself for new.
 	SetAside bool

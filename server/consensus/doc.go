@@ -39,7 +39,8 @@
 //
 //	What is synced before which vote   durable.go
 //	Restart from the records           restore.go, restart.go
-//	A disk that lost votes             amnesia.go
+//	A disk that lost votes             amnesia.go, rejoin.go
+//	The end of an epoch                epoch.go
 //
 // # What differs from the paper
 //

@@ -1,8 +1,8 @@
 package consensus
 
 import (
+	"cmp"
 	"fmt"
-	"math/bits"
 
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
@@ -23,12 +23,8 @@ type rejoin struct {
 // spendNonce forgets the nonce once its incarnation has begun. A replica that loses votes of that
 // incarnation, too, must ask for another one.
 func (r *Replica) spendNonce() {
-	spent := r.c.Current.Incarnation(int(r.c.Self)).Nonce
-	if r.rejoin.nonce == spent {
+	if r.rejoin.nonce == r.c.Current.Incarnation(int(r.c.Self)).Nonce {
 		r.rejoin.nonce = 0
-	}
-	if r.c.Nonce == spent {
-		r.c.Nonce = bits.Reverse64(spent) // the core has no randomness, and this is as random as the first
 	}
 }
 
@@ -44,7 +40,9 @@ func (r *Replica) askToRejoin() {
 		latest = r.epoch.next
 	}
 	now := latest.Incarnation(int(r.c.Self))
-	if r.rejoin.nonce != 0 && now.Nonce == r.rejoin.nonce || r.lastExec < r.h || !r.othersCanOrder() {
+	// If this process drew the nonce of the present incarnation, it has lost nothing: the votes that it
+	// lacks are those of a second process with its key, and another incarnation would not help.
+	if now.Nonce == cmp.Or(r.rejoin.nonce, r.c.Nonce) || r.lastExec < r.h || !r.othersCanOrder() {
 		return
 	}
 	if r.rejoin.nonce == 0 {
@@ -61,10 +59,7 @@ func (r *Replica) askToRejoin() {
 // othersCanOrder reports whether a quorum without this replica takes part, and knows requests to
 // rejoin: a replica of an older version takes them for invalid.
 func (r *Replica) othersCanOrder() bool {
-	able := r.countPeers(func(p *peer) bool {
-		s := p.status.Status
-		return p.status.Rejoins && (s == message.Normal || s == message.Changing)
-	})
+	able := r.countPeers(func(p *peer) bool { return p.status.Rejoins && p.takesPart() })
 	lost := 1 + r.countPeers(func(p *peer) bool { return p.status.Status == message.Learner })
 	if r.hasVote(r.c.Self) && lost > r.f && able < r.q && !r.restart.tooMany {
 		r.restart.tooMany = true

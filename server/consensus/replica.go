@@ -89,6 +89,11 @@ type peer struct {
 	fetchedAt         uint64         // tick at which it was last asked for a certificate
 }
 
+// takesPart reports whether the peer votes, according to its last Status.
+func (p *peer) takesPart() bool {
+	return p.status.Status == message.Normal || p.status.Status == message.Changing
+}
+
 // New returns a replica in view 0 with an empty log.
 func New(c Config, sign SignFunc) (*Replica, error) {
 	if err := c.Validate(); err != nil {
@@ -115,7 +120,7 @@ func New(c Config, sign SignFunc) (*Replica, error) {
 	r.pend.c, r.pend.clients, r.pend.owners = &r.c, make(map[string]*client), make(map[string]*owner)
 	r.timers.second = 10 * c.RetryFirst // RetryFirst is 100 ms
 	switch {
-	case !r.hasVote(c.Self) || c.Invited && c.Current == nil:
+	case !r.hasVote(c.Self) || r.isInvited():
 		r.status = message.Learner
 	case c.Fresh && c.N > 1:
 		r.status = message.Starting

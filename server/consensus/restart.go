@@ -32,7 +32,8 @@ func (r *Replica) onStart() {
 	}
 	if r.status == message.Learner {
 		why := "this replica lost what it promised, and must not vote again"
-		if r.c.Invited && r.c.Current == nil {
+		if r.isInvited() && !r.rejoin.lost {
+			r.restart.undecided = r.hasVote(r.c.Self) && !r.c.SetAside
 			why = "this replica has no data of its running cluster: it fetches the state, and then asks for its vote"
 		}
 		r.setStatus(message.Learner, why)
@@ -104,7 +105,7 @@ func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 	switch {
 	case seen >= r.f+1:
 		r.becomeLearner("this replica started empty, but its peers hold votes of it")
-	case fresh >= r.q && r.ckpt.stable.N() >= r.c.First && r.hasFirstState() && !r.awaitsCertificate():
+	case fresh >= r.q && r.ckpt.stable.N() >= r.c.First && r.hasFirstState() && !r.needsState() && !r.awaitsCertificate():
 		r.restart.undecided = false
 		r.timers.progressed(r.tick)
 		r.record(Record{Kind: RecJoined}) // before any record of a vote
@@ -121,8 +122,12 @@ func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 
 // countUnseen returns how many replicas have seen no vote of this one, itself included.
 func (r *Replica) countUnseen() int {
-	return 1 + r.countPeers(func(p *peer) bool { return p.answered && !p.sawOwnVote })
+	return 1 + r.countPeers(func(p *peer) bool { return p.answered && !p.sawOwnVote && (p.takesPart() || !r.isInvited()) })
 }
+
+// isInvited reports whether this replica knows that its cluster has run, and has no proof of an epoch.
+// It believes only peers that take part, or replicas that all lost their data could begin again.
+func (r *Replica) isInvited() bool { return r.c.Invited && r.c.Current == nil }
 
 // mayBeNew reports whether a replica that entered the present epoch without votes may never have
 // given any. If so, it asks its peers, as in the first epoch. Otherwise a replica that merely starts

@@ -314,8 +314,8 @@ func (y *Recovery) restoreStatus() {
 	case y.lost:
 		r.status, r.rejoin.lost = message.Learner, true
 	case r.c.N == 1:
-	case r.c.Invited && r.c.Current == nil && !y.joined:
-		r.status = message.Learner
+	case r.isInvited() && !y.joined:
+		r.status, r.restart.restored = message.Learner, false
 	case y.joined:
 		r.status = message.Starting
 	default: // it never took part, so it asks whether it is new
