@@ -129,6 +129,34 @@ func (k *checker) restored(h *host, c *contents) {
 	s.sawVotesOf, s.barred, s.barredAtStart = s.seen, s.mustNotVote, s.mustNotVote
 }
 
+// checkRestarts ends a run by restoring every correct replica from its disk, as after a power failure
+// (I17). Otherwise a log that its replica refuses would be found only if a reboot happened to follow.
+func (k *checker) checkRestarts() {
+	for _, h := range k.w.hosts {
+		if len(k.violations) == 0 && h.disk != nil && h.core != nil && h.liar == nil && !h.lostPart && !h.disk.corrupted {
+			k.checkRestart(h)
+		}
+	}
+}
+
+func (k *checker) checkRestart(h *host) {
+	defer h.reportPanic()
+	k.w.cover.add("logs restored at the end")
+	c, err := h.disk.reopen()
+	if err != nil {
+		k.fail("I17", "replica %d cannot restart at the end of the run: %v", h.id, err)
+		return
+	}
+	running := h.core
+	h.core = c.core
+	k.restored(h, &c)
+	h.core = running
+	c.core.Step(&consensus.Input{Kind: consensus.InStart}, &consensus.Effects{})
+	if err := c.core.CheckInvariants(); err != nil {
+		k.fail("I15", "replica %d, restarted at the end of the run: %v", h.id, err)
+	}
+}
+
 // checkRestored compares the restored records with those that were durable before.
 func (k *checker) checkRestored(h *host, before *durableState) {
 	s := &k.replicas[h.id]
@@ -241,7 +269,8 @@ func (k *checker) checkPrepared(h *host, x *consensus.Exec) {
 			prepared = max(prepared, bits.OnesCount64(e.durable&^k.faulty))
 		}
 	}
-	if q := k.w.quorum(k.w.epochOf(x.N)); prepared+bits.OnesCount64(k.faulty) < q {
+	epoch := k.w.epochOf(x.N)
+	if q := k.w.quorum(epoch); prepared+k.w.countMembers(epoch, k.faulty) < q {
 		k.fail("I16", "replica %d executes %d, which %d correct replicas have durably prepared, and the quorum is %d",
 			h.id, x.N, prepared, q)
 	}

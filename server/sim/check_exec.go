@@ -191,7 +191,7 @@ func (k *checker) answered(c *client, r *operation, res *request.Result, senders
 		k.w.cover.add("answers of lying gateways")
 		return // whose callers trust it alone
 	}
-	if gateway < 0 && senders <= k.w.plan.F() {
+	if gateway < 0 && senders <= k.w.plan.maxF() {
 		k.fail("I22", "client %d accepts the answer of %d replicas to #%d", c.index, senders, r.number)
 	}
 	k.w.cover.add("answers: " + c.plan.Mode.String())

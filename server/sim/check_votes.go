@@ -88,7 +88,7 @@ func relayed(from int, m message.Message) bool {
 // either.
 func (k *checker) checkVote(h *host, m message.Message) {
 	s := &k.replicas[h.id]
-	if s.barred {
+	if s.barred && !s.isJoining(m) {
 		k.fail("I20", "replica %d has a record that it must not vote, and sends: %s", h.id, describe(m))
 	}
 	if !slices.Contains(k.w.members(s.epoch), h.id) {
@@ -98,11 +98,7 @@ func (k *checker) checkVote(h *host, m message.Message) {
 	if !h.lostAll {
 		return
 	}
-	members, witnesses := k.w.members(s.epoch), 0
-	for _, i := range members {
-		witnesses += int(s.voteSeenBy >> i & 1)
-	}
-	seen := witnesses > len(members)-k.w.quorum(s.epoch)
+	seen := k.w.countMembers(s.epoch, s.voteSeenBy) > len(k.w.members(s.epoch))-k.w.quorum(s.epoch)
 	status := h.core.Info().Status
 	starting := status == message.Starting
 	if starting && k.crossedEpoch(h, m) {
@@ -112,6 +108,15 @@ func (k *checker) checkVote(h *host, m message.Message) {
 	if status == message.Learner || starting || seen && !k.w.plan.Exceeds() {
 		k.fail("I20", "replica %d lost its data, is %s, and sends: %s", h.id, status, describe(m))
 	}
+}
+
+// isJoining reports whether m is a statement of a replica that has just found that it is new. Unlike a
+// vote, it need not wait for the record of that, which checker.joined checks once it is durable.
+func (s *replicaState) isJoining(m message.Message) bool {
+	_, states := m.(*message.Committed)
+	return states && !s.lostVotes && slices.ContainsFunc(s.notDurable, func(b recordBatch) bool {
+		return slices.ContainsFunc(b.records, func(r consensus.Record) bool { return r.Kind == consensus.RecJoined })
+	})
 }
 
 // checkDurable checks that a replica may vote, and that the record of a vote is durable before
@@ -247,7 +252,8 @@ func (k *checker) votesFor(n, view uint64, d crypto.Digest) *voteCount {
 // mayBeCommitted reports whether enough correct replicas are prepared for a quorum to have
 // committed.
 func (k *checker) mayBeCommitted(n uint64, e *voteCount) bool {
-	return bits.OnesCount64(e.commits&^k.faulty) >= k.w.quorum(k.w.epochOf(n))-k.w.plan.F()
+	epoch := k.w.epochOf(n)
+	return bits.OnesCount64(e.commits&^k.faulty) >= k.w.quorum(epoch)-k.w.tolerated(epoch)
 }
 
 // checkStatus checks that nothing in a replica's status falls (I14), and that its h is

@@ -58,7 +58,7 @@ func (c *client) receive(from int, a *Answer) {
 func (c *client) updateView(from int, view uint64) {
 	c.views[from] = max(c.views[from], view)
 	sorted := slices.Sorted(slices.Values(c.views))
-	c.view = max(c.view, sorted[len(sorted)-1-c.w.plan.F()])
+	c.view = max(c.view, sorted[len(sorted)-1-c.w.plan.maxF()])
 }
 
 // refused schedules another attempt for refused requests.
@@ -78,7 +78,7 @@ func (c *client) onBlock(from int, a *Answer) {
 	var equal []reply
 	c.blocks[a.N], equal = c.blocks[a.N].add(reply{from, request.Outcome{Digest: a.Digest}, a.Results})
 	complete := slices.IndexFunc(equal, func(r reply) bool { return blockDigest(a.Session, r.results) == a.Digest })
-	if len(equal) <= c.w.plan.F() || complete < 0 {
+	if len(equal) <= c.w.plan.maxF() || complete < 0 {
 		return
 	}
 	for i := range equal[complete].results {
@@ -104,7 +104,7 @@ func (c *client) onSingle(from int, a *Answer) {
 	}
 	var senders int
 	var result *request.Result
-	if r.replies, senders, result = r.replies.addResult(from, a.Results[0]); senders > c.w.plan.F() {
+	if r.replies, senders, result = r.replies.addResult(from, a.Results[0]); senders > c.w.plan.maxF() {
 		c.accept(result, a.Session, senders, -1)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/storage"
@@ -33,6 +34,8 @@ type disk struct {
 	log   *wal.Log      // nil: the power is off
 	state stateFiles
 	db    *state.DB
+
+	proofs trust.Chain // proofs is the file of that name, which is replaced atomically.
 
 	opsLeft   int  // operations on the log's files until power fails; 0: it does not
 	corrupted bool // a record is damaged
@@ -61,7 +64,7 @@ func (d *disk) clear() {
 		d.files.Undo = maxLostWrites
 	}
 	d.state.fs = vfs.NewCrashableMem()
-	d.corrupted = false
+	d.corrupted, d.proofs = false, nil
 }
 
 // crashed makes copies of the database's files without what was not synced.
@@ -80,12 +83,27 @@ type contents struct {
 
 // open restores a replica as the runtime does. Power may fail meanwhile.
 func (d *disk) open() (c contents, err error) {
-	h, p := d.h, d.h.w.plan
 	d.logWriter, d.failed = logWriter{}, false
-	d.files.OnOp = d.beforeOp
 	if d.db, err = state.Open(state.Options{FS: d.state.wrap(d), Dir: stateDir, Small: true}); err != nil {
 		return c, err
 	}
+	return d.restore()
+}
+
+// reopen restores a replica from what a power failure leaves of its log. A database that is open
+// stays so: its commits are synchronous, and opening it is expensive.
+func (d *disk) reopen() (contents, error) {
+	d.files, d.opsLeft, d.h.diskError = d.files.Crash(crashfs.Power{}), 0, nil
+	if d.db == nil {
+		return d.open()
+	}
+	return d.restore()
+}
+
+// restore restores a replica from the open database and the log.
+func (d *disk) restore() (c contents, err error) {
+	h, p := d.h, d.h.w.plan
+	d.files.OnOp = d.beforeOp
 	of := h.w.engineConfig(h.id)
 	of.Refilled = d.refilled
 	if h.w.lossy {
@@ -196,7 +214,7 @@ func (d *disk) backUp() {
 	if d.log == nil {
 		return
 	}
-	d.backup = &disk{files: d.files.Copy(), state: stateFiles{fs: d.state.fs.CrashClone(crashed)}}
+	d.backup = &disk{files: d.files.Copy(), proofs: d.proofs, state: stateFiles{fs: d.state.fs.CrashClone(crashed)}}
 }
 
 // restoreBackup replaces the files by the backup. It reports false if there is none.
@@ -206,6 +224,7 @@ func (d *disk) restoreBackup() bool {
 		return false
 	}
 	d.files, d.state.fs = b.files.Copy().Crash(crashfs.Power{}), b.state.fs.CrashClone(crashed)
+	d.proofs = b.proofs
 	return true
 }
 

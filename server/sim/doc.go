@@ -23,6 +23,12 @@
 // is sent, and must still be there after a restart. storage.Queue writes as in production,
 // driven by events instead of its goroutine (persist.go).
 //
+// # Epochs and keys
+//
+// In some plans an authority changes keys, settings and members (members.go), and replicas start
+// late. Two replicas have a link only if each knows the other's key (links.go). Without a link
+// they exchange the proofs of epochs, and follow them by the rules of package trust (proofs.go).
+//
 // # How to see what a seed does
 //
 //	go test ./server/sim -run TestSeed -args -seed=17 -trace

@@ -19,6 +19,10 @@ const (
 	membersStream
 	twinStream
 	readStream
+
+	// These two are chosen so that the plans of the seeds which tests and mutations name have neither feature.
+	resizeStream = 38
+	lateStream   = 91
 )
 
 func pick[T any](r *rand.Rand, of ...T) T { return of[r.IntN(len(of))] }
@@ -30,6 +34,7 @@ func between(r *rand.Rand, low, high int64) int64 { return low + r.Int64N(high-l
 func draw(seed uint64) *Plan {
 	r := rand.New(rand.NewPCG(seed, planStream))
 	p := &Plan{Seed: seed, N: pick(r, 4, 4, 4, 4, 4, 5, 5, 7, 7, 10)}
+	drawResize(p)
 	drawConfig(r, p)
 	drawPace(r, p)
 	drawDistance(r, p)
@@ -45,10 +50,15 @@ func draw(seed uint64) *Plan {
 	}
 	p.Limits.Signed = r.IntN(3) == 0
 	drawLosses(r, p)
-	slices.SortStableFunc(p.Faults, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
+	p.sortFaults()
 	drawMembers(p)
 	drawTwins(p)
+	drawLateStarts(p)
 	return p
+}
+
+func (p *Plan) sortFaults() {
+	slices.SortStableFunc(p.Faults, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
 }
 
 func drawConfig(r *rand.Rand, p *Plan) {

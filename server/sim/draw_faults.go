@@ -10,6 +10,11 @@ func (p *Plan) losesData(replica int) bool {
 	return slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind.countsAsFaulty() && slices.Contains(f.Nodes, replica) })
 }
 
+// startsLate reports whether a replica is first started after the others.
+func (p *Plan) startsLate(replica int) bool {
+	return slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind == LateStart && slices.Contains(f.Nodes, replica) })
+}
+
 // drawLosses has replicas lose their data in turn, if one more may be faulty.
 func drawLosses(r *rand.Rand, p *Plan) {
 	if p.faulty() < p.F() && r.IntN(3) == 0 {
@@ -131,7 +136,7 @@ func drawKind(r *rand.Rand, p *Plan) FaultKind {
 	if p.Durable && r.IntN(4) == 0 {
 		return pick(r, FullDisk, BrokenDisk, SlowDisk)
 	}
-	return Cut + FaultKind(r.IntN(int(numFaultKinds-Cut)))
+	return Cut + FaultKind(r.IntN(int(LateStart-Cut)))
 }
 
 // drawOutage disconnects all replicas from each other for longer than clocks may differ, at

@@ -45,7 +45,7 @@ func (w *world) verifierOf(epoch uint64) *message.Verifier {
 	return nil
 }
 
-// verifyEpoch verifies a proof that an epoch began, as package transport does.
+// verifyEpoch verifies a proof that an epoch began, by the keys of the epoch that really came before.
 func (w *world) verifyEpoch(m *message.EpochStart) error {
 	by := w.verifierOf(m.State.Epoch)
 	if by == nil {
@@ -65,27 +65,13 @@ func (h loopEnv) BeginEpoch(m *message.EpochStart) {
 	}
 	h.w.check.beganEpoch(h.host, m)
 	h.exec.Members = h.core.Info().Members
+	h.addProof(m)
+	h.storeProofs()
 	h.enterMembers(m)
 	h.reconnect()
 }
 
-// sameEpoch reports whether a peer that sent something was in the replica's epoch. Otherwise the one that
-// is behind gets the proof that a later epoch began, as when two replicas connect.
-func (h *host) sameEpoch(from int, theirs *message.EpochStart) bool {
-	own := h.core.EpochStart()
-	switch {
-	case numberOf(own) == numberOf(theirs):
-		return true
-	case numberOf(own) < numberOf(theirs):
-		h.learnEpoch(theirs)
-	case h.w.now >= h.epochToldAt[from]+tick:
-		h.epochToldAt[from] = h.w.now
-		peer := h.w.hosts[from]
-		h.w.net.transmit(h.id, from, func() { peer.learnEpoch(own) })
-	}
-	return false
-}
-
+// learnEpoch gives the core a proof that the replica has accepted, and checks that it is true (I21).
 func (h *host) learnEpoch(m *message.EpochStart) {
 	if h.down {
 		return

@@ -27,6 +27,9 @@ func (w *world) scheduleFaults() {
 		}
 	}
 	w.loseInTurn(w.plan.Losses.Count)
+	if w.plan.Members.Resize == Grow {
+		w.loseOnceGrown()
+	}
 	w.at(w.plan.End, func() {
 		w.trace.line(w, "faults end")
 		w.net.plan.Loss, w.net.plan.Duplicate, w.net.plan.Reorder = 0, 0, 0
@@ -55,6 +58,21 @@ func (w *world) loseInTurn(left int) {
 			w.awaitRejoin(h, left-1)
 		}
 	})
+}
+
+// loseOnceGrown has one more replica lose its data, as soon as all are in an epoch that tolerates it.
+func (w *world) loseOnceGrown() {
+	small := func(h *host) bool {
+		return h.liar == nil && !h.gone && (h.down || w.tolerated(h.core.Epoch()) <= w.plan.F())
+	}
+	switch {
+	case w.now >= w.plan.End:
+	case slices.ContainsFunc(w.hosts, small):
+		w.after(tick, w.loseOnceGrown)
+	default:
+		w.cover.add("faults beyond the first f")
+		w.loseInTurn(1)
+	}
 }
 
 // awaitRejoin continues once a replica votes again.
@@ -95,6 +113,8 @@ func (h *host) beginFault(f *Fault) {
 	switch f.Kind {
 	case Crash, Stop, DamagedLog, LostTail, OldBackup, Reboot:
 		h.cutPower(f)
+	case LateStart:
+		h.power.outages++
 	case FullDisk:
 		h.power.outages++
 		h.diskError = syscall.ENOSPC
@@ -123,6 +143,8 @@ func (h *host) endFault(f *Fault) {
 	switch f.Kind {
 	case Crash, DamagedLog, LostTail, OldBackup, Reboot:
 		h.endOutage()
+	case LateStart:
+		h.releasePower()
 	case FullDisk, BrokenDisk:
 		h.diskError = nil
 		h.releasePower()

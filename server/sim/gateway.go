@@ -150,7 +150,7 @@ func (h *host) deliverReply(from int, m *message.Reply) {
 	}
 	var senders int
 	var result *request.Result
-	if c.replies, senders, result = c.replies.addResult(from, m.Result); senders > h.w.plan.F() {
+	if c.replies, senders, result = c.replies.addResult(from, m.Result); senders > h.w.plan.maxF() {
 		h.removeCaller(c)
 		agreed := *a
 		agreed.Results, agreed.Agreed = []request.Result{*result}, true

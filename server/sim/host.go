@@ -5,6 +5,7 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -23,6 +24,10 @@ type host struct {
 	name string // in traces
 	liar *Liar  // nil: the replica is correct
 	twin bool   // the second copy of a liar
+
+	file    settings // file holds the settings in its configuration file.
+	key     byte     // key is the number of the key that it shows to its peers.
+	leaving bool     // leaving reports that it was removed, and runs only to hand the proof over.
 
 	boot   int // number of starts; events of an earlier boot are dropped
 	core   *consensus.Replica
@@ -65,12 +70,15 @@ type process struct {
 	stepDue       bool          // the executor's next step is scheduled
 	lastStateTick uint64        // of the engine
 
+	follower trust.Follower
+	askedAll uint64 // askedAll has a bit for each peer that has answered a call for its whole chain.
+
 	callers  []*caller // that wait for f+1 replies
 	readFrom consensus.ReadFloor
 }
 
 func newHost(w *world, id int) *host {
-	return &host{w: w, id: id, name: fmt.Sprint("r", id), slowdown: 1, diskSlowdown: 1}
+	return &host{w: w, id: id, name: fmt.Sprint("r", id), file: w.plan.firstSettings(), key: 1, slowdown: 1, diskSlowdown: 1}
 }
 
 // correct reports whether the replica follows the protocol and has all its data.
@@ -81,7 +89,7 @@ func (h *host) correct() bool { return h.liar == nil && !h.lostAll && !h.lostPar
 func (h *host) start(fresh bool) {
 	w := h.w
 	h.boot++
-	h.down = false
+	h.down, h.leaving = false, false
 	h.process = process{startedAt: w.now, inbox: driver.NewInbox(w.plan.slots()), relaysFrom: make([]int64, w.plan.slots()), epochToldAt: make([]int64, w.plan.slots())}
 	var loaded *message.State
 	if h.disk == nil {
@@ -100,11 +108,12 @@ func (h *host) start(fresh bool) {
 	h.loop = &driver.Loop{Core: h.core, Env: loopEnv{h}, Filter: h.checkInput, Stepped: h.afterStep}
 	h.auth = w.newAuth()
 	h.loadRights()
+	h.loadProofs()
 	h.status = h.core.Info().Status
 	h.trace("starts: %s, view %d, executed %d", h.status, h.core.View(), h.engine.LastExecuted())
 	if h.stopIfRemoved(h.core.EpochStart()) {
 		h.w.cover.add("starts of a removed replica")
-		return // as replica.New, which refuses such a directory
+		return
 	}
 	h.tick()
 	h.enqueueInput(consensus.Input{Kind: consensus.InStart})
@@ -113,6 +122,7 @@ func (h *host) start(fresh bool) {
 		h.enqueueInput(consensus.Input{Kind: consensus.InCheckpointReady, State: loaded})
 	}
 	h.later(w.rnd.Int64N(tick), h.runClock)
+	h.followProofs()
 }
 
 // startEmpty creates a core and an engine without data.

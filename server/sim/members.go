@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"math/rand/v2"
+	"fmt"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -24,7 +24,18 @@ const maxChanges = 6 // of the configuration in a run
 type MembersPlan struct {
 	Changes int // 0: never
 	Spare   bool
+	Resize  Resize
 }
+
+// Resize says whether a run changes the number of faulty replicas that the cluster tolerates.
+type Resize uint8
+
+// The ways to resize a cluster.
+const (
+	KeepSize Resize = iota
+	Grow            // six replicas become seven, and then a second one fails
+	Shrink          // seven replicas become six; if two are faulty, one of them is removed
+)
 
 // settings are the settings of an epoch: per replica the number of its key, 0 if it was removed, and then the
 // interval between checkpoints.
@@ -50,25 +61,6 @@ func (p *Plan) slots() int {
 func (p *Plan) firstSettings() settings {
 	s := append(settings(bytes.Repeat([]byte{1}, p.N)), make([]byte, p.slots()-p.N)...)
 	return append(s, byte(p.Interval))
-}
-
-// drawMembers draws from a stream of its own, so that all else of a seed stays as it was.
-func drawMembers(p *Plan) {
-	r := rand.New(rand.NewPCG(p.Seed, membersStream))
-	if !p.Limits.Signed || r.IntN(3) == 0 {
-		return
-	}
-	p.Members = MembersPlan{Changes: 1 + r.IntN(maxChanges), Spare: r.IntN(2) == 0}
-	if !p.Members.Spare {
-		return
-	}
-	for i := range p.Faults {
-		for k, node := range p.Faults[i].Nodes {
-			if node >= p.N { // a client, which has moved behind the new place
-				p.Faults[i].Nodes[k]++
-			}
-		}
-	}
 }
 
 // settle returns the values that follow from settings.
@@ -135,6 +127,17 @@ func (w *world) members(epoch uint64) (list []int) {
 
 func (w *world) quorum(epoch uint64) int { return protocol.Quorum(len(w.members(epoch))) }
 
+// tolerated returns f of an epoch.
+func (w *world) tolerated(epoch uint64) int { return protocol.MaxFaulty(len(w.members(epoch))) }
+
+// countMembers returns how many of some replicas, one bit each, vote in an epoch.
+func (w *world) countMembers(epoch, replicas uint64) (count int) {
+	for _, i := range w.members(epoch) {
+		count += int(replicas >> i & 1)
+	}
+	return count
+}
+
 // isPrimary reports whether a replica leads a view of an epoch.
 func (w *world) isPrimary(replica int, epoch, view uint64) bool {
 	return w.primaryOf(epoch, view) == replica
@@ -165,6 +168,21 @@ func (a *authority) nextChange() *request.Change {
 	if latest != nil && latest.Settings != nil {
 		now = latest.Settings
 	}
+	var next settings
+	if w.nextSettings != nil {
+		next = w.nextSettings(now)
+	} else {
+		next = a.drawSettings(now, latest)
+	}
+	if bytes.Equal(next, now) {
+		return nil
+	}
+	return &request.Change{From: h.engine.SettingsDigest(), Settings: next}
+}
+
+// drawSettings draws the settings that follow those of the latest epoch. They may be the same.
+func (a *authority) drawSettings(now settings, latest *message.Epoch) settings {
+	w := a.w
 	victim := w.rnd.IntN(w.plan.N)
 	o := w.hosts[victim]
 	next := now
@@ -175,19 +193,34 @@ func (a *authority) nextChange() *request.Change {
 	case w.plan.Members.Spare && now[last] == 0:
 		next = now.with(last, 1)
 		w.cover.add("replicas added")
+	case w.plan.Members.Resize == Shrink && !a.removed:
+		if w.mayShrinkBy(o) {
+			next = a.remove(now, victim)
+		}
 	case o.liar != nil || now[victim] == 0:
-	case w.plan.Members.Spare && !a.removed && latest.Incarnation(last).Number > 0 && w.dispensable(o):
-		a.removed = true
-		next = now.with(victim, 0)
-		w.cover.add("replicas removed")
+	case w.plan.Members.Spare && w.plan.Members.Resize != Grow && !a.removed && latest.Incarnation(last).Number > 0 && w.dispensable(o):
+		next = a.remove(now, victim)
 	default:
 		next = now.with(victim, int(now[victim])+1)
 		w.cover.add("keys rotated")
 	}
-	if bytes.Equal(next, now) {
-		return nil
+	return next
+}
+
+// remove returns the settings without a replica. A run removes at most one.
+func (a *authority) remove(now settings, replica int) settings {
+	a.removed = true
+	a.w.cover.add("replicas removed")
+	return now.with(replica, 0)
+}
+
+// mayShrinkBy reports whether the cluster tolerates the faults of the plan without a replica.
+func (w *world) mayShrinkBy(h *host) bool {
+	p := w.plan
+	if p.lies(h.id) || p.losesData(h.id) {
+		return true
 	}
-	return &request.Change{From: h.engine.SettingsDigest(), Settings: next}
+	return p.faulty()+min(p.Losses.Count, 1) <= protocol.MaxFaulty(p.N-1) && w.dispensable(h)
 }
 
 // dispensable reports whether a correct replica may be removed: no client knows it alone, and it
@@ -208,12 +241,19 @@ func (h *host) enterMembers(m *message.EpochStart) {
 		return
 	}
 	s := settings(m.Epoch.Settings)
+	h.adoptKey(m)
+	if m.Before == nil || !bytes.Equal(m.Before.Settings, s) {
+		h.askedAll = 0
+	}
+	if before, now := h.w.tolerated(m.Number()-1), h.w.tolerated(m.Number()); before != now {
+		h.w.cover.add(fmt.Sprintf("epochs entered with f from %d to %d", before, now))
+	}
 	if h.stopIfRemoved(m) {
-		h.handOver(m)
 		return
 	}
 	if last := h.w.plan.slots() - 1; h.w.plan.Members.Spare && s[last] > 0 && h.w.hosts[last].core == nil {
-		h.w.hosts[last].gone = false
+		h.w.hosts[last].gone, h.w.hosts[last].file = false, s
+		h.w.hosts[last].adoptKey(m)
 		h.w.hosts[last].start(true)
 	}
 }
@@ -223,30 +263,15 @@ func removes(m *message.EpochStart, replica int) bool {
 	return m != nil && m.Epoch.Settings != nil && settings(m.Epoch.Settings)[replica] == 0
 }
 
-// stopIfRemoved stops a replica for good if the epoch that began with m removes it.
+// stopIfRemoved ends a replica's part for good if the epoch that began with m removes it. It may be the
+// only one with that proof, so it goes on offering it until f+1 members have it (proofs.go).
 func (h *host) stopIfRemoved(m *message.EpochStart) bool {
 	if !removes(m, h.id) {
 		return false
 	}
 	h.trace("is removed")
-	h.gone, h.down = true, true
+	h.gone, h.down, h.leaving = true, true, true
 	return true
-}
-
-// handOver shows the proof of an epoch to the others until f+1 of them are in it, as package transport does for
-// a replica that was removed: it may be the only one that has the proof.
-func (h *host) handOver(m *message.EpochStart) {
-	w, there := h.w, 0
-	for _, i := range w.members(m.Number()) {
-		if o := w.hosts[i]; o.core != nil && o.core.Epoch() >= m.Number() {
-			there++
-		} else {
-			w.net.transmit(h.id, i, func() { o.learnEpoch(m) })
-		}
-	}
-	if there <= w.plan.F() {
-		w.after(w.plan.Retry, func() { h.handOver(m) })
-	}
 }
 
 // planOf returns the plan with the values of an epoch, for the model of decisions.

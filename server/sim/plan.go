@@ -128,13 +128,13 @@ const (
 	Drain                       // Nodes are asked to hand over, as when they shut down
 	Reconnect                   // the links of Nodes are connected again
 	Complain                    // a client complains to Nodes for no reason
-	numFaultKinds
+	LateStart                   // Nodes are first started at Until
 )
 
 func (k FaultKind) String() string {
 	return [...]string{
 		"crash", "stop", "damaged log", "lost tail", "old backup", "reboot", "full disk", "broken disk", "slow disk",
-		"cut", "mute", "deaf", "partition", "pause", "slow", "burst", "lag", "clock jump", "drain", "reconnect", "complain",
+		"cut", "mute", "deaf", "partition", "pause", "slow", "burst", "lag", "clock jump", "drain", "reconnect", "complain", "late start",
 	}[k]
 }
 
@@ -152,8 +152,12 @@ type Fault struct {
 	InSave    bool // of a power failure: it comes while a state is saved, if not before
 }
 
-// F returns the number of faulty replicas that the cluster tolerates.
+// F returns the number of faulty replicas that the cluster tolerates at first.
 func (p *Plan) F() int { return protocol.MaxFaulty(p.N) }
+
+// maxF returns the most faulty replicas that any epoch of the run tolerates. The simulated clients do
+// not follow epochs, so they wait for one reply more than that.
+func (p *Plan) maxF() int { return protocol.MaxFaulty(p.slots()) }
 
 // Exceeds reports whether more replicas lie, stop for good or lose data than the cluster
 // tolerates, so that any violation may happen.

@@ -27,6 +27,9 @@ func (h *host) cutPower(f *Fault) {
 	}
 	switch {
 	case h.down:
+		if h.disk != nil && h.disk.log != nil { // it has stopped by itself, and left its files open
+			h.disk.powerFails()
+		}
 		h.applyLosses()
 	case f.Effects == 0 && (f.DiskOps == 0 && !f.InSave || h.disk == nil):
 		h.crash()
@@ -92,6 +95,7 @@ func (h *host) powerOff() {
 func (h *host) applyLosses() {
 	for _, f := range h.power.losses {
 		h.w.cover.add("data fault: " + f.Kind.String())
+		h.leaving = false
 		if f.Kind != Crash && f.Kind != Stop { // the replica may contradict what it sent before
 			h.lostPart = true
 			h.w.check.faulty |= 1 << h.id

@@ -40,6 +40,9 @@ type world struct {
 	cover        Coverage
 
 	deliveries int
+
+	// nextSettings, if a test sets it, chooses the authority's changes. It returns now for none.
+	nextSettings func(now settings) settings
 }
 
 func newWorld(p *Plan, o *Options) *world {
@@ -106,10 +109,13 @@ func (w *world) chance(p float64) bool { return p > 0 && w.rnd.Float64() < p }
 func (w *world) run() {
 	defer w.close()
 	for _, h := range w.hosts {
-		if h.id < w.plan.N {
-			h.start(w.plan.Fresh)
-		} else {
+		switch {
+		case h.id >= w.plan.N:
 			h.down, h.gone = true, true // it may join later
+		case w.plan.startsLate(h.id):
+			h.down = true
+		default:
+			h.start(w.plan.Fresh)
 		}
 	}
 	for _, c := range w.clients {
@@ -120,6 +126,7 @@ func (w *world) run() {
 	}
 	w.startReaders()
 	w.scheduleFaults()
+	w.exchangeProofs()
 	w.at(livenessInterval, w.live.check)
 	for !w.done && len(w.queue) > 0 {
 		e := heap.Pop(&w.queue).(*event)
@@ -130,6 +137,7 @@ func (w *world) run() {
 		w.check.fail("L1", "no event is left")
 	}
 	w.check.checkUnchanged()
+	w.check.checkRestarts()
 }
 
 // close ends the goroutines of databases.
@@ -150,7 +158,7 @@ func (w *world) deliver(from int, to *host, epoch *message.EpochStart, m message
 		w.check.fail("L1", "no end after %d messages%s", maxDeliveries, w.describe())
 		w.done = true
 	}
-	if to.sameEpoch(from, epoch) {
+	if to.admits(from, epoch) {
 		to.receive(from, m)
 	}
 }

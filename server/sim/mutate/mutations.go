@@ -38,6 +38,12 @@ const (
 	loopFile       = "server/driver/loop.go"
 	epochFile      = "server/consensus/epoch.go"
 	signedFile     = "server/message/signed.go"
+	durableFile    = "server/consensus/durable.go"
+	clientsFile    = "server/consensus/clients.go"
+	liveFile       = "server/storage/wal/live.go"
+	anchorFile     = "internal/trust/anchor.go"
+	chainFile      = "internal/trust/chain.go"
+	followerFile   = "internal/trust/follower.go"
 	readFile       = "server/consensus/read.go"
 	readsFile      = "server/sim/reads.go"
 )
@@ -193,6 +199,36 @@ var mutations = []mutation{
 		{epochFile, "	case !r.hasVote(r.c.Self):\n", "	case false:\n"},
 		{epochFile, "	if now.Number == 0 {\n		return false\n", "	if now.Number == 0 {\n		return true\n"},
 	}},
+	{id: "m77", what: "a new view is recorded after the end of its epoch, and restored", scenario: "TestALiarCannotSpoilTheLogOfTheNextPrimary", patches: []patch{
+		{epochFile, "	e.proven = m\n", "	r.beginEpoch(m)\n"},
+		{durableFile, "assertf(rec.Kind == RecEpoch,", "assertf(true,"},
+		{restoreFile, "	if y.isOver(m.Epoch) {\n		return nil\n	}\n", ""},
+	}},
+	{id: "m78", what: "a new epoch makes a replica forget who has voted", scenario: "TestAReplicaThatVotedInAnEarlierEpochIsNotNew", patches: []patch{
+		{epochFile, "was.heardAt, was.hasVoted\n", "was.heardAt, false\n"},
+	}},
+	{id: "m79", what: "a restart makes a replica forget who voted in earlier epochs", scenario: "TestAReplicaThatVotedInAnEarlierEpochIsNotNew", patches: []patch{
+		{restoreFile, "r.peers[i].hasVoted = y.r.peers[i].hasVoted\n", "r.peers[i].hasVoted = false\n"},
+		{liveFile, "		case f.kind != consensus.RecSeen:\n", "		case f.kind != consensus.RecSeen || f.key != uint64(r.Replica):\n"},
+	}},
+	{id: "m80", what: "a replica that starts after the first epoch has no vote", scenario: "TestAReplicaThatStartsInALaterEpochVotes", patches: []patch{
+		{restartFile, "	return first && !r.rejoin.lost", "	return false && first && !r.rejoin.lost"},
+	}},
+	{id: "m81", what: "requests to rejoin with one number stand for each other", scenario: "TestABackupCannotDeposeCorrectPrimaries", patches: []patch{
+		{clientsFile, "rejoins := g.Rejoin(); !rejoins {", "rejoins := g.Rejoin(); !rejoins || true {"},
+	}},
+	{id: "m82", what: "f+1 trusted keys can sign the proof of an epoch", scenario: "TestAReplicaThatMissedTwoKeysFollowsOnlyTheChain", patches: []patch{
+		{anchorFile, "signers >= a.Quorum &&", "signers >= protocol.WeakQuorum(len(a.Voters)) &&"},
+	}},
+	{id: "m83", what: "f+1 witnesses make a replica believe any proof", scenario: "TestAReplicaThatMissedTwoKeysFollowsOnlyTheChain", patches: []patch{
+		{followerFile, "f.witnesses(m) >= f.Anchor.Quorum &&", "f.witnesses(m) >= protocol.WeakQuorum(len(f.Anchor.Voters)) &&"},
+	}},
+	{id: "m84", what: "a replica keeps only the latest proof", scenario: "TestAReplicaThatMissedTwoKeysFollowsOnlyTheChain", patches: []patch{
+		{chainFile, "	return slices.Insert(slices.Clone(c), i, m)\n", "	return slices.Insert(slices.Clone(c), i, m)[len(c):]\n"},
+	}},
+	{id: "m85", what: "f and the quorum stay those of the first epoch", scenario: "TestTheNumberOfFaultyReplicasChanges", patches: []patch{
+		{epochFile, "	*r = *fresh\n", "	*r = *fresh\n	r.f, r.q = old.f, old.q\n"},
+	}},
 	{id: "m46", what: "a read is answered from whatever state a replica has", patches: []patch{
 		{readFile, "N: max(r.h, r.ckpt.highestVote, r.maxS, r.preparedUpTo)", "N: 0"},
 	}},
@@ -203,7 +239,7 @@ var mutations = []mutation{
 		{readsFile, "count >= r.w.quorum(a.epoch)", "count > r.w.plan.F()"},
 	}},
 	{id: "m49", what: "a client believes f equal replies", patches: []patch{
-		{"server/sim/client_replies.go", "len(equal) <= c.w.plan.F()", "len(equal) < c.w.plan.F()"},
+		{"server/sim/client_replies.go", "len(equal) <= c.w.plan.maxF()", "len(equal) < c.w.plan.maxF()"},
 	}},
 	{id: "m74", what: "a replica votes for a checkpoint before a fetched state is on its disk", patches: []patch{
 		{transferFile, "	x.Engine.RequireSave(c.N())\n", ""},

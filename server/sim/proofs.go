@@ -1,0 +1,164 @@
+package sim
+
+import (
+	"math"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/trust"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// Each replica follows the chain of proofs with the trust.Follower of production. This file does for
+// it what membership.Keeper, the ProofService of package transport, and a leaving process of package
+// replica do.
+
+// anchorOf returns whom a replica trusts when it has only a configuration file.
+func (w *world) anchorOf(file settings) trust.Anchor {
+	p, err := w.settle(file)
+	if err != nil {
+		panic(err) // the simulator made the file
+	}
+	a := trust.NewAnchor(&p)
+	a.Check = w.keys.check
+	return a
+}
+
+// loadProofs starts from the replica's file, the proofs on its disk, and the epoch in its log.
+func (h *host) loadProofs() {
+	h.follower = trust.Follower{Anchor: h.w.anchorOf(h.file)}
+	if h.disk != nil && len(h.disk.proofs) > 0 {
+		h.addProof(h.disk.proofs.Latest())
+		h.follower.Chain = h.disk.proofs
+	}
+	if m := h.core.EpochStart(); m != nil {
+		h.addProof(m)
+		h.storeProofs()
+		h.adoptKey(m)
+	}
+}
+
+// addProof adds a proof that the replica has made itself, or has read from its disk.
+func (h *host) addProof(m *message.EpochStart) {
+	if err := h.follower.Add(m); err != nil && h.liar == nil {
+		h.w.check.fail("I21", "replica %d cannot use its own proof: %v", h.id, err)
+	}
+}
+
+// storeProofs writes the chain to the disk if it has gained a proof that changes something.
+func (h *host) storeProofs() {
+	gained := func(m *message.EpochStart) bool { return trust.Changes(m) && !h.disk.proofs.Has(m.Number()) }
+	if h.disk != nil && slices.ContainsFunc(h.follower.Chain, gained) {
+		h.disk.proofs = h.follower.Chain
+	}
+}
+
+// hear takes proofs from the holder of a key, who claims to know an epoch.
+func (h *host) hear(from crypto.PublicKey, epoch uint64, proofs trust.Chain) {
+	h.follower.Hear(from, proofs)
+	h.follower.HearEpoch(from, epoch)
+	h.storeProofs()
+	h.followProofs()
+}
+
+// followProofs tells the core if a later epoch is proven.
+func (h *host) followProofs() {
+	if m := h.follower.Chain.Latest(); numberOf(m) > h.core.Epoch() {
+		h.learnEpoch(m)
+	}
+}
+
+// withholdsProofs reports whether the replica passes no proof on. Liars do not where the members
+// change, so that one correct peer must be enough.
+func (h *host) withholdsProofs() bool { return h.liar != nil && h.w.plan.Members.Changes > 0 }
+
+// servesProofs reports whether the replica's process runs, if only to hand its proof over.
+func (h *host) servesProofs() bool {
+	return h.pauses == 0 && (!h.down || h.leaving && h.power.outages == 0)
+}
+
+// exchangeProofs has every replica call the peers to which it has no link, again and again. Where the
+// members never change, a hello is enough.
+func (w *world) exchangeProofs() {
+	if w.plan.Members.Changes == 0 {
+		return
+	}
+	for _, h := range w.hosts {
+		if h.leaving && h.follower.Spread(h.core.Epoch()) {
+			h.trace("has handed its proof over")
+			w.cover.add("proofs handed over")
+			h.leaving = false
+		}
+		if h.servesProofs() {
+			h.callPeers()
+		}
+	}
+	w.forgeProofs()
+	w.after(tick+w.randomDelay(w.plan.Retry), w.exchangeProofs)
+}
+
+// callPeers exchanges proofs with the peers that the replica knows and has no link to. If its chain
+// has gaps, it asks each peer once for the whole chain.
+func (h *host) callPeers() {
+	complete := h.follower.Chain.Complete()
+	for i, key := range h.follower.Anchor.Keys {
+		peer, wantAll := h.w.hosts[i], !complete && h.askedAll&(1<<i) == 0
+		if peer == h || key == nil || h.hasLink(peer) && !wantAll {
+			continue
+		}
+		after := h.follower.Anchor.Epoch
+		if wantAll {
+			after = 0
+		}
+		h.callProofs(peer, after, nil, func(theirs uint64) {
+			if wantAll {
+				h.askedAll |= 1 << i
+			}
+			if missing := h.follower.Chain.After(theirs); len(missing) > 0 && !h.withholdsProofs() {
+				h.callProofs(peer, h.follower.Anchor.Epoch, missing, func(uint64) {})
+			}
+		})
+	}
+}
+
+// callProofs delivers proofs to a peer, and asks for those after an epoch. If the answer arrives, it
+// calls done with the epoch that the peer claims to know.
+func (h *host) callProofs(peer *host, after uint64, deliver trust.Chain, done func(theirs uint64)) {
+	w, boot := h.w, h.boot
+	number, key, epoch := h.key, h.publicKey(), h.claimedEpoch()
+	w.net.transmit(h.id, peer.id, func() {
+		if !peer.servesProofs() {
+			return
+		}
+		peer.hear(key, epoch, deliver)
+		var proofs trust.Chain
+		if peer.knowsKey(h.id, number) && !peer.withholdsProofs() {
+			proofs = peer.follower.Chain.After(after)
+		}
+		theirKey, theirs := peer.publicKey(), peer.claimedEpoch()
+		w.net.transmit(peer.id, h.id, func() {
+			if h.boot == boot && h.servesProofs() {
+				w.cover["proofs fetched"] += len(proofs)
+				h.hear(theirKey, theirs, proofs)
+				done(theirs)
+			}
+		})
+	})
+}
+
+// claimedEpoch returns the latest epoch that the replica claims to know. A liar claims all, so that a
+// leaving replica might stop too soon.
+func (h *host) claimedEpoch() uint64 {
+	if h.liar != nil {
+		return math.MaxUint32
+	}
+	return h.follower.Anchor.Epoch
+}
+
+// knowsKey reports whether the replica knows a key as that of a peer, now or in the past.
+func (h *host) knowsKey(peer int, number byte) bool {
+	has := func(s settings) bool { return s != nil && s[peer] == number }
+	return has(h.file) || slices.ContainsFunc(h.follower.Chain, func(m *message.EpochStart) bool {
+		return has(m.File) || has(m.Epoch.Settings) || m.Before != nil && has(m.Before.Settings)
+	})
+}
