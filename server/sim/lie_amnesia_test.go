@@ -30,7 +30,7 @@ func forgettingLiars(p *Plan, n int, name string) {
 }
 
 // TestLiarsC runs each of these behaviours with f liars.
-func TestLiarsC(t *testing.T) { runLies(t, liesC, 6, forgettingLiars) }
+func TestLiarsC(t *testing.T) { runLies(t, liesC, 12, forgettingLiars) }
 
 // TestSection5_6_ReplicasThatLostDataRejoin: a replica that lost the end of its log, or has an old
 // copy of its disk, learns that from the others in most cases, and votes again in a later epoch only.

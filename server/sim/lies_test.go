@@ -36,9 +36,7 @@ type liarRun struct {
 // otherwise need many slow runs. It only saves time: if a change to the replica alters what the
 // seed does, the other runs follow.
 var bestRuns = map[string]liarRun{
-	"B34 data lost, claims to be new": {7, 0},
-	"B34 old backup":                  {4, 4},
-	"B34 lost tail":                   {4, 4},
+	"B34 data lost, claims to be new": {7, 4},
 }
 
 // runs returns the runs of a behaviour: each seed with 4 and with 7 replicas, the best run first.

@@ -191,6 +191,9 @@ func (h loopEnv) PauseRelays(peer message.ReplicaID, ticks uint64) {
 func (h loopEnv) Note(e *consensus.Event) {
 	switch e.Kind {
 	case consensus.EvStatus:
+		if h.liar != nil && e.Status == message.Learner && h.status != message.Learner {
+			h.w.cover.add("liars that became learners")
+		}
 		h.status = e.Status
 	case consensus.EvViewChange:
 		h.w.cover.add("view change: " + e.Cause.String())

@@ -71,8 +71,7 @@ func (w *world) runAndReport(seed uint64) *Report {
 func (w *world) countDataLoss() {
 	for _, h := range w.hosts {
 		switch {
-		case h.liar != nil && h.status == message.Learner:
-			w.cover.add("liars that became learners")
+		case h.liar != nil:
 		case h.lostPart && h.status == message.Learner:
 			w.cover.add("after a loss of data: learner")
 		case h.lostPart && !h.gone:

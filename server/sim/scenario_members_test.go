@@ -178,5 +178,20 @@ func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
 // it enters an epoch whose first state it lacks.
 func TestAQueryMayBeAnsweredInTheNextEpoch(t *testing.T) {
 	t.Parallel()
-	judgeSchedule(t, 19896, 75, "queries answered in the next epoch")
+	w := changing(func(p *Plan) {
+		p.Faults = []Fault{
+			{Kind: Crash, Nodes: []int{3}, Until: tick}, // before its first vote, so that it passes as new
+			{Kind: Cut, Nodes: []int{3}, At: oneSecond / 2, Until: 3 * oneSecond},
+		}
+		p.Clients[0].Pause = tick
+	}, newInterval)
+	w.at(2*oneSecond, func() {
+		h := w.hosts[3]
+		h.stepDue = true // holds the executor back
+		h.accept(0, &message.FetchCommitted{From: 1, To: 2})
+		h.learnEpoch(w.hosts[0].core.EpochStart())
+		w.after(tick, h.resume)
+	})
+	wantNoViolation(t, w)
+	wantCovered(t, w, "queries answered in the next epoch")
 }

@@ -100,19 +100,3 @@ func judge(t *testing.T, r *Report) {
 		t.Errorf("%s\n%sthat is too little", strings.TrimSpace(r.String()), r.Plan)
 	}
 }
-
-// judgeSchedule runs the plan of a seed under one schedule after the other, from first on, until a run counts
-// the rare event. A change of the replica changes all schedules: then the test finds another one by itself.
-func judgeSchedule(t *testing.T, seed, first uint64, event string) {
-	t.Helper()
-	const schedules = 500
-	for schedule := first; schedule < first+schedules; schedule++ {
-		r := Run(seed, Options{Edit: func(p *Plan) { p.Seed = schedule }})
-		if len(r.Violations) > 0 || r.Coverage[event] > 0 {
-			t.Logf("schedule %d", schedule)
-			judge(t, r)
-			return
-		}
-	}
-	t.Errorf("none of %d schedules has %q", schedules, event)
-}
