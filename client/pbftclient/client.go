@@ -14,7 +14,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -71,14 +71,15 @@ type Client struct {
 	asking   chan struct{} // one token per query for a client's numbers
 	waiters  sync.Pool     // holds the waiters of calls that have ended
 
-	mu          sync.Mutex // guards the fields below, and those of sessions and conns
-	conns       []*conn    // by index
-	members     []int      // the replicas that vote, as far as known
-	n, f        int        // replicas, without removed ones, and how many of them may be faulty
-	epoch       uint64     // whose configuration the client has
-	following   bool       // it looks for a later one
+	mu          sync.Mutex          // guards the fields below, and those of sessions and conns
+	conns       []*conn             // by index
+	members     []int               // the replicas that vote, as far as known
+	n, f        int                 // replicas, without removed ones, and how many of them may be faulty
+	epoch       uint64              // whose configuration the client has
+	known       *membership.Cluster // what the four fields above are taken from
+	confirm     confirmation
 	closed      bool
-	arrived     chan struct{} // closed when another replica is connected
+	arrived     chan struct{} // closed when another replica is connected, or the client has learned about the cluster
 	settled     bool          // f+1 replicas agree on terms, and cluster is set
 	terms       terms
 	cluster     crypto.ClusterID
@@ -106,6 +107,10 @@ func New(o Options) (*Client, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
+	known, err := o.cluster()
+	if err != nil {
+		return nil, fmt.Errorf("pbftclient: %w", err)
+	}
 	c := &Client{
 		o: o, log: o.Logger, began: time.Now(), spread: random(),
 		stirred: make(chan struct{}, 1), byID: make(map[string]*Session), singles: make(map[uint32]*Session),
@@ -116,24 +121,23 @@ func New(o Options) (*Client, error) {
 		c.streams.hold = firstHold
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	for i, addr := range o.Replicas {
-		k, err := newConn(c, i, addr, o.keyOf(i))
+	c.know(known)
+	c.confirm = confirmation{wake: make(chan struct{}, 1), wanted: c.membersCanChange()}
+	for i := range o.Replicas {
+		k, err := newConn(c, c.endpoint(i))
 		if err != nil {
 			_ = c.Close()
 			return nil, err
 		}
 		c.conns = append(c.conns, k)
-		if !k.absent() {
-			c.members = append(c.members, i)
-		}
 	}
-	c.n, c.f = len(c.members), protocol.MaxFaulty(len(c.members))
 	c.first = c.session(o.ClientID)
 	c.first.drawn = drawn
 	for _, k := range c.conns {
 		k.start()
 	}
 	c.wg.Go(c.watch)
+	c.wg.Go(c.follow)
 	return c, nil
 }
 
@@ -155,6 +159,11 @@ func (o *Options) check() error {
 	}
 	if o.Keys != nil && len(o.Keys) != n {
 		return fmt.Errorf("pbftclient: %d keys for %d replicas, need one for each, or none", len(o.Keys), n)
+	}
+	for i, key := range o.Keys {
+		if key == "" && o.Replicas[i] != "" {
+			return fmt.Errorf("pbftclient: the key of replica %d is empty: set Options.Keys for every replica, or for none", i)
+		}
 	}
 	switch {
 	case o.Streams < AutoStreams || o.Streams > AllStreams:
@@ -242,7 +251,7 @@ func (c *Client) Connected() (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, k := range c.conns {
-		if k.up || k.suspended {
+		if k.connected() {
 			n++
 		}
 	}

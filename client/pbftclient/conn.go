@@ -1,6 +1,7 @@
 package pbftclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,13 +11,11 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/voucher"
 	"github.com/pbft-go/pbft/wire"
@@ -37,9 +36,8 @@ const (
 type conn struct {
 	c     *Client
 	index int
-	addr  string           // empty: the replica was removed
 	key   string           // its public key, if it has one
-	grpc  *grpc.ClientConn // nil: the replica was removed
+	grpc  *membership.Link // nil: the replica was removed
 	wake  chan struct{}
 	ctx   context.Context //nolint:containedctx // of its goroutines; cancelled when another conn takes its place
 	end   context.CancelFunc
@@ -49,7 +47,7 @@ type conn struct {
 	normal bool             // takes part in ordering
 	behind bool             // has not read the last retransmissions yet
 	err    error            // why it is down
-	moved  string           // where the replica is if this one fails; empty: nowhere else
+	addr   string           // the first of its addresses
 	info   *wire.ServerInfo // the last one
 	cancel context.CancelFunc
 	view   uint64
@@ -60,6 +58,9 @@ type conn struct {
 	asks   []wire.OutcomeQuery
 	resend []outstanding
 	reads  []wire.ReadQuery
+
+	unconfirmed bool  // the stream is open, but is not up until the client's epoch is confirmed
+	rejected    error // why the client ended the stream after the confirmation
 
 	slowUntil int64 // it is asked last for reads until then
 
@@ -94,32 +95,26 @@ type blockDigest struct {
 	size   int
 }
 
-func newConn(c *Client, index int, addr, line string) (*conn, error) {
-	k := &conn{c: c, index: index, addr: addr, key: line, wake: make(chan struct{}, 1)}
+func newConn(c *Client, e membership.Endpoint) (*conn, error) {
+	k := &conn{c: c, index: e.Index, key: e.Key, wake: make(chan struct{}, 1)}
+	if e.Addrs != nil {
+		var err error
+		k.addr = e.Addrs[0]
+		if k.grpc, err = c.dialer().Dial(e); err != nil {
+			return nil, fmt.Errorf("pbftclient: replica %d at %s: %w", e.Index, k.addr, err)
+		}
+	}
 	k.ctx, k.end = context.WithCancel(c.ctx)
-	if addr == "" {
-		return k, nil
-	}
-	options, channel := wire.DialOptions(maxMessage), insecure.NewCredentials()
-	if c.o.Keys != nil {
-		key, err := crypto.ParsePublicKey(line)
-		if err != nil {
-			return nil, fmt.Errorf("pbftclient: key of replica %d is %w", index, err)
-		}
-		pinned := identity.Pinned(key)
-		if err := c.o.showKey(pinned); err != nil {
-			return nil, fmt.Errorf("pbftclient: %w", err)
-		}
-		channel = credentials.NewTLS(pinned)
-		options = append(options, grpc.WithReadBufferSize(0)) // TLS has a buffer of its own
-	}
-	options = append(options, grpc.WithTransportCredentials(channel), grpc.WithIdleTimeout(idleTimeout))
-	var err error
-	if k.grpc, err = grpc.NewClient(wire.Target(addr), options...); err != nil {
-		return nil, fmt.Errorf("pbftclient: replica %d at %s: %w", index, addr, err)
-	}
 	return k, nil
 }
+
+func (c *Client) dialer() membership.Dialer {
+	options := append(wire.DialOptions(maxMessage), grpc.WithIdleTimeout(idleTimeout))
+	return membership.Dialer{Key: c.o.Key, Name: request.NameOf(c.o.ClientID), Options: options}
+}
+
+// connected reports whether the replica has a stream, or answers through that of another one.
+func (k *conn) connected() bool { return k.up || k.suspended || k.unconfirmed }
 
 // absent reports whether the replica was removed from the cluster.
 func (k *conn) absent() bool { return k.grpc == nil }
@@ -178,6 +173,7 @@ func (k *conn) backOff(pause time.Duration) {
 func (k *conn) stream() error {
 	ctx, cancel := context.WithCancel(k.ctx)
 	defer cancel()
+	confirmations := k.c.confirmations()
 	g, err := pbftv1.NewClientServiceClient(k.grpc).Session(ctx)
 	if err != nil {
 		return err
@@ -189,7 +185,7 @@ func (k *conn) stream() error {
 	if in.Info == nil {
 		return errors.New("it does not introduce itself")
 	}
-	if err := k.begin(in.Info, cancel); err != nil {
+	if err := k.begin(in.Info, cancel, confirmations); err != nil {
 		return err
 	}
 	sent := make(chan struct{})
@@ -217,20 +213,33 @@ func (k *conn) read(g grpc.ClientStream) (*wire.SessionResponse, error) {
 	return &k.in, k.in.Parse(k.raw.Data)
 }
 
-// begin marks the stream as up and opens the sessions on it. Replies may have been
-// missed, so it sends outstanding requests again to the primary, and queries other
-// replicas for their outcomes.
-func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc) error {
+// begin handles the first message of a stream. It holds the stream back unless the client's epoch
+// has been confirmed since the stream was opened, when there had been so many confirmations.
+func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmations uint64) error {
 	c := k.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if k.replaced() {
 		return errReplaced
 	}
+	k.cancel = cancel
+	if !c.membersCanChange() || c.confirm.confirmed > confirmations && c.confirm.refusal == nil {
+		return k.admit(info)
+	}
+	k.unconfirmed, k.info = true, info
+	c.confirmSoon()
+	return nil
+}
+
+// admit marks the stream as up and opens the sessions on it. Replies may have been
+// missed, so it sends outstanding requests again to the primary, and queries other
+// replicas for their outcomes.
+func (k *conn) admit(info *wire.ServerInfo) error {
+	c := k.c
 	if err := c.introduce(k, info); err != nil {
 		return err
 	}
-	k.up, k.err, k.cancel = true, nil, cancel
+	k.up, k.err = true, nil
 	c.announce()
 	t, _ := c.target()
 	c.each(func(s *Session) {
@@ -259,8 +268,8 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc) error {
 // down marks the stream as failed. If the replica sent full results, another one takes
 // over. If the client has suspended the stream, down returns when to open the next one.
 func (k *conn) down(err error) (resume <-chan struct{}) {
-	if s, ok := status.FromError(err); ok {
-		err = errors.New(s.Message())
+	if _, ok := status.FromError(err); ok {
+		err = errors.New(membership.Describe(err))
 	}
 	c := k.c
 	c.mu.Lock()
@@ -269,6 +278,7 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 		return nil
 	}
 	k.opens, k.closes, k.asks, k.resend, k.reads = nil, nil, nil, nil, nil
+	err, k.rejected, k.unconfirmed = cmp.Or(k.rejected, err), nil, false
 	if k.dismissed {
 		k.dismissed = false
 		return k.resume
@@ -290,9 +300,6 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 		s.sendElsewhere(k)
 	})
 	c.wakeTarget()
-	if k.moved != "" {
-		c.replace(k.index, k.moved, k.key)
-	}
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -91,7 +92,7 @@ func (c *Client) freeNumber(ctx context.Context, id string, spread uint64) (uint
 }
 
 // nextNumber returns the highest number that a client has used, plus one, or 0 if the
-// replicas do not know the client. At least n-f replicas must answer. It takes the
+// replicas do not know the client. A quorum of the replicas must answer. It takes the
 // f+1st highest answer, so faulty replicas cannot raise it. If a higher answer would
 // close that number, its replica is faulty or the others lag, which a few more queries
 // show.
@@ -104,10 +105,13 @@ func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
 	}
 	for pause, doubts := redialFirst, 0; ; pause = min(2*pause, redialMost) {
 		got, err := c.askNext(ctx, id)
+		if err == nil {
+			err = c.awaitTerms(ctx)
+		}
 		if err != nil {
 			return 0, err
 		}
-		if n, f := c.size(); len(got) >= n-f {
+		if n, f := c.size(); len(got) >= protocol.Quorum(n) {
 			slices.Sort(got)
 			next := got[len(got)-1-f]
 			if doubts == maxDoubts || !c.closes(got[len(got)-1], next) {
@@ -125,6 +129,29 @@ func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
 	}
 }
 
+// awaitTerms waits until a client whose members can change has confirmed them for the first time,
+// and knows the cluster's limits.
+func (c *Client) awaitTerms(ctx context.Context) error {
+	c.mu.Lock()
+	var err error
+	for err == nil && c.membersCanChange() && !c.settled && !c.closed && ctx.Err() == nil {
+		if c.confirm.refusal != nil {
+			err = c.checkRefusal(ctx)
+		} else {
+			c.awaitNews(ctx)
+		}
+	}
+	settled, closed := c.settled || !c.membersCanChange(), c.closed
+	c.mu.Unlock()
+	switch {
+	case err != nil || settled:
+		return err
+	case closed:
+		return ErrClosed
+	}
+	return c.notAsked(ctx)
+}
+
 // closes reports whether a client whose next number is high can no longer use next, or
 // a number chosen from there.
 func (c *Client) closes(high, next uint64) bool {
@@ -136,7 +163,7 @@ func (c *Client) closes(high, next uint64) bool {
 func (c *Client) notAsked(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return fmt.Errorf("%w: %w before enough replicas told a free number (%s)", ErrNotSent, ctx.Err(), c.stateFor(c.n-c.f))
+	return fmt.Errorf("%w: %w before enough replicas told a free number (%s)", ErrNotSent, ctx.Err(), c.stateFor(c.quorum()))
 }
 
 // askNext queries all replicas once, and returns as soon as enough have answered.
@@ -157,9 +184,10 @@ func (c *Client) askNext(ctx context.Context, id string) (got []uint64, err erro
 	n, f := c.size()
 	err = askReplicas(ctx, c, ask, func(next uint64) bool {
 		got = append(got, next)
-		return len(got) >= n-f
+		return len(got) >= protocol.Quorum(n)
 	})
-	if denied.count.Load() > int32(f) {
+	// Right after a grant, some replicas may not have executed it yet.
+	if count := int(denied.count.Load()); count >= protocol.Quorum(n) || count > f && len(got) == 0 {
 		return nil, &RefusedError{Reason: "UNAUTHENTICATED", Message: *denied.why.Load()}
 	}
 	return got, err

@@ -41,8 +41,8 @@ func (q *query) fail(err error) {
 // orders nothing. f+1 replicas confirm the answer. NOT_EXECUTED does not exclude that a
 // request in flight is executed later: to settle that, call SubmitNumber with the same
 // operation. Errors are ErrExpired if the request may have been executed and nobody
-// knows any more, ErrClosed, *RefusedError for a number out of range, and
-// *UnknownError.
+// knows any more, ErrClosed, *RefusedError for a number out of range or a key
+// without rights, and *UnknownError.
 func (s *Session) Outcome(ctx context.Context, number uint64) (Outcome, error) {
 	if number > request.MaxNumber {
 		return Outcome{}, invalid("number %d, the largest allowed is %d", number, uint64(request.MaxNumber))
@@ -50,6 +50,10 @@ func (s *Session) Outcome(ctx context.Context, number uint64) (Outcome, error) {
 	c := s.c
 	q := &query{number: number, done: make(chan struct{})}
 	c.mu.Lock()
+	if err := c.checkRefusal(ctx); err != nil {
+		c.mu.Unlock()
+		return Outcome{}, err
+	}
 	if c.closed {
 		c.mu.Unlock()
 		return Outcome{}, ErrClosed
@@ -108,7 +112,7 @@ func (s *Session) answerQueries(replica int, x *wire.Single) {
 			v.session = 0
 		}
 		won := q.votes.add(v, c.f)
-		if won == nil || x.Result.Status == request.StatusNotExecuted && len(q.votes.singles) < c.n-c.f {
+		if won == nil || x.Result.Status == request.StatusNotExecuted && len(q.votes.singles) < c.quorum() {
 			continue
 		}
 		r := &won.result

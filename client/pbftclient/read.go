@@ -109,7 +109,7 @@ func (c *Client) awaitReplicas(ctx context.Context) {
 	for {
 		c.mu.Lock()
 		arrived := c.arrived
-		ready := c.settled && !c.following && c.upMembers() >= c.quorum() || c.streams.phase != direct || c.closed
+		ready := c.settled && c.ahead() <= c.f && c.upMembers() >= c.quorum() || c.confirm.refusal != nil || c.streams.phase != direct || c.closed
 		c.mu.Unlock()
 		if ready || time.Since(c.began) > c.o.Retry {
 			return
@@ -123,9 +123,11 @@ func (c *Client) awaitReplicas(ctx context.Context) {
 	}
 }
 
-// announce wakes awaitReplicas.
+// announce wakes awaitReplicas and awaitNews.
 func (c *Client) announce() {
-	close(c.arrived)
+	if c.arrived != nil {
+		close(c.arrived)
+	}
 	c.arrived = make(chan struct{})
 }
 

@@ -1,6 +1,10 @@
 package pbftclient
 
-import "github.com/pbft-go/pbft/wire"
+import (
+	"cmp"
+
+	"github.com/pbft-go/pbft/wire"
+)
 
 // receive handles a message. Its error ends the stream.
 func (k *conn) receive(in *wire.SessionResponse) error {
@@ -18,6 +22,10 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 	defer c.mu.Unlock()
 	if k.replaced() {
 		return nil, errReplaced
+	}
+	if k.unconfirmed || k.rejected != nil {
+		k.info = cmp.Or(in.Info, k.info)
+		return nil, nil
 	}
 	if in.Info != nil {
 		if err := c.introduce(k, in.Info); err != nil {
@@ -62,6 +70,7 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 func (k *conn) digest(in *wire.SessionResponse) {
 	k.owners, k.digests = k.owners[:0], k.digests[:0]
 	k.c.mu.Lock()
+	cluster := k.terms.cluster
 	for i := range in.Blocks {
 		k.owners = append(k.owners, k.c.at(in.Blocks[i].Handle))
 	}
@@ -70,7 +79,7 @@ func (k *conn) digest(in *wire.SessionResponse) {
 		b := &in.Blocks[i]
 		d := blockDigest{digest: b.Digest}
 		if s := k.owners[i]; s != nil && len(b.Results) > 0 {
-			k.hasher.Reset(k.terms.cluster)
+			k.hasher.Reset(cluster)
 			size := 0
 			for j := range b.Results {
 				k.hasher.Add(s.session, &b.Results[j])

@@ -139,6 +139,12 @@ func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, erro
 			return 0, fmt.Errorf("%w: %w (%s)", ErrNotSent, ctx.Err(), c.state())
 		case number != nil && s.out.at(x) != nil:
 			return 0, fmt.Errorf("%w: number %d is outstanding in this program", ErrNumberReused, x)
+		case c.confirm.refusal != nil:
+			if err := c.checkRefusal(ctx); err != nil {
+				return 0, err
+			}
+			c.clock = c.now()
+			continue
 		case c.settled && s.out.fits(x, c.terms.window):
 			return x, nil
 		}

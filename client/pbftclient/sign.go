@@ -2,7 +2,6 @@ package pbftclient
 
 import (
 	"crypto/ed25519"
-	"crypto/tls"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/identity"
@@ -13,16 +12,6 @@ import (
 // those of "pbft key" do. It refuses files that other users can read.
 func ReadKey(file string) (key ed25519.PrivateKey, name string, err error) {
 	return identity.ReadClient(file)
-}
-
-// showKey adds this client's certificate to the TLS configuration.
-func (o *Options) showKey(c *tls.Config) error {
-	if o.Key == nil {
-		return nil
-	}
-	own, err := identity.ClientCertificate(o.Key, request.NameOf(o.ClientID))
-	c.Certificates = []tls.Certificate{own}
-	return err
 }
 
 // detach copies the operations, which callers may change after the mutex is released.

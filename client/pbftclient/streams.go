@@ -99,7 +99,7 @@ func (c *Client) wantsOneStream(load int) bool {
 
 // vouches reports whether a replica gave a ticket, and is where the client believes the cluster to be.
 func (k *conn) vouches() bool {
-	return k.up && k.normal && k.moved == "" && k.info.Ticket != voucher.Ticket{} && k.info.Epoch == k.c.epoch
+	return k.up && k.normal && k.info.Ticket != voucher.Ticket{} && k.info.Epoch == k.c.epoch
 }
 
 // subscribe gives the primary the tickets of the others, if they are a quorum together.

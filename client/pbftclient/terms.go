@@ -47,7 +47,7 @@ func (c *Client) introduce(k *conn, info *wire.ServerInfo) error {
 		c.useAllStreams("the primary changes")
 	}
 	k.info = info
-	c.follow()
+	c.noticeEpoch()
 	t, err := k.termsOf(info)
 	if err == nil && c.settled && t != (terms{}) && t.cluster != c.cluster {
 		err = fmt.Errorf("it belongs to cluster %s, others to %s", t.cluster, c.cluster)
@@ -78,6 +78,7 @@ func (c *Client) introduce(k *conn, info *wire.ServerInfo) error {
 func (c *Client) settle(t terms) {
 	c.settled, c.terms, c.cluster = true, t, t.cluster
 	c.each((*Session).moved)
+	c.announce()
 	for _, k := range c.conns {
 		if k.up && k.terms != (terms{}) && k.terms.cluster != t.cluster {
 			k.cancel() // it reconnects and gets the reason
@@ -137,13 +138,16 @@ func (c *Client) stateFor(needed int) string {
 	var errs []string
 	for _, k := range c.conns {
 		switch {
-		case k.up || k.suspended:
+		case k.connected():
 			up++
 		case k.err != nil:
 			errs = append(errs, fmt.Sprintf("replica %d at %s: %v", k.index, k.addr, k.err))
 		}
 	}
 	s := fmt.Sprintf("%d of %d replicas connected, %d needed", up, c.n, needed)
+	if c.holdsStreams() {
+		s = fmt.Sprintf("%d of %d replicas connected, %d needed to confirm the cluster's members", up, c.n, c.quorum())
+	}
 	if len(errs) > 0 {
 		s += "; " + strings.Join(errs, "; ")
 	}

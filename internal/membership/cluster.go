@@ -46,6 +46,14 @@ type Cluster struct {
 	// recorded holds, by index, every address and key that the cluster is known to have
 	// recorded for a replica, oldest first.
 	recorded [][]Replica
+
+	// signed holds the recorded addresses that a quorum has signed.
+	signed map[indexedAddr]bool
+}
+
+type indexedAddr struct {
+	index int
+	addr  string
 }
 
 // FromFile returns the cluster as a configuration file describes it.
@@ -138,6 +146,7 @@ func (c *Cluster) with(anchor trust.Anchor, chain trust.Chain) *Cluster {
 		}
 		next.record(m.File)
 		next.record(m.Epoch.Settings)
+		next.markSigned()
 	}
 	return next
 }
@@ -162,11 +171,27 @@ func (c *Cluster) record(settings []byte) {
 	}
 }
 
+// markSigned notes that a quorum has signed the current addresses, if the cluster has recorded any.
+func (c *Cluster) markSigned() {
+	if c.settings == nil {
+		return
+	}
+	if c.signed == nil {
+		c.signed = make(map[indexedAddr]bool)
+	}
+	for i, r := range c.current {
+		c.signed[indexedAddr{i, r.Addr}] = true
+	}
+}
+
 // Anchor returns the keys and voters of the current epoch.
 func (c *Cluster) Anchor() trust.Anchor { return c.anchor }
 
 // Epoch returns the number of the current epoch.
 func (c *Cluster) Epoch() uint64 { return c.anchor.Epoch }
+
+// Changed reports whether the party knows of a change to the cluster's first settings.
+func (c *Cluster) Changed() bool { return c.settings != nil }
 
 // F returns the number of faulty voters that the current epoch tolerates.
 func (c *Cluster) F() int { return protocol.MaxFaulty(len(c.anchor.Voters)) }

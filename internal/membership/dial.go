@@ -27,7 +27,7 @@ type Endpoint struct {
 }
 
 // Endpoint returns how a client reaches a replica. Its addresses are those of Routes. An address
-// in the client's file that the cluster has never recorded is kept as a last resort, since it
+// in the client's file that the cluster has never certified is kept as a last resort, since it
 // may be a tunnel that now leads to the replica's successor.
 func (c *Cluster) Endpoint(i int) Endpoint {
 	e := Endpoint{Index: i}
@@ -40,15 +40,16 @@ func (c *Cluster) Endpoint(i int) Endpoint {
 		e.Key = r.Key
 		add(r.Addr)
 	}
-	if e.Addrs != nil && i < len(c.file) && !c.WasRecorded(i, c.file[i].Addr) {
+	if e.Addrs != nil && i < len(c.file) && !c.certified(i, c.file[i].Addr) {
 		add(c.file[i].Addr)
 	}
 	return e
 }
 
-// WasRecorded reports whether the cluster is known to have recorded an address for a replica.
-func (c *Cluster) WasRecorded(i int, addr string) bool {
-	return i < len(c.recorded) && slices.ContainsFunc(c.recorded[i], func(r Replica) bool { return r.Addr == addr })
+// certified reports whether the signed settings of some epoch name an address for a replica. The
+// addresses that a cluster began with are not signed, so a faulty replica can make them up.
+func (c *Cluster) certified(i int, addr string) bool {
+	return c.signed[indexedAddr{i, addr}]
 }
 
 // A Dialer connects a client to replicas.

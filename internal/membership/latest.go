@@ -10,6 +10,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // A Latest is the last configuration that a cluster has ordered.
@@ -68,6 +69,26 @@ func (r Resolution) Latest() (*Latest, error) {
 		return &Latest{s.epoch, s.x.GetBeginsAfter(), s.epoch > c.Epoch(), s.voters, crypto.Digest(s.x.GetDigest()), cfg}, nil
 	}
 	return nil, fmt.Errorf("%w: no %d voters report the same configuration for epoch %d", ErrUnconfirmed, c.F()+1, c.Epoch())
+}
+
+// Settings validates and encodes the shared values of a change. If they need newer rules than
+// next names, it raises next.RulesVersion to the oldest version that accepts them.
+func Settings(next *config.Config) ([]byte, error) {
+	if next.AppVersion > 0 { // version 0 of the rules knows no versions
+		next.RulesVersion = max(next.RulesVersion, 1)
+	}
+	var first error
+	for try := *next; ; try.RulesVersion++ {
+		settings := config.EncodeValues(try.Shared())
+		_, err := config.ParseShared(try.ClusterID, settings)
+		if err == nil {
+			next.RulesVersion = try.RulesVersion
+			return settings, nil
+		}
+		if first = cmp.Or(first, err); try.RulesVersion >= rules.Latest {
+			return nil, first
+		}
+	}
 }
 
 // firstSettings returns the settings of a cluster that has never been changed. Such a cluster has

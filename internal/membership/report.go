@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -87,7 +88,9 @@ func (c *Cluster) believe(cl *claim) *Cluster {
 		for i := range next.recorded {
 			next.recorded[i] = slices.Clip(next.recorded[i]) // c must not see what is appended
 		}
+		next.signed = maps.Clone(c.signed)
 		next.record(cl.settings)
+		next.markSigned()
 		return &next
 	}
 	// The cluster has not changed since it began or was sealed, so it has recorded no addresses.
@@ -97,7 +100,8 @@ func (c *Cluster) believe(cl *claim) *Cluster {
 			replicas[i] = c.file[i]
 		}
 	}
-	next.first, next.current, next.settings, next.recorded, next.chain = replicas, replicas, nil, nil, nil
+	next.first, next.current, next.settings, next.chain = replicas, replicas, nil, nil
+	next.recorded, next.signed = nil, nil
 	return &next
 }
 
@@ -161,6 +165,11 @@ func (r *report) denied() bool {
 
 // unchanging reports whether the replica runs a release whose members cannot change.
 func (r *report) unchanging() bool { return status.Code(r.err) == codes.Unimplemented }
+
+// unreachable reports whether no connection to the replica could be opened.
+func (r *report) unreachable() bool {
+	return status.Code(r.err) == codes.Unavailable && strings.Contains(r.err.Error(), "Error while dialing")
+}
 
 // hasOtherKey reports whether somebody may have answered with a key other than the expected one.
 func (r *report) hasOtherKey() bool {

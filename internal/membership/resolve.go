@@ -18,6 +18,10 @@ const (
 	firstPause   = 25 * time.Millisecond
 	longestPause = time.Second
 
+	// redialPause bounds the pause after a question that found no connection. Such a question
+	// costs nothing, because gRPC paces the attempts to connect.
+	redialPause = 100 * time.Millisecond
+
 	// askTimeout bounds one question, so that a question that got lost is repeated.
 	askTimeout = 30 * time.Second
 )
@@ -68,6 +72,9 @@ type Resolution struct {
 
 	// Responses holds the last response of each current replica by index, or nil.
 	Responses []*pbftv1.GetConfigurationResponse
+
+	// Unchanging lists the replicas that run a release which cannot change its members.
+	Unchanging []int
 }
 
 // Resolve finds the current epoch, starting from c. It always returns a Resolution. The error is
@@ -84,6 +91,9 @@ func (r Resolver) Resolve(ctx context.Context, c *Cluster) (Resolution, error) {
 	found := Resolution{Cluster: s.cluster}
 	for _, src := range s.current {
 		found.Responses = append(found.Responses, src.last.response)
+		if src.last.unchanging() {
+			found.Unchanging = append(found.Unchanging, src.Index)
+		}
 	}
 	return found, err
 }
@@ -158,6 +168,9 @@ func (s *search) askAll(ctx context.Context) {
 			after = s.cluster.Epoch()
 		}
 		src.busy, src.pause = true, min(max(2*pause, firstPause), longestPause)
+		if src.last.unreachable() {
+			pause = min(pause, redialPause)
+		}
 		s.wg.Go(func() {
 			select {
 			case <-time.After(pause):

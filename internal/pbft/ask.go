@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pbft-go/pbft/internal/membership"
@@ -36,6 +38,9 @@ func askAll[T any](ctx context.Context, c *cluster, ask query[T]) []answer[T] {
 
 var errRemoved = errors.New("it was removed from the cluster")
 
+// A deniedError is a replica's refusal of this client's key.
+type deniedError struct{ error }
+
 // askOne queries replica i.
 func askOne[T any](ctx context.Context, c *cluster, i int, ask query[T]) (T, error) {
 	if c.conns[i] == nil {
@@ -45,6 +50,9 @@ func askOne[T any](ctx context.Context, c *cluster, i int, ask query[T]) (T, err
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	v, err := ask(ctx, c.conns[i])
+	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
+		return v, deniedError{errors.New(short(err))}
+	}
 	if err != nil && ctx.Err() == nil {
 		return v, errors.New(short(err))
 	}
@@ -57,9 +65,12 @@ func askOne[T any](ctx context.Context, c *cluster, i int, ask query[T]) (T, err
 // askAgreed queries all replicas and returns the answer that f+1 of them have in common.
 func askAgreed[T proto.Message](ctx context.Context, c *cluster, ask query[T]) (value T, err error) {
 	answers := askAll(ctx, c, ask)
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return value, context.Cause(ctx)
+	}
 	errs := []error{fmt.Errorf("no %d replicas answer alike: try again", c.f()+1)}
 	for i := range answers {
-		if !c.votes(i) {
+		if !c.votes(i) && c.conns[i] != nil {
 			answers[i].err = errors.New("it has no vote")
 		}
 	}

@@ -59,6 +59,15 @@ func (c *cluster) votes(i int) bool {
 	return c.known == nil || slices.Contains(c.known.Anchor().Voters, i)
 }
 
+// knowsID reports whether c.cfg has the cluster's id, and not just a guess at it.
+func (c *cluster) knowsID() bool {
+	if c.known == nil || c.cfg == nil {
+		return false
+	}
+	_, known := c.known.ID()
+	return known
+}
+
 // present returns how many replicas there are, without removed ones.
 func (c *cluster) present() (n int) {
 	for _, addr := range c.addrs {
@@ -72,7 +81,7 @@ func (c *cluster) present() (n int) {
 // clientOptions returns the options for a pbftclient, which finds the current members by itself.
 func (c *cluster) clientOptions() pbftclient.Options {
 	if c.file == nil {
-		return pbftclient.Options{Replicas: c.own}
+		return pbftclient.Options{Replicas: c.addrs}
 	}
 	o := pbftclient.FromConfig(c.file)
 	o.Replicas, o.Key, o.ClientID = c.own, c.key, c.name

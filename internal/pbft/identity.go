@@ -70,6 +70,9 @@ it, too.`,
 				if err := request.CheckClient(name); err != nil {
 					return cli.Misused(err)
 				}
+				if err := os.MkdirAll(filepath.Dir(args[0]), 0o700); err != nil {
+					return err
+				}
 				if key, err = identity.MakeClient(args[0], name); err == nil {
 					fmt.Fprintf(p.stderr, "%s: made %s, the key of client %q\n", p.names.Short, args[0], name)
 				}
@@ -85,15 +88,17 @@ it, too.`,
 
 // certsCommand returns the command certs.
 func (p *program) certsCommand() *cobra.Command {
-	return &cobra.Command{
+	var partial bool
+	cmd := &cobra.Command{
 		Use:   "certs [FILE]",
 		Short: "Write the replicas' certificates into a file for curl and other programs",
 		Long: `certs asks every replica for its certificate, takes only one with the key that
 the configuration names, and writes them all into FILE (default: standard
-output): curl --cacert FILE, grpcurl -cacert FILE. All replicas must answer.`,
+output): curl --cacert FILE, grpcurl -cacert FILE. Run it again after a replica
+was added or has changed its key. All voters must answer, unless --partial is given.`,
 		Args: cli.Args(0, 1, "one file"),
 		RunE: p.withQuorum(func(ctx context.Context, c *cluster, args []string) error {
-			all, err := c.certificates(ctx)
+			all, err := p.certificates(ctx, c, partial)
 			if err != nil {
 				return err
 			}
@@ -103,10 +108,12 @@ output): curl --cacert FILE, grpcurl -cacert FILE. All replicas must answer.`,
 			return os.WriteFile(args[0], all, 0o644)
 		}),
 	}
+	cmd.Flags().BoolVar(&partial, "partial", false, "leave out the replicas that do not answer")
+	return cmd
 }
 
 // certificates returns the certificates of all replicas, in PEM.
-func (c *cluster) certificates(ctx context.Context) ([]byte, error) {
+func (p *program) certificates(ctx context.Context, c *cluster, partial bool) ([]byte, error) {
 	if c.cfg == nil || !c.cfg.Keyed() {
 		return nil, cli.Misused(errors.New("the replicas have no certificates: the configuration names no keys"))
 	}
@@ -116,11 +123,18 @@ func (c *cluster) certificates(ctx context.Context) ([]byte, error) {
 			continue
 		}
 		conn, err := c.dialTLS(ctx, i)
+		if err != nil && c.votes(i) && !partial {
+			return nil, fmt.Errorf("replica %d at %s: %w\n--partial leaves out the replicas that do not answer", i, addr, err)
+		}
 		if err != nil {
-			return nil, fmt.Errorf("replica %d at %s: %w", i, addr, err)
+			fmt.Fprintf(p.stderr, "%s: warning: left out replica %d at %s: %v\n", p.names.Short, i, addr, err)
+			continue
 		}
 		all.Write(identity.PEM(conn.(*tls.Conn).ConnectionState().PeerCertificates[0].Raw))
 		_ = conn.Close() // only its certificate was needed
+	}
+	if all.Len() == 0 {
+		return nil, errors.New("no replica answers")
 	}
 	return all.Bytes(), nil
 }

@@ -32,7 +32,7 @@ func (r *running) wants(t *testing.T, code int, text string, args ...string) {
 	}
 }
 
-// TestMembersChangeWhileTheClusterRuns follows the tasks of docs/operations.md: a replica joins, one gets
+// TestMembersChangeWhileTheClusterRuns follows the tasks of docs/members.md: a replica joins, one gets
 // another key, a limit changes, and a replica leaves. The configuration file stays as it was.
 func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
 	t.Parallel()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -32,7 +33,7 @@ Exit codes: 0 signed by f+1 replicas or more, 5 expired: too old for a receipt,
 7 not executed so far; the others as "` + p.names.Self + ` --help" has them.`,
 		Args:    cli.Args(2, 2, "a client id and a number"),
 		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(timeout) },
-		RunE: p.withQuorum(func(ctx context.Context, c *cluster, args []string) error {
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			client, number, err := parseRequestID(args)
 			if err != nil {
 				return err
@@ -80,8 +81,15 @@ func (p *program) receipt(ctx context.Context, c *cluster, client string, number
 		return x.GetReceipt(), err
 	}
 	for {
+		if err := c.confirm(ctx); err != nil {
+			return err
+		}
 		r, err := c.merge(askAll(ctx, c, ask))
 		if err == nil {
+			if own, _ := keysOf(c.file); !slices.EqualFunc(own, c.known.Anchor().Keys, slices.Equal) || c.file.ClusterID != c.cfg.ClusterID {
+				fmt.Fprintf(p.stderr, "%s: %s is out of date, and may not verify this receipt; keep it with what \"%s\" prints\n",
+					p.names.Short, p.options.config, p.line("member", "list", "--file"))
+			}
 			text, err := wire.Marshaler{}.Marshal(r)
 			if err != nil {
 				return err
@@ -98,10 +106,7 @@ func (p *program) receipt(ctx context.Context, c *cluster, client string, number
 
 // merge returns the receipt that f+1 replicas or more signed, with all their signatures.
 func (c *cluster) merge(answers []answer[*pbftv1.Receipt]) (*pbftv1.Receipt, error) {
-	keys, err := keysOf(c.cfg)
-	if err != nil {
-		return nil, err
-	}
+	keys := c.known.Anchor().Keys
 	var errs []error
 	same := map[string]*pbftv1.Receipt{} // by what was signed
 	for i, a := range answers {
@@ -123,8 +128,9 @@ func (c *cluster) merge(answers []answer[*pbftv1.Receipt]) (*pbftv1.Receipt, err
 			r.Result, r.Tombstone = a.value.GetResult(), nil
 		}
 	}
+	noVote := func(s *pbftv1.ReceiptSignature) bool { return !c.votes(int(s.GetReplica())) }
 	for _, r := range same { //maporder: with f+1 correct signers there is only one
-		if len(r.GetSignatures()) > c.f() {
+		if voters := slices.DeleteFunc(slices.Clone(r.GetSignatures()), noVote); len(voters) > c.f() {
 			return r, nil
 		}
 	}

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/pbft-go/pbft/internal/membership"
 )
@@ -91,11 +93,18 @@ func (c *cluster) needQuorum() error {
 	if c.unconfirmed == nil {
 		return nil
 	}
-	if errors.Is(c.unconfirmed, membership.ErrDenied) {
-		return errors.New(printable(c.unconfirmed.Error()))
+	err := printableError{c.unconfirmed}
+	if errors.Is(err, membership.ErrDenied) {
+		return err
 	}
-	return fmt.Errorf("%s\nstart more replicas; if all of them have moved since the configuration file was written, get a current file", printable(c.unconfirmed.Error()))
+	return fmt.Errorf("%w\nstart more replicas; if all of them have moved since the configuration file was written, get a current file", err)
 }
+
+// A printableError is an error whose text may come from a replica.
+type printableError struct{ error }
+
+func (e printableError) Error() string { return printable(e.error.Error()) }
+func (e printableError) Unwrap() error { return e.error }
 
 // resolve brings c up to date with the cluster. The lack of a confirmation is not an error here,
 // and is recorded in c.unconfirmed.
@@ -122,7 +131,7 @@ func (c *cluster) resolveWith(ctx context.Context, timeout, grace time.Duration)
 		Learned: func(known *membership.Cluster) { failed = errors.Join(failed, c.adopt(known)) },
 	}.Resolve(limited, c.known)
 	switch {
-	case ctx.Err() != nil:
+	case errors.Is(ctx.Err(), context.Canceled):
 		return context.Cause(ctx)
 	case failed != nil:
 		return failed
@@ -138,6 +147,16 @@ func (c *cluster) resolveWith(ctx context.Context, timeout, grace time.Duration)
 	return nil
 }
 
+// canReuse reports whether the connection to a replica also serves for its new endpoint. One that
+// has failed would go on failing calls while it tries the new addresses.
+func (c *cluster) canReuse(e membership.Endpoint) bool {
+	if e.Index >= len(c.conns) || c.conns[e.Index] == nil {
+		return false
+	}
+	old := c.known.Endpoint(e.Index)
+	return old.Key == e.Key && (slices.Equal(old.Addrs, e.Addrs) || c.conns[e.Index].GetState() == connectivity.Ready)
+}
+
 // adopt makes known the state of the cluster, and prepares a connection to each of its replicas.
 func (c *cluster) adopt(known *membership.Cluster) error {
 	n := len(known.Replicas())
@@ -148,7 +167,7 @@ func (c *cluster) adopt(known *membership.Cluster) error {
 			continue
 		}
 		addrs[i] = e.Addrs[0]
-		if i < len(c.conns) && c.conns[i] != nil && c.known.Endpoint(i).Key == e.Key {
+		if c.canReuse(e) {
 			conns[i] = c.conns[i]
 			conns[i].SetAddrs(e.Addrs)
 			continue

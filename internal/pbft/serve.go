@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -51,9 +52,15 @@ func (p *program) serve(ctx context.Context, c *cluster, listen string) error {
 		return fmt.Errorf("%w (--listen names another address)", err)
 	}
 	fmt.Fprintf(p.stdout, "Programs without keys order at http://%s, as client %q.\nStop with ctrl-c.\n", ln.Addr(), name)
+	var following sync.Mutex // following guards c.
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
 		Log: func(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
+			following.Lock()
+			defer following.Unlock()
+			if err := c.confirm(ctx); err != nil { // the members may have changed since the last call
+				return nil, err
+			}
 			return askAgreed(ctx, c, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListLogResponse, error) {
 				log, err := pbftv1.NewAdminServiceClient(g).ListLog(ctx, &pbftv1.ListLogRequest{From: from, Limit: uint32(limit)})
 				for _, e := range log.GetEntries() {

@@ -29,7 +29,7 @@ replica is asked: the key may be on a machine without a network. curl believes t
 replica that answers; submit believes f+1.`,
 		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
 		PreRunE: o.check,
-		RunE:    p.withQuorum(func(ctx context.Context, c *cluster, args []string) error { return p.sign(ctx, c, &o, args) }),
+		RunE:    p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.sign(ctx, c, &o, args) }),
 	}
 	o.define(cmd.Flags())
 	return cmd
@@ -57,6 +57,11 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 	if !o.numberGiven {
 		if o.number, err = c.freeNumber(ctx, o); err != nil {
 			return err
+		}
+		if !c.knowsID() { // the cluster may be older than the addresses that the file derives it from
+			if err := c.confirm(ctx); err != nil {
+				return err
+			}
 		}
 	}
 	g := request.Group{

@@ -27,8 +27,9 @@ func (p *program) statusCommand() *cobra.Command {
 		Short: "Show where every replica stands",
 		Long: `status asks every replica where it stands and prints a table: h is the last
 stable checkpoint, executed and committed are batches, pending are requests that
-wait to be ordered. With --json it prints the replicas' own words, one line of
-JSON for each. A replica speaks for itself only, and may lie.
+wait to be ordered. RULES and APP show the version in force, and after the slash
+the newest one that the replica supports. With --json it prints the replicas' own
+words, one line of JSON for each. A replica speaks for itself only, and may lie.
 
 With --watch it does so every second, until it is interrupted.
 
@@ -70,7 +71,25 @@ func (p *program) status(ctx context.Context, c *cluster, show statusView) error
 	if err == nil {
 		err = p.print(out)
 	}
-	return cmp.Or(err, checkQuorum(answers))
+	return cmp.Or(err, c.checkVoters(answers))
+}
+
+// checkVoters fails unless a quorum of the voters has answered.
+func (c *cluster) checkVoters(answers []statusAnswer) error {
+	var voters []statusAnswer
+	got := 0
+	for i, a := range answers {
+		if !c.votes(i) {
+			continue
+		}
+		if voters = append(voters, a); a.err == nil {
+			got++
+		}
+	}
+	if c.file != nil && c.unconfirmed == nil && got >= c.known.Anchor().Quorum {
+		return nil // whatever a single replica claims about the quorum
+	}
+	return checkQuorum(voters)
 }
 
 // checkQuorum compares the number of answers with the size of a quorum.
@@ -94,17 +113,17 @@ func checkQuorum(answers []statusAnswer) error {
 func statusTable(c *cluster, answers, before []statusAnswer) []byte {
 	var b bytes.Buffer
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "INDEX\tADDRESS\tSTATUS\tVIEW\tPRIMARY\tH\tEXECUTED\tCOMMITTED\tPENDING\tPEERS\tCLIENTS\tREASON")
+	fmt.Fprintln(w, "INDEX\tADDRESS\tSTATUS\tVIEW\tPRIMARY\tH\tEXECUTED\tCOMMITTED\tPENDING\tPEERS\tCLIENTS\tRULES\tAPP\tREASON")
 	for i, a := range answers {
 		if errors.Is(a.err, errRemoved) {
 			continue
 		}
 		if a.err != nil {
-			fmt.Fprintf(w, "%d\t%s\tunreachable\t-\t-\t-\t-\t-\t-\t-\t-\t%s\n", i, c.addrs[i], printable(a.err.Error()))
+			fmt.Fprintf(w, "%d\t%s\t%s\t-\t-\t-\t-\t-\t-\t-\t-\t-\t-\t%s\n", i, c.addrs[i], statusWord(a), printable(a.err.Error()))
 			continue
 		}
 		s, last := a.value, (*pbftv1.GetStatusResponse)(nil)
-		if before != nil {
+		if i < len(before) {
 			last = before[i].value
 		}
 		connected := 0
@@ -113,13 +132,24 @@ func statusTable(c *cluster, answers, before []statusAnswer) []byte {
 				connected++
 			}
 		}
-		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d/%d\t%d\t%s\n", i, c.addrs[i],
-			strings.ToLower(strings.TrimPrefix(s.GetStatus().String(), "REPLICA_STATUS_")),
+		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d/%d\t%d\t%d/%d\t%d/%d\t%s\n", i, c.addrs[i], statusWord(a),
 			s.GetView(), s.GetPrimary(), s.GetLowWatermark(), s.GetLastExecuted(), s.GetLastCommitted(),
-			s.GetPendingRequests(), connected, len(s.GetPeers()), s.GetClients(), statusRemark(c, i, s, last))
+			s.GetPendingRequests(), connected, len(s.GetPeers()), s.GetClients(),
+			s.GetRulesVersion(), s.GetMaxRulesVersion(), s.GetAppVersion(), s.GetMaxAppVersion(), statusRemark(c, i, s, last))
 	}
 	_ = w.Flush() // cannot fail in memory
 	return trailing.ReplaceAll(b.Bytes(), []byte("\n"))
+}
+
+// statusWord returns one word for the state of a replica.
+func statusWord(a statusAnswer) string {
+	switch {
+	case errors.As(a.err, &deniedError{}):
+		return "refuses"
+	case a.err != nil:
+		return "unreachable"
+	}
+	return strings.ToLower(strings.TrimPrefix(a.value.GetStatus().String(), "REPLICA_STATUS_"))
 }
 
 // trailing are the spaces that an empty last column leaves.
@@ -128,7 +158,7 @@ var trailing = regexp.MustCompile(` +\n`)
 // statusRemark returns what is unusual in a replica's answer, or its own reason, and the state that it
 // fetches.
 func statusRemark(c *cluster, i int, s, before *pbftv1.GetStatusResponse) string {
-	if c.cfg != nil && !c.cfg.Derived() && !bytes.Equal(s.GetClusterId(), c.cfg.ClusterID[:]) {
+	if c.knowsID() && !bytes.Equal(s.GetClusterId(), c.cfg.ClusterID[:]) {
 		return fmt.Sprintf("of another cluster: %.8x…, not %.8x…", s.GetClusterId(), c.cfg.ClusterID[:])
 	}
 	if s.GetIndex() != uint32(i) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -94,6 +95,9 @@ func checkTimeout(d time.Duration) error {
 
 func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op []byte) error {
 	client, r, err := o.order(ctx, c, op)
+	if errors.As(err, new(*pbftclient.RefusedError)) && c.key != nil && request.NameOf(client) != request.AdminClient && slices.Contains(c.cfg.Admins, c.publicKey()) {
+		return fmt.Errorf("%w\nthis is an administrator's key, which needs no grant with --client %s", err, request.AdminClient)
+	}
 	if err != nil {
 		return p.whatToDo(err, client, o.number)
 	}

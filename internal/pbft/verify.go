@@ -118,7 +118,7 @@ func keysOf(cfg *config.Config) ([]crypto.PublicKey, error) {
 // receiptOf returns what was signed.
 func receiptOf(cluster crypto.ClusterID, x *pbftv1.Receipt) (*request.Receipt, error) {
 	if !bytes.Equal(x.GetClusterId(), cluster[:]) {
-		return nil, fmt.Errorf("it is of cluster %x, the configuration describes %x", x.GetClusterId(), cluster)
+		return nil, fmt.Errorf("it is of cluster %x, the configuration describes %x", x.GetClusterId(), cluster[:])
 	}
 	r := &request.Receipt{
 		Epoch: x.GetEpoch(), Client: x.GetClient(), Number: x.GetNumber(), Kind: request.Kind(x.GetKind()), Op: x.GetOp(), N: x.GetN(),

@@ -36,6 +36,16 @@ func (p *program) watchStatus(ctx context.Context, c *cluster, ticks <-chan time
 		case <-ctx.Done():
 			return nil
 		}
+		if !c.canChange() {
+			continue
+		}
+		confirmed := c.unconfirmed == nil
+		if err := c.resolve(ctx, time.Second); err != nil && ctx.Err() == nil {
+			return err
+		}
+		if confirmed {
+			p.warnUnconfirmed(c)
+		}
 	}
 }
 

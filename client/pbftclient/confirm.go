@@ -1,0 +1,268 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/pbft-go/pbft/internal/membership"
+)
+
+// Equal replies from f+1 replicas prove a result only if those replicas are still members. So where
+// members can change, a new stream is held back until a quorum has confirmed the client's epoch.
+// The first confirmation runs while the first streams open. A stream that stays open needs no
+// further one, because a correct replica announces every later epoch on it.
+
+const (
+	// confirmGrace is how long the client waits for the other replicas once a quorum has answered.
+	confirmGrace = 20 * time.Millisecond
+
+	// maxRecheck bounds the pause between two rounds that leave something open, such as a
+	// replica's claim of an epoch that nobody proves.
+	maxRecheck = 10 * time.Second
+)
+
+// confirmation is the state of the goroutine that follows the cluster. It is guarded by the
+// client's mutex.
+type confirmation struct {
+	wake      chan struct{}
+	rounds    uint64 // rounds is the number of rounds that have begun.
+	confirmed uint64 // confirmed is the number of rounds that have ended with a confirmation.
+	wanted    bool   // wanted is set if a call needs a new round.
+	resting   bool   // resting is set during the pause before a round is repeated.
+
+	// refusal is the error that calls get because the last round failed, or nil. refusedIn is
+	// the number of that round.
+	refusal   error
+	refusedIn uint64
+}
+
+// membersCanChange reports whether the cluster can change its members, which takes clients with keys.
+func (c *Client) membersCanChange() bool { return c.o.Key != nil }
+
+// confirmations returns the number of confirmations so far.
+func (c *Client) confirmations() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.confirm.confirmed
+}
+
+// confirmSoon makes the client check whether it needs another round.
+func (c *Client) confirmSoon() {
+	select {
+	case c.confirm.wake <- struct{}{}:
+	default:
+	}
+}
+
+// ahead returns the number of replicas that claim to be in a later epoch than the client.
+func (c *Client) ahead() (n int) {
+	for _, k := range c.conns {
+		if k.info != nil && k.info.Epoch > c.epoch {
+			n++
+		}
+	}
+	return n
+}
+
+// noticeEpoch starts a round if a replica claims a later epoch. One claim is enough, since the
+// replica can prove it, but faulty replicas alone cannot cut a pause short.
+func (c *Client) noticeEpoch() {
+	if n := c.ahead(); n > c.f || n > 0 && !c.confirm.resting {
+		c.confirmSoon()
+	}
+}
+
+func (c *Client) holdsStreams() bool {
+	return slices.ContainsFunc(c.conns, func(k *conn) bool { return k.unconfirmed })
+}
+
+// follow runs a round whenever one is needed, until the client is closed.
+func (c *Client) follow() {
+	var again <-chan time.Time
+	for pause := confirmGrace; ; {
+		c.mu.Lock()
+		x := &c.confirm
+		urgent := x.wanted || c.holdsStreams()
+		needed, known := urgent || c.ahead() > 0, c.known
+		x.resting, x.wanted, again = false, false, nil
+		if needed {
+			x.rounds++
+		}
+		c.mu.Unlock()
+		if needed {
+			grace := confirmGrace
+			if !urgent {
+				grace = min(pause, c.o.Retry) // the replica that is ahead may be a slow one
+			}
+			err := c.resolve(known, grace)
+			settled, stop := c.conclude(err, known, urgent)
+			if stop {
+				return
+			}
+			if pause = min(2*pause, maxRecheck); settled {
+				pause = confirmGrace
+			} else {
+				again = time.After(pause)
+			}
+		}
+		select {
+		case <-x.wake:
+		case <-again:
+		case <-c.ctx.Done():
+			return
+		}
+	}
+}
+
+// resolve asks the replicas until they confirm an epoch or refuse the client.
+func (c *Client) resolve(known *membership.Cluster, grace time.Duration) error {
+	_, err := membership.Resolver{
+		Dialer: c.dialer(), Grace: grace, Patient: true,
+		Conn: func(e membership.Endpoint) grpc.ClientConnInterface {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			if e.Index >= len(c.conns) || c.conns[e.Index].absent() || c.conns[e.Index].key != e.Key {
+				return nil
+			}
+			return c.conns[e.Index].grpc
+		},
+		Learned: func(known *membership.Cluster) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			if !c.closed {
+				c.adopt(known)
+			}
+		},
+	}.Resolve(c.ctx, known)
+	if errors.Is(err, membership.ErrDenied) && c.membersCanChange() {
+		return c.explainDenial(err)
+	}
+	return err
+}
+
+// explainDenial returns a *RefusedError for a key without rights. Asked about the client id,
+// the replicas can also tell a name that was never granted from one that has another key.
+func (c *Client) explainDenial(denial error) error {
+	ctx, cancel := context.WithTimeout(c.ctx, c.o.Retry)
+	defer cancel()
+	_, err := c.askNext(ctx, c.o.ClientID)
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
+		return refused
+	}
+	return &RefusedError{Reason: "UNAUTHENTICATED", Message: denial.Error()}
+}
+
+// conclude applies the result of a round that began with before. It reports whether nothing is
+// left open, and whether the client has stopped following for good.
+func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (settled, stop bool) {
+	var ended []*Call
+	defer func() { finished(ended) }()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	x := &c.confirm
+	switch {
+	case c.closed:
+		return false, true
+	case err == nil:
+		x.confirmed++
+		x.refusal = nil
+		c.admitStreams()
+	case !c.membersCanChange():
+		c.log.Warn("the cluster's epoch is not confirmed", "err", err)
+	case errors.Is(err, membership.ErrConflict):
+		c.log.Error("the client stops believing the cluster", "err", err)
+		ended, stop = c.refuseAll(fmt.Errorf("%w: %w", ErrNotSent, err)), true
+		x.refusedIn = math.MaxUint64
+		c.useAllStreams("the cluster has two histories")
+		for _, k := range c.conns {
+			if k.up {
+				k.cancel() // the next stream is never confirmed
+			}
+		}
+	case x.refusal == nil:
+		// A call that began during this round may have followed a grant, so it gets another one.
+		x.refusal, x.refusedIn, x.wanted = err, x.rounds, true
+		c.each((*Session).moved)
+		c.confirmSoon()
+	default:
+		ended = c.refuseAll(err)
+	}
+	c.announce()
+	settled = err == nil && c.ahead() == 0 && (urgent || c.known != before)
+	x.resting = !settled
+	return settled, stop
+}
+
+// admitStreams lets the streams take part that were held back.
+func (c *Client) admitStreams() {
+	for _, k := range c.conns {
+		if !k.unconfirmed {
+			continue
+		}
+		k.unconfirmed = false
+		if err := k.admit(k.info); err != nil {
+			k.rejected = err
+			k.cancel()
+		}
+	}
+}
+
+// refuseAll records why the client cannot work, and ends the queries and the requests that were
+// not sent. The others may have been executed, so they wait for their contexts.
+func (c *Client) refuseAll(err error) (ended []*Call) {
+	c.confirm.refusal, c.confirm.refusedIn = err, c.confirm.rounds
+	c.each(func(s *Session) {
+		s.out.each(func(r *slot) {
+			if !r.sent && !r.elsewhere {
+				ended = append(ended, s.end(r, Result{}, err))
+			}
+		})
+		for _, q := range slices.Clone(s.queries) {
+			q.fail(err)
+			s.forget(q)
+		}
+		s.moved()
+	})
+	return ended
+}
+
+// checkRefusal returns the error for a call of a client that the replicas have refused. It asks
+// them again first, because the key may have been granted since. It releases the client's mutex
+// while it waits, and returns nil if ctx ends or the client is closed.
+func (c *Client) checkRefusal(ctx context.Context) error {
+	x := &c.confirm
+	for round := x.rounds; x.refusal != nil; {
+		if x.refusedIn > round {
+			return x.refusal
+		}
+		if x.rounds == round {
+			x.wanted = true
+			c.confirmSoon()
+		}
+		if !c.awaitNews(ctx) {
+			break
+		}
+	}
+	return nil
+}
+
+// awaitNews releases the client's mutex until the next call of announce. It reports false if
+// ctx ends or the client is closed first.
+func (c *Client) awaitNews(ctx context.Context) bool {
+	arrived := c.arrived
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	select {
+	case <-arrived:
+		return true
+	case <-ctx.Done():
+	case <-c.ctx.Done():
+	}
+	return false
+}

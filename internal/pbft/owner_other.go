@@ -1,0 +1,8 @@
+//go:build !unix
+
+package pbft
+
+import "os"
+
+// copyOwner does nothing, because files have no numeric owners on this system.
+func copyOwner(*os.File, os.FileInfo) {}
