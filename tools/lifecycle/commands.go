@@ -39,7 +39,7 @@ const (
 	exitUnknown = 4
 )
 
-var timeoutText = regexp.MustCompile(`(?i)deadline ?exceeded|timed out|within \d`)
+var timeoutText = regexp.MustCompile(`(?i)deadline ?exceeded|timed out|within \d|became stable for \d`)
 
 // timedOut reports whether a command gave up waiting, which says nothing about the product on
 // a slow machine. Any other failure is a refusal or a wrong answer.
@@ -146,20 +146,20 @@ func (r *run) change(ctx context.Context, s *step, from, to *model, args ...stri
 	_, err := r.execute(ctx, r.dir, line...)
 	switch {
 	case timedOut(err):
-		return r.settleOutcome(ctx, to, line, err)
+		return r.settleOutcome(ctx, to, r.facts(to), line, err)
 	case err == nil && write:
 		return r.checkFile(file, to, s.slow == tunneled)
 	}
 	return err
 }
 
-// settleOutcome repeats a command that has timed out until its change has taken effect. The first
+// settleOutcome repeats a command that has timed out until a replica reports the wanted facts. The first
 // attempt may still be executed, and then a later one is rightly refused; so a refusal ends the
 // repetition, and is an error unless the change shows up.
-func (r *run) settleOutcome(ctx context.Context, to *model, line []string, last error) error {
+func (r *run) settleOutcome(ctx context.Context, m *model, want facts, line []string, last error) error {
 	return process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
-		for _, i := range r.running(to) {
-			if o, err := r.observe(ctx, to, i); err == nil && differences(o.facts(), r.facts(to)) == "" {
+		for _, i := range r.running(m) {
+			if o, err := r.observe(ctx, m, i); err == nil && differences(o.facts(), want) == "" {
 				return "", nil
 			}
 		}

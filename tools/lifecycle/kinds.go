@@ -33,6 +33,7 @@ var kinds = []*kind{
 	{name: "replace-dead", theme: hosts, plan: planReplace, run: afterDeath((*run).replace), command: "member", faults: 1},
 	{name: "move", theme: disks, plan: planMove, run: afterDeath((*run).move), command: "member", faults: 1},
 	{name: "move-running", theme: hosts, plan: planMove, run: (*run).move, command: "member", faults: 1},
+	{name: "renumber", theme: upgrading, plan: planRenumber, run: (*run).renumber, offline: true},
 	{name: "rotate", theme: upgrading, plan: planRotate, run: (*run).rotate, command: "member", faults: 1, onRelease: true},
 	{name: "lose-key", theme: disks, plan: planLoseKey, run: afterDeath((*run).loseKey), command: "member", faults: 1},
 	{name: "set", theme: upgrading, plan: planSet, run: (*run).set, command: "member", onRelease: true},
@@ -95,9 +96,16 @@ func planMove(p *planner, s *step) {
 	r.host, r.file = p.newHost(), s.number
 }
 
+func planRenumber(p *planner, s *step) {
+	s.after.firstFile = s.number
+	for _, i := range s.after.indexes() {
+		s.after.members[i] = member{host: p.newHost(), key: s.before.members[i].key, firstFile: s.number, file: s.number}
+	}
+}
+
 func planLoseKey(p *planner, s *step) {
 	r := p.chooseTarget(s)
-	r.key, r.file = p.newKey(), s.number
+	r.key, r.file, s.byKey = p.newKey(), s.number, p.chance(2)
 }
 
 // limits lists the agreed values that a plan changes, each with values that differ from its default.

@@ -25,8 +25,8 @@ import (
 	"time"
 )
 
-// maxSteps keeps a plan within the hosts of one subnet: a step needs five new ones at most.
-const maxSteps = (maxHost - minReplicas) / (minReplicas + 1)
+// maxSteps keeps a plan within the hosts of one subnet: a step may give every replica a new one.
+const maxSteps = (maxHost - minReplicas) / maxReplicas
 
 type options struct {
 	seeds, first    uint64

@@ -24,7 +24,7 @@ type model struct {
 	raised   bool // raised is true if rules_version is the newest one, and false if it is 0.
 
 	// firstFile is the oldest file from which a newcomer can reach the current epoch. A seal and a
-	// restore begin a new chain of proofs, and the release kept none.
+	// restore begin a new chain of proofs, the release kept none, and a renumbering keeps no address.
 	firstFile int
 }
 

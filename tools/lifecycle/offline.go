@@ -82,6 +82,47 @@ func (r *run) distribute(ctx context.Context, m *model, made string) error {
 	return r.clientKey(ctx, m, m.admin(), "admin", filepath.Join(made, "admin.pem"))
 }
 
+// renumber moves all replicas to new addresses at once, by their files. If the cluster has a
+// record of the old addresses, it then corrects that record.
+func (r *run) renumber(ctx context.Context, s *step) error {
+	if err := r.stop(ctx, s.before, s.kill, s.before.indexes()...); err != nil {
+		return err
+	}
+	f, err := readConfig(r.file(s.number - 1))
+	if err != nil {
+		return err
+	}
+	for _, i := range s.after.indexes() {
+		host := s.after.members[i].host
+		f.nodes()[i]["host"] = r.address(host)
+		if err := os.Rename(r.onHost(s.before.members[i].host), r.onHost(host)); err != nil {
+			return err
+		}
+	}
+	if err := f.write(r.file(s.number)); err != nil {
+		return err
+	}
+	if err := r.start(s.after, s.after.indexes()...); err != nil {
+		return err
+	}
+	all, err := r.settle(ctx, s.after)
+	if err != nil || differences(all[0].facts(), r.facts(s.after)) == "" {
+		return err
+	}
+	recorded := s.before.clone()
+	for _, i := range s.after.indexes() {
+		recorded.members[i] = s.after.members[i]
+		line := r.pbft(s.after, r.file(s.number), "member", "replace", strconv.Itoa(i), r.endpoint(s.after.members[i].host), r.keys[s.after.members[i].key])
+		if _, err = r.execute(ctx, r.dir, line...); timedOut(err) {
+			err = r.settleOutcome(ctx, s.after, r.facts(recorded), line, err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // abandon takes a last backup of the cluster, and destroys it.
 func (r *run) abandon(ctx context.Context, s *step) (backup string, err error) {
 	backup = filepath.Join(r.dir, "backups", fmt.Sprintf("before-%d.pbft", s.number))

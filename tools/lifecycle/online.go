@@ -115,7 +115,13 @@ func (r *run) loseKey(ctx context.Context, s *step) error {
 	if err := r.replicaKey(ctx, s.after, s.target, keyName(s.target)); err != nil {
 		return err
 	}
-	if err := r.reassign(ctx, s); err != nil {
+	var err error
+	if s.byKey {
+		err = r.member(ctx, s, "key", strconv.Itoa(s.target), r.keys[s.after.members[s.target].key])
+	} else {
+		err = r.reassign(ctx, s)
+	}
+	if err != nil {
 		return err
 	}
 	return r.start(s.after, s.target)

@@ -146,14 +146,15 @@ func (p *planner) chooseClients(s *step) {
 }
 
 // usableFile returns a file from before the step that still leads to the cluster: it has the address
-// and the key of a replica that stays up. If own is present, the file has its entry as well, because
-// a replica without its data has nothing else to recognize itself by.
+// of a replica that stays up. If own is present, the file is for a replica without its data, which
+// needs that replica's key as well, and its own current entry.
 func (p *planner) usableFile(s *step, own member) int {
 	var files []int
 	for n := s.before.firstFile; n < s.number; n++ {
 		then := p.history[n]
 		leads := slices.ContainsFunc(s.before.indexes(append([]int{s.target}, s.down...)...), func(i int) bool {
-			return then.member(i).sameEntry(s.before.members[i])
+			was, is := then.member(i), s.before.members[i]
+			return was.host == is.host && (was.key == is.key || !own.present())
 		})
 		if leads && (!own.present() || then.member(s.target).sameEntry(own)) {
 			files = append(files, n)

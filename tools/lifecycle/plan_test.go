@@ -68,7 +68,7 @@ func TestPlansUseOnlyFilesThatCanWork(t *testing.T) {
 		if s.file < s.before.firstFile || s.file >= s.number || s.checkFile < s.after.firstFile || s.checkFile > s.number {
 			return "a client's file is from another chain, or does not exist yet"
 		}
-		if !slices.ContainsFunc(s.before.indexes(s.down...), func(i int) bool { return history[s.file].member(i).sameEntry(s.before.members[i]) }) {
+		if !slices.ContainsFunc(s.before.indexes(s.down...), func(i int) bool { return history[s.file].member(i).host == s.before.members[i].host }) {
 			return "the client's file names no running replica"
 		}
 		for _, i := range s.after.indexes() {

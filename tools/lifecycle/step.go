@@ -17,6 +17,7 @@ type step struct {
 	client string   // client is the name in a grant or a revocation.
 	values []string // values holds the NAME=VALUE arguments of "member set", or the edits of a seal.
 	lost   []int    // lost holds the replicas that lose their disks before a seal.
+	byKey  bool     // byKey is true if "member key" replaces a lost key, and false if "member replace" does.
 
 	// The circumstances of the operation.
 	down   []int    // down holds the replicas that are stopped throughout the operation.
@@ -91,6 +92,7 @@ func (s *step) String() string {
 		}
 	}
 	add(s.before.released, "on the release")
+	add(s.byKey, "by member key")
 	add(s.write, "--write")
 	add(s.slow != "", "%s", s.slow)
 	add(s.load != "", "%s", s.load)
