@@ -165,6 +165,9 @@ func (k *checker) checkRestored(h *host, before *durableState) {
 	case s.saved < before.saved:
 		k.fail("I16", "replica %d saved its state at %d, and restarts with %d", h.id, before.saved, s.saved)
 		return
+	case before.seen&^s.seen != 0:
+		k.fail("I20", "replica %d restarts without its records that the replicas %b have voted", h.id, before.seen&^s.seen)
+		return
 	case s.stable < before.stable || s.view < before.view || s.viewChange < viewChange:
 		k.fail("I14", "replica %d restarts with h=%d, view %d, view change %d; it had %d, %d, %d",
 			h.id, s.stable, s.view, s.viewChange, before.stable, before.view, viewChange)

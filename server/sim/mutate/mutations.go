@@ -144,7 +144,7 @@ var mutations = []mutation{
 	{id: "m42", what: "a replica that lost its disk votes after two windows, in the same epoch", scenario: "TestAForgottenViewChangeIsVoid", patches: []patch{
 		{stableFile, "	r.event(Event{Kind: EvStable, N: n})\n", "	r.event(Event{Kind: EvStable, N: n})\n	if r.status == message.Learner && n > 2*r.c.Window {\n		r.setStatus(message.Normal, \"a high checkpoint\")\n	}\n"},
 	}},
-	{id: "m42a", what: "a replica that lost its disk votes in any later epoch", patches: []patch{
+	{id: "m42a", what: "a replica that lost its disk votes in any later epoch", scenario: "TestAReplicaThatVotedInAnEarlierEpochIsNotNew", patches: []patch{
 		{epochFile, "	hasVotes := r.takesPart() || r.status == message.Starting && r.restart.restored\n", "	hasVotes := true\n"},
 	}},
 	{id: "m43", what: "signatures of other epochs and incarnations are valid", scenario: "TestAForgottenViewChangeIsVoid", patches: []patch{
