@@ -133,7 +133,7 @@ func (s *search) run(ctx context.Context) error {
 		switch {
 		case err == nil && !silent, errors.Is(err, ErrDenied):
 			return err
-		case err != nil && !silent && !s.Patient && s.count(answered) < s.cluster.anchor.Quorum:
+		case err != nil && !silent && !s.Patient && s.count(s.cluster.answered) < s.cluster.anchor.Quorum:
 			return err
 		case err != nil:
 			grace = nil

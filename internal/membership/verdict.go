@@ -16,7 +16,10 @@ func (s *search) count(holds func(*report) bool) (n int) {
 	return n
 }
 
-func answered(r *report) bool { return r.present != nil || r.unchanging() }
+// answered reports whether a replica of this cluster has answered.
+func (c *Cluster) answered(r *report) bool {
+	return r.present != nil && (c.unnamed || r.id == c.anchor.Cluster) || r.unchanging()
+}
 
 // agreed returns the cluster after whatever enough of its voters agree on without a proof.
 func (s *search) agreed() *Cluster {
@@ -75,17 +78,17 @@ func (s *search) verdict() error {
 	}
 	// Right after a grant, up to n-f-1 replicas may not have executed it yet.
 	denying, heard := s.count((*report).denied), s.count(func(*report) bool { return true })
-	if denying >= quorum || denying > c.F() && heard == voters && s.count(answered) == 0 {
+	if denying >= quorum || denying > c.F() && heard == voters && s.count(c.answered) == 0 {
 		i := slices.IndexFunc(c.anchor.Voters, func(i int) bool { return s.current[i].last.denied() })
 		return fmt.Errorf("%w: %s", ErrDenied, Describe(s.current[c.anchor.Voters[i]].last.err))
 	}
 	var b strings.Builder
 	for _, i := range c.anchor.Voters {
 		if why := s.objection(s.current[i]); why != "" {
-			fmt.Fprintf(&b, "; replica %d at %s: %s", i, s.current[i].Addrs[0], why)
+			fmt.Fprintf(&b, "; replica %d at %s: %s", i, strings.Join(s.current[i].Addrs, " or "), why)
 		}
 	}
-	if answering := s.count(answered); answering < quorum {
+	if answering := s.count(c.answered); answering < quorum {
 		return fmt.Errorf("%w: %d of %d voters answer, and a quorum is %d%s", ErrUnconfirmed, answering, voters, quorum, &b)
 	}
 	return fmt.Errorf("%w: no %d of the %d voters agree on them%s", ErrUnconfirmed, quorum, voters, &b)
@@ -97,6 +100,8 @@ func (s *search) objection(src *source) string {
 	switch {
 	case !src.heard:
 		return "it has not answered"
+	case len(src.Addrs) == 0:
+		return "the cluster has recorded no address for it"
 	case r.unchanging():
 		return ""
 	case r.err != nil:

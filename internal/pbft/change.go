@@ -60,14 +60,15 @@ func (p *program) changeCommand(use, short, long string, args cobra.PositionalAr
 		if err := p.change(ctx, c, x, force); err != nil {
 			return err
 		}
-		if x.then != "" {
-			fmt.Fprintln(p.stdout, x.then)
-		}
 		now := x.next
 		if latest, err := c.found.Latest(); err == nil && latest.Epoch > x.from.Epoch {
 			now = latest.Config // it includes what others have changed since
 		}
-		if err := p.refreshFile(c, now, x.from.Config, write); err != nil {
+		err = p.refreshFile(c, now, x.from.Config, write)
+		if x.then != "" {
+			fmt.Fprintln(p.stdout, x.then)
+		}
+		if err != nil {
 			return fmt.Errorf("the change is in effect, but the file was not updated: %w", err)
 		}
 		return nil

@@ -171,6 +171,12 @@ func (c *cluster) load(file string) error {
 	if len(c.own) != len(cfg.Nodes) {
 		return cli.Misused(fmt.Errorf("--replicas names %d addresses, %s has %d nodes: name one for each", len(c.own), file, len(cfg.Nodes)))
 	}
+	c.own = slices.Clone(c.own)
+	for i, n := range cfg.Nodes {
+		if n.Removed { // --replicas can only hold its place
+			c.own[i] = ""
+		}
+	}
 	return nil
 }
 
