@@ -52,8 +52,8 @@ type Cluster struct {
 }
 
 type indexedAddr struct {
-	index int
-	addr  string
+	index          int
+	addr, peerAddr string // peerAddr is empty in the entries for clients, which may not know it.
 }
 
 // FromFile returns the cluster as a configuration file describes it.
@@ -141,17 +141,17 @@ func (c *Cluster) Follow(proofs trust.Chain) *Cluster {
 func (c *Cluster) with(anchor trust.Anchor, chain trust.Chain) *Cluster {
 	next := &Cluster{file: c.file, first: c.first, current: c.first, anchor: anchor, chain: chain}
 	for _, m := range chain {
-		if m.Before != nil {
+		if m.NeedsFile() {
+			next.recordFirst(m.File, m.Epoch.Settings)
+		} else if m.Before != nil {
 			next.record(m.Before.Settings)
 		}
-		next.record(m.File)
 		next.record(m.Epoch.Settings)
-		next.markSigned()
 	}
 	return next
 }
 
-// record makes settings the current ones, and remembers their addresses and keys.
+// record makes signed settings the current ones, and remembers their addresses and keys.
 func (c *Cluster) record(settings []byte) {
 	if settings == nil {
 		return
@@ -161,26 +161,37 @@ func (c *Cluster) record(settings []byte) {
 		return // cannot happen, because verifying a proof reads its settings
 	}
 	c.settings, c.current = settings, replicas
+	if c.signed == nil {
+		c.signed = make(map[indexedAddr]bool)
+	}
 	for i, r := range replicas {
-		if i == len(c.recorded) {
-			c.recorded = append(c.recorded, nil)
-		}
-		if r != (Replica{}) && !slices.Contains(c.recorded[i], r) {
-			c.recorded[i] = append(c.recorded[i], r)
+		c.remember(i, r)
+		c.signed[indexedAddr{i, r.Addr, r.PeerAddr}], c.signed[indexedAddr{i, r.Addr, ""}] = true, true
+	}
+}
+
+// recordFirst remembers the entries that the cluster's first change may have replaced.
+//
+// The addresses in first are not signed. They come from the file of the replica that made the proof,
+// which may have addresses of its own, or from a faulty replica. So they only count for a replica
+// that lost its key, or if the change can have been nothing but a move.
+func (c *Cluster) recordFirst(first, changed []byte) {
+	before, agreedBefore, _ := readSettings(first) // verifying the proof has read both
+	after, agreedAfter, _ := readSettings(changed)
+	onlyMoved := slices.Equal(agreedBefore, agreedAfter)
+	for i, r := range before {
+		if onlyMoved || i >= len(after) || r.Key != after[i].Key {
+			c.remember(i, r)
 		}
 	}
 }
 
-// markSigned notes that a quorum has signed the current addresses, if the cluster has recorded any.
-func (c *Cluster) markSigned() {
-	if c.settings == nil {
-		return
+func (c *Cluster) remember(i int, r Replica) {
+	for len(c.recorded) <= i {
+		c.recorded = append(c.recorded, nil)
 	}
-	if c.signed == nil {
-		c.signed = make(map[indexedAddr]bool)
-	}
-	for i, r := range c.current {
-		c.signed[indexedAddr{i, r.Addr}] = true
+	if r != (Replica{}) && !slices.Contains(c.recorded[i], r) {
+		c.recorded[i] = append(c.recorded[i], r)
 	}
 }
 

@@ -26,30 +26,15 @@ type Endpoint struct {
 	Addrs []string // Addrs lists the addresses in the order in which to try them. A removed replica has none.
 }
 
-// Endpoint returns how a client reaches a replica. Its addresses are those of Routes. An address
-// in the client's file that the cluster has never certified is kept as a last resort, since it
-// may be a tunnel that now leads to the replica's successor.
+// Endpoint returns how a client reaches a replica. Its addresses are those of Attempts.
 func (c *Cluster) Endpoint(i int) Endpoint {
 	e := Endpoint{Index: i}
-	add := func(addr string) {
-		if addr != "" && !slices.Contains(e.Addrs, addr) {
-			e.Addrs = append(e.Addrs, addr)
+	for _, r := range c.Attempts(i) {
+		if e.Key = r.Key; !slices.Contains(e.Addrs, r.Addr) {
+			e.Addrs = append(e.Addrs, r.Addr)
 		}
 	}
-	for _, r := range c.Routes(i) {
-		e.Key = r.Key
-		add(r.Addr)
-	}
-	if e.Addrs != nil && i < len(c.file) && !c.certified(i, c.file[i].Addr) {
-		add(c.file[i].Addr)
-	}
 	return e
-}
-
-// certified reports whether the signed settings of some epoch name an address for a replica. The
-// addresses that a cluster began with are not signed, so a faulty replica can make them up.
-func (c *Cluster) certified(i int, addr string) bool {
-	return c.signed[indexedAddr{i, addr}]
 }
 
 // A Dialer connects a client to replicas.

@@ -27,6 +27,9 @@ type Keeper struct {
 // a proof which changed the settings or the voters, before anybody else sees the proof.
 func NewKeeper(c *Cluster, first crypto.Digest, store func(trust.Chain)) *Keeper {
 	k := &Keeper{store: store, follower: trust.Follower{Anchor: c.anchor, Chain: c.chain, Usable: usableWith(c.anchor.Cluster, first)}}
+	if file, err := FromReplicas(c.anchor.Cluster, c.file); err == nil { // the keys of a parsed file are valid
+		k.follower.File = file.anchor
+	}
 	k.cluster.Store(c)
 	return k
 }

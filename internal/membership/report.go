@@ -28,10 +28,10 @@ type claim struct {
 	voters   []int
 
 	// settings is nil before the cluster's first change. Until then each replica reports the
-	// addresses in its own file, so they are no part of the claim.
+	// addresses in its own file, so they are not part of the claim.
 	settings []byte
 
-	// digest is equal for two claims if and only if they say the same.
+	// digest is equal for two claims if and only if they say the same thing.
 	digest crypto.Digest
 }
 
@@ -90,7 +90,6 @@ func (c *Cluster) believe(cl *claim) *Cluster {
 		}
 		next.signed = maps.Clone(c.signed)
 		next.record(cl.settings)
-		next.markSigned()
 		return &next
 	}
 	// The cluster has not changed since it began or was sealed, so it has recorded no addresses.

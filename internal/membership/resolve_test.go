@@ -198,6 +198,23 @@ func TestAFaultyReplicaCannotTakeAClientsOwnAddressAway(t *testing.T) {
 	}
 }
 
+func TestUnsignedAddressesAffectOnlyTheReplicaThatChanged(t *testing.T) {
+	file, f := fileOf(t, "abcd"), replicaAfter(t, "abcd", "abce")
+	file.Nodes[0].PeerPort, file.Nodes[3].PeerPort = 60, 63
+	f.chain[0].File = config.EncodeValues(file.Shared())
+	first, err := FromFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := first.Follow(f.chain)
+	if got := c.Routes(0); got[0].PeerAddr != "a.test:60" {
+		t.Errorf("the routes to the replica that stayed are %v, want the file's own address first", got)
+	}
+	if got := c.Attempts(3); len(got) != 2 || got[0].Addr != "e.test:1" || got[1].PeerAddr != "d.test:63" {
+		t.Errorf("the attempts for the replaced replica are %v, want its new address and then the file's", got)
+	}
+}
+
 func TestAnAddressMayHaveAZone(t *testing.T) {
 	l, err := Dialer{}.Dial(Endpoint{Addrs: []string{"[::1%lo]:1"}})
 	if err != nil {

@@ -22,6 +22,22 @@ func (c *Cluster) Routes(i int) []Replica {
 	return []Replica{own, recorded}
 }
 
+// Attempts returns the addresses at which to dial a replica: its routes and, as a last resort, the
+// address in the party's file if no signed settings name it. That may be a tunnel which now leads to
+// the replica's successor, or one that the unsigned part of a proof made look out of date.
+func (c *Cluster) Attempts(i int) []Replica {
+	routes := c.Routes(i)
+	if len(routes) == 0 || i >= len(c.file) {
+		return routes
+	}
+	own := c.file[i]
+	own.Key = routes[0].Key
+	if own.Addr == "" || c.signed[indexedAddr{i, own.Addr, own.PeerAddr}] || slices.Contains(routes, own) {
+		return routes
+	}
+	return append(routes, own)
+}
+
 // hasOwnAddress reports whether the file's address for a replica is one that the cluster never
 // recorded, and was written for the host that the replica is on now.
 func (c *Cluster) hasOwnAddress(i int) bool {

@@ -74,14 +74,19 @@ func (a Anchor) Next(m *message.EpochStart) (Anchor, error) {
 		return a, fmt.Errorf("epoch %d does not follow epoch %d", m.Number(), a.Epoch)
 	}
 	return a.advance(m, func(before, next *Anchor) bool {
-		signers := 0
-		for _, v := range m.Certificate.Votes { // advance checks that they are distinct and valid
-			if i := int(v.Replica); i < len(before.Keys) && a.Voter(before.Keys[i]) == i {
-				signers++
-			}
-		}
-		return signers >= a.Quorum && (sameKeys(a.Keys, before.Keys) || sameKeys(a.Keys, next.Keys))
+		return a.signers(m, before) >= a.Quorum && (sameKeys(a.Keys, before.Keys) || sameKeys(a.Keys, next.Keys))
 	})
+}
+
+// signers returns the number of a's voters that a proof names as its signers, given the anchor of
+// the epoch that it ends. It is left to advance to check that the votes are distinct and valid.
+func (a Anchor) signers(m *message.EpochStart, before *Anchor) (n int) {
+	for _, v := range m.Certificate.Votes {
+		if i := int(v.Replica); i < len(before.Keys) && a.Voter(before.Keys[i]) == i {
+			n++
+		}
+	}
+	return n
 }
 
 // Enter returns the anchor of an epoch that the caller already believes in, because its

@@ -27,8 +27,8 @@ import (
 // A Chain and its proofs are never modified.
 type Chain []*message.EpochStart
 
-// Changes reports whether a proof begins an epoch with other settings or other voters than
-// the epoch before.
+// Changes reports whether a proof begins an epoch whose settings or voters differ from those
+// of the epoch before.
 func Changes(m *message.EpochStart) bool { return !sameMembers(m.Before, &m.Epoch) }
 
 // sameMembers reports whether two epochs have the same settings and voters. The first epoch

@@ -14,6 +14,10 @@ type Follower struct {
 	Anchor Anchor
 	Chain  Chain
 
+	// File is the anchor of the replica's configuration file, which may be older or newer than
+	// Anchor. It is optional.
+	File Anchor
+
 	// Usable, if it is not nil, rejects proofs that the replica could not start an epoch with.
 	Usable func(*message.EpochStart) bool
 
@@ -42,12 +46,15 @@ func (f *Follower) Add(m *message.EpochStart) error {
 	return nil
 }
 
-// Hear takes proofs from the holder of a key, who may be anybody. They are accepted in three
+// Hear takes proofs from the holder of a key, who may be anybody. They are accepted in four
 // ways:
 //
 //   - A proof of a later epoch that the anchor verifies needs no other support.
 //   - Any other proof of a later epoch is accepted once a quorum of the voters has shown it.
 //     That is how a replica with a new file and an empty disk finds the current epoch.
+//   - A proof that the file would accept in one of these ways needs only f+1 voters who have
+//     signed or shown it. That is how a replica with old data and a new file gets past proofs
+//     that nobody has kept.
 //   - A proof of an earlier epoch fills a gap in the chain once f+1 voters have shown it. The
 //     replica only passes such proofs on, and their receivers verify them.
 func (f *Follower) Hear(from crypto.PublicKey, proofs Chain) {
@@ -56,14 +63,12 @@ func (f *Follower) Hear(from crypto.PublicKey, proofs Chain) {
 	}
 	f.follow(proofs)
 	f.note(from, proofs)
-	for _, m := range slices.Backward(proofs.After(f.Anchor.Epoch)) {
-		if f.witnesses(m) >= f.Anchor.Quorum && f.Add(m) == nil {
-			f.follow(proofs)
-			break
-		}
+	if m := f.shown(&f.Anchor, proofs); m != nil && f.Add(m) == nil {
+		f.follow(proofs)
 	}
+	f.followFile(proofs)
 	for _, m := range proofs.Until(f.Anchor.Epoch) {
-		if !Changes(m) || f.Chain.Has(m.Number()) || f.witnesses(m) < protocol.WeakQuorum(len(f.Anchor.Voters)) {
+		if !Changes(m) || f.Chain.Has(m.Number()) || f.witnesses(&f.Anchor, m) < protocol.WeakQuorum(len(f.Anchor.Voters)) {
 			continue
 		}
 		if _, err := f.Anchor.Enter(m); err != nil {
@@ -81,9 +86,41 @@ func (f *Follower) follow(proofs Chain) {
 	}
 }
 
-// reportOf returns the report of a voter, or nil if the key is not a voter's.
+// followFile follows the proofs from the keys in the file. The file alone is not enough, because
+// it may be the older of the two, with keys that have all been retired.
+func (f *Follower) followFile(proofs Chain) {
+	if len(f.File.Voters) == 0 || sameKeys(f.File.Keys, f.Anchor.Keys) {
+		return
+	}
+	_, believed := f.File.Follow(proofs.After(f.Anchor.Epoch))
+	if m := f.shown(&f.File, proofs); m != nil {
+		believed = append(believed, m)
+	}
+	for _, m := range believed {
+		next, err := f.Anchor.advance(m, func(before, _ *Anchor) bool {
+			return max(f.Anchor.signers(m, before), f.witnesses(&f.Anchor, m)) >= protocol.WeakQuorum(len(f.Anchor.Voters))
+		})
+		if err == nil {
+			f.Anchor, f.Chain = next, f.Chain.With(m)
+			f.follow(proofs)
+			return
+		}
+	}
+}
+
+// shown returns the latest proof of a later epoch that a quorum of a's voters has shown, or nil.
+func (f *Follower) shown(a *Anchor, proofs Chain) *message.EpochStart {
+	for _, m := range slices.Backward(proofs.After(f.Anchor.Epoch)) {
+		if f.witnesses(a, m) >= a.Quorum {
+			return m
+		}
+	}
+	return nil
+}
+
+// reportOf returns the report of a voter, or nil if neither the anchor nor the file has the key.
 func (f *Follower) reportOf(key crypto.PublicKey) *report {
-	if f.Anchor.Voter(key) < 0 {
+	if f.Anchor.Voter(key) < 0 && f.File.Voter(key) < 0 {
 		return nil
 	}
 	if f.reports == nil {
@@ -116,21 +153,21 @@ func (f *Follower) HearEpoch(from crypto.PublicKey, epoch uint64) {
 	}
 }
 
-// witnesses returns the number of voters that have shown a proof.
-func (f *Follower) witnesses(m *message.EpochStart) int {
+// witnesses returns the number of a's voters that have shown a proof.
+func (f *Follower) witnesses(a *Anchor, m *message.EpochStart) int {
 	digest := m.Digest(f.Anchor.Cluster)
-	return f.count(func(r *report) bool { return r.proofs[digest] })
+	return f.count(a, func(r *report) bool { return r.proofs[digest] })
 }
 
 // Spread reports whether f+1 voters claim to know an epoch. One of them is correct then, and
 // passes its proof on to the others.
 func (f *Follower) Spread(epoch uint64) bool {
-	return f.count(func(r *report) bool { return r.epoch >= epoch }) >= protocol.WeakQuorum(len(f.Anchor.Voters))
+	return f.count(&f.Anchor, func(r *report) bool { return r.epoch >= epoch }) >= protocol.WeakQuorum(len(f.Anchor.Voters))
 }
 
-func (f *Follower) count(holds func(*report) bool) (n int) {
-	for _, i := range f.Anchor.Voters {
-		if r := f.reports[string(f.Anchor.Keys[i])]; r != nil && holds(r) {
+func (f *Follower) count(a *Anchor, holds func(*report) bool) (n int) {
+	for _, i := range a.Voters {
+		if r := f.reports[string(a.Keys[i])]; r != nil && holds(r) {
 			n++
 		}
 	}

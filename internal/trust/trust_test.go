@@ -208,3 +208,20 @@ func FuzzReadChain(f *testing.F) {
 		}
 	})
 }
+
+func TestAFileBridgesAGapOnlyTogetherWithTheAnchor(t *testing.T) {
+	for _, c := range []struct {
+		name, anchor, file string
+		history            []string
+		want               uint64
+	}{
+		{"a newer file", "abcd", "ABcd", []string{"abcd", "Abcd", "ABcd", "ABcd"}, 3},
+		{"no newer file", "abcd", "abcd", []string{"abcd", "Abcd", "ABcd", "ABcd"}, 0},
+		{"the retired keys of an older file", "ABCd", "abcd", []string{"abcd", "abcd", "xbcd"}, 0},
+	} {
+		f := Follower{Anchor: anchorOf(c.anchor), File: anchorOf(c.file)}
+		if f.Hear(key('z'), Chain{history(c.history...).Latest()}); f.Anchor.Epoch != c.want {
+			t.Errorf("%s: the follower is in epoch %d, want %d", c.name, f.Anchor.Epoch, c.want)
+		}
+	}
+}

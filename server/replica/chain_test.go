@@ -248,3 +248,113 @@ func TestReplicasKeepTheirOwnAddresses(t *testing.T) {
 		})
 	})
 }
+
+// TestARunningReplicaNeedsNoKeyFile has a faulty replica end an epoch while the key files are away.
+func TestARunningReplicaNeedsNoKeyFile(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		for _, name := range l.keys {
+			if err := os.Remove(name); err != nil {
+				t.Fatal(err)
+			}
+		}
+		l.endEpoch(3)
+		l.awaitVotes(1, 0, 1, 2)
+		l.wantAnswer("put a 2")
+	})
+}
+
+func TestAReplicaThatMissedItsNewKeyAndAddressTakesThemFromItsFile(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		l.change(func(c *config.Config) { c.MaxClients++ })
+		l.awaitVotes(1, 0, 1, 2, 3)
+		l.stop(3)
+		l.rotateKey(3)
+		l.finishRotation(3)
+		l.awaitVotes(2, 0, 1, 2)
+		l.change(func(c *config.Config) { l.move(c, 3) })
+		l.awaitVotes(3, 0, 1, 2)
+		l.startWith(l.present, 3)
+		l.awaitVotes(3, 3)
+		time.Sleep(5 * time.Second) // a process that has left would stop now
+		l.stop(0)
+		l.wantAnswer("put a 2")
+	})
+}
+
+// TestTheFirstChangeLeavesAReplicaItsOwnAddress has replica 3 listen at an address that the others
+// do not know. It dials all of them, so it has its links nevertheless.
+func TestTheFirstChangeLeavesAReplicaItsOwnAddress(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := newEpochLab(t, shortEpochs)
+		own := *l.file
+		own.Nodes = slices.Clone(own.Nodes)
+		l.move(&own, 3)
+		l.start(0, 1, 2)
+		l.startWith(&own, 3)
+		l.awaitVotes(0, 0, 1, 2, 3)
+		// Only replica 3 can make the proof, so the proof has the addresses of its file.
+		l.pass(func(to int, in *consensus.Input) bool { return to == 3 || !endsEpoch(in) })
+		l.change(func(c *config.Config) { c.MaxClients++ })
+		l.awaitVotes(1, 0, 1, 2, 3)
+		time.Sleep(5 * time.Second) // a process that has left would stop now
+		select {
+		case <-l.runs[3].done:
+			t.Errorf("replica 3 has stopped: %v", l.runs[3].err)
+		default:
+		}
+	})
+}
+
+// TestANewerFileBridgesAGapInTheChain has a replica miss two new keys, while its peers keep only
+// their latest proof, as earlier releases did.
+func TestANewerFileBridgesAGapInTheChain(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		l.stop(3)
+		for i := range 2 {
+			l.rotateKey(i)
+			l.awaitVotes(uint64(i+1), 0, 1, 2)
+		}
+		l.wantAnswer("put a 2")
+		l.stop(0, 1, 2)
+		for i := range 3 {
+			if err := os.Remove(filepath.Join(l.file.ReplicaDir(i), "proofs")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		l.start(0, 1, 2)
+		l.awaitVotes(2, 0, 1, 2)
+		if got := l.replicas[0].ProvenEpochs(); !slices.Equal(got, []uint64{2}) {
+			t.Fatalf("the test needs a gap, but replica 0 has the proofs of the epochs %v", got)
+		}
+		l.startWith(l.present, 3)
+		l.awaitVotes(2, 3)
+	})
+}
+
+func TestAReplicaThatWasAddedAgainDoesNotRetire(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		l := runningLab(t)
+		added := l.add()
+		l.awaitVotes(2, 0, 1, 2, 3, added)
+		l.change(func(c *config.Config) { c.Nodes[3] = config.Node{Removed: true} })
+		if err := l.awaitEnd(3); err != nil {
+			t.Fatal(err)
+		}
+		// Without the mark, it is as if the process had been stopped before it handed over the proof.
+		if err := os.Remove(filepath.Join(l.file.ReplicaDir(3), "RETIRED")); err != nil {
+			t.Fatal(err)
+		}
+		l.awaitVotes(3, 0, 1, 2, added)
+		l.change(func(c *config.Config) { c.Nodes[3] = l.file.Nodes[3] })
+		l.awaitVotes(4, 0, 1, 2, added)
+		l.start(3)
+		if err := l.awaitEnd(3); err == nil || !strings.Contains(err.Error(), "is a member again") {
+			t.Fatalf("replica 3 ended with %v, want it to say that it is a member again", err)
+		}
+		l.start(3)
+		l.awaitVotes(5, 3)
+	})
+}

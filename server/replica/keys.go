@@ -23,10 +23,11 @@ func (r *Replica) readKey() (err error) {
 	return err
 }
 
-// NextKey is what the name of a key file ends with that holds the replica's next key, beside the present one.
+// NextKey is the suffix that turns the name of a replica's key file into that of the file with its next key.
 const NextKey = ".next"
 
-// keyFor reads this replica's private key for a configuration, from its key file or that of the next key.
+// keyFor returns this replica's private key for a configuration. Unless that is the key in use, it reads
+// the key file or the file of the next key. So a running replica needs the files only when its key changes.
 // If the key file holds a key that belongs to no replica of the configuration, keyFor returns that key
 // together with the error.
 func (r *Replica) keyFor(c *config.Config) (ed25519.PrivateKey, error) {
@@ -40,6 +41,9 @@ func (r *Replica) keyFor(c *config.Config) (ed25519.PrivateKey, error) {
 	}
 	if name == "" {
 		return nil, fmt.Errorf("replica %d needs the file with its private key: the configuration has nodes[%d].key", i, i)
+	}
+	if r.key != nil && publicLine(r.key) == own {
+		return r.key, nil
 	}
 	if next, err := identity.ReadKey(name + NextKey); err == nil && publicLine(next) == own {
 		return next, nil
@@ -102,12 +106,15 @@ func (r *Replica) nextKey() (line, problem string) {
 	return publicLine(key), ""
 }
 
-// signer returns a signer with this replica's key, or with the development key if it has none.
-func (r *Replica) signer() crypto.Signer {
-	if r.key == nil {
+// signer returns a signer with this replica's key.
+func (r *Replica) signer() crypto.Signer { return r.signerWith(r.key) }
+
+// signerWith returns a signer with a key, or with this replica's development key if key is nil.
+func (r *Replica) signerWith(key ed25519.PrivateKey) crypto.Signer {
+	if key == nil {
 		return crypto.DevelopmentSigner(r.cluster, r.o.Index)
 	}
-	return crypto.NewSigner(r.key)
+	return crypto.NewSigner(key)
 }
 
 // sign returns the function with which the core signs its messages.

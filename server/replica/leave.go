@@ -18,7 +18,7 @@ import (
 // leaveTimeout bounds how long a process that has left waits until the members know it.
 const leaveTimeout = 10 * time.Minute
 
-// RemovedError says that a replica is no member of its cluster any more.
+// RemovedError reports that a replica is no longer a member of its cluster.
 type RemovedError struct {
 	Index int
 	Epoch uint64
@@ -31,7 +31,9 @@ func (e *RemovedError) Error() string {
 // A departure is the reason why a process has no part in an epoch.
 type departure struct {
 	error
-	final bool // final is false if the next start will succeed.
+	epoch uint64
+	final bool   // final is false if the next start will succeed.
+	key   string // key is the public key that the process had.
 }
 
 func (d *departure) Unwrap() error { return d.error }
@@ -43,22 +45,30 @@ func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
 	if epoch < known.Epoch() {
 		return nil // the core is about to enter a later epoch, which decides
 	}
+	depart := func(final bool, why error) *departure {
+		d := &departure{error: why, epoch: epoch, final: final}
+		if r.key != nil {
+			d.key = publicLine(r.key)
+		}
+		return d
+	}
 	if i >= len(c.Nodes) || c.Nodes[i].Removed {
-		return &departure{&RemovedError{i, epoch}, true}
+		return depart(true, &RemovedError{i, epoch})
 	}
 	if key, err := r.keyFor(c); err != nil && r.isRetired(key) {
-		return &departure{fmt.Errorf("replica %d has had the key %s since epoch %d or earlier, and %s holds a retired one: "+
-			"if this host was replaced, destroy that file; otherwise put the new key there", i, c.Nodes[i].Key, epoch, r.o.KeyFile), true}
+		return depart(true, fmt.Errorf("replica %d has had the key %s since epoch %d or earlier, and %s holds a retired one: "+
+			"if this host was replaced, destroy that file; otherwise put the new key there", i, c.Nodes[i].Key, epoch, r.o.KeyFile))
 	}
-	if routes := known.Routes(i); len(routes) > 0 && (routes[0].Addr != r.place.Addr || routes[0].PeerAddr != r.place.PeerAddr) {
-		return &departure{fmt.Errorf("replica %d has moved from %s to %s by epoch %d: start it again on that host", i, r.place.Addr, routes[0].Addr, epoch), false}
+	if to, moved := r.movedTo(known); moved {
+		return depart(false, fmt.Errorf("replica %d has moved from %s to %s by epoch %d: start it again on that host, "+
+			"with its data or with the file that \"pbft member list --file\" prints", i, r.place.Addr, to.Addr, epoch))
 	}
 	return nil
 }
 
 // checkRetired returns the reason for a departure if nothing is left to hand over.
 func (r *Replica) checkRetired(d *departure) error {
-	if d.final && r.dir != "" && storage.Retired(r.dir) {
+	if d.final && r.dir != "" && storage.Retired(r.dir, d.epoch) {
 		return d.error
 	}
 	return nil
@@ -81,8 +91,13 @@ func (r *Replica) leave(m *message.EpochStart, d *departure) error {
 func (r *Replica) finishLeaving(ctx context.Context) error {
 	handedOver := r.transport.Load().HandedOver
 	poll(leaveTimeout, func() bool { return ctx.Err() != nil || handedOver() })
+	// The departure may be out of date: a replica with a new file cannot tell an old proof from the latest one.
+	known, i := r.known.Cluster(), r.o.Index
+	if now := known.Replicas(); r.departure.final && r.departure.key != "" && i < len(now) && now[i].Key == r.departure.key {
+		return fmt.Errorf("replica %d had no part in epoch %d, but is a member again in epoch %d: start it again", i, r.departure.epoch, known.Epoch())
+	}
 	if handedOver() && r.departure.final && r.dir != "" {
-		if err := storage.MarkRetired(r.dir); err != nil {
+		if err := storage.MarkRetired(r.dir, known.Epoch()); err != nil {
 			r.log.Warn("cannot record that this replica has left", "err", err)
 		}
 	}

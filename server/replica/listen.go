@@ -22,20 +22,34 @@ import (
 func (r *Replica) ownNode() (config.Node, error) {
 	node, known := r.file.Nodes[r.o.Index], r.known.Cluster()
 	r.place = membership.Replica{Addr: node.Addr(), PeerAddr: node.PeerAddr()}
-	routes := known.Routes(r.o.Index)
-	if len(routes) == 0 || routes[0].Addr == r.place.Addr && routes[0].PeerAddr == r.place.PeerAddr {
+	to, moved := r.movedTo(known)
+	if !moved {
 		return node, nil
 	}
-	if next, _ := r.nextKey(); r.isRetired(r.key) && next != routes[0].Key {
+	if next, _ := r.nextKey(); r.isRetired(r.key) && next != to.Key {
 		return node, nil // another host has taken this one's place, and this one only hands over the proof
 	}
 	now, err := known.Config(r.cfg)
 	if err != nil {
 		return node, err
 	}
-	r.place = routes[0]
+	r.place = to
 	r.log.Info("this replica has moved since the configuration file was written", "from", node.Addr(), "to", r.place.Addr)
 	return now.Nodes[r.o.Index], nil
+}
+
+// movedTo returns the address at which the cluster expects this replica, if that is not r.place.
+func (r *Replica) movedTo(known *membership.Cluster) (to membership.Replica, moved bool) {
+	routes := known.Routes(r.o.Index)
+	if len(routes) == 0 || routes[0].Addr == r.place.Addr && routes[0].PeerAddr == r.place.PeerAddr {
+		return to, false
+	}
+	// If the replica holds the file's key and the chain has never seen that key, the file is the
+	// newer of the two, and so is its address.
+	if _, err := r.keyFor(r.file); err == nil && !known.Knows(r.file.Nodes[r.o.Index].Key) {
+		return to, false
+	}
+	return routes[0], true
 }
 
 // listen opens both ports, unless Options has listeners.
@@ -50,7 +64,7 @@ func (r *Replica) listen() error {
 	}
 	if r.o.PublicListener == nil {
 		if r.o.PublicListener, err = listenOn(addrs, node.Port, net.Listen, r.log); err != nil {
-			return fmt.Errorf("public port of replica %d: %w%s", r.o.Index, err, hint(err, "is another replica running? port and peer_port stand in the configuration"))
+			return fmt.Errorf("public port of replica %d: %w%s", r.o.Index, err, hint(err, "is another replica running? port and peer_port are set in the configuration"))
 		}
 	}
 	if r.o.PeerListener == nil {
@@ -61,7 +75,7 @@ func (r *Replica) listen() error {
 	return nil
 }
 
-// hint says what to do about a port that did not open.
+// hint says what to do about a port that could not be opened.
 func hint(err error, taken string) string {
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
 		return " (host is no address of this machine: is the index the right one? In a container, or behind address translation, set listen: 0.0.0.0)"
@@ -103,7 +117,7 @@ func listenAddresses(listen, host string, lookup func(string) ([]netip.Addr, err
 		return allAddresses, nil
 	case len(others) > 0:
 		return inOrder(others), nil
-	case listen == "" && !config.IsLoopback(host): // as Debian has it: 127.0.1.1 is the machine's own name
+	case listen == "" && !config.IsLoopback(host): // Debian maps the machine's own name to 127.0.1.1
 		log.Warn("listening on every address of this machine, since host means loopback here; listen in the configuration names one", "host", host, "is", loopback)
 		return allAddresses, nil
 	}
@@ -210,5 +224,5 @@ func (l *multiListener) Close() error {
 	return errors.Join(errs...)
 }
 
-// Addr implements net.Listener: the first one.
+// Addr returns the address of the first listener.
 func (l *multiListener) Addr() net.Addr { return l.all[0].Addr() }

@@ -18,14 +18,14 @@ import (
 )
 
 // Members, their addresses and keys, and the agreed values change with an epoch, while the replica runs
-// (docs/protocol.md section 12). The core and the engine change by themselves. Here the links are made
-// anew, and the public port goes on with another configuration.
+// (docs/protocol.md section 12). The core and the engine change by themselves. This file replaces the
+// links and reconfigures the public port.
 
-// An epochConfig is what holds in the epoch that the core is in.
+// An epochConfig is the configuration of the epoch that the core is in.
 type epochConfig struct {
 	cfg      *config.Config
-	settings []byte // that it follows from; nil: the configuration file
-	members  []int  // the replicas that vote
+	settings []byte // settings is the encoded form of cfg, or nil before the cluster's first change.
+	members  []int  // members lists the replicas that vote.
 }
 
 // config returns the configuration of the present epoch.
@@ -38,10 +38,10 @@ func (r *Replica) epochConfig() *epochConfig {
 	if m := r.present.Load(); m != nil {
 		return m
 	}
-	return r.first() // the replica is being made
+	return r.first() // New has not finished yet
 }
 
-// first returns what holds in the epoch of the configuration file.
+// first returns the configuration of the epoch that the data began with.
 func (r *Replica) first() *epochConfig {
 	return &epochConfig{cfg: r.cfg, members: membersOf(r.cfg, nil)}
 }
@@ -83,12 +83,9 @@ func (r *Replica) reconfigure(settings []byte) (consensus.Config, error) {
 	return c, nil
 }
 
-// useKey makes a core sign with a key; nil: with the development key.
+// useKey makes a core sign with a key, or with the development key if key is nil.
 func (r *Replica) useKey(c *consensus.Config, key ed25519.PrivateKey) {
-	signer := crypto.DevelopmentSigner(r.cluster, r.o.Index)
-	if key != nil {
-		signer = crypto.NewSigner(key)
-	}
+	signer := r.signerWith(key)
 	c.Sign = func(tag crypto.Tag, b []byte) [crypto.SignatureSize]byte { return signer.Sign(r.cluster, tag, b) }
 	c.SignGroup = func(signed []byte) []byte {
 		sig := request.SignGroup(signer, r.cluster, signed)
@@ -177,7 +174,7 @@ func (r *Replica) enterEpoch(m *message.EpochStart, before *epochConfig) error {
 		return err
 	}
 	old := r.transport.Swap(next)
-	go old.Stop() // its readers may wait for the event loop
+	r.links.Go(old.Stop) // in the background, because its readers may be waiting for the event loop
 	r.serveLinks(next)
 	return nil
 }

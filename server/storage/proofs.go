@@ -51,14 +51,23 @@ func ReadProofs(dir string) ([]byte, error) {
 	return chain, nil
 }
 
+// retiredFormat is the content of the file retiredName.
+const retiredFormat = "This replica has no part in epoch %d, and the others know it.\n"
+
 // MarkRetired records that the replica of a data directory has left its cluster, and has
-// nothing more to hand over.
-func MarkRetired(dir string) error {
-	return file.WriteFileAtomic(filepath.Join(dir, retiredName), []byte("This replica has left its cluster, and the others know it.\n"))
+// nothing more to hand over up to the given epoch.
+func MarkRetired(dir string, epoch uint64) error {
+	return file.WriteFileAtomic(filepath.Join(dir, retiredName), fmt.Appendf(nil, retiredFormat, epoch))
 }
 
-// Retired reports whether MarkRetired was called for a data directory.
-func Retired(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, retiredName))
-	return err == nil
+// Retired reports whether MarkRetired was called for an epoch or a later one. An earlier mark does
+// not count, because the replica may have returned with a new key since.
+func Retired(dir string, epoch uint64) bool {
+	b, err := os.ReadFile(filepath.Join(dir, retiredName))
+	if err != nil {
+		return false
+	}
+	var marked uint64
+	_, err = fmt.Sscanf(string(b), retiredFormat, &marked)
+	return err == nil && marked >= epoch
 }

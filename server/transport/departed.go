@@ -9,17 +9,17 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A replica that was removed, or got another key, may not know of it yet when all others are in the next
-// epoch already. They accept it for the hellos only, which tell it.
+// A replica that was removed or got a new key may not know that yet when all others are already in
+// the next epoch. They let it connect only to send it their hello, which carries the proof.
 
-// Departed is who was a replica, or had another key, until an epoch began.
+// Departed describes a replica that was removed, or a key that a replica no longer has.
 type Departed struct {
 	Index int
 	Addr  string // Addr is the address of its peer port. It is not used: a departed replica asks for the proofs itself.
 	Key   crypto.PublicKey
 }
 
-// hasDeparted reports whether a key is that of a departed replica, and of which.
+// hasDeparted reports whether a key belongs to a departed replica, and returns that replica's index.
 func (t *Transport) hasDeparted(key crypto.PublicKey) (index int, ok bool) {
 	if t.ownerOf(key) < len(t.peers) {
 		return 0, false // the keeper may be ahead of the links
@@ -36,14 +36,14 @@ func (t *Transport) hasDeparted(key crypto.PublicKey) (index int, ok bool) {
 func (t *Transport) refuseDeparted(s stream, e *epoch, h *pbftv1.Hello) error {
 	key, err := callerKey(s.Context())
 	if err != nil {
-		return nil //nolint:nilerr // checkChannel says it
+		return nil //nolint:nilerr // checkChannel reports the error
 	}
 	i, ok := t.hasDeparted(key)
 	if !ok || h.GetIndex() != uint32(i) || i >= len(e.hellos) {
 		return nil
 	}
 	_ = sayHello(s, e, i)
-	return status.Errorf(codes.Unavailable, "replica %d was removed or has another key since epoch %d", i, number(e.start))
+	return status.Errorf(codes.Unavailable, "replica %d was removed or got a new key in epoch %d or earlier", i, number(e.start))
 }
 
 // Leave ends all links of a replica that has no part in an epoch, because it was removed, replaced or
@@ -54,5 +54,6 @@ func (t *Transport) Leave(start *message.EpochStart) error {
 	return t.SetEpoch(start)
 }
 
-// HandedOver reports whether f+1 voters know the epoch of Leave. A correct one tells the others.
+// HandedOver reports whether f+1 voters know the epoch that was passed to Leave. One of them is
+// correct, and tells the others.
 func (t *Transport) HandedOver() bool { return t.o.Cluster.Spread(number(t.epoch.Load().start)) }

@@ -45,7 +45,8 @@ func (p *peer) redial() {
 				p.route.Add(1)
 			}
 		}
-		// The connection outlives an epoch: clients would wait for the handshakes of all pairs.
+		// The connection outlives an epoch. Otherwise clients would have to wait until all pairs of
+		// replicas had repeated their handshakes.
 		wait := pause/2 + rand.N(pause/2)
 		switch {
 		case p.t.epoch.Load() != e:
@@ -74,7 +75,7 @@ func levelOf(err error) slog.Level {
 
 func (p *peer) hangUp() {
 	if p.conn != nil {
-		_ = p.conn.Close() // it has no stream
+		_ = p.conn.Close() // no stream is open, so nothing can be lost
 		p.conn = nil
 	}
 }

@@ -18,18 +18,18 @@ import (
 //
 // The hello has only the latest proof. If that is not enough, the two exchange the proofs before it (proofs.go).
 
-// epoch is what the links of an epoch share. It never changes.
+// An epoch holds what the links of one epoch share. It is never modified.
 type epoch struct {
-	start    *message.EpochStart // nil: it began with the configuration
+	start    *message.EpochStart // start is nil if the epoch began with the configuration file.
 	verifier *message.Verifier
-	hellos   [][]byte // by peer, encoded
-	weak     int      // f+1 of the replicas that vote
+	hellos   [][]byte // hellos holds the encoded hello for each peer.
+	weak     int      // weak is f+1 for the voters of the epoch.
 }
 
 // votes reports whether a replica votes in the epoch.
 func (e *epoch) votes(i message.ReplicaID) bool { return !e.verifier.Members[i].Mute }
 
-// number returns the number of an epoch that began while the cluster ran, 0 for any other.
+// number returns the number of the epoch that a proof begins, or 0 if there is no proof.
 func number(m *message.EpochStart) uint64 {
 	if m == nil {
 		return 0
@@ -37,7 +37,7 @@ func number(m *message.EpochStart) uint64 {
 	return m.Number()
 }
 
-// newEpoch prepares the hellos of an epoch. start is nil, or was verified.
+// newEpoch prepares the hellos of an epoch. If start is not nil, the caller has verified it.
 func (t *Transport) newEpoch(start *message.EpochStart) (*epoch, error) {
 	e := &epoch{start: start, verifier: t.o.Verifier}
 	if start != nil {
@@ -72,9 +72,9 @@ func (t *Transport) newEpoch(start *message.EpochStart) (*epoch, error) {
 }
 
 // errNewEpoch closes the links of an epoch that is over.
-var errNewEpoch = status.Error(codes.Unavailable, "another epoch has begun: the replicas connect again")
+var errNewEpoch = status.Error(codes.Unavailable, "another epoch has begun, so the replicas reconnect")
 
-// SetEpoch moves to an epoch that began. It closes all links, and does not wait for that.
+// SetEpoch moves to a later epoch. It closes all links without waiting for them to end.
 func (t *Transport) SetEpoch(start *message.EpochStart) error {
 	e, err := t.newEpoch(start)
 	if err != nil {
@@ -110,7 +110,7 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 	case number(theirs) > own:
 		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d follows from epoch %d", from, theirs.Number(), t.self, own)
 	case number(theirs) < own:
-		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and this one in epoch %d: it must follow; a program of a version before epochs cannot", from, number(theirs), own)
+		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and this one is in epoch %d: it must follow, which needs a release that supports epochs", from, number(theirs), own)
 	}
 	if want := e.verifier.Members[from].Incarnation; h.GetIncarnation() != want {
 		return status.Errorf(codes.PermissionDenied, "incarnation of replica %d is %d, configured is %d", from, h.GetIncarnation(), want)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -37,6 +38,14 @@ const (
 	// exchangeTimeout bounds one exchange. The peer closes a connection without a link soon after.
 	exchangeTimeout = introduceTimeout
 )
+
+// errGap is the error for proofs that this replica could not follow to their end.
+var errGap = errors.New("its proofs cannot be verified")
+
+// gapWarning tells the operator what to do if nobody has the proofs that this replica lacks. Earlier
+// releases kept only the latest one. A faulty peer can cause the warning too, so it asks for a check first.
+const gapWarning = "a peer's proofs of later epochs cannot be verified. If \"pbft status\" confirms that this replica stays behind, " +
+	"start it with the file that \"pbft member list --file\" prints; if that does not help, also move its data directory away, so that it rejoins"
 
 // proofService serves callers on the peer port.
 type proofService struct {
@@ -92,16 +101,30 @@ func (t *Transport) exchangeWith(index int) {
 			continue
 		}
 		pause = min(2*pause, redialMost)
-		for _, contact := range t.o.Cluster.Cluster().Contacts(index) {
-			err := t.exchange(contact.PeerAddr, wantAll)
+		for _, addr := range t.o.contacts(index) {
+			err := t.exchange(addr, wantAll)
 			if err == nil || status.Code(err) == codes.Unimplemented { // an earlier release has no chain
 				wantAll = false
 			}
-			if err != nil && t.ctx.Err() == nil {
-				t.log.Debug("no exchange of proofs", "peer", index, "addr", contact.PeerAddr, "err", err)
+			switch {
+			case errors.Is(err, errGap) && pause == redialMost: // before that, more witnesses may still come
+				t.gaps.say(t.log, slog.LevelWarn, gapWarning, "peer", index, "addr", addr, "epoch", t.o.Cluster.Cluster().Epoch())
+			case err != nil && t.ctx.Err() == nil:
+				t.log.Debug("no exchange of proofs", "peer", index, "addr", addr, "err", err)
 			}
 		}
 	}
+}
+
+// contacts returns the addresses at which to exchange proofs with the replica at an index.
+func (o *Options) contacts(i int) (addrs []string) {
+	if o.Addrs != nil && i < len(o.Addrs) {
+		return o.peerAddrs(i)
+	}
+	for _, contact := range o.Cluster.Cluster().Contacts(i) {
+		addrs = append(addrs, contact.PeerAddr)
+	}
+	return addrs
 }
 
 func (t *Transport) linked(index int) bool {
@@ -134,6 +157,9 @@ func (t *Transport) exchange(addr string, wantAll bool) error {
 		return err
 	}
 	t.hear(x.key, x.peerEpoch, proofs)
+	if number(proofs.Latest()) > t.o.Cluster.Cluster().Epoch() {
+		return errGap
+	}
 
 	page, _ := t.o.Cluster.Cluster().Chain().After(x.peerEpoch).Page()
 	if len(page) == 0 {

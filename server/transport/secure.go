@@ -125,7 +125,7 @@ func (c *channel) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	waits.End()
 	if open.done.Store(true); err != nil {
 		c.t.turnedAway(raw.RemoteAddr().String(), nil, fmt.Errorf("TLS: %w", err))
-		if !errors.As(err, new(tls.RecordHeaderError)) && !errors.Is(err, os.ErrDeadlineExceeded) { // those get no reason
+		if !errors.As(err, new(tls.RecordHeaderError)) && !errors.Is(err, os.ErrDeadlineExceeded) { // these callers are sent no reason
 			linger(raw)
 		}
 		_ = raw.Close()
@@ -147,17 +147,17 @@ func (c *handshaking) Close() error {
 	return c.Conn.Close()
 }
 
-// A refused caller has so long to close first, and may send so much meanwhile.
+// These limits bound how long a refused caller may take to close its end, and how much it may send meanwhile.
 const (
 	lingerTime  = 2 * time.Second
 	lingerBytes = 4 << 10
 )
 
-// linger waits until a caller has read why it is refused, and closes its end. In TLS 1.3 the caller writes before it
-// reads that. On a closed connection, all that it would learn is that the write failed.
+// linger gives a refused caller time to read the reason and close its end. In TLS 1.3 the caller writes
+// before it reads the reason, so on a closed connection it would only learn that its write failed.
 func linger(c net.Conn) {
 	if c.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
-		_, _ = io.CopyN(io.Discard, c, lingerBytes) // however it ends
+		_, _ = io.CopyN(io.Discard, c, lingerBytes) // the connection is closed next, whatever the result
 	}
 }
 

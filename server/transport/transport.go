@@ -90,6 +90,7 @@ type Transport struct {
 	conns     conns
 	mismatch  mismatch
 	strangers limiter
+	gaps      limiter // gaps limits the warnings about proofs that cannot be verified.
 	verified  verified
 }
 
@@ -147,7 +148,7 @@ func (o *Options) peerAddrs(i int) (addrs []string) {
 	if o.Addrs != nil {
 		return []string{o.Addrs[i]}
 	}
-	for _, route := range o.Cluster.Cluster().Routes(i) {
+	for _, route := range o.Cluster.Cluster().Attempts(i) {
 		addrs = append(addrs, route.PeerAddr)
 	}
 	return addrs
@@ -162,7 +163,7 @@ func (t *Transport) Serve(ln net.Listener) error {
 	return err
 }
 
-// Start dials the peers with smaller indexes, and begins to exchange proofs with all others.
+// Start dials the peers with smaller indexes and begins to exchange proofs with all others.
 func (t *Transport) Start() {
 	for _, p := range t.peers[:t.o.Index] {
 		if p != nil && len(p.addrs) > 0 {
