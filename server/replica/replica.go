@@ -274,6 +274,8 @@ func (r *Replica) Run(ctx context.Context) error {
 	cancel()
 	r.stop()
 	wg.Wait()
+	r.transport.Load().Stop() // the event loop may have begun an epoch, with new links, during the stop
+	r.links.Wait()
 	if failed := r.disk.saveEffects(); failed != nil {
 		err = errors.Join(err, failed)
 	}
@@ -340,7 +342,6 @@ func (r *Replica) stop() {
 	}
 	_ = r.peerPort.Close() // it may have failed already
 	r.transport.Load().Stop()
-	r.links.Wait()
 	r.inbox.close()
 	r.exec.close()
 }
