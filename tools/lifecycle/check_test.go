@@ -178,6 +178,11 @@ func TestAFileIsComparedWithTheModel(t *testing.T) {
 		}
 		wantError(t, r.checkFile(path, testModel, c.tunnels), c.want)
 	}
+	if err := os.WriteFile(path, []byte(strings.ReplaceAll(testFile, "127.64.0.2, port: 12000", "127.64.0.9, port: 12050")), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	wantError(t, r.checkFile(path, testModel, true), "replica 2 is") // its tunnel leads to another host
+	wantError(t, r.checkFile(path, testModel, true, 2), "")
 }
 
 func TestOnlyATimeoutIsRepeated(t *testing.T) {

@@ -148,7 +148,7 @@ func (r *run) change(ctx context.Context, s *step, from, to *model, args ...stri
 	case timedOut(err):
 		return r.settleOutcome(ctx, to, r.facts(to), line, err)
 	case err == nil && write:
-		return r.checkFile(file, to, s.slow == tunneled)
+		return r.checkFile(file, to, s.slow == tunneled, s.movedSinceFile()...)
 	}
 	return err
 }
@@ -174,11 +174,17 @@ func (r *run) settleOutcome(ctx context.Context, m *model, want facts, line []st
 }
 
 // checkFile compares a file that pbft has written with a model. If the caller's file named
-// tunnels, the new one must still do so.
-func (r *run) checkFile(path string, m *model, tunnels bool) error {
+// tunnels, the new one must still do so. The tunnels to replicas that have moved since may stay or
+// go, because the file does not say whether they were entered before or after the move.
+func (r *run) checkFile(path string, m *model, tunnels bool, moved ...int) error {
 	f, err := readConfig(path)
 	if err != nil {
 		return err
+	}
+	for i, node := range f.nodes() {
+		if slices.Contains(moved, i) && node["port"] == tunnelPort {
+			node["host"] = r.address(m.members[i].host)
+		}
 	}
 	if tunnels && f.replacePort(tunnelPort, publicPort) == 0 {
 		return fmt.Errorf("%s has lost the addresses of its tunnels", path)

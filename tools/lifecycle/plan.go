@@ -71,6 +71,7 @@ func (p *planner) next() *step {
 		p.chooseOutage(s)
 		p.chooseClients(s)
 	}
+	s.filed = p.history[s.file]
 	if !s.after.released {
 		p.chooseRestart(s)
 	}

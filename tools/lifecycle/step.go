@@ -12,6 +12,7 @@ type step struct {
 	number        int // number counts from 1.
 	kind          *kind
 	before, after *model
+	filed         *model // filed is the model that the commands' file describes.
 
 	target int      // target is the index of the replica that the operation is about, or -1.
 	client string   // client is the name in a grant or a revocation.
@@ -47,6 +48,18 @@ const (
 	idle   loadMode = "idle cluster"     // no request is sent until the backup has been taken
 	asleep loadMode = "suspended client" // the Go client misses the whole operation
 )
+
+// movedSinceFile returns the replicas that earlier steps have moved with their disks since the
+// commands' file was written, and that this step leaves where they are.
+func (s *step) movedSinceFile() (moved []int) {
+	for _, i := range s.before.indexes() {
+		was, is := s.filed.member(i), s.before.members[i]
+		if was.present() && was.firstFile == is.firstFile && was.host != is.host && s.after.member(i).host == is.host {
+			moved = append(moved, i)
+		}
+	}
+	return moved
+}
 
 // circumstances returns the names of everything that makes the step harder, for the statistics.
 func (s *step) circumstances() (names []string) {
