@@ -86,8 +86,8 @@ func TestTheDocumentShowsThisCode(t *testing.T) {
 			t.Errorf("docs/application.md shows %d lines at once, want at most 30", lines)
 		}
 	}
-	if shown != 2 {
-		t.Errorf("docs/application.md shows %d pieces of Go, want the application and the program", shown)
+	if shown != 3 {
+		t.Errorf("docs/application.md shows %d pieces of Go, want the application, the program and the next version", shown)
 	}
 }
 
@@ -139,5 +139,23 @@ func TestRootTellsStatesApart(t *testing.T) {
 func TestServeNamesTheFileItCannotRead(t *testing.T) {
 	if err := serve("no such file.yaml", 0); err == nil || !strings.Contains(err.Error(), "no such file.yaml") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// MaxVersion returns the newest version that this program supports.
+func (Lease) MaxVersion() uint64 { return 1 }
+
+// term returns the length of a lease in microseconds. Apply calls it with b.Version.
+func term(version uint64) int64 {
+	if version >= 1 {
+		return 30_000_000
+	}
+	return 10_000_000
+}
+
+func TestALeaseLastsLongerFromVersionOneOn(t *testing.T) {
+	var app statemachine.Versioned = Lease{}
+	if before, after := term(0), term(app.MaxVersion()); after <= before {
+		t.Errorf("a lease lasts %d microseconds in the newest version, and %d in version 0", after, before)
 	}
 }
