@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/pbft-go/pbft/internal/dialhook"
+	"github.com/pbft-go/pbft/internal/testhook"
 )
 
 // Settings of every connection.
@@ -159,7 +159,7 @@ func (l link) dial(maxMessageBytes int) []grpc.DialOption {
 	if !l.proxy {
 		options = append(options, grpc.WithNoProxy())
 	}
-	if dial := dialhook.Get(); dial != nil {
+	if dial := testhook.Dialer(); dial != nil {
 		options = append(options, grpc.WithContextDialer(dial))
 	}
 	return options

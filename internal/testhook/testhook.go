@@ -1,9 +1,6 @@
-// Package dialhook lets tests replace the function that opens gRPC connections.
-//
-// The fake clock of testing/synctest stands still while a goroutine waits for a socket, so a
-// cluster that runs on that clock needs connections in memory. Package testport provides them.
-// The programs never set a dialer, and use that of gRPC.
-package dialhook
+// Package testhook lets tests change how all clients and replicas of their process behave, in
+// ways that have no place in the public options. The programs never set a hook.
+package testhook
 
 import (
 	"context"
@@ -11,18 +8,32 @@ import (
 	"sync/atomic"
 )
 
-// A Dialer opens a connection to an address of the form host:port.
-type Dialer func(ctx context.Context, addr string) (net.Conn, error)
+// A DialFunc opens a connection to an address of the form host:port.
+type DialFunc func(ctx context.Context, addr string) (net.Conn, error)
 
-var dialer atomic.Pointer[Dialer]
+var (
+	dialer       atomic.Pointer[DialFunc]
+	segmentBytes atomic.Int64
+)
 
-// Set makes all clients and replicas that this process creates from now on connect with d.
-func Set(d Dialer) { dialer.Store(&d) }
+// SetDialer makes the clients and replicas that are created from now on connect with d.
+//
+// The fake clock of testing/synctest stands still while a goroutine waits for a socket, so a
+// cluster that runs on that clock needs connections in memory. Package testport provides them.
+func SetDialer(d DialFunc) { dialer.Store(&d) }
 
-// Get returns the dialer that was set, or nil if there is none.
-func Get() Dialer {
+// Dialer returns the function that was set, or nil if there is none.
+func Dialer() DialFunc {
 	if d := dialer.Load(); d != nil {
 		return *d
 	}
 	return nil
 }
+
+// UseSmallSegments makes the write-ahead logs that are opened from now on use small segments.
+// A test that starts many replicas otherwise spends most of its time filling and reading
+// segments that are almost empty.
+func UseSmallSegments() { segmentBytes.Store(512 << 10) }
+
+// SegmentBytes returns the size of a segment that a test has asked for, or 0.
+func SegmentBytes() int64 { return segmentBytes.Load() }

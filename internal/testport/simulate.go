@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pbft-go/pbft/internal/dialhook"
+	"github.com/pbft-go/pbft/internal/testhook"
 )
 
 // hangAfter is the fake time after which a simulated test is taken to hang. Package synctest
@@ -30,7 +30,7 @@ const hangAfter = 10 * time.Minute
 // look up a host name: the resolver's state is shared by the whole process.
 func Simulate(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
-	dialhook.Set(Dial)
+	testhook.SetDialer(Dial)
 	synctest.Test(t, func(t *testing.T) {
 		simulated.Store(t, true)
 		watchdog := time.AfterFunc(hangAfter, func() {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testdisk"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -27,6 +29,8 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "8"); err != nil {
 		panic(err)
 	}
+	testdisk.Cheapen()
+	debug.SetGCPercent(400) // the clusters allocate much and hold little
 	m.Run()
 }
 

@@ -119,12 +119,13 @@ func TestHashesDiffer(t *testing.T) {
 // TestTheTraceHasEveryDelivery compares the trace with the report.
 func TestTheTraceHasEveryDelivery(t *testing.T) {
 	t.Parallel()
+	seed := longtest.Pick[uint64](0, 5)
 	var lines counter
-	r := Run(5, Options{Trace: &lines})
+	r := Run(seed, Options{Trace: &lines})
 	if lines.n < r.Deliveries/2 {
 		t.Errorf("%d lines for %d deliveries", lines.n, r.Deliveries)
 	}
-	if again := Run(5, Options{}); again.String() != r.String() {
+	if again := Run(seed, Options{}); again.String() != r.String() {
 		t.Error("a trace changes what happens")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/longtest"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -12,6 +13,9 @@ import (
 func TestALaggingReplicaCatchesUpInOneTransfer(t *testing.T) {
 	t.Parallel()
 	p := planLagging()
+	if !longtest.Enabled() { // the load need only last until the replicas are compared
+		p.Clients[0].Requests, p.End = 4600, 9_200_000
+	}
 	w := newWorld(p, &Options{})
 	var own, others uint64
 	w.at(9_000_000, func() {

@@ -13,6 +13,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -23,6 +24,7 @@ import (
 	"path/filepath"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/testhook"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/storage/file"
@@ -144,7 +146,7 @@ func CheckContinuity(dir string, y *consensus.Recovery) error {
 func (s *Storage) logOptions() wal.Options {
 	// An epoch may have raised the limits of batches. Those in the log were checked when they came.
 	limits := message.Limits{MaxBatch: math.MaxInt, MaxBatchBytes: math.MaxInt, Signed: s.o.Limits.Signed}
-	segment := max(wal.DefaultSegmentBytes, 2*int64(s.o.Limits.MaxBatchBytes))
+	segment := cmp.Or(testhook.SegmentBytes(), max(wal.DefaultSegmentBytes, 2*int64(s.o.Limits.MaxBatchBytes)))
 	return wal.Options{
 		FS: s.disk, Dir: filepath.Join(s.o.Dir, logName), Cluster: s.o.Identity.Cluster, Limits: limits,
 		SegmentBytes: (segment + file.Block - 1) / file.Block * file.Block,
