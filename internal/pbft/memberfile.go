@@ -50,7 +50,8 @@ func (c *cluster) updatedFile(shared, before *config.Config) (*config.Config, er
 	for i, own := range c.file.Nodes[:min(len(c.file.Nodes), len(next.Nodes))] {
 		routes, n := c.known.Routes(i), &next.Nodes[i]
 		wasShared := i < len(before.Nodes) && before.Nodes[i].Addr() == own.Addr() && before.Nodes[i].PeerPort == own.PeerPort
-		if !n.Removed && !wasShared && len(routes) > 0 && routes[0].Addr == c.own[i] && routes[0].PeerAddr == own.PeerAddr() {
+		moved := i < len(before.Nodes) && before.Nodes[i].Addr() != n.Addr() // so a tunnel leads to its old host
+		if !n.Removed && !wasShared && !moved && len(routes) > 0 && routes[0].Addr == c.own[i] && routes[0].PeerAddr == own.PeerAddr() {
 			n.Host, n.Port, n.PeerPort = own.Host, own.Port, own.PeerPort
 		}
 	}

@@ -26,7 +26,7 @@ type members struct {
 	status []statusAnswer // status has an answer for each index of the configuration.
 }
 
-var errCannotChange = cli.Misused(errors.New("the members change by requests of administrators, who have keys: that needs client_auth: signature, and the configuration file (-c)"))
+var errCannotChange = cli.Misused(errors.New("the members change by requests of administrators, who have keys: that needs client_auth: signature, and the configuration file (-c). Any other cluster is changed with \"pbftd seal\" (docs/recovery.md)"))
 
 // members asks the replicas, and waits for a quorum for as long as timeout. It also succeeds
 // without one if f+1 voters agree, so the caller must look at c.unconfirmed.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 
 	"gopkg.in/yaml.v3"
 
@@ -64,6 +65,12 @@ func (m *marker) cluster() (crypto.ClusterID, error) {
 		return crypto.ClusterID{}, fmt.Errorf("cluster is %q, not 64 hexadecimal digits", m.Cluster)
 	}
 	return crypto.ClusterID(id), nil
+}
+
+// sealedEpoch returns the epoch that the directory began with. It is 0 unless the cluster was sealed or restored.
+func (m *marker) sealedEpoch() uint64 {
+	epoch, _ := strconv.ParseUint(m.Agreed["epoch"], 10, 64) // absent means 0
+	return epoch
 }
 
 // readMarker returns the marker of dir, nil if there is none.
@@ -170,13 +177,17 @@ func (m *marker) match(name string, want *marker) error {
 	case m.Incarnation != want.Incarnation:
 		return differs("incarnation", m.Incarnation, want.Incarnation, "this is the data of another replica")
 	}
+	if have, wanted := m.sealedEpoch(), want.sealedEpoch(); have < wanted {
+		return differs("epoch", have, wanted, "this directory is from before the cluster was sealed. Set data_dir to the directory that "+
+			"\"pbftd seal\" made, or seal this one (docs/recovery.md). Never start it again once the new epoch has begun")
+	}
 	all := maps.Clone(want.Agreed)
 	maps.Copy(all, m.Agreed)
 	for _, k := range slices.Sorted(maps.Keys(all)) {
 		if m.Agreed[k] != want.Agreed[k] {
 			return differs(k, cmp.Or(m.Agreed[k], "not there"), cmp.Or(want.Agreed[k], "not there"),
 				"editing the file does not change a value that the replicas have agreed on. "+
-					"Restore the old value; docs/operations.md explains how to change it with \"pbftd seal\"")
+					"Restore the old value; docs/recovery.md explains how to change it with \"pbftd seal\"")
 		}
 	}
 	return nil

@@ -178,3 +178,14 @@ func TestTheFormatOfAMarkerIsReadFirst(t *testing.T) {
 		t.Errorf("error %v", err)
 	}
 }
+
+func TestADirectoryFromBeforeASealIsNotToBeStartedAgain(t *testing.T) {
+	dir := t.TempDir()
+	if err := Reclaim(dir, &Identity{Agreed: []config.Value{{Name: "admins[0]", Value: "old"}}}); err != nil {
+		t.Fatal(err)
+	}
+	err := Matches(dir, &Identity{Agreed: []config.Value{{Name: "admins[0]", Value: "new"}, {Name: "epoch", Value: "2"}}})
+	if err == nil || !strings.Contains(err.Error(), "from before the cluster was sealed") || strings.Contains(err.Error(), "Restore the old value") {
+		t.Errorf("got %v, want advice to use the sealed directory", err)
+	}
+}

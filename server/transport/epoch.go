@@ -2,6 +2,7 @@ package transport
 
 import (
 	"errors"
+	"strconv"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -89,6 +90,17 @@ func (t *Transport) SetEpoch(start *message.EpochStart) error {
 	return nil
 }
 
+// sealedEpoch returns the epoch of the configuration file that a peer's data began with.
+func sealedEpoch(h *pbftv1.Hello) uint64 {
+	for _, v := range h.GetValues() {
+		if v.GetName() == "epoch" {
+			epoch, _ := strconv.ParseUint(v.GetValue(), 10, 64) // checkConfig refuses a peer with any other text
+			return epoch
+		}
+	}
+	return 0
+}
+
 // checkEpoch compares the epoch in a peer's hello with that of the link. If the peer's is a later one,
 // this replica follows.
 func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID) error {
@@ -101,6 +113,10 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 	}
 	theirs := proofs.Latest()
 	t.peers[from].epoch.Store(number(theirs))
+	if sealed := sealedEpoch(h); sealed != t.o.Config.Epoch && number(theirs) != number(e.start) { // otherwise checkConfig reports it
+		return status.Errorf(codes.FailedPrecondition, "the data of replica %d begins with epoch %d, and that of replica %d with epoch %d: "+
+			"the cluster was sealed, and the one with the lower epoch needs the new configuration file and its data_dir", from, sealed, t.self, t.o.Config.Epoch)
+	}
 	t.hear(t.o.Verifier.Members[from].Key, number(theirs), proofs)
 	switch own := number(e.start); {
 	case t.leaving.Load():
