@@ -45,7 +45,8 @@ func TestKeyFilesThatOthersCanReadAreRefused(t *testing.T) {
 		want string // of the error; empty: taken
 	}{
 		{0o600, ""}, {0o400, ""},
-		{0o644, "has mode 0644, others can read it: chmod 600"}, {0o601, "others"}, {0o660, "its group"},
+		{0o644, "has mode 0644, others can read it: chmod 600"}, {0o601, "others"},
+		{0o660, map[bool]string{true: "its group can write or execute it: chmod 640", false: "its group can read it: chmod 600"}[ofRoot]},
 		{0o640, map[bool]string{true: "", false: "its group"}[ofRoot]}, // as Kubernetes mounts a Secret
 	} {
 		if err := os.Chmod(name, test.mode); err != nil {

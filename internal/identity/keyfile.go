@@ -55,8 +55,8 @@ func readSecret(name string) ([]byte, error) {
 	if !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("key file %s is no file", name)
 	}
-	if who := readers(info); who != "" {
-		return nil, fmt.Errorf("key file %s has mode %04o, %s can read it: chmod 600 %s", name, info.Mode().Perm(), who, cli.Quote(name))
+	if problem, safe := exposure(info); problem != "" {
+		return nil, fmt.Errorf("key file %s has mode %04o, %s: chmod %o %s", name, info.Mode().Perm(), problem, safe, cli.Quote(name))
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
 	if err != nil {

@@ -4,6 +4,6 @@ package identity
 
 import "io/fs"
 
-// readers cannot check anything here: file modes do not restrict readers on this
+// exposure cannot check anything here: file modes do not restrict readers on this
 // system.
-func readers(fs.FileInfo) string { return "" }
+func exposure(fs.FileInfo) (problem string, safe fs.FileMode) { return "", 0 }

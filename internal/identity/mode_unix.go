@@ -7,17 +7,21 @@ import (
 	"syscall"
 )
 
-// readers returns which other users can read a key file. A group may, if the file
-// belongs to root: this is how Kubernetes passes a key to a process that does not run
-// as root.
-func readers(info fs.FileInfo) string {
-	owner, ok := info.Sys().(*syscall.Stat_t)
-	ofRoot := ok && owner.Uid == 0
-	switch mode := info.Mode().Perm(); {
-	case mode&0o007 != 0:
-		return "others"
-	case mode&0o030 != 0, mode&0o040 != 0 && !ofRoot:
-		return "its group"
+// exposure returns what other users can do with a key file, or "" if it is private, and the mode
+// to advise instead. A group may read a file that belongs to root: this is how Kubernetes passes
+// a key to a process that does not run as root, which mode 0600 would lock out.
+func exposure(info fs.FileInfo) (problem string, safe fs.FileMode) {
+	mode, safe := info.Mode().Perm(), fs.FileMode(0o600)
+	if owner, ok := info.Sys().(*syscall.Stat_t); ok && owner.Uid == 0 {
+		safe |= mode & 0o040
 	}
-	return ""
+	switch {
+	case mode&0o007 != 0:
+		return "others can read it", 0o600
+	case mode&0o040&^safe != 0:
+		return "its group can read it", safe
+	case mode&0o030 != 0:
+		return "its group can write or execute it", safe
+	}
+	return "", safe
 }

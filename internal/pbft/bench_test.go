@@ -134,12 +134,14 @@ func TestAKeyValueWorkloadNeedsAKeyValueStore(t *testing.T) {
 func TestStatusTellsHowManyAnswered(t *testing.T) {
 	up := statusAnswer{value: &pbftv1.GetStatusResponse{Quorum: 3, StatusReason: "a\x1b[31m\nb"}}
 	down := statusAnswer{err: errors.New("connection refused")}
+	denied := statusAnswer{err: deniedError{errors.New("unknown key")}}
 	for _, tt := range []struct {
 		answers []statusAnswer
 		want    string
 	}{
 		{[]statusAnswer{up, up, up, down}, ""},
 		{[]statusAnswer{up, up, down, down}, "2 of 4 replicas answered, a quorum is 3"},
+		{[]statusAnswer{denied, denied, denied, down}, "3 of 4 replicas refuse this client's key, and none gave its status: that needs a key with the right read"},
 		{[]statusAnswer{down, down, down, down}, "none of 4 replicas answered"},
 	} {
 		if err := checkQuorum(tt.answers); (err == nil) != (tt.want == "") || err != nil && err.Error() != tt.want {

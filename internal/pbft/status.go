@@ -29,7 +29,8 @@ func (p *program) statusCommand() *cobra.Command {
 stable checkpoint, executed and committed are batches, pending are requests that
 wait to be ordered. RULES and APP show the version in force, and after the slash
 the newest one that the replica supports. With --json it prints the replicas' own
-words, one line of JSON for each. A replica speaks for itself only, and may lie.
+words, one line of JSON for each, with bytes such as cluster_id in base64. A replica
+speaks for itself only, and may lie.
 
 With --watch it does so every second, until it is interrupted.
 
@@ -94,14 +95,19 @@ func (c *cluster) checkVoters(answers []statusAnswer) error {
 
 // checkQuorum compares the number of answers with the size of a quorum.
 func checkQuorum(answers []statusAnswer) error {
-	got, quorum := 0, uint32(1)
+	got, denied, quorum := 0, 0, uint32(1)
 	for _, a := range answers {
-		if a.err == nil {
+		switch {
+		case a.err == nil:
 			got++
 			quorum = max(quorum, a.value.GetQuorum())
+		case errors.As(a.err, &deniedError{}):
+			denied++
 		}
 	}
 	switch {
+	case got == 0 && denied > 0:
+		return fmt.Errorf("%d of %d replicas refuse this client's key, and none gave its status: that needs a key with the right read", denied, len(answers))
 	case got == 0:
 		return fmt.Errorf("none of %d replicas answered", len(answers))
 	case got < int(quorum):

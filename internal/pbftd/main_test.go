@@ -307,6 +307,7 @@ func TestWrongUseIsRefusedWithCode2(t *testing.T) {
 	}{
 		{[]string{"-c", sample}, "server: which replica? Give -i INDEX, or --all"},
 		{[]string{"-i", "4", "-c", sample}, "server: index 4 is out of range: testdata/pbft.yaml has nodes 0 to 3"},
+		{[]string{"-i", "5", "-c", sample}, "pbft member list --file"},
 		{[]string{"-i", "-1", "-c", sample}, "server: index -1 is out of range"},
 		{[]string{"-i", "one", "-c", sample}, `"one"`},
 		{[]string{"-i", "0", "--all", "-c", sample}, "server: both --index and --all"},

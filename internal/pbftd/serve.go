@@ -100,8 +100,11 @@ func (o *options) indices(n int) ([]int, error) {
 			all[i] = i
 		}
 		return all, nil
-	case o.Index < 0 || o.Index >= n:
+	case o.Index < 0:
 		return nil, cli.Misused(fmt.Errorf("index %d is out of range: %s has nodes 0 to %d", o.Index, o.config, n-1))
+	case o.Index >= n:
+		return nil, cli.Misused(fmt.Errorf("index %d is out of range: %s has nodes 0 to %d; "+
+			"if the replica was added since that file was written, use the one that \"pbft member list --file\" prints", o.Index, o.config, n-1))
 	}
 	return []int{o.Index}, nil
 }
