@@ -30,6 +30,9 @@ type audit struct {
 	proofs [recentProofs]stateAt // proofs holds the latest certified digests, newest first.
 }
 
+// replaced forgets all that was known about this replica's own state, since the one at n has replaced it.
+func (a *audit) replaced(n uint64) { *a = audit{confirmed: n, proofs: a.proofs} }
+
 // A Verdict says what the votes of the other replicas show about this replica's state.
 type Verdict struct {
 	Diverged  bool   // Diverged is set if the state is wrong, and must be replaced by a certified one.
@@ -52,8 +55,8 @@ func (r *Replica) Verdict() Verdict {
 	return v
 }
 
-// Distrust tells the core that batch n has given other results than it did before a restart. The
-// core treats the state as wrong until a certified one that includes the batch has replaced it.
+// Distrust tells the core that a batch has given other results than it did before a restart. The
+// core treats the state as wrong until a certified one that includes batch n has replaced it.
 func (r *Replica) Distrust(n uint64) {
 	r.ckpt.diverged, r.ckpt.floor = true, max(r.ckpt.floor, n)
 }

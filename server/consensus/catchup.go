@@ -163,7 +163,7 @@ func (r *Replica) onStateInstalled(s *message.State, windows []Window, next *mes
 	r.lastCommitted = max(r.lastCommitted, s.N)
 	r.highest, r.awaited = max(r.highest, s.N), max(r.awaited, s.N)
 	r.advanceCommitted()
-	r.ckpt.diverged, r.ckpt.floor, r.ckpt.confirmed = false, 0, s.N // the certified state has replaced this replica's own
+	r.ckpt.replaced(s.N)
 	r.orderedEpoch(next)
 	r.reachedBoundary(s)
 	r.replaceWindows(windows)
