@@ -83,14 +83,14 @@ func (c *recorder) upTo(n uint64) []storage.Effects {
 func (c *recorder) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
 	at := len(c.upTo(b.N - 1))
 	if at < len(c.effects) && c.effects[at].N == b.N {
-		if c.effects[at].Batch != b.Seed {
-			panic(fmt.Sprintf("the effects that were saved for batch %d belong to another batch: the data directory mixes files of different copies", b.N))
+		if c.effects[at].Batch == b.Seed {
+			repeat(&c.effects[at], st, r)
+			if c.stale = true; at == len(c.effects)-1 {
+				c.refresh(b.N, st)
+			}
+			return
 		}
-		repeat(&c.effects[at], st, r)
-		if c.stale = true; at == len(c.effects)-1 {
-			c.refresh(b.N, st)
-		}
-		return
+		c.load(c.effects[:at], 0) // The log has lost the batches that the remaining effects belong to.
 	}
 	c.refresh(b.N-1, st)
 	s := &c.state

@@ -293,7 +293,7 @@ func (o *outlet) Save(p *execution.PendingSave) { o.r.disk.save(p) }
 
 func (o *outlet) Installed(s *execution.Installed) {
 	if o.r.disk != nil && !s.Overtaken {
-		o.r.disk.installed()
+		o.r.disk.installed(s.State.N)
 	}
 	(*executor)(o).replaceGrants()
 }

@@ -96,7 +96,13 @@ func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution
 	if err != nil {
 		return nil, err
 	}
-	log, err := store.Replay(y.Take)
+	committed := make(map[uint64]bool)
+	log, err := store.Replay(func(rec *consensus.Record) error {
+		if rec.Kind == consensus.RecCommitted {
+			committed[rec.N] = true
+		}
+		return y.Take(rec)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -107,13 +113,14 @@ func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution
 	if err != nil {
 		return nil, err
 	}
-	f.earlier, err = earlier, answers.Close()
+	f.earlier = earlier
 	for _, n := range slices.Sorted(maps.Keys(earlier)) {
-		if a := earlier[n]; err == nil && n > loaded.N {
-			err = y.Take(&consensus.Record{Kind: consensus.RecCommitted, N: n, View: a.View, Digest: a.Batch})
+		a := earlier[n]
+		if n > loaded.N && !committed[n] && y.Take(&consensus.Record{Kind: consensus.RecCommitted, N: n, View: a.View, Digest: a.Batch}) != nil {
+			break // The rest lies beyond the window of a log that has lost its end, and is reported as lacking.
 		}
 	}
-	return y, err
+	return y, answers.Close()
 }
 
 // replay executes the batches that the log has and the loaded state has not, and reports the first
@@ -127,7 +134,7 @@ func (f *finisher) replay(core *consensus.Replica, from *execution.Loaded) (last
 		x := &out.Execs[i]
 		x.Checkpoint = x.N == proof.N()
 		blocks := e.Execute(x).Blocks
-		if earlier, ok := f.earlier[x.N]; ok {
+		if earlier, ok := f.earlier[x.N]; ok && earlier.Batch == x.Digest {
 			f.noteChange(x.N, changedAnswer(&earlier, blocks))
 		}
 		for e.Digesting() {

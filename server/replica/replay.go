@@ -9,6 +9,7 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/storage"
 )
 
@@ -22,6 +23,7 @@ type past struct {
 	answers *storage.AnswerLog
 	earlier map[uint64]storage.Answers // earlier holds the answers of earlier runs that were not compared yet.
 	blocks  []uint64
+	replied uint64 // replied is the last batch in which an earlier run answered a client.
 	written uint64 // written is the last batch in the file of effects, or 0.
 
 	// checked is set once the replay at the start has been compared with all that the disk has.
@@ -41,8 +43,18 @@ func (p *past) open(d *disk, n uint64) (err error) {
 	}
 	p.app.load(list, n)
 	p.answers, p.earlier, err = d.store.OpenAnswers()
-	maps.DeleteFunc(p.earlier, func(batch uint64, _ storage.Answers) bool { return batch <= n })
+	p.skip(n)
+	for batch, a := range p.earlier {
+		if len(a.Blocks) > 0 {
+			p.replied = max(p.replied, batch)
+		}
+	}
 	return err
+}
+
+// skip forgets the earlier answers up to batch n, which this run will not execute.
+func (p *past) skip(n uint64) {
+	maps.DeleteFunc(p.earlier, func(batch uint64, _ storage.Answers) bool { return batch <= n })
 }
 
 func fingerprint(b *execution.Block) uint64 { return binary.BigEndian.Uint64(b.Digest[:]) }
@@ -81,7 +93,13 @@ func (x *executor) replay() {
 	}
 	x.FinishCheckpoint()
 	judged := make(chan struct{})
-	if !x.r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { x.r.judge(); close(judged) }}) {
+	judge := func() {
+		x.r.judge()
+		if x.r.core.Info().Status != message.Halted { // Otherwise the replica halts at the end of this iteration.
+			close(judged)
+		}
+	}
+	if !x.r.inbox.put(driver.Item{From: driver.FromSelf, Run: judge}) {
 		return
 	}
 	select {
@@ -100,10 +118,15 @@ func (x *executor) replay() {
 // executed compares the results of a batch with those of an earlier run, or else records them.
 func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 	p, r := &d.past, d.r
-	if earlier, ok := p.earlier[e.N]; ok {
-		delete(p.earlier, e.N)
+	earlier, known := p.earlier[e.N]
+	delete(p.earlier, e.N)
+	if known && earlier.Batch != e.Digest {
+		known = false
+		r.log.Warn("an earlier run executed another batch under this number, so its answers are lost: the log is an old copy, or has lost its end", "n", e.N)
+	}
+	if known {
 		if what := changedAnswer(&earlier, blocks); what != "" && r.changed.CompareAndSwap(nil, &what) {
-			n := e.N
+			n := max(e.N, p.replied) // This program must not execute any of the answered batches again.
 			r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { r.core.Distrust(n) }})
 		}
 	} else {
@@ -162,8 +185,24 @@ func (d *disk) saved(n uint64) {
 	}
 }
 
-// installed forgets all that the replica has computed itself, since a certified state has replaced it.
-func (d *disk) installed() {
+// installed is called when the certified state at n has replaced the replica's own. Unless that was
+// wrong, its effects and answers stay until the new state is saved, since a restart before then
+// replays the old log.
+func (d *disk) installed(n uint64) {
+	p := &d.past
+	p.skip(n)
+	if d.r.distrust() != "" {
+		d.forget()
+	}
+	if p.held != nil { // the save of the new state waits for this one, and then replaces all of it
+		d.commit(p.held)
+		p.held = nil
+	}
+	d.r.changed.Store(nil)
+}
+
+// forget drops all effects and answers.
+func (d *disk) forget() {
 	p := &d.past
 	p.app.release(math.MaxUint64)
 	p.earlier, p.written = nil, 0
@@ -174,11 +213,6 @@ func (d *disk) installed() {
 	if err != nil {
 		d.r.diskFailed(err)
 	}
-	if p.held != nil { // the save of the new state waits for this one, and then replaces all of it
-		d.commit(p.held)
-		p.held = nil
-	}
-	d.r.changed.Store(nil)
 }
 
 // saveEffects is the last step of a stop, after the event loop and the executor have ended. If the
