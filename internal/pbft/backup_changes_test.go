@@ -164,3 +164,18 @@ func TestAReplicaCannotHoldBackAStableBackup(t *testing.T) {
 		}
 	})
 }
+
+// TestABackupOfAnIdleClusterReplacesADeadPrimary begins an epoch whose first primary is down. No
+// request waits, so only the backup gives the others a reason to replace it.
+func TestABackupOfAnIdleClusterReplacesADeadPrimary(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "ckpt_interval: 4\nview_change_timeout: 2")
+		r.StopReplica(1)
+		r.wants(t, exitOK, "epoch 1 begins", "member", "set", "max_clients=20000")
+		if primary := r.Status(0).GetPrimary(); primary != 1 {
+			t.Fatalf("replica %d is the primary, want the one that is down", primary)
+		}
+		wantAll(t, r.verified(t), "is valid", "epoch 1")
+	})
+}

@@ -27,6 +27,21 @@ const (
 	partBytes = 256 << 10
 )
 
+// A wantedCheckpoint is the checkpoint that a backup last waited for. Only the event loop uses it.
+type wantedCheckpoint struct {
+	n     uint64
+	since time.Time
+}
+
+// isOverdue notes that a backup waits for checkpoint n, and reports whether the primary has had
+// enough time to make it. The primary starts on at most one such checkpoint per second.
+func (w *wantedCheckpoint) isOverdue(n uint64, now time.Time) bool {
+	if w.n != n {
+		w.n, w.since = n, now
+	}
+	return now.Sub(w.since) > 2*time.Second
+}
+
 // PrepareBackup asks the core for a checkpoint, which it makes if this replica is the primary.
 func (b backend) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBackupResponse, error) {
 	got, err := askLoop(ctx, b.Replica, func() *pbftv1.PrepareBackupResponse {
@@ -36,7 +51,12 @@ func (b backend) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBa
 			// checkpoint has the signatures of those in a current configuration file.
 			covering = max(covering, start.State.N+uint64(b.config().CheckpointInterval))
 		}
-		return &pbftv1.PrepareBackupResponse{N: covering, Stable: b.core.Certificate().N()}
+		stable := b.core.Certificate().N()
+		if n > stable && b.wanted.isOverdue(n, time.Now()) {
+			// In an idle cluster nothing else would show that the primary is gone.
+			b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InComplaint}})
+		}
+		return &pbftv1.PrepareBackupResponse{N: covering, Stable: stable}
 	})
 	if err != nil {
 		return nil, err

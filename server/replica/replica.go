@@ -123,6 +123,7 @@ type Replica struct {
 
 	hasReads   bool         // the application answers reads without ordering
 	backups    atomic.Int32 // that are being read
+	wanted     wantedCheckpoint
 	complaints atomic.Uint64
 	skipped    atomic.Uint64 // groups in batches whose clients had no right to them
 	iterations durations     // of the event loop
@@ -143,7 +144,7 @@ func New(o Options) (*Replica, error) {
 		o: o, file: o.Config, cfg: o.Config, cluster: o.Config.ClusterID,
 		inbox: newInbox(len(o.Config.Nodes)), halted: make(chan struct{}), removed: make(chan struct{}), started: time.Now(),
 		iterations: newDurations(), syncs: newDurations(),
-		startingReason: "it has just started and asks its peers whether it is new",
+		startingReason: "it has just started and waits for a quorum of its peers; if this lasts, its log says why links are missing",
 	}
 	r.log, r.logs = logqueue.New(o.Logger)
 	r.events.r, r.events.seen, r.events.refused = r, make(map[eventKey]*eventCount), make(map[consensus.Reason]uint64)
