@@ -6,10 +6,13 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -271,6 +274,23 @@ func (r *run) sealWith(ctx context.Context, s *step, command func(i int) []strin
 	return nil
 }
 
+// copyProofs gives a replica that lost its disk the proofs of a survivor, if that has any.
+func (r *run) copyProofs(s *step, to int) error {
+	all := s.before.indexes()
+	survivor := all[slices.IndexFunc(all, func(i int) bool { return !slices.Contains(s.lost, i) })]
+	proofs, err := os.ReadFile(filepath.Join(r.disk(s.before, survivor), "proofs"))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(r.disk(s.before, to), 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(r.disk(s.before, to), "proofs"), proofs, 0o600)
+}
+
 // sealLostDisks recovers from the loss of so many disks that no quorum is left. The empty
 // replicas fetch the state from the others, and then all of them seal it.
 func (r *run) sealLostDisks(ctx context.Context, s *step) error {
@@ -284,6 +304,9 @@ func (r *run) sealLostDisks(ctx context.Context, s *step) error {
 	empty := s.before.clone()
 	for _, i := range s.lost {
 		if err := os.RemoveAll(r.disk(s.before, i)); err != nil {
+			return err
+		}
+		if err := r.copyProofs(s, i); err != nil {
 			return err
 		}
 		empty.members[i].file = s.number - 1
