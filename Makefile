@@ -1,5 +1,5 @@
-# The commands of a working day. What they do stands in .ci/run and in the
-# config files of the tools.
+# Everyday commands. Most of them are defined in .ci/run and in the configuration
+# files of the tools.
 
 BUF      := go tool -modfile=tools/go.mod buf
 FUZZTIME ?= 500000x
@@ -7,7 +7,7 @@ FUZZTIME ?= 500000x
 .DEFAULT_GOAL := help
 .PHONY: help build test long race lint generate breaking vuln fuzz sim mutations faults lifecycle compare ci run
 
-help: ## what there is
+help: ## list these targets
 	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
 
 build: ## compile everything
@@ -16,8 +16,9 @@ build: ## compile everything
 test: ## all tests, with a sample of each exhaustive sweep
 	go test ./...
 
-long: ## all tests, with the exhaustive sweeps in full
+long: ## all tests, with the exhaustive sweeps in full, and all cluster tests under the race detector
 	PBFT_LONG=1 go test -timeout 60m ./...
+	RACESHORT=false bash .ci/run race
 
 race: ## the tests of concurrent code, under the race detector
 	bash .ci/run race
@@ -25,7 +26,7 @@ race: ## the tests of concurrent code, under the race detector
 lint: ## gofmt, go vet, buf lint and golangci-lint
 	bash .ci/run format vet proto lint
 
-generate: ## write gen, docs/api and wire/descriptor anew from proto
+generate: ## regenerate gen, docs/api and wire/descriptor from proto
 	$(BUF) generate
 	$(BUF) build --as-file-descriptor-set --exclude-imports -o wire/descriptor/pbft.binpb
 
