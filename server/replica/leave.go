@@ -60,8 +60,8 @@ func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
 			"if this host was replaced, destroy that file; otherwise put the new key there", i, c.Nodes[i].Key, epoch, r.o.KeyFile))
 	}
 	if to, moved := r.movedTo(known); moved {
-		return depart(false, fmt.Errorf("replica %d has moved from %s to %s by epoch %d: start it again on that host, "+
-			"with its data or with the file that \"pbft member list --file\" prints", i, r.place.Addr, to.Addr, epoch))
+		return depart(false, fmt.Errorf("replica %d has moved from %s (peers: %s) to %s (peers: %s) by epoch %d: start it again on that host, "+
+			"with its data or with the file that \"pbft member list --file\" prints", i, r.place.Addr, r.place.PeerAddr, to.Addr, to.PeerAddr, epoch))
 	}
 	return nil
 }

@@ -325,7 +325,7 @@ func (d *decoder) relay(m *message.Relay) error {
 	if err == nil {
 		known, may := d.auth.Speaks(g.Signer(), string(g.Client))
 		if may != nil {
-			return reject(NotAllowed, "relay: %w", may)
+			return reject(NotAllowed, "relay for client %q, which has no such right as far as this replica has executed", g.Client)
 		}
 		m.Group, m.Known = g, known
 		err = d.auth.Verify([]request.GroupView{g})

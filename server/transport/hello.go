@@ -86,7 +86,8 @@ func (t *Transport) checkIdentity(h *pbftv1.Hello) error {
 	case h.GetVersion() != message.Version:
 		return status.Errorf(codes.FailedPrecondition, "version is %d, this replica speaks %d", h.GetVersion(), message.Version)
 	case !bytes.Equal(h.GetClusterId(), t.o.Config.ClusterID[:]):
-		return status.Errorf(codes.PermissionDenied, "cluster_id is %.64x, ours is %s: cluster_id or the node lists differ", h.GetClusterId(), crypto.Digest(t.o.Config.ClusterID).Hex())
+		return status.Errorf(codes.PermissionDenied, "replica %d has cluster_id %.64x, but replica %d has %s: cluster_id or the node lists differ",
+			i, h.GetClusterId(), t.self, crypto.Digest(t.o.Config.ClusterID).Hex())
 	case h.GetTo() != uint32(t.self):
 		return status.Errorf(codes.PermissionDenied, "to is %d, this is replica %d: host or peer_port of the two are mixed up", h.GetTo(), t.self)
 	case i < uint32(len(members)) && i != uint32(t.self) && t.peers[i] == nil:

@@ -34,7 +34,7 @@ func TestStrangersAreRefusedByValue(t *testing.T) {
 		want   string
 	}{
 		"version":            {func(h *pbftv1.Hello) { h.Version = 2 }, codes.FailedPrecondition, "version is 2, this replica speaks 1"},
-		"cluster":            {func(h *pbftv1.Hello) { h.ClusterId = []byte{0xab} }, codes.PermissionDenied, "cluster_id is ab, ours is 010203"},
+		"cluster":            {func(h *pbftv1.Hello) { h.ClusterId = []byte{0xab} }, codes.PermissionDenied, "has cluster_id ab, but replica 0 has 010203"},
 		"receiver":           {func(h *pbftv1.Hello) { h.To = 2 }, codes.PermissionDenied, "to is 2, this is replica 0"},
 		"index out of range": {func(h *pbftv1.Hello) { h.Index = 4 }, codes.PermissionDenied, "index is 4, peers of replica 0 have the others below 4"},
 		"index of itself":    {func(h *pbftv1.Hello) { h.Index = 0 }, codes.PermissionDenied, "index is 0"},
