@@ -45,6 +45,7 @@ func (l *epochLab) move(c *config.Config, i int) {
 }
 
 func TestReplicasRestartAfterAllKeysWereRotated(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
 		for i := range 4 {
@@ -103,6 +104,7 @@ func TestAFileMayBeNewerThanTheData(t *testing.T) {
 }
 
 func TestAReplicaWithAnEmptyDiskGetsTheWholeChain(t *testing.T) {
+	skipIfShort(t)
 	for name, file := range map[string]func(*epochLab) config.Config{
 		"with the first file":  func(l *epochLab) config.Config { return *l.file },
 		"with the latest file": func(l *epochLab) config.Config { return *l.present },
@@ -205,6 +207,7 @@ func TestAReplacedHostHandsItsProofOverAfterARestart(t *testing.T) {
 }
 
 func TestARemovedReplicaLearnsOfItHoweverLateItReturns(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
 		added := l.add()
@@ -265,6 +268,7 @@ func TestARunningReplicaNeedsNoKeyFile(t *testing.T) {
 }
 
 func TestAReplicaThatMissedItsNewKeyAndAddressTakesThemFromItsFile(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
 		l.change(func(c *config.Config) { c.MaxClients++ })
@@ -310,6 +314,7 @@ func TestTheFirstChangeLeavesAReplicaItsOwnAddress(t *testing.T) {
 // TestANewerFileBridgesAGapInTheChain has a replica miss two new keys, while its peers keep only
 // their latest proof, as earlier releases did.
 func TestANewerFileBridgesAGapInTheChain(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
 		l.stop(3)
@@ -335,6 +340,7 @@ func TestANewerFileBridgesAGapInTheChain(t *testing.T) {
 }
 
 func TestAReplicaThatWasAddedAgainDoesNotRetire(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
 		added := l.add()

@@ -271,6 +271,7 @@ func TestAReplicaThatAloneDiffersFetchesTheCertifiedState(t *testing.T) {
 }
 
 func TestASplitClusterRefusesRequestsUntilItIsSealed(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, func(i int) statemachine.StateMachine { return &adder{step: 1, note: strconv.Itoa(i / 2)} })
 		l.count(0, 3)
@@ -308,6 +309,7 @@ func TestAPanicInAReadFailsOnlyThatRead(t *testing.T) {
 
 // TestSealContinuesAChangedClusterThatLostThreeDisks also raises a version, and replaces the program.
 func TestSealContinuesAChangedClusterThatLostThreeDisks(t *testing.T) {
+	skipIfShort(t)
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
 		added := l.add()

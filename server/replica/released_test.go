@@ -44,6 +44,7 @@ var released = []struct {
 // TestDataOfReleasedVersionsOpens: whole, by every later version, and the cluster goes
 // on with it.
 func TestDataOfReleasedVersionsOpens(t *testing.T) {
+	skipIfShort(t)
 	for _, r := range released {
 		t.Run(r.archive, func(t *testing.T) {
 			dir := unpack(t, filepath.Join("testdata", "released", r.archive))
@@ -76,6 +77,7 @@ func TestDataOfReleasedVersionsOpens(t *testing.T) {
 // TestDumpsAreThoseOfTheReleasesThatWroteTheData: replica 0 was killed, and replica 3 stopped in order. Check
 // computes the roots of the state anew, and compares them with those that the release saved.
 func TestDumpsAreThoseOfTheReleasesThatWroteTheData(t *testing.T) {
+	skipIfShort(t)
 	for _, c := range []struct{ archive, replica, state, dump string }{
 		{"format1.tgz", "0", "after batch 296, 42 keys", "4719b94c5a5cafaec571d3d2b77055fb5909342cf872d0d2cdf41ea5cefd0a98"},
 		{"format1.tgz", "3", "after batch 296, 42 keys", "44cbf213d892d8ca3d72d83b283d59cf7bb6967e6e71086d2fdfe7e5ed116641"},
@@ -97,6 +99,7 @@ func TestDumpsAreThoseOfTheReleasesThatWroteTheData(t *testing.T) {
 // TestCheckNamesEveryDamagedFile of the state and of the history, though a replica goes on
 // without the latter. What is left goes into the next epoch.
 func TestCheckNamesEveryDamagedFile(t *testing.T) {
+	skipIfShort(t)
 	t.Parallel()
 	dir := filepath.Join(standing(t), "0")
 	files, lines := replicatest.MakeKeys(t, 4)

@@ -34,6 +34,15 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
+// skipIfShort leaves a slow test out of the race step of CI, in which quicker tests run the same
+// goroutines. make long runs it under the race detector, too.
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("slow under the race detector")
+	}
+}
+
 // web is an HTTP client that reaches both real ports and those of simulated tests.
 var web = &http.Client{Transport: testport.Transport()}
 

@@ -148,6 +148,7 @@ func TestEveryBatchIsReplayedUnderItsOwnVersion(t *testing.T) {
 }
 
 func TestAJoiningReplicaTakesTheVersionsFromTheCluster(t *testing.T) {
+	skipIfShort(t)
 	for _, claimed := range []uint64{0, 7} {
 		t.Run(fmt.Sprint("the file says ", claimed), func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
