@@ -69,6 +69,10 @@ func (d *DB) onCorruption(info pebble.DataCorruptionInfo) {
 		return
 	}
 	d.lost.wg.Go(func() {
+		<-d.opened // Pebble starts reading files in the background before Open has returned the database.
+		if !d.usable {
+			return
+		}
 		if err := d.excise(&info); err != nil {
 			_ = d.fail(err)
 		}

@@ -56,6 +56,8 @@ type DB struct {
 	scheduler *scheduler
 	dead      chan struct{} // closed after a fatal error of Pebble
 	spare     chan []byte   // buffers of saves
+	opened    chan struct{} // opened is closed once the attempts to open Pebble are over.
+	usable    bool          // usable says whether one of them succeeded. It is set before opened is closed.
 
 	mu       sync.Mutex
 	saves    uint64    // made so far, for the names of their files
@@ -74,7 +76,7 @@ const saveDir = "save"
 func Open(o Options) (*DB, error) {
 	d := &DB{
 		o: o, fs: o.FS, sizes: o.sizes(),
-		dead: make(chan struct{}), spare: make(chan []byte, maxQueued),
+		dead: make(chan struct{}), opened: make(chan struct{}), spare: make(chan []byte, maxQueued),
 	}
 	if d.fs == nil {
 		d.fs = osFS()
@@ -96,6 +98,8 @@ func Open(o Options) (*DB, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // a shortened file may be expendable: whoever reads it finds the damage
 		po, err = d.openPebble(false)
 	}
+	d.usable = err == nil
+	close(d.opened)
 	if err != nil {
 		return nil, d.unopened(err)
 	}
