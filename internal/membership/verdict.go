@@ -4,7 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/pbft-go/pbft/internal/agree"
 )
+
+// Voters returns the voters of the current epoch, who decide what may be believed.
+func (c *Cluster) Voters() agree.Voters { return agree.NewVoters(c.anchor.Voters...) }
 
 // count returns the number of current voters whose last report satisfies holds.
 func (s *search) count(holds func(*report) bool) (n int) {

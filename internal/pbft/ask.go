@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
@@ -62,29 +62,37 @@ func askOne[T any](ctx context.Context, c *cluster, i int, ask query[T]) (T, err
 	return v, err
 }
 
-// askAgreed queries all replicas and returns the answer that f+1 of them have in common.
-func askAgreed[T proto.Message](ctx context.Context, c *cluster, ask query[T]) (value T, err error) {
-	answers := askAll(ctx, c, ask)
-	if errors.Is(ctx.Err(), context.Canceled) {
+// voters returns the replicas whose word counts.
+func (c *cluster) voters() agree.Voters { return c.known.Voters() }
+
+// askAgreed queries the voters, and returns an answer as soon as f+1 of them have given it.
+func askAgreed[T proto.Message](ctx context.Context, c *cluster, ask query[T]) (T, error) {
+	return askAgreedOn(ctx, c, ask, func(m T) string {
+		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(m) // it has just been unmarshaled
+		return string(b)
+	})
+}
+
+// askAgreedOn is like askAgreed, but compares only one statement in each answer. The rest of the
+// answer that it returns is the word of a single replica.
+func askAgreedOn[T any, S comparable](ctx context.Context, c *cluster, ask query[T], statement func(T) S) (T, error) {
+	one := func(ctx context.Context, i int) (T, error) { return askOne(ctx, c, i, ask) }
+	value, err := agree.Ask(ctx, c.voters(), one, statement)
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 		return value, context.Cause(ctx)
 	}
-	errs := []error{fmt.Errorf("no %d replicas answer alike: try again", c.f()+1)}
-	for i := range answers {
-		if !c.votes(i) && c.conns[i] != nil {
-			answers[i].err = errors.New("it has no vote")
-		}
-	}
+	return value, err
+}
+
+// tallyOf returns the statements in the answers that are not errors.
+func tallyOf[T any, S comparable](answers []answer[T], statement func(T) S) *agree.Tally[S] {
+	var t agree.Tally[S]
 	for i, a := range answers {
-		if a.err != nil {
-			errs = append(errs, fmt.Errorf("replica %d: %w", i, a.err))
-			continue
-		}
-		others := func(b answer[T]) bool { return b.err != nil || !proto.Equal(a.value, b.value) }
-		if same := slices.DeleteFunc(slices.Clone(answers), others); len(same) > c.f() {
-			return a.value, nil
+		if a.err == nil {
+			t.Add(i, statement(a.value))
 		}
 	}
-	return value, errors.Join(errs...)
+	return &t
 }
 
 // short returns a gRPC error without its wrapping.

@@ -1,0 +1,92 @@
+package agree
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// An Answer is one replica's response to a question.
+type Answer[T any] struct {
+	Replica int
+	Value   T
+	Err     error
+}
+
+// Poll asks all voters concurrently, and yields their answers as they arrive. When the loop ends,
+// Poll cancels the questions that are still open and waits for them, so ask must honor its context.
+func Poll[T any](ctx context.Context, v Voters, ask func(context.Context, int) (T, error)) iter.Seq[Answer[T]] {
+	return func(yield func(Answer[T]) bool) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		answers := make(chan Answer[T], v.Len())
+		for i := range v.All() {
+			wg.Go(func() {
+				value, err := ask(ctx, i)
+				answers <- Answer[T]{i, value, err}
+			})
+		}
+		for range v.Len() {
+			if !yield(<-answers) {
+				return
+			}
+		}
+	}
+}
+
+// Ask asks all voters once, and returns an answer as soon as f+1 of them have made the same statement,
+// so a slow replica does not delay it. If they do not, the error is a *Disagreement.
+func Ask[T any, S comparable](
+	ctx context.Context, v Voters, ask func(context.Context, int) (T, error), statement func(T) S,
+) (T, error) {
+	var t Tally[S]
+	d := &Disagreement{Needed: v.Witnesses()}
+	for a := range Poll(ctx, v, ask) {
+		if a.Err != nil {
+			d.Failures = append(d.Failures, Failure{a.Replica, a.Err})
+		} else if v.Vouch(t.Add(a.Replica, statement(a.Value))) {
+			return a.Value, nil
+		}
+	}
+	slices.SortFunc(d.Failures, func(a, b Failure) int { return a.Replica - b.Replica })
+	var none T
+	return none, d
+}
+
+// A Failure is the error of one replica. Its text may be that replica's own.
+type Failure struct {
+	Replica int
+	Err     error
+}
+
+// A Disagreement is the error for a question that too few voters have answered alike. It does not
+// wrap the failures, because none of them may be believed alone.
+type Disagreement struct {
+	Needed   int
+	Failures []Failure
+}
+
+// Error implements error.
+func (d *Disagreement) Error() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "no %d replicas answer alike: try again", d.Needed)
+	for _, f := range d.Failures {
+		fmt.Fprintf(&b, "\nreplica %d: %v", f.Replica, f.Err)
+	}
+	return b.String()
+}
+
+// Failed returns the replicas whose errors satisfy a condition.
+func (d *Disagreement) Failed(holds func(error) bool) (s Set) {
+	for _, f := range d.Failures {
+		if holds(f.Err) {
+			s = s.With(f.Replica)
+		}
+	}
+	return s
+}

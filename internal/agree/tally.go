@@ -1,0 +1,68 @@
+package agree
+
+import "slices"
+
+// A Tally holds the latest statement of each replica on one question. A statement must include
+// everything that the caller goes on to believe, since any other field may be one liar's.
+//
+// The voters are an argument of each decision, so that statements that were collected before a change
+// of members are judged by the members after it. The zero value is an empty tally.
+type Tally[S comparable] struct{ votes []vote[S] }
+
+type vote[S comparable] struct {
+	replica   int
+	statement S
+}
+
+// Add records a replica's statement in place of its previous one. It returns the replicas that
+// say the same, including this one.
+func (t *Tally[S]) Add(replica int, statement S) Set {
+	t.Drop(replica)
+	t.votes = append(t.votes, vote[S]{replica, statement})
+	return t.Saying(statement)
+}
+
+// Drop forgets what a replica has said.
+func (t *Tally[S]) Drop(replica int) {
+	t.votes = slices.DeleteFunc(t.votes, func(v vote[S]) bool { return v.replica == replica })
+}
+
+// Of returns a replica's statement, or false if it has made none.
+func (t *Tally[S]) Of(replica int) (statement S, ok bool) {
+	for _, v := range t.votes {
+		if v.replica == replica {
+			return v.statement, true
+		}
+	}
+	return statement, false
+}
+
+// Heard returns the replicas that have made a statement.
+func (t *Tally[S]) Heard() (s Set) {
+	for _, v := range t.votes {
+		s = s.With(v.replica)
+	}
+	return s
+}
+
+// Saying returns the replicas that have made the given statement.
+func (t *Tally[S]) Saying(statement S) (s Set) {
+	for _, v := range t.votes {
+		if v.statement == statement {
+			s = s.With(v.replica)
+		}
+	}
+	return s
+}
+
+// Agreed returns the statement that most voters have made, if those are at least f+1. In a tie it
+// returns the one that was made first.
+func (t *Tally[S]) Agreed(voters Voters) (statement S, ok bool) {
+	var best Set
+	for _, v := range t.votes {
+		if s := t.Saying(v.statement); voters.Vouch(s) && voters.Count(s) > voters.Count(best) {
+			statement, best, ok = v.statement, s, true
+		}
+	}
+	return statement, ok
+}
