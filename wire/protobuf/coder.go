@@ -163,13 +163,16 @@ func (c *Coder) Fixed64(num int, v *uint64) {
 	*v, _ = c.last(num, Fixed64)
 }
 
-// Bytes describes bytes.
+// Bytes describes a bytes field. As in proto3, an empty field means the same as an absent one: both decode to nil.
 func (c *Coder) Bytes(num int, v *[]byte) {
 	if !c.decoding {
 		c.b = AppendBytes(c.b, num, *v)
 		return
 	}
 	_, *v = c.last(num, Bytes)
+	if len(*v) == 0 {
+		*v = nil
+	}
 }
 
 // String describes a string.
