@@ -29,6 +29,9 @@ type Params struct {
 	MaxStateBytes   int                           // bytes of the application's keys and values; 0: no bound
 	Admins          [][ed25519.PublicKeySize]byte // that may grant rights from the beginning
 
+	// AdminQuorum is the number of distinct Admins who must approve a change or a grant. Zero means 1.
+	AdminQuorum int
+
 	// RulesVersion and AppVersion are the agreed versions of the service's execution rules and of the
 	// application's.
 	RulesVersion, AppVersion uint64

@@ -170,7 +170,10 @@ type Configuration struct {
 	// values, because older clients refuse values that they do not know.
 	RulesVersion uint64 `protobuf:"varint,6,opt,name=rules_version,json=rulesVersion,proto3" json:"rules_version,omitempty"`
 	// The version of the application's rules. Like rules_version, it is not listed in values.
-	AppVersion    uint64 `protobuf:"varint,7,opt,name=app_version,json=appVersion,proto3" json:"app_version,omitempty"`
+	AppVersion uint64 `protobuf:"varint,7,opt,name=app_version,json=appVersion,proto3" json:"app_version,omitempty"`
+	// The number of administrators who must approve a change, or 0 if one is enough. Like
+	// rules_version, it is not listed in values.
+	AdminQuorum   uint32 `protobuf:"varint,8,opt,name=admin_quorum,json=adminQuorum,proto3" json:"admin_quorum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -254,6 +257,13 @@ func (x *Configuration) GetAppVersion() uint64 {
 	return 0
 }
 
+func (x *Configuration) GetAdminQuorum() uint32 {
+	if x != nil {
+		return x.AdminQuorum
+	}
+	return 0
+}
+
 var File_pbft_v1_configuration_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_configuration_proto_rawDesc = "" +
@@ -269,7 +279,7 @@ const file_pbft_v1_configuration_proto_rawDesc = "" +
 	"\x04next\x18\x03 \x01(\v2\x16.pbft.v1.ConfigurationR\x04next\x12\x16\n" +
 	"\x06proofs\x18\x04 \x03(\fR\x06proofs\x12\x1f\n" +
 	"\vmore_proofs\x18\x05 \x01(\bR\n" +
-	"moreProofs\"\xee\x01\n" +
+	"moreProofs\"\x91\x02\n" +
 	"\rConfiguration\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12!\n" +
 	"\fbegins_after\x18\x02 \x01(\x04R\vbeginsAfter\x12,\n" +
@@ -278,7 +288,8 @@ const file_pbft_v1_configuration_proto_rawDesc = "" +
 	"\x06digest\x18\x05 \x01(\fR\x06digest\x12#\n" +
 	"\rrules_version\x18\x06 \x01(\x04R\frulesVersion\x12\x1f\n" +
 	"\vapp_version\x18\a \x01(\x04R\n" +
-	"appVersion2o\n" +
+	"appVersion\x12!\n" +
+	"\fadmin_quorum\x18\b \x01(\rR\vadminQuorum2o\n" +
 	"\x14ConfigurationService\x12W\n" +
 	"\x10GetConfiguration\x12 .pbft.v1.GetConfigurationRequest\x1a!.pbft.v1.GetConfigurationResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"
 
