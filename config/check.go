@@ -8,6 +8,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // maxViewChangeBytes is the size limit of a view change.
@@ -183,6 +184,8 @@ func (p *parser) checkClients() {
 	switch {
 	case !c.Signed() && len(c.Admins) > 0:
 		p.fail(p.lines[keyAdmins], keyAdmins, "has no meaning while client_auth is %s: write client_auth: %s", c.ClientAuth, Signature)
+	case !c.Signed() && c.AdminQuorum > 1:
+		p.failKey(rules.AdminQuorumName, "but there are no administrators while client_auth is %s: write client_auth: %s", c.ClientAuth, Signature)
 	case !c.Signed():
 	case !c.Keyed():
 		p.failKey("client_auth", "which needs replicas with keys: give every one under %s its key", keyNodes)
@@ -190,6 +193,8 @@ func (p *parser) checkClients() {
 		p.failKey("client_auth", "which needs somebody who lets clients in: put a public key under %s", keyAdmins)
 	case len(c.Admins) > maxAdmins:
 		p.fail(p.lines[keyAdmins], keyAdmins, "%d keys, the most allowed are %d", len(c.Admins), maxAdmins)
+	case c.AdminQuorum > rules.CountAdmins(c.Admins):
+		p.failKey(rules.AdminQuorumName, "but must be at most the number of distinct keys under %s, which is %d", keyAdmins, rules.CountAdmins(c.Admins))
 	case c.MaxClients <= adminIDs:
 		p.failKey("max_clients", "must be at least %d with client_auth: %s, since %d are kept for %s", adminIDs+1, Signature, adminIDs, keyAdmins)
 	}

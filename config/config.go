@@ -50,6 +50,10 @@ type Config struct {
 	RulesVersion uint64
 	AppVersion   uint64
 
+	// AdminQuorum is the number of distinct keys in Admins that must approve a change or a grant.
+	// Zero means 1. A larger value needs version 1 of the rules.
+	AdminQuorum int
+
 	LossPercent                float64 // share of messages between replicas that is dropped for tests, 0 to 100
 	RetryTimesBeforeViewChange int     // failed attempts before a client complains about the primary
 	SyncInterval               time.Duration

@@ -50,6 +50,7 @@ func keysOf(c *Config) []key {
 		{"client_auth", NoAuth, yes, choice{[]string{NoAuth, Signature}, word{&c.ClientAuth}}, "who may send requests: everyone, or clients with granted rights"},
 		{rules.RulesVersionName, "0", yes, version{&c.RulesVersion}, "version of the service's execution rules"},
 		{rules.AppVersionName, "0", yes, version{&c.AppVersion}, "version of the application's rules"},
+		{rules.AdminQuorumName, "1", yes, integer{1, maxAdmins, 1, &c.AdminQuorum}, "administrators who must approve a change or a grant"},
 		{"cluster_state", NewCluster, no, choice{[]string{NewCluster, Existing}, word{&c.ClusterState}}, "new, or existing: then a replica without data waits for the others' state"},
 		{"durability", Disk, no, choice{[]string{Disk, Memory}, word{&c.Durability}}, "disk: votes and state survive a restart; memory: they do not"},
 		{"data_dir", "data", no, path{word{&c.DataDir}}, "data directory; replica i uses its subdirectory i"},

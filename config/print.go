@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"gopkg.in/yaml.v3"
+
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // YAML returns the effective configuration, including defaults and derived values.
@@ -47,6 +49,9 @@ func (c *Config) YAML() ([]byte, error) {
 			if v.Value == "0" {
 				continue // Earlier releases do not know the key, and must be able to read the file.
 			}
+		}
+		if k.name == rules.AdminQuorumName && c.AdminQuorum <= 1 {
+			continue // Earlier releases do not know this key either.
 		}
 		v.LineComment = k.note
 		if rest, ok := strings.CutPrefix(k.name, keyMisc+"."); ok {

@@ -16,6 +16,7 @@ import (
 func (c *Config) settings() *rules.Settings {
 	s := &rules.Settings{
 		Admins:             c.Admins,
+		AdminQuorum:        c.AdminQuorum,
 		Epoch:              c.Epoch,
 		Versions:           c.versions(),
 		StateMachine:       c.StateMachine,
@@ -43,7 +44,7 @@ func (c *Config) adopt(s *rules.Settings) {
 	for i, n := range s.Nodes {
 		c.Nodes[i] = Node(n)
 	}
-	c.Admins = s.Admins
+	c.Admins, c.AdminQuorum = s.Admins, max(s.AdminQuorum, 1)
 	c.RulesVersion, c.AppVersion = s.Versions.Rules, s.Versions.App
 	c.StateMachine = s.StateMachine
 	c.ClientAuth = s.ClientAuth

@@ -34,17 +34,31 @@ func (k version) raise(v scalar) error {
 	return nil
 }
 
-// versions returns the agreed versions. Version 0 of the rules knows nothing of the
-// application's version, so raising that one raises both.
+// versions returns the agreed versions, with that of the rules as high as the other values need it.
 func (c *Config) versions() rules.Versions {
-	return rules.Versions{Rules: max(c.RulesVersion, min(c.AppVersion, 1)), App: c.AppVersion}
+	v := rules.Versions{Rules: c.RulesVersion, App: c.AppVersion}
+	if c.needsVersion1() != "" {
+		v.Rules = max(v.Rules, 1)
+	}
+	return v
+}
+
+// needsVersion1 returns the name of a value that version 0 of the rules does not know, or "".
+func (c *Config) needsVersion1() string {
+	switch {
+	case c.AppVersion > 0:
+		return rules.AppVersionName
+	case c.AdminQuorum > 1:
+		return rules.AdminQuorumName
+	}
+	return ""
 }
 
 // checkVersions raises the version of the rules to the one that the other values need.
 func (p *parser) checkVersions() {
 	c := p.config
 	if needed := c.versions().Rules; c.RulesVersion < needed {
-		p.note("%s is raised from %d to %d, because %s needs it", rules.RulesVersionName, c.RulesVersion, needed, rules.AppVersionName)
+		p.note("%s is raised from %d to %d, because %s needs it", rules.RulesVersionName, c.RulesVersion, needed, c.needsVersion1())
 		c.RulesVersion = needed
 	}
 }

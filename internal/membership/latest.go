@@ -74,7 +74,7 @@ func (r Resolution) Latest() (*Latest, error) {
 // Settings validates and encodes the shared values of a change. If they need newer rules than
 // next names, it raises next.RulesVersion to the oldest version that accepts them.
 func Settings(next *config.Config) ([]byte, error) {
-	if next.AppVersion > 0 { // version 0 of the rules knows no versions
+	if next.AppVersion > 0 || next.AdminQuorum > 1 { // version 0 of the rules knows neither
 		next.RulesVersion = max(next.RulesVersion, 1)
 	}
 	var first error

@@ -6,13 +6,14 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// A Configuration carries the versions in fields of their own, because clients of earlier
-// releases refuse values that they do not know. These functions convert in both directions.
+// A Configuration carries the versions and admin_quorum in fields of their own, because clients of
+// earlier releases refuse values that they do not know. These functions convert in both directions.
 
 // SettingsOf returns the encoded settings of a configuration, including its versions.
 func SettingsOf(x *pbftv1.Configuration) []byte {
 	var values []config.Value
-	for _, v := range (rules.Versions{Rules: x.GetRulesVersion(), App: x.GetAppVersion()}).Values() {
+	versions := rules.Versions{Rules: x.GetRulesVersion(), App: x.GetAppVersion()}
+	for _, v := range rules.NewerValues(versions, int(x.GetAdminQuorum())) {
 		values = append(values, config.Value(v))
 	}
 	for _, v := range x.GetValues() {
@@ -25,8 +26,11 @@ func SettingsOf(x *pbftv1.Configuration) []byte {
 // caller fills in the fields that describe the epoch.
 func ConfigurationOf(c *config.Config) *pbftv1.Configuration {
 	x := &pbftv1.Configuration{RulesVersion: c.RulesVersion, AppVersion: c.AppVersion}
+	if c.AdminQuorum > 1 {
+		x.AdminQuorum = uint32(c.AdminQuorum)
+	}
 	for _, v := range c.Shared() {
-		if v.Name != rules.RulesVersionName && v.Name != rules.AppVersionName {
+		if !rules.IsNewer(v.Name) {
 			x.Values = append(x.Values, &pbftv1.ConfigValue{Name: v.Name, Value: v.Value})
 		}
 	}

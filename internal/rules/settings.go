@@ -41,7 +41,8 @@ type Settings struct {
 	Admins []string
 	Epoch  uint64
 
-	Versions Versions
+	Versions    Versions
+	AdminQuorum int // AdminQuorum is 0 if the settings do not name it, which means 1.
 
 	StateMachine       string
 	ClientAuth         string
@@ -106,7 +107,7 @@ func (s *Settings) fields() []field {
 // Agreed returns the values that the digest covers, in canonical form and order. These are
 // all values except the addresses.
 func (s *Settings) Agreed() []Value {
-	values := append(s.Versions.Values(), Value{"replicas", strconv.Itoa(len(s.Nodes))})
+	values := append(NewerValues(s.Versions, s.AdminQuorum), Value{"replicas", strconv.Itoa(len(s.Nodes))})
 	values = append(values, protocolLimits()...)
 	for _, f := range s.fields() {
 		values = append(values, Value{f.name, f.text()})

@@ -59,6 +59,7 @@ const (
 	sharedKey            Text = "%s and %s are the same, but every replica needs its own key"
 	adminsNeedSignatures Text = "admins can only be set if client_auth is signature"
 	signaturesNeedKeys   Text = "client_auth signature requires replicas with keys and at least one key in admins"
+	quorumExceeds        Text = "admin_quorum must be at most the number of distinct keys in admins, which is %d, got %d"
 	noRoomForClients     Text = "max_clients must be greater than the %d client ids that are reserved for administrators, got %d"
 	windowExceeds        Text = "ckpt_interval times window_checkpoints must be at most %d with %d replicas, got %d"
 	resultExceeds        Text = "max_cached_result must be at most reply_bytes (%s), got %s"

@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// Version 1 accepts the same settings as version 0, with three differences: they name the
-// versions, a change must contain every address, and an IPv6 zone must look like the name of
-// an interface. Settings are written by programs, so it expects the canonical form at once
-// and reports only the first problem.
+// Version 1 accepts the same settings as version 0, with four differences: they name the
+// versions, they may name admin_quorum, a change must contain every address, and an IPv6 zone must
+// look like the name of an interface. Settings are written by programs, so it expects the
+// canonical form at once and reports only the first problem.
 
 var zoneName = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,32}$`)
 
@@ -34,6 +34,9 @@ func readVersion1(values map[string]string, placeholders bool) (*Settings, error
 	s.Versions.Rules = uint64(r.number(RulesVersionName, MaxVersion))
 	if r.has(AppVersionName) {
 		s.Versions.App = uint64(r.number(AppVersionName, MaxVersion))
+	}
+	if r.has(AdminQuorumName) {
+		r.field(field{AdminQuorumName, integer{2, maxAdmins, 1, &s.AdminQuorum}})
 	}
 	s.Nodes = make([]Node, r.number("replicas", maxReplicas))
 	for _, v := range protocolLimits() {
@@ -193,9 +196,12 @@ func (s *Settings) checkNodes() error {
 	return nil
 }
 
-// checkAdmins makes sure that there is an administrator exactly if clients need keys.
+// checkAdmins makes sure that there is an administrator exactly if clients need keys, and that
+// there are enough of them to approve a change.
 func (s *Settings) checkAdmins() error {
 	switch {
+	case s.AdminQuorum > max(CountAdmins(s.Admins), 1):
+		return quorumExceeds.Err(CountAdmins(s.Admins), s.AdminQuorum)
 	case !s.Signed() && len(s.Admins) > 0:
 		return adminsNeedSignatures.Err()
 	case !s.Signed():

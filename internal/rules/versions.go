@@ -35,6 +35,20 @@ func (v Versions) Values() (values []Value) {
 	return values
 }
 
+// NewerValues returns the settings that releases without versions do not know, in canonical form
+// and order. They precede all others. An adminQuorum of 1 is left out, like a version of 0.
+func NewerValues(v Versions, adminQuorum int) []Value {
+	if adminQuorum <= 1 {
+		return v.Values()
+	}
+	return append(v.Values(), Value{AdminQuorumName, strconv.Itoa(adminQuorum)})
+}
+
+// IsNewer reports whether a setting is one of those that NewerValues returns.
+func IsNewer(name string) bool {
+	return name == RulesVersionName || name == AppVersionName || name == AdminQuorumName
+}
+
 // VersionsOf returns the versions in settings that a cluster has accepted. It ignores all
 // other values, and so also works for rules that are newer than this program.
 func VersionsOf(settings []byte) Versions {
@@ -61,14 +75,14 @@ func (v Versions) Check(maxApp uint64) error {
 	return nil
 }
 
-// KeepVersions adds the cluster's versions to the settings of a change that names none, as
-// those of older clients do. It returns malformed settings as they are.
-func KeepVersions(settings []byte, v Versions) []byte {
+// KeepNewer adds the cluster's versions and its admin_quorum to the settings of a change that names
+// no version, as those of older clients do. It returns malformed settings as they are.
+func KeepNewer(settings []byte, v Versions, adminQuorum int) []byte {
 	values, err := decode(settings)
 	if err != nil || hasVersions(values) {
 		return settings
 	}
-	added := v.Values()
+	added := NewerValues(v, adminQuorum)
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(added)+len(values)))
 	for _, x := range added {
 		b = crypto.AppendString(crypto.AppendString(b, x.Name), x.Value)

@@ -75,7 +75,7 @@ func (e *Engine) readChange(version uint64, asked []byte, old *message.Params) (
 		}
 		return asked, p, err
 	}
-	settings = rules.KeepVersions(asked, versionsOf(old))
+	settings = rules.KeepNewer(asked, versionsOf(old), old.AdminQuorum)
 	if len(settings) > request.MaxSettings {
 		return nil, p, rules.SettingsTooLarge.Err(request.MaxSettings, len(settings))
 	}

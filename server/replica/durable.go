@@ -264,7 +264,7 @@ func params(c *config.Config) message.Params {
 		Limits: limits(c), WindowBytes: c.WindowBytes, ClientWindow: c.ClientWindow,
 		RejoinPauseUS: rules.RejoinPause.Microseconds(), MaxCachedResult: c.MaxCachedResult, ReplyBytes: c.ReplyBytes, MaxClients: c.MaxClients, MaxStateBytes: c.MaxStateBytes,
 		Admins: keys, ConfigDigest: c.Digest(), Keys: members,
-		RulesVersion: c.RulesVersion, AppVersion: c.AppVersion,
+		RulesVersion: c.RulesVersion, AppVersion: c.AppVersion, AdminQuorum: max(c.AdminQuorum, 1),
 		Settle: readSettings(rules.Fixed{Cluster: c.ClusterID, StateMachine: c.StateMachine, ClientAuth: c.ClientAuth, Epoch: c.Epoch}),
 	}
 }

@@ -39,6 +39,7 @@ func settledParams(fixed rules.Fixed, s *rules.Settings) message.Params {
 		MaxClients:      s.MaxClients,
 		MaxStateBytes:   s.MaxStateBytes,
 		Admins:          make([][ed25519.PublicKeySize]byte, len(s.Admins)),
+		AdminQuorum:     max(s.AdminQuorum, 1),
 		RulesVersion:    s.Versions.Rules,
 		AppVersion:      s.Versions.App,
 		RejoinPauseUS:   rules.RejoinPause.Microseconds(),
