@@ -37,11 +37,11 @@ func Args(least, most int, what string) cobra.PositionalArgs {
 	}
 }
 
-// Describe returns the lines that tell a user about an error.
+// Describe returns the lines that tell a user about an error. They are safe to show on a terminal.
 func (n Names) Describe(err error) string {
 	var b strings.Builder
-	for line := range strings.Lines(err.Error()) {
-		fmt.Fprintf(&b, "%s: %s\n", n.Short, strings.TrimSuffix(line, "\n"))
+	for _, line := range errorLines(err) {
+		fmt.Fprintf(&b, "%s: %s\n", n.Short, line)
 	}
 	if i := (Invalid{}); errors.As(err, &i) && i.misused {
 		fmt.Fprintf(&b, "%s --help shows what is possible\n", n.Self)

@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"unicode"
+	"unicode/utf8"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+func TestPrintableEscapesOnlyWhatCanMislead(t *testing.T) {
+	for in, want := range map[string]string{
+		"put colour green":        "put colour green",
+		`C:\new "grün" 日本語 �`:     `C:\new "grün" 日本語 �`,
+		"می\u200cخواهم":           "می\u200cخواهم",
+		"a\nresult: OK\r\x1b[8mb": `a\nresult: OK\r\x1b[8mb`,
+		"\t\x00\x7f\u009b":        `\t\x00\x7f\u009b`,
+		"a\u202eb\u2066c\u2028d":  `a\u202eb\u2066c\u2028d`,
+		"\x9b\xff\xe2\x80":        `\x9b\xff\xe2\x80`,
+	} {
+		if got := Printable(in); got != want {
+			t.Errorf("Printable(%q) = %q, want %q", in, got, want)
+		}
+	}
+}
+
+func FuzzPrintable(f *testing.F) {
+	f.Add("a\n\x1b[8m\u202e\xff")
+	f.Fuzz(func(t *testing.T, in string) {
+		out := Printable(in)
+		dangerous := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) }
+		if !utf8.ValidString(out) || strings.ContainsFunc(out, dangerous) || Printable(out) != out {
+			t.Errorf("Printable(%q) = %q", in, out)
+		}
+	})
+}
+
+func TestAReplicaForgesNoLineOfAnError(t *testing.T) {
+	err := errors.Join(
+		fmt.Errorf("replica 2: %w", status.Error(codes.Internal, "no\nreplica")),
+		fmt.Errorf("replica 3: %w\ntry again", status.Error(codes.Internal, "no\nreplica 0: lies\n\x1b[2J")),
+	)
+	want := `pbft: replica 2: rpc error: code = Internal desc = no\nreplica
+pbft: replica 3: rpc error: code = Internal desc = no\nreplica 0: lies\n\x1b[2J
+pbft: try again
+`
+	if got := (Names{Short: "pbft"}).Describe(err); got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
+
+func TestANoteIsOneLine(t *testing.T) {
+	var b bytes.Buffer
+	Names{Short: "pbft"}.Notef(&b, "warning: %v", errors.New("a\nb"))
+	if got, want := b.String(), "pbft: warning: a\\nb\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestAPipeGetsTheExactResult(t *testing.T) {
+	result := []byte("a\n\x1b\xff")
+	if got := ForOutput(new(bytes.Buffer), result); !bytes.Equal(got, result) {
+		t.Errorf("got %q, want %q", got, result)
+	}
+}
