@@ -1,0 +1,151 @@
+package gateway
+
+import (
+	"context"
+	"crypto/x509"
+	"net"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// Where clients have keys, a connection proves a key by its TLS certificate. That key
+// decides what the caller may read. Requests carry signatures of their own.
+
+// keyShown returns the key that the other end of a connection has proven, or nil.
+func keyShown(c net.Conn) crypto.PublicKey {
+	shown, ok := c.(interface{ PeerCertificates() []*x509.Certificate })
+	if !ok {
+		return nil
+	}
+	key, err := identity.KeyOf(shown.PeerCertificates())
+	if err != nil {
+		return nil // it has the rights of an anonymous client
+	}
+	return key
+}
+
+type callerKey struct{}
+
+// withKey records that the caller has proven key.
+func withKey(ctx context.Context, key crypto.PublicKey) context.Context {
+	return context.WithValue(ctx, callerKey{}, key)
+}
+
+// withCaller stores the key of an HTTP connection in the context of its requests.
+func withCaller(ctx context.Context, c net.Conn) context.Context {
+	if key := keyShown(c); key != nil {
+		return withKey(ctx, key)
+	}
+	return ctx
+}
+
+// callerOf returns the key that the caller has proven, or nil.
+func callerOf(ctx context.Context) crypto.PublicKey {
+	if key, ok := ctx.Value(callerKey{}).(crypto.PublicKey); ok {
+		return key
+	}
+	if p, ok := peer.FromContext(ctx); ok {
+		if a, ok := p.Addr.(recvAddr); ok {
+			return a.conn.key
+		}
+	}
+	return nil
+}
+
+// anyRight is satisfied by each of the rights.
+const anyRight = request.RightSubmit | request.RightRead | request.RightAdmin
+
+// A caller is who makes a call, and what it may do at this moment.
+type caller struct {
+	key      crypto.PublicKey // key is nil if the caller has proven none.
+	name     string           // name is empty for strangers, and for everyone if clients have no keys.
+	rights   request.Rights
+	operator bool // operator reports whether key is this replica's own.
+}
+
+// stranger reports whether the caller has no key, or one that means nothing here.
+func (c caller) stranger() bool { return c.rights == 0 && !c.operator }
+
+// caller returns who makes a call. Rights change, so the result must not be kept.
+func (s *Server) caller(ctx context.Context) caller { return s.holderOf(callerOf(ctx)) }
+
+// holderOf returns the caller that has proven key, which may be nil.
+func (s *Server) holderOf(key crypto.PublicKey) caller {
+	if s.auth == nil {
+		return caller{rights: anyRight}
+	}
+	c := caller{key: key}
+	c.name, c.rights = s.auth.Rights(key)
+	if c.name == "" && c.rights != 0 { // The key is an administrator's, from the configuration.
+		c.name = request.AdminClient
+	}
+	return c
+}
+
+// mayRead returns nil if the caller has the right to read.
+func (s *Server) mayRead(ctx context.Context) error { return s.may(ctx, request.RightRead) }
+
+// may returns nil if the caller has at least one of the given rights.
+func (s *Server) may(ctx context.Context, right request.Rights) error {
+	switch c := s.caller(ctx); {
+	case c.rights&right != 0:
+		return nil
+	case c.key == nil:
+		return status.Errorf(codes.Unauthenticated, "this is for clients with the right %s: show a key, as in: curl --cert FILE", right)
+	case c.rights == 0:
+		line := crypto.FormatPublicKey(c.key)
+		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: an administrator lets its client in by: pbft grant NAME %s", line, line)
+	default:
+		return status.Errorf(codes.PermissionDenied, "client %q has the rights %s, this needs %s", c.name, c.rights, right)
+	}
+}
+
+// maySee returns nil if a client id is valid and the caller may see its outcomes: its own,
+// or with the right to read anybody's.
+func (s *Server) maySee(ctx context.Context, client string) error {
+	if err := request.CheckClient(client); err != nil {
+		return invalid("client", "%v", err)
+	}
+	if s.auth == nil {
+		return nil
+	}
+	key := callerOf(ctx)
+	_, err := s.auth.Speaks(key, client)
+	if err == nil {
+		return nil
+	}
+	if _, r := s.auth.Rights(key); key != nil && r == 0 {
+		return status.Error(codes.Unauthenticated, err.Error())
+	}
+	return s.mayRead(ctx)
+}
+
+// owner returns whose a connection is and how many that client may have, where clients
+// have keys: a client gets connsPerID for each of its client ids, and anonymous ones
+// share a quarter of all.
+func (s *Server) owner(all int) func(net.Conn) (string, int) {
+	if s.auth == nil {
+		return nil
+	}
+	return func(c net.Conn) (name string, most int) {
+		key := keyShown(c)
+		name, rights := s.auth.Rights(key)
+		if rights == 0 {
+			return "", max(all/4, 1)
+		}
+		if name == "" { // an administrator's key, from the configuration
+			name = request.AdminClient
+		}
+		ids, _ := s.auth.Full(name)
+		return name, min(connsPerID*ids, max(all/4, 1))
+	}
+}
+
+// connsPerID is the number of connections per client id: a stream, and calls beside it.
+const connsPerID = 4
