@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// latency is how long bytes travel in memory. Without it, a client that sends its next request
-// as soon as it has an answer would never let the fake clock advance.
+// latency is how long bytes travel in memory, unless Shape sets a delay. Without it, a client that
+// sends its next request as soon as it has an answer would never let the fake clock advance.
 const latency = time.Millisecond
 
 func loopback(port int) net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port} }
@@ -34,7 +34,7 @@ func newListener(port int) *listener {
 }
 
 // connect returns the client's end of a new connection, or nil if the listener is closed.
-func (l *listener) connect() net.Conn {
+func (l *listener) connect(via *path) net.Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -42,7 +42,7 @@ func (l *listener) connect() net.Conn {
 	}
 	l.clients++
 	client, server := loopback(lastMemoryPort+l.clients), loopback(l.port)
-	up, down := newPipe(), newPipe()
+	up, down := via.open()
 	l.backlog = append(l.backlog, &conn{in: up, out: down, local: server, remote: client})
 	l.changed.Broadcast()
 	return &conn{in: down, out: up, local: client, remote: server}
@@ -84,6 +84,9 @@ func (l *listener) Addr() net.Addr { return loopback(l.port) }
 // pipe is one direction of a connection. Its queue has no bound, because a writer that waited
 // while holding a mutex could stop the fake clock. The flow control of gRPC still applies.
 type pipe struct {
+	path *path
+	lane *lane
+
 	mu          sync.Mutex
 	changed     sync.Cond
 	queue       []segment
@@ -99,8 +102,8 @@ type segment struct {
 	arrives time.Time
 }
 
-func newPipe() *pipe {
-	p := &pipe{}
+func newPipe(via *path, l *lane) *pipe {
+	p := &pipe{path: via, lane: l}
 	p.changed.L = &p.mu
 	return p
 }
@@ -122,7 +125,7 @@ func (p *pipe) send(data []byte) (err error) {
 		}
 		p.writeClosed = data == nil
 		if now := time.Now(); !p.readClosed {
-			p.queue = append(p.queue, segment{data, now.Add(latency)})
+			p.queue = append(p.queue, segment{data, p.path.carry(p.lane, len(data))})
 		} else if !now.Before(p.resetAt) {
 			err = syscall.EPIPE
 		}
@@ -193,7 +196,7 @@ func (c *conn) Close() error {
 	_ = c.CloseWrite() // It may have been called before.
 	c.in.update(func() {
 		// As with TCP, the other end can go on writing for a round trip.
-		c.in.readClosed, c.in.resetAt, c.in.queue = true, time.Now().Add(2*latency), nil
+		c.in.readClosed, c.in.resetAt, c.in.queue = true, time.Now().Add(2*c.in.path.delay()), nil
 	})
 	return nil
 }

@@ -58,8 +58,9 @@ const firstMemoryPort, lastMemoryPort = 2000, 9999
 var memory = struct {
 	sync.Mutex
 	ports map[int]*listener // The listener is nil while nothing listens on the port.
-	turn  int               // counts the ports that were tried, so that none is reused soon
-}{ports: map[int]*listener{}}
+	paths map[int]*path
+	turn  int // counts the ports that were tried, so that none is reused soon
+}{ports: map[int]*listener{}, paths: map[int]*path{}}
 
 // reserveInMemory reserves a port in memory, or any port for 0.
 func reserveInMemory(t testing.TB, port int) (int, error) {
@@ -76,11 +77,12 @@ func reserveInMemory(t testing.TB, port int) (int, error) {
 	if _, taken := memory.ports[port]; taken || port == 0 {
 		return 0, syscall.EADDRINUSE
 	}
-	memory.ports[port] = nil
+	memory.ports[port], memory.paths[port] = nil, &path{}
 	t.Cleanup(func() {
 		memory.Lock()
 		defer memory.Unlock()
 		delete(memory.ports, port)
+		delete(memory.paths, port)
 	})
 	return port, nil
 }
@@ -112,13 +114,19 @@ func listenInMemory(addr string) (net.Listener, error) {
 func Dial(ctx context.Context, addr string) (net.Conn, error) {
 	port := portOf(addr)
 	memory.Lock()
-	ln, inMemory := memory.ports[port]
+	via := memory.paths[port]
 	memory.Unlock()
-	if !inMemory {
+	if via == nil {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}
+	if err := via.handshake(ctx); err != nil {
+		return nil, err
+	}
+	memory.Lock()
+	ln := memory.ports[port]
+	memory.Unlock()
 	if ln != nil {
-		if c := ln.connect(); c != nil {
+		if c := ln.connect(via); c != nil {
 			return c, nil
 		}
 	}

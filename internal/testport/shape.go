@@ -1,0 +1,112 @@
+package testport
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"testing"
+	"time"
+)
+
+// A Link describes the network in front of a port in memory.
+type Link struct {
+	// Delay is the one-way delay. Opening a connection takes twice as long, as it does with TCP.
+	Delay time.Duration
+
+	// BytesPerSecond limits each direction, for all connections to the port together. Zero means
+	// no limit.
+	BytesPerSecond int
+}
+
+// Traffic counts what a port in memory has carried since it was reserved.
+type Traffic struct {
+	Connections int
+	In, Out     int // In is the number of bytes that were sent to the port, and Out of those that it sent.
+}
+
+// Shape puts a port in memory behind a link. It also applies to connections that are already open.
+func Shape(t testing.TB, addr string, l Link) {
+	t.Helper()
+	p := pathOf(t, addr)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.link = l
+}
+
+// TrafficOf returns the traffic of a port in memory.
+func TrafficOf(t testing.TB, addr string) Traffic {
+	t.Helper()
+	p := pathOf(t, addr)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return Traffic{Connections: p.connections, In: p.in.bytes, Out: p.out.bytes}
+}
+
+func pathOf(t testing.TB, addr string) *path {
+	t.Helper()
+	memory.Lock()
+	p := memory.paths[portOf(addr)]
+	memory.Unlock()
+	if p == nil {
+		t.Fatalf("%s is not a port in memory: reserve it inside Simulate", addr)
+	}
+	return p
+}
+
+// A path leads to one port. It outlives the port's listeners.
+type path struct {
+	mu          sync.Mutex
+	link        Link
+	connections int
+	in, out     lane
+}
+
+// A lane is one direction of a path.
+type lane struct {
+	bytes     int
+	busyUntil time.Time
+}
+
+func (p *path) delay() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return cmp.Or(p.link.Delay, latency)
+}
+
+// handshake waits for as long as it takes to open a connection.
+func (p *path) handshake(ctx context.Context) error {
+	p.mu.Lock()
+	delay := p.link.Delay
+	p.mu.Unlock()
+	if delay == 0 {
+		return nil
+	}
+	select {
+	case <-time.After(2 * delay):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// open returns the two directions of a new connection.
+func (p *path) open() (up, down *pipe) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.connections++
+	return newPipe(p, &p.in), newPipe(p, &p.out)
+}
+
+// carry sends a number of bytes on a lane, and returns when the last of them arrives.
+func (p *path) carry(l *lane, bytes int) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l.bytes += bytes
+	if now := time.Now(); l.busyUntil.Before(now) {
+		l.busyUntil = now
+	}
+	if rate := p.link.BytesPerSecond; rate > 0 {
+		l.busyUntil = l.busyUntil.Add(time.Duration(bytes) * time.Second / time.Duration(rate))
+	}
+	return l.busyUntil.Add(cmp.Or(p.link.Delay, latency))
+}
