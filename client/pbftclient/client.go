@@ -27,7 +27,7 @@ type Options struct {
 	Key       ed25519.PrivateKey // of this client, if the cluster requires signatures; ReadKey reads it from a file
 	Signed    bool               // the cluster requires signatures, so Key must be set
 	ClientID  string             // of the default session; empty: random. With a Key, a name that was granted to it, or one that starts with that name and a slash
-	Retry     time.Duration      // time until a request is sent to all replicas, and half of it until another replica sends full results; 0: 1 s
+	Retry     time.Duration      // least time without an answer until a request is sent to all replicas; distance and load stretch it; 0: 1 s
 	Logger    *slog.Logger       // nil: discarded
 	Streams   Streams            // to how many replicas it stays connected; 0: it decides by the load
 }
@@ -98,6 +98,7 @@ type Client struct {
 	questions   int                    // queries
 	reads       map[uint64]*reading    // by id
 	streams     streams
+	pace        pacing
 }
 
 // New creates a client. It returns at once and connects in the background, with

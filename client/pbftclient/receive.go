@@ -35,6 +35,7 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 	if !c.settled {
 		return nil, nil // nothing was sent to any replica yet
 	}
+	c.clock = c.now()
 	ended := k.ended[:0]
 	for i := range in.Blocks {
 		b := &in.Blocks[i]

@@ -36,6 +36,8 @@ type Session struct {
 	tally   tally
 	asked   int // outstanding requests that have votes
 	queries []*query
+
+	progress progress
 }
 
 func newSession(c *Client, id string, handle uint32) *Session {
@@ -116,7 +118,7 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 	}
 	call.Number = x
 	r := s.out.add(x)
-	r.call, r.ctx, r.begun, r.due, r.wait = call, ctx, c.clock, c.clock+int64(c.o.Retry), c.o.Retry
+	r.call, r.ctx, r.begun = call, ctx, c.clock
 	s.next = max(s.next, x+1)
 	s.enqueue(r)
 	c.outstanding++
@@ -200,6 +202,7 @@ func (s *Session) end(r *slot, result Result, err error) *Call {
 	if r.votes != nil {
 		s.asked--
 	}
+	s.observe(r, err)
 	s.out.remove(r)
 	s.c.outstanding--
 	s.moved()

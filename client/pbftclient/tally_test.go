@@ -3,6 +3,7 @@ package pbftclient
 import (
 	"context"
 	"testing"
+	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
@@ -44,7 +45,7 @@ func (s *Session) testCall(t testing.TB, number uint64) *Call {
 
 func TestRequestAheadOfThePrimaryIsSentAgainAtOnceButNotForEver(t *testing.T) {
 	c, s := settled(t, 4)
-	c.members = []int{0, 1, 2, 3}
+	c.members, c.began = []int{0, 1, 2, 3}, time.Now()
 	s.testCall(t, 1)
 	primary := c.conns[0]
 	primary.gather()
@@ -54,8 +55,8 @@ func TestRequestAheadOfThePrimaryIsSentAgainAtOnceButNotForEver(t *testing.T) {
 			t.Errorf("after refusal %d: sent %d bytes", i+1, len(sent))
 		}
 	}
-	if pause := s.out.at(1).again - c.now(); pause > int64(minBackoff) {
-		t.Errorf("the first pause is %d ns, want at most %v", pause, minBackoff)
+	if pause := c.pace.throttle.pausedUntil - c.now(); pause > int64(minBackoff*5/4) {
+		t.Errorf("the first pause is %d ns, want at most %v", pause, minBackoff*5/4)
 	}
 }
 

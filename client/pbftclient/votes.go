@@ -3,7 +3,6 @@ package pbftclient
 import (
 	"math/bits"
 	"strings"
-	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
@@ -90,13 +89,6 @@ func (s *Session) onSingle(k *conn, x *wire.Single, ended []*Call) []*Call {
 	return s.vote(k.index, vote{session: x.Session, result: x.Result}, ended)
 }
 
-const (
-	// minBackoff is the shortest delay after a refusal.
-	minBackoff = 5 * time.Millisecond
-	// maxDoublings bounds the exponential backoff after refusals.
-	maxDoublings = 6
-)
-
 // onRefusal handles a replica's refusal of a group. Temporary ones are retried;
 // permanent ones end the request once f+1 replicas agree.
 func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
@@ -108,12 +100,8 @@ func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
 		r := s.out.at(number)
 		switch {
 		case r == nil || r.elsewhere:
-		case x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_WINDOW && r.quick < quickRetries:
-			r.quick++
-			s.enqueue(r)
-			s.c.wakeTarget()
 		case !final(x.Reason):
-			s.backOff(r, x.RetryAfter)
+			s.postpone(k, r, x)
 		case s.refuse(r, k.index):
 			ended = append(ended, s.end(r, Result{}, &RefusedError{
 				Reason:  strings.TrimPrefix(x.Reason.String(), "REFUSAL_REASON_"),
@@ -124,24 +112,8 @@ func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
 	return ended
 }
 
-// quickRetries is how often a request beyond the primary's window is sent again without a pause. It
-// fits the client's own window, so the commits that move the primary's are on their way.
-const quickRetries = 2
-
 func final(r pbftv1.RefusalReason) bool {
 	return r == pbftv1.RefusalReason_REFUSAL_REASON_INVALID || r == pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
-}
-
-// backOff schedules a retry to the primary. Asking all replicas before is useless, but
-// must happen in the end, in case a faulty primary refuses for ever.
-func (s *Session) backOff(r *slot, hint time.Duration) {
-	now, retry := s.c.now(), s.c.o.Retry
-	pause := min(max(hint, minBackoff), retry) << min(r.refused, maxDoublings)
-	r.again = now + int64(min(pause, retry))
-	r.refused++
-	if r.wait == retry { // not sent to all yet
-		r.due = min(now+int64(retry), r.begun+int64(maxBackoff*retry))
-	}
 }
 
 // refuse records a permanent refusal, and reports whether f+1 replicas refused. After
@@ -154,7 +126,7 @@ func (s *Session) refuse(r *slot, replica int) bool {
 		return true
 	}
 	if first {
-		r.due = s.c.now()
+		r.markLost()
 	}
 	return false
 }
