@@ -62,6 +62,7 @@ type conn struct {
 	unconfirmed bool  // the stream is open, but is not up until the client's epoch is confirmed
 	rejected    error // why the client ended the stream after the confirmation
 
+	trips     roundTrips
 	slowUntil int64 // it is asked last for reads until then
 
 	voucherKey voucher.Key   // of the last ticket that was passed on; zero: none
@@ -178,6 +179,7 @@ func (k *conn) stream() error {
 	if err != nil {
 		return err
 	}
+	opened := time.Now() // the handshakes are over
 	in, err := k.read(g)
 	if err != nil {
 		return err
@@ -185,7 +187,7 @@ func (k *conn) stream() error {
 	if in.Info == nil {
 		return errors.New("it does not introduce itself")
 	}
-	if err := k.begin(in.Info, cancel, confirmations); err != nil {
+	if err := k.begin(in.Info, cancel, confirmations, time.Since(opened)); err != nil {
 		return err
 	}
 	sent := make(chan struct{})
@@ -215,7 +217,7 @@ func (k *conn) read(g grpc.ClientStream) (*wire.SessionResponse, error) {
 
 // begin handles the first message of a stream. It holds the stream back unless the client's epoch
 // has been confirmed since the stream was opened, when there had been so many confirmations.
-func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmations uint64) error {
+func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmations uint64, trip time.Duration) error {
 	c := k.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -223,6 +225,7 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmat
 		return errReplaced
 	}
 	k.cancel = cancel
+	defer k.measured(trip) // once the replica counts as connected
 	if !c.membersCanChange() || c.confirm.confirmed > confirmations && c.confirm.refusal == nil {
 		return k.admit(info)
 	}
@@ -232,8 +235,8 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmat
 }
 
 // admit marks the stream as up and opens the sessions on it. Replies may have been
-// missed, so it sends outstanding requests again to the primary, and queries other
-// replicas for their outcomes.
+// missed, so it queries the replica for the outcomes of the outstanding requests, and
+// sends it those that all replicas were meant to have.
 func (k *conn) admit(info *wire.ServerInfo) error {
 	c := k.c
 	if err := c.introduce(k, info); err != nil {
@@ -241,7 +244,6 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 	}
 	k.up, k.err = true, nil
 	c.announce()
-	t, _ := c.target()
 	c.each(func(s *Session) {
 		if !c.conns[s.source].up {
 			s.source = k.index
@@ -250,13 +252,14 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 		for _, q := range s.queries {
 			k.ask(wire.OutcomeQuery{Handle: s.handle, Number: q.number})
 		}
-		if k != t {
-			s.askAll(k)
-		}
+		s.askAll(k)
 		s.out.each(func(r *slot) {
-			if sentToAll := r.wait > c.o.Retry; r.sent && (k == t || sentToAll) {
-				s.ask(r)
+			switch {
+			case r.sent && r.sentToAll():
 				k.resend = append(k.resend, outstanding{s, r.number})
+			case r.inFlight > 0 && r.to == k.index: // it was on the stream before this one
+				r.lost = false
+				s.requeue(r)
 			}
 		})
 	})
@@ -291,6 +294,7 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 	if !wasUp {
 		return nil
 	}
+	c.updateRoundTrip()
 	c.useAllStreams("a stream has failed")
 	c.each(func(s *Session) {
 		s.opening[k.index] = false

@@ -125,7 +125,7 @@ func (c *Client) replace(e membership.Endpoint) {
 				r.votes.drop(i)
 			}
 			if r.sent && r.to == i {
-				r.due = c.now()
+				r.markLost()
 			}
 		})
 		for _, q := range s.queries {
@@ -135,6 +135,7 @@ func (c *Client) replace(e membership.Endpoint) {
 			s.moveSource()
 		}
 	})
+	c.updateRoundTrip()
 	old.end()
 	k.start()
 }

@@ -16,8 +16,9 @@ type frame struct {
 	cluster  crypto.ClusterID
 	size     int // approximate size of the message in bytes
 
-	to           int  // the receiving replica
-	alone, retry bool // flags of the following groups
+	now          int64 // the client's clock
+	to           int   // the receiving replica
+	alone, retry bool  // flags of the following groups
 
 	// The last group, if it can take more requests.
 	last  *Session // its session; nil: none
@@ -44,7 +45,7 @@ func (f *frame) begin(alone, retry bool) {
 // add appends a request to the last group or to a new one. It returns false if the
 // message is full.
 func (f *frame) add(s *Session, r *slot) bool {
-	need, n := requestBytes+len(r.call.Op), len(f.requests)
+	need, n := r.size(), len(f.requests)
 	if n > 0 && f.size+need > maxFrame || n >= wire.MaxRequests {
 		return false
 	}

@@ -17,11 +17,15 @@ import (
 // message delay and no sync. Otherwise they are ordered (docs/protocol.md section 10).
 
 const (
-	// readHedge is how long the other replicas are left out, if one of the quorum is late.
+	// readHedge is how much longer than the distance explains a replica may take, before those that
+	// were left out are asked too.
 	readHedge = 50 * time.Millisecond
-	// slowFor is how long a late replica is asked last.
-	slowFor = time.Second
+	// slowFor is how long a late replica is asked last, as a multiple of Client.hedgeAfter.
+	slowFor = 20
 )
+
+// hedgeAfter returns how long a read waits for the nearest quorum alone.
+func (c *Client) hedgeAfter() time.Duration { return readHedge + c.roundTrip()*3/2 }
 
 // reading is a read that waits for answers.
 type reading struct {
@@ -134,7 +138,7 @@ func (c *Client) announce() {
 // quorum returns how many equal answers a read needs.
 func (c *Client) quorum() int { return protocol.Quorum(c.n) }
 
-// tryRead asks a quorum of replicas, those that were late lately last. It reports false if too few can answer.
+// tryRead asks the nearest quorum of replicas that were not late lately. It reports false if too few can answer.
 func (s *Session) tryRead(ctx context.Context, call *Call, only bool) bool {
 	c := s.c
 	if !c.settled || c.closed || len(call.Op) > c.terms.operation {
@@ -168,10 +172,10 @@ func (c *Client) askThrough(r *reading) bool {
 // sends the result, the others its digest.
 func (c *Client) askReplicas(r *reading, count int) bool {
 	var list []*conn
-	for _, slow := range []bool{false, true} {
+	for rank := 0; rank <= slowRank && len(list) < count; rank++ {
 		for i := range c.members {
 			k := c.conns[c.members[(int(c.spread%64)+i)%len(c.members)]]
-			if len(list) < count && k.up && k.normal && k.info.Reads && r.asked&(1<<k.index) == 0 && (k.slowUntil > c.clock) == slow {
+			if len(list) < count && k.up && k.normal && k.info.Reads && r.asked&(1<<k.index) == 0 && k.rank() == rank {
 				list = append(list, k)
 			}
 		}
@@ -185,6 +189,23 @@ func (c *Client) askReplicas(r *reading, count int) bool {
 		k.wakeUp()
 	}
 	return true
+}
+
+// Replicas are asked in the order of their ranks. Within a rank, clients spread over them.
+const (
+	nearRank = iota
+	farRank
+	slowRank
+)
+
+func (k *conn) rank() int {
+	switch {
+	case k.slowUntil > k.c.clock:
+		return slowRank
+	case k.isFar():
+		return farRank
+	}
+	return nearRank
 }
 
 // askOthers asks the replicas that were left out, as far as they can answer.
@@ -290,11 +311,11 @@ func (c *Client) lookAtReads(now int64, ended []*Call) []*Call {
 			continue
 		}
 		c.oldest = min(c.oldest, r.begun)
-		if age >= readHedge && !r.hedged {
+		if age >= c.hedgeAfter() && !r.hedged {
 			c.markSlow(r, now)
 			c.askOthers(r)
 		}
-		if age > c.o.Retry/2 || r.through != nil && !r.through.up {
+		if age > c.lateAfter() || r.through != nil && !r.through.up {
 			ended = c.order(r, ended)
 		}
 	}
@@ -305,7 +326,7 @@ func (c *Client) lookAtReads(now int64, ended []*Call) []*Call {
 func (c *Client) markSlow(r *reading, now int64) {
 	for _, i := range c.members {
 		if r.asked&(1<<i) != 0 && !r.answered(i) {
-			c.conns[i].slowUntil = now + int64(slowFor)
+			c.conns[i].slowUntil = now + int64(slowFor*c.hedgeAfter())
 		}
 	}
 }

@@ -1,6 +1,8 @@
 package pbftclient
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/pbft-go/pbft/wire"
@@ -13,7 +15,7 @@ const (
 	// longLookInterval is the same while only a late answer can need a check. Clients with one stream are many, and
 	// at lookInterval they would check more often than they send.
 	longLookInterval = 100 * time.Millisecond
-	// maxBackoff bounds the exponential backoff, as a multiple of Options.Retry.
+	// maxBackoff bounds the exponential backoff, as a multiple of Client.patience.
 	maxBackoff = 8
 )
 
@@ -87,7 +89,12 @@ func (c *Client) look() (ended []*Call, next time.Duration) {
 		k.behind = !k.up || len(k.resend) > 0
 	}
 	c.oldest, c.longWait = now, c.streams.phase == vouched && c.questions == 0 && !c.contexts.Load()
-	c.each(func(s *Session) { ended = s.look(now, ended) })
+	t := c.timeouts(now)
+	c.renewBudget(now)
+	c.each(func(s *Session) { ended = s.look(&t, ended) })
+	c.retryLost(&t)
+	c.probe(now)
+	c.longWait = c.longWait && now >= c.pace.throttle.pausedUntil
 	for _, k := range c.conns {
 		if k.up && len(k.resend) > 0 {
 			k.wakeUp()
@@ -105,43 +112,78 @@ func (c *Client) look() (ended []*Call, next time.Duration) {
 	return ended, c.interval()
 }
 
-// look checks one session.
-func (s *Session) look(now int64, ended []*Call) []*Call {
-	s.lookAtQueries(now)
+// look checks one session, and adds the requests that may go to all replicas to pacing.lost.
+func (s *Session) look(t *timeouts, ended []*Call) []*Call {
+	c := s.c
+	s.lookAtQueries(t.now)
 	if s.out.count == 0 {
 		return ended
 	}
-	// Calls with short deadlines end before they are due. The backups must hear of them nevertheless.
-	ignored := s.c.gaveUp != 0 && now-s.c.gaveUp >= int64(s.c.o.Retry)
+	target, _ := c.target()
 	s.out.each(func(r *slot) {
 		if err := r.ctx.Err(); err != nil {
 			ended = append(ended, s.giveUp(r, err))
 			return
 		}
-		if !r.elsewhere {
-			s.c.oldest = min(s.c.oldest, r.begun)
+		if r.elsewhere {
+			return
 		}
-		if r.again != 0 && now >= r.again {
-			r.again = 0
-			s.enqueue(r)
+		c.oldest = min(c.oldest, r.begun)
+		lost := s.isLost(r, t)
+		if r.sentToAll() {
+			lost = t.now >= r.due
 		}
-		s.c.longWait = s.c.longWait && r.again == 0
-		if retried := r.wait > s.c.o.Retry; now >= r.due || ignored && !retried && !r.elsewhere {
-			s.retry(r, now)
+		r.overdue = r.overdue || lost
+		old := !r.sentToAll() && t.now-r.begun >= maxAge*t.patience
+		if (lost || old) && c.pace.budget.allows(lost) {
+			c.pace.lost = append(c.pace.lost, outstanding{s, r.number})
+		} else {
+			s.redirect(r, target)
 		}
 	})
-	if t := &s.tally; t.starved != 0 && now-t.since > int64(s.c.o.Retry/2) {
+	if x := &s.tally; x.starved != 0 && time.Duration(t.now-x.since) > c.o.Retry/2+c.roundTrip() {
 		s.moveSource()
 	}
 	return ended
 }
 
+// redirect sends an overdue request to the replica that has taken over from the one that got it.
+// The backups forward those that were sent to all.
+func (s *Session) redirect(r *slot, target *conn) {
+	if r.overdue && r.inFlight > 0 && !r.sentToAll() && target != nil && r.to != target.index {
+		r.lost = false
+		s.requeue(r)
+	}
+}
+
+// retryLost sends the requests in pacing.lost to all replicas as far as the budget allows,
+// beginning with those that have waited longest for it.
+func (c *Client) retryLost(t *timeouts) {
+	p := &c.pace
+	slices.SortStableFunc(p.lost, func(a, b outstanding) int {
+		x, y := a.s.out.at(a.number), b.s.out.at(b.number)
+		return cmp.Compare(max(x.begun, x.due), max(y.begun, y.due))
+	})
+	for _, q := range p.lost {
+		r := q.s.out.at(q.number)
+		if !p.budget.allows(r.overdue) {
+			target, _ := c.target()
+			q.s.redirect(r, target)
+			continue
+		}
+		p.budget.spend(r.size())
+		q.s.retry(r, t)
+	}
+	clear(p.lost)
+	p.lost = p.lost[:0]
+}
+
 // retry sends a request to all replicas. It continues until the context ends.
-func (s *Session) retry(r *slot, now int64) {
+func (s *Session) retry(r *slot, t *timeouts) {
 	s.c.useAllStreams("a request goes to all replicas")
 	s.ask(r)
-	r.due = now + int64(r.wait)
-	r.wait = min(2*r.wait, maxBackoff*s.c.o.Retry)
+	r.wait = min(max(2*r.wait, time.Duration(t.client)), time.Duration(maxBackoff*t.patience))
+	r.sentAt, r.due, r.lost = t.now, t.now+int64(r.wait), false
 	for _, k := range s.c.conns {
 		if !k.behind {
 			k.resend = append(k.resend, outstanding{s, r.number})
@@ -152,9 +194,8 @@ func (s *Session) retry(r *slot, now int64) {
 	}
 }
 
-// sendElsewhere sends requests again after the stream that they were sent on has
-// failed: to the primary or, if that was it, to all replicas, which then start their
-// timers.
+// sendElsewhere sends requests again after the stream that they were sent on has failed. If that
+// was the primary's, the oldest go to all replicas, which then start their timers.
 func (s *Session) sendElsewhere(k *conn) {
 	c := s.c
 	wasPrimary := c.settled && c.members[c.view%uint64(len(c.members))] == k.index
@@ -162,9 +203,9 @@ func (s *Session) sendElsewhere(k *conn) {
 		switch {
 		case !r.sent || r.to != k.index:
 		case wasPrimary:
-			r.due = c.now()
+			r.markLost()
 		default:
-			s.enqueue(r)
+			s.requeue(r)
 		}
 	})
 }

@@ -20,12 +20,13 @@ func TestOneStreamIsCheckedSeldomUntilSomethingIsDue(t *testing.T) {
 		"a fault":                {func(s *Session) { s.c.useAllStreams("a test") }, true},
 		"a refusal": {func(s *Session) {
 			x := wire.Refusal{First: 1, Last: 1, Reason: pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA, RetryAfter: time.Hour}
+			s.c.launched(s.out.at(1), 0, 0)
 			s.onRefusal(s.c.conns[0], &x, nil)
 		}, true},
 	} {
 		k, s := settled(t, 4)
 		k.began, k.o.Retry, k.lookNow, s.drawn, s.next = time.Now(), time.Hour, make(chan struct{}, 1), true, 1
-		k.streams = streams{phase: vouched, through: k.conns[0]}
+		k.members, k.streams = []int{0, 1, 2, 3}, streams{phase: vouched, through: k.conns[0]}
 		s.testCall(t, 1)
 		if _, next := k.look(); next != longLookInterval {
 			t.Fatalf("the next check is in %v, want %v", next, longLookInterval)

@@ -12,8 +12,9 @@ import (
 
 const (
 	// maxFrame is the approximate size limit of a message, unless it has a single
-	// larger request. Replicas accept several times that.
-	maxFrame = 1 << 20
+	// larger request. A replica can use nothing of a message before all of it has
+	// arrived, so a larger one would leave the replica's links idle for longer.
+	maxFrame = 128 << 10
 	// requestBytes is the encoding overhead of a request, and groupBytes that of a
 	// group without its client id.
 	requestBytes = 8 + 1 + 4 + 8 + 4
@@ -124,7 +125,7 @@ func (k *conn) fill(f *frame) (more, some bool) {
 		return false, false
 	}
 	f.reset(&c.terms)
-	f.to = k.index
+	f.to, f.now = k.index, c.now()
 	if k.gatherOpens(f); len(k.opens) > 0 {
 		return true, !f.empty() // later items may need a session that is not open yet
 	}
@@ -136,7 +137,7 @@ func (k *conn) fill(f *frame) (more, some bool) {
 	if t, isPrimary := c.target(); t == k {
 		f.begin(!isPrimary, false)
 		c.gatherQueues(f)
-		more = len(c.waiting) > 0
+		more = len(c.waiting) > 0 && !c.pace.throttle.blocked
 	}
 	if !f.empty() { // they are sent along with others, not alone
 		n := min(len(k.closes), wire.MaxItems)
@@ -215,16 +216,20 @@ func (c *Client) gatherQueues(f *frame) {
 
 // gatherQueue reports whether the session's whole queue fits.
 func (s *Session) gatherQueue(f *frame) bool {
+	if s.progress.requeued { // the lowest number holds the window back
+		s.progress.requeued = false
+		slices.Sort(s.queue)
+	}
 	for i, number := range s.queue {
 		r := s.out.at(number)
 		if r == nil || !r.queued {
 			continue // it has ended in the meantime
 		}
-		if !f.add(s, r) {
+		if !s.c.pace.throttle.admits(r.size(), f.now) || !f.add(s, r) {
 			s.queue = s.queue[:copy(s.queue, s.queue[i:])]
 			return false
 		}
-		r.queued, r.sent, r.to = false, true, f.to
+		s.c.launched(r, f.to, f.now)
 	}
 	s.queue = s.queue[:0]
 	return true

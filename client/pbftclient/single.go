@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -65,7 +64,7 @@ func (s *Session) reserve(ctx context.Context, number uint64) (*Call, error) {
 	}
 	place := &Call{Number: number, Done: func(*Call) {}}
 	r := s.out.add(number)
-	r.call, r.ctx, r.due, r.elsewhere = place, context.Background(), math.MaxInt64, true
+	r.call, r.ctx, r.elsewhere = place, context.Background(), true
 	s.next = max(s.next, number+1)
 	c.outstanding++
 	return place, nil

@@ -17,7 +17,7 @@ type Streams int
 
 // Values of Streams.
 const (
-	AutoStreams Streams = iota // one while the cluster has many clients and this one has few requests in flight
+	AutoStreams Streams = iota // one while the cluster is near and has many clients, and this one has few requests in flight
 	OneStream                  // one, except after a fault
 	AllStreams                 // to all replicas, always
 )
@@ -61,7 +61,7 @@ type streams struct {
 // chooseStreams takes the next step. oldest is when the oldest call in flight began.
 func (c *Client) chooseStreams(now, oldest int64) {
 	s, load := &c.streams, c.outstanding+len(c.reads)
-	late := time.Duration(now-oldest) > c.o.Retry/2
+	late := time.Duration(now-oldest) > c.lateAfter()
 	switch {
 	case s.phase == direct:
 		if !late && time.Duration(now-s.since) >= s.hold && c.wantsOneStream(load) {
@@ -94,8 +94,13 @@ func (c *Client) wantsOneStream(load int) bool {
 	}
 	// A replica that comes later costs new connections to all.
 	complete := c.upMembers() == c.n || time.Duration(c.now()-c.streams.since) > longHold
-	return c.o.Streams == OneStream || c.o.Streams == AutoStreams && complete && k.info.ManyClients && load <= lightLoad
+	// The vouchers' detour adds a one-way delay to a write and two to a read.
+	near := c.roundTrip() <= nearby && !k.isFar()
+	return c.o.Streams == OneStream || c.o.Streams == AutoStreams && complete && near && k.info.ManyClients && load <= lightLoad
 }
+
+// lateAfter returns how long a call may take before the client stops relying on one stream.
+func (c *Client) lateAfter() time.Duration { return c.o.Retry/2 + 4*c.roundTrip() }
 
 // vouches reports whether a replica gave a ticket, and is where the client believes the cluster to be.
 func (k *conn) vouches() bool {
@@ -127,7 +132,7 @@ func (c *Client) reopen(k *conn) {
 
 // countLost counts the wait of a caller who gives up. Calls with short deadlines are never late one by one.
 func (c *Client) countLost(begun int64) {
-	if c.streams.lost += time.Duration(c.now() - begun); c.streams.lost > c.o.Retry/2 {
+	if c.streams.lost += time.Duration(c.now() - begun); c.streams.lost > c.lateAfter() {
 		c.useAllStreams("callers have given up")
 	}
 }

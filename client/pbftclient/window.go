@@ -19,14 +19,17 @@ type slot struct {
 	number uint64
 	ctx    context.Context
 
-	// In nanoseconds of the client's clock.
-	begun int64
-	due   int64         // when it is sent to all replicas
-	again int64         // when it is sent to the primary again after a refusal; 0: never
-	wait  time.Duration // from due to the next due
+	// Times are in nanoseconds of the client's clock.
+	begun  int64
+	sentAt int64         // when it was last sent
+	due    int64         // when it may be sent to all replicas again
+	wait   time.Duration // from the last of those transmissions to due; 0: there was none
 
-	refused int // number of temporary refusals that caused a pause
-	quick   int // and of those that did not: see quickRetries
+	serial   uint64 // its position among the requests that were sent to a single replica
+	inFlight int    // bytes that it adds to throttle.inFlight
+	quick    int    // refusals that caused no pause: see quickRetries
+	lost     bool   // its stream has failed, or its replica has refused it for good
+	overdue  bool   // it has counted as lost since it was last sent to a single replica
 
 	elsewhere bool // only reserves the number for a request in another session
 
@@ -35,6 +38,14 @@ type slot struct {
 	to     int    // the last replica that it was sent to alone
 	votes  *votes // of replicas that answered a query or refused; nil: none was queried
 }
+
+// size returns the approximate size of the request in a message.
+func (r *slot) size() int { return requestBytes + len(r.call.Op) }
+
+func (r *slot) sentToAll() bool { return r.wait > 0 }
+
+// markLost has the request sent again without waiting for a timeout.
+func (r *slot) markLost() { r.lost, r.due = true, 0 }
 
 // minSlots is the initial size of a window's ring.
 const minSlots = 16

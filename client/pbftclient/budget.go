@@ -1,0 +1,46 @@
+package pbftclient
+
+import "time"
+
+// A request that goes to all replicas is relayed by each of them, so it costs many times its size.
+// A few such requests are enough to start the backups' timers, and a new primary gets the rest directly.
+
+const (
+	// retryBytes is the size of the requests that may go to all replicas per Client.patience. It
+	// halves down to minRetryBytes while nothing is answered, and grows up to maxRetryBytes while
+	// only such requests are.
+	retryBytes    = 64 << 10
+	minRetryBytes = 8 << 10
+	maxRetryBytes = 4 << 20
+)
+
+// A budget limits the bytes of the requests that are sent to all replicas.
+type budget struct {
+	since   int64 // since is when the current period began.
+	grant   int   // grant is the number of bytes that the period has added.
+	left    int   // left is negative after a request that was larger than the rest of the budget.
+	used    bool  // used is set once a request has been sent in this period.
+	rescued int   // rescued is the size of the answered requests that had been sent to all.
+}
+
+// renewBudget begins a new period if the current one is over.
+func (c *Client) renewBudget(now int64) {
+	p, b, period := &c.pace, &c.pace.budget, c.patience()
+	if b.grant > 0 && time.Duration(now-b.since) < period {
+		return
+	}
+	grant := retryBytes
+	switch {
+	case b.used && p.answeredAt <= b.since:
+		grant = max(min(b.grant, retryBytes)/2, minRetryBytes)
+	case time.Duration(now-p.servedAt) >= maxStretch*period:
+		grant = min(max(grant, 2*b.rescued), maxRetryBytes) // the backups are the only way to the primary
+	}
+	*b = budget{since: now, grant: grant, left: min(b.left, 0) + grant}
+}
+
+// allows reports whether another request may be sent. One that is known to be lost may always be
+// the first of a period, so that no debt keeps the backups from noticing a faulty primary.
+func (b *budget) allows(lost bool) bool { return b.left > 0 || lost && !b.used }
+
+func (b *budget) spend(size int) { b.left, b.used = max(b.left-size, -maxRetryBytes), true }

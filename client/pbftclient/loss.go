@@ -1,0 +1,142 @@
+package pbftclient
+
+import "time"
+
+// A request that merely waits in the queue of a busy cluster must not be sent again, because every
+// copy adds to the load that delays it. This file decides when a request counts as lost.
+
+const (
+	// maxStretch bounds how far slow answers stretch a timeout, as a multiple of Client.patience.
+	// A faulty primary can therefore gain only so much by answering ever more slowly.
+	maxStretch = 4
+
+	// maxAge is the age, as a multiple of Client.patience, at which a request goes to all replicas
+	// whatever else happens. It exposes a primary that refuses for ever, or answers drop by drop.
+	maxAge = 8
+)
+
+// pacing is what the client has observed of the cluster's speed. It is guarded by the client's mutex.
+type pacing struct {
+	roundTrip time.Duration // see Client.roundTrip
+
+	sends      uint64 // sends counts the requests that were sent to a single replica.
+	answeredAt int64  // answeredAt is when the last request was answered.
+	servedAt   int64  // servedAt is the same for a request that was not sent to all replicas.
+
+	// clientWait and sessionWait are the longest recent times for which a request has waited while
+	// the client, or the request's session, got no answer at all.
+	clientWait, sessionWait peak
+
+	view, epoch uint64 // The waits were measured under the primary of this view and epoch,
+	primaryAt   int64  // which the client has known since this time.
+
+	budget   budget
+	throttle throttle
+	lost     []outstanding // lost is a buffer of Client.look.
+}
+
+// progress is what one session has observed. It is guarded by the client's mutex.
+type progress struct {
+	answeredAt int64
+	overtaker  uint64 // overtaker is the highest slot.serial that was answered without a retry.
+	requeued   bool   // requeued is set if the session's queue may be out of order.
+}
+
+// A peak is the largest sample of the current period and of the one before.
+type peak struct {
+	current, previous time.Duration
+	since             int64
+}
+
+// advance forgets the samples that are more than two periods old.
+func (p *peak) advance(now int64, period time.Duration) {
+	switch age := time.Duration(now - p.since); {
+	case age >= 2*period:
+		*p = peak{since: now}
+	case age >= period:
+		*p = peak{previous: p.current, since: now}
+	}
+}
+
+// timeout returns how long a wait must last to be unusual.
+func (p *peak) timeout(patience time.Duration) time.Duration {
+	return min(max(patience, max(p.current, p.previous)*3/2), maxStretch*patience)
+}
+
+// refreshWaits drops the waits that are old, or were measured under another primary.
+func (c *Client) refreshWaits(now int64) {
+	p := &c.pace
+	if p.view != c.view || p.epoch != c.epoch {
+		p.view, p.epoch, p.primaryAt = c.view, c.epoch, now
+		p.clientWait, p.sessionWait = peak{}, peak{}
+		p.throttle.resume()
+	}
+	period := maxAge * c.patience()
+	p.clientWait.advance(now, period)
+	p.sessionWait.advance(now, period)
+}
+
+// observe learns from a request that ends with err. Only answers that f+1 replicas agree on count
+// as progress.
+func (s *Session) observe(r *slot, err error) {
+	c, p, now := s.c, &s.c.pace, s.c.clock
+	size := c.landed(r)
+	if !r.sent || err != nil && r.ctx.Err() != nil {
+		return
+	}
+	if s.progress.answeredAt != now { // the other requests of the same batch have waited no longer
+		c.refreshWaits(now)
+		// A wait is counted from the last transmission. Otherwise a primary that orders only what
+		// the backups relay would stretch the timeout with each request.
+		if r.sentAt >= p.primaryAt {
+			p.clientWait.current = max(p.clientWait.current, time.Duration(now-max(r.sentAt, p.answeredAt)))
+			p.sessionWait.current = max(p.sessionWait.current, time.Duration(now-max(r.sentAt, s.progress.answeredAt)))
+		}
+		p.answeredAt, s.progress.answeredAt = now, now
+	}
+	if r.sentToAll() {
+		p.budget.rescued += r.size()
+		return
+	}
+	p.servedAt, s.progress.overtaker = now, max(s.progress.overtaker, r.serial)
+	p.throttle.served(size)
+}
+
+// timeouts are the limits for one look at the outstanding requests, in nanoseconds.
+type timeouts struct {
+	now, patience, client, session int64
+
+	// quietSince is when the client last had a reason to believe that the cluster works for it.
+	quietSince int64
+
+	// ignored is set if callers have given up, and nothing was answered for a timeout since. Calls
+	// with short deadlines end before they are due, but the backups must hear of them nevertheless.
+	ignored bool
+}
+
+func (c *Client) timeouts(now int64) timeouts {
+	c.refreshWaits(now)
+	p, patience := &c.pace, c.patience()
+	t := timeouts{
+		now: now, patience: int64(patience),
+		client: int64(p.clientWait.timeout(patience)), session: int64(p.sessionWait.timeout(patience)),
+		quietSince: max(p.answeredAt, p.throttle.pausedUntil),
+	}
+	t.ignored = c.gaveUp != 0 && now-c.gaveUp >= t.client
+	return t
+}
+
+// isLost reports whether there is evidence that the primary will not answer a request.
+func (s *Session) isLost(r *slot, t *timeouts) bool {
+	switch {
+	case r.lost, t.ignored:
+		return true
+	case t.now-max(r.begun, r.sentAt, t.quietSince) >= t.client:
+		return true // the cluster has fallen silent
+	case r.queued:
+		return false
+	case r.serial < s.progress.overtaker:
+		return t.now-r.sentAt >= t.patience // a primary orders the requests of a session as they come
+	}
+	return t.now-max(r.sentAt, s.progress.answeredAt) >= t.session
+}

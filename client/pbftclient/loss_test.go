@@ -1,0 +1,239 @@
+package pbftclient_test
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/wire"
+)
+
+const (
+	kib = 1 << 10
+
+	// noticed is the time within which a client with default options tells the backups of a fault.
+	noticed = time.Second + 50*time.Millisecond
+)
+
+// startRoomy starts four fakes with the limits of a real cluster, and a client with default options.
+// The client gets its results from a backup, so that a slow link to the primary delays only requests.
+func startRoomy(t *testing.T) (*fakes, *pbftclient.Client) {
+	c := startFakes(t, 4)
+	c.info.ClientWindow, c.info.MaxGroup, c.info.MaxGroupBytes = 1024, 256, 256*kib
+	for {
+		k := c.client(func(o *pbftclient.Options) { o.Retry = 0 })
+		if c.connected() != 0 {
+			return c, k
+		}
+		_ = k.Close()
+	}
+}
+
+// flood submits count operations of size bytes at once. The function that it returns waits for them.
+func flood(t *testing.T, k *pbftclient.Client, count, size int) (wait func()) {
+	var wg sync.WaitGroup
+	ctx, op := deadline(t), make([]byte, size)
+	for range count {
+		wg.Add(1)
+		k.Go(ctx, op, func(_ pbftclient.Result, err error) {
+			defer wg.Done()
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	return wg.Wait
+}
+
+// timed returns how long f takes on the fake clock.
+func timed(f func()) time.Duration {
+	began := time.Now()
+	f()
+	return time.Since(began)
+}
+
+func (f *fake) received() int { return testport.TrafficOf(f.c.t, f.addr).In }
+
+// overloaded returns a refusal for lack of room.
+func overloaded(hint time.Duration) *wire.Refusal {
+	return &wire.Refusal{Reason: pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED, RetryAfter: hint}
+}
+
+func TestRequestsThatOnlyQueueAreNotSentAgain(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c, k := startRoomy(t)
+		testport.Shape(t, c.replicas[0].addr, testport.Link{BytesPerSecond: 200 * kib})
+		if took := timed(flood(t, k, 1000, kib)); took < 5*time.Second {
+			t.Fatalf("the requests took only %v, so none has waited for long", took)
+		}
+		if got := c.replicas[1].received(); got > 2*kib {
+			t.Errorf("a backup received %d bytes, although the primary kept answering", got)
+		}
+	})
+}
+
+func TestASilentClusterGetsFewRetries(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c, k := startRoomy(t)
+		c.do(func() {
+			for _, f := range c.replicas {
+				f.ignore = true
+			}
+		})
+		wait := flood(t, k, 1000, kib)
+		if took := timed(func() { c.replicas[1].next(deadline(t), hasRetry) }); took > noticed {
+			t.Errorf("the backups heard of the requests after %v, want at most %v", took, noticed)
+		}
+		time.Sleep(10 * time.Second)
+		if got := c.replicas[1].received(); got > 200*kib {
+			t.Errorf("a backup received %d KiB in 10 s, want at most 200", got/kib)
+		}
+
+		// A new primary gets all the rest at once, and the others do not.
+		before := c.replicas[2].received()
+		c.do(func() {
+			c.info.View, c.replicas[1].ignore = 1, false
+			for _, f := range c.replicas {
+				info := c.info
+				info.Index = f.index
+				for s := range f.streams {
+					s.send(&wire.SessionResponse{Info: &info})
+				}
+			}
+		})
+		time.Sleep(100 * time.Millisecond)
+		if n, got := c.executed(), c.replicas[2].received()-before; n < 800 || got > 20*kib {
+			t.Errorf("after the view change %d requests were executed and a backup received %d bytes", n, got)
+		}
+		wait()
+	})
+}
+
+func TestACensoredRequestIsNoticedWhileOthersAreAnswered(t *testing.T) {
+	t.Parallel()
+	for name, id := range map[string]string{"same session": "", "another session": "other"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			testport.Simulate(t, func(t *testing.T) {
+				c, k := startRoomy(t)
+				submitOther := k.Submit
+				if id != "" {
+					submitOther = session(t, k, id).Submit
+				}
+				c.do(func() { c.replicas[0].ignore = true })
+				wait := flood(t, k, 1, 10)
+				c.replicas[0].next(deadline(t), hasGroups)
+				time.Sleep(time.Millisecond)
+				c.do(func() { c.replicas[0].ignore = false })
+				others := 0
+				for began := time.Now(); time.Since(began) < noticed; others++ {
+					if _, err := submitOther(deadline(t), []byte("x")); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(50 * time.Millisecond)
+				}
+				if c.executed() != others+1 {
+					t.Errorf("the censored request was not executed within %v", noticed)
+				}
+				wait()
+			})
+		})
+	}
+}
+
+func TestAPrimaryThatOrdersOnlyRelayedRequestsDoesNotStretchTheTimeout(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c, k := startRoomy(t)
+		c.do(func() { c.replicas[0].ignore = true })
+		for i := range 6 {
+			if took := timed(flood(t, k, 1, 10)); took > noticed {
+				t.Errorf("request %d took %v, want at most %v", i, took, noticed)
+			}
+		}
+		// The budget grows, since the backups are the only way.
+		if took := timed(flood(t, k, 1000, kib)); took > 7*time.Second {
+			t.Errorf("1,000 requests took %v", took)
+		}
+	})
+}
+
+func TestTheTimeoutFollowsASlowClusterButOnlySoFar(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c, k := startRoomy(t)
+		c.do(func() {
+			for _, f := range c.replicas[1:] {
+				f.ignore = true
+			}
+		})
+		// retriesAt submits a request that takes so long, and reports whether it went to the backups.
+		retriesAt := func(latency time.Duration) bool {
+			testport.Shape(t, c.replicas[0].addr, testport.Link{Delay: latency})
+			before := c.replicas[1].received()
+			flood(t, k, 1, kib)()
+			return c.replicas[1].received()-before > kib
+		}
+		for latency := 800 * time.Millisecond; latency < 3*time.Second; latency += latency / 4 {
+			if retriesAt(latency) {
+				t.Errorf("a request that took %v, a little longer than the last one, was sent again", latency)
+			}
+		}
+		retriesAt(3500 * time.Millisecond)
+		if !retriesAt(4200 * time.Millisecond) {
+			t.Error("the primary has stretched the timeout beyond four times Options.Retry")
+		}
+	})
+}
+
+func TestTheHintOfThePrimaryIsObeyed(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		const hint = 2 * time.Second
+		c, k := startRoomy(t)
+		until, early := time.Now().Add(hint), 0
+		c.do(func() {
+			c.replicas[0].refuse = func(g *wire.Group) *wire.Refusal {
+				if time.Now().Before(until) {
+					early += len(g.Requests)
+					return overloaded(hint)
+				}
+				return nil
+			}
+		})
+		took := timed(flood(t, k, 500, kib))
+		if took > hint*3/2 || early > 500 {
+			t.Errorf("500 requests took %v, and the primary had to refuse %d", took, early)
+		}
+		if got := c.replicas[1].received(); got > 2*kib {
+			t.Errorf("a backup received %d bytes", got)
+		}
+	})
+}
+
+func TestNoHintStallsTheClient(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c, k := startRoomy(t)
+		c.do(func() { // a backup refuses the requests that come next
+			c.replicas[2].say = func(m *wire.SessionResponse) bool {
+				x := overloaded(time.Hour)
+				x.Last = 1 << 53
+				m.Refusals = append(m.Refusals, *x)
+				return true
+			}
+		})
+		if took := timed(flood(t, k, 1000, 100)); took > 100*time.Millisecond {
+			t.Errorf("the hints of a backup have delayed the requests by %v", took)
+		}
+		c.do(func() { c.replicas[0].refuse = func(*wire.Group) *wire.Refusal { return overloaded(time.Hour) } })
+		if took := timed(flood(t, k, 100, 100)); took > 7*time.Second+noticed {
+			t.Errorf("the hints of the primary have delayed the requests by %v", took)
+		}
+	})
+}

@@ -1,0 +1,131 @@
+package pbftclient
+
+import (
+	"math/rand/v2"
+	"time"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/wire"
+)
+
+// A replica that has no room for a request refuses it with a hint of when to try again. The client
+// then keeps only as many bytes in flight as the replica has admitted, and raises that limit slowly.
+
+const (
+	// minBackoff is the shortest pause after a refusal.
+	minBackoff = 5 * time.Millisecond
+
+	// maxDoublings bounds the exponential backoff after refusals.
+	maxDoublings = 6
+
+	// quickRetries is how often a request beyond the primary's window is sent again without a pause.
+	// It fits the client's own window, so the commits that move the primary's are on their way.
+	quickRetries = 2
+
+	// The limit on the bytes in flight is at least minInFlight, and is lifted at maxInFlight.
+	minInFlight = 4 << 10
+	maxInFlight = 64 << 20
+
+	// calmRounds is how many times the limit must be answered without a refusal before it grows fast.
+	calmRounds = 4
+)
+
+// A throttle holds new requests back while the cluster has no room for them.
+type throttle struct {
+	inFlight int // inFlight is the size of the requests that were sent, and neither answered nor refused.
+	limit    int // limit bounds inFlight, unless it is 0.
+	caution  int // caution is the number of bytes to be answered before the limit grows fast again.
+
+	pausedUntil int64
+	pauses      int    // pauses counts the pauses since the last answer.
+	pausedAfter uint64 // pausedAfter is the value of pacing.sends when the last pause began.
+	blocked     bool   // blocked is set if the sender has to be woken when there is room again.
+}
+
+// admits reports whether a request may be sent now. If none is in flight, its size does not matter.
+func (t *throttle) admits(size int, now int64) bool {
+	t.blocked = now < t.pausedUntil || t.limit > 0 && t.inFlight > 0 && t.inFlight+size > t.limit
+	return !t.blocked
+}
+
+// resume ends a pause.
+func (t *throttle) resume() { t.pausedUntil, t.pauses = 0, 0 }
+
+// served records an answer. The request has made room for another one, so a pause ends early.
+func (t *throttle) served(size int) {
+	t.resume()
+	switch {
+	case t.limit == 0:
+	case t.limit >= maxInFlight:
+		t.limit = 0
+	case t.caution > 0:
+		t.caution -= size
+		t.limit += size / 16
+	default:
+		t.limit += size / 2
+	}
+}
+
+// launched records that a request is being sent to one replica.
+func (c *Client) launched(r *slot, to int, now int64) {
+	p := &c.pace
+	p.sends++
+	r.queued, r.sent, r.to, r.serial, r.sentAt = false, true, to, p.sends, now
+	r.inFlight, r.overdue = r.size(), false
+	p.throttle.inFlight += r.inFlight
+}
+
+// landed records that a request is no longer in flight, and returns the bytes that this frees.
+func (c *Client) landed(r *slot) int {
+	t, size := &c.pace.throttle, r.inFlight
+	t.inFlight, r.inFlight = t.inFlight-size, 0
+	if t.blocked && size > 0 {
+		t.blocked = false
+		c.wakeTarget()
+	}
+	return size
+}
+
+// requeue queues a request for the primary again, ahead of those with higher numbers.
+func (s *Session) requeue(r *slot) {
+	s.c.landed(r)
+	s.enqueue(r)
+	s.progress.requeued = true
+}
+
+// postpone handles a temporary refusal. It counts only if it comes from the replica that was
+// relied on to order the request, so no other one can slow the client down. That one cannot do so
+// for long either: see maxAge.
+func (s *Session) postpone(k *conn, r *slot, x *wire.Refusal) {
+	c, t := s.c, &s.c.pace.throttle
+	if r.inFlight == 0 || r.to != k.index {
+		return
+	}
+	s.requeue(r)
+	switch x.Reason {
+	case pbftv1.RefusalReason_REFUSAL_REASON_WINDOW:
+		if r.quick < quickRetries {
+			r.quick++
+			c.wakeTarget()
+			return
+		}
+	case pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED, pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA:
+		t.limit = max(t.inFlight, minInFlight)
+		t.caution = calmRounds * t.limit
+	default:
+	}
+	if r.serial > t.pausedAfter { // the requests that were sent together share one pause
+		c.refreshWaits(c.now())
+		t.pausedUntil = c.now() + int64(c.pauseFor(x.RetryAfter))
+		t.pauses, t.pausedAfter = t.pauses+1, c.pace.sends
+	}
+}
+
+// pauseFor returns the pause for a hint. It doubles while nothing is answered, and has a random
+// part so that the clients which were refused together do not return together.
+func (c *Client) pauseFor(hint time.Duration) time.Duration {
+	patience := c.patience()
+	hint = min(max(hint, minBackoff), maxStretch*patience)
+	pause := max(hint, min(hint<<min(c.pace.throttle.pauses, maxDoublings), patience))
+	return pause + rand.N(pause/4+1)
+}
