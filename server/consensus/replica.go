@@ -66,6 +66,7 @@ type Replica struct {
 	restart restart
 	epoch   epoch
 	rejoin  rejoin
+	pace    pace
 }
 
 // peer is what a replica knows of another one.
@@ -87,6 +88,8 @@ type peer struct {
 	load                             // pending requests that it relayed
 	watched           load           // groups that are watched because it asked
 	fetchedAt         uint64         // tick at which it was last asked for a certificate
+	trip              trip
+	pace              peerPace
 }
 
 // takesPart reports whether the peer votes, according to its last Status.
@@ -221,6 +224,8 @@ func (r *Replica) onMessage(from message.ReplicaID, m message.Message) {
 		r.onNewView(from, m)
 	case *message.FetchViewChange:
 		r.onFetchViewChange(from, m)
+	case *message.Pace:
+		r.onPace(from, m)
 	default:
 		r.reject(from, NotSupported, 0)
 	}

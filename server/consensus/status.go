@@ -57,6 +57,7 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		s.Prepared |= bit(e.prepared, i)
 		s.Committed |= bit(e.committed, i)
 	}
+	r.stampStatus(to, s)
 	r.send(to, s)
 }
 
@@ -76,6 +77,7 @@ func (r *Replica) onStatus(from message.ReplicaID, m *message.Status) {
 	}
 	p := &r.peers[from]
 	p.status = *m
+	r.measureRoundTrip(p, m)
 	r.checkForgottenVotes(p, m)
 	switch {
 	case r.status == message.Starting && r.restart.restored:

@@ -606,6 +606,7 @@ type PeerMessage struct {
 	//	*PeerMessage_Subscribe
 	//	*PeerMessage_Read
 	//	*PeerMessage_Voucher
+	//	*PeerMessage_Pace
 	Message       isPeerMessage_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -900,6 +901,15 @@ func (x *PeerMessage) GetVoucher() *PeerVoucher {
 	return nil
 }
 
+func (x *PeerMessage) GetPace() *Pace {
+	if x != nil {
+		if x, ok := x.Message.(*PeerMessage_Pace); ok {
+			return x.Pace
+		}
+	}
+	return nil
+}
+
 type isPeerMessage_Message interface {
 	isPeerMessage_Message()
 }
@@ -1044,6 +1054,11 @@ type PeerMessage_Voucher struct {
 	Voucher *PeerVoucher `protobuf:"bytes,28,opt,name=voucher,proto3,oneof"`
 }
 
+type PeerMessage_Pace struct {
+	// Times the primary and the backups.
+	Pace *Pace `protobuf:"bytes,29,opt,name=pace,proto3,oneof"`
+}
+
 func (*PeerMessage_PrePrepare) isPeerMessage_Message() {}
 
 func (*PeerMessage_Prepare) isPeerMessage_Message() {}
@@ -1100,6 +1115,8 @@ func (*PeerMessage_Read) isPeerMessage_Message() {}
 
 func (*PeerMessage_Voucher) isPeerMessage_Message() {}
 
+func (*PeerMessage_Pace) isPeerMessage_Message() {}
+
 // Status reports the sender's progress, so that the peer can send what it lacks.
 type Status struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1140,7 +1157,11 @@ type Status struct {
 	// A client complained: the primary should propose a batch, if necessary an empty one.
 	Probe bool `protobuf:"varint,17,opt,name=probe,proto3" json:"probe,omitempty"`
 	// The sender executes requests of replicas to rejoin.
-	Rejoins       bool `protobuf:"varint,18,opt,name=rejoins,proto3" json:"rejoins,omitempty"`
+	Rejoins bool `protobuf:"varint,18,opt,name=rejoins,proto3" json:"rejoins,omitempty"`
+	// The sender's clock, in ticks of 10 ms from any origin. It is not 0 if the sender understands Pace.
+	Stamp uint64 `protobuf:"varint,19,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// The receiver's last stamp plus the ticks since it arrived, or 0. It measures the round trip.
+	Echo          uint64 `protobuf:"varint,20,opt,name=echo,proto3" json:"echo,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1301,6 +1322,139 @@ func (x *Status) GetRejoins() bool {
 	return false
 }
 
+func (x *Status) GetStamp() uint64 {
+	if x != nil {
+		return x.Stamp
+	}
+	return 0
+}
+
+func (x *Status) GetEcho() uint64 {
+	if x != nil {
+		return x.Echo
+	}
+	return 0
+}
+
+// Pace is the message with which backups time the primary and each other.
+type Pace struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The sender's view.
+	View uint64 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
+	// The sender wants the primary of that view replaced.
+	Slow bool `protobuf:"varint,2,opt,name=slow,proto3" json:"slow,omitempty"`
+	// The time that the sender would allow a primary that is as far away as the other backups, in
+	// 64ths of a tick, or 0 if it has not measured them.
+	Reach uint64 `protobuf:"varint,3,opt,name=reach,proto3" json:"reach,omitempty"`
+	// A nonce that the receiver should return at once, or 0.
+	Ask uint64 `protobuf:"fixed64,4,opt,name=ask,proto3" json:"ask,omitempty"`
+	// The answer should have 256 KiB of padding.
+	Trial bool `protobuf:"varint,5,opt,name=trial,proto3" json:"trial,omitempty"`
+	// The nonce that this message answers, or 0.
+	Echo uint64 `protobuf:"fixed64,6,opt,name=echo,proto3" json:"echo,omitempty"`
+	// The last sequence number that the sender has proposed, if it is the primary.
+	Proposed uint64 `protobuf:"varint,7,opt,name=proposed,proto3" json:"proposed,omitempty"`
+	// The number of ticks for which the primary's next request has been queued.
+	Waited uint64 `protobuf:"varint,8,opt,name=waited,proto3" json:"waited,omitempty"`
+	// At most 256 KiB of any content.
+	Padding       []byte `protobuf:"bytes,9,opt,name=padding,proto3" json:"padding,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pace) Reset() {
+	*x = Pace{}
+	mi := &file_pbft_v1_peer_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pace) ProtoMessage() {}
+
+func (x *Pace) ProtoReflect() protoreflect.Message {
+	mi := &file_pbft_v1_peer_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pace.ProtoReflect.Descriptor instead.
+func (*Pace) Descriptor() ([]byte, []int) {
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Pace) GetView() uint64 {
+	if x != nil {
+		return x.View
+	}
+	return 0
+}
+
+func (x *Pace) GetSlow() bool {
+	if x != nil {
+		return x.Slow
+	}
+	return false
+}
+
+func (x *Pace) GetReach() uint64 {
+	if x != nil {
+		return x.Reach
+	}
+	return 0
+}
+
+func (x *Pace) GetAsk() uint64 {
+	if x != nil {
+		return x.Ask
+	}
+	return 0
+}
+
+func (x *Pace) GetTrial() bool {
+	if x != nil {
+		return x.Trial
+	}
+	return false
+}
+
+func (x *Pace) GetEcho() uint64 {
+	if x != nil {
+		return x.Echo
+	}
+	return 0
+}
+
+func (x *Pace) GetProposed() uint64 {
+	if x != nil {
+		return x.Proposed
+	}
+	return 0
+}
+
+func (x *Pace) GetWaited() uint64 {
+	if x != nil {
+		return x.Waited
+	}
+	return 0
+}
+
+func (x *Pace) GetPadding() []byte {
+	if x != nil {
+		return x.Padding
+	}
+	return nil
+}
+
 // Relay forwards a group of requests.
 type Relay struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1316,7 +1470,7 @@ type Relay struct {
 
 func (x *Relay) Reset() {
 	*x = Relay{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[9]
+	mi := &file_pbft_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1328,7 +1482,7 @@ func (x *Relay) String() string {
 func (*Relay) ProtoMessage() {}
 
 func (x *Relay) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[9]
+	mi := &file_pbft_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1341,7 +1495,7 @@ func (x *Relay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Relay.ProtoReflect.Descriptor instead.
 func (*Relay) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Relay) GetGroup() []byte {
@@ -1376,7 +1530,7 @@ type FetchBody struct {
 
 func (x *FetchBody) Reset() {
 	*x = FetchBody{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[10]
+	mi := &file_pbft_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1388,7 +1542,7 @@ func (x *FetchBody) String() string {
 func (*FetchBody) ProtoMessage() {}
 
 func (x *FetchBody) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[10]
+	mi := &file_pbft_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1401,7 +1555,7 @@ func (x *FetchBody) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBody.ProtoReflect.Descriptor instead.
 func (*FetchBody) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FetchBody) GetDigests() [][]byte {
@@ -1424,7 +1578,7 @@ type Body struct {
 
 func (x *Body) Reset() {
 	*x = Body{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[11]
+	mi := &file_pbft_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1590,7 @@ func (x *Body) String() string {
 func (*Body) ProtoMessage() {}
 
 func (x *Body) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[11]
+	mi := &file_pbft_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1603,7 @@ func (x *Body) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Body.ProtoReflect.Descriptor instead.
 func (*Body) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Body) GetHeader() *Header {
@@ -1479,7 +1633,7 @@ type FetchViewChange struct {
 
 func (x *FetchViewChange) Reset() {
 	*x = FetchViewChange{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[12]
+	mi := &file_pbft_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1645,7 @@ func (x *FetchViewChange) String() string {
 func (*FetchViewChange) ProtoMessage() {}
 
 func (x *FetchViewChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[12]
+	mi := &file_pbft_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1658,7 @@ func (x *FetchViewChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchViewChange.ProtoReflect.Descriptor instead.
 func (*FetchViewChange) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *FetchViewChange) GetRef() *ViewChangeRef {
@@ -1534,7 +1688,7 @@ type FetchCommitted struct {
 
 func (x *FetchCommitted) Reset() {
 	*x = FetchCommitted{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[13]
+	mi := &file_pbft_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1546,7 +1700,7 @@ func (x *FetchCommitted) String() string {
 func (*FetchCommitted) ProtoMessage() {}
 
 func (x *FetchCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[13]
+	mi := &file_pbft_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1559,7 +1713,7 @@ func (x *FetchCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCommitted.ProtoReflect.Descriptor instead.
 func (*FetchCommitted) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FetchCommitted) GetFrom() uint64 {
@@ -1587,7 +1741,7 @@ type Committed struct {
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[14]
+	mi := &file_pbft_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1599,7 +1753,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[14]
+	mi := &file_pbft_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1612,7 +1766,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Committed) GetEntries() []*CommittedEntry {
@@ -1635,7 +1789,7 @@ type CommittedEntry struct {
 
 func (x *CommittedEntry) Reset() {
 	*x = CommittedEntry{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[15]
+	mi := &file_pbft_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1801,7 @@ func (x *CommittedEntry) String() string {
 func (*CommittedEntry) ProtoMessage() {}
 
 func (x *CommittedEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[15]
+	mi := &file_pbft_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1814,7 @@ func (x *CommittedEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedEntry.ProtoReflect.Descriptor instead.
 func (*CommittedEntry) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CommittedEntry) GetN() uint64 {
@@ -1688,7 +1842,7 @@ type FetchCertificate struct {
 
 func (x *FetchCertificate) Reset() {
 	*x = FetchCertificate{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[16]
+	mi := &file_pbft_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1854,7 @@ func (x *FetchCertificate) String() string {
 func (*FetchCertificate) ProtoMessage() {}
 
 func (x *FetchCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[16]
+	mi := &file_pbft_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1867,7 @@ func (x *FetchCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCertificate.ProtoReflect.Descriptor instead.
 func (*FetchCertificate) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FetchCertificate) GetEpoch() uint64 {
@@ -1738,7 +1892,7 @@ type FetchReply struct {
 
 func (x *FetchReply) Reset() {
 	*x = FetchReply{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[17]
+	mi := &file_pbft_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +1904,7 @@ func (x *FetchReply) String() string {
 func (*FetchReply) ProtoMessage() {}
 
 func (x *FetchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[17]
+	mi := &file_pbft_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +1917,7 @@ func (x *FetchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchReply.ProtoReflect.Descriptor instead.
 func (*FetchReply) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FetchReply) GetClient() string {
@@ -1804,7 +1958,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[18]
+	mi := &file_pbft_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +1970,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[18]
+	mi := &file_pbft_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +1983,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Subscribe) GetId() uint64 {
@@ -1877,7 +2031,7 @@ type PeerRead struct {
 
 func (x *PeerRead) Reset() {
 	*x = PeerRead{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[19]
+	mi := &file_pbft_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +2043,7 @@ func (x *PeerRead) String() string {
 func (*PeerRead) ProtoMessage() {}
 
 func (x *PeerRead) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[19]
+	mi := &file_pbft_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +2056,7 @@ func (x *PeerRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRead.ProtoReflect.Descriptor instead.
 func (*PeerRead) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PeerRead) GetId() uint64 {
@@ -1952,7 +2106,7 @@ type PeerVoucher struct {
 
 func (x *PeerVoucher) Reset() {
 	*x = PeerVoucher{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[20]
+	mi := &file_pbft_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1964,7 +2118,7 @@ func (x *PeerVoucher) String() string {
 func (*PeerVoucher) ProtoMessage() {}
 
 func (x *PeerVoucher) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[20]
+	mi := &file_pbft_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1977,7 +2131,7 @@ func (x *PeerVoucher) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerVoucher.ProtoReflect.Descriptor instead.
 func (*PeerVoucher) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PeerVoucher) GetId() uint64 {
@@ -2028,7 +2182,7 @@ type FetchManifest struct {
 
 func (x *FetchManifest) Reset() {
 	*x = FetchManifest{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[21]
+	mi := &file_pbft_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2194,7 @@ func (x *FetchManifest) String() string {
 func (*FetchManifest) ProtoMessage() {}
 
 func (x *FetchManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[21]
+	mi := &file_pbft_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2207,7 @@ func (x *FetchManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchManifest.ProtoReflect.Descriptor instead.
 func (*FetchManifest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FetchManifest) GetN() uint64 {
@@ -2101,7 +2255,7 @@ type Manifest struct {
 
 func (x *Manifest) Reset() {
 	*x = Manifest{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[22]
+	mi := &file_pbft_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2267,7 @@ func (x *Manifest) String() string {
 func (*Manifest) ProtoMessage() {}
 
 func (x *Manifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[22]
+	mi := &file_pbft_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2280,7 @@ func (x *Manifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Manifest.ProtoReflect.Descriptor instead.
 func (*Manifest) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Manifest) GetEpoch() uint64 {
@@ -2220,7 +2374,7 @@ type FetchNodes struct {
 
 func (x *FetchNodes) Reset() {
 	*x = FetchNodes{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[23]
+	mi := &file_pbft_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2232,7 +2386,7 @@ func (x *FetchNodes) String() string {
 func (*FetchNodes) ProtoMessage() {}
 
 func (x *FetchNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[23]
+	mi := &file_pbft_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2245,7 +2399,7 @@ func (x *FetchNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodes.ProtoReflect.Descriptor instead.
 func (*FetchNodes) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FetchNodes) GetN() uint64 {
@@ -2307,7 +2461,7 @@ type Nodes struct {
 
 func (x *Nodes) Reset() {
 	*x = Nodes{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[24]
+	mi := &file_pbft_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2319,7 +2473,7 @@ func (x *Nodes) String() string {
 func (*Nodes) ProtoMessage() {}
 
 func (x *Nodes) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[24]
+	mi := &file_pbft_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2332,7 +2486,7 @@ func (x *Nodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nodes.ProtoReflect.Descriptor instead.
 func (*Nodes) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Nodes) GetN() uint64 {
@@ -2406,7 +2560,7 @@ type FetchPieces struct {
 
 func (x *FetchPieces) Reset() {
 	*x = FetchPieces{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[25]
+	mi := &file_pbft_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2418,7 +2572,7 @@ func (x *FetchPieces) String() string {
 func (*FetchPieces) ProtoMessage() {}
 
 func (x *FetchPieces) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[25]
+	mi := &file_pbft_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2431,7 +2585,7 @@ func (x *FetchPieces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchPieces.ProtoReflect.Descriptor instead.
 func (*FetchPieces) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FetchPieces) GetN() uint64 {
@@ -2499,7 +2653,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[26]
+	mi := &file_pbft_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2665,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[26]
+	mi := &file_pbft_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2678,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Piece) GetN() uint64 {
@@ -2587,7 +2741,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[27]
+	mi := &file_pbft_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2599,7 +2753,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[27]
+	mi := &file_pbft_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2612,7 +2766,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Ping) GetNonce() uint64 {
@@ -2633,7 +2787,7 @@ type Pong struct {
 
 func (x *Pong) Reset() {
 	*x = Pong{}
-	mi := &file_pbft_v1_peer_proto_msgTypes[28]
+	mi := &file_pbft_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2645,7 +2799,7 @@ func (x *Pong) String() string {
 func (*Pong) ProtoMessage() {}
 
 func (x *Pong) ProtoReflect() protoreflect.Message {
-	mi := &file_pbft_v1_peer_proto_msgTypes[28]
+	mi := &file_pbft_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2658,7 +2812,7 @@ func (x *Pong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pong.ProtoReflect.Descriptor instead.
 func (*Pong) Descriptor() ([]byte, []int) {
-	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_pbft_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Pong) GetNonce() uint64 {
@@ -2699,7 +2853,7 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\avouches\x18\t \x01(\bR\avouches\"7\n" +
 	"\vConfigValue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xa6\v\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xcb\v\n" +
 	"\vPeerMessage\x126\n" +
 	"\vpre_prepare\x18\x01 \x01(\v2\x13.pbft.v1.PrePrepareH\x00R\n" +
 	"prePrepare\x12,\n" +
@@ -2736,8 +2890,9 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x04pong\x18\x19 \x01(\v2\r.pbft.v1.PongH\x00R\x04pong\x122\n" +
 	"\tsubscribe\x18\x1a \x01(\v2\x12.pbft.v1.SubscribeH\x00R\tsubscribe\x12'\n" +
 	"\x04read\x18\x1b \x01(\v2\x11.pbft.v1.PeerReadH\x00R\x04read\x120\n" +
-	"\avoucher\x18\x1c \x01(\v2\x14.pbft.v1.PeerVoucherH\x00R\avoucherB\t\n" +
-	"\amessage\"\xc6\x04\n" +
+	"\avoucher\x18\x1c \x01(\v2\x14.pbft.v1.PeerVoucherH\x00R\avoucher\x12#\n" +
+	"\x04pace\x18\x1d \x01(\v2\r.pbft.v1.PaceH\x00R\x04paceB\t\n" +
+	"\amessage\"\xf0\x04\n" +
 	"\x06Status\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12.\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x16.pbft.v1.ReplicaStatusR\x06status\x12\x17\n" +
@@ -2759,7 +2914,19 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\vwant_status\x18\x10 \x01(\bR\n" +
 	"wantStatus\x12\x14\n" +
 	"\x05probe\x18\x11 \x01(\bR\x05probe\x12\x18\n" +
-	"\arejoins\x18\x12 \x01(\bR\arejoins\"K\n" +
+	"\arejoins\x18\x12 \x01(\bR\arejoins\x12\x14\n" +
+	"\x05stamp\x18\x13 \x01(\x04R\x05stamp\x12\x12\n" +
+	"\x04echo\x18\x14 \x01(\x04R\x04echo\"\xce\x01\n" +
+	"\x04Pace\x12\x12\n" +
+	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x12\n" +
+	"\x04slow\x18\x02 \x01(\bR\x04slow\x12\x14\n" +
+	"\x05reach\x18\x03 \x01(\x04R\x05reach\x12\x10\n" +
+	"\x03ask\x18\x04 \x01(\x06R\x03ask\x12\x14\n" +
+	"\x05trial\x18\x05 \x01(\bR\x05trial\x12\x12\n" +
+	"\x04echo\x18\x06 \x01(\x06R\x04echo\x12\x1a\n" +
+	"\bproposed\x18\a \x01(\x04R\bproposed\x12\x16\n" +
+	"\x06waited\x18\b \x01(\x04R\x06waited\x12\x18\n" +
+	"\apadding\x18\t \x01(\fR\apadding\"K\n" +
 	"\x05Relay\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
 	"\x05watch\x18\x02 \x01(\bR\x05watch\x12\x16\n" +
@@ -2885,7 +3052,7 @@ func file_pbft_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_pbft_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pbft_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_pbft_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_pbft_v1_peer_proto_goTypes = []any{
 	(ReplicaStatus)(0),       // 0: pbft.v1.ReplicaStatus
 	(Component)(0),           // 1: pbft.v1.Component
@@ -2898,37 +3065,38 @@ var file_pbft_v1_peer_proto_goTypes = []any{
 	(*ConfigValue)(nil),      // 8: pbft.v1.ConfigValue
 	(*PeerMessage)(nil),      // 9: pbft.v1.PeerMessage
 	(*Status)(nil),           // 10: pbft.v1.Status
-	(*Relay)(nil),            // 11: pbft.v1.Relay
-	(*FetchBody)(nil),        // 12: pbft.v1.FetchBody
-	(*Body)(nil),             // 13: pbft.v1.Body
-	(*FetchViewChange)(nil),  // 14: pbft.v1.FetchViewChange
-	(*FetchCommitted)(nil),   // 15: pbft.v1.FetchCommitted
-	(*Committed)(nil),        // 16: pbft.v1.Committed
-	(*CommittedEntry)(nil),   // 17: pbft.v1.CommittedEntry
-	(*FetchCertificate)(nil), // 18: pbft.v1.FetchCertificate
-	(*FetchReply)(nil),       // 19: pbft.v1.FetchReply
-	(*Subscribe)(nil),        // 20: pbft.v1.Subscribe
-	(*PeerRead)(nil),         // 21: pbft.v1.PeerRead
-	(*PeerVoucher)(nil),      // 22: pbft.v1.PeerVoucher
-	(*FetchManifest)(nil),    // 23: pbft.v1.FetchManifest
-	(*Manifest)(nil),         // 24: pbft.v1.Manifest
-	(*FetchNodes)(nil),       // 25: pbft.v1.FetchNodes
-	(*Nodes)(nil),            // 26: pbft.v1.Nodes
-	(*FetchPieces)(nil),      // 27: pbft.v1.FetchPieces
-	(*Piece)(nil),            // 28: pbft.v1.Piece
-	(*Ping)(nil),             // 29: pbft.v1.Ping
-	(*Pong)(nil),             // 30: pbft.v1.Pong
-	(*PrePrepare)(nil),       // 31: pbft.v1.PrePrepare
-	(*Prepare)(nil),          // 32: pbft.v1.Prepare
-	(*Commit)(nil),           // 33: pbft.v1.Commit
-	(*Checkpoint)(nil),       // 34: pbft.v1.Checkpoint
-	(*ViewChange)(nil),       // 35: pbft.v1.ViewChange
-	(*NewView)(nil),          // 36: pbft.v1.NewView
-	(*Reply)(nil),            // 37: pbft.v1.Reply
-	(*Certificate)(nil),      // 38: pbft.v1.Certificate
-	(*PQEntry)(nil),          // 39: pbft.v1.PQEntry
-	(*Header)(nil),           // 40: pbft.v1.Header
-	(*ViewChangeRef)(nil),    // 41: pbft.v1.ViewChangeRef
+	(*Pace)(nil),             // 11: pbft.v1.Pace
+	(*Relay)(nil),            // 12: pbft.v1.Relay
+	(*FetchBody)(nil),        // 13: pbft.v1.FetchBody
+	(*Body)(nil),             // 14: pbft.v1.Body
+	(*FetchViewChange)(nil),  // 15: pbft.v1.FetchViewChange
+	(*FetchCommitted)(nil),   // 16: pbft.v1.FetchCommitted
+	(*Committed)(nil),        // 17: pbft.v1.Committed
+	(*CommittedEntry)(nil),   // 18: pbft.v1.CommittedEntry
+	(*FetchCertificate)(nil), // 19: pbft.v1.FetchCertificate
+	(*FetchReply)(nil),       // 20: pbft.v1.FetchReply
+	(*Subscribe)(nil),        // 21: pbft.v1.Subscribe
+	(*PeerRead)(nil),         // 22: pbft.v1.PeerRead
+	(*PeerVoucher)(nil),      // 23: pbft.v1.PeerVoucher
+	(*FetchManifest)(nil),    // 24: pbft.v1.FetchManifest
+	(*Manifest)(nil),         // 25: pbft.v1.Manifest
+	(*FetchNodes)(nil),       // 26: pbft.v1.FetchNodes
+	(*Nodes)(nil),            // 27: pbft.v1.Nodes
+	(*FetchPieces)(nil),      // 28: pbft.v1.FetchPieces
+	(*Piece)(nil),            // 29: pbft.v1.Piece
+	(*Ping)(nil),             // 30: pbft.v1.Ping
+	(*Pong)(nil),             // 31: pbft.v1.Pong
+	(*PrePrepare)(nil),       // 32: pbft.v1.PrePrepare
+	(*Prepare)(nil),          // 33: pbft.v1.Prepare
+	(*Commit)(nil),           // 34: pbft.v1.Commit
+	(*Checkpoint)(nil),       // 35: pbft.v1.Checkpoint
+	(*ViewChange)(nil),       // 36: pbft.v1.ViewChange
+	(*NewView)(nil),          // 37: pbft.v1.NewView
+	(*Reply)(nil),            // 38: pbft.v1.Reply
+	(*Certificate)(nil),      // 39: pbft.v1.Certificate
+	(*PQEntry)(nil),          // 40: pbft.v1.PQEntry
+	(*Header)(nil),           // 41: pbft.v1.Header
+	(*ViewChangeRef)(nil),    // 42: pbft.v1.ViewChangeRef
 }
 var file_pbft_v1_peer_proto_depIdxs = []int32{
 	6,  // 0: pbft.v1.ConnectRequest.frame:type_name -> pbft.v1.PeerFrame
@@ -2938,52 +3106,53 @@ var file_pbft_v1_peer_proto_depIdxs = []int32{
 	7,  // 4: pbft.v1.PeerFrame.hello:type_name -> pbft.v1.Hello
 	9,  // 5: pbft.v1.PeerFrame.messages:type_name -> pbft.v1.PeerMessage
 	8,  // 6: pbft.v1.Hello.values:type_name -> pbft.v1.ConfigValue
-	31, // 7: pbft.v1.PeerMessage.pre_prepare:type_name -> pbft.v1.PrePrepare
-	32, // 8: pbft.v1.PeerMessage.prepare:type_name -> pbft.v1.Prepare
-	33, // 9: pbft.v1.PeerMessage.commit:type_name -> pbft.v1.Commit
-	34, // 10: pbft.v1.PeerMessage.checkpoint:type_name -> pbft.v1.Checkpoint
-	35, // 11: pbft.v1.PeerMessage.view_change:type_name -> pbft.v1.ViewChange
-	36, // 12: pbft.v1.PeerMessage.new_view:type_name -> pbft.v1.NewView
+	32, // 7: pbft.v1.PeerMessage.pre_prepare:type_name -> pbft.v1.PrePrepare
+	33, // 8: pbft.v1.PeerMessage.prepare:type_name -> pbft.v1.Prepare
+	34, // 9: pbft.v1.PeerMessage.commit:type_name -> pbft.v1.Commit
+	35, // 10: pbft.v1.PeerMessage.checkpoint:type_name -> pbft.v1.Checkpoint
+	36, // 11: pbft.v1.PeerMessage.view_change:type_name -> pbft.v1.ViewChange
+	37, // 12: pbft.v1.PeerMessage.new_view:type_name -> pbft.v1.NewView
 	10, // 13: pbft.v1.PeerMessage.status:type_name -> pbft.v1.Status
-	11, // 14: pbft.v1.PeerMessage.relay:type_name -> pbft.v1.Relay
-	37, // 15: pbft.v1.PeerMessage.reply:type_name -> pbft.v1.Reply
-	12, // 16: pbft.v1.PeerMessage.fetch_body:type_name -> pbft.v1.FetchBody
-	13, // 17: pbft.v1.PeerMessage.body:type_name -> pbft.v1.Body
-	14, // 18: pbft.v1.PeerMessage.fetch_view_change:type_name -> pbft.v1.FetchViewChange
-	15, // 19: pbft.v1.PeerMessage.fetch_committed:type_name -> pbft.v1.FetchCommitted
-	16, // 20: pbft.v1.PeerMessage.committed:type_name -> pbft.v1.Committed
-	18, // 21: pbft.v1.PeerMessage.fetch_certificate:type_name -> pbft.v1.FetchCertificate
-	38, // 22: pbft.v1.PeerMessage.certificate:type_name -> pbft.v1.Certificate
-	19, // 23: pbft.v1.PeerMessage.fetch_reply:type_name -> pbft.v1.FetchReply
-	23, // 24: pbft.v1.PeerMessage.fetch_manifest:type_name -> pbft.v1.FetchManifest
-	24, // 25: pbft.v1.PeerMessage.manifest:type_name -> pbft.v1.Manifest
-	25, // 26: pbft.v1.PeerMessage.fetch_nodes:type_name -> pbft.v1.FetchNodes
-	26, // 27: pbft.v1.PeerMessage.nodes:type_name -> pbft.v1.Nodes
-	27, // 28: pbft.v1.PeerMessage.fetch_pieces:type_name -> pbft.v1.FetchPieces
-	28, // 29: pbft.v1.PeerMessage.piece:type_name -> pbft.v1.Piece
-	29, // 30: pbft.v1.PeerMessage.ping:type_name -> pbft.v1.Ping
-	30, // 31: pbft.v1.PeerMessage.pong:type_name -> pbft.v1.Pong
-	20, // 32: pbft.v1.PeerMessage.subscribe:type_name -> pbft.v1.Subscribe
-	21, // 33: pbft.v1.PeerMessage.read:type_name -> pbft.v1.PeerRead
-	22, // 34: pbft.v1.PeerMessage.voucher:type_name -> pbft.v1.PeerVoucher
-	0,  // 35: pbft.v1.Status.status:type_name -> pbft.v1.ReplicaStatus
-	39, // 36: pbft.v1.Status.highest_vote:type_name -> pbft.v1.PQEntry
-	40, // 37: pbft.v1.Body.header:type_name -> pbft.v1.Header
-	41, // 38: pbft.v1.FetchViewChange.ref:type_name -> pbft.v1.ViewChangeRef
-	17, // 39: pbft.v1.Committed.entries:type_name -> pbft.v1.CommittedEntry
-	1,  // 40: pbft.v1.FetchNodes.component:type_name -> pbft.v1.Component
-	1,  // 41: pbft.v1.Nodes.component:type_name -> pbft.v1.Component
-	1,  // 42: pbft.v1.FetchPieces.component:type_name -> pbft.v1.Component
-	1,  // 43: pbft.v1.Piece.component:type_name -> pbft.v1.Component
-	2,  // 44: pbft.v1.PeerService.Connect:input_type -> pbft.v1.ConnectRequest
-	4,  // 45: pbft.v1.PeerService.Bulk:input_type -> pbft.v1.BulkRequest
-	3,  // 46: pbft.v1.PeerService.Connect:output_type -> pbft.v1.ConnectResponse
-	5,  // 47: pbft.v1.PeerService.Bulk:output_type -> pbft.v1.BulkResponse
-	46, // [46:48] is the sub-list for method output_type
-	44, // [44:46] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	12, // 14: pbft.v1.PeerMessage.relay:type_name -> pbft.v1.Relay
+	38, // 15: pbft.v1.PeerMessage.reply:type_name -> pbft.v1.Reply
+	13, // 16: pbft.v1.PeerMessage.fetch_body:type_name -> pbft.v1.FetchBody
+	14, // 17: pbft.v1.PeerMessage.body:type_name -> pbft.v1.Body
+	15, // 18: pbft.v1.PeerMessage.fetch_view_change:type_name -> pbft.v1.FetchViewChange
+	16, // 19: pbft.v1.PeerMessage.fetch_committed:type_name -> pbft.v1.FetchCommitted
+	17, // 20: pbft.v1.PeerMessage.committed:type_name -> pbft.v1.Committed
+	19, // 21: pbft.v1.PeerMessage.fetch_certificate:type_name -> pbft.v1.FetchCertificate
+	39, // 22: pbft.v1.PeerMessage.certificate:type_name -> pbft.v1.Certificate
+	20, // 23: pbft.v1.PeerMessage.fetch_reply:type_name -> pbft.v1.FetchReply
+	24, // 24: pbft.v1.PeerMessage.fetch_manifest:type_name -> pbft.v1.FetchManifest
+	25, // 25: pbft.v1.PeerMessage.manifest:type_name -> pbft.v1.Manifest
+	26, // 26: pbft.v1.PeerMessage.fetch_nodes:type_name -> pbft.v1.FetchNodes
+	27, // 27: pbft.v1.PeerMessage.nodes:type_name -> pbft.v1.Nodes
+	28, // 28: pbft.v1.PeerMessage.fetch_pieces:type_name -> pbft.v1.FetchPieces
+	29, // 29: pbft.v1.PeerMessage.piece:type_name -> pbft.v1.Piece
+	30, // 30: pbft.v1.PeerMessage.ping:type_name -> pbft.v1.Ping
+	31, // 31: pbft.v1.PeerMessage.pong:type_name -> pbft.v1.Pong
+	21, // 32: pbft.v1.PeerMessage.subscribe:type_name -> pbft.v1.Subscribe
+	22, // 33: pbft.v1.PeerMessage.read:type_name -> pbft.v1.PeerRead
+	23, // 34: pbft.v1.PeerMessage.voucher:type_name -> pbft.v1.PeerVoucher
+	11, // 35: pbft.v1.PeerMessage.pace:type_name -> pbft.v1.Pace
+	0,  // 36: pbft.v1.Status.status:type_name -> pbft.v1.ReplicaStatus
+	40, // 37: pbft.v1.Status.highest_vote:type_name -> pbft.v1.PQEntry
+	41, // 38: pbft.v1.Body.header:type_name -> pbft.v1.Header
+	42, // 39: pbft.v1.FetchViewChange.ref:type_name -> pbft.v1.ViewChangeRef
+	18, // 40: pbft.v1.Committed.entries:type_name -> pbft.v1.CommittedEntry
+	1,  // 41: pbft.v1.FetchNodes.component:type_name -> pbft.v1.Component
+	1,  // 42: pbft.v1.Nodes.component:type_name -> pbft.v1.Component
+	1,  // 43: pbft.v1.FetchPieces.component:type_name -> pbft.v1.Component
+	1,  // 44: pbft.v1.Piece.component:type_name -> pbft.v1.Component
+	2,  // 45: pbft.v1.PeerService.Connect:input_type -> pbft.v1.ConnectRequest
+	4,  // 46: pbft.v1.PeerService.Bulk:input_type -> pbft.v1.BulkRequest
+	3,  // 47: pbft.v1.PeerService.Connect:output_type -> pbft.v1.ConnectResponse
+	5,  // 48: pbft.v1.PeerService.Bulk:output_type -> pbft.v1.BulkResponse
+	47, // [47:49] is the sub-list for method output_type
+	45, // [45:47] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_pbft_v1_peer_proto_init() }
@@ -3021,6 +3190,7 @@ func file_pbft_v1_peer_proto_init() {
 		(*PeerMessage_Subscribe)(nil),
 		(*PeerMessage_Read)(nil),
 		(*PeerMessage_Voucher)(nil),
+		(*PeerMessage_Pace)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3028,7 +3198,7 @@ func file_pbft_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pbft_v1_peer_proto_rawDesc), len(file_pbft_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
