@@ -137,6 +137,11 @@ type Status struct {
 	WantStatus        bool // the receiver should answer with a Status
 	Probe             bool // to the primary: propose something
 	Rejoins           bool // the sender executes requests to rejoin
+
+	// Stamp is the sender's tick plus one. It is 0 in earlier releases, which do not understand Pace either.
+	Stamp uint64
+	// Echo is the receiver's last Stamp plus the ticks since it arrived, or 0.
+	Echo uint64
 }
 
 // Relay forwards a client's group.

@@ -26,7 +26,8 @@ const (
 	kindPong       = 25
 	kindRead       = 27
 	kindVoucher    = 28
-	kindLast       = kindVoucher
+	kindPace       = 29
+	kindLast       = kindPace
 )
 
 const (

@@ -51,6 +51,11 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Read{Read: &pbftv1.PeerRead{Id: m.ID, Nonce: m.Nonce, Op: m.Op, Ticket: m.Ticket[:]}}}
 	case *message.Voucher:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Voucher{Voucher: &pbftv1.PeerVoucher{Id: m.ID, N: m.N, Epoch: m.Epoch, Digest: m.Digest[:], Mac: m.MAC[:]}}}
+	case *message.Pace:
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Pace{Pace: &pbftv1.Pace{
+			View: m.View, Slow: m.Slow, Reach: m.Reach, Ask: m.Ask, Trial: m.Trial,
+			Echo: m.Echo, Proposed: m.Proposed, Waited: m.Waited, Padding: m.Padding,
+		}}}
 	case *message.FetchReply:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchReply{FetchReply: &pbftv1.FetchReply{Client: m.Client, Number: m.Number, Session: m.Session}}}
 	}
@@ -111,6 +116,7 @@ func statusToWire(m *message.Status) *pbftv1.Status {
 		HasBody: m.HasBody, Prepared: m.Prepared, Committed: m.Committed, Accepted: m.Accepted,
 		ViewChanges: m.ViewChanges, HasNewView: m.HasNewView, SeenYou: m.SeenYou,
 		HighestViewChange: m.HighestViewChange, WantStatus: m.WantStatus, Probe: m.Probe,
+		Stamp: m.Stamp, Echo: m.Echo,
 	}
 	if m.HighestVote != (message.PQ{}) {
 		w.HighestVote = pqToWire([]message.PQ{m.HighestVote})[0]

@@ -52,6 +52,7 @@ var kinds = [...]kind{
 	26:             described(sizeFew, subscribe),
 	kindRead:       described(sizeFew+message.MaxReadBytes, read),
 	kindVoucher:    described(sizeFew, voucher),
+	kindPace:       described(sizeFew+message.MaxPadding, pace),
 }
 
 // kindOfType are the fields in PeerMessage of the described messages.
@@ -166,6 +167,21 @@ func replicaStatus(c *protobuf.Coder, m *message.Status) {
 	c.Bool(16, &m.WantStatus)
 	c.Bool(17, &m.Probe)
 	c.Bool(18, &m.Rejoins)
+	protobuf.Int(c, 19, &m.Stamp)
+	protobuf.Int(c, 20, &m.Echo)
+}
+
+func pace(c *protobuf.Coder, m *message.Pace) {
+	protobuf.Int(c, 1, &m.View)
+	c.Bool(2, &m.Slow)
+	protobuf.Int(c, 3, &m.Reach)
+	c.Fixed64(4, &m.Ask)
+	c.Bool(5, &m.Trial)
+	c.Fixed64(6, &m.Echo)
+	protobuf.Int(c, 7, &m.Proposed)
+	protobuf.Int(c, 8, &m.Waited)
+	c.Bytes(9, &m.Padding)
+	c.Limit("padding", len(m.Padding), message.MaxPadding)
 }
 
 // relay describes the group as bytes: decoder.relay parses them.

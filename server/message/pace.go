@@ -1,0 +1,24 @@
+package message
+
+// MaxPadding is the largest number of bytes in Pace.Padding.
+const MaxPadding = 256 << 10
+
+// Pace is the message with which backups time the primary and each other (docs/protocol.md 8.1). It is
+// sent only to peers whose Status has a Stamp, since earlier releases do not know it.
+type Pace struct {
+	View uint64 // View is the sender's view.
+	Slow bool   // Slow reports that the sender wants the primary of View replaced.
+	// Reach is the time that the sender would allow a primary that is as far away as the other backups,
+	// in 64ths of a tick. It is 0 if the sender has not measured them.
+	Reach uint64
+
+	Ask   uint64 // Ask is a nonce that the receiver should return at once, or 0.
+	Trial bool   // Trial asks for an answer with MaxPadding bytes of Padding.
+
+	Echo     uint64 // Echo is the nonce that this message answers, or 0.
+	Proposed uint64 // Proposed is the last number that the sender has proposed, if it is the primary.
+	Waited   uint64 // Waited is the number of ticks for which the primary's next request has been queued.
+	Padding  []byte
+}
+
+func (*Pace) message() {}
