@@ -32,7 +32,7 @@ var shared = []string{"internal/agree", "internal/protocol", "internal/request",
 // format of server/backup. Test files may import what they like.
 var mayImport = map[string][]string{
 	"internal/protocol":       {},
-	"internal/request":        {"crypto"},
+	"internal/request":        {"crypto", "internal/zip215"},
 	"internal/rules":          {"crypto"},
 	"internal/longtest":       {},
 	"internal/testhook":       {},
@@ -40,6 +40,7 @@ var mayImport = map[string][]string{
 	"internal/membership":     {"config", "crypto", "gen/...", "internal/identity", "internal/rules", "internal/trust", "server/message"},
 	"internal/testdisk":       {"internal/longtest", "internal/testhook"},
 	"internal/agree":          {},
+	"internal/zip215":         {},
 	"internal/testport":       {"internal/testhook"},
 	"internal/voucher":        {"crypto", "crypto/sha256pair"},
 	"config":                  {"crypto", "internal/rules"},

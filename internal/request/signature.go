@@ -4,9 +4,8 @@ import (
 	"crypto/ed25519"
 	"fmt"
 
-	"github.com/hdevalence/ed25519consensus"
-
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/zip215"
 )
 
 // GroupSignatureSize is the size of a group's signature where clients have keys: the
@@ -31,29 +30,28 @@ func (g *GroupView) Signer() crypto.PublicKey {
 	return crypto.PublicKey(g.Signature[:ed25519.PublicKeySize])
 }
 
-// VerifyGroups verifies the signatures of groups by the rules of Verify. A batch takes
-// half the time of single verifications. The error names the first invalid one.
+// verifier remembers which client keys are used often, and verifies their signatures faster. It is only a
+// cache, so all the replicas in a process can share it.
+var verifier zip215.Verifier
+
+// VerifyGroups verifies the signatures of groups by the rules of [crypto.Verify]. The error names the first
+// invalid one.
 func VerifyGroups(c crypto.ClusterID, groups []GroupView) error {
-	if len(groups) > 1 {
-		all := ed25519consensus.NewPreallocatedBatchVerifier(len(groups))
-		for i := range groups {
-			if groups[i].Signer() == nil {
-				break // the loop below reports it
-			}
-			all.Add(groups[i].Signer(), crypto.SignedBytes(c, crypto.TagGroup, groups[i].Signed()), groups[i].Signature[ed25519.PublicKeySize:])
-			if i == len(groups)-1 && all.Verify() {
-				return nil
-			}
-		}
-	}
+	all := make([]zip215.Signed, len(groups))
 	for i := range groups {
 		g := &groups[i]
-		if g.Signer() == nil {
-			return fmt.Errorf("group of client %q: signature of %d bytes, need %d", g.Client, len(g.Signature), GroupSignatureSize)
-		}
-		if err := crypto.Verify(g.Signer(), c, crypto.TagGroup, g.Signed(), g.Signature[ed25519.PublicKeySize:]); err != nil {
-			return fmt.Errorf("group of client %q, numbers from %d: its %w", g.Client, g.FirstNumber(), err)
+		if g.Signer() != nil {
+			message := crypto.SignedBytes(c, crypto.TagGroup, g.Signed())
+			all[i] = zip215.Signed{Key: g.Signer(), Message: message, Signature: g.Signature[ed25519.PublicKeySize:]}
 		}
 	}
-	return nil
+	invalid := verifier.FirstInvalid(all)
+	if invalid < 0 {
+		return nil
+	}
+	g := &groups[invalid]
+	if g.Signer() == nil {
+		return fmt.Errorf("group of client %q: signature of %d bytes, need %d", g.Client, len(g.Signature), GroupSignatureSize)
+	}
+	return fmt.Errorf("group of client %q, numbers from %d: its signature does not verify", g.Client, g.FirstNumber())
 }

@@ -1,0 +1,154 @@
+package zip215
+
+import (
+	"encoding/binary"
+
+	"filippo.io/edwards25519"
+	"filippo.io/edwards25519/field"
+)
+
+// scalarBits is the length of a scalar, plus one bit for the carry out of its last signed digit.
+const scalarBits = 253 + 1
+
+// A table holds the multiples of one point P that multiply it by any scalar without doublings. A scalar is
+// written in base 2^window with signed digits, and row i holds [d * 2^(window*i)]P for each positive digit d.
+type table struct {
+	window int
+	rows   [][]multiple
+}
+
+// A multiple is a point (x, y) in the form that is cheapest to add.
+type multiple struct {
+	sum, difference field.Element // These are y+x and y-x.
+	product         field.Element // This is 2dxy, where d is the constant of the curve.
+}
+
+// newTable returns the table of p for digits of the given number of bits.
+func newTable(p *edwards25519.Point, window int) *table {
+	rows, width := (scalarBits+window-1)/window, 1<<(window-1)
+	points := make([]edwards25519.Point, rows*width)
+	unit := new(edwards25519.Point).Set(p)
+	for i := range rows {
+		row := points[i*width:][:width]
+		row[0].Set(unit)
+		for j := 1; j < width; j++ {
+			row[j].Add(&row[j-1], unit)
+		}
+		unit.Double(&row[width-1])
+	}
+	multiples := toMultiples(points)
+	t := &table{window: window, rows: make([][]multiple, rows)}
+	for i := range rows {
+		t.rows[i] = multiples[i*width:][:width]
+	}
+	return t
+}
+
+// toMultiples converts points to the form in which a table holds them.
+func toMultiples(points []edwards25519.Point) []multiple {
+	inverses := make([]field.Element, len(points))
+	for i := range points {
+		_, _, z, _ := points[i].ExtendedCoordinates()
+		inverses[i] = *z
+	}
+	invertAll(inverses)
+	twoD := twiceCurveConstant()
+	multiples := make([]multiple, len(points))
+	for i := range points {
+		x, y, _, _ := points[i].ExtendedCoordinates()
+		x.Multiply(x, &inverses[i])
+		y.Multiply(y, &inverses[i])
+		m := &multiples[i]
+		m.sum.Add(y, x)
+		m.difference.Subtract(y, x)
+		m.product.Multiply(m.product.Multiply(x, y), twoD)
+	}
+	return multiples
+}
+
+// twiceCurveConstant returns 2d, where d = -121665/121666 (RFC 8032, section 5.1).
+func twiceCurveConstant() *field.Element {
+	d := new(field.Element).One()
+	d.Invert(d.Mult32(d, 121666))
+	return d.Negate(d.Mult32(d, 2*121665))
+}
+
+// invertAll replaces each element by its inverse, at the cost of one inversion and three multiplications per
+// element. No element may be zero. The z coordinate of a point never is, because the curve is complete.
+func invertAll(all []field.Element) {
+	if len(all) == 0 {
+		return
+	}
+	before := make([]field.Element, len(all)) // before[i] is the product of all[:i].
+	product := new(field.Element).One()
+	for i := range all {
+		before[i] = *product
+		product.Multiply(product, &all[i])
+	}
+	inverse := product.Invert(product) // At the top of the loop, this is the inverse of the product of all[:i+1].
+	for i := len(all) - 1; i >= 0; i-- {
+		element := all[i]
+		all[i].Multiply(inverse, &before[i])
+		inverse.Multiply(inverse, &element)
+	}
+}
+
+// addMultiple adds [s]P to p, where P is the table's point.
+func (t *table) addMultiple(p *point, s *edwards25519.Scalar) {
+	var bits [32 + 2]byte // The padding lets the last digit be read like the others.
+	copy(bits[:], s.Bytes())
+	base, carry := 1<<t.window, 0
+	for i, row := range t.rows {
+		at := i * t.window
+		digit := int(binary.LittleEndian.Uint16(bits[at/8:])>>(at%8))&(base-1) + carry
+		carry = 0
+		if digit > base/2 {
+			digit, carry = digit-base, 1
+		}
+		switch {
+		case digit > 0:
+			p.add(&row[digit-1], false)
+		case digit < 0:
+			p.add(&row[-digit-1], true)
+		}
+	}
+}
+
+// A point is the point (x/z, y/z) of the curve, in extended coordinates: t is xy/z.
+type point struct{ x, y, z, t field.Element }
+
+func (p *point) setIdentity() {
+	*p = point{}
+	p.y.One()
+	p.z.One()
+}
+
+// add adds m or its negative to p. The formulas and their letters are those of RFC 8032, section 5.1.4, for a
+// second point whose z is 1. They hold for all points, including equal ones and those of small order.
+func (p *point) add(m *multiple, negative bool) {
+	var a, b, c, d, e, f, g, h field.Element
+	sum, difference, dMinusC, dPlusC := &m.sum, &m.difference, &f, &g
+	if negative { // Negating x swaps y+x with y-x, and changes the sign of c.
+		sum, difference, dMinusC, dPlusC = difference, sum, dPlusC, dMinusC
+	}
+	a.Multiply(a.Subtract(&p.y, &p.x), difference)
+	b.Multiply(b.Add(&p.y, &p.x), sum)
+	c.Multiply(&p.t, &m.product)
+	d.Add(&p.z, &p.z)
+	e.Subtract(&b, &a)
+	h.Add(&b, &a)
+	dMinusC.Subtract(&d, &c)
+	dPlusC.Add(&d, &c)
+	p.x.Multiply(&e, &f)
+	p.y.Multiply(&g, &h)
+	p.z.Multiply(&f, &g)
+	p.t.Multiply(&e, &h)
+}
+
+// encode returns the canonical encoding of p, given the inverse of its z coordinate.
+func (p *point) encode(zInverse *field.Element) (b [32]byte) {
+	var x, y field.Element
+	copy(b[:], y.Multiply(&p.y, zInverse).Bytes())
+	b[31] |= byte(x.Multiply(&p.x, zInverse).IsNegative() << 7)
+	return b
+}
