@@ -153,7 +153,7 @@ func (o *options) define(fs *pflag.FlagSet) {
 	fs.StringVar(&o.TLSCert, "tls-cert", "", "`FILE` with another certificate for clients, such as one for browsers; read again when it changes")
 	fs.StringVar(&o.TLSKey, "tls-key", "", "`FILE` with the key of --tls-cert")
 	fs.BoolVar(&o.insecure, "insecure", false, "allow addresses outside this machine although the configuration has no keys")
-	fs.IntVar(&o.gomaxprocs, "gomaxprocs", 0, "how many threads run Go code at once, `N` (default: one per CPU, or 1 if the host has more replicas than CPUs)")
+	fs.IntVar(&o.gomaxprocs, "gomaxprocs", 0, "how many threads run Go code at once, `N` (default: one per CPU that the process may use)")
 }
 
 // defaultConfig is the default configuration file.

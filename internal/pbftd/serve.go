@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"slices"
 	"sync/atomic"
 
@@ -59,8 +60,8 @@ func (p *program) serve(o *options) error {
 		}
 		defer stop()
 	}
-	if tuneThreads(logs.process, o, cfg, indices) {
-		defer followLoad()()
+	if o.gomaxprocs > 0 {
+		runtime.GOMAXPROCS(o.gomaxprocs)
 	}
 	runners, err := p.open(o, cfg, indices, logs)
 	if err != nil {

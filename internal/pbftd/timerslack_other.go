@@ -1,5 +1,0 @@
-//go:build !linux
-
-package pbftd
-
-func raiseTimerSlack() bool { return false }
