@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -25,19 +26,31 @@ const (
 // etcd is a cluster of etcd nodes.
 type etcd struct {
 	cluster
-	endpoints []string
+	tls         bool
+	certificate string // certificate names the file for TLS, and is empty without TLS.
+	endpoints   []string
 }
 
 // startAll starts the nodes, each as this program's part "node".
 func (c *etcd) startAll(ctx context.Context) error {
-	ports, err := freePorts(2 * members)
+	ports, err := freePorts(3 * members)
 	if err != nil {
 		return err
+	}
+	scheme := "http://"
+	if c.tls {
+		scheme, c.certificate = "https://", filepath.Join(c.dir, "etcd.pem")
+		if err := writeCertificate(c.certificate); err != nil {
+			return err
+		}
 	}
 	var all []member
 	var names []string
 	for i := range members {
-		m := member{Name: fmt.Sprint("n", i), Client: "http://" + address(ports[2*i]), Peer: "http://" + address(ports[2*i+1])}
+		m := member{
+			Name: fmt.Sprint("n", i), Certificate: c.certificate,
+			Client: scheme + address(ports[3*i]), HTTP: scheme + address(ports[3*i+1]), Peer: scheme + address(ports[3*i+2]),
+		}
 		all, names, c.endpoints = append(all, m), append(names, m.Name+"="+m.Peer), append(c.endpoints, m.Client)
 	}
 	for _, m := range all {
@@ -66,7 +79,7 @@ func (c *etcd) startPart(m *member) error {
 
 // leader returns the endpoint of the leader, once every node knows it.
 func (c *etcd) leader(ctx context.Context) (endpoint string, err error) {
-	client, err := connect(c.endpoints...)
+	client, err := connect(c.certificate, c.endpoints...)
 	if err != nil {
 		return "", err
 	}
@@ -99,7 +112,7 @@ func (c *etcd) fill(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	client, err := connect(leader)
+	client, err := connect(c.certificate, leader)
 	if err != nil {
 		return err
 	}
@@ -124,7 +137,7 @@ func (c *etcd) measure(ctx context.Context, l *load) (*figures, error) {
 	if err != nil {
 		return nil, err
 	}
-	arg, err := json.Marshal(etcdLoad{load: *l, Endpoint: leader, Nodes: c.pids()})
+	arg, err := json.Marshal(etcdLoad{load: *l, Endpoint: leader, Certificate: c.certificate, Nodes: c.pids()})
 	if err != nil {
 		return nil, err
 	}
@@ -139,8 +152,16 @@ func (c *etcd) measure(ctx context.Context, l *load) (*figures, error) {
 	return parseFigures(text)
 }
 
-func connect(endpoints ...string) (*clientv3.Client, error) {
-	return clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: askTimeout})
+// connect returns a client of etcd, which uses TLS unless certificate is empty.
+func connect(certificate string, endpoints ...string) (*clientv3.Client, error) {
+	config := clientv3.Config{Endpoints: endpoints, DialTimeout: askTimeout}
+	if certificate != "" {
+		var err error
+		if config.TLS, err = mutualTLS(certificate).ClientConfig(); err != nil {
+			return nil, err
+		}
+	}
+	return clientv3.New(config)
 }
 
 func key(i int) string { return fmt.Sprintf("k%05d", i) }

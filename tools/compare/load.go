@@ -22,8 +22,9 @@ import (
 // etcdLoad is a load with where it goes.
 type etcdLoad struct {
 	load
-	Endpoint string
-	Nodes    []int // process ids, for their CPU time
+	Endpoint    string
+	Certificate string
+	Nodes       []int // process ids, for their CPU time
 }
 
 const (
@@ -46,7 +47,7 @@ func runLoad(arg string) error {
 	clients := make([]*clientv3.Client, l.Connections)
 	for i := range clients {
 		var err error
-		if clients[i], err = connect(l.Endpoint); err != nil {
+		if clients[i], err = connect(l.Certificate, l.Endpoint); err != nil {
 			return err
 		}
 	}

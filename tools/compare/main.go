@@ -3,14 +3,18 @@
 // Command compare puts the same load on a cluster of this repository's replicas and on an
 // etcd cluster, by turns, and prints how they compare:
 //
-//	go -C tools/compare run .                              five rounds, about six minutes
+//	go -C tools/compare run .                              five rounds, about eight minutes
 //	go -C tools/compare run . --rounds 1 --duration 1s     does it work here?
 //	go -C tools/compare run . --json /tmp/figures.json --plot /tmp/plot.svg
 //
 // Either cluster tolerates one faulty node: four replicas one that lies, three etcd nodes
-// one that stopped. Both have their default settings, without keys or TLS, and sync every
-// write to disk. Every node is a process of its own on this machine, and so is the load:
-// "pbft bench" for the replicas, the same closed loop with etcd's Go client for etcd.
+// one that stopped. Both have their default settings, sync every write to disk, and use
+// mutual TLS between nodes and with clients. The replicas' clients also sign every request.
+// Every node is a process of its own on this machine, and so is the load: "pbft bench" for
+// the replicas, and the same closed loop with etcd's Go client for etcd.
+//
+// On a machine with fewer than four CPUs, all processes of both systems get one thread for
+// Go code and a timer slack of 1 ms. The flag --tune=false leaves those settings alone.
 //
 // Other work on the machine changes a single figure more than what is compared, so the
 // systems take turns, and the table has medians of all rounds and the ratio within a round.
@@ -46,15 +50,19 @@ type options struct {
 	json     string
 	plot     string
 	tls      bool
+	tune     bool
+	only     string
 }
 
 func (o *options) define(fs *flag.FlagSet) {
 	fs.IntVar(&o.rounds, "rounds", 5, "how often each load is put on each system")
 	fs.DurationVar(&o.duration, "duration", 5*time.Second, "length of the measured part of a load")
-	fs.DurationVar(&o.warmup, "warmup", 2*time.Second, "length of the part before it")
+	fs.DurationVar(&o.warmup, "warmup", 4*time.Second, "length of the part before it")
 	fs.StringVar(&o.json, "json", "", "write all figures to this `FILE`; a relative name starts at tools/compare")
 	fs.StringVar(&o.plot, "plot", "", "draw the throughput to this `FILE`, as SVG")
-	fs.BoolVar(&o.tls, "tls", false, "give the replicas keys, so that they use TLS; etcd stays without")
+	fs.BoolVar(&o.tls, "tls", true, "use keys and TLS in both systems; without them, the replicas tolerate no liar")
+	fs.BoolVar(&o.tune, "tune", true, "give all processes one thread and a timer slack of 1 ms if they outnumber the CPUs")
+	fs.StringVar(&o.only, "only", "", "measure only the loads whose name contains this `TEXT`, such as \"200 puts\"")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: go -C tools/compare run . [flags]\n\nflags:")
 		fs.PrintDefaults()
@@ -64,13 +72,15 @@ func (o *options) define(fs *flag.FlagSet) {
 func (o *options) check(args []string) error {
 	switch {
 	case len(args) > 0:
-		return fmt.Errorf("%q is no flag: there are only flags, -h lists them", args[0])
+		return fmt.Errorf("unexpected argument %q; -h lists the flags", args[0])
 	case o.rounds < 1:
-		return fmt.Errorf("--rounds is %d, allowed are 1 and more", o.rounds)
+		return fmt.Errorf("--rounds must be at least 1, got %d", o.rounds)
 	case o.duration < 100*time.Millisecond:
-		return fmt.Errorf("--duration is %v, allowed are 100ms and more: CPU time is counted in steps of 10ms", o.duration)
+		return fmt.Errorf("--duration must be at least 100ms, because CPU time is counted in steps of 10ms; got %v", o.duration)
 	case o.warmup < 0:
-		return fmt.Errorf("--warmup is %v, allowed are 0 and more", o.warmup)
+		return fmt.Errorf("--warmup must not be negative, got %v", o.warmup)
+	case len(shapesNamed(o.only)) == 0:
+		return fmt.Errorf("--only must be part of a load's name, such as %q; got %q", shapes[0].Name, o.only)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"net/url"
 
 	"go.etcd.io/etcd/server/v3/embed"
@@ -11,33 +12,38 @@ import (
 
 // member is a node of the etcd cluster.
 type member struct {
-	Name         string
-	Client, Peer string // URLs
-	Cluster      string // names and peer URLs of all
+	Name               string
+	Client, HTTP, Peer string // These are the URLs for gRPC clients, HTTP clients and other nodes.
+	Cluster            string // Cluster lists the names and peer URLs of all nodes.
+	Certificate        string // Certificate names the file for TLS, and is empty without TLS.
 }
 
 // quota keeps etcd from refusing puts after 2 GB, its default: it keeps the old values, too.
 const quota = 64 << 30
 
-// runNode is an etcd server with default settings but for addresses and quota. Its data
+// runNode is an etcd server with default settings except for addresses, TLS and quota. Its data
 // lies in the working directory.
 func runNode(arg string) error {
 	var m member
 	if err := json.Unmarshal([]byte(arg), &m); err != nil {
 		return err
 	}
-	client, err := url.Parse(m.Client)
-	if err != nil {
-		return err
-	}
-	peer, err := url.Parse(m.Peer)
-	if err != nil {
+	client, err1 := url.Parse(m.Client)
+	http, err2 := url.Parse(m.HTTP)
+	peer, err3 := url.Parse(m.Peer)
+	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
 	c := embed.NewConfig()
 	c.Name, c.Dir, c.InitialCluster, c.QuotaBackendBytes = m.Name, m.Name, m.Cluster, quota
 	c.ListenClientUrls, c.AdvertiseClientUrls = []url.URL{*client}, []url.URL{*client}
 	c.ListenPeerUrls, c.AdvertisePeerUrls = []url.URL{*peer}, []url.URL{*peer}
+	// This is --listen-client-http-urls. If HTTP and gRPC share a TLS port, etcd serves gRPC through
+	// net/http, which halves its speed.
+	c.ListenClientHttpUrls = []url.URL{*http}
+	if m.Certificate != "" {
+		c.ClientTLSInfo, c.PeerTLSInfo = mutualTLS(m.Certificate), mutualTLS(m.Certificate)
+	}
 	server, err := embed.StartEtcd(c)
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ const replicas = 4 // one of them may lie
 type pbft struct {
 	cluster
 	bin string // directory of pbftd and pbft
-	tls bool   // the replicas have keys
+	tls bool   // tls reports whether replicas and clients have keys.
 }
 
 func (c *pbft) program(name string) string { return filepath.Join(c.bin, name) }
@@ -40,6 +40,29 @@ func (c *pbft) build(ctx context.Context) error {
 
 // startAll starts the replicas with the default durability, disk.
 func (c *pbft) startAll(ctx context.Context) error {
+	if err := c.configure(ctx); err != nil {
+		return err
+	}
+	for i := range replicas {
+		if err := c.start(c.program("pbftd"), "-i", strconv.Itoa(i), "-c", c.config()); err != nil {
+			return err
+		}
+	}
+	err := c.waitUntilReady(ctx, func(ctx context.Context) error {
+		status, err := output(ctx, readyTimeout, c.program("pbft"), "status", "--json", "-c", c.config())
+		if answers := bytes.Count(status, []byte("\n")); err == nil && answers < replicas {
+			return fmt.Errorf("%d of %d replicas answered", answers, replicas)
+		}
+		return err
+	})
+	if err != nil || !c.tls {
+		return err
+	}
+	return c.grant(ctx)
+}
+
+// configure writes the configuration, and the keys if there are to be any.
+func (c *pbft) configure(ctx context.Context) error {
 	ports, err := freePorts(2 * replicas)
 	if err != nil {
 		return err
@@ -48,29 +71,41 @@ func (c *pbft) startAll(ctx context.Context) error {
 	for i := range replicas {
 		node := fmt.Sprintf("host: %s, port: %d, peer_port: %d", host, ports[2*i], ports[2*i+1])
 		if c.tls {
-			key, err := output(ctx, readyTimeout, c.program("pbftd"), "key", filepath.Join(c.dir, fmt.Sprintf("replica-%d.pem", i)))
+			key, err := c.newKey(ctx, "pbftd", fmt.Sprintf("replica-%d.pem", i))
 			if err != nil {
 				return err
 			}
-			node += ", key: " + string(bytes.TrimSpace(key))
+			node += ", key: " + key
 		}
 		config = append(config, "  - {"+node+"}")
 	}
-	if err := os.WriteFile(c.config(), []byte(lines(config...)), 0o644); err != nil {
-		return err
-	}
-	for i := range replicas {
-		if err := c.start(c.program("pbftd"), "-i", strconv.Itoa(i), "-c", c.config()); err != nil {
+	if c.tls {
+		key, err := c.newKey(ctx, "pbft", "admin.pem")
+		if err != nil {
 			return err
 		}
+		config = append(config, "rules_version: 1", "admins: ["+key+"]")
 	}
-	return c.waitUntilReady(ctx, func(ctx context.Context) error {
-		status, err := output(ctx, readyTimeout, c.program("pbft"), "status", "--json", "-c", c.config())
-		if answers := bytes.Count(status, []byte("\n")); err == nil && answers < replicas {
-			return fmt.Errorf("%d of %d replicas answered", answers, replicas)
-		}
+	return os.WriteFile(c.config(), []byte(lines(config...)), 0o644)
+}
+
+// newKey has one of the programs write a private key to a file, and returns the public key.
+func (c *pbft) newKey(ctx context.Context, program, file string) (string, error) {
+	key, err := output(ctx, readyTimeout, c.program(program), "key", filepath.Join(c.dir, file))
+	return string(bytes.TrimSpace(key)), err
+}
+
+// The load is an ordinary client, with this name and this key file.
+const clientName, clientFile = "bench", "bench.pem"
+
+// grant lets the load's client in, with enough client ids for every shape.
+func (c *pbft) grant(ctx context.Context) error {
+	key, err := c.newKey(ctx, "pbft", clientFile)
+	if err != nil {
 		return err
-	})
+	}
+	_, err = output(ctx, readyTimeout, c.program("pbft"), "grant", clientName, key, "--ids", "1000", "-c", c.config())
+	return err
 }
 
 // fill puts values to nearly all keys, at most one in a thousand is left out, so that reads
@@ -99,6 +134,9 @@ func (c *pbft) measure(ctx context.Context, l *load) (*figures, error) {
 	args = append(args, "-c", c.config(), "--json", "-", "--keys", strconv.Itoa(keys),
 		"--outstanding", strconv.Itoa(l.InFlight), "--connections", strconv.Itoa(l.Connections),
 		"--seed", strconv.Itoa(l.Seed), "--warmup", l.Warmup.String(), "--duration", l.Duration.String())
+	if c.tls {
+		args = append(args, "--key", filepath.Join(c.dir, clientFile))
+	}
 	text, err := output(ctx, l.limit(), c.program("pbft"), args...)
 	if err != nil {
 		return nil, err

@@ -35,7 +35,7 @@ func run(ctx context.Context, o *options) error {
 	defer func() { _ = os.RemoveAll(dir) }()
 	warnOfMemory(dir)
 	ours := &pbft{cluster: cluster{dir: filepath.Join(dir, names[0])}, bin: filepath.Join(dir, "bin"), tls: o.tls}
-	nodes := &etcd{cluster: cluster{dir: filepath.Join(dir, names[1])}}
+	nodes := &etcd{cluster: cluster{dir: filepath.Join(dir, names[1])}, tls: o.tls}
 	for _, d := range []string{ours.bin, ours.dir, nodes.dir} {
 		if err := os.Mkdir(d, 0o755); err != nil {
 			return err
@@ -44,6 +44,11 @@ func run(ctx context.Context, o *options) error {
 	progress("building pbftd and pbft")
 	if err := ours.build(ctx); err != nil {
 		return err
+	}
+	if o.tune {
+		if o.tune, err = shareCPUs(); err != nil {
+			return err
+		}
 	}
 	systems := [2]system{ours, nodes}
 	for i, s := range systems {
@@ -67,7 +72,7 @@ func run(ctx context.Context, o *options) error {
 // changes from round to round.
 func measureAll(ctx context.Context, o *options, systems [2]system) ([]*result, error) {
 	var results []*result
-	for _, s := range shapes {
+	for _, s := range shapesNamed(o.only) {
 		results = append(results, &result{shape: s})
 	}
 	for round := range o.rounds {

@@ -2,7 +2,11 @@
 
 package main
 
-import "time"
+import (
+	"slices"
+	"strings"
+	"time"
+)
 
 const (
 	keys = 100_000
@@ -27,6 +31,11 @@ var shapes = []shape{
 	{Name: "1,000 puts, 1 connection", InFlight: 1000, Connections: 1},
 	{Name: "1 read", InFlight: 1, Connections: 1, Reads: true},
 	{Name: "200 reads, 200 connections", InFlight: 200, Connections: 200, Reads: true},
+}
+
+// shapesNamed returns the shapes whose name contains text.
+func shapesNamed(text string) []shape {
+	return slices.DeleteFunc(slices.Clone(shapes), func(s shape) bool { return !strings.Contains(s.Name, text) })
 }
 
 // load is a shape with what else both load generators need.

@@ -13,12 +13,15 @@ import (
 
 // about says what was compared.
 func about(o *options) string {
-	with := ""
+	with := "without keys"
 	if o.tls {
-		with = " with TLS"
+		with = "with keys and TLS"
 	}
-	return fmt.Sprintf("%d PBFT replicas%s and %d etcd %s nodes on one machine, synced to disk; medians of %d × %v",
-		replicas, with, members, version.Version, o.rounds, o.duration)
+	if o.tune {
+		with += ", one thread each"
+	}
+	return fmt.Sprintf("%d PBFT replicas and %d etcd %s nodes on one machine, %s, synced to disk; medians of %d × %v",
+		replicas, members, version.Version, with, o.rounds, o.duration)
 }
 
 // table returns two lines for each shape, one for each system, and below them what went
