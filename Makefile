@@ -5,7 +5,7 @@ BUF      := go tool -modfile=tools/go.mod buf
 FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
-.PHONY: help build test long race lint generate breaking vuln fuzz sim mutations faults lifecycle compare ci run
+.PHONY: help build test long race lint generate breaking vuln fuzz sim mutations faults lifecycle wan compare ci run
 
 help: ## list these targets
 	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -51,7 +51,10 @@ faults: ## real processes under load, killed, stopped, cut off (Linux, root)
 lifecycle: ## real clusters through random operations of the manual: SEEDS=8 from FIRST=0 on, or FOR=30m (Linux)
 	go -C tools run ./lifecycle $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),8)) -first $(or $(FIRST),0)
 
-compare: ## the same loads on this service and on etcd, by turns (Linux)
+wan: ## a cluster across emulated links: every scenario, or SCENARIOS="overload catchup" (Linux, root)
+	go -C tools run ./wan $(SCENARIOS)
+
+compare: ## the same loads on this service and on etcd, both with keys and TLS, by turns (Linux)
 	go -C tools/compare run .
 
 ci: ## all that a change must pass

@@ -1,0 +1,115 @@
+//go:build linux
+
+package main
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// A network carries the packets of its hosts, in real time, as its links prescribe.
+type network struct {
+	hosts   []*host
+	began   time.Time
+	closing atomic.Bool
+	running sync.WaitGroup
+
+	mu        sync.Mutex // mu guards the fields below.
+	links     *links
+	late      time.Duration // late is the total time by which packets were delivered after they were due.
+	delivered int
+}
+
+func newNetwork(hosts int) (*network, error) {
+	n := &network{began: time.Now(), links: newLinks(hosts)}
+	for i := range hosts {
+		h, err := newHost(i)
+		if err != nil {
+			n.close()
+			return nil, err
+		}
+		n.hosts = append(n.hosts, h)
+	}
+	n.running.Go(n.carry)
+	return n, nil
+}
+
+// carry moves packets until the network is closed. It waits with ppoll, because Go's timers are too coarse.
+func (n *network) carry() {
+	const checkClosing = 100 * time.Millisecond
+	var devices []unix.PollFd
+	for _, h := range n.hosts {
+		devices = append(devices, unix.PollFd{Fd: int32(h.tun), Events: unix.POLLIN})
+	}
+	buffer := make([]byte, 1<<17)
+	for !n.closing.Load() {
+		wait := unix.NsecToTimespec(int64(min(n.step(devices, buffer), checkClosing)))
+		_, _ = unix.Ppoll(devices, &wait, nil) // After a signal, the next step simply finds nothing to do.
+	}
+}
+
+// step reads from the devices that are ready, delivers what is due, and returns the time until more is due.
+func (n *network) step(devices []unix.PollFd, buffer []byte) time.Duration {
+	const maxBurst = 64 // One busy host must not hold up the packets of the others.
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for from, d := range devices {
+		for i := 0; i < maxBurst && d.Revents != 0; i++ {
+			size, err := unix.Read(int(d.Fd), buffer)
+			if err != nil {
+				break
+			}
+			n.links.send(time.Since(n.began), from, buffer[:size])
+		}
+	}
+	now := time.Since(n.began)
+	wait := n.links.deliver(now, func(p *packet) {
+		n.late += time.Since(n.began) - p.due
+		n.delivered++
+		_, _ = unix.Write(n.hosts[p.to].tun, p.data) // A failure is a lost packet.
+	})
+	return max(0, now+wait-time.Since(n.began))
+}
+
+// setDelays sets the one-way delay from every host to every other.
+func (n *network) setDelays(delay func(from, to int) time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for from := range n.hosts {
+		for to := range n.hosts {
+			n.links.sites[from].delay[to] = delay(from, to)
+		}
+	}
+}
+
+// setRate limits both directions of a host's link to so many Mbit/s.
+func (n *network) setRate(host int, mbit float64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.links.sites[host].up.mbit, n.links.sites[host].down.mbit = mbit, mbit
+}
+
+// received returns the number of bytes that a host has received so far.
+func (n *network) received(host int) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.links.sites[host].received
+}
+
+// lateness returns how late the emulator has delivered a packet on average.
+func (n *network) lateness() time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.late / time.Duration(max(n.delivered, 1))
+}
+
+func (n *network) close() {
+	n.closing.Store(true)
+	n.running.Wait()
+	for _, h := range n.hosts {
+		h.close()
+	}
+}

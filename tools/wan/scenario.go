@@ -1,0 +1,85 @@
+//go:build linux
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+)
+
+// A scenario is one experiment on a new cluster.
+type scenario struct {
+	name, about string
+	delay       time.Duration // delay is the one-way delay between the hosts, unless a flag overrides it.
+	run         func(context.Context, *cluster, *report) error
+}
+
+var scenarios = []scenario{
+	{"latency", "writes, reads and commands, in one-way delays (d) of 50 ms", 50 * time.Millisecond, latency},
+	{"overload", "1,000 puts of 1 KiB in flight over links of 20 Mbit/s", 25 * time.Millisecond, overload},
+	{"starved", "100 and 1,000 puts of 4 KiB in flight, with a tenth of a CPU per replica", 0, starved},
+	{"catchup", "a replica that missed 50 MB, over a link of 100 Mbit/s", 25 * time.Millisecond, catchUp},
+	{"slow", "a primary whose packets take 800 ms longer", 50 * time.Millisecond, slowAtOnce},
+	{"creeping", "a primary whose packets take 10 ms longer every second", 50 * time.Millisecond, slowByDegrees},
+	{"unequal", "a healthy cluster in Singapore, Virginia, Frankfurt and Oregon", 0, unequal},
+}
+
+// runIn runs the scenario with its files in dir, and leaves nothing behind.
+func (s *scenario) runIn(ctx context.Context, o *options, dir string) error {
+	n, err := newNetwork(o.replicas + 1)
+	if err != nil {
+		return err
+	}
+	defer n.close()
+	defer func() { _ = os.RemoveAll(dir) }()
+	c, err := startCluster(ctx, o, n, dir)
+	defer c.stop()
+	if err != nil {
+		return err
+	}
+	c.setDistance(cmp.Or(o.delay, s.delay))
+	r := report{out: os.Stdout}
+	err = s.run(ctx, c, &r)
+	r.show("mean lateness of the emulator, ms", n.lateness().Seconds()*1000)
+	return errors.Join(append(r.missed, err)...)
+}
+
+// A report prints the figures of a scenario, and collects those that miss their limits.
+type report struct {
+	out    io.Writer
+	missed []error
+}
+
+// show prints a figure that has no limit.
+func (r *report) show(name string, value float64) { fmt.Fprintf(r.out, "  %-48s %8.2f\n", name, value) }
+
+func (r *report) atMost(name string, value, limit float64) {
+	r.judge(name, value, value <= limit, fmt.Sprint("at most ", limit))
+}
+
+func (r *report) atLeast(name string, value, limit float64) {
+	r.judge(name, value, value >= limit, fmt.Sprint("at least ", limit))
+}
+
+func (r *report) judge(name string, value float64, met bool, limit string) {
+	verdict := "ok"
+	if !met {
+		verdict = "MISSED"
+		r.missed = append(r.missed, fmt.Errorf("%s must be %s, got %.2f", name, limit, value))
+	}
+	fmt.Fprintf(r.out, "  %-48s %8.2f  %-14s %s\n", name, value, limit, verdict)
+}
+
+// noViewChange reports the cluster's view, which must still be the first.
+func noViewChange(ctx context.Context, c *cluster, r *report) error {
+	view, err := c.highest(ctx, "pbft_view")
+	if err == nil {
+		r.atMost("view changes", view, 0)
+	}
+	return err
+}
