@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"errors"
 	"net"
 	"os"
 	"time"
@@ -15,7 +16,10 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 )
 
-// writeCertificate writes a new Ed25519 key and its self-signed certificate to one file. All of etcd's nodes
+// keySuffix turns the name of a certificate's file into that of its key.
+const keySuffix = ".key"
+
+// writeCertificate writes a self-signed certificate to file, and its new Ed25519 key beside it. All of etcd's nodes
 // and clients show this certificate and trust only it, which costs as much as one certificate each would.
 func writeCertificate(file string) error {
 	public, private, err := ed25519.GenerateKey(nil)
@@ -38,12 +42,14 @@ func writeCertificate(file string) error {
 	if err != nil {
 		return err
 	}
-	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})
-	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
-	return os.WriteFile(file, text, 0o600)
+	return errors.Join(writePEM(file, "CERTIFICATE", certificate), writePEM(file+keySuffix, "PRIVATE KEY", key))
+}
+
+func writePEM(file, kind string, der []byte) error {
+	return os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600)
 }
 
 // mutualTLS returns etcd's settings for connections on which both ends show the certificate in file.
 func mutualTLS(file string) transport.TLSInfo {
-	return transport.TLSInfo{CertFile: file, KeyFile: file, TrustedCAFile: file, ClientCertAuth: true}
+	return transport.TLSInfo{CertFile: file, KeyFile: file + keySuffix, TrustedCAFile: file, ClientCertAuth: true}
 }

@@ -84,7 +84,7 @@ func (c *pbft) configure(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		config = append(config, "rules_version: 1", "admins: ["+key+"]")
+		config = append(config, "rules_version: 1", "client_auth: signature", "admins: ["+key+"]")
 	}
 	return os.WriteFile(c.config(), []byte(lines(config...)), 0o644)
 }

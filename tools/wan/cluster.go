@@ -35,18 +35,17 @@ type cluster struct {
 	children  []*process.Process // children holds every process that was started.
 }
 
-// startCluster starts a cluster in dir, and waits until it is ready. The caller closes it, also after an error.
-func startCluster(ctx context.Context, o *options, n *network, dir string) (*cluster, error) {
-	c := &cluster{network: n, options: o, dir: dir, processes: make([]*process.Process, o.replicas)}
+// startReplicas creates the cluster's files, starts all replicas, and waits until they are ready.
+func (c *cluster) startReplicas(ctx context.Context) error {
 	if err := c.configure(ctx); err != nil {
-		return c, err
+		return err
 	}
 	for i := range c.replicas {
 		if err := c.startReplica(i); err != nil {
-			return c, err
+			return err
 		}
 	}
-	return c, process.Poll(ctx, 100*time.Millisecond, time.Minute, func() (string, error) {
+	return process.Poll(ctx, 100*time.Millisecond, time.Minute, func() (string, error) {
 		for i := range c.replicas {
 			if _, err := c.get(ctx, i, "/readyz"); err != nil {
 				log, _ := os.ReadFile(c.logFile(i))

@@ -10,6 +10,8 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 // A scenario is one experiment on a new cluster.
@@ -37,12 +39,12 @@ func (s *scenario) runIn(ctx context.Context, o *options, dir string) error {
 	}
 	defer n.close()
 	defer func() { _ = os.RemoveAll(dir) }()
-	c, err := startCluster(ctx, o, n, dir)
+	c := &cluster{network: n, options: o, dir: dir, processes: make([]*process.Process, o.replicas)}
 	defer c.stop()
-	if err != nil {
+	c.setDistance(cmp.Or(o.delay, s.delay))
+	if err := c.startReplicas(ctx); err != nil {
 		return err
 	}
-	c.setDistance(cmp.Or(o.delay, s.delay))
 	r := report{out: os.Stdout}
 	err = s.run(ctx, c, &r)
 	r.show("mean lateness of the emulator, ms", n.lateness().Seconds()*1000)
