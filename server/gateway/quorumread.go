@@ -15,16 +15,24 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// So many reads may wait for other replicas, with results of so many bytes, for so long. Others are ordered.
+// So many reads may wait for other replicas, with results of so many bytes. Others are ordered.
 const (
 	maxQuorumReads = 8192
 	maxReadResults = 64 << 20
+)
+
+// A read waits for readTimeout plus readTrips round trips to the nearest quorum. While that round
+// trip is unknown, it waits for maxReadTimeout.
+const (
 	readTimeout    = 250 * time.Millisecond
+	readTrips      = 4
+	maxReadTimeout = 5 * time.Second
 )
 
 // A read asks the peers that answered first the last time. It asks the others too if these differ or are late.
 const (
-	// readHedge is the interval at which late reads are looked for.
+	// readHedge is the interval at which late reads are looked for, and how much longer than the
+	// distance explains a read may take before it counts as late.
 	readHedge = 25 * time.Millisecond
 	// One of so many reads asks all peers, to find the fastest. It is random, so that no liar can be fast only then.
 	readsPerProbe = 64
@@ -42,6 +50,10 @@ type quorumReads struct {
 	last    uint64 // id
 	bytes   int    // of results
 	fastest uint64 // the peers of the last quorum for which all were asked
+
+	// roundTrip is how long enough peers take to answer, if measured is set.
+	roundTrip time.Duration
+	measured  bool
 }
 
 // quorumRead is one of them.
@@ -52,6 +64,8 @@ type quorumRead struct {
 	began   time.Time
 	asked   uint64                       // peers
 	open    uint64                       // those of them that may still answer
+	answers int                          // of peers, whether they agree or not
+	probes  bool                         // all peers were asked from the start
 	done    func(r *quorumRead, ok bool) // must not block; without ok the read has to be ordered
 
 	epoch    uint64 // of this replica's answer
@@ -108,8 +122,9 @@ func (q *quorumReads) admit(r *quorumRead) bool {
 	}
 	q.last++
 	r.query.ID, q.byID[q.last] = q.last, r
-	if q.ask(r, q.fastest); !r.possible() || q.probe() {
+	if q.ask(r, q.fastest); !r.possible() || !q.measured || q.probe() {
 		q.ask(r, allPeers)
+		r.probes = true
 	}
 	select {
 	case q.began <- struct{}{}:
@@ -141,9 +156,24 @@ func (q *quorumReads) take(from int, m *message.Voucher) {
 		return
 	}
 	r.open &^= 1 << from
+	r.answers++
+	if r.answers == r.needs() {
+		q.measure(r)
+	}
 	r.vouchers = append(r.vouchers, wire.Voucher{Replica: from, Epoch: m.Epoch, Digest: m.Digest, MAC: m.MAC})
 	if !r.digest.IsZero() {
 		q.decide(r)
+	}
+}
+
+// measure learns the round trip from a read that enough peers have just answered. Only a read that
+// asked all of them can raise it: otherwise one slow peer could put off the hedge further each time.
+func (q *quorumReads) measure(r *quorumRead) {
+	switch took := time.Since(r.began); {
+	case !q.measured, took < q.roundTrip:
+		q.roundTrip, q.measured = took, true
+	case r.probes:
+		q.roundTrip = (q.roundTrip + took) / 2
 	}
 }
 
@@ -197,11 +227,18 @@ func (q *quorumReads) watch() {
 func (q *quorumReads) expire(now time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	timeout := maxReadTimeout
+	if q.measured {
+		timeout = min(timeout, readTimeout+readTrips*q.roundTrip)
+	}
 	for _, r := range q.byID {
 		switch age := now.Sub(r.began); {
-		case age > readTimeout:
+		case age > timeout:
+			if r.answers < r.needs() {
+				q.measured = false // the peers may be further away than they were
+			}
 			q.end(r, false)
-		case age >= readHedge:
+		case age >= readHedge+q.roundTrip*3/2:
 			q.ask(r, allPeers)
 		}
 	}

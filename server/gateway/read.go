@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -61,11 +62,14 @@ func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 	ctx, cancel := withWait(ctx)
 	defer cancel()
 	for range readAttempts {
-		if result, ok := a.readQuorum(ctx, in.GetOp()); ok {
+		result, err := a.readQuorum(ctx, in.GetOp())
+		switch {
+		case err == nil:
 			return &pbftv1.ReadResponse{Result: result}, nil
-		}
-		if a.auth == nil {
+		case a.auth == nil:
 			return a.orderRead(ctx, in.GetOp())
+		case ctx.Err() != nil, errors.Is(err, errStopping):
+			return nil, errUnavailable(ctx, err)
 		}
 	}
 	return nil, status.Error(codes.FailedPrecondition, "no quorum gives the same answer without ordering, and this replica "+
@@ -75,8 +79,13 @@ func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 // readAttempts is how often a read is tried that cannot be ordered. It may have met a write.
 const readAttempts = 8
 
+var (
+	errNoAgreement = errors.New("no quorum gives the same answer")
+	errFewAnswers  = errors.New("too few replicas have answered the read in time")
+)
+
 // readQuorum returns the result that a quorum gives without ordering, if there is one.
-func (s *Server) readQuorum(ctx context.Context, op []byte) (result []byte, ok bool) {
+func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 	var all []wire.Ticket
 	for _, i := range *s.members.Load() {
 		all = append(all, wire.Ticket{Replica: i})
@@ -89,11 +98,16 @@ func (s *Server) readQuorum(ctx context.Context, op []byte) (result []byte, ok b
 		close(agreed)
 	})
 	select {
-	case result, ok = <-agreed:
+	case result, ok := <-agreed:
+		if !ok {
+			return nil, errNoAgreement
+		}
+		return result, nil
 	case <-ctx.Done():
+		return nil, errFewAnswers
 	case <-s.stopping:
+		return nil, errStopping
 	}
-	return result, ok
 }
 
 // orderRead orders an operation under a client id of this replica.

@@ -141,7 +141,7 @@ func TestAReadForOneCallerNeedsAQuorum(t *testing.T) {
 			for _, a := range c.answers {
 				s.Receive(a.from, &message.Voucher{ID: id, Epoch: a.epoch, Digest: a.digest})
 			}
-			s.reads.expire(time.Now().Add(2 * readTimeout))
+			s.reads.expire(time.Now().Add(2 * maxReadTimeout))
 			if len(got) != 1 || got[0] != c.want || s.reads.bytes != 0 {
 				t.Errorf("%s: %v, want %t once; %d bytes are held", c.name, got, c.want, s.reads.bytes)
 			}
