@@ -42,7 +42,8 @@ const (
 type link struct {
 	// Flow-control windows in bytes. They are static: gRPC's default, a dynamic
 	// estimate, sends a ping per read and costs a third of the throughput.
-	streamWindow, connWindow int32
+	// streamWindow limits what the dialing side sends, and replyWindow what it receives.
+	streamWindow, replyWindow, connWindow int32
 
 	bufferSize int // of gRPC's read buffer, and of its write buffer
 
@@ -53,8 +54,13 @@ type link struct {
 
 // clientLink is the connection between a client and a replica. The stream window is
 // smaller than the connection's, so that one call cannot block the others.
+//
+// A stream carries one window per round trip. Requests need no more than streamWindow, since
+// client_pending_bytes admits 4 MiB by default, and a write takes two and a half round trips.
+// Results and backups have no such limit, and a client has few streams to buffer.
 var clientLink = link{
-	streamWindow: 1 << 20,
+	streamWindow: 2 << 20,
+	replyWindow:  8 << 20,
 	connWindow:   16 << 20,
 	bufferSize:   32 << 10, // there may be thousands of connections
 	maxStreams:   256,      // unary calls in flight, each with up to a window of memory; sessions share one stream
@@ -66,6 +72,7 @@ var clientLink = link{
 // that a large body does not hold up the votes after it.
 var peerLink = link{
 	streamWindow: 16 << 20,
+	replyWindow:  16 << 20,
 	connWindow:   16 << 20,
 	bufferSize:   128 << 10, // with 32 KiB, each fragment of a batch needs a system call; more gains nothing
 	maxStreams:   16,        // Connect and Bulk, and those that they replace
@@ -129,7 +136,7 @@ func (l link) dial(maxMessageBytes int) []grpc.DialOption {
 			grpc.MaxCallSendMsgSize(maxMessageBytes),
 			grpc.WaitForReady(l.waitForReady),
 		),
-		grpc.WithStaticStreamWindowSize(l.streamWindow),
+		grpc.WithStaticStreamWindowSize(l.replyWindow),
 		grpc.WithStaticConnWindowSize(l.connWindow),
 		grpc.WithReadBufferSize(l.bufferSize),
 		grpc.WithWriteBufferSize(l.bufferSize),

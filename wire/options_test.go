@@ -132,9 +132,13 @@ func TestEveryOptionSetHasStaticWindows(t *testing.T) {
 				if f.pings > 0 {
 					t.Errorf("%s end: %d pings: its window is not static", end, f.pings)
 				}
-				if f.streamWindow != uint32(l.link.streamWindow) || f.connWindow != uint32(l.link.connWindow) {
+				window := l.link.streamWindow
+				if end == "dialing" {
+					window = l.link.replyWindow
+				}
+				if f.streamWindow != uint32(window) || f.connWindow != uint32(l.link.connWindow) {
 					t.Errorf("%s end: windows of %d and %d bytes, want %d and %d", end,
-						f.streamWindow, f.connWindow, l.link.streamWindow, l.link.connWindow)
+						f.streamWindow, f.connWindow, window, l.link.connWindow)
 				}
 			}
 			if serving.maxStreams != l.link.maxStreams {
