@@ -29,7 +29,10 @@ type Options struct {
 	ClientID  string             // of the default session; empty: random. With a Key, a name that was granted to it, or one that starts with that name and a slash
 	Retry     time.Duration      // least time without an answer until a request is sent to all replicas; distance and load stretch it; 0: 1 s
 	Logger    *slog.Logger       // nil: discarded
-	Streams   Streams            // to how many replicas it stays connected; 0: it decides by the load
+	Streams   Streams            // to how many replicas it stays connected; 0: it decides by the load and the distance
+
+	// Pool lets the commands of this module share their connections with the client. Other programs leave it nil.
+	Pool *membership.Pool
 }
 
 // FromConfig takes the replicas, the cluster id and the retry interval from a

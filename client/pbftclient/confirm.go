@@ -89,7 +89,7 @@ func (c *Client) follow() {
 		c.mu.Lock()
 		x := &c.confirm
 		urgent := x.wanted || c.holdsStreams()
-		needed, known := urgent || c.ahead() > 0, c.known
+		needed, known, patience := urgent || c.ahead() > 0, c.known, c.patience()
 		x.resting, x.wanted, again = false, false, nil
 		if needed {
 			x.rounds++
@@ -98,7 +98,7 @@ func (c *Client) follow() {
 		if needed {
 			grace := confirmGrace
 			if !urgent {
-				grace = min(pause, c.o.Retry) // the replica that is ahead may be a slow one
+				grace = min(pause, patience) // the replica that is ahead may be a slow one
 			}
 			err := c.resolve(known, grace)
 			settled, stop := c.conclude(err, known, urgent)
@@ -149,7 +149,10 @@ func (c *Client) resolve(known *membership.Cluster, grace time.Duration) error {
 // explainDenial returns a *RefusedError for a key without rights. Asked about the client id,
 // the replicas can also tell a name that was never granted from one that has another key.
 func (c *Client) explainDenial(denial error) error {
-	ctx, cancel := context.WithTimeout(c.ctx, c.o.Retry)
+	c.mu.Lock()
+	patience := c.patience()
+	c.mu.Unlock()
+	ctx, cancel := context.WithTimeout(c.ctx, patience)
 	defer cancel()
 	_, err := c.askNext(ctx, c.o.ClientID)
 	if refused, ok := errors.AsType[*RefusedError](err); ok {

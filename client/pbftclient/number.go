@@ -55,7 +55,7 @@ func (s *Session) begin(ctx context.Context) {
 // program with a higher number has closed it: then it is above all numbers that may be
 // in flight. If the replicas do not answer in time, the clock decides.
 func (s *Session) takeOver() {
-	ctx, cancel := context.WithTimeout(s.c.ctx, s.c.o.Retry)
+	ctx, cancel := s.c.withPatience()
 	defer cancel()
 	next, err := s.c.nextNumber(ctx, s.id)
 	if err != nil {

@@ -89,7 +89,7 @@ func (s *Session) lookAtQueries(now int64) {
 	}
 	for _, q := range s.queries {
 		if now >= q.due {
-			q.due = now + int64(s.c.o.Retry)
+			q.due = now + int64(s.c.patience())
 			for _, k := range s.c.conns {
 				k.ask(wire.OutcomeQuery{Handle: s.handle, Number: q.number})
 			}

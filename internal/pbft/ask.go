@@ -47,7 +47,7 @@ func askOne[T any](ctx context.Context, c *cluster, i int, ask query[T]) (T, err
 		var none T
 		return none, errRemoved
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := withTrips(ctx, askTimeout, askTrips, c.conns[i].RoundTrip)
 	defer cancel()
 	v, err := ask(ctx, c.conns[i])
 	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {

@@ -79,7 +79,7 @@ func (p *program) grant(ctx context.Context, c *cluster, g request.Grant) error 
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, grantTimeout)
+	ctx, cancel := c.withTimeout(ctx, grantTimeout)
 	defer cancel()
 	r, err := client.Grant(ctx, g)
 	if err != nil {

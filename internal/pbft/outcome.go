@@ -32,7 +32,7 @@ others as "` + p.names.Self + ` --help" has them.`,
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(ctx, timeout)
+			ctx, cancel := c.withTimeout(ctx, timeout)
 			defer cancel()
 			return p.outcome(ctx, c, id, number)
 		}),

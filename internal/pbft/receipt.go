@@ -38,7 +38,7 @@ Exit codes: 0 signed by f+1 replicas or more, 5 expired: too old for a receipt,
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(ctx, timeout)
+			ctx, cancel := c.withTimeout(ctx, timeout)
 			defer cancel()
 			return p.receipt(ctx, c, client, number)
 		}),

@@ -82,7 +82,7 @@ func (c *cluster) freeNumber(ctx context.Context, o *submitOptions) (uint64, err
 	if err != nil {
 		return 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, o.timeout)
+	ctx, cancel := c.withTimeout(ctx, o.timeout)
 	defer cancel()
 	next, err := s.NextNumber(ctx)
 	if err != nil {
