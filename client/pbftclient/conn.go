@@ -111,7 +111,7 @@ func newConn(c *Client, e membership.Endpoint) (*conn, error) {
 
 func (c *Client) dialer() membership.Dialer {
 	options := append(wire.DialOptions(maxMessage), grpc.WithIdleTimeout(idleTimeout))
-	return membership.Dialer{Key: c.o.Key, Name: request.NameOf(c.o.ClientID), Options: options}
+	return membership.Dialer{Key: c.o.Key, Name: request.NameOf(c.o.ClientID), Options: options, Pool: c.o.Pool}
 }
 
 // connected reports whether the replica has a stream, or answers through that of another one.
@@ -175,7 +175,7 @@ func (k *conn) stream() error {
 	ctx, cancel := context.WithCancel(k.ctx)
 	defer cancel()
 	confirmations := k.c.confirmations()
-	g, err := pbftv1.NewClientServiceClient(k.grpc).Session(ctx)
+	g, err := pbftv1.NewClientServiceClient(k.grpc).Session(ctx, grpc.MaxCallRecvMsgSize(maxMessage)) // a shared link may allow less
 	if err != nil {
 		return err
 	}
@@ -239,6 +239,9 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmat
 // sends it those that all replicas were meant to have.
 func (k *conn) admit(info *wire.ServerInfo) error {
 	c := k.c
+	if !c.settled {
+		c.pace.reachedAt = c.now()
+	}
 	if err := c.introduce(k, info); err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ const (
 // pacing is what the client has observed of the cluster's speed. It is guarded by the client's mutex.
 type pacing struct {
 	roundTrip time.Duration // see Client.roundTrip
+	reachedAt int64         // reachedAt is when the client settled on the cluster's terms, if it has.
 
 	sends      uint64 // sends counts the requests that were sent to a single replica.
 	answeredAt int64  // answeredAt is when the last request was answered.
@@ -39,6 +40,7 @@ type pacing struct {
 type progress struct {
 	answeredAt int64
 	overtaker  uint64 // overtaker is the highest slot.serial that was answered without a retry.
+	placed     bool   // placed is set once the session has chosen its source by distance.
 	requeued   bool   // requeued is set if the session's queue may be out of order.
 }
 

@@ -216,6 +216,56 @@ func TestTheHintOfThePrimaryIsObeyed(t *testing.T) {
 	})
 }
 
+// queueAtPrimary makes the primary admit so many requests, and execute one group after another at
+// perRequest for each request. It refuses the rest with a hint that is far too long.
+func (c *fakes) queueAtPrimary(room int, perRequest time.Duration) {
+	primary, queue := c.replicas[0], make(chan wire.Group, room)
+	c.do(func() {
+		primary.ignore = true
+		primary.refuse = func(g *wire.Group) *wire.Refusal {
+			if len(g.Requests) > room {
+				return overloaded(2 * time.Second)
+			}
+			room -= len(g.Requests)
+			queue <- *g
+			return nil
+		}
+	})
+	go func() {
+		for {
+			select {
+			case g := <-queue:
+				time.Sleep(time.Duration(len(g.Requests)) * perRequest)
+				c.do(func() {
+					room += len(g.Requests)
+					for s := range primary.streams {
+						c.order(s.opens[g.Handle], &g)
+					}
+				})
+			case <-c.t.Context().Done():
+				return
+			}
+		}
+	}()
+}
+
+func TestARefusedClientSlowsDownAndKeepsThePrimaryBusy(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		const count, perRequest = 3000, 2 * time.Millisecond
+		c, k := startRoomy(t)
+		testport.Shape(t, c.replicas[0].addr, testport.Link{Delay: 25 * time.Millisecond})
+		c.queueAtPrimary(300, perRequest)
+		if took := timed(func() { flood(t, k, count, kib)() }); took > count*perRequest*11/10 {
+			t.Errorf("the requests took %v, and the primary needs only %v", took, count*perRequest)
+		}
+		primary, backup := c.replicas[0].received()/kib, c.replicas[1].received()/kib
+		if primary > count*3/2 || backup > 2 {
+			t.Errorf("for %d KiB of requests the primary received %d KiB and a backup %d", count, primary, backup)
+		}
+	})
+}
+
 func TestNoHintStallsTheClient(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {

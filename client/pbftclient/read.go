@@ -103,24 +103,27 @@ func (c *Client) TryRead(ctx context.Context, op []byte) (r Result, ok bool, err
 func (c *Client) Read(ctx context.Context, op []byte) (Result, error) { return c.first.Read(ctx, op) }
 
 // awaitReplicas waits until a new client is connected to a quorum, since it would have to order its first read
-// otherwise.
+// otherwise. Once enough replicas for ordering are connected, it waits only so long for the others.
 func (c *Client) awaitReplicas(ctx context.Context) {
-	if c.waited.Load() {
-		return
-	}
-	defer c.waited.Store(true)
-	late := time.After(time.Until(c.began.Add(c.o.Retry)))
-	for {
+	for !c.waited.Load() {
 		c.mu.Lock()
 		arrived := c.arrived
 		ready := c.settled && c.ahead() <= c.f && c.upMembers() >= c.quorum() || c.confirm.refusal != nil || c.streams.phase != direct || c.closed
+		var late <-chan time.Time
+		if c.settled {
+			late = time.After(time.Duration(c.pace.reachedAt-c.now()) + c.patience())
+		}
 		c.mu.Unlock()
-		if ready || time.Since(c.began) > c.o.Retry {
+		if ready {
+			c.waited.Store(true)
 			return
 		}
 		select {
 		case <-arrived:
 		case <-late:
+			c.waited.Store(true)
+		case <-c.ctx.Done():
+			return
 		case <-ctx.Done():
 			return
 		}

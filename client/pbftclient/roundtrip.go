@@ -81,6 +81,40 @@ func (k *conn) isFar() bool {
 	return k.trips.least > max(nearby, quorum+quorum/16)
 }
 
+// placeSource makes sure that a new session gets its full results from one of the nearest replicas.
+func (s *Session) placeSource() {
+	if s.progress.placed {
+		return
+	}
+	s.progress.placed = true
+	conns := s.c.conns
+	for i := range conns {
+		if k := conns[(s.source+i)%len(conns)]; k.up && !k.isFar() {
+			s.source = k.index
+			return
+		}
+	}
+}
+
+// withPatience returns a context that ends a Client.patience after the client has reached the
+// cluster, or from now if it already has. How long connecting takes is not known before.
+func (c *Client) withPatience() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(c.ctx)
+	go func() {
+		defer cancel()
+		c.mu.Lock()
+		for !c.settled && c.awaitNews(ctx) {
+		}
+		patience := c.patience()
+		c.mu.Unlock()
+		select {
+		case <-time.After(patience):
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
+}
+
 // probe measures the round trips again that are due. A replica that is nearby needs no probe.
 func (c *Client) probe(now int64) {
 	for _, k := range c.conns {

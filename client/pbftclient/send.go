@@ -14,7 +14,7 @@ const (
 	// maxFrame is the approximate size limit of a message, unless it has a single
 	// larger request. A replica can use nothing of a message before all of it has
 	// arrived, so a larger one would leave the replica's links idle for longer.
-	maxFrame = 128 << 10
+	maxFrame = 64 << 10
 	// requestBytes is the encoding overhead of a request, and groupBytes that of a
 	// group without its client id.
 	requestBytes = 8 + 1 + 4 + 8 + 4
@@ -163,6 +163,7 @@ func (k *conn) gatherOpens(f *frame) {
 	n := min(len(k.opens), wire.MaxItems)
 	for _, s := range k.opens[:n] {
 		s.opening[k.index] = false
+		s.placeSource()
 		open := wire.Open{Handle: s.handle, Client: s.id, Session: s.session, Digests: s.source != k.index}
 		if k == k.c.streams.through {
 			open.Digests, open.Tickets = false, k.c.streams.tickets

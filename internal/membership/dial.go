@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/tls"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -42,13 +45,26 @@ type Dialer struct {
 	Key     ed25519.PrivateKey // Key is the client's own key, or nil if it has none.
 	Name    string             // Name is the name that was granted to Key.
 	Options []grpc.DialOption
+	Pool    *Pool // Pool, if it is not nil, has connections to share. They keep the Name and Options of their first Dialer.
 }
 
 // A Link is a connection to one replica, at the first of its addresses that works.
 type Link struct {
 	*grpc.ClientConn
-	addrs *manual.Resolver
+	pool    *Pool
+	channel *channel
+	closed  sync.Once
 }
+
+// Close closes the connection, unless another link shares it. Further calls do nothing.
+func (l *Link) Close() (err error) {
+	l.closed.Do(func() { err = l.pool.release(l.channel) })
+	return err
+}
+
+// RoundTrip returns the round trip that was measured while connecting, or 0 if there is none
+// yet, or the replica has no key.
+func (l *Link) RoundTrip() time.Duration { return time.Duration(l.channel.handshake.Load()) }
 
 // TLS returns the settings of a connection to the holder of a key.
 func (d Dialer) TLS(key string) (*tls.Config, error) {
@@ -70,14 +86,16 @@ func (d Dialer) showKey(c *tls.Config) (*tls.Config, error) {
 
 // Dial prepares a link to an endpoint, which must have an address. The first call connects it.
 func (d Dialer) Dial(e Endpoint) (*Link, error) {
-	if e.Key == "" {
-		return d.dial(e.Addrs, nil)
-	}
-	pinned, err := d.TLS(e.Key)
-	if err != nil {
-		return nil, err
-	}
-	return d.dial(e.Addrs, pinned)
+	return cmp.Or(d.Pool, new(Pool)).link(e, func() (*channel, error) {
+		if e.Key == "" {
+			return d.dial(e.Addrs, nil)
+		}
+		pinned, err := d.TLS(e.Key)
+		if err != nil {
+			return nil, err
+		}
+		return d.dial(e.Addrs, pinned)
+	})
 }
 
 // dialAnybody prepares a link to whoever answers at the addresses. Nothing that arrives on it
@@ -87,33 +105,40 @@ func (d Dialer) dialAnybody(addrs []string) (*Link, error) {
 	if err != nil {
 		return nil, err
 	}
-	return d.dial(addrs, unpinned)
+	return new(Pool).link(Endpoint{}, func() (*channel, error) { return d.dial(addrs, unpinned) })
 }
 
-func (d Dialer) dial(addrs []string, secure *tls.Config) (*Link, error) {
-	l := &Link{addrs: manual.NewBuilderWithScheme("replica")}
-	l.SetAddrs(addrs)
-	options, channel := slices.Clone(d.Options), insecure.NewCredentials()
+func (d Dialer) dial(addrs []string, secure *tls.Config) (*channel, error) {
+	ch := &channel{resolver: manual.NewBuilderWithScheme("replica")}
+	ch.resolve(addrs)
+	options, transport := slices.Clone(d.Options), insecure.NewCredentials()
 	if secure != nil {
-		channel = credentials.NewTLS(secure)
+		transport = replicaTLS{credentials.NewTLS(secure), &ch.handshake}
 		options = append(options, grpc.WithReadBufferSize(0)) // TLS has a buffer of its own
 	}
-	options = append(options, grpc.WithTransportCredentials(channel), grpc.WithResolvers(l.addrs))
-	target := url.URL{Scheme: l.addrs.Scheme(), Path: "/" + withoutZone(addrs[0])}
+	options = append(options, grpc.WithTransportCredentials(transport), grpc.WithResolvers(ch.resolver))
+	target := url.URL{Scheme: ch.resolver.Scheme(), Path: "/" + withoutZone(addrs[0])}
 	var err error
-	if l.ClientConn, err = grpc.NewClient(target.String(), options...); err != nil {
+	if ch.conn, err = grpc.NewClient(target.String(), options...); err != nil {
 		return nil, err
 	}
-	return l, nil
+	return ch, nil
 }
 
 // SetAddrs replaces the addresses of the link. An open connection to one of them stays open.
 func (l *Link) SetAddrs(addrs []string) {
+	l.pool.mu.Lock()
+	defer l.pool.mu.Unlock()
+	l.channel.to.Addrs = addrs
+	l.channel.resolve(addrs)
+}
+
+func (ch *channel) resolve(addrs []string) {
 	var state resolver.State
 	for _, addr := range addrs {
 		state.Addresses = append(state.Addresses, resolver.Address{Addr: addr, ServerName: withoutZone(addr)})
 	}
-	l.addrs.UpdateState(state)
+	ch.resolver.UpdateState(state)
 }
 
 // withoutZone removes the zone from an IPv6 address, because it only has a meaning on this host.

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,12 +108,14 @@ type search struct {
 	links          []*Link
 	reports        chan delivery
 	wg             sync.WaitGroup
+	quickest       time.Duration // quickest is the shortest time from connecting to a first answer, or 0.
 }
 
 // A source is an endpoint that the search asks.
 type source struct {
 	Endpoint
 	conn  grpc.ClientConnInterface // conn is nil if there is nobody to ask.
+	since time.Time                // since is when the search learned of it.
 	last  report
 	heard bool // heard is set once the first question has ended.
 	busy  bool // busy is set while a question is under way or scheduled.
@@ -131,7 +134,7 @@ func (s *search) run(ctx context.Context) error {
 		silent := slices.ContainsFunc(s.all, func(src *source) bool { return !src.heard })
 		err := s.verdict()
 		switch {
-		case err == nil && !silent, errors.Is(err, ErrDenied):
+		case err == nil && !slices.ContainsFunc(s.all, s.mayAnswerInGrace), errors.Is(err, ErrDenied):
 			return err
 		case err != nil && !silent && !s.Patient && s.count(s.cluster.answered) < s.cluster.anchor.Quorum:
 			return err
@@ -154,6 +157,12 @@ func (s *search) run(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// mayAnswerInGrace reports whether a source is silent so far, but worth waiting for. At a distance,
+// a member that the search has only just learned of cannot even be connected to within the grace.
+func (s *search) mayAnswerInGrace(src *source) bool {
+	return !src.heard && time.Since(src.since)+s.Grace >= s.quickest
 }
 
 // askAll makes sure that a question to each current replica is under way or scheduled.
@@ -195,6 +204,7 @@ func (s *search) sources() []*source {
 		})
 		if k < 0 {
 			k, s.all = len(s.all), append(s.all, s.connect(e))
+			s.all[k].since = time.Now()
 		}
 		s.current = append(s.current, s.all[k])
 	}
@@ -241,6 +251,9 @@ func (s *search) ask(ctx context.Context, src *source, after uint64) report {
 // take records a report, and learns from it.
 func (s *search) take(d delivery) error {
 	before, src := s.cluster, d.from
+	if took := time.Since(src.since); !src.heard && d.err == nil {
+		s.quickest = min(cmp.Or(s.quickest, took), took)
+	}
 	src.last, src.heard, src.busy = d.report, true, false
 	src.last.proofs = nil
 	if err := s.follow(d); err != nil {

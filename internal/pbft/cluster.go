@@ -25,7 +25,7 @@ import (
 // one more batch.
 const maxMessage = 16 << 20
 
-// askTimeout bounds one query to one replica.
+// askTimeout bounds one query to one replica, not counting the distance.
 const askTimeout = 5 * time.Second
 
 // cluster is the cluster to which a command connects.
@@ -35,6 +35,9 @@ type cluster struct {
 	key  ed25519.PrivateKey // key is this client's key, if the cluster requires one.
 	name string             // name is the client's name from the key file.
 	open []io.Closer        // open holds the clients that close closes.
+
+	pool         membership.Pool // pool holds the connections, which conns shares with the clients.
+	timeoutGiven bool            // timeoutGiven is set if the command line has --timeout.
 
 	// These fields start out as the file has them, and resolve brings them up to date.
 	known *membership.Cluster // known has the epoch, its keys and voters, and the chain of proofs.
@@ -81,10 +84,10 @@ func (c *cluster) present() (n int) {
 // clientOptions returns the options for a pbftclient, which finds the current members by itself.
 func (c *cluster) clientOptions() pbftclient.Options {
 	if c.file == nil {
-		return pbftclient.Options{Replicas: c.addrs}
+		return pbftclient.Options{Replicas: c.addrs, Pool: &c.pool}
 	}
 	o := pbftclient.FromConfig(c.file)
-	o.Replicas, o.Key, o.ClientID = c.own, c.key, c.name
+	o.Replicas, o.Key, o.ClientID, o.Pool = c.own, c.key, c.name, &c.pool
 	return o
 }
 
@@ -210,7 +213,7 @@ func checkReplicas(addrs []string) error {
 }
 
 func (c *cluster) dialer() membership.Dialer {
-	return membership.Dialer{Key: c.key, Name: c.name, Options: wire.DialOptions(maxMessage)}
+	return membership.Dialer{Key: c.key, Name: c.name, Options: wire.DialOptions(maxMessage), Pool: &c.pool}
 }
 
 // dialTLS connects to replica i, for HTTP.

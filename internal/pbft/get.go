@@ -51,7 +51,7 @@ error; the others as "` + p.names.Self + ` --help" has them.`,
 			return checkTimeout(timeout)
 		},
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-			ctx, cancel := context.WithTimeout(ctx, timeout)
+			ctx, cancel := c.withTimeout(ctx, timeout)
 			defer cancel()
 			return p.get(ctx, c, args[0])
 		}),
@@ -91,7 +91,7 @@ func valueOf(key string, r *pbftclient.Result) ([]byte, error) {
 	case kvNotFound:
 		return nil, coded{fmt.Errorf("key %q does not exist", key), exitAbsent}
 	}
-	return nil, coded{errors.New(string(r.Value)), exitApplication}
+	return nil, coded{errors.New(cli.Printable(string(r.Value))), exitApplication}
 }
 
 // needsKV refuses a cluster without keys and values, which could interpret the

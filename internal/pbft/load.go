@@ -61,8 +61,12 @@ func newLoad(ctx context.Context, o *benchOptions, c *cluster) (*load, error) {
 	l := &load{o: o}
 	l.ctx, l.stop = context.WithCancelCause(ctx)
 	l.reset()
-	for range o.connections {
-		client, err := pbftclient.New(c.clientOptions())
+	for i := range o.connections {
+		options := c.clientOptions()
+		if i > 0 {
+			options.Pool = nil // each has connections of its own
+		}
+		client, err := pbftclient.New(options)
 		if err != nil {
 			return l, err
 		}

@@ -35,6 +35,7 @@ func (p *program) withFile(run clusterCommand) func(*cobra.Command, []string) er
 			return err
 		}
 		defer c.close()
+		c.timeoutGiven = timeoutGiven(cmd)
 		return run(cmd.Context(), c, args)
 	}
 }
@@ -117,7 +118,7 @@ func (c *cluster) resolveWith(ctx context.Context, timeout, grace time.Duration)
 	if c.file == nil { // --replicas alone says all that there is to know
 		return nil
 	}
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	limited, cancel := withTrips(ctx, timeout, askTrips, c.pool.RoundTrip)
 	defer cancel()
 	var failed error
 	found, err := membership.Resolver{

@@ -52,7 +52,7 @@ result begins with ERROR; the others as "` + p.names.Self + ` --help" has them.`
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(ctx, o.timeout)
+			ctx, cancel := c.withTimeout(ctx, o.timeout)
 			defer cancel()
 			return p.submit(ctx, c, &o, op)
 		}),
@@ -176,9 +176,11 @@ func (p *program) operation(ctx context.Context, args []string) ([]byte, error) 
 	return op, nil
 }
 
-// printResult writes a result: only its bytes, unless standard output is a terminal.
+// printResult writes a result: only its bytes, unless standard output is a terminal. There it
+// escapes control characters and adds a newline.
 func (p *program) printResult(value []byte) error {
-	if isTerminal(p.stdout) {
+	value = cli.ForOutput(p.stdout, value)
+	if cli.IsTerminal(p.stdout) {
 		value = append(bytes.Clone(value), '\n')
 	}
 	return p.print(value)

@@ -1,0 +1,142 @@
+package pbftclient_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+	"github.com/pbft-go/pbft/wire"
+)
+
+// delaysOf makes a call that must succeed, and returns how many one-way delays of d it takes.
+func delaysOf(t *testing.T, d time.Duration, call func(context.Context, []byte) (pbftclient.Result, error), op string) float64 {
+	t.Helper()
+	began := time.Now()
+	if _, err := call(deadline(t), []byte(op)); err != nil {
+		t.Fatal(err)
+	}
+	return float64(time.Since(began)) / float64(d)
+}
+
+func TestADistantClientKeepsAllStreamsAndSendsNothingTwice(t *testing.T) {
+	t.Parallel()
+	for _, d := range []time.Duration{25 * time.Millisecond, 500 * time.Millisecond} {
+		t.Run(d.String(), func(t *testing.T) {
+			t.Parallel()
+			testport.Simulate(t, func(t *testing.T) {
+				c := replicatest.StartSigned(t, 4, "state_machine: kv")
+				c.Spread(d)
+				for range 16 { // so many make the primary ask for one stream
+					join(t, c, request.AdminClient, c.Admin)
+				}
+				k := join(t, c, request.AdminClient, c.Admin)
+				if got := delaysOf(t, d, k.Read, "get k"); got > 8.2 {
+					t.Errorf("the first read took %.1f delays, want 8", got)
+				}
+				delaysOf(t, d, k.Submit, "put k v")
+				before := c.ClientTraffic()
+				for i := range 3 {
+					write := delaysOf(t, d, k.Submit, "put k "+strings.Repeat("v", 20*kib))
+					if read := delaysOf(t, d, k.Read, "get other"); write > 5.3 || read > 2.1 {
+						t.Errorf("round %d: the write took %.1f delays and the read %.1f, want 5 and 2", i, write, read)
+					}
+				}
+				if got := c.ClientTraffic()[1].In - before[1].In; got > 10*kib {
+					t.Errorf("a backup received %d bytes from clients", got)
+				}
+			})
+		})
+	}
+}
+
+func TestReadsGoToTheNearestQuorum(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		const d = 100 * time.Millisecond
+		for far := range 4 {
+			c, asked := startFakes(t, 4), 0
+			for _, f := range c.replicas {
+				testport.Shape(t, f.addr, testport.Link{Delay: d})
+			}
+			testport.Shape(t, c.replicas[far].addr, testport.Link{Delay: d * 5 / 4})
+			c.replicas[far].read = func(*wire.ReadAnswer) bool { asked++; return true }
+			k := c.client(func(o *pbftclient.Options) { o.Retry = 0 })
+			c.connected()
+			for range 5 {
+				if got := delaysOf(t, d, k.Read, "x"); got > 2 {
+					t.Errorf("replica %d is far: a read took %.1f delays, want 2", far, got)
+				}
+			}
+			c.do(func() {
+				if asked > 0 {
+					t.Errorf("the distant replica %d was asked %d times", far, asked)
+				}
+				c.replicas[(far+1)%4].read = noAnswer
+			})
+			hedged, next := delaysOf(t, d, k.Read, "x"), delaysOf(t, d, k.Read, "x")
+			if hedged > 6.5 || next > 2.5 || c.executed() > 0 {
+				t.Errorf("with a silent replica, reads took %.1f and then %.1f delays, and %d were ordered", hedged, next, c.executed())
+			}
+		}
+	})
+}
+
+func TestOneSlowReplicaDoesNotStretchTheTimeouts(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		testport.Shape(t, c.replicas[3].addr, testport.Link{Delay: time.Second})
+		k := c.client(func(o *pbftclient.Options) { o.Retry = 0 })
+		c.connected()
+		c.do(func() { c.replicas[0].ignore = true })
+		if took := timed(flood(t, k, 1, 10)); took > noticed {
+			t.Errorf("the request took %v, want at most %v", took, noticed)
+		}
+	})
+}
+
+func TestADistantProgramContinuesAboveTheNumbersOfItsPredecessor(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		const used = 1 << 52 // far above the numbers that come from the clock
+		c := startFakes(t, 4)
+		for _, f := range c.replicas {
+			f.tells = func(uint64) uint64 { return used }
+			testport.Shape(t, f.addr, testport.Link{Delay: 500 * time.Millisecond})
+		}
+		k := c.client(func(o *pbftclient.Options) { o.Retry, o.ClientID = 0, "successor" })
+		if r := submit(t, k, "x"); r.Number < used {
+			t.Errorf("it began with number %d, want at least %d", r.Number, uint64(used))
+		}
+	})
+}
+
+func TestAReplicaReadsForItsCallerAtAnyDistance(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.StartSigned(t, 4, "state_machine: kv")
+		delaysOf(t, time.Second, join(t, c, request.AdminClient, c.Admin).Submit, "put k v")
+		service := pbftv1.NewReadServiceClient(c.Conn(1))
+		read := func(ctx context.Context, op []byte) (pbftclient.Result, error) {
+			r, err := service.Read(ctx, &pbftv1.ReadRequest{Op: op})
+			if err == nil && string(r.GetResult()) != "v" {
+				err = fmt.Errorf("the result is %q, want v", r.GetResult())
+			}
+			return pbftclient.Result{}, err
+		}
+		for _, d := range []time.Duration{160 * time.Millisecond, time.Millisecond, 800 * time.Millisecond} {
+			c.Spread(d)
+			delaysOf(t, d, read, "get k") // the replica may have to notice the new distance
+			if got := delaysOf(t, d, read, "get k"); got > 4.2 && d > time.Millisecond {
+				t.Errorf("with a delay of %v a read took %.1f delays, want 4", d, got)
+			}
+		}
+	})
+}

@@ -1,0 +1,90 @@
+package membership
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/resolver/manual"
+)
+
+// A Pool lets the parts of a program share their connections to the replicas, because each new
+// one costs two round trips. All Dialers that use it must have the same key. The zero value is
+// ready to use.
+type Pool struct {
+	mu       sync.Mutex
+	channels []*channel
+}
+
+// A channel is the gRPC connection behind one or more Links.
+type channel struct {
+	conn      *grpc.ClientConn
+	resolver  *manual.Resolver
+	handshake atomic.Int64 // handshake is the duration of the last TLS handshake.
+
+	// The other fields are guarded by the pool's mutex.
+	to    Endpoint
+	links int
+}
+
+// link returns a link to an endpoint. It calls dial unless it can share a channel.
+func (p *Pool) link(e Endpoint, dial func() (*channel, error)) (*Link, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	i := slices.IndexFunc(p.channels, func(ch *channel) bool { return ch.reaches(e) })
+	if i < 0 {
+		ch, err := dial()
+		if err != nil {
+			return nil, err
+		}
+		ch.to = e
+		i, p.channels = len(p.channels), append(p.channels, ch)
+	}
+	ch := p.channels[i]
+	ch.links++
+	return &Link{ClientConn: ch.conn, pool: p, channel: ch}, nil
+}
+
+// reaches reports whether the channel leads to an endpoint. Once the replica has proved its key,
+// it does not matter at which address.
+func (ch *channel) reaches(e Endpoint) bool {
+	if ch.to.Index != e.Index || ch.to.Key != e.Key {
+		return false
+	}
+	return slices.Equal(ch.to.Addrs, e.Addrs) || e.Key != "" && ch.conn.GetState() == connectivity.Ready
+}
+
+// release closes a channel when its last link is closed.
+func (p *Pool) release(ch *channel) error {
+	p.mu.Lock()
+	ch.links--
+	last := ch.links == 0
+	if last {
+		p.channels = slices.DeleteFunc(p.channels, func(other *channel) bool { return other == ch })
+	}
+	p.mu.Unlock()
+	if !last {
+		return nil
+	}
+	return ch.conn.Close()
+}
+
+// RoundTrip returns the median of the links' round trips, or 0 if none is known.
+func (p *Pool) RoundTrip() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var known []int64
+	for _, ch := range p.channels {
+		if took := ch.handshake.Load(); took > 0 {
+			known = append(known, took)
+		}
+	}
+	if len(known) == 0 {
+		return 0
+	}
+	slices.Sort(known)
+	return time.Duration(known[len(known)/2])
+}
