@@ -13,7 +13,7 @@ func (r *Replica) tryExecute() {
 		if b := s.takeUnrecorded(s.committedDigest); b != nil {
 			r.record(Record{Kind: RecBody, N: s.n, Digest: b.Digest, Batch: b})
 		}
-		r.sendToExecution(s)
+		r.sendToExecution(s, r.epochOf(s.n))
 	}
 }
 
@@ -29,9 +29,10 @@ func (r *Replica) needsState() bool {
 // isExecutable reports whether the batch at s is committed and its body is here.
 func (r *Replica) isExecutable(s *slot) bool { return s.committed && r.hasBody(s, s.committedDigest) }
 
-// sendToExecution gives the committed batch at s to execution.
-func (r *Replica) sendToExecution(s *slot) {
-	b, epoch := s.body(s.committedDigest), r.epochOf(s.n) // nil: the null batch
+// sendToExecution gives the committed batch at s to execution. epoch counts only for a null batch,
+// which has no header.
+func (r *Replica) sendToExecution(s *slot, epoch uint64) {
+	b := s.body(s.committedDigest) // nil: the null batch
 	if b != nil {
 		epoch = b.Header.Epoch
 	}

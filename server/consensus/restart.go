@@ -15,11 +15,17 @@ type restart struct {
 	startedAt       uint64   // tick of InStart, or at which the epoch was entered
 	highestRecorded uint64   // highest number in the records
 	answeredUpTo    uint64   // up to here clients may have had their replies before the restart
-	batches         []*slot  // to execute again, from the state on disk up to h
+	batches         []logged // to execute again, from the state on disk up to h
 	chosen          []choice // what the present view began with
 
 	undecided bool // it started empty, and the answers so far do not show whether it is new
 	tooMany   bool // more than f replicas lost their votes, and the status says so
+}
+
+// logged is a committed batch from the log, with the epoch in which it was ordered.
+type logged struct {
+	slot  *slot
+	epoch uint64
 }
 
 // onStart executes what is committed. The peers' next Status messages tell whether this
@@ -38,8 +44,8 @@ func (r *Replica) onStart() {
 		}
 		r.setStatus(message.Learner, why)
 	}
-	for _, s := range r.restart.batches {
-		r.sendToExecution(s)
+	for _, b := range r.restart.batches {
+		r.sendToExecution(b.slot, b.epoch)
 	}
 	r.restart.batches = nil
 	r.tryExecute()

@@ -20,6 +20,7 @@ type Recovery struct {
 	// watermark may be many windows above that state. Then this disk alone must restore the
 	// batches in between, since the replica's checkpoint vote says that it can.
 	replay map[uint64]*slot
+	first  uint64 // first is the epoch that the data began with.
 	ckpt   uint64 // the highest own checkpoint vote
 	saved  uint64 // number of the newest state that was on this disk, according to the log
 
@@ -37,7 +38,7 @@ type Restored struct {
 // NewRecovery starts with the state on disk. Call Take for each record, then Replica.
 func NewRecovery(c Config, sign SignFunc, at Restored) (*Recovery, error) {
 	c.Fresh = false
-	y := &Recovery{at: at, replay: make(map[uint64]*slot)}
+	y := &Recovery{at: at, first: c.Epoch, replay: make(map[uint64]*slot)}
 	r, err := New(c, sign)
 	if err == nil {
 		y.begin(r)
@@ -100,10 +101,7 @@ func SavedRecord(self message.ReplicaID, n uint64) Record {
 // lower only if the state on disk is an old copy: a state that was fetched from others
 // and never saved is not counted in the first.
 func (y *Recovery) Reach() (saved, now uint64) {
-	for now = y.r.lastExec; now < y.saved && y.isReplayable(now+1); {
-		now++
-	}
-	return y.saved, now
+	return y.saved, y.r.lastExec + uint64(len(y.batchesUpTo(y.saved)))
 }
 
 // Take applies the next record. After an error the replica must not start: the log is
@@ -221,10 +219,35 @@ func (y *Recovery) keepForReplay(rec *Record) {
 	}
 }
 
-// isReplayable reports whether the records have all of the batch at n above the state on disk.
-func (y *Recovery) isReplayable(n uint64) bool {
-	s := y.replay[n]
-	return s != nil && y.r.isExecutable(s)
+// batchesUpTo returns the batches that follow the state on disk, up to last or to the first one
+// that the records lack.
+func (y *Recovery) batchesUpTo(last uint64) (list []logged) {
+	for n := y.r.lastExec + 1; n <= last; n++ {
+		s := y.replay[n]
+		if s == nil || !s.committed {
+			break
+		}
+		epoch, ok := y.epochOf(s)
+		if !ok {
+			break
+		}
+		list = append(list, logged{s, epoch})
+	}
+	return list
+}
+
+// epochOf returns the epoch of a committed batch. It reports false if the body is missing. The state
+// on disk may be several epochs old, and only its digest tells which of them a null batch belongs to.
+func (y *Recovery) epochOf(s *slot) (epoch uint64, ok bool) {
+	if b := s.body(s.committedDigest); b != nil {
+		return b.Header.Epoch, true
+	}
+	for epoch = y.r.epochOf(s.n); s.committedDigest != y.r.c.Cluster.NullDigest(epoch, s.n); epoch-- {
+		if epoch <= y.first {
+			return 0, false
+		}
+	}
+	return epoch, true
 }
 
 // takeNewView applies the record of a new view. It repeats the decision, since the chosen
@@ -287,9 +310,7 @@ func (y *Recovery) Replica() *Replica {
 	r.highest, r.awaited = r.lastCommitted, r.lastCommitted
 	r.advanceCommitted()
 	r.restart.answeredUpTo = r.lastCommitted
-	for n := r.lastExec + 1; n <= r.h && y.isReplayable(n); n++ {
-		r.restart.batches = append(r.restart.batches, y.replay[n])
-	}
+	r.restart.batches = y.batchesUpTo(r.h)
 	for i := range r.slots {
 		r.highest = max(r.highest, r.slots[i].n) // eachSlot stops at highest
 	}

@@ -3,7 +3,7 @@ package execution
 // Discard declares the engine's state wrong. The next transfer replaces it with a state at floor or
 // above, even if the engine has executed further, and nothing may be executed before that. floor
 // must not be below the engine's last checkpoint. The parts of the state that are right are not
-// fetched again.
+// fetched again. A floor of 0 takes the declaration back.
 func (e *Engine) Discard(floor uint64) { e.discardedTo = floor }
 
 // reached returns the last batch for which the engine has a state that it may continue from.

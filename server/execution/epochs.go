@@ -178,14 +178,14 @@ func (e *Engine) takeRejoins(x *consensus.Exec) (taken []int) {
 	return taken
 }
 
-// endEpoch begins the next epoch after batch n if that is the boundary. The state there must be on
-// disk before this replica votes for it: no older one can be used in the next epoch.
+// endEpoch begins the next epoch after batch n if that is the boundary. The state there is saved once
+// it is certified, so that a restart seldom has to replay batches under earlier settings and versions.
 func (e *Engine) endEpoch(n uint64) {
 	if e.epochs.endAt(n) {
 		before := e.cfg.Admins
 		if e.adoptParams(); !slices.Equal(before, e.cfg.Admins) { // nobody would order what a former one sent
 			e.out.Executed.Revoked = append(e.out.Executed.Revoked, request.AdminClient)
 		}
-		e.RequireSave(n)
+		e.SaveSoon()
 	}
 }

@@ -89,6 +89,7 @@ type saver struct {
 // PendingSave is a state that is gathered, but not durable yet.
 type PendingSave struct {
 	disk     position
+	bytes    int  // executed since the save before
 	full     bool // it replaces the whole state on disk
 	required bool // see saver.requiredN
 	aside    bool // it changes the history or the pieces of another state, not the one on disk
@@ -166,9 +167,28 @@ func (e *Engine) Saved(p *PendingSave) {
 	}
 	e.history.unsavedFrom = p.N() + 1
 	e.history.trim()
-	if s.gathering == nil && s.requiredN > p.N() && s.requiredN <= e.lastN && e.lastN == e.checkpointN {
-		s.begin(e.newestCheckpoint(), false) // the next batch may wait for the deferred vote
+	due := s.requiredN > p.N() && s.requiredN <= e.lastN || s.wanted && e.lastN > p.N()
+	if due && s.gathering == nil && e.lastN == e.checkpointN && !e.Discarded() {
+		s.begin(e.newestCheckpoint(), false) // No batch may come, or the next one waits for the deferred vote.
 	}
+}
+
+// Abandon drops a save that was taken but not committed, because a fetched state has just been
+// installed. The save of that state replaces all of it, and takes over its part of the history.
+func (e *Engine) Abandon(p *PendingSave) {
+	s := e.saver
+	if s.gathering == nil || !s.gathering.full {
+		panic(fmt.Sprintf("execution: state %d is abandoned, but nothing replaces it (a bug: please report it)", p.N()))
+	}
+	s.taken = false
+	if p != s.pending {
+		return // It only carried an error, which TakeSave returns again.
+	}
+	if p.save != nil {
+		p.save.Abort()
+	}
+	s.gathering.bytes += p.bytes
+	s.pending = nil
 }
 
 // SavedN returns the last batch of the durable state, or 0. A restart executes later ones again.
@@ -244,13 +264,10 @@ func (s *saver) report(state *message.State) *message.State {
 }
 
 // abortSave aborts the save in progress, because its state is replaced. The history in memory
-// is, too: its unsaved entries are kept for the next save, up to the new state at n.
+// is, too: its unsaved entries are kept for the next save, up to the new state at n. That includes
+// those of a pending save, which may yet be abandoned.
 func (s *saver) abortSave(n uint64) {
-	from := s.disk.state.N + 1
-	if s.pending != nil {
-		from = s.pending.N() + 1
-	}
-	s.unsaved = append(s.unsaved, s.e.history.from(from)...)
+	s.unsaved = append(s.unsaved, s.e.history.from(s.disk.state.N+1)...)
 	s.unsaved = slices.DeleteFunc(s.unsaved, func(x *LogEntry) bool { return x.Header.N > n })
 	if s.gathering != nil {
 		s.bytes += s.gathering.bytes

@@ -3,6 +3,9 @@ package execution
 import (
 	"slices"
 	"testing"
+
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/message"
 )
 
 // TestSection5_2_TheRequiredSaveComesWithoutABatch: the window is full, and the
@@ -55,5 +58,46 @@ func TestAStateIsSavedOnceWhileANewerOneIsFetched(t *testing.T) {
 	}
 	if h.SavedN() != 20 || h.saves != saves+1 {
 		t.Fatalf("saved %d, %d times", h.SavedN(), h.saves-saves)
+	}
+}
+
+func TestAFetchedStateTakesOverTheHistoryOfAnAbandonedSave(t *testing.T) {
+	r, h := transferred(t, 10)
+	h.advance()
+	held := h.TakeSave()
+	if held == nil || held.N() != 8 || h.SavedN() != 4 {
+		t.Fatalf("saved %d, to save: %+v", h.SavedN(), held)
+	}
+	r.install(20)
+	h.Abandon(held)
+	h.settle()
+	h.crash()
+	sum, err := Inspect(h.cfg, h.db)
+	if err != nil || sum.N != 20 || !slices.Equal(sum.History, []Range{{1, 10}}) {
+		t.Errorf("the disk has %+v, %v, want the state at 20 and the batches 1 to 10", sum, err)
+	}
+}
+
+func TestTheEndOfAnEpochIsReportedAtOnceAndSavedWithoutABatch(t *testing.T) {
+	cfg := labConfig()
+	epochConfig(&cfg)
+	h := newHost(t, cfg, newLabMachine)
+	const boundary = 12
+	for n := 1; n <= boundary; n++ {
+		x := ringExec(n, n%4 == 0)
+		if n == 2 {
+			x.Batch = message.NewBatch(cfg.Cluster, message.Header{N: 2, WallUS: 2000}, []request.GroupView{rejoinOf(t, 2, 2, 2, 77)})
+			x.Digest = x.Batch.Digest
+			h.SaveSoon() // This save is still pending at the boundary.
+		}
+		h.execute(x)
+	}
+	h.advance()
+	if _, ok := h.reported[boundary]; !ok || !h.commit() {
+		t.Fatalf("reported %v while an earlier save is pending", h.reported)
+	}
+	h.advance()
+	if p := h.TakeSave(); p == nil || p.N() != boundary || p.Urgent() || h.VoteAwaitsSave() {
+		t.Errorf("to save: %+v, want the state at the boundary, once it is certified", p)
 	}
 }

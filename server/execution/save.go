@@ -12,7 +12,6 @@ import (
 type save struct {
 	PendingSave
 	checkpoint checkpoint // what it saves: snapshot and clients are shared with the engine's
-	bytes      int        // executed since the save before
 	piece      int        // units of work with each batch
 
 	buckets []int // to write
@@ -39,10 +38,10 @@ func (s *saver) begin(c *checkpoint, full bool) {
 	e := s.e
 	w := &save{
 		checkpoint: checkpoint{state: c.state, snapshot: c.snapshot.Share(), frontier: c.frontier, clients: c.clients, epochs: c.epochs},
-		bytes:      s.bytes, buckets: e.store.TakeUnsaved(full), clients: e.clients.takeUnsaved(full),
+		buckets:    e.store.TakeUnsaved(full), clients: e.clients.takeUnsaved(full),
 	}
 	w.checkpoint.clients.users++
-	w.full, w.disk = full, position{executed: e.executed, nextID: e.clients.nextID}
+	w.bytes, w.full, w.disk = s.bytes, full, position{executed: e.executed, nextID: e.clients.nextID}
 	pieces := min(int(c.state.N-s.startedAt)/2, maxPieces)
 	if full || s.lacksRequired() {
 		pieces = min(pieces, urgentPieces)

@@ -147,7 +147,8 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 // recorded, or a start with the wrong program would make the right one look wrong.
 //
 // A state replaces the one on disk only once a certificate has confirmed it, so that the replica can
-// always go back to a certified state. The exception is a state that the next vote waits for.
+// always go back to a certified state. The exception is a transfer that the batches have overtaken:
+// the log may be gone by then, and the replica cannot vote until it has saved a newer state.
 func (d *disk) proceed() {
 	p := &d.past
 	if !p.checked || d.r.withheld() != nil {
@@ -156,7 +157,10 @@ func (d *disk) proceed() {
 	if err := p.answers.Flush(); err != nil {
 		d.r.diskFailed(err)
 	}
-	if p.held != nil && (p.held.N() <= d.r.confirmed.Load() || d.r.exec.Engine.VoteAwaitsSave()) {
+	if p.held == nil {
+		return
+	}
+	if e := d.r.exec.Engine; p.held.N() <= d.r.confirmed.Load() || e.VoteAwaitsSave() && e.Transferring() == 0 {
 		d.commit(p.held)
 		p.held = nil
 	}
@@ -185,28 +189,33 @@ func (d *disk) saved(n uint64) {
 	}
 }
 
-// installed is called when the certified state at n has replaced the replica's own. Unless that was
-// wrong, its effects and answers stay until the new state is saved, since a restart before then
-// replays the old log.
+// installed is called when the certified state at n has replaced the replica's own. Until the new
+// state is saved, a restart replays the old log, so the answers up to n stay on disk in any case.
 func (d *disk) installed(n uint64) {
 	p := &d.past
 	p.skip(n)
-	if d.r.distrust() != "" {
-		d.forget()
-	}
-	if p.held != nil { // the save of the new state waits for this one, and then replaces all of it
-		d.commit(p.held)
+	if p.held != nil { // Nothing has confirmed it, and it may be the very state that was wrong.
+		d.r.exec.Engine.Abandon(p.held)
 		p.held = nil
+	}
+	switch {
+	case d.r.changed.Load() != nil:
+		// A transfer that was filling a gap in the log may have brought a state that is older than the
+		// last answer. The batches above it must still give the answers of the earlier run.
+		d.forget(max(n, p.replied))
+	case d.r.distrust() != "":
+		d.forget(n)
 	}
 	d.r.changed.Store(nil)
 }
 
-// forget drops all effects and answers.
-func (d *disk) forget() {
+// forget drops what a wrong state has left behind: all effects, and the answers above batch n.
+func (d *disk) forget(n uint64) {
 	p := &d.past
 	p.app.release(math.MaxUint64)
-	p.earlier, p.written = nil, 0
-	err := p.answers.Reset()
+	maps.DeleteFunc(p.earlier, func(batch uint64, _ storage.Answers) bool { return batch > n })
+	p.written = 0
+	err := p.answers.DropAbove(n)
 	if err == nil {
 		err = d.store.WriteEffects(nil)
 	}

@@ -64,7 +64,9 @@ func (r *Replica) judge() {
 	if old.Confirmed = v.Confirmed; v == old {
 		return
 	}
-	if v.Discard != 0 && old.Discard == 0 {
+	// The executor may have installed a state just before the core gave up the previous one. The core
+	// then goes on with the new state, and the order to discard must be taken back.
+	if v.Discard != old.Discard {
 		r.exec.do(func() { r.exec.Engine.Discard(v.Discard) })
 	}
 	r.disputed.Store(v.Disputed)

@@ -57,9 +57,9 @@ func cutFrame(b []byte) (payload, rest []byte, ok bool) {
 	return b[4:end], b[end+4:], true
 }
 
-// readAnswers adds the intact records at the start of a file to all. It returns their size, and the
-// highest batch among them.
-func readAnswers(name string, all map[uint64]Answers) (size int, last uint64, err error) {
+// readAnswers passes the intact records at the start of a file to take, until that returns false. It
+// returns the size of those that were taken, and the highest batch among them.
+func readAnswers(name string, take func(Answers) bool) (size int, last uint64, err error) {
 	b, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, 0, nil
@@ -70,10 +70,10 @@ func readAnswers(name string, all map[uint64]Answers) (size int, last uint64, er
 		for r.Len() > 0 && r.Err() == nil {
 			a.Blocks = append(a.Blocks, r.U64())
 		}
-		if r.Err() != nil {
+		if r.Err() != nil || !take(a) {
 			break
 		}
-		all[a.N], size, last = a, len(b)-len(rest), max(last, a.N)
+		size, last = len(b)-len(rest), max(last, a.N)
 	}
 	return size, last, err
 }
@@ -84,7 +84,10 @@ func (s *Storage) OpenAnswers() (*AnswerLog, map[uint64]Answers, error) {
 	l, all, dir := &AnswerLog{}, make(map[uint64]Answers), filepath.Join(s.o.Dir, logName)
 	for i, name := range answersNames {
 		name = filepath.Join(dir, name)
-		size, last, err := readAnswers(name, all)
+		size, last, err := readAnswers(name, func(a Answers) bool {
+			all[a.N] = a
+			return true
+		})
 		if err == nil {
 			l.files[i], err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 		}
@@ -148,14 +151,21 @@ func (l *AnswerLog) Release(n uint64) error {
 	return l.files[other].Truncate(0)
 }
 
-// Reset drops all records.
-func (l *AnswerLog) Reset() (err error) {
-	l.buf, l.last = l.buf[:0], [2]uint64{}
+// DropAbove drops the records of the batches above n, and all that were not flushed.
+func (l *AnswerLog) DropAbove(n uint64) error {
+	l.buf = l.buf[:0]
 	for i, f := range l.files {
-		err = errors.Join(err, f.Truncate(0))
+		size, last, err := readAnswers(f.Name(), func(a Answers) bool { return a.N <= n })
+		if err == nil {
+			err = f.Truncate(int64(size))
+		}
+		if err != nil {
+			return err
+		}
+		l.last[i] = last
 		l.dirty[i].Store(true)
 	}
-	return err
+	return nil
 }
 
 // Close syncs and closes the files. Records that were not flushed are dropped.

@@ -59,7 +59,14 @@ func TestAnswersOutliveATornRecordAndAreReleasedByFile(t *testing.T) {
 	check(l.Release(3))
 	add(l, 5)
 	check(l.Close())
-	check(open(4, 5).Close())
+
+	l = open(4, 5)
+	add(l, 6)
+	l.Add(&Answers{N: 7})
+	check(l.DropAbove(5))
+	add(l, 8)
+	check(l.Close())
+	check(open(4, 5, 8).Close())
 }
 
 func TestDamagedEffectsAreReadUpToTheDamage(t *testing.T) {
