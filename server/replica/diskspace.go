@@ -39,17 +39,17 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 	}
 	ticker := time.NewTicker(checkInterval)
 	defer ticker.Stop()
-	application := 0
+	rewritten := 0
 	for {
 		in, cancel := context.WithTimeout(ctx, checkInterval)
-		if n, err := inspectExecutor(in, r.exec, func(e *execution.Engine) int { return e.StateBytes() }); err == nil {
-			application = n // a busy executor has about as much as before
+		if n, err := inspectExecutor(in, r.exec, r.disk.bytesToWrite); err == nil {
+			rewritten = n // a busy executor has about as much as before
 		}
 		cancel()
 		if err := r.disk.past.answers.Sync(); err != nil { // here no request waits for it
 			r.diskFailed(err)
 		}
-		now, err := r.disk.store.Space(application)
+		now, err := r.disk.store.Space(rewritten)
 		if err == nil { // otherwise the next write fails
 			r.updateSpace(now)
 		}
@@ -63,6 +63,12 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// bytesToWrite returns what the replica may have to write even if it takes no more requests: the
+// application's state at the next save, and the effects at a stop. It runs in the executor.
+func (d *disk) bytesToWrite(e *execution.Engine) int {
+	return e.StateBytes() + storage.EffectsFileSize(len(d.past.app.effects), d.past.app.size)
 }
 
 // updateSpace decides whether requests are accepted. After a refusal it takes an eighth more

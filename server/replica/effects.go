@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/storage"
 )
@@ -24,13 +23,6 @@ const (
 	maxEffects = 4 * effectsPerSave
 	// maxEffectsBuffer is the largest buffer that is kept for the next batch.
 	maxEffectsBuffer = 4 << 20
-)
-
-// The kinds of entries in storage.Effects.Data.
-const (
-	effectPut    = 1
-	effectDelete = 2
-	effectResult = 3
 )
 
 // A recorder is an application that executes each batch only once, and remembers its effects.
@@ -84,7 +76,7 @@ func (c *recorder) Apply(b *statemachine.Batch, st statemachine.State, r *statem
 	at := len(c.upTo(b.N - 1))
 	if at < len(c.effects) && c.effects[at].N == b.N {
 		if c.effects[at].Batch == b.Seed {
-			repeat(&c.effects[at], st, r)
+			repeat(&c.effects[at], b.Ops, st, r)
 			if c.stale = true; at == len(c.effects)-1 {
 				c.refresh(b.N, st)
 			}
@@ -94,12 +86,11 @@ func (c *recorder) Apply(b *statemachine.Batch, st statemachine.State, r *statem
 	}
 	c.refresh(b.N-1, st)
 	s := &c.state
-	*s = recordingState{State: st, buf: s.buf[:0], room: c.limit - c.size}
+	*s = recordingState{State: st, ops: b.Ops, results: r, buf: s.buf[:0], room: c.limit - c.size}
 	c.application.Apply(b, s, r)
-	for i := range r.Len() {
-		s.add(effectResult, nil, r.Get(i))
-	}
-	if c.fresh += s.size; s.size <= s.room {
+	s.addResults()
+	c.fresh += len(s.buf) + s.dropped
+	if s.dropped == 0 {
 		c.effects = slices.Insert(c.effects, at, storage.Effects{N: b.N, Batch: b.Seed, Data: bytes.Clone(s.buf)})
 		c.size += len(s.buf)
 	}
@@ -131,57 +122,3 @@ func (c *recorder) Read(op []byte, st statemachine.View, b []byte) (result []byt
 	}
 	return c.application.Read(op, st, b)
 }
-
-// repeat makes the writes of a batch again, and adds its results to r.
-func repeat(e *storage.Effects, st statemachine.State, r *statemachine.Results) {
-	for in := crypto.NewReader(e.Data); in.Len() > 0; {
-		kind, key, value := in.U8(), in.Bytes(), in.Bytes()
-		ok := in.Err() == nil
-		switch {
-		case ok && kind == effectPut:
-			ok = st.Put(key, value)
-		case ok && kind == effectDelete:
-			st.Delete(key)
-		case ok && kind == effectResult:
-			r.Add(value)
-		default:
-			ok = false
-		}
-		if !ok {
-			panic(fmt.Sprintf("the effects that were saved for batch %d do not fit the state", e.N))
-		}
-	}
-}
-
-// recordingState is a State that notes the writes of one batch.
-type recordingState struct {
-	statemachine.State
-	buf  []byte
-	size int // size is the encoded size of all entries. If it exceeds room, buf is incomplete.
-	room int
-}
-
-func (s *recordingState) add(kind byte, key, value []byte) {
-	if s.size += 9 + len(key) + len(value); s.size <= s.room {
-		s.buf = crypto.AppendBytes(crypto.AppendBytes(append(s.buf, kind), key), value)
-	}
-}
-
-// Put notes the write before it makes it, because key and value may be slices of the state.
-func (s *recordingState) Put(key, value []byte) bool {
-	end, size := len(s.buf), s.size
-	s.add(effectPut, key, value)
-	if s.State.Put(key, value) {
-		return true
-	}
-	s.buf, s.size = s.buf[:end], size
-	return false
-}
-
-func (s *recordingState) Delete(key []byte) {
-	s.add(effectDelete, key, nil)
-	s.State.Delete(key)
-}
-
-// AppVersion serves statemachine.VersionOf.
-func (s *recordingState) AppVersion() uint64 { return statemachine.VersionOf(s.State) }

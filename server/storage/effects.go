@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -16,6 +17,10 @@ const (
 	// effectsName is the file that an orderly stop writes beside the write-ahead log.
 	effectsName  = "effects"
 	effectsMagic = "pbft effects 1\n"
+
+	// effectsPerWrite is the size of one write to that file. A copy of all effects could take a
+	// stopping replica over its memory limit.
+	effectsPerWrite = 1 << 20
 )
 
 // Effects is what the application did in one batch: its writes and its results.
@@ -36,18 +41,26 @@ func (s *Storage) WriteEffects(list []Effects) error {
 		}
 		return s.disk.SyncDir(filepath.Dir(name))
 	}
-	size := len(effectsMagic)
-	for i := range list {
-		size += 48 + len(list[i].Data)
-	}
-	b := append(make([]byte, 0, size), effectsMagic...)
-	for _, e := range list {
-		b = appendFrame(b, func(b []byte) []byte {
-			return append(append(crypto.AppendU64(b, e.N), e.Batch[:]...), e.Data...)
-		})
-	}
-	return file.WriteFileAtomic(name, b)
+	return file.WriteAtomic(name, func(out io.Writer) error {
+		b := []byte(effectsMagic)
+		for i, e := range list {
+			b = appendFrame(b, func(b []byte) []byte {
+				return append(append(crypto.AppendU64(b, e.N), e.Batch[:]...), e.Data...)
+			})
+			if len(b) < effectsPerWrite && i < len(list)-1 {
+				continue
+			}
+			if _, err := out.Write(b); err != nil {
+				return err
+			}
+			b = b[:0]
+		}
+		return nil
+	})
 }
+
+// EffectsFileSize returns the size of the file for so many batches, whose effects have so many bytes in all.
+func EffectsFileSize(batches, bytes int) int { return len(effectsMagic) + 48*batches + bytes }
 
 // ReadEffects returns what WriteEffects wrote. If the file is damaged, it returns the effects that
 // come before the damage together with an error.

@@ -8,8 +8,8 @@ type Space struct{ Free, Required uint64 }
 // those admitted before it, in the log and in that save.
 const saveSpace = 3 * 96 << 20
 
-// Space returns the free and the required space, if the application has this many bytes of keys
-// and values.
+// Space returns the free and the required space, if the application's keys, values and effects
+// have this many bytes.
 func (s *Storage) Space(application int) (Space, error) {
 	free, total, err := s.State.FreeSpace()
 	return Space{Free: free, Required: requiredSpace(total, uint64(application), uint64(s.logOptions().SegmentBytes))}, err

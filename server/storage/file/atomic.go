@@ -5,6 +5,7 @@ package file
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 )
@@ -13,8 +14,16 @@ import (
 // and the new one if WriteFileAtomic has returned. It writes to the file name.tmp first, which may
 // remain after a crash, so only one goroutine at a time may write a name.
 func WriteFileAtomic(name string, data []byte) error {
+	return WriteAtomic(name, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
+}
+
+// WriteAtomic is like WriteFileAtomic, but write produces the content.
+func WriteAtomic(name string, write func(io.Writer) error) error {
 	tmp := name + ".tmp"
-	err := writeSynced(tmp, data)
+	err := writeSynced(tmp, write)
 	if err == nil {
 		err = os.Rename(tmp, name)
 	}
@@ -31,12 +40,12 @@ func WriteFileAtomic(name string, data []byte) error {
 }
 
 // writeSynced writes and syncs a file.
-func writeSynced(name string, data []byte) error {
+func writeSynced(name string, write func(io.Writer) error) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(data)
+	err = write(f)
 	if err == nil {
 		err = f.Sync()
 	}

@@ -1,0 +1,178 @@
+package replica
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/storage"
+)
+
+// The effects of a batch are recorded on the hot path and stay in memory until the next save, so
+// their encoding (docs/log-format.md) is compact. Most applications store a part of the operation and
+// give most operations the same result. Neither is copied: the log has the operations already.
+
+// The kinds of entries in storage.Effects.Data.
+const (
+	// These three have a key and a value with lengths of four bytes. They are only read.
+	effectWidePut    = 1
+	effectWideDelete = 2
+	effectWideResult = 3
+
+	effectPut     = 4 // effectPut has a key and a value.
+	effectPutTail = 5 // effectPutTail has a key, an operation, and the length of the value that ends it.
+	effectDelete  = 6 // effectDelete has a key.
+	effectResults = 7 // effectResults has a result, and the number of operations in a row that get it.
+)
+
+// maxEntryOverhead is the most that an entry takes beside the bytes of its key and value.
+const maxEntryOverhead = 1 + 3*binary.MaxVarintLen32
+
+// recordingState is a State that notes the writes of one batch.
+type recordingState struct {
+	statemachine.State
+	ops     []statemachine.Op
+	results *statemachine.Results
+
+	buf     []byte
+	room    int // room bounds the length of buf.
+	dropped int // dropped is the size of the entries that found no room. If it is not 0, buf is useless.
+}
+
+// begin starts an entry with a byte string, if there is room for that and for so many more bytes.
+func (s *recordingState) begin(kind byte, first []byte, more int) bool {
+	if size := maxEntryOverhead + len(first) + more; s.dropped > 0 || len(s.buf)+size > s.room {
+		s.dropped += size
+		return false
+	}
+	s.buf = appendSized(append(s.buf, kind), first)
+	return true
+}
+
+func appendSized(b, data []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(data))), data...)
+}
+
+// Put notes the write before it makes it, because key and value may be slices of the state.
+func (s *recordingState) Put(key, value []byte) bool {
+	end, dropped := len(s.buf), s.dropped
+	// An application that answers as it goes is at the first operation without a result. Comparing a
+	// slice of that operation with itself takes constant time.
+	op := s.results.Len()
+	if op < len(s.ops) && bytes.HasSuffix(s.ops[op].Data, value) {
+		if s.begin(effectPutTail, key, 0) {
+			s.buf = binary.AppendUvarint(binary.AppendUvarint(s.buf, uint64(op)), uint64(len(value)))
+		}
+	} else if s.begin(effectPut, key, len(value)) {
+		s.buf = appendSized(s.buf, value)
+	}
+	if s.State.Put(key, value) {
+		return true
+	}
+	s.buf, s.dropped = s.buf[:end], dropped
+	return false
+}
+
+// Delete implements statemachine.State.
+func (s *recordingState) Delete(key []byte) {
+	s.begin(effectDelete, key, 0)
+	s.State.Delete(key)
+}
+
+// AppVersion serves statemachine.VersionOf.
+func (s *recordingState) AppVersion() uint64 { return statemachine.VersionOf(s.State) }
+
+// addResults notes the results of the batch.
+func (s *recordingState) addResults() {
+	for i, n := 0, s.results.Len(); i < n; {
+		result, count := s.results.Get(i), 1
+		for i+count < n && bytes.Equal(s.results.Get(i+count), result) {
+			count++
+		}
+		if s.begin(effectResults, result, 0) {
+			s.buf = binary.AppendUvarint(s.buf, uint64(count))
+		}
+		i += count
+	}
+}
+
+// repeat makes the writes of a batch again, and adds its results to r.
+func repeat(e *storage.Effects, ops []statemachine.Op, st statemachine.State, r *statemachine.Results) {
+	for in := (effectsReader{rest: e.Data}); len(in.rest) > 0; {
+		if !in.repeatEntry(ops, st, r) {
+			panic(fmt.Sprintf("the effects that were saved for batch %d do not fit the state", e.N))
+		}
+	}
+}
+
+// An effectsReader decodes the effects of a batch. After an error, it returns zero values.
+type effectsReader struct {
+	rest   []byte
+	wide   bool // wide is set if the numbers of the present entry have four bytes.
+	failed bool
+}
+
+// number reads a number that must not exceed limit.
+func (in *effectsReader) number(limit int) int {
+	v, size := uint64(0), 0
+	switch {
+	case !in.wide:
+		v, size = binary.Uvarint(in.rest)
+	case len(in.rest) >= 4:
+		v, size = uint64(binary.BigEndian.Uint32(in.rest)), 4
+	}
+	if size <= 0 || limit < 0 || v > uint64(limit) {
+		in.rest, in.failed = nil, true
+		return 0
+	}
+	in.rest = in.rest[size:]
+	return int(v)
+}
+
+func (in *effectsReader) bytes() []byte {
+	n := in.number(len(in.rest))
+	if n > len(in.rest) {
+		in.rest, in.failed = nil, true
+		return nil
+	}
+	b := in.rest[:n]
+	in.rest = in.rest[n:]
+	return b
+}
+
+// repeatEntry repeats the next entry. It reports false if that is malformed, or does not fit.
+func (in *effectsReader) repeatEntry(ops []statemachine.Op, st statemachine.State, r *statemachine.Results) bool {
+	kind := in.rest[0]
+	in.rest, in.wide = in.rest[1:], kind <= effectWideResult
+	first := in.bytes()
+	var value []byte
+	if in.wide || kind == effectPut {
+		value = in.bytes()
+	}
+	switch kind {
+	case effectPutTail:
+		op := in.number(len(ops) - 1)
+		if in.failed {
+			return false
+		}
+		data := ops[op].Data
+		value = data[len(data)-in.number(len(data)):]
+		return !in.failed && st.Put(first, value)
+	case effectPut, effectWidePut:
+		return !in.failed && st.Put(first, value)
+	case effectDelete, effectWideDelete:
+		if !in.failed {
+			st.Delete(first)
+		}
+	case effectResults:
+		for range in.number(len(ops) - r.Len()) {
+			r.Add(first)
+		}
+	case effectWideResult:
+		r.Add(value)
+	default:
+		return false
+	}
+	return !in.failed
+}

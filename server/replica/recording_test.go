@@ -1,0 +1,163 @@
+package replica
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/statemachine"
+	"github.com/pbft-go/pbft/server/statemachine/kv"
+	"github.com/pbft-go/pbft/server/statemachine/log"
+	"github.com/pbft-go/pbft/server/storage"
+)
+
+func textBatch(n uint64, ops ...string) *statemachine.Batch {
+	b := &statemachine.Batch{N: n}
+	for _, op := range ops {
+		b.Ops = append(b.Ops, statemachine.Op{Data: []byte(op)})
+	}
+	return b
+}
+
+func putsOf(count, size int) (ops []string) {
+	for i := range count {
+		ops = append(ops, fmt.Sprintf("put %08d %s", i, strings.Repeat("v", size)))
+	}
+	return ops
+}
+
+func newRecorder(sm statemachine.StateMachine, limit int) *recorder {
+	return &recorder{application: application{sm, &stopwatch{}}, limit: limit}
+}
+
+// outcomeOf applies a batch to an empty state with room for 4 KiB, and describes what it has done.
+func outcomeOf(sm statemachine.StateMachine, b *statemachine.Batch) string {
+	st, r := execution.NewStore(crypto.ClusterID{}), &statemachine.Results{}
+	st.SetLimit(4 << 10)
+	sm.Apply(b, st, r)
+	outcome := st.Root().Hex()
+	for i := range r.Len() {
+		outcome += fmt.Sprintf(" %q", r.Get(i))
+	}
+	return outcome
+}
+
+func TestEffectsRepeatABatchWithoutItsApplication(t *testing.T) {
+	b := textBatch(1, "put a 1", "put b ", "put c "+strings.Repeat("x", 300), "put full "+strings.Repeat("x", 5000),
+		"get a", "get a", "cas a 1 2", "delete b", "delete b", "nonsense", "")
+	for _, sm := range []statemachine.StateMachine{kv.New(), log.Log{}} {
+		first, second := newRecorder(sm, maxEffects), newRecorder(noApplication{}, 0)
+		want := outcomeOf(first, b)
+		second.load(first.effects, 0)
+		if got := outcomeOf(second, b); got != want {
+			t.Errorf("the effects of %T gave\n%s\nwant\n%s", sm, got, want)
+		}
+	}
+}
+
+func TestEffectsWithWideEntriesAreRepeated(t *testing.T) {
+	c := newRecorder(noApplication{}, 0)
+	c.load([]storage.Effects{{N: 1, Data: []byte("\x01\x00\x00\x00\x01a\x00\x00\x00\x011" + "\x01\x00\x00\x00\x01b\x00\x00\x00\x012" +
+		"\x02\x00\x00\x00\x01a\x00\x00\x00\x00" + strings.Repeat("\x03\x00\x00\x00\x00\x00\x00\x00\x02OK", 3))}}, 0)
+	b := textBatch(1, "put a 1", "put b 2", "delete a")
+	if got, want := outcomeOf(c, b), outcomeOf(kv.New(), b); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestEffectsDoNotCopyWhatTheBatchHas(t *testing.T) {
+	c := newRecorder(kv.New(), maxEffects)
+	c.Apply(textBatch(1, putsOf(100, 4096)...), execution.NewStore(crypto.ClusterID{}), &statemachine.Results{})
+	if c.size == 0 || c.size > 100*14 {
+		t.Errorf("the effects of 100 puts with keys of 8 bytes take %d bytes, want at most 14 for each", c.size)
+	}
+}
+
+func TestEffectsBeyondTheLimitAreDroppedWhole(t *testing.T) {
+	c := newRecorder(kv.New(), 100)
+	outcomeOf(c, textBatch(1, putsOf(2, 1)...))
+	outcomeOf(c, textBatch(2, putsOf(20, 1)...))
+	if len(c.effects) != 1 || c.fresh < 200 {
+		t.Errorf("the effects of %d batches are kept, and %d bytes count towards a save", len(c.effects), c.fresh)
+	}
+}
+
+func TestTheDiskReserveHasRoomForTheEffects(t *testing.T) {
+	dir := t.TempDir()
+	store, err := storage.Open(storage.Options{Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	if err := os.MkdirAll(filepath.Join(dir, "log"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	d := &disk{past: past{app: newRecorder(noApplication{}, 0)}}
+	data := make([]byte, 700<<10) // The file takes more than one write.
+	d.past.app.load([]storage.Effects{{N: 1, Data: data}, {N: 2, Data: data}, {N: 3, Data: data}}, 0)
+	if err := store.WriteEffects(d.past.app.effects); err != nil {
+		t.Fatal(err)
+	}
+	if list, err := store.ReadEffects(); err != nil || len(list) != 3 {
+		t.Fatalf("read %d records, %v", len(list), err)
+	}
+	info, err := os.Stat(filepath.Join(dir, "log", "effects"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	e, err := execution.New(execution.Config{Params: message.Params{ClientWindow: 64, MaxClients: 1}}, noApplication{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := d.bytesToWrite(e); int64(got) != info.Size() {
+		t.Errorf("%d bytes are reserved for a file of %d", got, info.Size())
+	}
+}
+
+func FuzzEffects(f *testing.F) {
+	b, c := textBatch(1, "put a 1", "delete a"), newRecorder(kv.New(), maxEffects)
+	outcomeOf(c, b)
+	f.Add(c.effects[0].Data)
+	f.Add([]byte{effectPutTail, 0, 2, 0})
+	f.Add([]byte{effectPutTail, 0, 0, 8})
+	f.Add([]byte{effectResults, 0, 3})
+	f.Add([]byte{effectPut, 1})
+	st := execution.NewStore(crypto.ClusterID{})
+	f.Fuzz(func(t *testing.T, data []byte) {
+		var r statemachine.Results
+		for in := (effectsReader{rest: data}); len(in.rest) > 0 && in.repeatEntry(b.Ops, st, &r); {
+			if r.Len() > len(b.Ops)+len(data) {
+				t.Fatalf("%d bytes gave %d results", len(data), r.Len())
+			}
+		}
+	})
+}
+
+// BenchmarkRecording applies batches of 500 puts with and without recording them.
+func BenchmarkRecording(b *testing.B) {
+	for _, size := range []int{100, 4096} {
+		for _, record := range []bool{false, true} {
+			b.Run(fmt.Sprintf("size=%d/record=%t", size, record), func(b *testing.B) {
+				c, batch := newRecorder(kv.New(), maxEffects), textBatch(0, putsOf(500, size)...)
+				var sm statemachine.StateMachine = c.application
+				if record {
+					sm = c
+				}
+				st, r := execution.NewStore(crypto.ClusterID{}), &statemachine.Results{}
+				b.ReportAllocs()
+				for b.Loop() {
+					if batch.N++; batch.N%32 == 0 {
+						c.release(batch.N)
+					}
+					r.Reset()
+					sm.Apply(batch, st, r)
+				}
+			})
+		}
+	}
+}
