@@ -2,6 +2,7 @@ package driver
 
 import (
 	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -34,6 +35,11 @@ func (x *Executor) ReceiveState(from message.ReplicaID, m message.Message) {
 	if done := x.Engine.Receive(from, m, x.send); done != nil {
 		x.answerReads()
 		x.Out.Installed(done)
+		if done.Overtaken {
+			// The core only learns that the transfer is over. It may have discarded its state by then, and
+			// would take this one for the replacement.
+			done = &execution.Installed{State: &message.State{}}
+		}
 		x.Out.Input(consensus.Input{
 			Kind: consensus.InStateInstalled, State: done.State,
 			Executed: &consensus.Executed{N: done.State.N, Windows: done.Windows, Next: done.Next},

@@ -142,8 +142,8 @@ func (t *transfer) canContinueFrom(s *message.State) bool {
 	}
 }
 
-// mayExceed reports whether a state above the certificate will do. At the end of an epoch each replica
-// saves its state before it votes for it. If all restart then, nobody has the certified state any more,
+// mayExceed reports whether a state above the certificate will do. At the end of an epoch, replicas of earlier
+// releases save their state before they vote for it. If all restart then, nobody has the certified state any more,
 // and the votes for the later one may need this replica's.
 func (t *transfer) mayExceed(s *message.State) bool {
 	return t.e.saver != nil && t.e.tick-t.since >= preferSharedTicks &&
