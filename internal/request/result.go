@@ -120,13 +120,14 @@ type Outcome struct {
 	N      uint64
 	Status Status
 	Digest crypto.Digest // of the value
+	Size   uint64        // of the value
 }
 
 // OutcomeOf returns the Outcome of a result.
 func OutcomeOf(c crypto.ClusterID, r *Result) Outcome {
-	o := Outcome{N: r.N, Status: r.Status, Digest: r.Digest}
+	o := Outcome{N: r.N, Status: r.Status, Digest: r.Digest, Size: r.Size}
 	if !r.Tombstone {
-		o.Digest = c.ValueDigest(r.Value)
+		o.Digest, o.Size = c.ValueDigest(r.Value), uint64(len(r.Value))
 	}
 	return o
 }

@@ -17,6 +17,8 @@ type Read struct {
 	// Answer is called once. The result is valid until it returns. ok is false if the operation has to
 	// be ordered.
 	Answer func(result []byte, ok bool)
+	// WaitOnly leaves the application out, so that Answer only tells whether the batch was executed.
+	WaitOnly bool
 
 	late bool // a tick has passed
 }
@@ -36,6 +38,10 @@ func (x *Executor) Read(r *Read) {
 // answerRead answers from the present state, unless that belongs to the next epoch: a later state than the
 // certified one at the boundary may exist, of which this replica knows nothing yet.
 func (x *Executor) answerRead(r *Read) {
+	if r.WaitOnly {
+		r.Answer(nil, true)
+		return
+	}
 	if r.From.Epoch != x.Engine.Epoch() {
 		r.Answer(nil, false)
 		return

@@ -23,6 +23,7 @@ type clientTable struct {
 	lastFound *client
 	cache     resultCache // gets the results that become tombstones
 	grants    grants      // where clients have keys
+	forgotten forgotten
 
 	// The digest in progress is of the clients as they were when it began.
 	tree     *merkle.Tree
@@ -120,6 +121,7 @@ func (t *clientTable) evict() {
 		t.evictedIDs = append(t.evictedIDs, c.id)
 	}
 	delete(t.byName, c.name)
+	t.forgotten.add(c.name)
 	t.evicted = append(t.evicted, c.name)
 	c.evicted, t.lastFound = true, nil
 }
@@ -200,10 +202,11 @@ func (t *clientTable) windowsOf(clients []*client, evicted []string) (out []cons
 // replace replaces all clients by those of a verified state, which are hashed, and drops all versions.
 func (t *clientTable) replace(clients []*client) {
 	*t = clientTable{
-		cfg: t.cfg, cache: t.cache,
+		cfg: t.cfg, cache: t.cache, forgotten: t.forgotten,
 		byName: make(map[string]*client, len(clients)), sorted: clients, byAge: slices.Clone(clients),
 		tree: merkle.NewTree(2, t.hashNodes), version: t.version, nextID: t.nextID,
 	}
+	t.forgotten.unknown = t.forgotten.unknown || len(clients) > 0 && len(clients) >= t.cfg.MaxClients
 	for _, c := range clients {
 		t.byName[c.name] = c
 	}

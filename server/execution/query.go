@@ -39,10 +39,15 @@ func (e *Engine) ClientInfo(name string) (low, next uint64) {
 
 // Lookup returns the outcome of one request as this replica knows it; session 0 is any. realSession
 // is the session under which the number was executed. Later batches do not change the result.
+//
+// Under any session, the outcome for a client that the table may have forgotten is StatusExpired. Under
+// a given session it is StatusNotExecuted, because the caller waits for a request that can still be executed.
 func (e *Engine) Lookup(name string, session, number uint64) (r request.Result, realSession uint64) {
 	c := e.clients.byName[name]
-	switch {
-	case c == nil || number >= c.low && !c.executed(number):
+	switch open := c == nil || number >= c.low && !c.executed(number); {
+	case open && session == 0 && e.clients.mayHaveForgotten(name):
+		return request.Result{Number: number, Status: request.StatusExpired}, session
+	case open:
 		return request.Result{Number: number, Status: request.StatusNotExecuted}, session
 	case number < c.low:
 		return request.Result{Number: number, Status: request.StatusExpired}, session

@@ -93,6 +93,11 @@ func (s *Server) mayRead(ctx context.Context) error { return s.may(ctx, request.
 
 // may returns nil if the caller has at least one of the given rights.
 func (s *Server) may(ctx context.Context, right request.Rights) error {
+	return s.recheckCaller(ctx, func() error { return s.mayNow(ctx, right) })
+}
+
+// mayNow is like may, but goes by the state that the replica has, which may lag.
+func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
 	switch c := s.caller(ctx); {
 	case c.rights&right != 0:
 		return nil
@@ -112,6 +117,11 @@ func (s *Server) maySee(ctx context.Context, client string) error {
 	if err := request.CheckClient(client); err != nil {
 		return invalid("client", "%v", err)
 	}
+	return s.recheckCaller(ctx, func() error { return s.maySeeNow(ctx, client) })
+}
+
+// maySeeNow is like maySee for a valid client id, but goes by the state that the replica has.
+func (s *Server) maySeeNow(ctx context.Context, client string) error {
 	if s.auth == nil {
 		return nil
 	}
@@ -123,7 +133,7 @@ func (s *Server) maySee(ctx context.Context, client string) error {
 	if _, r := s.auth.Rights(key); key != nil && r == 0 {
 		return status.Error(codes.Unauthenticated, err.Error())
 	}
-	return s.mayRead(ctx)
+	return s.mayNow(ctx, request.RightRead)
 }
 
 // owner returns whose a connection is and how many that client may have, where clients

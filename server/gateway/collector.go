@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -26,7 +27,7 @@ const (
 type collector struct {
 	cluster  crypto.ClusterID
 	replicas int
-	weak     int // f+1
+	voters   int // voters is the number of replicas whose replies are delivered.
 
 	mu      sync.Mutex
 	waiters map[waitKey][]*waiter
@@ -66,13 +67,13 @@ type agreement struct {
 	replicas []uint32
 }
 
-func newCollector(c crypto.ClusterID, replicas, weak int) *collector {
-	return &collector{cluster: c, replicas: replicas, weak: weak, waiters: map[waitKey][]*waiter{}, held: make([]int, replicas)}
+func newCollector(c crypto.ClusterID, replicas, voters int) *collector {
+	return &collector{cluster: c, replicas: replicas, voters: voters, waiters: map[waitKey][]*waiter{}, held: make([]int, replicas)}
 }
 
 // resize is called when an epoch with other replicas begins. Those with the same index may be other ones,
 // so all votes are dropped: callers ask again.
-func (c *collector) resize(replicas, weak int) {
+func (c *collector) resize(replicas, voters int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, all := range c.waiters { //maporder: each by itself
@@ -80,7 +81,7 @@ func (c *collector) resize(replicas, weak int) {
 			w.votes = nil
 		}
 	}
-	c.replicas, c.weak, c.values, c.held = replicas, weak, 0, make([]int, replicas)
+	c.replicas, c.voters, c.values, c.held = replicas, voters, 0, make([]int, replicas)
 }
 
 // wait registers a caller, or returns false if too many wait. The caller receives from
@@ -209,7 +210,7 @@ func (c *collector) hold(v *vote, sign int) {
 func (v *vote) equal(o *vote) bool { return v.session == o.session && v.outcome == o.outcome }
 
 // agreed reports whether f+1 replicas sent the same outcome as v. Results with equal
-// digests are equal, so any copy will do.
+// digests are equal, so any copy will do. NOT_EXECUTED takes a quorum, because correct replicas may lag.
 func (c *collector) agreed(w *waiter, v *vote) (agreement, bool) {
 	a := agreement{session: v.session}
 	for i := range w.votes {
@@ -222,5 +223,8 @@ func (c *collector) agreed(w *waiter, v *vote) (agreement, bool) {
 		}
 		a.replicas = append(a.replicas, uint32(o.replica))
 	}
-	return a, len(a.replicas) >= c.weak
+	if v.outcome.Status == request.StatusNotExecuted {
+		return a, len(a.replicas) >= protocol.Quorum(c.voters)
+	}
+	return a, len(a.replicas) >= protocol.WeakQuorum(c.voters)
 }

@@ -34,6 +34,8 @@ func TestCollector(t *testing.T) {
 	other.Session = 6
 	late := say(1, ok, "x")
 	late.Result.N = 4
+	larger := tombstone(1, "x")
+	larger.Result.Size++
 	unknown := say(1, ok, "x")
 	unknown.Result.Status = 9
 	for _, c := range []struct {
@@ -55,7 +57,9 @@ func TestCollector(t *testing.T) {
 		{"rejected", 5, false, []*message.Reply{say(0, rejected, ""), say(1, rejected, "")}, "5 REJECTED  [0 1]"},
 		{"any session, beside a refused request", 0, true, []*message.Reply{say(0, rejected, ""), say(1, rejected, ""), say(1, ok, "x"), say(0, ok, "x")}, "5 OK x [1 0]"},
 		{"not executed is no answer yet", 5, false, []*message.Reply{say(0, missing, ""), say(1, missing, "")}, ""},
-		{"not executed answers a query", 5, true, []*message.Reply{say(0, missing, ""), say(1, missing, "")}, "5 NOT_EXECUTED  [0 1]"},
+		{"two that have not executed it may lag", 5, true, []*message.Reply{say(0, missing, ""), say(1, missing, "")}, ""},
+		{"a quorum answers a query", 5, true, []*message.Reply{say(0, missing, ""), say(1, missing, ""), say(2, missing, "")}, "5 NOT_EXECUTED  [0 1 2]"},
+		{"tombstone with another size", 5, false, []*message.Reply{tombstone(0, "x"), larger}, ""},
 		{"newer word replaces", 5, true, []*message.Reply{say(0, missing, ""), say(0, ok, "x"), say(1, missing, ""), say(2, ok, "x")}, "5 OK x [0 2]"},
 		{"value beats tombstone", 5, false, []*message.Reply{tombstone(0, "x"), say(1, ok, "x")}, "5 OK x [0 1]"},
 		{"tombstone behind value", 5, false, []*message.Reply{say(1, ok, "x"), tombstone(0, "x")}, "5 OK x [1 0]"},
@@ -63,7 +67,7 @@ func TestCollector(t *testing.T) {
 		{"tombstone of another value", 5, false, []*message.Reply{tombstone(0, "y"), say(1, ok, "x")}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			k := newCollector(testCluster, 4, 2)
+			k := newCollector(testCluster, 4, 4)
 			w, _ := k.wait("a", c.session, 7, c.query)
 			for _, m := range c.in {
 				k.deliver(m)
@@ -90,7 +94,7 @@ func TestCollector(t *testing.T) {
 }
 
 func TestCollectorAnswersEverybodyWhoWaits(t *testing.T) {
-	k := newCollector(testCluster, 4, 2)
+	k := newCollector(testCluster, 4, 4)
 	var all []*waiter
 	for range 5 {
 		w, _ := k.wait("a", 5, 7, false)
@@ -110,7 +114,7 @@ func TestCollectorAnswersEverybodyWhoWaits(t *testing.T) {
 }
 
 func TestCollectorCopiesWhatItKeeps(t *testing.T) {
-	k := newCollector(testCluster, 4, 2)
+	k := newCollector(testCluster, 4, 4)
 	w, _ := k.wait("a", 5, 7, false)
 	m := say(0, request.StatusOK, "x")
 	k.deliver(m)
@@ -122,7 +126,7 @@ func TestCollectorCopiesWhatItKeeps(t *testing.T) {
 }
 
 func TestCollectorKeepsDigestsOnlyWhereTooMuchIsHeld(t *testing.T) {
-	k := newCollector(testCluster, 4, 2)
+	k := newCollector(testCluster, 4, 4)
 	k.values = maxWaitingValues
 	k.held[0], k.held[1] = maxWaitingValues/4, maxWaitingValues/4
 	w, _ := k.wait("a", 5, 7, false)
@@ -134,7 +138,7 @@ func TestCollectorKeepsDigestsOnlyWhereTooMuchIsHeld(t *testing.T) {
 }
 
 func TestResultsOfALiarTakeNobodysPlace(t *testing.T) {
-	k := newCollector(testCluster, 4, 2)
+	k := newCollector(testCluster, 4, 4)
 	large := strings.Repeat("x", maxWaitingValues/8)
 	for client := range 16 {
 		lie := say(3, request.StatusOK, large)
@@ -154,7 +158,7 @@ func TestResultsOfALiarTakeNobodysPlace(t *testing.T) {
 }
 
 func TestCollectorIsBounded(t *testing.T) {
-	k := newCollector(testCluster, 4, 2)
+	k := newCollector(testCluster, 4, 4)
 	for i := range maxSameWaiters {
 		if _, ok := k.wait("a", 5, 7, false); !ok {
 			t.Fatalf("caller %d of one request is refused", i)

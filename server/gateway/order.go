@@ -54,10 +54,10 @@ func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names f
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	o := &order{group: view, client: in.GetClient(), named: in.GetSession(), number: r.Number, op: r.Op}
-	if o.known, err = s.checkSigned(ctx, &view); err == nil {
-		err = s.verify(ctx, []request.GroupView{view})
+	if o.known, err = s.checkSigner(ctx, &view); err != nil {
+		return nil, err
 	}
-	if err != nil {
+	if err := s.verify(ctx, []request.GroupView{view}); err != nil {
 		return nil, status.Error(codes.Unauthenticated, err.Error())
 	}
 	if err := s.backend.Accepts(); err != nil {

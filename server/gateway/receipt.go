@@ -26,11 +26,11 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 	if !a.config().Keyed() {
 		return nil, status.Error(codes.FailedPrecondition, "the replicas have no keys, so their signatures prove nothing: see nodes[].key in the configuration")
 	}
-	if !a.receipts.Allow() {
-		return nil, later(codes.ResourceExhausted, time.Second/maxReceipts, "this replica signs %d receipts per second", maxReceipts)
-	}
 	ctx, cancel := withWait(ctx)
 	defer cancel()
+	if !a.receipts.take(ctx, turnOwner(ctx, in.GetClient())) {
+		return nil, later(codes.ResourceExhausted, time.Second/maxReceipts, "this replica signs %d receipts per second", maxReceipts)
+	}
 	r, result, err := a.backend.Receipt(ctx, in.GetClient(), in.GetNumber())
 	switch {
 	case err != nil:

@@ -23,7 +23,6 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/wire"
 	"github.com/pbft-go/pbft/wire/oneport"
@@ -35,6 +34,9 @@ const messageBytes = 4 << 20
 
 // Server is a replica's public port.
 type Server struct {
+	rechecks   atomic.Int32  // rechecks is the number of refusals that wait in catchUp.
+	peerRounds *rate.Limiter // peerRounds limits how often catchUp asks the peers.
+
 	o       Options
 	present atomic.Pointer[config.Config] // what Reconfigure was called with last
 	backend Backend
@@ -46,7 +48,7 @@ type Server struct {
 	handshake func(net.Conn) (net.Conn, error) // of TLS; nil: the port speaks plaintext
 	own       atomic.Pointer[tls.Certificate]  // with the replica's key
 	late      chan struct{}                    // one token per delayed error response
-	receipts  *rate.Limiter                    // of signed ones
+	receipts  *turns                           // of signed ones
 	lastRead  atomic.Uint64                    // see nextRead
 
 	maxMessage int // that grpc receives
@@ -87,13 +89,16 @@ func New(o Options, b Backend) (*Server, error) {
 		o: o, backend: b, log: log, index: o.Index, cluster: o.Config.ClusterID, auth: o.Auth,
 		hosts:     newHosts(o.Config, o.Config.AllowReplyHosts),
 		poster:    newPoster(o.Config.NetworkTimeout, log),
-		collector: newCollector(o.Config.ClusterID, len(o.Config.Nodes), o.Config.F()+1),
+		collector: newCollector(o.Config.ClusterID, len(o.Config.Nodes), o.Config.Present()),
 		sessions:  &sessions{byKey: map[sessionKey][]subscriber{}, streams: map[*outbox]struct{}{}},
 		health:    health.NewServer(),
 		changed:   make(chan struct{}, 1),
 		stopping:  make(chan struct{}),
 		late:      make(chan struct{}, maxLate),
-		receipts:  rate.NewLimiter(maxReceipts, maxReceipts),
+		receipts:  newTurns(maxReceipts),
+
+		peerRounds: rate.NewLimiter(maxPeerRounds, maxPeerRounds),
+
 		recvLimit: recvLimit{conns: make(map[*recvConn]struct{})},
 	}
 	s.setConfig(o.Config)
@@ -140,7 +145,7 @@ func (s *Server) setConfig(c *config.Config) {
 // this replica's key. Connections stay, and so do calls that wait.
 func (s *Server) Reconfigure(c *config.Config, members []int, key ed25519.PrivateKey) error {
 	s.setConfig(c)
-	s.collector.resize(len(c.Nodes), protocol.WeakQuorum(len(members)))
+	s.collector.resize(len(c.Nodes), len(members))
 	s.members.Store(&members)
 	if s.own.Load() == nil {
 		return nil

@@ -29,6 +29,10 @@ type stream struct {
 	handles map[uint32]*handle
 	kept    int     // size of the receive buffer that is reused
 	offers  []offer // of the current message
+
+	// caughtUp is set once authorize has waited during the current message, and lag is the result.
+	caughtUp bool
+	lag      error
 }
 
 // offer is a group that is ready to be submitted to the core.
@@ -104,6 +108,7 @@ func (t *stream) receive() error {
 		if err := in.Parse(raw.Data); err != nil {
 			return status.Error(codes.InvalidArgument, err.Error())
 		}
+		t.caughtUp = false
 		for i := range in.Opens {
 			t.open(&in.Opens[i])
 		}
@@ -158,8 +163,8 @@ func (t *stream) check(in *wire.Group) {
 		refusal.Reason, refusal.Message = reason, err.Error()
 		t.out.addRefusal(refusal)
 	}
-	if err := t.reopen(in.Handle); err != nil {
-		refuse(pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED, err)
+	if reason, err := t.authorize(func() error { return t.reopen(in.Handle) }); err != nil {
+		refuse(reason, err)
 		return
 	}
 	view, err := t.group(in)
@@ -167,9 +172,13 @@ func (t *stream) check(in *wire.Group) {
 		refuse(pbftv1.RefusalReason_REFUSAL_REASON_INVALID, err)
 		return
 	}
-	known, err := t.s.checkSigned(t.g.Context(), &view)
+	var known uint64
+	reason, err := t.authorize(func() (err error) {
+		known, err = t.s.checkSigned(t.g.Context(), &view)
+		return err
+	})
 	if err != nil {
-		refuse(pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED, err)
+		refuse(reason, err)
 		return
 	}
 	t.offers = append(t.offers, offer{view, consensus.Source{Alone: in.Alone, Retry: in.Retry, Known: known}, refusal})
@@ -260,8 +269,8 @@ func (t *stream) lookUp(ctx context.Context, q *wire.OutcomeQuery) error {
 	h := t.handles[q.Handle]
 	if h == nil {
 		refusal.Message = fmt.Sprintf("outcome of number %d: handle %d is not open: open a session under it first", q.Number, q.Handle)
-	} else if err := t.reopen(q.Handle); err != nil {
-		refusal.Reason, refusal.Message = pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED, err.Error()
+	} else if reason, err := t.authorize(func() error { return t.reopen(q.Handle) }); err != nil {
+		refusal.Reason, refusal.Message = reason, err.Error()
 	} else if q.Number > request.MaxNumber {
 		refusal.Message = fmt.Sprintf("outcome of number %d: allowed are 0 to %d", q.Number, uint64(request.MaxNumber))
 	} else {

@@ -125,7 +125,7 @@ func (b backend) RelayAll(g request.GroupView) {
 // FetchReplies asks every replica for the outcome of a request.
 func (b backend) FetchReplies(client string, session, number uint64) {
 	b.transport.Load().Broadcast(&message.FetchReply{Client: client, Session: session, Number: number})
-	b.exec.ask(b.o.Index, 0, func() { b.exec.Reply(b.o.Index, client, session, number) })
+	b.exec.ask(b.o.Index, 0, func() { b.answerFetch(b.o.Index, client, session, number) })
 }
 
 // Lookup returns this replica's own answer to FetchReplies.
@@ -134,10 +134,16 @@ func (b backend) Lookup(ctx context.Context, client string, session, number uint
 		res  request.Result
 		real uint64
 	}
-	a, err := askExecutor(ctx, b.exec, func(e *execution.Engine) (a answer) {
+	look := func(e *execution.Engine) (a answer) {
 		a.res, a.real = e.Lookup(client, session, number)
 		return a
-	})
+	}
+	a, err := askExecutor(ctx, b.exec, look)
+	if err == nil && session == 0 && a.res.Status == request.StatusNotExecuted {
+		if err = b.CatchUp(ctx); err == nil {
+			a, err = askExecutor(ctx, b.exec, look)
+		}
+	}
 	return b.view.Load(), a.real, a.res, err
 }
 
@@ -170,6 +176,7 @@ func (b backend) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListL
 
 // Dump lists executed requests.
 func (b backend) Dump(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error) {
+	_ = b.CatchUp(ctx) // A replica that cannot catch up still shows what it has.
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.DumpResponse {
 		page := e.Dump(from, limitBytes)
 		resp := &pbftv1.DumpResponse{First: e.HistoryFirst(), Next: page.Next, Begin: page.Begin, End: page.End}

@@ -286,7 +286,7 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 		case *message.Subscribe, *message.Voucher:
 			r.gateway.Receive(int(from), m)
 		case *message.FetchReply:
-			r.exec.ask(int(from), 0, func() { r.exec.Reply(int(from), m.Client, m.Session, m.Number) })
+			r.exec.ask(int(from), 0, func() { r.answerFetch(int(from), m.Client, m.Session, m.Number) })
 		default:
 			w := driver.Work(m)
 			if len(keep) > 0 && work+w > driver.PeerWork { // a large frame takes several iterations

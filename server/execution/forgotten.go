@@ -1,0 +1,64 @@
+package execution
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// forgottenBits is the size of the filter of evicted clients. After 100,000 evictions, fewer than
+// one in a hundred other clients are taken for evicted. The share rises from there, which is safe.
+const forgottenBits = 1 << 20
+
+// forgotten is a Bloom filter of the client ids that were evicted from the client table. It is
+// local, and changes no digest. It only keeps a query from being answered with "not executed" when
+// the request may have been executed before its client was evicted.
+type forgotten struct {
+	bits []uint64 // bits is nil until the first eviction.
+
+	// unknown is set if the table was full when it was loaded, so that any client may have been
+	// evicted before.
+	unknown bool
+}
+
+func forgottenPlaces(id string) (places [4]uint32) {
+	sum := sha256.Sum256([]byte(id))
+	for i := range places {
+		places[i] = binary.BigEndian.Uint32(sum[4*i:]) % forgottenBits
+	}
+	return places
+}
+
+func (f *forgotten) add(id string) {
+	if f.bits == nil {
+		f.bits = make([]uint64, forgottenBits/64)
+	}
+	for _, p := range forgottenPlaces(id) {
+		f.bits[p/64] |= 1 << (p % 64)
+	}
+}
+
+func (f *forgotten) has(id string) bool {
+	if f.bits == nil {
+		return false
+	}
+	for _, p := range forgottenPlaces(id) {
+		if f.bits[p/64]&(1<<(p%64)) == 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// mayHaveForgotten reports whether the table may have lost executed numbers of a client. That
+// includes a client that has come back since it was evicted.
+func (t *clientTable) mayHaveForgotten(id string) bool {
+	if t.forgotten.has(id) {
+		return true
+	}
+	name := request.NameOf(id)
+	owner := t.byName[name]
+	neverEvicted := t.cfg.Limits.Signed && (name == request.AdminClient || owner != nil && owner.grant != nil)
+	return t.forgotten.unknown && !neverEvicted
+}

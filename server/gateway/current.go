@@ -1,0 +1,105 @@
+package gateway
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// A grant is confirmed once f+1 replicas have executed it, and this one may not be among them. A
+// refusal for lack of rights is final, so the replica first makes sure that its state is current.
+
+const (
+	// maxRechecks bounds the refusals that wait for the replica to catch up. Further ones get UNAVAILABLE.
+	maxRechecks = 256
+
+	// maxPeerRounds is how often per second callers without rights can make the replica ask its peers.
+	maxPeerRounds = 50
+
+	// peerRoundTimeout bounds the wait for their answers.
+	peerRoundTimeout = time.Second
+)
+
+// A catcher is a Backend whose state can lag behind that of the cluster.
+type catcher interface {
+	// CatchUp waits until the state has every batch that the replica has prepared so far.
+	CatchUp(context.Context) error
+}
+
+// recheck returns the result of a check of rights. Before it lets the check fail, it catches up with
+// the cluster and repeats it. If it cannot catch up, it returns UNAVAILABLE.
+func (s *Server) recheck(ctx context.Context, check func() error) error {
+	err := check()
+	if err == nil {
+		return nil
+	}
+	if lag := s.catchUp(ctx, true); lag != nil {
+		return lag
+	}
+	return check()
+}
+
+// recheckCaller is recheck for the rights of the caller's key. No grant helps a caller without one.
+func (s *Server) recheckCaller(ctx context.Context, check func() error) error {
+	if callerOf(ctx) == nil {
+		return check()
+	}
+	return s.recheck(ctx, check)
+}
+
+// catchUp waits until the rights are current. A caller that believes this replica alone needs
+// askPeers, because the messages about the latest batches may still be on their way here.
+func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
+	backend, ok := s.backend.(catcher)
+	if !ok {
+		return nil
+	}
+	defer s.rechecks.Add(-1)
+	if s.rechecks.Add(1) > maxRechecks {
+		return later(codes.Unavailable, time.Second, "%d callers without rights are waiting at this replica: try again", maxRechecks)
+	}
+	if askPeers && s.backend.Accepts() == nil && s.peerRounds.Allow() {
+		// Any question will do. Each peer answers it after it has sent its votes for what it has executed.
+		round, cancel := context.WithTimeout(ctx, peerRoundTimeout)
+		_, _ = s.outcome(round, request.AdminClient, 0, rand.N[uint64](request.MaxNumber))
+		cancel()
+	}
+	if err := backend.CatchUp(ctx); err != nil {
+		return later(codes.Unavailable, time.Second, "the replica knows no such right, but cannot tell whether it was granted lately: %v", err)
+	}
+	return nil
+}
+
+// authorize is recheck for a stream, whose client compares the refusals of a quorum. It catches up
+// at most once per message, and returns the reason to give for its error.
+func (t *stream) authorize(check func() error) (pbftv1.RefusalReason, error) {
+	const denied = pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
+	ctx := t.g.Context()
+	if err := check(); err == nil || callerOf(ctx) == nil {
+		return denied, err
+	}
+	if !t.caughtUp {
+		t.caughtUp, t.lag = true, t.s.catchUp(ctx, false)
+	}
+	if t.lag != nil {
+		return pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY, plain(t.lag)
+	}
+	return denied, check()
+}
+
+// checkSigner is checkSigned for a single call, with a status as its error.
+func (s *Server) checkSigner(ctx context.Context, g *request.GroupView) (known uint64, err error) {
+	err = s.recheck(ctx, func() (err error) {
+		if known, err = s.checkSigned(ctx, g); err != nil {
+			return status.Error(codes.Unauthenticated, err.Error())
+		}
+		return nil
+	})
+	return known, err
+}

@@ -1,0 +1,56 @@
+package gateway
+
+import (
+	"context"
+	"net"
+	"sync"
+
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc/peer"
+)
+
+// turns shares a rate among callers. While the rate is used up, each caller may have one call
+// waiting, and they are served in order. A caller that asks without pause therefore delays another
+// one by a single turn. At most a second's worth of calls wait; further ones are refused.
+type turns struct {
+	limiter *rate.Limiter
+
+	mu      sync.Mutex
+	waiting map[string]bool // waiting holds the callers that wait for a turn.
+}
+
+func newTurns(perSecond int) *turns {
+	return &turns{limiter: rate.NewLimiter(rate.Limit(perSecond), perSecond), waiting: map[string]bool{}}
+}
+
+// take waits for the caller's turn, and reports whether it got one.
+func (t *turns) take(ctx context.Context, caller string) bool {
+	if t.limiter.Allow() {
+		return true
+	}
+	t.mu.Lock()
+	if t.waiting[caller] || len(t.waiting) >= t.limiter.Burst() {
+		t.mu.Unlock()
+		return false
+	}
+	t.waiting[caller] = true
+	t.mu.Unlock()
+	err := t.limiter.Wait(ctx)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.waiting, caller)
+	return err == nil
+}
+
+// turnOwner tells callers apart by their keys, or else by their hosts. If it knows neither, it
+// returns the client id that they ask about.
+func turnOwner(ctx context.Context, client string) string {
+	if key := callerOf(ctx); key != nil {
+		return string(key)
+	}
+	if p, ok := peer.FromContext(ctx); ok {
+		host, _, _ := net.SplitHostPort(p.Addr.String())
+		return host
+	}
+	return client
+}

@@ -1,0 +1,34 @@
+package gateway
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestOneCallerCannotUseUpAllReceipts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shared := newTurns(maxReceipts)
+		ctx, cancel := context.WithCancel(t.Context())
+		var greedy sync.WaitGroup
+		for range 20 {
+			greedy.Go(func() {
+				for ctx.Err() == nil {
+					shared.take(ctx, "greedy")
+					time.Sleep(time.Millisecond)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		for range 10 {
+			began := time.Now()
+			if ok := shared.take(ctx, "modest"); !ok || time.Since(began) > 3*time.Second/maxReceipts {
+				t.Errorf("take returned %v after %v", ok, time.Since(began))
+			}
+		}
+		cancel()
+		greedy.Wait()
+	})
+}

@@ -1,0 +1,69 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/server/execution"
+)
+
+// "This key is unknown" and "this request was not executed" are true only of a current state. Like
+// a read, they wait until the replica has executed up to its read floor. If a quorum then says so,
+// one of them would have known better (docs/protocol.md section 10).
+
+// catchUpTimeout bounds the wait for a batch that may never be committed.
+const catchUpTimeout = 3 * time.Second
+
+// CatchUp waits until the replica has executed and answered every batch that it has prepared so far.
+func (b backend) CatchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	floor, err := askLoop(ctx, b.Replica, func() consensus.ReadFloor { return b.core.ReadFloor() })
+	if err != nil {
+		return err
+	}
+	if !floor.OK {
+		return fmt.Errorf("replica %d does not take part at present, so its state may be out of date", b.o.Index)
+	}
+	for {
+		reached := make(chan bool, 1)
+		wait := &driver.Read{From: floor, WaitOnly: true, Answer: func(_ []byte, ok bool) { reached <- ok }}
+		if !b.exec.ask(b.o.Index, readCost, func() { b.exec.Read(wait) }) {
+			return errors.New("too many queries are waiting")
+		}
+		ok, err := await(ctx, b.Replica, reached)
+		if err != nil {
+			return fmt.Errorf("replica %d has not executed batch %d yet", b.o.Index, floor.N)
+		}
+		if ok { // The executor sends the replies of a batch before it takes the next query.
+			_, err := askExecutor(ctx, b.exec, (*execution.Engine).LastExecuted)
+			return err
+		}
+		select { // The executor keeps a read for a tick or two only, and refuses it if too many wait.
+		case <-time.After(10 * time.Millisecond):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// answerFetch sends a replica the outcome of a request. It runs on the executor. A query under any
+// session that cannot be answered from a current state gets no answer, and is repeated.
+func (r *Replica) answerFetch(to int, client string, session, number uint64) {
+	res, _ := r.exec.Engine.Lookup(client, session, number)
+	if session != 0 || res.Status != request.StatusNotExecuted {
+		r.exec.Reply(to, client, session, number)
+		return
+	}
+	if floor := r.readFrom.Load(); floor != nil {
+		r.exec.Read(&driver.Read{From: *floor, WaitOnly: true, Answer: func(_ []byte, ok bool) {
+			if ok {
+				r.exec.Reply(to, client, session, number)
+			}
+		}})
+	}
+}
