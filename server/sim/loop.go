@@ -211,6 +211,7 @@ var eventNames = map[consensus.EventKind]string{
 	consensus.EvEquivocation: "equivocation", consensus.EvStable: "stable", consensus.EvDiverged: "diverged",
 	consensus.EvSplit: "split", consensus.EvStalled: "stalled", consensus.EvComplaint: "complaint",
 	consensus.EvClockSkew: "clock skew", consensus.EvBehind: "state fetched", consensus.EvInstalled: "state installed",
+	consensus.EvAccused: "primary accused",
 }
 
 // Dead reports whether the replica is without power.

@@ -48,6 +48,7 @@ type Plan struct {
 	Faults  []Fault
 	Losses  LossesPlan
 	Members MembersPlan
+	Race    RacePlan
 	End     int64 // of all faults; liars continue
 }
 

@@ -41,6 +41,8 @@ func Run(seed uint64, o Options) *Report {
 	p := draw(seed)
 	if o.Edit != nil {
 		o.Edit(p)
+	} else {
+		drawRace(p) // it would not survive an edit
 	}
 	return newWorld(p, &o).runAndReport(seed)
 }
@@ -53,6 +55,9 @@ func (w *world) runAndReport(seed uint64) *Report {
 		Seed: seed, Plan: p, Violations: w.check.violations, Deliveries: w.deliveries,
 		Faults: len(p.Faults) + len(p.Liars), Batches: len(w.check.history.entries), InTime: w.live.inTime,
 		Ticks: uint64(w.now / tick), Coverage: w.cover,
+	}
+	if p.Race.Kind != NoRace {
+		r.Faults++
 	}
 	for _, c := range w.clients {
 		r.Requests += c.answered

@@ -126,6 +126,7 @@ func (w *world) run() {
 	}
 	w.startReaders()
 	w.scheduleFaults()
+	w.startRace()
 	w.exchangeProofs()
 	w.at(livenessInterval, w.live.check)
 	for !w.done && len(w.queue) > 0 {

@@ -1348,16 +1348,14 @@ type Pace struct {
 	Reach uint64 `protobuf:"varint,3,opt,name=reach,proto3" json:"reach,omitempty"`
 	// A nonce that the receiver should return at once, or 0.
 	Ask uint64 `protobuf:"fixed64,4,opt,name=ask,proto3" json:"ask,omitempty"`
-	// The answer should have 256 KiB of padding.
-	Trial bool `protobuf:"varint,5,opt,name=trial,proto3" json:"trial,omitempty"`
+	// The number of bytes of padding that the answer should have, at most 256 KiB.
+	Trial uint32 `protobuf:"varint,5,opt,name=trial,proto3" json:"trial,omitempty"`
 	// The nonce that this message answers, or 0.
 	Echo uint64 `protobuf:"fixed64,6,opt,name=echo,proto3" json:"echo,omitempty"`
 	// The last sequence number that the sender has proposed, if it is the primary.
 	Proposed uint64 `protobuf:"varint,7,opt,name=proposed,proto3" json:"proposed,omitempty"`
-	// The number of ticks for which the primary's next request has been queued.
-	Waited uint64 `protobuf:"varint,8,opt,name=waited,proto3" json:"waited,omitempty"`
 	// At most 256 KiB of any content.
-	Padding       []byte `protobuf:"bytes,9,opt,name=padding,proto3" json:"padding,omitempty"`
+	Padding       []byte `protobuf:"bytes,8,opt,name=padding,proto3" json:"padding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1420,11 +1418,11 @@ func (x *Pace) GetAsk() uint64 {
 	return 0
 }
 
-func (x *Pace) GetTrial() bool {
+func (x *Pace) GetTrial() uint32 {
 	if x != nil {
 		return x.Trial
 	}
-	return false
+	return 0
 }
 
 func (x *Pace) GetEcho() uint64 {
@@ -1437,13 +1435,6 @@ func (x *Pace) GetEcho() uint64 {
 func (x *Pace) GetProposed() uint64 {
 	if x != nil {
 		return x.Proposed
-	}
-	return 0
-}
-
-func (x *Pace) GetWaited() uint64 {
-	if x != nil {
-		return x.Waited
 	}
 	return 0
 }
@@ -2916,17 +2907,16 @@ const file_pbft_v1_peer_proto_rawDesc = "" +
 	"\x05probe\x18\x11 \x01(\bR\x05probe\x12\x18\n" +
 	"\arejoins\x18\x12 \x01(\bR\arejoins\x12\x14\n" +
 	"\x05stamp\x18\x13 \x01(\x04R\x05stamp\x12\x12\n" +
-	"\x04echo\x18\x14 \x01(\x04R\x04echo\"\xce\x01\n" +
+	"\x04echo\x18\x14 \x01(\x04R\x04echo\"\xb6\x01\n" +
 	"\x04Pace\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\x12\x14\n" +
 	"\x05reach\x18\x03 \x01(\x04R\x05reach\x12\x10\n" +
 	"\x03ask\x18\x04 \x01(\x06R\x03ask\x12\x14\n" +
-	"\x05trial\x18\x05 \x01(\bR\x05trial\x12\x12\n" +
+	"\x05trial\x18\x05 \x01(\rR\x05trial\x12\x12\n" +
 	"\x04echo\x18\x06 \x01(\x06R\x04echo\x12\x1a\n" +
-	"\bproposed\x18\a \x01(\x04R\bproposed\x12\x16\n" +
-	"\x06waited\x18\b \x01(\x04R\x06waited\x12\x18\n" +
-	"\apadding\x18\t \x01(\fR\apadding\"K\n" +
+	"\bproposed\x18\a \x01(\x04R\bproposed\x12\x18\n" +
+	"\apadding\x18\b \x01(\fR\apadding\"K\n" +
 	"\x05Relay\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
 	"\x05watch\x18\x02 \x01(\bR\x05watch\x12\x16\n" +
