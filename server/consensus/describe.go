@@ -52,6 +52,9 @@ func Describe(m message.Message) string {
 		return fmt.Sprintf("new-view v%d %s of=%d", m.View, m.DecisionDigest, len(m.ViewChanges))
 	case *message.FetchViewChange:
 		return fmt.Sprintf("fetch-view-change v%d by=%d %s", m.View, m.Ref.Replica, m.Ref.Digest)
+	case *message.Pace:
+		return fmt.Sprintf("pace v%d ask=%t echo=%t proposed=%d reach=%d trial=%d padding=%d slow=%t",
+			m.View, m.Ask != 0, m.Echo != 0, m.Proposed, m.Reach, m.Trial, len(m.Padding), m.Slow)
 	default:
 		return fmt.Sprintf("%T", m)
 	}
@@ -147,6 +150,8 @@ func (e *Event) Describe() string {
 		return fmt.Sprintf("installed the state at n%d of other replicas", e.N)
 	case EvEpochEnds:
 		return fmt.Sprintf("the epoch ends with n%d", e.N)
+	case EvAccused:
+		return fmt.Sprintf("accuses %d, the primary of view %d", e.Replica, e.N)
 	case EvEpoch:
 		return fmt.Sprintf("epoch %d", e.N)
 	}

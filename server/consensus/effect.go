@@ -196,6 +196,7 @@ const (
 	EvInstalled                         // the state at N came from other replicas
 	EvEpochEnds                         // the present epoch ends with batch N
 	EvEpoch                             // epoch N began
+	EvAccused                           // this replica wants Replica, the primary of view N, replaced
 )
 
 // Event is a fact for log and metrics. The protocol does not depend on it.

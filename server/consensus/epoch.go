@@ -198,8 +198,8 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	for i := range min(len(r.peers), len(old.peers)) {
 		p, was := &r.peers[i], &old.peers[i]
 		p.load, p.watched, p.heardAt, p.hasVoted = was.load, was.watched, was.heardAt, was.hasVoted
-		p.trip = was.trip
 	}
+	r.inheritPace(&old)
 	r.adoptStart(m)
 	return nil
 }

@@ -23,7 +23,7 @@ func (r *Replica) timeout() uint64 {
 // increaseTimeout doubles the timeout if nothing was executed in the view that is given up.
 // Abdication does not count: a faulty primary could otherwise raise the timeout for free.
 func (r *Replica) increaseTimeout(why Cause) {
-	if why == Abdication || why == Draining {
+	if why == Abdication || why == Draining || why == PassedOver {
 		return
 	}
 	if r.status == message.Changing || r.lastExec == r.views.executed {
@@ -40,10 +40,11 @@ func (r *Replica) decreaseTimeout() {
 	}
 }
 
-// checkPrimary asks for the next view if the present one makes no progress or starves a
-// client, or if a new view does not come. It does not suspect the primary while the
+// checkPrimary asks for the next view if the present one is too slow, makes no progress or starves
+// a client, or if a new view does not come. It does not suspect the primary while the
 // window is full: what is missing then is a checkpoint.
 func (r *Replica) checkPrimary() {
+	r.checkPace()
 	switch {
 	case r.status == message.Changing && r.timers.newView != 0 && r.tick >= r.timers.newView:
 		r.changeView(r.views.asked+1, NewViewLate)
@@ -61,7 +62,7 @@ func (r *Replica) checkPrimary() {
 	case r.tick >= r.timers.progress+r.timeout():
 		r.suspect(NoProgress)
 	default:
-		if since, ok := r.oldestWatched(); ok && r.tick >= since+fairFactor*r.timeout() {
+		if since, ok := r.oldestWatched(); ok && r.tick >= since+fairFactor*r.timeout() && !r.isPrimary() {
 			r.suspect(Starved)
 		}
 	}

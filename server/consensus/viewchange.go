@@ -25,6 +25,7 @@ func (r *Replica) changeView(w uint64, why Cause) {
 		return
 	}
 	r.increaseTimeout(why)
+	r.noteDeposed(why)
 	r.views.asked = w
 	r.setStatus(message.Changing, fmt.Sprintf("asked for view %d: %s", w, why))
 	r.event(Event{Kind: EvViewChange, N: w, Cause: why})

@@ -46,13 +46,18 @@ const (
 	Abdication                   // the primary gave the view up
 	Joined                       // f+1 others asked for it, or for a later one
 	Draining                     // this replica is the primary and wants to stop
+	TooSlow                      // a quorum found the primary slower than the delays between the replicas allow
+	PassedOver                   // the first primary of an epoch had just rejoined, or been deposed
 	numCauses
 )
 
-var causeNames = [numCauses]string{"unknown", "no_progress", "starved", "bad_proposal", "bad_new_view", "new_view_late", "abdication", "joined", "draining"}
+var causeNames = [numCauses]string{
+	"unknown", "no_progress", "starved", "bad_proposal", "bad_new_view", "new_view_late", "abdication", "joined", "draining",
+	"too_slow", "passed_over",
+}
 
 // String names the cause as metrics and logs do.
-func (c Cause) String() string { return causeNames[min(c, numCauses-1)%numCauses] }
+func (c Cause) String() string { return causeNames[min(c, numCauses)%numCauses] }
 
 // countViewChanges counts the replicas that asked for view w or a later one.
 func (r *Replica) countViewChanges(w uint64) (count int) {

@@ -13,11 +13,10 @@ type Pace struct {
 	Reach uint64
 
 	Ask   uint64 // Ask is a nonce that the receiver should return at once, or 0.
-	Trial bool   // Trial asks for an answer with MaxPadding bytes of Padding.
+	Trial uint32 // Trial is the number of bytes of Padding that the answer should have.
 
 	Echo     uint64 // Echo is the nonce that this message answers, or 0.
 	Proposed uint64 // Proposed is the last number that the sender has proposed, if it is the primary.
-	Waited   uint64 // Waited is the number of ticks for which the primary's next request has been queued.
 	Padding  []byte
 }
 

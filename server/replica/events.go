@@ -91,7 +91,7 @@ func eventLevel(e *consensus.Event) slog.Level {
 		default:
 			return slog.LevelInfo
 		}
-	case consensus.EvEquivocation, consensus.EvClockSkew, consensus.EvStalled, consensus.EvViewChange:
+	case consensus.EvEquivocation, consensus.EvClockSkew, consensus.EvStalled, consensus.EvViewChange, consensus.EvAccused:
 		return slog.LevelWarn
 	case consensus.EvComplaint, consensus.EvNewView, consensus.EvBehind, consensus.EvInstalled:
 		return slog.LevelInfo

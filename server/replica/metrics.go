@@ -164,7 +164,7 @@ func (r *Replica) collectEvents(to scrape) {
 	counter(to, "pbft_state_mismatches_total", "Checkpoints at which this replica's state differed from what a quorum certified.", totals["diverged"])
 	counter(to, "pbft_checkpoint_disagreements_total", "Checkpoints at which n-f replicas voted and no quorum voted alike.", totals["splits"])
 	counter(to, "pbft_clock_skews_total", "Proposals whose time was further than max_drift from this replica's clock.", totals["clock_skew"])
-	for c := consensus.NoProgress; c <= consensus.Draining; c++ {
+	for c := consensus.NoProgress; c.String() != "unknown"; c++ {
 		counter(to, "pbft_view_changes_total", "View changes that this replica asked for, by cause.", totals["view_changes:"+c.String()], "cause", c.String())
 	}
 	rejected := make(map[string]uint64) // the core and the transport share names

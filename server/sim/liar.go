@@ -75,8 +75,9 @@ func newLiar(w *world, h *host, names []string) *Liar {
 		Rand: rand.New(rand.NewPCG(p.Seed, liarStream<<8|uint64(h.id))), pauses: map[Behaviour]int64{},
 	}
 	for _, name := range names {
-		i := slices.IndexFunc(registry, func(r registered) bool { return r.name == name })
-		l.behaviours = append(l.behaviours, registry[i].make()...)
+		all := slices.Concat(registry, paceRegistry)
+		i := slices.IndexFunc(all, func(r registered) bool { return r.name == name })
+		l.behaviours = append(l.behaviours, all[i].make()...)
 	}
 	w.liars.Liars = append(w.liars.Liars, l)
 	w.liars.replicas |= 1 << h.id

@@ -50,7 +50,7 @@ func phaseOf(m message.Message) string {
 		return "view change"
 	case *message.NewView:
 		return "new view"
-	case *message.Status:
+	case *message.Status, *message.Pace:
 		return "status"
 	case *message.Relay:
 		return "relay"

@@ -176,11 +176,11 @@ func pace(c *protobuf.Coder, m *message.Pace) {
 	c.Bool(2, &m.Slow)
 	protobuf.Int(c, 3, &m.Reach)
 	c.Fixed64(4, &m.Ask)
-	c.Bool(5, &m.Trial)
+	protobuf.Int(c, 5, &m.Trial)
+	c.Check(m.Trial <= message.MaxPadding, "trial must be at most %d bytes, got %d", message.MaxPadding, m.Trial)
 	c.Fixed64(6, &m.Echo)
 	protobuf.Int(c, 7, &m.Proposed)
-	protobuf.Int(c, 8, &m.Waited)
-	c.Bytes(9, &m.Padding)
+	c.Bytes(8, &m.Padding)
 	c.Limit("padding", len(m.Padding), message.MaxPadding)
 }
 

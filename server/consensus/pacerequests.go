@@ -1,0 +1,84 @@
+package consensus
+
+// A primary could answer probes promptly and still let requests wait. So a backup also times one of the groups
+// that it has relayed at a time, until it is executed.
+
+const (
+	// requestExcuse is how many times more a request may wait for the work of others than a probe. It
+	// makes the excuse cover a flood that the primary orders at minFloodRate.
+	requestExcuse = 4
+	// maxCandidates bounds how many of the newest watched groups are searched for one to time.
+	maxCandidates = 8
+)
+
+// timedRequest is the group that a backup times.
+type timedRequest struct {
+	open      bool
+	group     *group // group is nil while the primary fills an epoch: then any batch will do.
+	executed  uint64 // executed is lastExec at the start.
+	startedAt uint64
+	before    work
+	newerThan uint64 // newerThan keeps a group from being timed twice: its relay may have been lost.
+}
+
+// timeRequest is called at each tick.
+func (r *Replica) timeRequest() {
+	p := &r.pace
+	t := &p.request
+	if t.open && p.fullAt >= t.startedAt {
+		t.open = false // other requests may have been first in line
+	}
+	if !t.open {
+		r.chooseRequest()
+		return
+	}
+	allowed := r.allowance()
+	latency := r.timers.latency * fine / 8
+	// If batches queue after they were proposed, the cluster is overloaded and the primary holds requests back.
+	if allowed >= unknown || latency > allowed+r.c.Timeout*fine/8 {
+		t.open = false
+		return
+	}
+	// The request may have to wait for one batch, and then takes as long as its own.
+	allowed += 2 * latency
+	w, took := p.delivered.since(t.before), (r.tick-t.startedAt)*fine
+	processing := requestExcuse * w.processing()
+	done := t.group != nil && t.group.open == 0 || t.group == nil && r.lastExec > t.executed
+	if !done && took < 3*allowed+processing+r.deliveryTime(w.bytes) {
+		return
+	}
+	// A lost relay costs no more than a few punctual ones make up for.
+	r.chargeDelay(&p.requestDebt, took, allowed, processing, w.bytes, min(2*allowed, r.c.Timeout*fine/2))
+	t.open, t.group = false, nil
+}
+
+// chooseRequest begins to time the newest group that the primary was sent.
+func (r *Replica) chooseRequest() {
+	t := &r.pace.request
+	start := timedRequest{open: true, executed: r.lastExec, startedAt: r.tick, before: r.pace.delivered, newerThan: t.newerThan}
+	if start.group = r.newestForwarded(); start.group != nil && start.group.since >= t.newerThan {
+		start.newerThan = start.group.since + 1
+		*t = start
+		// If its clients use no other replica, this one would be alone in accusing the primary.
+		if r.pace.requestDebt >= r.debtLimit()/4 && !t.group.urgent {
+			r.makeUrgent(t.group)
+		}
+	} else if start.group == nil && r.lastExec < r.epoch.boundary {
+		*t = start
+	}
+}
+
+// newestForwarded returns the newest watched group that was relayed to the primary, or nil.
+func (r *Replica) newestForwarded() *group {
+	e := r.pend.watched.Back()
+	for range maxCandidates {
+		if e == nil {
+			break
+		}
+		if g := e.Value.(*group); g.forwarded {
+			return g
+		}
+		e = e.Prev()
+	}
+	return nil
+}

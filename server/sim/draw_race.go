@@ -1,0 +1,120 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"slices"
+
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// raceStream is the random stream of races.
+const raceStream = 61
+
+// RacePlan makes a run a race: a steady load on a timely network, in which the pace of the first
+// primary is the only thing that can justify a view change.
+type RacePlan struct {
+	Kind   RaceKind
+	From   int64   // From is the time at which the slowness begins.
+	Amount int64   // Amount is how long the primary delays something, or how many times slower all replicas are.
+	Ramp   int64   // Ramp is the time in which the delay grows to Amount.
+	Lags   []int64 // Lags holds, by replica, how much further away it is than the nearest one.
+}
+
+// RaceKind says what is slow in a race.
+type RaceKind uint8
+
+// The kinds of races. In those up to LateRequests the primary must be replaced (L7), and in the others it must
+// not be (L8).
+const (
+	NoRace        RaceKind = iota
+	LatePackets            // everything that the primary sends is late
+	Stutter                // the primary is stopped most of the time
+	LateProposals          // only its proposals are late
+	LateRequests           // it proposes promptly, but takes up the requests that backups relay late
+	Punctual               // nothing is slow
+	SlowDisks              // all disks are slow
+	SlowHosts              // all replicas and their applications are slow
+	SlowBackup             // everything that one backup sends is late
+	numRaceKinds
+)
+
+func (k RaceKind) String() string {
+	return [...]string{
+		"no race", "late packets", "stutter", "late proposals", "late requests",
+		"punctual", "slow disks", "slow hosts", "slow backup",
+	}[k]
+}
+
+func (k RaceKind) slowPrimary() bool { return k >= LatePackets && k <= LateRequests }
+
+// drawRace turns some plans into races. In others, it has liars also lie about delays.
+func drawRace(p *Plan) {
+	r := rand.New(rand.NewPCG(p.Seed, raceStream))
+	if r.IntN(16) == 0 {
+		planRace(r, p, pick(r, 4, 4, 7), 1+RaceKind(r.IntN(int(numRaceKinds-1))))
+		return
+	}
+	for i := range p.Liars {
+		if l := &p.Liars[i]; r.IntN(4) == 0 {
+			l.Behaviours = slices.Insert(l.Behaviours, 0, pick(r, slanders, shields, wildPace))
+		}
+	}
+}
+
+// planRace replaces the faults, clients and durations of a plan with those of a race.
+func planRace(r *rand.Rand, p *Plan, n int, kind RaceKind) {
+	p.N, p.Liars, p.Faults, p.Losses, p.Members = n, nil, nil, LossesPlan{}, MembersPlan{}
+	p.Clocks, p.Fresh, p.Durable, p.StateBytes = make([]ClockPlan, n), false, false, 0
+	p.Interval, p.Window, p.Pipeline, p.Depth = 16, 64, 16, pick(r, 1, 2)
+	p.Limits = message.Limits{MaxBatch: 64, MaxBatchBytes: 8 << 10}
+	p.WindowBytes, p.MaxPending, p.StatusBudget = 1<<20, 20_000, 1<<20
+	p.Timeout, p.MaxTimeout, p.SyncInterval, p.RetryFirst = 200, 400, 100, 10
+	timeout := int64(p.Timeout) * tick
+	delay := between(r, 20_000, 50_000)
+	p.Net = NetPlan{Delay: delay, Jitter: between(r, 0, delay/8), FIFO: true}
+	p.Disk, p.Exec, p.LoopDelay, p.MaxDrift = between(r, 1, 3000), 500, 0, 2*timeout
+	p.Retry = timeout / 2
+
+	race := RacePlan{Kind: kind, From: 2 * timeout, Lags: make([]int64, n)}
+	client := ClientPlan{Mode: ModeStream, Window: 2, Group: 1, Requests: 1 << 20, Pause: tick / 2}
+	switch kind {
+	case LatePackets, LateProposals:
+		race.Amount, race.Ramp = between(r, 8*delay, timeout/3), pick(r, 0, 2*timeout)
+	case Stutter:
+		race.Amount = between(r, timeout/4, timeout*3/4)
+	case LateRequests:
+		race.Amount = between(r, 14*delay, timeout*2/5)
+		client.Mode, client.OneReplica = ModeUnary, true
+	case SlowDisks, SlowHosts:
+		race.Amount = between(r, 10, 60)
+		p.LoopDelay = between(r, 1, 1000)
+		client.Mode = pick(r, ModeStream, ModeUnary)
+	case SlowBackup:
+		race.Amount = between(r, 4*delay, timeout/3)
+	default:
+		client.Mode = pick(r, ModeStream, ModeUnary)
+		for i := range race.Lags { // the primary may be the one that is furthest away
+			race.Lags[i] = between(r, 0, delay*3/4)
+		}
+	}
+	p.Race, p.Clients, p.End = race, []ClientPlan{client, client}, race.From+race.Ramp+10*timeout
+	planRaceLiars(r, p)
+}
+
+// planRaceLiars makes as many replicas faulty as the cluster tolerates. The liars among the backups
+// work against a correct primary, and for a slow one.
+func planRaceLiars(r *rand.Rand, p *Plan) {
+	left, lie := p.F(), slanders
+	switch p.Race.Kind {
+	case LateProposals, LateRequests:
+		p.Liars = []LiarPlan{{Replica: 0, Behaviours: []string{dawdles}}}
+		fallthrough
+	case LatePackets, Stutter:
+		left, lie = left-1, shields
+	case SlowBackup:
+		left--
+	}
+	for i := range left { // replica 1 is the next primary, and 2 is the slow backup
+		p.Liars = append(p.Liars, LiarPlan{Replica: 3 + i, Behaviours: []string{pick(r, lie, lie, wildPace)}})
+	}
+}
