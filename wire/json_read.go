@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/pbft-go/pbft/internal/protocol"
 )
 
 // jsonReader decodes one JSON object into a message. It follows the message's
@@ -186,12 +188,27 @@ func (r *jsonReader) field(path string, fd protoreflect.FieldDescriptor, m proto
 		if t == json.Delim(']') {
 			return nil
 		}
+		if most := maxElements(fd); list.Len() >= most {
+			return refuse(path, "the list is too long, the most allowed is %d elements", most)
+		}
 		v, err := r.value(at, t, fd, list.NewElement())
 		if err != nil {
 			return err
 		}
 		list.Append(v)
 	}
+}
+
+// maxElements returns the limit of a list. An element of two bytes may take a hundred in memory, so
+// a limit on the size of the input is not enough.
+func maxElements(fd protoreflect.FieldDescriptor) int {
+	switch {
+	case fd.FullName() == "pbft.v1.Receipt.signatures":
+		return protocol.MaxReplicas
+	case fd.Message() == nil:
+		return MaxItems
+	}
+	return 1 << 20 // A page of the history has the longest list, and no replica reads one.
 }
 
 // value decodes one value of fd from t, and for objects from the tokens after it. blank

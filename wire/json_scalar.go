@@ -82,7 +82,7 @@ func signed(t json.Token) (int64, string) {
 	if f, ok := wholeFloat(n); ok {
 		return int64(f), ""
 	}
-	return 0, fmt.Sprintf("%s, need a whole number from %d to %d", describe(t), math.MinInt64, math.MaxInt64)
+	return 0, fmt.Sprintf("%s, need a whole number from %d to %d", describe(t), int64(math.MinInt64), int64(math.MaxInt64))
 }
 
 // wholeFloat parses a number with a zero fraction or an exponent, if it is an integer

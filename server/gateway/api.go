@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -39,6 +37,11 @@ func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.Subm
 	o, err := a.newOrder(ctx, in, fieldNames{"number", "op", "reply_url", "client_time"})
 	if err != nil {
 		return nil, err
+	}
+	if a.auth != nil {
+		if err := a.signedBy(ctx, a.holderOf(o.group.Signer())); err != nil {
+			return nil, err
+		}
 	}
 	got, err := a.submit(ctx, o)
 	if err != nil {
@@ -87,6 +90,9 @@ func (a api) GetOutcome(ctx context.Context, in *pbftv1.GetOutcomeRequest) (*pbf
 	defer cancel()
 	got, err := a.outcome(ctx, in.GetClient(), in.GetSession(), in.GetNumber())
 	if err != nil {
+		return nil, err
+	}
+	if err := a.maySeeNow(ctx, in.GetClient()); err != nil { // The key may have been revoked during the wait.
 		return nil, err
 	}
 	out := &pbftv1.GetOutcomeResponse{
@@ -178,6 +184,9 @@ func (a api) ListGrants(ctx context.Context, in *pbftv1.ListGrantsRequest) (*pbf
 	if err != nil {
 		return nil, err
 	}
+	if err := a.serves("grants"); err != nil {
+		return nil, err
+	}
 	out := &pbftv1.ListGrantsResponse{}
 	for _, g := range a.auth.Grants(in.GetAfter(), limit) {
 		x := &pbftv1.Grant{Name: g.Name, ClientIds: g.IDs}
@@ -265,10 +274,6 @@ func (a api) accept(ctx context.Context, in *pbftv1.OrderRequest, o *order) (*pb
 
 // order validates a request and builds its group.
 func (a api) order(ctx context.Context, in *pbftv1.OrderRequest) (*order, error) {
-	if a.auth != nil {
-		return nil, status.Error(codes.Unauthenticated,
-			"clients sign their requests in this cluster: run \"pbft serve\" with a key, and send this to it")
-	}
 	if n := len(in.GetId()); n != 2 {
 		return nil, invalid("id", "%d numbers, needs exactly two: [client, number]", n)
 	}

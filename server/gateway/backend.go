@@ -98,3 +98,33 @@ type Options struct {
 	// concurrent use, and are not collected before Serve.
 	Metrics prometheus.Collector
 }
+
+// A standIn is a Backend that is not a replica, but passes requests on to a cluster.
+type standIn interface {
+	// Unserved returns the gRPC status for something that only a replica can provide.
+	Unserved(what string) error
+	// Forward is like Backend.Submit, but can also report the cluster's refusal, as a gRPC status.
+	Forward(g request.GroupView, decided func(refusal error)) consensus.Reason
+}
+
+// serves returns nil if the backend is a replica. what names the data that the caller asks for.
+func (s *Server) serves(what string) error {
+	if b, ok := s.backend.(standIn); ok {
+		return b.Unserved(what)
+	}
+	return nil
+}
+
+// submitGroup is like Backend.Submit, but reports the decision as a gRPC status, or nil.
+func (s *Server) submitGroup(g request.GroupView, src consensus.Source, decided func(refusal error)) consensus.Reason {
+	if b, ok := s.backend.(standIn); ok {
+		return b.Forward(g, decided)
+	}
+	return s.backend.Submit(g, src, func(r consensus.Reason) {
+		if r == consensus.OK {
+			decided(nil)
+			return
+		}
+		decided(s.refusalFor(r).err())
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/request"
 )
 
 // backupFormats is implemented by a Backend that can write more than the first format of a backup.
@@ -39,12 +40,20 @@ func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingSe
 		case <-ctx.Done():
 		}
 	})
-	send := func(part []byte) error { return out.Send(&pbftv1.ReadBackupResponse{Data: part}) }
-	var err error
+	var err, revoked error
+	send := func(part []byte) error {
+		if revoked = a.mayNow(ctx, request.RightRead); revoked != nil {
+			return revoked
+		}
+		return out.Send(&pbftv1.ReadBackupResponse{Data: part})
+	}
 	if b, ok := a.backend.(backupFormats); ok {
 		err = b.ReadBackupAs(ctx, in.GetN(), in.GetFormat(), send)
 	} else {
 		err = a.backend.ReadBackup(ctx, in.GetN(), send)
+	}
+	if revoked != nil {
+		return revoked
 	}
 	if err != nil {
 		return errUnavailable(out.Context(), err)

@@ -30,15 +30,19 @@ func keyShown(c net.Conn) crypto.PublicKey {
 	return key
 }
 
-type callerKey struct{}
+type (
+	callerKey struct{}
+	connKey   struct{}
+)
 
 // withKey records that the caller has proven key.
 func withKey(ctx context.Context, key crypto.PublicKey) context.Context {
 	return context.WithValue(ctx, callerKey{}, key)
 }
 
-// withCaller stores the key of an HTTP connection in the context of its requests.
+// withCaller stores an HTTP connection and its key in the context of its requests.
 func withCaller(ctx context.Context, c net.Conn) context.Context {
+	ctx = context.WithValue(ctx, connKey{}, c)
 	if key := keyShown(c); key != nil {
 		return withKey(ctx, key)
 	}
@@ -61,8 +65,8 @@ func callerOf(ctx context.Context) crypto.PublicKey {
 // anyRight is satisfied by each of the rights.
 const anyRight = request.RightSubmit | request.RightRead | request.RightAdmin
 
-// A caller is who makes a call, and what it may do at this moment.
-type caller struct {
+// A principal is who makes a call, and what it may do at this moment.
+type principal struct {
 	key      crypto.PublicKey // key is nil if the caller has proven none.
 	name     string           // name is empty for strangers, and for everyone if clients have no keys.
 	rights   request.Rights
@@ -70,17 +74,17 @@ type caller struct {
 }
 
 // stranger reports whether the caller has no key, or one that means nothing here.
-func (c caller) stranger() bool { return c.rights == 0 && !c.operator }
+func (c principal) stranger() bool { return c.rights == 0 && !c.operator }
 
 // caller returns who makes a call. Rights change, so the result must not be kept.
-func (s *Server) caller(ctx context.Context) caller { return s.holderOf(callerOf(ctx)) }
+func (s *Server) caller(ctx context.Context) principal { return s.holderOf(callerOf(ctx)) }
 
 // holderOf returns the caller that has proven key, which may be nil.
-func (s *Server) holderOf(key crypto.PublicKey) caller {
+func (s *Server) holderOf(key crypto.PublicKey) principal {
 	if s.auth == nil {
-		return caller{rights: anyRight}
+		return principal{rights: anyRight}
 	}
-	c := caller{key: key}
+	c := principal{key: key}
 	c.name, c.rights = s.auth.Rights(key)
 	if c.name == "" && c.rights != 0 { // The key is an administrator's, from the configuration.
 		c.name = request.AdminClient
@@ -136,26 +140,43 @@ func (s *Server) maySeeNow(ctx context.Context, client string) error {
 	return s.mayNow(ctx, request.RightRead)
 }
 
-// owner returns whose a connection is and how many that client may have, where clients
-// have keys: a client gets connsPerID for each of its client ids, and anonymous ones
-// share a quarter of all.
+// owner returns whose a connection is and how many that client may have, where clients have keys.
 func (s *Server) owner(all int) func(net.Conn) (string, int) {
 	if s.auth == nil {
 		return nil
 	}
-	return func(c net.Conn) (name string, most int) {
-		key := keyShown(c)
-		name, rights := s.auth.Rights(key)
-		if rights == 0 {
-			return "", max(all/4, 1)
-		}
-		if name == "" { // an administrator's key, from the configuration
-			name = request.AdminClient
-		}
-		ids, _ := s.auth.Full(name)
-		return name, min(connsPerID*ids, max(all/4, 1))
-	}
+	return func(c net.Conn) (string, int) { return s.connQuota(s.holderOf(keyShown(c)), all) }
 }
 
-// connsPerID is the number of connections per client id: a stream, and calls beside it.
-const connsPerID = 4
+// connQuota returns the name under which a caller's connections count, and how many of all
+// connections it may have. Strangers share the empty name.
+func (s *Server) connQuota(c principal, all int) (name string, most int) {
+	share := max(all/4, 1)
+	switch {
+	case c.stranger():
+		return "", min(share, maxStrangerConns)
+	case c.name == "":
+		return operatorName, min(share, operatorConns)
+	}
+	ids, _ := s.auth.Full(c.name)
+	return c.name, min(share, connsPerID*ids)
+}
+
+const (
+	// connsPerID is the number of connections per client id: a stream, and calls beside it.
+	connsPerID = 4
+	// maxStrangerConns bounds the connections of all strangers. Each takes some 60 KiB.
+	maxStrangerConns = 1024
+	// operatorConns bounds the connections with the replica's own key. They count under
+	// operatorName, which no client can have.
+	operatorConns = 16
+	operatorName  = "/operator"
+)
+
+// claimConn makes an accepted connection count for a caller. A connection is first assigned by its
+// TLS certificate, but its key may be granted or revoked later, or be proven by a call.
+func (s *Server) claimConn(conn net.Conn, c principal) {
+	if owned, ok := conn.(interface{ SetOwner(string, int) }); ok && s.auth != nil {
+		owned.SetOwner(s.connQuota(c, s.maxOpen))
+	}
+}

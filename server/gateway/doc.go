@@ -8,31 +8,12 @@
 // connection, this replica collects vouchers (subscriptions.go, quorumread.go) or gives them
 // (vouch.go).
 //
-// No client can block the replica or make it use unbounded memory:
+// Every call passes the same guards, by gRPC and by JSON: caller.go says who makes it, calls.go
+// whether it may begin, and only then is its request read (load.go) and unpacked (unpack.go).
+// revoke.go ends the streams of keys that lose their rights.
 //
-//	what                      limit                         beyond the limit
-//	connections               share of file descriptors     the one that has been idle
-//	                          (maxConns)                    longest is closed
-//	gRPC calls                maxCalls                      the connection with the most
-//	                                                        calls is closed
-//	received bytes that no    maxRecvBytes in all,          the connection with the
-//	gRPC call has read        recvTimeout each              oldest ones is closed
-//	HTTP body, decompressed   twice max_batch_bytes         413
-//	HTTP bodies and unary     maxBodies in all              RESOURCE_EXHAUSTED, 429
-//	gRPC messages in use
-//	receive buffers of        maxKept in all                buffers are not reused
-//	session streams
-//	waiting callers           maxWaiters in all,            RESOURCE_EXHAUSTED, 429
-//	                          maxSameWaiters per request
-//	sessions                  maxHandles per stream,        the session is refused
-//	                          maxSessions in all
-//	streams per session       maxSubscribers                the oldest is unsubscribed
-//	sessions with vouchers    maxSubscriptions              the client connects to all
-//	reads for one caller      maxQuorumReads and            the read is ordered
-//	                          maxReadResults in all
-//	queued replies            outboxBytes per stream,       the stream is closed
-//	                          maxOutboxes in all
-//	scrapes of /metrics       maxScrapes at once            429
-//	queued webhooks           maxHostQueued per host,       the oldest is dropped and
-//	                          maxPostBytes in all           counted
+// No client can block the replica or make it use unbounded memory. Each limit is documented where
+// it is declared, and docs/security.md lists them all. Strangers have small limits of their own, so
+// they take nothing from known clients, and each known client has an account (account.go), so it
+// cannot take everything from the others.
 package gateway

@@ -104,6 +104,19 @@ func (s *Server) refusalFor(r consensus.Reason) coreRefusal {
 	}
 }
 
+// forwardedRefusal translates the status with which a standIn refuses a group.
+func forwardedRefusal(err error) coreRefusal {
+	s := status.Convert(err)
+	d := coreRefusal{code: s.Code(), reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID, text: s.Message()}
+	switch s.Code() {
+	case codes.Unauthenticated:
+		d.reason = pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
+	case codes.Unavailable:
+		d.reason, d.retry = pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY, time.Second
+	}
+	return d
+}
+
 // err returns the refusal as a gRPC status for unary and JSON callers.
 func (d coreRefusal) err() error {
 	if d.retry > 0 {
@@ -120,9 +133,13 @@ func errNotReady(why error) error {
 	return later(codes.Unavailable, time.Second, "the replica cannot order requests now: %v", why)
 }
 
-// errUnavailable reports that the backend could not answer a query.
+// errUnavailable reports that the backend could not answer a query. A backend that knows better
+// returns a gRPC status, which is passed on.
 func errUnavailable(ctx context.Context, err error) error {
+	_, isStatus := err.(interface{ GRPCStatus() *status.Status }) //nolint:errorlint // a wrapped status is another server's
 	switch {
+	case isStatus && ctx.Err() == nil:
+		return err
 	case errors.Is(ctx.Err(), context.Canceled):
 		return status.Error(codes.Canceled, "the caller went away")
 	case ctx.Err() != nil:

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
@@ -17,15 +20,20 @@ type handle struct {
 	tickets []wire.Ticket // at most one per member
 	vouched *subscription // or nil
 	closed  bool          // the caller had no right to use this client id when last checked
+	counted bool          // it was closed when a known client opened it, and has been ever since
 }
 
 // open opens a session on the stream. If it fails, the client gets a refusal, and later
-// one for each group of that session.
-func (t *stream) open(in *wire.Open) {
-	key := sessionKey{in.Client, in.Session}
-	if h := t.handles[in.Handle]; h != nil && (h.key != key || t.mayListen(in.Client) != nil) {
+// one for each group of that session. An error ends the stream.
+func (t *stream) open(in *wire.Open) error {
+	key, closed := sessionKey{in.Client, in.Session}, t.mayListen(in.Client) != nil
+	if !closed {
+		t.recognise()
+	}
+	if h := t.handles[in.Handle]; h != nil && (h.key != key || h.closed || closed && t.out.pass.Load().valid()) {
 		t.close(in.Handle)
 	}
+	isNew := t.handles[in.Handle] == nil
 	reason, text := pbftv1.RefusalReason_REFUSAL_REASON_INVALID, ""
 	err := request.CheckClient(in.Client)
 	switch n := len(in.Signature); {
@@ -35,28 +43,48 @@ func (t *stream) open(in *wire.Open) {
 		text = "session is 0, draw a random number when the program starts"
 	case n != 0 && n != crypto.SignatureSize:
 		text = fmt.Sprintf("signature of %d bytes, allowed are none or %d", n, crypto.SignatureSize)
-	case len(t.handles) >= maxHandles && t.handles[in.Handle] == nil:
+	case !isNew && closed:
+		return nil // The key was just revoked. The session stays as it is for its last replies.
+	case isNew && t.stranger && len(t.handles) >= maxStrangerHandles:
+		// A refusal would not do: the client would not open the session again after its grant.
+		return status.Errorf(codes.Unauthenticated, "a stream without a known key may open at most %d sessions: %v",
+			maxStrangerHandles, t.mayListen(in.Client))
+	case isNew && len(t.handles) >= maxHandles:
 		reason = pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA
 		text = fmt.Sprintf("%d sessions are open on this stream, the most allowed: close some", maxHandles)
+	case isNew && t.account.handles.Load() >= maxClientHandles:
+		reason = pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA
+		text = fmt.Sprintf("%d sessions are open with this key at this replica, the most allowed: close some", maxClientHandles)
+	case t.add(in.Handle, &handle{key: key, digests: in.Digests, tickets: t.s.ofMembers(in.Tickets), closed: closed}):
+		return nil
 	default:
-		h := &handle{key: key, digests: in.Digests, tickets: t.s.ofMembers(in.Tickets), closed: t.mayListen(in.Client) != nil}
-		if h.closed || t.listen(in.Handle, h) {
-			if old := t.handles[in.Handle]; old != nil {
-				t.s.subscriptions.close(old.vouched)
-			}
-			t.handles[in.Handle] = h
-			return
-		}
 		reason = pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED
 		text = fmt.Sprintf("too many sessions are open at this replica, the most allowed is %d: try another replica", maxSessions)
 	}
 	t.out.addRefusal(wire.Refusal{Handle: in.Handle, Reason: reason, Message: "open: " + text})
+	return nil
+}
+
+// add adds a handle, or replaces an open one of the same session. It returns false if too many
+// sessions are open at this replica.
+func (t *stream) add(number uint32, h *handle) bool {
+	h.counted = h.closed && !t.stranger
+	if h.counted && !t.s.sessions.reserve(int(t.account.handles.Load())) || !h.closed && !t.listen(number, h) {
+		return false
+	}
+	if old := t.handles[number]; old != nil {
+		t.s.subscriptions.close(old.vouched)
+	} else {
+		t.account.handles.Add(1)
+	}
+	t.handles[number] = h
+	return true
 }
 
 // listen subscribes the stream to a session's replies.
 func (t *stream) listen(number uint32, h *handle) bool {
 	vouched := t.s.subscriptions.open(h.key, t.out, number, h.tickets)
-	if !t.s.sessions.open(h.key, subscriber{out: t.out, handle: number, digests: h.digests, vouched: vouched}, len(t.handles)) {
+	if !t.s.sessions.open(h.key, subscriber{out: t.out, handle: number, digests: h.digests, vouched: vouched}, int(t.account.handles.Load())) {
 		t.s.subscriptions.close(vouched)
 		return false
 	}
@@ -79,7 +107,7 @@ func (t *stream) mayListen(client string) error {
 	if t.s.auth == nil {
 		return nil
 	}
-	_, err := t.s.auth.Speaks(callerOf(t.g.Context()), client)
+	_, err := t.s.auth.Speaks(t.key, client)
 	return err
 }
 
@@ -93,7 +121,24 @@ func (t *stream) reopen(number uint32) error {
 	if err := t.mayListen(h.key.client); err != nil {
 		return err
 	}
+	t.recognise() // The grant may have been executed since this message arrived.
 	h.closed = !t.listen(number, h)
+	if !h.closed && h.counted {
+		h.counted = false
+		t.s.sessions.unreserve()
+	}
+	return nil
+}
+
+// mayAsk returns nil if the caller may ask for the outcomes of a handle's client: its own, or with
+// the right to read anybody's.
+func (t *stream) mayAsk(number uint32, h *handle) error {
+	if h.closed && t.mayListen(h.key.client) == nil {
+		return t.reopen(number)
+	}
+	if err := t.s.maySeeNow(t.g.Context(), h.key.client); err != nil {
+		return plain(err)
+	}
 	return nil
 }
 
@@ -101,6 +146,10 @@ func (t *stream) close(number uint32) {
 	if h := t.handles[number]; h != nil {
 		t.s.sessions.close(h.key, t.out, number)
 		t.s.subscriptions.close(h.vouched)
+		if h.counted {
+			t.s.sessions.unreserve()
+		}
+		t.account.handles.Add(-1)
 		delete(t.handles, number)
 	}
 }

@@ -70,6 +70,7 @@ func (s *Server) watch() {
 		case <-s.stopping:
 			return
 		}
+		s.RightsChanged()
 		info := s.backend.Info()
 		streams, _ := s.sessions.size()
 		if info.ManyClients = streams >= manyClients; info != last {

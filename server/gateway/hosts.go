@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/request"
@@ -30,11 +31,19 @@ func newHosts(c *config.Config, more []string) hosts {
 
 // hostKey normalises the spelling of a host.
 func hostKey(host string) string {
-	host = strings.ToLower(strings.Trim(host, "[]"))
+	host = strings.Trim(host, "[]")
 	if a, err := netip.ParseAddr(host); err == nil {
 		return a.Unmap().String()
 	}
-	return host
+	// Only ASCII is folded. Unicode's lower case of some letters, such as İ, is an ASCII letter,
+	// although a name with them leads to another host.
+	key := []byte(host)
+	for i, c := range key {
+		if 'A' <= c && c <= 'Z' {
+			key[i] = c - 'A' + 'a'
+		}
+	}
+	return string(key)
 }
 
 // allows reports whether this replica may POST replies to a host, given without port. Clients
@@ -68,6 +77,16 @@ func (h hosts) parse(field, raw string) (*url.URL, error) {
 	return u, nil
 }
 
+// refuseOtherSites responds with an error, and returns true, if a page of another site sent r.
+func (s *Server) refuseOtherSites(w http.ResponseWriter, r *http.Request) bool {
+	err := s.checkSite(r)
+	if err != nil {
+		s.crossSite.Add(1)
+		writeError(w, status.Error(codes.PermissionDenied, err.Error()))
+	}
+	return err != nil
+}
+
 // checkSite protects browser users against cross-site requests (CSRF) and DNS rebinding: a
 // page of another site must not submit operations or read data. It does not affect other
 // programs. With DNS rebinding the page has the same origin as this server, so checkSite also
@@ -80,7 +99,11 @@ func (s *Server) checkSite(r *http.Request) error {
 	if _, err := netip.ParseAddr(host); err != nil && !(*s.ownHosts.Load())[host] { // an IP address cannot be rebound
 		return fmt.Errorf("header Host is %q, allowed for browsers are IP addresses, localhost, the hosts of the configuration file, and those under public_hosts in it", clip(r.Host, maxErrorText/4))
 	}
-	if new(http.CrossOriginProtection).Check(r) != nil {
+	// The standard check lets every GET pass. But a GET makes the replica work, and is served with
+	// the rights of the user's key or proxy.
+	asPost := *r
+	asPost.Method = http.MethodPost
+	if new(http.CrossOriginProtection).Check(&asPost) != nil {
 		return fmt.Errorf("header Origin is %q and Sec-Fetch-Site %q, but Host is %q: requests from pages of other sites are not allowed",
 			clip(r.Header.Get("Origin"), maxErrorText/4), clip(r.Header.Get("Sec-Fetch-Site"), maxErrorText/4), r.Host)
 	}

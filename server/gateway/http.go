@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math"
 	"mime"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/pbft-go/pbft/docs"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/crowd"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -34,9 +36,10 @@ const (
 	maxHeader      = 16 << 10
 )
 
-// route is what one path serves: a method of a service, or plain HTTP, which any page may read.
+// route is what one path serves: a method of a service, or plain HTTP.
 type route struct {
 	method string
+	rpc    string            // the gRPC method whose policy applies to a POST
 	plain  http.HandlerFunc  // nil: a call of a service
 	legacy bool              // any Content-Type and any query are accepted
 	params map[string]uint64 // in path and query, with their largest value, or anyText
@@ -57,10 +60,10 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 	plain := func(f http.HandlerFunc) route { return route{method: http.MethodGet, plain: f} }
 	calls, err := s.newCalls()
 	return &httpHandler{s: s, calls: calls, routes: map[string]route{
-		"/request":             {method: http.MethodPost, legacy: true},
-		"/view_change_request": {method: http.MethodPost, legacy: true},
-		"/v1/submit":           {method: http.MethodPost},
-		"/v1/read":             {method: http.MethodPost},
+		"/request":             {method: http.MethodPost, rpc: pbftv1.CompatService_Order_FullMethodName, legacy: true},
+		"/view_change_request": {method: http.MethodPost, rpc: pbftv1.CompatService_RequestViewChange_FullMethodName, legacy: true},
+		"/v1/submit":           {method: http.MethodPost, rpc: pbftv1.ClientService_Submit_FullMethodName},
+		"/v1/read":             {method: http.MethodPost, rpc: pbftv1.ReadService_Read_FullMethodName},
 		"/v1/configuration":    get(nil),
 		"/v1/status":           get(nil),
 		"/v1/log":              get(map[string]uint64{"from": math.MaxUint64, "limit": math.MaxUint32}),
@@ -152,9 +155,7 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		rt.plain(w, r)
 		return
 	}
-	if err := h.s.checkSite(r); err != nil {
-		h.s.crossSite.Add(1)
-		writeError(w, status.Error(codes.PermissionDenied, err.Error()))
+	if h.s.refuseOtherSites(w, r) {
 		return
 	}
 	if err := rt.checkParams(r.URL, params); err != nil {
@@ -172,28 +173,67 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // and each failed write, so clients could fill the log. Therefore it always sees application/json
 // and successful writes.
 func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *route) {
+	p := policyOf(rt.rpc)
 	if r.Method == http.MethodPost {
-		if ct := r.Header.Get("Content-Type"); !rt.legacy && !isJSON(ct) {
-			refuse(w, http.StatusUnsupportedMediaType, status.Newf(codes.InvalidArgument,
-				"Content-Type is %q, allowed are application/json, text/plain, the type of forms, which curl sends, and none", clip(ct, maxErrorText)))
+		if err := h.s.permit(r.Context(), p); err != nil {
+			writeError(w, err)
 			return
 		}
-		body, ok := h.s.readBody(w, r)
+	}
+	who := h.s.caller(r.Context())
+	conn := r.Context().Value(connKey{}).(net.Conn)
+	if !who.stranger() {
+		h.s.claimConn(conn, who)
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	l := h.s.newLoad(who, crowd.Source(conn.RemoteAddr()), func() {
+		cancel()
+		_ = conn.SetReadDeadline(time.Now()) // It fails only if the connection is closed already.
+	})
+	defer l.release()
+	r = r.WithContext(withLoad(ctx, l))
+	if r.Method == http.MethodPost {
+		body, ok := h.admitBody(w, r, rt, p, l)
 		if !ok {
 			return
 		}
-		defer h.s.bodies.Add(-int64(len(body)))
 		r.Body = &wire.Body{ReadCloser: io.NopCloser(bytes.NewReader(body))}
 	}
 	r.Header.Set("Content-Type", "application/json")
-	h.calls.ServeHTTP(quiet{w}, r)
+	h.calls.ServeHTTP(&quiet{ResponseWriter: w, load: l, query: r.Method == http.MethodGet}, r)
 }
 
-// quiet hides write errors.
-type quiet struct{ http.ResponseWriter }
+// admitBody reads the body of a POST, or responds with an error.
+func (h *httpHandler) admitBody(w http.ResponseWriter, r *http.Request, rt *route, p policy, l *load) ([]byte, bool) {
+	if ct := r.Header.Get("Content-Type"); !rt.legacy && !isJSON(ct) {
+		refuse(w, http.StatusUnsupportedMediaType, status.Newf(codes.InvalidArgument,
+			"Content-Type is %q, allowed are application/json, text/plain, the type of forms, which curl sends, and none", clip(ct, maxErrorText)))
+		return nil, false
+	}
+	limit := maxSmallMessage
+	if p.large {
+		limit = 2 * h.s.config().MaxBatchBytes // The largest operation fits as base64, or with every second byte escaped.
+	}
+	return readBody(w, r, l, limit)
+}
 
-// Write implements io.Writer.
-func (q quiet) Write(b []byte) (int, error) {
+// quiet hides write errors. It also counts the response to a query, which stays in memory for as
+// long as the client does not read it, and refuses the query if there is no room.
+type quiet struct {
+	http.ResponseWriter
+	load  *load
+	query bool
+}
+
+// Write implements io.Writer. The generated code writes a response in one piece, and errors are small.
+func (q *quiet) Write(b []byte) (int, error) {
+	if q.query && len(b) > smallBody {
+		if err := q.load.add(len(b)); err != nil {
+			writeError(q.ResponseWriter, err)
+			return len(b), nil
+		}
+	}
 	_, _ = q.ResponseWriter.Write(b)
 	return len(b), nil
 }

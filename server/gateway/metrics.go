@@ -39,6 +39,9 @@ func (s *Server) newMetrics(ofReplica prometheus.Collector) (http.Handler, error
 
 // serveMetrics answers one scrape.
 func (s *Server) serveMetrics(w http.ResponseWriter, r *http.Request) {
+	if s.refuseOtherSites(w, r) {
+		return
+	}
 	if err := s.mayRead(r.Context()); err != nil {
 		writeError(w, err)
 		return
@@ -78,7 +81,7 @@ func (p portFigures) Collect(to chan<- prometheus.Metric) {
 	gauge("pbft_sessions", "Open client sessions.", open)
 	gauge("pbft_client_streams", "Open client streams.", streams)
 	gauge("pbft_waiting_callers", "Unary and JSON callers waiting for f+1 equal replies.", s.Waiting())
-	gauge("pbft_request_body_bytes", "Bytes of request bodies being handled.", int(s.bodies.Load()))
+	gauge("pbft_request_body_bytes", "Bytes of request bodies being handled.", int(s.bodies.Load()+s.lobby.size()))
 	put(prometheus.CounterValue, "pbft_cross_site_refused_total", "HTTP requests refused because another site's page sent them.",
 		float64(s.crossSite.Load()), nil)
 }

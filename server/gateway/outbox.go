@@ -16,10 +16,14 @@ const (
 	// not read for so long, its stream is closed; it opens another one and asks for
 	// what it missed.
 	outboxBytes = 32 << 20
-	// maxOutboxes bounds the queued replies of all streams. One stream may use at most
+	// maxOutboxes bounds the queued replies of all streams. One client may use at most
 	// as much as is still free: with k slow readers each gets 1/(k+1), and so does
 	// everybody else.
 	maxOutboxes = 256 << 20
+	// strangerOutboxBytes and maxStrangerOutboxes are the same limits for strangers, who get
+	// nothing but refusals.
+	strangerOutboxBytes = 64 << 10
+	maxStrangerOutboxes = 16 << 20
 	// responseBytes is the size at which a response is complete: below the default
 	// limit of gRPC clients, 4 MiB, unless a single block is larger.
 	responseBytes = 1 << 20
@@ -33,12 +37,14 @@ const (
 type outbox struct {
 	wake chan struct{} // signals a new item, or the end of the stream
 	over chan struct{} // closed when the stream must end
-	all  *atomic.Int64 // bytes of all outboxes
 
 	ticket voucher.Ticket // of the stream, for each info
 	key    voucher.Key
 
+	pass atomic.Pointer[pass] // nil unless the stream belongs to a client with a key
+
 	mu      sync.Mutex
+	quota   outboxQuota
 	info    *wire.ServerInfo // the newest one, or nil
 	waiting []response
 	usual   int   // size of the previous response
@@ -52,8 +58,27 @@ type response struct {
 	items, results int
 }
 
+// An outboxQuota holds the counters to which an outbox adds its bytes, and their limits.
+type outboxQuota struct {
+	all, client    *atomic.Int64
+	most, mostEach int
+}
+
 func newOutbox(all *atomic.Int64) *outbox {
-	return &outbox{wake: make(chan struct{}, 1), over: make(chan struct{}), all: all}
+	return &outbox{
+		wake: make(chan struct{}, 1), over: make(chan struct{}),
+		quota: outboxQuota{all: all, client: new(atomic.Int64), most: maxOutboxes, mostEach: outboxBytes},
+	}
+}
+
+// setQuota moves the queued bytes to another quota.
+func (o *outbox) setQuota(q outboxQuota) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	n := o.bytes
+	o.hold(-n)
+	o.quota = q
+	o.hold(n)
 }
 
 func (o *outbox) addInfo(info *wire.ServerInfo) {
@@ -71,18 +96,30 @@ func (o *outbox) addBlock(b wire.Block) {
 }
 
 func (o *outbox) queueVoucher(v wire.Voucher) {
+	if !o.pass.Load().covers(v.N) {
+		return
+	}
 	o.queue(voucherSize, 0, &wire.SessionResponse{Vouchers: []wire.Voucher{v}})
 }
 
 func (o *outbox) queueBlock(b wire.Block) {
+	if !o.pass.Load().covers(b.N) {
+		return
+	}
 	o.queue(blockSize(&b), len(b.Results), &wire.SessionResponse{Blocks: []wire.Block{b}})
 }
 
 func (o *outbox) addSingle(x wire.Single) {
+	if !o.pass.Load().covers(x.Result.N) {
+		return
+	}
 	o.add(singleSize(&x), &wire.SessionResponse{Singles: []wire.Single{x}})
 }
 
 func (o *outbox) addRead(a wire.ReadAnswer, vouchers ...wire.Voucher) {
+	if !o.pass.Load().valid() { // The result may stem from a batch after the revocation.
+		a, vouchers = wire.ReadAnswer{Handle: a.Handle, ID: a.ID, Order: true}, nil
+	}
 	o.add(readSize+len(a.Result)+len(vouchers)*voucherSize, &wire.SessionResponse{Reads: []wire.ReadAnswer{a}, Vouchers: vouchers})
 }
 
@@ -105,7 +142,9 @@ func (o *outbox) queue(size, results int, item *wire.SessionResponse) {
 	if o.err != nil {
 		return
 	}
-	if most := min(outboxBytes, maxOutboxes-int(o.all.Load())); o.bytes+size > most {
+	q := &o.quota
+	onOtherStreams := int(q.client.Load()) - o.bytes
+	if most := min(q.mostEach, q.most-int(q.all.Load())-onOtherStreams); o.bytes+size > most {
 		o.end(status.Errorf(codes.ResourceExhausted, "more than %d bytes of replies wait because the client does not read: open another stream and ask again", max(most, 0)))
 		return
 	}
@@ -121,7 +160,8 @@ func (o *outbox) queue(size, results int, item *wire.SessionResponse) {
 // hold adds n, which may be negative, to the queued bytes.
 func (o *outbox) hold(n int) {
 	o.bytes += n
-	o.all.Add(int64(n))
+	o.quota.all.Add(int64(n))
+	o.quota.client.Add(int64(n))
 }
 
 // room returns the response that the next item goes into: the last one, or a new one if

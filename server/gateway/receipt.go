@@ -23,6 +23,9 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 	if err := a.maySee(ctx, in.GetClient()); err != nil {
 		return nil, err
 	}
+	if err := a.serves("receipts"); err != nil {
+		return nil, err
+	}
 	if !a.config().Keyed() {
 		return nil, status.Error(codes.FailedPrecondition, "the replicas have no keys, so their signatures prove nothing: see nodes[].key in the configuration")
 	}

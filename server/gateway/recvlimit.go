@@ -2,7 +2,9 @@ package gateway
 
 import (
 	"context"
+	"maps"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,15 +14,19 @@ import (
 	"google.golang.org/grpc/tap"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/crowd"
 )
 
-// gRPC buffers received data until a call reads it. Every call on every connection may
-// have one unfinished message and the data after it.
+// gRPC buffers received data until a call reads it, and sent data until the client reads it. Every
+// call on every connection may have one unfinished message and the data after it. Above a limit, a
+// connection of the client that holds the most is closed. Strangers have smaller limits of their
+// own, and are told apart by their addresses, so they can close no connection of a known client.
 const (
-	// maxRecvBytes bounds these buffers for all connections. Above it, the connection
-	// with the oldest unread data is closed; connections that keep sending complete
-	// messages stay open.
+	// maxRecvBytes bounds the received data of all connections. The connection with the oldest
+	// unread data is closed first; connections that keep sending complete messages stay open.
 	maxRecvBytes = 128 << 20
+	// maxUnsentBytes bounds the responses that gRPC holds for clients that do not read.
+	maxUnsentBytes = 256 << 20
 	// recvTimeout is the least time that a message may take to arrive.
 	recvTimeout = time.Minute
 	// smallRecvBytes is how much a connection may leave unread for ever: too little to
@@ -35,22 +41,42 @@ const (
 	// maxCalls bounds the open gRPC calls of all connections: an idle call takes some 30
 	// KiB. Above the limit, the connection with the most calls is closed.
 	maxCalls = 16384
+	// maxStrangerCalls is maxCalls for strangers. It includes health watches and reflection.
+	maxStrangerCalls = 2048
+	// endedCallCost is the memory that gRPC may hold for a call that has ended, but whose response
+	// the client has not read. Most of it is the request's headers.
+	endedCallCost = 16 << 10
 )
+
+// A resource is something that gRPC holds for connections.
+type resource struct {
+	atomic.Int64
+	most int64
+}
+
+// A pool holds the resources that a set of connections shares.
+type pool struct{ bytes, unsent, calls resource }
 
 // recvLimit tracks the buffers and calls of all gRPC connections.
 type recvLimit struct {
-	bytes atomic.Int64
-	calls atomic.Int64 // open
+	pool      // The embedded pool is for known clients, and for everybody if clients have no keys.
+	strangers pool
 
 	mu    sync.Mutex
 	conns map[*recvConn]struct{}
+}
+
+// setLimits sets the limits. Strangers may hold strangerBytes in each direction.
+func (u *recvLimit) setLimits(strangerBytes int64) {
+	u.bytes.most, u.unsent.most, u.calls.most = maxRecvBytes, maxUnsentBytes, maxCalls
+	u.strangers.bytes.most, u.strangers.unsent.most, u.strangers.calls.most = strangerBytes, strangerBytes, maxStrangerCalls
 }
 
 // recvListener is a listener that tracks the unread data of its connections. They must
 // carry plain HTTP/2: TLS is removed before.
 type recvListener struct {
 	net.Listener
-	all *recvLimit
+	s *Server
 }
 
 func (l *recvListener) Accept() (net.Conn, error) {
@@ -58,53 +84,97 @@ func (l *recvListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &recvConn{Conn: raw, all: l.all, key: keyShown(raw), frames: frames{skip: prefaceSize}}
-	l.all.mu.Lock()
-	defer l.all.mu.Unlock()
-	l.all.conns[c] = struct{}{}
+	all := &l.s.recvLimit
+	c := &recvConn{Conn: raw, all: all, key: keyShown(raw), source: crowd.Source(raw.RemoteAddr()), frames: frames{skip: prefaceSize}}
+	c.owner = l.s.holderOf(c.key)
+	c.pool = all.poolOf(c.owner)
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.conns[c] = struct{}{}
 	c.timer = time.AfterFunc(recvTimeout, c.expire)
 	return c, nil
 }
 
-// enforce closes connections until sum is at most most, those of the highest rank first. A
-// rank of 0 means that closing the connection would not help.
-func (u *recvLimit) enforce(sum *atomic.Int64, most int64, rank func(*recvConn) int64) {
+func (u *recvLimit) poolOf(owner principal) *pool {
+	if owner.stranger() {
+		return &u.strangers
+	}
+	return &u.pool
+}
+
+// claim makes a connection count for the caller of one of its calls. A connection may carry calls
+// with and without a key, so it falls back to the strangers only if its owner has become one.
+func (s *Server) claim(c *recvConn, who principal) {
+	c.mu.Lock()
+	same := who.stranger() == c.owner.stranger() && who.name == c.owner.name
+	if same || who.stranger() && !s.holderOf(c.owner.key).stranger() {
+		c.mu.Unlock()
+		return
+	}
+	c.count(-1)
+	c.pool, c.owner = c.all.poolOf(who), who
+	c.count(1)
+	c.mu.Unlock()
+	s.claimConn(c.Conn, who)
+}
+
+// A party is who answers for a connection: a client, or the address of a stranger.
+type party struct {
+	name   string
+	source netip.Prefix
+}
+
+// enforce closes connections of a pool until r is within its limit. share returns how much of r
+// closing a connection would free, and its rank among the connections of its party.
+func (u *recvLimit) enforce(p *pool, r *resource, share func(*recvConn) (weight, rank int64)) {
+	if r.Load() <= r.most {
+		return
+	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for sum.Load() > most {
-		var worst *recvConn
-		highest := int64(0)
-		for c := range u.conns {
+	for r.Load() > r.most {
+		worst, ok := crowd.Choose(maps.Keys(u.conns), func(c *recvConn) (claim crowd.Claim[party]) {
 			c.mu.Lock()
-			if x := rank(c); x > highest {
-				worst, highest = c, x
+			defer c.mu.Unlock()
+			if c.pool == p {
+				claim.Weight, claim.Rank = share(c)
 			}
-			c.mu.Unlock()
-		}
-		if worst == nil {
+			if claim.Party.name = c.owner.name; c.owner.stranger() {
+				claim.Party.source = c.source
+			}
+			return claim
+		})
+		if !ok {
 			return
 		}
 		delete(u.conns, worst)
-		_ = worst.drop()
+		worst.forget()
+		go worst.Conn.Close() //nolint:errcheck // TLS sends an alert first, which blocks if the client does not read
 	}
 }
 
-// recvConn is a connection that counts the received bytes that no call has read.
+// recvConn is a connection that counts its calls, and the bytes that gRPC buffers for them.
 type recvConn struct {
 	net.Conn
 	all    *recvLimit
 	key    crypto.PublicKey // the client's key, or nil
-	timer  *time.Timer      // guarded by all.mu
-	frames frames           // used by Read only
+	source netip.Prefix
+	timer  *time.Timer // guarded by all.mu
+	frames frames      // used by Read only
+	sent   frames      // used by Write only
 
-	mu    sync.Mutex
-	held  int       // unread bytes, and frameCost for each frame
-	data  int       // unread frames
-	since time.Time // when the oldest unread data arrived, or later
-	first int       // held at that time
-	taken int       // read since then
-	calls int       // open
-	gone  bool
+	mu     sync.Mutex
+	owner  principal
+	pool   *pool
+	unsent int       // bytes of messages that are queued; briefly negative if they are written at once
+	ended  int       // endedCallCost for each call of a stranger that ended while unsent was positive
+	held   int       // unread bytes, and frameCost for each frame
+	data   int       // unread frames
+	since  time.Time // when the oldest unread data arrived, or later
+	first  int       // held at that time
+	taken  int       // read since then
+	calls  int       // open
+	gone   bool
 }
 
 func (c *recvConn) Read(p []byte) (int, error) {
@@ -113,6 +183,32 @@ func (c *recvConn) Read(p []byte) (int, error) {
 		c.hold(data, size+data*frameCost)
 	}
 	return n, err
+}
+
+func (c *recvConn) Write(p []byte) (int, error) {
+	if _, size := c.sent.find(p); size > 0 {
+		c.addUnsent(-size)
+	}
+	return c.Conn.Write(p)
+}
+
+// addUnsent counts n more bytes that wait to be written, or fewer if n is negative.
+func (c *recvConn) addUnsent(n int) {
+	c.mu.Lock()
+	if c.gone {
+		c.mu.Unlock()
+		return
+	}
+	p, freed := c.pool, 0
+	c.unsent += n
+	if c.unsent <= 0 {
+		freed, c.ended = c.ended, 0
+	}
+	p.unsent.Add(int64(n - freed))
+	c.mu.Unlock()
+	if n > 0 {
+		c.all.enforce(p, &p.unsent, func(c *recvConn) (int64, int64) { return int64(c.unsent + c.ended), int64(c.unsent + c.ended) })
+	}
 }
 
 func (c *recvConn) hold(data, n int) {
@@ -126,10 +222,15 @@ func (c *recvConn) hold(data, n int) {
 	if c.held-n <= smallRecvBytes {
 		c.mark()
 	}
+	p := c.pool
+	p.bytes.Add(int64(n))
 	c.mu.Unlock()
-	if c.all.bytes.Add(int64(n)) > maxRecvBytes {
-		c.all.enforce(&c.all.bytes, maxRecvBytes, (*recvConn).age)
-	}
+	c.all.enforce(p, &p.bytes, func(c *recvConn) (weight, rank int64) {
+		if age := c.age(); age > 0 {
+			return int64(c.held), age
+		}
+		return 0, 0
+	})
 }
 
 // messageTaken records that a call has read a message of size bytes.
@@ -148,7 +249,7 @@ func (c *recvConn) messageTaken(size int) {
 func (c *recvConn) release(data, n int) {
 	c.data -= data
 	c.held -= n
-	c.all.bytes.Add(-int64(n))
+	c.pool.bytes.Add(-int64(n))
 }
 
 func (c *recvConn) mark() { c.since, c.first, c.taken = time.Now(), c.held, 0 }
@@ -183,17 +284,25 @@ func (c *recvConn) Close() error {
 	delete(c.all.conns, c)
 	c.timer.Stop()
 	c.all.mu.Unlock()
-	return c.drop()
+	c.forget()
+	return c.Conn.Close()
 }
 
-func (c *recvConn) drop() error {
+// forget stops counting a connection that is being closed.
+func (c *recvConn) forget() {
 	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.count(-1)
 	c.gone = true
-	c.release(c.data, c.held)
-	c.all.calls.Add(-int64(c.calls))
-	c.calls = 0
-	c.mu.Unlock()
-	return c.Conn.Close()
+	c.held, c.data, c.unsent, c.ended, c.calls = 0, 0, 0, 0, 0
+}
+
+// count adds everything that the connection holds to its pool, or subtracts it if sign is -1.
+// The caller holds c.mu.
+func (c *recvConn) count(sign int64) {
+	c.pool.bytes.Add(sign * int64(c.held))
+	c.pool.unsent.Add(sign * int64(c.unsent+c.ended))
+	c.pool.calls.Add(sign * int64(c.calls))
 }
 
 // RemoteAddr implements net.Conn. connOf finds the connection through it.
@@ -214,17 +323,16 @@ func connOf(ctx context.Context) *recvConn {
 func countCall(ctx context.Context, _ *tap.Info) (context.Context, error) {
 	c := connOf(ctx)
 	c.mu.Lock()
-	gone := c.gone
-	if !gone {
-		c.calls++
+	if c.gone {
+		c.mu.Unlock()
+		return ctx, nil
 	}
+	p := c.pool
+	c.calls++
+	p.calls.Add(1)
 	c.mu.Unlock()
-	if !gone {
-		context.AfterFunc(ctx, c.callEnded)
-		if c.all.calls.Add(1) > maxCalls {
-			c.all.enforce(&c.all.calls, maxCalls, func(c *recvConn) int64 { return int64(c.calls) })
-		}
-	}
+	context.AfterFunc(ctx, c.callEnded)
+	c.all.enforce(p, &p.calls, func(c *recvConn) (int64, int64) { return int64(c.calls), int64(c.calls) })
 	return ctx, nil
 }
 
@@ -234,53 +342,25 @@ func (c *recvConn) callEnded() {
 	if c.gone {
 		return
 	}
-	c.all.calls.Add(-1)
+	c.pool.calls.Add(-1)
+	if c.unsent > 0 && c.owner.stranger() {
+		c.ended += endedCallCost
+		c.pool.unsent.Add(endedCallCost)
+	}
 	if c.calls--; c.calls == 0 {
 		c.release(c.data, c.held) // no call will read it
 	}
 }
 
-const (
-	prefaceSize   = 24 // RFC 9113, section 3.4
-	messagePrefix = 5  // of gRPC: a compression flag and the length
-)
+// sendStats is a stats.Handler that reports each message that a call has queued to its connection.
+type sendStats struct{}
 
-// frames finds DATA frames in a client's HTTP/2 stream (RFC 9113, section 4.1).
-type frames struct {
-	header [9]byte
-	have   int // bytes of the next header
-	skip   int // bytes until then
-}
-
-// find counts the DATA frames that begin in p, and their payload.
-func (f *frames) find(p []byte) (data, size int) {
-	for len(p) > f.skip {
-		n := copy(f.header[f.have:], p[f.skip:])
-		p = p[f.skip+n:]
-		f.skip = 0
-		if f.have += n; f.have < len(f.header) {
-			return data, size
-		}
-		f.have = 0
-		f.skip = int(f.header[0])<<16 | int(f.header[1])<<8 | int(f.header[2])
-		if f.header[3] == 0 && f.skip > 0 {
-			data, size = data+1, size+f.skip
-		}
-	}
-	f.skip -= len(p)
-	return data, size
-}
-
-// recvStats is a stats.Handler that reports each message that a call has read, with its size
-// on the wire, to its connection.
-type recvStats struct{}
-
-func (recvStats) HandleRPC(ctx context.Context, s stats.RPCStats) {
-	if in, ok := s.(*stats.InPayload); ok {
-		connOf(ctx).messageTaken(in.CompressedLength)
+func (sendStats) HandleRPC(ctx context.Context, s stats.RPCStats) {
+	if out, ok := s.(*stats.OutPayload); ok {
+		connOf(ctx).addUnsent(out.WireLength)
 	}
 }
 
-func (recvStats) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
-func (recvStats) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
-func (recvStats) HandleConn(context.Context, stats.ConnStats)                       {}
+func (sendStats) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
+func (sendStats) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
+func (sendStats) HandleConn(context.Context, stats.ConnStats)                       {}

@@ -8,12 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -31,6 +29,10 @@ import (
 // messageBytes is the size limit of received gRPC messages, unless max_batch_bytes
 // needs more. It is gRPC's default; clients put many groups into one message.
 const messageBytes = 4 << 20
+
+// maxPendingPerSource bounds the connections from one address that have not begun a request yet. It
+// leaves room for the burst of handshakes that identity.Throttle allows.
+const maxPendingPerSource = 128
 
 // Server is a replica's public port.
 type Server struct {
@@ -52,7 +54,8 @@ type Server struct {
 	lastRead  atomic.Uint64                    // see nextRead
 
 	maxMessage int // that grpc receives
-	grpc       *grpc.Server
+	maxOpen    int // connections
+	grpc       guardedServer
 	http       *http.Server
 	health     *health.Server
 
@@ -66,6 +69,12 @@ type Server struct {
 	vouching      *vouching             // for the clients of other replicas
 	subscriptions *subscriptions        // to their vouchers, for the clients of this one
 	reads         *quorumReads
+
+	accounts        accounts
+	passes          passes
+	lobby           lobby
+	unpacking       *rate.Limiter // bytes that are unpacked for strangers
+	strangerReplies atomic.Int64  // queued replies of strangers' streams
 
 	metrics          http.Handler
 	scrapes          atomic.Int32   // in progress
@@ -95,6 +104,8 @@ func New(o Options, b Backend) (*Server, error) {
 		changed:   make(chan struct{}, 1),
 		stopping:  make(chan struct{}),
 		late:      make(chan struct{}, maxLate),
+		passes:    passes{all: map[*pass]struct{}{}},
+		lobby:     lobby{loads: map[*load]struct{}{}},
 		receipts:  newTurns(maxReceipts),
 
 		peerRounds: rate.NewLimiter(maxPeerRounds, maxPeerRounds),
@@ -160,14 +171,17 @@ func (s *Server) MaxOperationBytes() int { return min(s.config().MaxOperationByt
 // newGRPC registers the services.
 func (s *Server) newGRPC() error {
 	s.maxMessage = max(messageBytes, 2*s.config().MaxBatchBytes)
+	s.unpacking = rate.NewLimiter(strangerUnpackRate, s.maxMessage)
+	s.recvLimit.setLimits(s.lobbyBytes())
 	options := wire.ServerOptions(s.maxMessage)
 	// A response holds at least one block, which may have many large results.
 	options = append(options, grpc.MaxSendMsgSize(outboxBytes+responseBytes), grpc.InTapHandle(countCall),
-		grpc.StatsHandler(recvStats{}), grpc.UnaryInterceptor(s.holdUnary), grpc.StreamInterceptor(smallStreams))
+		grpc.StatsHandler(sendStats{}),
+		grpc.RPCDecompressor(leavePacked{})) //nolint:staticcheck // its successor would affect the whole process
 	if s.o.Key != nil {
 		options = append(options, grpc.ReadBufferSize(0)) // TLS has a buffer of its own
 	}
-	s.grpc = grpc.NewServer(options...)
+	s.grpc = guardedServer{grpc.NewServer(options...), s}
 	pbftv1.RegisterCompatServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterClientServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterAdminServiceServer(s.grpc, api{Server: s})
@@ -184,8 +198,9 @@ func (s *Server) newGRPC() error {
 // called at most once.
 func (s *Server) Serve(ln net.Listener) error {
 	open, silent := maxConns(openFiles(), max(s.o.Together, 1))
+	s.maxOpen = open
 	mux := oneport.New(ln, oneport.Options{
-		MaxOpen: open, Max: silent, Secure: s.handshake, Owner: s.owner(open),
+		MaxOpen: open, Max: silent, MaxSource: maxPendingPerSource, Secure: s.handshake, Owner: s.owner(open),
 		AcceptFailed: func(err error) {
 			s.log.Warn("public port: a connection was not accepted", "addr", ln.Addr().String(), "error", err)
 		},
@@ -194,7 +209,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	wg.Go(s.watch)
 	wg.Go(s.reads.watch)
 	failed := make(chan error, 3)
-	wg.Go(func() { failed <- s.grpc.Serve(&recvListener{mux.GRPC, &s.recvLimit}) })
+	wg.Go(func() { failed <- s.grpc.Serve(&recvListener{mux.GRPC, s}) })
 	wg.Go(func() { failed <- s.http.Serve(mux.HTTP) })
 	wg.Go(func() { failed <- mux.Serve() })
 	var err error
@@ -253,13 +268,4 @@ func maxConns(files uint64, replicas int) (open, silent int) {
 	silent = int(min(share/5, oneport.DefaultMax))
 	open = int(min(share-share/5, oneport.DefaultMaxOpen))
 	return max(open, 1), max(silent, 1)
-}
-
-// openFiles returns the process's limit for open file descriptors.
-func openFiles() uint64 {
-	var l syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
-		return math.MaxUint64 // no limit is known
-	}
-	return uint64(l.Cur) //nolint:unconvert // signed on some systems
 }

@@ -14,7 +14,12 @@ import (
 const (
 	// maxHandles bounds the sessions that are open on one stream.
 	maxHandles = 65536
-	// maxSessions bounds the sessions on all streams. One stream may have at most as
+	// maxClientHandles bounds the sessions on all streams of one client: a full stream, and the
+	// one that replaces it.
+	maxClientHandles = 2 * maxHandles
+	// maxStrangerHandles bounds the sessions on a stranger's stream. It ends above that.
+	maxStrangerHandles = 64
+	// maxSessions bounds the sessions on all streams. One client may have at most as
 	// many as are still free.
 	maxSessions = 1 << 20
 	// maxSubscribers bounds the streams on which one session is open. A client has
@@ -43,6 +48,7 @@ type sessions struct {
 	byKey   map[sessionKey][]subscriber // oldest first
 	streams map[*outbox]struct{}
 	count   int // subscribers
+	closed  int // handles without the right to subscribe
 }
 
 // join adds a stream and sends it the replica's state. It reads that state under the
@@ -63,7 +69,26 @@ func (s *sessions) quit(o *outbox) {
 	delete(s.streams, o)
 }
 
-// open subscribes a stream, which has so many sessions already, to a session, or
+// reserve counts a handle that is not subscribed, for a client that has so many sessions already.
+// It returns false if too many sessions are open.
+func (s *sessions) reserve(has int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.count+s.closed+has >= maxSessions {
+		return false
+	}
+	s.closed++
+	return true
+}
+
+// unreserve undoes reserve.
+func (s *sessions) unreserve() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed--
+}
+
+// open subscribes a stream, whose client has so many sessions already, to a session, or
 // changes its subscription. It returns false if too many sessions are open. If the
 // session has too many streams, the oldest is unsubscribed, because the newest is
 // surely alive.
@@ -83,7 +108,7 @@ func (s *sessions) open(key sessionKey, sub subscriber, has int) bool {
 		subs = slices.Delete(subs, 0, 1)
 		s.count--
 	}
-	if s.count+has >= maxSessions {
+	if s.count+s.closed+has >= maxSessions {
 		return false
 	}
 	s.count++

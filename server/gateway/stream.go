@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -33,6 +34,11 @@ type stream struct {
 	// caughtUp is set once authorize has waited during the current message, and lag is the result.
 	caughtUp bool
 	lag      error
+
+	key      crypto.PublicKey // key is the one that the caller has proven, or nil.
+	stranger bool             // stranger reports whether the key has had no rights so far.
+	account  *account
+	load     *load // load is the message that is being handled.
 }
 
 // offer is a group that is ready to be submitted to the core.
@@ -45,7 +51,7 @@ type offer struct {
 // Session serves one stream, which carries any number of sessions.
 func (a api) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.SessionResponse]) error {
 	s := a.Server
-	t := &stream{s: s, g: g, out: newOutbox(&s.replies), handles: map[uint32]*handle{}}
+	t := s.newStream(g)
 	if s.o.Send != nil {
 		t.out.ticket, t.out.key = s.vouching.issuer.Issue()
 	}
@@ -55,6 +61,7 @@ func (a api) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.Se
 		for number := range t.handles {
 			t.close(number)
 		}
+		t.out.pass.Load().handBack()
 		s.sessions.quit(t.out)
 		t.out.fail(err)
 	})
@@ -67,6 +74,37 @@ func (a api) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.Se
 		t.out.fail(status.Error(codes.Unavailable, errStopping.Error()))
 	}
 	return t.out.cause()
+}
+
+// newStream returns the stream of an admitted call. It has the limits of a stranger until its key
+// has rights.
+func (s *Server) newStream(g grpc.ServerStream) *stream {
+	t := &stream{
+		s: s, g: g, out: newOutbox(&s.strangerReplies), handles: map[uint32]*handle{},
+		key: callerOf(g.Context()), stranger: true, account: new(account), load: g.Context().Value(loadKey{}).(*load),
+	}
+	t.out.quota.most, t.out.quota.mostEach = maxStrangerOutboxes, strangerOutboxBytes
+	t.recognise()
+	return t
+}
+
+// recognise gives a stranger's stream the limits of its client, if its key has rights now.
+func (t *stream) recognise() {
+	if !t.stranger {
+		return
+	}
+	who := t.s.holderOf(t.key)
+	if who.rights == 0 {
+		return
+	}
+	t.stranger, t.account = false, t.s.accounts.of(who)
+	t.account.handles.Add(int64(len(t.handles)))
+	t.out.setQuota(outboxQuota{all: &t.s.replies, client: &t.account.replies, most: maxOutboxes, mostEach: outboxBytes})
+	t.load.moveTo(t.account)
+	if t.s.auth != nil {
+		t.s.claim(connOf(t.g.Context()), who)
+		t.out.pass.Store(t.s.issuePass(who, t.out))
+	}
 }
 
 // send sends the outbox until the stream ends, and returns the reason.
@@ -92,7 +130,11 @@ func (t *stream) receive() error {
 	raw := wire.Raw{Reuse: true} // reuses its buffer: whatever is kept of a message must be copied
 	var in wire.SessionRequest
 	defer func() { t.keep(nil) }()
+	defer t.load.release()
 	for {
+		if t.stranger {
+			raw.Data = nil
+		}
 		if raw.Data = t.keep(raw.Data); raw.Data == nil {
 			in = wire.SessionRequest{} // it refers to the old buffer
 		}
@@ -105,38 +147,70 @@ func (t *stream) receive() error {
 		if err != nil {
 			return err
 		}
-		if err := in.Parse(raw.Data); err != nil {
-			return status.Error(codes.InvalidArgument, err.Error())
-		}
-		t.caughtUp = false
-		for i := range in.Opens {
-			t.open(&in.Opens[i])
-		}
-		if err := t.submit(in.Groups); err != nil {
+		if err := t.handle(&in, raw.Data); err != nil {
 			return err
 		}
-		for i := range in.Outcomes {
-			if err := t.lookUp(t.g.Context(), &in.Outcomes[i]); err != nil {
-				return err
-			}
-		}
-		for i := range in.Reads {
-			t.read(&in.Reads[i])
-		}
-		for _, number := range in.Closes {
-			t.close(number)
-		}
+		// An idle stream must not keep the lists of its last message.
+		in = wire.SessionRequest{Reads: in.Reads}
+		t.load.release()
 	}
 }
+
+// itemCost is roughly the memory that an item or a request takes while its message is handled.
+const itemCost = 128
+
+// handle parses a message into in, and does what it asks for.
+func (t *stream) handle(in *wire.SessionRequest, message []byte) error {
+	t.recognise()
+	t.caughtUp = false
+	if err := in.Parse(message); err != nil {
+		return status.Error(codes.InvalidArgument, err.Error())
+	}
+	items := len(in.Opens) + len(in.Groups) + len(in.Outcomes) + len(in.Reads)
+	for i := range in.Groups {
+		items += len(in.Groups[i].Requests)
+	}
+	if err := t.load.add(items * itemCost); err != nil {
+		return err
+	}
+	for i := range in.Opens {
+		if err := t.open(&in.Opens[i]); err != nil {
+			return err
+		}
+	}
+	if err := t.submit(in.Groups); err != nil {
+		return err
+	}
+	for i := range in.Outcomes {
+		if err := t.lookUp(t.g.Context(), &in.Outcomes[i]); err != nil {
+			return err
+		}
+	}
+	for i := range in.Reads {
+		t.read(&in.Reads[i])
+	}
+	for _, number := range in.Closes {
+		t.close(number)
+	}
+	return nil
+}
+
+// maxKeptOffers is the largest list of offers that a stream reuses.
+const maxKeptOffers = 64
 
 // submit passes the groups of a message to the core. An invalid signature ends the
 // stream, because no correct client sends one.
 func (t *stream) submit(groups []wire.Group) error {
-	t.offers = t.offers[:0]
+	t.offers = slices.Grow(t.offers[:0], len(groups))
 	for i := range groups {
 		t.check(&groups[i])
 	}
-	defer clear(t.offers)
+	defer func() {
+		clear(t.offers)
+		if cap(t.offers) > maxKeptOffers {
+			t.offers = nil
+		}
+	}()
 	if t.s.auth != nil {
 		views := make([]request.GroupView, len(t.offers))
 		for i := range t.offers {
@@ -191,11 +265,20 @@ func (t *stream) offer(o *offer) {
 		refusal.Reason, refusal.Message, refusal.RetryAfter = d.reason, d.text, d.retry
 		t.out.addRefusal(refusal)
 	}
-	r := t.s.backend.Submit(o.view, o.source, func(r consensus.Reason) {
-		if r != consensus.OK {
-			refuse(t.s.refusalFor(r))
-		}
-	})
+	var r consensus.Reason
+	if b, ok := t.s.backend.(standIn); ok {
+		r = b.Forward(o.view, func(err error) {
+			if err != nil {
+				refuse(forwardedRefusal(err))
+			}
+		})
+	} else {
+		r = t.s.backend.Submit(o.view, o.source, func(r consensus.Reason) {
+			if r != consensus.OK {
+				refuse(t.s.refusalFor(r))
+			}
+		})
+	}
 	if r == consensus.OK {
 		return
 	}
@@ -269,7 +352,7 @@ func (t *stream) lookUp(ctx context.Context, q *wire.OutcomeQuery) error {
 	h := t.handles[q.Handle]
 	if h == nil {
 		refusal.Message = fmt.Sprintf("outcome of number %d: handle %d is not open: open a session under it first", q.Number, q.Handle)
-	} else if reason, err := t.authorize(func() error { return t.reopen(q.Handle) }); err != nil {
+	} else if reason, err := t.authorize(func() error { return t.mayAsk(q.Handle, h) }); err != nil {
 		refusal.Reason, refusal.Message = reason, err.Error()
 	} else if q.Number > request.MaxNumber {
 		refusal.Message = fmt.Sprintf("outcome of number %d: allowed are 0 to %d", q.Number, uint64(request.MaxNumber))

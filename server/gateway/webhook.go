@@ -61,6 +61,7 @@ type postHost struct {
 type post struct {
 	url  *url.URL
 	body []byte
+	void func() bool // void, if set, reports whether the client has lost its key since the post was queued.
 }
 
 func newPoster(timeout time.Duration, log *slog.Logger) *poster {
@@ -200,7 +201,12 @@ func (p *poster) work(h *postHost, x post) {
 	p.dispatch()
 }
 
+var errRevoked = errors.New("the client's key was revoked or replaced")
+
 func (p *poster) deliver(x post) error {
+	if x.void != nil && x.void() {
+		return errRevoked
+	}
 	r, err := http.NewRequestWithContext(p.ctx, http.MethodPost, x.url.String(), bytes.NewReader(x.body))
 	if err != nil {
 		return err
@@ -264,7 +270,12 @@ func (s *Server) PostReply(p Posting) {
 	if err != nil {
 		return // admitted by a replica with another allow-list, or by a faulty one
 	}
-	s.poster.add(post{url: u, body: p.body(s.index)})
+	x := post{url: u, body: p.body(s.index)}
+	if name := request.NameOf(p.Client); s.auth != nil && name != request.AdminClient {
+		key := s.auth.Holder(name)
+		x.void = func() bool { return s.holderOf(key).rights&request.RightSubmit == 0 }
+	}
+	s.poster.add(x)
 }
 
 // postBody has the fields of the original API in their order, with the request echoed as it was

@@ -26,8 +26,8 @@ const (
 // those that have not sent enough to be classified, and those that wait for Accept.
 // Zero values select the defaults.
 //
-// Above a limit, the connection that has been idle longest is closed in favour of the
-// new one, so that idle connections cannot lock others out.
+// Above a limit, a connection is closed in favour of the new one, so that idle connections
+// cannot lock others out: the one that has been idle longest, from the address with the most.
 type Options struct {
 	Timeout   time.Duration // until the first bytes
 	Max       int           // pending, in all
@@ -41,6 +41,7 @@ type Options struct {
 	// Owner, if not nil, returns whose a secured connection is, and how many that owner
 	// may have open. Above that number, another connection of the same owner is closed.
 	// Anonymous connections, with an empty name, are closed first in favour of others.
+	// Accepted connections have a method SetOwner(name string, most int) that changes their owner.
 	Owner func(net.Conn) (name string, most int)
 
 	// AcceptFailed, if not nil, is called for temporary errors of the listener, such as
@@ -177,7 +178,7 @@ func (m *Mux) classify(raw net.Conn, e *entry) (*conn, *half, error) {
 	if bytes.Equal(first, preface) {
 		to = m.grpc
 	}
-	return &conn{Conn: &again{c, first}, raw: raw, open: &m.open}, to, nil
+	return &conn{Conn: &again{c, first}, raw: raw, source: e.source, open: &m.open}, to, nil
 }
 
 // half is the listener of one protocol.

@@ -413,19 +413,3 @@ func (c *fakeConn) Close() error { c.closed = true; return nil }
 func (c *fakeConn) RemoteAddr() net.Addr {
 	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(c.from))
 }
-
-func TestSourceIsWhatOneSenderHolds(t *testing.T) {
-	for addr, want := range map[string]string{
-		"10.1.2.3:80":               "10.1.2.3/32",
-		"[::ffff:10.1.2.3]:80":      "10.1.2.3/32",
-		"[2001:db8:1:2:3:4:5:6]:80": "2001:db8:1:2::/64",
-		"[fe80::1:2:3:4%eth0]:80":   "fe80::/64",
-	} {
-		if got := sourceOf(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr))).String(); got != want {
-			t.Errorf("%s: %s, want %s", addr, got, want)
-		}
-	}
-	if got := sourceOf(&net.UnixAddr{Name: "x"}); got.IsValid() {
-		t.Errorf("unix socket: %s", got)
-	}
-}

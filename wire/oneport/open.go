@@ -1,9 +1,13 @@
 package oneport
 
 import (
+	"maps"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
+
+	"github.com/pbft-go/pbft/internal/crowd"
 )
 
 // open tracks the accepted connections and limits them, so that clients cannot use up
@@ -20,10 +24,11 @@ type open struct {
 // conn is a classified connection. It records its last activity.
 type conn struct {
 	net.Conn
-	raw   net.Conn // below TLS, if any
-	owner string   // empty: anonymous
-	open  *open
-	heard atomic.Uint64 // clock value of the last read
+	raw    net.Conn // below TLS, if any
+	source netip.Prefix
+	owner  string // empty: anonymous; guarded by open.mu once the connection is added
+	open   *open
+	heard  atomic.Uint64 // clock value of the last read
 }
 
 // add adds c, whose owner may have most connections. Above a limit, it closes another
@@ -31,6 +36,10 @@ type conn struct {
 func (o *open) add(c *conn, most int) {
 	c.heard.Store(o.clock.Add(1))
 	o.mu.Lock()
+	o.addAndUnlock(c, most)
+}
+
+func (o *open) addAndUnlock(c *conn, most int) {
 	var silent *conn
 	switch {
 	case o.owners[c.owner] >= most:
@@ -68,14 +77,30 @@ func (o *open) busiest() (owner string) {
 	return owner
 }
 
-// silent returns the connection of an owner that has been idle longest.
-func (o *open) silent(owner string) (c *conn) {
-	for x := range o.conns {
-		if x.owner == owner && (c == nil || x.heard.Load() < c.heard.Load()) {
-			c = x
+// silent returns the connection of an owner that has been idle longest, among those from the
+// address that has the most.
+func (o *open) silent(owner string) *conn {
+	c, _ := crowd.Choose(maps.Keys(o.conns), func(c *conn) crowd.Claim[netip.Prefix] {
+		if c.owner != owner {
+			return crowd.Claim[netip.Prefix]{}
 		}
-	}
+		return crowd.Claim[netip.Prefix]{Party: c.source, Weight: 1, Rank: -int64(c.heard.Load())}
+	})
 	return c
+}
+
+// SetOwner gives an accepted connection to another owner, who may have most connections. See
+// Options.Owner.
+func (c *conn) SetOwner(name string, most int) {
+	o := c.open
+	o.mu.Lock()
+	if _, isOpen := o.conns[c]; !isOpen || c.owner == name {
+		o.mu.Unlock()
+		return
+	}
+	o.forget(c)
+	c.owner = name
+	o.addAndUnlock(c, most)
 }
 
 // forget removes a connection.

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/crowd"
 )
 
 // waiting tracks the pending connections, oldest first.
@@ -23,16 +26,28 @@ type entry struct {
 	source  netip.Prefix
 	settled bool        // classified, waits only for Accept
 	served  atomic.Bool // its handshake waits for this side, or was answered
+
+	answered atomic.Pointer[time.Time] // when this side first answered its handshake, or nil
+}
+
+// stallTime is how long an answered handshake is safe from other connections of its source. After
+// that, its client is probably holding the place on purpose.
+const stallTime = time.Second
+
+// stalled reports whether the connection waits for a client that should have sent more by now.
+func (e *entry) stalled() bool {
+	at := e.answered.Load()
+	return !e.served.Load() || at != nil && time.Since(*at) > stallTime
 }
 
 func newWaiting(most, mostSource int) waiting {
 	return waiting{max: most, maxSource: mostSource, sources: make(map[netip.Prefix]int)}
 }
 
-// add adds c. Above a limit, it closes the oldest connection that has not sent
-// anything. It returns nil if there is none, or after close.
+// add adds c. Above a limit, it closes the oldest unclassified connection of the
+// busiest source. It returns nil if there is none, or after close.
 func (w *waiting) add(c net.Conn) *entry {
-	e := &entry{conn: c, source: sourceOf(c.RemoteAddr())}
+	e := &entry{conn: c, source: crowd.Source(c.RemoteAddr())}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || !w.makeRoom(e.source) {
@@ -51,14 +66,21 @@ func (w *waiting) makeRoom(source netip.Prefix) bool {
 	if !sourceFull && len(w.order) < w.max {
 		return true
 	}
+	var victim *entry
 	for _, e := range w.order {
-		if !e.settled && (!sourceFull || e.source == source && !e.served.Load()) {
-			e.conn.Close()
-			w.drop(e)
-			return true
+		if e.settled || sourceFull && (e.source != source || !e.stalled()) {
+			continue
+		}
+		if victim == nil || w.sources[e.source] > w.sources[victim.source] {
+			victim = e
 		}
 	}
-	return false
+	if victim == nil {
+		return false
+	}
+	victim.conn.Close()
+	w.drop(victim)
+	return true
 }
 
 // settle marks e as classified, so that it is no longer closed in favour of others. It
@@ -98,23 +120,4 @@ func (w *waiting) close() {
 			e.conn.Close()
 		}
 	}
-}
-
-// sourceOf returns the address range that one client controls: an IPv4 address or an
-// IPv6 /64. All other addresses count as one source.
-func sourceOf(a net.Addr) netip.Prefix {
-	tcp, ok := a.(*net.TCPAddr)
-	if !ok {
-		return netip.Prefix{}
-	}
-	ip := tcp.AddrPort().Addr().Unmap().WithZone("")
-	bits := ip.BitLen()
-	if ip.Is6() {
-		bits = 64
-	}
-	p, err := ip.Prefix(bits)
-	if err != nil {
-		return netip.Prefix{}
-	}
-	return p
 }

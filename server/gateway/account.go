@@ -1,0 +1,31 @@
+package gateway
+
+import (
+	"sync"
+	"sync/atomic"
+)
+
+// An account is what one client holds on all its connections together. Most limits let a client
+// have as much as it leaves free, so that it cannot take everything by opening more streams.
+type account struct {
+	calls   atomic.Int64 // calls counts open gRPC calls.
+	handles atomic.Int64 // handles counts the sessions on its streams.
+	bodies  atomic.Int64 // bodies is the size of its requests that are being handled, in bytes.
+	replies atomic.Int64 // replies is the size of the replies that are queued for it, in bytes.
+}
+
+// accounts holds an account for each name that has called. The grants bound their number.
+type accounts struct{ byName sync.Map }
+
+// of returns the account of a caller. Callers without a name cannot be told apart, so each of
+// their calls gets a new one.
+func (all *accounts) of(c principal) *account {
+	if c.name == "" {
+		return new(account)
+	}
+	a, ok := all.byName.Load(c.name)
+	if !ok {
+		a, _ = all.byName.LoadOrStore(c.name, new(account))
+	}
+	return a.(*account)
+}

@@ -1,0 +1,245 @@
+package gateway
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/wire"
+)
+
+const (
+	// maxSmallMessage bounds the requests that carry no operation.
+	maxSmallMessage = 16 << 10
+
+	// A client may have callsPerID open gRPC calls for each of its client ids, within these bounds.
+	callsPerID     = 256
+	minClientCalls = 1024
+	maxClientCalls = maxCalls / 2
+)
+
+// A policy says who may begin a call, and how much it may send. It is applied before the request is
+// read, for gRPC and JSON alike. The zero policy admits small requests of callers who are not
+// strangers, and leaves the exact rights to the handler.
+type policy struct {
+	open     bool           // open admits strangers.
+	unsigned bool           // unsigned admits nobody if clients have keys.
+	right    request.Rights // right, if set, is needed to begin the call.
+	large    bool           // large admits requests of the size of a batch.
+}
+
+// policies holds the methods that do not have the zero policy.
+var policies = map[string]policy{
+	// The request's own signature decides.
+	pbftv1.ClientService_Submit_FullMethodName: {open: true, large: true},
+	// A client may be ahead of this replica with its grant, or need to hear that it has none.
+	pbftv1.ClientService_Session_FullMethodName: {open: true, large: true},
+	// The refusals of these name the client id, and the command that grants it.
+	pbftv1.ClientService_GetClientInfo_FullMethodName: {open: true},
+	pbftv1.ClientService_GetOutcome_FullMethodName:    {open: true},
+	pbftv1.ReceiptService_GetReceipt_FullMethodName:   {open: true},
+
+	pbftv1.AdminService_GetStatus_FullMethodName:      {right: request.RightRead},
+	pbftv1.AdminService_ListLog_FullMethodName:        {right: request.RightRead},
+	pbftv1.AdminService_Dump_FullMethodName:           {right: request.RightRead},
+	pbftv1.AccessService_ListGrants_FullMethodName:    {right: request.RightRead},
+	pbftv1.BackupService_PrepareBackup_FullMethodName: {right: request.RightRead},
+	pbftv1.BackupService_ReadBackup_FullMethodName:    {right: request.RightRead},
+
+	pbftv1.CompatService_Order_FullMethodName:             {unsigned: true, large: true},
+	pbftv1.CompatService_RequestViewChange_FullMethodName: {right: request.RightSubmit, large: true},
+	pbftv1.ReadService_Read_FullMethodName:                {right: request.RightSubmit, large: true},
+}
+
+// policyOf returns the policy of a gRPC method.
+func policyOf(method string) policy {
+	if strings.HasPrefix(method, "/grpc.") { // Health checks and reflection need no key.
+		return policy{open: true}
+	}
+	return policies[method]
+}
+
+var errUnsigned = status.Error(codes.Unauthenticated,
+	"clients sign their requests in this cluster: run \"pbft serve\" with a key, and send this to it")
+
+// permit returns nil if the caller may begin a call with the given policy.
+func (s *Server) permit(ctx context.Context, p policy) error {
+	switch {
+	case p.unsigned && s.auth != nil:
+		return errUnsigned
+	case p.open, !p.large && s.caller(ctx).operator:
+		return nil
+	}
+	return s.may(ctx, cmp.Or(p.right, anyRight))
+}
+
+// A call is a gRPC call that was admitted.
+type call struct {
+	s       *Server
+	conn    *recvConn
+	account *account
+	load    *load // load is the message that is being handled.
+	limit   int   // limit is the size limit of a message, in bytes.
+}
+
+// admitCall decides on a gRPC call before any of its messages is read. The caller must end the call.
+func (s *Server) admitCall(ctx context.Context, method string) (context.Context, *call, error) {
+	p := policyOf(method)
+	err := s.permit(ctx, p)
+	who, conn := s.caller(ctx), connOf(ctx)
+	s.claim(conn, who)
+	if err != nil {
+		return nil, nil, err
+	}
+	c := &call{s: s, conn: conn, account: s.accounts.of(who), limit: maxSmallMessage}
+	if p.large {
+		c.limit = s.maxMessage
+	}
+	// An eviction ends only this call: others on the same connection may be signed.
+	ctx, cancel := context.WithCancel(ctx)
+	c.load = s.newLoad(who, conn.source, cancel)
+	ids, _ := s.auth.Full(who.name)
+	most := min(max(callsPerID*int64(ids), minClientCalls), maxClientCalls)
+	if c.account.calls.Add(1) > most {
+		c.end()
+		return nil, nil, later(codes.ResourceExhausted, time.Second,
+			"client %q has %d calls open at this replica, the most allowed: wait for some", who.name, most)
+	}
+	return withLoad(ctx, c.load), c, nil
+}
+
+func (c *call) end() { c.account.calls.Add(-1) }
+
+// receive reads the next message into raw, unpacks it, and adds it to the call's load.
+func (c *call) receive(recv func(any) error, raw *wire.Raw) error {
+	if err := recv(raw); err != nil {
+		return err
+	}
+	// A unary call gets its message only once the client has finished sending, so the connection
+	// must count the message until now.
+	c.conn.messageTaken(len(raw.Data))
+	err := errTooLarge
+	if len(raw.Data) <= c.limit {
+		err = c.load.add(len(raw.Data))
+	}
+	if err == nil && bytes.HasPrefix(raw.Data, gzipMagic) {
+		raw.Data, err = c.load.unpack(raw.Data, c.limit)
+	}
+	if errors.Is(err, errTooLarge) {
+		return status.Errorf(codes.ResourceExhausted, "the message is too large, the most allowed for this method is %d bytes", c.limit)
+	}
+	return err
+}
+
+// decode reads the next message into m.
+func (c *call) decode(recv func(any) error, m any) error {
+	var raw wire.Raw
+	if err := c.receive(recv, &raw); err != nil {
+		return err
+	}
+	if _, ok := m.(*pbftv1.OrderRequest); ok {
+		if err := checkOrderID(raw.Data); err != nil {
+			return err
+		}
+	}
+	if err := proto.Unmarshal(raw.Data, m.(proto.Message)); err != nil {
+		return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)
+	}
+	return nil
+}
+
+// checkOrderID refuses an encoded OrderRequest whose id is far too long. It is the only list in a
+// large unary request, and would take eight times as much memory once it is parsed.
+func checkOrderID(message []byte) error {
+	const idField, mostBytes = 1, 256
+	size := 0
+	for len(message) > 0 {
+		number, _, n := protowire.ConsumeField(message)
+		if n < 0 {
+			return nil // Unmarshal reports it.
+		}
+		if number == idField {
+			size += n
+		}
+		if size > mostBytes {
+			return invalid("id", "too many numbers, needs exactly two: [client, number]")
+		}
+		message = message[n:]
+	}
+	return nil
+}
+
+// guardedServer is a gRPC server whose methods all go through admitCall and call.receive.
+// Interceptors would not do, because gRPC reads and parses a unary request before it calls them.
+type guardedServer struct {
+	*grpc.Server
+	s *Server
+}
+
+// RegisterService implements grpc.ServiceRegistrar.
+func (g guardedServer) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	guarded := *desc
+	guarded.Methods, guarded.Streams = nil, nil
+	for _, m := range desc.Methods {
+		m.Handler = g.s.guardUnary("/"+desc.ServiceName+"/"+m.MethodName, m.Handler)
+		guarded.Methods = append(guarded.Methods, m)
+	}
+	for _, m := range desc.Streams {
+		m.Handler = g.s.guardStream("/"+desc.ServiceName+"/"+m.StreamName, m.Handler)
+		guarded.Streams = append(guarded.Streams, m)
+	}
+	g.Server.RegisterService(&guarded, impl)
+}
+
+func (s *Server) guardUnary(method string, handler grpc.MethodHandler) grpc.MethodHandler {
+	return func(impl any, ctx context.Context, recv func(any) error, next grpc.UnaryServerInterceptor) (any, error) {
+		ctx, c, err := s.admitCall(ctx, method)
+		if err != nil {
+			return nil, err
+		}
+		defer c.end()
+		defer c.load.release()
+		return handler(impl, ctx, func(m any) error { return c.decode(recv, m) }, next)
+	}
+}
+
+func (s *Server) guardStream(method string, handler grpc.StreamHandler) grpc.StreamHandler {
+	return func(impl any, ss grpc.ServerStream) error {
+		ctx, c, err := s.admitCall(ss.Context(), method)
+		if err != nil {
+			return err
+		}
+		defer c.end()
+		return handler(impl, &guardedStream{ServerStream: ss, ctx: ctx, call: c})
+	}
+}
+
+// A guardedStream is the stream of an admitted call.
+type guardedStream struct {
+	grpc.ServerStream
+	ctx  context.Context //nolint:containedctx // a stream carries its context
+	call *call
+}
+
+func (g *guardedStream) Context() context.Context { return g.ctx }
+
+// RecvMsg reads a protobuf message, or a *wire.Raw. The latter stays in the call's load until the
+// receiver releases it.
+func (g *guardedStream) RecvMsg(m any) error {
+	if raw, ok := m.(*wire.Raw); ok {
+		return g.call.receive(g.ServerStream.RecvMsg, raw)
+	}
+	defer g.call.load.release()
+	return g.call.decode(g.ServerStream.RecvMsg, m)
+}

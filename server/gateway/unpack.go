@@ -1,0 +1,116 @@
+package gateway
+
+import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"io"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// A few kilobytes of gzip can unpack to megabytes, which then have to be parsed. Strangers must pay
+// for that work with traffic, or else share a small allowance.
+const (
+	// freeExpansion is the factor by which a stranger's request may always grow, beyond smallBody.
+	freeExpansion = 4
+	// strangerUnpackRate is how many further bytes are unpacked per second for all strangers together.
+	strangerUnpackRate = 4 << 20
+)
+
+var (
+	errTooLarge = errors.New("the request is too large")
+	errBomb     = later(codes.ResourceExhausted, time.Second,
+		"requests without a known key may unpack to %d times their size, and to %d more bytes per second in all: "+
+			"send it uncompressed, or show a key", freeExpansion, strangerUnpackRate)
+)
+
+var gzipReaders = sync.Pool{New: func() any { return new(gzip.Reader) }}
+
+// unpack decompresses a request, and adds the result to its load. It returns errTooLarge above
+// limit bytes, and otherwise only gRPC statuses.
+func (l *load) unpack(packed []byte, limit int) ([]byte, error) {
+	z := gzipReaders.Get().(*gzip.Reader)
+	source := bytes.NewReader(packed)
+	defer func() {
+		source.Reset(nil) // The pool must not keep the request alive.
+		gzipReaders.Put(z)
+	}()
+	err := z.Reset(source)
+	var data []byte
+	if err == nil {
+		var r io.Reader = z
+		if l.account == nil {
+			r = &rationed{r: z, s: l.s, free: smallBody + freeExpansion*len(packed)}
+		}
+		data, err = l.readAll(r, limit)
+	}
+	if _, isStatus := status.FromError(err); isStatus || errors.Is(err, errTooLarge) {
+		return data, err
+	}
+	return nil, status.Errorf(codes.InvalidArgument, "the encoding is gzip, but the body cannot be unpacked: %v", err)
+}
+
+// readAll reads at most limit bytes, and adds them to the load as they arrive.
+func (l *load) readAll(r io.Reader, limit int) ([]byte, error) {
+	data, err := io.ReadAll(metered{io.LimitReader(r, int64(limit)+1), l})
+	switch {
+	case err != nil:
+		return nil, err
+	case len(data) > limit:
+		return nil, errTooLarge
+	}
+	return data, nil
+}
+
+// metered adds the bytes that it reads to a load.
+type metered struct {
+	r    io.Reader
+	load *load
+}
+
+func (m metered) Read(p []byte) (int, error) {
+	n, err := m.r.Read(p)
+	if full := m.load.add(n); full != nil { // This also explains a read that an eviction interrupted.
+		return n, full
+	}
+	return n, err
+}
+
+// rationed takes whatever it reads beyond its free bytes from the allowance of all strangers.
+type rationed struct {
+	r    io.Reader
+	s    *Server
+	free int
+}
+
+func (r *rationed) Read(p []byte) (int, error) {
+	n, err := r.r.Read(p)
+	extra := max(n-r.free, 0)
+	r.free -= n - extra
+	if extra > 0 && !r.s.unpacking.AllowN(time.Now(), extra) {
+		return 0, errBomb
+	}
+	return n, err
+}
+
+// leavePacked is a grpc.Decompressor that does nothing. gRPC would unpack a message without regard
+// to who sent it, so receive does that instead. It recognises a packed message by gzipMagic.
+type leavePacked struct{}
+
+// gzipMagic begins every gzip stream (RFC 1952). No protobuf message begins with it, because the
+// first byte would be a tag with the undefined wire type 7.
+var gzipMagic = []byte{0x1f, 0x8b}
+
+func (leavePacked) Type() string { return "gzip" }
+
+func (leavePacked) Do(r io.Reader) ([]byte, error) {
+	packed, err := io.ReadAll(r)
+	if err == nil && !bytes.HasPrefix(packed, gzipMagic) {
+		return nil, gzip.ErrHeader
+	}
+	return packed, err
+}
