@@ -22,8 +22,8 @@ import (
 const root = "../.."
 
 // shared are the packages that any other may import: the numbers that all parts of the protocol
-// share, the rule for whom to believe, and the types of requests, results and vouchers.
-var shared = []string{"internal/agree", "internal/protocol", "internal/request", "internal/voucher"}
+// share, the rules for whom to believe and who gives way, and the types of requests, results and vouchers.
+var shared = []string{"internal/agree", "internal/crowd", "internal/protocol", "internal/request", "internal/voucher"}
 
 // mayImport says which packages of this module a package may import; x/... is
 // x and all below it, and a key without dots goes before one with them.
@@ -40,6 +40,7 @@ var mayImport = map[string][]string{
 	"internal/membership":     {"config", "crypto", "gen/...", "internal/identity", "internal/rules", "internal/trust", "server/message"},
 	"internal/testdisk":       {"internal/longtest", "internal/testhook"},
 	"internal/agree":          {},
+	"internal/crowd":          {},
 	"internal/zip215":         {},
 	"internal/testport":       {"internal/testhook"},
 	"internal/voucher":        {"crypto", "crypto/sha256pair"},

@@ -133,24 +133,22 @@ func (s *Server) admit(ctx context.Context, o *order) error {
 	if err := s.checkLeap(ctx, o.client, o.number); err != nil {
 		return err
 	}
-	decided := make(chan consensus.Reason, 1)
+	decided := make(chan error, 1)
 	// The caller talks to this replica only. If the request was executed before, all
 	// replicas send their replies again.
 	src := consensus.Source{Alone: true, JSON: true, Known: o.known}
-	reason := s.backend.Submit(o.group, src, func(r consensus.Reason) { decided <- r })
-	if reason == consensus.OK {
-		select {
-		case reason = <-decided:
-		case <-ctx.Done():
-			return errUnknown(ctx.Err(), o.client, o.number)
-		case <-s.stopping:
-			return errUnknown(errStopping, o.client, o.number)
-		}
-	}
+	reason := s.submitGroup(o.group, src, func(refusal error) { decided <- refusal })
 	if reason != consensus.OK {
 		return s.refusalFor(reason).err()
 	}
-	return nil
+	select {
+	case err := <-decided:
+		return err
+	case <-ctx.Done():
+		return errUnknown(ctx.Err(), o.client, o.number)
+	case <-s.stopping:
+		return errUnknown(errStopping, o.client, o.number)
+	}
 }
 
 // submit orders a request and waits until f+1 replicas agree on its outcome.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"sync/atomic"
+	"time"
 )
 
 // handshake is the first byte of TLS (RFC 8446, section 5.1). HTTP and gRPC never start
@@ -65,7 +66,9 @@ func (c *handshaking) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *handshaking) Write(p []byte) (int, error) {
-	c.answered.Store(true)
+	if !c.answered.Swap(true) {
+		c.entry.answered.Store(new(time.Now()))
+	}
 	return c.Conn.Write(p)
 }
 
