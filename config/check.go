@@ -147,7 +147,8 @@ func (p *parser) checkPending() {
 // checkpoint becomes stable.
 func (p *parser) lowerPipeline() {
 	c := p.config
-	if p.lines["depth"] == 0 && c.Durability == Disk {
+	c.FixedDepth = p.lines["depth"] != 0
+	if !c.FixedDepth && c.Durability == Disk {
 		c.Depth = diskDepth
 	}
 	if most := c.Window() - c.CheckpointInterval; c.Pipeline > most {

@@ -62,13 +62,14 @@ type Config struct {
 	ClientRetry                time.Duration // time until a client asks every replica
 	MaxDrift                   time.Duration // largest accepted difference between a proposal's time and the local clock
 
-	CheckpointInterval int // K, in batches
-	WindowCheckpoints  int // L/K
-	Pipeline           int // own batches in flight, at most L-K
-	Depth              int // own batches in flight above which only full ones are proposed
-	MaxBatch           int // requests per batch
-	MaxBatchBytes      int // bytes per batch
-	WindowBytes        int // bytes of the batches of one view above the stable checkpoint
+	CheckpointInterval int  // K, in batches
+	WindowCheckpoints  int  // L/K
+	Pipeline           int  // own batches in flight, at most L-K
+	Depth              int  // own batches in flight above which only full ones are proposed
+	FixedDepth         bool // the file sets Depth; otherwise a primary exceeds it where the replicas are far apart
+	MaxBatch           int  // requests per batch
+	MaxBatchBytes      int  // bytes per batch
+	WindowBytes        int  // bytes of the batches of one view above the stable checkpoint
 
 	ClientWindow       int // W, numbers of a client that may be in flight; a multiple of 64
 	ReplyBytes         int // bytes of results kept per client for retries

@@ -41,6 +41,9 @@ func (c *Config) YAML() ([]byte, error) {
 	add(root, keyPublicHosts, list(c.PublicHosts))
 	misc := &yaml.Node{Kind: yaml.MappingNode}
 	for _, k := range keysOf(c) {
+		if k.name == "depth" && !c.FixedDepth {
+			continue // writing it would fix it
+		}
 		v := plain(k.kind.text())
 		switch k.kind.(type) {
 		case name, path, address:

@@ -121,7 +121,8 @@ type Resend struct {
 type Serve struct {
 	To          message.ReplicaID
 	Digests     []crypto.Digest
-	Budget      int    // most bytes of bodies; one body is always allowed
+	Budget      int    // most bytes of bodies for To in this interval; one body is always allowed
+	Interval    uint64 // names the interval
 	First, Last uint64 // 0: none
 }
 

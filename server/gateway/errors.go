@@ -91,7 +91,8 @@ func (s *Server) refusalFor(r consensus.Reason) coreRefusal {
 			"the client has too many requests or bytes waiting (client_window, client_pending_bytes): wait for some", aBatch}
 	case consensus.Overloaded, consensus.PeerQuota:
 		return coreRefusal{codes.ResourceExhausted, pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED,
-			"the replica has too many requests or bytes waiting (max_pending, max_pending_bytes): try again", 200 * time.Millisecond}
+			"more requests are waiting than the cluster can order in good time, or than max_pending and max_pending_bytes allow: try again later",
+			s.overloadPause()}
 	case consensus.BadSignature:
 		return coreRefusal{codes.Unauthenticated, pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED,
 			"the signature does not verify, or its client may not do this", 0}

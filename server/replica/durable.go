@@ -291,7 +291,7 @@ func (r *Replica) coreConfig() consensus.Config {
 func coreConfig(c *config.Config, index int) consensus.Config {
 	return consensus.Config{
 		Params: params(c), Self: message.ReplicaID(index), Incarnation: incarnation,
-		Pipeline: c.Pipeline, Depth: c.Depth,
+		Pipeline: c.Pipeline, Depth: c.Depth, AutoDepth: !c.FixedDepth,
 		MaxPending: c.MaxPending, MaxPendingBytes: c.MaxPendingBytes, ClientPendingBytes: c.ClientPendingBytes,
 		MaxDriftUS: c.MaxDrift.Microseconds(), Timeout: ticks(c.ViewChangeTimeout), MaxTimeout: ticks(config.MaxTimeout),
 		SyncInterval: ticks(c.SyncInterval), RetryFirst: ticks(100 * time.Millisecond),
