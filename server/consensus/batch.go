@@ -24,9 +24,17 @@ func (r *Replica) proposeBatches() {
 		if !fits || !r.inWindow(r.lastProposed+1) || inFlight >= r.c.Pipeline {
 			return
 		}
-		full := !r.pend.shares.held && (ready.requests >= lim.MaxBatch || ready.bytes >= lim.MaxBatchBytes)
-		if inFlight >= r.depth() && !full && !r.isFilling() {
+		full := !r.pend.shares.held && (ready.requests >= lim.MaxBatch || ready.bytes >= r.batchLimit())
+		if inFlight >= r.depth() && !full && !r.isFilling() && !r.isDueAtDistance() {
 			return
+		}
+		ahead := r.bytesInFlight()
+		if inFlight > 1 && ahead >= r.flightLimit() {
+			r.flight.reachedAt = r.lastProposed
+			return
+		}
+		if ready.bytes >= r.batchLimit() {
+			r.flight.reachedAt = r.lastProposed + 1
 		}
 		r.recentClients = max(r.pend.active.Len(), r.recentClients*7/8)
 		groups := r.selectGroups()
@@ -34,6 +42,7 @@ func (r *Replica) proposeBatches() {
 			return
 		}
 		r.proposeBatch(groups)
+		r.slot(r.lastProposed).ahead, r.flight.proposedAt = ahead, r.tick
 	}
 }
 
@@ -59,7 +68,7 @@ func (r *Replica) depth() int {
 func (r *Replica) selectGroups() []request.GroupView {
 	p, lim := &r.pend, &r.c.Limits
 	p.selected = p.selected[:0]
-	count, size := 0, 4
+	count, size, most := 0, 4, r.batchLimit()
 	r.updateFloodLimit()
 	defer p.readmitFlood()
 	for p.active.Len() > 0 {
@@ -78,7 +87,7 @@ func (r *Replica) selectGroups() []request.GroupView {
 				p.shares.skippedFlood = o
 				break
 			}
-			if count > 0 && (count+g.view.Count > lim.MaxBatch || size+4+len(g.view.Raw) > lim.MaxBatchBytes ||
+			if count > 0 && (count+g.view.Count > lim.MaxBatch || size+4+len(g.view.Raw) > most ||
 				lim.Signed && len(p.selected) == message.MaxSignedGroups) {
 				o.deficit -= more // the batch is full; this client is first in the next one
 				return p.selected

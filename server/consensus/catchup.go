@@ -34,7 +34,7 @@ func (r *Replica) startCatchUp() {
 	r.trackCertificate()
 	if c := &r.catchUp; r.h > r.execSent && c.askAt == 0 {
 		r.restartCatchUpClock()
-		c.askEvery = r.c.RetryFirst
+		c.askEvery = r.retryAfter()
 		c.askedAt, c.askAt = r.tick, r.tick+c.askEvery // most batches may be in flight already
 	}
 }
@@ -81,7 +81,7 @@ func (r *Replica) continueCatchUp() {
 	}
 	if r.lastExec != c.executed {
 		c.since, c.executed = c.clock, r.lastExec
-		c.askEvery = r.c.RetryFirst
+		c.askEvery = r.retryAfter()
 		if s := r.peek(r.execSent + 1); (s == nil || !s.committed) && r.tick > c.askedAt+1 {
 			c.askAt = r.tick // every batch of the last answer is executed
 		}
@@ -92,7 +92,7 @@ func (r *Replica) continueCatchUp() {
 	if r.peersCouldAnswer() {
 		c.clock += min(r.tick-c.askedAt, r.busyInterval()) // the difference is larger only if this replica itself stood still
 	}
-	if c.installing != 0 || r.needsState() || r.measureGap() || c.clock-c.since >= r.timeout()/2 {
+	if c.installing != 0 || r.needsState() || r.measureGap() || c.clock-c.since >= r.timeout()/2+2*r.ticksToQuorum() {
 		r.requestState()
 	}
 	if c.installing != 0 { // the state covers these batches, and fetching them would slow it down
@@ -101,7 +101,19 @@ func (r *Replica) continueCatchUp() {
 	}
 	c.askEvery = min(2*c.askEvery, r.busyInterval())
 	c.askedAt, c.askAt = r.tick, r.tick+c.askEvery
-	r.fetchCommitted(r.execSent + 1)
+	r.fetchUnknown()
+}
+
+// fetchUnknown asks which batches are committed, as far as the log has room, but not for those at its
+// beginning that only wait for their bodies.
+func (r *Replica) fetchUnknown() {
+	first, last := r.execSent+1, r.execSent+min(r.c.Window, message.MaxCommitted)
+	for s := r.peek(first); s != nil && s.committed; s = r.peek(first) {
+		first++
+	}
+	if first <= min(last, r.h) {
+		r.send(Everyone, &message.FetchCommitted{From: first, To: last})
+	}
 }
 
 // peersCouldAnswer reports whether f+1 peers that report committed batches were heard since the
@@ -176,7 +188,7 @@ func (r *Replica) onStateInstalled(s *message.State, windows []Window, next *mes
 	r.startCatchUp()
 	if c := &r.catchUp; r.h > r.execSent { // the batches above the state come from the log
 		r.restartCatchUpClock()
-		c.askEvery, c.askAt = r.c.RetryFirst, r.tick
+		c.askEvery, c.askAt = r.retryAfter(), r.tick
 	}
 	r.enterNextEpoch()
 }

@@ -45,6 +45,10 @@ type owner struct {
 	waiting  int    // cost of its pending groups, see pending.cost
 	ordered  int    // cost of what was ordered in this tick, and of earlier excess over the limit
 	tick     uint64 // the tick that ordered is for
+
+	servedAt    uint64        // tick at which one of its groups was last executed
+	unannounced list.List     // of urgent *group that the other replicas were not told of yet
+	announcing  *list.Element // in relays.owners; nil: there is no such group
 }
 
 // next returns the client whose turn it is.

@@ -35,9 +35,10 @@ type Config struct {
 	SetAside bool
 
 	// Only for this replica.
-	Pipeline           int // own batches in flight
-	Depth              int // own batches in flight above which only full ones are proposed
-	MaxPending         int // pending requests of this replica's clients
+	Pipeline           int  // own batches in flight
+	Depth              int  // own batches in flight above which only full ones are proposed
+	AutoDepth          bool // Depth is exceeded where the replicas are far apart
+	MaxPending         int  // pending requests of this replica's clients
 	MaxPendingBytes    int
 	ClientPendingBytes int
 	MaxDriftUS         int64

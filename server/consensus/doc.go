@@ -23,15 +23,15 @@
 //
 // # Where the paper's sections are
 //
-//	Requests and their clients, 4.1    request.go, pending.go, clients.go, floodlimit.go
-//	Pre-prepare, prepare, commit, 4.2  batch.go, preprepare.go, prepare.go, commit.go, log.go
+//	Requests and their clients, 4.1    request.go, admission.go, relay.go, pending.go, clients.go, floodlimit.go
+//	Pre-prepare, prepare, commit, 4.2  batch.go, flight.go, preprepare.go, prepare.go, commit.go, log.go
 //	Execution; agreed time, 4.6        execute.go, proposaltime.go
 //	The reply                          server/execution; Resend for stored results
 //	Garbage collection, 4.3            checkpoint.go
 //	View changes, 4.4                  viewchange.go, newview.go, views.go
 //	The new view's content, TOCS fig.  decide.go
 //	Timers; suspecting the primary     timer.go, suspicion.go, complaint.go
-//	Retransmission                     status.go, fetch.go
+//	Retransmission                     status.go, fetch.go, bodies.go, measure.go
 //	State transfer                     catchup.go; the state itself is in server/execution
 //	Quorums, f and M                   internal/protocol
 //

@@ -1,82 +1,9 @@
 package consensus
 
 import (
-	"slices"
-
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/message"
 )
-
-// hasBody reports whether the body of d is at s. The null batch has none.
-func (r *Replica) hasBody(s *slot, d crypto.Digest) bool {
-	return s.body(d) != nil || d == r.nullDigest(s.n)
-}
-
-// requireBody does the same, and has a missing body fetched. Above h that begins only after a while,
-// since most bodies are in flight already. That does not hold for a rejected proposal: it is not
-// sent again by itself.
-func (r *Replica) requireBody(s *slot, d crypto.Digest) bool {
-	if has := r.hasBody(s, d); has || s.missingBody == d {
-		return has
-	}
-	if s.missingBody.IsZero() {
-		r.missingBodies++
-	}
-	s.missingBody, s.fetchAt = d, r.tick
-	if s.n > r.h && s.rejected != d {
-		s.fetchAt += r.c.RetryFirst
-	}
-	return false
-}
-
-func (r *Replica) clearBodyMissing(s *slot) {
-	if !s.missingBody.IsZero() {
-		r.missingBodies--
-		s.missingBody = crypto.Digest{}
-	}
-}
-
-// fetchBodies asks for the missing bodies. It asks one replica at a time for each, first
-// those that voted for the digest.
-func (r *Replica) fetchBodies() {
-	if r.missingBodies == 0 {
-		return
-	}
-	ask := make([][]crypto.Digest, r.c.N)
-	r.eachSlot(func(s *slot) {
-		if s.missingBody.IsZero() || r.tick < s.fetchAt {
-			return
-		}
-		s.fetchAt = r.tick + r.c.RetryFirst
-		if to := r.nextBodySource(s); len(ask[to]) < maxBodiesPerFetch {
-			ask[to] = append(ask[to], s.missingBody)
-		}
-	})
-	for to, list := range ask {
-		for d := range slices.Chunk(list, message.MaxFetch) {
-			r.send(to, &message.FetchBody{Digests: d})
-		}
-	}
-}
-
-// maxBodiesPerFetch bounds the bodies asked of one replica at once.
-const maxBodiesPerFetch = 4 * message.MaxFetch
-
-// nextBodySource returns the next replica to ask for the missing body: first those that
-// prepared or committed it, then the others.
-func (r *Replica) nextBodySource(s *slot) int {
-	for range r.c.N {
-		i := (int(r.c.Self) + 1 + s.fetchNext) % r.c.N
-		s.fetchNext++
-		if i == int(r.c.Self) || !r.peers[i].votes {
-			continue
-		}
-		if s.fetchNext > r.c.N || s.prepares[i].digest == s.missingBody || s.commits[i].digest == s.missingBody || s.reportedCommitted[i] == s.missingBody {
-			return i
-		}
-	}
-	return r.nextMember(int(r.c.Self))
-}
 
 // onFetchBody answers from the log, and has the host look for the other bodies.
 func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
@@ -107,9 +34,13 @@ func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
 		}
 	}
 	if len(rest) > 0 && r.spendBudget(from, 64*len(rest)) {
-		r.out.Serves = append(r.out.Serves, Serve{To: from, Digests: rest, Budget: r.peers[from].budget})
+		r.out.Serves = append(r.out.Serves, Serve{To: from, Digests: rest, Budget: historyFactor * r.c.StatusBudget, Interval: r.peers[from].budgetAt})
 	}
 }
+
+// historyFactor is how many times its budget a peer may get of the history in an interval. It must
+// get those bodies faster than the cluster makes new ones, or it would never catch up.
+const historyFactor = 4
 
 // discount is by how much the bodies that everybody waits for are cheaper.
 const discount = 32
@@ -134,23 +65,6 @@ func (r *Replica) sendBody(to message.ReplicaID, s *slot, b *message.Batch) {
 		p.discounted += given
 		r.send(int(to), &message.Body{Batch: b})
 	}
-}
-
-// onBody accepts a body that was asked for. Its digest proves that it is the right one.
-func (r *Replica) onBody(from message.ReplicaID, m *message.Body) {
-	n := m.Batch.Header.N
-	s := r.peek(n)
-	if s == nil || s.missingBody != m.Batch.Digest {
-		r.reject(from, Unsolicited, n)
-		return
-	}
-	r.clearBodyMissing(s)
-	s.addBody(m.Batch)
-	if r.normal() && s.accepted && s.digest == m.Batch.Digest && !s.prepareOK {
-		r.sendPrepare(s, true)
-	}
-	r.acceptOnAnyPrepares(s)
-	r.tryExecute()
 }
 
 // answer sends a peer what it lacks, of about size bytes, within its budget.

@@ -35,8 +35,11 @@ type slot struct {
 
 	rejected    crypto.Digest // proposal of this view that was not accepted
 	missingBody crypto.Digest // digest of the body to fetch; zero: none
-	fetchAt     uint64        // tick at which to ask for it
-	fetchNext   int           // replica to ask next
+	fetch       bodyFetch
+
+	// Only at the primary.
+	ahead  int      // bytes that were in flight when it was proposed
+	resent []resent // by replica; nil: the proposal was sent only once
 }
 
 // heldBody is a batch in the log. If it is recorded, it survives a crash together with
@@ -160,6 +163,7 @@ func (r *Replica) truncate(h uint64) {
 func (s *slot) resetView() {
 	s.accepted, s.acceptedAt, s.digest, s.freshSize, s.rejected = false, 0, crypto.Digest{}, 0, crypto.Digest{}
 	s.prepared, s.prepareOK, s.commitOK = false, false, false
+	s.resent = nil
 }
 
 // body returns the batch with digest d, or nil.

@@ -21,6 +21,8 @@ type pending struct {
 	own    load // of groups from clients of this replica
 	others load // of groups that are watched for a peer
 
+	ownOwners int // number of owners with groups in own
+
 	spareSlots [][]numbered        // unused tables
 	selected   []request.GroupView // scratch of selectGroups
 	open       []uint64            // scratch of sortRequests
@@ -31,6 +33,7 @@ type pending struct {
 	active      list.List     // of *owner with queued groups, in round-robin order
 	ready       load          // of queued groups: those that are in no batch in flight
 	shares      shares
+	relays      relayBudget
 }
 
 // load is what some groups add up to.
@@ -44,21 +47,25 @@ func (l *load) add(g *group, sign int) {
 
 // group is a pending group of requests from one client.
 type group struct {
-	view         request.GroupView
-	client       *client
-	open         int    // requests that are still pending
-	urgent       bool   // the client sent it again
-	broadcastAt  uint64 // tick at which all replicas were last asked to watch it
-	relayAgainAt uint64 // tick from which its client may have it relayed again
-	watchedFor   int    // peer that asked to watch it, and whose quota it uses; -1: none
-	forwarded    bool   // to the present primary
-	since        uint64 // when it came, or was first watched, by Replica.serviceTime
-	proposed     uint64 // the batch in which this replica proposed it in this view; 0: none
-	from         int    // peer that relayed it, -1: a client of this replica
+	view        request.GroupView
+	client      *client
+	open        int    // requests that are still pending
+	urgent      bool   // the client sent it again
+	urgentAt    uint64 // tick at which it became urgent
+	broadcastAt uint64 // tick at which all replicas were last asked to watch it
+	relayedAt   uint64 // tick at which it was last sent to the primary
+	tries       uint   // how often it was sent there again
+	watchedFor  int    // peer that asked to watch it, and whose quota it uses; -1: none
+	forwarded   bool   // to the present primary
+	since       uint64 // when it came, or was first watched, by Replica.serviceTime
+	proposed    uint64 // the batch in which this replica proposed it in this view; 0: none
+	from        int    // peer that relayed it, -1: a client of this replica
 
 	age   *list.Element // in all
 	watch *list.Element // in watched; nil: not watched
 	place *list.Element // in its client's queue or urgent; nil: not queued
+
+	unannounced *list.Element // in its owner's list of that name; nil: it is not there
 }
 
 // addGroup queues a group with the given pending requests.
@@ -76,6 +83,9 @@ func (p *pending) addGroup(c *client, view request.GroupView, open []uint64, fro
 	if from < 0 {
 		p.own.requests += len(open)
 		p.own.bytes += len(view.Raw)
+		if c.owner.bytes == 0 {
+			p.ownOwners++
+		}
 		c.owner.bytes += len(view.Raw)
 	}
 	g.age = p.all.PushBack(g)
@@ -166,6 +176,7 @@ func (r *Replica) removePending(c *client, number uint64) {
 		return
 	}
 	p.dequeue(g)
+	p.cancelAnnouncement(g)
 	p.all.Remove(g.age)
 	c.owner.waiting -= p.cost(g)
 	size := len(g.view.Raw)
@@ -173,6 +184,10 @@ func (r *Replica) removePending(c *client, number uint64) {
 	from.bytes -= size
 	if g.from < 0 {
 		c.owner.bytes -= size
+		if c.owner.bytes == 0 {
+			p.ownOwners--
+		}
+		r.measure(&r.served, size)
 	}
 	if g.watchedFor >= 0 {
 		r.peers[g.watchedFor].watched.add(g, -1)
@@ -192,6 +207,7 @@ func (r *Replica) removePending(c *client, number uint64) {
 // lying primary may have put a client's name over another key.
 func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 	p := &r.pend
+	r.measureBatch(b)
 	var req request.Request
 	for i := range b.Groups {
 		g := &b.Groups[i]
@@ -199,6 +215,9 @@ func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 		skip := len(skipped) > 0 && skipped[0] == i
 		if skip {
 			skipped = skipped[1:]
+		}
+		if c != nil && !skip {
+			c.owner.servedAt = r.tick
 		}
 		if c == nil || c.pending.count == 0 {
 			continue

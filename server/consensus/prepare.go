@@ -6,6 +6,9 @@ import "github.com/pbft-go/pbft/server/message"
 func (r *Replica) onPrepare(from message.ReplicaID, m *message.Prepare) {
 	v := vote{m.View + 1, m.Digest}
 	if s := r.addVote(from, m.N, v, func(s *slot) []vote { return s.prepares }); s != nil {
+		if p := &r.peers[from]; m.View == r.view {
+			p.ackedAt, p.acked = r.tick, m.N
+		}
 		r.tryPrepared(s)
 		r.acceptOnPrepares(s, v)
 	}

@@ -60,6 +60,8 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 	case int(from) != r.primary():
 		why = NotPrimary
 	default:
+		r.fetching.proposal, r.fetching.proposalAt = max(r.fetching.proposal, m.Batch.Header.N), r.tick
+		r.noteBodySize(len(m.Batch.Body))
 		why = r.admitBatch(m.Batch, false)
 	}
 	n := m.Batch.Header.N

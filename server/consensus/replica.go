@@ -50,10 +50,12 @@ type Replica struct {
 	awaited       uint64 // highest number that should be executed: it is committed, or was accepted or vouched for in this view
 	missingBodies int    // number of entries whose body is missing
 
-	ckpt    checkpoints
-	pend    pending
-	views   views
-	catchUp catchUp
+	ckpt     checkpoints
+	pend     pending
+	views    views
+	catchUp  catchUp
+	fetching fetching
+	measurements
 
 	tick    uint64
 	wallUS  int64
@@ -90,6 +92,11 @@ type peer struct {
 	fetchedAt         uint64         // tick at which it was last asked for a certificate
 	trip              trip
 	pace              peerPace
+	linkedAt          uint64         // tick at which its link came up, plus one
+	acked             uint64         // number of its last new Prepare in this replica's view
+	ackedAt           uint64         // tick at which that Prepare came
+	owesSince         uint64         // tick since which its next body is awaited
+	silences          uint           // times in a row that it let questions for bodies expire
 }
 
 // takesPart reports whether the peer votes, according to its last Status.
@@ -172,8 +179,9 @@ func (r *Replica) Step(in *Input, out *Effects) {
 	case InConnected:
 		if int(in.From) < r.c.N && in.From != r.c.Self {
 			r.sendStatusTo(int(in.From), true)
+			r.peers[in.From].linkedAt = r.tick + 1
 			if r.normal() && int(in.From) == r.primary() { // what was forwarded while there was no link is lost
-				r.relayPending()
+				r.forwardAgain()
 			}
 		}
 	}
@@ -262,6 +270,7 @@ type Info struct {
 	Diverged                                        bool   // this replica's state is not what a quorum certified
 	Split                                           uint64 // checkpoint that can no longer get a quorum, 0: none
 	Pending, PendingBytes                           int
+	RetryHint                                       uint64           // ticks after which a client that is refused for overload should ask again
 	Peers                                           []message.Status // the last Status of each
 }
 
@@ -272,7 +281,7 @@ func (r *Replica) Info() Info {
 		View: r.view, Primary: r.primary(), Members: r.members, LowWatermark: r.h, LastExecuted: r.lastExec, LastCommitted: r.lastCommitted,
 		Installing: r.catchUp.installing,
 		Diverged:   r.ckpt.diverged, Split: r.splitAt(),
-		Status: r.status, Pending: r.pend.requests, PendingBytes: r.pend.bytes,
+		Status: r.status, Pending: r.pend.requests, PendingBytes: r.pend.bytes, RetryHint: r.retryHint(),
 		Peers: make([]message.Status, r.c.N),
 	}
 	for p := range r.peers {

@@ -38,17 +38,31 @@ func (r *Replica) admitRequest(in *Input) Reason {
 			return why
 		}
 		g := r.pend.addGroup(c, in.Group, open, -1)
-		r.watch(g)
-		if in.Source.Retry {
-			r.makeUrgent(g)
-		} else if in.Source.Alone || r.views.last != nil && r.tick-r.views.installed < r.timeout() || r.epoch.began != nil {
-			r.forward(g) // the client may still take this replica for the primary: of the view before, or of the epoch before
-		}
+		r.passOn(g, in.Source)
+	}
+	if r.isPrimary() && !in.Source.Retry && !in.Source.Alone {
+		return OK // a client sends all its requests to a new primary, which may have them from the backups
 	}
 	for _, g := range known { // the client sent them again
 		r.makeUrgent(g)
 	}
 	return OK
+}
+
+// passOn watches a client's new group, and tells those replicas of it that may not have it.
+func (r *Replica) passOn(g *group, src Source) {
+	g.since = r.serviceTime()
+	if src.Retry && !src.Alone { // it is watched once it has been announced, since the primary may not have it before
+		r.makeUrgent(g)
+		return
+	}
+	r.watch(g)
+	if src.Alone || r.views.last != nil && r.tick-r.views.installed < r.timeout() || r.epoch.began != nil {
+		r.forward(g) // the client may still take this replica for the primary: of the view before, or of the epoch before
+	}
+	if src.Retry {
+		r.makeUrgent(g)
+	}
 }
 
 // fitsBatch reports whether a group fits into a batch. A primary that queued a larger one
@@ -84,7 +98,9 @@ func (r *Replica) relayForAnswers(in *Input, c *client) {
 	if r.tick-c.answersAt >= r.timers.second {
 		c.answers, c.answersAt = 0, r.tick
 	}
-	if c.answers++; c.answers <= maxAnswersPerSecond {
+	size := len(in.Group.Raw)
+	if c.answers++; c.answers <= maxAnswersPerSecond && (size <= smallBytes || r.mayRelay()) {
+		r.chargeRelay(size, r.c.N-1)
 		r.send(Everyone, &message.Relay{Group: in.Group, Answer: true})
 	}
 }
@@ -106,7 +122,7 @@ func (r *Replica) checkQuota(c *client, open []uint64, size int) Reason {
 	switch {
 	case c.owner.bytes > 0 && c.owner.bytes+size > r.c.ClientPendingBytes:
 		return ClientQuota
-	case p.own.requests > 0 && !r.hasRoom(used, len(open), size, share):
+	case p.own.requests > 0 && !r.hasRoom(used, len(open), size, share), !r.admitsBacklog(c, size):
 		return Overloaded
 	}
 	return OK
@@ -126,50 +142,6 @@ func (r *Replica) watch(g *group) {
 			r.timers.progressed(r.tick)
 		}
 		g.watch, g.since = r.pend.watched.PushBack(g), r.serviceTime()
-	}
-}
-
-// forward relays a group to the primary, once per primary. A watched group is always
-// forwarded first, since the primary must not be suspected for a group that it never got.
-func (r *Replica) forward(g *group) {
-	if !g.forwarded && !r.isPrimary() {
-		g.forwarded = true
-		r.send(r.primary(), &message.Relay{Group: g.view})
-	}
-}
-
-// makeUrgent moves a group ahead of its client's others, and has all replicas watch it. If only one
-// replica watched it, a primary that ignores the group would never be replaced.
-func (r *Replica) makeUrgent(g *group) {
-	r.watch(g)
-	if g.urgent {
-		if r.tick >= g.relayAgainAt { // at most once per RetryFirst, however often the client asks
-			g.relayAgainAt = r.tick + r.c.RetryFirst
-			r.relayAgain(g)
-		}
-		return
-	}
-	queued := g.place != nil
-	r.pend.dequeue(g)
-	g.urgent, g.broadcastAt, g.relayAgainAt = true, r.tick, r.tick+r.c.RetryFirst
-	if queued {
-		r.pend.enqueue(g)
-	}
-	r.forward(g)
-	r.send(Everyone, &message.Relay{Group: g.view, Watch: true})
-}
-
-// relayAgain sends a pending group to the primary again, since the first relay may have
-// been lost. An urgent one also goes to all replicas now and then, since one of them may
-// have restarted and no longer watch it. During a view change all groups go to all: if
-// this replica gave up its view alone, it cannot know the primary, but the others do.
-func (r *Replica) relayAgain(g *group) {
-	switch {
-	case r.status == message.Changing, g.urgent && !r.isPrimary() && r.tick >= g.broadcastAt+r.timeout()/2:
-		g.broadcastAt = r.tick
-		r.send(Everyone, &message.Relay{Group: g.view, Watch: true})
-	case !r.isPrimary():
-		r.send(r.primary(), &message.Relay{Group: g.view, Watch: g.urgent})
 	}
 }
 
@@ -238,26 +210,8 @@ func (r *Replica) watchForPeer(from message.ReplicaID, g *group) {
 // forward the watched ones to the new primary, which may not have them.
 func (r *Replica) requeuePending() {
 	for e := r.pend.all.Front(); e != nil; e = e.Next() {
-		g := e.Value.(*group)
-		g.forwarded = false
-		r.pend.enqueue(g)
+		r.pend.enqueue(e.Value.(*group))
 	}
-	r.pend.nextForward = r.pend.watched.Front()
-	r.forwardWatched()
-}
-
-// forwardWatched forwards the next watched groups to a new primary. It spreads them over
-// a quarter of the timeout. It leaves none out, since the primary would be suspected for
-// a group that it never got.
-func (r *Replica) forwardWatched() {
-	p := &r.pend
-	if p.nextForward == nil || !r.normal() {
-		return
-	}
-	most := max(maxRelayAgain, 4*p.watched.Len()/int(r.timeout()))
-	for k := 0; k < most && p.nextForward != nil; k++ {
-		g := p.nextForward.Value.(*group)
-		p.nextForward = p.nextForward.Next()
-		r.forward(g)
-	}
+	r.fetching.proposal = 0
+	r.forwardAgain()
 }

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -175,7 +176,7 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 func (r *Replica) resendVotes(to message.ReplicaID, s *slot, m *message.Status, bit uint64) {
 	const vote = 64 // approximate size of a vote
 	if b := s.body(s.digest); b != nil && s.n > r.maxS && r.isPrimary() && m.HasBody&bit == 0 && r.started <= r.durable {
-		r.answer(to, len(b.Body), &message.PrePrepare{View: r.view, Batch: b})
+		r.resendProposal(to, s, b, m)
 	}
 	if m.Committed&bit != 0 {
 		return
@@ -186,4 +187,44 @@ func (r *Replica) resendVotes(to message.ReplicaID, s *slot, m *message.Status, 
 	if s.commitOK {
 		r.answer(to, vote, &message.Commit{View: r.view, N: s.n, Digest: s.digest})
 	}
+}
+
+// resent says when a proposal was last sent to a peer again, and how often it was.
+type resent struct {
+	at    uint64
+	tries uint
+}
+
+// resendProposal sends a proposal that a peer's Status lacks, if it is lost. A Status is older than
+// what is on its way, so the lack alone is no evidence.
+func (r *Replica) resendProposal(to message.ReplicaID, s *slot, b *message.Batch, m *message.Status) {
+	size := len(b.Body)
+	if s.committed && size > smallBytes {
+		return // the peer learns that from Committed, and fetches the body within its own window
+	}
+	last := resent{at: max(s.acceptedAt, 1) - 1}
+	if s.resent != nil && s.resent[to].tries > 0 {
+		last = s.resent[to]
+	}
+	p, since := &r.peers[to], last.at
+	switch {
+	case last.tries == 0 && (p.linkedAt > last.at || hasAcceptedAbove(m, s.n)):
+		size = 0 // it was lost with the link, or a later one has arrived
+	case size > smallBytes && p.acked < s.n:
+		since = max(since, p.ackedAt) // it has waited behind the proposal that the peer prepared then
+	}
+	if r.tick < since+r.lossTimeout(int(to), size, last.tries) || !r.spendBudget(to, len(b.Body)) {
+		return
+	}
+	if s.resent == nil {
+		s.resent = make([]resent, r.c.N)
+	}
+	s.resent[to] = resent{r.tick, last.tries + 1}
+	r.send(int(to), &message.PrePrepare{View: r.view, Batch: b})
+}
+
+// hasAcceptedAbove reports whether a Status shows an accepted proposal above the number n.
+func hasAcceptedAbove(m *message.Status, n uint64) bool {
+	above := m.Accepted[min(n-m.LastCommitted, uint64(len(m.Accepted))):]
+	return slices.ContainsFunc(above, func(digest uint64) bool { return digest != 0 })
 }

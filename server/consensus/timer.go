@@ -6,6 +6,7 @@ import "github.com/pbft-go/pbft/server/message"
 type timers struct {
 	second       uint64 // ticks in a second
 	progress     uint64 // tick of the last progress
+	executed     uint64 // tick at which the last batch was executed
 	elapsed      uint64 // ticks since the one before
 	paused       uint64 // ticks in which no primary could order anything
 	servingSince uint64 // by serviceTime: since when the primary can serve clients
@@ -36,10 +37,12 @@ func (r *Replica) onTick(tick uint64, wallUS int64) {
 		return // nothing of this epoch is sent again
 	}
 	r.trackOutage()
+	r.measureTick()
 	r.fetchBodies()
 	r.continueCatchUp()
 	r.fetchViewChanges()
 	r.forwardWatched()
+	r.continueRelays()
 	if r.isAwaiting() && r.status != message.Starting {
 		r.quickRetransmit()
 		r.slowRetransmit()
@@ -54,9 +57,9 @@ func (r *Replica) onTick(tick uint64, wallUS int64) {
 }
 
 // retransmitAfter is how long nothing may be executed before a message counts as lost:
-// twice the mean latency of a batch, within bounds.
+// twice the mean latency of a batch, and more than a round trip, within bounds.
 func (r *Replica) retransmitAfter() uint64 {
-	return min(max(r.c.RetryFirst, r.timers.latency/4), r.busyInterval())
+	return min(max(r.retryAfter(), r.timers.latency/4), r.busyInterval())
 }
 
 // quickRetransmit exchanges Status with all peers as soon as no batch was executed for
@@ -75,7 +78,7 @@ func (r *Replica) quickRetransmit() {
 	t.quick = r.tick + t.quickEvery
 	t.status = r.tick + r.busyInterval()
 	r.sendStatus(true)
-	r.relayPending()
+	r.relayPending(0)
 }
 
 // slowRetransmit does more, still long before the primary is suspected: if nothing was
@@ -91,37 +94,14 @@ func (r *Replica) slowRetransmit() {
 	}
 	if t.slowEvery == 0 {
 		r.event(Event{Kind: EvStalled, N: r.lastExec})
-		t.slowEvery = r.c.RetryFirst
+		t.slowEvery = r.retryAfter()
 	} else {
 		t.slowEvery = min(2*t.slowEvery, r.busyInterval())
 	}
 	t.slow = r.tick + t.slowEvery
 	r.sendStatus(true)
 	r.fetchCommitted(r.lastCommitted + 1)
-	r.relayPending()
-}
-
-// maxRelayAgain bounds how many groups are relayed again at once.
-const maxRelayAgain = 64
-
-// relayPending sends the oldest watched groups to the primary again.
-func (r *Replica) relayPending() {
-	k := 0
-	for e := r.pend.watched.Front(); e != nil && k < maxRelayAgain; e = e.Next() {
-		r.relayAgain(e.Value.(*group))
-		k++
-	}
-}
-
-// relayStarved relays the oldest groups again if one has waited for longer than the
-// timeout while others are served. The primary may never have got it, or had no room, and
-// would be suspected after fairFactor timeouts.
-func (r *Replica) relayStarved() {
-	since, ok := r.oldestWatched()
-	if ok && r.tick >= since+r.timeout() && r.tick >= r.timers.relay {
-		r.timers.relay = r.tick + r.timeout()/2
-		r.relayPending()
-	}
+	r.relayPending(0)
 }
 
 // busyInterval is the interval between two Status messages while something is missing.
@@ -135,7 +115,7 @@ func (r *Replica) sendPeriodicStatus() {
 	every := r.c.SyncInterval
 	switch {
 	case r.status == message.Starting:
-		every = r.c.RetryFirst
+		every = r.retryAfter()
 	case r.status == message.Changing:
 		every = r.timers.repeatEvery
 	case r.isAwaiting():

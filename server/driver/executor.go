@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
@@ -52,7 +53,14 @@ type Executor struct {
 	MaxReply int   // bytes of a result to another replica, which has it itself; 0: no limit
 	Cluster  crypto.ClusterID
 
-	reads []*Read // that wait for their batch, oldest first
+	reads  []*Read // that wait for their batch, oldest first
+	served [protocol.MaxReplicas]served
+}
+
+// served is how many bytes of the history a peer has got in an interval of the core.
+type served struct {
+	interval uint64
+	bytes    int
 }
 
 // Execute executes a batch, tells the core and answers the clients. It skips batches that an
@@ -167,18 +175,20 @@ func (x *Executor) Serve(s *consensus.Serve) {
 			x.Out.Send(int(s.To), &message.Committed{Entries: entries})
 		}
 	}
-	budget := s.Budget
-	for i, d := range s.Digests {
-		if x.Out.Dead() {
+	if len(s.Digests) == 0 {
+		return
+	}
+	sent := &x.served[s.To]
+	if sent.interval != s.Interval {
+		*sent = served{interval: s.Interval}
+	}
+	for _, d := range s.Digests {
+		if x.Out.Dead() || sent.bytes > 0 && sent.bytes >= s.Budget {
 			return
 		}
-		b := x.Engine.Body(d)
-		if b == nil {
-			continue
+		if b := x.Engine.Body(d); b != nil {
+			sent.bytes += len(b.Body)
+			x.Out.Send(int(s.To), &message.Body{Batch: b})
 		}
-		if budget -= len(b.Body); budget < 0 && i > 0 {
-			return
-		}
-		x.Out.Send(int(s.To), &message.Body{Batch: b})
 	}
 }

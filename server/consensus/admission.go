@@ -1,0 +1,51 @@
+package consensus
+
+// Admission by what the cluster drains (docs/protocol.md section 4.1).
+//
+// The quotas of S18 bound the memory of pending requests, which may be minutes of work on a thin
+// link. So a replica also refuses requests that would wait for about as long as the timeout: they
+// would only be sent again, and look as if the primary starved them.
+
+// minBacklog is the size of the pending groups up to which none is refused for the delay.
+const minBacklog = 256 << 10
+
+// backlogLimit returns how many bytes of this replica's clients the cluster serves in good time.
+func (r *Replica) backlogLimit() int {
+	return max(r.served.rate()*int(r.c.Timeout*3/4+2*r.ticksToQuorum()), minBacklog)
+}
+
+// hasStandingQueue reports whether requests stay pending although batches are executed. Without
+// such a queue the measured rate is that of the load, and says nothing about the capacity. So a
+// short burst is admitted, and so is what arrives while the primary is being replaced.
+func (r *Replica) hasStandingQueue() bool {
+	e := r.pend.all.Front()
+	if e == nil {
+		return false
+	}
+	since := max(e.Value.(*group).since, r.timers.servingSince) + r.timers.paused
+	return r.timers.executed >= since+r.c.Timeout/8+2*r.ticksToQuorum()
+}
+
+// admitsBacklog reports whether a client's group of this size would be served in good time.
+// Beyond the limit, round robin still serves those soon that have less than their share.
+func (r *Replica) admitsBacklog(c *client, size int) bool {
+	p := &r.pend
+	if p.own.bytes <= minBacklog {
+		return true
+	}
+	limit := r.backlogLimit()
+	switch {
+	case p.own.bytes <= limit || !r.hasStandingQueue():
+		return true
+	case c.pending.count == 0 && p.own.bytes <= 2*limit:
+		return true // its group may be larger than any share, or its name may have a busy client
+	}
+	return c.owner.bytes+size <= limit/(p.ownOwners+1)
+}
+
+// retryHint returns after how many ticks a refused client should ask again: when the queue has
+// drained to three quarters of its limit.
+func (r *Replica) retryHint() uint64 {
+	excess := max(r.pend.own.bytes-r.backlogLimit()*3/4, 0)
+	return min(uint64(excess/max(r.served.rate(), minRate)), r.c.Timeout)
+}

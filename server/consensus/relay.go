@@ -1,0 +1,217 @@
+package consensus
+
+import (
+	"container/list"
+
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// When pending groups are relayed (docs/protocol.md sections 4.1 and 8.1).
+//
+// The first copy of a group that only this replica has goes to the primary at once. All other
+// copies are probably duplicates, and clients ask for most of them when the cluster is overloaded.
+// So they draw on a budget that is a small part of what the cluster drains.
+
+const (
+	// relayBurst is the most credit that can be saved, in bytes.
+	relayBurst = 64 << 10
+	// maxRelayAgain bounds how many groups are relayed again at once.
+	maxRelayAgain = 64
+)
+
+// relayBudget is the budget for relays, and the urgent groups that wait for it.
+type relayBudget struct {
+	spent  int       // spent is in bytes. Nothing is relayed while it is at relayBurst or above.
+	owners list.List // owners holds each *owner with groups to announce, in round-robin order.
+}
+
+// relayRate returns the budget in bytes per tick. All replicas together relay a quarter of what the
+// cluster drains, or one burst per busy interval if that is more.
+func (r *Replica) relayRate() int {
+	return max(r.drained.rate()/4, relayBurst/int(r.busyInterval()), r.c.N) / r.c.N
+}
+
+func (r *Replica) mayRelay() bool { return r.pend.relays.spent < relayBurst }
+
+// chargeRelay charges so many copies of a group. A large group overdraws the budget. The debt is
+// limited, so that it keeps no other group waiting for ever.
+func (r *Replica) chargeRelay(bytes, copies int) {
+	x := &r.pend.relays
+	x.spent = min(x.spent+bytes*copies, relayBurst+r.relayRate()*int(fairFactor*r.timeout()))
+}
+
+// continueRelays refills the budget, and announces the groups that are due, one per owner.
+func (r *Replica) continueRelays() {
+	x := &r.pend.relays
+	if x.spent > 0 {
+		x.spent = max(x.spent-r.relayRate()*int(min(r.timers.elapsed, r.timeout())), 0)
+	}
+	if x.owners.Len() == 0 || !r.takesPart() {
+		return
+	}
+	if r.pend.watched.Len() == 0 && r.tick >= r.timers.executed+r.timeout()/2 {
+		x.spent = min(x.spent, relayBurst-1) // the links are idle, and no timer would notice a dead primary
+	}
+	for skipped := 0; skipped < min(x.owners.Len(), maxRelayAgain) && r.mayRelay(); {
+		o := x.owners.Front().Value.(*owner)
+		x.owners.MoveToBack(o.announcing)
+		if g := o.unannounced.Front().Value.(*group); r.isOverdue(g) {
+			r.announce(g)
+		} else {
+			skipped++
+		}
+	}
+}
+
+// isOverdue reports whether an urgent group seems to be lost or ignored. While other requests of
+// its owner are executed, a large group is more likely to be waiting behind them.
+func (r *Replica) isOverdue(g *group) bool {
+	size := len(g.view.Raw)
+	return size <= smallBytes || r.tick >= g.urgentAt+2*r.timeout() ||
+		r.tick >= g.client.owner.servedAt+min(r.transferTime(size+r.bodySize), r.timeout()/2)
+}
+
+// forward relays a group to the primary, once per primary. A watched group is always
+// forwarded first, since the primary must not be suspected for a group that it never got.
+func (r *Replica) forward(g *group) {
+	if !g.forwarded && !r.isPrimary() {
+		g.forwarded, g.relayedAt, g.tries = true, r.tick, 0
+		r.send(r.primary(), &message.Relay{Group: g.view})
+	}
+}
+
+// makeUrgent moves a group ahead of its client's others, and has all replicas watch it. If only one
+// replica watched it, a primary that ignores the group would never be replaced.
+func (r *Replica) makeUrgent(g *group) {
+	if g.urgent {
+		if g.unannounced == nil && r.tick >= g.relayedAt+r.c.RetryFirst && r.mayRelay() {
+			r.relayAgain(g)
+		}
+		return
+	}
+	queued := g.place != nil
+	r.pend.dequeue(g)
+	g.urgent, g.urgentAt = true, r.tick
+	if queued {
+		r.pend.enqueue(g)
+	}
+	if r.mayRelay() && r.isOverdue(g) {
+		r.announce(g)
+	} else {
+		r.pend.deferAnnouncement(g)
+	}
+}
+
+// announce watches an urgent group, and asks all others to do so.
+func (r *Replica) announce(g *group) {
+	r.pend.cancelAnnouncement(g)
+	r.watch(g)
+	size := len(g.view.Raw)
+	if size <= smallBytes {
+		r.forward(g)
+	} else if r.isPrimary() && r.normal() {
+		return // its link is the scarcest one, and the proposal will carry the group
+	}
+	g.forwarded, g.relayedAt, g.broadcastAt = true, r.tick, r.tick
+	r.send(Everyone, &message.Relay{Group: g.view, Watch: true})
+	r.chargeRelay(size, 2*(r.c.N-1)) // each receiver forwards it, too
+}
+
+// deferAnnouncement queues an urgent group until it is overdue and the budget allows it.
+func (p *pending) deferAnnouncement(g *group) {
+	o := g.client.owner
+	g.unannounced = o.unannounced.PushBack(g)
+	if o.announcing == nil {
+		o.announcing = p.relays.owners.PushBack(o)
+	}
+}
+
+// cancelAnnouncement removes a group from that queue, if it is there.
+func (p *pending) cancelAnnouncement(g *group) {
+	if g.unannounced == nil {
+		return
+	}
+	o := g.client.owner
+	o.unannounced.Remove(g.unannounced)
+	g.unannounced = nil
+	if o.unannounced.Len() == 0 {
+		p.relays.owners.Remove(o.announcing)
+		o.announcing = nil
+	}
+}
+
+// relayAgain sends a pending group to the primary again, if the last copy seems to be lost, and
+// reports whether it did. An urgent one also goes to all replicas now and then, since one of them may
+// have restarted and no longer watch it. During a view change all groups go to all: if
+// this replica gave up its view alone, it cannot know the primary, but the others do.
+func (r *Replica) relayAgain(g *group) bool {
+	size := len(g.view.Raw)
+	if g.forwarded && r.tick < g.relayedAt+r.lossTimeout(r.primary(), size, g.tries) {
+		return false
+	}
+	switch {
+	case r.status == message.Changing, g.urgent && !r.isPrimary() && r.tick >= g.broadcastAt+r.timeout()/2:
+		g.broadcastAt = r.tick
+		r.send(Everyone, &message.Relay{Group: g.view, Watch: true})
+		r.chargeRelay(size, r.c.N-1)
+	case r.isPrimary():
+		return false
+	default:
+		r.send(r.primary(), &message.Relay{Group: g.view, Watch: g.urgent})
+		r.chargeRelay(size, 1)
+	}
+	g.forwarded, g.relayedAt, g.tries = true, r.tick, g.tries+1
+	return true
+}
+
+// relayPending sends the oldest watched groups again, as far as the budget allows. About so many
+// bytes of them are sent even without credit.
+func (r *Replica) relayPending(anyway int) {
+	k := 0
+	for e := r.pend.watched.Front(); e != nil && k < maxRelayAgain && (anyway > 0 || r.mayRelay()); e = e.Next() {
+		g := e.Value.(*group)
+		r.relayAgain(g)
+		anyway -= len(g.view.Raw)
+		k++
+	}
+}
+
+// relayStarved relays the oldest groups again if one has waited for longer than the
+// timeout while others are served. The primary may never have got it, or had no room, and
+// would be suspected after fairFactor timeouts. So these do not wait for the budget.
+func (r *Replica) relayStarved() {
+	since, ok := r.oldestWatched()
+	if !ok || r.tick < since+r.timeout() || r.tick < r.timers.relay {
+		return
+	}
+	r.timers.relay = r.tick + r.timeout()/2
+	r.relayPending(relayBurst)
+	if r.pend.nextForward == nil { // there may be many more that their clients sent only here
+		r.pend.nextForward = r.pend.watched.Front()
+	}
+}
+
+// forwardAgain starts to forward all watched groups to a primary that may have none of them,
+// because it is new or the link to it is.
+func (r *Replica) forwardAgain() {
+	for e := r.pend.all.Front(); e != nil; e = e.Next() {
+		e.Value.(*group).forwarded = false
+	}
+	r.pend.nextForward = r.pend.watched.Front()
+	r.forwardWatched()
+}
+
+// forwardWatched forwards the next watched groups. It spreads them over a quarter of the timeout.
+// It leaves none out, since the primary would be suspected for a group that it never got.
+func (r *Replica) forwardWatched() {
+	p := &r.pend
+	if p.nextForward == nil || !r.normal() {
+		return
+	}
+	most := max(maxRelayAgain, 4*p.watched.Len()/int(r.timeout()))
+	for k := 0; k < most && p.nextForward != nil; k++ {
+		g := p.nextForward.Value.(*group)
+		p.nextForward = p.nextForward.Next()
+		r.forward(g)
+	}
+}
