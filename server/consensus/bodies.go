@@ -169,8 +169,11 @@ func (r *Replica) bodyTimeout(f *bodyFetch) uint64 {
 	round := min((f.tries-1)/uint(max(len(r.members)-1, 1)), maxDoublings)
 	rtt := r.ticksTo(f.source) * 3 / 2
 	transfer := 2 * r.fetching.gap
-	if transfer == 0 || r.lastExec >= r.h {
-		transfer = max(transfer, r.transferTime(r.expectedBodySize()))
+	switch {
+	case r.lastExec >= r.h:
+		transfer = max(transfer, r.transferTime(r.bodySize))
+	case transfer == 0: // this replica lags, and has not measured its sources yet
+		transfer = r.transferTime(r.expectedBodySize())
 	}
 	transfer = min(transfer, r.timeout()/2/uint64(r.f+1)) << min(round, 4)
 	return max(rtt, transfer, min(r.c.RetryFirst<<(round/2), r.busyInterval()))

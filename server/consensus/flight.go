@@ -76,9 +76,9 @@ func (r *Replica) adjustFlight(s *slot) {
 // their time on the way, waiting for one to return would only add to the latency. That is not so
 // once they queue for a link or a processor, because fewer batches then cost less.
 func (r *Replica) isDueAtDistance() bool {
-	if !r.c.AutoDepth {
+	if !r.c.AutoDepth || r.tick == r.flight.proposedAt {
 		return false
 	}
 	rtt, f := r.ticksToQuorum(), &r.flight
-	return rtt > 0 && r.tick >= f.proposedAt+(rtt+batchesPerRoundTrip-1)/batchesPerRoundTrip && f.latency <= 2*f.unloaded+rtt
+	return rtt > 1 && r.tick >= f.proposedAt+(rtt+batchesPerRoundTrip-1)/batchesPerRoundTrip && f.latency <= 2*f.unloaded+rtt
 }

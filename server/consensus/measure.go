@@ -88,11 +88,17 @@ func (r *Replica) lossTimeout(to, bytes int, tries uint) uint64 {
 	return max(rtt, min(max(rtt, 1)<<tries, r.busyInterval()/2)) + min(r.transferTime(bytes)<<tries, r.timeout()/2<<min(tries/2, 2))
 }
 
-// ticksTo returns the round trip to a peer in ticks, or 0 if it is unknown.
-func (r *Replica) ticksTo(peer int) uint64 { return 0 }
+// ticksTo returns the mean round trip to a peer, or 0 if it is unknown.
+func (r *Replica) ticksTo(peer int) uint64 {
+	t, _ := r.RoundTrip(peer)
+	return min(t.Mean, r.timeout()/2) // a faulty peer can make its own as long as it likes
+}
 
-// ticksToQuorum returns the shortest round trip in which a quorum can answer, in ticks.
-func (r *Replica) ticksToQuorum() uint64 { return 0 }
+// ticksToQuorum returns the round trip to a quorum without any queue, or 0 if it is unknown.
+func (r *Replica) ticksToQuorum() uint64 {
+	t, _ := r.QuorumRoundTrip()
+	return min(t.Least, r.timeout()/2)
+}
 
 // retryAfter returns how long to wait for the answer to a small query that went to all peers.
 func (r *Replica) retryAfter() uint64 { return max(r.c.RetryFirst, r.ticksToQuorum()*3/2) }

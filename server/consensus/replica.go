@@ -92,11 +92,11 @@ type peer struct {
 	fetchedAt         uint64         // tick at which it was last asked for a certificate
 	trip              trip
 	pace              peerPace
-	linkedAt          uint64         // tick at which its link came up, plus one
-	acked             uint64         // number of its last new Prepare in this replica's view
-	ackedAt           uint64         // tick at which that Prepare came
-	owesSince         uint64         // tick since which its next body is awaited
-	silences          uint           // times in a row that it let questions for bodies expire
+	linkedAt          uint64 // tick at which its link came up, plus one
+	acked             uint64 // number of its last new Prepare in this replica's view
+	ackedAt           uint64 // tick at which that Prepare came
+	owesSince         uint64 // tick since which its next body is awaited
+	silences          uint   // times in a row that it let questions for bodies expire
 }
 
 // takesPart reports whether the peer votes, according to its last Status.

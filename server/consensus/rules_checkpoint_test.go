@@ -187,6 +187,7 @@ func TestSection5_2_NoProposalBeforeTheMarkIsDurable(t *testing.T) {
 	l := newLab(t, 4, 0, nil)
 	l.c.manual = true
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)}), "send all: pre-prepare v0 n1", "after k1")
+	l.ticks(1)
 	l.wantNone(l.hear(2, &message.Status{Status: message.Normal}), "pre-prepare")
 	l.do(Input{Kind: InDurable, K: 1})
 	l.want(l.hear(3, &message.Status{Status: message.Normal}), "send 3: pre-prepare v0 n1")
@@ -196,6 +197,7 @@ func TestSection3_9_StatusIsAnsweredWithWhatThePeerLacks(t *testing.T) {
 	l := newLab(t, 4, 0, nil)
 	l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)})
 	d := l.slot(1).digest
+	l.ticks(1)
 	l.want(l.hear(2, &message.Status{Status: message.Normal}), "send 2: pre-prepare v0 n1", "send 2: prepare v0 n1")
 	l.hear(1, &message.Prepare{N: 1, Digest: d})
 	l.hear(3, &message.Prepare{N: 1, Digest: d})
@@ -210,7 +212,9 @@ func TestSection3_9_StatusIsAnsweredWithWhatThePeerLacks(t *testing.T) {
 func TestSection3_9_AnswersStayWithinTheBudget(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.StatusBudget = 100 })
 	l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)})
+	l.ticks(1)
 	l.want(l.hear(2, &message.Status{}), "pre-prepare")
+	l.ticks(10)
 	l.wantNone(l.hear(2, &message.Status{}), "pre-prepare")
 	l.ticks(60)
 	l.want(l.hear(2, &message.Status{}), "pre-prepare")

@@ -33,6 +33,8 @@ func TestSection4_1_3_AnImpatientClientCostsLittle(t *testing.T) {
 	if sent > 6 {
 		t.Errorf("%d relays of two groups at once", sent)
 	}
+	l.want(l.ticks(int(l.Replica.c.RetryFirst)), "send 0: relay a#1 count=30")
+	l.wantNone(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)}), "relay") // that copy is on its way
 	l.ticks(int(l.Replica.c.RetryFirst))
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)}), "send 0: relay a#1 count=30")
 }

@@ -231,7 +231,7 @@ func TestSection8_8_ALostVoteCostsLittle(t *testing.T) {
 				c.queue = append(c.queue[:i], c.queue[i+1:]...)
 				i--
 			}
-			if i == len(c.queue)-1 && kind != "pre-prepare" {
+			if i == len(c.queue)-1 && len(c.queue) > 0 && kind != "pre-prepare" {
 				c.deliver(0)
 				i = -1
 			}

@@ -25,6 +25,18 @@ const (
 	maxRetry = 8 * time.Second
 )
 
+// minOverloadPause is the shortest time that a caller is asked to wait after a refusal for overload.
+const minOverloadPause = 200 * time.Millisecond
+
+// overloadPause returns how long such a caller should wait. A backend may know when its queue will
+// have room again.
+func (s *Server) overloadPause() time.Duration {
+	if b, ok := s.backend.(interface{ RetryAfter() time.Duration }); ok {
+		return max(b.RetryAfter(), minOverloadPause)
+	}
+	return minOverloadPause
+}
+
 // order is one request of a unary or JSON caller.
 type order struct {
 	group  request.GroupView

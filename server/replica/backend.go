@@ -116,6 +116,14 @@ func (b backend) submit(g request.GroupView, src consensus.Source, admitted func
 	return consensus.OK
 }
 
+// RetryAfter returns when a client that was refused for overload should ask again.
+func (b backend) RetryAfter() time.Duration {
+	if p := b.loopState.Load(); p != nil {
+		return time.Duration(p.info.RetryHint) * tick
+	}
+	return 0
+}
+
 // RelayAll relays a group to every replica, so that all of them start a timer for it. It
 // was admitted before.
 func (b backend) RelayAll(g request.GroupView) {

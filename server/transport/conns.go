@@ -48,6 +48,7 @@ func (l *listener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		if w := l.conns.add(c); w != nil {
+			limitUnsent(c)
 			return w, nil
 		}
 		t := l.conns.t

@@ -85,7 +85,7 @@ func (p *peer) hangUp() {
 func (p *peer) dial(e *epoch) (*link, error) {
 	if p.conn == nil || p.conn.GetState() != connectivity.Ready {
 		p.hangUp()
-		conn, err := grpc.NewClient(wire.Target(p.addr()), append(slices.Clip(p.t.dial), grpc.WithTransportCredentials(p.channel))...)
+		conn, err := grpc.NewClient(wire.Target(p.addr()), append(slices.Clip(p.t.dial), grpc.WithTransportCredentials(shortQueue{p.channel}))...)
 		if err != nil {
 			return nil, fmt.Errorf("dialling %s: %w", p.addr(), err)
 		}

@@ -29,15 +29,14 @@ type stream interface {
 // link is one connection to a peer: two streams, each with an outbox, a sender and a
 // reader. If any of them fails, the link closes.
 type link struct {
-	p       *peer
-	epoch   *epoch
-	remote  string // address of the other end
-	cancel  func() // ends the streams of a dialled link; nil for an accepted one, whose streams end with their calls
-	connect *outbox
-	bulk    *outbox
-	pongs   chan uint64
-	closed  chan struct{} // closed when the link starts to close
-	ended   chan struct{} // closed when all its goroutines have ended
+	router
+	p      *peer
+	epoch  *epoch
+	remote string // address of the other end
+	cancel func() // ends the streams of a dialled link; nil for an accepted one, whose streams end with their calls
+	pongs  chan uint64
+	closed chan struct{} // closed when the link starts to close
+	ended  chan struct{} // closed when all its goroutines have ended
 
 	mu      sync.Mutex // guards the following fields, and closing of closed
 	err     error
@@ -49,8 +48,8 @@ type link struct {
 func newLink(p *peer, remote string, e *epoch, cancel func()) *link {
 	return &link{
 		p: p, epoch: e, remote: remote, cancel: cancel,
-		connect: newOutbox(&p.dropped), bulk: newOutbox(&p.dropped),
-		pongs: make(chan uint64, 1), closed: make(chan struct{}), ended: make(chan struct{}),
+		router: router{connect: newOutbox(&p.dropped), bulk: newBulkOutbox(&p.dropped)},
+		pongs:  make(chan uint64, 1), closed: make(chan struct{}), ended: make(chan struct{}),
 	}
 }
 

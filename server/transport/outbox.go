@@ -16,30 +16,40 @@ const (
 	proposals              // PrePrepare
 	bodies                 // Body and state, on the Bulk stream
 	vouchers               // and what asks for them
+	relays                 // Relay and Reply, which carry what clients send and get
 	numClasses
 )
 
 // maxQueued bounds the queue of each class and peer, in bytes. A full queue drops and
 // counts its oldest messages: Status repairs the loss, and newer messages are more
 // likely to be useful.
-var maxQueued = [numClasses]int{control: 8 << 20, proposals: 64 << 20, bodies: 64 << 20, vouchers: 8 << 20}
+var maxQueued = [numClasses]int{control: 8 << 20, proposals: 64 << 20, bodies: 64 << 20, vouchers: 8 << 20, relays: 16 << 20}
 
 const (
 	// maxFrame is the largest size of a frame with several messages.
 	maxFrame = 4 << 20
+	// maxBulkFrame is the same on the Bulk stream. The receiver sees nothing of a frame before its
+	// end, and takes a long silence for a loss.
+	maxBulkFrame = 64 << 10
 	// maxUrgent bounds the queued pings and pongs, in bytes. More are dropped: a peer
 	// has one ping in flight at a time.
 	maxUrgent = 1 << 10
 )
 
 func classOf(m message.Message) class {
-	switch original(m).(type) {
+	switch m := original(m).(type) {
 	case *message.PrePrepare:
 		return proposals
 	case *message.Body, *message.Manifest, *message.Nodes, *message.Piece:
 		return bodies
 	case *message.Subscribe, *message.Read, *message.Voucher:
 		return vouchers
+	case *message.Relay, *message.Reply:
+		return relays
+	case *message.Pace:
+		if len(m.Padding) > 0 {
+			return bodies
+		}
 	}
 	return control
 }
@@ -55,9 +65,11 @@ type entry struct {
 type outbox struct {
 	bell    chan struct{}  // signals a new message
 	dropped *atomic.Uint64 // of the peer, on all its links
+	shared  bool           // the classes take turns, instead of keeping their order
 
 	mu     sync.Mutex
 	seq    uint64
+	turn   class // that was taken last, if they take turns
 	queues [numClasses]fifo
 	urgent []byte // pings and pongs, encoded
 }
@@ -66,9 +78,35 @@ func newOutbox(dropped *atomic.Uint64) *outbox {
 	return &outbox{bell: make(chan struct{}, 1), dropped: dropped}
 }
 
+// newBulkOutbox returns the outbox of a Bulk stream, where a state transfer must not hold up the
+// proposals, nor the other way round.
+func newBulkOutbox(dropped *atomic.Uint64) *outbox {
+	o := newOutbox(dropped)
+	o.shared = true
+	return o
+}
+
+// hasRoom reports whether a class would stay within limit bytes with a message of this size.
+func (o *outbox) hasRoom(c class, size, limit int) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.queues[c].bytes+size <= limit
+}
+
+// dropOldest drops the oldest messages of a class for as long as they are obsolete.
+func (o *outbox) dropOldest(c class, obsolete func(message.Message) bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for q := &o.queues[c]; !q.empty() && obsolete(q.first().msg); {
+		q.pop()
+	}
+}
+
 // put queues a message.
-func (o *outbox) put(m message.Message, size int) {
-	c := classOf(m)
+func (o *outbox) put(m message.Message, size int) { o.putAs(classOf(m), m, size) }
+
+// putAs queues a message with those of a class.
+func (o *outbox) putAs(c class, m message.Message, size int) {
 	o.mu.Lock()
 	o.seq++
 	q := &o.queues[c]
@@ -105,6 +143,9 @@ func (o *outbox) take(buf []entry) (urgent []byte, taken []entry) {
 	defer o.mu.Unlock()
 	urgent, o.urgent = o.urgent, nil
 	taken = buf[:0]
+	if o.shared {
+		return urgent, o.takeTurn(taken)
+	}
 	bytes := len(urgent)
 	for {
 		q := o.oldest()
@@ -115,6 +156,22 @@ func (o *outbox) take(buf []entry) (urgent []byte, taken []entry) {
 		bytes += e.size
 		taken = append(taken, e)
 	}
+}
+
+// takeTurn appends one frame of the next class that has messages.
+func (o *outbox) takeTurn(taken []entry) []entry {
+	for range numClasses {
+		o.turn = (o.turn + 1) % numClasses
+		q := &o.queues[o.turn]
+		for bytes := 0; !q.empty() && (bytes == 0 || bytes+q.first().size <= maxBulkFrame); {
+			bytes += q.first().size
+			taken = append(taken, q.pop())
+		}
+		if len(taken) > 0 {
+			break
+		}
+	}
+	return taken
 }
 
 // oldest returns the queue with the oldest message, or nil if all are empty.

@@ -116,11 +116,7 @@ func (p *peer) send(m message.Message, size int) {
 			"type", fmt.Sprintf("%T", original(m)), "bytes", size, "limit", limit)
 		return
 	}
-	if classOf(m) == bodies {
-		l.bulk.put(m, size)
-	} else {
-		l.connect.put(m, size)
-	}
+	l.put(m, size)
 }
 
 // hold gives the peer's identity to a new link. If another link holds it and answers a

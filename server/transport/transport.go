@@ -136,7 +136,11 @@ func New(o Options, h Handler) (*Transport, error) {
 		return nil, err
 	}
 	t.dial = wire.PeerDialOptions(maxReceived(o.Limits))
-	t.server = grpc.NewServer(append(wire.PeerServerOptions(maxReceived(o.Limits)),
+	serve := wire.PeerServerOptions(maxReceived(o.Limits))
+	if o.Config.Keyed() {
+		t.dial, serve = append(t.dial, grpc.WithWriteBufferSize(tlsWriteBuffer)), append(serve, grpc.WriteBufferSize(tlsWriteBuffer))
+	}
+	t.server = grpc.NewServer(append(serve,
 		grpc.Creds(t.accepts), grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(t.refuseClients))...)
 	pbftv1.RegisterPeerServiceServer(t.server, &service{t: t})
 	pbftv1.RegisterProofServiceServer(t.server, &proofService{t: t})

@@ -169,7 +169,8 @@ func TestPeerThatDoesNotReadFillsABoundedQueue(t *testing.T) {
 	nodes[0].Send(1, last) // votes have a queue of their own
 	close(gate)
 	var pending []message.Message
-	for got := 0; ; got++ {
+	votes := 0
+	for range count - nodes[0].Peers()[0].Dropped + 1 { // all that was not dropped arrives
 		m := nodes[1].next(t, &pending, 0)
 		if _, ok := m.(*message.PrePrepare); ok {
 			continue
@@ -177,10 +178,10 @@ func TestPeerThatDoesNotReadFillsABoundedQueue(t *testing.T) {
 		if !reflect.DeepEqual(m, last) {
 			t.Fatalf("got %+v", m)
 		}
-		if dropped := nodes[0].Peers()[0].Dropped; uint64(got)+dropped != count {
-			t.Errorf("%d came, %d were dropped, %d were sent", got, dropped, count)
-		}
-		return
+		votes++
+	}
+	if votes != 1 {
+		t.Errorf("the vote arrived %d times, want once", votes)
 	}
 }
 
