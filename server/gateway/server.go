@@ -190,6 +190,7 @@ func (s *Server) newGRPC() error {
 	pbftv1.RegisterConfigurationServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterReceiptServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterReadServiceServer(s.grpc, api{Server: s})
+	pbftv1.RegisterHandoverServiceServer(s.grpc, &handoverService{s: s})
 	return s.registerGeneric()
 }
 

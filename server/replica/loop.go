@@ -104,6 +104,7 @@ type env Replica
 // Persist reports whether the records are durable already; if not, InDurable follows. Without a
 // disk nothing is written: a replica that restarts has lost its votes and counts as faulty.
 func (e *env) Persist(k consensus.PersistID, records []consensus.Record) bool {
+	e.commits.note(records)
 	if e.disk != nil {
 		e.disk.w.Persist(k, records)
 	}

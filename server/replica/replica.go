@@ -127,9 +127,10 @@ type Replica struct {
 	complaints atomic.Uint64
 	skipped    atomic.Uint64 // groups in batches whose clients had no right to them
 	iterations durations     // of the event loop
-	syncs      durations     // of the write-ahead log
-	writing    stopwatch     // to the write-ahead log
-	applying   stopwatch     // a batch, in the application
+	commits    commitClock
+	syncs      durations // of the write-ahead log
+	writing    stopwatch // to the write-ahead log
+	applying   stopwatch // a batch, in the application
 }
 
 // New makes a replica and opens its ports; Run starts it.
@@ -143,7 +144,7 @@ func New(o Options) (*Replica, error) {
 	r := &Replica{
 		o: o, file: o.Config, cfg: o.Config, cluster: o.Config.ClusterID,
 		inbox: newInbox(len(o.Config.Nodes)), halted: make(chan struct{}), removed: make(chan struct{}), started: time.Now(),
-		iterations: newDurations(), syncs: newDurations(),
+		iterations: newDurations(), syncs: newDurations(), commits: commitClock{durations: newDurations()},
 		startingReason: "it has just started and waits for a quorum of its peers; if this lasts, its log says why links are missing",
 	}
 	r.log, r.logs = logqueue.New(o.Logger)
