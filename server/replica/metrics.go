@@ -139,6 +139,7 @@ func (r *Replica) collectQueues(to scrape) {
 	gauge(to, "pbft_executor_tasks", "Batches and queries that wait for the executor, what it works on left out.", tasks)
 	gauge(to, "pbft_executor_queries", "Queries of clients and peers among these.", queries)
 	histogram(to, "pbft_event_loop_duration_seconds", "Iterations of the event loop.", snapshot(r.iterations.Histogram))
+	histogram(to, "pbft_commit_duration_seconds", "Time from proposing or accepting a batch to committing it.", snapshot(r.commits.Histogram))
 }
 
 func (r *Replica) collectDisk(to scrape) {
@@ -213,6 +214,7 @@ func (m *metrics) collectLoop(to scrape) bool {
 	gauge(to, "pbft_installing_checkpoint", "Checkpoint whose state is being fetched from other replicas, 0: none.", info.Installing)
 	gauge(to, "pbft_pending_requests", "Requests admitted here or relayed to here that are not executed.", info.Pending)
 	gauge(to, "pbft_pending_bytes", "Bytes of the groups of these requests.", info.PendingBytes)
+	r.collectPace(ctx, to)
 	return true
 }
 

@@ -1,0 +1,58 @@
+package pbft
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/testport"
+)
+
+func TestAnAdministratorMovesTheLeadButCannotKeepItMoving(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		r.want(t, exitOK, "submit", "--client", "admin", "before")
+		for view := 1; view <= 4; view++ {
+			want := fmt.Sprintf("replica %d is the primary of view %d\n", view%4, view)
+			if got := r.want(t, exitOK, "handover"); got != want {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+		if out := r.want(t, exitRefused, "handover"); !strings.Contains(out, "once in 1m0s: try again in") {
+			t.Errorf("the fifth handover: %s", out)
+		}
+		r.want(t, exitOK, "submit", "--client", "admin", "between")
+		time.Sleep(time.Minute)
+		r.want(t, exitOK, "handover")
+	})
+}
+
+func TestAClientThatIsNoAdministratorCannotMoveTheLead(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		alice := filepath.Join(t.TempDir(), "alice.pem")
+		made := newTestbed("")
+		made.want(t, exitOK, "key", alice)
+		r.want(t, exitOK, "grant", "alice", strings.TrimSpace(made.stdout.String()))
+		if out := r.want(t, exitRefused, "--key", alice, "handover"); !strings.Contains(out, "needs an administrator's key") {
+			t.Errorf("got %s", out)
+		}
+		if got := r.want(t, exitOK, "handover"); got != "replica 1 is the primary of view 1\n" {
+			t.Errorf("the view has changed meanwhile: %s", got)
+		}
+	})
+}
+
+func TestThePrimaryKeepsItsViewIfNoQuorumCanFollow(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		r.want(t, exitOK, "submit", "--client", "admin", "before")
+		r.StopReplica(2)
+		r.StopReplica(3)
+		if out := r.want(t, exitFailed, "handover"); !strings.Contains(out, "a new view needs 3") {
+			t.Errorf("got %s", out)
+		}
+	})
+}

@@ -1,0 +1,109 @@
+package gateway
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// handoverPause is the mean time between two handovers that administrators can cause in a cluster. Each replica
+// obeys them once in n such pauses, so they can move the lead to any replica at once, but cannot keep the
+// cluster busy with view changes. A replica's own key has no limit: its holder could stop the replica anyway.
+const handoverPause = 15 * time.Second
+
+// leader is implemented by a Backend that can give up its view.
+type leader interface {
+	// Primary returns the replica's view and the index of its primary.
+	Primary(ctx context.Context) (view uint64, primary int, err error)
+	// CanHandOver returns why the replica cannot give up the view now, or nil.
+	CanHandOver(view uint64) error
+	// HandOver gives up the view if the replica still leads it, and waits for a later one.
+	HandOver(ctx context.Context, view uint64) (next uint64, primary int, err error)
+}
+
+// handoverService implements pbftv1.HandoverServiceServer.
+type handoverService struct {
+	pbftv1.UnimplementedHandoverServiceServer
+	s *Server
+
+	mu       sync.Mutex
+	lastAt   time.Time // lastAt is when an administrator last had this replica hand over.
+	lastView uint64    // lastView is the view that it gave up then.
+}
+
+// leader returns the backend if the caller may ask it to hand over.
+func (h *handoverService) leader(ctx context.Context) (leader, error) {
+	if !h.s.caller(ctx).operator {
+		if err := h.s.may(ctx, request.RightAdmin); err != nil {
+			return nil, err
+		}
+	}
+	l, ok := h.s.backend.(leader)
+	if !ok {
+		return nil, status.Error(codes.Unimplemented, "this server is not a replica: ask the primary itself")
+	}
+	return l, nil
+}
+
+// GetPrimary tells which replica leads.
+func (h *handoverService) GetPrimary(ctx context.Context, _ *pbftv1.GetPrimaryRequest) (*pbftv1.GetPrimaryResponse, error) {
+	l, err := h.leader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return answer(ctx, func(ctx context.Context) (*pbftv1.GetPrimaryResponse, error) {
+		view, primary, err := l.Primary(ctx)
+		return &pbftv1.GetPrimaryResponse{View: view, Primary: uint32(primary)}, err
+	})
+}
+
+// HandOver gives up a view, and waits for a later one.
+func (h *handoverService) HandOver(ctx context.Context, in *pbftv1.HandOverRequest) (*pbftv1.HandOverResponse, error) {
+	now, err := h.GetPrimary(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	if now.GetView() > in.GetView() {
+		return &pbftv1.HandOverResponse{View: now.GetView(), Primary: now.GetPrimary()}, nil
+	}
+	l := h.s.backend.(leader)
+	if err := l.CanHandOver(in.GetView()); err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	c := h.s.caller(ctx)
+	if !c.operator {
+		if err := h.admit(in.GetView()); err != nil {
+			return nil, err
+		}
+	}
+	h.s.log.Info("asked to hand over", "view", in.GetView(), "client", c.name, "own_key", c.operator)
+	return answer(ctx, func(ctx context.Context) (*pbftv1.HandOverResponse, error) {
+		view, primary, err := l.HandOver(ctx, in.GetView())
+		return &pbftv1.HandOverResponse{View: view, Primary: uint32(primary)}, err
+	})
+}
+
+// admit limits the rate of administrators' handovers. A call that is repeated for the same view is free.
+func (h *handoverService) admit(view uint64) error {
+	pause := time.Duration(h.s.config().Present()) * handoverPause
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.lastAt.IsZero() {
+		if view == h.lastView {
+			return nil
+		}
+		if wait := pause - time.Since(h.lastAt); wait > 0 {
+			wait = wait.Truncate(time.Second) + time.Second
+			return later(codes.ResourceExhausted, wait,
+				"this replica hands over for administrators once in %v: try again in %v, or use the replica's own key", pause, wait)
+		}
+	}
+	h.lastAt, h.lastView = time.Now(), view
+	return nil
+}

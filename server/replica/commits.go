@@ -1,0 +1,51 @@
+package replica
+
+import (
+	"context"
+	"time"
+
+	"github.com/pbft-go/pbft/server/consensus"
+)
+
+// commitClock measures the time from accepting a batch to committing it. Only the event loop may call note.
+type commitClock struct {
+	durations
+	// accepted holds the batches in flight, n at n modulo its length. One that is overwritten is not measured.
+	accepted [256]struct {
+		n  uint64
+		at time.Time
+	}
+}
+
+// note takes the records of an iteration.
+func (c *commitClock) note(records []consensus.Record) {
+	var now time.Time
+	for i := range records {
+		rec := &records[i]
+		if rec.Kind != consensus.RecAccept && rec.Kind != consensus.RecCommitted {
+			continue
+		}
+		if now.IsZero() {
+			now = time.Now()
+		}
+		switch e := &c.accepted[rec.N%uint64(len(c.accepted))]; {
+		case rec.Kind == consensus.RecAccept && e.n != rec.N: // a new view does not restart the clock
+			e.n, e.at = rec.N, now
+		case rec.Kind == consensus.RecCommitted && e.n == rec.N:
+			c.observe(now.Sub(e.at))
+		}
+	}
+}
+
+// collectPace collects what this replica thinks of the primary's pace.
+func (r *Replica) collectPace(ctx context.Context, to scrape) {
+	pace, err := askLoop(ctx, r, func() consensus.PaceInfo { return r.core.Pace() })
+	if err != nil {
+		return
+	}
+	gauge(to, "pbft_primary_turnaround_seconds", "Mean time that the primary takes to answer a probe and deliver its proposals, or 0.",
+		pace.Turnaround*tick.Seconds())
+	gauge(to, "pbft_primary_allowance_seconds", "Turnaround that the delays between the backups allow, or 0 if it is unknown.",
+		pace.Allowed*tick.Seconds())
+	gauge(to, "pbft_primary_accused", "Whether this replica wants the primary replaced as too slow.", truth(pace.Accused))
+}

@@ -1,0 +1,58 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/driver"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// Primary returns the replica's view and the index of its primary.
+func (b backend) Primary(ctx context.Context) (view uint64, primary int, err error) {
+	info, err := askLoop(ctx, b.Replica, func() consensus.Info { return b.core.Info() })
+	return info.View, info.Primary, err
+}
+
+// CanHandOver returns why the replica cannot give up the view now, or nil. A primary that has asked for the next
+// view cannot vote until that begins, so it does not ask unless a quorum can follow.
+func (b backend) CanHandOver(view uint64) error {
+	state := b.loopState.Load()
+	switch {
+	case state == nil:
+		return errors.New("the replica is starting: try again")
+	case len(state.info.Members) == 1:
+		return errors.New("the cluster has a single replica, so there is none to take over")
+	case state.info.View != view || state.info.Primary != b.o.Index:
+		return fmt.Errorf("replica %d does not lead view %d: it is in view %d, whose primary is replica %d",
+			b.o.Index, view, state.info.View, state.info.Primary)
+	case state.info.Status != message.Normal && state.info.Status != message.Changing:
+		return fmt.Errorf("replica %d is %s and cannot hand over: the others replace it once a request waits",
+			b.o.Index, state.info.Status)
+	case b.connected() < b.quorum():
+		return fmt.Errorf("%d replicas are connected, and a new view needs %d: start the others first", b.connected(), b.quorum())
+	}
+	return nil
+}
+
+// HandOver gives up the view if the replica still leads it, and waits for a later one.
+func (b backend) HandOver(ctx context.Context, view uint64) (next uint64, primary int, err error) {
+	// Only a primary obeys this, and the replica leads no later view before all others have had their turn.
+	if !b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDrain}}) {
+		return 0, 0, errStopping
+	}
+	for {
+		next, primary, err = b.Primary(ctx)
+		if err != nil || next > view {
+			return next, primary, err
+		}
+		select {
+		case <-time.After(tick):
+		case <-ctx.Done():
+			return 0, 0, ctx.Err()
+		}
+	}
+}
