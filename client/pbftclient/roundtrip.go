@@ -22,7 +22,7 @@ const (
 
 	// The pause between two probes doubles from firstProbe to lastProbe. The first probes come
 	// soon, because the measurement at the start competes with the handshakes for the CPU.
-	firstProbe = 100 * time.Millisecond
+	firstProbe = 50 * time.Millisecond
 	lastProbe  = 10 * time.Second
 )
 
@@ -31,6 +31,7 @@ type roundTrips struct {
 	samples [6]time.Duration
 	count   int
 	least   time.Duration // least is the shortest of the samples, since a queue only ever adds to one.
+	hop     time.Duration // see membership.Link.Hop
 
 	probing   bool
 	pause     time.Duration
@@ -39,12 +40,51 @@ type roundTrips struct {
 
 func (t *roundTrips) known() bool { return t.count > 0 }
 
-// measured records a round trip to a replica.
-func (k *conn) measured(d time.Duration) {
-	t := &k.trips
+func (t *roundTrips) add(d time.Duration) {
 	t.samples[t.count%len(t.samples)] = min(d, maxRoundTrip)
 	t.count++
 	t.least = slices.Min(t.samples[:min(t.count, len(t.samples))])
+}
+
+// These are the values of mayBeNear's doubt, from strict to lenient.
+const (
+	likely      = 4
+	possible    = 8
+	conceivable = 16
+)
+
+// mayBeNear reports whether the replica may be nearby. A host that is short of CPU makes every round
+// trip long, and that is when one stream helps most. But such round trips vary widely, while a distance
+// adds the same to each. So the distance may be less than the shortest one, by doubt times their spread.
+func (t *roundTrips) mayBeNear(doubt time.Duration) bool {
+	const enough = 5 // their median is not one of the two at the start
+	switch {
+	case t.least <= nearby:
+		return true
+	case t.hop > nearby, t.count < enough:
+		return false
+	}
+	samples := t.samples
+	sorted := samples[:min(t.count, len(samples))]
+	slices.Sort(sorted)
+	return t.least-doubt*(sorted[len(sorted)/2]-t.least) <= nearby
+}
+
+// isNear reports whether the primary and a quorum seem to be nearby.
+func (c *Client) isNear(primary *conn) bool {
+	near := 0
+	for _, i := range c.members {
+		if k := c.conns[i]; k.up && k.trips.mayBeNear(possible) {
+			near++
+		}
+	}
+	return near >= c.quorum() && primary.trips.mayBeNear(likely)
+}
+
+// measured records a round trip to a replica.
+func (k *conn) measured(d time.Duration) {
+	k.trips.hop = k.grpc.Hop()
+	k.trips.add(d)
 	k.c.updateRoundTrip()
 }
 

@@ -76,6 +76,8 @@ func (c *Client) chooseStreams(now, oldest int64) {
 		c.useAllStreams("an answer is late")
 	case c.o.Streams == AutoStreams && load > heavyLoad, len(c.sessions) > maxVouchedSessions:
 		c.useAllStreams("the load is heavy")
+	case c.o.Streams == AutoStreams && !s.through.trips.mayBeNear(conceivable):
+		c.useAllStreams("the primary is far away")
 	case s.phase == vouched && slices.ContainsFunc(c.conns, func(k *conn) bool { return k != s.through && k.vouches() }):
 		c.useAllStreams("one more replica can vouch")
 	case s.phase == entering && oldest > s.since:
@@ -94,9 +96,9 @@ func (c *Client) wantsOneStream(load int) bool {
 	}
 	// A replica that comes later costs new connections to all.
 	complete := c.upMembers() == c.n || time.Duration(c.now()-c.streams.since) > longHold
-	// The vouchers' detour adds a one-way delay to a write and two to a read.
-	near := c.roundTrip() <= nearby && !k.isFar()
-	return c.o.Streams == OneStream || c.o.Streams == AutoStreams && complete && near && k.info.ManyClients && load <= lightLoad
+	light := k.info.ManyClients && load <= lightLoad
+	// At a distance the vouchers' detour would add a one-way delay to a write, and two to a read.
+	return c.o.Streams == OneStream || c.o.Streams == AutoStreams && complete && light && c.isNear(k)
 }
 
 // lateAfter returns how long a call may take before the client stops relying on one stream.

@@ -66,6 +66,10 @@ func (l *Link) Close() (err error) {
 // yet, or the replica has no key.
 func (l *Link) RoundTrip() time.Duration { return time.Duration(l.channel.handshake.Load()) }
 
+// Hop returns the round trip to the other end of the TCP connection, or 0 if it is not known. A busy
+// host does not add to it, but the other end may be a tunnel and not the replica.
+func (l *Link) Hop() time.Duration { return time.Duration(l.channel.hop.Load()) }
+
 // TLS returns the settings of a connection to the holder of a key.
 func (d Dialer) TLS(key string) (*tls.Config, error) {
 	public, err := crypto.ParsePublicKey(key)
@@ -113,10 +117,10 @@ func (d Dialer) dial(addrs []string, secure *tls.Config) (*channel, error) {
 	ch.resolve(addrs)
 	options, transport := slices.Clone(d.Options), insecure.NewCredentials()
 	if secure != nil {
-		transport = replicaTLS{credentials.NewTLS(secure), &ch.handshake}
+		transport = credentials.NewTLS(secure)
 		options = append(options, grpc.WithReadBufferSize(0)) // TLS has a buffer of its own
 	}
-	options = append(options, grpc.WithTransportCredentials(transport), grpc.WithResolvers(ch.resolver))
+	options = append(options, grpc.WithTransportCredentials(measuring{transport, ch}), grpc.WithResolvers(ch.resolver))
 	target := url.URL{Scheme: ch.resolver.Scheme(), Path: "/" + withoutZone(addrs[0])}
 	var err error
 	if ch.conn, err = grpc.NewClient(target.String(), options...); err != nil {

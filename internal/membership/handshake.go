@@ -3,31 +3,31 @@ package membership
 import (
 	"context"
 	"net"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/credentials"
 )
 
-// replicaTLS is TLS for a connection to a replica. It records how long the handshake takes: that is
-// one round trip, and it is known before the first call is answered.
-type replicaTLS struct {
+// measuring wraps the credentials of a channel. It measures the distance while connecting, which is
+// before the first call is answered.
+type measuring struct {
 	credentials.TransportCredentials
-	took *atomic.Int64
+	channel *channel
 }
 
-func (t replicaTLS) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (m measuring) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	m.channel.hop.Store(int64(hopOf(raw)))
 	began := time.Now()
-	conn, info, err := t.TransportCredentials.ClientHandshake(ctx, authority, raw)
-	if err != nil {
-		return nil, nil, err
+	conn, info, err := m.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	if _, secure := info.(credentials.TLSInfo); err != nil || !secure {
+		return conn, info, err
 	}
-	t.took.Store(int64(time.Since(began)))
+	m.channel.handshake.Store(int64(time.Since(began))) // TLS 1.3 takes one round trip
 	return &eagerConn{Conn: conn, preface: emptySettings}, info, nil
 }
 
-func (t replicaTLS) Clone() credentials.TransportCredentials {
-	return replicaTLS{t.TransportCredentials.Clone(), t.took}
+func (m measuring) Clone() credentials.TransportCredentials {
+	return measuring{m.TransportCredentials.Clone(), m.channel}
 }
 
 // emptySettings is an HTTP/2 SETTINGS frame that changes nothing.

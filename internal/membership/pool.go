@@ -24,6 +24,7 @@ type channel struct {
 	conn      *grpc.ClientConn
 	resolver  *manual.Resolver
 	handshake atomic.Int64 // handshake is the duration of the last TLS handshake.
+	hop       atomic.Int64 // hop is the kernel's round trip for the last connection.
 
 	// The other fields are guarded by the pool's mutex.
 	to    Endpoint
