@@ -1,6 +1,7 @@
 package identity
 
 import (
+	gocrypto "crypto"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/sha256"
@@ -10,6 +11,7 @@ import (
 	"encoding/hex"
 	"encoding/pem"
 	"fmt"
+	"io"
 	"math/big"
 	"net"
 	"net/netip"
@@ -25,40 +27,27 @@ var (
 	notAfter  = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 )
 
-// Certificate returns the certificate that a replica signs for itself. It has the same
-// bytes at every start, so that clients can store it. Python and Node.js accept only a
-// CA certificate in such a file, so it is one, restricted to the replica's own host: a
-// faulty replica cannot sign for another host.
+// Certificate returns the certificate that a replica signs for itself. It has the same bytes at
+// every start, so that clients can store it.
 func Certificate(key ed25519.PrivateKey, host string) (tls.Certificate, error) {
-	names, ips := namesOf(host)
-	t := template(key)
-	t.DNSNames, t.IPAddresses = names, ips
-	t.IsCA, t.MaxPathLenZero = true, true
-	t.KeyUsage |= x509.KeyUsageCertSign
-	t.PermittedDNSDomainsCritical = true
-	t.PermittedDNSDomains = names
-	if len(names) == 0 {
-		t.PermittedDNSDomains = []string{"invalid"} // no host has this name (RFC 2606)
-	}
-	for _, ip := range ips {
-		t.PermittedIPRanges = append(t.PermittedIPRanges, &net.IPNet{IP: ip, Mask: net.CIDRMask(8*len(ip), 8*len(ip))})
-	}
-	if len(ips) == 0 {
-		t.ExcludedIPRanges = []*net.IPNet{{IP: make(net.IP, 4), Mask: make(net.IPMask, 4)}, {IP: make(net.IP, 16), Mask: make(net.IPMask, 16)}}
-	}
-	return sign(t, key)
+	t := authority(Public(key), host)
+	return issue(t, t, key, key)
 }
 
 // ClientCertificate returns a certificate with a client's key. Its name is only
 // informative.
 func ClientCertificate(key ed25519.PrivateKey, name string) (tls.Certificate, error) {
-	t := template(key)
+	t := template(Public(key))
 	t.Subject.CommonName = name
-	return sign(t, key)
+	return issue(t, t, key, key)
 }
 
-func template(key ed25519.PrivateKey) *x509.Certificate {
-	id := sha256.Sum256(key.Public().(ed25519.PublicKey))
+// Public returns the public half of a key.
+func Public(key ed25519.PrivateKey) crypto.PublicKey { return key.Public().(ed25519.PublicKey) }
+
+// template returns what all certificates of a key's holder have in common.
+func template(key crypto.PublicKey) *x509.Certificate {
+	id := sha256.Sum256(key)
 	id[0] &= 0x7f // a serial number is positive
 	return &x509.Certificate{
 		SerialNumber:          new(big.Int).SetBytes(id[:16]),
@@ -71,16 +60,61 @@ func template(key ed25519.PrivateKey) *x509.Certificate {
 	}
 }
 
-func sign(t *x509.Certificate, key ed25519.PrivateKey) (tls.Certificate, error) {
-	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key) // Ed25519 uses no randomness
-	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("certificate: %w", err)
+// authority returns the template of a certificate that clients store. Python and Node.js accept
+// only a CA certificate in such a file, so it is one. Its name constraints keep a faulty replica
+// from signing for any host but its own.
+func authority(key crypto.PublicKey, host string) *x509.Certificate {
+	names, ips := namesOf(host)
+	t := template(key)
+	id := sha256.Sum256(key)
+	t.SubjectKeyId = id[:20] // Go's default, which must not change with Go's version
+	t.DNSNames, t.IPAddresses = names, ips
+	t.IsCA, t.MaxPathLenZero = true, true
+	t.KeyUsage |= x509.KeyUsageCertSign
+	t.PermittedDNSDomainsCritical = true
+	t.PermittedDNSDomains = names
+	for _, name := range names {
+		t.ExcludedDNSDomains = append(t.ExcludedDNSDomains, "."+name) // a permitted name includes its subdomains
 	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("certificate: %w", err)
+	if len(names) == 0 {
+		t.PermittedDNSDomains = []string{"invalid"} // no host has this name (RFC 2606)
 	}
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, nil
+	for _, ip := range ips {
+		t.PermittedIPRanges = append(t.PermittedIPRanges, &net.IPNet{IP: ip, Mask: net.CIDRMask(8*len(ip), 8*len(ip))})
+	}
+	if len(ips) == 0 {
+		t.ExcludedIPRanges = []*net.IPNet{{IP: make(net.IP, 4), Mask: make(net.IPMask, 4)}, {IP: make(net.IP, 16), Mask: make(net.IPMask, 16)}}
+	}
+	return t
+}
+
+// issue returns the certificate t for key, signed by the holder of parent.
+func issue(t, parent *x509.Certificate, key, parentKey gocrypto.Signer) (tls.Certificate, error) {
+	leaf, err := create(t, parent, key.Public(), parentKey)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}, nil
+}
+
+func create(t, parent *x509.Certificate, key gocrypto.PublicKey, parentKey gocrypto.Signer) (*x509.Certificate, error) {
+	der, err := x509.CreateCertificate(rand.Reader, t, parent, key, deterministic{parentKey})
+	if err != nil {
+		return nil, fmt.Errorf("certificate: %w", err)
+	}
+	c, err := x509.ParseCertificate(der)
+	if err != nil {
+		return nil, fmt.Errorf("certificate: %w", err)
+	}
+	return c, nil
+}
+
+// deterministic signs without randomness, which for ECDSA means RFC 6979. OpenSSL accepts a
+// self-signed certificate only if it equals the stored one in every byte.
+type deterministic struct{ gocrypto.Signer }
+
+func (d deterministic) Sign(_ io.Reader, digest []byte, opts gocrypto.SignerOpts) ([]byte, error) {
+	return d.Signer.Sign(nil, digest, opts)
 }
 
 // namesOf returns the names by which clients may call a host of the configuration. The

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -70,6 +71,10 @@ const (
 func TestKeyFilesAreReadAsToolsAndEditorsWriteThem(t *testing.T) {
 	for name, text := range map[string]string{
 		"openssl": opensslKey, "Windows": "\ufeff" + strings.ReplaceAll(opensslKey, "\n", "\r\n"), "with notes": "key of replica 2\n" + opensslKey + publicKey,
+		"UTF-16": inUTF16("\ufeff" + opensslKey), "UTF-16 without a mark": inUTF16(opensslKey),
+		"indented":    "  " + strings.ReplaceAll(opensslKey, "\n", "\n  "),
+		"on one line": strings.ReplaceAll(opensslKey, "\n", " "),
+		"as JSON":     strconv.Quote(opensslKey),
 	} {
 		if _, err := parseKey([]byte(text)); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -82,12 +87,22 @@ func TestKeyFilesAreReadAsToolsAndEditorsWriteThem(t *testing.T) {
 		{x25519Key, "holds an X25519 key, need one of Ed25519: make one by: openssl"},
 		{opensslKey + opensslKey, "two private keys"},
 		{strings.Replace(opensslKey, "MC4", "MC5", 1), "damaged"},
+		{opensslKey[:60], "damaged"},
 		{strings.Repeat("x", maxKeyFile+1), "more than"},
 	} {
 		if _, err := parseKey([]byte(test.text)); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%.60q: %v, want %q", test.text, err, test.want)
 		}
 	}
+}
+
+// inUTF16 encodes a text as PowerShell's > does.
+func inUTF16(text string) string {
+	var b []byte
+	for _, r := range text {
+		b = append(b, byte(r), byte(r>>8))
+	}
+	return string(b)
 }
 
 func newKey(t *testing.T, seed byte) ed25519.PrivateKey {
@@ -100,7 +115,7 @@ func TestACertificateIsForItsHostAlone(t *testing.T) {
 		host            string
 		names, notNames []string
 	}{
-		{"a.example", []string{"a.example"}, []string{"b.example", "10.0.0.1", "localhost"}},
+		{"a.example", []string{"a.example"}, []string{"b.example", "b.a.example", "10.0.0.1", "localhost"}},
 		{"10.0.0.1", []string{"10.0.0.1"}, []string{"10.0.0.2", "a.example"}},
 		{"fd00::1", []string{"fd00::1"}, []string{"::1"}},
 		{"localhost", []string{"localhost", "127.0.0.1", "::1"}, []string{"127.0.0.2", "a.example"}},
@@ -138,7 +153,7 @@ func TestACertificateIsForItsHostAlone(t *testing.T) {
 func vouch(t *testing.T, key ed25519.PrivateKey, by tls.Certificate, roots *x509.CertPool, host string) error {
 	t.Helper()
 	other := newKey(t, 9)
-	leaf := template(other)
+	leaf := template(Public(other))
 	leaf.DNSNames, leaf.IPAddresses = []string{host}, nil
 	if ip := net.ParseIP(host); ip != nil {
 		leaf.DNSNames, leaf.IPAddresses = nil, []net.IP{ip}
@@ -242,7 +257,7 @@ func TestARenewedCertificateIsReadAgain(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for i, text := range [][]byte{PEM(c.Certificate[0]), private} {
+			for i, text := range [][]byte{append([]byte("\ufeff"), PEM(c.Certificate[0])...), []byte(inUTF16(string(private)))} {
 				if err := os.WriteFile(names[i], text, 0o600); err != nil {
 					t.Fatal(err)
 				}

@@ -4,7 +4,6 @@
 package identity
 
 import (
-	"bytes"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/x509"
@@ -34,6 +33,12 @@ const (
 	// knows only the old one.
 	restoreIt = "restore the file from its backup; if there is none, the key is lost, and an administrator has to replace it in the cluster"
 )
+
+// FounderKey is the name of a replica's key file that was made before the replica had an index.
+const FounderKey = "replica.pem"
+
+// ReplicaKey returns the usual name of a replica's key file.
+func ReplicaKey(index int) string { return fmt.Sprintf("replica-%d.pem", index) }
 
 // ReadKey reads a private key from a file. It refuses a file that other users can read.
 func ReadKey(name string) (ed25519.PrivateKey, error) {
@@ -71,15 +76,18 @@ func parseKey(text []byte) (ed25519.PrivateKey, error) {
 	if len(text) > maxKeyFile {
 		return nil, fmt.Errorf("has more than %d bytes, which no key file needs", maxKeyFile)
 	}
-	text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")) // some editors add it
 	var found ed25519.PrivateKey
 	var other string
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+	for _, block := range Blocks(text) {
 		if block.Type != privateKey {
 			other = block.Type
 			continue
 		}
-		key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
+		der, err := block.Bytes()
+		if err != nil {
+			return nil, fmt.Errorf("holds a damaged private key (%w): %s", err, restoreIt)
+		}
+		key, err := x509.ParsePKCS8PrivateKey(der)
 		if err != nil {
 			return nil, fmt.Errorf("holds a damaged private key (%w): %s", err, restoreIt)
 		}
@@ -95,8 +103,6 @@ func parseKey(text []byte) (ed25519.PrivateKey, error) {
 	switch {
 	case found != nil:
 		return found, nil
-	case bytes.Contains(text, []byte("BEGIN "+privateKey)): // package pem skips a block that it cannot decode
-		return nil, errors.New("holds a damaged private key: " + restoreIt)
 	case other == "ENCRYPTED "+privateKey:
 		return nil, errors.New("its key needs a passphrase, which nobody types when a replica restarts; without one: openssl pkey -in FILE -out NEWFILE")
 	case other != "":
@@ -108,6 +114,10 @@ func parseKey(text []byte) (ed25519.PrivateKey, error) {
 // MakeKey writes a new private key to a file that only its owner can read. It fails if
 // the file exists, because a lost key cannot be replaced.
 func MakeKey(name string) (ed25519.PrivateKey, error) { return MakeClient(name, "") }
+
+// MakeReplicaKey is MakeKey for a replica. Like a client's file, it also has a certificate, so that
+// the operator can show the key to the replica with curl --cert.
+func MakeReplicaKey(name string) (ed25519.PrivateKey, error) { return MakeClient(name, "replica") }
 
 func pemOfKey(key ed25519.PrivateKey) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
@@ -161,11 +171,12 @@ func ReadClient(file string) (key ed25519.PrivateKey, name string, err error) {
 	if key, err = parseKey(text); err != nil {
 		return nil, "", fmt.Errorf("key file %s: %w", file, err)
 	}
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != certificate {
+	for _, block := range Blocks(text) {
+		der, err := block.Bytes()
+		if block.Type != certificate || err != nil {
 			continue
 		}
-		if c, err := x509.ParseCertificate(block.Bytes); err == nil && key.Public().(ed25519.PublicKey).Equal(c.PublicKey) {
+		if c, err := x509.ParseCertificate(der); err == nil && Public(key).Equal(c.PublicKey) {
 			name = c.Subject.CommonName
 		}
 	}

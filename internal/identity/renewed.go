@@ -2,6 +2,7 @@ package identity
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"sync"
 	"time"
@@ -31,7 +32,18 @@ func NewRenewed(certificate, key string, failed func(error)) (*Renewed, error) {
 }
 
 func (r *Renewed) read() (*tls.Certificate, error) {
-	c, err := tls.LoadX509KeyPair(r.files[0], r.files[1])
+	chain, err := readPEM(r.files[0])
+	if err != nil {
+		return nil, fmt.Errorf("certificate: %w", err)
+	}
+	key, err := readPEM(r.files[1])
+	if err != nil {
+		return nil, fmt.Errorf("key of the certificate: %w", err)
+	}
+	c, err := tls.X509KeyPair(chain, key)
+	if err == nil && c.Leaf == nil { // GODEBUG can turn it off
+		c.Leaf, err = x509.ParseCertificate(c.Certificate[0])
+	}
 	if err != nil {
 		return nil, fmt.Errorf("certificate %s with key %s: %w", r.files[0], r.files[1], err)
 	}

@@ -1,0 +1,147 @@
+package identity
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"mime/quotedprintable"
+	"os"
+	"regexp"
+	"strings"
+	"unicode"
+)
+
+// A Block is the text between a BEGIN line and its END line, as in PEM.
+type Block struct {
+	Type string // Type holds the words after BEGIN.
+	Text string // Text is the content without white space and without the marks of quotation.
+	Cut  bool   // Cut is set if the END line is missing.
+}
+
+var (
+	// marker matches a BEGIN or END line. Editors turn runs of hyphens into dashes, and mail programs
+	// break and quote lines at any space.
+	marker = regexp.MustCompile(`\p{Pd}[ \t]*(BEGIN|END)((?:[\s\p{Zs}>]+[A-Z0-9]+)+)[ \t]*\p{Pd}`)
+
+	// markup matches what mail and chat programs add: HTML tags and entities, and the target of a link.
+	markup = regexp.MustCompile(`<[^<>]*>|&[a-z]+;|&#[0-9]+;`)
+
+	// escapes replaces the line breaks of a text that was kept in a JSON string or a variable.
+	escapes = strings.NewReplacer(`\r`, "\n", `\n`, "\n")
+)
+
+// Blocks returns the blocks in a file. It is the only reader of PEM, for keys, certificates and
+// descriptions alike. Unlike encoding/pem, it accepts a file as people really save it: in UTF-16,
+// with a byte-order mark, indented, quoted in a mail, or on one line. Being lenient is safe,
+// because what is inside a block has a strict form of its own.
+func Blocks(file []byte) []Block {
+	text := escapes.Replace(plainText(file))
+	markers := marker.FindAllStringSubmatchIndex(text, -1)
+	var blocks []Block
+	for i, m := range markers {
+		if text[m[2]:m[3]] != "BEGIN" {
+			continue
+		}
+		b := Block{Type: typeOf(text[m[4]:m[5]]), Cut: true}
+		if i+1 < len(markers) {
+			end := markers[i+1]
+			if text[end[2]:end[3]] == "END" && typeOf(text[end[4]:end[5]]) == b.Type {
+				b.Text, b.Cut = content(text[m[1]:end[0]]), false
+			}
+		}
+		blocks = append(blocks, b)
+	}
+	return blocks
+}
+
+// plainText undoes the encodings in which a text may have been saved.
+func plainText(file []byte) string {
+	if bytes.IndexByte(file, 0) >= 0 {
+		file = fromUTF16(file)
+	}
+	if bytes.Contains(bytes.ToLower(file), []byte("content-transfer-encoding: quoted-printable")) {
+		if decoded, err := io.ReadAll(quotedprintable.NewReader(bytes.NewReader(file))); err == nil {
+			file = decoded
+		}
+	}
+	return string(file)
+}
+
+// fromUTF16 converts UTF-16 to UTF-8. The file may lack a byte-order mark, so the position of the
+// zero bytes tells the order.
+func fromUTF16(file []byte) []byte {
+	var zeros [2]int
+	for i, b := range file {
+		if b == 0 {
+			zeros[i%2]++
+		}
+	}
+	if max(zeros[0], zeros[1]) < len(file)/4 {
+		return file // only a few stray bytes are zero
+	}
+	high := 0
+	if zeros[1] > zeros[0] {
+		high = 1
+	}
+	var text bytes.Buffer
+	for i := 0; i+1 < len(file); i += 2 {
+		text.WriteRune(rune(file[i+high])<<8 | rune(file[i+1-high]))
+	}
+	return text.Bytes()
+}
+
+func typeOf(words string) string {
+	return strings.Join(strings.Fields(strings.ReplaceAll(words, ">", " ")), " ")
+}
+
+// content returns the characters of a block that can be part of a value.
+func content(text string) string {
+	return strings.Trim(strings.Map(func(r rune) rune {
+		if r < unicode.MaxASCII && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("+/=:._%-", r)) {
+			return r
+		}
+		return -1
+	}, markup.ReplaceAllString(text, "")), "-")
+}
+
+// Bytes decodes the base64 of a block.
+func (b Block) Bytes() ([]byte, error) {
+	if b.Cut {
+		return nil, errors.New("its END line is missing")
+	}
+	if strings.HasPrefix(b.Text, "Proc-Type:") {
+		return nil, errors.New("it is encrypted with a passphrase")
+	}
+	return base64.RawStdEncoding.DecodeString(strings.TrimRight(b.Text, "="))
+}
+
+// maxPEM is the size limit of a file with a chain of certificates.
+const maxPEM = 1 << 20
+
+// readPEM returns the blocks of a file in the strict form that crypto/tls needs.
+func readPEM(name string) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	file, err := io.ReadAll(io.LimitReader(f, maxPEM+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(file) > maxPEM {
+		return nil, fmt.Errorf("%s is larger than the limit of %d bytes", name, maxPEM)
+	}
+	var strict []byte
+	for _, b := range Blocks(file) {
+		der, err := b.Bytes()
+		if err != nil {
+			return nil, fmt.Errorf("%s: cannot read its %s: %w", name, b.Type, err)
+		}
+		strict = append(strict, pem.EncodeToMemory(&pem.Block{Type: b.Type, Bytes: der})...)
+	}
+	return strict, nil
+}

@@ -1,0 +1,191 @@
+package identity
+
+import (
+	"bytes"
+	gocrypto "crypto"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"math/big"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+)
+
+// Certificates are the certificates of a replica's public port. All of them follow from its key and
+// its host. There are three, because no single one is accepted by all TLS libraries.
+type Certificates struct {
+	// own is the self-signed certificate of the replica's key. Its chain also has that of ecdsa, so
+	// that one handshake delivers both.
+	own tls.Certificate
+
+	// server has the same key and is issued by own. rustls refuses a CA certificate from a server.
+	server tls.Certificate
+
+	// ecdsa is for clients without Ed25519, such as BoringSSL. It is self-signed and stored beside own
+	// instead of being issued by it, because BoringSSL cannot check name constraints on IP addresses.
+	ecdsa tls.Certificate
+}
+
+// NewCertificates returns the certificates of the replica with the given key and host.
+func NewCertificates(key ed25519.PrivateKey, host string) (*Certificates, error) {
+	own, err := Certificate(key, host)
+	if err != nil {
+		return nil, err
+	}
+	t := template(Public(key))
+	t.Subject.CommonName += " server"
+	t.SerialNumber.Add(t.SerialNumber, big.NewInt(1))
+	t.DNSNames, t.IPAddresses = namesOf(host)
+	server, err := issue(t, own.Leaf, key, key)
+	if err != nil {
+		return nil, err
+	}
+	derived, err := deriveECDSA(key)
+	if err != nil {
+		return nil, err
+	}
+	point, err := derived.PublicKey.Bytes()
+	if err != nil {
+		return nil, fmt.Errorf("encoding the ECDSA key: %w", err)
+	}
+	endorsement := crypto.NewSigner(key).Sign(crypto.ClusterID{}, tagECDSA, point)
+	t = ecdsaAuthority(Public(key), host, endorsement[:])
+	second, err := issue(t, t, derived, derived)
+	if err != nil {
+		return nil, err
+	}
+	own.Certificate = append(own.Certificate, second.Leaf.Raw)
+	return &Certificates{own: own, server: server, ecdsa: second}, nil
+}
+
+// deriveECDSA derives a P-256 key from a replica's key, so that there is no second secret to keep.
+func deriveECDSA(key ed25519.PrivateKey) (*ecdsa.PrivateKey, error) {
+	const size, attempts = 32, 8 // one scalar in 2^32 is out of range
+	scalars, err := hkdf.Key(sha256.New, key.Seed(), nil, "pbft1/ecdsa", size*attempts)
+	if err != nil {
+		return nil, fmt.Errorf("deriving the ECDSA key: %w", err)
+	}
+	for scalar := range slices.Chunk(scalars, size) {
+		if derived, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar); err == nil {
+			return derived, nil
+		}
+	}
+	return nil, errors.New("deriving the ECDSA key: no scalar is in range")
+}
+
+// tagECDSA is the tag of a replica's signature of its ECDSA key.
+const tagECDSA crypto.Tag = "pbft1/ecdsa\x00"
+
+// ecdsaAuthority returns the template of the ECDSA certificate. endorsement is the replica's signature
+// of the ECDSA key, by which anybody can tell whose it is. It serves as the key's identifier, a field
+// that all libraries treat as opaque.
+func ecdsaAuthority(key crypto.PublicKey, host string, endorsement []byte) *x509.Certificate {
+	t := authority(key, host)
+	t.Subject.CommonName += " ecdsa"
+	t.SubjectKeyId = endorsement
+	return t
+}
+
+// Key returns the replica's public key.
+func (c *Certificates) Key() crypto.PublicKey { return c.own.Leaf.PublicKey.(ed25519.PublicKey) }
+
+// Stored returns the certificates that clients store in cluster.crt.
+func (c *Certificates) Stored() Stored { return Stored{c.own.Leaf, c.ecdsa.Leaf} }
+
+// For returns the certificate that a client can use.
+func (c *Certificates) For(h *tls.ClientHelloInfo) *tls.Certificate {
+	switch {
+	case !slices.Contains(h.SignatureSchemes, tls.Ed25519):
+		return &c.ecdsa
+	case h.ServerName == ServerName:
+		return &c.own
+	}
+	return &c.server
+}
+
+// Or chooses between the replica's own certificates and another one that its operator provides.
+// Under the replica's own host, programs expect what cluster.crt verifies. They get the other
+// certificate under all other names, and browsers get it wherever it is valid.
+func (c *Certificates) Or(other *tls.Certificate, h *tls.ClientHelloInfo) *tls.Certificate {
+	browser := !slices.Contains(h.SignatureSchemes, tls.Ed25519) && slices.Contains(h.SupportedProtos, "http/1.1")
+	if h.ServerName != ServerName && (!covers(c.server.Leaf, h) || browser && covers(other.Leaf, h)) {
+		return other
+	}
+	return c.For(h)
+}
+
+// covers reports whether a certificate can be valid for the host that a client has dialled. A client
+// that sends no name has dialled an IP address, and behind address translation we cannot tell which.
+func covers(c *x509.Certificate, h *tls.ClientHelloInfo) bool {
+	if h.ServerName == "" {
+		return len(c.IPAddresses) > 0
+	}
+	return c.VerifyHostname(h.ServerName) == nil
+}
+
+// Stored holds one replica's part of cluster.crt: the certificate of its key, and then the one for
+// clients without Ed25519. Replicas of earlier releases have only the first.
+type Stored []*x509.Certificate
+
+// PEM returns the certificates as they appear in cluster.crt.
+func (s Stored) PEM() (text []byte) {
+	for _, c := range s {
+		text = append(text, PEM(c.Raw)...)
+	}
+	return text
+}
+
+// ErrSubdomains is the error for a certificate as earlier releases made it. It is what it should be,
+// except that its holder can also sign for the subdomains of its host.
+var ErrSubdomains = errors.New("its certificate is of an earlier release, and also covers the subdomains of its host")
+
+// Check returns nil if s is exactly what a correct replica with that key and host makes. Whoever
+// stores a certificate trusts its holder for all that it permits, and TLS libraries differ in how
+// they read unusual ones, so no deviation is accepted.
+func (s Stored) Check(key crypto.PublicKey, host string) error {
+	if len(s) != 1 && len(s) != 2 {
+		return fmt.Errorf("it has %d certificates instead of 2", len(s))
+	}
+	if !key.Equal(s[0].PublicKey) {
+		return errors.New("its certificate is for another key")
+	}
+	wrong := fmt.Errorf("its certificate is not restricted to the host %s", host)
+	anyKey, t := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), authority(key, host)
+	if !matches(s[0], t, anyKey) {
+		t.ExcludedDNSDomains = nil
+		if len(s) == 1 && matches(s[0], t, anyKey) {
+			return ErrSubdomains
+		}
+		return wrong
+	}
+	if len(s) == 1 {
+		return nil
+	}
+	anyECDSA, err := deriveECDSA(anyKey)
+	if err != nil {
+		return err
+	}
+	second, ok := s[1].PublicKey.(*ecdsa.PublicKey)
+	if !ok || second.Curve != elliptic.P256() || !matches(s[1], ecdsaAuthority(key, host, s[1].SubjectKeyId), anyECDSA) {
+		return wrong
+	}
+	point, err := second.Bytes()
+	if err != nil || crypto.Verify(key, crypto.ClusterID{}, tagECDSA, point, s[1].SubjectKeyId) != nil {
+		return errors.New("its ECDSA certificate is not signed by its key")
+	}
+	return nil
+}
+
+// matches reports whether c is self-signed and was made from the template t. anyKey is a key of the
+// same type as that of c, with which matches makes a certificate to compare.
+func matches(c, t *x509.Certificate, anyKey gocrypto.Signer) bool {
+	want, err := create(t, t, c.PublicKey, anyKey)
+	return err == nil && bytes.Equal(c.RawTBSCertificate, want.RawTBSCertificate) && c.CheckSignatureFrom(c) == nil
+}
