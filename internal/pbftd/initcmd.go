@@ -40,8 +40,8 @@ replica, and their certificates for programs such as curl. Nothing there is
 overwritten. The replicas run on this machine, and keep their data in DIR.
 
 With --hosts they run on those hosts: give each host ` + defaultConfig + ` and its own key
-file, and delete that file here. Where no key may leave its host, run
-"` + p.names.Self + ` key FILE" on each one and put the lines that it prints into ` + defaultConfig + `.
+file, and delete that file here. If several organisations run the replicas, and no
+key may leave its host, use the commands describe and assemble instead.
 
 Clients need keys, too: ` + adminKey + ` is that of the first one, who lets others in.`,
 		Args: cli.Args(1, 1, "one directory"),
@@ -93,16 +93,16 @@ func (p *program) initCluster(dir string, hosts []string) error {
 func makeKeys(file string, nodes []config.Node) error {
 	var all []byte
 	for i := range nodes {
-		key, err := identity.MakeKey(keyFile(file, i))
+		key, err := identity.MakeReplicaKey(keyFile(file, i))
 		if err != nil {
 			return err
 		}
-		c, err := identity.Certificate(key, nodes[i].Host)
+		c, err := identity.NewCertificates(key, nodes[i].Host)
 		if err != nil {
 			return err
 		}
 		nodes[i].Key = crypto.FormatPublicKey(key.Public().(ed25519.PublicKey))
-		all = append(all, identity.PEM(c.Certificate[0])...)
+		all = append(all, c.Stored().PEM()...)
 	}
 	return identity.WriteNew(filepath.Join(filepath.Dir(file), certificates), all, 0o644)
 }

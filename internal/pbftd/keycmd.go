@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +29,7 @@ there first. The file stays on the replica's host; the line may go anywhere.`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			key, err := identity.ReadKey(args[0])
 			if errors.Is(err, fs.ErrNotExist) {
-				if key, err = identity.MakeKey(args[0]); err == nil {
+				if key, err = identity.MakeReplicaKey(args[0]); err == nil {
 					fmt.Fprintf(p.stderr, "%s: made %s: keep it on this host, with a backup that nobody else can read\n", p.names.Short, args[0])
 				}
 			}
@@ -44,7 +44,7 @@ there first. The file stays on the replica's host; the line may go anywhere.`,
 
 // keyFile returns the default path of a replica's key file.
 func keyFile(config string, index int) string {
-	return filepath.Join(filepath.Dir(config), "replica-"+strconv.Itoa(index)+".pem")
+	return filepath.Join(filepath.Dir(config), identity.ReplicaKey(index))
 }
 
 // of returns the options of one replica.
@@ -53,6 +53,16 @@ func (o *options) of(cfg *config.Config, index int) replica.Options {
 	r.Config, r.Index = cfg, index
 	if r.KeyFile == "" && cfg.Keyed() {
 		r.KeyFile = keyFile(o.config, index)
+		// A founder makes its key before it has an index, so that file has none in its name.
+		if founded := filepath.Join(filepath.Dir(o.config), founderKey); !exists(r.KeyFile) && exists(founded) {
+			r.KeyFile = founded
+		}
 	}
 	return r
+}
+
+// exists reports whether a file is there, even if it cannot be read.
+func exists(name string) bool {
+	_, err := os.Lstat(name)
+	return !errors.Is(err, fs.ErrNotExist)
 }

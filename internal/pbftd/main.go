@@ -98,6 +98,8 @@ var examples = [][2]string{
 	{"-i 0 -c pbft.yaml", "one of them"},
 	{"-i 0 -lf True", "log to log_0 in this directory"},
 	{"init demo", "make a cluster whose replicas have keys, in demo"},
+	{"describe a.example", "make this organisation's keys for a cluster of several"},
+	{"assemble *.txt", "make pbft.yaml of all organisations' descriptions"},
 	{"check data/0", "examine a data directory"},
 	{"restore state.pbft new --from pbft.yaml", "make a new cluster of a backup, in new"},
 	{"config pbft.yaml", "check a configuration and print what takes effect"},
@@ -122,7 +124,8 @@ func (p *program) command() *cobra.Command {
 	}
 	p.names.Root(cmd, programName, examples)
 	o.define(cmd.Flags())
-	cmd.AddCommand(p.initCommand(), p.keyCommand(), p.configCommand(), p.checkCommand(), p.dumpCommand(), p.sealCommand(), p.restoreCommand())
+	cmd.AddCommand(p.initCommand(), p.describeCommand(), p.assembleCommand(), p.fingerprintCommand(),
+		p.keyCommand(), p.configCommand(), p.checkCommand(), p.dumpCommand(), p.sealCommand(), p.restoreCommand())
 	return cmd
 }
 
@@ -149,8 +152,8 @@ func (o *options) define(fs *pflag.FlagSet) {
 	fs.StringVar(&o.logFormat, "log-format", "text", "text or json")
 	fs.StringVar(&o.logLevel, "log-level", "", "debug, info, warn or error (default info, or debug for a file)")
 	fs.StringVar(&o.pprof, "pprof", "", "serve profiles over HTTP at this `ADDRESS`; a port alone is one of 127.0.0.1")
-	fs.StringVar(&o.KeyFile, "key", "", "`FILE` with this replica's private key (default: replica-INDEX.pem beside the configuration)")
-	fs.StringVar(&o.TLSCert, "tls-cert", "", "`FILE` with another certificate for clients, such as one for browsers; read again when it changes")
+	fs.StringVar(&o.KeyFile, "key", "", "`FILE` with this replica's private key (default: replica-INDEX.pem or replica.pem beside the configuration)")
+	fs.StringVar(&o.TLSCert, "tls-cert", "", "`FILE` with a certificate for browsers, and for other names than the replica's host; read again when it changes")
 	fs.StringVar(&o.TLSKey, "tls-key", "", "`FILE` with the key of --tls-cert")
 	fs.BoolVar(&o.insecure, "insecure", false, "allow addresses outside this machine although the configuration has no keys")
 	fs.IntVar(&o.gomaxprocs, "gomaxprocs", 0, "how many threads run Go code at once, `N` (default: one per CPU that the process may use)")

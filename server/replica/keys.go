@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/pbft-go/pbft/config"
@@ -26,6 +27,18 @@ func (r *Replica) readKey() (err error) {
 // NextKey is the suffix that turns the name of a replica's key file into that of the file with its next key.
 const NextKey = ".next"
 
+// nextKeyFile returns the name of the file with the next key. A founder's key file has no index in its
+// name, but the instructions for changing a key use one, so both names are accepted.
+func (r *Replica) nextKeyFile() string {
+	if dir, name := filepath.Split(r.o.KeyFile); name == identity.FounderKey {
+		indexed := filepath.Join(dir, identity.ReplicaKey(r.o.Index)) + NextKey
+		if _, err := os.Lstat(indexed); err == nil {
+			return indexed
+		}
+	}
+	return r.o.KeyFile + NextKey
+}
+
 // keyFor returns this replica's private key for a configuration. Unless that is the key in use, it reads
 // the key file or the file of the next key. So a running replica needs the files only when its key changes.
 // If the key file holds a key that belongs to no replica of the configuration, keyFor returns that key
@@ -45,7 +58,7 @@ func (r *Replica) keyFor(c *config.Config) (ed25519.PrivateKey, error) {
 	if r.key != nil && publicLine(r.key) == own {
 		return r.key, nil
 	}
-	if next, err := identity.ReadKey(name + NextKey); err == nil && publicLine(next) == own {
+	if next, err := identity.ReadKey(r.nextKeyFile()); err == nil && publicLine(next) == own {
 		return next, nil
 	}
 	key, err := identity.ReadKey(name)
@@ -95,7 +108,7 @@ func (r *Replica) nextKey() (line, problem string) {
 	if r.o.KeyFile == "" {
 		return "", ""
 	}
-	name := r.o.KeyFile + NextKey
+	name := r.nextKeyFile()
 	if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) {
 		return "", ""
 	}

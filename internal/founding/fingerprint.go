@@ -1,0 +1,134 @@
+package founding
+
+import (
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"gopkg.in/yaml.v3"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/identity"
+)
+
+// OfOneHost lists the only settings that a fingerprint leaves out, because they differ between hosts.
+var OfOneHost = []string{"data_dir", "listen"}
+
+// Fingerprint returns a digest of what a configuration means, however its file is written. Beside the
+// members and the agreed values it covers the local settings, since whoever writes a file for
+// others could otherwise make their replicas forget votes or call other hosts.
+func Fingerprint(c *config.Config) (string, error) {
+	settings, err := Settings(c)
+	if err != nil {
+		return "", err
+	}
+	settings = slices.DeleteFunc(settings, func(v config.Value) bool { return slices.Contains(OfOneHost, v.Name) })
+	digest := c.ClusterID.Hash(tagFingerprint, config.EncodeValues(c.Shared()), config.EncodeValues(settings))
+	var groups []string
+	for group := range slices.Chunk([]byte(digest.Hex()), 8) {
+		groups = append(groups, string(group))
+	}
+	return strings.Join(groups, "-"), nil
+}
+
+// CheckCertificates returns nil if file, the text of a cluster.crt, holds the certificates of the
+// replicas of c and nothing else. Whoever adds one to that file can pose as any replica.
+func CheckCertificates(c *config.Config, file []byte) error {
+	blocks := identity.Blocks(file)
+	if len(blocks) != 2*c.Present() {
+		return fmt.Errorf("it has %d certificates, but %d replicas have %d", len(blocks), c.Present(), 2*c.Present())
+	}
+	var checked []byte
+	for i, n := range c.Nodes {
+		if n.Removed {
+			continue
+		}
+		stored, err := checkPair(n, blocks[:2])
+		if err != nil {
+			return fmt.Errorf("replica %d: %w", i, err)
+		}
+		checked, blocks = append(checked, stored.PEM()...), blocks[2:]
+	}
+	// Other programs may find a certificate in text that Blocks has skipped.
+	if !slices.Equal(strings.Fields(string(checked)), strings.Fields(strings.TrimPrefix(string(file), "\ufeff"))) {
+		return errors.New("it has other text beside the certificates")
+	}
+	return nil
+}
+
+func checkPair(n config.Node, blocks []identity.Block) (stored identity.Stored, err error) {
+	key, err := crypto.ParsePublicKey(n.Key)
+	if err != nil {
+		return nil, fmt.Errorf("its key is %w", err)
+	}
+	for _, b := range blocks {
+		der, err := b.Bytes()
+		if err != nil {
+			return nil, fmt.Errorf("its certificate is damaged: %w", err)
+		}
+		c, err := x509.ParseCertificate(der)
+		if err != nil {
+			return nil, fmt.Errorf("its certificate is damaged: %w", err)
+		}
+		stored = append(stored, c)
+	}
+	return stored, stored.Check(key, n.Host)
+}
+
+// Settings returns the settings that differ from their defaults, sorted by name. It leaves out
+// the cluster's id and its members.
+func Settings(c *config.Config) ([]config.Value, error) {
+	plain, err := config.Parse("the defaults", []byte("nodes: [{host: localhost, port: 30000}]"))
+	if err != nil {
+		return nil, err
+	}
+	defaults, err := valuesOf(plain)
+	if err != nil {
+		return nil, err
+	}
+	values, err := valuesOf(c)
+	if err != nil {
+		return nil, err
+	}
+	var settings []config.Value
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if values[name] != defaults[name] && !slices.Contains([]string{"cluster_id", "nodes", "admins"}, name) {
+			settings = append(settings, config.Value{Name: name, Value: values[name]})
+		}
+	}
+	return settings, nil
+}
+
+// valuesOf returns the effective value of every key. It goes through the printed configuration, so
+// that a key which is added later cannot be forgotten here.
+func valuesOf(c *config.Config) (map[string]string, error) {
+	text, err := c.YAML()
+	if err != nil {
+		return nil, err
+	}
+	var keys map[string]yaml.Node
+	if err := yaml.Unmarshal(text, &keys); err != nil {
+		return nil, fmt.Errorf("reading back the configuration: %w", err)
+	}
+	values := map[string]string{}
+	for name, node := range keys {
+		if values[name] = node.Value; node.Kind == yaml.ScalarNode {
+			continue
+		}
+		var value any
+		if err := node.Decode(&value); err != nil {
+			return nil, fmt.Errorf("reading back %s: %w", name, err)
+		}
+		line, err := json.Marshal(value)
+		if err != nil {
+			return nil, fmt.Errorf("reading back %s: %w", name, err)
+		}
+		values[name] = string(line)
+	}
+	return values, nil
+}

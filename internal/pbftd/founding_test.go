@@ -1,0 +1,99 @@
+package pbftd
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// runs runs a command line that must end with the given code and print the given text.
+func runs(t *testing.T, code int, text string, args ...string) (stdout string) {
+	t.Helper()
+	b := newTestbed(0, untilEnd)
+	if got := b.main(args); got != code || !strings.Contains(b.stdout.String()+b.stderr.String(), text) {
+		t.Fatalf("%q: exit code %d, want %d and %q:\n%s%s", args, got, code, text, b.stdout.String(), b.stderr.String())
+	}
+	return b.stdout.String()
+}
+
+func writeText(t *testing.T, name, text string) {
+	t.Helper()
+	if err := os.WriteFile(name, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// describeAll makes a directory with keys for each of the organisations a to d, and returns the names
+// of their descriptions.
+func describeAll(t *testing.T) (files []string) {
+	t.Helper()
+	t.Chdir(t.TempDir())
+	for _, org := range []string{"a", "b", "c", "d"} {
+		writeText(t, org+".txt", runs(t, exitOK, "made "+filepath.Join(org, adminKey), "describe", "--dir", org, org+".example"))
+		files = append(files, org+".txt")
+	}
+	return files
+}
+
+func TestFourOrganisationsFoundACluster(t *testing.T) {
+	files := describeAll(t)
+	fingerprint := ""
+	for i, org := range []string{"a", "b", "c"} {
+		files = append(files[1:], files[0])
+		out := runs(t, exitOK, fmt.Sprintf("-i %d -c %s/pbft.yaml\n", i, org), append([]string{"assemble", "--dir", org}, files...)...)
+		if i == 0 {
+			fingerprint = regexp.MustCompile(`Fingerprint: .{71}\n`).FindString(out)
+		}
+		if fingerprint == "" || !strings.Contains(out, fingerprint) || strings.Count(out, "(yours)") != 2 || !strings.Contains(out, "3 must approve") {
+			t.Errorf("%s, want %s:\n%s", org, fingerprint, out)
+		}
+	}
+	runs(t, exitOK, fingerprint, "fingerprint", "--dir", "d", "a/pbft.yaml")
+
+	b := newTestbed(1, untilEnd, syscall.SIGTERM)
+	if code := b.main([]string{"-i", "1", "-c", "b/pbft.yaml"}); code != exitOK || b.options[0].KeyFile != filepath.Join("b", founderKey) {
+		t.Errorf("the start ends with exit code %d: %s", code, b.stderr.String())
+	}
+}
+
+func TestFoundingOverwritesNothing(t *testing.T) {
+	files := describeAll(t)
+	first, err := os.ReadFile("a.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if again := runs(t, exitOK, "existing key", "describe", "--dir", "a", "a.example:30000"); again != string(first) {
+		t.Errorf("the second description differs:\n%s", again)
+	}
+	runs(t, exitUsage, "port", "describe", "--dir", "e", "e.example:0")
+	if exists("e") {
+		t.Error("an invalid address has left files behind")
+	}
+	assemble := append([]string{"assemble", "--dir", "a"}, files...)
+	runs(t, exitOK, "Fingerprint", assemble...)
+	runs(t, exitOK, "Fingerprint", assemble...)
+	runs(t, exitFailed, "already exists with another content", append(assemble, "--set", "state_machine=kv")...)
+}
+
+func TestAnOrganisationNoticesThatItWasCheated(t *testing.T) {
+	files := describeAll(t)
+	writeText(t, "fake.txt", runs(t, exitOK, "", "describe", "--dir", "fake", "d.example"))
+	withoutD := append(files[:3:3], "fake.txt")
+	runs(t, exitFailed, "is that of no replica", append([]string{"assemble", "--dir", "d"}, withoutD...)...)
+	if exists("d/pbft.yaml") {
+		t.Error("a configuration without the organisation's keys was written")
+	}
+	runs(t, exitOK, "Fingerprint", append([]string{"assemble", "--dir", "a"}, withoutD...)...)
+	runs(t, exitFailed, "is that of no replica", "fingerprint", "--dir", "d", "a/pbft.yaml")
+	runs(t, exitFailed, "none of your keys was found", "fingerprint", "--dir", "nowhere", "a/pbft.yaml")
+
+	runs(t, exitOK, "warning: admin_quorum is 1", append([]string{"assemble", "--dir", "b", "--set", "admin_quorum=1"}, files...)...)
+	if err := os.Rename("a/cluster.crt", "b/cluster.crt"); err != nil {
+		t.Fatal(err)
+	}
+	runs(t, exitFailed, "does not belong to this configuration: replica 3", "fingerprint", "b/pbft.yaml")
+}
