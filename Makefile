@@ -5,7 +5,7 @@ BUF      := go tool -modfile=tools/go.mod buf
 FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
-.PHONY: help build test long race lint generate breaking vuln fuzz sim mutations faults lifecycle wan compare ci run
+.PHONY: help build test long race lint generate breaking vuln fuzz sim mutations faults lifecycle wan examples compare ci run
 
 help: ## list these targets
 	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -53,6 +53,9 @@ lifecycle: ## real clusters through random operations of the manual: SEEDS=8 fro
 
 wan: ## a cluster across emulated links: every scenario, or SCENARIOS="overload catchup" (Linux, root)
 	go -C tools run ./wan $(SCENARIOS)
+
+examples: ## the clients in Python and Node.js against a cluster with keys (needs python3 and npm)
+	bash examples/run
 
 compare: ## the same loads on this service and on etcd, both with keys and TLS, by turns (Linux)
 	go -C tools/compare run .

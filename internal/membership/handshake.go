@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/pbft-go/pbft/internal/identity"
 )
 
 // measuring wraps the credentials of a channel. It measures the distance while connecting, which is
@@ -15,10 +17,11 @@ type measuring struct {
 	channel *channel
 }
 
-func (m measuring) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (m measuring) ClientHandshake(ctx context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	m.channel.hop.Store(int64(hopOf(raw)))
 	began := time.Now()
-	conn, info, err := m.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	// Under any other name, a replica may show the certificate that it has for browsers.
+	conn, info, err := m.TransportCredentials.ClientHandshake(ctx, identity.ServerName, raw)
 	if _, secure := info.(credentials.TLSInfo); err != nil || !secure {
 		return conn, info, err
 	}

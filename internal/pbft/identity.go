@@ -1,11 +1,8 @@
 package pbft
 
 import (
-	"bytes"
 	"cmp"
-	"context"
 	"crypto/ed25519"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -84,57 +81,4 @@ it, too.`,
 			return nil
 		},
 	}
-}
-
-// certsCommand returns the command certs.
-func (p *program) certsCommand() *cobra.Command {
-	var partial bool
-	cmd := &cobra.Command{
-		Use:   "certs [FILE]",
-		Short: "Write the replicas' certificates into a file for curl and other programs",
-		Long: `certs asks every replica for its certificate, takes only one with the key that
-the configuration names, and writes them all into FILE (default: standard
-output): curl --cacert FILE, grpcurl -cacert FILE. Run it again after a replica
-was added or has changed its key. All voters must answer, unless --partial is given.`,
-		Args: cli.Args(0, 1, "one file"),
-		RunE: p.withQuorum(func(ctx context.Context, c *cluster, args []string) error {
-			all, err := p.certificates(ctx, c, partial)
-			if err != nil {
-				return err
-			}
-			if len(args) == 0 {
-				return p.print(all)
-			}
-			return os.WriteFile(args[0], all, 0o644)
-		}),
-	}
-	cmd.Flags().BoolVar(&partial, "partial", false, "leave out the replicas that do not answer")
-	return cmd
-}
-
-// certificates returns the certificates of all replicas, in PEM.
-func (p *program) certificates(ctx context.Context, c *cluster, partial bool) ([]byte, error) {
-	if c.cfg == nil || !c.cfg.Keyed() {
-		return nil, cli.Misused(errors.New("the replicas have no certificates: the configuration names no keys"))
-	}
-	var all bytes.Buffer
-	for i, addr := range c.addrs {
-		if addr == "" {
-			continue
-		}
-		conn, err := c.dialTLS(ctx, i)
-		if err != nil && c.votes(i) && !partial {
-			return nil, fmt.Errorf("replica %d at %s: %w\n--partial leaves out the replicas that do not answer", i, addr, err)
-		}
-		if err != nil {
-			fmt.Fprintf(p.stderr, "%s: warning: left out replica %d at %s: %v\n", p.names.Short, i, addr, err)
-			continue
-		}
-		all.Write(identity.PEM(conn.(*tls.Conn).ConnectionState().PeerCertificates[0].Raw))
-		_ = conn.Close() // only its certificate was needed
-	}
-	if all.Len() == 0 {
-		return nil, errors.New("no replica answers")
-	}
-	return all.Bytes(), nil
 }

@@ -88,7 +88,7 @@ func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 			t.Fatal(err)
 		}
 		pool := x509.NewCertPool()
-		if !pool.AppendCertsFromPEM(text) || bytes.Count(text, []byte("BEGIN CERTIFICATE")) != 4 {
+		if !pool.AppendCertsFromPEM(text) || bytes.Count(text, []byte("BEGIN CERTIFICATE")) != 2*4 {
 			t.Fatalf("certificates:\n%s", text)
 		}
 		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}}

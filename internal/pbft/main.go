@@ -110,7 +110,7 @@ func (p *program) command() *cobra.Command {
 		Long:  longHelp,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return cli.Misused(fmt.Errorf("unknown command %q, there are submit, sign, get, outcome, receipt, verify, status, dump, backup, key, grant, revoke, grants, member, handover, serve, certs, bench and completion", args[0]))
+				return cli.Misused(fmt.Errorf("unknown command %q, there are submit, sign, get, outcome, receipt, verify, status, dump, backup, key, grant, revoke, grants, member, handover, serve, certs, token, bench and completion", args[0]))
 			}
 			return nil
 		},
@@ -131,7 +131,7 @@ func (p *program) command() *cobra.Command {
 	p.options.define(cmd.PersistentFlags())
 	p.names.Root(cmd, programName, examples)
 	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(), p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
-		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.handoverCommand(), p.serveCommand(), p.certsCommand(), p.benchCommand())
+		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.handoverCommand(), p.serveCommand(), p.certsCommand(), p.tokenCommand(), p.benchCommand())
 	return cmd
 }
 

@@ -32,14 +32,18 @@ the newest one that the replica supports. With --json it prints the replicas' ow
 words, one line of JSON for each, with bytes such as cluster_id in base64. A replica
 speaks for itself only, and may lie.
 
-With --watch it does so every second, until it is interrupted.
+With --watch it does so every second, until it is interrupted. With the key of a
+replica (--key), which needs no grant, it shows that replica only.
 
 Exit codes: 0 at least a quorum answered, 1 fewer did.`,
 		Args: cli.Args(0, 0, "no argument"),
-		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+		RunE: p.withClusterOrOwn(func(ctx context.Context, c *cluster, _ []string) error {
 			show := statusView(func(answers, before []statusAnswer) ([]byte, error) { return statusTable(c, answers, before), nil })
 			if asJSON {
 				show = func(answers, _ []statusAnswer) ([]byte, error) { return statusJSON(c, answers) }
+			}
+			if !watch && c.onlyOwn() {
+				return p.ownStatus(ctx, c, show)
 			}
 			if !watch {
 				return p.status(ctx, c, show)

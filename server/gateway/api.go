@@ -135,7 +135,7 @@ const (
 
 // GetStatus returns the replica's status.
 func (a api) GetStatus(ctx context.Context, _ *pbftv1.GetStatusRequest) (*pbftv1.GetStatusResponse, error) {
-	if err := a.mayRead(ctx); err != nil {
+	if err := a.mayWatch(ctx); err != nil {
 		return nil, err
 	}
 	return answer(ctx, a.backend.Status)

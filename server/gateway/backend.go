@@ -78,8 +78,8 @@ type Options struct {
 	Version string       // of the program, reported by /healthz
 
 	// Key is this replica's key. If it is nil, the port serves plaintext. Otherwise it
-	// serves TLS with the given certificate, if any; clients that ask for
-	// identity.ServerName always get the replica's own.
+	// serves TLS. The given certificate, if any, is for browsers, and for
+	// clients that call the replica by another name than its host.
 	Key                         ed25519.PrivateKey
 	Certificate, CertificateKey string
 

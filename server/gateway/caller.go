@@ -14,8 +14,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Where clients have keys, a connection proves a key by its TLS certificate. That key
-// decides what the caller may read. Requests carry signatures of their own.
+// Where clients have keys, a connection proves a key by its TLS certificate, or a call by a token. That
+// key decides what the caller may read. Requests carry signatures of their own.
 
 // keyShown returns the key that the other end of a connection has proven, or nil.
 func keyShown(c net.Conn) crypto.PublicKey {
@@ -84,7 +84,7 @@ func (s *Server) holderOf(key crypto.PublicKey) principal {
 	if s.auth == nil {
 		return principal{rights: anyRight}
 	}
-	c := principal{key: key}
+	c := principal{key: key, operator: s.isOwnKey(key)}
 	c.name, c.rights = s.auth.Rights(key)
 	if c.name == "" && c.rights != 0 { // The key is an administrator's, from the configuration.
 		c.name = request.AdminClient
@@ -106,7 +106,7 @@ func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
 	case c.rights&right != 0:
 		return nil
 	case c.key == nil:
-		return status.Errorf(codes.Unauthenticated, "this is for clients with the right %s: show a key, as in: curl --cert FILE", right)
+		return status.Errorf(codes.Unauthenticated, "this is for clients with the right %s: show a key, as in: curl --cert FILE, or a token from \"pbft token\"", right)
 	case c.rights == 0:
 		line := crypto.FormatPublicKey(c.key)
 		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: an administrator lets its client in by: pbft grant NAME %s", line, line)

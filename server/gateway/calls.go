@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -95,8 +96,12 @@ type call struct {
 
 // admitCall decides on a gRPC call before any of its messages is read. The caller must end the call.
 func (s *Server) admitCall(ctx context.Context, method string) (context.Context, *call, error) {
+	ctx, err := s.withToken(ctx, metadata.ValueFromIncomingContext(ctx, "authorization"), &connOf(ctx).tokens)
+	if err != nil {
+		return nil, nil, err
+	}
 	p := policyOf(method)
-	err := s.permit(ctx, p)
+	err = s.permit(ctx, p)
 	who, conn := s.caller(ctx), connOf(ctx)
 	s.claim(conn, who)
 	if err != nil {

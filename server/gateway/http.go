@@ -142,6 +142,11 @@ func (h *httpHandler) find(u *url.URL) (rt route, ok bool, params url.Values, es
 func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
+	if strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
+		refuse(w, http.StatusHTTPVersionNotSupported, status.New(codes.Unimplemented,
+			"gRPC needs HTTP/2, but this connection uses HTTP/1.1: offer only h2 in TLS (ALPN), as gRPC's libraries do"))
+		return
+	}
 	rt, ok, params, escaped := h.find(r.URL)
 	if !ok {
 		writeError(w, status.Errorf(codes.NotFound, "nothing at %q; GET /openapi.json lists the paths", clip(r.URL.Path, maxErrorText)))
@@ -150,6 +155,14 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != rt.method && (r.Method != http.MethodHead || rt.method != http.MethodGet) { // net/http omits the body for HEAD
 		wrongMethod(w, r, rt.method)
 		return
+	}
+	if headers := r.Header["Authorization"]; len(headers) > 0 {
+		ctx, err := h.s.withToken(r.Context(), headers, r.Context().Value(tokensKey{}).(*tokens))
+		if err != nil {
+			writeError(w, err)
+			return
+		}
+		r = r.WithContext(ctx)
 	}
 	if rt.plain != nil {
 		rt.plain(w, r)

@@ -42,7 +42,7 @@ func (s *Server) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	if s.refuseOtherSites(w, r) {
 		return
 	}
-	if err := s.mayRead(r.Context()); err != nil {
+	if err := s.mayWatch(r.Context()); err != nil {
 		writeError(w, err)
 		return
 	}

@@ -158,6 +158,7 @@ type recvConn struct {
 	net.Conn
 	all    *recvLimit
 	key    crypto.PublicKey // the client's key, or nil
+	tokens tokens
 	source netip.Prefix
 	timer  *time.Timer // guarded by all.mu
 	frames frames      // used by Read only

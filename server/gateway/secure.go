@@ -1,12 +1,14 @@
 package gateway
 
 import (
+	"context"
 	"crypto/ed25519"
 	"crypto/tls"
 	"fmt"
 	"net"
 	"slices"
 
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
@@ -23,7 +25,7 @@ func (s *Server) secure() (func(net.Conn) (net.Conn, error), error) {
 	if err := s.setKey(o.Key, o.Config.Nodes[o.Index].Host); err != nil {
 		return nil, err
 	}
-	choose := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.own.Load(), nil }
+	choose := func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return s.own.Load().For(h), nil }
 	if o.Certificate != "" {
 		others, err := identity.NewRenewed(o.Certificate, o.CertificateKey, func(err error) {
 			s.log.Warn("the certificate of the public port stays as it was", "err", err)
@@ -31,25 +33,19 @@ func (s *Server) secure() (func(net.Conn) (net.Conn, error), error) {
 		if err != nil {
 			return nil, err
 		}
-		choose = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
-			if h.ServerName == identity.ServerName {
-				return s.own.Load(), nil
-			}
-			return others.Get(), nil
+		if host := o.Config.Nodes[o.Index].Host; others.Get().Leaf.VerifyHostname(host) == nil {
+			s.log.Warn("under the replica's own host name, only browsers get the certificate of --tls-cert; "+
+				"other programs must verify the replica with cluster.crt, or use another name", "host", host)
 		}
+		choose = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return s.own.Load().Or(others.Get(), h), nil }
 	}
 	throttle := identity.NewThrottle().BySource()
-	config := &tls.Config{
+	config := throttle.Config(&tls.Config{GetConfigForClient: s.negotiate(&tls.Config{
 		MinVersion:                  tls.VersionTLS13,
 		GetCertificate:              choose,
-		NextProtos:                  []string{"http/1.1", "h2"}, // JSON is not served over HTTP/2
 		SessionTicketsDisabled:      true,
 		DynamicRecordSizingDisabled: true, // as in identity.Config
-	}
-	if s.auth != nil {
-		config.GetConfigForClient = askForKeys(config.Clone())
-	}
-	config = throttle.Config(config)
+	})})
 	return func(raw net.Conn) (net.Conn, error) {
 		waits := throttle.Conn(raw)
 		defer waits.End()
@@ -63,23 +59,49 @@ func (s *Server) secure() (func(net.Conn) (net.Conn, error), error) {
 	}, nil
 }
 
-// setKey makes the certificate with which the replica proves its key.
+// setKey makes the certificates with which the replica proves its key.
 func (s *Server) setKey(key ed25519.PrivateKey, host string) error {
-	own, err := identity.Certificate(key, host)
+	own, err := identity.NewCertificates(key, host)
 	if err == nil {
-		s.own.Store(&own)
+		s.own.Store(own)
 	}
 	return err
 }
 
-// askForKeys requests a client certificate only from clients that support Ed25519.
-// Browsers do not, and would prompt their user for one.
-func askForKeys(config *tls.Config) func(*tls.ClientHelloInfo) (*tls.Config, error) {
-	config.ClientAuth = tls.RequestClientCert
+// negotiate returns a function that completes the TLS settings for one client.
+func (s *Server) negotiate(common *tls.Config) func(*tls.ClientHelloInfo) (*tls.Config, error) {
 	return func(h *tls.ClientHelloInfo) (*tls.Config, error) {
-		if slices.Contains(h.SignatureSchemes, tls.Ed25519) {
-			return config, nil
+		c := common.Clone()
+		c.NextProtos = protocolsFor(h)
+		// A client without Ed25519 could not show its key, and a browser would prompt its user for one.
+		if s.auth != nil && slices.Contains(h.SignatureSchemes, tls.Ed25519) {
+			c.ClientAuth = tls.RequestClientCert
 		}
-		return nil, nil
+		return c, nil
 	}
+}
+
+// protocolsFor returns the application protocols in the order of preference for a client. The port
+// serves gRPC over HTTP/2 and JSON over HTTP/1.1, and curl and browsers offer both protocols when
+// they want JSON. So HTTP/2 is preferred only for a client that shows a sign of gRPC.
+func protocolsFor(h *tls.ClientHelloInfo) []string {
+	if slices.Contains(h.SupportedProtos, "grpc-exp") || h.ServerName == identity.ServerName {
+		return []string{"h2", "http/1.1"}
+	}
+	return []string{"http/1.1", "h2"}
+}
+
+// mayWatch returns nil if the caller may read this replica's status and metrics. The replica's own
+// key needs no grant for that, so that no administrator can lock an operator out.
+func (s *Server) mayWatch(ctx context.Context) error {
+	if s.caller(ctx).operator {
+		return nil
+	}
+	return s.mayRead(ctx)
+}
+
+// isOwnKey reports whether key is the current key of this replica.
+func (s *Server) isOwnKey(key crypto.PublicKey) bool {
+	own := s.own.Load()
+	return own != nil && own.Key().Equal(key)
 }

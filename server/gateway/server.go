@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/ed25519"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -21,6 +20,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/wire"
 	"github.com/pbft-go/pbft/wire/oneport"
@@ -46,12 +46,12 @@ type Server struct {
 	index   int
 	cluster crypto.ClusterID
 
-	auth      *auth.Auth                       // nil: clients have no keys
-	handshake func(net.Conn) (net.Conn, error) // of TLS; nil: the port speaks plaintext
-	own       atomic.Pointer[tls.Certificate]  // with the replica's key
-	late      chan struct{}                    // one token per delayed error response
-	receipts  *turns                           // of signed ones
-	lastRead  atomic.Uint64                    // see nextRead
+	auth      *auth.Auth                            // nil: clients have no keys
+	handshake func(net.Conn) (net.Conn, error)      // of TLS; nil: the port speaks plaintext
+	own       atomic.Pointer[identity.Certificates] // with the replica's key
+	late      chan struct{}                         // one token per delayed error response
+	receipts  *turns                                // of signed ones
+	lastRead  atomic.Uint64                         // see nextRead
 
 	maxMessage int // that grpc receives
 	maxOpen    int // connections
@@ -133,7 +133,7 @@ func New(o Options, b Backend) (*Server, error) {
 	s.http = &http.Server{
 		Handler: handler, ReadHeaderTimeout: headerTimeout, ReadTimeout: requestTimeout,
 		WriteTimeout: answerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
-		ConnContext: withCaller, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+		ConnContext: withTokens, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 	return s, nil
 }

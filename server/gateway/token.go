@@ -1,0 +1,95 @@
+package gateway
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/identity"
+)
+
+// A stranger can make tokens that only the signature check refuses, and valid ones for keys without
+// rights. One connection may cause futileBurst such checks, and then one every futileEvery. The limit
+// is not shared between connections, so that a stranger cannot use up the checks of others.
+const (
+	futileBurst = 4
+	futileEvery = time.Second
+)
+
+// tokens holds what one connection has shown in its Authorization headers.
+type tokens struct {
+	mu     sync.Mutex
+	valid  string        // valid is the last token whose signature was verified.
+	futile *rate.Limiter // futile is nil until a check has led to no rights.
+}
+
+type tokensKey struct{}
+
+// withTokens prepares the context of an HTTP connection for withToken.
+func withTokens(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(withCaller(ctx, c), tokensKey{}, &tokens{})
+}
+
+// withToken returns the context of a call whose caller has proven a key by a token. Authorization
+// headers without one of our tokens are ignored, because they may be meant for a proxy.
+func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens) (context.Context, error) {
+	if s.auth == nil {
+		return ctx, nil
+	}
+	for _, header := range headers {
+		scheme, text, _ := strings.Cut(header, " ")
+		text = strings.TrimSpace(text)
+		if strings.HasPrefix(scheme, identity.TokenPrefix) {
+			return ctx, status.Error(codes.Unauthenticated, `the Authorization header must have the word "Bearer" before the token`)
+		}
+		if !strings.EqualFold(scheme, "Bearer") || !strings.HasPrefix(text, identity.TokenPrefix) {
+			continue
+		}
+		key, err := s.checkToken(text, shown)
+		if err != nil {
+			return ctx, err
+		}
+		return withKey(ctx, key), nil
+	}
+	return ctx, nil
+}
+
+// checkToken returns the key that a token proves. The signature comes last, as the only expensive check.
+func (s *Server) checkToken(text string, shown *tokens) (crypto.PublicKey, error) {
+	t, err := identity.ParseToken(text)
+	if err == nil {
+		err = t.Check(s.own.Load().Key(), time.Now())
+	}
+	if err != nil {
+		return nil, status.Error(codes.Unauthenticated, err.Error())
+	}
+	shown.mu.Lock()
+	defer shown.mu.Unlock()
+	if text == shown.valid {
+		return t.Client, nil
+	}
+	if shown.futile != nil && shown.futile.Tokens() < 1 {
+		return nil, later(codes.ResourceExhausted, futileEvery,
+			"too many tokens on this connection had an invalid signature, or a key without rights")
+	}
+	err = t.Verify(s.cluster)
+	// As in TLS, a key without rights is still proven: its grant may be on its way to this replica.
+	if err != nil || s.holderOf(t.Client).stranger() {
+		if shown.futile == nil {
+			shown.futile = rate.NewLimiter(rate.Every(futileEvery), futileBurst)
+		}
+		shown.futile.Allow()
+	}
+	if err != nil {
+		return nil, status.Error(codes.Unauthenticated, err.Error())
+	}
+	shown.valid = strings.Clone(text)
+	return t.Client, nil
+}
