@@ -62,7 +62,7 @@ func keysOf(c *Config) []key {
 		{"sync_interval", "0.5", no, seconds{short, time.Hour, &c.SyncInterval}, "seconds between two status messages of an idle replica"},
 		{"misc.network_timeout", "5", no, seconds{short, time.Hour, &c.NetworkTimeout}, "timeout of an HTTP call in seconds"},
 		{"view_change_timeout", "2", no, seconds{10 * short, MaxTimeout, &c.ViewChangeTimeout}, "seconds without progress until the primary is replaced"},
-		{"client_retry", "1", no, seconds{short, time.Hour, &c.ClientRetry}, "seconds until an unanswered request is sent to every replica"},
+		{"client_retry", "1", no, seconds{short, time.Hour, &c.ClientRetry}, "least seconds without an answer until a request is sent to every replica"},
 		{"max_drift", "5", no, seconds{short, time.Hour, &c.MaxDrift}, "largest accepted clock difference to the primary, in seconds"},
 
 		{"ckpt_interval", "128", yes, integer{1, 4096, 1, &c.CheckpointInterval}, "batches between checkpoints"},

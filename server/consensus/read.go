@@ -9,6 +9,9 @@ type ReadFloor struct {
 	Epoch uint64
 	N     uint64 // the last batch that the state must have
 	OK    bool   // this replica may answer; else the read has to be ordered
+
+	// Wait is the number of ticks that the distance to the other replicas may add until N commits.
+	Wait uint64
 }
 
 // ReadFloor returns the present one. A batch that was answered to a client lies at or below the N of one
@@ -16,5 +19,6 @@ type ReadFloor struct {
 // by a new view or a certificate.
 func (r *Replica) ReadFloor() ReadFloor {
 	ok := (r.status == message.Normal || r.status == message.Changing) && r.hasVote(r.c.Self) && r.epoch.start == nil && !r.ckpt.diverged
-	return ReadFloor{Epoch: r.c.Epoch, N: max(r.h, r.ckpt.highestVote, r.maxS, r.preparedUpTo), OK: ok}
+	trip, _ := r.QuorumRoundTrip() // it is zero until it has been measured
+	return ReadFloor{Epoch: r.c.Epoch, N: max(r.h, r.ckpt.highestVote, r.maxS, r.preparedUpTo), OK: ok, Wait: 2 * trip.Mean}
 }

@@ -20,7 +20,7 @@ type Read struct {
 	// WaitOnly leaves the application out, so that Answer only tells whether the batch was executed.
 	WaitOnly bool
 
-	late bool // a tick has passed
+	ticks uint64 // ticks counts the calls of Tick since it arrived.
 }
 
 // Read answers a read as soon as this replica has executed the batch that it needs.
@@ -60,14 +60,15 @@ func (x *Executor) answerReads() {
 	})
 }
 
-// refuseLateReads refuses the reads that have waited for a whole tick: the batch may never come.
+// refuseLateReads refuses the reads that have waited for a whole tick longer than the distance
+// explains: the batch may never come.
 func (x *Executor) refuseLateReads() {
 	x.reads = slices.DeleteFunc(x.reads, func(r *Read) bool {
-		if r.late {
+		if r.ticks > r.From.Wait/StateTicks {
 			r.Answer(nil, false)
 			return true
 		}
-		r.late = true
+		r.ticks++
 		return false
 	})
 }
