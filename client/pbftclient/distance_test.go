@@ -140,3 +140,25 @@ func TestAReplicaReadsForItsCallerAtAnyDistance(t *testing.T) {
 		}
 	})
 }
+
+func TestADistantReadWaitsForTheBatchesInFlight(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		const d = 400 * time.Millisecond
+		c := replicatest.Start(t, 4, "state_machine: kv")
+		c.Spread(d)
+		time.Sleep(5 * time.Second) // the replicas measure the new distance
+		k, err := pbftclient.New(pbftclient.FromConfig(c.Config))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer k.Close()
+		delaysOf(t, d, k.Submit, "put k v")
+		wait := flood(t, k, 1, 10)
+		defer wait()
+		time.Sleep(2*d + d/10) // the read arrives just after the replicas have prepared the write
+		if _, ok, err := k.TryRead(deadline(t), []byte("get k")); !ok {
+			t.Errorf("the read has to be ordered, error %v", err)
+		}
+	})
+}
