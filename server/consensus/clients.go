@@ -31,7 +31,7 @@ type client struct {
 }
 
 // owner is who has a turn at the primary and a quota of bytes: a single client or, where
-// clients have keys, all client ids of one name.
+// clients have keys, all client ids of one name or of one administrator.
 type owner struct {
 	name    string
 	clients int           // number of its client ids
@@ -83,7 +83,7 @@ func (p *pending) client(id []byte) *client {
 		c.owner, c.self.alone = &c.self, c
 		return c
 	}
-	name := request.NameOf(c.id)
+	name := request.OwnerOf(c.id)
 	if c.owner = p.owners[name]; c.owner == nil {
 		c.owner = &owner{name: name}
 		p.owners[name] = c.owner

@@ -10,7 +10,8 @@
 //	A batch on its way through execution     execute.go
 //	Exactly once: the client table           clienttable.go, client.go, page.go
 //	Its digest and its copies                clientdigest.go
-//	What each client may do                  grants.go
+//	What each client may do                  grants.go, admins.go
+//	Changes that need several approvals      proposals.go, register.go
 //	Checkpoints, digested in pieces          checkpoint.go
 //	Executed batches: log, dump, late peers  history.go
 //	Queries and the results for them         query.go

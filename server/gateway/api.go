@@ -22,6 +22,7 @@ type api struct {
 	pbftv1.UnimplementedAccessServiceServer
 	pbftv1.UnimplementedBackupServiceServer
 	pbftv1.UnimplementedConfigurationServiceServer
+	pbftv1.UnimplementedProposalServiceServer
 	pbftv1.UnimplementedReceiptServiceServer
 	pbftv1.UnimplementedReadServiceServer
 	*Server
@@ -195,7 +196,7 @@ func (a api) ListGrants(ctx context.Context, in *pbftv1.ListGrantsRequest) (*pbf
 		}
 		out.Grants = append(out.Grants, x)
 	}
-	return out, nil
+	return a.withManagers(ctx, out)
 }
 
 // mayList returns the limit of a list, which is v, or usual if v is 0. It returns an error

@@ -188,6 +188,7 @@ func (s *Server) newGRPC() error {
 	pbftv1.RegisterAccessServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterBackupServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterConfigurationServiceServer(s.grpc, api{Server: s})
+	pbftv1.RegisterProposalServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterReceiptServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterReadServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterHandoverServiceServer(s.grpc, &handoverService{s: s})

@@ -284,7 +284,7 @@ func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 		}
 	}
 	if len(out.Grants)+len(out.NewIDs)+len(out.Executed.Revoked) > 0 {
-		o.r.auth.SetAdmins(o.Engine.Admins())
+		o.r.auth.SetAdministration(o.Engine.Administration())
 		o.r.auth.Change(e.N, out.Grants, out.NewIDs)
 		o.r.gateway.RightsChanged()
 	}

@@ -183,7 +183,7 @@ func admins(c *config.Config) (all []crypto.PublicKey, err error) {
 // replaceGrants loads the access rights from the engine's state.
 func (x *executor) replaceGrants() {
 	if x.r.auth != nil {
-		x.r.auth.SetAdmins(x.Engine.Admins())
+		x.r.auth.SetAdministration(x.Engine.Administration())
 		x.r.auth.Replace(x.Engine.LastExecuted(), x.Engine.Grants(), x.Engine.IDs())
 	}
 }

@@ -103,7 +103,8 @@ func (h *host) Callback(c *driver.Callback) {
 // Executed checks what a batch did, and changes the rights of clients.
 func (h *host) Executed(x *consensus.Exec, out *execution.Output) {
 	h.w.check.executed(h, x, out)
-	if len(out.Grants)+len(out.NewIDs) > 0 {
+	if len(out.Grants)+len(out.NewIDs)+len(out.Executed.Revoked) > 0 {
+		h.auth.SetAdministration(h.engine.Administration())
 		h.auth.Change(x.N, out.Grants, out.NewIDs)
 	}
 }

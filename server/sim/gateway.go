@@ -55,7 +55,7 @@ func (h *host) submit(g request.GroupView, src consensus.Source) {
 		return
 	}
 	var err error
-	if src.Known, err = h.auth.Speaks(g.Signer(), string(g.Client)); err != nil {
+	if src.Known, err = h.auth.Admits(&g); err != nil {
 		h.w.cover.add("requests of clients without the right")
 		h.refuse(&g, consensus.NotReady)
 		return

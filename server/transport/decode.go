@@ -323,7 +323,7 @@ func (d *decoder) relay(m *message.Relay) error {
 		return nil
 	}
 	if err == nil {
-		known, may := d.auth.Speaks(g.Signer(), string(g.Client))
+		known, may := d.auth.Admits(&g)
 		if may != nil {
 			return reject(NotAllowed, "relay for client %q, which has no such right as far as this replica has executed", g.Client)
 		}

@@ -134,7 +134,10 @@ type Grant struct {
 	// Any of submit, read, admin.
 	Rights []string `protobuf:"bytes,3,rep,name=rights,proto3" json:"rights,omitempty"`
 	// Maximum number of client ids, including the name itself.
-	ClientIds     uint32 `protobuf:"varint,4,opt,name=client_ids,json=clientIds,proto3" json:"client_ids,omitempty"`
+	ClientIds uint32 `protobuf:"varint,4,opt,name=client_ids,json=clientIds,proto3" json:"client_ids,omitempty"`
+	// The holder of the right admin who granted the name and manages it, while admin_quorum is above 1.
+	// If it is empty, only the administrators can change the grant.
+	Manager       string `protobuf:"bytes,5,opt,name=manager,proto3" json:"manager,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -197,6 +200,13 @@ func (x *Grant) GetClientIds() uint32 {
 	return 0
 }
 
+func (x *Grant) GetManager() string {
+	if x != nil {
+		return x.Manager
+	}
+	return ""
+}
+
 var File_pbft_v1_access_proto protoreflect.FileDescriptor
 
 const file_pbft_v1_access_proto_rawDesc = "" +
@@ -206,13 +216,14 @@ const file_pbft_v1_access_proto_rawDesc = "" +
 	"\x05after\x18\x01 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\"<\n" +
 	"\x12ListGrantsResponse\x12&\n" +
-	"\x06grants\x18\x01 \x03(\v2\x0e.pbft.v1.GrantR\x06grants\"d\n" +
+	"\x06grants\x18\x01 \x03(\v2\x0e.pbft.v1.GrantR\x06grants\"~\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x16\n" +
 	"\x06rights\x18\x03 \x03(\tR\x06rights\x12\x1d\n" +
 	"\n" +
-	"client_ids\x18\x04 \x01(\rR\tclientIds2V\n" +
+	"client_ids\x18\x04 \x01(\rR\tclientIds\x12\x18\n" +
+	"\amanager\x18\x05 \x01(\tR\amanager2V\n" +
 	"\rAccessService\x12E\n" +
 	"\n" +
 	"ListGrants\x12\x1a.pbft.v1.ListGrantsRequest\x1a\x1b.pbft.v1.ListGrantsResponseB,Z*github.com/pbft-go/pbft/gen/pbft/v1;pbftv1b\x06proto3"

@@ -35,3 +35,5 @@ http:
       get: /v1/dump
     - selector: pbft.v1.AccessService.ListGrants
       get: /v1/grants
+    - selector: pbft.v1.ProposalService.ListProposals
+      get: /v1/proposals
