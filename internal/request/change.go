@@ -39,10 +39,11 @@ func namesVersion(settings []byte) bool {
 	return false
 }
 
-// ConfigOp is an operation of KindConfig: a grant or a change.
+// ConfigOp is an operation of KindConfig: a change, a vote, or else a grant.
 type ConfigOp struct {
 	Grant  Grant
-	Change *Change // nil: it is a grant
+	Change *Change
+	Vote   *Vote
 
 	// Versioned says that the change has the operation code that version 1 of the rules introduced.
 	Versioned bool
@@ -54,6 +55,10 @@ type ConfigOp struct {
 // Its errors never become results, because a batch with such an operation is invalid. What it accepts
 // must not change, though: a replica has to execute every operation in an old log.
 func ParseConfigOp(op []byte) (x ConfigOp, err error) {
+	if len(op) > 0 && (op[0] == opApprove || op[0] == opWithdraw) {
+		x.Vote, err = parseVote(op)
+		return x, err
+	}
 	if len(op) == 0 || op[0] != opChange && op[0] != opVersionedChange {
 		x.Grant, err = ParseGrant(op)
 		return x, err

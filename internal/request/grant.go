@@ -91,6 +91,8 @@ const (
 	opChange = 3
 
 	opVersionedChange = 4
+	opApprove         = 5
+	opWithdraw        = 6
 )
 
 // AppendOp appends the operation that puts g into effect.

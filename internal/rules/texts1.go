@@ -65,3 +65,27 @@ const (
 	resultExceeds        Text = "max_cached_result must be at most reply_bytes (%s), got %s"
 	batchesExceed        Text = "window_bytes must be at least %s to hold two checkpoint intervals of full batches, got %s: raise it, or lower ckpt_interval or max_batch_bytes"
 )
+
+// The results of proposals. Waiting is worded as a refusal, so that programs which know nothing of
+// proposals do not take it for a success.
+const (
+	Waiting   Text = "proposal %s has not taken effect yet: it has %d of the %d approvals that it needs"
+	Withdrawn Text = "withdrawn"
+
+	NotAnAdmin       Text = "this request needs a key that is listed under admins"
+	NoProposal       Text = "there is no proposal %s"
+	AlreadyEnacted   Text = "proposal %s has already taken effect"
+	AlreadyWithdrawn Text = "proposal %s was withdrawn by its author"
+	AlreadyExpired   Text = "proposal %s has expired: make a new one"
+	AlreadyVoid      Text = "proposal %s is void, because what it was based on has changed: make a new one"
+	NotTheAuthor     Text = "only its author can withdraw proposal %s"
+	TooManyProposals Text = "an administrator may have %d open proposals with %d bytes in all, and this one would make it %d with %d bytes: withdraw one first"
+)
+
+// The reasons for refusing a holder of the right admin while admin_quorum is above 1.
+const (
+	NotManaged    Text = "the name %q was not granted by %q, so only the administrators can change it"
+	NameProposed  Text = "an open proposal concerns the name %q or its key: choose another one, or wait until the proposal is decided"
+	AdminRight    Text = "only the administrators can grant the right admin"
+	QuotaExceeded Text = "cannot grant %d client ids to %q: the names that %q manages may have %d in all, and only %d are left"
+)

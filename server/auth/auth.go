@@ -25,7 +25,7 @@ type key = [ed25519.PublicKeySize]byte
 // no keys: everybody has all rights.
 type Auth struct {
 	cluster  crypto.ClusterID
-	adminIDs int // client ids per administrator
+	adminIDs int // client ids of all administrators, unless each has its own
 
 	mu     sync.RWMutex
 	admins map[key]bool             // from the configuration
@@ -34,11 +34,14 @@ type Auth struct {
 	ids    map[string]int // client ids used by each name
 	known  uint64         // the last batch that is reflected in the maps
 
+	adminRules  request.AdminRules
+	adminQuotas map[string]request.Quota // by request.AdminID, where each administrator has its own ids
+
 	verified verified
 }
 
-// New returns the rights of a new cluster: only its administrators have any, and each
-// may use adminIDs client ids.
+// New returns the rights of a new cluster: only its administrators have any, and together
+// they may use adminIDs client ids.
 func New(c crypto.ClusterID, admins []crypto.PublicKey, adminIDs int) *Auth {
 	a := &Auth{adminIDs: adminIDs, cluster: c, admins: make(map[key]bool), grants: make(map[string]request.Grant), names: make(map[key]string), ids: make(map[string]int)}
 	for _, k := range admins {
@@ -68,6 +71,14 @@ func (a *Auth) SetAdmins(admins []key) {
 	}
 }
 
+// SetAdministration replaces the administrators, and the rules for their client ids.
+func (a *Auth) SetAdministration(x request.Administration) {
+	a.SetAdmins(x.Admins)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.adminRules, a.adminQuotas = x.AdminRules, x.Quotas
+}
+
 // Change applies the grants of batch n, and the names that used a new client id in it.
 func (a *Auth) Change(n uint64, changes []request.Grant, come []string) {
 	a.mu.Lock()
@@ -87,6 +98,10 @@ func (a *Auth) Full(id string) (most int, full bool) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	name := request.NameOf(id)
+	if name == request.AdminClient && id != name && a.adminRules.Separate() {
+		q := a.adminQuotas[request.OwnerOf(id)]
+		return q.Most, q.Used >= q.Most
+	}
 	if most = int(a.grants[name].IDs); name == request.AdminClient {
 		most = a.adminIDs
 	}
@@ -119,6 +134,27 @@ func (a *Auth) Rights(k crypto.PublicKey) (name string, r request.Rights) {
 	return name, a.grants[name].Rights
 }
 
+// Admits returns nil if the signer of a group may submit it. It does not verify the signature.
+// known is the last batch that the decision reflects.
+//
+// Version 0 of the rules executes whatever a holder of the right admin submits, and cannot be changed,
+// so under that version this is the only check that limits such a key to grants and revocations.
+func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
+	known, err = a.Speaks(g.Signer(), string(g.Client))
+	if a == nil || err != nil || string(request.NameOf(g.Client)) != request.AdminClient {
+		return known, err
+	}
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	switch signer := key(g.Signer()); {
+	case !a.admins[signer] && !g.OnlyGrants():
+		return known, fmt.Errorf("the right admin allows %q to grant and revoke, and nothing else: this request needs a key that is listed under admins", a.names[signer])
+	case a.adminRules.Version == 0 && g.HasVote(): // A replica of an earlier release would ban the one that relays it.
+		return known, errors.New("there are no proposals in this cluster, because its rules_version is 0")
+	}
+	return known, nil
+}
+
 // Speaks returns nil if the holder of a key may submit requests under a client id and
 // receive its replies. known is the last batch that the decision reflects.
 func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
@@ -135,10 +171,7 @@ func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
 	g := a.grants[name]
 	switch {
 	case name == request.AdminClient:
-		if a.admins[key(k)] || holds && a.grants[own].Rights&request.RightAdmin != 0 {
-			return a.known, nil
-		}
-		return a.known, fmt.Errorf("client %q is for administrators, and the key %s is of none", id, crypto.FormatPublicKey(k))
+		return a.known, a.speaksAsAdmin(key(k), id)
 	case holds && own == name && g.Rights&request.RightSubmit != 0:
 		return a.known, nil
 	case holds && own == name:
@@ -149,6 +182,28 @@ func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
 		return a.known, fmt.Errorf("client %q has another key than %s", id, crypto.FormatPublicKey(k))
 	}
 	return a.known, fmt.Errorf("client %q is not known here: an administrator lets it in by: pbft grant %s %s", id, name, crypto.FormatPublicKey(k))
+}
+
+// speaksAsAdmin is Speaks for a client id of the name admin. The caller holds the mutex.
+func (a *Auth) speaksAsAdmin(k key, id string) error {
+	switch {
+	case !a.admins[k] && a.grants[a.names[k]].Rights&request.RightAdmin == 0:
+		return fmt.Errorf("client %q is for administrators, and the key %s is of none", id, crypto.FormatPublicKey(k[:]))
+	case !a.adminRules.Allow(k, id):
+		return fmt.Errorf("client %q is not yours: each administrator has its own client ids, and yours are %q and those that begin with it and a slash", id, request.AdminID(k))
+	}
+	return nil
+}
+
+// Account returns the name under which the use of a replica's resources by an administrator's key is
+// counted. Where changes need several administrators, none of them must be able to crowd out the others.
+func (a *Auth) Account(k crypto.PublicKey) string {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	if a.adminRules.Separate() {
+		return request.AdminID(key(k))
+	}
+	return request.AdminClient
 }
 
 // Grants returns at most limit current and former grants, sorted by name, starting

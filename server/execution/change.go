@@ -2,6 +2,7 @@ package execution
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -28,7 +29,21 @@ func (e *Engine) LatestEpoch() *message.Epoch { return e.epochs.latest() }
 
 // change orders an epoch with other settings. It returns the administrator's result, which is
 // replicated state: its text and the order of the checks are frozen (see package rules).
-func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec) (result string) {
+func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec, out *Output) (result string, err error) {
+	next, err := e.planChange(op, x)
+	if err != nil {
+		return "", err
+	}
+	before := e.Administration()
+	e.epochs.next = next
+	if now := e.Administration(); now.AdminRules != before.AdminRules || !maps.Equal(now.Quotas, before.Quotas) {
+		out.Executed.Revoked = append(out.Executed.Revoked, request.AdminClient) // Some of their ids are no longer allowed.
+	}
+	return rules.EpochBegins.With(next.Number, next.Boundary), nil
+}
+
+// planChange returns the epoch that a change would order, or the reason for refusing it.
+func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.Epoch, error) {
 	old, next := e.nextEpoch(x)
 	// The rules in force decide, not those that the change asks for, so that a replica which does not
 	// know the latter still gets the same result. Only version 0 cannot, since it has no versions.
@@ -37,10 +52,10 @@ func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec) (result string)
 		version = max(version, 1)
 	}
 	if op.Change.From != e.SettingsDigest() {
-		return rules.Refusal(rules.ChangedMeanwhile.In(version).Err())
+		return nil, rules.ChangedMeanwhile.In(version).Err()
 	}
 	if e.cfg.Settle == nil {
-		return rules.Refusal(rules.CannotChange.Err())
+		return nil, rules.CannotChange.Err()
 	}
 	settings, p, err := e.readChange(version, op.Change.Settings, &old)
 	if err == nil && version > 0 {
@@ -50,7 +65,7 @@ func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec) (result string)
 		err = e.checkChange(version, &old, &p, next)
 	}
 	if err != nil {
-		return rules.Refusal(err)
+		return nil, err
 	}
 	// New members have no vote until they ask for it, and removed ones lose theirs. Another key is that
 	// of the same disk, or else its replica joins anew.
@@ -62,8 +77,7 @@ func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec) (result string)
 		}
 	}
 	next.Config, next.Settings, next.Replicas = p.ConfigDigest, slices.Clone(settings), replicas
-	e.epochs.next = next
-	return rules.EpochBegins.With(next.Number, next.Boundary)
+	return next, nil
 }
 
 // readChange validates the settings that an administrator asks for. It returns the settings that the
@@ -82,7 +96,7 @@ func (e *Engine) readChange(version uint64, asked []byte, old *message.Params) (
 	if p, err = e.cfg.Settle(settings); err != nil && !rules.WellFormed(settings) {
 		err = rules.Malformed.Err()
 	}
-	return settings, p, err
+	return rules.Canonical(settings), p, err
 }
 
 // checkStep makes the checks that version 1 of the rules added.
@@ -117,6 +131,7 @@ func (e *Engine) checkChange(version uint64, old, p *message.Params, next *messa
 			votes++
 		}
 	}
+	clients := max(len(e.clients.byName), e.clients.grants.reserved+e.clients.reservedForAdmins(p, 0))
 	switch {
 	case e.cfg.N == 1 || votes < 4:
 		return rules.TooFewVotes.In(version).Err(votes)
@@ -128,8 +143,8 @@ func (e *Engine) checkChange(version uint64, old, p *message.Params, next *messa
 		return rules.SigningFixed.Err()
 	case p.Limits.MaxBatchBytes < old.Limits.MaxBatchBytes:
 		return rules.BatchBytesLowered.In(version).Err(old.Limits.MaxBatchBytes)
-	case p.MaxClients < max(len(e.clients.byName), e.clients.grants.reserved):
-		return rules.MaxClientsInUse.In(version).Err(p.MaxClients, max(len(e.clients.byName), e.clients.grants.reserved))
+	case p.MaxClients < clients:
+		return rules.MaxClientsInUse.In(version).Err(p.MaxClients, clients)
 	case next.Boundary%p.Interval == 0:
 		return nil
 	case e.epochs.next != nil:
@@ -163,10 +178,12 @@ func (c *Config) mostClients() int {
 	return c.MaxClients
 }
 
-// grantableIDs returns how many client ids all names together may have. They must fit into the next epoch, too.
-func (e *Engine) grantableIDs() int {
-	if next := e.epochs.next; next != nil {
-		return min(e.cfg.MaxClients, e.paramsOf(next).MaxClients)
+// grantableIDs returns the room that the client table has for a grant. The ids must fit into the next
+// epoch, too.
+func (e *Engine) grantableIDs(g *request.Grant) idLimit {
+	latest, newHolders := e.latestParams(), 0
+	if g.Rights&request.RightAdmin != 0 && !e.clients.grants.holders[g.Key] {
+		newHolders = 1
 	}
-	return e.cfg.MaxClients
+	return idLimit{min(e.cfg.MaxClients, latest.MaxClients), e.clients.reservedForAdmins(latest, newHolders)}
 }

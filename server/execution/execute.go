@@ -110,6 +110,7 @@ type batchRequest struct {
 	result    *request.Result   // its outcome, in a block
 	operation bool              // the application executes it
 	config    *request.ConfigOp // of an administrator, or nil
+	signer    *publicKey        // of config
 	original  int               // index of the same request earlier in the batch, -1: none
 }
 
@@ -163,6 +164,7 @@ func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
 	e.admitRequests(x.Batch, x.N, out)
 	e.applyOperations(x)
 	e.storeResults(x, entry, out)
+	e.clients.saveRegister(x.N)
 	for i := range out.Blocks {
 		b := &out.Blocks[i]
 		e.run.hasher.Reset(e.cfg.Cluster)
@@ -245,7 +247,7 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 				if err != nil {
 					panic(fmt.Sprintf("execution: %v (a bug: please report it)", err)) // it was checked with the batch
 				}
-				k.config = &op
+				k.config, k.signer = &op, (*publicKey)(g.Signer())
 			case fresh: // nothing of this kind is served: the number is used up
 				result.Status = request.StatusRejected
 			case result.Status == request.StatusOK && result.N == n:
@@ -291,10 +293,8 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 		case k.operation:
 			k.result.Value = r.results.Get(next)
 			next++
-		case k.config != nil && k.config.Change != nil:
-			k.result.Value = []byte(e.change(k.config, x))
 		case k.config != nil:
-			k.result.Value = []byte(e.clients.changeGrant(k.config.Grant, entry.Header.N, e.grantableIDs(), out))
+			k.result.Value = []byte(e.administer(k.config, *k.signer, x, out))
 		case k.original >= 0:
 			*k.result = *r.requests[k.original].result
 		}

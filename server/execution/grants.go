@@ -2,9 +2,7 @@ package execution
 
 import (
 	"container/heap"
-	"crypto/ed25519"
 	"maps"
-	"slices"
 
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
@@ -15,17 +13,25 @@ import (
 // they decide which groups of a batch are executed. A grant is in the entry of its name in the
 // client table, and so in its digest.
 
-// AdminIDs is how many client ids administrators may use together.
+// AdminIDs is how many client ids administrators may use together while admin_quorum is 1. At least
+// that many entries of the client table are always reserved for them.
 const AdminIDs = 1024
 
-type publicKey = [ed25519.PublicKeySize]byte
+type publicKey = request.Key
 
 // grants is an index of the client table by key and by name.
 type grants struct {
 	owners   map[publicKey]*client // by the key of their grant
+	holders  map[publicKey]bool    // the keys that were granted the right admin
 	ids      map[string]int        // how many entries each name has
-	reserved int                   // how many entries all names together may have
+	reserved int                   // how many entries all granted names together may have
 	newIDs   []string              // names that got an entry in the batch that is being executed
+
+	register   register
+	managedIDs map[string]int // by holder, how many entries the names that it manages may have
+
+	settledFor *message.Epoch // the next epoch, as latestParams last saw it
+	settled    message.Params // its values
 }
 
 func (a *grants) add(c *client) {
@@ -37,60 +43,96 @@ func (a *grants) add(c *client) {
 
 // replace builds the index for a new table.
 func (a *grants) replace(table []*client) {
-	*a = grants{owners: make(map[publicKey]*client), ids: make(map[string]int)}
+	*a = grants{
+		owners: make(map[publicKey]*client), holders: make(map[publicKey]bool),
+		ids: make(map[string]int), managedIDs: make(map[string]int),
+	}
 	known := map[string]bool{request.AdminClient: true}
+	var stored *client
 	for _, c := range table {
 		a.ids[request.NameOf(c.name)]++
 		if c.grant != nil {
 			known[c.name] = true
 		}
+		if c.name == registerID {
+			stored = c
+		}
 	}
-	a.reserved = max(AdminIDs, a.ids[request.AdminClient])
+	a.register = loadRegister(stored)
 	for _, c := range table {
 		c.granted = known[request.NameOf(c.name)]
 		if c.grant == nil {
 			continue
 		}
 		a.reserved += a.reservation(c.grant)
-		if c.grant.Rights != 0 {
-			a.owners[c.grant.Key] = c
+		if manager := a.register.managers[c.name]; manager != "" {
+			a.managedIDs[manager] += a.reservation(c.grant)
 		}
+		a.index(c)
+	}
+}
+
+// index makes the key of an entry's grant known, unless the grant is revoked.
+func (a *grants) index(c *client) {
+	if c.grant.Rights != 0 {
+		a.owners[c.grant.Key] = c
+	}
+	if c.grant.Rights&request.RightAdmin != 0 {
+		a.holders[c.grant.Key] = true
 	}
 }
 
 // reservation returns how many entries a name may have. Those that it has stay, or requests that
-// were executed under them could be executed again.
-func (a *grants) reservation(g *request.Grant) int { return max(int(g.IDs), a.ids[g.Name]) }
+// were executed under them could be executed again. It returns 0 for the zero Grant.
+func (a *grants) reservation(g *request.Grant) int {
+	if g.IDs == 0 {
+		return 0
+	}
+	return max(int(g.IDs), a.ids[g.Name])
+}
 
-// authorize reports whether a group's signer may submit under its client id, and how many ids
-// the name may have.
-func (t *clientTable) authorize(g *request.GroupView) (ids int, ok bool) {
-	key := publicKey(g.Signer())
+// grantOf returns the grant that a name has or had, or the zero Grant.
+func (t *clientTable) grantOf(name string) request.Grant {
+	if c := t.byName[name]; c != nil && c.grant != nil {
+		return *c.grant
+	}
+	return request.Grant{}
+}
+
+// authorize reports whether a group's signer may submit it under its client id.
+func (e *Engine) authorize(g *request.GroupView) bool {
 	name := request.NameOf(g.Client)
 	if string(name) == request.AdminClient {
-		owner := t.grants.owners[key]
-		return AdminIDs, slices.Contains(t.cfg.Admins, key) || owner != nil && owner.grant.Rights&request.RightAdmin != 0
+		return e.authorizeAdmin(g)
 	}
-	c := t.byName[string(name)]
+	c, key := e.clients.byName[string(name)], publicKey(g.Signer())
 	if c == nil || c.grant == nil || c.grant.Key != key || c.grant.Rights&request.RightSubmit == 0 {
-		return 0, false
+		return false
 	}
-	return int(c.grant.IDs), true
+	return true
+}
+
+// takeID reports whether an authorized group may begin to use its client id. added is the number of ids of
+// the same name that the batch has begun to use so far.
+func (e *Engine) takeID(g *request.GroupView, name string, added int) bool {
+	if name == request.AdminClient {
+		return e.takeAdminID(g, added)
+	}
+	return e.clients.grants.ids[name]+added < int(e.clients.grantOf(name).IDs)
 }
 
 // authorizeBatch returns the indexes of the groups to skip: those that their signers may not
 // submit, by the state before the batch, and those that would give a name one id too many.
 // Nothing of them is executed or answered, and no number is used up.
 func (e *Engine) authorizeBatch(b *message.Batch) (skipped []int) {
-	t := e.clients
 	added := map[string]int{}  // new ids of the batch, by name
 	known := map[string]bool{} // the same, by id
 	for i := range b.Groups {
 		g := &b.Groups[i]
-		ids, ok := t.authorize(g)
-		if ok && t.find(g.Client) == nil && !known[string(g.Client)] {
+		ok := e.authorize(g)
+		if ok && e.clients.find(g.Client) == nil && !known[string(g.Client)] {
 			name := string(request.NameOf(g.Client))
-			if ok = t.grants.ids[name]+added[name] < ids; ok {
+			if ok = e.takeID(g, name, added[name]); ok {
 				added[name]++
 				known[string(g.Client)] = true
 			}
@@ -102,34 +144,54 @@ func (e *Engine) authorizeBatch(b *message.Batch) (skipped []int) {
 	return skipped
 }
 
-// changeGrant makes or revokes a grant from the batch after n on. It returns the client's result,
-// which is replicated state: its text and the order of the checks are frozen (see package rules).
-func (t *clientTable) changeGrant(g request.Grant, n uint64, most int, out *Output) (result string) {
-	c, version := t.byName[g.Name], t.cfg.RulesVersion
-	var old request.Grant
-	if c != nil && c.grant != nil {
-		old = *c.grant
-	}
+// An idLimit says how many entries the client table may have, and how many of them are reserved for the
+// name admin.
+type idLimit struct{ most, admins int }
+
+// checkGrant returns the number of further entries that a grant or a revocation would reserve, or the
+// reason for refusing it. That is replicated state: its text and the order of the checks are frozen (see
+// package rules).
+func (t *clientTable) checkGrant(g request.Grant, limit idLimit) (more int, err error) {
+	old, version := t.grantOf(g.Name), t.cfg.RulesVersion
 	switch owner := t.grants.owners[g.Key]; {
-	case g.Rights == 0 && old.Rights == 0:
-		return rules.Refusal(rules.NothingGranted.In(version).Err(g.Name))
+	case g.Rights == 0 && old.Rights == 0 && !t.takesFromManager(g.Name):
+		return 0, rules.NothingGranted.In(version).Err(g.Name)
 	case g.Rights == 0:
 		g.IDs = old.IDs
 	case owner != nil && owner.name != g.Name:
-		return rules.Refusal(rules.KeyTaken.In(version).Err(owner.name))
+		return 0, rules.KeyTaken.In(version).Err(owner.name)
 	}
-	before := 0
-	if old.IDs > 0 {
-		before = t.grants.reservation(&old)
-	}
-	more := t.grants.reservation(&g) - before
-	if c == nil && t.grants.ids[g.Name] >= int(g.IDs) {
+	before := t.grants.reservation(&old)
+	more = t.grants.reservation(&g) - before
+	if t.byName[g.Name] == nil && t.grants.ids[g.Name] >= int(g.IDs) {
 		more++ // the name has ids name/… from before the keys, and now an entry of its own
 	}
-	if t.grants.reserved+more > most {
-		return rules.Refusal(rules.TooManyIDs.In(version).Err(g.IDs, g.Name, most, most-t.grants.reserved+before))
+	if left := limit.most - limit.admins - t.grants.reserved; more > left {
+		return 0, rules.TooManyIDs.In(version).Err(g.IDs, g.Name, limit.most, left+before)
 	}
+	return more, nil
+}
+
+// takesFromManager reports whether it means something to revoke a name that has no rights. It does if a
+// holder manages the name, who could otherwise escape a revocation by revoking the name for a moment.
+func (t *clientTable) takesFromManager(name string) bool {
+	return t.cfg.AdminQuorum > 1 && t.grants.register.managers[name] != ""
+}
+
+// changeGrant makes or revokes a grant from the batch after n on, and returns the client's result. manager
+// is the holder who manages the name from now on, or "".
+func (t *clientTable) changeGrant(g request.Grant, manager string, n uint64, limit idLimit, out *Output) (string, error) {
+	more, err := t.checkGrant(g, limit)
+	if err != nil {
+		return "", err
+	}
+	c, old := t.byName[g.Name], t.grantOf(g.Name)
+	if g.Rights == 0 {
+		g.IDs = old.IDs
+	}
+	before := t.grants.reservation(&old)
 	t.grants.reserved += more
+	t.grants.setManager(g.Name, manager, before, before+more)
 	if (c == nil || c.grant == nil) && t.grants.ids[g.Name] > 0 {
 		for _, x := range t.byAge { // no entry of the name from before the cluster had keys is evicted
 			x.granted = x.granted || request.NameOf(x.name) == g.Name
@@ -139,19 +201,21 @@ func (t *clientTable) changeGrant(g request.Grant, n uint64, most int, out *Outp
 	c = t.open([]byte(g.Name), c, n)
 	if old.Rights != 0 {
 		delete(t.grants.owners, old.Key)
-	}
-	if g.Rights != 0 {
-		t.grants.owners[g.Key] = c
+		delete(t.grants.holders, old.Key)
 	}
 	c.grant, c.clean, c.saved = &g, false, false
+	t.grants.index(c)
 	out.Grants = append(out.Grants, g)
 	if old.Rights != 0 && (old.Key != g.Key || old.Rights&^g.Rights != 0) {
-		out.Executed.Revoked = append(out.Executed.Revoked, g.Name, request.AdminClient) // it may have been an administrator
+		out.Executed.Revoked = append(out.Executed.Revoked, g.Name)
+		if old.Rights&request.RightAdmin != 0 { // Otherwise a holder could keep dropping the administrators' requests.
+			out.Executed.Revoked = append(out.Executed.Revoked, request.AdminClient)
+		}
 	}
 	if g.Rights == 0 {
-		return rules.Revoked.With()
+		return rules.Revoked.With(), nil
 	}
-	return rules.Granted.With()
+	return rules.Granted.With(), nil
 }
 
 // IDs returns how many client ids each name has used.

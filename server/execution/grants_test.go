@@ -233,7 +233,7 @@ func TestClientsOfBeforeTheKeysMakeRoom(t *testing.T) {
 	x.replace(old.sortedClients())
 	grant := func(i int, name string) {
 		t.Helper()
-		if result := x.changeGrant(grantFor(name, i, request.RightSubmit, 1), 5000, x.cfg.MaxClients, &Output{}); result != "granted" {
+		if result := resultOf(x.changeGrant(grantFor(name, i, request.RightSubmit, 1), "", 5000, idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); result != "granted" {
 			t.Fatalf("%s: %s", name, result)
 		}
 	}
@@ -241,7 +241,7 @@ func TestClientsOfBeforeTheKeysMakeRoom(t *testing.T) {
 	for i := range room - 2 { // the two entries of old-0000 have their places
 		grant(2+i, fmt.Sprintf("new-%d", i))
 	}
-	if result := x.changeGrant(grantFor("more", 9, request.RightSubmit, 1), 5000, x.cfg.MaxClients, &Output{}); !strings.Contains(result, "max_clients") {
+	if result := resultOf(x.changeGrant(grantFor("more", 9, request.RightSubmit, 1), "", 5000, idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); !strings.Contains(result, "max_clients") {
 		t.Errorf("a name too many: %s", result)
 	}
 	for i := range AdminIDs {

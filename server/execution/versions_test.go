@@ -72,7 +72,7 @@ func raise(t *testing.T, v rules.Versions) (a *authority, boundary uint64) {
 			return p, nil
 		}
 	})}
-	result, next := a.change(a.SettingsDigest(), string(rules.KeepVersions(crypto.AppendU32(nil, 0), v)))
+	result, next := a.change(a.SettingsDigest(), string(rules.KeepNewer(crypto.AppendU32(nil, 0), v, 1)))
 	if next == nil {
 		t.Fatal(result)
 	}

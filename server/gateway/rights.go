@@ -19,15 +19,24 @@ func (s *Server) checkSigned(ctx context.Context, g *request.GroupView) (known u
 		return 0, err
 	}
 	id := string(g.Client)
-	if known, err = s.auth.Speaks(g.Signer(), id); err != nil {
+	if known, err = s.auth.Admits(g); err != nil {
 		return known, err
 	}
 	if most, full := s.auth.Full(id); full {
 		if _, next, _, err := s.backend.ClientInfo(ctx, id); err == nil && next == 0 && id != request.NameOf(id) {
-			return known, fmt.Errorf("client id %q is one too many: %q may have %d, and has used them; an administrator can grant it more (pbft grant --ids)", id, request.NameOf(id), most)
+			return known, tooManyIDs(id, most)
 		}
 	}
 	return known, nil
+}
+
+// tooManyIDs returns the error for a new client id whose owner has used up its quota.
+func tooManyIDs(id string, most int) error {
+	remedy := "an administrator can grant it more (pbft grant --ids)"
+	if request.NameOf(id) == request.AdminClient {
+		remedy = "use one of those again, or grant the program a name of its own (pbft grant)"
+	}
+	return fmt.Errorf("client id %q is one too many: %q may have %d, and has used them; %s", id, request.OwnerOf(id), most, remedy)
 }
 
 // Checking a bad signature costs as much as an honest request. So the error response is

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -55,6 +56,9 @@ type vectorRun struct {
 	params message.Params
 	engine *execution.Engine
 	number uint64 // the number of the last request
+	signer int    // the key that signs the requests
+	client string // their client id
+	waitUS int64  // the time that has passed, beside a microsecond for each batch
 }
 
 // vectorKey returns key i. Keys 0 to 4 are the replicas', and key 9 is the administrator's.
@@ -100,7 +104,55 @@ func (r *vectorRun) do(line string) string {
 	case "submit-batch":
 		return r.order(request.KindOperation, slices.Repeat([][]byte{[]byte(args[0])}, r.atoi(args[1]))...)
 	}
-	r.t.Fatalf("unknown command: %s", line)
+	return r.doForProposals(verb, args)
+}
+
+// doForProposals executes the commands that only the vectors of proposals need.
+func (r *vectorRun) doForProposals(verb string, args []string) string {
+	switch verb {
+	case "as":
+		r.signer = r.atoi(args[0])
+		if r.client = request.AdminID(request.Key(vectorKey(r.signer))); len(args) > 1 {
+			r.client = args[1]
+		}
+		return r.client
+	case "approve", "withdraw":
+		v := request.Vote{Withdraw: verb == "withdraw"}
+		for _, p := range r.engine.Proposals(true) {
+			if p.Serial == uint64(r.atoi(args[0])) {
+				v.Proposal = p.ID()
+			}
+		}
+		return r.order(request.KindConfig, v.AppendOp(nil))
+	case "grant-many":
+		var ops [][]byte
+		for i := range r.atoi(args[0]) {
+			g := request.Grant{Name: "n" + strconv.Itoa(i), Key: request.Key(vectorKey(100 + i)), Rights: request.RightRead, IDs: 1}
+			ops = append(ops, g.AppendOp(nil))
+		}
+		return r.order(request.KindConfig, ops...)
+	case "wait":
+		d, err := time.ParseDuration(args[0])
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		r.waitUS += d.Microseconds()
+		return ""
+	case "proposals":
+		var list []string
+		for _, p := range r.engine.Proposals(true) {
+			list = append(list, fmt.Sprintf("%d %v %.2x", p.Serial, p.State, p.Approvals))
+		}
+		return strings.Join(list, ", ")
+	case "clients-root":
+		n := r.engine.LastExecuted() + 1
+		r.engine.Execute(&consensus.Exec{N: n, Digest: r.file.ClusterID.NullDigest(0, n), Checkpoint: true})
+		for r.engine.Digesting() {
+			r.engine.Advance()
+		}
+		return r.engine.CheckpointState(n).ClientsRoot.Hex()
+	}
+	r.t.Fatalf("unknown command: %s", verb)
 	return ""
 }
 
@@ -140,6 +192,13 @@ func (r *vectorRun) start(application string, options []string) string {
 	if slices.Contains(options, "version-1") {
 		r.file.RulesVersion = 1
 	}
+	if slices.Contains(options, "quorum-3") {
+		r.file.RulesVersion, r.file.AdminQuorum = 1, 3
+		for _, i := range []int{8, 7, 6} {
+			r.file.Admins = append(r.file.Admins, crypto.FormatPublicKey(vectorKey(i)))
+		}
+	}
+	r.signer, r.client = 9, request.AdminClient
 	if slices.Contains(options, "zero-cluster-id") {
 		r.file.ClusterID = crypto.ClusterID{}
 	}
@@ -184,7 +243,7 @@ func (r *vectorRun) edit(edits []string) []byte {
 
 func (r *vectorRun) change(from crypto.Digest, settings []byte) string {
 	result := r.order(request.KindConfig, (&request.Change{From: from, Settings: settings}).AppendOp(nil))
-	if next := r.engine.LatestEpoch(); next != nil && bytes.Equal(next.Settings, settings) {
+	if next := r.engine.LatestEpoch(); next != nil && bytes.Equal(next.Settings, rules.Canonical(settings)) {
 		r.checkTheReplicaCanFollow(settings)
 	}
 	return result
@@ -221,8 +280,8 @@ func (r *vectorRun) describeNextEpoch() string {
 // order executes one batch with requests of the administrator, and returns the last result.
 func (r *vectorRun) order(kind request.Kind, ops ...[]byte) string {
 	// The engine looks at the key in front of the signature, and leaves the rest to its caller.
-	g := request.Group{Client: request.AdminClient, Session: 1, Signature: make([]byte, request.GroupSignatureSize)}
-	copy(g.Signature, vectorKey(9))
+	g := request.Group{Client: r.client, Session: 1, Signature: make([]byte, request.GroupSignatureSize)}
+	copy(g.Signature, vectorKey(r.signer))
 	for _, op := range ops {
 		r.number++
 		g.Requests = append(g.Requests, request.Request{Number: r.number, Kind: kind, Op: op, ClientTime: request.NoClientTime})
@@ -236,6 +295,9 @@ func (r *vectorRun) order(kind request.Kind, ops ...[]byte) string {
 	}
 	n := r.engine.LastExecuted() + 1
 	b := message.NewBatch(r.file.ClusterID, message.Header{N: n}, []request.GroupView{view})
-	out := r.engine.Execute(&consensus.Exec{N: n, TimeUS: int64(n), Digest: b.Digest, Batch: b})
+	out := r.engine.Execute(&consensus.Exec{N: n, TimeUS: int64(n) + r.waitUS, Digest: b.Digest, Batch: b})
+	if len(out.Blocks) == 0 {
+		return "(skipped)"
+	}
 	return string(out.Blocks[0].Results[len(ops)-1].Value)
 }

@@ -83,6 +83,7 @@ func (a *authority) sendNext() {
 // loadRights takes the rights of all clients from the engine's state.
 func (h *host) loadRights() {
 	if h.w.plan.Limits.Signed {
+		h.auth.SetAdministration(h.engine.Administration())
 		h.auth.Replace(h.engine.LastExecuted(), h.engine.Grants(), h.engine.IDs())
 	}
 }
@@ -104,7 +105,7 @@ func (h *host) admitRelay(m *message.Relay) *message.Relay {
 		own.Known = math.MaxUint64
 		return &own
 	}
-	known, err := h.auth.Speaks(m.Group.Signer(), string(m.Group.Client))
+	known, err := h.auth.Admits(&m.Group)
 	if err != nil {
 		h.w.cover.add("relays of clients without the right")
 		return nil

@@ -1,0 +1,116 @@
+package request
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"strings"
+
+	"github.com/pbft-go/pbft/crypto"
+)
+
+// A ProposalID identifies a proposal by its content, so an approval cannot be applied to anything
+// but what the administrator has seen. It is long enough that not even the author can find two
+// proposals with the same id, which is why it must not be abbreviated.
+type ProposalID [16]byte
+
+// String returns the id as 32 hexadecimal digits.
+func (id ProposalID) String() string { return hex.EncodeToString(id[:]) }
+
+// ParseProposalID parses the result of ProposalID.String.
+func ParseProposalID(text string) (id ProposalID, err error) {
+	b, err := hex.DecodeString(strings.TrimSpace(text))
+	if err != nil || len(b) != len(id) {
+		return id, fmt.Errorf("the id of a proposal must be all of its %d hexadecimal digits, got %q", 2*len(id), text)
+	}
+	return ProposalID(b), nil
+}
+
+// A ProposalState says what has become of a proposal. The values are part of the replicated state.
+type ProposalState uint8
+
+// The states of a proposal. All but the first are final.
+const (
+	ProposalOpen ProposalState = 1 + iota
+	ProposalEnacted
+	ProposalWithdrawn
+	ProposalExpired
+	ProposalVoid
+)
+
+// String returns the state as one word.
+func (s ProposalState) String() string {
+	if s < ProposalOpen || s > ProposalVoid {
+		return "unknown"
+	}
+	return [...]string{"open", "enacted", "withdrawn", "expired", "void"}[s-ProposalOpen]
+}
+
+// A Proposal is a grant, a revocation or a change, together with the administrators who have
+// approved it.
+type Proposal struct {
+	Serial uint64 // Serial counts the proposals of a cluster from 1, so that no id occurs twice.
+	Author Key
+	Op     []byte // Op is an operation of KindConfig. It is never modified.
+
+	State     ProposalState
+	Approvals []Key // Approvals begins with Author.
+	CreatedUS int64 // CreatedUS is the agreed time at which the proposal was made.
+	EnactedUS int64 // EnactedUS is the agreed time at which it took effect, or 0.
+}
+
+// ID computes the id of the proposal. It does not depend on the cluster's id, so that it stays the
+// same when a backup is restored. The signature of an approval names the cluster.
+func (p *Proposal) ID() (id ProposalID) {
+	b := crypto.AppendU64(crypto.AppendString(nil, "pbft proposal"), p.Serial)
+	sum := sha256.Sum256(crypto.AppendBytes(append(b, p.Author[:]...), p.Op))
+	return ProposalID(sum[:len(id)])
+}
+
+// Append appends the proposal as the state stores it.
+func (p *Proposal) Append(b []byte) []byte {
+	b = crypto.AppendBytes(append(crypto.AppendU64(b, p.Serial), p.Author[:]...), p.Op)
+	b = crypto.AppendU32(append(b, byte(p.State)), uint32(len(p.Approvals)))
+	for i := range p.Approvals {
+		b = append(b, p.Approvals[i][:]...)
+	}
+	return crypto.AppendU64(crypto.AppendU64(b, uint64(p.CreatedUS)), uint64(p.EnactedUS))
+}
+
+// Size returns the number of bytes that Append appends.
+func (p *Proposal) Size() int {
+	return 8 + len(p.Author) + 4 + len(p.Op) + 1 + 4 + len(p.Approvals)*len(p.Author) + 8 + 8
+}
+
+// ReadProposal decodes what Append encoded. Op aliases the reader's bytes.
+func ReadProposal(r *crypto.Reader) (p Proposal) {
+	p.Serial, p.Author, p.Op, p.State = r.U64(), r.Digest(), r.Bytes(), ProposalState(r.U8())
+	for n := r.U32(); n > 0 && r.Err() == nil; n-- {
+		p.Approvals = append(p.Approvals, r.Digest())
+	}
+	p.CreatedUS, p.EnactedUS = int64(r.U64()), int64(r.U64())
+	return p
+}
+
+// A Vote is an administrator's request to approve a proposal, or to withdraw its own.
+type Vote struct {
+	Proposal ProposalID
+	Withdraw bool
+}
+
+// AppendOp appends the operation of KindConfig.
+func (v *Vote) AppendOp(b []byte) []byte {
+	code := byte(opApprove)
+	if v.Withdraw {
+		code = opWithdraw
+	}
+	return append(append(b, code), v.Proposal[:]...)
+}
+
+// parseVote decodes an operation whose code is opApprove or opWithdraw.
+func parseVote(op []byte) (*Vote, error) {
+	if size := len(ProposalID{}); len(op) != 1+size {
+		return nil, fmt.Errorf("the id of a proposal must have %d bytes, got %d", size, len(op)-1)
+	}
+	return &Vote{Proposal: ProposalID(op[1:]), Withdraw: op[0] == opWithdraw}, nil
+}

@@ -1,0 +1,199 @@
+package execution
+
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// This file decides who may submit what under the name admin, and what a holder of the granted right
+// admin may do. While admin_quorum is above 1, everything that such a key can use up is its own.
+
+// latestParams returns the agreed values of the last epoch that is ordered. The caller must not keep them.
+func (e *Engine) latestParams() *message.Params {
+	next, a := e.epochs.next, &e.clients.grants
+	if next == nil {
+		return &e.cfg.Params
+	}
+	if a.settledFor != next { // Reading settings is expensive, and epochs are immutable.
+		a.settledFor, a.settled = next, e.paramsOf(next)
+	}
+	return &a.settled
+}
+
+func adminRulesOf(p *message.Params) request.AdminRules {
+	return request.AdminRules{Version: p.RulesVersion, Quorum: max(p.AdminQuorum, 1)}
+}
+
+func (e *Engine) adminRules() request.AdminRules { return adminRulesOf(e.latestParams()) }
+
+// Administration returns the administrators, and the rules for their client ids, for the next batch.
+func (e *Engine) Administration() request.Administration {
+	a := request.Administration{AdminRules: e.adminRules(), Admins: e.cfg.Admins}
+	if a.Separate() {
+		a.Quotas = e.clients.grants.quotas(e.latestParams())
+	}
+	return a
+}
+
+// quotaOf returns the quota of client ids that a key has where ids are separate.
+//
+// It counts the ids that the key itself has begun to use, and not the entries with its prefix, which
+// anybody with the right admin could have made under version 0.
+func (a *grants) quotaOf(key publicKey, p *message.Params) request.Quota {
+	q := request.Quota{Used: a.register.usedIDs[request.AdminID(key)]}
+	switch {
+	case slices.Contains(p.Admins, key):
+		q.Most = rules.AdminIDsEach(len(p.Admins))
+	case a.holders[key]:
+		q.Most = rules.HolderIDs
+	}
+	return q
+}
+
+// quotas returns the quotas of all keys that have one, by their request.AdminID.
+func (a *grants) quotas(p *message.Params) map[string]request.Quota {
+	all := make(map[string]request.Quota, len(p.Admins)+len(a.holders))
+	for key := range a.holders { //maporder: the result is a map
+		all[request.AdminID(key)] = a.quotaOf(key, p)
+	}
+	for _, key := range p.Admins {
+		all[request.AdminID(key)] = a.quotaOf(key, p)
+	}
+	return all
+}
+
+// reservedForAdmins returns how many entries of the client table the name admin may come to have under
+// the given values. newHolders is the number of keys that are about to get the right admin.
+func (t *clientTable) reservedForAdmins(p *message.Params, newHolders int) int {
+	n := t.grants.ids[request.AdminClient]
+	if !adminRulesOf(p).Separate() {
+		return max(AdminIDs, n)
+	}
+	for _, id := range []string{request.AdminClient, registerID} {
+		if t.byName[id] == nil {
+			n++
+		}
+	}
+	for _, q := range t.grants.quotas(p) { //maporder: a sum
+		n += max(q.Most-q.Used, 0)
+	}
+	return max(AdminIDs, n+newHolders*rules.HolderIDs)
+}
+
+// authorizeAdmin reports whether the signer of a group of the name admin may submit it.
+func (e *Engine) authorizeAdmin(g *request.GroupView) bool {
+	key, r := publicKey(g.Signer()), e.adminRules()
+	if slices.Contains(e.cfg.Admins, key) {
+		return r.Allow(key, string(g.Client))
+	}
+	return e.clients.grants.holders[key] && r.Allow(key, string(g.Client)) && (r.Version == 0 || g.OnlyGrants())
+}
+
+// takeAdminID reports whether the signer of a group may begin to use its client id, which belongs to the
+// name admin. added is the number of such ids that the batch has begun to use so far.
+func (e *Engine) takeAdminID(g *request.GroupView, added int) bool {
+	a, key := &e.clients.grants, publicKey(g.Signer())
+	switch {
+	case !e.adminRules().Separate():
+		return a.ids[request.AdminClient]+added < AdminIDs
+	case string(g.Client) == request.AdminClient:
+		return true
+	}
+	if q := a.quotaOf(key, e.latestParams()); q.Used >= q.Most {
+		return false
+	}
+	a.register.usedIDs[request.AdminID(key)]++
+	a.register.changed = true
+	return true
+}
+
+// grantAsHolder executes the request of a key that is not listed under admins.
+func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consensus.Exec, out *Output) (string, error) {
+	t, g := e.clients, op.Grant
+	if op.Change != nil || op.Vote != nil || !t.grants.holders[signer] {
+		return "", rules.NotAnAdmin.Err()
+	}
+	holder, r := t.grants.owners[signer].grant, e.adminRules()
+	if r.Separate() {
+		t.grants.register.review(e.basis(x.TimeUS))
+		if err := t.checkHolder(holder, &g); err != nil {
+			return "", err
+		}
+	}
+	// While admin_quorum is 1, a holder may change any name. It keeps only those that are new or its own.
+	manager := ""
+	if t.mayManage(holder.Name, g.Name) && t.hasRegister(r) {
+		manager = holder.Name
+	}
+	return t.changeGrant(g, manager, x.N, e.grantableIDs(&g), out)
+}
+
+// mayManage reports whether a holder has granted a name, or nobody has ever had that name.
+func (t *clientTable) mayManage(holder, name string) bool {
+	managers := t.grants.register.managers
+	return managers[name] == holder || t.byName[name] == nil && len(managers) < rules.MaxManagedNames
+}
+
+// checkHolder returns the reason why a holder may not make a grant while admin_quorum is above 1, or nil.
+func (t *clientTable) checkHolder(holder, g *request.Grant) error {
+	old := t.grantOf(g.Name)
+	switch {
+	case g.Rights == 0 && old.IDs == 0:
+		return nil // checkGrant says that there is nothing to revoke.
+	case !t.mayManage(holder.Name, g.Name):
+		return rules.NotManaged.Err(g.Name, holder.Name)
+	case g.Rights == 0:
+		return nil
+	case g.Rights&request.RightAdmin != 0: // The new holder would bring a quota of its own.
+		return rules.AdminRight.Err()
+	case t.grants.register.preempts(&old, g):
+		return rules.NameProposed.Err(g.Name)
+	}
+	before, after := t.grants.reservation(&old), t.grants.reservation(g)
+	left := int(holder.IDs) - t.grants.managedIDs[holder.Name] + before
+	if after > before && after > left {
+		return rules.QuotaExceeded.Err(g.IDs, g.Name, holder.Name, holder.IDs, max(left, before))
+	}
+	return nil
+}
+
+// preempts reports whether a grant that replaces old would take a name or a key that an open proposal is
+// about to give to somebody.
+//
+// A proposal does not keep a holder from looking after a name that it manages already, and what the holder
+// does to that name does not void the proposal. Neither can therefore hold the other up.
+func (r *register) preempts(old, g *request.Grant) bool {
+	return slices.ContainsFunc(r.proposals, func(p *proposal) bool {
+		wanted := &p.op.Grant
+		return p.State == request.ProposalOpen && wanted.Rights != 0 &&
+			(wanted.Name == g.Name && old.IDs == 0 || wanted.Name != g.Name && wanted.Key == g.Key && old.Key != g.Key)
+	})
+}
+
+// setManager records which holder manages a name, if any. The name's reservation changes from before to after.
+func (a *grants) setManager(name, manager string, before, after int) {
+	r := &a.register
+	former := r.managers[name]
+	r.changed = r.changed || former != manager
+	if former != "" {
+		a.managedIDs[former] -= before
+		delete(r.managers, name)
+	}
+	if manager != "" {
+		a.managedIDs[manager] += after
+		r.managers[name] = manager
+	}
+}
+
+// Manager returns the holder of the right admin who alone may change a name, beside the administrators. It
+// returns "" if there is none, or if admin_quorum is 1 and every holder may.
+func (e *Engine) Manager(name string) string {
+	if !e.adminRules().Separate() {
+		return ""
+	}
+	return e.clients.grants.register.managers[name]
+}

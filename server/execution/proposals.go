@@ -1,0 +1,258 @@
+package execution
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/consensus"
+)
+
+// Under version 1 of the rules, whatever an administrator asks for is a proposal. It takes effect as
+// soon as admin_quorum administrators have approved it, of whom its author is the first
+// (docs/administrators.md). All results are replicated state; see package rules.
+//
+// The administrators and the quorum are those of the last epoch that is ordered, even if it has not
+// begun. Otherwise an administrator whom a change removes, or deprives of the power to act alone, could
+// undo that change before the epoch ends.
+
+// administer executes an operation of KindConfig that signer has signed, and returns its result.
+func (e *Engine) administer(op *request.ConfigOp, signer publicKey, x *consensus.Exec, out *Output) string {
+	latest := e.latestParams()
+	if latest.RulesVersion == 0 && !op.Versioned && op.Vote == nil {
+		return resultOf(e.enact(op, x, out))
+	}
+	if !slices.Contains(latest.Admins, signer) {
+		return resultOf(e.grantAsHolder(op, signer, x, out))
+	}
+	e.clients.grants.register.review(e.basis(x.TimeUS))
+	if op.Vote != nil {
+		return resultOf(e.vote(op.Vote, signer, x, out))
+	}
+	return resultOf(e.propose(op, signer, x, out))
+}
+
+func resultOf(result string, refusal error) string {
+	if refusal != nil {
+		return rules.Refusal(refusal)
+	}
+	return result
+}
+
+// enact carries out a grant or a change. If it is refused, nothing has changed.
+func (e *Engine) enact(op *request.ConfigOp, x *consensus.Exec, out *Output) (result string, err error) {
+	if op.Change != nil {
+		return e.change(op, x, out)
+	}
+	return e.clients.changeGrant(op.Grant, "", x.N, e.grantableIDs(&op.Grant), out)
+}
+
+// rehearse returns an operation in the form in which it would be carried out now, or the reason why it
+// would be refused. Approvers thus see exactly the settings that the cluster would get.
+func (e *Engine) rehearse(op *request.ConfigOp, x *consensus.Exec) ([]byte, error) {
+	if op.Change == nil {
+		_, err := e.clients.checkGrant(op.Grant, e.grantableIDs(&op.Grant))
+		return op.Grant.AppendOp(nil), err
+	}
+	next, err := e.planChange(op, x)
+	if err != nil {
+		return nil, err
+	}
+	return (&request.Change{From: op.Change.From, Settings: next.Settings}).AppendOp(nil), nil
+}
+
+// propose makes a proposal, unless its author has the same one open already.
+//
+// It never joins the equal proposal of another author, who could then withdraw it at the last moment.
+func (e *Engine) propose(op *request.ConfigOp, author publicKey, x *consensus.Exec, out *Output) (string, error) {
+	encoded, err := e.rehearse(op, x)
+	if err != nil {
+		return "", err
+	}
+	r := &e.clients.grants.register
+	for _, p := range r.proposals {
+		if p.State == request.ProposalOpen && p.Author == author && bytes.Equal(p.Op, encoded) {
+			return e.approve(p, author, x, out)
+		}
+	}
+	p := newProposal(request.Proposal{
+		Serial: r.serial + 1, Author: author, Op: encoded, State: request.ProposalOpen, CreatedUS: x.TimeUS,
+	})
+	admin := e.adminRules()
+	if !e.clients.hasRegister(admin) {
+		return e.enact(op, x, out)
+	}
+	if admin.Separate() {
+		if err := r.makeRoom(p); err != nil {
+			return "", err
+		}
+	}
+	r.serial, r.proposals = p.Serial, append(r.proposals, p)
+	return e.approve(p, author, x, out)
+}
+
+// vote approves or withdraws a proposal.
+func (e *Engine) vote(v *request.Vote, admin publicKey, x *consensus.Exec, out *Output) (string, error) {
+	r := &e.clients.grants.register
+	p, err := r.findOpen(v.Proposal)
+	switch {
+	case err != nil:
+		return "", err
+	case !v.Withdraw:
+		return e.approve(p, admin, x, out)
+	case p.Author != admin:
+		return "", rules.NotTheAuthor.Err(p.id.String())
+	}
+	p.State, r.changed = request.ProposalWithdrawn, true
+	return rules.Withdrawn.With(), nil
+}
+
+// approve adds an approval to an open proposal, and enacts it if that completes the quorum.
+//
+// If the cluster cannot carry the proposal out at this moment, it stays open without the approval. An
+// administrator therefore cannot destroy a proposal by approving it at a bad time.
+func (e *Engine) approve(p *proposal, admin publicKey, x *consensus.Exec, out *Output) (string, error) {
+	r, approvals := &e.clients.grants.register, p.Approvals
+	if !slices.Contains(approvals, admin) {
+		approvals = append(slices.Clip(approvals), admin)
+	}
+	if quorum := e.latestParams().AdminQuorum; len(approvals) < quorum {
+		r.changed = r.changed || len(approvals) > len(p.Approvals)
+		p.Approvals = approvals
+		return "", rules.Waiting.Err(p.id.String(), len(approvals), quorum)
+	}
+	result, err := e.enact(&p.op, x, out)
+	if err != nil {
+		return "", err
+	}
+	p.State, p.Approvals, p.EnactedUS = request.ProposalEnacted, approvals, x.TimeUS
+	r.moveToRecord(p)
+	r.review(e.basis(x.TimeUS))
+	return result, nil
+}
+
+// findOpen returns an open proposal, or the reason why there is none with that id.
+func (r *register) findOpen(id request.ProposalID) (*proposal, error) {
+	has := func(p *proposal) bool { return p.id == id }
+	i := slices.IndexFunc(r.proposals, has)
+	switch {
+	case i < 0 && slices.ContainsFunc(r.record, has):
+		return nil, rules.AlreadyEnacted.Err(id.String())
+	case i < 0:
+		return nil, rules.NoProposal.Err(id.String())
+	case r.proposals[i].State == request.ProposalWithdrawn:
+		return nil, rules.AlreadyWithdrawn.Err(id.String())
+	case r.proposals[i].State == request.ProposalExpired:
+		return nil, rules.AlreadyExpired.Err(id.String())
+	case r.proposals[i].State == request.ProposalVoid:
+		return nil, rules.AlreadyVoid.Err(id.String())
+	}
+	return r.proposals[i], nil
+}
+
+// makeRoom checks that a new proposal fits into its author's quota, and drops as many of the author's
+// closed proposals as it must, oldest first.
+func (r *register) makeRoom(next *proposal) error {
+	usage := func(counts func(*proposal) bool) (n, size int, fits bool) {
+		n, size = 1, len(next.Op)
+		for _, p := range r.proposals {
+			if p.Author == next.Author && counts(p) {
+				n, size = n+1, size+len(p.Op)
+			}
+		}
+		return n, size, n <= rules.MaxProposals && size <= rules.MaxProposalBytes
+	}
+	isOpen := func(p *proposal) bool { return p.State == request.ProposalOpen }
+	if n, size, fits := usage(isOpen); !fits {
+		return rules.TooManyProposals.Err(rules.MaxProposals, rules.MaxProposalBytes, n, size)
+	}
+	for {
+		if _, _, fits := usage(func(*proposal) bool { return true }); fits {
+			return nil
+		}
+		i := slices.IndexFunc(r.proposals, func(p *proposal) bool { return p.Author == next.Author && !isOpen(p) })
+		r.proposals = slices.Delete(r.proposals, i, i+1)
+	}
+}
+
+// moveToRecord records a proposal that has taken effect. If it is a grant or a revocation, the other
+// proposals for its name become void.
+func (r *register) moveToRecord(done *proposal) {
+	r.changed = true
+	r.proposals = slices.DeleteFunc(r.proposals, func(p *proposal) bool { return p == done })
+	for _, p := range r.proposals {
+		if p.State == request.ProposalOpen && done.op.Change == nil && p.op.Grant.Name == done.op.Grant.Name {
+			p.State = request.ProposalVoid
+		}
+	}
+	r.record = append(r.record, done)
+	size := 0
+	for i, p := range slices.Backward(r.record) {
+		if size += p.Size(); size > rules.MaxRecordBytes {
+			r.record = slices.Delete(r.record, 0, i+1)
+			return
+		}
+	}
+}
+
+// A basis is what the open proposals depend on, apart from the grants. A rejoin changes none of it.
+type basis struct {
+	nowUS    int64
+	settings crypto.Digest
+	admins   []publicKey
+}
+
+func (e *Engine) basis(nowUS int64) *basis {
+	return &basis{nowUS, e.SettingsDigest(), e.latestParams().Admins}
+}
+
+// judge returns the state of a proposal, and the approvals that still count.
+func (b *basis) judge(p *proposal) (request.ProposalState, []publicKey) {
+	removed := func(key publicKey) bool { return !slices.Contains(b.admins, key) }
+	switch {
+	case p.State != request.ProposalOpen:
+	case b.nowUS-p.CreatedUS >= rules.ProposalLifetime.Microseconds():
+		return request.ProposalExpired, p.Approvals
+	case removed(p.Author), p.op.Change != nil && p.op.Change.From != b.settings:
+		return request.ProposalVoid, p.Approvals
+	case slices.ContainsFunc(p.Approvals, removed):
+		return p.State, slices.DeleteFunc(slices.Clone(p.Approvals), removed)
+	}
+	return p.State, p.Approvals
+}
+
+// review brings the proposals up to date. It runs before each request of an administrator, because time
+// passes and because sealing or restoring a cluster changes its settings. It runs again after each
+// change, so that a later change back revives nothing.
+func (r *register) review(b *basis) {
+	before := len(r.proposals)
+	r.proposals = slices.DeleteFunc(r.proposals, func(p *proposal) bool {
+		return b.nowUS-p.CreatedUS >= rules.ProposalMemory.Microseconds()
+	})
+	r.changed = r.changed || len(r.proposals) < before
+	for _, p := range r.proposals {
+		state, approvals := b.judge(p)
+		r.changed = r.changed || state != p.State || len(approvals) < len(p.Approvals)
+		p.State, p.Approvals = state, approvals
+	}
+}
+
+// Proposals returns the proposals as of the last batch, sorted by serial. Those that have taken effect are
+// only included if enacted is set. Later batches do not change the result, and the caller must not either.
+func (e *Engine) Proposals(enacted bool) (all []request.Proposal) {
+	r, b := &e.clients.grants.register, e.basis(e.lastTimeUS)
+	list := r.proposals
+	if enacted {
+		list = slices.Concat(list, r.record)
+	}
+	for _, p := range list {
+		shown := p.Proposal
+		shown.State, shown.Approvals = b.judge(p)
+		all = append(all, shown)
+	}
+	slices.SortFunc(all, func(a, b request.Proposal) int { return cmp.Compare(a.Serial, b.Serial) })
+	return all
+}

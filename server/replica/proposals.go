@@ -1,0 +1,24 @@
+package replica
+
+import (
+	"context"
+
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/execution"
+)
+
+// Proposals returns the administrators' proposals, with or without those that have taken effect.
+func (b backend) Proposals(ctx context.Context, enacted bool) ([]request.Proposal, error) {
+	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) []request.Proposal { return e.Proposals(enacted) })
+}
+
+// Managers returns, for each name, the holder of the right admin who manages it, or "".
+func (b backend) Managers(ctx context.Context, names []string) ([]string, error) {
+	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) []string {
+		managers := make([]string, len(names))
+		for i, name := range names {
+			managers[i] = e.Manager(name)
+		}
+		return managers
+	})
+}
