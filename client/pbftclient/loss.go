@@ -33,6 +33,7 @@ type pacing struct {
 
 	budget   budget
 	throttle throttle
+	detour   detour
 	lost     []outstanding // lost is a buffer of Client.look.
 }
 
@@ -70,7 +71,7 @@ func (c *Client) refreshWaits(now int64) {
 	p := &c.pace
 	if p.view != c.view || p.epoch != c.epoch {
 		p.view, p.epoch, p.primaryAt = c.view, c.epoch, now
-		p.clientWait, p.sessionWait = peak{}, peak{}
+		p.clientWait, p.sessionWait, p.detour = peak{}, peak{}, detour{}
 		p.throttle.resume()
 	}
 	period := maxAge * c.patience()
@@ -95,6 +96,7 @@ func (s *Session) observe(r *slot, err error) {
 			p.sessionWait.current = max(p.sessionWait.current, time.Duration(now-max(r.sentAt, s.progress.answeredAt)))
 		}
 		p.answeredAt, s.progress.answeredAt = now, now
+		c.weighDetour(r, now)
 	}
 	if r.sentToAll() {
 		p.budget.rescued += r.size()

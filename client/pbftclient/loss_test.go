@@ -172,6 +172,7 @@ func TestTheTimeoutFollowsASlowClusterButOnlySoFar(t *testing.T) {
 				f.ignore = true
 			}
 		})
+		k.AvoidDetours() // they would look like retries
 		// retriesAt submits a request that takes so long, and reports whether it went to the backups.
 		retriesAt := func(latency time.Duration) bool {
 			testport.Shape(t, c.replicas[0].addr, testport.Link{Delay: latency})

@@ -181,6 +181,9 @@ func (c *Client) retryLost(t *timeouts) {
 // retry sends a request to all replicas. It continues until the context ends.
 func (s *Session) retry(r *slot, t *timeouts) {
 	s.c.useAllStreams("a request goes to all replicas")
+	if via := s.c.pace.detour.via; via != nil && r.to == via.index {
+		s.c.endDetour(t.now, false)
+	}
 	s.ask(r)
 	r.wait = min(max(2*r.wait, time.Duration(t.client)), time.Duration(maxBackoff*t.patience))
 	r.sentAt, r.due, r.lost = t.now, t.now+int64(r.wait), false

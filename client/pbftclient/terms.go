@@ -107,7 +107,11 @@ func (c *Client) learn(k *conn, view uint64) {
 
 // target returns the replica that gets new requests: the primary, as far as the client
 // knows, or else the next connected one, preferably one that takes part in ordering.
+// During a detour it is a backup.
 func (c *Client) target() (k *conn, isPrimary bool) {
+	if backup := c.detourTarget(); backup != nil {
+		return backup, false
+	}
 	n := uint64(len(c.members))
 	for i := range n {
 		switch next := c.conns[c.members[(c.view+i)%n]]; {
