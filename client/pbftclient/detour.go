@@ -1,0 +1,115 @@
+package pbftclient
+
+import (
+	"math/rand/v2"
+	"time"
+)
+
+// The backups do not see a request that goes straight to the primary, so they cannot notice that it is delayed.
+// A client whose requests take much longer than the distance explains therefore sends them through a backup for a
+// while. The backup relays and times them, and the primary must then order them promptly or be replaced
+// (docs/protocol.md 8.1). No request is sent twice for this.
+
+const (
+	// Requests are suspiciously slow if they take this much longer than three round trips.
+	detourSlack = 150 * time.Millisecond
+	// A client with more than this in flight may be waiting for its own requests.
+	detourRequests = 256
+	detourBytes    = 128 << 10
+
+	// directSpan is how long requests must be slow before a detour begins.
+	directSpan = 2 * time.Second
+	// detourSpan is the length of a detour. It gives the backups time to judge the primary.
+	detourSpan = 10 * time.Second
+	// maxDetour bounds a detour that is faster, after which the client tries the primary again.
+	maxDetour = time.Minute
+	// The pause after a detour that did not help doubles from firstDetourPause to lastDetourPause.
+	firstDetourPause = 30 * time.Second
+	lastDetourPause  = 10 * time.Minute
+	// witnessShare is the share of the clients that take a detour where there are many: a few are enough
+	// to expose the primary, and the cause is more likely to be their load.
+	witnessShare = 16
+)
+
+// detour is guarded by the client's mutex.
+type detour struct {
+	via       *conn         // via gets new requests instead of the primary, unless it is nil.
+	since     int64         // since is when the detour began, or when requests became slow.
+	direct    time.Duration // direct is the moving mean of the latency through the primary.
+	indirect  time.Duration // indirect is the same through via.
+	pause     time.Duration
+	notBefore int64
+}
+
+// meanWith returns a moving mean with one more sample.
+func meanWith(mean, sample time.Duration) time.Duration {
+	if mean == 0 {
+		return sample
+	}
+	return mean + (sample-mean)/4
+}
+
+// weighDetour learns from an answered request, and begins or ends a detour.
+func (c *Client) weighDetour(r *slot, now int64) {
+	d, took := &c.pace.detour, time.Duration(now-r.sentAt)
+	switch {
+	case r.sentAt < c.pace.primaryAt:
+	case d.via == nil:
+		d.direct = meanWith(d.direct, took)
+		c.beginDetour(now)
+	case r.to == d.via.index && r.sentAt >= d.since:
+		d.indirect = meanWith(d.indirect, took)
+		helps, age := d.indirect < d.direct*3/4, time.Duration(now-d.since)
+		if d.indirect > 2*d.direct || age >= detourSpan && !helps || age >= maxDetour {
+			c.endDetour(now, helps)
+		}
+	case time.Duration(now-d.since) >= detourSpan && c.detourTarget() == nil: // the backup is down
+		d.via = nil
+	}
+}
+
+// beginDetour begins a detour if requests have been slow for long enough, and not because of this client's load.
+func (c *Client) beginDetour(now int64) {
+	d, t := &c.pace.detour, &c.pace.throttle
+	loaded := c.outstanding > detourRequests || t.inFlight > detourBytes || t.caution > 0
+	if d.direct <= 3*c.roundTrip()+detourSlack || loaded || d.since == 0 {
+		d.since = now
+		return
+	}
+	primary, ok := c.target()
+	if !ok || time.Duration(now-d.since) < directSpan || now < d.notBefore || len(c.members) == 1 {
+		return
+	}
+	if primary.info.ManyClients && d.indirect == 0 && rand.N(witnessShare) != 0 {
+		d.notBefore = now + int64(directSpan)
+		return
+	}
+	c.useAllStreams("requests are slow")
+	backup := (c.view + 1 + rand.N(uint64(len(c.members)-1))) % uint64(len(c.members))
+	d.via, d.since, d.indirect = c.conns[c.members[backup]], now, 0
+	c.log.Debug("requests go through a backup", "replica", d.via.index, "latency", d.direct)
+	c.wakeTarget()
+}
+
+// endDetour sends new requests to the primary again.
+func (c *Client) endDetour(now int64, helped bool) {
+	d := &c.pace.detour
+	c.log.Debug("requests go to the primary again", "direct", d.direct, "indirect", d.indirect)
+	d.via, d.since = nil, now
+	if helped {
+		d.pause = 0
+	} else {
+		d.pause = min(max(2*d.pause, firstDetourPause), lastDetourPause)
+		d.notBefore, d.indirect = now+int64(d.pause), 0
+	}
+	c.wakeTarget()
+}
+
+// detourTarget returns the backup that gets new requests, or nil.
+func (c *Client) detourTarget() *conn {
+	p := &c.pace
+	if k := p.detour.via; k != nil && k.up && k.normal && p.view == c.view && p.epoch == c.epoch {
+		return k
+	}
+	return nil
+}
