@@ -37,13 +37,15 @@ function connect(node, certificates, key, clusterID) {
   const replicaKey = Buffer.from(node.key, 'base64').subarray(-32);
   const id = sha256(replicaKey).subarray(0, 8);
   id[0] &= 0x7f;
-  const own = certificates.filter((pem) => new crypto.X509Certificate(pem).subject.startsWith(`CN=pbft ${id.toString('hex')}`));
+  const name = `CN=pbft ${id.toString('hex')}`;
+  const own = certificates.filter((pem) => new crypto.X509Certificate(pem).subject.startsWith(name));
   const address = `${node.host.includes(':') ? `[${node.host}]` : node.host}:${node.port}`;
   if (own.length === 0) throw new Error(`there is no certificate for ${address}: run pbft certs again`);
   const channel = new grpc.Client(address, grpc.credentials.createSsl(Buffer.from(own.join('\n'))));
   return new ClientService((method, request, done) => {
     const metadata = new grpc.Metadata();
-    metadata.set('authorization', `Bearer ${makeToken(key, clusterID, replicaKey, Math.floor(Date.now() / 1000) + 600)}`);
+    const expires = Math.floor(Date.now() / 1000) + 600;
+    metadata.set('authorization', `Bearer ${makeToken(key, clusterID, replicaKey, expires)}`);
     const path = `/pbft.v1.ClientService/${method.name}`;
     channel.makeUnaryRequest(path, Buffer.from, Buffer.from, request, metadata, { deadline: Date.now() + 15000 }, done);
   });
@@ -96,7 +98,8 @@ async function main(args) {
   const session = crypto.randomBytes(8).readBigUInt64BE();
   const number = await nextNumber(stubs, f, client);
   const signature = signRequest(key, clusterID, client, session, number, op);
-  const response = await submit(stubs, f, SubmitRequest.fromObject({ client, session: session.toString(), number, op, signature }));
+  const request = SubmitRequest.fromObject({ client, session: session.toString(), number, op, signature });
+  const response = await submit(stubs, f, request);
   if (response.tombstone) throw new Error('the request was executed, but the replicas no longer keep its result');
   return Buffer.from(response.result).toString();
 }

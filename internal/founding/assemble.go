@@ -34,7 +34,8 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 		return nil, err
 	}
 	if len(all) < minFounders || len(all) > config.MaxNodes {
-		return nil, fmt.Errorf("a cluster needs between %d and %d descriptions, including your own, got %d", minFounders, config.MaxNodes, len(all))
+		return nil, fmt.Errorf("a cluster needs between %d and %d descriptions, including your own, got %d",
+			minFounders, config.MaxNodes, len(all))
 	}
 	all = slices.SortedFunc(slices.Values(all), func(a, b *Description) int {
 		return cmp.Or(cmp.Compare(a.Node.Host, b.Node.Host), cmp.Compare(a.Node.Port, b.Node.Port))
@@ -68,15 +69,20 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 func checkDistinct(all []*Description) error {
 	owners := map[string]*Description{}
 	for _, d := range all {
-		for _, claim := range []string{"key " + d.Node.Key, "key " + d.Admin, "address " + d.Node.Addr(), "address " + d.Node.PeerAddr()} {
+		claims := []string{
+			"key " + d.Node.Key, "key " + d.Admin, "address " + d.Node.Addr(), "address " + d.Node.PeerAddr(),
+		}
+		for _, claim := range claims {
 			switch other := owners[claim]; {
 			case other == nil:
 				owners[claim] = d
 			case bytes.Equal(other.fields(), d.fields()):
-				return fmt.Errorf("%s and %s are the same description, that of %s: give each one only once", other.Source, d.Source, d.Node.Addr())
+				return fmt.Errorf("%s and %s are the same description, that of %s: give each one only once",
+					other.Source, d.Source, d.Node.Addr())
 			default:
-				return fmt.Errorf("%s and %s both have the %s: each organisation needs its own, so leave out the description that is outdated, "+
-					"or ask for a new one", other.Source, d.Source, claim)
+				return fmt.Errorf("%s and %s both have the %s: each organisation needs its own, "+
+					"so leave out the description that is outdated, or ask for a new one",
+					other.Source, d.Source, claim)
 			}
 		}
 	}
@@ -102,7 +108,8 @@ func fileOf(all []*Description, values map[string]string) []byte {
 	}
 	b.WriteString("nodes:\n")
 	for _, d := range all {
-		fmt.Fprintf(&b, "  - {host: %q, port: %d, peer_port: %d, key: %s}\n", d.Node.Host, d.Node.Port, d.Node.PeerPort, d.Node.Key)
+		fmt.Fprintf(&b, "  - {host: %q, port: %d, peer_port: %d, key: %s}\n",
+			d.Node.Host, d.Node.Port, d.Node.PeerPort, d.Node.Key)
 	}
 	fmt.Fprintf(&b, "client_auth: %s\nadmins:\n", config.Signature)
 	for _, d := range all {

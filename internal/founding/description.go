@@ -63,7 +63,8 @@ func Describe(node config.Node, replica, admin ed25519.PrivateKey) (*Description
 		return nil, err
 	}
 	node.Key = crypto.FormatPublicKey(identity.Public(replica))
-	d := &Description{Node: node, Admin: crypto.FormatPublicKey(identity.Public(admin)), Certificates: certificates.Stored()}
+	d := &Description{Node: node, Certificates: certificates.Stored()}
+	d.Admin = crypto.FormatPublicKey(identity.Public(admin))
 	for _, key := range []ed25519.PrivateKey{replica, admin} {
 		signature := crypto.NewSigner(key).Sign(noCluster, tagDescription, d.signed())
 		d.signatures = append(d.signatures, signature[:]...)
@@ -130,16 +131,19 @@ func Read(name string, file []byte) ([]*Description, error) {
 		return nil, fmt.Errorf("%s is larger than the limit of %d bytes: save only the description", name, MaxFile)
 	}
 	blocks := identity.Blocks(file)
-	if bareKey.Match(file) || slices.ContainsFunc(blocks, func(b identity.Block) bool { return strings.Contains(b.Type, "PRIVATE KEY") }) {
-		return nil, fmt.Errorf("%s contains a private key, which must never leave its owner: "+
-			"if it was sent, its owner must make new keys in an empty directory, and send only what \"pbftd describe\" prints", name)
+	private := func(b identity.Block) bool { return strings.Contains(b.Type, "PRIVATE KEY") }
+	if bareKey.Match(file) || slices.ContainsFunc(blocks, private) {
+		return nil, fmt.Errorf("%s contains a private key, which must never leave its owner: if it was sent, "+
+			"its owner must make new keys in an empty directory, and send only what \"pbftd describe\" prints", name)
 	}
 	blocks = slices.DeleteFunc(blocks, func(b identity.Block) bool { return b.Type != blockType })
 	switch {
 	case len(blocks) == 0:
-		return nil, fmt.Errorf("%s has no line \"-----BEGIN %s-----\": save what \"pbftd describe\" has printed, as plain text", name, blockType)
+		return nil, fmt.Errorf("%s has no line \"-----BEGIN %s-----\": "+
+			"save what \"pbftd describe\" has printed, as plain text", name, blockType)
 	case len(blocks) > config.MaxNodes:
-		return nil, fmt.Errorf("%s has %d descriptions, but a cluster has at most %d replicas", name, len(blocks), config.MaxNodes)
+		return nil, fmt.Errorf("%s has %d descriptions, but a cluster has at most %d replicas", name, len(blocks),
+			config.MaxNodes)
 	}
 	var all []*Description
 	for i, b := range blocks {

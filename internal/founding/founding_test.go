@@ -120,10 +120,14 @@ func TestADescriptionProvesBothKeysAndTheAddress(t *testing.T) {
 		{"cut", text[:len(text)/2], "END line is missing"},
 		{"cut, before another", text[:len(text)/2] + "\n" + string(other.Text()), "END line is missing"},
 		{"a line is missing", strings.Replace(text, "port: 30000\n", "", 1), "does not have the lines"},
-		{"another's replica", forged(func(d *Description) { d.Node.Key = other.Node.Key }), "replica's key is not valid"},
-		{"another's administrator", forged(func(d *Description) { d.Admin = other.Admin }), "administrator's key is not valid"},
+		{"another's replica", forged(func(d *Description) { d.Node.Key = other.Node.Key }),
+			"replica's key is not valid"},
+		{"another's administrator", forged(func(d *Description) { d.Admin = other.Admin }),
+			"administrator's key is not valid"},
 		{"one key for both", forged(func(d *Description) { d.Admin = d.Node.Key }), "same key"},
-		{"authority for another host", forged(func(d *Description) { d.Certificates = describe(t, "b.example", 1, 2).Certificates }), "not restricted"},
+		{"authority for another host", forged(func(d *Description) {
+			d.Certificates = describe(t, "b.example", 1, 2).Certificates
+		}), "not restricted"},
 		{"a key file", pem, "contains a private key"},
 		{"a key file in UTF-16", inUTF16(text+pem, false), "contains a private key"},
 		{"a bare private key", text + private, "contains a private key"},
@@ -149,7 +153,8 @@ func TestEverybodyAssemblesTheSameCluster(t *testing.T) {
 		if !bytes.Equal(c.File, again.File) || !bytes.Equal(c.Certificates, again.Certificates) {
 			t.Errorf("the order matters:\n%s\n%s", c.File, again.File)
 		}
-		if cfg := c.Config; cfg.AdminQuorum != quorum || len(cfg.Admins) != n || !cfg.Signed() || cfg.Derived() || cfg.StateMachine != "kv" {
+		if cfg := c.Config; cfg.AdminQuorum != quorum || len(cfg.Admins) != n || !cfg.Signed() || cfg.Derived() ||
+			cfg.StateMachine != "kv" {
 			t.Errorf("%d founders:\n%s", n, c.File)
 		}
 		if err := CheckCertificates(c.Config, c.Certificates); err != nil {
@@ -212,10 +217,13 @@ func TestTheFingerprintCoversWhatAFileMeans(t *testing.T) {
 	}
 	replace := func(old, new string) string { return strings.Replace(text, old, new, 1) }
 	for _, other := range []string{
-		replace("admin_quorum: 3", "admin_quorum: 2"), replace("b.example", "z.example"), replace("port: 30000", "port: 30001"),
-		replace("30100", "30101"), replace(all[2].Node.Key, stranger), replace(all[2].Admin, stranger), text + "  - " + stranger + "\n",
+		replace("admin_quorum: 3", "admin_quorum: 2"), replace("b.example", "z.example"),
+		replace("port: 30000", "port: 30001"),
+		replace("30100", "30101"), replace(all[2].Node.Key, stranger), replace(all[2].Admin, stranger),
+		text + "  - " + stranger + "\n",
 		replace(fmt.Sprintf("%x", c.Config.ClusterID[:]), strings.Repeat("ab", 32)),
-		text + "max_clients: 2000\n", text + "durability: memory\n", text + "loss%: 50\n", text + "allow_reply_hosts: [z.example]\n",
+		text + "max_clients: 2000\n", text + "durability: memory\n", text + "loss%: 50\n",
+		text + "allow_reply_hosts: [z.example]\n",
 		text + "misc: {network_timeout: 60}\n", text + "former_ids: [" + strings.Repeat("ab", 32) + "]\n",
 	} {
 		if fingerprint(other) == want {

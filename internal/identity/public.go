@@ -173,7 +173,8 @@ func (s Stored) Check(key crypto.PublicKey, host string) error {
 		return err
 	}
 	second, ok := s[1].PublicKey.(*ecdsa.PublicKey)
-	if !ok || second.Curve != elliptic.P256() || !matches(s[1], ecdsaAuthority(key, host, s[1].SubjectKeyId), anyECDSA) {
+	if !ok || second.Curve != elliptic.P256() ||
+		!matches(s[1], ecdsaAuthority(key, host, s[1].SubjectKeyId), anyECDSA) {
 		return wrong
 	}
 	point, err := second.Bytes()

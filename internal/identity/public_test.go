@@ -54,7 +54,8 @@ func TestEveryClientGetsACertificateThatTheStoredOnesVerify(t *testing.T) {
 		}
 		for _, schemes := range [][]tls.SignatureScheme{withEd25519, withoutEd25519} {
 			hello := &tls.ClientHelloInfo{SignatureSchemes: schemes, SupportedVersions: []uint16{tls.VersionTLS13}}
-			if err := errors.Join(hello.SupportsCertificate(c.For(hello)), verify(c.For(hello), c.Stored()...)); err != nil {
+			shown := c.For(hello)
+			if err := errors.Join(hello.SupportsCertificate(shown), verify(shown, c.Stored()...)); err != nil {
 				t.Errorf("%s, %v: %v", host, schemes, err)
 			}
 		}
@@ -90,9 +91,12 @@ func TestAnotherCertificateDoesNotDisplaceTheOwnOnes(t *testing.T) {
 		{"a browser", "www.example", withoutEd25519, both, web, web},
 		{"the Go client", ServerName, withEd25519, []string{"h2"}, web, &own.own},
 	} {
-		got := own.Or(test.other, &tls.ClientHelloInfo{ServerName: test.name, SignatureSchemes: test.schemes, SupportedProtos: test.protos})
+		hello := &tls.ClientHelloInfo{ServerName: test.name, SignatureSchemes: test.schemes}
+		hello.SupportedProtos = test.protos
+		got := own.Or(test.other, hello)
 		if got != test.want {
-			t.Errorf("%s that calls %q beside %v gets %v, want %v", test.who, test.name, test.other.Leaf.DNSNames, got.Leaf.Subject, test.want.Leaf.Subject)
+			t.Errorf("%s that calls %q beside %v gets %v, want %v", test.who, test.name, test.other.Leaf.DNSNames,
+				got.Leaf.Subject, test.want.Leaf.Subject)
 		}
 	}
 	byAddress := certificatesOf(t, 1, "10.0.0.1")
@@ -123,19 +127,21 @@ func TestOnlyTheExpectedCertificatesAreStored(t *testing.T) {
 	unsigned := *good[0]
 	unsigned.Signature = make([]byte, len(unsigned.Signature))
 	for name, s := range map[string]Stored{
-		"none":                 {},
-		"a third one":          append(slices.Clone(good), good[1]),
-		"another key":          certificatesOf(t, 2, host).Stored(),
-		"another host":         certificatesOf(t, 1, "b.example").Stored(),
-		"ECDSA, another host":  {good[0], certificatesOf(t, 1, "b.example").Stored()[1]},
-		"ECDSA, another key":   {good[0], swapped.Leaf},
-		"Ed25519 twice":        {good[0], good[0]},
-		"no valid signature":   {&unsigned},
-		"no name constraints":  {edited(t, host, func(c *x509.Certificate) { c.PermittedDNSDomains = nil })},
-		"any IP address":       {edited(t, host, func(c *x509.Certificate) { c.ExcludedIPRanges = nil })},
-		"a further name":       {edited(t, host, func(c *x509.Certificate) { c.DNSNames = append(c.DNSNames, "b.example") })},
-		"a further IP address": {edited(t, host, func(c *x509.Certificate) { c.IPAddresses = []net.IP{{10, 0, 0, 2}} })},
-		"another subject":      {edited(t, host, func(c *x509.Certificate) { c.Subject.CommonName = "b.example" })},
+		"none":                {},
+		"a third one":         append(slices.Clone(good), good[1]),
+		"another key":         certificatesOf(t, 2, host).Stored(),
+		"another host":        certificatesOf(t, 1, "b.example").Stored(),
+		"ECDSA, another host": {good[0], certificatesOf(t, 1, "b.example").Stored()[1]},
+		"ECDSA, another key":  {good[0], swapped.Leaf},
+		"Ed25519 twice":       {good[0], good[0]},
+		"no valid signature":  {&unsigned},
+		"no name constraints": {edited(t, host, func(c *x509.Certificate) { c.PermittedDNSDomains = nil })},
+		"any IP address":      {edited(t, host, func(c *x509.Certificate) { c.ExcludedIPRanges = nil })},
+		"a further name": {edited(t, host,
+			func(c *x509.Certificate) { c.DNSNames = append(c.DNSNames, "b.example") })},
+		"a further IP address": {edited(t, host,
+			func(c *x509.Certificate) { c.IPAddresses = []net.IP{{10, 0, 0, 2}} })},
+		"another subject": {edited(t, host, func(c *x509.Certificate) { c.Subject.CommonName = "b.example" })},
 	} {
 		if err := s.Check(c.Key(), host); err == nil || errors.Is(err, ErrSubdomains) {
 			t.Errorf("%s: got %v, want a refusal", name, err)

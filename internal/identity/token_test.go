@@ -14,18 +14,25 @@ func TestATokenHoldsForOneReplicaAndAShortTime(t *testing.T) {
 	cluster, now := crypto.ClusterID{1}, time.Unix(1_800_000_000, 0)
 	good := MakeToken(key, cluster, replica, now.Add(time.Minute))
 	// The first 96 characters after the prefix are the signed fields.
-	withSignatureOf := func(fields, signed string) string { return fields[:len(TokenPrefix)+96] + signed[len(TokenPrefix)+96:] }
+	withSignatureOf := func(fields, signed string) string {
+		return fields[:len(TokenPrefix)+96] + signed[len(TokenPrefix)+96:]
+	}
 	for _, test := range []struct{ name, text, want string }{
 		{"valid", good, ""},
 		{"padded", good + "==", ""},
 		{"from a clock that is ahead", MakeToken(key, cluster, replica, now.Add(MaxTokenLife+tokenSkew)), ""},
 		{"expired", MakeToken(key, cluster, replica, now), "expired at 2027-01-15T08:00:00Z"},
-		{"in milliseconds", MakeToken(key, cluster, replica, time.Unix(now.UnixMilli(), 0)), "must expire within 3600 seconds"},
+		{"in milliseconds", MakeToken(key, cluster, replica, time.Unix(now.UnixMilli(), 0)),
+			"must expire within 3600 seconds"},
 		{"with all bits of the time set", MakeToken(key, cluster, replica, time.Unix(-1, 0)), "must expire within"},
-		{"for another replica", MakeToken(key, cluster, other, now.Add(time.Minute)), "is for the replica with the key"},
-		{"redirected", withSignatureOf(good, MakeToken(key, cluster, other, now.Add(time.Minute))), "signature is not valid"},
-		{"prolonged", withSignatureOf(MakeToken(key, cluster, replica, now.Add(time.Hour)), good), "signature is not valid"},
-		{"of another cluster", MakeToken(key, crypto.ClusterID{2}, replica, now.Add(time.Minute)), "signature is not valid"},
+		{"for another replica", MakeToken(key, cluster, other, now.Add(time.Minute)),
+			"is for the replica with the key"},
+		{"redirected", withSignatureOf(good, MakeToken(key, cluster, other, now.Add(time.Minute))),
+			"signature is not valid"},
+		{"prolonged", withSignatureOf(MakeToken(key, cluster, replica, now.Add(time.Hour)), good),
+			"signature is not valid"},
+		{"of another cluster", MakeToken(key, crypto.ClusterID{2}, replica, now.Add(time.Minute)),
+			"signature is not valid"},
 		{"cut", good[:100], "followed by 182 characters"},
 		{"in plain base64", good[:50] + "+" + good[51:], "base64url"},
 	} {
@@ -50,7 +57,8 @@ func FuzzToken(f *testing.F) {
 		if err != nil || token.Check(Public(key), now) != nil {
 			return
 		}
-		if life := token.Expires.Sub(now); life <= 0 || life > MaxTokenLife+tokenSkew || !token.Replica.Equal(Public(key)) {
+		if life := token.Expires.Sub(now); life <= 0 || life > MaxTokenLife+tokenSkew ||
+			!token.Replica.Equal(Public(key)) {
 			t.Errorf("%q is accepted for %v", text, life)
 		}
 	})

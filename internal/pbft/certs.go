@@ -52,7 +52,8 @@ answer, unless --partial or --replica is given.`,
 		}
 		return os.WriteFile(args[0], all, 0o644)
 	})
-	cmd.Flags().BoolVar(&partial, "partial", false, "leave out the replicas that do not answer, or whose certificates are refused")
+	cmd.Flags().BoolVar(&partial, "partial", false,
+		"leave out the replicas that do not answer, or whose certificates are refused")
 	cmd.Flags().IntVar(&only, "replica", 0, "write only the certificates of the replica with this `INDEX`")
 	return cmd
 }

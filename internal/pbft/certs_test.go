@@ -25,7 +25,8 @@ func (r *running) certsWith(t *testing.T, c tls.Certificate, args ...string) (co
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := grpc.NewServer(grpc.Creds(credentials.NewTLS(&tls.Config{Certificates: []tls.Certificate{c}, NextProtos: []string{"http/1.1"}})))
+	settings := &tls.Config{Certificates: []tls.Certificate{c}, NextProtos: []string{"http/1.1"}}
+	s := grpc.NewServer(grpc.Creds(credentials.NewTLS(settings)))
 	go func() { _ = s.Serve(ln) }()
 	defer s.Stop()
 	addrs := addrsOf(r.Config)
@@ -66,11 +67,13 @@ func TestAFaultyReplicaGetsNoAuthorityIntoClusterCrt(t *testing.T) {
 		"ECDSA for another host": {good[0], chainFor("a.example")[1]},
 	} {
 		c := tls.Certificate{Certificate: chain, PrivateKey: key}
-		if code, stdout, stderr := r.certsWith(t, c); code != exitFailed || stdout != "" || !strings.Contains(stderr, "not restricted to the host") {
+		code, stdout, stderr := r.certsWith(t, c)
+		if code != exitFailed || stdout != "" || !strings.Contains(stderr, "not restricted to the host") {
 			t.Errorf("%s: exit code %d, %s%s", name, code, stdout, stderr)
 		}
 	}
-	code, stdout, stderr := r.certsWith(t, tls.Certificate{Certificate: [][]byte{unrestricted}, PrivateKey: key}, "--partial")
+	code, stdout, stderr := r.certsWith(t, tls.Certificate{Certificate: [][]byte{unrestricted}, PrivateKey: key},
+		"--partial")
 	if code != exitOK || strings.Count(stdout, "BEGIN") != 2*3 || !strings.Contains(stderr, "left out replica 3") {
 		t.Errorf("with --partial: exit code %d, %s%s", code, stdout, stderr)
 	}
@@ -79,7 +82,8 @@ func TestAFaultyReplicaGetsNoAuthorityIntoClusterCrt(t *testing.T) {
 func TestAnOperatorNeedsOnlyTheReplicasKey(t *testing.T) {
 	r := startSigned(t)
 	out := r.want(t, exitOK, "--key", r.Keys[2], "status")
-	if lines := strings.Split(strings.TrimSpace(out), "\n"); len(lines) < 2 || !strings.HasPrefix(lines[1], "2 ") || strings.Contains(out, "refuses") {
+	lines := strings.Split(strings.TrimSpace(out), "\n")
+	if len(lines) < 2 || !strings.HasPrefix(lines[1], "2 ") || strings.Contains(out, "refuses") {
 		t.Errorf("status with the key of replica 2:\n%s", out)
 	}
 
@@ -88,7 +92,8 @@ func TestAnOperatorNeedsOnlyTheReplicasKey(t *testing.T) {
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	defer transport.CloseIdleConnections()
 	metrics := func(replica int, token string) int {
-		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+r.Addr(replica)+"/metrics", nil)
+		url := "https://" + r.Addr(replica) + "/metrics"
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -32,7 +32,9 @@ its index or its address. It takes the place of a client certificate:
 Until it expires, whoever has the token can read at that replica whatever the key may
 read. Other replicas refuse it, and it signs no request.`,
 		Args: cli.Args(1, 1, "one replica, by index or address"),
-		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.token(ctx, c, args[0], valid) }),
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+			return p.token(ctx, c, args[0], valid)
+		}),
 	}
 	cmd.Flags().DurationVar(&valid, "valid", 10*time.Minute, "how long the token is valid, a `DURATION` of at most 1h")
 	return cmd
@@ -40,7 +42,8 @@ read. Other replicas refuse it, and it signs no request.`,
 
 func (p *program) token(ctx context.Context, c *cluster, replica string, valid time.Duration) error {
 	if c.key == nil {
-		return cli.Misused(errors.New("this cluster needs no tokens, because its clients have no keys; if they do, name its configuration by -c"))
+		return cli.Misused(errors.New("this cluster needs no tokens, because its clients have no keys; if they do, " +
+			"name its configuration by -c"))
 	}
 	if valid < time.Second || valid > identity.MaxTokenLife {
 		return cli.Misused(fmt.Errorf("--valid must be between 1s and 1h, got %v", valid))
@@ -68,9 +71,10 @@ func (c *cluster) indexOf(replica string) (int, error) {
 		return i, c.checkIndex(i)
 	}
 	addr, _, _ := strings.Cut(strings.TrimPrefix(strings.ToLower(replica), "https://"), "/")
+	meant := func(a string) bool { return a == addr || strings.HasPrefix(a, addr+":") }
 	var found []int
 	for i := range c.addrs {
-		if slices.ContainsFunc(c.known.Endpoint(i).Addrs, func(a string) bool { return a == addr || strings.HasPrefix(a, addr+":") }) {
+		if slices.ContainsFunc(c.known.Endpoint(i).Addrs, meant) {
 			found = append(found, i)
 		}
 	}

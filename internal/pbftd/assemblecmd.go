@@ -41,7 +41,8 @@ must compare before they start their replicas.`,
 		RunE: func(_ *cobra.Command, args []string) error { return p.assemble(dir, args, settings) },
 	}
 	cmd.Flags().StringVar(&dir, "dir", ".", "the `DIR` that holds this organisation's keys, and gets the new files")
-	cmd.Flags().StringArrayVar(&settings, "set", nil, "a `KEY=VALUE` of the configuration, such as state_machine=kv; may be repeated")
+	cmd.Flags().StringArrayVar(&settings, "set", nil,
+		"a `KEY=VALUE` of the configuration, such as state_machine=kv; may be repeated")
 	return cmd
 }
 

@@ -37,7 +37,8 @@ describe again to print the description once more, or to correct the address.`,
 		RunE: func(_ *cobra.Command, args []string) error { return p.describe(dir, args[0], peerPort) },
 	}
 	cmd.Flags().StringVar(&dir, "dir", ".", "the `DIR` that holds the keys")
-	cmd.Flags().IntVar(&peerPort, "peer-port", 0, "the `PORT` at which the other replicas connect (default: the port plus 100)")
+	cmd.Flags().IntVar(&peerPort, "peer-port", 0,
+		"the `PORT` at which the other replicas connect (default: the port plus 100)")
 	return cmd
 }
 
@@ -58,9 +59,8 @@ func (p *program) describe(dir, addr string, peerPort int) error {
 	if err != nil {
 		return err
 	}
-	admin, err := p.readOrMake(filepath.Join(dir, adminKey), "administrator", func(file string) (ed25519.PrivateKey, error) {
-		return identity.MakeClient(file, request.AdminClient)
-	})
+	makeAdmin := func(file string) (ed25519.PrivateKey, error) { return identity.MakeClient(file, request.AdminClient) }
+	admin, err := p.readOrMake(filepath.Join(dir, adminKey), "administrator", makeAdmin)
 	if err != nil {
 		return err
 	}
@@ -72,8 +72,10 @@ func (p *program) describe(dir, addr string, peerPort int) error {
 	return err
 }
 
+type keyMaker func(file string) (ed25519.PrivateKey, error)
+
 // readOrMake reads a private key, or makes it if its file does not exist.
-func (p *program) readOrMake(file, whose string, makeKey func(string) (ed25519.PrivateKey, error)) (ed25519.PrivateKey, error) {
+func (p *program) readOrMake(file, whose string, makeKey keyMaker) (ed25519.PrivateKey, error) {
 	key, err := identity.ReadKey(file)
 	if err == nil {
 		p.names.Notef(p.stderr, "using the %s's existing key in %s", whose, file)

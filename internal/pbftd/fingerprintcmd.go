@@ -40,7 +40,8 @@ Exit codes: 0 the checks have passed, 1 one has failed or no key was found, 2 FI
 			return p.fingerprint(dir, file)
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", "", "the `DIR` that holds this organisation's keys (default: that of FILE, or else the current one)")
+	cmd.Flags().StringVar(&dir, "dir", "",
+		"the `DIR` that holds this organisation's keys (default: that of FILE, or else the current one)")
 	return cmd
 }
 
@@ -90,7 +91,8 @@ func checkCertificates(file string, c *config.Config) error {
 		err = founding.CheckCertificates(c, text)
 	}
 	if err != nil {
-		return fmt.Errorf("%s does not belong to this configuration: %w\ndelete it: \"pbft certs\" writes it once the cluster runs", file, err)
+		return fmt.Errorf("%s does not belong to this configuration: %w\ndelete it: \"pbft certs\" writes it once "+
+			"the cluster runs", file, err)
 	}
 	return nil
 }
@@ -127,8 +129,8 @@ func findKey(file, whose string, keys []string) (int, error) {
 	line := crypto.FormatPublicKey(identity.Public(key))
 	i := slices.Index(keys, line)
 	if i < 0 {
-		return -1, fmt.Errorf("the key in %s (%s) is that of no %s of this cluster: your own description is missing or outdated, "+
-			"or somebody has replaced it; do not use this configuration", file, line, whose)
+		return -1, fmt.Errorf("the key in %s (%s) is that of no %s of this cluster: your own description is "+
+			"missing or outdated, or somebody has replaced it; do not use this configuration", file, line, whose)
 	}
 	return i, nil
 }
@@ -158,7 +160,8 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 	b.WriteString("Settings that differ from their defaults:\n")
 	ofOneHost := map[bool]string{true: "  (not in the fingerprint)"}
 	for _, v := range settings {
-		fmt.Fprintf(&b, "  %s: %s%s\n", v.Name, cli.Printable(v.Value), ofOneHost[slices.Contains(founding.OfOneHost, v.Name)])
+		fmt.Fprintf(&b, "  %s: %s%s\n", v.Name, cli.Printable(v.Value),
+			ofOneHost[slices.Contains(founding.OfOneHost, v.Name)])
 	}
 	fmt.Fprintf(&b, "\nFingerprint: %s\n\n", fingerprint)
 	b.WriteString("Compare all of it with every other organisation, by telephone or in person.\n")
@@ -192,18 +195,22 @@ func warningsOf(c *config.Config, own ownKeys) (warnings []string) {
 	warn(own.replica < 0, unchecked, filepath.Join(own.dir, founderKey), "replica")
 	warn(own.admin < 0, unchecked, filepath.Join(own.dir, adminKey), "administrator")
 	if !c.Signed() {
-		return append(warnings, "clients need no keys in this cluster, so whoever reaches a replica can submit and read")
+		return append(warnings, "clients need no keys in this cluster, so anybody can submit and read")
 	}
 	n, approvals := c.Present(), max(c.AdminQuorum, 1)
-	warn(len(c.Admins) != n, "there are %d administrators for %d replicas, so the organisations do not have one each", len(c.Admins), n)
-	warn(approvals < protocol.Quorum(n), "admin_quorum is %d, so fewer administrators than a quorum of %d can replace all the others", approvals, protocol.Quorum(n))
-	warn(approvals > len(c.Admins)-c.F(), "admin_quorum is %d of %d, so the faulty organisations that the cluster tolerates can block every change", approvals, len(c.Admins))
+	warn(len(c.Admins) != n, "there are %d administrators for %d replicas, so the organisations do not have one each",
+		len(c.Admins), n)
+	warn(approvals < protocol.Quorum(n), "admin_quorum is %d, so fewer administrators than a quorum of %d can "+
+		"replace all the others", approvals, protocol.Quorum(n))
+	warn(approvals > len(c.Admins)-c.F(), "admin_quorum is %d of %d, so the faulty organisations that the cluster "+
+		"tolerates can block every change", approvals, len(c.Admins))
 	local := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return config.IsLoopback(n.Host) })
 	remote := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return !n.Removed && !config.IsLoopback(n.Host) })
 	warn(local && remote, "some replicas have a loopback address, at which the others cannot reach them")
 	for i, n := range c.Nodes {
 		first := slices.IndexFunc(c.Nodes, func(other config.Node) bool { return other.Host == n.Host })
-		warn(first < i && !n.Removed && !config.IsLoopback(n.Host), "replicas %d and %d both name the host %s, so %s cannot tell them apart", first, i, n.Host, certificates)
+		warn(first < i && !n.Removed && !config.IsLoopback(n.Host),
+			"replicas %d and %d both name the host %s, so %s cannot tell them apart", first, i, n.Host, certificates)
 	}
 	return warnings
 }

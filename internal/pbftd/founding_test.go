@@ -33,7 +33,8 @@ func describeAll(t *testing.T) (files []string) {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	for _, org := range []string{"a", "b", "c", "d"} {
-		writeText(t, org+".txt", runs(t, exitOK, "made "+filepath.Join(org, adminKey), "describe", "--dir", org, org+".example"))
+		writeText(t, org+".txt", runs(t, exitOK, "made "+filepath.Join(org, adminKey), "describe", "--dir", org,
+			org+".example"))
 		files = append(files, org+".txt")
 	}
 	return files
@@ -44,18 +45,21 @@ func TestFourOrganisationsFoundACluster(t *testing.T) {
 	fingerprint := ""
 	for i, org := range []string{"a", "b", "c"} {
 		files = append(files[1:], files[0])
-		out := runs(t, exitOK, fmt.Sprintf("-i %d -c %s/pbft.yaml\n", i, org), append([]string{"assemble", "--dir", org}, files...)...)
+		out := runs(t, exitOK, fmt.Sprintf("-i %d -c %s/pbft.yaml\n", i, org),
+			append([]string{"assemble", "--dir", org}, files...)...)
 		if i == 0 {
 			fingerprint = regexp.MustCompile(`Fingerprint: .{71}\n`).FindString(out)
 		}
-		if fingerprint == "" || !strings.Contains(out, fingerprint) || strings.Count(out, "(yours)") != 2 || !strings.Contains(out, "3 must approve") {
+		if fingerprint == "" || !strings.Contains(out, fingerprint) || strings.Count(out, "(yours)") != 2 ||
+			!strings.Contains(out, "3 must approve") {
 			t.Errorf("%s, want %s:\n%s", org, fingerprint, out)
 		}
 	}
 	runs(t, exitOK, fingerprint, "fingerprint", "--dir", "d", "a/pbft.yaml")
 
 	b := newTestbed(1, untilEnd, syscall.SIGTERM)
-	if code := b.main([]string{"-i", "1", "-c", "b/pbft.yaml"}); code != exitOK || b.options[0].KeyFile != filepath.Join("b", founderKey) {
+	code := b.main([]string{"-i", "1", "-c", "b/pbft.yaml"})
+	if code != exitOK || b.options[0].KeyFile != filepath.Join("b", founderKey) {
 		t.Errorf("the start ends with exit code %d: %s", code, b.stderr.String())
 	}
 }
@@ -91,7 +95,8 @@ func TestAnOrganisationNoticesThatItWasCheated(t *testing.T) {
 	runs(t, exitFailed, "is that of no replica", "fingerprint", "--dir", "d", "a/pbft.yaml")
 	runs(t, exitFailed, "none of your keys was found", "fingerprint", "--dir", "nowhere", "a/pbft.yaml")
 
-	runs(t, exitOK, "warning: admin_quorum is 1", append([]string{"assemble", "--dir", "b", "--set", "admin_quorum=1"}, files...)...)
+	runs(t, exitOK, "warning: admin_quorum is 1",
+		append([]string{"assemble", "--dir", "b", "--set", "admin_quorum=1"}, files...)...)
 	if err := os.Rename("a/cluster.crt", "b/cluster.crt"); err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,8 @@ func (s *Server) secure() (func(net.Conn) (net.Conn, error), error) {
 	o := &s.o
 	if o.Key == nil {
 		if o.Certificate != "" {
-			return nil, fmt.Errorf("certificate %s: the port speaks no TLS, since the configuration has no keys", o.Certificate)
+			return nil, fmt.Errorf("certificate %s: the port speaks no TLS, since the configuration has no keys",
+				o.Certificate)
 		}
 		return nil, nil
 	}

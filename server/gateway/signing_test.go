@@ -113,7 +113,7 @@ func TestTheVectorsOfTheManualAreWhatAReplicaAccepts(t *testing.T) {
 	if err := in.Parse(frame); err != nil {
 		t.Fatal(err)
 	}
-	g := request.Group{Client: "alice", Session: session, Requests: in.Groups[0].Requests, Signature: in.Groups[0].Signature}
+	g := request.Group{Client: "alice", Session: session, Requests: in.Groups[0].Requests, Signature: group.Signature}
 	view, err := request.ParseGroup(g.Append(nil))
 	if err != nil {
 		t.Fatal(err)
@@ -123,7 +123,8 @@ func TestTheVectorsOfTheManualAreWhatAReplicaAccepts(t *testing.T) {
 
 func TestTheTokenOfTheManualIsWhatAReplicaAccepts(t *testing.T) {
 	vectors := readVectors(t)
-	key, cluster := ed25519.NewKeyFromSeed(vectors[0].bytes(t, "seed")), crypto.ClusterID(vectors[0].bytes(t, "cluster id"))
+	key := ed25519.NewKeyFromSeed(vectors[0].bytes(t, "seed"))
+	cluster := crypto.ClusterID(vectors[0].bytes(t, "cluster id"))
 	v := vectors[4]
 	expires, err := strconv.ParseInt(v["expires"], 10, 64)
 	if err != nil {

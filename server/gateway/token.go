@@ -47,7 +47,8 @@ func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens)
 		scheme, text, _ := strings.Cut(header, " ")
 		text = strings.TrimSpace(text)
 		if strings.HasPrefix(scheme, identity.TokenPrefix) {
-			return ctx, status.Error(codes.Unauthenticated, `the Authorization header must have the word "Bearer" before the token`)
+			return ctx, status.Error(codes.Unauthenticated,
+				`the Authorization header must have the word "Bearer" before the token`)
 		}
 		if !strings.EqualFold(scheme, "Bearer") || !strings.HasPrefix(text, identity.TokenPrefix) {
 			continue

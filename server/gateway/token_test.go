@@ -162,7 +162,8 @@ func TestATokenOpensASession(t *testing.T) {
 		}
 		time.Sleep(2 * time.Minute) // the stream outlives its token
 		err = stream.Send(&pbftv1.SessionRequest{
-			Opens: []*pbftv1.Open{{Handle: 1, Client: "alice", Session: 1}}, Outcomes: []*pbftv1.OutcomeQuery{{Handle: 1, Number: 5}},
+			Opens:    []*pbftv1.Open{{Handle: 1, Client: "alice", Session: 1}},
+			Outcomes: []*pbftv1.OutcomeQuery{{Handle: 1, Number: 5}},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -175,7 +176,8 @@ func TestATokenOpensASession(t *testing.T) {
 
 func TestForgedTokensUseUpOnlyTheirOwnConnection(t *testing.T) {
 	withKeyedPort(t, func(t *testing.T, p *keyedPort) {
-		forged := "Bearer " + identity.MakeToken(alicesKey, crypto.ClusterID{}, identity.Public(replicaKey), time.Now().Add(time.Minute))
+		forged := "Bearer " + identity.MakeToken(alicesKey, crypto.ClusterID{}, identity.Public(replicaKey),
+			time.Now().Add(time.Minute))
 		checked := 0
 		for range 50 {
 			switch err := p.status(t, forged); status.Code(err) {
@@ -203,7 +205,8 @@ func TestAReplicasOwnKeyReadsItsStatusAndMetricsOnly(t *testing.T) {
 	withKeyedPort(t, func(t *testing.T, p *keyedPort) {
 		own := p.bearer(replicaKey, replicaKey)
 		for path, allowed := range map[string]bool{
-			"/v1/status": true, "/metrics": true, "/v1/log": false, "/v1/dump": false, "/v1/grants": false, "/v1/clients/alice": false,
+			"/v1/status": true, "/metrics": true, "/v1/log": false, "/v1/dump": false, "/v1/grants": false,
+			"/v1/clients/alice": false,
 		} {
 			if a := p.get(t, path, own); (a.status == http.StatusOK) != allowed {
 				t.Errorf("%s: status %d, %.100s", path, a.status, a.body)

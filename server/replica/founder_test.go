@@ -1,0 +1,25 @@
+package replica
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/identity"
+)
+
+// TestAFoundersNextKeyMayHaveEitherName covers a replica whose key file has no index in its name,
+// while "pbft member key" tells its operator to use one.
+func TestAFoundersNextKeyMayHaveEitherName(t *testing.T) {
+	for name, found := range map[string]bool{"replica.pem.next": true, "replica-2.pem.next": true,
+		"replica-1.pem.next": false} {
+		dir := t.TempDir()
+		key, err := identity.MakeKey(filepath.Join(dir, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := &Replica{o: Options{Index: 2, KeyFile: filepath.Join(dir, identity.FounderKey)}}
+		if line, problem := r.nextKey(); (line == publicLine(key)) != found || problem != "" {
+			t.Errorf("with %s, the next key is %q, and the problem %q", name, line, problem)
+		}
+	}
+}
