@@ -107,6 +107,9 @@ func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
 		return nil
 	case c.key == nil:
 		return status.Errorf(codes.Unauthenticated, "this is for clients with the right %s: show a key, as in: curl --cert FILE, or a token from \"pbft token\"", right)
+	case c.rights == 0 && c.operator:
+		return status.Errorf(codes.Unauthenticated,
+			"this needs a client's key with the right %s; the replica's own key reads only its status and metrics", right)
 	case c.rights == 0:
 		line := crypto.FormatPublicKey(c.key)
 		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: an administrator lets its client in by: pbft grant NAME %s", line, line)

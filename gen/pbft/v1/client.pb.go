@@ -165,7 +165,8 @@ type SubmitRequest struct {
 	ClientTime *float64 `protobuf:"fixed64,6,opt,name=client_time,json=clientTime,proto3,oneof" json:"client_time,omitempty"`
 	// Where each replica POSTs its reply; empty: nowhere.
 	ReplyUrl string `protobuf:"bytes,7,opt,name=reply_url,json=replyUrl,proto3" json:"reply_url,omitempty"`
-	// The client's signature over a group of this single request.
+	// The client's signature over a group of this single request, as docs/signing.md
+	// defines it.
 	Signature     []byte `protobuf:"bytes,8,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -469,7 +470,7 @@ type Open struct {
 	Session uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
 	// Form of this replica's replies.
 	Form ReplyForm `protobuf:"varint,4,opt,name=form,proto3,enum=pbft.v1.ReplyForm" json:"form,omitempty"`
-	// The client's signature over the canonical bytes and the replica's index.
+	// Unused. A stream proves its key by a client certificate or a token.
 	Signature []byte `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
 	// Tickets of other replicas. With them, this replica passes their vouchers on, and the
 	// client needs no other stream.
@@ -613,7 +614,8 @@ type Group struct {
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Requests with strictly increasing numbers.
 	Requests []*Request `protobuf:"bytes,2,rep,name=requests,proto3" json:"requests,omitempty"`
-	// The client's signature over the group's canonical bytes.
+	// The client's signature over the group's canonical bytes, as docs/signing.md defines
+	// them.
 	Signature []byte `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`
 	// The client sends this group to this replica only.
 	Alone bool `protobuf:"varint,4,opt,name=alone,proto3" json:"alone,omitempty"`
