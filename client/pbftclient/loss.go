@@ -72,7 +72,6 @@ func (c *Client) refreshWaits(now int64) {
 	if p.view != c.view || p.epoch != c.epoch {
 		p.view, p.epoch, p.primaryAt = c.view, c.epoch, now
 		p.clientWait, p.sessionWait, p.detour = peak{}, peak{}, detour{}
-		p.throttle.resume()
 	}
 	period := maxAge * c.patience()
 	p.clientWait.advance(now, period)

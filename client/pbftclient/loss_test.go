@@ -288,3 +288,23 @@ func TestNoHintStallsTheClient(t *testing.T) {
 		}
 	})
 }
+
+func TestAPauseEndsWhenAnotherReplicaTakesOver(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c, k := startRoomy(t)
+		c.do(func() { c.replicas[0].refuse = func(*wire.Group) *wire.Refusal { return overloaded(time.Hour) } })
+		wait := flood(t, k, 1, 10)
+		time.Sleep(100 * time.Millisecond)
+		c.do(func() {
+			info := c.info
+			info.Normal = false
+			for s := range c.replicas[0].streams {
+				s.send(&wire.SessionResponse{Info: &info})
+			}
+		})
+		if took := timed(wait); took > 100*time.Millisecond {
+			t.Errorf("the request waited for another %v", took)
+		}
+	})
+}

@@ -136,6 +136,7 @@ func (k *conn) fill(f *frame) (more, some bool) {
 	k.gatherResends(f)
 	if t, isPrimary := c.target(); t == k {
 		f.begin(!isPrimary, false)
+		c.pace.throttle.aim(k.index)
 		c.gatherQueues(f)
 		more = len(c.waiting) > 0 && !c.pace.throttle.blocked
 	}

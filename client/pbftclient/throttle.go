@@ -36,6 +36,7 @@ type throttle struct {
 	limit    int // limit bounds inFlight, unless it is 0.
 	caution  int // caution is the number of bytes to be answered before the limit grows fast again.
 
+	replica     int // replica is the index of the replica that gets the requests.
 	pausedUntil int64
 	pauses      int    // pauses counts the pauses since the last answer.
 	pausedAfter uint64 // pausedAfter is the value of pacing.sends when the last pause began.
@@ -50,6 +51,14 @@ func (t *throttle) admits(size int, now int64) bool {
 
 // resume ends a pause.
 func (t *throttle) resume() { t.pausedUntil, t.pauses = 0, 0 }
+
+// aim sets the replica that gets the requests. The hint of another one says nothing about it.
+func (t *throttle) aim(replica int) {
+	if t.replica != replica {
+		t.replica = replica
+		t.resume()
+	}
+}
 
 // served records an answer. The request has made room for another one, so a pause ends early.
 func (t *throttle) served(size int) {
@@ -114,8 +123,7 @@ func (s *Session) postpone(k *conn, r *slot, x *wire.Refusal) {
 		t.caution = calmRounds * t.limit
 	default:
 	}
-	if r.serial > t.pausedAfter { // the requests that were sent together share one pause
-		c.refreshWaits(c.now())
+	if k.index == t.replica && r.serial > t.pausedAfter { // the requests that were sent together share one pause
 		t.pausedUntil = c.now() + int64(c.pauseFor(x.RetryAfter))
 		t.pauses, t.pausedAfter = t.pauses+1, c.pace.sends
 	}
