@@ -37,6 +37,7 @@ type fetching struct {
 	gap        uint64 // gap is the longest recent wait for a source's next body, in ticks.
 	proposal   uint64 // proposal is the number of the last proposal that came from the primary.
 	proposalAt uint64 // proposalAt is the tick at which it came.
+	fetched    uint64 // fetched is the number of the last body that came from another replica instead.
 }
 
 // hasBody reports whether the body of d is at s. The null batch has none.
@@ -46,7 +47,7 @@ func (r *Replica) hasBody(s *slot, d crypto.Digest) bool {
 
 // requireBody does the same, and has a missing body fetched. Above h that begins only after a while,
 // since most bodies are in flight already. That does not hold for a rejected proposal: it is not
-// sent again by itself.
+// sent again by itself. Nor does it while the primary leaves this replica out, whose vote may be needed.
 func (r *Replica) requireBody(s *slot, d crypto.Digest) bool {
 	if has := r.hasBody(s, d); has || s.missingBody == d {
 		return has
@@ -55,7 +56,7 @@ func (r *Replica) requireBody(s *slot, d crypto.Digest) bool {
 		r.missingBodies++
 	}
 	s.missingBody, s.fetch = d, bodyFetch{since: r.tick, at: r.tick, next: s.fetch.next}
-	if s.n > r.h && s.rejected != d {
+	if leftOut := r.fetching.fetched > r.fetching.proposal; s.n > r.h && s.rejected != d && !leftOut {
 		s.fetch.at += r.c.RetryFirst
 	}
 	return false
@@ -187,7 +188,7 @@ func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 	if f.tries == 0 {
 		return
 	}
-	p.silences, x.gap = 0, x.gap-(x.gap+7)/8
+	p.silences, x.gap, x.fetched = 0, x.gap-(x.gap+7)/8, s.n
 	if size > smallBytes {
 		x.gap = max(x.gap, min(r.tick-max(p.owesSince, f.since), r.timeout()))
 	}

@@ -31,6 +31,7 @@
 //	View changes, 4.4                  viewchange.go, newview.go, views.go
 //	The new view's content, TOCS fig.  decide.go
 //	Timers; suspecting the primary     timer.go, suspicion.go, complaint.go
+//	Replacing a slow primary           pace.go, allowance.go, pacerequests.go, accuse.go
 //	Retransmission                     status.go, fetch.go, bodies.go, measure.go
 //	State transfer                     catchup.go; the state itself is in server/execution
 //	Quorums, f and M                   internal/protocol

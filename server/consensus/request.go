@@ -212,6 +212,6 @@ func (r *Replica) requeuePending() {
 	for e := r.pend.all.Front(); e != nil; e = e.Next() {
 		r.pend.enqueue(e.Value.(*group))
 	}
-	r.fetching.proposal = 0
+	r.fetching.proposal, r.fetching.fetched = 0, 0
 	r.forwardAgain()
 }
