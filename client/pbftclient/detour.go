@@ -8,7 +8,7 @@ import (
 // The backups do not see a request that goes straight to the primary, so they cannot notice that it is delayed.
 // A client whose requests take much longer than the distance explains therefore sends them through a backup for a
 // while. The backup relays and times them, and the primary must then order them promptly or be replaced
-// (docs/protocol.md 8.1). No request is sent twice for this.
+// (docs/protocol.md 8.2). No request is sent twice for this.
 
 const (
 	// Requests are suspiciously slow if they take this much longer than three round trips.

@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// How backups time the primary (docs/protocol.md 8.1). While the cluster has work, each backup sends
+// How backups time the primary (docs/protocol.md 8.2). While the cluster has work, each backup sends
 // probes to the primary and to the other backups. The answers of the backups tell it how long the
 // primary may take (allowance.go). Whatever the primary takes beyond that adds to its debt, and a backup
 // accuses a primary whose debt is too high (accuse.go). Relayed requests are timed too (pacerequests.go).
@@ -280,7 +280,8 @@ func (r *Replica) timePrimary() {
 		return
 	}
 	w := p.delivered.since(p.before)
-	strict := r.chargeDelay(&p.probeDebt, took*fine, allowed, w.processing(), w.bytes, r.c.Timeout*fine)
+	processing := min(w.processing(), r.c.Timeout*fine/4) // a faulty primary could pad its batches with duplicates
+	strict := r.chargeDelay(&p.probeDebt, took*fine, allowed, processing, w.bytes, r.c.Timeout*fine)
 	r.notePunctual(strict)
 }
 

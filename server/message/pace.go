@@ -3,7 +3,7 @@ package message
 // MaxPadding is the largest number of bytes in Pace.Padding.
 const MaxPadding = 256 << 10
 
-// Pace is the message with which backups time the primary and each other (docs/protocol.md 8.1). It is
+// Pace is the message with which backups time the primary and each other (docs/protocol.md 8.2). It is
 // sent only to peers whose Status has a Stamp, since earlier releases do not know it.
 type Pace struct {
 	View uint64 // View is the sender's view.

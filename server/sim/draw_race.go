@@ -23,8 +23,8 @@ type RacePlan struct {
 // RaceKind says what is slow in a race.
 type RaceKind uint8
 
-// The kinds of races. In those up to LateRequests the primary must be replaced (L7), and in the others it must
-// not be (L8).
+// The kinds of races. In those up to LateRequests the primary must be replaced (L8), and in the others it must
+// not be (L9).
 const (
 	NoRace        RaceKind = iota
 	LatePackets            // everything that the primary sends is late

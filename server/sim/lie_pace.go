@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	dawdles  = "B47 delays proposals or requests, and answers probes"
+	dawdles  = "B51 delays proposals or requests, and answers probes"
 	slanders = "B48 accuses every primary"
 	shields  = "B49 pretends to be far away"
 	wildPace = "B50 false probes"
@@ -22,14 +22,14 @@ var paceRegistry = []registered{
 }
 
 // dawdling is the primary of a race that answers probes at once, and delays either its proposals or the
-// requests that backups relay. (B47)
+// requests that backups relay. (B51)
 type dawdling struct{ Honest }
 
 func (dawdling) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if _, ok := m.(*message.PrePrepare); !ok || l.Plan.Race.Kind != LateProposals {
 		return []Outgoing{{to, m}}
 	}
-	l.countLie("B47 proposal delayed")
+	l.countLie("B51 proposal delayed")
 	l.w.after(l.w.raceDelay(), func() { l.Send(to, m) })
 	return nil
 }
@@ -38,7 +38,7 @@ func (dawdling) Receive(l *Liar, from int, m message.Message) []message.Message 
 	if _, ok := m.(*message.Relay); !ok || l.Plan.Race.Kind != LateRequests {
 		return []message.Message{m}
 	}
-	l.countLie("B47 request delayed")
+	l.countLie("B51 request delayed")
 	l.h.later(l.w.raceDelay(), func() { l.h.accept(from, m) })
 	return nil
 }

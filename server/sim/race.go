@@ -4,7 +4,7 @@ package sim
 // become slow.
 const leastThroughput = 70
 
-// startRace schedules the slowness of a race, and the checks of L7 and L8.
+// startRace schedules the slowness of a race, and the checks of L8 and L9.
 func (w *world) startRace() {
 	p, race := w.plan, &w.plan.Race
 	if race.Kind == NoRace {
@@ -39,8 +39,8 @@ func (w *world) countAnswers(from, until int64, count *int) {
 	w.at(until, func() { add(+1) })
 }
 
-// judgeRace checks that a slow primary was replaced and the throughput came back (L7), and that no other
-// primary was (L8).
+// judgeRace checks that a slow primary was replaced and the throughput came back (L8), and that no other
+// primary was (L9).
 func (w *world) judgeRace(healthy, regained int) {
 	kind, wanted := w.plan.Race.Kind, uint64(0)
 	if kind.slowPrimary() {
@@ -50,9 +50,9 @@ func (w *world) judgeRace(healthy, regained int) {
 	w.trace.line(w, "race: %d answers before, %d at the end, view %d", healthy, regained, view)
 	switch {
 	case view > wanted:
-		w.check.fail("L8", "a correct primary was deposed in a race with %s: the view is %d", kind, view)
+		w.check.fail("L9", "a correct primary was deposed in a race with %s: the view is %d", kind, view)
 	case view < wanted || kind.slowPrimary() && 100*regained < leastThroughput*healthy:
-		w.check.fail("L7", "a race with %s had %d answers before, and has %d in the same time at its end, in view %d",
+		w.check.fail("L8", "a race with %s had %d answers before, and has %d in the same time at its end, in view %d",
 			kind, healthy, regained, view)
 	}
 }

@@ -117,6 +117,47 @@ func TestALiarCannotTakeTheLeadAndKeepIt(t *testing.T) {
 		t.Errorf("the liar was the first primary of %d epochs, want at least 2", len(firstViews))
 	}
 	if longest > oneSecond/4 {
-		t.Errorf("L7: the liar kept the lead for %s", us(longest))
+		w.check.fail("L8", "the liar kept the lead for %s", us(longest))
+		t.Error(w.check.violations)
+	}
+}
+
+// TestThePrimaryThatIsNotReplacedCostsLittle runs primaries that stay just within what the backups tolerate.
+func TestThePrimaryThatIsNotReplacedCostsLittle(t *testing.T) {
+	t.Parallel()
+	const d = 50_000
+	late := func(l *Liar, to int, m message.Message) message.Message {
+		l.w.after(l.w.raceDelay(), func() { l.Send(to, m) })
+		return nil
+	}
+	partial := func(l *Liar, to int, m message.Message) message.Message {
+		_, proposal := m.(*message.PrePrepare)
+		if phase := phaseOf(m); l.w.raceDelay() > 0 && (proposal && to == 3 || phase == "prepare" || phase == "commit") {
+			return nil
+		}
+		return m
+	}
+	for _, c := range []struct {
+		name  string
+		send  func(l *Liar, to int, m message.Message) message.Message
+		least int // percent of the throughput
+	}{
+		{"late by the allowance", late, 70},
+		{"leaves a backup out and does not vote", partial, 50},
+	} {
+		w := newRace(0, 4, Punctual, func(p *Plan) {
+			p.Net.Delay, p.Net.Jitter, p.Race.Amount, p.Race.Lags = d, 0, 60_000, make([]int64, 4)
+			p.Liars, p.Clients[0].Mode = []LiarPlan{{Replica: 0}}, ModeStream
+			p.Clients, p.End = p.Clients[:1], 3*p.Race.From
+		})
+		w.hosts[0].liar.behaviours = []Behaviour{&scripted{send: c.send}}
+		var before, after int
+		w.countAnswers(oneSecond, w.plan.Race.From, &before)
+		w.countAnswers(w.plan.End-w.plan.Race.From+oneSecond, w.plan.End, &after)
+		wantNoViolation(t, w)
+		t.Logf("%s: %d answers before, %d after", c.name, before, after)
+		if 100*after < c.least*before {
+			t.Errorf("%s: the throughput fell below %d %%", c.name, c.least)
+		}
 	}
 }

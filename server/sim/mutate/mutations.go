@@ -36,6 +36,9 @@ const (
 	transferFile   = "server/driver/state.go"
 	stagedFile     = "server/execution/merkle/staged.go"
 	loopFile       = "server/driver/loop.go"
+	paceFile       = "server/consensus/pace.go"
+	allowanceFile  = "server/consensus/allowance.go"
+	accuseFile     = "server/consensus/accuse.go"
 	epochFile      = "server/consensus/epoch.go"
 	signedFile     = "server/message/signed.go"
 	durableFile    = "server/consensus/durable.go"
@@ -228,6 +231,30 @@ var mutations = []mutation{
 	}},
 	{id: "m85", what: "f and the quorum stay those of the first epoch", scenario: "TestTheNumberOfFaultyReplicasChanges", patches: []patch{
 		{epochFile, "	*r = *fresh\n", "	*r = *fresh\n	r.f, r.q = old.f, old.q\n"},
+	}},
+	{id: "m90", what: "no backup accuses a slow primary", scenario: "TestASlowPrimaryIsReplaced", patches: []patch{
+		{accuseFile, "max(p.probeDebt, p.requestDebt) >= r.debtLimit() ||", "false ||"},
+	}},
+	{id: "m91", what: "an answer to a probe counts without the proposals before it", scenario: "TestASlowPrimaryIsReplaced", patches: []patch{
+		{paceFile, "complete := p.answered && p.arrived >= p.awaits", "complete := p.answered"},
+	}},
+	{id: "m92", what: "relayed requests are not timed", scenario: "TestASlowPrimaryIsReplaced", patches: []patch{
+		{paceFile, "		r.timeRequest()\n", ""},
+	}},
+	{id: "m93", what: "the allowance is learned from the primary", scenario: "TestAPrimaryThatGetsWorseSlowlyIsReplaced", patches: []patch{
+		{paceFile, "	p.turnaround.add(took)\n", "	p.turnaround.add(took)\n	allowed = max(allowed, p.turnaround.mean*3/2)\n"},
+	}},
+	{id: "m94", what: "one backup can raise the allowance without limit", scenario: "TestLiarsCannotKeepASlowPrimary", patches: []patch{
+		{allowanceFile, "min(max(own, reported), limit)", "max(own, reported)"},
+	}},
+	{id: "m95", what: "f accusations depose a primary", scenario: "TestAPunctualPrimaryIsNotDeposed", patches: []patch{
+		{accuseFile, "p.seconded || others > r.f ||", "p.seconded || others >= r.f ||"},
+	}},
+	{id: "m96", what: "a backup knows only its own distances", scenario: "TestAPrimaryAtADistantSiteIsNotDeposed", patches: []patch{
+		{allowanceFile, "		return p.pace.reach\n", "		return 0\n"},
+	}},
+	{id: "m97", what: "a replica that rejoins may lead the next epoch", scenario: "TestALiarCannotTakeTheLeadAndKeepIt", patches: []patch{
+		{accuseFile, "	return later < r.f\n", "	return later < 0\n"},
 	}},
 	{id: "m46", what: "a read is answered from whatever state a replica has", patches: []patch{
 		{readFile, "N: max(r.h, r.ckpt.highestVote, r.maxS, r.preparedUpTo)", "N: 0"},

@@ -1,0 +1,217 @@
+package consensus
+
+import (
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// spread is a cluster whose messages take time.
+type spread struct {
+	*cluster
+	delay   func(e envelope) uint64 // delay is in ticks.
+	rewrite func(e *envelope)       // rewrite may change a message, or set it to nil; it may be nil.
+	due     map[uint64][]envelope
+	next    uint64 // next is the number of the client's next request.
+	paces   int    // paces counts the Pace messages that were sent.
+}
+
+func newSpread(t *testing.T, n int, oneWay uint64) *spread {
+	c := newCluster(t, n, func(c *Config) { c.Interval, c.Window = 8, 64 })
+	return &spread{cluster: c, due: map[uint64][]envelope{}, delay: func(envelope) uint64 { return oneWay }}
+}
+
+// run lets some ticks pass. If the cluster is busy, the primary gets a request twice a second.
+func (s *spread) run(ticks int, busy bool) {
+	for range ticks {
+		if busy && s.tick%50 == 0 {
+			s.request(s.nodes[len(s.nodes)-1].primary(), Source{}, "alice", s.next)
+			s.next++
+		}
+		for _, e := range s.queue {
+			if _, ok := e.msg.(*message.Pace); ok {
+				s.paces++
+			}
+			if s.rewrite != nil {
+				s.rewrite(&e)
+			}
+			if e.msg != nil {
+				at := s.tick + s.delay(e)
+				s.due[at] = append(s.due[at], e)
+			}
+		}
+		s.queue = s.queue[:0]
+		s.ticks(1)
+		for _, e := range s.due[s.tick] {
+			s.queue = append(s.queue, e)
+			s.deliver(len(s.queue) - 1)
+		}
+		delete(s.due, s.tick)
+	}
+}
+
+// slowFrom makes the messages for which slow returns true take 30 ticks longer than 2.
+func (s *spread) slowFrom(slow func(e envelope) bool) {
+	s.delay = func(e envelope) uint64 {
+		if slow(e) {
+			return 32
+		}
+		return 2
+	}
+}
+
+// wantView checks that all replicas that run vote in a view.
+func (s *spread) wantView(view uint64) {
+	s.t.Helper()
+	for i, n := range s.nodes {
+		if !n.stopped && (n.view != view || !n.normal()) {
+			s.t.Fatalf("replica %d is %s in view %d, want normal in view %d", i, n.status, n.view, view)
+		}
+	}
+}
+
+func TestSection8_2_RoundTripsAreMeasuredWithStatus(t *testing.T) {
+	s := newSpread(t, 4, 0)
+	if _, ok := s.nodes[0].QuorumRoundTrip(); ok {
+		t.Error("a round trip is known before any message")
+	}
+	s.delay = func(e envelope) uint64 { return 3 * uint64(max(e.from, e.to)) }
+	s.run(400, false)
+	for peer := 1; peer < 4; peer++ {
+		want := 6 * uint64(peer)
+		if got, _ := s.nodes[0].RoundTrip(peer); got != (RoundTrip{Least: want, Mean: want, Timeout: want + 1}) {
+			t.Errorf("the round trip to replica %d is %+v, want %d ticks", peer, got, want)
+		}
+	}
+	if got, _ := s.nodes[0].QuorumRoundTrip(); got.Least != 12 {
+		t.Errorf("the round trip to a quorum is %+v, want 12 ticks", got)
+	}
+	s.delay = func(envelope) uint64 { return 20 }
+	s.run(1000, false)
+	if got, _ := s.nodes[0].RoundTrip(1); got.Least != 6 || got.Mean < 35 {
+		t.Errorf("with a queue the round trip is %+v, want the old least value and a mean of 40", got)
+	}
+	s.run(2*leastSpan*100, false)
+	if got, _ := s.nodes[0].RoundTrip(1); got.Least != 40 {
+		t.Errorf("a minute later the round trip is %+v, want a least value of 40", got)
+	}
+}
+
+func TestSection8_2_AnEchoFromTheFutureIsIgnored(t *testing.T) {
+	l := newLab(t, 4, 1, nil)
+	l.hear(2, &message.Status{Status: message.Normal, Stamp: 1, Echo: math.MaxUint64})
+	if got, ok := l.RoundTrip(2); ok {
+		t.Errorf("the round trip is %+v", got)
+	}
+}
+
+func TestSection8_2_AnIdleClusterSendsNoProbes(t *testing.T) {
+	s := newSpread(t, 4, 2)
+	s.run(300, true)
+	if s.paces == 0 {
+		t.Fatal("a busy cluster sends no probes")
+	}
+	s.run(250, false)
+	s.paces = 0
+	if s.run(1000, false); s.paces > 0 {
+		t.Errorf("%d Pace messages were sent", s.paces)
+	}
+}
+
+func TestSection8_2_ASlowPrimaryIsReplacedWhileABackupIsDown(t *testing.T) {
+	s := newSpread(t, 4, 2)
+	s.run(300, true)
+	s.nodes[2].stopped = true
+	s.delay = func(e envelope) uint64 {
+		if e.from == 0 {
+			return 70
+		}
+		return 2
+	}
+	s.run(1200, true)
+	s.wantView(1)
+}
+
+func TestSection8_2_ASingleAccuserGoesOnVoting(t *testing.T) {
+	s := newSpread(t, 4, 2)
+	s.slowFrom(func(e envelope) bool { return e.from == 0 && e.to == 2 })
+	s.run(1200, true)
+	if !s.nodes[2].Pace().Accused {
+		t.Fatal("the backup with the slow link does not accuse the primary")
+	}
+	s.wantView(0)
+	s.slowFrom(func(envelope) bool { return false })
+	if s.run(1500, true); s.nodes[2].Pace().Accused {
+		t.Error("it still accuses a primary that has become punctual")
+	}
+}
+
+// A liar that shows its accusation to the only correct accuser must not make that one leave the view alone.
+func TestSection8_2_ALiarCannotStrandAnAccuser(t *testing.T) {
+	s := newSpread(t, 4, 2)
+	s.slowFrom(func(e envelope) bool { return e.from == 0 && e.to == 2 })
+	s.rewrite = func(e *envelope) {
+		if p, ok := e.msg.(*message.Pace); ok && e.from == 3 {
+			lie := *p
+			lie.Slow, e.msg = e.to == 2, &lie
+		}
+	}
+	s.run(1200, true)
+	s.wantView(0)
+}
+
+func TestSection8_2_ReplicasOfAnEarlierReleaseAreNeitherProbedNorDeposed(t *testing.T) {
+	for _, old := range [][]int{{0}, {0, 1}, {2}, {2, 3}, {1, 2, 3}} {
+		s := newSpread(t, 4, 2)
+		s.rewrite = func(e *envelope) {
+			switch m := e.msg.(type) {
+			case *message.Status:
+				if slices.Contains(old, e.from) || slices.Contains(old, e.to) {
+					plain := *m
+					plain.Stamp, plain.Echo, e.msg = 0, 0, &plain
+				}
+			case *message.Pace:
+				if slices.Contains(old, e.to) {
+					t.Fatalf("replica %d of an earlier release gets a Pace", e.to)
+				}
+			}
+		}
+		s.run(800, true)
+		s.wantView(0)
+	}
+}
+
+func TestSection8_2_ViewsComeToRestIfEveryPrimaryIsSlow(t *testing.T) {
+	s := newSpread(t, 4, 2)
+	s.slowFrom(func(e envelope) bool { return s.nodes[e.from].isPrimary() })
+	s.run(5000, true)
+	view := s.nodes[0].view
+	if view < 2 || view > 4 {
+		t.Fatalf("the view is %d, want 2 to 4", view)
+	}
+	s.run(3000, true)
+	s.wantView(view)
+
+	// The leniency ends with its cause, so the next slow primary is judged strictly.
+	s.slowFrom(func(envelope) bool { return false })
+	s.run(2000, true)
+	slow := s.nodes[0].primary()
+	s.slowFrom(func(e envelope) bool { return e.from == slow })
+	s.run(1000, true)
+	s.wantView(view + 1)
+}
+
+func TestSection8_2_APeerGetsOnlyAFewTransfersForTrials(t *testing.T) {
+	l := newLab(t, 4, 1, nil)
+	var padded int
+	for i := range uint64(50) {
+		if has(l.hear(2, &message.Pace{Ask: i + 1, Trial: message.MaxPadding}), "padding=262144") {
+			padded++
+		}
+	}
+	if padded != trialRounds {
+		t.Errorf("the peer got %d transfers, want %d", padded, trialRounds)
+	}
+}
