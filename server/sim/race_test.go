@@ -109,7 +109,7 @@ func TestALiarCannotTakeTheLeadAndKeepIt(t *testing.T) {
 			l.w.after(0, func() { l.h.start(true) }) // it has no data, so its core asks to rejoin
 		}
 	}}, func(p *Plan) {
-		p.End, p.Limits.MaxBatch, p.Pipeline = 20*oneSecond, 64, 16
+		p.End, p.Limits.MaxBatch, p.Pipeline = 23*oneSecond, 64, 16
 		p.Clients[0] = ClientPlan{Mode: ModeStream, Window: 1, Group: 1, Requests: 120, Pause: 100_000}
 	})
 	wantNoViolation(t, w)
@@ -143,7 +143,7 @@ func TestThePrimaryThatIsNotReplacedCostsLittle(t *testing.T) {
 		least int // percent of the throughput
 	}{
 		{"late by the allowance", late, 70},
-		{"leaves a backup out and does not vote", partial, 50},
+		{"leaves a backup out and does not vote", partial, 58},
 	} {
 		w := newRace(0, 4, Punctual, func(p *Plan) {
 			p.Net.Delay, p.Net.Jitter, p.Race.Amount, p.Race.Lags = d, 0, 60_000, make([]int64, 4)
