@@ -13,6 +13,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -36,6 +37,8 @@ const (
 	orderTimeout = 2 * time.Minute
 	// stopTimeout bounds a graceful stop.
 	stopTimeout = 5 * time.Second
+	// connectTime is how long after the start requests wait for the connections to the replicas.
+	connectTime = 10 * time.Second
 )
 
 // Options configure a proxy.
@@ -48,11 +51,13 @@ type Options struct {
 
 	// Log returns log entries that f+1 replicas confirm.
 	Log func(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error)
+	// Complain passes a request for a view change on to the replicas.
+	Complain func(ctx context.Context)
 }
 
 // Serve serves ln until ctx ends.
 func Serve(ctx context.Context, ln net.Listener, o Options) error {
-	d := &proxy{o: o, ctx: ctx, places: make(chan struct{}, maxOrders)}
+	d := &proxy{o: o, ctx: ctx, began: time.Now(), places: make(chan struct{}, maxOrders)}
 	var err error
 	if d.server, err = gateway.New(gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}, d); err != nil {
 		return err
@@ -92,11 +97,40 @@ type proxy struct {
 	server *gateway.Server
 	places chan struct{}
 	orders sync.WaitGroup
+	began  time.Time
+
+	complaining  atomic.Bool   // complaining is set while a complaint is being passed on.
+	lastExecuted atomic.Uint64 // lastExecuted is the latest batch that has answered a request.
 }
 
-// session returns the session of a caller's client id in the cluster.
-func (d *proxy) session(client string) (*pbftclient.Session, error) {
-	return d.o.Client.Session(d.o.Name + "/" + client)
+// borrow returns the session of a caller's client id in the cluster. Callers may name any number of
+// ids, so a session lasts only while it is in use. The error is a gRPC status.
+func (d *proxy) borrow(client string) (s *pbftclient.Session, release func(), err error) {
+	id := d.o.Name + "/" + client
+	if err := request.CheckClient(id); err != nil {
+		return nil, nil, status.Errorf(codes.InvalidArgument, "client %q is %q in the cluster: %v", client, id, err)
+	}
+	s, release, err = d.o.Client.Borrow(id)
+	if err != nil {
+		return nil, nil, status.Error(codes.Unavailable, err.Error())
+	}
+	return s, release, nil
+}
+
+// explain turns a refusal by the cluster into a gRPC status with its cause. Other errors are unchanged.
+func explain(err error) error {
+	refused, ok := errors.AsType[*pbftclient.RefusedError](err)
+	if !ok {
+		return err
+	}
+	code := codes.InvalidArgument
+	switch {
+	case refused.Reason == "UNAUTHENTICATED":
+		code = codes.Unauthenticated
+	case refused.RetryAfter > 0:
+		code = codes.Unavailable
+	}
+	return status.Error(code, "the cluster refuses this proxy's request: "+refused.Message)
 }
 
 func (d *proxy) Info() wire.ServerInfo {
@@ -115,38 +149,52 @@ func (d *proxy) Ready() error {
 	return nil
 }
 
-func (d *proxy) Accepts() error { return nil }
-
-// Submit submits each request of a group separately.
-func (d *proxy) Submit(g request.GroupView, _ consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
-	s, err := d.session(string(g.Client))
-	if err != nil {
-		return consensus.BadRequest
+// Accepts implements gateway.Backend. Callers do not wait for an answer that cannot come.
+func (d *proxy) Accepts() error {
+	if time.Since(d.began) < connectTime || d.o.Client.Connected() >= protocol.WeakQuorum(d.o.Client.Members()) {
+		return nil
 	}
+	return d.Ready()
+}
+
+// Submit implements gateway.Backend. The gateway calls Forward instead.
+func (d *proxy) Submit(request.GroupView, consensus.Source, func(consensus.Reason)) consensus.Reason {
+	return consensus.NotSupported
+}
+
+// Forward submits each request of a group separately. It calls decided when the first one has
+// ended, with the cluster's refusal or nil.
+func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) consensus.Reason {
 	select {
 	case d.places <- struct{}{}:
 	default:
 		return consensus.Overloaded
 	}
-	var first sync.Once // only the first request can refuse the group
-	var rest sync.WaitGroup
-	var r request.Request
-	for cur := g.Cursor(); cur.Next(&r); {
-		one := r
-		rest.Go(func() {
-			reason := d.order(s, &g, one)
-			first.Do(func() { admitted(reason) })
-		})
-	}
 	d.orders.Go(func() {
-		rest.Wait()
-		<-d.places
+		defer func() { <-d.places }()
+		s, release, err := d.borrow(string(g.Client))
+		if err != nil {
+			decided(err)
+			return
+		}
+		defer release()
+		var first sync.Once
+		var all sync.WaitGroup
+		var r request.Request
+		for cur := g.Cursor(); cur.Next(&r); {
+			one := r
+			all.Go(func() {
+				refusal := d.order(s, &g, one)
+				first.Do(func() { decided(refusal) })
+			})
+		}
+		all.Wait()
 	})
 	return consensus.OK
 }
 
-// order submits a request and delivers its outcome.
-func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Request) consensus.Reason {
+// order submits a request and delivers its outcome. It returns a gRPC status if the request was refused.
+func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Request) error {
 	ctx, cancel := context.WithTimeout(d.ctx, orderTimeout)
 	defer cancel()
 	got, err := s.SubmitUnder(ctx, r.Number, g.Session, r.Op)
@@ -154,19 +202,21 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 		N: got.N, Number: r.Number, Status: request.StatusOK, Value: got.Value,
 		Tombstone: got.Gone, Digest: got.Digest, Size: got.Size,
 	}
-	var refused *pbftclient.RefusedError
 	switch {
 	case err == nil:
+		d.executed(got.N)
 	case errors.Is(err, pbftclient.ErrNumberReused):
 		used, _ := s.Outcome(ctx, r.Number) // under any session: only the batch is needed
 		result = request.Result{N: used.N, Number: r.Number, Status: request.StatusRejected}
 	case errors.Is(err, pbftclient.ErrExpired):
 		result = request.Result{Number: r.Number, Status: request.StatusExpired}
-	case errors.As(err, &refused):
+	case errors.As(err, new(*pbftclient.RefusedError)):
 		d.o.Logger.Warn("the cluster refuses a request", "client", s.ID(), "number", r.Number, "err", err)
-		return consensus.BadSignature
+		return explain(err)
+	case errors.Is(err, pbftclient.ErrNotSent):
+		return status.Error(codes.Unavailable, err.Error())
 	default:
-		return consensus.OK // the outcome is unknown, and the caller gets a timeout
+		return nil // the outcome is unknown, and the caller gets a timeout
 	}
 	d.server.DeliverReply(&message.Reply{View: got.View, Client: string(g.Client), Session: g.Session, Result: result})
 	if len(r.ReplyURL) > 0 && result.Status == request.StatusOK {
@@ -175,34 +225,34 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 			URL: r.ReplyURL, ClientTime: r.ClientTime, Op: r.Op, Result: result,
 		})
 	}
-	return consensus.OK
+	return nil
+}
+
+// executed records that the cluster has executed batch n.
+func (d *proxy) executed(n uint64) {
+	for last := d.lastExecuted.Load(); n > last && !d.lastExecuted.CompareAndSwap(last, n); {
+		last = d.lastExecuted.Load()
+	}
 }
 
 // RelayAll implements gateway.Backend. The client library retries by itself.
 func (d *proxy) RelayAll(request.GroupView) {}
 
-func (d *proxy) FetchReplies(client string, session, number uint64) {
-	d.orders.Go(func() {
-		ctx, cancel := context.WithTimeout(d.ctx, orderTimeout)
-		defer cancel()
-		view, session, result, err := d.Lookup(ctx, client, session, number)
-		if err == nil {
-			d.server.DeliverReply(&message.Reply{View: view, Client: client, Session: session, Result: result})
-		}
-	})
-}
+// FetchReplies implements gateway.Backend. The gateway asks a proxy for outcomes through Lookup.
+func (d *proxy) FetchReplies(string, uint64, uint64) {}
 
 func (d *proxy) Lookup(ctx context.Context, client string, session, number uint64) (view, real uint64, r request.Result, err error) {
-	s, err := d.session(client)
+	s, release, err := d.borrow(client)
 	if err != nil {
 		return 0, 0, r, err
 	}
+	defer release()
 	o, err := s.Outcome(ctx, number)
 	switch {
 	case errors.Is(err, pbftclient.ErrExpired):
 		return 0, session, request.Result{Number: number, Status: request.StatusExpired}, nil
 	case err != nil:
-		return 0, 0, r, err
+		return 0, 0, r, explain(err)
 	case !o.Executed:
 		return 0, session, request.Result{Number: number, Status: request.StatusNotExecuted}, nil
 	case session != 0 && o.Session != session:
@@ -215,7 +265,7 @@ func (d *proxy) Lookup(ctx context.Context, client string, session, number uint6
 
 // Configuration implements gateway.Backend. Clients of a proxy need not follow the cluster: the proxy does.
 func (d *proxy) Configuration(context.Context) (*pbftv1.GetConfigurationResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "this is a proxy: ask a replica")
+	return nil, d.Unserved("the configuration")
 }
 
 // AnswerReads implements gateway.Backend. The proxy is a cluster of one for its clients.
@@ -237,22 +287,28 @@ func (d *proxy) AnswerReads(_ int, ops [][]byte, answer func(i int, epoch uint64
 
 // Receipt implements gateway.Backend.
 func (d *proxy) Receipt(context.Context, string, uint64) (*pbftv1.Receipt, request.Result, error) {
-	return nil, request.Result{}, errNoReplica
+	return nil, request.Result{}, d.Unserved("receipts")
 }
 
 func (d *proxy) ClientInfo(ctx context.Context, client string) (low, next, last uint64, err error) {
-	s, err := d.session(client)
+	s, release, err := d.borrow(client)
 	if err != nil {
 		return 0, 0, 0, err
 	}
+	defer release()
 	next, err = s.NextNumber(ctx)
-	return next - min(next, uint64(d.o.Config.ClientWindow)), next, 0, err
+	return next - min(next, uint64(d.o.Config.ClientWindow)), next, d.lastExecuted.Load(), explain(err)
 }
 
-// errNoReplica answers queries that only a replica can answer.
-var errNoReplica = errors.New("this is a proxy (pbft serve): ask a replica, with a key that may read")
+// Unserved returns the error for something that only a replica can provide. No retry helps.
+func (d *proxy) Unserved(what string) error {
+	return status.Errorf(codes.Unimplemented, "this is a proxy (pbft serve), which does not serve %s: ask a replica, "+
+		"or use the pbft command; there, client 7 of this proxy is %q", what, d.o.Name+"/7")
+}
 
-func (d *proxy) Status(context.Context) (*pbftv1.GetStatusResponse, error) { return nil, errNoReplica }
+func (d *proxy) Status(context.Context) (*pbftv1.GetStatusResponse, error) {
+	return nil, d.Unserved("the status")
+}
 
 func (d *proxy) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
 	out, err := d.o.Log(ctx, from, limit)
@@ -267,14 +323,23 @@ func (d *proxy) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLo
 }
 
 func (d *proxy) Dump(context.Context, uint64, int) (*pbftv1.DumpResponse, error) {
-	return nil, errNoReplica
+	return nil, d.Unserved("the history")
 }
 
 func (d *proxy) PrepareBackup(context.Context, uint64) (*pbftv1.PrepareBackupResponse, error) {
-	return nil, errNoReplica
+	return nil, d.Unserved("backups")
 }
 
-func (d *proxy) ReadBackup(context.Context, uint64, func([]byte) error) error { return errNoReplica }
+func (d *proxy) ReadBackup(context.Context, uint64, func([]byte) error) error {
+	return d.Unserved("backups")
+}
 
-// Complain implements gateway.Backend. Replicas monitor the primary themselves.
-func (d *proxy) Complain() {}
+// Complain implements gateway.Backend. Complaints that arrive while one is under way count as that one.
+func (d *proxy) Complain() {
+	if d.complaining.CompareAndSwap(false, true) {
+		d.orders.Go(func() {
+			defer d.complaining.Store(false)
+			d.o.Complain(d.ctx)
+		})
+	}
+}

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -34,7 +35,7 @@ const (
 // read, for gRPC and JSON alike. The zero policy admits small requests of callers who are not
 // strangers, and leaves the exact rights to the handler.
 type policy struct {
-	open     bool           // open admits strangers.
+	open     bool           // open admits strangers, and leaves any refusal to the handler.
 	unsigned bool           // unsigned admits nobody if clients have keys.
 	right    request.Rights // right, if set, is needed to begin the call.
 	large    bool           // large admits requests of the size of a batch.
@@ -51,12 +52,13 @@ var policies = map[string]policy{
 	pbftv1.ClientService_GetOutcome_FullMethodName:    {open: true},
 	pbftv1.ReceiptService_GetReceipt_FullMethodName:   {open: true},
 
-	pbftv1.AdminService_GetStatus_FullMethodName:      {right: request.RightRead},
-	pbftv1.AdminService_ListLog_FullMethodName:        {right: request.RightRead},
-	pbftv1.AdminService_Dump_FullMethodName:           {right: request.RightRead},
-	pbftv1.AccessService_ListGrants_FullMethodName:    {right: request.RightRead},
-	pbftv1.BackupService_PrepareBackup_FullMethodName: {right: request.RightRead},
-	pbftv1.BackupService_ReadBackup_FullMethodName:    {right: request.RightRead},
+	pbftv1.AdminService_GetStatus_FullMethodName:        {right: request.RightRead},
+	pbftv1.AdminService_ListLog_FullMethodName:          {right: request.RightRead},
+	pbftv1.AdminService_Dump_FullMethodName:             {right: request.RightRead},
+	pbftv1.AccessService_ListGrants_FullMethodName:      {right: request.RightRead},
+	pbftv1.ProposalService_ListProposals_FullMethodName: {right: request.RightRead},
+	pbftv1.BackupService_PrepareBackup_FullMethodName:   {right: request.RightRead},
+	pbftv1.BackupService_ReadBackup_FullMethodName:      {right: request.RightRead},
 
 	pbftv1.CompatService_Order_FullMethodName:             {unsigned: true, large: true},
 	pbftv1.CompatService_RequestViewChange_FullMethodName: {right: request.RightSubmit, large: true},
@@ -106,6 +108,10 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 	s.claim(conn, who)
 	if err != nil {
 		return nil, nil, err
+	}
+	if who.stranger() {
+		// Compressing a response costs far more than asking for it. This fails only once headers are sent.
+		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	}
 	c := &call{s: s, conn: conn, account: s.accounts.of(who), limit: maxSmallMessage}
 	if p.large {

@@ -107,12 +107,24 @@ func isUnder(real, named uint64) bool {
 // outcome queries all replicas for the outcome of a number until f+1 agree. If the
 // request belongs to another session, the outcome is REJECTED.
 func (s *Server) outcome(ctx context.Context, client string, named, number uint64) (agreement, error) {
-	ask := func() { s.backend.FetchReplies(client, 0, number) }
-	a, err := s.collect(ctx, waitKey{client, number}, 0, func() error { ask(); return nil }, ask)
+	a, err := s.anyOutcome(ctx, client, number)
 	if err == nil && a.result.Status == request.StatusOK && !isUnder(a.session, named) {
 		a.result = request.Result{N: a.result.N, Number: number, Status: request.StatusRejected}
 	}
 	return a, err
+}
+
+// anyOutcome returns the outcome of a number under any session.
+func (s *Server) anyOutcome(ctx context.Context, client string, number uint64) (agreement, error) {
+	if _, ok := s.backend.(standIn); ok { // Its answer is confirmed already, and its error has the cause.
+		_, session, r, err := s.backend.Lookup(ctx, client, 0, number)
+		if err != nil {
+			return agreement{}, errUnavailable(ctx, err)
+		}
+		return agreement{session: session, result: r, replicas: []uint32{uint32(s.index)}}, nil
+	}
+	ask := func() { s.backend.FetchReplies(client, 0, number) }
+	return s.collect(ctx, waitKey{client, number}, 0, func() error { ask(); return nil }, ask)
 }
 
 // asOnStream handles a retry by single call of a request that was first sent on a

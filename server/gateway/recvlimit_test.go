@@ -42,7 +42,7 @@ func (p *port) dribbler(t *testing.T) *dribbler {
 }
 
 // begin announces a message of 1 MiB in a call of its own, sends so many bytes of
-// it, and returns once the server has read them.
+// it, and returns once the server has read them. With a negative size it sends only the headers.
 func (d *dribbler) begin(method string, size int) {
 	d.t.Helper()
 	var block bytes.Buffer
@@ -59,8 +59,10 @@ func (d *dribbler) begin(method string, size int) {
 	if err := d.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block.Bytes(), EndHeaders: true}); err != nil {
 		d.t.Fatal(err)
 	}
-	rest := binary.BigEndian.AppendUint32([]byte{0}, 1<<20)
-	rest = append(rest, make([]byte, size)...)
+	var rest []byte
+	if size >= 0 {
+		rest = append(binary.BigEndian.AppendUint32([]byte{0}, 1<<20), make([]byte, size)...)
+	}
 	for len(rest) > 0 {
 		n := min(len(rest), 16<<10)
 		if err := d.WriteData(id, false, rest[:n]); err != nil {

@@ -367,6 +367,9 @@ func (t *stream) lookUp(ctx context.Context, q *wire.OutcomeQuery) error {
 			return nil
 		}
 		d := t.s.refusalFor(consensus.NotReady)
+		if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument { // from a standIn
+			d, err = forwardedRefusal(err), plain(err)
+		}
 		refusal.Reason, refusal.RetryAfter = d.reason, d.retry
 		refusal.Message = fmt.Sprintf("outcome of number %d: %v", q.Number, err)
 	}

@@ -35,7 +35,7 @@ type Options struct {
 	MaxOpen   int           // accepted and still open
 
 	// Secure, if not nil, performs the TLS handshake on a new connection, which has a
-	// deadline. Plaintext is then refused.
+	// deadline and yields at most 32 KiB until then. Plaintext is refused.
 	Secure func(net.Conn) (net.Conn, error)
 
 	// Owner, if not nil, returns whose a secured connection is, and how many that owner
@@ -70,6 +70,9 @@ func New(ln net.Listener, o Options) *Mux {
 	o.Max = cmp.Or(max(o.Max, 0), DefaultMax)
 	o.MaxSource = cmp.Or(max(o.MaxSource, 0), DefaultMaxSource)
 	o.MaxOpen = cmp.Or(max(o.MaxOpen, 0), DefaultMaxOpen)
+	if o.Secure != nil {
+		o.Secure = boundHandshake(o.Secure)
+	}
 	closed, cancel := context.WithCancel(context.Background())
 	m := &Mux{
 		listener: ln,

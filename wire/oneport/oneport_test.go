@@ -13,12 +13,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/pbft-go/pbft/internal/crowd"
 )
 
 // patience bounds what should happen at once: a test that needs it has failed.
@@ -399,6 +402,54 @@ func TestSettledConnectionsAreNotClosedForOthers(t *testing.T) {
 	}
 	if len(w.sources) != 2 || len(w.order) != 2 {
 		t.Errorf("%d sources, %d connections, want 2 and 2", len(w.sources), len(w.order))
+	}
+}
+
+func TestTheBusiestSourceGivesWay(t *testing.T) {
+	w := newWaiting(3, 3)
+	quiet, busy := &fakeConn{from: "192.0.2.1:1"}, &fakeConn{from: "192.0.2.2:1"}
+	for _, c := range []*fakeConn{quiet, busy, {from: "192.0.2.2:2"}, {from: "192.0.2.2:3"}} {
+		w.add(c)
+	}
+	if quiet.closed || !busy.closed {
+		t.Errorf("pending: the quiet source was closed: %v, the busy one: %v", quiet.closed, busy.closed)
+	}
+
+	o := open{max: 3, conns: map[*conn]struct{}{}, owners: map[string]int{}}
+	quiet.closed, busy.closed = false, false
+	for _, c := range []*fakeConn{quiet, busy, {from: "192.0.2.2:2"}, {from: "192.0.2.2:3"}} {
+		o.add(&conn{raw: c, source: crowd.Source(c.RemoteAddr()), open: &o}, 3)
+	}
+	if quiet.closed || !busy.closed {
+		t.Errorf("open: the quiet source was closed: %v, the busy one: %v", quiet.closed, busy.closed)
+	}
+}
+
+func TestAStalledHandshakeGivesWayToItsSource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWaiting(8, 1)
+		e := w.add(&fakeConn{from: "192.0.2.1:1"})
+		e.served.Store(true)
+		e.answered.Store(new(time.Now()))
+		if w.add(&fakeConn{from: "192.0.2.1:2"}) != nil {
+			t.Error("a handshake that was just answered gave way")
+		}
+		time.Sleep(2 * stallTime)
+		if w.add(&fakeConn{from: "192.0.2.1:3"}) == nil {
+			t.Error("a stalled handshake kept its place")
+		}
+	})
+}
+
+func TestAConnectionWithANewOwnerIsNoLongerAnonymous(t *testing.T) {
+	o := open{max: 8, conns: map[*conn]struct{}{}, owners: map[string]int{}}
+	raw := &fakeConn{}
+	c := &conn{raw: raw, open: &o}
+	o.add(c, 1)
+	c.SetOwner("alice", 1)
+	o.add(&conn{raw: &fakeConn{}, open: &o}, 1)
+	if raw.closed || o.owners["alice"] != 1 || o.owners[""] != 1 {
+		t.Errorf("closed: %v, owners: %v", raw.closed, o.owners)
 	}
 }
 

@@ -1,0 +1,114 @@
+package pbft
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/testport"
+)
+
+// Refusing a public address would break a released flag, so the proxy warns instead.
+func TestTheProxyListensOnThisMachineOnly(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		for addr, public := range map[string]bool{
+			":8080": true, "0.0.0.0:8080": true, "[::]:8080": true, "192.0.2.1:8080": true,
+			"127.0.0.1:8080": false, "localhost:8080": false, "[::1]:8080": false,
+		} {
+			b, listened := newTestbed(""), false
+			b.listen = func(string, string) (net.Listener, error) {
+				listened = true
+				return nil, errors.New("not in a test")
+			}
+			b.main([]string{"serve", "--listen", addr, "--client", "admin", "-c", r.file})
+			warned := strings.Contains(b.stderr.String(), "WARNING") && strings.Contains(b.stderr.String(), "administrator's key")
+			if !listened || warned != public {
+				t.Errorf("%s: listened %v, standard error %q", addr, listened, &b.stderr)
+			}
+		}
+	})
+}
+
+// startProxy runs "pbft serve" with a key that may submit under two client ids. It returns a
+// function that sends the proxy a request, which is a POST if it has a body.
+func (r *running) startProxy(t *testing.T) func(path, body string) string {
+	t.Helper()
+	web := filepath.Join(t.TempDir(), "web.pem")
+	line, _, _ := strings.Cut(r.want(t, exitOK, "key", web), "\n")
+	r.want(t, exitOK, "grant", "web", line, "--ids", "2", "--rights", "submit")
+	ln, signals, ended := testport.Listen(t), make(chan os.Signal, 1), make(chan int)
+	b := newTestbed("")
+	b.signals, b.listen = signals, func(string, string) (net.Listener, error) { return ln, nil }
+	go func() { ended <- b.main([]string{"serve", "--key", web, "-c", r.file}) }()
+	t.Cleanup(func() {
+		signals <- syscall.SIGTERM
+		<-ended
+	})
+	client, url := &http.Client{Transport: testport.Transport()}, "http://"+ln.Addr().String()
+	return func(path, body string) string {
+		if body != "" {
+			return post(t, client, url+path, body)
+		}
+		answer, err := client.Get(url + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer answer.Body.Close()
+		text, _ := io.ReadAll(answer.Body)
+		return fmt.Sprint(answer.StatusCode, " ", string(text))
+	}
+}
+
+func TestTheProxyReportsTheRealCause(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		ask := r.startProxy(t)
+		want := func(path, body, code, text string) {
+			t.Helper()
+			if got := ask(path, body); !strings.HasPrefix(got, code) || !strings.Contains(got, text) {
+				t.Errorf("%s %s: got %s, want %s with %q", path, body, got, code, text)
+			}
+		}
+		want("/request", `{"id":[1,0],"data":"a"}`, "200", "OK")
+		want("/v1/clients/1/outcomes/0", "", "200", "REPLY_STATUS_OK")
+		ask("/request", `{"id":[2,0],"data":"a"}`) // The name itself may count as an id.
+		want("/request", `{"id":[3,0],"data":"a"}`, "401", "--ids")
+		want("/v1/submit", `{"client":"`+strings.Repeat("x", 62)+`"}`, "400", "in the cluster")
+		want("/v1/log", "", "403", "this needs read")
+		for _, path := range []string{"/v1/grants", "/v1/status", "/v1/dump", "/v1/configuration", "/v1/clients/1/receipts/0"} {
+			want(path, "", "501", "this is a proxy")
+		}
+		r.want(t, exitOK, "revoke", "web")
+		time.Sleep(10 * time.Second)
+		want("/request", `{"id":[1,1],"data":"a"}`, "401", "pbft grant")
+		want("/v1/clients/1", "", "401", "pbft grant")
+		want("/v1/clients/1/outcomes/0", "", "401", "pbft grant")
+	})
+}
+
+func TestTheProxyKeepsNoIdleSessions(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		ask := r.startProxy(t)
+		for i := range 20 {
+			if got := ask(fmt.Sprintf("/v1/clients/%d/outcomes/0", i), ""); !strings.HasPrefix(got, "200") {
+				t.Fatal(got)
+			}
+		}
+		for _, c := range r.Status(0).GetCounters() {
+			// The last session is closed along with the next message.
+			if c.GetName() == "gateway_sessions" && c.GetValue() > 3 {
+				t.Errorf("%d sessions are open at the replica", c.GetValue())
+			}
+		}
+	})
+}

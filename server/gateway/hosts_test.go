@@ -1,0 +1,40 @@
+package gateway
+
+import (
+	"net/http"
+	"testing"
+)
+
+func TestTheHostThatIsCalledIsOnTheList(t *testing.T) {
+	list := hosts{"hooks.mysite.example": true, "localhost": true}
+	for raw, allowed := range map[string]bool{
+		"http://HOOKS.MySite.example/reply":      true,
+		"http://hooks.mys\u0130te.example/reply": false, // This would call hooks.xn--mysite-syd.example.
+		"http://hooks.mys%C4%B0te.example/reply": false,
+		"http://hoo\u212as.mysite.example/reply": false,
+	} {
+		if _, err := list.parse("reply_url", raw); (err == nil) != allowed {
+			t.Errorf("%s: %v", raw, err)
+		}
+	}
+}
+
+func TestPagesOfOtherSitesGetNothingButHealth(t *testing.T) {
+	p := start(t)
+	for path, want := range map[string]int{"/v1/clients/7": 403, "/v1/status": 403, "/metrics": 403, "/healthz": 200} {
+		if got := p.send(t, http.MethodGet, path, nil, "Sec-Fetch-Site", "cross-site"); got.status != want {
+			t.Errorf("%s from another site: %d, want %d", path, got.status, want)
+		}
+		r, _ := http.NewRequest(http.MethodGet, "http://"+p.addr+path, nil)
+		r.Host = "rebound.example"
+		r.Header.Set("Accept-Language", "en")
+		got, err := p.client.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got.Body.Close()
+		if got.StatusCode != want {
+			t.Errorf("%s under another name: %d, want %d", path, got.StatusCode, want)
+		}
+	}
+}
