@@ -99,7 +99,7 @@ func DialOptions(maxMessageBytes int) []grpc.DialOption {
 
 // PeerServerOptions returns the options of the peer port.
 func PeerServerOptions(maxMessageBytes int) []grpc.ServerOption {
-	return peerLink.server(maxMessageBytes)
+	return append(peerLink.server(maxMessageBytes), refuseGzip())
 }
 
 // PeerDialOptions returns the options of a replica that dials a peer. Calls wait for

@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"runtime"
 	"slices"
-	"syscall"
 	"text/tabwriter"
 	"time"
 )
@@ -153,14 +151,7 @@ func takeUsage(ctx context.Context, c *cluster) usage {
 			peakB: max(u.replicas[p].peakB, s.GetResidentPeakBytes()),
 		}
 	}
-	var ru syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &ru) == nil {
-		us := func(t syscall.Timeval) uint64 { return uint64(t.Sec)*1e6 + uint64(t.Usec) }
-		u.clientUS, u.clientB = us(ru.Utime)+us(ru.Stime), uint64(ru.Maxrss)
-		if runtime.GOOS != "darwin" { // macOS reports bytes, other systems KiB
-			u.clientB <<= 10
-		}
-	}
+	u.clientUS, u.clientB = ownUsage()
 	return u
 }
 

@@ -4,11 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/crowd"
 	"github.com/pbft-go/pbft/internal/protocol"
 )
 
@@ -30,8 +34,9 @@ type conns struct {
 	t     *Transport
 	limit int
 
-	mu   sync.Mutex
-	open map[string]*conn // by remote address
+	mu       sync.Mutex
+	open     map[string]*conn // by remote address
+	arrivals int64
 }
 
 // listener limits and tracks the connections that the peer port accepts.
@@ -69,24 +74,66 @@ type conn struct {
 	introduced atomic.Bool
 
 	// Guarded by conns.mu.
-	links int  // two while one follows the other
-	known bool // it was logged, or had a link
+	links   int  // two while one follows the other
+	known   bool // it was logged, or had a link
+	source  netip.Prefix
+	arrival int64            // its position among all accepted connections
+	member  crypto.PublicKey // the key of a member that it has proven, or nil
 }
 
 func (s *conns) init(t *Transport, replicas int) {
 	s.t, s.limit, s.open = t, connsPerPeer*min(replicas, protocol.MaxReplicas)+strangerConns, make(map[string]*conn)
 }
 
+// add tracks a new connection. At the limit it closes another one that has no link, so that
+// strangers cannot keep a replica out by holding all places. It returns nil if all have links.
 func (s *conns) add(c net.Conn) *conn {
+	w := &conn{Conn: c, conns: s, source: crowd.Source(c.RemoteAddr())}
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	var victim *conn
 	if len(s.open) >= s.limit {
-		return nil
+		var ok bool
+		if victim, ok = crowd.Choose(maps.Values(s.open), (*conn).claim); !ok {
+			s.mu.Unlock()
+			return nil
+		}
 	}
-	w := &conn{Conn: c, conns: s}
+	s.arrivals++
+	w.arrival = s.arrivals
 	w.timer = time.AfterFunc(introduceTimeout, w.expire)
 	s.open[c.RemoteAddr().String()] = w
+	s.mu.Unlock()
+	if victim != nil {
+		_ = victim.Close() // Nothing is left to do if that fails.
+	}
 	return w
+}
+
+// A holder is who answers for a connection: the member whose key it has proven, or else its address.
+type holder struct {
+	key    string
+	source netip.Prefix
+}
+
+// claim ranks a connection for closing: the oldest first, and those of members last. The caller
+// holds conns.mu.
+func (c *conn) claim() crowd.Claim[holder] {
+	switch {
+	case c.links > 0:
+		return crowd.Claim[holder]{}
+	case c.member != nil:
+		return crowd.Claim[holder]{Party: holder{key: string(c.member)}, Weight: 1, Rank: -c.arrival}
+	}
+	return crowd.Claim[holder]{Party: holder{source: c.source}, Weight: connsPerPeer + 1, Rank: -c.arrival}
+}
+
+// proved records that the connection from remote has proven the key of a member.
+func (s *conns) proved(remote string, key crypto.PublicKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.open[remote]; c != nil {
+		c.member = key
+	}
 }
 
 // linked records that a link on the connection from remote begins, or ends.

@@ -129,8 +129,13 @@ func (c *channel) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 			linger(raw)
 		}
 		_ = raw.Close()
+		return conn, info, err
 	}
-	return conn, info, err
+	shown, _ := info.(credentials.TLSInfo)
+	if key, err := identity.KeyOf(shown.State.PeerCertificates); err == nil && c.t.admitKey(key) == nil {
+		c.t.conns.proved(raw.RemoteAddr().String(), key)
+	}
+	return conn, info, nil
 }
 
 // handshaking is a connection that a failed handshake does not close.

@@ -9,7 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -316,20 +319,52 @@ func TestConnectionsOfThePeerPortAreBounded(t *testing.T) {
 		defer c.Close()
 		conns = append(conns, c)
 	}
-	if _, err := conns[2].Read(make([]byte, 1)); err == nil {
-		t.Error("the third connection was served")
+	if _, err := conns[2].Read(make([]byte, 1)); err != nil { // HTTP/2 settings
+		t.Errorf("idle connections keep a new one out: %v", err)
 	}
-	conns[0].Close()
-	for { // a place is free as soon as the other end sees that
-		c, err := net.Dial("tcp", n.addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		if _, err := c.Read(make([]byte, 1)); err == nil { // HTTP/2 settings
-			return
-		}
+	_, _ = io.Copy(io.Discard, conns[0]) // The oldest one is closed instead.
+	n.conns.mu.Lock()
+	defer n.conns.mu.Unlock()
+	if _, stays := n.conns.open[conns[1].LocalAddr().String()]; !stays || len(n.conns.open) > 2 {
+		t.Errorf("open are %v", n.conns.open)
 	}
+}
+
+func TestStrangersDisplaceNoLink(t *testing.T) {
+	n := alone(t)
+	n.conns.mu.Lock()
+	n.conns.limit = 1
+	n.conns.mu.Unlock()
+	peer := dialStranger(t, n.addr)
+	call := peer.connect(false, helloOf(t, 1))
+	<-n.ups
+	c, err := net.Dial("tcp", n.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.Read(make([]byte, 1)); err == nil {
+		t.Error("a connection above the limit was served")
+	}
+	peer.send(call, frameOf(testEpoch, &message.Prepare{}))
+	var pending []message.Message
+	n.next(t, &pending, 1)
+}
+
+func TestThePeerPortUnpacksNothing(t *testing.T) {
+	n := alone(t)
+	conn, err := grpc.NewClient(wire.Target(n.addr), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	call, err := pbftv1.NewPeerServiceClient(conn).Connect(t.Context(), grpc.UseCompressor(gzip.Name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = call.Send(&pbftv1.ConnectRequest{Frame: &pbftv1.PeerFrame{Hello: helloOf(t, 1)}}) // Recv reports the error.
+	_, err = call.Recv()
+	wantStatus(t, err, codes.Internal, "no compressed messages")
 }
 
 func TestStrangerCannotSendMuch(t *testing.T) {
