@@ -24,6 +24,9 @@ const (
 	// soon, because the measurement at the start competes with the handshakes for the CPU.
 	firstProbe = 50 * time.Millisecond
 	lastProbe  = 10 * time.Second
+
+	// startSamples is the number of measurements that may be long only because the client is starting.
+	startSamples = 2
 )
 
 // roundTrips holds the latest measurements for one replica. It is guarded by the client's mutex.
@@ -57,24 +60,31 @@ const (
 // trip long, and that is when one stream helps most. But such round trips vary widely, while a distance
 // adds the same to each. So the distance may be less than the shortest one, by doubt times their spread.
 func (t *roundTrips) mayBeNear(doubt time.Duration) bool {
-	const enough = 5 // their median is not one of the two at the start
 	switch {
 	case t.least <= nearby:
 		return true
-	case t.hop > nearby, t.count < enough:
+	case t.hop > nearby, t.count <= startSamples:
 		return false
 	}
 	samples := t.samples
 	sorted := samples[:min(t.count, len(samples))]
 	slices.Sort(sorted)
-	return t.least-doubt*(sorted[len(sorted)/2]-t.least) <= nearby
+	typical := sorted[len(sorted)/2]
+	if t.count <= 2*startSamples { // the median may still be one of the first
+		typical = min(typical, t.samples[t.count-1])
+	}
+	return t.least-doubt*(typical-t.least) <= nearby
 }
 
-// isNear reports whether the primary and a quorum seem to be nearby.
+// isDistant reports whether enough measurements show that the replica is not nearby.
+func (t *roundTrips) isDistant() bool { return t.count > 2*startSamples && !t.mayBeNear(conceivable) }
+
+// isNear reports whether the primary and a quorum seem to be nearby. The detour through the primary
+// is at most one round trip to it, so for the others the kernel's estimate is good enough.
 func (c *Client) isNear(primary *conn) bool {
 	near := 0
 	for _, i := range c.members {
-		if k := c.conns[i]; k.up && k.trips.mayBeNear(possible) {
+		if k := c.conns[i]; k.up && (k.trips.hop > 0 && k.trips.hop <= nearby || k.trips.mayBeNear(possible)) {
 			near++
 		}
 	}

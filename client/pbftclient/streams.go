@@ -76,7 +76,7 @@ func (c *Client) chooseStreams(now, oldest int64) {
 		c.useAllStreams("an answer is late")
 	case c.o.Streams == AutoStreams && load > heavyLoad, len(c.sessions) > maxVouchedSessions:
 		c.useAllStreams("the load is heavy")
-	case c.o.Streams == AutoStreams && !s.through.trips.mayBeNear(conceivable):
+	case c.o.Streams == AutoStreams && s.through.trips.isDistant():
 		c.useAllStreams("the primary is far away")
 	case s.phase == vouched && slices.ContainsFunc(c.conns, func(k *conn) bool { return k != s.through && k.vouches() }):
 		c.useAllStreams("one more replica can vouch")
