@@ -190,7 +190,7 @@ var mutations = []mutation{
 		{timeFile, "age <= oldest", "age <= min(oldest, r.c.MaxDriftUS)"},
 	}},
 	{id: "m72", what: "any key may sign for a client", patches: []patch{
-		{grantsFile, " || c.grant.Key != key", ""},
+		{grantsFile, " || c.grant.Key != key", " || c.grant.Key != key && false"},
 	}},
 	{id: "m73", what: "the event loop sends votes before their records are durable", patches: []patch{
 		{loopFile, "		if s.After > l.durable {\n", "		if false {\n"},
