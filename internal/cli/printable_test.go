@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -66,5 +67,18 @@ func TestAPipeGetsTheExactResult(t *testing.T) {
 	result := []byte("a\n\x1b\xff")
 	if got := ForOutput(new(bytes.Buffer), result); !bytes.Equal(got, result) {
 		t.Errorf("got %q, want %q", got, result)
+	}
+}
+
+func TestEscapedJSONKeepsItsValue(t *testing.T) {
+	const text = "grün\x1b\x7f\u009b\u202e\U000e0041"
+	var b bytes.Buffer
+	if err := json.NewEncoder(EscapingJSON(&b)).Encode(text); err != nil {
+		t.Fatal(err)
+	}
+	var back string
+	err := json.Unmarshal(b.Bytes(), &back)
+	if line := strings.TrimSuffix(b.String(), "\n"); err != nil || back != text || Printable(line) != line {
+		t.Errorf("%q reads back as %q, %v", &b, back, err)
 	}
 }

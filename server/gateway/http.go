@@ -233,8 +233,9 @@ func (h *httpHandler) admitBody(w http.ResponseWriter, r *http.Request, rt *rout
 	return readBody(w, r, l, limit)
 }
 
-// quiet hides write errors. It also counts the response to a query, which stays in memory for as
-// long as the client does not read it, and refuses the query if there is no room.
+// quiet hides write errors. It also counts a large response, which stays in memory for as long as
+// the client does not read it. If there is no room, a query is refused; the result of a request
+// that was executed is sent anyway.
 type quiet struct {
 	http.ResponseWriter
 	load  *load
@@ -243,8 +244,8 @@ type quiet struct {
 
 // Write implements io.Writer. The generated code writes a response in one piece, and errors are small.
 func (q *quiet) Write(b []byte) (int, error) {
-	if q.query && len(b) > smallBody {
-		if err := q.load.add(len(b)); err != nil {
+	if len(b) > smallBody {
+		if err := q.load.add(len(b)); err != nil && q.query {
 			writeError(q.ResponseWriter, err)
 			return len(b), nil
 		}
