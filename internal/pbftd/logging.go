@@ -60,7 +60,7 @@ func (l *logs) to(w io.Writer, format string, level slog.Level) *slog.Logger {
 	options := &slog.HandlerOptions{Level: level}
 	var h slog.Handler = slog.NewTextHandler(w, options)
 	if format == "json" {
-		h = slog.NewJSONHandler(w, options)
+		h = slog.NewJSONHandler(cli.EscapingJSON(w), options)
 	}
 	log, q := logqueue.New(slog.New(h))
 	l.queues = append(l.queues, q)
