@@ -124,7 +124,7 @@ func (r *jsonReader) message(path string, t json.Token, m protoreflect.Message) 
 		}
 		name := t.(string) // the decoder only returns strings as keys
 		fd := fieldNamed(m.Descriptor().Fields(), name)
-		at := join(path, clip(name))
+		at := join(path, clip(plainName(name)))
 		if fd == nil {
 			return refuse(at, "unknown field, allowed are %s", names(m.Descriptor().Fields()))
 		}
@@ -224,6 +224,14 @@ func (r *jsonReader) value(
 		return v, refuse(path, "%s", wrong)
 	}
 	return v, nil
+}
+
+// plainName quotes the name of a field unless it is ordinary text, because errors repeat it.
+func plainName(name string) string {
+	if quoted := strconv.Quote(name); quoted[1:len(quoted)-1] != name {
+		return quoted
+	}
+	return name
 }
 
 func join(path, name string) string {

@@ -156,6 +156,7 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 		{order, strings.Repeat(`{"id":`, 100_000), "id: an object, need a list"},
 		// fields
 		{order, `{"idd":1}`, "idd: unknown field, allowed are id, client_url, timestamp, data"},
+		{order, `{"a\nb":1}`, `"a\nb": unknown field, allowed are id, client_url, timestamp, data`},
 		{order, `{"":1}`, "body: unknown field, allowed are id, client_url, timestamp, data"},
 		{order, `{"` + strings.Repeat("k", 100) + `":1}`, strings.Repeat("k", 64) + "…: unknown field, allowed are id, client_url, timestamp, data"},
 		{order, `{"data":"a","id":[],"data":"b"}`, "data: given twice"},
