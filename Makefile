@@ -5,7 +5,7 @@ BUF      := go tool -modfile=tools/go.mod buf
 FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
-.PHONY: help build test long race lint generate breaking vuln fuzz sim mutations faults lifecycle wan examples compare ci run
+.PHONY: help build test long race lint generate breaking vuln fuzz sim mutations faults platforms lifecycle wan examples compare ci run
 
 help: ## list these targets
 	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -47,6 +47,11 @@ mutations: ## switch off one rule after the other, and see the simulator notice
 
 faults: ## real processes under load, killed, stopped, cut off (Linux, root)
 	go -C tools run ./faults
+
+platforms: ## compile the programs for 32-bit Linux, macOS and Windows
+	GOOS=linux GOARCH=386 go build ./cmd/pbft ./cmd/pbftd
+	GOOS=darwin GOARCH=arm64 go build ./cmd/pbft ./cmd/pbftd
+	GOOS=windows GOARCH=amd64 go build -o /dev/null ./cmd/pbft
 
 lifecycle: ## real clusters through random operations of the manual: SEEDS=8 from FIRST=0 on, or FOR=30m (Linux)
 	go -C tools run ./lifecycle $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),8)) -first $(or $(FIRST),0)

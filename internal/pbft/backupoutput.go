@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/cli"
 )
 
 // writeBackup takes a backup and writes it to the named file or stream. It reports whether that
@@ -62,14 +64,17 @@ func (j *backupJob) save(ctx context.Context, name string) error {
 // does not wait long for a reader, and because another replica can take over only while nothing
 // has been passed on. Without room for that file, the backup goes to the pipe directly.
 func (j *backupJob) stream(ctx context.Context, w io.Writer) error {
+	if cli.IsTerminal(w) { // The backup holds whatever bytes clients have stored.
+		return cli.Misused(errors.New("a backup is binary data, which is not written to a terminal: name a file, or use a pipe"))
+	}
 	pipe := pipeOutput{ctx, w}
 	f, err := os.CreateTemp("", "pbft-backup-*")
 	if err != nil {
 		return j.fetch(ctx, pipe)
 	}
 	defer func() { _ = f.Close() }()
-	if err := os.Remove(f.Name()); err != nil {
-		return err
+	if os.Remove(f.Name()) != nil { // Windows removes a file only once it is closed.
+		defer func() { _, _ = f.Close(), os.Remove(f.Name()) }()
 	}
 	if err := j.fetch(ctx, fileOutput{f}); errors.As(err, &outputError{}) {
 		_ = f.Truncate(0) // others may need the room

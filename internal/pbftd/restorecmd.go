@@ -113,7 +113,7 @@ func (p *program) withBackup(r *restoration, restore func(*openBackup) error) (e
 
 func (p *program) warnAll(warnings []string) {
 	for _, w := range warnings {
-		fmt.Fprintf(p.stderr, "%s: warning: %s\n", p.names.Short, w)
+		p.names.Notef(p.stderr, "warning: %s", w)
 	}
 }
 

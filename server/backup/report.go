@@ -31,7 +31,7 @@ func (h *Header) DescribeSettings() string {
 	var b strings.Builder
 	line := func(name, value string) { fmt.Fprintf(&b, "  %-19s %s\n", name, value) }
 	for _, key := range h.Admins() {
-		line("administrator", key)
+		line("administrator", printable(key))
 	}
 	limits := Limits(h.Latest())
 	for _, v := range limits {
