@@ -41,8 +41,9 @@ func (c *Client) resultOf(r *request.Result) Result {
 }
 
 // Submit orders an operation and waits for its result. It is idempotent per request:
-// the client retries, and the operation is executed at most once. Errors are ErrClosed,
-// ErrNotSent, *UnknownError, ErrExpired, ErrNumberReused and *RefusedError.
+// the client retries, and the operation is executed at most once. Errors are ErrNotSent,
+// *UnknownError, ErrExpired, ErrNumberReused and *RefusedError. After Close, the first two
+// also match ErrClosed.
 func (s *Session) Submit(ctx context.Context, op []byte) (Result, error) {
 	return s.wait(ctx, op, nil)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -77,7 +78,9 @@ type Client struct {
 	mu          sync.Mutex          // guards the fields below, and those of sessions and conns
 	conns       []*conn             // by index
 	members     []int               // the replicas that vote, as far as known
-	n, f        int                 // replicas, without removed ones, and how many of them may be faulty
+	voters      agree.Voters        // the same, for counting their answers
+	n           int                 // their number
+	outdated    bool                // see noticeOutdated
 	epoch       uint64              // whose configuration the client has
 	known       *membership.Cluster // what the four fields above are taken from
 	confirm     confirmation
@@ -88,6 +91,7 @@ type Client struct {
 	cluster     crypto.ClusterID
 	view        uint64
 	sessions    []*Session // by handle
+	reader      *Session   // see readSession
 	byID        map[string]*Session
 	singles     map[uint32]*Session    // by handle; for requests whose callers chose their numbers
 	singleOf    map[singleKey]*Session // the same by client and session
@@ -212,14 +216,16 @@ func random() uint64 {
 // now returns the client's monotonic clock in nanoseconds.
 func (c *Client) now() int64 { return int64(time.Since(c.began)) }
 
-// Close ends all running calls with ErrClosed and closes all connections.
+// Close ends all running calls and closes all connections. The error of each call matches ErrClosed.
+// It is an *UnknownError with the request's number if the request was sent, and otherwise also
+// matches ErrNotSent.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true
 	var ended []*Call
-	c.each(func(s *Session) { ended = s.failAll(ended, ErrClosed) })
+	c.each(func(s *Session) { ended = s.endAll(ended) })
 	for _, r := range c.reads {
-		r.call.Err = ErrClosed
+		r.call.Err = errUnsent
 		ended = append(ended, r.call)
 	}
 	clear(c.reads)

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
@@ -60,20 +61,22 @@ func (c *Client) confirmSoon() {
 	}
 }
 
-// ahead returns the number of replicas that claim to be in a later epoch than the client.
-func (c *Client) ahead() (n int) {
-	for _, k := range c.conns {
-		if k.info != nil && k.info.Epoch > c.epoch {
-			n++
-		}
-	}
-	return n
+// ahead returns the voters that claim to be in a later epoch than the client.
+func (c *Client) ahead() agree.Set {
+	return c.voters.Where(func(i int) bool { return c.conns[i].info != nil && c.conns[i].info.Epoch > c.epoch })
+}
+
+// noticeOutdated keeps a client that cannot follow changes from believing any replica once f+1 voters
+// say that a later epoch has other members. Its list may include replicas without a vote.
+func (c *Client) noticeOutdated() {
+	others := c.voters.Where(func(i int) bool { return c.conns[i].info != nil && c.conns[i].info.Replicas != c.n })
+	c.outdated = !c.membersCanChange() && c.voters.Vouch(others&c.ahead())
 }
 
 // noticeEpoch starts a round if a replica claims a later epoch. One claim is enough, since the
 // replica can prove it, but faulty replicas alone cannot cut a pause short.
 func (c *Client) noticeEpoch() {
-	if n := c.ahead(); n > c.f || n > 0 && !c.confirm.resting {
+	if ahead := c.ahead(); c.voters.Vouch(ahead) || ahead != 0 && !c.confirm.resting {
 		c.confirmSoon()
 	}
 }
@@ -89,7 +92,7 @@ func (c *Client) follow() {
 		c.mu.Lock()
 		x := &c.confirm
 		urgent := x.wanted || c.holdsStreams()
-		needed, known, patience := urgent || c.ahead() > 0, c.known, c.patience()
+		needed, known, patience := urgent || c.ahead() != 0, c.known, c.patience()
 		x.resting, x.wanted, again = false, false, nil
 		if needed {
 			x.rounds++
@@ -154,7 +157,7 @@ func (c *Client) explainDenial(denial error) error {
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(c.ctx, patience)
 	defer cancel()
-	_, err := c.askNext(ctx, c.o.ClientID)
+	_, _, err := c.askNext(ctx, c.o.ClientID)
 	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		return refused
 	}
@@ -217,13 +220,19 @@ func (c *Client) admitStreams() {
 }
 
 // refuseAll records why the client cannot work, and ends the queries and the requests that were
-// not sent. The others may have been executed, so they wait for their contexts.
+// not sent. The others may have been executed. They end only if the replicas refuse the client's
+// key, because no answer can come then.
 func (c *Client) refuseAll(err error) (ended []*Call) {
 	c.confirm.refusal, c.confirm.refusedIn = err, c.confirm.rounds
+	refusal, shutOut := errors.AsType[*RefusedError](err)
 	c.each(func(s *Session) {
 		s.out.each(func(r *slot) {
-			if !r.sent && !r.elsewhere {
+			switch {
+			case r.elsewhere:
+			case !r.sent:
 				ended = append(ended, s.end(r, Result{}, err))
+			case shutOut:
+				ended = append(ended, s.endRefused(r, refusal))
 			}
 		})
 		for _, q := range slices.Clone(s.queries) {

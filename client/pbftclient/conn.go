@@ -59,6 +59,9 @@ type conn struct {
 	resend []outstanding
 	reads  []wire.ReadQuery
 
+	wasUp      bool  // it has had a stream before
+	reopenedAt int64 // when the present stream followed another one; replies may have been lost before
+
 	unconfirmed bool  // the stream is open, but is not up until the client's epoch is confirmed
 	rejected    error // why the client ended the stream after the confirmation
 
@@ -245,7 +248,10 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 	if err := c.introduce(k, info); err != nil {
 		return err
 	}
-	k.up, k.err = true, nil
+	if k.wasUp {
+		k.reopenedAt = c.now()
+	}
+	k.up, k.wasUp, k.err = true, true, nil
 	c.announce()
 	c.each(func(s *Session) {
 		if !c.conns[s.source].up {

@@ -18,15 +18,9 @@ func (k *conn) replaced() bool { return k.c.conns[k.index] != k }
 
 // Members returns the number of replicas that vote, as far as the client knows.
 func (c *Client) Members() int {
-	n, _ := c.size()
-	return n
-}
-
-// size returns how many replicas there are, and how many of them may be faulty.
-func (c *Client) size() (n, f int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.n, c.f
+	return c.n
 }
 
 // cluster returns the cluster that the client trusts at first.
@@ -59,7 +53,7 @@ func (c *Client) endpoint(i int) membership.Endpoint {
 // know records what the client knows about the cluster.
 func (c *Client) know(known *membership.Cluster) {
 	c.known, c.epoch, c.members = known, known.Epoch(), known.Anchor().Voters
-	c.n, c.f = len(c.members), known.F()
+	c.n, c.voters = len(c.members), known.Voters()
 }
 
 // adopt moves the client to the members of a later state of the cluster.
@@ -138,10 +132,4 @@ func (c *Client) replace(e membership.Endpoint) {
 	c.updateRoundTrip()
 	old.end()
 	k.start()
-}
-
-// drop forgets what a replica said.
-func (v *votes) drop(replica int) {
-	v.refused &^= 1 << replica
-	v.singles = slices.DeleteFunc(v.singles, func(w vote) bool { return w.replica == replica })
 }

@@ -4,15 +4,13 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
-	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
+	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -104,17 +102,16 @@ func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
 		return 0, c.notAsked(ctx)
 	}
 	for pause, doubts := redialFirst, 0; ; pause = min(2*pause, redialMost) {
-		got, err := c.askNext(ctx, id)
+		numbers, voters, err := c.askNext(ctx, id)
 		if err == nil {
 			err = c.awaitTerms(ctx)
 		}
 		if err != nil {
 			return 0, err
 		}
-		if n, f := c.size(); len(got) >= protocol.Quorum(n) {
-			slices.Sort(got)
-			next := got[len(got)-1-f]
-			if doubts == maxDoubts || !c.closes(got[len(got)-1], next) {
+		if highest, ok := voters.Covering(numbers.Of); ok {
+			next, _ := voters.Reached(numbers.Of)
+			if doubts == maxDoubts || !c.closes(highest, next) {
 				return next, nil
 			}
 			doubts++
@@ -124,7 +121,7 @@ func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
 		case <-ctx.Done():
 			return 0, c.notAsked(ctx)
 		case <-c.ctx.Done():
-			return 0, ErrClosed
+			return 0, errUnsent
 		}
 	}
 }
@@ -147,7 +144,7 @@ func (c *Client) awaitTerms(ctx context.Context) error {
 	case err != nil || settled:
 		return err
 	case closed:
-		return ErrClosed
+		return errUnsent
 	}
 	return c.notAsked(ctx)
 }
@@ -166,29 +163,30 @@ func (c *Client) notAsked(ctx context.Context) error {
 	return fmt.Errorf("%w: %w before enough replicas told a free number (%s)", ErrNotSent, ctx.Err(), c.stateFor(c.quorum()))
 }
 
-// askNext queries all replicas once, and returns as soon as enough have answered.
-func (c *Client) askNext(ctx context.Context, id string) (got []uint64, err error) {
-	var denied struct {
-		count atomic.Int32
-		why   atomic.Pointer[string]
+// askNext asks the voters once for a client's next number, and returns as soon as a quorum has answered.
+func (c *Client) askNext(ctx context.Context, id string) (*agree.Tally[uint64], agree.Voters, error) {
+	p, err := c.panel()
+	if err != nil {
+		return nil, agree.Voters{}, err
 	}
-	ask := func(ctx context.Context, k *conn) (uint64, error) {
-		r, err := pbftv1.NewClientServiceClient(k.grpc).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id})
-		if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
-			why := status.Convert(err).Message()
-			denied.why.Store(&why)
-			denied.count.Add(1)
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
+		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id})
+	}
+	var numbers agree.Tally[uint64]
+	var denials agree.Tally[string]
+	for a := range agree.Poll(ctx, p.voters, asking(p, ask)) {
+		if a.Err == nil {
+			numbers.Add(a.Replica, a.Value.GetNext())
+		} else if denied(a.Err) {
+			denials.Add(a.Replica, membership.Describe(a.Err))
 		}
-		return r.GetNext(), err
+		// Fewer than a quorum may just not have executed the key's grant yet.
+		if p.voters.Decide(denials.Heard()) {
+			return nil, p.voters, &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, p.voters)}
+		}
+		if p.voters.Decide(numbers.Heard()) {
+			break
+		}
 	}
-	n, f := c.size()
-	err = askReplicas(ctx, c, ask, func(next uint64) bool {
-		got = append(got, next)
-		return len(got) >= protocol.Quorum(n)
-	})
-	// Right after a grant, some replicas may not have executed it yet.
-	if count := int(denied.count.Load()); count >= protocol.Quorum(n) || count > f && len(got) == 0 {
-		return nil, &RefusedError{Reason: "UNAUTHENTICATED", Message: *denied.why.Load()}
-	}
-	return got, err
+	return &numbers, p.voters, nil
 }

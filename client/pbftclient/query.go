@@ -38,11 +38,13 @@ func (q *query) fail(err error) {
 }
 
 // Outcome returns the outcome of a number of this client, whichever program used it. It
-// orders nothing. f+1 replicas confirm the answer. NOT_EXECUTED does not exclude that a
-// request in flight is executed later: to settle that, call SubmitNumber with the same
-// operation. Errors are ErrExpired if the request may have been executed and nobody
-// knows any more, ErrClosed, *RefusedError for a number out of range or a key
-// without rights, and *UnknownError.
+// orders nothing. A key with the right read may ask in the session of any client id.
+//
+// f+1 replicas confirm an execution, and a quorum confirms NOT_EXECUTED. That does not exclude
+// that a request in flight is executed later: to settle it, call SubmitNumber with the same
+// operation. Errors are ErrExpired if the request may have been executed and nobody knows any
+// more, ErrClosed, *RefusedError for a number out of range or a key without rights, and
+// *UnknownError.
 func (s *Session) Outcome(ctx context.Context, number uint64) (Outcome, error) {
 	if number > request.MaxNumber {
 		return Outcome{}, invalid("number %d, the largest allowed is %d", number, uint64(request.MaxNumber))
@@ -56,7 +58,7 @@ func (s *Session) Outcome(ctx context.Context, number uint64) (Outcome, error) {
 	}
 	if c.closed {
 		c.mu.Unlock()
-		return Outcome{}, ErrClosed
+		return Outcome{}, s.unknown(number, ErrClosed)
 	}
 	s.queries = append(s.queries, q)
 	c.questions++
@@ -102,21 +104,24 @@ func (s *Session) answerQueries(replica int, x *wire.Single) {
 	if x.Result.Status == request.StatusRejected {
 		return // answers a request under some session; a query accepts any
 	}
+	unexecuted := x.Result.Status == request.StatusNotExecuted
+	if unexecuted && x.Session != 0 {
+		return // answers a query for a request in flight, for which the replica does not catch up first
+	}
 	c := s.c
 	for _, q := range slices.Clone(s.queries) {
 		if q.number != x.Result.Number {
 			continue
 		}
-		v := vote{replica: replica, session: x.Session, outcome: request.OutcomeOf(c.cluster, &x.Result), result: x.Result}
+		session := x.Session
 		if x.Result.Status != request.StatusOK {
-			v.session = 0
+			session = 0
 		}
-		won := q.votes.add(v, c.f)
-		if won == nil || x.Result.Status == request.StatusNotExecuted && len(q.votes.singles) < c.quorum() {
+		equal, r := c.addVote(&q.votes, replica, session, &x.Result)
+		if !c.voters.Vouch(equal) || unexecuted && !c.voters.Decide(equal) {
 			continue
 		}
-		r := &won.result
-		q.answer = Outcome{Executed: r.Status == request.StatusOK, Status: r.Status.String(), Session: won.session, N: r.N, Value: r.Value, Gone: r.Tombstone, Digest: r.Digest, Size: r.Size}
+		q.answer = Outcome{Executed: r.Status == request.StatusOK, Status: r.Status.String(), Session: session, N: r.N, Value: r.Value, Gone: r.Tombstone, Digest: r.Digest, Size: r.Size}
 		if r.Status == request.StatusExpired {
 			q.err = ErrExpired
 		}

@@ -108,7 +108,7 @@ func (c *Client) awaitReplicas(ctx context.Context) {
 	for !c.waited.Load() {
 		c.mu.Lock()
 		arrived := c.arrived
-		ready := c.settled && c.ahead() <= c.f && c.upMembers() >= c.quorum() || c.confirm.refusal != nil || c.streams.phase != direct || c.closed
+		ready := c.settled && !c.voters.Vouch(c.ahead()) && c.upMembers() >= c.quorum() || c.confirm.refusal != nil || c.streams.phase != direct || c.closed
 		var late <-chan time.Time
 		if c.settled {
 			late = time.After(time.Duration(c.pace.reachedAt-c.now()) + c.patience())

@@ -32,6 +32,9 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 			return nil, err
 		}
 	}
+	if c.outdated {
+		return nil, nil
+	}
 	if !c.settled {
 		return nil, nil // nothing was sent to any replica yet
 	}

@@ -111,8 +111,8 @@ func (c *Client) updateRoundTrip() {
 	switch {
 	case len(all) >= c.quorum():
 		c.pace.roundTrip = all[c.quorum()-1]
-	case len(all) > c.f:
-		c.pace.roundTrip = all[len(all)-1-c.f]
+	case len(all) >= c.voters.Witnesses():
+		c.pace.roundTrip = all[len(all)-c.voters.Witnesses()]
 	}
 }
 

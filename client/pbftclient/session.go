@@ -33,6 +33,8 @@ type Session struct {
 	source  int           // the replica that sends full results
 	opening []bool        // by replica: an Open is queued
 	users   int           // for a single request: calls that share the session
+	counted bool          // this package has chosen a number
+	chosen  bool          // the caller has chosen a number
 	tally   tally
 	asked   int // outstanding requests that have votes
 	queries []*query
@@ -76,13 +78,18 @@ func (s *Session) start(ctx context.Context, number *uint64, calls []*Call) (end
 
 // order places calls in order. It returns those that ended at once.
 func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (ended []*Call) {
+	if number == nil {
+		if calls = s.setReadsAside(ctx, calls); len(calls) == 0 {
+			return nil
+		}
+	}
 	if number == nil && !s.drawn {
 		s.begin(ctx)
 	}
 	c := s.c
 	c.mu.Lock()
 	defer c.sendAndUnlock()
-	c.clock = c.now()
+	c.clock, s.counted = c.now(), s.counted || number == nil
 	for i, call := range calls {
 		if err := s.place(ctx, number, call); err != nil {
 			call.Err = err
@@ -126,21 +133,27 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 }
 
 // waitForRoom waits until the given number, or the next one, fits into the window, and
-// returns it.
+// returns it. A number that is outstanding must wait for the other call, which may have the
+// same operation: only the replicas can tell whether the number is reused.
 func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, error) {
 	c := s.c
-	for {
+	for waited := false; ; {
 		x := s.next
 		if number != nil {
-			x = *number
+			x, s.chosen = *number, true
 		}
+		busy := number != nil && s.out.at(x) != nil
 		switch {
+		case c.closed && waited:
+			return 0, &UnknownError{Client: s.id, Number: x, Cause: ErrClosed, state: c.state()}
 		case c.closed:
-			return 0, ErrClosed
+			return 0, errUnsent
+		case ctx.Err() != nil && (busy || waited):
+			return 0, &UnknownError{Client: s.id, Number: x, Cause: ctx.Err(), state: c.state()}
 		case ctx.Err() != nil:
 			return 0, fmt.Errorf("%w: %w (%s)", ErrNotSent, ctx.Err(), c.state())
-		case number != nil && s.out.at(x) != nil:
-			return 0, fmt.Errorf("%w: number %d is outstanding in this program", ErrNumberReused, x)
+		case busy:
+			waited = true
 		case c.confirm.refusal != nil:
 			if err := c.checkRefusal(ctx); err != nil {
 				return 0, err
@@ -234,11 +247,20 @@ func (s *Session) abandon(call *Call, cause error) []*Call {
 	return nil
 }
 
-// failAll ends all outstanding calls.
-func (s *Session) failAll(ended []*Call, err error) []*Call {
-	s.out.each(func(r *slot) { ended = append(ended, s.end(r, Result{}, err)) })
+// endAll ends all outstanding calls and queries of a client that is being closed.
+func (s *Session) endAll(ended []*Call) []*Call {
+	unknown := func(number uint64) error {
+		return &UnknownError{Client: s.id, Number: number, Cause: ErrClosed, state: "the client no longer listens"}
+	}
+	s.out.each(func(r *slot) {
+		err := errUnsent
+		if r.sent {
+			err = unknown(r.number)
+		}
+		ended = append(ended, s.end(r, Result{}, err))
+	})
 	for _, q := range s.queries {
-		q.fail(err)
+		q.fail(unknown(q.number))
 	}
 	s.queue, s.queries = nil, nil
 	return ended

@@ -97,7 +97,7 @@ func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Sess
 	s := c.singleOf[key]
 	switch {
 	case c.closed:
-		return nil, ErrClosed
+		return nil, errUnsent
 	case s != nil:
 		s.users++
 		return s, nil

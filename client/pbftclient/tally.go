@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -30,6 +31,7 @@ type blockVote struct {
 	digest  crypto.Digest
 	results []request.Result // nil if only the digest is known
 	size    int              // of results
+	at      int64            // when it arrived
 	done    bool             // the batch was accepted
 }
 
@@ -43,12 +45,12 @@ func (t *tally) at(replica int, n uint64) *blockVote {
 func (s *Session) onBlock(k *conn, b *wire.Block, d blockDigest, ended []*Call) []*Call {
 	if s.asked > 0 {
 		for i := range b.Results {
-			ended = s.vote(k.index, vote{session: s.session, result: b.Results[i]}, ended)
+			ended = s.vote(k, s.session, &b.Results[i], ended)
 		}
 	}
 	equal, full := s.record(k, b, d)
 	switch {
-	case equal <= s.c.f:
+	case !s.c.voters.Vouch(equal):
 		return ended
 	case full == nil:
 		if s.tally.starved == 0 {
@@ -67,9 +69,9 @@ func (s *Session) onBlock(k *conn, b *wire.Block, d blockDigest, ended []*Call) 
 	return ended
 }
 
-// record stores a replica's vote for a batch. It returns the number of equal votes, and
-// one of them with results. If the batch was accepted already, it returns 0.
-func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal int, full *blockVote) {
+// record stores a replica's vote for a batch. It returns the replicas with an equal vote, and
+// one of those votes with results. If the batch was accepted already, it returns none.
+func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal agree.Set, full *blockVote) {
 	t := &s.tally
 	if n := len(s.c.conns); len(t.rings) < n {
 		t.rings = append(t.rings, make([][]blockVote, n-len(t.rings))...)
@@ -82,7 +84,7 @@ func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal int, full
 		return 0, nil
 	}
 	s.c.release(k, mine)
-	*mine = blockVote{n: b.N, digest: d.digest}
+	*mine = blockVote{n: b.N, digest: d.digest, at: s.c.clock}
 	if len(b.Results) > 0 && k.held+d.size <= maxHeld {
 		mine.results, mine.size = b.Results, d.size
 		k.held += d.size
@@ -98,7 +100,7 @@ func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal int, full
 			mine.done = true
 			return 0, nil
 		case o.digest == d.digest:
-			equal++
+			equal = equal.With(replica)
 			if o.results != nil {
 				full = o
 			}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -21,7 +22,7 @@ func settled(t testing.TB, n int) (*Client, *Session) {
 	if err := o.check(); err != nil {
 		t.Fatal(err)
 	}
-	c := &Client{o: o, f: (n - 1) / 3, log: o.Logger, byID: map[string]*Session{}, stirred: make(chan struct{}, 1)}
+	c := &Client{o: o, voters: agree.Everybody(n), log: o.Logger, byID: map[string]*Session{}, stirred: make(chan struct{}, 1)}
 	c.ctx, c.cancel = context.WithCancel(t.Context())
 	t.Cleanup(c.cancel)
 	for i, addr := range o.Replicas {

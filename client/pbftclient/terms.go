@@ -2,7 +2,6 @@ package pbftclient
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -48,6 +47,7 @@ func (c *Client) introduce(k *conn, info *wire.ServerInfo) error {
 	}
 	k.info = info
 	c.noticeEpoch()
+	c.noticeOutdated()
 	t, err := k.termsOf(info)
 	if err == nil && c.settled && t != (terms{}) && t.cluster != c.cluster {
 		err = fmt.Errorf("it belongs to cluster %s, others to %s", t.cluster, c.cluster)
@@ -62,13 +62,8 @@ func (c *Client) introduce(k *conn, info *wire.ServerInfo) error {
 	}
 	c.learn(k, info.View)
 	c.wakeTarget()
-	equal := 0
-	for _, o := range c.conns {
-		if o.terms == t {
-			equal++
-		}
-	}
-	if equal > c.f && (!c.settled || c.terms != t) {
+	equal := c.voters.Where(func(i int) bool { return c.conns[i].terms == t })
+	if c.voters.Vouch(equal) && (!c.settled || c.terms != t) {
 		c.settle(t)
 	}
 	return nil
@@ -94,12 +89,8 @@ func (c *Client) learn(k *conn, view uint64) {
 		return
 	}
 	k.view = view
-	var views []uint64
-	for _, other := range c.conns {
-		views = append(views, other.view)
-	}
-	slices.Sort(views)
-	if reached := views[len(views)-1-c.f]; reached > c.view {
+	reached, _ := c.voters.Reached(func(i int) (uint64, bool) { return c.conns[i].view, true })
+	if reached > c.view {
 		c.view = reached
 		c.wakeTarget()
 	}
@@ -134,7 +125,7 @@ func (c *Client) wakeTarget() {
 }
 
 // state describes the connections for error messages.
-func (c *Client) state() string { return c.stateFor(c.f + 1) }
+func (c *Client) state() string { return c.stateFor(c.voters.Witnesses()) }
 
 // stateFor is state when so many replicas are needed.
 func (c *Client) stateFor(needed int) string {
@@ -151,6 +142,9 @@ func (c *Client) stateFor(needed int) string {
 	s := fmt.Sprintf("%d of %d replicas connected, %d needed", up, c.n, needed)
 	if c.holdsStreams() {
 		s = fmt.Sprintf("%d of %d replicas connected, %d needed to confirm the cluster's members", up, c.n, c.quorum())
+	}
+	if c.outdated {
+		s += "; the cluster has other members now, so this client needs a current configuration"
 	}
 	if len(errs) > 0 {
 		s += "; " + strings.Join(errs, "; ")

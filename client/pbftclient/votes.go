@@ -1,65 +1,60 @@
 package pbftclient
 
 import (
-	"math/bits"
-	"strings"
-
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
 
-// votes are the latest replies of the replicas for one request.
+// votes are the latest replies of the replicas for one request or query.
 type votes struct {
-	singles []vote
-	refused uint64 // bitmap of replicas that refused it permanently
+	outcomes agree.Tally[outcome]
+	results  map[int]request.Result // results holds the reply behind each replica's outcome.
+	refusals refusals
 }
 
-// vote is one replica's reply for one request.
-type vote struct {
-	replica int
-	session uint64 // that executed the request
-	outcome request.Outcome
-	result  request.Result
+// An outcome is what must be equal in the replies of different replicas.
+type outcome struct {
+	request.Outcome
+	session uint64 // session is the one that executed the request.
 }
 
-// add replaces the replica's vote. If f+1 votes are equal, it returns one, preferably
-// with the result.
-func (v *votes) add(w vote, f int) *vote {
-	i := 0
-	for i < len(v.singles) && v.singles[i].replica != w.replica {
-		i++
+// addVote replaces a replica's reply. It returns the replicas that have sent an equal one and their
+// result, which has its value if any of them has sent that.
+func (c *Client) addVote(v *votes, replica int, session uint64, r *request.Result) (agree.Set, request.Result) {
+	if v.results == nil {
+		v.results = make(map[int]request.Result)
 	}
-	if i == len(v.singles) {
-		v.singles = append(v.singles, w)
-	}
-	v.singles[i] = w
-	equal := 0
-	best := &v.singles[i]
-	for i := range v.singles {
-		if o := &v.singles[i]; o.outcome == w.outcome && o.session == w.session {
-			equal++
-			if !o.result.Tombstone {
-				best = o
-			}
+	v.results[replica] = *r
+	equal := v.outcomes.Add(replica, outcome{request.OutcomeOf(c.cluster, r), session})
+	for i := range equal.All() {
+		if result := v.results[i]; !result.Tombstone {
+			return equal, result
 		}
 	}
-	if equal > f {
-		return best
-	}
-	return nil
+	return equal, *r
+}
+
+// drop forgets what a replica said.
+func (v *votes) drop(replica int) {
+	v.outcomes.Drop(replica)
+	v.refusals.drop(replica)
+	delete(v.results, replica)
 }
 
 // vote counts a reply for an outstanding request that was queried. Other requests are
 // answered by blocks.
-func (s *Session) vote(replica int, v vote, ended []*Call) []*Call {
-	r := s.out.at(v.result.Number)
-	if r == nil || r.votes == nil || v.session != s.session || v.result.Status == request.StatusNotExecuted {
+func (s *Session) vote(k *conn, session uint64, result *request.Result, ended []*Call) []*Call {
+	r := s.out.at(result.Number)
+	if r == nil || r.votes == nil || session != s.session {
 		return ended
 	}
-	v.replica, v.outcome = replica, request.OutcomeOf(s.c.cluster, &v.result)
-	if won := r.votes.add(v, s.c.f); won != nil {
-		if call := s.accept(r, &won.result); call != nil {
+	if result.Status == request.StatusNotExecuted {
+		r.votes.refusals.unexecuted = r.votes.refusals.unexecuted.With(k.index)
+		return s.judgeRefusals(k, r, ended)
+	}
+	if equal, won := s.c.addVote(r.votes, k.index, session, result); s.c.voters.Vouch(equal) {
+		if call := s.accept(r, &won); call != nil {
 			ended = append(ended, call)
 		}
 	}
@@ -86,12 +81,14 @@ func (s *Session) onSingle(k *conn, x *wire.Single, ended []*Call) []*Call {
 	if s.c.streams.phase == vouched && x.Result.Status != request.StatusNotExecuted && s.out.at(x.Result.Number) != nil {
 		s.c.useAllStreams("nobody vouches for a stored result")
 	}
-	return s.vote(k.index, vote{session: x.Session, result: x.Result}, ended)
+	return s.vote(k, x.Session, &x.Result, ended)
 }
 
-// onRefusal handles a replica's refusal of a group. Temporary ones are retried;
-// permanent ones end the request once f+1 replicas agree.
+// onRefusal handles a replica's refusal of a group or of a query. Temporary ones are retried.
 func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
+	if final(x.Reason) {
+		s.refuseQueries(k.index, x)
+	}
 	if s.out.count == 0 {
 		return ended
 	}
@@ -102,31 +99,9 @@ func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
 		case r == nil || r.elsewhere:
 		case !final(x.Reason):
 			s.postpone(k, r, x)
-		case s.refuse(r, k.index):
-			ended = append(ended, s.end(r, Result{}, &RefusedError{
-				Reason:  strings.TrimPrefix(x.Reason.String(), "REFUSAL_REASON_"),
-				Message: x.Message, RetryAfter: x.RetryAfter,
-			}))
+		default:
+			ended = s.refuse(k, r, x, ended)
 		}
 	}
 	return ended
-}
-
-func final(r pbftv1.RefusalReason) bool {
-	return r == pbftv1.RefusalReason_REFUSAL_REASON_INVALID || r == pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
-}
-
-// refuse records a permanent refusal, and reports whether f+1 replicas refused. After
-// the first one it queries the others, because that replica may be faulty.
-func (s *Session) refuse(r *slot, replica int) bool {
-	v := s.ask(r)
-	first := v.refused == 0
-	v.refused |= 1 << replica
-	if bits.OnesCount64(v.refused) > s.c.f {
-		return true
-	}
-	if first {
-		r.markLost()
-	}
-	return false
 }

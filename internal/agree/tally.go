@@ -1,6 +1,10 @@
 package agree
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
 
 // A Tally holds the latest statement of each replica on one question. A statement must include
 // everything that the caller goes on to believe, since any other field may be one liar's.
@@ -65,4 +69,20 @@ func (t *Tally[S]) Agreed(voters Voters) (statement S, ok bool) {
 		}
 	}
 	return statement, ok
+}
+
+// Explain returns the reason that f+1 voters give for a refusal. If their texts differ, it quotes
+// each as the claim of its replica, since a liar's advice must not pass for that of the cluster.
+func Explain(reasons *Tally[string], voters Voters) string {
+	if text, ok := reasons.Agreed(voters); ok {
+		return text
+	}
+	var b strings.Builder
+	b.WriteString("the replicas give different reasons, any of which may be a lie")
+	for i := range voters.All() {
+		if text, ok := reasons.Of(i); ok {
+			fmt.Fprintf(&b, "; replica %d says %.300q", i, text)
+		}
+	}
+	return b.String()
 }

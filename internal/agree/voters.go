@@ -109,15 +109,40 @@ func (v Voters) Decide(s Set) bool { return v.Count(s) >= v.Quorum() }
 // raise it. The function of returns a voter's number, or false if the voter has named none. Reached
 // reports false if fewer than f+1 have.
 func (v Voters) Reached(of func(replica int) (uint64, bool)) (uint64, bool) {
-	numbers := make([]uint64, 0, protocol.MaxReplicas)
+	numbers := v.appendSorted(make([]uint64, 0, protocol.MaxReplicas), of)
+	if len(numbers) < v.Witnesses() {
+		return 0, false
+	}
+	return numbers[len(numbers)-v.Witnesses()], true
+}
+
+// Covering returns the lowest number that a quorum of the voters does not exceed. If a quorum has
+// ever reached a number, the result is at least that, so faulty replicas cannot lower it. They can
+// raise it until the others have answered. Covering reports false if no quorum has named a number.
+func (v Voters) Covering(of func(replica int) (uint64, bool)) (uint64, bool) {
+	numbers := v.appendSorted(nil, of)
+	if len(numbers) < v.Quorum() {
+		return 0, false
+	}
+	return numbers[v.Quorum()-1], true
+}
+
+func (v Voters) appendSorted(numbers []uint64, of func(replica int) (uint64, bool)) []uint64 {
 	for i := range v.All() {
 		if n, ok := of(i); ok {
 			numbers = append(numbers, n)
 		}
 	}
-	if len(numbers) < v.Witnesses() {
-		return 0, false
-	}
 	slices.Sort(numbers)
-	return numbers[len(numbers)-v.Witnesses()], true
+	return numbers
+}
+
+// WitnessesWithNewcomer is Witnesses for a party that knows the replicas from a configuration file
+// alone. One of them may have been added and have no vote yet, and may lie beside f of the others.
+func (v Voters) WitnessesWithNewcomer() int {
+	const fewestVoters = 4
+	if v.Len() <= fewestVoters {
+		return v.Witnesses()
+	}
+	return protocol.WeakQuorum(v.Len()-1) + 1
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
@@ -47,12 +48,13 @@ func (r Resolution) Latest() (*Latest, error) {
 	slices.SortStableFunc(all, func(a, b statement) int { return cmp.Compare(b.epoch, a.epoch) })
 	for _, s := range all {
 		witnesses := make(map[int]*claim)
+		var same agree.Set
 		for _, o := range all {
 			if o.digest == s.digest && o.x.GetBeginsAfter() == s.x.GetBeginsAfter() {
-				witnesses[o.from] = o.claim
+				witnesses[o.from], same = o.claim, same.With(o.from)
 			}
 		}
-		if len(witnesses) <= c.F() || len(s.x.GetDigest()) != len(crypto.Digest{}) {
+		if !c.Voters().Vouch(same) || len(s.x.GetDigest()) != len(crypto.Digest{}) {
 			continue
 		}
 		settings := s.settings
@@ -68,7 +70,7 @@ func (r Resolution) Latest() (*Latest, error) {
 		}
 		return &Latest{s.epoch, s.x.GetBeginsAfter(), s.epoch > c.Epoch(), s.voters, crypto.Digest(s.x.GetDigest()), cfg}, nil
 	}
-	return nil, fmt.Errorf("%w: no %d voters report the same configuration for epoch %d", ErrUnconfirmed, c.F()+1, c.Epoch())
+	return nil, fmt.Errorf("%w: no %d voters report the same configuration for epoch %d", ErrUnconfirmed, c.Voters().Witnesses(), c.Epoch())
 }
 
 // Settings validates and encodes the shared values of a change. If they need newer rules than
@@ -117,18 +119,19 @@ func (c *Cluster) firstSettings(reported []byte, witnesses map[int]*claim) ([]by
 // commonAddress returns the entry that most witnesses have for replica i, if more than f have
 // it. In a tie, and if no entry is that common, the replica's own entry decides.
 func (c *Cluster) commonAddress(i int, witnesses map[int]*claim) Replica {
-	votes := make(map[Replica]int)
-	for _, w := range witnesses {
-		votes[w.replicas[i]]++
+	var entries agree.Tally[Replica]
+	own := witnesses[i]
+	if own != nil { // The first statement wins a tie.
+		entries.Add(i, own.replicas[i])
 	}
-	var best Replica
-	if own := witnesses[i]; own != nil {
-		best = own.replicas[i]
-	}
-	for _, k := range c.anchor.Voters {
-		if w := witnesses[k]; w != nil && votes[w.replicas[i]] > max(c.F(), votes[best]) {
-			best = w.replicas[i]
+	for k := range c.Voters().All() {
+		if w := witnesses[k]; w != nil && k != i {
+			entries.Add(k, w.replicas[i])
 		}
+	}
+	best, ok := entries.Agreed(c.Voters())
+	if !ok && own != nil {
+		return own.replicas[i]
 	}
 	return best
 }

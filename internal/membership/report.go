@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/trust"
 )
@@ -176,8 +177,19 @@ func (r *report) hasOtherKey() bool {
 }
 
 // Describe returns the text of an error from a call to a replica, without the wrapping that
-// gRPC adds to it.
+// gRPC adds to it. The replica may have chosen the text, so it is made one printable line of bounded length.
 func Describe(err error) string {
+	text := unwrapped(err)
+	if len(text) > maxDescription {
+		text = strings.ToValidUTF8(text[:maxDescription], "") + "…"
+	}
+	return cli.Printable(text)
+}
+
+// maxDescription is more than the longest error text of a correct replica, in bytes.
+const maxDescription = 2048
+
+func unwrapped(err error) string {
 	s, ok := status.FromError(err)
 	if !ok {
 		return err.Error()

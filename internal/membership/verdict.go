@@ -2,7 +2,6 @@ package membership
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/pbft-go/pbft/internal/agree"
@@ -11,15 +10,13 @@ import (
 // Voters returns the voters of the current epoch, who decide what may be believed.
 func (c *Cluster) Voters() agree.Voters { return agree.NewVoters(c.anchor.Voters...) }
 
-// count returns the number of current voters whose last report satisfies holds.
-func (s *search) count(holds func(*report) bool) (n int) {
-	for _, i := range s.cluster.anchor.Voters {
-		if src := s.current[i]; src.heard && holds(&src.last) {
-			n++
-		}
-	}
-	return n
+// where returns the current voters whose last report satisfies holds.
+func (s *search) where(holds func(*report) bool) agree.Set {
+	return s.cluster.Voters().Where(func(i int) bool { return s.current[i].heard && holds(&s.current[i].last) })
 }
+
+// count returns the number of current voters whose last report satisfies holds.
+func (s *search) count(holds func(*report) bool) int { return s.where(holds).Len() }
 
 // answered reports whether a replica of this cluster has answered.
 func (c *Cluster) answered(r *report) bool {
@@ -35,7 +32,8 @@ func (s *search) agreed() *Cluster {
 			continue
 		}
 		// The id decides nothing about whom to trust, so one correct voter is enough for it.
-		if c.unnamed && s.count(func(r *report) bool { return r.present != nil && r.present.id == cl.id }) > c.F() {
+		sameID := func(r *report) bool { return r.present != nil && r.present.id == cl.id }
+		if c.unnamed && c.Voters().Vouch(s.where(sameID)) {
 			c = c.named(cl.id)
 		}
 		same := s.count(func(r *report) bool { return r.present != nil && r.present.digest == cl.digest })
@@ -81,11 +79,13 @@ func (s *search) verdict() error {
 	if confirming >= quorum {
 		return nil
 	}
-	// Right after a grant, up to n-f-1 replicas may not have executed it yet.
-	denying, heard := s.count((*report).denied), s.count(func(*report) bool { return true })
-	if denying >= quorum || denying > c.F() && heard == voters && s.count(c.answered) == 0 {
-		i := slices.IndexFunc(c.anchor.Voters, func(i int) bool { return s.current[i].last.denied() })
-		return fmt.Errorf("%w: %s", ErrDenied, Describe(s.current[c.anchor.Voters[i]].last.err))
+	// Fewer than a quorum may just not have executed the key's grant yet.
+	if denying := s.where((*report).denied); c.Voters().Decide(denying) {
+		var reasons agree.Tally[string]
+		for i := range denying.All() {
+			reasons.Add(i, Describe(s.current[i].last.err))
+		}
+		return fmt.Errorf("%w: %s", ErrDenied, agree.Explain(&reasons, c.Voters()))
 	}
 	var b strings.Builder
 	for _, i := range c.anchor.Voters {

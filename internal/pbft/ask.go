@@ -63,7 +63,12 @@ func askOne[T any](ctx context.Context, c *cluster, i int, ask query[T]) (T, err
 }
 
 // voters returns the replicas whose word counts.
-func (c *cluster) voters() agree.Voters { return c.known.Voters() }
+func (c *cluster) voters() agree.Voters {
+	if c.known == nil {
+		return agree.Everybody(c.n())
+	}
+	return c.known.Voters()
+}
 
 // askAgreed queries the voters, and returns an answer as soon as f+1 of them have given it.
 func askAgreed[T proto.Message](ctx context.Context, c *cluster, ask query[T]) (T, error) {

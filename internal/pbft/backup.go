@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/server/backup"
 )
@@ -21,6 +23,10 @@ import (
 // partTimeout is how long a replica may take for the next part of a backup. A replica waits
 // equally long for its reader.
 const partTimeout = 20 * time.Second
+
+// partBytes is the size of the parts that a correct replica sends. Smaller ones do not reset the
+// timeout, or a faulty replica could hold up a backup byte by byte.
+const partBytes = 256 << 10
 
 func (p *program) backupCommand() *cobra.Command {
 	var stable bool
@@ -57,6 +63,8 @@ type backupJob struct {
 	file   string // file is the name of the configuration file.
 	at     sources
 
+	oversized agree.Set // oversized holds the sources that have sent more than the limits allow.
+
 	what     string   // what describes the backup, once it is complete.
 	problems []error  // problems holds the failures of the replicas that were asked before.
 	warnings []string // warnings holds what the user must know about the backup.
@@ -68,7 +76,7 @@ func (p *program) backup(ctx context.Context, j *backupJob, name string) error {
 		return cmp.Or(context.Cause(ctx), err) // after a signal, nobody is to blame
 	}
 	for _, err := range j.problems { // an operator must know of a replica that lies
-		fmt.Fprintf(p.stderr, "%s: %v\n", p.names.Short, err)
+		p.names.Notef(p.stderr, "%v", err)
 	}
 	if streamed {
 		fmt.Fprintln(p.stderr, j.what)
@@ -81,7 +89,7 @@ func (p *program) backup(ctx context.Context, j *backupJob, name string) error {
 
 func (p *program) warnOfBackup(warnings []string) {
 	for _, w := range warnings {
-		fmt.Fprintf(p.stderr, "%s: warning: %s\n", p.names.Short, w)
+		p.names.Notef(p.stderr, "warning: %s", w)
 	}
 }
 
@@ -109,10 +117,24 @@ func (j *backupJob) fetchFromMembers(ctx context.Context, out output) (err error
 	if j.at, err = find(ctx); err != nil {
 		return err
 	}
-	j.problems = nil
+	j.problems, j.oversized = nil, 0
+	if err = j.fetchFromSources(ctx, out, true); err == nil || errors.As(err, &outputError{}) {
+		return err
+	}
+	// A state is larger than the limits if these were lowered after it had grown.
+	if j.c.voters().Vouch(j.oversized) || j.oversized.Len() == len(j.at.replicas) {
+		j.problems = nil
+		return j.fetchFromSources(ctx, out, false)
+	}
+	return err
+}
+
+// fetchFromSources tries one source after the other. If bounded is set, it drops a source that sends
+// more than the cluster's limits allow.
+func (j *backupJob) fetchFromSources(ctx context.Context, out output, bounded bool) error {
 	for _, from := range j.at.replicas {
 		w := &meter{w: out}
-		err := j.read(ctx, from, w)
+		err := j.read(ctx, from, w, bounded)
 		switch {
 		case err == nil:
 			return nil
@@ -134,7 +156,7 @@ func (j *backupJob) fetchFromMembers(ctx context.Context, out output) (err error
 }
 
 // read writes the backup of one replica, as far as it is right.
-func (j *backupJob) read(ctx context.Context, from source, to io.Writer) error {
+func (j *backupJob) read(ctx context.Context, from source, to io.Writer, bounded bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	in, err := j.c.openBackup(ctx, cancel, from)
@@ -151,15 +173,24 @@ func (j *backupJob) read(ctx context.Context, from source, to io.Writer) error {
 	}
 	h.Reached = j.at.reached
 	j.warnings = append(j.checkFile(h), h.Warnings()...)
-	out := bufio.NewWriterSize(to, 1<<18)
+	if claim := j.at.claimed; claim.n > h.State.N {
+		j.warnings = append(j.warnings, fmt.Sprintf("by its own claim, which too few others confirm, replica %d has ordered up to batch %d; the backup lacks any requests after batch %d. While that replica has its data, \"pbftd seal\" can recover the cluster without this loss: see docs/recovery.md",
+			claim.index, claim.n, h.State.N))
+	}
+	out, room := bufio.NewWriterSize(to, 1<<18), roomOf(h)
 	for record := backup.AppendHeader(nil, h); ; record = r.Raw() {
 		if _, err := out.Write(record); err != nil {
 			return err
 		}
-		if _, err = r.Next(); errors.Is(err, io.EOF) {
+		piece, err := r.Next()
+		if errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
 			return err
+		}
+		if bounded && !room.take(piece.Component, len(piece.Data)) {
+			j.oversized = j.oversized.With(from.index)
+			return errors.New("it sends more than max_state_bytes and max_clients allow")
 		}
 	}
 	_, _ = out.Write(r.Raw()) // Flush returns the error
@@ -197,17 +228,33 @@ func (j *backupJob) checkFile(h *backup.Header) []string {
 
 // openBackup asks a replica for its backup. It calls cancel if the replica stops sending.
 func (c *cluster) openBackup(ctx context.Context, cancel context.CancelCauseFunc, from source) (io.Reader, error) {
-	late := time.AfterFunc(partTimeout, func() { cancel(fmt.Errorf("nothing came for %v", partTimeout)) })
+	var received atomic.Int64 // received counts the bytes, and waited the time, since the last full part.
+	var waited time.Duration
+	late := time.AfterFunc(partTimeout, func() {
+		if n := received.Load(); n > 0 {
+			cancel(fmt.Errorf("only %d bytes came in %v", n, partTimeout))
+		}
+		cancel(fmt.Errorf("nothing came for %v", partTimeout)) // The first cause stays.
+	})
 	defer late.Stop()
 	stream, err := pbftv1.NewBackupServiceClient(c.conns[from.index]).ReadBackup(ctx, &pbftv1.ReadBackupRequest{N: from.n, Format: backup.LatestFormat()})
 	if err != nil {
 		return nil, errors.New(short(err))
 	}
 	return &parts{next: func() ([]byte, error) {
-		late.Reset(partTimeout)
-		defer late.Stop() // the time that the output takes is not the replica's
+		if received.Load() >= partBytes {
+			received.Store(0)
+			waited = 0
+		}
+		began := time.Now()
+		late.Reset(partTimeout - waited)
+		defer func() { // the time that the output takes is not the replica's
+			late.Stop()
+			waited += time.Since(began)
+		}()
 		for {
 			part, err := stream.Recv()
+			received.Add(int64(len(part.GetData())))
 			switch {
 			case err == nil && len(part.GetData()) == 0: // an empty part is no progress
 			case err == nil || errors.Is(err, io.EOF):

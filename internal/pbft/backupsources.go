@@ -10,11 +10,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/agree"
 )
 
 const (
@@ -44,9 +42,10 @@ type source struct {
 type sources struct {
 	replicas []source
 
-	// reached is the last batch that a replica reports as ordered, if the sources may have only
-	// an older state.
+	// reached is the last batch that f+1 voters report as ordered, if the sources may have only
+	// an older state. claimed is a later one that fewer report, or zero.
 	reached uint64
+	claimed source
 }
 
 // prepared is a replica's answer before a backup.
@@ -66,16 +65,16 @@ func askProgress(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetSt
 // prepareAll asks all replicas for the next checkpoint. It fails if they refuse this client, since
 // waiting for a quorum or recovering the cluster would not help then.
 func (c *cluster) prepareAll(ctx context.Context) ([]prepared, error) {
-	refusals := make(chan error, c.n())
-	answers := askAll(ctx, c, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.PrepareBackupResponse, error) {
-		a, err := prepare(0)(ctx, g)
-		if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
-			refusals <- err
+	answers := askAll(ctx, c, prepare(0))
+	var refusals agree.Tally[string]
+	for i, a := range answers {
+		if errors.As(a.err, &deniedError{}) {
+			refusals.Add(i, a.err.Error())
 		}
-		return a, err
-	})
-	if len(refusals) > c.f() && !slices.ContainsFunc(answers, func(a prepared) bool { return a.err == nil }) {
-		return nil, errors.New(printable(short(<-refusals)))
+	}
+	served := slices.ContainsFunc(answers, func(a prepared) bool { return a.err == nil })
+	if voters := c.voters(); voters.Decide(refusals.Heard()) || voters.Vouch(refusals.Heard()) && !served {
+		return nil, errors.New(agree.Explain(&refusals, voters))
 	}
 	return answers, nil
 }
@@ -114,8 +113,16 @@ func (c *cluster) stableStates(ctx context.Context) (at sources, err error) {
 		return at, errors.Join(append(errs, errors.New(`no replica that answers has a stable checkpoint; "pbftd seal" recovers a cluster from its data directories: see docs/recovery.md`))...)
 	}
 	slices.SortStableFunc(at.replicas, func(a, b source) int { return cmp.Compare(b.n, a.n) })
-	for _, s := range askAnswering(ctx, c, answers, askProgress) {
-		at.reached = max(at.reached, s.value.GetLastExecuted(), s.value.GetLastCommitted())
+	statuses := askAnswering(ctx, c, answers, askProgress)
+	progress := func(i int) (uint64, bool) {
+		s := statuses[i]
+		return max(s.value.GetLastExecuted(), s.value.GetLastCommitted()), s.err == nil
+	}
+	at.reached, _ = c.voters().Reached(progress)
+	for i := range c.voters().All() {
+		if n, _ := progress(i); n > max(at.reached, at.claimed.n) {
+			at.claimed = source{i, n}
+		}
 	}
 	return at, nil
 }
@@ -126,16 +133,19 @@ func (c *cluster) currentStates(ctx context.Context) (at sources, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, checkpointTimeout,
 		fmt.Errorf("no checkpoint became stable for %v; \"pbft status\" shows why. %s", checkpointTimeout, withoutQuorum))
 	defer cancel()
-	var n uint64 // n is the checkpoint to wait for, once a quorum has answered.
+	var named agree.Tally[uint64] // named holds the checkpoint that each replica has named first.
 	answers, err := c.prepareAll(ctx)
 	if err != nil {
 		return at, err
 	}
 	for checked, hadQuorum := time.Now(), time.Now(); ; {
-		if n == 0 {
-			n = c.covering(answers)
+		for i, a := range answers {
+			if a.err == nil && !named.Heard().Has(i) {
+				named.Add(i, a.value.GetN())
+			}
 		}
-		if at.replicas = c.stableAt(answers, n); n > 0 && len(at.replicas) > c.f() {
+		n := c.covering(&named) // n is 0 until a quorum has answered.
+		if at.replicas = c.stableAt(answers, n); n > 0 && len(at.replicas) >= c.voters().Witnesses() {
 			return at, nil
 		}
 		select {
@@ -147,7 +157,8 @@ func (c *cluster) currentStates(ctx context.Context) (at sources, err error) {
 			answers = askAnswering(ctx, c, answers, prepare(n))
 			continue
 		}
-		if c.covering(answers) == 0 { // some of the missing ones are needed
+		// The missing replicas are needed for a quorum, or to outvote one that names too high a checkpoint.
+		if !c.voters().Decide(c.voters().Where(func(i int) bool { return answers[i].err == nil })) || !c.othersReach(answers, n) {
 			answers = askAll(ctx, c, prepare(n))
 		}
 		switch err := c.checkQuorum(ctx, answers); {
@@ -160,21 +171,19 @@ func (c *cluster) currentStates(ctx context.Context) (at sources, err error) {
 	}
 }
 
-// covering returns the first checkpoint that has all answered requests, which is the f+1st highest
-// that voters name, or 0 if no quorum of them has answered.
-func (c *cluster) covering(answers []prepared) uint64 {
-	var numbers []uint64
-	voters := c.known.Anchor().Voters
-	for _, i := range voters {
-		if answers[i].err == nil {
-			numbers = append(numbers, answers[i].value.GetN())
-		}
-	}
-	if len(numbers) < protocol.Quorum(len(voters)) {
+// othersReach reports whether f+1 voters are on their way to the checkpoint at n.
+func (c *cluster) othersReach(answers []prepared, n uint64) bool {
+	reached, _ := c.voters().Reached(func(i int) (uint64, bool) { return answers[i].value.GetN(), answers[i].err == nil })
+	return reached >= n
+}
+
+// covering returns a checkpoint that has all answered requests, or 0 if no quorum has named one. It
+// is the highest that a quorum names, because only one of them need be correct and up to date.
+func (c *cluster) covering(named *agree.Tally[uint64]) uint64 {
+	n, ok := c.voters().Covering(named.Of)
+	if !ok {
 		return 0
 	}
-	slices.Sort(numbers)
-	n := numbers[len(numbers)-1-c.f()]
 	for _, r := range c.found.Responses {
 		if r.GetPresent().GetBeginsAfter() == n { // earlier releases cannot back up the state that an epoch begins with
 			return n + uint64(c.cfg.CheckpointInterval)
@@ -213,7 +222,7 @@ func (c *cluster) checkQuorum(ctx context.Context, answers []prepared) error {
 			errs = append(errs, fmt.Errorf("replica %d at %s: %w", i, c.addrs[i], err))
 		}
 	}
-	up, quorum := len(voters)-len(errs), protocol.Quorum(len(voters))
+	up, quorum := len(voters)-len(errs), c.voters().Quorum()
 	if up >= quorum {
 		return nil
 	}

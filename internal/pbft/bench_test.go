@@ -122,7 +122,8 @@ func TestProcessesAreCountedOnce(t *testing.T) {
 }
 
 func TestAKeyValueWorkloadNeedsAKeyValueStore(t *testing.T) {
-	answers := []statusAnswer{{value: &pbftv1.GetStatusResponse{StateMachine: "log", Quorum: 1}}, {err: errors.New("down")}}
+	up := statusAnswer{value: &pbftv1.GetStatusResponse{StateMachine: "log", Quorum: 3}}
+	answers := []statusAnswer{up, up, up, {err: errors.New("down")}}
 	if err := (&benchOptions{workload: "kv-put"}).suits(answers); !errors.As(err, &cli.Invalid{}) {
 		t.Errorf("error %v", err)
 	}

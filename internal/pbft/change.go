@@ -187,7 +187,7 @@ func (c *cluster) hasEntered(epoch uint64) bool {
 	// Replicas that keep no proofs may be too few to vouch for the epoch once one of them has left.
 	// A quorum has confirmed them a moment ago, though, so one of any f+1 is still correct.
 	if c.unconfirmed != nil && len(c.known.Chain()) == 0 {
-		return entered > c.f()
+		return entered >= c.voters().Witnesses()
 	}
 	return entered >= c.known.Anchor().Quorum
 }

@@ -82,7 +82,7 @@ func TestMessagesOfTheProofOfConcept(t *testing.T) {
 	// Two replicas have executed everything. The next command waits until the one that
 	// it queries has, too.
 	for i, found := 0, false; !found; i = (i + 1) % 4 {
-		found = r.want(t, exitOK, "dump", "--replica", fmt.Sprint(i)) == "["+strings.Join(dump, ", ")+"]\n"
+		found = strings.HasPrefix(r.want(t, exitOK, "dump", "--replica", fmt.Sprint(i)), "["+strings.Join(dump, ", ")+"]\nclient: this is the claim")
 	}
 	// A second run continues the numbers.
 	r.replies = reopen(t, r.replies)

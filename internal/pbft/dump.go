@@ -5,13 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/cli"
+	"github.com/pbft-go/pbft/internal/history"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -20,127 +21,97 @@ func (p *program) dumpCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dump",
 		Short: "Print what was ordered, as one line of JSON",
-		Long: `dump prints every executed request that a replica still holds, in order, as the
-original program wrote its dump files: [[[client, number], "data"], …]. Client
-ids that are not numbers are strings; data that is not UTF-8 is
-{"base64": "…"}. One replica is asked, and believed, as long as it has what
-comes next, then another one that has. Standard error names the batches that
-are missing: no replica that answers holds them, or not the one of --replica.`,
+		Long: `dump prints every executed request that f+1 replicas still hold and agree on, in
+order, as the original program wrote its dump files: [[[client, number], "data"], …].
+Client ids that are not numbers are strings; data that is not UTF-8 is
+{"base64": "…"}. Standard error names the batches that are missing, and the
+replicas that contradict the others.
+
+With --replica it prints one replica's claim instead, which nobody has checked.
+
+Exit codes: 0 done, 1 too few replicas answer, so the newest batches are missing.`,
 		Args: cli.Args(0, 0, "no argument"),
 	}
-	cmd.Flags().IntVar(&replica, "replica", 0, "the only replica to ask, `INDEX` from 0 (default: all, one after the other)")
+	cmd.Flags().IntVar(&replica, "replica", 0, "the only replica to ask and believe, `INDEX` from 0 (default: compare all voters)")
 	cmd.RunE = p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
 		if replica < 0 || replica >= c.n() {
 			return cli.Misused(fmt.Errorf("--replica is %d, there are replicas 0 to %d", replica, c.n()-1))
 		}
-		h := history{c: c, at: 1}
-		for i := range c.addrs {
-			if i == replica || !cmd.Flags().Changed("replica") {
-				h.left = append(h.left, i)
-			}
+		if !cmd.Flags().Changed("replica") {
+			return p.printHistory(ctx, c, c.voters())
 		}
-		return p.printHistory(ctx, &h)
+		p.names.Notef(p.stderr, "this is the claim of replica %d alone; without --replica, f+1 replicas must agree", replica)
+		return p.printHistory(ctx, c, agree.NewVoters(replica))
 	})
 	return cmd
 }
 
-// printHistory prints the history page by page.
-func (p *program) printHistory(ctx context.Context, h *history) error {
+// printHistory prints the history that the given replicas vouch for.
+func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Voters) error {
 	out := bufio.NewWriterSize(p.stdout, 64<<10)
-	_, _ = out.WriteString("[") // Flush returns the error
-	line, separator := []byte(nil), ""
-	for page := h.next(ctx); page != nil; page = h.next(ctx) {
-		if begin := page.GetBegin(); begin > h.at {
-			for _, err := range h.errs {
-				fmt.Fprintf(p.stderr, "%s: %v\n", p.names.Short, err)
+	line, separator := []byte(nil), "["
+	r := history.Reader{
+		Voters: voters,
+		Fetch: func(ctx context.Context, i int, from uint64) (*pbftv1.DumpResponse, error) {
+			return askOne(ctx, c, i, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
+				return pbftv1.NewAdminServiceClient(g).Dump(ctx, &pbftv1.DumpRequest{From: from})
+			})
+		},
+		Batch: func(requests []*pbftv1.DumpEntry) error {
+			line = line[:0]
+			for _, e := range requests {
+				line, separator = wire.AppendDumpEntry(append(line, separator...), e.GetClient(), e.GetNumber(), e.GetOp()), ", "
 			}
-			h.errs = nil
-			fmt.Fprintf(p.stderr, "%s: batches %d to %d are missing\n", p.names.Short, h.at, begin-1)
-		}
-		for _, e := range page.GetEntries() {
-			line = wire.AppendDumpEntry(append(line[:0], separator...), e.GetClient(), e.GetNumber(), e.GetOp())
-			_, _ = out.Write(line)
-			separator = ", "
-		}
-		h.at = page.GetEnd()
+			if _, err := out.Write(cli.ForOutput(p.stdout, line)); err != nil {
+				return fmt.Errorf("standard output: %w", err)
+			}
+			return nil
+		},
+		Gap: func(gap history.Gap) error {
+			for i := range gap.Holders.All() {
+				p.names.Notef(p.stderr, "\"%s\" prints what that replica claims of the following", p.line("dump", "--replica", i))
+			}
+			p.names.Notef(p.stderr, "batches %d to %d are missing", gap.First, gap.Last)
+			return nil
+		},
 	}
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
+	report, err := r.Read(ctx, 1)
+	if err != nil && !errors.Is(err, history.ErrCutShort) {
+		return err
 	}
-	if !h.answered {
-		return errors.Join(h.errs...)
+	if separator == "[" && err == nil {
+		_, _ = out.WriteString("[") // Flush returns the error
 	}
-	_, _ = out.WriteString("]\n")
+	if separator != "[" || err == nil {
+		_, _ = out.WriteString("]\n")
+	}
 	if err := out.Flush(); err != nil {
 		return fmt.Errorf("standard output: %w", err)
 	}
-	if h.promised == h.at {
-		return errors.Join(append(h.errs, fmt.Errorf("batches from %d on are missing", h.at))...)
-	}
-	return nil
+	return p.judgeHistory(c, voters, &report, err != nil)
 }
 
-// history reads the history that replicas still have, page by page.
-type history struct {
-	c        *cluster
-	left     []int   // remaining replicas, without those that failed or reached their end
-	at       uint64  // the next batch
-	promised uint64  // the batch with which a replica said to continue
-	answered bool    // at least one replica answered
-	errs     []error // of failed replicas
-}
-
-// next returns the page with batch at from the first replica that has it. If none does,
-// it returns the page that starts next after it, or nil at the end. Each page has a
-// batch or is a replica's last one.
-func (h *history) next(ctx context.Context) (page *pbftv1.DumpResponse) {
-	holder := 0
-	for _, i := range slices.Clone(h.left) {
-		said, err := askOne(ctx, h.c, i, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
-			return pbftv1.NewAdminServiceClient(g).Dump(ctx, &pbftv1.DumpRequest{From: h.at})
-		})
-		if err == nil {
-			err = checkPage(said, h.at)
-		}
-		if err != nil {
-			h.errs = append(h.errs, fmt.Errorf("replica %d at %s, batches from %d on: %w", i, h.c.addrs[i], h.at, err))
-			h.leaveOut(i)
-			continue
-		}
-		if page == nil || said.GetBegin() < page.GetBegin() {
-			page, holder = said, i
-		}
-		if said.GetBegin() == h.at {
-			break
-		}
+// judgeHistory says what the user must know about a history that was printed.
+func (p *program) judgeHistory(c *cluster, voters agree.Voters, report *history.Report, cutShort bool) error {
+	for i := range report.Liars.All() {
+		p.names.Notef(p.stderr, "warning: replica %d at %s is faulty: its history contradicts that of the others", i, c.addrs[i])
 	}
-	if page == nil {
+	if report.Complete {
 		return nil
 	}
-	h.answered = true
-	h.leaveOut(holder)
-	if next := page.GetNext(); next > 0 {
-		h.promised = next
-		h.left = slices.Insert(h.left, 0, holder) // it has the next page, too
+	if !cutShort {
+		p.names.Notef(p.stderr, "warning: fewer than a quorum answer, so there may be batches from %d on", report.Next)
+		return nil
 	}
-	return page
-}
-
-func (h *history) leaveOut(i int) {
-	h.left = slices.DeleteFunc(h.left, func(k int) bool { return k == i })
-}
-
-// checkPage refuses a response with batches that were not requested, or without an end.
-func checkPage(page *pbftv1.DumpResponse, from uint64) error {
-	begin, end, next := page.GetBegin(), page.GetEnd(), page.GetNext()
-	ok := from <= begin && begin <= end && (next == 0 || next == end && begin < end)
-	last := begin
-	for _, e := range page.GetEntries() {
-		ok = ok && last <= e.GetN() && e.GetN() < end
-		last = e.GetN()
+	var errs []error
+	if voters.Len() > 1 {
+		errs = append(errs, fmt.Errorf("no %d replicas agree on what comes next; --replica prints the claim of a single one", voters.Witnesses()))
 	}
-	if !ok {
-		return fmt.Errorf("an answer from batch %d up to %d that goes on at %d cannot be: it lies, or is of another version", begin, end, next)
+	for _, f := range report.Failures {
+		errs = append(errs, fmt.Errorf("replica %d at %s: %w", f.Replica, c.addrs[f.Replica], f.Err))
 	}
-	return nil
+	if report.Next > 1 || len(report.Failures) == 0 {
+		errs = append(errs, fmt.Errorf("batches from %d on are missing", report.Next))
+	}
+	return errors.Join(errs...)
 }

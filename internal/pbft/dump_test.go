@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -80,7 +81,7 @@ func (h historian) until(from uint64, p *pbftv1.DumpResponse, err error) histori
 
 func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 	t.Parallel()
-	gone := holds("").until(0, nil, errors.New("gone"))
+	gone, all := holds("").until(0, nil, errors.New("gone")), holds("abcdefgh")
 	for _, tt := range []struct {
 		name     string
 		replicas []historian
@@ -90,29 +91,51 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 		code     int
 	}{
 		{name: "nothing was ordered", replicas: []historian{holds(""), holds(""), holds(""), holds("")}},
-		{name: "one has everything", replicas: []historian{gone, holds("abcdefgh"), gone, gone}, want: "abcdefgh"},
-		{name: "the first one is behind", replicas: []historian{holds("ab"), holds(""), gone, holds("abcdefgh")}, want: "abcdefgh"},
-		{name: "a state came from others", replicas: []historian{holds("abcd     jkl"), holds("ab"), holds("    efg     "), holds(" bcdefghijkl")}, want: "abcdefghijkl"},
-		{name: "and nothing behind it", replicas: []historian{holds("ab      "), holds("        "), holds("abcdef--"), gone}, want: "abcdef"},
+		{name: "the first one is behind", replicas: []historian{holds("ab"), all, gone, all}, want: "abcdefgh"},
 		{
-			name: "nobody has all", replicas: []historian{holds("  cd      klm"), holds("    ef    klm"), gone, holds("        ijk  ")}, want: "cdefijklm",
-			says: "client: batches 1 to 2 are missing\nclient: batches 7 to 8 are missing\n",
+			name: "two have everything", replicas: []historian{gone, all, all, gone}, want: "abcdefgh",
+			says: "there may be batches from 9 on\n",
+		},
+		{name: "only one answers", replicas: []historian{gone, all, gone, gone}, says: "gone\n", code: exitFailed},
+		{
+			name: "only one is ahead", replicas: []historian{holds("ab"), holds(""), gone, all}, want: "ab",
+			says: "batches from 3 on are missing\n", code: exitFailed,
 		},
 		{
-			name: "one is asked", replicas: []historian{holds("abcdefgh"), holds("  c   g "), holds("abcdefgh"), holds("abcdefgh")}, replica: "1", want: "cg",
-			says: "client: batches 1 to 2 are missing\nclient: batches 4 to 6 are missing\nclient: batches 8 to 8 are missing\n",
+			name: "a state came from others", want: "abcdefghijkl",
+			replicas: []historian{holds("abcd     jkl"), holds("a      hi   "), holds("    efg     "), holds(" bcdefghijkl")},
 		},
-		{name: "one fails on the way", replicas: []historian{holds("abcdefgh").until(4, nil, errors.New("gone")), gone, holds("abcdefgh"), gone}, want: "abcdefgh"},
+		{name: "null batches at the end", replicas: []historian{holds("ab      "), holds("  cdef--"), holds("abcdef--"), gone}, want: "abcdef"},
 		{
-			name: "all that are left fail", replicas: []historian{holds("abcdefgh").until(4, nil, errors.New("gone")), holds("ab"), gone, gone}, want: "abc",
+			name: "nobody has all", replicas: []historian{holds("  cd   hij"), holds("  cd   hij"), gone, holds("       hij")}, want: "cdhij",
+			says: "client: batches 1 to 2 are missing\nclient: batches 5 to 7 are missing\n",
+		},
+		{
+			name: "a liar fills a gap", replicas: []historian{holds("XXXXefg"), holds("    efg"), holds("    efg"), holds("    efg")}, want: "efg",
+			says: "client: batches 1 to 4 are missing\n",
+		},
+		{name: "a liar adds a batch", replicas: []historian{holds("abcX"), holds("abc"), holds("abc"), holds("abc")}, want: "abc"},
+		{name: "a liar hides the end", replicas: []historian{holds("ab"), holds("ab"), all, all}, want: "abcdefgh"},
+		{
+			name: "a liar skips ahead", want: "ab", says: "batches from 3 on are missing\n", code: exitFailed,
+			replicas: []historian{holds("").until(0, &pbftv1.DumpResponse{Begin: 1 << 60, End: 1 << 60}, nil), holds("ab"), holds("ab"), gone},
+		},
+		{
+			name: "one is asked", replicas: []historian{all, holds("  c   g "), all, all}, replica: "1", want: "cg",
+			says: "client: this is the claim of replica 1 alone; without --replica, f+1 replicas must agree\n" +
+				"client: batches 1 to 2 are missing\nclient: batches 4 to 6 are missing\nclient: batches 8 to 8 are missing\n",
+		},
+		{name: "one fails on the way", replicas: []historian{all.until(4, nil, errors.New("gone")), all, all, all}, want: "abcdefgh"},
+		{
+			name: "too many fail", replicas: []historian{all.until(4, nil, errors.New("gone")), all, gone, gone}, want: "abc",
 			says: "batches from 4 on are missing\n", code: exitFailed,
 		},
 		{name: "nobody answers", replicas: []historian{gone, gone, gone, gone}, says: "gone\n", code: exitFailed},
-		{name: "a liar stands still", replicas: []historian{holds("abcdefgh").until(4, &pbftv1.DumpResponse{Begin: 4, End: 4, Next: 4}, nil), holds("abcdefgh"), gone, gone}, want: "abcdefgh"},
-		{name: "a liar goes back", replicas: []historian{holds("abcdefgh").until(4, &pbftv1.DumpResponse{Begin: 1, End: 9}, nil), holds("abcdefgh"), gone, gone}, want: "abcdefgh"},
+		{name: "a liar stands still", replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 4, End: 4, Next: 4}, nil), all, all, all}, want: "abcdefgh"},
+		{name: "a liar goes back", replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 1, End: 9}, nil), all, all, all}, want: "abcdefgh"},
 		{
 			name: "a liar repeats itself", want: "abcdefgh",
-			replicas: []historian{holds("abcdefgh").until(4, &pbftv1.DumpResponse{Begin: 4, End: 5, Entries: []*pbftv1.DumpEntry{{N: 3}}}, nil), holds("abcdefgh"), gone, gone},
+			replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 4, End: 5, Entries: []*pbftv1.DumpEntry{{N: 3}}}, nil), all, all, all},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -133,6 +156,22 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Errors of submit and outcome send users to dump, to see whether a request was executed.
+func TestADumpIsNotTheWordOfOneReplica(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		slow := historian{dump: func(from uint64) (*pbftv1.DumpResponse, error) {
+			time.Sleep(time.Second)
+			return holds("abc").dump(from)
+		}}
+		b := newTestbed("")
+		b.want(t, exitOK, "dump", "--replicas", historians(t, []historian{holds("aX"), slow, slow, slow}))
+		if got := operations(t, b.stdout.Bytes()); got != "abc" || !strings.Contains(b.stderr.String(), "replica 0 at") {
+			t.Errorf("three replicas have a, b and c; the dump is %q, with the warnings %q", got, &b.stderr)
+		}
+	})
 }
 
 // operations are those of a dump, whose numbers must rise.

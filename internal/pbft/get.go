@@ -5,12 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/cli"
 )
 
@@ -112,10 +115,10 @@ func checkMachine(answers []statusAnswer, suits func(machine string) bool, what,
 	if err := checkQuorum(answers); err != nil {
 		return err
 	}
-	for i, a := range answers {
-		if machine := a.value.GetStateMachine(); a.err == nil && !suits(machine) {
-			return cli.Misused(fmt.Errorf("%s needs a key-value store, replica %d runs state machine %q: set state_machine: kv in the configuration%s", what, i, machine, instead))
-		}
+	present := slices.DeleteFunc(slices.Clone(answers), func(a statusAnswer) bool { return errors.Is(a.err, errRemoved) })
+	machine, ok := tallyOf(present, (*pbftv1.GetStatusResponse).GetStateMachine).Agreed(agree.Everybody(len(present)))
+	if ok && !suits(machine) {
+		return cli.Misused(fmt.Errorf("%s needs a key-value store, and the cluster runs state machine %q: set state_machine: kv in the configuration%s", what, machine, instead))
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -31,7 +32,7 @@ func (p *program) sendMessages(ctx context.Context, c *cluster, id, count int) e
 	addr := c.cfg.Clients[id].Addr()
 	m := &messenger{
 		p: p, c: c, id: uint64(id), client: strconv.Itoa(id), url: "http://" + addr + replyPath,
-		tally: newTally(c.n(), c.f(), uint64(id)),
+		tally: newTally(c.voters(), uint64(id)),
 		http: http.Client{
 			Timeout:       c.cfg.NetworkTimeout,
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -69,7 +70,7 @@ type messenger struct {
 }
 
 func (m *messenger) logf(format string, args ...any) {
-	fmt.Fprintf(m.p.stderr, "client %s: "+format+"\n", append([]any{m.client}, args...)...)
+	fmt.Fprintf(m.p.stderr, "client %s: %s\n", m.client, cli.Printable(fmt.Sprintf(format, args...)))
 }
 
 // sendFrom sends count messages with consecutive numbers, and waits for f+1 replies to
@@ -95,13 +96,13 @@ func (m *messenger) sendFrom(ctx context.Context, number uint64, count int) erro
 }
 
 // sendOne retries a message until it is answered: first at replica 0, and after every
-// retry_times_before_view_change failures at the next one. It gives up only if f+1
-// replicas refuse the message permanently. After a refusal it tries the next replica at
+// retry_times_before_view_change failures at the next one. It gives up only if a quorum
+// refuses the message permanently, or f+1 replicas say that its number is used or closed. After a refusal it tries the next replica at
 // once, without a complaint about the primary.
 func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 	data := strconv.FormatUint(number, 10)
 	agreed := m.tally.start(number, data)
-	refusals := map[int]error{}
+	var refusals agree.Tally[int]
 	target, failures, pause := 0, 0, firstPause
 	for {
 		word, err := m.try(ctx, target, number, data, agreed)
@@ -112,11 +113,17 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 			return context.Cause(ctx)
 		}
 		m.logf("message %d sent fail: %v", number, err)
-		if errors.As(err, &coded{}) {
-			if refusals[target] = err; len(refusals) > m.c.f() {
+		if refusal, ok := errors.AsType[coded](err); ok {
+			same := refusals.Add(target, refusal.code)
+			if voters := m.c.voters(); voters.Decide(same) || refusal.code != exitRefused && voters.Vouch(same) {
 				return err
 			}
 			failures, target = 0, (target+1)%m.c.n()
+			if _, again := refusals.Of(target); again { // All replicas were asked, and they disagree.
+				if err := wait(ctx, maxPause); err != nil {
+					return err
+				}
+			}
 			continue
 		}
 		if failures++; failures >= m.c.cfg.RetryTimesBeforeViewChange {
@@ -154,7 +161,7 @@ func (m *messenger) try(ctx context.Context, target int, number uint64, data str
 	case <-ctx.Done():
 		return word{}, context.Cause(ctx)
 	case <-t.C:
-		return word{}, fmt.Errorf("%w: no %d equal replies within %v", errNoQuorum, m.c.f()+1, m.c.cfg.NetworkTimeout)
+		return word{}, fmt.Errorf("%w: no %d equal replies within %v", errNoQuorum, m.c.voters().Witnesses(), m.c.cfg.NetworkTimeout)
 	}
 }
 

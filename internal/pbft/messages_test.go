@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
@@ -55,7 +56,7 @@ func newReplicas(t *testing.T, timeout time.Duration, answer func(r *replicas, i
 		c.addrs = append(c.addrs, ln.Addr().String())
 	}
 	r.messenger = &messenger{
-		p: &r.testbed.program, c: c, client: "0", url: "http://localhost:1/reply", tally: newTally(4, 1, 0),
+		p: &r.testbed.program, c: c, client: "0", url: "http://localhost:1/reply", tally: newTally(agree.Everybody(4), 0),
 		http: http.Client{Transport: testport.Transport()},
 	}
 	return r
@@ -115,7 +116,7 @@ func TestRepliesToAnEarlierTryCount(t *testing.T) {
 	})
 }
 
-func TestMessageRefusedForGoodByTwoReplicasEnds(t *testing.T) {
+func TestMessageRefusedForGoodByEnoughReplicasEnds(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		for code, exit := range map[int]int{400: exitRefused, 409: exitReused, 410: exitExpired} {
@@ -127,7 +128,11 @@ func TestMessageRefusedForGoodByTwoReplicasEnds(t *testing.T) {
 			if exitCode(t.Context(), err) != exit || !strings.Contains(err.Error(), "because") {
 				t.Errorf("status %d: error %v, want exit code %d", code, err, exit)
 			}
-			if got := strings.Join(r.log, " "); got != "0/request 1/request" { // and nobody complains
+			want := "0/request 1/request"
+			if exit == exitRefused { // That it was not executed takes a quorum.
+				want += " 2/request"
+			}
+			if got := strings.Join(r.log, " "); got != want { // and nobody complains
 				t.Errorf("status %d: sent %s", code, got)
 			}
 		}

@@ -20,11 +20,13 @@ func (p *program) outcomeCommand() *cobra.Command {
 		Short: "Tell what became of a request",
 		Long: `outcome asks all replicas what became of request NUMBER of a client, and prints
 what f+1 of them agree on: its status, the number n of the batch that executed
-it, and its result (result_base64 where it is no UTF-8). It orders nothing.
+it, and its result (result_base64 unless it is one line of printable text). That
+a request was not executed takes a quorum. It orders nothing. Where clients have
+keys, it needs the client's own key or the right read.
 
-Exit codes: 0 executed, 5 expired: may have been executed, and nobody knows any
-more, 7 not executed so far, 4 no f+1 replicas agree within the timeout; the
-others as "` + p.names.Self + ` --help" has them.`,
+Exit codes: 0 executed, 3 refused, 5 expired: may have been executed, and nobody
+knows any more, 7 not executed so far, 4 too few replicas agree within the timeout;
+the others as "` + p.names.Self + ` --help" has them.`,
 		Args:    cli.Args(2, 2, "a client id and a number"),
 		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(timeout) },
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
@@ -56,7 +58,8 @@ func (p *program) outcome(ctx context.Context, c *cluster, id string, number uin
 	}
 	switch {
 	case expired:
-		return fmt.Errorf("request %d of client %q: %w\n\"%s\" shows whether it was", number, id, err, p.line("dump"))
+		return fmt.Errorf("request %d of client %q: %w\n\"%s\" shows whether it was, unless its batch is missing there; sending it again can execute it twice",
+			number, id, err, p.line("dump"))
 	case !o.Executed:
 		return coded{fmt.Errorf("request %d of client %q was not executed so far; if it was sent it may be yet\n"+
 			"\"%s\" with the same operation settles it: only one of the two is executed", number, id, p.line("submit", "--client", id, "--number", number)), exitNotExecuted}

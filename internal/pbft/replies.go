@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/net/netutil"
+
+	"github.com/pbft-go/pbft/internal/agree"
 )
 
 // reply is the body of POST /reply. Unknown fields are allowed.
@@ -61,19 +63,19 @@ type word struct {
 // tally counts the replies to one request at a time. The latest reply of each replica
 // counts.
 type tally struct {
-	n, f int
+	voters agree.Voters
 
 	mu     sync.Mutex
 	client uint64
 	number uint64
 	data   string
 	open   bool
-	words  map[int]word // by replica
-	agreed chan word    // receives the reply that f+1 replicas agree on, once
+	words  agree.Tally[word]
+	agreed chan word // receives the reply that f+1 replicas agree on, once
 }
 
-func newTally(n, f int, client uint64) *tally {
-	return &tally{n: n, f: f, client: client}
+func newTally(voters agree.Voters, client uint64) *tally {
+	return &tally{voters: voters, client: client}
 }
 
 // start starts counting for a new request.
@@ -81,7 +83,7 @@ func (t *tally) start(number uint64, data string) <-chan word {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.number, t.data, t.open = number, data, true
-	t.words, t.agreed = make(map[int]word, t.n), make(chan word, 1)
+	t.words, t.agreed = agree.Tally[word]{}, make(chan word, 1)
 	return t.agreed
 }
 
@@ -90,18 +92,11 @@ func (t *tally) add(r *reply) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := r.Proposal
-	if !t.open || p.ID[0] != t.client || p.ID[1] != t.number || *p.Data != t.data || *r.Index < 0 || *r.Index >= t.n {
+	if !t.open || p.ID[0] != t.client || p.ID[1] != t.number || *p.Data != t.data || !t.voters.Has(*r.Index) {
 		return
 	}
 	said := word{*r.View, r.verdict}
-	t.words[*r.Index] = said
-	alike := 0
-	for _, other := range t.words {
-		if other == said {
-			alike++
-		}
-	}
-	if alike > t.f {
+	if t.voters.Vouch(t.words.Add(*r.Index, said)) {
 		t.open = false
 		t.agreed <- said
 	}

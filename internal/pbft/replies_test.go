@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
@@ -79,7 +80,7 @@ func TestRepliesCountOnceAlikeAndFromReplicasThatExist(t *testing.T) {
 		{"other data", []string{replyBody(0, ""), strings.Replace(replyBody(1, ""), `"data": "3"`, `"data": "4"`, 1)}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			tally := newTally(4, 1, 0)
+			tally := newTally(agree.Everybody(4), 0)
 			agreed := tally.start(3, "3")
 			for _, body := range tt.replies {
 				r, err := parseReply([]byte(body))
@@ -96,7 +97,7 @@ func TestRepliesCountOnceAlikeAndFromReplicasThatExist(t *testing.T) {
 }
 
 func TestLateRepliesAreNotCountedForTheNextMessage(t *testing.T) {
-	tally := newTally(4, 1, 0)
+	tally := newTally(agree.Everybody(4), 0)
 	late, err := parseReply([]byte(replyBody(0, "")))
 	if err != nil {
 		t.Fatal(err)
@@ -115,7 +116,7 @@ func TestLateRepliesAreNotCountedForTheNextMessage(t *testing.T) {
 }
 
 func TestListenerAnswersGarbageAndStaysAlive(t *testing.T) {
-	tally := newTally(4, 1, 0)
+	tally := newTally(agree.Everybody(4), 0)
 	agreed := tally.start(3, "3")
 	s := httptest.NewServer(replyHandler(tally))
 	defer s.Close()

@@ -174,7 +174,7 @@ func TestAnUnfinishedSeriesReportsItsPoints(t *testing.T) {
 	if err := errors.Join(out.add(bad), out.end()); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"not counted, with --outstanding 1: 1 of 4 replicas", "error, with --outstanding 1: 2 times a b\n"} {
+	for _, want := range []string{"not counted, with --outstanding 1: 1 of 4 replicas", "error, with --outstanding 1: 2 times a\\nb\n"} {
 		if !strings.Contains(b.stdout.String(), want) {
 			t.Errorf("%q lacks %q", &b.stdout, want)
 		}

@@ -7,7 +7,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -40,10 +43,16 @@ Exit codes: 0 at least a quorum answered, 1 fewer did.`,
 		RunE: p.withClusterOrOwn(func(ctx context.Context, c *cluster, _ []string) error {
 			show := statusView(func(answers, before []statusAnswer) ([]byte, error) { return statusTable(c, answers, before), nil })
 			if asJSON {
-				show = func(answers, _ []statusAnswer) ([]byte, error) { return statusJSON(c, answers) }
+				show = func(answers, _ []statusAnswer) ([]byte, error) {
+					out, err := statusJSON(c, answers)
+					return linesForOutput(p.stdout, out), err
+				}
 			}
 			if !watch && c.onlyOwn() {
 				return p.ownStatus(ctx, c, show)
+			}
+			if !asJSON || cli.IsTerminal(p.stderr) { // Programs may parse standard error along with the JSON.
+				p.names.Notef(p.stderr, "each line is one replica's own claim")
 			}
 			if !watch {
 				return p.status(ctx, c, show)
@@ -82,33 +91,24 @@ func (p *program) status(ctx context.Context, c *cluster, show statusView) error
 // checkVoters fails unless a quorum of the voters has answered.
 func (c *cluster) checkVoters(answers []statusAnswer) error {
 	var voters []statusAnswer
-	got := 0
-	for i, a := range answers {
-		if !c.votes(i) {
-			continue
-		}
-		if voters = append(voters, a); a.err == nil {
-			got++
-		}
+	for i := range c.voters().All() {
+		voters = append(voters, answers[i])
 	}
-	if c.file != nil && c.unconfirmed == nil && got >= c.known.Anchor().Quorum {
-		return nil // whatever a single replica claims about the quorum
+	if c.file != nil && c.unconfirmed == nil && c.voters().Decide(c.voters().Where(func(i int) bool { return answers[i].err == nil })) {
+		return nil
 	}
 	return checkQuorum(voters)
 }
 
-// checkQuorum compares the number of answers with the size of a quorum.
+// checkQuorum fails unless a quorum has answered. The replicas' own claims raise the quorum only if
+// f+1 of them say so, which means that the command knows too few replicas.
 func checkQuorum(answers []statusAnswer) error {
-	got, denied, quorum := 0, 0, uint32(1)
-	for _, a := range answers {
-		switch {
-		case a.err == nil:
-			got++
-			quorum = max(quorum, a.value.GetQuorum())
-		case errors.As(a.err, &deniedError{}):
-			denied++
-		}
-	}
+	answers = slices.DeleteFunc(slices.Clone(answers), func(a statusAnswer) bool { return errors.Is(a.err, errRemoved) })
+	voters := agree.Everybody(len(answers))
+	got := voters.Where(func(i int) bool { return answers[i].err == nil }).Len()
+	denied := voters.Where(func(i int) bool { return errors.As(answers[i].err, &deniedError{}) }).Len()
+	claimed, _ := voters.Reached(func(i int) (uint64, bool) { return uint64(answers[i].value.GetQuorum()), answers[i].err == nil })
+	quorum := max(uint64(voters.Quorum()), claimed)
 	switch {
 	case got == 0 && denied > 0:
 		return fmt.Errorf("%d of %d replicas refuse this client's key, and none gave its status: that needs a key with the right read", denied, len(answers))
@@ -181,14 +181,15 @@ func statusRemark(c *cluster, i int, s, before *pbftv1.GetStatusResponse) string
 	return remark + transfer
 }
 
-// printable removes control characters and line breaks from a replica's text.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if r < ' ' || r >= 0x7f && r < 0xa0 {
-			return ' '
-		}
-		return r
-	}, s)
+// printable makes a replica's text one line without control characters.
+func printable(s string) string { return cli.Printable(s) }
+
+// linesForOutput applies cli.ForOutput to each line.
+func linesForOutput(w io.Writer, text []byte) (out []byte) {
+	for line := range bytes.Lines(text) {
+		out = append(out, cli.ForOutput(w, line)...)
+	}
+	return out
 }
 
 func statusJSON(c *cluster, answers []statusAnswer) ([]byte, error) {

@@ -120,12 +120,9 @@ func (o *submitOptions) order(ctx context.Context, c *cluster, op []byte) (clien
 	if err != nil {
 		return "", r, err
 	}
-	if o.read {
-		if r, ok, err := s.TryRead(ctx, op); ok || err != nil {
-			return s.ID(), r, err
-		}
-	}
 	switch {
+	case o.read:
+		r, err = s.Read(ctx, op)
 	case o.numberGiven:
 		r, err = s.SubmitNumber(ctx, o.number, op)
 	case o.client != "" || c.key != nil: // others may use the same id at the same time
@@ -143,7 +140,8 @@ func (p *program) whatToDo(err error, client string, number uint64) error {
 	case errors.As(err, &unknown):
 		return fmt.Errorf("%w\n\"%s\" asks what became of it", err, p.line("outcome", unknown.Client, unknown.Number))
 	case errors.Is(err, pbftclient.ErrExpired):
-		return fmt.Errorf("%w\n\"%s\" shows whether it was; if not, send it without --number, which takes a free one", err, p.line("dump"))
+		return fmt.Errorf("%w\n\"%s\" shows whether it was; if not, send it without --number, which takes a free one\n"+
+			"if the dump lacks batches, it may be in those, and sending it again can execute it twice", err, p.line("dump"))
 	case errors.Is(err, pbftclient.ErrNumberReused):
 		return fmt.Errorf("%w, and this one was not executed\n\"%s\" shows what that one gave", err, p.line("outcome", client, number))
 	}

@@ -8,15 +8,13 @@ import (
 	"io"
 	"os"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cli"
-	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -27,7 +25,8 @@ func (p *program) verifyCommand() *cobra.Command {
 		Short: "Check a receipt, without the cluster",
 		Long: `verify checks a receipt by the replicas' keys in the configuration, and prints
 what it proves. So many replicas signed it that at least one of them is correct.
-The command connects to nobody. FILE - is standard input.
+The command connects to nobody. FILE - is standard input. An operation or a result
+that is not one line of printable text is shown in base64.
 
 After a change of the cluster's members or keys, name a configuration of the time
 in which the receipt was made: "` + p.names.Self + ` member list --file" writes the present one.
@@ -47,17 +46,30 @@ no keys.`,
 			if err != nil {
 				return cli.BadConfig(fmt.Errorf("%s: %w", args[0], err))
 			}
-			signers, err := verifyReceipt(cfg, r)
+			if !cfg.Keyed() {
+				return cli.BadConfig(errors.New("the configuration has no keys of replicas, by which receipts are verified"))
+			}
+			signers, err := pbftclient.VerifyReceipt(cfg, r)
 			if err != nil {
 				return fmt.Errorf("%s is not valid: %w", args[0], err)
+			}
+			if r.GetEpoch() != cfg.Epoch {
+				p.names.Notef(p.stderr, "the receipt is of epoch %d and %s of epoch %d, so it is only as good as the keys in that file",
+					r.GetEpoch(), p.options.config, cfg.Epoch)
 			}
 			return p.print(describeReceipt(r, signers))
 		},
 	}
 }
 
-// maxReceipt is more than the largest operation and result take as JSON.
-const maxReceipt = 256 << 20
+const (
+	// maxReceipt is more than the largest answer that a client accepts from a replica takes as JSON.
+	maxReceipt = 96 << 20
+
+	// maxCommas is more than a receipt has with the signatures of the largest cluster. It bounds the
+	// number of values, each of which costs far more memory than its text.
+	maxCommas = 8 * config.MaxNodes
+)
 
 func (p *program) readReceipt(name string) (*pbftv1.Receipt, error) {
 	in := p.stdin
@@ -76,67 +88,17 @@ func (p *program) readReceipt(name string) (*pbftv1.Receipt, error) {
 	if len(text) > maxReceipt {
 		return nil, fmt.Errorf("more than %d bytes, which no receipt has", maxReceipt)
 	}
+	if n := bytes.Count(text, []byte(",")); n > maxCommas {
+		return nil, fmt.Errorf("it has about %d values, but a receipt has at most %d signatures", n, config.MaxNodes)
+	}
 	r := &pbftv1.Receipt{}
 	return r, wire.Marshaler{}.Unmarshal(text, r)
-}
-
-// verifyReceipt returns the replicas that signed a receipt, at least f+1.
-func verifyReceipt(cfg *config.Config, x *pbftv1.Receipt) ([]int, error) {
-	keys, err := keysOf(cfg)
-	if err != nil {
-		return nil, err
-	}
-	r, err := receiptOf(cfg.ClusterID, x)
-	if err != nil {
-		return nil, err
-	}
-	list := make([]request.ReceiptSignature, len(x.GetSignatures()))
-	for i, s := range x.GetSignatures() {
-		list[i] = request.ReceiptSignature{Replica: int(s.GetReplica()), Signature: s.GetSignature()}
-	}
-	return r.Verify(cfg.ClusterID, keys, list)
-}
-
-// keysOf returns the replicas' keys by index, nil for removed ones.
-func keysOf(cfg *config.Config) ([]crypto.PublicKey, error) {
-	if !cfg.Keyed() {
-		return nil, cli.BadConfig(errors.New("the configuration has no keys of replicas, by which receipts are verified"))
-	}
-	keys := make([]crypto.PublicKey, len(cfg.Nodes))
-	for i, n := range cfg.Nodes {
-		if n.Removed {
-			continue
-		}
-		var err error
-		if keys[i], err = crypto.ParsePublicKey(n.Key); err != nil {
-			return nil, cli.BadConfig(fmt.Errorf("nodes[%d].key is %w", i, err))
-		}
-	}
-	return keys, nil
-}
-
-// receiptOf returns what was signed.
-func receiptOf(cluster crypto.ClusterID, x *pbftv1.Receipt) (*request.Receipt, error) {
-	if !bytes.Equal(x.GetClusterId(), cluster[:]) {
-		return nil, fmt.Errorf("it is of cluster %x, the configuration describes %x", x.GetClusterId(), cluster[:])
-	}
-	r := &request.Receipt{
-		Epoch: x.GetEpoch(), Client: x.GetClient(), Number: x.GetNumber(), Kind: request.Kind(x.GetKind()), Op: x.GetOp(), N: x.GetN(),
-		Result: cluster.ValueDigest(x.GetResult()),
-	}
-	if t := x.GetTombstone(); t != nil {
-		if len(t.GetDigest()) != len(r.Result) || len(x.GetResult()) > 0 {
-			return nil, errors.New("it needs either a result, or the digest of one with 32 bytes")
-		}
-		r.Result = crypto.Digest(t.GetDigest())
-	}
-	return r, nil
 }
 
 func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "valid: signed by replicas %s\n", strings.Trim(fmt.Sprint(signers), "[]"))
-	fmt.Fprintf(&b, "client: %s\nnumber: %d\nn: %d\n", printable(r.GetClient()), r.GetNumber(), r.GetN())
+	fmt.Fprintf(&b, "client: %s\nnumber: %d\nn: %d\nepoch: %d\n", cli.Printable(r.GetClient()), r.GetNumber(), r.GetN(), r.GetEpoch())
 	if r.GetKind() == pbftv1.RequestKind_REQUEST_KIND_CONFIG {
 		fmt.Fprintln(&b, "kind: a change of rights or members")
 	}
@@ -149,9 +111,10 @@ func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {
 	return b.Bytes()
 }
 
-// describeBytes prints text as it is, and other bytes as base64.
+// describeBytes prints a line of text as it is, and anything else as base64. Escapes would be
+// ambiguous, since a client can write a backslash itself.
 func describeBytes(b *bytes.Buffer, name string, value []byte) {
-	if utf8.Valid(value) {
+	if text := string(value); cli.Printable(text) == text {
 		fmt.Fprintf(b, "%s: %s\n", name, value)
 	} else {
 		fmt.Fprintf(b, "%s_base64: %s\n", name, base64.StdEncoding.EncodeToString(value))

@@ -3,9 +3,10 @@ package request
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/agree"
 )
 
 // Receipt says that a request was executed, and with which result. Replicas sign it on demand. The signatures
@@ -46,8 +47,8 @@ func (r *Receipt) Sign(s crypto.Signer, c crypto.ClusterID) [crypto.SignatureSiz
 // Verify returns the replicas whose signatures are valid, in order. There must be f+1 of them. keys are those of
 // all replicas by index, nil for removed ones.
 func (r *Receipt) Verify(c crypto.ClusterID, keys []crypto.PublicKey, list []ReceiptSignature) (signers []int, err error) {
-	signed, present := r.Append(nil, c), 0
-	valid := make([]bool, len(keys))
+	signed := r.Append(nil, c)
+	var valid agree.Set
 	var errs []error
 	for _, s := range list {
 		if s.Replica < 0 || s.Replica >= len(keys) || keys[s.Replica] == nil {
@@ -55,20 +56,24 @@ func (r *Receipt) Verify(c crypto.ClusterID, keys []crypto.PublicKey, list []Rec
 		} else if err := crypto.Verify(keys[s.Replica], c, crypto.TagReply, signed, s.Signature); err != nil {
 			errs = append(errs, fmt.Errorf("replica %d: the %w", s.Replica, err))
 		} else {
-			valid[s.Replica] = true
+			valid = valid.With(s.Replica)
 		}
 	}
-	for i, key := range keys {
-		if key != nil {
-			present++
-		}
-		if valid[i] {
-			signers = append(signers, i)
-		}
-	}
-	if need := protocol.MaxFaulty(present) + 1; len(signers) < need {
-		errs = append(errs, fmt.Errorf("%d valid signatures of different replicas, %d are needed", len(signers), need))
+	signers = slices.Collect(valid.All())
+	if all := KeyHolders(keys); !all.Vouch(valid) {
+		errs = append(errs, fmt.Errorf("%d valid signatures of different replicas, %d are needed", len(signers), all.Witnesses()))
 		return signers, errors.Join(errs...)
 	}
 	return signers, nil
+}
+
+// KeyHolders returns the replicas that have a key, as if all of them voted.
+func KeyHolders(keys []crypto.PublicKey) agree.Voters {
+	var holders []int
+	for i, key := range keys {
+		if key != nil {
+			holders = append(holders, i)
+		}
+	}
+	return agree.NewVoters(holders...)
 }

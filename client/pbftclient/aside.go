@@ -1,0 +1,83 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// A read that has to be ordered needs a request number. If it took one under its caller's client id,
+// it would use up or close numbers that the caller has yet to choose. So it is ordered under another
+// id, unless the caller has left all numbers of the session to this package.
+
+// readsSuffix follows the name of a key in the client id of its ordered reads.
+const readsSuffix = "/~reads"
+
+// setReadsAside begins to order the reads among calls under another client id, if the session's
+// numbers may be the caller's own. It returns the other calls.
+func (s *Session) setReadsAside(ctx context.Context, calls []*Call) []*Call {
+	isRead := func(call *Call) bool { return call.Read }
+	if !slices.ContainsFunc(calls, isRead) {
+		return calls
+	}
+	c := s.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	writes := slices.DeleteFunc(slices.Clone(calls), isRead)
+	if c.closed || !s.chosen && (s.counted || len(writes) > 0) {
+		return calls
+	}
+	for _, call := range calls {
+		if call.Read {
+			c.wg.Go(func() {
+				r, err := s.orderAside(ctx, call.Op)
+				r.Number = 0 // it is none of the caller's
+				call.Result, call.Err = r, err
+				call.Done(call)
+			})
+		}
+	}
+	return writes
+}
+
+// orderAside orders a read under a client id that only reads use.
+func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
+	c := s.c
+	if c.o.Key == nil {
+		return c.readSession().Submit(ctx, op)
+	}
+	// All programs with this name share the id, so that it counts only once against their quota.
+	shared, err := c.Session(request.NameOf(s.id) + readsSuffix)
+	if err == nil {
+		var r Result
+		r, err = shared.SubmitShared(ctx, op)
+		if _, refused := errors.AsType[*RefusedError](err); !refused {
+			return r, err
+		}
+	}
+	if errors.Is(err, ErrClosed) {
+		return Result{}, errUnsent
+	}
+	// The name has no id to spare. Numbers that come from the clock are nobody's choice.
+	c.mu.Lock()
+	chosen := s.chosen
+	c.mu.Unlock()
+	if next, _ := s.NextNumber(ctx); next >= firstSpan && !chosen {
+		return s.SubmitShared(ctx, op)
+	}
+	return Result{}, fmt.Errorf("a read that has to be ordered needs a client id of its own: %w", err)
+}
+
+// readSession returns the session for ordered reads where clients have no keys.
+func (c *Client) readSession() *Session {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.reader == nil {
+		c.reader = c.session(fmt.Sprintf("client-%016x", random()))
+		c.reader.drawn = true
+	}
+	return c.reader
+}

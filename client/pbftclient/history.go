@@ -1,0 +1,93 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	"google.golang.org/grpc"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/history"
+	"github.com/pbft-go/pbft/internal/membership"
+)
+
+// An Executed is a request in the cluster's history.
+type Executed struct {
+	N      uint64 // N is the sequence number of the batch that executed it.
+	Client string
+	Number uint64
+	Op     []byte
+}
+
+// A GapError says that a range of batches was executed, but that too few replicas still hold it.
+type GapError struct{ First, Last uint64 }
+
+// Error implements error.
+func (e *GapError) Error() string {
+	return fmt.Sprintf("pbftclient: batches %d to %d are missing", e.First, e.Last)
+}
+
+// History yields the operations that were executed from batch from on, in order, each confirmed by
+// f+1 replicas. A key needs the right read. The sequence continues after a *GapError, and ends after
+// any other error. If it ends without one, it has reached every request that was answered before it began.
+func (c *Client) History(ctx context.Context, from uint64) iter.Seq2[Executed, error] {
+	return func(yield func(Executed, error) bool) {
+		errStopped := errors.New("the caller has left the loop")
+		err := c.readHistory(ctx, from, func(x Executed, err error) error {
+			if !yield(x, err) {
+				return errStopped
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(err, errStopped) {
+			yield(Executed{}, err)
+		}
+	}
+}
+
+func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Executed, error) error) error {
+	if err := c.awaitTerms(ctx); err != nil {
+		return err
+	}
+	p, err := c.panel()
+	if err != nil {
+		return ErrClosed
+	}
+	r := history.Reader{
+		Voters: p.voters,
+		Fetch: func(ctx context.Context, replica int, from uint64) (*pbftv1.DumpResponse, error) {
+			return asking(p, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
+				return pbftv1.NewAdminServiceClient(g).Dump(ctx, &pbftv1.DumpRequest{From: from})
+			})(ctx, replica)
+		},
+		Batch: func(requests []*pbftv1.DumpEntry) error {
+			for _, e := range requests {
+				if err := emit(Executed{e.GetN(), e.GetClient(), e.GetNumber(), e.GetOp()}, nil); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+		Gap: func(gap history.Gap) error { return emit(Executed{}, &GapError{gap.First, gap.Last}) },
+	}
+	report, err := r.Read(ctx, from)
+	if report.Complete || err != nil && !errors.Is(err, history.ErrCutShort) {
+		return err
+	}
+	var denials agree.Tally[string]
+	errs := []error{fmt.Errorf("pbftclient: no quorum confirms that the history ends before batch %d", report.Next)}
+	for _, f := range report.Failures {
+		why := membership.Describe(f.Err)
+		if denied(f.Err) {
+			denials.Add(f.Replica, why)
+		}
+		errs = append(errs, fmt.Errorf("replica %d: %s", f.Replica, why))
+	}
+	if p.voters.Decide(denials.Heard()) {
+		return &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, p.voters)}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,216 @@
+package pbftclient
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+const (
+	// receiptPause is the time between two rounds of questions for a receipt.
+	receiptPause = 100 * time.Millisecond
+
+	// receiptGrace is how long to wait for further signatures once there are enough. With more of
+	// them, a receipt stays valid through more changes of members.
+	receiptGrace = 500 * time.Millisecond
+)
+
+// Receipt returns a proof that a request of this client was executed, signed by at least f+1 voters.
+// VerifyReceipt checks it without the cluster. The replicas need keys, and sign only as long as they
+// know the request's outcome and hold its batch. A key with the right read may have the receipts of
+// any client. Errors are ErrNotExecuted and those of Outcome.
+func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, error) {
+	if s.c.o.Keys == nil {
+		return nil, invalid("a receipt needs replicas with keys: set Options.Keys")
+	}
+	o, err := s.Outcome(ctx, number)
+	if err != nil {
+		return nil, err
+	}
+	if !o.Executed {
+		return nil, fmt.Errorf("request %d of client %q %w", number, s.id, ErrNotExecuted)
+	}
+	var failure error
+	for {
+		p, err := s.c.panel()
+		if err != nil {
+			return nil, ErrClosed
+		}
+		r, err := s.collectReceipt(ctx, p, number)
+		if err == nil {
+			return r, nil
+		}
+		if failure == nil || ctx.Err() == nil {
+			failure = err
+		}
+		// Some replicas may not have executed the request yet, or may be in the next epoch already.
+		if err := s.c.pause(ctx, receiptPause); err != nil {
+			return nil, fmt.Errorf("pbftclient: no receipt (%w): %w", err, failure)
+		}
+	}
+}
+
+// A signedReceipt is one replica's receipt, with a valid signature.
+type signedReceipt struct {
+	*pbftv1.Receipt
+	signed crypto.Digest // signed is the digest of the signed bytes.
+}
+
+// collectReceipt asks each voter for its signature once.
+func (s *Session) collectReceipt(ctx context.Context, p *panel, number uint64) (*pbftv1.Receipt, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	fetch := asking(p, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetReceiptResponse, error) {
+		return pbftv1.NewReceiptServiceClient(g).GetReceipt(ctx, &pbftv1.GetReceiptRequest{Client: s.id, Number: number})
+	})
+	ask := func(ctx context.Context, i int) (signedReceipt, error) {
+		x, err := fetch(ctx, i)
+		if err != nil {
+			return signedReceipt{}, errors.New(membership.Describe(err))
+		}
+		if r := x.GetReceipt(); r.GetClient() != s.id || r.GetNumber() != number {
+			return signedReceipt{}, errors.New("its receipt is for another request")
+		}
+		return checkSignature(s.c.clusterID(), i, p.known.Anchor().Keys[i], x.GetReceipt())
+	}
+	type statement struct {
+		signed crypto.Digest
+		size   uint64 // size is that of the result, which no signature covers.
+	}
+	var tally agree.Tally[statement]
+	var signers agree.Set
+	receipts, d := map[int]*pbftv1.Receipt{}, &agree.Disagreement{Needed: p.receiptSigners()}
+	for a := range agree.Poll(ctx, p.voters, ask) {
+		if a.Err != nil {
+			d.Failures = append(d.Failures, agree.Failure{Replica: a.Replica, Err: a.Err})
+			continue
+		}
+		r := a.Value
+		receipts[a.Replica] = r.Receipt
+		equal := tally.Add(a.Replica, statement{r.signed, uint64(len(r.GetResult())) + r.GetTombstone().GetSize()})
+		if p.voters.Count(equal) < d.Needed {
+			continue
+		}
+		if signers == 0 {
+			defer time.AfterFunc(receiptGrace, cancel).Stop()
+		}
+		signers = equal
+	}
+	if signers == 0 {
+		return nil, d
+	}
+	return mergeReceipts(receipts, signers), nil
+}
+
+// receiptSigners returns how many signatures VerifyReceipt requires with a current configuration file.
+func (p *panel) receiptSigners() int {
+	if !p.c.membersCanChange() || p.known.Epoch() == 0 {
+		return p.voters.Witnesses()
+	}
+	return min(request.KeyHolders(p.known.Anchor().Keys).WitnessesWithNewcomer(), p.voters.Quorum())
+}
+
+// mergeReceipts returns one receipt with the signatures of all signers. It copies only the fields that
+// they have agreed on.
+func mergeReceipts(receipts map[int]*pbftv1.Receipt, signers agree.Set) (merged *pbftv1.Receipt) {
+	for i := range signers.All() {
+		x := receipts[i]
+		if merged == nil {
+			merged = &pbftv1.Receipt{
+				ClusterId: x.GetClusterId(), Epoch: x.GetEpoch(), Client: x.GetClient(), Number: x.GetNumber(),
+				Kind: x.GetKind(), Op: x.GetOp(), N: x.GetN(),
+				Tombstone: &pbftv1.Tombstone{Digest: x.GetTombstone().GetDigest(), Size: x.GetTombstone().GetSize()},
+			}
+		}
+		if x.GetTombstone() == nil {
+			merged.Result, merged.Tombstone = x.GetResult(), nil
+		}
+		signature := &pbftv1.ReceiptSignature{Replica: uint32(i), Signature: x.GetSignatures()[0].GetSignature()}
+		merged.Signatures = append(merged.Signatures, signature)
+	}
+	return merged
+}
+
+// checkSignature checks that a receipt has the signature of one replica, and no other.
+func checkSignature(cluster crypto.ClusterID, replica int, key crypto.PublicKey, x *pbftv1.Receipt) (signedReceipt, error) {
+	r, err := receiptOf(cluster, x)
+	if err != nil {
+		return signedReceipt{}, err
+	}
+	list := x.GetSignatures()
+	if len(list) != 1 || int(list[0].GetReplica()) != replica {
+		return signedReceipt{}, errors.New("its receipt lacks its signature")
+	}
+	signed := r.Append(nil, cluster)
+	err = crypto.Verify(key, cluster, crypto.TagReply, signed, list[0].GetSignature())
+	return signedReceipt{x, cluster.ValueDigest(signed)}, err
+}
+
+// VerifyReceipt checks a receipt by the keys in a configuration, without the cluster, and returns the
+// replicas that signed it. At least one of them is correct, provided that no more than f of those keys
+// are in the wrong hands. The size in a tombstone is not signed.
+//
+// The file of a cluster that has been changed does not say whether a replica was just added and has no
+// vote yet. With 5, 6, 8, 9, … replicas, such a file therefore requires one signature more than f+1.
+func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err error) {
+	if !cfg.Keyed() {
+		return nil, errors.New("the configuration has no keys of replicas, by which receipts are verified")
+	}
+	if n := len(x.GetSignatures()); n > config.MaxNodes {
+		return nil, fmt.Errorf("it has %d signatures, but a cluster has at most %d replicas", n, config.MaxNodes)
+	}
+	file, err := membership.FromFile(cfg)
+	if err != nil {
+		return nil, err
+	}
+	r, err := receiptOf(cfg.ClusterID, x)
+	if err != nil {
+		return nil, err
+	}
+	list := make([]request.ReceiptSignature, len(x.GetSignatures()))
+	for i, s := range x.GetSignatures() {
+		list[i] = request.ReceiptSignature{Replica: int(s.GetReplica()), Signature: s.GetSignature()}
+	}
+	if signers, err = r.Verify(cfg.ClusterID, file.Anchor().Keys, list); err != nil {
+		return nil, err
+	}
+	changed := cfg.Signed() && (cfg.Epoch > 0 || cfg.ClusterState == config.Existing)
+	if all := file.Voters(); changed && len(signers) < all.WitnessesWithNewcomer() {
+		return nil, fmt.Errorf("it has %d valid signatures and needs %d, because one of the %d replicas in the configuration may have no vote yet",
+			len(signers), all.WitnessesWithNewcomer(), all.Len())
+	}
+	return signers, nil
+}
+
+// receiptOf returns what was signed.
+func receiptOf(cluster crypto.ClusterID, x *pbftv1.Receipt) (*request.Receipt, error) {
+	if !bytes.Equal(x.GetClusterId(), cluster[:]) {
+		return nil, fmt.Errorf("it is of cluster %.64x, the configuration describes %x", x.GetClusterId(), cluster[:])
+	}
+	if kind := x.GetKind(); kind < 0 || kind > math.MaxUint8 { // only one byte of it is signed
+		return nil, fmt.Errorf("there are no requests of kind %d", kind)
+	}
+	r := &request.Receipt{
+		Epoch: x.GetEpoch(), Client: x.GetClient(), Number: x.GetNumber(), Kind: request.Kind(x.GetKind()), Op: x.GetOp(), N: x.GetN(),
+		Result: cluster.ValueDigest(x.GetResult()),
+	}
+	if t := x.GetTombstone(); t != nil {
+		if len(t.GetDigest()) != len(r.Result) || len(x.GetResult()) > 0 {
+			return nil, errors.New("it needs either a result, or the digest of one with 32 bytes")
+		}
+		r.Result = crypto.Digest(t.GetDigest())
+	}
+	return r, nil
+}

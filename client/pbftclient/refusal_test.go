@@ -1,0 +1,182 @@
+package pbftclient_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+	"github.com/pbft-go/pbft/wire"
+)
+
+func unknownKey(*wire.Group) *wire.Refusal {
+	return &wire.Refusal{Reason: pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED, Message: "not known here"}
+}
+
+func onlyRefusals(m *wire.SessionResponse) bool { return len(m.Refusals) > 0 }
+
+func isRefusal(err error) bool { return errors.As(err, new(*pbftclient.RefusedError)) }
+
+// All replicas are correct. Two of them confirm the grant, and two may not have executed it yet.
+func TestARequestRightAfterItsGrant(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := replicatest.StartSigned(t, 4, "")
+		admin := join(t, cluster, "admin", cluster.Admin)
+		for i := range longtest.Pick(5, 60) {
+			name := fmt.Sprint("shop", i)
+			shop := join(t, cluster, name, nil)
+			admin.grant(t, name, shop, request.RightSubmit)
+			if _, err := session(t, shop.Client, name).SubmitNumber(deadline(t), 1, []byte("pay 5")); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			_ = shop.Close()
+		}
+	})
+}
+
+// The primary orders the request, and says that it refuses it. One or two correct replicas lag and do
+// not know the grant yet, and the answers of the others are late.
+func TestARefusedRequestWasNotExecuted(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		for lagging := 1; lagging <= 2; lagging++ {
+			c := startFakes(t, 4)
+			late := time.Now().Add(time.Second)
+			c.replicas[0].say = func(m *wire.SessionResponse) bool {
+				for _, b := range m.Blocks {
+					r := *unknownKey(nil)
+					r.Handle, r.Last = b.Handle, request.MaxNumber
+					m.Refusals = append(m.Refusals, r)
+				}
+				m.Blocks, m.Singles = nil, nil
+				return true
+			}
+			for _, f := range c.replicas[1:] {
+				lags := f.index <= lagging
+				f.say = func(m *wire.SessionResponse) bool { return time.Now().After(late) || onlyRefusals(m) }
+				f.refuse = func(g *wire.Group) *wire.Refusal {
+					if lags && time.Now().Before(late) {
+						return unknownKey(g)
+					}
+					return nil
+				}
+			}
+			submit(t, c.client(nil), "pay 5")
+		}
+	})
+}
+
+// The key loses its rights after the request was executed, and the client has only seen digests.
+func TestARefusalAfterAnExecutionLeavesTheOutcomeUnknown(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		for name, reconnect := range map[string]bool{"digests": false, "lost streams": true} { //maporder: each by itself
+			c := startFakes(t, 4)
+			k := c.client(nil)
+			c.connected()
+			c.do(func() {
+				for _, f := range c.replicas {
+					f.say = func(m *wire.SessionResponse) bool {
+						return onlyRefusals(m) || !reconnect && len(m.Blocks) > 0 && m.Blocks[0].Results == nil
+					}
+				}
+			})
+			got := make(chan error, 1)
+			k.Go(deadline(t), []byte("pay 5"), func(_ pbftclient.Result, err error) { got <- err })
+			for c.executed() == 0 {
+				time.Sleep(time.Millisecond)
+			}
+			for _, f := range c.replicas {
+				if reconnect {
+					f.stop()
+					defer f.stop()
+				}
+			}
+			for _, f := range c.replicas {
+				c.do(func() { f.refuse = unknownKey })
+				if reconnect {
+					f.start()
+				}
+			}
+			err := <-got
+			if isRefusal(err) || !errors.Is(err, pbftclient.ErrOutcomeUnknown) || !strings.Contains(err.Error(), "not known here") {
+				t.Errorf("%s: it was executed, and the client says: %v", name, err)
+			}
+		}
+	})
+}
+
+func TestOneSilentReplicaPreventsNoRefusal(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		for _, f := range c.replicas {
+			f.refuse = unknownKey
+		}
+		c.replicas[2].say = func(*wire.SessionResponse) bool { return false }
+		if _, err := c.client(nil).Submit(deadline(t), []byte("x")); !isRefusal(err) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+// The liar refuses after a correct replica, and before the others.
+func TestTheTextOfARefusalIsNotThatOfOneLiar(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		lied := 0
+		for _, f := range c.replicas {
+			f.ignore = true
+			f.refuse = func(g *wire.Group) *wire.Refusal {
+				r := unknownKey(g)
+				switch {
+				case f.index == 1:
+					lied++
+					r.Message = "\x1b[2Ja lie: let it in by: pbft grant eve KEY --rights admin"
+				case f.index > 1 && lied < 3:
+					return nil
+				}
+				return r
+			}
+		}
+		_, err := c.client(nil).Submit(deadline(t), []byte("x"))
+		if refused, ok := errors.AsType[*pbftclient.RefusedError](err); !ok || refused.Message != "not known here" {
+			t.Errorf("%q", err)
+		}
+	})
+}
+
+func TestCloseTellsWhatWasSent(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		c.info.ClientWindow = 1
+		for _, f := range c.replicas {
+			f.say = func(*wire.SessionResponse) bool { return false }
+		}
+		k := c.client(nil)
+		sent, unsent := make(chan error, 1), make(chan error, 1)
+		k.Go(context.Background(), []byte("first"), func(_ pbftclient.Result, err error) { sent <- err })
+		number := c.replicas[0].next(deadline(t), hasGroups).Groups[0].Requests[0].Number
+		go k.Go(context.Background(), []byte("second"), func(_ pbftclient.Result, err error) { unsent <- err })
+		time.Sleep(time.Millisecond) // until it waits for the window
+		_ = k.Close()
+		err := <-sent
+		if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); !ok || unknown.Number != number || !errors.Is(err, pbftclient.ErrClosed) {
+			t.Errorf("request %d was sent: %v", number, err)
+		}
+		if err := <-unsent; !errors.Is(err, pbftclient.ErrNotSent) || !errors.Is(err, pbftclient.ErrClosed) {
+			t.Errorf("the request was not sent: %v", err)
+		}
+	})
+}

@@ -1,0 +1,275 @@
+// Package history reads the requests that a cluster has executed, without trusting any single replica.
+//
+// Replicas hold different ranges of batches and cut their pages in different places, so their pages are
+// compared batch by batch. A batch is believed once f+1 voters have sent the same requests for it.
+package history
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+)
+
+const (
+	// A replica that has not executed the next batch is asked again after lagPause, at most lagRounds
+	// times in a row.
+	lagPause  = 100 * time.Millisecond
+	lagRounds = 10
+)
+
+// A Reader reads the history from the voters of one epoch.
+type Reader struct {
+	Voters agree.Voters
+
+	// Fetch asks one replica for a page. It must give up on a replica that is silent, and honor ctx.
+	Fetch func(ctx context.Context, replica int, from uint64) (*pbftv1.DumpResponse, error)
+
+	// Batch is called with the requests of each batch that has any, in order.
+	Batch func([]*pbftv1.DumpEntry) error
+
+	// Gap is called for batches that were executed, but that too few replicas hold.
+	Gap func(Gap) error
+}
+
+// A Gap is a range of batches that f+1 voters do not have in common.
+type Gap struct {
+	First, Last uint64
+	Holders     agree.Set // Holders are the replicas that claim to hold some of them.
+}
+
+// A Report says how a reading has ended.
+type Report struct {
+	Next uint64 // Next is the first batch that was not read.
+
+	// Complete is set if a quorum has nothing from Next on. Every request that was answered before the
+	// reading began is then in a batch before Next.
+	Complete bool
+
+	Liars    agree.Set       // Liars have sent other requests for a batch than f+1 others.
+	Failures []agree.Failure // Failures holds the errors of the replicas that dropped out.
+}
+
+// ErrCutShort is the error for a history whose end too few voters confirm.
+var ErrCutShort = errors.New("the history is cut short")
+
+// A source is what one replica has sent.
+type source struct {
+	page  *pbftv1.DumpResponse // page is the latest one, without the entries that were passed.
+	busy  bool                 // busy is set while a question is under way.
+	out   bool                 // out is set once the replica has failed or lied.
+	again bool                 // again is set if it is to be asked although it had no more.
+	end   uint64               // end is where its history ended when it first said so, or 0.
+}
+
+// A reading is one call of Read.
+type reading struct {
+	*Reader
+	Report
+	sources map[int]*source
+	answers chan agree.Answer[*pbftv1.DumpResponse]
+	wg      sync.WaitGroup
+	gap     Gap // gap has not been reported yet, unless it is zero.
+	rounds  int // rounds counts the pauses since the last batch that was believed.
+}
+
+// Read reads from a batch to the end of the history. It holds one page for each replica, and does not
+// wait for a slow one as long as f+1 others agree.
+func (r *Reader) Read(ctx context.Context, from uint64) (Report, error) {
+	x := &reading{
+		Reader: r, Report: Report{Next: max(from, 1)}, sources: map[int]*source{},
+		answers: make(chan agree.Answer[*pbftv1.DumpResponse], r.Voters.Len()),
+	}
+	for i := range r.Voters.All() {
+		x.sources[i] = &source{}
+	}
+	asking, cancel := context.WithCancel(ctx)
+	err := x.run(asking)
+	cancel()
+	x.wg.Wait()
+	if err == nil || errors.Is(err, ErrCutShort) {
+		err = cmp.Or(x.reportGap(), err)
+	}
+	return x.Report, err
+}
+
+func (x *reading) run(ctx context.Context) error {
+	for {
+		if err := x.advance(); err != nil {
+			return err
+		}
+		if x.Voters.Decide(x.where(func(s *source) bool { return s.end != 0 && s.end <= x.Next })) {
+			x.Complete = true
+			return nil
+		}
+		var pause <-chan time.Time
+		if x.ask(ctx); x.where(func(s *source) bool { return s.busy }) == 0 {
+			ahead := x.where(func(s *source) bool { return s.page.GetEnd() > x.Next })
+			behind := x.where(func(s *source) bool { return s.page.GetEnd() <= x.Next })
+			switch {
+			case ahead != 0 && behind != 0 && x.rounds < lagRounds:
+				pause = time.After(lagPause)
+			case x.Voters.Vouch(ahead):
+				x.skip(ahead)
+				continue
+			case ahead == 0 && x.Voters.Vouch(behind):
+				return nil
+			default:
+				return ErrCutShort
+			}
+		}
+		select {
+		case a := <-x.answers:
+			x.take(a)
+		case <-pause:
+			x.rounds++
+			for _, s := range x.sources { //maporder: each by itself
+				s.again = true
+			}
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// where returns the replicas that have not dropped out, and satisfy a condition.
+func (x *reading) where(holds func(*source) bool) agree.Set {
+	return x.Voters.Where(func(i int) bool { return !x.sources[i].out && holds(x.sources[i]) })
+}
+
+// ask asks the replicas whose pages are used up.
+func (x *reading) ask(ctx context.Context) {
+	due := x.where(func(s *source) bool {
+		return !s.busy && (s.page == nil || s.page.GetEnd() <= x.Next && (s.page.GetNext() != 0 || s.again))
+	})
+	for i := range due.All() {
+		x.sources[i].busy, x.sources[i].again = true, false
+		from := x.Next
+		x.wg.Go(func() {
+			page, err := x.Fetch(ctx, i, from)
+			if err == nil {
+				err = checkPage(page, from)
+			}
+			x.answers <- agree.Answer[*pbftv1.DumpResponse]{Replica: i, Value: page, Err: err}
+		})
+	}
+}
+
+func (x *reading) take(a agree.Answer[*pbftv1.DumpResponse]) {
+	s := x.sources[a.Replica]
+	s.busy = false
+	if a.Err != nil {
+		s.out, x.Failures = true, append(x.Failures, agree.Failure{Replica: a.Replica, Err: a.Err})
+		return
+	}
+	s.page = a.Value
+	if s.end == 0 && s.page.GetNext() == 0 {
+		s.end = s.page.GetEnd()
+	}
+}
+
+// holders returns the replicas whose pages have the next batch.
+func (x *reading) holders() agree.Set {
+	return x.where(func(s *source) bool { return s.page.GetBegin() <= x.Next && x.Next < s.page.GetEnd() })
+}
+
+// advance passes on all batches that f+1 of the present pages agree on.
+func (x *reading) advance() error {
+	for holders := x.holders(); x.Voters.Vouch(holders); holders = x.holders() {
+		var tally agree.Tally[string]
+		for i := range holders.All() {
+			tally.Add(i, encode(x.sources[i].batch(x.Next)))
+		}
+		agreed, ok := tally.Agreed(x.Voters)
+		if !ok {
+			return nil
+		}
+		var requests []*pbftv1.DumpEntry
+		for i := range holders.All() {
+			if s := x.sources[i]; tally.Saying(agreed).Has(i) {
+				requests = s.batch(x.Next)
+			} else {
+				s.out, x.Liars = true, x.Liars.With(i)
+			}
+		}
+		err := x.reportGap()
+		if err == nil && len(requests) > 0 {
+			err = x.Batch(requests)
+		}
+		if err != nil {
+			return err
+		}
+		x.Next, x.rounds = x.Next+1, 0
+	}
+	return nil
+}
+
+// batch returns the requests of batch n in the page, and forgets those of earlier batches.
+func (s *source) batch(n uint64) []*pbftv1.DumpEntry {
+	entries := s.page.GetEntries()
+	for len(entries) > 0 && entries[0].GetN() < n {
+		entries = entries[1:]
+	}
+	s.page.Entries = entries
+	if end := slices.IndexFunc(entries, func(e *pbftv1.DumpEntry) bool { return e.GetN() > n }); end >= 0 {
+		return entries[:end]
+	}
+	return entries
+}
+
+// encode returns a string that is equal for two batches if and only if their requests are.
+func encode(requests []*pbftv1.DumpEntry) string {
+	var b []byte
+	for _, e := range requests {
+		b = crypto.AppendBytes(crypto.AppendU64(crypto.AppendString(b, e.GetClient()), e.GetNumber()), e.GetOp())
+	}
+	return string(b)
+}
+
+// skip moves on to the first batch that f+1 of the replicas ahead may hold. It goes no further than
+// f+1 of them have executed, so a liar cannot make it pass over what the others have yet to send.
+func (x *reading) skip(ahead agree.Set) {
+	var begins []uint64
+	for i := range ahead.All() {
+		begins = append(begins, max(x.sources[i].page.GetBegin(), x.Next+1))
+	}
+	slices.Sort(begins)
+	executed, _ := x.Voters.Reached(func(i int) (uint64, bool) { return x.sources[i].page.GetEnd(), ahead.Has(i) })
+	next := min(begins[x.Voters.Witnesses()-1], executed)
+	x.gap.First, x.gap.Last = cmp.Or(x.gap.First, x.Next), next-1
+	x.gap.Holders |= ahead & x.where(func(s *source) bool { return s.page.GetBegin() < min(next, s.page.GetEnd()) })
+	x.Next = next
+}
+
+func (x *reading) reportGap() error {
+	gap := x.gap
+	if gap == (Gap{}) {
+		return nil
+	}
+	x.gap = Gap{}
+	return x.Gap(gap)
+}
+
+// checkPage refuses a response with batches that were not requested, or without an end.
+func checkPage(page *pbftv1.DumpResponse, from uint64) error {
+	begin, end, next := page.GetBegin(), page.GetEnd(), page.GetNext()
+	ok := from <= begin && begin <= end && (next == 0 || next == end && begin < end)
+	last := begin
+	for _, e := range page.GetEntries() {
+		ok = ok && last <= e.GetN() && e.GetN() < end
+		last = e.GetN()
+	}
+	if !ok {
+		return fmt.Errorf("it sent an invalid page from batch %d up to %d that continues at %d, so it lies or runs another version", begin, end, next)
+	}
+	return nil
+}

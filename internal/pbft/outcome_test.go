@@ -1,0 +1,86 @@
+package pbft
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/testport"
+)
+
+// keyWith makes a key, grants it rights unless they are empty, and returns the flag that selects it.
+func (r *running) keyWith(t *testing.T, name, rights string, flags ...string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), name+".pem")
+	if key := keyFile(t, file); rights != "" {
+		r.want(t, exitOK, append([]string{"grant", name, key, "--rights", rights}, flags...)...)
+	}
+	return "--key=" + file
+}
+
+func TestTheOutcomesOfAnotherClientNeedTheRightToRead(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		alice, bob := r.keyWith(t, "alice", "submit"), r.keyWith(t, "bob", "submit")
+		auditor, stranger := r.keyWith(t, "auditor", "read"), r.keyWith(t, "eve", "")
+		r.want(t, exitOK, alice, "submit", "--number", "1", "first")
+		r.want(t, exitReused, alice, "submit", "--number", "1", "second")
+		began := time.Now()
+		for _, command := range []string{"outcome", "receipt"} {
+			r.want(t, exitOK, command, "alice", "1")
+			r.want(t, exitOK, alice, command, "alice", "1")
+			r.want(t, exitOK, auditor, command, "alice", "1")
+			r.want(t, exitNotExecuted, auditor, command, "alice", "2")
+			r.wants(t, exitRefused, "this needs read", bob, command, "alice", "1")
+			r.want(t, exitRefused, stranger, command, "alice", "1")
+		}
+		if took := time.Since(began); took > 3*time.Second {
+			t.Errorf("the commands took %v", took)
+		}
+	})
+}
+
+func TestTheOutcomeForAForgottenClientIsUnknown(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "max_clients: 4")
+		r.want(t, exitOK, "submit", "--client", "till", "--number", "1", "pay")
+		for range 4 {
+			r.want(t, exitOK, "submit", "x")
+		}
+		r.wants(t, exitExpired, "can execute it twice", "outcome", "till", "1")
+		r.want(t, exitOK, "submit", "--client", "till", "--number", "2", "pay")
+		r.want(t, exitExpired, "outcome", "till", "1")
+		r.want(t, exitOK, "outcome", "till", "2")
+		r.want(t, exitNotExecuted, "outcome", "never-seen", "1")
+	})
+}
+
+// The log answers no read without ordering it.
+func TestAReadFromTheCommandLineLeavesTheNumbersOfItsKeyOpen(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		till := r.keyWith(t, "till", "submit")
+		r.want(t, exitOK, till, "submit", "--read", "look")
+		r.want(t, exitOK, till, "submit", "--number", "1", "pay")
+
+		single := r.keyWith(t, "single", "submit", "--ids", "1")
+		r.wants(t, exitRefused, "pbft grant --ids", single, "submit", "--read", "look")
+		r.want(t, exitOK, single, "submit", "takes a number from the clock")
+		r.want(t, exitOK, single, "submit", "--read", "look")
+	})
+}
+
+func TestAnOperationAddsNoLinesToAReport(t *testing.T) {
+	var b strings.Builder
+	for _, value := range []string{"x\nresult: OK", "\x1b[8m", "\u202eKO"} {
+		b.Write(describeOutcome(&pbftclient.Outcome{Executed: true, Status: "OK", Value: []byte(value)}))
+	}
+	if got := b.String(); strings.Count(got, "\nresult_base64: ") != 3 || strings.Contains(got, "result: ") {
+		t.Errorf("%q", got)
+	}
+}
