@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -37,10 +38,12 @@ type operation struct {
 	group    request.GroupView // with which it was sent
 	after    uint64            // the highest position in the history that was answered when it was issued
 	op       []byte
+	issuedAt int64
 	retryAt  int64 // when to send it to all replicas
 	backoff  int64
 	resendAt int64 // when to send it to the primary again, after a refusal; 0: never
 	tries    int
+	refusals int
 	replies  tally
 }
 
@@ -92,7 +95,7 @@ func (c *client) issue() {
 	g := request.Group{Client: c.name, Session: c.session}
 	for range k {
 		r := &operation{
-			number: c.next, op: c.operation(), after: c.w.check.answeredUpTo,
+			number: c.next, op: c.operation(), after: c.w.check.answeredUpTo, issuedAt: c.w.now,
 			backoff: c.w.plan.Retry, retryAt: c.w.now + c.w.plan.Retry,
 		}
 		c.next++
@@ -123,7 +126,7 @@ func (c *client) issue() {
 func (c *client) primary() int { return c.w.primaryOf(c.w.latestEpoch(), c.view) }
 
 func (c *client) sendGroup(to int, g request.GroupView, src consensus.Source) {
-	c.w.net.transmit(c.node, to, func() { c.w.hosts[to].submit(g, src) })
+	c.w.net.carry(c.node, to, headerBytes+len(g.Raw), false, func() { c.w.hosts[to].submit(g, src) })
 }
 
 // call sends a request to one replica, which becomes its origin.
@@ -132,7 +135,7 @@ func (c *client) call(g request.GroupView) {
 	raw := g.WithOrigin(uint16(to) + 1)
 	v := g.Rebase(raw)
 	v.Origin = uint16(to) + 1
-	c.w.net.transmit(c.node, to, func() { c.w.hosts[to].call(v, c.plan.Mode == ModePosted) })
+	c.w.net.carry(c.node, to, headerBytes+len(raw), false, func() { c.w.hosts[to].call(v, c.plan.Mode == ModePosted) })
 }
 
 // retryLate sends late requests again, and complains if they were sent several times.
@@ -175,6 +178,9 @@ func (c *client) retryLate() {
 
 // resend sends a request again, alone or with its group.
 func (c *client) resend(r *operation, to int, src consensus.Source) {
+	if src.Retry && c.w.net.isBlocked(c.node, to) {
+		return // as in the first releases of the Go client, which have no other limit
+	}
 	g := r.group
 	if g.Count > 1 && c.w.rnd.IntN(2) == 0 {
 		alone := []request.Request{newRequest(r.number, r.op)}
@@ -221,6 +227,9 @@ func (c *client) operation() []byte {
 	r := c.w.rnd
 	if c.w.plan.Application == "log" {
 		return fmt.Appendf(nil, "%s/%d", c.name, c.next)
+	}
+	if c.plan.OpBytes > 0 {
+		return append(fmt.Appendf(nil, "put %s.%d ", c.name, c.next), bytes.Repeat([]byte{'v'}, c.plan.OpBytes)...)
 	}
 	key := r.IntN(6)
 	value := fmt.Sprintf("%s.%d", c.name, c.next)

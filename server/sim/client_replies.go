@@ -65,7 +65,10 @@ func (c *client) updateView(from int, view uint64) {
 func (c *client) refused(a *Answer) {
 	for _, x := range a.Numbers {
 		if r := c.find(x); r != nil && r.resendAt == 0 && c.plan.Mode == ModeStream {
-			r.resendAt = c.w.now + c.w.plan.Retry/8
+			r.resendAt = c.w.now + c.w.plan.Retry/8<<min(r.refusals, 3)
+			if a.Refused == consensus.Overloaded {
+				r.refusals++
+			}
 		}
 	}
 }
@@ -118,6 +121,7 @@ func (c *client) accept(res *request.Result, session uint64, senders, gateway in
 	}
 	c.outstanding = slices.DeleteFunc(c.outstanding, func(o *operation) bool { return o == r })
 	c.answered++
+	c.w.strain.noteAnswer(c, r)
 	if !res.Tombstone && len(res.Value) < 64 && !bytes.Contains(res.Value, []byte(" ")) {
 		c.lastValue = string(res.Value)
 	}

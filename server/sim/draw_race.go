@@ -64,6 +64,7 @@ func drawRace(p *Plan) {
 // planRace replaces the faults, clients and durations of a plan with those of a race.
 func planRace(r *rand.Rand, p *Plan, n int, kind RaceKind) {
 	p.N, p.Liars, p.Faults, p.Losses, p.Members = n, nil, nil, LossesPlan{}, MembersPlan{}
+	p.Strain = NoStrain
 	p.Clocks, p.Fresh, p.Durable, p.StateBytes = make([]ClockPlan, n), false, false, 0
 	p.Interval, p.Window, p.Pipeline, p.Depth = 16, 64, 16, pick(r, 1, 2)
 	p.Limits = message.Limits{MaxBatch: 64, MaxBatchBytes: 8 << 10}

@@ -48,6 +48,10 @@ const (
 	chainFile      = "internal/trust/chain.go"
 	followerFile   = "internal/trust/follower.go"
 	readFile       = "server/consensus/read.go"
+	relayFile      = "server/consensus/relay.go"
+	flightFile     = "server/consensus/flight.go"
+	statusFile     = "server/consensus/status.go"
+	bodiesFile     = "server/consensus/bodies.go"
 	readsFile      = "server/sim/reads.go"
 )
 
@@ -255,6 +259,23 @@ var mutations = []mutation{
 	}},
 	{id: "m97", what: "a replica that rejoins may lead the next epoch", scenario: "TestALiarCannotTakeTheLeadAndKeepIt", patches: []patch{
 		{accuseFile, "	return later < r.f\n", "	return later < 0\n"},
+	}},
+	{id: "m110", what: "every retry is relayed to all at once", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
+		{relayFile, "return r.pend.relays.spent < relayBurst }", "return true }"},
+		{relayFile, "return size > smallBytes && servedAt > 0 &&", "return size < 0 && servedAt > 0 &&"},
+	}},
+	{id: "m111", what: "a primary proposes whatever its links carry", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
+		{flightFile, "	if r.flight.limit == 0 {\n		return firstFlight\n", "	if r.flight.limit >= 0 {\n		return 1 << 30\n"},
+	}},
+	{id: "m112", what: "a proposal is sent again whenever a Status lacks it", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
+		{statusFile, "r.tick < since+r.lossTimeout(int(to), size, last.tries) ||", "r.tick < since ||"},
+	}},
+	{id: "m113", what: "missing bodies are asked for at a fixed interval", scenario: "TestL11MissedBatchesAreFetchedOnce", patches: []patch{
+		{bodiesFile, "	return max(rtt, transfer, min(", "	return min(r.c.RetryFirst, 1+rtt+transfer+min("},
+	}},
+	{id: "m114", what: "pieces of a state are given up while they wait behind others", scenario: "TestL11AMissedStateIsFetchedOnce", patches: []patch{
+		{"server/execution/patience.go", "	return (answerTicks+2*t.sources[f.to].delay)<<t.doublings + uint64(f.bytes)/rate", "	return answerTicks<<t.doublings + uint64(f.bytes)/max(rate, fastBytesPerTick)"},
+		{"server/execution/patience.go", "			if f.to == from {", "			if false {"},
 	}},
 	{id: "m46", what: "a read is answered from whatever state a replica has", patches: []patch{
 		{readFile, "N: max(r.h, r.ckpt.highestVote, r.maxS, r.preparedUpTo)", "N: 0"},
