@@ -77,7 +77,7 @@ func (r *Replica) selectGroups() []request.GroupView {
 		o.deficit += more
 		for o.turn != nil {
 			c := o.next()
-			g := c.next()
+			g := r.nextGroup(c)
 			if len(g.view.Raw) > o.deficit {
 				p.active.MoveToBack(o.turn)
 				break
@@ -106,6 +106,18 @@ func (r *Replica) selectGroups() []request.GroupView {
 		}
 	}
 	return p.selected
+}
+
+// nextGroup returns a client's next group to propose. An ordinary group that has waited long goes
+// before younger urgent ones: a backup may be watching it, and under overload there are always some.
+func (r *Replica) nextGroup(c *client) *group {
+	g := c.next()
+	if e := c.queue.Front(); e != nil && g.urgent {
+		if old := e.Value.(*group); old.since < g.since && r.serviceTime() >= old.since+r.timeout()/2 {
+			return old
+		}
+	}
+	return g
 }
 
 // proposeBatch proposes the groups at the next number. The batch's time may be before that of the

@@ -78,7 +78,9 @@ func (r *Replica) isProposalOnItsWay(s *slot) bool {
 		return false
 	}
 	wait := r.c.RetryFirst + min(r.transferTime(r.bodySize), r.timeout()/4)
-	return r.tick < max(x.proposalAt, s.fetch.since)+wait && r.tick < s.fetch.since+r.timeout()
+	// A faulty primary can let them trickle, so that holds only for a while if the others need this replica.
+	needed := !s.committed || r.lastCommitted >= r.h+2*r.c.Interval
+	return r.tick < max(x.proposalAt, s.fetch.since)+wait && (!needed || r.tick < s.fetch.since+r.timeout())
 }
 
 // sourceLoad is the state of one source during a call of fetchBodies.

@@ -9,7 +9,7 @@ package consensus
 // they do without load.
 
 const (
-	firstFlight = 256 << 10
+	firstFlight = 128 << 10
 	minFlight   = 64 << 10
 	// batchesPerFlight is the number of full batches within the limit. With several of them, the
 	// links stay busy while votes travel, and the backups see progress often.
@@ -67,7 +67,8 @@ func (r *Replica) adjustFlight(s *slot) {
 		// Over one round this scales the limit by target/latency.
 		limit -= int(uint64(s.freshSize) * (f.latency - target) / f.latency)
 	case s.n <= f.reachedAt:
-		limit += int(uint64(s.freshSize) * min(target-f.latency, f.latency) / f.latency)
+		// The closer the latency is to the target, the slower it grows, or it would overshoot by a round.
+		limit += int(uint64(s.freshSize) * (target - f.latency) / (target - f.unloaded + 1))
 	}
 	f.limit = max(min(limit, batchesPerFlight*r.c.Pipeline*r.c.Limits.MaxBatchBytes), minFlight)
 }

@@ -38,6 +38,7 @@ type measurements struct {
 	drained  meter // drained counts the bodies of executed batches.
 	served   meter // served counts the groups of this replica's own clients that were executed.
 	bodySize int   // bodySize is the size of the largest recent body, or 0 before the first one.
+	linkRate int   // linkRate is the highest rate that a large message has lately reached, in bytes per tick.
 	flight   flight
 }
 
@@ -60,6 +61,15 @@ func (r *Replica) measureBatch(b *message.Batch) {
 	r.timers.executed = r.tick
 	if s := r.peek(b.Header.N); s != nil && s.acceptedAt > 0 && s.freshSize > 0 && r.isPrimary() {
 		r.adjustFlight(s)
+		r.noteDelivery(s.freshSize, r.tick+1-s.acceptedAt)
+	}
+}
+
+// noteDelivery notes that so many ticks passed between sending some bytes and executing them.
+func (r *Replica) noteDelivery(bytes int, ticks uint64) {
+	if bytes > smallBytes {
+		ticks -= min(ticks, r.ticksToQuorum()*3/2) // the three phases
+		r.linkRate = max(bytes/int(ticks+1), r.linkRate-r.linkRate/8)
 	}
 }
 
@@ -77,7 +87,7 @@ func (r *Replica) expectedBodySize() int {
 // transferTime returns how many ticks so many bytes may take on a link, with a margin of two.
 // Each executed body has crossed a link, so the links are at least as fast as the cluster drains.
 func (r *Replica) transferTime(bytes int) uint64 {
-	return uint64(bytes / max(r.drained.rate()/2, minRate))
+	return uint64(bytes / max(r.drained.rate()/2, r.linkRate/2, minRate))
 }
 
 // lossTimeout returns how long so many bytes may be on their way to a peer before they count as

@@ -188,6 +188,9 @@ func (r *Replica) removePending(c *client, number uint64) {
 			p.ownOwners--
 		}
 		r.measure(&r.served, size)
+		if g.forwarded && g.tries == 0 && !g.urgent { // otherwise the primary may have had it before
+			r.noteDelivery(size, r.serviceTime()-g.since)
+		}
 	}
 	if g.watchedFor >= 0 {
 		r.peers[g.watchedFor].watched.add(g, -1)

@@ -63,12 +63,16 @@ func (r *Replica) continueRelays() {
 	}
 }
 
-// isOverdue reports whether an urgent group seems to be lost or ignored. While other requests of
-// its owner are executed, a large group is more likely to be waiting behind them.
+// isOverdue reports whether an urgent group seems to be lost or ignored.
 func (r *Replica) isOverdue(g *group) bool {
-	size := len(g.view.Raw)
-	return size <= smallBytes || r.tick >= g.urgentAt+2*r.timeout() ||
-		r.tick >= g.client.owner.servedAt+min(r.transferTime(size+r.bodySize), r.timeout()/2)
+	return !r.isQueuedBehindOthers(g) || r.tick >= g.urgentAt+2*r.timeout()
+}
+
+// isQueuedBehindOthers reports whether a group is large, and other requests of its owner are being
+// executed. It is then more likely to be waiting at the primary than to be lost.
+func (r *Replica) isQueuedBehindOthers(g *group) bool {
+	size, servedAt := len(g.view.Raw), g.client.owner.servedAt
+	return size > smallBytes && servedAt > 0 && r.tick < servedAt+min(r.transferTime(r.pend.bytes+r.bodySize), r.timeout()/2)
 }
 
 // forward relays a group to the primary, once per primary. A watched group is always
@@ -140,28 +144,31 @@ func (p *pending) cancelAnnouncement(g *group) {
 	}
 }
 
-// relayAgain sends a pending group to the primary again, if the last copy seems to be lost, and
-// reports whether it did. An urgent one also goes to all replicas now and then, since one of them may
+// relayAgain sends a pending group to the primary again, if the last copy seems to be lost.
+// An urgent one also goes to all replicas now and then, since one of them may
 // have restarted and no longer watch it. During a view change all groups go to all: if
 // this replica gave up its view alone, it cannot know the primary, but the others do.
-func (r *Replica) relayAgain(g *group) bool {
+func (r *Replica) relayAgain(g *group) {
 	size := len(g.view.Raw)
-	if g.forwarded && r.tick < g.relayedAt+r.lossTimeout(r.primary(), size, g.tries) {
-		return false
+	wait := r.lossTimeout(r.primary(), size, g.tries)
+	if r.isQueuedBehindOthers(g) {
+		wait = r.timeout() << min(g.tries, 1)
+	}
+	if g.forwarded && r.tick < g.relayedAt+wait {
+		return
 	}
 	switch {
-	case r.status == message.Changing, g.urgent && !r.isPrimary() && r.tick >= g.broadcastAt+r.timeout()/2:
+	case r.status == message.Changing, g.urgent && !r.isPrimary() && r.tick >= g.broadcastAt+r.timeout()/2 && r.mayRelay():
 		g.broadcastAt = r.tick
 		r.send(Everyone, &message.Relay{Group: g.view, Watch: true})
 		r.chargeRelay(size, r.c.N-1)
 	case r.isPrimary():
-		return false
+		return
 	default:
 		r.send(r.primary(), &message.Relay{Group: g.view, Watch: g.urgent})
 		r.chargeRelay(size, 1)
 	}
 	g.forwarded, g.relayedAt, g.tries = true, r.tick, g.tries+1
-	return true
 }
 
 // relayPending sends the oldest watched groups again, as far as the budget allows. About so many
@@ -185,7 +192,7 @@ func (r *Replica) relayStarved() {
 		return
 	}
 	r.timers.relay = r.tick + r.timeout()/2
-	r.relayPending(relayBurst)
+	r.relayPending(relayBurst / 4)
 	if r.pend.nextForward == nil { // there may be many more that their clients sent only here
 		r.pend.nextForward = r.pend.watched.Front()
 	}

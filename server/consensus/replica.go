@@ -270,6 +270,7 @@ type Info struct {
 	Diverged                                        bool   // this replica's state is not what a quorum certified
 	Split                                           uint64 // checkpoint that can no longer get a quorum, 0: none
 	Pending, PendingBytes                           int
+	RoundTrip                                       uint64           // ticks in which a quorum can answer; 0: unknown
 	RetryHint                                       uint64           // ticks after which a client that is refused for overload should ask again
 	Peers                                           []message.Status // the last Status of each
 }
@@ -281,7 +282,7 @@ func (r *Replica) Info() Info {
 		View: r.view, Primary: r.primary(), Members: r.members, LowWatermark: r.h, LastExecuted: r.lastExec, LastCommitted: r.lastCommitted,
 		Installing: r.catchUp.installing,
 		Diverged:   r.ckpt.diverged, Split: r.splitAt(),
-		Status: r.status, Pending: r.pend.requests, PendingBytes: r.pend.bytes, RetryHint: r.retryHint(),
+		Status: r.status, Pending: r.pend.requests, PendingBytes: r.pend.bytes, RoundTrip: r.ticksToQuorum(), RetryHint: r.retryHint(),
 		Peers: make([]message.Status, r.c.N),
 	}
 	for p := range r.peers {

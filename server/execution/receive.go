@@ -31,9 +31,11 @@ func (e *Engine) Receive(from message.ReplicaID, m message.Message, post Post) *
 		t.onManifest(int(from), m)
 	case *message.Nodes:
 		size = len(m.Digests)*len(crypto.Digest{}) + len(m.Same)
+		t.noteAnswer(int(from), want{m.Component, m.Level, m.First})
 		t.onNodes(int(from), m)
 	case *message.Piece:
 		size = len(m.Data)
+		t.noteAnswer(int(from), want{m.Component, 0, m.Index})
 		t.onPiece(int(from), m)
 	default:
 		return nil

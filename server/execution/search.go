@@ -74,6 +74,9 @@ func (t *transfer) askForOffers(post Post) {
 // onManifest takes the state that a source offers.
 func (t *transfer) onManifest(from int, m *message.Manifest) {
 	s, src := &m.State, &t.sources[from]
+	if src.askedAt != 0 {
+		src.noteRoundTrip(t.e.tick - (src.askedAt - 1))
+	}
 	src.askedAt = 0
 	if src.banned || src.has(s) {
 		return

@@ -24,8 +24,9 @@ type transfer struct {
 	retryAt    uint64   // tick from which banned and late sources are asked again
 	doublings  uint     // of answerTicks, as the network may be slow
 
-	began    uint64      // tick
-	received uint64      // bytes
+	began    uint64 // tick
+	received uint64 // bytes
+	pace     pace
 	own      *checkpoint // this replica's state as it was when the transfer began; nil: not yet
 	lastN    uint64      // at the last call of digestOwn
 	busy     int         // such calls after new batches
@@ -57,9 +58,11 @@ type source struct {
 	banned  bool // it sent something wrong, or withdrew its offer
 	late    int  // answers in a row that were late
 	lateAt  uint64
-	fetches int // in flight
-	bytes   int // of its incomplete pieces
-	misfits int // weighted: see misfit
+	delay   uint64 // ticks that it has been seen to need for an answer; see patience
+	excused uint64 // lateAt when one of its answers last came after all
+	fetches int    // in flight
+	bytes   int    // of its incomplete pieces
+	misfits int    // weighted: see misfit
 	offer
 }
 
@@ -73,7 +76,7 @@ type want struct {
 // fetch is a request in flight.
 type fetch struct {
 	to          int
-	at          uint64 // tick
+	at          uint64 // tick at which it was sent, or at which its source was last busy with an earlier one
 	wants       []want // in the order of the request
 	left        int    // of them
 	bytes       int    // received
@@ -92,7 +95,6 @@ const (
 	wholeClients     = 16                          // that are asked for at once; each may be 100 KiB
 	answerTicks      = 100                         // that an answer may take at first, beside the time for its bytes
 	maxDoublings     = 6                           // of answerTicks: over a minute
-	minBytesPerTick  = 4 << 10                     // of an answer: a slower source is late
 	maxLate          = 3                           // late answers in a row, then a source is left out
 	maxPiece         = merkle.MaxBucket            // bytes; a client has less
 	maxParts         = fetchesPerSource * maxPiece // bytes of a source's incomplete pieces: an answer has at most one
@@ -159,6 +161,7 @@ func (e *Engine) Tick(tick uint64, post Post) {
 			return
 		}
 		t.digestOwn()
+		t.measurePace()
 		t.expireFetches()
 		t.retrySources()
 		t.chooseState()
@@ -281,7 +284,7 @@ func (t *transfer) endFetch(f *fetch) {
 func (t *transfer) expireFetches() {
 	for i := 0; i < len(t.fetches); {
 		f := t.fetches[i]
-		if t.e.tick-f.at < answerTicks<<t.doublings+uint64(f.bytes/minBytesPerTick) {
+		if t.e.tick-f.at < t.patience(f) {
 			i++
 			continue
 		}

@@ -28,10 +28,26 @@ const (
 // minOverloadPause is the shortest time that a caller is asked to wait after a refusal for overload.
 const minOverloadPause = 200 * time.Millisecond
 
-// overloadPause returns how long such a caller should wait. A backend may know when its queue will
-// have room again.
+// measuredBackend is a Backend that measures the cluster.
+type measuredBackend interface {
+	// RetryAfter returns when its queue will have room again.
+	RetryAfter() time.Duration
+	// RoundTrip returns the time in which a quorum can answer, or 0 if it is unknown.
+	RoundTrip() time.Duration
+}
+
+// firstRetry returns how long a caller's request may take before all replicas are asked. At a backup
+// it needs two and a half round trips even if nothing is lost.
+func (s *Server) firstRetry() time.Duration {
+	if b, ok := s.backend.(measuredBackend); ok {
+		return max(s.config().ClientRetry, 4*b.RoundTrip())
+	}
+	return s.config().ClientRetry
+}
+
+// overloadPause returns how long a caller should wait after a refusal for overload.
 func (s *Server) overloadPause() time.Duration {
-	if b, ok := s.backend.(interface{ RetryAfter() time.Duration }); ok {
+	if b, ok := s.backend.(measuredBackend); ok {
 		return max(b.RetryAfter(), minOverloadPause)
 	}
 	return minOverloadPause
@@ -182,7 +198,7 @@ func (s *Server) submit(ctx context.Context, o *order) (agreement, error) {
 }
 
 // collect calls begin, and waits for f+1 equal outcomes of a request. Session 0 is for queries: any
-// session will do, and NOT_EXECUTED is an answer too. It calls ask after client_retry, and again
+// session will do, and NOT_EXECUTED is an answer too. It calls ask after firstRetry, and again
 // with exponential backoff.
 func (s *Server) collect(ctx context.Context, key waitKey, session uint64, begin func() error, ask func()) (agreement, error) {
 	w, ok := s.collector.wait(key.client, session, key.number, session == 0)
@@ -194,7 +210,7 @@ func (s *Server) collect(ctx context.Context, key waitKey, session uint64, begin
 	if err := begin(); err != nil {
 		return agreement{}, err
 	}
-	delay := s.config().ClientRetry
+	delay := s.firstRetry()
 	retry := time.NewTimer(delay)
 	defer retry.Stop()
 	for {

@@ -124,6 +124,14 @@ func (b backend) RetryAfter() time.Duration {
 	return 0
 }
 
+// RoundTrip returns the time in which a quorum can answer, or 0 if it is unknown.
+func (b backend) RoundTrip() time.Duration {
+	if p := b.loopState.Load(); p != nil {
+		return time.Duration(p.info.RoundTrip) * tick
+	}
+	return 0
+}
+
 // RelayAll relays a group to every replica, so that all of them start a timer for it. It
 // was admitted before.
 func (b backend) RelayAll(g request.GroupView) {

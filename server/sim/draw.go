@@ -54,6 +54,7 @@ func draw(seed uint64) *Plan {
 	drawMembers(p)
 	drawTwins(p)
 	drawLateStarts(p)
+	drawStrain(p)
 	return p
 }
 

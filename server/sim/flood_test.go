@@ -37,7 +37,7 @@ func TestL7AFloodLeavesTheOthersTheirShare(t *testing.T) {
 // calmPlan makes a plan of four replicas that order some 200 requests per second, in batches
 // of two, and of three clients that send 90.
 func calmPlan(p *Plan) {
-	p.Members.Resize = KeepSize
+	p.Members.Resize, p.Strain = KeepSize, NoStrain
 	p.N, p.Liars, p.Faults, p.Losses, p.Fresh, p.Durable = 4, nil, nil, LossesPlan{}, false, false
 	p.Clocks = append(p.Clocks[:4:4], ClockPlan{})[:4]
 	p.Interval, p.Window, p.Depth, p.Pipeline = 8, 32, 1, 1

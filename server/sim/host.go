@@ -187,8 +187,8 @@ func (h *host) config(fresh bool) consensus.Config {
 	p := h.w.plan
 	return consensus.Config{
 		Params: h.w.params(), Self: message.ReplicaID(h.id), Incarnation: message.FirstIncarnation,
-		Pipeline: p.Pipeline, Depth: p.Depth,
-		MaxPending: p.MaxPending, MaxPendingBytes: p.MaxPending * 256, ClientPendingBytes: 64 << 10,
+		Pipeline: p.Pipeline, Depth: p.Depth, AutoDepth: p.AutoDepth,
+		MaxPending: p.MaxPending, MaxPendingBytes: p.MaxPending * 256, ClientPendingBytes: max(64<<10, 4*p.Limits.MaxBatchBytes),
 		MaxDriftUS: p.MaxDrift, Timeout: p.Timeout, MaxTimeout: p.MaxTimeout,
 		SyncInterval: p.SyncInterval, RetryFirst: p.RetryFirst, StatusBudget: p.StatusBudget, Fresh: fresh,
 		Nonce: uint64(h.id+1)<<32 | uint64(h.boot), SignGroup: h.w.keys.groupSigner(h.w.keys.replica(h.id)), Reconfigure: h.reconfigure,

@@ -6,11 +6,13 @@ import "github.com/pbft-go/pbft/server/message"
 type network struct {
 	w           *world
 	nodes       int
-	cuts        []int   // by sender and receiver: the number of faults that cut the link
-	lastArrival []int64 // by sender and receiver: the time of the last arrival
-	lossPercent []int64 // by node: of its messages
-	lag         []int64 // by node: additional delay of what it sends
-	plan        NetPlan // at present
+	cuts        []int    // by sender and receiver: the number of faults that cut the link
+	lastArrival []int64  // by sender and receiver: the time of the last arrival
+	lossPercent []int64  // by node: of its messages
+	lag         []int64  // by node: additional delay of what it sends
+	plan        NetPlan  // at present
+	up, down    []shaper // by replica
+	bulkRuns    []int    // by sender and receiver: see routeProposal
 
 	// drop decides whether to lose a message between replicas, for tests; nil: none.
 	drop func(from, to int, m message.Message) bool
@@ -19,7 +21,7 @@ type network struct {
 func newNetwork(w *world) *network {
 	n := w.plan.slots() + len(w.plan.Clients)
 	return &network{
-		w: w, nodes: n, plan: w.plan.Net,
+		w: w, nodes: n, plan: w.plan.Net, bulkRuns: make([]int, n*n), up: newShapers(w, n), down: newShapers(w, n),
 		cuts: make([]int, n*n), lastArrival: make([]int64, n*n), lossPercent: make([]int64, n), lag: make([]int64, n),
 	}
 }
@@ -35,7 +37,11 @@ func (t *network) send(from int, to *host, m message.Message) {
 		return
 	}
 	boot, epoch := to.boot, t.w.hosts[from].core.EpochStart()
-	t.transmit(from, to.id, func() {
+	bytes, bulk := sizeOf(m)
+	if _, ok := m.(*message.PrePrepare); ok {
+		bulk = t.routeProposal(t.link(from, to.id), bulk)
+	}
+	t.carry(from, to.id, bytes, bulk, func() {
 		if !to.down && (boot == 0 || boot == to.boot) {
 			t.w.deliver(from, to, epoch, m)
 		}

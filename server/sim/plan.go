@@ -22,6 +22,7 @@ type Plan struct {
 	Limits                                         message.Limits
 	WindowBytes, ClientWindow                      int
 	Pipeline, Depth                                int
+	AutoDepth                                      bool
 	MaxPending                                     int
 	Timeout, MaxTimeout, SyncInterval, RetryFirst  uint64 // ticks
 	StatusBudget                                   int
@@ -49,6 +50,7 @@ type Plan struct {
 	Losses  LossesPlan
 	Members MembersPlan
 	Race    RacePlan
+	Strain  Strain
 	End     int64 // of all faults; liars continue
 }
 
@@ -57,7 +59,8 @@ type Plan struct {
 type NetPlan struct {
 	Delay, Jitter            int64 // a message takes Delay to Delay+Jitter
 	Loss, Duplicate, Reorder float64
-	FIFO                     bool // messages that are not reordered arrive in order
+	FIFO                     bool  // messages that are not reordered arrive in order
+	Rate                     int64 // bytes per second of each replica's link, in each direction; 0: no limit
 }
 
 // LossesPlan has correct replicas lose all their data in turn, each once the one before votes again.
@@ -93,6 +96,7 @@ type ClientPlan struct {
 	Group      int   // maximum number of requests in a group
 	Requests   int   // before the end of the faults
 	Pause      int64 // between two groups, on average
+	OpBytes    int   // if not 0, each operation stores a value of this size under a new key
 	OneReplica bool  // it knows only one replica, which is correct
 }
 

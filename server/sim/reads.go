@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 
 	"github.com/pbft-go/pbft/server/consensus"
@@ -34,7 +35,10 @@ type readAnswer struct {
 const readers = 2
 
 // hasReaders reports whether the application answers reads.
-func (p *Plan) hasReaders() bool { return p.Application == "kv" }
+func (p *Plan) hasReaders() bool {
+	large := slices.ContainsFunc(p.Clients, func(c ClientPlan) bool { return c.OpBytes > 0 }) // their keys are not tracked
+	return p.Application == "kv" && !large
+}
 
 // ReadsBesideLiars reports whether the run of a seed has both liars and readers.
 func ReadsBesideLiars(seed uint64) bool {

@@ -36,6 +36,7 @@ type world struct {
 	liars        *Collusion
 	check        *checker
 	live         *liveness
+	strain       strain
 	trace        *tracer
 	cover        Coverage
 
@@ -75,7 +76,7 @@ func newWorld(p *Plan, o *Options) *world {
 		w.clients = append(w.clients, c)
 		w.clientByName[c.name] = c
 	}
-	w.live = newLiveness(w)
+	w.live, w.strain.w = newLiveness(w), w
 	return w
 }
 
@@ -127,6 +128,7 @@ func (w *world) run() {
 	w.startReaders()
 	w.scheduleFaults()
 	w.startRace()
+	w.strain.start()
 	w.exchangeProofs()
 	w.at(livenessInterval, w.live.check)
 	for !w.done && len(w.queue) > 0 {

@@ -1,0 +1,103 @@
+package sim
+
+import "github.com/pbft-go/pbft/server/message"
+
+// strain checks the rules of progress on thin links, L10 and L11.
+type strain struct {
+	w *world
+
+	answered int64 // answered is the size of all operations that were answered.
+	slowest  int64 // slowest is the longest time that the light client has waited.
+}
+
+const (
+	// leastGoodput is the share of what the links can carry that must be answered, in percent.
+	leastGoodput = 60
+	// mostTraffic is how much a replica may receive to catch up, in percent of what it has missed.
+	mostTraffic = 150
+)
+
+// start schedules the checks.
+func (s *strain) start() {
+	w, p := s.w, s.w.plan
+	if p.Strain == NoStrain {
+		return
+	}
+	w.cover.add("strain: " + p.Strain.String())
+	stop := p.End
+	if p.Strain == Overload {
+		w.at(p.End/3, s.measureOverload)
+	} else {
+		stop -= int64(p.Timeout) * tick // the cluster is idle when the replica returns
+		w.at(p.End, s.measureCatchUp)
+	}
+	w.at(stop, func() {
+		for _, c := range w.clients {
+			c.remaining, c.plan.OpBytes = 0, 0
+		}
+	})
+}
+
+// noteAnswer counts an operation that was answered.
+func (s *strain) noteAnswer(c *client, r *operation) {
+	s.answered += int64(len(r.op))
+	if c.index == 0 && s.w.now > s.w.plan.End/3 {
+		s.slowest = max(s.slowest, s.w.now-r.issuedAt)
+	}
+}
+
+// measureOverload checks L10: an overloaded cluster keeps its primary, answers most of what its
+// links can carry, and lets a client with one small request wait for less than two timeouts.
+func (s *strain) measureOverload() {
+	w, p := s.w, s.w.plan
+	before, began := s.answered, w.now
+	w.at(p.End, func() {
+		limit := p.Net.Rate / int64(p.N-1) * (w.now - began) / 1_000_000
+		share := 100 * (s.answered - before) / limit
+		for _, r := range w.clients[0].outstanding {
+			s.slowest = max(s.slowest, w.now-r.issuedAt)
+		}
+		w.trace.line(w, "strain: %d %% of the limit, longest wait %s", share, us(s.slowest))
+		switch {
+		case w.cover["new view"] > 0:
+			w.check.fail("L10", "an overload has changed the view%s", w.describe())
+		case share < leastGoodput:
+			w.check.fail("L10", "%d %% of what the links carry was answered, want at least %d %%", share, leastGoodput)
+		case s.slowest > 2*int64(p.Timeout)*tick:
+			w.check.fail("L10", "a client with one small request waited for %s", us(s.slowest))
+		default:
+			return
+		}
+		w.done = true
+	})
+}
+
+// measureCatchUp checks L11: a replica that catches up receives little more than it has missed, and
+// takes at most three times as long as its link needs for that, plus two timeouts.
+func (s *strain) measureCatchUp() {
+	w, p := s.w, s.w.plan
+	late, link := w.hosts[p.N-1], &w.net.down[p.N-1]
+	before, missed, last := link.passed, s.answered, uint64(len(w.check.history.entries))
+	limit := missed*mostTraffic/100 + message.MaxNodes*32 // the first digests of a state do not depend on its size
+	deadline := w.now + 3*missed*1_000_000/p.Net.Rate + 2*int64(p.Timeout)*tick
+	var doneAt int64
+	var check func()
+	check = func() {
+		if doneAt == 0 && late.core.Info().LastExecuted >= last {
+			doneAt = w.now
+		}
+		switch got := link.passed - before; {
+		case got > limit:
+			w.check.fail("L11", "replica %d missed %d bytes, and has received %d", late.id, missed, got)
+			w.done = true
+		case doneAt == 0 && w.now > deadline:
+			w.check.fail("L11", "replica %d missed %d bytes, and has not caught up in %s", late.id, missed, us(w.now-p.End))
+			w.done = true
+		case doneAt == 0 || w.now < doneAt+int64(p.Timeout)*tick && link.busy: // duplicates may still be on their way
+			w.after(livenessInterval, check)
+		default:
+			w.trace.line(w, "strain: %d %% of %d bytes in %s", 100*got/missed, missed, us(doneAt-p.End))
+		}
+	}
+	check()
+}

@@ -1,0 +1,74 @@
+package sim
+
+import (
+	"math/rand/v2"
+
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// strainStream is the random stream of bandwidths and strains.
+const strainStream = 71
+
+// Strain makes a run a test of how well the replicas use thin links. Such a run has the default
+// configuration, large requests, and no other fault.
+type Strain uint8
+
+// The strains.
+const (
+	NoStrain      Strain = iota
+	Overload             // clients want more than the links carry, and send late requests to all (L10)
+	MissedBatches        // a replica misses batches, and the others still have them (L11)
+	MissedState          // a replica misses batches, and needs the others' state (L11)
+	numStrains
+)
+
+func (s Strain) String() string {
+	return [...]string{"no strain", "overload", "missed batches", "missed state"}[s]
+}
+
+// drawStrain turns some plans into strains, and limits the bandwidth of some others.
+func drawStrain(p *Plan) {
+	r := rand.New(rand.NewPCG(p.Seed, strainStream))
+	p.AutoDepth = r.IntN(4) == 0 && (p.distant() || p.Race.Kind != NoRace) // elsewhere round trips are too short to matter
+	switch {
+	case p.Race.Kind != NoRace:
+	case r.IntN(48) == 0:
+		planStrain(r, p, pick(r, 4, 4, 7), pick(r, Overload, Overload, MissedBatches, MissedState))
+	case r.IntN(8) == 0:
+		// A full batch reaches all others in a 16th to a 64th of the first timeout.
+		p.Net.Rate = int64(p.Limits.MaxBatchBytes*p.slots()) * between(r, 16, 64) * 1_000_000 / (int64(p.Timeout) * tick)
+	}
+}
+
+// planStrain replaces the configuration, faults and clients of a plan with those of a strain.
+func planStrain(r *rand.Rand, p *Plan, n int, kind Strain) {
+	p.N, p.Liars, p.Faults, p.Losses, p.Members, p.Race = n, nil, nil, LossesPlan{}, MembersPlan{}, RacePlan{}
+	p.Clocks, p.Fresh, p.Durable, p.StateBytes = make([]ClockPlan, n), false, false, 0
+	p.Interval, p.Window, p.Pipeline, p.Depth, p.AutoDepth = 32, 128, 32, 2, true
+	p.Limits, p.Application = message.Limits{MaxBatch: 8192, MaxBatchBytes: 1 << 20}, "kv"
+	p.WindowBytes, p.MaxPending, p.StatusBudget, p.ClientWindow, p.HistoryKB = 256<<20, 256<<10, 1<<20, 1024, 64<<10
+	p.Timeout, p.MaxTimeout, p.SyncInterval, p.RetryFirst = 200, 400, 50, 10
+	p.Disk, p.Exec, p.LoopDelay, p.MaxDrift = between(r, 1, 3000), 500, 0, 5_000_000
+	timeout := int64(p.Timeout) * tick
+	p.Strain, p.Retry = kind, timeout/2
+
+	drain := between(r, 200<<10, 400<<10) // the bytes per second that the primary can send to each backup
+	p.Net = NetPlan{Delay: between(r, 2000, 75_000), Jitter: 1000, FIFO: true, Rate: drain * int64(n-1)}
+	size := pick(r, 4<<10, 16<<10, 48<<10)
+	heavy := ClientPlan{Mode: ModeStream, Group: 1, Requests: 1 << 20, OpBytes: size}
+	if kind == Overload {
+		// Each client's window takes longer than its retry interval, and all together up to four timeouts.
+		heavy.Window, heavy.Pause = int(drain*between(r, 2, 4))/size, 1_000_000*int64(size)/drain/4
+		other := heavy
+		other.Mode = pick(r, ModeStream, ModeUnary)
+		light := ClientPlan{Mode: ModeStream, Window: 1, Group: 1, Requests: 1 << 20, Pause: 10 * tick}
+		p.Clients, p.End = []ClientPlan{light, heavy, other}, 6*timeout
+		return
+	}
+	heavy.Window, heavy.Pause = int(drain)/2/size+1, 1_000_000*int64(size)/drain
+	p.Clients, p.End = []ClientPlan{heavy}, 10*timeout
+	p.Faults = []Fault{{Kind: Cut, Nodes: []int{n - 1}, Until: p.End}}
+	if kind == MissedState {
+		p.HistoryKB = 4
+	}
+}

@@ -1,0 +1,57 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// lossCase is a cluster that loses a tenth of the messages between replicas, and has one backup down.
+// So it needs all other replicas for each batch, and each loss must be repaired.
+type lossCase struct {
+	mode    Mode
+	delay   int64
+	opBytes int
+	before  int64
+}
+
+// meanLatency returns how long a client waits for each of its requests, on average.
+func (c lossCase) meanLatency(t *testing.T) int64 {
+	t.Helper()
+	const requests = 1000
+	p := draw(1)
+	plain(p)
+	p.Net, p.Limits.MaxBatchBytes, p.MaxTimeout = NetPlan{Delay: c.delay, FIFO: true}, 8<<10, p.Timeout
+	p.Clients[0] = ClientPlan{Mode: c.mode, Window: 1, Group: 1, Requests: requests, Pause: 1000, OpBytes: c.opBytes, OneReplica: true}
+	p.Faults, p.End = []Fault{{Kind: Stop, Nodes: []int{3}}}, 1<<40
+	w, loss := newWorld(p, &Options{}), rand.New(rand.NewPCG(1, 1))
+	w.net.drop = func(_, _ int, _ message.Message) bool {
+		w.clients[0].gateway = 1
+		w.done = w.done || w.clients[0].answered == requests
+		return loss.IntN(10) == 0
+	}
+	wantNoViolation(t, w)
+	return w.now / requests
+}
+
+// TestLostMessagesAreRepairedQuickly has a client send one request after the other while a tenth of
+// the messages between replicas are lost. It must not wait longer than with replicas that sent
+// everything again at fixed intervals, without evidence of loss. Their mean latencies are given in
+// microseconds. The margin covers chance, since any change to the protocol alters which messages are lost.
+func TestLostMessagesAreRepairedQuickly(t *testing.T) {
+	t.Parallel()
+	for _, c := range []lossCase{
+		{mode: ModeStream, delay: 500, before: 205_000},
+		{mode: ModeUnary, delay: 500, before: 255_000},
+		{mode: ModeStream, delay: 25_000, before: 336_000},
+		{mode: ModeUnary, delay: 25_000, before: 401_000},
+		{mode: ModeStream, delay: 500, opBytes: 6000, before: 188_000},
+		{mode: ModeUnary, delay: 25_000, opBytes: 6000, before: 394_000},
+	}[:longtest.Pick(2, 6)] {
+		if got := c.meanLatency(t); got > c.before*115/100 {
+			t.Errorf("%+v: the mean latency is %d microseconds", c, got)
+		}
+	}
+}

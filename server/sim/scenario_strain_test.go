@@ -1,0 +1,54 @@
+package sim
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/longtest"
+)
+
+// strainLog passes the lines of a trace that hold a strain's figures to the log of a test.
+type strainLog struct{ t *testing.T }
+
+func (l strainLog) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("strain: ")) {
+		l.t.Logf("%s", line)
+	}
+	return len(line), nil
+}
+
+// runStrains runs a sample of the strains of one kind.
+func runStrains(t *testing.T, kind Strain, covered ...string) {
+	t.Helper()
+	for seed := range longtest.Pick[uint64](1, 12) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			p := draw(seed)
+			planStrain(rand.New(rand.NewPCG(seed, strainStream)), p, []int{4, 4, 7}[seed%3], kind)
+			o := &Options{}
+			if testing.Verbose() {
+				o.Trace = strainLog{t}
+				t.Logf("%d replicas, %+v, %+v", p.N, p.Net, p.Clients[len(p.Clients)-1])
+			}
+			w := newWorld(p, o)
+			wantNoViolation(t, w)
+			wantCovered(t, w, covered...)
+		})
+	}
+}
+
+func TestL10AnOverloadedClusterKeepsItsPace(t *testing.T) {
+	t.Parallel()
+	runStrains(t, Overload, "retries", "refused: overloaded")
+}
+
+func TestL11MissedBatchesAreFetchedOnce(t *testing.T) {
+	t.Parallel()
+	runStrains(t, MissedBatches)
+}
+
+func TestL11AMissedStateIsFetchedOnce(t *testing.T) {
+	t.Parallel()
+	runStrains(t, MissedState, "states transferred")
+}
