@@ -6,12 +6,19 @@ package consensus
 // link. So a replica also refuses requests that would wait for about as long as the timeout: they
 // would only be sent again, and look as if the primary starved them.
 
-// minBacklog is the size of the pending groups up to which none is refused for the delay.
-const minBacklog = 256 << 10
+// minBacklog returns the size of the pending groups up to which none is refused for the delay. The
+// groups of all backups meet in the primary's queue, so each has a share.
+func (r *Replica) minBacklog() int {
+	const bytes = 256 << 10
+	if r.isPrimary() {
+		return bytes
+	}
+	return bytes / r.c.N
+}
 
 // backlogLimit returns how many bytes of this replica's clients the cluster serves in good time.
 func (r *Replica) backlogLimit() int {
-	return max(r.served.rate()*int(r.c.Timeout*3/4+2*r.ticksToQuorum()), minBacklog)
+	return max(r.served.rate()*int(r.c.Timeout*3/4+2*r.ticksToQuorum()), r.minBacklog())
 }
 
 // hasStandingQueue reports whether requests stay pending although batches are executed. Without
@@ -30,7 +37,7 @@ func (r *Replica) hasStandingQueue() bool {
 // Beyond the limit, round robin still serves those soon that have less than their share.
 func (r *Replica) admitsBacklog(c *client, size int) bool {
 	p := &r.pend
-	if p.own.bytes <= minBacklog {
+	if p.own.bytes <= r.minBacklog() {
 		return true
 	}
 	limit := r.backlogLimit()
@@ -48,4 +55,30 @@ func (r *Replica) admitsBacklog(c *client, size int) bool {
 func (r *Replica) retryHint() uint64 {
 	excess := max(r.pend.own.bytes-r.backlogLimit()*3/4, 0)
 	return min(uint64(excess/max(r.served.rate(), minRate)), r.c.Timeout)
+}
+
+const (
+	// maxExcuses is how often the fairness timer of a group may start again.
+	maxExcuses = 3
+	// excuseBytes is how much of an owner's must have been executed for that.
+	excuseBytes = 64 << 10
+)
+
+// excuseBacklog restarts the fairness timers of old groups whose owners are being served in bulk. A
+// burst is admitted before any queue is measured, and on thin links a correct primary may need many
+// timeouts to work it off. The groups of all other owners keep their timers, and so come to the front.
+func (r *Replica) excuseBacklog() {
+	p := &r.pend
+	for since, ok := r.oldestWatched(); ok && r.tick >= since+(fairFactor-1)*r.timeout(); since, ok = r.oldestWatched() {
+		g := p.watched.Front().Value.(*group)
+		o := g.client.owner
+		if g.excuses == maxExcuses || o.served-g.ownerServed < excuseBytes || r.tick >= o.servedAt+r.timeout() || !g.forwarded {
+			return
+		}
+		if p.nextForward == g.watch {
+			p.nextForward = g.watch.Next()
+		}
+		g.excuses, g.ownerServed, g.since = g.excuses+1, o.served, r.serviceTime()
+		p.watched.MoveToBack(g.watch)
+	}
 }

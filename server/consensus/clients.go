@@ -46,6 +46,7 @@ type owner struct {
 	ordered  int    // cost of what was ordered in this tick, and of earlier excess over the limit
 	tick     uint64 // the tick that ordered is for
 
+	served      uint64        // bytes of its groups that were executed
 	servedAt    uint64        // tick at which one of its groups was last executed
 	unannounced list.List     // of urgent *group that the other replicas were not told of yet
 	announcing  *list.Element // in relays.owners; nil: there is no such group

@@ -67,11 +67,17 @@ func (r *Replica) sendBody(to message.ReplicaID, s *slot, b *message.Batch) {
 	}
 }
 
-// answer sends a peer what it lacks, of about size bytes, within its budget.
+// answer sends a peer what it lacks, of about size bytes, within its budget. If bodies have used that up,
+// a small reserve is left for votes and view changes.
 func (r *Replica) answer(to message.ReplicaID, size int, m message.Message) {
-	if r.spendBudget(to, size) {
-		r.send(int(to), m)
+	if !r.spendBudget(to, size) {
+		p := &r.peers[to]
+		if p.reserveUsed+size > r.c.StatusBudget/16 {
+			return
+		}
+		p.reserveUsed += size
 	}
+	r.send(int(to), m)
 }
 
 // spendBudget takes size out of the bytes that a peer may get per interval in answer to its Status
@@ -89,7 +95,7 @@ func (r *Replica) spendBudget(to message.ReplicaID, size int) bool {
 func (r *Replica) refreshBudget(of message.ReplicaID) *peer {
 	p := &r.peers[of]
 	if r.tick-p.budgetAt >= r.busyInterval() {
-		p.budget, p.queries, p.budgetAt = r.c.StatusBudget, 0, r.tick
+		p.budget, p.reserveUsed, p.queries, p.budgetAt = r.c.StatusBudget, 0, 0, r.tick
 	}
 	return p
 }

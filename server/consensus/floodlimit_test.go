@@ -9,6 +9,7 @@ import (
 // flooded is a primary with 2,000 requests of mallory waiting.
 func flooded(t *testing.T) *lab {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Limits.MaxBatch, c.Depth = true, 5000, 1 })
+	l.flight.limit = 1 << 20 // the links are fast
 	for k := range uint64(2000) {
 		l.pend.addGroup(l.pend.client([]byte("mallory")), signedBy(9, "mallory", k, "x"), []uint64{k}, -1).since = l.serviceTime()
 	}

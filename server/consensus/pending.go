@@ -54,6 +54,8 @@ type group struct {
 	urgentAt    uint64 // tick at which it became urgent
 	broadcastAt uint64 // tick at which all replicas were last asked to watch it
 	relayedAt   uint64 // tick at which it was last sent to the primary
+	excuses     int    // how often its fairness timer was restarted
+	ownerServed uint64 // its owner's served when that timer started
 	tries       uint   // how often it was sent there again
 	watchedFor  int    // peer that asked to watch it, and whose quota it uses; -1: none
 	forwarded   bool   // to the present primary
@@ -221,6 +223,7 @@ func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 		}
 		if c != nil && !skip {
 			c.owner.servedAt = r.tick
+			c.owner.served += uint64(len(g.Raw))
 		}
 		if c == nil || c.pending.count == 0 {
 			continue

@@ -84,6 +84,7 @@ type peer struct {
 	status            message.Status // its last one
 	statusAt          uint64         // tick of the last Status sent because it asked
 	budget            int            // bytes left for answers to it in this interval
+	reserveUsed       int            // bytes of answers beyond that in this interval
 	queries           int            // number of its queries in this interval
 	discounted        int            // bytes of bodies sent to it at a discount in this view
 	budgetAt          uint64         // tick at which the interval began

@@ -142,6 +142,7 @@ func (r *Replica) watch(g *group) {
 			r.timers.progressed(r.tick)
 		}
 		g.watch, g.since = r.pend.watched.PushBack(g), r.serviceTime()
+		g.ownerServed = g.client.owner.served
 	}
 }
 

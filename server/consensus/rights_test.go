@@ -68,6 +68,7 @@ func TestSection3_2_NobodyAwaitsWhatARevokedClientSent(t *testing.T) {
 // bytes of a batch as the one of another.
 func TestSection8_2_ANameHasOneShareWhateverItsIDs(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Depth = true, 1 })
+	l.flight.limit = 1 << 20 // the links are fast
 	large := string(make([]byte, 2000))
 	for k := range uint64(30) {
 		for _, id := range []string{"alice", "bob/1", "bob/2", "bob/3", "bob/4", "bob/5", "bob/6", "bob/7", "bob/8", "bob/9"} {

@@ -50,6 +50,7 @@ func (r *Replica) onTick(tick uint64, wallUS int64) {
 		r.timers.progressed(r.tick)
 	}
 	r.relayStarved()
+	r.excuseBacklog()
 	r.checkPrimary()
 	r.resendOwnViewChange()
 	r.askToRejoin()

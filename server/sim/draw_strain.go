@@ -6,8 +6,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// strainStream is the random stream of bandwidths and strains.
-const strainStream = 71
+// strainStream is the random stream of bandwidths and strains. It is chosen so that the first
+// seeds, whose plans tests edit, have neither.
+const strainStream = 305
 
 // Strain makes a run a test of how well the replicas use thin links. Such a run has the default
 // configuration, large requests, and no other fault.

@@ -79,8 +79,11 @@ func (r *router) note(m message.Message, size int) {
 		// This Status overtakes them, and leads the peer to a view or a checkpoint at which it
 		// rejects them. A peer with a slow link would otherwise receive nothing else.
 		r.bulk.dropOldest(proposals, func(queued message.Message) bool {
-			p, ok := queued.(*message.PrePrepare)
-			return ok && (p.View < x.View || p.Batch.Header.N <= x.H)
+			if p, ok := queued.(*message.PrePrepare); ok {
+				return p.View < x.View || p.Batch.Header.N <= x.H
+			}
+			v, ok := original(queued).(*message.NewView)
+			return ok && v.View < x.View
 		})
 	}
 }

@@ -1,0 +1,70 @@
+package transport
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+
+	"github.com/pbft-go/pbft/server/message"
+)
+
+func newRouter() *router {
+	dropped := new(atomic.Uint64)
+	return &router{connect: newOutbox(dropped), bulk: newBulkOutbox(dropped)}
+}
+
+// wantFrames empties an outbox, and compares the types of the messages in each frame.
+func wantFrames(t *testing.T, o *outbox, want ...string) {
+	t.Helper()
+	var got []string
+	for _, taken := o.take(nil); len(taken) > 0; _, taken = o.take(nil) {
+		frame := ""
+		for _, e := range taken {
+			frame += fmt.Sprintf("%T", e.msg)[len("*message"):]
+		}
+		got = append(got, frame[1:])
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got frames %q, want %q", got, want)
+	}
+}
+
+func proposalAt(view, n uint64) *message.PrePrepare {
+	return &message.PrePrepare{View: view, Batch: &message.Batch{Header: message.Header{N: n}}}
+}
+
+func TestVotesDoNotWaitBehindBulkData(t *testing.T) {
+	r := newRouter()
+	r.put(proposalAt(0, 1), 100)
+	r.put(&message.Relay{}, maxInline)
+	r.put(&message.Relay{}, 100) // the small ones add up
+	r.put(proposalAt(0, 2), maxBulkFrame)
+	r.put(proposalAt(0, 3), 100) // it keeps its place
+	r.put(&message.Piece{}, maxBulkFrame)
+	r.put(&message.Piece{}, maxBulkFrame)
+	r.put(&message.Commit{}, 100)
+	r.put(&message.ViewChange{}, maxBulkFrame)
+	wantFrames(t, r.connect, "PrePrepare.Relay.Commit.ViewChange")
+	wantFrames(t, r.bulk, "PrePrepare", "Piece", "Relay", "PrePrepare", "Piece")
+}
+
+func TestAProposalDoesNotOvertakeItsNewView(t *testing.T) {
+	r := newRouter()
+	r.put(&message.NewView{View: 1}, 100)
+	r.put(proposalAt(1, 1), 2*maxInline)
+	r.put(proposalAt(1, 2), 100)
+	wantFrames(t, r.connect, "NewView")
+	wantFrames(t, r.bulk, "NewView.PrePrepare.PrePrepare")
+}
+
+func TestObsoleteProposalsAreNotSent(t *testing.T) {
+	r := newRouter()
+	r.put(proposalAt(0, 9), maxBulkFrame)
+	r.put(&message.NewView{View: 1}, 100)
+	r.put(proposalAt(1, 9), maxBulkFrame)
+	r.put(proposalAt(2, 8), maxBulkFrame)
+	r.put(proposalAt(2, 9), maxBulkFrame)
+	r.put(&message.Status{View: 2, H: 8}, 100)
+	wantFrames(t, r.bulk, "PrePrepare")
+}
