@@ -7,6 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
+	"github.com/pbft-go/pbft/server/statemachine/kv"
 )
 
 // server is the Outlet of a replica that serves its history.
@@ -20,7 +21,7 @@ func (*server) Dead() bool                  { return false }
 
 func TestQueriesOfOneIntervalShareTheBudgetForTheHistory(t *testing.T) {
 	c := execution.Config{Params: message.Params{N: 4, ClientWindow: 64, MaxClients: 1, MaxStateBytes: 1 << 20}, HistoryBytes: 1 << 20}
-	engine, err := execution.New(c, nil)
+	engine, err := execution.New(c, kv.New())
 	if err != nil {
 		t.Fatal(err)
 	}
