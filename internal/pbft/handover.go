@@ -45,10 +45,16 @@ over, 3 it refuses this key or was asked too recently, 4 no new view began in ti
 			}
 			return nil
 		},
-		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error {
+			if err := c.resolve(ctx, askTimeout); err != nil {
+				return err
+			}
 			old, agreed, err := c.findPrimary(ctx)
 			if err != nil {
 				return err
+			}
+			if agreed { // no quorum confirms the members to a replica's own key, and none needs to
+				p.warnUnconfirmed(c)
 			}
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
 
@@ -213,5 +214,50 @@ func TestSection8_2_APeerGetsOnlyAFewTransfersForTrials(t *testing.T) {
 	}
 	if padded != trialRounds {
 		t.Errorf("the peer got %d transfers, want %d", padded, trialRounds)
+	}
+}
+
+// fillLinks gives each replica a link of so many bytes per tick, and keeps more requests in flight than the
+// primary's link carries in half a second.
+func (s *spread) fillLinks(rates [4]uint64, ticks int) {
+	var busyUntil [4]uint64 // in bytes since the start
+	s.delay = func(e envelope) uint64 {
+		size := 50
+		switch m := e.msg.(type) {
+		case *message.PrePrepare:
+			size += len(m.Batch.Body)
+		case *message.Body:
+			size += len(m.Batch.Body)
+		case *message.Pace:
+			size += len(m.Padding)
+		}
+		rate := rates[e.from]
+		busyUntil[e.from] = max(busyUntil[e.from], s.tick*rate) + uint64(size)
+		return busyUntil[e.from]/rate - s.tick + 2
+	}
+	for range ticks {
+		if primary := s.nodes[s.nodes[3].primary()]; primary.pend.requests < 12 {
+			op := request.Request{Number: s.next, Kind: request.KindOperation, Op: make([]byte, 4<<10), ClientTime: request.NoClientTime}
+			g, err := request.ParseGroup((&request.Group{Client: "alice", Session: 7, Requests: []request.Request{op}}).Append(nil))
+			if err != nil {
+				s.t.Fatal(err)
+			}
+			s.next++
+			primary.step(Input{Kind: InRequest, Group: g})
+			primary.flush()
+		}
+		s.run(1, false)
+	}
+}
+
+func TestSection8_2_APrimaryWithAFullLinkStaysUnlessTheOthersAreFaster(t *testing.T) {
+	const thin, wide = 2500, 125_000 // 2 and 100 Mbit/s
+	for view, rates := range [][4]uint64{{thin, thin, thin, thin}, {thin, wide, wide, wide}} {
+		s := newSpread(t, 4, 2)
+		s.fillLinks(rates, 2500)
+		s.wantView(uint64(view))
+		if s.nodes[2].pace.trial.startedAt == 0 {
+			t.Errorf("with the rates %v the backups held no trial", rates)
+		}
 	}
 }
