@@ -37,6 +37,8 @@ type confirmation struct {
 	wanted    bool   // wanted is set if a call needs a new round.
 	resting   bool   // resting is set during the pause before a round is repeated.
 
+	severalAdmins bool // severalAdmins is set if admin_quorum was above 1 at the last confirmation.
+
 	// refusal is the error that calls get because the last round failed, or nil. refusedIn is
 	// the number of that round.
 	refusal   error
@@ -125,7 +127,7 @@ func (c *Client) follow() {
 
 // resolve asks the replicas until they confirm an epoch or refuse the client.
 func (c *Client) resolve(known *membership.Cluster, grace time.Duration) error {
-	_, err := membership.Resolver{
+	found, err := membership.Resolver{
 		Dialer: c.dialer(), Grace: grace, Patient: true,
 		Conn: func(e membership.Endpoint) grpc.ClientConnInterface {
 			c.mu.Lock()
@@ -143,6 +145,9 @@ func (c *Client) resolve(known *membership.Cluster, grace time.Duration) error {
 			}
 		},
 	}.Resolve(c.ctx, known)
+	if err == nil {
+		c.noteAdmins(found)
+	}
 	if errors.Is(err, membership.ErrDenied) && c.membersCanChange() {
 		return c.explainDenial(err)
 	}

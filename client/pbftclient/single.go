@@ -146,28 +146,6 @@ func (s *Session) SubmitShared(ctx context.Context, op []byte) (Result, error) {
 	return s.submitShared(ctx, op, request.KindOperation)
 }
 
-// Grant gives the holder of a key rights under a name, or revokes them, if clients have
-// keys. This client's key must be an administrator's. The grant is valid from the next
-// batch on. If it fails, the result begins with ERROR and the reason.
-func (c *Client) Grant(ctx context.Context, g request.Grant) (Result, error) {
-	s, err := c.Session(request.AdminClient)
-	if err != nil {
-		return Result{}, err
-	}
-	return s.submitShared(ctx, g.AppendOp(nil), request.KindConfig)
-}
-
-// Reconfigure changes the members of the cluster, their addresses and keys, and what the replicas agree on,
-// from the next epoch on. This client's key must be an administrator's. If it fails, the result begins
-// with ERROR and the reason.
-func (c *Client) Reconfigure(ctx context.Context, change request.Change) (Result, error) {
-	s, err := c.Session(request.AdminClient)
-	if err != nil {
-		return Result{}, err
-	}
-	return s.submitShared(ctx, change.AppendOp(nil), request.KindConfig)
-}
-
 func (s *Session) submitShared(ctx context.Context, op []byte, kind request.Kind) (Result, error) {
 	for spread := uint64(minSpread); ; spread *= 2 {
 		number, err := s.c.freeNumber(ctx, s.id, spread)

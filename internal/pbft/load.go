@@ -76,6 +76,7 @@ func newLoad(ctx context.Context, o *benchOptions, c *cluster) (*load, error) {
 	_, _ = rand.Read(b[:]) // never fails
 	run := "bench-" + hex.EncodeToString(b[:])
 	if c.key != nil { // ids must be granted, and the next run uses them again
+		c.learnOwnID(ctx)
 		run = c.name + "/bench"
 	}
 	for i := range o.clients {

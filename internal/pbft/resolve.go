@@ -36,6 +36,7 @@ func (p *program) withFile(run clusterCommand) func(*cobra.Command, []string) er
 		}
 		defer c.close()
 		c.timeoutGiven = timeoutGiven(cmd)
+		c.preferOwnID()
 		return run(cmd.Context(), c, args)
 	}
 }

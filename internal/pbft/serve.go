@@ -46,6 +46,7 @@ func (p *program) serve(ctx context.Context, c *cluster, listen, name string) er
 	if c.key == nil {
 		return cli.Misused(errors.New("clients have no keys in this cluster: programs can ask its replicas themselves"))
 	}
+	c.preferOwnID() // The cluster may have a higher admin_quorum than the file.
 	name, err := c.id(name)
 	if err != nil {
 		return err

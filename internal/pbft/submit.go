@@ -116,6 +116,10 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 // order submits the operation with the given number, or with a free one. It also returns
 // the client id that it used.
 func (o *submitOptions) order(ctx context.Context, c *cluster, op []byte) (client string, r pbftclient.Result, err error) {
+	if c.isAdmin() && o.client == "" && !o.read && !o.numberGiven {
+		r, err = c.submitAsAdmin(ctx, op)
+		return c.name, r, err
+	}
 	s, err := c.session(o.client)
 	if err != nil {
 		return "", r, err

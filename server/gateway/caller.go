@@ -87,7 +87,7 @@ func (s *Server) holderOf(key crypto.PublicKey) principal {
 	c := principal{key: key, operator: s.isOwnKey(key)}
 	c.name, c.rights = s.auth.Rights(key)
 	if c.name == "" && c.rights != 0 { // The key is an administrator's, from the configuration.
-		c.name = request.AdminClient
+		c.name = request.AdminID(request.Key(key)) // Its limits are its own, so it cannot crowd out the others.
 	}
 	return c
 }

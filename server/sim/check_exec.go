@@ -66,6 +66,7 @@ func (k *checker) appendBatch(h *host, x *consensus.Exec, out *execution.Output)
 		timeUS: x.TimeUS, total: hist.total, blocks: digestsOf(out.Blocks), windows: fmt.Sprint(out.Executed.Windows),
 	})
 	k.compareResults(h, x, out, results)
+	k.checkApprovals(x, out)
 	for i := range out.Executed.Windows {
 		if w := &out.Executed.Windows[i]; w.Gone || !hist.client(w.Client).sameWindow(w, hist.window) {
 			k.fail("I13", "replica %d: the window of %s at %d is not the model's", h.id, w.Client, x.N)

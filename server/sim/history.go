@@ -107,7 +107,7 @@ func newHistory(w *world) history {
 	return history{
 		issued: map[requestKey]issuedRequest{}, answers: map[requestKey]*outcome{}, clients: map[string]*modelClient{},
 		app: p.application(), state: modelState{map[string][]byte{}, p.StateBytes}, window: uint64(p.ClientWindow),
-		values: firstValues(), rights: rights{p.Limits.Signed, w.keys.public(request.AdminClient), map[string]request.Grant{}},
+		values: firstValues(), rights: newRights(w),
 	}
 }
 
@@ -128,7 +128,7 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 	batch := statemachine.Batch{N: x.N, TimeUS: x.TimeUS, Seed: x.Digest}
 	var ran []*outcome
 	var r request.Request
-	var changes []request.Request // take effect after this batch
+	var changes []adminRequest // take effect after this batch
 	for i := range x.Batch.Groups {
 		g := &x.Batch.Groups[i]
 		if _, rejoins := g.Rejoin(); rejoins || !h.rights.allows(g) {
@@ -154,7 +154,7 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 				m.outcome = &outcome{position: x.N<<20 | uint64(len(out)), n: x.N, session: g.Session}
 				h.answers[key] = m.outcome
 				if r.Kind == request.KindConfig {
-					changes = append(changes, r)
+					changes = append(changes, adminRequest{key, request.Key(g.Signer()), r.Op})
 					break
 				}
 				h.total++
@@ -164,12 +164,8 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 			out = append(out, m)
 		}
 	}
-	for i := range changes {
-		if x, err := request.ParseConfigOp(changes[i].Op); err == nil && x.Change != nil {
-			h.answers[requestKey{request.AdminClient, changes[i].Number}].free = true
-			continue
-		}
-		h.answers[requestKey{request.AdminClient, changes[i].Number}].value = []byte(h.rights.apply(changes[i].Op))
+	for _, req := range changes {
+		h.rights.apply(req, h.answers[req.key])
 	}
 	if len(ran) > 0 {
 		h.results.Reset()

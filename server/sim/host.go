@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/trust"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -172,13 +171,14 @@ func (w *world) params() message.Params {
 		s := w.keys.replica(i)
 		keys[i] = s[:]
 	}
+	admins, quorum := w.admins()
 	return message.Params{
 		Cluster: clusterID, N: p.slots(), Keys: keys, Settle: w.settle, Interval: p.Interval, Window: p.Window, Limits: p.Limits,
 		WindowBytes: p.WindowBytes, ClientWindow: p.ClientWindow,
 		MaxCachedResult: p.MaxCachedResult, ReplyBytes: p.ReplyBytes,
 		MaxClients: 1000 + execution.AdminIDs, MaxStateBytes: p.StateBytes,
-		Admins: [][32]byte{w.keys.public(request.AdminClient)}, ConfigDigest: crypto.Digest{1},
-		RejoinPauseUS: p.End / 20, RulesVersion: p.Seed % 2,
+		Admins: admins, AdminQuorum: quorum, ConfigDigest: crypto.Digest{1},
+		RejoinPauseUS: p.End / 20, RulesVersion: p.rulesVersion(),
 	}
 }
 

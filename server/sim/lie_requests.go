@@ -202,7 +202,7 @@ func (i *impostor) pose(l *Liar, m *message.PrePrepare) *message.Batch {
 		return nil
 	}
 	genuine := i.someGroup(l)
-	if genuine == nil || string(genuine.Client) == request.AdminClient {
+	if genuine == nil || string(request.NameOf(genuine.Client)) == request.AdminClient {
 		return nil
 	}
 	g := groupOf(genuine)

@@ -196,6 +196,12 @@ var mutations = []mutation{
 	{id: "m72", what: "any key may sign for a client", patches: []patch{
 		{grantsFile, " || c.grant.Key != key", " || c.grant.Key != key && false"},
 	}},
+	{id: "m72a", what: "an administrator's second approval counts", scenario: "TestARogueAdministratorChangesNothingAndHindersNobody", patches: []patch{
+		{"server/execution/proposals.go", "if !slices.Contains(approvals, admin) {", "if true {"},
+	}},
+	{id: "m72b", what: "a proposal takes effect with one approval too few", scenario: "TestARogueAdministratorChangesNothingAndHindersNobody", patches: []patch{
+		{"server/execution/proposals.go", "len(approvals) < quorum {", "len(approvals) < quorum-1 {"},
+	}},
 	{id: "m73", what: "the event loop sends votes before their records are durable", patches: []patch{
 		{loopFile, "		if s.After > l.durable {\n", "		if false {\n"},
 	}},
