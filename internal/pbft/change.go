@@ -5,16 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/internal/membership"
-	"github.com/pbft-go/pbft/internal/request"
 )
 
 // A command changes the cluster in three steps. It edits a copy of the cluster's latest
@@ -53,34 +52,51 @@ func (p *program) changeCommand(use, short, long string, args cobra.PositionalAr
 		if err := p.checkWrite(write); err != nil {
 			return err
 		}
-		x, err := c.plan(ctx, change, args)
+		x, err := patiently(ctx, func() (*plan, error) { return c.plan(ctx, change, args) })
 		if err != nil {
 			return err
 		}
-		if err := p.change(ctx, c, x, force); err != nil {
-			return err
-		}
-		now := x.next
-		if latest, err := c.found.Latest(); err == nil && latest.Epoch > x.from.Epoch {
-			now = latest.Config // it includes what others have changed since
-		}
-		err = p.refreshFile(c, now, x.from.Config, write)
-		if x.then != "" {
-			fmt.Fprintln(p.stdout, x.then)
+		r, err := p.change(ctx, c, x, force)
+		if _, waiting := r.Waiting(); waiting && x.then != "" {
+			fmt.Fprintf(p.stderr, "Once the proposal has taken effect:\n%s\n\n", x.then)
 		}
 		if err != nil {
-			return fmt.Errorf("the change is in effect, but the file was not updated: %w", err)
+			return err
 		}
-		return nil
+		return p.completeChange(ctx, c, x, r, write)
 	})
 	return cmd
 }
 
-// plan makes the next configuration. It gives replicas that are starting some time, and lets a
-// change that is already ordered take effect first.
-func (c *cluster) plan(ctx context.Context, change memberChange, args []string) (*plan, error) {
+// completeChange waits until a change that is ordered holds, and updates the file if write is set.
+func (p *program) completeChange(ctx context.Context, c *cluster, x *plan, r pbftclient.Result, write bool) error {
+	fmt.Fprintln(p.stdout, cli.Printable(string(r.Value)))
+	var epoch uint64
+	if _, err := fmt.Sscanf(string(r.Value), "epoch %d", &epoch); err != nil {
+		epoch = x.from.Epoch + 1
+	}
+	if err := c.awaitEpoch(ctx, epoch); err != nil {
+		return err
+	}
+	now := x.next
+	if latest, err := c.found.Latest(); err == nil && latest.Epoch >= epoch {
+		now = latest.Config // it includes what others have changed since
+	}
+	err := p.refreshFile(c, now, x.from.Config, write)
+	if x.then != "" {
+		fmt.Fprintln(p.stdout, x.then)
+	}
+	if err != nil {
+		return fmt.Errorf("the change is in effect, but the file was not updated: %w", err)
+	}
+	return nil
+}
+
+// patiently calls try until it succeeds, or fails for good. It gives replicas that are starting some
+// time, and lets a change that is already ordered take effect first.
+func patiently(ctx context.Context, try func() (*plan, error)) (*plan, error) {
 	for began := time.Now(); ; {
-		x, err := c.planOnce(ctx, change, args)
+		x, err := try()
 		var patience time.Duration
 		switch {
 		case errors.Is(err, errPending):
@@ -101,13 +117,16 @@ func (c *cluster) plan(ctx context.Context, change memberChange, args []string) 
 
 var errPending = errors.New("an earlier change is ordered but has not taken effect; \"pbft status\" shows which replicas hold it up")
 
-func (c *cluster) planOnce(ctx context.Context, change memberChange, args []string) (*plan, error) {
+// plan makes the next configuration.
+func (c *cluster) plan(ctx context.Context, change memberChange, args []string) (*plan, error) {
 	m, err := c.members(ctx, resolveTimeout)
 	switch {
 	case err != nil:
 		return nil, err
 	case c.unconfirmed != nil:
 		return nil, c.needQuorum()
+	case m.Pending && m.Config.AdminQuorum > 1 && c.found.InForce(m.Digest):
+		// Only a rejoin is ordered. A faulty replica can ask for one after the other, so a proposal does not wait.
 	case m.Pending:
 		return nil, errPending
 	}
@@ -117,44 +136,31 @@ func (c *cluster) planOnce(ctx context.Context, change memberChange, args []stri
 	return &plan{m, &next, then}, err
 }
 
-// change orders a plan, and waits until it holds.
-func (p *program) change(ctx context.Context, c *cluster, x *plan, force bool) error {
+// change orders a plan. It returns an error unless the cluster has accepted it, even if it is now a proposal.
+func (p *program) change(ctx context.Context, c *cluster, x *plan, force bool) (r pbftclient.Result, err error) {
 	asked := x.next.RulesVersion
 	settings, err := membership.Settings(x.next)
 	if err != nil {
-		return cli.Misused(err)
+		return r, cli.Misused(err)
 	}
 	if slices.Equal(x.next.Shared(), x.from.Config.Shared()) {
-		return errors.New("nothing would change")
+		return r, errors.New("nothing would change")
 	}
 	if x.next.RulesVersion > asked {
-		fmt.Fprintf(p.stderr, "%s: this change needs newer rules, so it also raises rules_version to %d\n", p.names.Short, x.next.RulesVersion)
+		p.names.Notef(p.stderr, "this change needs newer rules, so it also raises rules_version to %d", x.next.RulesVersion)
 	}
 	if err := x.from.checkSupport(x.next, force); err != nil {
-		return err
+		return r, err
 	}
 	p.warnUnknownHosts(ctx, x)
-	o := c.clientOptions()
-	o.ClientID = request.AdminClient
-	client, err := c.client(o)
+	client, err := c.adminClient()
 	if err != nil {
-		return err
+		return r, err
 	}
-	ordering, cancel := context.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := c.withTimeout(ctx, changeTimeout)
 	defer cancel()
-	r, err := client.Reconfigure(ordering, request.Change{From: x.from.Digest, Settings: settings})
-	if err != nil {
-		return p.whatToDo(err, request.AdminClient, r.Number)
-	}
-	if why, failed := strings.CutPrefix(string(r.Value), kvError); failed {
-		return coded{errors.New(why), exitApplication}
-	}
-	fmt.Fprintf(p.stdout, "%s\n", r.Value)
-	var epoch uint64
-	if _, err := fmt.Sscanf(string(r.Value), "epoch %d", &epoch); err != nil {
-		epoch = x.from.Epoch + 1
-	}
-	return c.awaitEpoch(ctx, epoch)
+	r, err = client.Reconfigure(ctx, pbftclient.Change{From: x.from.Digest, Settings: settings})
+	return r, p.checkResult(r, err)
 }
 
 // awaitEpoch waits until a quorum has entered an epoch, or a later one.

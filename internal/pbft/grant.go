@@ -3,8 +3,8 @@ package pbft
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -12,19 +12,27 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// grantTimeout bounds a grant.
-const grantTimeout = 10 * time.Second
+const (
+	// grantTimeout bounds a grant.
+	grantTimeout = 10 * time.Second
+
+	// holderIDs is the default of --ids for the right admin while admin_quorum is above 1. It is also the
+	// holder's quota then, and the usual default would be used up by its first client.
+	holderIDs = 256
+)
 
 func (p *program) grantCommand() *cobra.Command {
 	var rights string
 	var ids uint32
-	cmd := &cobra.Command{
+	var cmd *cobra.Command
+	cmd = &cobra.Command{
 		Use:   "grant NAME KEY",
 		Short: "Let the holder of a key order and read",
 		Long: `grant lets the holder of the public key KEY use the client id NAME, and those that
@@ -32,7 +40,12 @@ begin with NAME and a slash. KEY is what "` + p.names.Self + ` key FILE" prints.
 gets the new one instead. It holds at once, and needs an administrator's key.
 
 Rights are submit (order operations), read (status, log, history, figures) and
-admin (grant and revoke).`,
+admin (grant and revoke).
+
+If admin_quorum is above 1, an administrator's grant is a proposal: the command prints
+its id, and exits with code 10. A holder of the right admin needs no approval. It can
+grant submit and read to new names, and change only those. They may have as many client
+ids in all as the holder itself, for whom --ids defaults to 256.`,
 		Args: cli.Args(2, 2, "a name and a key"),
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			g := request.Grant{Name: args[0], IDs: ids}
@@ -44,7 +57,7 @@ admin (grant and revoke).`,
 			if g.Rights, err = request.ParseRights(rights); err != nil {
 				return cli.Misused(fmt.Errorf("--rights: %w", err))
 			}
-			return p.grant(ctx, c, g)
+			return p.grant(ctx, c, g, !cmd.Flags().Changed("ids"))
 		}),
 	}
 	cmd.Flags().StringVar(&rights, "rights", "submit,read", "what the client may do: `LIST` of submit, read, admin")
@@ -57,39 +70,40 @@ func (p *program) revokeCommand() *cobra.Command {
 		Use:   "revoke NAME",
 		Short: "Take all rights from a client",
 		Long: `revoke takes all rights from NAME. It holds at once. What its holder has ordered
-stays, and so do its client ids.`,
+stays, and so do its client ids and the names that it has granted. If admin_quorum is
+above 1, an administrator's revocation is a proposal, like a grant.`,
 		Args: cli.Args(1, 1, "a name"),
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-			return p.grant(ctx, c, request.Grant{Name: args[0]})
+			return p.grant(ctx, c, request.Grant{Name: args[0]}, false)
 		}),
 	}
 }
 
-// grant submits a grant or a revocation.
-func (p *program) grant(ctx context.Context, c *cluster, g request.Grant) error {
+// grant submits a grant or a revocation. defaultIDs reports whether the user has left g.IDs to the program.
+func (p *program) grant(ctx context.Context, c *cluster, g request.Grant, defaultIDs bool) error {
 	if _, err := request.ParseGrant(g.AppendOp(nil)); err != nil {
 		return cli.Misused(err)
 	}
-	if c.key == nil {
-		return cli.Misused(errors.New("clients have no keys in this cluster: set client_auth: signature in its configuration"))
-	}
-	o := c.clientOptions()
-	o.ClientID = request.AdminClient
-	client, err := c.client(o)
+	client, err := c.adminClient()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.withTimeout(ctx, grantTimeout)
 	defer cancel()
+	if defaultIDs && g.Rights&request.RightAdmin != 0 {
+		if id, err := client.AdminID(ctx); err == nil && id != request.AdminClient { // Grant reports an error.
+			g.IDs = holderIDs
+		}
+	}
 	r, err := client.Grant(ctx, g)
-	if err != nil {
-		return p.whatToDo(err, request.AdminClient, r.Number)
+	if err := p.checkResult(r, err); err != nil {
+		return err
 	}
-	if why, failed := strings.CutPrefix(string(r.Value), kvError); failed {
-		return coded{errors.New(why), exitApplication}
-	}
-	fmt.Fprintf(p.stdout, "%s: %s\n", g.Name, r.Value)
-	return nil
+	return p.printGrant(g.Name, r)
+}
+
+func (p *program) printGrant(name string, r pbftclient.Result) error {
+	return p.print(fmt.Appendf(nil, "%s: %s\n", cli.Printable(name), cli.Printable(string(r.Value))))
 }
 
 func (p *program) grantsCommand() *cobra.Command {
@@ -102,15 +116,29 @@ func (p *program) grantsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
-			fmt.Fprintln(w, "NAME\tRIGHTS\tCLIENT IDS\tKEY")
-			for _, g := range all {
-				rights := cmp.Or(strings.Join(g.GetRights(), ","), "none")
-				fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", printable(g.GetName()), printable(rights), g.GetClientIds(), printable(g.GetKey()))
-			}
-			return w.Flush()
+			return p.printGrants(all)
 		}),
 	}
+}
+
+// printGrants prints a table of grants. It has a column for managers only if there are any.
+func (p *program) printGrants(all []*pbftv1.Grant) error {
+	managed := slices.ContainsFunc(all, func(g *pbftv1.Grant) bool { return g.GetManager() != "" })
+	w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
+	row := func(cells ...string) {
+		if !managed {
+			cells = cells[:len(cells)-1]
+		}
+		for i := range cells {
+			cells[i] = cli.Printable(cells[i])
+		}
+		fmt.Fprintln(w, strings.Join(cells, "\t"))
+	}
+	row("NAME", "RIGHTS", "CLIENT IDS", "KEY", "MANAGED BY")
+	for _, g := range all {
+		row(g.GetName(), cmp.Or(strings.Join(g.GetRights(), ","), "none"), fmt.Sprint(g.GetClientIds()), g.GetKey(), g.GetManager())
+	}
+	return w.Flush()
 }
 
 // grants returns the grants that f+1 replicas agree on.

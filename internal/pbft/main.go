@@ -87,6 +87,7 @@ Exit codes:
   7    the request asked for was not executed so far
   8    executed, and the application answered with an error
   9    the key asked for does not exist
+  10   proposed: the change waits for other administrators to approve it
   130  SIGINT (143: SIGTERM); what was sent may have been executed
 
 "completion --help" tells how a shell completes these commands.`
@@ -110,7 +111,7 @@ func (p *program) command() *cobra.Command {
 		Long:  longHelp,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return cli.Misused(fmt.Errorf("unknown command %q, there are submit, sign, get, outcome, receipt, verify, status, dump, backup, key, grant, revoke, grants, member, handover, serve, certs, token, bench and completion", args[0]))
+				return cli.Misused(fmt.Errorf("unknown command %q, there are submit, sign, get, outcome, receipt, verify, status, dump, backup, key, grant, revoke, grants, member, proposals, approve, withdraw, handover, serve, certs, token, bench and completion", args[0]))
 			}
 			return nil
 		},
@@ -131,7 +132,8 @@ func (p *program) command() *cobra.Command {
 	p.options.define(cmd.PersistentFlags())
 	p.names.Root(cmd, programName, examples)
 	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(), p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
-		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.handoverCommand(), p.serveCommand(), p.certsCommand(), p.tokenCommand(), p.benchCommand())
+		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.proposalsCommand(), p.approveCommand(), p.withdrawCommand(),
+		p.handoverCommand(), p.serveCommand(), p.certsCommand(), p.tokenCommand(), p.benchCommand())
 	return cmd
 }
 
@@ -147,6 +149,7 @@ const (
 	exitNotExecuted = 7
 	exitApplication = 8
 	exitAbsent      = 9
+	exitProposed    = 10
 	exitSignal      = 128 // plus the signal's number, as a shell reports it
 )
 

@@ -26,7 +26,10 @@ func (p *program) memberCommand() *cobra.Command {
 		Long: `member changes the cluster while it runs. All replicas begin to use the change at
 the same time, in a new epoch. It needs an administrator's key. A change that
 would leave the cluster without a quorum is refused. With --write, each command
-also updates the configuration file.`,
+also updates the configuration file.
+
+If admin_quorum is above 1, a command only proposes its change. It prints the id that
+the other administrators approve, and exits with code 10.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return cli.Misused(fmt.Errorf("unknown command %q, there are list, add, remove, replace, key and set", args[0]))
@@ -202,6 +205,7 @@ func (p *program) changeKey(m *members, next *config.Config, args []string) (the
 	case have == "":
 		return "", fmt.Errorf("replica %d has no next key: run \"%s key replica-%d.pem.next\" on its host, beside its present key file", i, p.names.Other, i)
 	default:
+		p.names.Notef(p.stderr, "replica %d says that its next key is %s; to be sure of it, get it from the operator and pass it as KEY", i, have)
 		key, err = parseKey(next, have)
 	}
 	if err != nil {
@@ -227,7 +231,8 @@ func (p *program) memberSetCommand() *cobra.Command {
 	return p.changeCommand("set NAME=VALUE…", "Change values on which all replicas agree",
 		`set changes keys of the configuration file that all replicas must agree on, such as
 max_clients=20000. The file may keep its old values: the cluster keeps the new ones.
-admins=KEY,KEY sets the administrators, among whom must be the one who asks.
+admins=KEY,KEY sets the administrators, among whom must be the one who asks, and
+admin_quorum=N says how many of them must approve each later change and grant.
 
 rules_version and app_version can only rise. That needs the support of every voter, or
 that of a quorum with --force.`,

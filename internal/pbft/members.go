@@ -17,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // members is what the replicas say about the configuration and about themselves.
@@ -107,15 +108,18 @@ func (m *members) checkWithout(i int, removed bool) error {
 	return nil
 }
 
-// checkAdmins refuses other administrators without the one who asks: nothing would show that anybody has their keys.
+// checkAdmins refuses other administrators without the one who asks, since nothing would show that anybody
+// has their keys. Where several must approve, it is enough that a quorum of the present ones stays.
 func (m *members) checkAdmins(next *config.Config) error {
-	if slices.Equal(next.Admins, m.Config.Admins) {
+	own := m.c.publicKey()
+	if slices.Equal(next.Admins, m.Config.Admins) || slices.Contains(next.Admins, own) {
 		return nil
 	}
-	if own := m.c.publicKey(); !slices.Contains(next.Admins, own) {
-		return fmt.Errorf("admins lacks your own key %s: add the new key first, and use that one to remove yours", own)
+	staying := slices.DeleteFunc(slices.Clone(next.Admins), func(key string) bool { return !slices.Contains(m.Config.Admins, key) })
+	if m.Config.AdminQuorum > 1 && rules.CountAdmins(staying) >= next.AdminQuorum {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("admins lacks your own key %s: add the new key first, and use that one to remove yours", own)
 }
 
 // publicKey returns this client's public key as the configuration writes it.
@@ -147,17 +151,17 @@ func (m *members) checkSupport(next *config.Config, force bool) error {
 
 // lacksSupport returns why a voter may be unable to execute a change, or "" if it can.
 func (m *members) lacksSupport(i int, next *config.Config) string {
-	rules, app := next.RulesVersion > m.Config.RulesVersion, next.AppVersion > m.Config.AppVersion
+	newRules, newApp := next.RulesVersion > m.Config.RulesVersion, next.AppVersion > m.Config.AppVersion
 	switch s := m.status[i]; {
 	case next.Nodes[i].Key != m.Config.Nodes[i].Key: // a liar must not prevent its own removal
 		return ""
-	case slices.Contains(m.c.found.Unchanging, i):
+	case slices.Contains(m.c.found.Unchanging, i) && m.Config.RulesVersion == 0: // Under later rules, that is a lie.
 		return "runs a release that cannot change its members"
-	case (rules || app) && s.err != nil:
+	case (newRules || newApp) && s.err != nil:
 		return "does not answer (" + printable(s.err.Error()) + ")"
-	case rules && s.value.GetMaxRulesVersion() < next.RulesVersion:
+	case newRules && s.value.GetMaxRulesVersion() < next.RulesVersion:
 		return fmt.Sprintf("supports rules_version %d, not %d", s.value.GetMaxRulesVersion(), next.RulesVersion)
-	case app && s.value.GetMaxAppVersion() < next.AppVersion:
+	case newApp && s.value.GetMaxAppVersion() < next.AppVersion:
 		return fmt.Sprintf("supports app_version %d, not %d", s.value.GetMaxAppVersion(), next.AppVersion)
 	}
 	return ""
@@ -184,5 +188,8 @@ func (m *members) table() []byte {
 		fmt.Fprintf(w, "%d\t%s\t%d\t%s\t%s\t%s\n", i, n.Addr(), n.PeerPort, votes, statusWord(m.status[i]), n.Key)
 	}
 	_ = w.Flush() // cannot fail in memory
+	if m.Config.AdminQuorum > 1 {
+		fmt.Fprintf(&b, "\n%d of these administrators must approve a change:\n%s\n", m.Config.AdminQuorum, strings.Join(m.Config.Admins, "\n"))
+	}
 	return []byte(b.String())
 }

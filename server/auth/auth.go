@@ -195,17 +195,6 @@ func (a *Auth) speaksAsAdmin(k key, id string) error {
 	return nil
 }
 
-// Account returns the name under which the use of a replica's resources by an administrator's key is
-// counted. Where changes need several administrators, none of them must be able to crowd out the others.
-func (a *Auth) Account(k crypto.PublicKey) string {
-	a.mu.RLock()
-	defer a.mu.RUnlock()
-	if a.adminRules.Separate() {
-		return request.AdminID(key(k))
-	}
-	return request.AdminClient
-}
-
 // Grants returns at most limit current and former grants, sorted by name, starting
 // after the given one.
 func (a *Auth) Grants(after string, limit int) (list []request.Grant) {

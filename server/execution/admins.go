@@ -42,9 +42,10 @@ func (e *Engine) Administration() request.Administration {
 // quotaOf returns the quota of client ids that a key has where ids are separate.
 //
 // It counts the ids that the key itself has begun to use, and not the entries with its prefix, which
-// anybody with the right admin could have made under version 0.
+// anybody with the right admin could have made under version 0. The key's request.AdminID counts from the
+// start, so that other uses of the key cannot leave it without an id to vote under.
 func (a *grants) quotaOf(key publicKey, p *message.Params) request.Quota {
-	q := request.Quota{Used: a.register.usedIDs[request.AdminID(key)]}
+	q := request.Quota{Used: 1 + a.register.usedIDs[request.AdminID(key)]}
 	switch {
 	case slices.Contains(p.Admins, key):
 		q.Most = rules.AdminIDsEach(len(p.Admins))
@@ -78,8 +79,11 @@ func (t *clientTable) reservedForAdmins(p *message.Params, newHolders int) int {
 			n++
 		}
 	}
-	for _, q := range t.grants.quotas(p) { //maporder: a sum
+	for id, q := range t.grants.quotas(p) { //maporder: a sum
 		n += max(q.Most-q.Used, 0)
+		if t.byName[id] == nil {
+			n++
+		}
 	}
 	return max(AdminIDs, n+newHolders*rules.HolderIDs)
 }
@@ -103,7 +107,10 @@ func (e *Engine) takeAdminID(g *request.GroupView, added int) bool {
 	case string(g.Client) == request.AdminClient:
 		return true
 	}
-	if q := a.quotaOf(key, e.latestParams()); q.Used >= q.Most {
+	switch q := a.quotaOf(key, e.latestParams()); {
+	case string(g.Client) == request.AdminID(key):
+		return q.Most > 0
+	case q.Used >= q.Most:
 		return false
 	}
 	a.register.usedIDs[request.AdminID(key)]++

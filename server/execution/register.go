@@ -25,7 +25,7 @@ type register struct {
 	serial    uint64            // serial is that of the last proposal.
 	proposals []*proposal       // proposals holds those that have not taken effect, oldest first.
 	record    []*proposal       // record holds those that have, in the order in which they did.
-	usedIDs   map[string]int    // usedIDs counts the client ids of each request.AdminID, while ids are separate.
+	usedIDs   map[string]int    // usedIDs counts the client ids below each request.AdminID, while ids are separate.
 	managers  map[string]string // managers maps a name to the holder of the right admin who granted it.
 
 	changed bool // changed reports whether the client table has an older version.

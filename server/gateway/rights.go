@@ -23,7 +23,7 @@ func (s *Server) checkSigned(ctx context.Context, g *request.GroupView) (known u
 		return known, err
 	}
 	if most, full := s.auth.Full(id); full {
-		if _, next, _, err := s.backend.ClientInfo(ctx, id); err == nil && next == 0 && id != request.NameOf(id) {
+		if _, next, _, err := s.backend.ClientInfo(ctx, id); err == nil && next == 0 && id != request.OwnerOf(id) {
 			return known, tooManyIDs(id, most)
 		}
 	}

@@ -153,7 +153,13 @@ func compareSettings(next, old *config.Config, of *backup.Header) (differences [
 			note("the new configuration lacks the backup's administrator %s", key)
 		}
 	}
+	if quorum := max(next.AdminQuorum, 1); quorum != old.AdminQuorum { // It is absent from the agreed values while it is 1.
+		note("%s is %d in the new configuration, and %d in the backup", rules.AdminQuorumName, quorum, old.AdminQuorum)
+	}
 	for _, v := range backup.Limits(next.Agreed()) {
+		if v.Name == rules.AdminQuorumName {
+			continue
+		}
 		was := "0" // only the versions can be absent
 		if i := slices.IndexFunc(old.Agreed(), func(w config.Value) bool { return w.Name == v.Name }); i >= 0 {
 			was = old.Agreed()[i].Value

@@ -2,8 +2,8 @@ package sim
 
 import (
 	"math"
+	"slices"
 
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
@@ -23,10 +23,14 @@ type authority struct {
 	changes int      // of the configuration that were ordered
 	removed bool     // a replica was removed
 	revoked bool     // the puppet's rights are revoked, or will be
+	board   *board   // nil: one administrator acts alone
 }
 
 func (a *authority) start() {
 	w := a.w
+	if w.plan.hasBoard() {
+		a.board = newBoard(w)
+	}
 	for _, c := range w.clients {
 		a.grant(w.grantTo(c.name))
 	}
@@ -45,9 +49,17 @@ func (w *world) grantTo(name string) request.Grant {
 	return request.Grant{Name: name, Key: w.keys.public(name), Rights: request.RightSubmit, IDs: 1}
 }
 
+// finished reports whether the first operation in the queue has been carried out or refused.
+func (a *authority) finished() bool {
+	if a.board != nil {
+		return a.board.finished()
+	}
+	return a.w.check.history.answers[requestKey{request.AdminClient, a.number}] != nil
+}
+
 func (a *authority) sendNext() {
-	w, hist := a.w, &a.w.check.history
-	for len(a.queue) > 0 && hist.answers[requestKey{request.AdminClient, a.number}] != nil {
+	w := a.w
+	for len(a.queue) > 0 && a.finished() {
 		a.queue = a.queue[1:]
 		a.number++
 	}
@@ -66,6 +78,10 @@ func (a *authority) sendNext() {
 			a.queue = append(a.queue, c.AppendOp(nil))
 		}
 	}
+	if a.board != nil {
+		a.consultBoard()
+		return
+	}
 	w.after(w.plan.Retry, a.sendNext)
 	if len(a.queue) == 0 {
 		return
@@ -80,6 +96,18 @@ func (a *authority) sendNext() {
 	}
 }
 
+// consultBoard passes the first operation to the board. That takes two rounds, so it runs twice as often.
+func (a *authority) consultBoard() {
+	w := a.w
+	w.after(w.plan.Retry/2, a.sendNext)
+	if len(a.queue) > 0 {
+		a.board.pursue(a.queue[0])
+	}
+	if w.now < w.plan.End && a.board.rnd.IntN(2) == 0 {
+		a.board.misbehave(a.rogueChange)
+	}
+}
+
 // loadRights takes the rights of all clients from the engine's state.
 func (h *host) loadRights() {
 	if h.w.plan.Limits.Signed {
@@ -88,13 +116,12 @@ func (h *host) loadRights() {
 	}
 }
 
-// newAuth returns rights that only the authority has, or nil if clients have no keys.
+// newAuth returns rights that nobody has, or nil if clients have no keys.
 func (w *world) newAuth() *auth.Auth {
 	if !w.plan.Limits.Signed {
 		return nil
 	}
-	admin := w.keys.public(request.AdminClient)
-	return auth.New(clusterID, []crypto.PublicKey{admin[:]}, execution.AdminIDs)
+	return auth.New(clusterID, nil, execution.AdminIDs) // loadRights adds the administrators.
 }
 
 // admitRelay returns the relay that the core gets, or nil if the client lacks the right, as
@@ -117,8 +144,18 @@ func (h *host) admitRelay(m *message.Relay) *message.Relay {
 // rights is the model of who may do what.
 type rights struct {
 	signed bool
-	admin  [32]byte
+	board  bool
+	admins []request.Key
 	grants map[string]request.Grant
+	approvals
+}
+
+func newRights(w *world) rights {
+	admins, _ := w.admins()
+	return rights{
+		signed: w.plan.Limits.Signed, board: w.plan.hasBoard(), admins: admins, grants: map[string]request.Grant{},
+		approvals: approvals{proposals: map[request.ProposalID]*modelProposal{}},
+	}
 }
 
 // allows reports whether a group's signer may order for the client that the group names.
@@ -127,22 +164,24 @@ func (r *rights) allows(g *request.GroupView) bool {
 		return true
 	}
 	key := [32]byte(g.Signature[:32])
-	if string(g.Client) == request.AdminClient {
-		return key == r.admin
+	if id := string(g.Client); request.NameOf(id) == request.AdminClient {
+		return slices.Contains(r.admins, key) && (id == request.AdminClient || id == request.AdminID(key))
 	}
 	x := r.grants[string(g.Client)]
 	return x.Rights != 0 && x.Key == key
 }
 
-// apply executes a request of the authority.
-func (r *rights) apply(op []byte) (value string) {
-	g, err := request.ParseGrant(op)
-	if err != nil {
-		return err.Error()
+// apply executes an administrator's request, and fills in its outcome as far as the model knows it.
+func (r *rights) apply(req adminRequest, o *outcome) {
+	op, _ := request.ParseConfigOp(req.op) // The batch is valid.
+	switch {
+	case r.board: // checkApprovals takes over.
+		o.free, r.requests = true, append(r.requests, req)
+	case op.Change != nil:
+		o.free = true
+	case op.Grant.Rights == 0:
+		r.grants[op.Grant.Name], o.value = op.Grant, []byte("revoked")
+	default:
+		r.grants[op.Grant.Name], o.value = op.Grant, []byte("granted")
 	}
-	r.grants[g.Name] = g
-	if g.Rights == 0 {
-		return "revoked"
-	}
-	return "granted"
 }

@@ -22,6 +22,7 @@ func drawResize(p *Plan) {
 
 // drawMembers draws how often the configuration changes, and whether a replica may be added.
 func drawMembers(p *Plan) {
+	defer drawBoard(p)
 	r := rand.New(rand.NewPCG(p.Seed, membersStream))
 	switch {
 	case p.Members.Resize != KeepSize:

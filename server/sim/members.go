@@ -25,6 +25,7 @@ type MembersPlan struct {
 	Changes int // 0: never
 	Spare   bool
 	Resize  Resize
+	Board   bool // several administrators must approve each grant and change
 }
 
 // Resize says whether a run changes the number of faulty replicas that the cluster tolerates.
@@ -151,28 +152,43 @@ func (w *world) primaryOf(epoch, view uint64) int {
 // latestEpoch returns the last epoch that began.
 func (w *world) latestEpoch() uint64 { return uint64(len(w.epochs.starts)) }
 
-// nextChange returns a change of the present configuration, or nil if none is possible now.
-func (a *authority) nextChange() *request.Change {
-	w := a.w
-	var h *host // that knows the latest one
-	for _, o := range w.hosts {
+// latest returns the correct replica that has executed most, or nil if all are down, and its latest settings.
+func (a *authority) latest() (h *host, now settings) {
+	for _, o := range a.w.hosts {
 		if o.liar == nil && !o.down && (h == nil || o.engine.LastExecuted() > h.engine.LastExecuted()) {
 			h = o
 		}
 	}
 	if h == nil {
+		return nil, nil
+	}
+	if latest := h.engine.LatestEpoch(); latest != nil && latest.Settings != nil {
+		return h, latest.Settings
+	}
+	return h, a.w.plan.firstSettings()
+}
+
+// rogueChange returns a change that gives replica 0 a key that it does not have, or nil.
+func (a *authority) rogueChange() *request.Change {
+	h, now := a.latest()
+	if h == nil {
 		return nil
 	}
-	now := w.plan.firstSettings()
-	latest := h.engine.LatestEpoch()
-	if latest != nil && latest.Settings != nil {
-		now = latest.Settings
+	return &request.Change{From: h.engine.SettingsDigest(), Settings: now.with(0, 200)}
+}
+
+// nextChange returns a change of the present configuration, or nil if none is possible now.
+func (a *authority) nextChange() *request.Change {
+	w := a.w
+	h, now := a.latest()
+	if h == nil {
+		return nil
 	}
 	var next settings
 	if w.nextSettings != nil {
 		next = w.nextSettings(now)
 	} else {
-		next = a.drawSettings(now, latest)
+		next = a.drawSettings(now, h.engine.LatestEpoch())
 	}
 	if bytes.Equal(next, now) {
 		return nil

@@ -82,7 +82,12 @@ func (r *run) insist(ctx context.Context, line ...string) (out string, err error
 
 // pbft returns a command line for the administrator of a model.
 func (r *run) pbft(m *model, file string, args ...string) []string {
-	return append([]string{r.program(m, "pbft"), "-c", file, "--key", r.keyFiles[m.admin()]}, args...)
+	return r.pbftAs(m, m.admin(), file, args...)
+}
+
+// pbftAs returns a command line for the holder of a key.
+func (r *run) pbftAs(m *model, key int, file string, args ...string) []string {
+	return append([]string{r.program(m, "pbft"), "-c", file, "--key", r.keyFiles[key]}, args...)
 }
 
 // pbftd runs a subcommand of pbftd on a host.
@@ -142,8 +147,11 @@ func (r *run) change(ctx context.Context, s *step, from, to *model, args ...stri
 		})
 		defer func() { <-resumed }()
 	}
-	line := r.pbft(from, file, args...)
-	_, err := r.execute(ctx, r.dir, line...)
+	line, err := r.decidingLine(ctx, from, r.facts(to), file, args...)
+	if err != nil {
+		return err
+	}
+	_, err = r.execute(ctx, r.dir, line...)
 	switch {
 	case timedOut(err):
 		return r.settleOutcome(ctx, to, r.facts(to), line, err)

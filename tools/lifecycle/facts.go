@@ -52,7 +52,7 @@ type names struct {
 func (n *names) address(host int) string { return fmt.Sprintf("%s.%d", n.subnet, host) }
 
 func (n *names) adminKeys(m *model) (keys []string) {
-	for _, key := range m.admins {
+	for _, key := range slices.Concat(m.admins, m.partners) {
 		keys = append(keys, n.keys[key])
 	}
 	return keys
@@ -66,6 +66,10 @@ func (n *names) facts(m *model) facts {
 	want["rules_version"], want["app_version"] = "0", "0"
 	if m.raised {
 		want["rules_version"] = strconv.Itoa(n.newest)
+	}
+	delete(want, "admin_quorum")
+	if m.partners != nil {
+		want["admin_quorum"] = strconv.Itoa(adminQuorum)
 	}
 	for name, value := range m.settings {
 		want[name] = strconv.Itoa(value)
@@ -84,6 +88,9 @@ func (n *names) facts(m *model) facts {
 func (o *observation) facts() facts {
 	present := &o.configuration.Present
 	got := facts{"rules_version": strconv.Itoa(present.RulesVersion), "app_version": strconv.Itoa(present.AppVersion)}
+	if present.AdminQuorum > 0 {
+		got["admin_quorum"] = strconv.Itoa(present.AdminQuorum)
+	}
 	var admins []string
 	nodes := map[string]string{}
 	for _, v := range present.Values {
@@ -139,7 +146,7 @@ func mayOmit(name, value string) bool {
 			return false
 		}
 	}
-	return !strings.HasPrefix(name, "replica ")
+	return name != "admin_quorum" && !strings.HasPrefix(name, "replica ")
 }
 
 // inBytes writes a size such as "4 KiB" without its unit, and returns any other value unchanged.

@@ -205,4 +205,12 @@ func planSealBorrowed(p *planner, s *step) {
 }
 
 func planUpgrade(_ *planner, s *step) { s.after.released, s.after.firstFile = false, s.number }
-func planRaise(_ *planner, s *step)   { s.after.raised = true }
+func planRaise(p *planner, s *step)   { p.raise(s.after) }
+
+// raise gives a model the newest rules, and its partners if the plan has any.
+func (p *planner) raise(m *model) {
+	m.raised = true
+	if p.several {
+		m.partners = partnerKeys
+	}
+}

@@ -18,6 +18,9 @@ type model struct {
 	settings map[string]int   // settings holds the agreed values that the plan varies.
 	shutOut  int              // shutOut is the key that most recently lost its rights, or 0.
 
+	// If partners is not empty, those keys are administrators too, and adminQuorum keys must approve a change.
+	partners []int
+
 	machine  string // machine is the application, "log" or "kv".
 	dataDir  string
 	released bool // released is true while the replicas run the programs of the release.

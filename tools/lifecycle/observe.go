@@ -51,6 +51,7 @@ type epoch struct {
 	Members      []int
 	RulesVersion int `json:"rules_version"`
 	AppVersion   int `json:"app_version"`
+	AdminQuorum  int `json:"admin_quorum"`
 }
 
 // A caller is a client's key together with the key that it expects a replica to have.

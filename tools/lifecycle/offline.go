@@ -35,6 +35,12 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 	for name, value := range m.settings {
 		f[name] = value
 	}
+	if m.partners != nil {
+		if err := r.makePartners(ctx, m); err != nil {
+			return err
+		}
+		f["admins"], f["admin_quorum"] = r.adminKeys(m), adminQuorum
+	}
 	// Short timeouts make the run faster. A slow machine only sees more retries and view changes.
 	f["state_machine"], f["view_change_timeout"], f["client_retry"], f["sync_interval"] = m.machine, 1, 0.5, 0.25
 	if err := f.write(r.file(0)); err != nil {
@@ -54,9 +60,16 @@ func (r *run) initialize(ctx context.Context, m *model) error {
 		if err != nil {
 			return err
 		}
-		if _, err := r.insist(ctx, r.pbft(m, r.file(0), args...)...); err != nil {
+		line, err := r.decidingLine(ctx, m, r.facts(m), r.file(0), args...)
+		if err != nil {
 			return err
 		}
+		if _, err := r.insist(ctx, line...); err != nil {
+			return err
+		}
+	}
+	if err := r.leaveProposalOpen(ctx, m, r.file(0)); err != nil {
+		return err
 	}
 	return r.checkCluster(ctx, m)
 }
@@ -115,7 +128,11 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 	recorded := s.before.clone()
 	for _, i := range s.after.indexes() {
 		recorded.members[i] = s.after.members[i]
-		line := r.pbft(s.after, r.file(s.number), "member", "replace", strconv.Itoa(i), r.endpoint(s.after.members[i].host), r.keys[s.after.members[i].key])
+		args := []string{"member", "replace", strconv.Itoa(i), r.endpoint(s.after.members[i].host), r.keys[s.after.members[i].key]}
+		line, err := r.decidingLine(ctx, s.after, r.facts(recorded), r.file(s.number), args...)
+		if err != nil {
+			return err
+		}
 		if _, err = r.execute(ctx, r.dir, line...); timedOut(err) {
 			err = r.settleOutcome(ctx, s.after, r.facts(recorded), line, err)
 		}

@@ -230,8 +230,17 @@ func (r *run) upgrade(ctx context.Context, s *step) error {
 
 func (r *run) raise(ctx context.Context, s *step) error {
 	args := []string{"set", fmt.Sprint("rules_version=", r.newest)}
+	if s.after.partners != nil {
+		if err := r.makePartners(ctx, s.after); err != nil {
+			return err
+		}
+		args = append(args, "admins="+strings.Join(r.adminKeys(s.after), ","), fmt.Sprint("admin_quorum=", adminQuorum))
+	}
 	if len(s.down) > 0 {
 		args = append(args, "--force") // a replica that is down cannot show its support
 	}
-	return r.member(ctx, s, args...)
+	if err := r.member(ctx, s, args...); err != nil {
+		return err
+	}
+	return r.leaveProposalOpen(ctx, s.after, r.file(s.number))
 }

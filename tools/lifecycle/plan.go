@@ -35,6 +35,7 @@ type planner struct {
 	last     *step
 	used     map[*kind]bool
 	shrinks  bool // shrinks is true from the time the cluster has seven replicas until it has four.
+	several  bool // several is true if changes need several administrators, as soon as the rules allow that.
 	lastHost int
 	lastKey  int
 }
@@ -48,7 +49,10 @@ func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
 		grants:   map[string]grant{libraryClient: {p.newKey(), "submit,read", 16}, commandClient: {p.newKey(), "submit", 16}},
 		released: upgrade && p.theme == upgrading,
 	}
-	m.raised = !m.released
+	p.several = (seed+seed/uint64(themes))%2 == 0
+	if !m.released {
+		p.raise(m)
+	}
 	for range minReplicas {
 		m.members = append(m.members, p.newMember(0))
 	}

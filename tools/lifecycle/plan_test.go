@@ -124,7 +124,7 @@ func uncovered(first, seeds, n int) (missing []string) {
 	}
 	for _, name := range []string{
 		"f rises", "f falls", "replicas down", "long outage", "stale client file", "stale replica file", "newer replica file",
-		"--write", string(paused), string(tunneled), string(idle), string(asleep), "SIGKILL", "SIGTERM",
+		"several administrators", "--write", string(paused), string(tunneled), string(idle), string(asleep), "SIGKILL", "SIGTERM",
 	} {
 		if total.circumstances[name] == 0 {
 			missing = append(missing, name)

@@ -31,6 +31,7 @@ type run struct {
 	daemons    []*daemon       // daemons holds everything that was ever started.
 	logs       map[string]int  // logs holds the number of bytes that have been checked, by path.
 	callers    map[caller]*http.Client
+	proposals  []proposal // proposals holds what every replica must list.
 
 	ledger     *ledger
 	loader     *loader
@@ -107,6 +108,7 @@ func (r *run) step(ctx context.Context, s *step) error {
 		{"in the operation", r.operate},
 		{"after the operation", r.conclude},
 		{"after the restart", r.restart},
+		{"in the check of the proposals", r.checkProposals},
 		{"in the backup", r.backUp},
 		{"in the check of the requests", r.audit},
 	}

@@ -82,6 +82,7 @@ func (s *step) circumstances() (names []string) {
 	add(s.file < s.number-1, "stale client file")
 	add(staleHost, "stale replica file")
 	add(newerHost, "newer replica file")
+	add(s.before.partners != nil && s.kind.command != "", "several administrators")
 	add(s.write, "--write")
 	add(s.slow != "", string(s.slow))
 	add(s.load != "", string(s.load))
@@ -105,6 +106,7 @@ func (s *step) String() string {
 		}
 	}
 	add(s.before.released, "on the release")
+	add(s.before.partners != nil && s.kind.command != "", "as a proposal")
 	add(s.byKey, "by member key")
 	add(s.write, "--write")
 	add(s.slow != "", "%s", s.slow)

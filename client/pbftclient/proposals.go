@@ -1,0 +1,265 @@
+package pbftclient
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// A ProposalID identifies a proposal by a digest of its content. Its String method returns 32
+// hexadecimal digits.
+type ProposalID = request.ProposalID
+
+// ParseProposalID parses the id of a proposal, as its String method and "pbft proposals" print it.
+func ParseProposalID(text string) (ProposalID, error) { return request.ParseProposalID(text) }
+
+// A ProposalState says what has become of a proposal. Its String method returns one word.
+type ProposalState = request.ProposalState
+
+// The states of a proposal. All but ProposalOpen are final.
+const (
+	ProposalOpen      ProposalState = request.ProposalOpen      // It is waiting for approvals.
+	ProposalEnacted   ProposalState = request.ProposalEnacted   // It has taken effect.
+	ProposalWithdrawn ProposalState = request.ProposalWithdrawn // Its author has withdrawn it.
+	ProposalExpired   ProposalState = request.ProposalExpired   // It did not get enough approvals in time.
+	ProposalVoid      ProposalState = request.ProposalVoid      // What it was based on has changed.
+)
+
+// A Proposal is a grant, a revocation or a change that an administrator has asked for. It takes effect
+// once admin_quorum administrators have approved it.
+type Proposal struct {
+	ID     ProposalID
+	Grant  *Grant  // Grant is nil if the proposal is a change.
+	Change *Change // Change is nil if the proposal is a grant or a revocation.
+
+	// State is the state as of the cluster's last request. An open proposal may have expired since.
+	State ProposalState
+
+	Author    string   // Author is a public key, as the configuration writes it.
+	Approvals []string // Approvals holds the keys that have approved the proposal, beginning with Author.
+
+	Created, Expires time.Time
+	Enacted          time.Time // Enacted is zero unless the proposal has taken effect.
+}
+
+// Waiting describes a proposal that needs more approvals.
+type Waiting struct {
+	ID                ProposalID
+	Approvals, Needed int
+}
+
+// Waiting reports whether the result of Grant, Reconfigure or Approve says that a proposal is open, and
+// waiting for more approvals.
+func (r Result) Waiting() (w Waiting, ok bool) {
+	id, approvals, needed, ok := rules.WaitingFor(string(r.Value))
+	parsed, err := request.ParseProposalID(id)
+	if !ok || err != nil {
+		return Waiting{}, false
+	}
+	return Waiting{parsed, approvals, needed}, true
+}
+
+// Approve approves a proposal. The client's key must be listed under admins. If this approval is the
+// last one that is needed, the result is that of the grant or the change. Otherwise it begins with
+// ERROR, and Result.Waiting tells an approval that was counted from one that was refused.
+func (c *Client) Approve(ctx context.Context, id ProposalID) (Result, error) {
+	return c.submitAsAdmin(ctx, (&request.Vote{Proposal: id}).AppendOp(nil), request.KindConfig)
+}
+
+// Withdraw withdraws a proposal that was made with this client's key. If that fails, the result begins
+// with ERROR and the reason.
+func (c *Client) Withdraw(ctx context.Context, id ProposalID) (Result, error) {
+	return c.submitAsAdmin(ctx, (&request.Vote{Proposal: id, Withdraw: true}).AppendOp(nil), request.KindConfig)
+}
+
+const (
+	// maxListing bounds a replica's list of proposals. The quotas of 64 administrators stay below it.
+	maxListing = 16 << 20
+
+	// listingRounds is how often the replicas are asked while they differ on a proposal.
+	listingRounds = 4
+)
+
+// Proposals returns the proposals that f+1 replicas report alike, oldest first. With enacted, it includes
+// the record of those that have taken effect. It needs the right read.
+//
+// Each proposal is confirmed by itself, so an administrator who keeps making and withdrawing proposals
+// cannot keep the replicas from agreeing on the others.
+func (c *Client) Proposals(ctx context.Context, enacted bool) ([]Proposal, error) {
+	if err := c.awaitTerms(ctx); err != nil {
+		return nil, err
+	}
+	for round := 1; ; round++ {
+		p, err := c.panel()
+		if err != nil {
+			return nil, err
+		}
+		l, err := askProposals(ctx, p, enacted)
+		if err != nil {
+			return nil, err
+		}
+		confirmed, complete := l.confirmed(p.voters)
+		switch {
+		case complete, round == listingRounds && p.voters.Decide(l.heard):
+			return decodeProposals(confirmed)
+		case round == listingRounds:
+			return nil, fmt.Errorf("pbftclient: %w", &agree.Disagreement{Needed: p.voters.Witnesses(), Failures: l.failures})
+		}
+		if err := c.pause(ctx, redialFirst<<round); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// askProposals asks all voters once. It does not wait for the slowest ones if a quorum has answered alike,
+// and only briefly if a quorum has answered at all.
+func askProposals(ctx context.Context, p *panel, enacted bool) (*listing, error) {
+	ask := asking(p, func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListProposalsResponse, error) {
+		in := &pbftv1.ListProposalsRequest{Enacted: enacted}
+		return pbftv1.NewProposalServiceClient(conn).ListProposals(ctx, in, grpc.MaxCallRecvMsgSize(maxListing))
+	})
+	polling, cancel := context.WithCancel(ctx)
+	defer cancel()
+	l, refusing := newListing(), agree.Set(0)
+	var grace *time.Timer
+	for a := range agree.Poll(polling, p.voters, ask) {
+		if a.Err != nil {
+			l.failures = append(l.failures, agree.Failure{Replica: a.Replica, Err: a.Err})
+			if denied(a.Err) {
+				refusing = refusing.With(a.Replica)
+			}
+			if p.voters.Vouch(refusing) {
+				return nil, &RefusedError{Reason: "UNAUTHENTICATED", Message: status.Convert(a.Err).Message()}
+			}
+			continue
+		}
+		l.add(a.Replica, a.Value.GetProposals())
+		if !p.voters.Decide(l.heard) {
+			continue
+		}
+		if l.unanimous() {
+			break
+		}
+		if grace == nil {
+			grace = time.AfterFunc(p.c.o.Retry, cancel)
+		}
+	}
+	if grace != nil {
+		grace.Stop()
+	}
+	return l, ctx.Err()
+}
+
+// A listing holds what the replicas say about each proposal.
+type listing struct {
+	heard    agree.Set
+	failures []agree.Failure
+	named    map[uint64]agree.Set // named holds, by serial, the replicas that list a proposal in any form.
+	versions map[string]*version  // versions is indexed by the encoded proposal.
+}
+
+// A version is one form of a proposal, with the replicas that report it.
+type version struct {
+	proposal *pbftv1.AdminProposal
+	from     agree.Set
+}
+
+func newListing() *listing {
+	return &listing{named: make(map[uint64]agree.Set), versions: make(map[string]*version)}
+}
+
+func (l *listing) add(replica int, all []*pbftv1.AdminProposal) {
+	l.heard = l.heard.With(replica)
+	for _, x := range all {
+		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(x) // It has just been unmarshaled.
+		v := l.versions[string(b)]
+		if v == nil {
+			v = &version{proposal: x}
+			l.versions[string(b)] = v
+		}
+		v.from, l.named[x.GetSerial()] = v.from.With(replica), l.named[x.GetSerial()].With(replica)
+	}
+}
+
+func (l *listing) unanimous() bool {
+	for _, v := range l.versions {
+		if v.from != l.heard {
+			return false
+		}
+	}
+	return true
+}
+
+// confirmed returns the proposals that f+1 voters report alike. It also reports whether f+1 voters deny each
+// of the others, so that a single replica can neither invent a proposal nor hide one.
+func (l *listing) confirmed(voters agree.Voters) (all []*pbftv1.AdminProposal, complete bool) {
+	bySerial := make(map[uint64]*pbftv1.AdminProposal)
+	for _, v := range l.versions {
+		x := v.proposal
+		if other := bySerial[x.GetSerial()]; voters.Vouch(v.from) && (other == nil || isLater(x, other)) {
+			bySerial[x.GetSerial()] = x
+		}
+	}
+	complete = voters.Vouch(l.heard)
+	for serial, from := range l.named {
+		complete = complete && (bySerial[serial] != nil || voters.Vouch(l.heard&^from))
+	}
+	for _, serial := range slices.Sorted(maps.Keys(bySerial)) {
+		all = append(all, bySerial[serial])
+	}
+	return all, complete
+}
+
+// isLater reports whether a is a later version of a proposal than b. Each was true at some time.
+func isLater(a, b *pbftv1.AdminProposal) bool {
+	return cmp.Or(cmp.Compare(a.GetState(), b.GetState()), cmp.Compare(len(a.GetApprovals()), len(b.GetApprovals()))) > 0
+}
+
+func decodeProposals(confirmed []*pbftv1.AdminProposal) ([]Proposal, error) {
+	all := make([]Proposal, len(confirmed))
+	for i, x := range confirmed {
+		var err error
+		if all[i], err = decodeProposal(x); err != nil {
+			return nil, fmt.Errorf("pbftclient: this program does not understand proposal %q, and may need an upgrade: %w", x.GetId(), err)
+		}
+	}
+	return all, nil
+}
+
+// decodeProposal computes the id from the content, so that an approval of it covers what the caller sees.
+func decodeProposal(x *pbftv1.AdminProposal) (Proposal, error) {
+	author, err := crypto.ParsePublicKey(x.GetAuthor())
+	if err != nil {
+		return Proposal{}, fmt.Errorf("its author is %w", err)
+	}
+	op, err := request.ParseConfigOp(x.GetOperation())
+	if err != nil {
+		return Proposal{}, err
+	}
+	content := request.Proposal{Serial: x.GetSerial(), Author: request.Key(author), Op: x.GetOperation()}
+	p := Proposal{
+		ID: content.ID(), Change: op.Change, State: ProposalState(x.GetState()),
+		Author: x.GetAuthor(), Approvals: x.GetApprovals(), Created: time.UnixMicro(x.GetCreatedUs()),
+	}
+	p.Expires = p.Created.Add(rules.ProposalLifetime)
+	if op.Change == nil {
+		p.Grant = &op.Grant
+	}
+	if p.State == ProposalEnacted {
+		p.Enacted = time.UnixMicro(x.GetEnactedUs())
+	}
+	return p, nil
+}

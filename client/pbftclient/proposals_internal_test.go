@@ -1,0 +1,66 @@
+package pbftclient
+
+import (
+	"crypto/ed25519"
+	"fmt"
+	"strings"
+	"testing"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+func TestOneReplicaNeitherInventsNorHidesNorAltersAProposal(t *testing.T) {
+	proposal := func(serial uint64, op string, approvals int) *pbftv1.AdminProposal {
+		return &pbftv1.AdminProposal{Serial: serial, Operation: []byte(op), Approvals: make([]string, approvals)}
+	}
+	type list = []*pbftv1.AdminProposal
+	genuine, later, forged := proposal(1, "real", 1), proposal(1, "real", 2), proposal(1, "forged", 1)
+	for _, test := range []struct {
+		name    string
+		answers []list
+		want    string
+	}{
+		{"invented", []list{{proposal(2, "forged", 1), proposal(2, "forged", 1)}, {}, {}}, "complete"},
+		{"hidden", []list{{}, {genuine}, {genuine}}, "real/1 complete"},
+		{"hidden from two answers", []list{{}, {genuine}}, "incomplete"},
+		{"altered", []list{{forged}, {genuine}, {genuine}}, "real/1 complete"},
+		{"altered while it is approved", []list{{forged}, {genuine}, {later}}, "incomplete"},
+		{"outdated", []list{{genuine}, {genuine}, {later}, {later}}, "real/2 complete"},
+		{"among others that come and go", []list{{genuine, proposal(2, "a", 1)}, {genuine, proposal(3, "b", 1)}, {genuine}}, "real/1 complete"},
+		{"one answer", []list{{}}, "incomplete"},
+	} {
+		l := newListing()
+		for i, answer := range test.answers {
+			l.add(i, answer)
+		}
+		all, complete := l.confirmed(agree.Everybody(4))
+		got := ""
+		for _, x := range all {
+			got += fmt.Sprintf("%s/%d ", x.GetOperation(), len(x.GetApprovals()))
+		}
+		if got += map[bool]string{true: "complete", false: "incomplete"}[complete]; got != test.want {
+			t.Errorf("%s: got %q, want %q", test.name, got, test.want)
+		}
+	}
+}
+
+func TestAnAdministratorWhoseNumbersAreUsedUpHasASpareID(t *testing.T) {
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	own, c := request.AdminID(request.Key(key.Public().(ed25519.PublicKey))), &Client{o: Options{Key: key}}
+	freeNumber := func(id string) (uint64, error) {
+		c.confirm.severalAdmins = true // The client learns this while it asks.
+		if id == request.AdminClient || id == own {
+			return 0, invalid("client %q has used up its numbers", id)
+		}
+		return 7, nil
+	}
+	first, number, err := c.adminNumber(freeNumber)
+	if err != nil || number != 7 || !strings.HasPrefix(first, own+"/") || request.CheckClient(first) != nil {
+		t.Fatalf("got number %d of %q, %v", number, first, err)
+	}
+	if again, _, _ := c.adminNumber(freeNumber); again != first {
+		t.Errorf("the spare id is first %q and then %q, which would use up the key's quota", first, again)
+	}
+}

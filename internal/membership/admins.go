@@ -1,0 +1,48 @@
+package membership
+
+import (
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+)
+
+// SeveralAdmins reports whether f+1 voters say that admin_quorum is above 1, now or in the next epoch.
+func (r Resolution) SeveralAdmins() bool {
+	voters := r.Cluster.Voters()
+	return voters.Vouch(voters.Where(func(i int) bool {
+		x := r.Responses[i]
+		return max(x.GetPresent().GetAdminQuorum(), x.GetNext().GetAdminQuorum()) > 1
+	}))
+}
+
+// InForce reports whether f+1 voters say that the settings with this digest are those of the present epoch.
+func (r Resolution) InForce(settings crypto.Digest) bool {
+	voters := r.Cluster.Voters()
+	return voters.Vouch(voters.Where(func(i int) bool {
+		return string(r.Responses[i].GetPresent().GetDigest()) == string(settings[:])
+	}))
+}
+
+// A SettingsIndex holds settings by the digest under which a change names them.
+type SettingsIndex map[crypto.Digest][]byte
+
+// History returns the settings in the party's chain of proofs.
+//
+// The addresses that the cluster began with were never signed, and are those in one replica's file.
+func (c *Cluster) History() SettingsIndex {
+	id, index := c.anchor.Cluster, make(SettingsIndex)
+	for _, m := range c.chain {
+		if m.NeedsFile() {
+			_, agreed, _ := readSettings(m.File) // Verifying the proof has read it.
+			index[config.DigestOf(id, agreed)] = m.File
+		}
+		index.Add(id, m.Epoch.Settings)
+	}
+	return index
+}
+
+// Add adds the settings of a change that was made in the cluster with the given id.
+func (x SettingsIndex) Add(id crypto.ClusterID, settings []byte) {
+	if settings != nil {
+		x[id.ValueDigest(settings)] = settings
+	}
+}

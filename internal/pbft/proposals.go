@@ -1,0 +1,232 @@
+package pbft
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cli"
+	"github.com/pbft-go/pbft/internal/membership"
+)
+
+// listTimeout bounds the wait for the list of proposals.
+const listTimeout = 30 * time.Second
+
+func (p *program) proposalsCommand() *cobra.Command {
+	var all, asJSON bool
+	cmd := &cobra.Command{
+		Use:   "proposals [ID]",
+		Short: "Show what administrators have proposed, and who has approved it",
+		Long: `proposals shows the open proposals: what each would change, and who has approved it.
+With --all it also shows those that were withdrawn, have expired or are void, and the
+record of past changes with the administrators who approved them. With ID it shows
+that proposal, whatever has become of it.
+
+Everything that it shows is confirmed by f+1 replicas. It needs the right read.`,
+		Args: cli.Args(0, 1, "at most the id of a proposal"),
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+			return p.listProposals(ctx, c, args, all, asJSON)
+		}),
+	}
+	cmd.Flags().BoolVar(&all, "all", false, "also show past changes, and the proposals that are no longer open")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return cmd
+}
+
+func (p *program) listProposals(ctx context.Context, c *cluster, args []string, all, asJSON bool) (err error) {
+	var id pbftclient.ProposalID
+	if len(args) > 0 {
+		if id, err = pbftclient.ParseProposalID(args[0]); err != nil {
+			return cli.Misused(err)
+		}
+	}
+	a, err := c.agenda(ctx, all || len(args) > 0)
+	if err != nil {
+		return err
+	}
+	chosen := slices.DeleteFunc(slices.Clone(a.proposals), func(x pbftclient.Proposal) bool {
+		return !all && x.State != pbftclient.ProposalOpen
+	})
+	if len(args) > 0 {
+		x, err := p.findProposal(a, id)
+		if err != nil {
+			return err
+		}
+		chosen = []pbftclient.Proposal{*x}
+	}
+	shown, err := a.show(ctx, chosen)
+	switch {
+	case err != nil:
+		return err
+	case asJSON:
+		b, _ := json.Marshal(shown) // It consists of strings, numbers and times.
+		return p.print(append(cli.ForOutput(p.stdout, b), '\n'))
+	case len(shown) == 0 && all:
+		return p.print([]byte("no proposals\n"))
+	case len(shown) == 0:
+		return p.print([]byte("no open proposals; --all also shows past changes\n"))
+	}
+	texts := make([]string, len(shown))
+	for i := range shown {
+		texts[i] = shown[i].text(c.publicKey())
+	}
+	return p.print([]byte(strings.Join(texts, "\n")))
+}
+
+// An agenda holds the proposals of a cluster, and the configuration that the open ones would change.
+type agenda struct {
+	*members
+	client    *pbftclient.Client
+	proposals []pbftclient.Proposal
+}
+
+// agenda asks the replicas for their proposals, with or without those that have taken effect.
+func (c *cluster) agenda(ctx context.Context, enacted bool) (a *agenda, err error) {
+	if !c.canChange() {
+		return nil, errNoAdmins
+	}
+	a = &agenda{}
+	if a.members, err = c.members(ctx, resolveTimeout); err != nil {
+		return nil, err
+	}
+	if err := c.needQuorum(); err != nil {
+		return nil, err
+	}
+	if a.client, err = c.adminClient(); err != nil || a.Config.RulesVersion == 0 { // Version 0 has no proposals.
+		return a, err
+	}
+	ctx, cancel := c.withTimeout(ctx, listTimeout)
+	defer cancel()
+	a.proposals, err = a.client.Proposals(ctx, enacted)
+	return a, err
+}
+
+func (p *program) findProposal(a *agenda, id pbftclient.ProposalID) (*pbftclient.Proposal, error) {
+	for i := range a.proposals {
+		if a.proposals[i].ID == id {
+			return &a.proposals[i], nil
+		}
+	}
+	return nil, coded{fmt.Errorf("there is no proposal %s; \"%s\" lists the open ones", id, p.line("proposals")), exitApplication}
+}
+
+// A shownProposal is a proposal in words. It is also the format of --json.
+type shownProposal struct {
+	ID        string    `json:"id"`
+	State     string    `json:"state"`
+	Changes   []string  `json:"changes"`
+	Author    string    `json:"author"`
+	Approvals []string  `json:"approvals"`
+	Needed    int       `json:"needed,omitempty"`
+	Created   time.Time `json:"created"`
+	Expires   time.Time `json:"expires,omitzero"`
+	Enacted   time.Time `json:"enacted,omitzero"`
+}
+
+// show puts some of the agenda's proposals into words.
+func (a *agenda) show(ctx context.Context, chosen []pbftclient.Proposal) ([]shownProposal, error) {
+	grants, grantsErr := a.presentGrants(ctx, chosen)
+	history := a.history()
+	all := make([]shownProposal, len(chosen))
+	for i, x := range chosen {
+		s := &all[i]
+		*s = shownProposal{
+			ID: x.ID.String(), State: x.State.String(), Author: x.Author, Approvals: x.Approvals,
+			Created: x.Created.UTC(), Enacted: x.Enacted.UTC(),
+		}
+		open := x.State == pbftclient.ProposalOpen
+		if open {
+			s.Needed, s.Expires = a.Config.AdminQuorum, x.Expires.UTC()
+		}
+		switch {
+		case x.Change != nil:
+			next, err := a.parse(x.Change.Settings)
+			if err != nil {
+				return nil, fmt.Errorf("this program does not understand proposal %s, and may need an upgrade: %w", x.ID, err)
+			}
+			s.Changes = describeChange(a.base(x.Change, history), next)
+		case !open:
+			s.Changes = describeGrant(x.Grant, nil)
+		case grantsErr != nil:
+			s.Changes = append(describeGrant(x.Grant, nil), "replace the name's present grant, if it has one: the replicas did not agree on that")
+		default:
+			s.Changes = describeGrant(x.Grant, grants[x.Grant.Name])
+		}
+	}
+	return all, nil
+}
+
+// presentGrants returns the cluster's grants by name, if an open proposal may replace one.
+func (a *agenda) presentGrants(ctx context.Context, chosen []pbftclient.Proposal) (map[string]*pbftv1.Grant, error) {
+	byName := make(map[string]*pbftv1.Grant)
+	if !slices.ContainsFunc(chosen, func(x pbftclient.Proposal) bool { return x.Grant != nil && x.State == pbftclient.ProposalOpen }) {
+		return byName, nil
+	}
+	all, err := a.c.grants(ctx)
+	for _, g := range all {
+		byName[g.GetName()] = g
+	}
+	return byName, err
+}
+
+func (a *agenda) parse(settings []byte) (*config.Config, error) {
+	return config.ParseShared(a.Config.ClusterID, settings)
+}
+
+// history returns the settings that the cluster is known to have had, also before it was restored from a backup.
+func (a *agenda) history() membership.SettingsIndex {
+	index := a.c.known.History()
+	for _, x := range a.proposals {
+		if x.Change == nil || x.State != pbftclient.ProposalEnacted {
+			continue
+		}
+		for _, id := range append(slices.Clone(a.c.file.FormerIDs), a.Config.ClusterID) {
+			index.Add(id, x.Change.Settings)
+		}
+	}
+	return index
+}
+
+// base returns the configuration that a change is based on, or nil if it is no longer known.
+func (a *agenda) base(change *pbftclient.Change, history membership.SettingsIndex) *config.Config {
+	if change.From == a.Digest {
+		return a.Config
+	}
+	base, _ := a.parse(history[change.From]) // Settings that are missing cannot be parsed.
+	return base
+}
+
+// text returns the proposal as a paragraph. own is the reader's key.
+func (s *shownProposal) text(own string) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "proposal %s: %s", s.ID, s.State)
+	switch {
+	case !s.Enacted.IsZero():
+		fmt.Fprintf(&b, " at %s", s.Enacted.Format(time.RFC3339))
+	case s.Needed > 0:
+		fmt.Fprintf(&b, " with %d of %d approvals, until %s", len(s.Approvals), s.Needed, s.Expires.Format(time.RFC3339))
+	}
+	b.WriteByte('\n')
+	for _, line := range s.Changes {
+		fmt.Fprintf(&b, "  %s\n", cli.Printable(line))
+	}
+	for _, key := range s.Approvals {
+		line := "approved by " + key
+		if key == s.Author {
+			line = fmt.Sprintf("proposed by %s at %s", key, s.Created.Format(time.RFC3339))
+		}
+		if key == own {
+			line += " (you)"
+		}
+		fmt.Fprintf(&b, "  %s\n", cli.Printable(line))
+	}
+	return b.String()
+}

@@ -1,0 +1,129 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
+)
+
+// This file has the operations and checks of a cluster whose changes need several administrators.
+
+const (
+	adminQuorum  = 3
+	exitProposed = 10
+)
+
+// partnerKeys are the keys of the other organizations' administrators, whom no step removes. Their numbers
+// are beyond those that a plan draws.
+var partnerKeys = []int{1001, 1002, 1003}
+
+// A proposal is what a replica must say about one.
+type proposal struct {
+	ID        string
+	State     string
+	Approvals []string
+}
+
+func (r *run) makePartners(ctx context.Context, m *model) error {
+	for _, key := range m.partners {
+		if err := r.clientKey(ctx, m, key, "admin", ""); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// decidingLine returns the command line that makes a change, after which the facts in want hold. If that takes
+// several administrators, it is the last approval. decidingLine then does all the rest, and checks that nothing
+// has changed yet.
+func (r *run) decidingLine(ctx context.Context, m *model, want facts, file string, args ...string) ([]string, error) {
+	if m.partners == nil {
+		return r.pbft(m, file, args...), nil
+	}
+	turn := len(r.proposals)
+	second, last := m.partners[turn%len(m.partners)], m.partners[(turn+1)%len(m.partners)]
+	p, err := r.propose(ctx, m, m.admin(), second, file, args...)
+	if err != nil {
+		return nil, err
+	}
+	_, err = r.await(ctx, m, func(all []*observation) string {
+		for _, o := range all {
+			if differences(o.facts(), want) == "" {
+				return fmt.Sprintf("replica %d has carried out proposal %s with only two approvals", o.index, p.ID)
+			}
+		}
+		return r.missingProposals(ctx, m, p)
+	})
+	p.State, p.Approvals = "PROPOSAL_STATE_ENACTED", append(p.Approvals, r.keys[last])
+	r.proposals = append(r.proposals, p)
+	flags := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg != "--write" && arg != "--force" })
+	return r.pbftAs(m, last, file, append([]string{"approve", p.ID}, flags...)...), err
+}
+
+var proposalID = regexp.MustCompile(`proposal ([0-9a-f]{32})`)
+
+// propose has one administrator make a proposal, and a second one approve it. The author approves it as well,
+// which must not count twice. All of these commands are safe to repeat.
+func (r *run) propose(ctx context.Context, m *model, author, second int, file string, args ...string) (proposal, error) {
+	p := proposal{State: "PROPOSAL_STATE_OPEN", Approvals: []string{r.keys[author], r.keys[second]}}
+	_, err := r.insist(ctx, r.pbftAs(m, author, file, args...)...)
+	e, ok := errors.AsType[*commandError](err)
+	switch {
+	case err == nil:
+		return p, fmt.Errorf("one administrator alone has carried out %q", args)
+	case !ok || e.code != exitProposed || !proposalID.MatchString(e.stderr):
+		return p, err
+	}
+	p.ID = proposalID.FindStringSubmatch(e.stderr)[1]
+	for _, key := range []int{author, second} {
+		if _, err := r.insist(ctx, r.pbftAs(m, key, file, "approve", p.ID)...); err != nil {
+			return p, err
+		}
+	}
+	return p, nil
+}
+
+// leaveProposalOpen proposes to revoke the rights of the load, and leaves that one approval short for good.
+func (r *run) leaveProposalOpen(ctx context.Context, m *model, file string) error {
+	if m.partners == nil {
+		return nil
+	}
+	p, err := r.propose(ctx, m, m.partners[0], m.partners[1], file, "revoke", libraryClient)
+	r.proposals = append(r.proposals, p)
+	return err
+}
+
+// checkProposals waits until every running replica lists all proposals of the run as they should be.
+func (r *run) checkProposals(ctx context.Context, s *step) error {
+	if len(r.proposals) == 0 {
+		return nil
+	}
+	return process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
+		return r.missingProposals(ctx, s.after, r.proposals...), nil
+	})
+}
+
+// missingProposals describes the first of some proposals that a running replica does not list, or returns "".
+func (r *run) missingProposals(ctx context.Context, m *model, want ...proposal) string {
+	for _, i := range r.running(m) {
+		var listed struct{ Proposals []proposal }
+		if err := r.get(ctx, m.members[i], m.admin(), "/v1/proposals?enacted=true", &listed); err != nil {
+			return fmt.Sprintf("replica %d: %v", i, err)
+		}
+		for _, p := range want {
+			same := func(x proposal) bool {
+				return x.ID == p.ID && x.State == p.State && slices.Equal(x.Approvals, p.Approvals)
+			}
+			if !slices.ContainsFunc(listed.Proposals, same) {
+				return fmt.Sprintf("replica %d lists %v, which lacks %v", i, listed.Proposals, p)
+			}
+		}
+	}
+	return ""
+}
