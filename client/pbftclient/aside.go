@@ -2,6 +2,7 @@ package pbftclient
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
@@ -50,7 +51,11 @@ func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
 		return c.readSession().Submit(ctx, op)
 	}
 	// All programs with this name share the id, so that it counts only once against their quota.
-	shared, err := c.Session(request.NameOf(s.id) + readsSuffix)
+	owner := request.NameOf(s.id)
+	if owner == request.AdminClient {
+		owner = request.AdminID(request.Key(c.o.Key.Public().(ed25519.PublicKey)))
+	}
+	shared, err := c.Session(owner + readsSuffix)
 	if err == nil {
 		var r Result
 		r, err = shared.SubmitShared(ctx, op)

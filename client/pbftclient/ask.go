@@ -39,7 +39,9 @@ func (c *Client) panel() (*panel, error) {
 }
 
 // asking turns a unary call into a question for package agree. The call ends when the client is closed.
-func asking[T any](p *panel, call func(context.Context, grpc.ClientConnInterface) (T, error)) func(context.Context, int) (T, error) {
+func asking[T any](
+	p *panel, call func(context.Context, grpc.ClientConnInterface) (T, error),
+) func(context.Context, int) (T, error) {
 	return func(ctx context.Context, replica int) (value T, err error) {
 		if p.links[replica] == nil {
 			return value, errReplaced

@@ -188,7 +188,8 @@ func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err er
 	}
 	changed := cfg.Signed() && (cfg.Epoch > 0 || cfg.ClusterState == config.Existing)
 	if all := file.Voters(); changed && len(signers) < all.WitnessesWithNewcomer() {
-		return nil, fmt.Errorf("it has %d valid signatures and needs %d, because one of the %d replicas in the configuration may have no vote yet",
+		return nil, fmt.Errorf(
+			"it has %d valid signatures and needs %d, because one of the %d replicas in the file may have no vote yet",
 			len(signers), all.WitnessesWithNewcomer(), all.Len())
 	}
 	return signers, nil
@@ -203,8 +204,8 @@ func receiptOf(cluster crypto.ClusterID, x *pbftv1.Receipt) (*request.Receipt, e
 		return nil, fmt.Errorf("there are no requests of kind %d", kind)
 	}
 	r := &request.Receipt{
-		Epoch: x.GetEpoch(), Client: x.GetClient(), Number: x.GetNumber(), Kind: request.Kind(x.GetKind()), Op: x.GetOp(), N: x.GetN(),
-		Result: cluster.ValueDigest(x.GetResult()),
+		Epoch: x.GetEpoch(), Client: x.GetClient(), Number: x.GetNumber(), Kind: request.Kind(x.GetKind()),
+		Op: x.GetOp(), N: x.GetN(), Result: cluster.ValueDigest(x.GetResult()),
 	}
 	if t := x.GetTombstone(); t != nil {
 		if len(t.GetDigest()) != len(r.Result) || len(x.GetResult()) > 0 {

@@ -50,7 +50,9 @@ func (v *refusals) add(replica int, x *wire.Refusal) {
 func (v *refusals) drop(replica int) {
 	v.reasons.Drop(replica)
 	v.texts.Drop(replica)
-	v.unexecuted, v.proving, v.repeated = v.unexecuted.Without(replica), v.proving.Without(replica), v.repeated.Without(replica)
+	for _, s := range []*agree.Set{&v.unexecuted, &v.proving, &v.repeated} {
+		*s = s.Without(replica)
+	}
 }
 
 // err returns the error for the refusals of a quorum.
@@ -92,7 +94,9 @@ func (s *Session) judgeRefusals(k *conn, r *slot, ended []*Call) []*Call {
 	if v.repeatAt == 0 {
 		v.repeatAt = c.clock + int64(refusalGrace)
 	}
-	undecided := c.voters.Where(func(i int) bool { return c.conns[i].connected() && c.conns[i].normal && !refusers.Has(i) })
+	undecided := c.voters.Where(func(i int) bool {
+		return c.conns[i].connected() && c.conns[i].normal && !refusers.Has(i)
+	})
 	if undecided == 0 && c.voters.Decide(v.proving) || c.voters.Decide(v.repeated) {
 		return append(ended, s.endRefused(r, v.err(c.voters)))
 	}

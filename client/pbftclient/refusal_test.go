@@ -2,15 +2,22 @@ package pbftclient_test
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/longtest"
+	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -39,6 +46,40 @@ func TestARequestRightAfterItsGrant(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 			_ = shop.Close()
+		}
+	})
+}
+
+// A caller without the library believes the one replica that it asks.
+func TestOnlyAReplicaWithACurrentStateRefusesAKey(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := replicatest.StartSigned(t, 4, "")
+		admin, shop, eve := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "shop", nil), join(t, cluster, "eve", nil)
+		ask := func(m *member) codes.Code {
+			link, err := m.Dialer().Dial(membership.Endpoint{Key: cluster.Config.Nodes[0].Key, Addrs: []string{cluster.Addr(0)}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = link.Close() }()
+			_, err = pbftv1.NewClientServiceClient(link).GetClientInfo(deadline(t), &pbftv1.GetClientInfoRequest{Client: m.ID()})
+			return status.Code(err)
+		}
+		// All others dial replica 0, so this puts it far from them.
+		testport.Shape(t, cluster.Config.Nodes[0].PeerAddr(), testport.Link{Delay: 100 * time.Millisecond})
+		admin.grant(t, "shop", shop, request.RightSubmit)
+		if far, near := cluster.Status(0).GetLastExecuted(), max(cluster.Status(1).GetLastExecuted(), cluster.Status(2).GetLastExecuted()); far >= near {
+			t.Fatalf("replica 0 has executed %d of %d batches, and does not lag", far, near)
+		}
+		if granted, stranger := ask(shop), ask(eve); granted != codes.OK || stranger != codes.Unauthenticated {
+			t.Errorf("a replica that lags answers %v to the key that was granted, and %v to another", granted, stranger)
+		}
+		for i := range 4 { // so that replica 0 cannot fetch the state
+			cluster.StopReplica(i)
+		}
+		cluster.Restart(0)
+		if code := ask(shop); code != codes.Unavailable {
+			t.Errorf("a replica that has lost its state answers %v", code)
 		}
 	})
 }
@@ -110,6 +151,53 @@ func TestARefusalAfterAnExecutionLeavesTheOutcomeUnknown(t *testing.T) {
 			err := <-got
 			if isRefusal(err) || !errors.Is(err, pbftclient.ErrOutcomeUnknown) || !strings.Contains(err.Error(), "not known here") {
 				t.Errorf("%s: it was executed, and the client says: %v", name, err)
+			}
+		}
+	})
+}
+
+// The key is revoked while it has requests in flight, some of them in the batch that revokes it.
+func TestNoRequestOfARevokedKeyIsBothExecutedAndRefused(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := replicatest.StartSigned(t, 4, "")
+		cluster.Spread(10 * time.Millisecond)
+		admin := join(t, cluster, "admin", cluster.Admin)
+		for _, streams := range []pbftclient.Streams{pbftclient.AllStreams, pbftclient.OneStream} {
+			o := pbftclient.FromConfig(cluster.Config)
+			o.ClientID, o.Streams = fmt.Sprint("shop", streams), streams
+			_, o.Key, _ = ed25519.GenerateKey(nil)
+			admin.grant(t, o.ClientID, &member{key: o.Key}, request.RightSubmit)
+			shop, err := pbftclient.New(o)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var last [6]string
+			var errs [len(last)]error
+			var wg sync.WaitGroup
+			for i := range last {
+				wg.Go(func() {
+					time.Sleep(time.Duration(i) * 7 * time.Millisecond)
+					for n := 0; errs[i] == nil; n++ {
+						last[i] = fmt.Sprint(o.ClientID, " ", i, " ", n)
+						_, errs[i] = shop.Submit(context.Background(), []byte(last[i]))
+					}
+				})
+			}
+			time.Sleep(600 * time.Millisecond)
+			admin.grant(t, o.ClientID, nil, 0)
+			wg.Wait() // No call has a deadline.
+			_ = shop.Close()
+			for x, err := range admin.History(deadline(t), 0) {
+				if err != nil {
+					t.Fatal(err)
+				}
+				if i := slices.Index(last[:], string(x.Op)); i >= 0 && !errors.Is(errs[i], pbftclient.ErrOutcomeUnknown) {
+					t.Errorf("%q was executed, and the client says: %v", x.Op, errs[i])
+				}
+			}
+			if streams == pbftclient.AllStreams && !slices.ContainsFunc(errs[:], isRefusal) {
+				t.Errorf("no request is refused: %v", errs)
 			}
 		}
 	})

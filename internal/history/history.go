@@ -269,7 +269,8 @@ func checkPage(page *pbftv1.DumpResponse, from uint64) error {
 		last = e.GetN()
 	}
 	if !ok {
-		return fmt.Errorf("it sent an invalid page from batch %d up to %d that continues at %d, so it lies or runs another version", begin, end, next)
+		return fmt.Errorf("it sent an invalid page from batch %d up to %d that continues at %d",
+			begin, end, next)
 	}
 	return nil
 }

@@ -173,9 +173,9 @@ func (j *backupJob) read(ctx context.Context, from source, to io.Writer, bounded
 	}
 	h.Reached = j.at.reached
 	j.warnings = append(j.checkFile(h), h.Warnings()...)
-	if claim := j.at.claimed; claim.n > h.State.N {
-		j.warnings = append(j.warnings, fmt.Sprintf("by its own claim, which too few others confirm, replica %d has ordered up to batch %d; the backup lacks any requests after batch %d. While that replica has its data, \"pbftd seal\" can recover the cluster without this loss: see docs/recovery.md",
-			claim.index, claim.n, h.State.N))
+	if h.Reached > h.State.N && !j.c.voters().Vouch(j.at.claimants) {
+		j.warnings = append(j.warnings, fmt.Sprintf("batch %d is only the claim of the replicas %v, which are too few to prove it",
+			h.Reached, slices.Collect(j.at.claimants.All())))
 	}
 	out, room := bufio.NewWriterSize(to, 1<<18), roomOf(h)
 	for record := backup.AppendHeader(nil, h); ; record = r.Raw() {

@@ -42,10 +42,10 @@ type source struct {
 type sources struct {
 	replicas []source
 
-	// reached is the last batch that f+1 voters report as ordered, if the sources may have only
-	// an older state. claimed is a later one that fewer report, or zero.
-	reached uint64
-	claimed source
+	// reached is the last batch that may have been ordered, if the sources may have only an older
+	// state. claimants holds the voters that report it.
+	reached   uint64
+	claimants agree.Set
 }
 
 // prepared is a replica's answer before a backup.
@@ -118,12 +118,15 @@ func (c *cluster) stableStates(ctx context.Context) (at sources, err error) {
 		s := statuses[i]
 		return max(s.value.GetLastExecuted(), s.value.GetLastCommitted()), s.err == nil
 	}
-	at.reached, _ = c.voters().Reached(progress)
+	// Without a quorum, the highest claim is all that there is to go by.
+	var covered bool
+	at.reached, covered = c.voters().Covering(progress)
 	for i := range c.voters().All() {
-		if n, _ := progress(i); n > max(at.reached, at.claimed.n) {
-			at.claimed = source{i, n}
+		if n, _ := progress(i); !covered {
+			at.reached = max(at.reached, n)
 		}
 	}
+	at.claimants = c.voters().Where(func(i int) bool { n, _ := progress(i); return n >= at.reached })
 	return at, nil
 }
 

@@ -17,7 +17,6 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/internal/membership"
-	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -50,17 +49,9 @@ type cluster struct {
 }
 
 func (c *cluster) n() int { return len(c.addrs) }
-func (c *cluster) f() int {
-	if c.known != nil {
-		return c.known.F()
-	}
-	return protocol.MaxFaulty(c.present())
-}
 
 // votes reports whether a replica votes: f of these may be faulty, and any other.
-func (c *cluster) votes(i int) bool {
-	return c.known == nil || slices.Contains(c.known.Anchor().Voters, i)
-}
+func (c *cluster) votes(i int) bool { return c.voters().Has(i) }
 
 // knowsID reports whether c.cfg has the cluster's id, and not just a guess at it.
 func (c *cluster) knowsID() bool {
@@ -69,16 +60,6 @@ func (c *cluster) knowsID() bool {
 	}
 	_, known := c.known.ID()
 	return known
-}
-
-// present returns how many replicas there are, without removed ones.
-func (c *cluster) present() (n int) {
-	for _, addr := range c.addrs {
-		if addr != "" {
-			n++
-		}
-	}
-	return n
 }
 
 // clientOptions returns the options for a pbftclient, which finds the current members by itself.

@@ -40,7 +40,8 @@ Exit codes: 0 done, 1 too few replicas answer, so the newest batches are missing
 		if !cmd.Flags().Changed("replica") {
 			return p.printHistory(ctx, c, c.voters())
 		}
-		p.names.Notef(p.stderr, "this is the claim of replica %d alone; without --replica, f+1 replicas must agree", replica)
+		p.names.Notef(p.stderr, "this is the claim of replica %d alone; without --replica, f+1 replicas must agree",
+			replica)
 		return p.printHistory(ctx, c, agree.NewVoters(replica))
 	})
 	return cmd
@@ -69,7 +70,8 @@ func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Vot
 		},
 		Gap: func(gap history.Gap) error {
 			for i := range gap.Holders.All() {
-				p.names.Notef(p.stderr, "\"%s\" prints what that replica claims of the following", p.line("dump", "--replica", i))
+				p.names.Notef(p.stderr, "\"%s\" prints what that replica claims of the following",
+					p.line("dump", "--replica", i))
 			}
 			p.names.Notef(p.stderr, "batches %d to %d are missing", gap.First, gap.Last)
 			return nil
@@ -94,7 +96,8 @@ func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Vot
 // judgeHistory says what the user must know about a history that was printed.
 func (p *program) judgeHistory(c *cluster, voters agree.Voters, report *history.Report, cutShort bool) error {
 	for i := range report.Liars.All() {
-		p.names.Notef(p.stderr, "warning: replica %d at %s is faulty: its history contradicts that of the others", i, c.addrs[i])
+		p.names.Notef(p.stderr, "warning: replica %d at %s is faulty: its history contradicts that of the others",
+			i, c.addrs[i])
 	}
 	if report.Complete {
 		return nil
@@ -105,7 +108,8 @@ func (p *program) judgeHistory(c *cluster, voters agree.Voters, report *history.
 	}
 	var errs []error
 	if voters.Len() > 1 {
-		errs = append(errs, fmt.Errorf("no %d replicas agree on what comes next; --replica prints the claim of a single one", voters.Witnesses()))
+		errs = append(errs, fmt.Errorf("no %d replicas agree on what comes next; --replica prints the claim of a single one",
+			voters.Witnesses()))
 	}
 	for _, f := range report.Failures {
 		errs = append(errs, fmt.Errorf("replica %d at %s: %w", f.Replica, c.addrs[f.Replica], f.Err))

@@ -188,6 +188,7 @@ func (a api) ListGrants(ctx context.Context, in *pbftv1.ListGrantsRequest) (*pbf
 	if err := a.serves("grants"); err != nil {
 		return nil, err
 	}
+	a.refresh(ctx)
 	out := &pbftv1.ListGrantsResponse{}
 	for _, g := range a.auth.Grants(in.GetAfter(), limit) {
 		x := &pbftv1.Grant{Name: g.Name, ClientIds: g.IDs}

@@ -10,6 +10,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/wire"
 )
 
 // A grant is confirmed once f+1 replicas have executed it, and this one may not be among them. A
@@ -18,6 +19,10 @@ import (
 const (
 	// maxRechecks bounds the refusals that wait for the replica to catch up. Further ones get UNAVAILABLE.
 	maxRechecks = 256
+
+	// maxWaitingQueries bounds the queries of one stream that wait for that in the background.
+	// Further ones hold up the stream.
+	maxWaitingQueries = 16
 
 	// maxPeerRounds is how often per second callers without rights can make the replica ask its peers.
 	maxPeerRounds = 50
@@ -62,7 +67,8 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 	}
 	defer s.rechecks.Add(-1)
 	if s.rechecks.Add(1) > maxRechecks {
-		return later(codes.Unavailable, time.Second, "%d callers without rights are waiting at this replica: try again", maxRechecks)
+		return later(codes.Unavailable, time.Second,
+			"%d callers without rights are waiting at this replica: try again", maxRechecks)
 	}
 	if askPeers && s.backend.Accepts() == nil && s.peerRounds.Allow() {
 		// Any question will do. Each peer answers it after it has sent its votes for what it has executed.
@@ -71,7 +77,8 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 		cancel()
 	}
 	if err := backend.CatchUp(ctx); err != nil {
-		return later(codes.Unavailable, time.Second, "the replica knows no such right, but cannot tell whether it was granted lately: %v", err)
+		return later(codes.Unavailable, time.Second,
+			"the replica knows no such right, but cannot tell whether it was granted lately: %v", err)
 	}
 	return nil
 }
@@ -91,6 +98,40 @@ func (t *stream) authorize(check func() error) (pbftv1.RefusalReason, error) {
 		return pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY, plain(t.lag)
 	}
 	return denied, check()
+}
+
+// answerLater reports whether it has begun to answer a query in the background. It does so if the
+// replica must catch up first, which would hold up the stream's requests for a round of agreement.
+func (t *stream) answerLater(ctx context.Context, q wire.OutcomeQuery, client string) bool {
+	if _, lags := t.s.backend.(catcher); !lags || q.Session != 0 {
+		return false
+	}
+	const someSession = 1 // Under a given session, a lookup never waits.
+	_, _, r, err := t.s.backend.Lookup(ctx, client, someSession, q.Number)
+	if err != nil || r.Status != request.StatusNotExecuted {
+		return false
+	}
+	if t.waiting == nil {
+		t.waiting = make(chan struct{}, maxWaitingQueries)
+	}
+	select {
+	case t.waiting <- struct{}{}:
+	default:
+		return false
+	}
+	t.s.streams.Go(func() {
+		t.answer(ctx, &q, client)
+		<-t.waiting
+	})
+	return true
+}
+
+// refresh lets a list include the changes that were answered before. A replica that cannot catch up
+// still shows what it has.
+func (s *Server) refresh(ctx context.Context) {
+	if backend, ok := s.backend.(catcher); ok {
+		_ = backend.CatchUp(ctx)
+	}
 }
 
 // checkSigner is checkSigned for a single call, with a status as its error.

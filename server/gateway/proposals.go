@@ -30,6 +30,7 @@ func (a api) ListProposals(ctx context.Context, in *pbftv1.ListProposalsRequest)
 	if !ok {
 		return nil, status.Error(codes.Unimplemented, "only the replicas themselves list proposals")
 	}
+	a.refresh(ctx)
 	return answer(ctx, func(ctx context.Context) (*pbftv1.ListProposalsResponse, error) {
 		all, err := backend.Proposals(ctx, in.GetEnacted())
 		out := &pbftv1.ListProposalsResponse{}

@@ -34,6 +34,7 @@ type stream struct {
 	// caughtUp is set once authorize has waited during the current message, and lag is the result.
 	caughtUp bool
 	lag      error
+	waiting  chan struct{} // waiting holds a token for each query in answerLater.
 
 	key      crypto.PublicKey // key is the one that the caller has proven, or nil.
 	stranger bool             // stranger reports whether the key has had no rights so far.
@@ -357,22 +358,32 @@ func (t *stream) lookUp(ctx context.Context, q *wire.OutcomeQuery) error {
 	} else if q.Number > request.MaxNumber {
 		refusal.Message = fmt.Sprintf("outcome of number %d: allowed are 0 to %d", q.Number, uint64(request.MaxNumber))
 	} else {
-		view, session, r, err := t.s.backend.Lookup(ctx, h.key.client, q.Session, q.Number)
-		if ctx.Err() != nil {
-			return status.FromContextError(ctx.Err()).Err()
+		if !t.answerLater(ctx, *q, h.key.client) {
+			t.answer(ctx, q, h.key.client)
 		}
-		if err == nil {
-			session = cmp.Or(q.Session, session) // REJECTED refers to the session that asked
-			t.out.addSingle(wire.Single{Handle: q.Handle, View: view, Client: h.key.client, Session: session, Replica: t.s.index, Result: detached(r)})
-			return nil
-		}
-		d := t.s.refusalFor(consensus.NotReady)
-		if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument { // from a standIn
-			d, err = forwardedRefusal(err), plain(err)
-		}
-		refusal.Reason, refusal.RetryAfter = d.reason, d.retry
-		refusal.Message = fmt.Sprintf("outcome of number %d: %v", q.Number, err)
+		return status.FromContextError(ctx.Err()).Err()
 	}
 	t.out.addRefusal(refusal)
 	return nil
+}
+
+// answer sends the outcome that a valid query asks for. It does not use the reader's state.
+func (t *stream) answer(ctx context.Context, q *wire.OutcomeQuery, client string) {
+	view, session, r, err := t.s.backend.Lookup(ctx, client, q.Session, q.Number)
+	if err == nil {
+		err = t.s.maySeeNow(ctx, client) // The key may have been revoked during the wait.
+	}
+	if err == nil {
+		session = cmp.Or(q.Session, session) // REJECTED refers to the session that asked
+		t.out.addSingle(wire.Single{Handle: q.Handle, View: view, Client: client, Session: session, Replica: t.s.index, Result: detached(r)})
+		return
+	}
+	d := t.s.refusalFor(consensus.NotReady)
+	if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument { // from a standIn
+		d, err = forwardedRefusal(err), plain(err)
+	}
+	t.out.addRefusal(wire.Refusal{
+		Handle: q.Handle, First: q.Number, Last: q.Number, Reason: d.reason, RetryAfter: d.retry,
+		Message: fmt.Sprintf("outcome of number %d: %v", q.Number, err),
+	})
 }

@@ -192,7 +192,15 @@ func (b backend) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListL
 
 // Dump lists executed requests.
 func (b backend) Dump(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error) {
-	_ = b.CatchUp(ctx) // A replica that cannot catch up still shows what it has.
+	page, err := b.dumpPage(ctx, from, limitBytes)
+	// The last page should have every answered request. A replica that cannot catch up shows what it has.
+	if err == nil && page.GetNext() == 0 && b.CatchUp(ctx) == nil {
+		return b.dumpPage(ctx, from, limitBytes)
+	}
+	return page, err
+}
+
+func (b backend) dumpPage(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.DumpResponse {
 		page := e.Dump(from, limitBytes)
 		resp := &pbftv1.DumpResponse{First: e.HistoryFirst(), Next: page.Next, Begin: page.Begin, End: page.End}

@@ -36,7 +36,7 @@ func (c *cluster) dump(ctx context.Context, i int) ([]entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.stderr.Len() > 0 && !c.forgot[i] {
+	if strings.Contains(p.stderr.String(), "are missing") && !c.forgot[i] {
 		return nil, fmt.Errorf("the dump of replica %d is not complete: %s", i, process.Tail(p.stderr.String()))
 	}
 	return readDump(&p.stdout)

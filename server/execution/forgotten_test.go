@@ -1,0 +1,32 @@
+package execution
+
+import (
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+func TestAQueryNeverDeniesWhatAnEvictedClientMayHaveExecuted(t *testing.T) {
+	l := newLab(t, &echo{}, func(c *Config) { c.MaxClients = 2 })
+	want := func(client string, number uint64, status request.Status) {
+		t.Helper()
+		if r, _ := l.Lookup(client, 0, number); r.Status != status {
+			t.Errorf("number %d of %q is %v, want %v", number, client, r.Status, status)
+		}
+	}
+	for _, client := range []string{"till", "a", "b"} {
+		l.exec(group(t, client, 1, ops(1)...))
+	}
+	want("till", 1, request.StatusExpired)
+	want("new", 1, request.StatusNotExecuted)
+	l.exec(group(t, "till", 1, ops(2)...))
+	want("till", 1, request.StatusExpired)
+	want("till", 2, request.StatusOK)
+	want("b", 2, request.StatusNotExecuted)
+
+	l.clients.forgotten = forgotten{} // as after a restart
+	l.clients.replace(l.clients.sortedClients())
+	want("a", 1, request.StatusExpired)
+	want("till", 1, request.StatusExpired)
+	want("till", 2, request.StatusOK)
+}
