@@ -19,6 +19,9 @@ const chunkSize = 4 << 10
 // partSize is the most that a split leaves in a part with several entries.
 const partSize = chunkSize * 5 / 8
 
+// maxSlack keeps a chunk that is about half empty from being reallocated again and again.
+const maxSlack = 128
+
 // noDigest stands in the entry of a long value until a checkpoint needs its digest.
 var noDigest crypto.Digest
 
@@ -117,10 +120,13 @@ func (c *chunk) bytesOf(at place) int {
 
 // put puts an entry, or none, in a place, and its value if that is a long one.
 func (c *chunk) put(at place, entry []byte, large *ref) {
-	if size := len(c.data) + len(entry) - at.size; size > cap(c.data) { // append would leave more room
-		c.data = append(make([]byte, 0, size+size/8), c.data...)
+	if size := len(c.data) + len(entry) - at.size; size > cap(c.data) || size < cap(c.data)/2-maxSlack {
+		// The allocator's next size leaves enough room to grow. append would leave much more.
+		data := append(slices.Grow([]byte(nil), size), c.data[:at.offset]...)
+		c.data = append(append(data, entry...), c.data[at.offset+at.size:]...)
+	} else {
+		c.data = slices.Replace(c.data, at.offset, at.offset+at.size, entry...)
 	}
-	c.data = slices.Replace(c.data, at.offset, at.offset+at.size, entry...)
 	switch {
 	case large == nil && !at.isLarge:
 	case large == nil:

@@ -18,8 +18,9 @@ type bucketTree struct {
 	values *values
 	// What the digests of buckets begin with, and a buffer, which spares an allocation for each.
 	bucketPrefix, buf []byte
-	unhashed          []unhashed // scratch
-	work              []hashing  // scratch
+	unhashed          []unhashed        // scratch
+	work              []hashing         // scratch
+	restored          [batchSize]Bucket // scratch
 	touched           uint64
 }
 
@@ -40,9 +41,9 @@ func (t *bucketTree) setLeaf(i int, d crypto.Digest) {
 	t.Set(i, d)
 }
 
-// step hashes at most limit buckets or nodes, and reports whether the root is complete. copied returns
-// the copy of a bucket that has changed since the checkpoint, or nil.
-func (t *bucketTree) step(buckets []chunk, copied func(i int) *Bucket, limit int) (done bool) {
+// step hashes at most limit buckets or nodes, and reports whether the root is complete. changed is
+// Store.changed.
+func (t *bucketTree) step(buckets []chunk, changed func(i int, scratch *Bucket) (*change, []byte), limit int) (done bool) {
 	for limit > 0 {
 		t.at = t.pending.pop(t.from, min(batchSize, limit), t.at[:0])
 		if len(t.at) == 0 {
@@ -52,14 +53,14 @@ func (t *bucketTree) step(buckets []chunk, copied func(i int) *Bucket, limit int
 		limit -= len(t.at)
 		list := t.unhashed[:0]
 		work := t.work[:0]
-		for _, i := range t.at {
-			work = append(work, hashing{index: i, copy: copied(i)})
+		for k, i := range t.at {
+			c, entries := changed(i, &t.restored[k])
+			work = append(work, hashing{index: i, data: entries, change: c})
 		}
 		t.prefetch(buckets, work)
 		for k := range work {
 			w := &work[k]
-			if w.copy != nil {
-				w.data = w.copy.Entries
+			if w.change != nil {
 				continue
 			}
 			b := &buckets[w.index]
@@ -68,6 +69,9 @@ func (t *bucketTree) step(buckets []chunk, copied func(i int) *Bucket, limit int
 		}
 		t.fillIn(list)
 		t.leaves(buckets, work)
+		for k := range work {
+			t.restored[k].shrink()
+		}
 		clear(work)
 		t.work = work
 	}
@@ -76,9 +80,9 @@ func (t *bucketTree) step(buckets []chunk, copied func(i int) *Bucket, limit int
 
 // hashing is a bucket that is being hashed.
 type hashing struct {
-	index int
-	data  []byte  // its entries, if they lie in one piece
-	copy  *Bucket // nil: it has not changed
+	index  int
+	data   []byte  // its entries, if they lie in one piece
+	change *change // nil: it has not changed
 }
 
 // leaves hashes at most batchSize buckets whose long values are hashed: together, where each lies in one piece.
@@ -92,7 +96,7 @@ func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 	n := 0
 	for k := range work {
 		switch w := &work[k]; {
-		case len(w.data) == 0 && w.copy != nil: // it was empty
+		case len(w.data) == 0 && w.change != nil: // it was empty
 			t.setHashed(w, crypto.Digest{})
 		case len(w.data) == 0: // empty or split
 			t.leaf(w.index, &buckets[w.index])
@@ -109,8 +113,8 @@ func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 
 func (t *bucketTree) setHashed(w *hashing, d crypto.Digest) {
 	t.setLeaf(w.index, d)
-	if w.copy != nil {
-		w.copy.leaf = d
+	if w.change != nil {
+		w.change.leaf = d
 	}
 }
 
@@ -119,8 +123,8 @@ func (t *bucketTree) prefetch(buckets []chunk, work []hashing) {
 	var sum uint64
 	for k := range work {
 		w := &work[k]
-		if w.copy != nil {
-			sum += touch(w.copy.Entries)
+		if w.change != nil {
+			sum += touch(w.data)
 			continue
 		}
 		b := &buckets[w.index]

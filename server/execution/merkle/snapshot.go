@@ -34,17 +34,14 @@ func (s *Snapshot) Release() {
 // Bucket returns bucket i in the memory of scratch, as far as it needs any: it is
 // valid until the next change of the store, or the next use of scratch.
 func (s *Snapshot) Bucket(i int, scratch *Bucket) Bucket {
-	if old := s.copied(i); old != nil {
-		return *old
+	if s.copied(i) == nil {
+		s.store.buckets[i].each(s.store.tree.hashValues)
 	}
-	b := &s.store.buckets[i]
-	b.each(s.store.tree.hashValues)
-	scratch.Entries, scratch.large = b.appendTo(scratch.Entries[:0], scratch.large[:0])
-	return Bucket{index: i, Entries: scratch.Entries, large: scratch.large}
+	return s.store.versions.content(slices.Index(s.store.versions.list, s.version), i, scratch)
 }
 
-// copied returns bucket i if it changed after the snapshot, or nil.
-func (s *Snapshot) copied(i int) *Bucket {
+// copied returns the first change of bucket i after the snapshot, or nil.
+func (s *Snapshot) copied(i int) *change {
 	later := false
 	for _, v := range s.store.versions.list {
 		if later = later || v == s.version; !later {

@@ -62,13 +62,15 @@ func (g *Staged) Drop(i int) {
 func (g *Staged) Install(base *Snapshot) {
 	s := g.store
 	list := s.versions.list
-	for _, v := range list[slices.Index(list, base.version):] { // what changed since then, oldest copies first
+	at := slices.Index(list, base.version)
+	for _, v := range list[at:] { // what changed since then, oldest changes first
 		for k := range v.buckets {
-			old := &v.buckets[k]
-			if g.list[old.index] != nil {
+			c := &v.buckets[k]
+			if g.list[c.index] != nil {
 				continue
 			}
-			b := &Bucket{index: old.index, Entries: slices.Clone(old.Entries), leaf: old.leaf}
+			old := s.versions.content(at, c.index, &s.versions.scratch)
+			b := &Bucket{index: old.index, Entries: slices.Clone(old.Entries), leaf: c.leaf}
 			for _, r := range old.large {
 				b.large = append(b.large, s.values.add(s.values.get(r)))
 			}
@@ -87,6 +89,7 @@ func (g *Staged) Install(base *Snapshot) {
 		}
 	}
 	clear(s.dirty)
+	clear(s.patched)
 	clear(g.list)
 }
 

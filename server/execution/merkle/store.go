@@ -52,6 +52,7 @@ func fold(x uint64) uint64 {
 type Store struct {
 	buckets  []chunk // NumBuckets
 	dirty    bitset  // buckets changed since the last checkpoint
+	patched  bitset  // those of them whose further changes must be noted, since they were not copied
 	unsaved  bitset  // and those that changed before it, but after what is saved; nil: nothing is
 	tree     *bucketTree
 	versions versions
@@ -70,10 +71,10 @@ const MaxBucket = 64 << 20
 
 // New returns an empty store that may grow without a limit.
 func New(c crypto.ClusterID) *Store {
-	v := &values{}
+	v, buckets := &values{}, make([]chunk, NumBuckets)
 	return &Store{
-		buckets: make([]chunk, NumBuckets), dirty: newBitset(),
-		tree: newBucketTree(c, v), versions: versions{values: v}, values: v, limit: math.MaxInt,
+		buckets: buckets, dirty: newBitset(), patched: newBitset(),
+		tree: newBucketTree(c, v), versions: versions{values: v, buckets: buckets}, values: v, limit: math.MaxInt,
 	}
 }
 
@@ -122,7 +123,7 @@ func (s *Store) TakeUnsaved(all bool) []int {
 // Held is what a store keeps for its snapshots, and its long values.
 type Held struct {
 	Versions int // that a snapshot needs, or may need
-	Buckets  int // copies
+	Buckets  int // copies, and buckets with patches
 	Values   int // long values, with those that only snapshots have
 }
 
@@ -228,8 +229,8 @@ func (s *Store) replace(i int, key, entry []byte, large *ref, whole int) {
 	if at.size == 0 && entry == nil {
 		return
 	}
-	if !s.dirty.has(i) {
-		s.firstChange(i)
+	if !s.dirty.has(i) || s.patched.has(i) {
+		s.keep(i, write{part: part, at: at, size: len(entry), isLong: large != nil})
 	}
 	grow := whole - c.bytesOf(at)
 	size := b.bytes() + grow
@@ -247,18 +248,12 @@ func (s *Store) replace(i int, key, entry []byte, large *ref, whole int) {
 	b.setBytes(size)
 }
 
-// firstChange copies what checkpoints need of a bucket that is about to change. If the digest in
-// progress needs it, the copy is hashed later, like the others: this batch should not wait for it.
+// firstChange prepares for the first change of a bucket after a checkpoint. If the digest in progress
+// needs the bucket, it is restored and hashed later, like the others: this batch should not wait for it.
 func (s *Store) firstChange(i int) {
 	s.versions.merge(mergeRate)
-	list := s.versions.list
-	if s.tree.pending.has(i) && (len(list) == 0 || s.buckets[i].hasLarge()) {
+	if s.tree.pending.has(i) && (len(s.versions.list) == 0 || s.buckets[i].hasLarge()) {
 		s.tree.leaf(i, &s.buckets[i])
-	}
-	if len(list) > 0 {
-		size := 0
-		s.buckets[i].each(func(part *chunk) { size += len(part.data) })
-		list[len(list)-1].add(i, size, s.tree.levels[0][i], s.buckets[i].appendTo)
 	}
 	s.dirty.add(i)
 }
@@ -270,6 +265,7 @@ func (s *Store) Checkpoint() *Snapshot {
 	s.tree.from = 0
 	s.unsaved.join(s.dirty)
 	clear(s.dirty)
+	clear(s.patched)
 	return s.versions.begin(s)
 }
 
@@ -277,12 +273,14 @@ func (s *Store) Checkpoint() *Snapshot {
 // buckets or nodes of the tree. It reports whether the digest is complete.
 func (s *Store) Digest(most int) (done bool) { return s.tree.step(s.buckets, s.changed, most) }
 
-// changed returns the copy of a bucket that changed since the last checkpoint, or nil.
-func (s *Store) changed(i int) *Bucket {
+// changed returns the change of a bucket since the last checkpoint, or nil, and the entries that it
+// had then. These may be in the memory of scratch.
+func (s *Store) changed(i int, scratch *Bucket) (c *change, entries []byte) {
 	if !s.dirty.has(i) {
-		return nil
+		return nil, nil
 	}
-	return s.versions.list[len(s.versions.list)-1].find(i)
+	last := len(s.versions.list) - 1
+	return s.versions.list[last].find(i), s.versions.content(last, i, scratch).Entries
 }
 
 // hashPending hashes a bucket if the digest in progress lacks it.
@@ -291,8 +289,8 @@ func (s *Store) hashPending(i int) {
 	if !t.pending.has(i) {
 		return
 	}
-	if b := s.changed(i); b != nil {
-		t.setHashed(&hashing{index: i, copy: b}, t.bucket(i, &chunk{data: b.Entries}))
+	if c, entries := s.changed(i, &t.restored[0]); c != nil {
+		t.setHashed(&hashing{index: i, change: c}, t.bucket(i, &chunk{data: entries}))
 	} else {
 		t.leaf(i, &s.buckets[i])
 	}

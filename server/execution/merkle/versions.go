@@ -6,24 +6,27 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// versions makes snapshots by copy-on-write: a bucket is copied before its first
-// change after a checkpoint. So the store stays small and changes in place, and
-// a snapshot costs one copy of each bucket that changes.
+// versions makes snapshots by copy-on-write: before a bucket changes after a checkpoint, the newest
+// version keeps what it takes to restore it (changes.go). So the store stays small and changes in
+// place, and a snapshot costs memory only for what changes.
 type versions struct {
 	list    []*version // oldest first; changes go into the last one
 	unused  *version   // its memory is for the next one
 	merging *version   // the one after it is being merged into it, or nil
 	merged  int        // buckets of that one
 	values  *values
+	buckets []chunk // buckets are those of the store.
+	scratch Bucket
 }
 
 // version is the state at a checkpoint, as far as it differs from the next one.
 type version struct {
 	held     int // snapshots of it in use
-	buckets  []Bucket
+	buckets  []change
+	patches  []patch
 	large    []ref    // their long values
 	replaced []oldRef // long values that the buckets hold, and the store does not any more
-	segments [][]byte // the buckets' entries, one after the other
+	segments [][]byte // the entries of copies and patches, one after the other
 	used     int      // segments in use
 	index    []uint32 // where in buckets a bucket is, plus one; nil: nobody asked yet
 	indexed  int      // buckets in index
@@ -56,15 +59,10 @@ func (v *versions) begin(s *Store) *Snapshot {
 	return &Snapshot{store: s, version: next}
 }
 
-// add adds the copy of a bucket, which appendTo appends.
-func (v *version) add(bucket, size int, leaf crypto.Digest, appendTo func(data []byte, large []ref) ([]byte, []ref)) {
-	b := Bucket{index: bucket, leaf: leaf}
-	first := len(v.large)
-	b.Entries, v.large = appendTo(v.room(size), v.large)
-	if last := len(v.large); last > first {
-		b.large = v.large[first:last:last]
-	}
-	v.buckets = append(v.buckets, b)
+// add adds a change for a bucket that had the given digest. The caller gives it a copy or a patch.
+func (v *version) add(bucket int, leaf crypto.Digest) *change {
+	v.buckets = append(v.buckets, change{Bucket: Bucket{index: bucket, leaf: leaf}})
+	return &v.buckets[len(v.buckets)-1]
 }
 
 // replaced takes a long value that the store does not need any more. One whose entry has its
@@ -94,8 +92,8 @@ func (v *version) room(size int) []byte {
 	return (*s)[at:at:len(*s)]
 }
 
-// find returns the version's copy of a bucket, nil if that did not change before the next version.
-func (v *version) find(bucket int) *Bucket {
+// find returns the version's change of a bucket, nil if that did not change before the next version.
+func (v *version) find(bucket int) *change {
 	if v.index == nil {
 		v.index = make([]uint32, NumBuckets)
 	}
@@ -175,8 +173,13 @@ func (v *versions) merge(most int) {
 	i := slices.Index(v.list, v.merging) + 1
 	into, next := v.merging, v.list[i]
 	for ; most > 0 && v.merged < len(next.buckets); most-- {
-		if b := &next.buckets[v.merged]; into.find(b.index) == nil {
-			into.add(b.index, len(b.Entries), b.leaf, b.appendTo)
+		b := &next.buckets[v.merged]
+		switch c := into.find(b.index); {
+		case c == nil:
+			old := v.content(i, b.index, &v.scratch)
+			into.setCopy(into.add(b.index, b.leaf), len(old.Entries), old.appendTo)
+		case !c.isCopy():
+			v.makeCopy(i-1, c)
 		}
 		v.merged++
 	}
@@ -208,12 +211,13 @@ func (v *versions) recycle(old *version) {
 		old.index[old.buckets[i].index] = 0
 	}
 	clear(old.buckets)
+	clear(old.patches)
 	for i := range old.used {
 		old.segments[i] = old.segments[i][:0]
 	}
 	// What was not needed this time is given back.
 	*old = version{
-		buckets: old.buckets[:0], large: old.large[:0], replaced: old.replaced[:0],
+		buckets: old.buckets[:0], patches: old.patches[:0], large: old.large[:0], replaced: old.replaced[:0],
 		segments: old.segments[:old.used:old.used], index: old.index,
 	}
 	v.unused = old

@@ -1,0 +1,152 @@
+package merkle
+
+import "slices"
+
+// A bucket of a large state has kilobytes, and between two checkpoints most buckets change in only
+// one or two entries. Copying each of them would make every checkpoint cost a copy of the state. So a
+// version first notes how to undo the changes, and copies a bucket only if that is cheaper.
+
+const (
+	// minPatched is the size of the smallest bucket that is not copied at once, in bytes.
+	minPatched = 512
+	// maxPatches bounds the patches of a bucket in one version, and so the work to undo them.
+	maxPatches = 16
+	// patchOverhead is the size of a patch, without its entry.
+	patchOverhead = 40
+)
+
+// A change is what a version has of a bucket that changed after its checkpoint: a copy, or patches.
+// A bucket with patches has had no long value at any time during the version.
+type change struct {
+	Bucket        // Bucket has only the index and the digest unless this is a copy.
+	last    int32 // last is the position of the newest patch, plus one, or 0 for a copy.
+	patches int32
+	bytes   int // bytes is the memory that the patches take.
+}
+
+func (c *change) isCopy() bool { return c.last == 0 }
+
+// A patch undoes one write.
+type patch struct {
+	offset, size uint32 // offset and size locate the new entry in the bucket's entries.
+	previous     int32  // previous is like change.last, for the write before.
+	old          []byte // old is the entry that was replaced, if any.
+}
+
+// A write is a change of one entry that is about to be made.
+type write struct {
+	part   int // part is the index of the chunk, if the bucket is split.
+	at     place
+	size   int // size is the size of the new entry.
+	isLong bool
+}
+
+// keep saves what the snapshots need of bucket i, before a write to it.
+func (s *Store) keep(i int, w write) {
+	first := !s.dirty.has(i)
+	if first {
+		s.firstChange(i)
+	}
+	if len(s.versions.list) == 0 {
+		return
+	}
+	last, b := len(s.versions.list)-1, &s.buckets[i]
+	v := s.versions.list[last]
+	var c *change
+	if first {
+		c = v.add(i, s.tree.levels[0][i])
+	} else {
+		c = v.find(i)
+	}
+	size, cost := b.bytes(), patchOverhead+w.at.size
+	if size >= minPatched && c.patches < maxPatches && 2*(c.bytes+cost) <= size && !w.isLong && !b.hasLarge() {
+		v.addPatch(c, b, w)
+		s.patched.add(i)
+		return
+	}
+	s.patched.remove(i)
+	if first {
+		size = 0
+		b.each(func(part *chunk) { size += len(part.data) })
+		v.setCopy(c, size, b.appendTo)
+	} else {
+		s.versions.makeCopy(last, c)
+	}
+}
+
+// addPatch notes how to undo a write to bucket b.
+func (v *version) addPatch(c *change, b *chunk, w write) {
+	data, offset := b.data, w.at.offset
+	if parts := b.parts(); len(parts) > 0 {
+		data = parts[w.part].data
+		for i := range w.part {
+			offset += len(parts[i].data)
+		}
+	}
+	old := append(v.room(w.at.size), data[w.at.offset:][:w.at.size]...)
+	v.patches = append(v.patches, patch{offset: uint32(offset), size: uint32(w.size), previous: c.last, old: old})
+	c.last, c.patches, c.bytes = int32(len(v.patches)), c.patches+1, c.bytes+patchOverhead+len(old)
+}
+
+// setCopy makes a change a copy of the bucket, whose entries have size bytes. appendTo appends them.
+func (v *version) setCopy(c *change, size int, appendTo func(data []byte, large []ref) ([]byte, []ref)) {
+	first := len(v.large)
+	c.Entries, v.large = appendTo(v.room(size), v.large)
+	if last := len(v.large); last > first {
+		c.large = v.large[first:last:last]
+	}
+	c.last = 0
+}
+
+// makeCopy replaces the patches of a change in the version at position at by a copy of the bucket.
+func (v *versions) makeCopy(at int, c *change) {
+	b := v.content(at, c.index, &v.scratch)
+	v.list[at].setCopy(c, len(b.Entries), b.appendTo)
+	v.scratch.shrink()
+}
+
+// shrink gives up the memory of a scratch bucket if an unusually large one has passed through it.
+func (b *Bucket) shrink() {
+	if cap(b.Entries) > segmentSize {
+		*b = Bucket{}
+	}
+}
+
+// content returns the entries and long values that bucket i had at the checkpoint of the version at
+// position at. They are those of a copy, or else in the memory of scratch.
+func (v *versions) content(at, i int, scratch *Bucket) Bucket {
+	end, patched := at, false
+	var copied *change
+	for ; end < len(v.list); end++ {
+		c := v.list[end].find(i)
+		if c != nil && c.isCopy() {
+			copied = c
+			break
+		}
+		patched = patched || c != nil
+	}
+	switch {
+	case copied == nil:
+		scratch.Entries, scratch.large = v.buckets[i].appendTo(scratch.Entries[:0], scratch.large[:0])
+	case patched:
+		scratch.Entries, scratch.large = copied.appendTo(scratch.Entries[:0], scratch.large[:0])
+	default:
+		return copied.Bucket
+	}
+	for _, x := range slices.Backward(v.list[at:end]) {
+		if c := x.find(i); c != nil {
+			scratch.Entries = x.undo(c, scratch.Entries)
+		}
+	}
+	return Bucket{index: i, Entries: scratch.Entries, large: scratch.large}
+}
+
+// undo applies the patches of a change to the entries that the bucket had at the end of the version.
+func (v *version) undo(c *change, entries []byte) []byte {
+	for at := c.last; at > 0; {
+		p := &v.patches[at-1]
+		entries = slices.Replace(entries, int(p.offset), int(p.offset+p.size), p.old...)
+		at = p.previous
+	}
+	return entries
+}

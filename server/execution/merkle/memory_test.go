@@ -1,0 +1,68 @@
+//go:build unix
+
+package merkle
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"strconv"
+	"syscall"
+	"testing"
+)
+
+func liveMiB() float64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return float64(m.HeapAlloc) / (1 << 20)
+}
+
+func cpuNanoseconds(b *testing.B) float64 {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return float64(u.Utime.Nano() + u.Stime.Nano())
+}
+
+// BenchmarkMemory measures the first two terms of the formula in docs/memory.md. Each iteration is a
+// checkpoint interval of 128 batches with 512 random writes each. As in a replica, the digest advances
+// with the batches, and the previous checkpoint is released when the next one is complete.
+func BenchmarkMemory(b *testing.B) {
+	const batches, writes = 128, 512
+	for _, c := range []struct{ keys, value int }{{100_000, 100}, {1_000_000, 100}, {4_000_000, 16}, {200_000, 300}, {30_000, 4096}} {
+		b.Run(fmt.Sprintf("keys=%d/value=%d", c.keys, c.value), func(b *testing.B) {
+			empty := liveMiB()
+			s, rnd, value := New(testCluster), rand.New(rand.NewPCG(1, 1)), make([]byte, c.value)
+			var key []byte
+			put := func(i int) {
+				key = strconv.AppendInt(key[:0], int64(10_000_000+i), 10)
+				s.Put(key, value)
+			}
+			for i := range c.keys {
+				put(i)
+			}
+			stable := s.Checkpoint()
+			s.CheckpointRoot()
+			filled, began := liveMiB(), cpuNanoseconds(b)
+			for b.Loop() {
+				piece, next := s.Changed()*2/batches, s.Checkpoint()
+				for range batches {
+					for range writes {
+						put(rnd.IntN(c.keys))
+					}
+					if s.Digest(max(piece, 64)) && next != nil {
+						stable.Release()
+						stable, next = next, nil
+					}
+				}
+			}
+			b.ReportMetric((cpuNanoseconds(b)-began)/float64(b.N*batches*writes), "cpu-ns/write")
+			b.ReportMetric(float64(s.Size())/(1<<20), "size-MiB")
+			b.ReportMetric(filled-empty, "state-MiB")
+			b.ReportMetric(liveMiB()-filled, "checkpoints-MiB")
+			runtime.KeepAlive(s)
+		})
+	}
+}
