@@ -14,6 +14,7 @@ import (
 type history struct {
 	limit, bytes int
 	unsavedFrom  uint64      // entries from this number on are not on disk yet, and stay
+	spillFrom    uint64      // spillFrom is the first entry that saver.spill has not looked at.
 	entries      []*LogEntry // by rising N without gaps
 	byDigest     map[crypto.Digest]*LogEntry
 }
@@ -28,7 +29,7 @@ type LogEntry struct {
 
 	batch    *message.Batch // nil: the null batch
 	outcomes []byte         // by request: see outcomeOf
-	place    logPlace       // of the body, if it was read from disk
+	place    logPlace       // of the body, if it was read from disk or is spilled (spill.go)
 }
 
 const (
@@ -65,10 +66,14 @@ func (h *history) trim() {
 		limit = maxTrim
 	}
 	for ; limit > 0 && h.bytes > h.limit && len(h.entries) > 1 && h.entries[0].Header.N < h.unsavedFrom; limit-- {
-		old := takeFirst(&h.entries)
-		h.bytes -= old.size()
-		delete(h.byDigest, old.Digest)
+		h.dropOldest()
 	}
+}
+
+func (h *history) dropOldest() {
+	old := takeFirst(&h.entries)
+	h.bytes -= old.size()
+	delete(h.byDigest, old.Digest)
 }
 
 func (h *history) clear() {
@@ -100,7 +105,11 @@ func (e *Engine) batches(from uint64, bodies bool) iter.Seq[*LogEntry] {
 			}
 		}
 		for i := 0; more && i < len(held); i++ {
-			more = yield(held[i])
+			x := held[i]
+			if bodies {
+				x = e.saver.withBody(x)
+			}
+			more = x == nil || yield(x)
 		}
 	}
 }
@@ -132,6 +141,9 @@ func (e *Engine) Committed(peer int, from, to uint64, limit int) (out []message.
 // returned its digest before: a peer that lacks a batch asks for that first.
 func (e *Engine) Body(d crypto.Digest) (b *message.Batch) {
 	if x := e.history.byDigest[d]; x != nil {
+		if x = e.saver.withBody(x); x == nil {
+			return nil
+		}
 		return x.batch
 	}
 	if n := e.announced.find(d); n != 0 {

@@ -160,13 +160,14 @@ func (e *Engine) Saved(p *PendingSave) {
 	}
 	s.pending, s.taken = nil, false
 	s.disk = p.disk
-	s.keepLogSegments()
 	s.endRefill(p.refilled)
 	for len(s.unsaved) > 0 && s.unsaved[0].Header.N <= p.N() {
 		s.unsaved = s.unsaved[1:]
 	}
 	e.history.unsavedFrom = p.N() + 1
+	e.history.dropSpilled()
 	e.history.trim()
+	s.keepLogSegments()
 	due := s.requiredN > p.N() && s.requiredN <= e.lastN || s.wanted && e.lastN > p.N()
 	if due && s.gathering == nil && e.lastN == e.checkpointN && !e.Discarded() {
 		s.begin(e.newestCheckpoint(), false) // No batch may come, or the next one waits for the deferred vote.
@@ -208,6 +209,7 @@ func (s *saver) afterBatch(x *consensus.Exec, state *message.State) *message.Sta
 	}
 	s.bytes += bytes
 	s.executed += bytes
+	s.spill()
 	switch {
 	case s.gathering != nil:
 		s.gather(s.gathering.piece)

@@ -128,12 +128,14 @@ func (s *saver) saveClient(w *save, c clientSave) (units int, err error) {
 
 // saveEntry writes a batch of the history, and its body, unless the log has it.
 func (s *saver) saveEntry(w *save, x *LogEntry) (units int, err error) {
-	var in logPlace
-	if s.e.cfg.Bodies != nil && x.batch != nil {
+	in := x.place
+	if s.e.cfg.Bodies != nil && x.batch != nil && !x.isSpilled() {
 		if segment, offset, ok := s.e.cfg.Bodies.Find(x.Digest); ok {
 			in = logPlace{segment, offset}
-			w.disk.useSegment(segment, x.Header.N)
 		}
+	}
+	if in.segment != 0 {
+		w.disk.useSegment(in.segment, x.Header.N)
 	}
 	s.key = keyOf(s.key, tableHistory, x.Header.N)
 	s.value = appendEntry(s.value[:0], x, in)
