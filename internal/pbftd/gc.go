@@ -1,30 +1,108 @@
 package pbftd
 
 import (
+	"log/slog"
 	"os"
+	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"time"
 
 	"github.com/pbft-go/pbft/config"
 )
 
-// Default for GOGC, by durability. Most of the heap has no pointers, so that a
-// collection is cheap, while memory that is touched for the first time is expensive. On
-// disk, saves allocate more, and most of the slowest batches coincided with a
-// collection at some replica.
+// The highest GOGC, by durability. On disk, saves allocate more, and most of the slowest batches
+// coincided with a collection at some replica.
 const (
 	gcPercent       = 50
 	gcPercentOnDisk = 100
 )
 
-// tuneGC must be called before any large allocation.
-func tuneGC(durability string) {
-	adviseHugePages()
-	if os.Getenv("GOGC") != "" {
+// A collection costs time for the part of the heap that has pointers. The state and the batches have
+// none, so letting the heap double would waste as much memory as they take, and gain little. The
+// garbage between two collections is therefore held to garbageBytes for each replica, or to one part
+// in garbageShare of a large heap.
+const (
+	garbageBytes = 48 * mib
+	garbageShare = 8
+)
+
+// crowdedInterval is the time between two warnings that the memory limit is too low.
+const crowdedInterval = time.Minute
+
+// tuneMemory adapts the garbage collector and the caches in cfg to the memory that the process may
+// use. It must be called before any large allocation. The function that it returns ends the tuning.
+func tuneMemory(cfg *config.Config, replicas int, log *slog.Logger) (stop func()) {
+	limit := chooseLimit(os.Getenv("GOMEMLIMIT"), debug.SetMemoryLimit(-1), os.DirFS("/"))
+	if limit.bytes == 0 || limit.bytes >= minLimitForHugePages {
+		adviseHugePages()
+	}
+	if limit.bytes > 0 {
+		debug.SetMemoryLimit(limit.forRuntime())
+		limit.fit(cfg, replicas, log)
+	}
+	p := &pacer{replicas: int64(replicas), limit: limit, log: log}
+	if os.Getenv("GOGC") == "" {
+		p.maxPercent = gcPercent
+		if cfg.Durability == config.Disk {
+			p.maxPercent = gcPercentOnDisk
+		}
+	}
+	p.collected()
+	return p.stop
+}
+
+// A pacer sets GOGC after each collection, and warns if the memory limit is about to be reached.
+type pacer struct {
+	replicas   int64
+	maxPercent int64 // maxPercent is 0 if the operator has set GOGC.
+	limit      memoryLimit
+	log        *slog.Logger
+
+	mu      sync.Mutex
+	percent int64
+	warned  time.Time
+	stopped bool
+}
+
+func (p *pacer) stop() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stopped = true
+}
+
+// collected adapts to the present heap, and arranges to be called again after the next collection.
+func (p *pacer) collected() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.stopped {
 		return
 	}
-	if durability == config.Disk {
-		debug.SetGCPercent(gcPercentOnDisk)
-	} else {
-		debug.SetGCPercent(gcPercent)
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
+	metrics.Read(samples)
+	live, scanned := int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64())
+	if percent := p.percentFor(live, scanned); percent != p.percent {
+		p.percent = percent
+		debug.SetGCPercent(int(percent))
 	}
+	p.warnIfCrowded(live, time.Now())
+	runtime.AddCleanup(new(*byte), (*pacer).collected, p) // An object without pointers could share its memory.
 }
+
+// percentFor returns GOGC for a heap with so many live bytes, of which a collection has to scan some.
+func (p *pacer) percentFor(live, scanned int64) int64 {
+	garbage := max(p.replicas*garbageBytes, live/garbageShare, scanned)
+	return min(p.maxPercent, 100*garbage/max(live, 1))
+}
+
+func (p *pacer) warnIfCrowded(live int64, now time.Time) {
+	if p.limit.bytes == 0 || live < p.limit.forRuntime()/10*9 || now.Sub(p.warned) < crowdedInterval {
+		return
+	}
+	p.warned = now
+	p.log.Warn("memory is nearly used up, so the process slows down and may be killed; raise the limit (docs/memory.md)",
+		"live_mib", live/mib, "limit_mib", p.limit.bytes/mib, "limit_from", p.limit.source)
+}
+
+func tuneGC(string) { adviseHugePages() }

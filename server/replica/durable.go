@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -79,7 +80,8 @@ func (r *Replica) buildDurable(sm statemachine.StateMachine) (*execution.Engine,
 // openData makes core and engine from a data directory.
 func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *execution.Engine, err error) {
 	began := time.Now()
-	d := &disk{r: r, dir: dir, past: past{app: &recorder{application: application{sm, &r.applying}, limit: maxEffects}}}
+	app := &recorder{application: application{sm, &r.applying}, limit: maxEffectSaves * protocol.SaveBytes(r.cfg.HistoryBytes)}
+	d := &disk{r: r, dir: dir, past: past{app: app}}
 	r.disk = d
 	if d.store, err = storage.Open(storage.Options{
 		Dir: dir, Limits: limits(r.cfg), Logger: r.log, Failed: d.stateFailed, Nodes: r.file.Nodes,
@@ -273,7 +275,7 @@ func params(c *config.Config) message.Params {
 func engineConfig(c *config.Config, index int) execution.Config {
 	return execution.Config{
 		Params: params(c), Self: message.ReplicaID(index),
-		HistoryBytes: c.HistoryBytes, ResultCache: c.ResultCache,
+		HistoryBytes: c.HistoryBytes, ResultCache: c.ResultCache, SaveBytes: protocol.SaveBytes(c.HistoryBytes),
 		HistoryKeep: int64(c.HistoryKeep), // config.All is negative, as there
 	}
 }

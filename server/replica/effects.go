@@ -16,11 +16,10 @@ import (
 // replica can still serve the certified state, or go back to it.
 
 const (
-	// effectsPerSave is the size of the effects, in bytes, at which the state is saved early.
-	effectsPerSave = 96 << 20
-	// maxEffects bounds the effects in memory, in bytes. Batches beyond it are not remembered:
-	// the next start executes them again and compares their results, as it does after a crash.
-	maxEffects = 4 * effectsPerSave
+	// maxEffectSaves bounds the effects in memory, as a multiple of the size at which they make the replica
+	// save its state early. Batches beyond the bound are not remembered: the next start executes them
+	// again and compares their results, as it does after a crash.
+	maxEffectSaves = 4
 	// maxEffectsBuffer is the largest buffer that is kept for the next batch.
 	maxEffectsBuffer = 4 << 20
 )

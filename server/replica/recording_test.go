@@ -51,7 +51,7 @@ func TestEffectsRepeatABatchWithoutItsApplication(t *testing.T) {
 	b := textBatch(1, "put a 1", "put b ", "put c "+strings.Repeat("x", 300), "put full "+strings.Repeat("x", 5000),
 		"get a", "get a", "cas a 1 2", "delete b", "delete b", "nonsense", "")
 	for _, sm := range []statemachine.StateMachine{kv.New(), log.Log{}} {
-		first, second := newRecorder(sm, maxEffects), newRecorder(noApplication{}, 0)
+		first, second := newRecorder(sm, 1<<30), newRecorder(noApplication{}, 0)
 		want := outcomeOf(first, b)
 		second.load(first.effects, 0)
 		if got := outcomeOf(second, b); got != want {
@@ -71,7 +71,7 @@ func TestEffectsWithWideEntriesAreRepeated(t *testing.T) {
 }
 
 func TestEffectsDoNotCopyWhatTheBatchHas(t *testing.T) {
-	c := newRecorder(kv.New(), maxEffects)
+	c := newRecorder(kv.New(), 1<<30)
 	c.Apply(textBatch(1, putsOf(100, 4096)...), execution.NewStore(crypto.ClusterID{}), &statemachine.Results{})
 	if c.size == 0 || c.size > 100*14 {
 		t.Errorf("the effects of 100 puts with keys of 8 bytes take %d bytes, want at most 14 for each", c.size)
@@ -120,7 +120,7 @@ func TestTheDiskReserveHasRoomForTheEffects(t *testing.T) {
 }
 
 func FuzzEffects(f *testing.F) {
-	b, c := textBatch(1, "put a 1", "delete a"), newRecorder(kv.New(), maxEffects)
+	b, c := textBatch(1, "put a 1", "delete a"), newRecorder(kv.New(), 1<<30)
 	outcomeOf(c, b)
 	f.Add(c.effects[0].Data)
 	f.Add([]byte{effectPutTail, 0, 2, 0})
@@ -143,7 +143,7 @@ func BenchmarkRecording(b *testing.B) {
 	for _, size := range []int{100, 4096} {
 		for _, record := range []bool{false, true} {
 			b.Run(fmt.Sprintf("size=%d/record=%t", size, record), func(b *testing.B) {
-				c, batch := newRecorder(kv.New(), maxEffects), textBatch(0, putsOf(500, size)...)
+				c, batch := newRecorder(kv.New(), 1<<30), textBatch(0, putsOf(500, size)...)
 				var sm statemachine.StateMachine = c.application
 				if record {
 					sm = c

@@ -136,7 +136,7 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 		}
 		p.answers.Add(&storage.Answers{N: e.N, View: e.View, Batch: e.Digest, Blocks: p.blocks})
 	}
-	if p.app.fresh >= effectsPerSave {
+	if p.app.fresh >= p.app.limit/maxEffectSaves {
 		p.app.fresh = 0
 		r.exec.Engine.SaveSoon()
 	}

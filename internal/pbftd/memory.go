@@ -1,0 +1,92 @@
+package pbftd
+
+import (
+	"io/fs"
+	"log/slog"
+	"math"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/protocol"
+)
+
+const mib = 1 << 20
+
+const (
+	// minLimitForHugePages is the lowest limit under which the heap uses huge pages. The kernel charges
+	// a whole huge page of which the runtime believes that it has given most back.
+	minLimitForHugePages = 2048 * mib
+	// programBytes is what the kernel charges for the program's code, which the runtime does not count.
+	programBytes = 32 * mib
+
+	// defaultCache is the default of history_bytes and of result_cache. Under a limit, each of them
+	// gets at most one part in cacheShare of a replica's memory, but at least minCache.
+	defaultCache = 64 * mib
+	cacheShare   = 16
+	minCache     = 4 * mib
+)
+
+// A memoryLimit is how much memory the process may use.
+type memoryLimit struct {
+	bytes  int64  // bytes is 0 if there is no limit.
+	source string // source is fromEnvironment, or the file that has the limit.
+}
+
+const fromEnvironment = "GOMEMLIMIT"
+
+// chooseLimit returns the limit that the runtime has parsed from GOMEMLIMIT if that is set, even to
+// "off", and otherwise that of the container.
+func chooseLimit(variable string, parsed int64, root fs.FS) memoryLimit {
+	switch {
+	case variable == "":
+		return cgroupLimit(root)
+	case parsed == math.MaxInt64:
+		return memoryLimit{}
+	}
+	return memoryLimit{bytes: parsed, source: fromEnvironment}
+}
+
+// forRuntime returns the limit for Go's runtime. The kernel kills a process that exceeds the limit
+// of its container, and the runtime only aims at its own, so that one is lower.
+func (l memoryLimit) forRuntime() int64 {
+	if l.source == fromEnvironment {
+		return l.bytes
+	}
+	return max(l.bytes-l.bytes/20-programBytes, l.bytes/2)
+}
+
+// fit lowers the caches that have their default sizes, and warns if so many replicas may still need
+// more than the limit. The other large values are agreed, so one replica cannot change them.
+func (l memoryLimit) fit(cfg *config.Config, replicas int, log *slog.Logger) {
+	each := l.bytes / int64(replicas)
+	for _, cache := range []*int{&cfg.HistoryBytes, &cfg.ResultCache} {
+		if *cache == defaultCache {
+			*cache = int(min(defaultCache, max(minCache, each/cacheShare/mib*mib)))
+		}
+	}
+	log = log.With("limit_mib", l.bytes/mib, "limit_from", l.source)
+	log.Info("memory is limited", "history_mib", cfg.HistoryBytes/mib, "result_cache_mib", cfg.ResultCache/mib)
+	base, state := baseMemory(cfg), stateMemory(int64(cfg.MaxStateBytes))
+	needed := int64(replicas) * (base + state) / mib
+	switch {
+	case each < base:
+		log.Warn("the memory limit is too low for a replica under load, even without a state; raise it (docs/memory.md)",
+			"needed_without_state_mib", int64(replicas)*base/mib, "needed_mib", needed)
+	case each < base+state:
+		log.Warn("a state of max_state_bytes does not fit into the memory limit; raise the limit, or lower max_state_bytes (docs/memory.md)",
+			"max_state_mib", cfg.MaxStateBytes/mib, "state_that_fits_mib", (each-base)*mib/stateMemory(mib)/mib, "needed_mib", needed)
+	}
+}
+
+// stateMemory returns the memory that a state of the given size takes, with its checkpoints and garbage.
+func stateMemory(size int64) int64 { return size + size/2 }
+
+// baseMemory returns what a replica needs beside its state under a steady load of small requests,
+// by the formula of docs/memory.md.
+func baseMemory(cfg *config.Config) int64 {
+	const fixed = 96*mib + garbageBytes
+	history := int64(cfg.HistoryBytes)
+	if cfg.Durability == config.Disk {
+		history = max(history, int64(protocol.SaveBytes(cfg.HistoryBytes))*5/4)
+	}
+	return fixed + history + int64(cfg.ResultCache)
+}
