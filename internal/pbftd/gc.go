@@ -104,5 +104,3 @@ func (p *pacer) warnIfCrowded(live int64, now time.Time) {
 	p.log.Warn("memory is nearly used up, so the process slows down and may be killed; raise the limit (docs/memory.md)",
 		"live_mib", live/mib, "limit_mib", p.limit.bytes/mib, "limit_from", p.limit.source)
 }
-
-func tuneGC(string) { adviseHugePages() }

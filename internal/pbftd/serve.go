@@ -45,12 +45,13 @@ func (p *program) serve(o *options) error {
 	if o.all {
 		indices = slices.DeleteFunc(indices, func(i int) bool { return cfg.Nodes[i].Removed })
 	}
-	tuneGC(cfg.Durability)
 	logs, err := openLogs(p.stderr, o, indices)
 	if err != nil {
 		return err
 	}
 	defer logs.flush()
+	stopTuning := tuneMemory(cfg, len(indices), logs.process)
+	defer stopTuning()
 	proc := p.begin(logs)
 	defer proc.end()
 	if o.pprof != "" {

@@ -187,7 +187,7 @@ func (s *saver) verifyBody(x *LogEntry, outcomes, body []byte) (err error) {
 	return nil
 }
 
-// keepLogSegments tells the log which segments the history on disk refers to.
+// keepLogSegments tells the log which segments the history refers to.
 func (s *saver) keepLogSegments() {
 	if s.e.cfg.Bodies == nil {
 		return
@@ -196,7 +196,7 @@ func (s *saver) keepLogSegments() {
 	for i := range numbers {
 		numbers[i] = s.disk.segments[i].number
 	}
-	s.e.cfg.Bodies.Keep(numbers, s.disk.state.N)
+	s.e.cfg.Bodies.Keep(s.spilledSegments(numbers), s.disk.state.N)
 }
 
 // CopyBodies copies the bodies that only the log has into the history on disk, because the log
