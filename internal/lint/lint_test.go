@@ -59,7 +59,7 @@ var mayImport = map[string][]string{
 	"internal/proxy":          {"client/pbftclient", "config", "crypto", "gen/...", "server/consensus", "server/gateway", "server/message", "wire/..."}, // a client that answers like a replica
 	"internal/founding":       {"config", "crypto", "internal/identity", "internal/rules"},
 	"internal/identity":       {"crypto", "internal/cli"},
-	"internal/pbft":           {"client/pbftclient", "config", "crypto", "gen/...", "internal/cli", "internal/history", "internal/identity", "internal/membership", "internal/proxy", "internal/trust", "server/backup", "wire/..."},
+	"internal/pbft":           {"client/pbftclient", "config", "crypto", "gen/...", "internal/cli", "internal/history", "internal/identity", "internal/membership", "internal/proxy", "internal/trust", "server/backup", "server/message", "wire/..."},
 	"internal/pbftd":          {"config", "crypto", "internal/cli", "internal/founding", "internal/identity", "internal/membership", "internal/rules", "internal/trust", "server/backup", "server/logqueue", "server/replica", "server/statemachine/..."},
 	"client/pbftclient":       {"config", "crypto", "gen/...", "internal/cli", "internal/history", "internal/identity", "internal/membership", "internal/trust", "wire/..."},
 	"server/auth":             {"crypto"},
