@@ -24,7 +24,7 @@ func TestDurableRunsAreDeterministic(t *testing.T) {
 			}
 		}
 	}
-	const first = 19 // in this seed and one of five others, power fails during a save
+	const first = 23 // in this seed and one of five others, power fails during a save
 	seeds := cmp.Or(*durableSeedsFlag, longtest.Pick[uint64](2, 12))
 	reports := [2][]*Report{make([]*Report, seeds), make([]*Report, seeds)}
 	var wg sync.WaitGroup

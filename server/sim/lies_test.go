@@ -36,7 +36,7 @@ type liarRun struct {
 // otherwise need many slow runs. It only saves time: if a change to the replica alters what the
 // seed does, the other runs follow.
 var bestRuns = map[string]liarRun{
-	"B34 data lost, claims to be new": {7, 4},
+	"B34 data lost, claims to be new": {4, 18},
 }
 
 // runs returns the runs of a behaviour: each seed with 4 and with 7 replicas, the best run first.
@@ -46,8 +46,8 @@ func (lie lieTest) runs(seeds int) (runs []liarRun) {
 			runs = append(runs, liarRun{n, seed})
 		}
 	}
-	if i := slices.Index(runs, bestRuns[lie.name]); i > 0 {
-		runs[0], runs[i] = runs[i], runs[0]
+	if best, ok := bestRuns[lie.name]; ok {
+		runs = slices.Insert(slices.DeleteFunc(runs, func(r liarRun) bool { return r == best }), 0, best)
 	}
 	return runs
 }
