@@ -207,10 +207,12 @@ func TestAScrapeOfAStuckReplicaTellsWhatItKnowsAndThatItIsStuck(t *testing.T) {
 	}
 }
 
-// TestAScrapeKnowsEveryCause fails when a cause is added behind those that
-// pbft_view_changes_total shows.
+// TestAScrapeKnowsEveryCause fails if a cause has no name: pbft_view_changes_total shows those before the
+// first unknown one.
 func TestAScrapeKnowsEveryCause(t *testing.T) {
-	if last := consensus.Draining; (last + 1).String() != last.String() {
-		t.Errorf("there is a cause behind %s: %s", last, last+1)
+	for c := consensus.NoProgress; c <= consensus.PassedOver+1; c++ {
+		if name := c.String(); (name == "unknown" || name == "") != (c > consensus.PassedOver) {
+			t.Errorf("cause %d is called %q", c, name)
+		}
 	}
 }

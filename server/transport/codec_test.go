@@ -86,8 +86,8 @@ func TestEveryMessageSurvivesTheWire(t *testing.T) {
 			t.Errorf("%T: sent\n%+v\ngot\n%+v", m, m, got)
 		}
 	}
-	if len(kinds) != 26 {
-		t.Errorf("%d kinds of messages tested, there are 26", len(kinds))
+	if len(kinds) != 27 {
+		t.Errorf("%d kinds of messages tested, there are 27", len(kinds))
 	}
 	all := everyMessage()
 	if got := decodeAll(t, frameOf(testEpoch, all...)); !reflect.DeepEqual(got, all) {
@@ -227,6 +227,7 @@ func largestMessages() []message.Message {
 		View: top, Status: message.Halted, VCView: top, H: top, LastExecuted: top, LastCommitted: top, HasBody: top,
 		Prepared: top, Committed: top, Accepted: make([]uint64, message.StatusSpan), ViewChanges: top, HasNewView: true,
 		SeenYou: true, HighestVote: message.PQ{N: top, View: top}, HighestViewChange: top, WantStatus: true,
+		Stamp: top, Echo: top,
 	}
 	client := strings.Repeat("c", request.MaxClientName)
 	return []message.Message{
@@ -234,6 +235,10 @@ func largestMessages() []message.Message {
 		&message.Body{Batch: batch}, &c.Votes[0], &message.StableCertificate{Certificate: c}, vc, nv, committed, fetch, status,
 		&message.FetchReply{Client: client, Number: top, Session: top},
 		&message.Subscribe{ID: top, Client: client, Session: top}, &message.Voucher{ID: top, N: top, Epoch: top},
+		&message.Pace{
+			View: top, Slow: true, Reach: top, Ask: top, Trial: message.MaxPadding, Echo: top, Proposed: top,
+			Padding: make([]byte, message.MaxPadding),
+		},
 		&message.Read{ID: top, Nonce: top, Op: make([]byte, message.MaxReadBytes)},
 		&message.Reply{View: top, Client: client, Session: top, Replica: 63, Result: request.Result{
 			N: top, Number: top, Status: request.StatusOK, Tombstone: true, Size: top,

@@ -143,7 +143,7 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 		"malformed: digest of 1 bytes":                    frameOfGenerated(t, &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchManifest{FetchManifest: &pbftv1.FetchManifest{Digest: []byte{1}}}}),
 		"malformed: component 0":                          frameOfGenerated(t, &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchPieces{FetchPieces: &pbftv1.FetchPieces{N: 1}}}),
 		"malformed: no indexes":                           frameOf(testEpoch, &message.FetchPieces{N: 1, Component: message.Clients}),
-		"not_supported: messages of kind 29":              frameOfFields(field(29, nil)),
+		"not_supported: messages of kind 30":              frameOfFields(field(30, nil)),
 		"wrong_epoch: frame of epoch 6, ours is 7":        frameOf(testEpoch-1, &message.Prepare{}, &message.Prepare{}),
 	} {
 		r := refusal(t, frame)
