@@ -79,7 +79,7 @@ func (p *program) warnIfPublic(listen, name string) {
 	}
 	p.names.Notef(p.stderr, "WARNING: %s is not a loopback address, so other machines may reach this proxy.", listen)
 	p.names.Notef(p.stderr, "WARNING: anyone who reaches it can submit and read as client %q, without a key and without TLS.", name)
-	if name == request.AdminClient {
+	if request.NameOf(name) == request.AdminClient {
 		p.names.Notef(p.stderr, "WARNING: this is an administrator's key, which reads the requests of all clients; --key names another one.")
 	}
 	p.names.Notef(p.stderr, "WARNING: use --listen 127.0.0.1:PORT unless a firewall protects the address.")

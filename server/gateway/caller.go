@@ -162,7 +162,7 @@ func (s *Server) connQuota(c principal, all int) (name string, most int) {
 		return operatorName, min(share, operatorConns)
 	}
 	ids, _ := s.auth.Full(c.name)
-	return c.name, min(share, connsPerID*ids)
+	return c.name, min(share, connsPerID*max(ids, 1))
 }
 
 const (

@@ -148,7 +148,8 @@ func (c *call) receive(recv func(any) error, raw *wire.Raw) error {
 		raw.Data, err = c.load.unpack(raw.Data, c.limit)
 	}
 	if errors.Is(err, errTooLarge) {
-		return status.Errorf(codes.ResourceExhausted, "the message is too large, the most allowed for this method is %d bytes", c.limit)
+		return status.Errorf(codes.ResourceExhausted,
+			"the message is too large, the most allowed for this method is %d bytes", c.limit)
 	}
 	return err
 }

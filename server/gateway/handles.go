@@ -69,7 +69,10 @@ func (t *stream) open(in *wire.Open) error {
 // sessions are open at this replica.
 func (t *stream) add(number uint32, h *handle) bool {
 	h.counted = h.closed && !t.stranger
-	if h.counted && !t.s.sessions.reserve(int(t.account.handles.Load())) || !h.closed && !t.listen(number, h) {
+	if h.counted && !t.s.sessions.reserve(int(t.account.handles.Load())) {
+		return false
+	}
+	if !h.closed && !t.listen(number, h) {
 		return false
 	}
 	if old := t.handles[number]; old != nil {

@@ -69,7 +69,8 @@ type recvLimit struct {
 // setLimits sets the limits. Strangers may hold strangerBytes in each direction.
 func (u *recvLimit) setLimits(strangerBytes int64) {
 	u.bytes.most, u.unsent.most, u.calls.most = maxRecvBytes, maxUnsentBytes, maxCalls
-	u.strangers.bytes.most, u.strangers.unsent.most, u.strangers.calls.most = strangerBytes, strangerBytes, maxStrangerCalls
+	p := &u.strangers
+	p.bytes.most, p.unsent.most, p.calls.most = strangerBytes, strangerBytes, maxStrangerCalls
 }
 
 // recvListener is a listener that tracks the unread data of its connections. They must
@@ -85,7 +86,10 @@ func (l *recvListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	all := &l.s.recvLimit
-	c := &recvConn{Conn: raw, all: all, key: keyShown(raw), source: crowd.Source(raw.RemoteAddr()), frames: frames{skip: prefaceSize}}
+	c := &recvConn{
+		Conn: raw, all: all, key: keyShown(raw), source: crowd.Source(raw.RemoteAddr()),
+		frames: frames{skip: prefaceSize},
+	}
 	c.owner = l.s.holderOf(c.key)
 	c.pool = all.poolOf(c.owner)
 	all.mu.Lock()
@@ -208,7 +212,9 @@ func (c *recvConn) addUnsent(n int) {
 	p.unsent.Add(int64(n - freed))
 	c.mu.Unlock()
 	if n > 0 {
-		c.all.enforce(p, &p.unsent, func(c *recvConn) (int64, int64) { return int64(c.unsent + c.ended), int64(c.unsent + c.ended) })
+		c.all.enforce(p, &p.unsent, func(c *recvConn) (weight, rank int64) {
+			return int64(c.unsent + c.ended), int64(c.unsent + c.ended)
+		})
 	}
 }
 

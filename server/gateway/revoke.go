@@ -76,7 +76,8 @@ func (p *pass) covers(n uint64) bool { return p.valid() || n < p.until.Load() }
 
 // revoked returns the status with which the stream ends.
 func (p *pass) revoked() error {
-	return status.Errorf(codes.Unauthenticated, "the key %s has lost rights that it had as client %q when this stream was opened",
+	return status.Errorf(codes.Unauthenticated,
+		"the key %s has lost rights that it had as client %q when this stream was opened",
 		crypto.FormatPublicKey(p.who.key), p.who.name)
 }
 
