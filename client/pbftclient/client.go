@@ -279,7 +279,7 @@ func (c *Client) Session(id string) (*Session, error) {
 	if c.closed {
 		return nil, ErrClosed
 	}
-	if len(c.sessions) >= maxSessions {
+	if len(c.sessions) >= maxSessions && c.byID[id] == nil {
 		return nil, fmt.Errorf("pbftclient: client %q: %d sessions are open, the most allowed: make another Client", id, maxSessions)
 	}
 	return c.session(id), nil
