@@ -59,9 +59,9 @@ var mayImport = map[string][]string{
 	"internal/proxy":          {"client/pbftclient", "config", "crypto", "gen/...", "server/consensus", "server/gateway", "server/message", "wire/..."}, // a client that answers like a replica
 	"internal/founding":       {"config", "crypto", "internal/identity", "internal/rules"},
 	"internal/identity":       {"crypto", "internal/cli"},
-	"internal/pbft":           {"client/pbftclient", "config", "crypto", "gen/...", "internal/cli", "internal/history", "internal/identity", "internal/membership", "internal/proxy", "internal/trust", "server/backup", "server/message", "wire/..."},
+	"internal/pbft":           {"client/pbftclient", "config", "crypto", "gen/...", "internal/cli", "internal/history", "internal/identity", "internal/membership", "internal/proxy", "internal/rules", "internal/trust", "server/backup", "server/message", "wire/..."},
 	"internal/pbftd":          {"config", "crypto", "internal/cli", "internal/founding", "internal/identity", "internal/membership", "internal/rules", "internal/trust", "server/backup", "server/logqueue", "server/replica", "server/statemachine/..."},
-	"client/pbftclient":       {"config", "crypto", "gen/...", "internal/cli", "internal/history", "internal/identity", "internal/membership", "internal/trust", "wire/..."},
+	"client/pbftclient":       {"config", "crypto", "gen/...", "internal/cli", "internal/history", "internal/identity", "internal/membership", "internal/rules", "internal/trust", "wire/..."},
 	"server/auth":             {"crypto"},
 	"server/backup":           {"config", "crypto", "internal/membership", "internal/trust", "server/execution", "server/message"},
 	"server/consensus":        {"crypto", "server/message"},
@@ -74,7 +74,7 @@ var mayImport = map[string][]string{
 	"server/message":          {"crypto"},
 	"server/replica":          {"config", "crypto", "gen/...", "internal/identity", "internal/membership", "internal/rules", "internal/trust", "server/...", "wire/..."}, // gen: it fills in the admin service's answers
 	"server/replica/...":      {"config", "crypto", "gen/...", "internal/identity", "internal/testport", "server/replica"},                                               // clusters for tests
-	"server/sim":              {"crypto", "internal/trust", "server/auth", "server/consensus", "server/driver", "server/execution", "server/message", "server/statemachine/...", "server/storage/..."},
+	"server/sim":              {"crypto", "internal/rules", "internal/trust", "server/auth", "server/consensus", "server/driver", "server/execution", "server/message", "server/statemachine/...", "server/storage/..."},
 	"server/sim/...":          {"server/sim"}, // programs that run it
 	"server/statemachine":     {},
 	"server/statemachine/...": {"server/statemachine"},
