@@ -2,6 +2,7 @@ package pbft
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -10,9 +11,14 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 )
@@ -239,4 +245,41 @@ func TestADescriptionMentionsEveryValueThatDiffers(t *testing.T) {
 	if got := quoteName("\u0430lice\n"); got != `"`+"\u0430"+`lice\n" ("\u0430lice\n")` {
 		t.Errorf("a name that imitates another is shown as %s", got)
 	}
+}
+
+// A pretender is a replica that claims to run a release which knows neither versions nor changes.
+type pretender struct {
+	pbftv1.UnimplementedAdminServiceServer
+}
+
+func (pretender) GetStatus(context.Context, *pbftv1.GetStatusRequest) (*pbftv1.GetStatusResponse, error) {
+	return &pbftv1.GetStatusResponse{Index: 3, Version: "another one"}, nil
+}
+
+func TestOneReplicaStopsNoChange(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "ckpt_interval: 8")
+		r.want(t, exitOK, "member", "set", "rules_version=1")
+		key, err := identity.ReadKey(r.Keys[3])
+		if err != nil {
+			t.Fatal(err)
+		}
+		own, err := identity.Certificate(key, "127.0.0.1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		ln := testport.Listen(t)
+		secure := &tls.Config{Certificates: []tls.Certificate{own}, NextProtos: []string{"http/1.1"}}
+		s := grpc.NewServer(grpc.Creds(credentials.NewTLS(secure)))
+		pbftv1.RegisterAdminServiceServer(s, pretender{})
+		go func() { _ = s.Serve(ln) }()
+		defer s.Stop()
+		r.StopReplica(3)
+		replicas := "--replicas=" + strings.Join(append(addrsOf(r.Config)[:3], ln.Addr().String()), ",")
+
+		r.wants(t, exitFailed, "replica 3 supports app_version 0", "member", "set", "app_version=1", replicas)
+		r.want(t, exitOK, "member", "set", "max_clients=20000", replicas)
+		r.want(t, exitOK, "member", "replace", "3", r.Addr(3), r.newActor(t, "next").key, replicas)
+	})
 }

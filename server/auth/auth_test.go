@@ -139,3 +139,39 @@ func TestWhatIsRememberedIsBounded(t *testing.T) {
 		t.Errorf("%d digests", n)
 	}
 }
+
+func TestTheRightAdminAdmitsOnlyGrantsAndRevocations(t *testing.T) {
+	a := New(crypto.ClusterID{1}, []crypto.PublicKey{signer(0).Public()}, 1)
+	a.Change(1, []request.Grant{grantTo("desk", 1, request.RightAdmin|request.RightSubmit)}, nil)
+	config := func(op []byte) request.Request { return request.Request{Number: 1, Kind: request.KindConfig, Op: op} }
+	revoke := (&request.Grant{Name: "alice"}).AppendOp(nil)
+	change, vote := config((&request.Change{Settings: []byte("x")}).AppendOp(nil)), config((&request.Vote{}).AppendOp(nil))
+	for i, test := range []struct {
+		key     int
+		version uint64
+		second  request.Request // second follows a revocation in the same group.
+		want    bool
+	}{
+		{1, 0, config(revoke), true},
+		{1, 0, change, false},
+		{1, 0, request.Request{Kind: request.KindOperation, Op: revoke}, false},
+		{1, 1, vote, false},
+		{0, 0, change, true},
+		{0, 0, vote, false}, // Replicas of earlier releases take it for an invalid request.
+		{0, 1, vote, true},
+	} {
+		a.SetAdministration(request.Administration{
+			AdminRules: request.AdminRules{Version: test.version, Quorum: 1}, Admins: []key{key(signer(0).Public())},
+		})
+		test.second.Number = 2
+		g := request.Group{Client: request.AdminClient, Session: 1, Requests: []request.Request{config(revoke), test.second}}
+		g.Signature = append(slices.Clone(signer(test.key).Public()), make([]byte, crypto.SignatureSize)...)
+		view, err := request.ParseGroup(g.Append(nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := a.Admits(&view); (err == nil) != test.want {
+			t.Errorf("case %d: %v", i, err)
+		}
+	}
+}

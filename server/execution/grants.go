@@ -106,10 +106,8 @@ func (e *Engine) authorize(g *request.GroupView) bool {
 		return e.authorizeAdmin(g)
 	}
 	c, key := e.clients.byName[string(name)], publicKey(g.Signer())
-	if c == nil || c.grant == nil || c.grant.Key != key || c.grant.Rights&request.RightSubmit == 0 {
-		return false
-	}
-	return true
+	unknown := c == nil || c.grant == nil || c.grant.Key != key
+	return !unknown && c.grant.Rights&request.RightSubmit != 0
 }
 
 // takeID reports whether an authorized group may begin to use its client id. added is the number of ids of
