@@ -119,7 +119,8 @@ func (c *cluster) findPrimary(ctx context.Context) (_ lead, agreed bool, _ error
 			denied = fmt.Errorf("only replica %d accepts it, and the primary is replica %d", i, a.value.primary)
 		}
 	}
-	return found, false, coded{fmt.Errorf("handover needs an administrator's key or the primary's own: %w", denied), exitRefused}
+	err = fmt.Errorf("handover needs an administrator's key or the primary's own: %w", denied)
+	return found, false, coded{err, exitRefused}
 }
 
 // handOver asks the primary to give up its view, and returns the one that it reports next.

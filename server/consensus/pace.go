@@ -189,7 +189,8 @@ func (r *Replica) sendProbes() {
 // isDueInDoubt reports whether a backup must be measured sooner than once a second. That is so while the primary is
 // in doubt, since the cause may be one that slows all replicas down.
 func (r *Replica) isDueInDoubt(i int) bool {
-	return i != r.primary() && (r.pace.doubt > 0 || r.pace.accused) && r.tick >= r.peers[i].pace.probe.sentAt+r.c.RetryFirst
+	inDoubt := r.pace.doubt > 0 || r.pace.accused
+	return inDoubt && i != r.primary() && r.tick >= r.peers[i].pace.probe.sentAt+r.c.RetryFirst
 }
 
 // newLap opens a question to a peer. The peer cannot predict the nonce, so it cannot answer ahead of time

@@ -237,8 +237,10 @@ func (s *spread) fillLinks(rates [4]uint64, ticks int) {
 	}
 	for range ticks {
 		if primary := s.nodes[s.nodes[3].primary()]; primary.pend.requests < 12 {
-			op := request.Request{Number: s.next, Kind: request.KindOperation, Op: make([]byte, 4<<10), ClientTime: request.NoClientTime}
-			g, err := request.ParseGroup((&request.Group{Client: "alice", Session: 7, Requests: []request.Request{op}}).Append(nil))
+			large := request.Group{Client: "alice", Session: 7, Requests: []request.Request{
+				{Number: s.next, Kind: request.KindOperation, Op: make([]byte, 4<<10), ClientTime: request.NoClientTime},
+			}}
+			g, err := request.ParseGroup(large.Append(nil))
 			if err != nil {
 				s.t.Fatal(err)
 			}

@@ -55,12 +55,14 @@ func (r *Replica) timeRequest() {
 // chooseRequest begins to time the newest group that the primary was sent.
 func (r *Replica) chooseRequest() {
 	t := &r.pace.request
-	start := timedRequest{open: true, executed: r.lastExec, startedAt: r.tick, before: r.pace.delivered, newerThan: t.newerThan}
+	start := timedRequest{
+		open: true, executed: r.lastExec, startedAt: r.tick, before: r.pace.delivered, newerThan: t.newerThan,
+	}
 	if start.group = r.newestForwarded(); start.group != nil && start.group.since >= t.newerThan {
 		start.newerThan = start.group.since + 1
 		*t = start
 		// If its clients use no other replica, this one would be alone in accusing the primary.
-		if r.pace.requestDebt >= r.debtLimit()/4 && !t.group.urgent {
+		if r.pace.requestDebt >= r.debtLimit()/8 && !t.group.urgent {
 			r.makeUrgent(t.group)
 		}
 	} else if start.group == nil && r.lastExec < r.epoch.boundary {
@@ -68,14 +70,15 @@ func (r *Replica) chooseRequest() {
 	}
 }
 
-// newestForwarded returns the newest watched group that was relayed to the primary, or nil.
+// newestForwarded returns the newest watched group that was relayed to the primary since the last tick, or nil.
+// Part of an older one's wait would go unmeasured.
 func (r *Replica) newestForwarded() *group {
 	e := r.pend.watched.Back()
 	for range maxCandidates {
 		if e == nil {
 			break
 		}
-		if g := e.Value.(*group); g.forwarded {
+		if g := e.Value.(*group); g.forwarded && g.relayedAt+r.timers.elapsed >= r.tick {
 			return g
 		}
 		e = e.Prev()

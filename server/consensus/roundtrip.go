@@ -48,7 +48,8 @@ type trip struct {
 	stampAt uint64    // stampAt is the tick at which it arrived.
 }
 
-// RoundTrip is the time, in ticks, that a message to a peer and its answer take. Shorter times than a tick count as 0 or 1.
+// RoundTrip is the time, in ticks, that a message to a peer and its answer take. Less than a tick counts
+// as 0 or 1.
 type RoundTrip struct {
 	Least   uint64 // Least is the shortest one of the last 30 to 60 seconds: the distance, without queues.
 	Mean    uint64 // Mean is the moving mean.

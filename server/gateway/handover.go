@@ -52,7 +52,9 @@ func (h *handoverService) leader(ctx context.Context) (leader, error) {
 }
 
 // GetPrimary tells which replica leads.
-func (h *handoverService) GetPrimary(ctx context.Context, _ *pbftv1.GetPrimaryRequest) (*pbftv1.GetPrimaryResponse, error) {
+func (h *handoverService) GetPrimary(
+	ctx context.Context, _ *pbftv1.GetPrimaryRequest,
+) (*pbftv1.GetPrimaryResponse, error) {
 	l, err := h.leader(ctx)
 	if err != nil {
 		return nil, err

@@ -33,7 +33,8 @@ func (b backend) CanHandOver(view uint64) error {
 		return fmt.Errorf("replica %d is %s and cannot hand over: the others replace it once a request waits",
 			b.o.Index, state.info.Status)
 	case b.connected() < b.quorum():
-		return fmt.Errorf("%d replicas are connected, and a new view needs %d: start the others first", b.connected(), b.quorum())
+		return fmt.Errorf("%d replicas are connected, and a new view needs %d: start the others first",
+			b.connected(), b.quorum())
 	}
 	return nil
 }
