@@ -190,6 +190,7 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	r.execSent, r.lastExec, r.lastTimeUS, r.revoked = old.execSent, old.lastExec, old.lastTimeUS, old.revoked
 	r.tick, r.wallUS, r.outage, r.rejoin = old.tick, old.wallUS, old.outage, old.rejoin
 	r.restart.restored, r.measurements = old.restart.restored, old.measurements
+	r.catchUp.installing = old.catchUp.installing // the host goes on fetching that state
 	r.timers.paused, r.timers.latency = old.timers.paused, old.timers.latency
 	r.timers.progressed(r.tick)
 	r.timers.servingSince = r.serviceTime()

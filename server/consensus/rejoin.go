@@ -42,7 +42,7 @@ func (r *Replica) askToRejoin() {
 	now := latest.Incarnation(int(r.c.Self))
 	// If this process drew the nonce of the present incarnation, it has lost nothing: the votes that it
 	// lacks are those of a second process with its key, and another incarnation would not help.
-	if now.Nonce == cmp.Or(r.rejoin.nonce, r.c.Nonce) || r.lastExec < r.h || !r.othersCanOrder() {
+	if now.Nonce == cmp.Or(r.rejoin.nonce, r.c.Nonce) || r.isBehind() || !r.othersCanOrder() {
 		return
 	}
 	if r.rejoin.nonce == 0 {

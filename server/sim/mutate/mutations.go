@@ -278,6 +278,9 @@ var mutations = []mutation{
 	}},
 	{id: "m113", what: "missing bodies are asked for at a fixed interval", scenario: "TestL11MissedBatchesAreFetchedOnce", patches: []patch{
 		{bodiesFile, "	return max(rtt, transfer, min(", "	return min(r.c.RetryFirst, 1+rtt+transfer+min("},
+		{bodiesFile, "case q.turn > f.turn:", "case false:"},
+		{bodiesFile, "	case f.overtaken:", "	case true:"},
+		{bodiesFile, "max(window>>(2*p.silences), 1)", "max(window, message.MaxFetch)"},
 	}},
 	{id: "m114", what: "pieces of a state are given up while they wait behind others", scenario: "TestL11AMissedStateIsFetchedOnce", patches: []patch{
 		{"server/execution/patience.go", "	return (answerTicks+2*t.sources[f.to].delay)<<t.doublings + uint64(f.bytes)/rate", "	return answerTicks<<t.doublings + uint64(f.bytes)/max(rate, fastBytesPerTick)"},
