@@ -16,8 +16,8 @@ import (
 const (
 	// fetchWindow is about how many bytes of bodies one source may owe.
 	fetchWindow = 1 << 20
-	// firstExpiries is how many questions to a silent source are given up at first. If the bodies
-	// are only larger than expected, all of them would otherwise come twice.
+	// Only one in firstExpiries of the questions to a silent source is given up at first. If the
+	// bodies are only larger than expected, or the link has stalled, all would otherwise come twice.
 	firstExpiries = 8
 )
 
@@ -29,6 +29,8 @@ type bodyFetch struct {
 	tries  uint   // tries is the number of questions so far.
 	source int    // source is the replica that was asked last.
 	turn   uint64 // turn orders the open questions; it is 0 if there is none.
+
+	overtaken bool // overtaken reports that the source has answered a later question.
 }
 
 // fetching is what the searches have in common.
@@ -102,8 +104,7 @@ func (r *Replica) fetchBodies() {
 		}
 	})
 	r.eachSlot(func(s *slot) {
-		covered := s.n <= r.catchUp.installing // by the state, which needs the links
-		if !s.missingBody.IsZero() && s.fetch.turn == 0 && r.tick >= s.fetch.at && !covered && !r.isProposalOnItsWay(s) {
+		if !s.missingBody.IsZero() && s.fetch.turn == 0 && r.tick >= s.fetch.at && r.isOfUse(s) && !r.isProposalOnItsWay(s) {
 			r.askForBody(s, sources)
 		}
 	})
@@ -118,12 +119,25 @@ func (r *Replica) fetchBodies() {
 	}
 }
 
+// isOfUse reports whether the missing body at s is needed now. A replica that is behind needs its
+// link for the state, or for the batches below h. A state may also come to cover those above h, so
+// it fetches them only to vote.
+func (r *Replica) isOfUse(s *slot) bool {
+	if s.n <= r.h {
+		return s.n > r.catchUp.installing
+	}
+	return r.execSent >= r.h || !s.committed || s.accepted
+}
+
 // checkQuestion gives the open question at s up if it is late, and counts it otherwise.
 func (r *Replica) checkQuestion(s *slot, source *sourceLoad) {
 	f := &s.fetch
 	switch {
 	case r.tick < f.at:
-	case source.expired < firstExpiries<<(2*r.peers[f.source].silences):
+	case f.overtaken:
+		f.turn = 0
+		return
+	case source.expired < max(r.sourceWindow()/firstExpiries, 1)<<(2*r.peers[f.source].silences):
 		source.expired++
 		f.turn = 0
 		return
@@ -133,11 +147,16 @@ func (r *Replica) checkQuestion(s *slot, source *sourceLoad) {
 	source.open++
 }
 
+// sourceWindow returns how many questions may be open at one source.
+func (r *Replica) sourceWindow() int {
+	return min(max(fetchWindow/r.expectedBodySize(), 1), message.MaxFetch)
+}
+
 // askForBody asks the next source that has room for the body at s: first those that prepared or
 // committed it, then the others.
 func (r *Replica) askForBody(s *slot, sources []sourceLoad) {
 	f := &s.fetch
-	window := min(max(fetchWindow/r.expectedBodySize(), 1), message.MaxFetch)
+	window := r.sourceWindow()
 	for next := f.next; next < max(f.next, r.c.N)+r.c.N; next++ {
 		i := (int(r.c.Self) + 1 + next) % r.c.N
 		p := &r.peers[i]
@@ -148,7 +167,7 @@ func (r *Replica) askForBody(s *slot, sources []sourceLoad) {
 			continue
 		}
 		r.fetching.turns++
-		f.next, f.source, f.turn = next+1, i, r.fetching.turns
+		f.next, f.source, f.turn, f.overtaken = next+1, i, r.fetching.turns, false
 		f.tries++
 		f.at = r.tick + r.bodyTimeout(f)
 		if sources[i].open == 0 {
@@ -199,8 +218,12 @@ func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 		f.turn = 0 // the answer was given up too early, so the source is still before all its open questions
 	}
 	r.eachSlot(func(o *slot) {
-		if !o.missingBody.IsZero() && o.fetch.source == int(from) && o.fetch.turn > f.turn {
-			o.fetch.at = r.tick + r.bodyTimeout(&o.fetch)
+		switch q := &o.fetch; {
+		case o.missingBody.IsZero() || q.turn == 0 || q.source != int(from):
+		case q.turn > f.turn:
+			q.at = r.tick + r.bodyTimeout(q)
+		default:
+			q.overtaken = true
 		}
 	})
 }

@@ -39,6 +39,12 @@ func (r *Replica) startCatchUp() {
 	}
 }
 
+// isBehind reports whether a certificate is above the last executed batch. A replica that has just
+// started without data has no certificate yet, so it takes the word of f+1 peers.
+func (r *Replica) isBehind() bool {
+	return r.lastExec < r.h || r.h == 0 && r.countPeers(func(p *peer) bool { return p.status.H > r.lastExec }) > r.f
+}
+
 // trackCertificate keeps a certificate until h has reached it. Under load a newer one is
 // always being written to the log, so the newest certificate is never that of h.
 func (r *Replica) trackCertificate() {

@@ -33,7 +33,7 @@ func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
 			rest = append(rest, d)
 		}
 	}
-	if len(rest) > 0 && r.spendBudget(from, 64*len(rest)) {
+	if len(rest) > 0 && r.spendReserve(from, 64*len(rest)) {
 		r.out.Serves = append(r.out.Serves, Serve{To: from, Digests: rest, Budget: historyFactor * r.c.StatusBudget, Interval: r.peers[from].budgetAt})
 	}
 }
@@ -70,14 +70,22 @@ func (r *Replica) sendBody(to message.ReplicaID, s *slot, b *message.Batch) {
 // answer sends a peer what it lacks, of about size bytes, within its budget. If bodies have used that up,
 // a small reserve is left for votes and view changes.
 func (r *Replica) answer(to message.ReplicaID, size int, m message.Message) {
-	if !r.spendBudget(to, size) {
-		p := &r.peers[to]
-		if p.reserveUsed+size > r.c.StatusBudget/16 {
-			return
-		}
-		p.reserveUsed += size
+	if r.spendReserve(to, size) {
+		r.send(int(to), m)
 	}
-	r.send(int(to), m)
+}
+
+// spendReserve is spendBudget for what may also draw on that reserve.
+func (r *Replica) spendReserve(to message.ReplicaID, size int) bool {
+	if r.spendBudget(to, size) {
+		return true
+	}
+	p := &r.peers[to]
+	if p.reserveUsed+size > r.c.StatusBudget/16 {
+		return false
+	}
+	p.reserveUsed += size
+	return true
 }
 
 // spendBudget takes size out of the bytes that a peer may get per interval in answer to its Status
@@ -133,7 +141,7 @@ func reportsCommitted(s message.ReplicaStatus) bool {
 // sendCommitted sends Committed for the numbers first to last, except those whose bit is
 // set in skip.
 func (r *Replica) sendCommitted(to message.ReplicaID, first, last, skip uint64) {
-	if below := min(last, r.h); first <= below && r.spendBudget(to, 48*int(below-first+1)) {
+	if below := min(last, r.h); first <= below && r.spendReserve(to, 48*int(below-first+1)) {
 		r.out.Serves = append(r.out.Serves, Serve{To: to, First: first, Last: below})
 	}
 	var entries []message.NDigest

@@ -255,3 +255,14 @@ func TestSection7_2_ABacklogThatIsWorkedOffIsNoStarvation(t *testing.T) {
 		t.Errorf("the primary is suspected after %d timeouts for a client that it ignores, want %d", got, fairFactor)
 	}
 }
+
+func TestSection9_1_ABehindReplicaFetchesTheOldestBodiesFirst(t *testing.T) {
+	l := newLab(t, 4, 1, nil)
+	l.hear(0, l.proof(4, crypto.Digest{5}))
+	for _, from := range []int{2, 3} {
+		l.hear(from, &message.Committed{Entries: []message.NDigest{{N: 5, Digest: l.batch(5, "a", 5).Digest}}})
+	}
+	l.wantNone(l.ticks(int(l.timeout())), "fetch-body")
+	l.do(Input{Kind: InStateInstalled, State: &message.State{N: 4}, Executed: &Executed{}})
+	l.want(l.ticks(1), "fetch-body")
+}
