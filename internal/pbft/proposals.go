@@ -106,6 +106,11 @@ func (c *cluster) agenda(ctx context.Context, enacted bool) (a *agenda, err erro
 	ctx, cancel := c.withTimeout(ctx, listTimeout)
 	defer cancel()
 	a.proposals, err = a.client.Proposals(ctx, enacted)
+	for i, x := range a.proposals {
+		if x.State == pbftclient.ProposalOpen && time.Now().After(x.Expires) { // Agreed time stands still in an idle cluster.
+			a.proposals[i].State = pbftclient.ProposalExpired
+		}
+	}
 	return a, err
 }
 
