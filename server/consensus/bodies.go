@@ -23,12 +23,13 @@ const (
 
 // bodyFetch is the state of the search for one missing body.
 type bodyFetch struct {
-	since  uint64 // since is the tick at which the body was first missed.
-	at     uint64 // at is the tick at which to ask, or to give the open question up.
-	next   int    // next counts the replicas that were tried or passed over.
-	tries  uint   // tries is the number of questions so far.
-	source int    // source is the replica that was asked last.
-	turn   uint64 // turn orders the open questions; it is 0 if there is none.
+	since   uint64 // since is the tick at which the body was first missed.
+	at      uint64 // at is the tick at which to ask, or to give the open question up.
+	askedAt uint64 // askedAt is the tick of the last question.
+	next    int    // next counts the replicas that were tried or passed over.
+	tries   uint   // tries is the number of questions so far.
+	source  int    // source is the replica that was asked last.
+	turn    uint64 // turn orders the open questions; it is 0 if there is none.
 
 	overtaken bool // overtaken reports that the source has answered a later question.
 }
@@ -37,6 +38,7 @@ type bodyFetch struct {
 type fetching struct {
 	turns      uint64 // turns is the number of questions so far.
 	gap        uint64 // gap is the longest recent wait for a source's next body, in ticks.
+	gapAt      uint64 // gapAt is the tick at which it ended.
 	proposal   uint64 // proposal is the number of the last proposal that came from the primary.
 	proposalAt uint64 // proposalAt is the tick at which it came.
 	fetched    uint64 // fetched is the number of the last body that came from another replica instead.
@@ -169,7 +171,7 @@ func (r *Replica) askForBody(s *slot, sources []sourceLoad) {
 		r.fetching.turns++
 		f.next, f.source, f.turn, f.overtaken = next+1, i, r.fetching.turns, false
 		f.tries++
-		f.at = r.tick + r.bodyTimeout(f)
+		f.askedAt, f.at = r.tick, r.tick+r.bodyTimeout(f)
 		if sources[i].open == 0 {
 			p.owesSince = r.tick
 		}
@@ -190,15 +192,33 @@ func (s *slot) hasVouched(i int) bool {
 func (r *Replica) bodyTimeout(f *bodyFetch) uint64 {
 	round := min((f.tries-1)/uint(max(len(r.members)-1, 1)), maxDoublings)
 	rtt := r.ticksTo(f.source) * 3 / 2
-	transfer := 2 * r.fetching.gap
+	transfer := 2 * r.recentGap()
 	switch {
 	case r.lastExec >= r.h:
 		transfer = max(transfer, r.transferTime(r.bodySize))
-	case transfer == 0: // this replica lags, and has not measured its sources yet
+	case r.fetching.gapAt == 0: // this replica lags, and has not measured its sources yet
 		transfer = r.transferTime(r.expectedBodySize())
 	}
 	transfer = min(transfer, r.timeout()/2/uint64(r.f+1)) << min(round, 4)
 	return max(rtt, transfer, min(r.c.RetryFirst<<(round/2), r.busyInterval()))
+}
+
+// recentGap returns the longest recent wait for a source's next large body. It halves with each timeout.
+func (r *Replica) recentGap() uint64 {
+	return r.fetching.gap >> ((r.tick - r.fetching.gapAt) / r.timeout())
+}
+
+// noteDuplicate gives a source more time that is busy with questions which were given up. Otherwise its
+// open ones would expire too, and so on. A faulty source can pretend that, so the time is limited, and
+// there is none for a body that this replica's vote waits for.
+func (r *Replica) noteDuplicate(from message.ReplicaID) {
+	r.peers[from].owesSince = r.tick
+	r.eachSlot(func(s *slot) {
+		q := &s.fetch
+		if s.committed && !s.missingBody.IsZero() && q.turn != 0 && q.source == int(from) && r.tick < q.askedAt+2*r.timeout() {
+			q.at = r.tick + r.bodyTimeout(q)
+		}
+	})
 }
 
 // noteBody restarts the timeouts of the questions that wait behind the one at s, which a source
@@ -209,9 +229,9 @@ func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 	if f.tries == 0 {
 		return
 	}
-	p.silences, x.gap, x.fetched = 0, x.gap-(x.gap+7)/8, s.n
-	if size > smallBytes {
-		x.gap = max(x.gap, min(r.tick-max(p.owesSince, f.since), r.timeout()))
+	p.silences, x.fetched = 0, s.n
+	if gap := min(r.tick-max(p.owesSince, f.since), r.timeout()); size > smallBytes && gap >= r.recentGap() {
+		x.gap, x.gapAt = gap, r.tick
 	}
 	p.owesSince = r.tick
 	if f.source != int(from) {
@@ -233,6 +253,9 @@ func (r *Replica) onBody(from message.ReplicaID, m *message.Body) {
 	n := m.Batch.Header.N
 	s := r.peek(n)
 	if s == nil || s.missingBody != m.Batch.Digest {
+		if r.missingBodies > 0 && len(m.Batch.Body) > smallBytes {
+			r.noteDuplicate(from)
+		}
 		r.reject(from, Unsolicited, n)
 		return
 	}

@@ -74,7 +74,7 @@ func (r *Replica) noteDelivery(bytes int, ticks uint64) {
 }
 
 // noteBodySize notes the size of a body that has arrived.
-func (r *Replica) noteBodySize(size int) { r.bodySize = max(size, r.bodySize-r.bodySize/8) }
+func (r *Replica) noteBodySize(size int) { r.bodySize = max(size, r.bodySize-r.bodySize/32) }
 
 // expectedBodySize returns the size to expect of a body of which only the digest is known.
 func (r *Replica) expectedBodySize() int {

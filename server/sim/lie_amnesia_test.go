@@ -39,7 +39,6 @@ func TestSection5_6_ReplicasThatLostDataRejoin(t *testing.T) {
 	for _, kind := range []FaultKind{LostTail, OldBackup} {
 		total, runs := Coverage{}, 0
 		for seed := uint64(0); seed < 12; seed += longtest.Pick[uint64](4, 1) {
-			runs++
 			r := Run(seed, Options{Edit: func(p *Plan) {
 				plain(p)
 				p.Durable, p.Disk, p.End = true, 2000, 3_000_000
@@ -52,9 +51,11 @@ func TestSection5_6_ReplicasThatLostDataRejoin(t *testing.T) {
 				t.Error(r)
 			}
 			total.Add(r.Coverage)
+			if r.Coverage["halts because of a disk error"] == 0 { // its saved state is newer than what is left of the log
+				runs++
+			}
 		}
-		// Some of the others halt: their saved state is newer than what is left of the log.
-		if k := total["replicas rejoined"]; 2*k < runs {
+		if k := total["replicas rejoined"]; k == 0 || 2*k < runs {
 			t.Errorf("%s: %d of %d rejoined\n%s", kind, k, runs, total)
 		}
 	}

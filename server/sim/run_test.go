@@ -146,7 +146,7 @@ func TestPlansAreReadable(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {
 		p := draw(seed)
-		if p.Exceeds() || len(p.Faults)+len(p.Liars) == 0 {
+		if p.Exceeds() || len(p.Faults)+len(p.Liars) == 0 && p.Strain == NoStrain && p.Race.Kind == NoRace {
 			t.Errorf("%sexceeds f, or has no fault", p)
 		}
 		if s := p.String(); len(s) > 3200 || s != fmt.Sprint(draw(seed)) {
