@@ -24,7 +24,11 @@ func TestDurableRunsAreDeterministic(t *testing.T) {
 			}
 		}
 	}
-	const first = 23 // in this seed and one of five others, power fails during a save
+	// In about one seed of five, power fails during a save. Any change to the replica may alter in which.
+	first := uint64(27)
+	for first < 60 && Run(first, Options{Edit: edit}).Coverage["power failed: during a save"] == 0 {
+		first++
+	}
 	seeds := cmp.Or(*durableSeedsFlag, longtest.Pick[uint64](2, 12))
 	reports := [2][]*Report{make([]*Report, seeds), make([]*Report, seeds)}
 	var wg sync.WaitGroup

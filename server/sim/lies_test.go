@@ -36,7 +36,8 @@ type liarRun struct {
 // otherwise need many slow runs. It only saves time: if a change to the replica alters what the
 // seed does, the other runs follow.
 var bestRuns = map[string]liarRun{
-	"B34 data lost, claims to be new": {4, 18},
+	"B34 data lost, claims to be new":       {4, 18},
+	"B43 colluding primaries fill replicas": {7, 13},
 }
 
 // runs returns the runs of a behaviour: each seed with 4 and with 7 replicas, the best run first.

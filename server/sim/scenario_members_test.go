@@ -183,7 +183,7 @@ func TestAQueryMayBeAnsweredInTheNextEpoch(t *testing.T) {
 			{Kind: Crash, Nodes: []int{3}, Until: tick}, // before its first vote, so that it passes as new
 			{Kind: Cut, Nodes: []int{3}, At: oneSecond / 2, Until: 3 * oneSecond},
 		}
-		p.Clients[0].Pause = tick
+		p.Clients[0].Pause, p.HistoryKB = tick, 16<<10 // it must be able to fetch the first batch
 	}, newInterval)
 	w.at(2*oneSecond, func() {
 		h := w.hosts[3]
