@@ -7,6 +7,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
+	"github.com/pbft-go/pbft/wire"
 )
 
 func TestAClientGoesAroundAPrimaryThatDelaysOnlyClients(t *testing.T) {
@@ -52,5 +53,33 @@ func TestADetourThatDoesNotHelpIsNotRepeatedSoon(t *testing.T) {
 		if view := c.Status(1).GetView(); view != 0 {
 			t.Errorf("the view is %d: a correct primary was deposed", view)
 		}
+	})
+}
+
+func TestABackupThatRefusesEndsTheDetour(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		const latency = 400 * time.Millisecond
+		c, k := startRoomy(t)
+		testport.Shape(t, c.replicas[0].addr, testport.Link{Delay: latency})
+		refused := 0
+		c.do(func() {
+			for _, f := range c.replicas[1:] {
+				f.refuse = func(*wire.Group) *wire.Refusal {
+					refused++
+					return overloaded(time.Hour)
+				}
+			}
+		})
+		for i := range 20 {
+			if took := timed(flood(t, k, 1, 10)); took > 2*latency {
+				t.Errorf("request %d took %v, and the primary needs only %v", i, took, latency)
+			}
+		}
+		c.do(func() {
+			if refused != 1 {
+				t.Errorf("the backups refused %d requests, want 1", refused)
+			}
+		})
 	})
 }

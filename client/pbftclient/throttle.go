@@ -111,17 +111,18 @@ func (s *Session) postpone(k *conn, r *slot, x *wire.Refusal) {
 		return
 	}
 	s.requeue(r)
-	switch x.Reason {
-	case pbftv1.RefusalReason_REFUSAL_REASON_WINDOW:
-		if r.quick < quickRetries {
-			r.quick++
-			c.wakeTarget()
-			return
-		}
-	case pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED, pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA:
+	switch {
+	case x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_WINDOW && r.quick < quickRetries:
+		r.quick++
+		c.wakeTarget()
+		return
+	case k == c.pace.detour.via: // the primary may well have room, and this backup may be lying
+		c.endDetour(c.now(), false)
+		return
+	case x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED,
+		x.Reason == pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA:
 		t.limit = max(t.inFlight, minInFlight)
 		t.caution = calmRounds * t.limit
-	default:
 	}
 	if k.index == t.replica && r.serial > t.pausedAfter { // the requests that were sent together share one pause
 		t.pausedUntil = c.now() + int64(c.pauseFor(x.RetryAfter))
