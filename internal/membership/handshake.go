@@ -40,8 +40,12 @@ const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 //
 // HTTP/2 lets a client send requests right after the TLS handshake (RFC 9113, section 3.4), but gRPC
 // waits for the server's first SETTINGS frame, to make sure that the server speaks HTTP/2. Here the
-// handshake has already shown that, so the connection begins with an empty frame of its own. The
-// server's settings apply when they arrive, and a replica ignores the extra acknowledgment.
+// handshake has already shown that, so the connection begins with an empty frame of its own.
+//
+// The server's settings apply when they arrive. Until then the client keeps to HTTP/2's initial
+// window, which is smaller than a replica's, and gRPC repeats the calls that exceed the server's limit
+// on streams. A replica ignores the extra acknowledgment. Other HTTP/2 servers may not, but none
+// can stand in between, because the connection ends at the holder of the replica's key.
 type eagerConn struct {
 	net.Conn
 	preface string // preface is the part of emptySettings that has not been read yet.
