@@ -48,7 +48,7 @@ func newOrderPath(tb testing.TB) path {
 				Cluster: cluster, N: replicas, Interval: interval, Window: windowSize, Limits: limits, WindowBytes: 256 << 20,
 				ClientWindow: clientWindow,
 			},
-			Self: message.ReplicaID(i), Incarnation: 1, Pipeline: 32, Depth: 1, MaxPending: 20_000,
+			Self: message.ReplicaID(i), Incarnation: 1, FirstFlight: 4 << 20, Pipeline: 32, Depth: 1, MaxPending: 20_000,
 			MaxPendingBytes: 64 << 20, ClientPendingBytes: 4 << 20, MaxDriftUS: 5e6, Timeout: 200, SyncInterval: 50,
 			RetryFirst: 10, StatusBudget: 1 << 20,
 		}, func(crypto.Tag, []byte) (s [crypto.SignatureSize]byte) { return s }) // the cores do not verify

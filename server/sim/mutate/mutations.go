@@ -271,7 +271,7 @@ var mutations = []mutation{
 		{relayFile, "return size > smallBytes && servedAt > 0 &&", "return size < 0 && servedAt > 0 &&"},
 	}},
 	{id: "m111", what: "a primary proposes whatever its links carry", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
-		{flightFile, "	if r.flight.limit == 0 {\n		return firstFlight\n", "	if r.flight.limit >= 0 {\n		return 1 << 30\n"},
+		{flightFile, "	if r.flight.limit == 0 {\n		return cmp.Or(r.c.FirstFlight,", "	if r.flight.limit >= 0 {\n		return cmp.Or(1<<30,"},
 	}},
 	{id: "m112", what: "a proposal is sent again whenever a Status lacks it", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
 		{statusFile, "r.tick < since+r.lossTimeout(int(to), size, last.tries) ||", "r.tick < since ||"},
