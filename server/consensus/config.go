@@ -38,6 +38,7 @@ type Config struct {
 	Pipeline           int  // own batches in flight
 	Depth              int  // own batches in flight above which only full ones are proposed
 	AutoDepth          bool // Depth is exceeded where the replicas are far apart
+	FirstFlight        int  // bytes of own batches in flight before anything is measured; 0: enough for thin links
 	MaxPending         int  // pending requests of this replica's clients
 	MaxPendingBytes    int
 	ClientPendingBytes int

@@ -1,5 +1,7 @@
 package consensus
 
+import "cmp"
+
 // How much a primary has in flight (docs/protocol.md section 4.2).
 //
 // Proposals that the links cannot carry yet are better left in the primary's queue: there they are
@@ -21,7 +23,7 @@ const (
 
 // flight is the primary's limit of bytes in flight.
 type flight struct {
-	limit      int    // limit is in bytes; 0 stands for firstFlight.
+	limit      int    // limit is in bytes; it is 0 until a batch has been measured.
 	reachedAt  uint64 // reachedAt is the last number that was proposed when the limit held requests back.
 	unloaded   uint64 // unloaded is the latency of a batch that waits behind no other, in ticks plus one.
 	latency    uint64 // latency is that of the last batch, likewise.
@@ -31,7 +33,7 @@ type flight struct {
 // flightLimit returns how many bytes of proposals may be uncommitted.
 func (r *Replica) flightLimit() int {
 	if r.flight.limit == 0 {
-		return firstFlight
+		return cmp.Or(r.c.FirstFlight, firstFlight)
 	}
 	return r.flight.limit
 }
