@@ -33,6 +33,9 @@ func (r *Replica) hasStandingQueue() bool {
 	return r.timers.executed >= since+r.c.Timeout/8+2*r.ticksToQuorum()
 }
 
+// fewOwners is the number of owners that may have a group pending, whatever its size and the backlog.
+const fewOwners = 4
+
 // admitsBacklog reports whether a client's group of this size would be served in good time.
 // Beyond the limit, round robin still serves those soon that have less than their share.
 func (r *Replica) admitsBacklog(c *client, size int) bool {
@@ -46,6 +49,8 @@ func (r *Replica) admitsBacklog(c *client, size int) bool {
 		return true
 	case c.pending.count == 0 && p.own.bytes <= 2*limit:
 		return true // its group may be larger than any share, or its name may have a busy client
+	case c.owner.bytes == 0 && p.ownOwners < fewOwners:
+		return true // one name with many client ids can keep the backlog above twice the limit
 	}
 	return c.owner.bytes+size <= limit/(p.ownOwners+1)
 }

@@ -160,8 +160,10 @@ func (r *Replica) waitsForCheckpoint() bool {
 }
 
 // understandsPace reports whether a replica is a peer that votes, and that runs a release with Pace messages.
+// Earlier releases know only version 0 of the rules. Above that version the peer's word does not count, or a
+// faulty primary could escape all probes by leaving the stamp out.
 func (r *Replica) understandsPace(i int) bool {
-	return i != int(r.c.Self) && r.peers[i].votes && r.peers[i].trip.stamp != 0
+	return i != int(r.c.Self) && r.peers[i].votes && (r.peers[i].trip.stamp != 0 || r.c.RulesVersion > 0)
 }
 
 // sendProbes sends the probes that are due. An open one is repeated, so that a lost message costs little time.

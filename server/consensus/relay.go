@@ -33,11 +33,13 @@ func (r *Replica) relayRate() int {
 
 func (r *Replica) mayRelay() bool { return r.pend.relays.spent < relayBurst }
 
-// chargeRelay charges so many copies of a group. A large group overdraws the budget. The debt is
-// limited, so that it keeps no other group waiting for ever.
+// chargeRelay charges so many copies of a group. A large group overdraws the budget, but only to a limit.
+// Relays that are sent without credit have bounds of their own and add no debt: otherwise one client could
+// renew the debt for ever, and no other client's group would be announced.
 func (r *Replica) chargeRelay(bytes, copies int) {
-	x := &r.pend.relays
-	x.spent = min(x.spent+bytes*copies, relayBurst+r.relayRate()*int(fairFactor*r.timeout()))
+	if x := &r.pend.relays; r.mayRelay() {
+		x.spent = min(x.spent+bytes*copies, relayBurst+r.relayRate()*int(fairFactor*r.timeout()))
+	}
 }
 
 // continueRelays refills the budget, and announces the groups that are due, one per owner.

@@ -96,8 +96,8 @@ func (r *Replica) RoundTrip(peer int) (RoundTrip, bool) {
 	}, true
 }
 
-// QuorumRoundTrip returns the round trip within which a quorum answers, this replica included. Faulty
-// replicas cannot move it outside the range of the correct ones. It reports false if too few have been measured.
+// QuorumRoundTrip returns the round trip within which a quorum answers, this replica included. Once all correct
+// replicas have been measured, faulty ones cannot move it outside their range. It reports false if too few have been.
 func (r *Replica) QuorumRoundTrip() (RoundTrip, bool) {
 	var least, mean, timeout [protocol.MaxReplicas]uint64
 	count := 0
