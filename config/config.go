@@ -45,6 +45,10 @@ type Config struct {
 	Listen       string   // host name or IP address that a replica listens on; empty: its host
 	HistoryKeep  int      // bytes of executed batches kept on disk; All: every one
 
+	// Joining holds the keys of the replicas that had been added, but had no vote yet, when the file
+	// was written. Files of earlier releases do not name them.
+	Joining []string
+
 	// RulesVersion and AppVersion are the agreed versions of the service's execution rules and of
 	// the application's. A cluster that has never raised them has version 0.
 	RulesVersion uint64

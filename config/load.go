@@ -46,12 +46,14 @@ func Parse(name string, data []byte) (*Config, error) {
 	if len(p.errs) > 0 {
 		return nil, p.problems()
 	}
+	p.config.readJoining(p.text)
 	return p.config, nil
 }
 
 // parser turns one file into a validated configuration.
 type parser struct {
 	file   string
+	text   []byte         // text is the file's content in UTF-8.
 	lines  map[string]int // of the keys in the file
 	config *Config
 	errs   []error
@@ -97,6 +99,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 		p.fail(0, "", "%v", err)
 		return nil
 	}
+	p.text = text
 	var root *yaml.Node
 	for dec := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var doc yaml.Node

@@ -70,7 +70,7 @@ func (c *Config) YAML() ([]byte, error) {
 	if err := enc.Encode(root); err != nil {
 		return nil, fmt.Errorf("configuration: %w", err)
 	}
-	return out.Bytes(), enc.Close()
+	return c.MarkJoining(out.Bytes()), enc.Close()
 }
 
 // list returns a list with one line per item.

@@ -68,6 +68,11 @@ func (r Resolution) Latest() (*Latest, error) {
 		if err != nil {
 			return nil, fmt.Errorf("this program does not understand the cluster's configuration, and may need an upgrade: %w", err)
 		}
+		for i, n := range cfg.Nodes {
+			if n.Key != "" && !slices.Contains(s.voters, i) {
+				cfg.Joining = append(cfg.Joining, n.Key)
+			}
+		}
 		return &Latest{s.epoch, s.x.GetBeginsAfter(), s.epoch > c.Epoch(), s.voters, crypto.Digest(s.x.GetDigest()), cfg}, nil
 	}
 	return nil, fmt.Errorf("%w: no %d voters report the same configuration for epoch %d", ErrUnconfirmed, c.Voters().Witnesses(), c.Epoch())

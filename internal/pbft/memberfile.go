@@ -21,7 +21,7 @@ func withShared(file, shared *config.Config) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	next.Epoch = shared.Epoch
+	next.Epoch, next.Joining = shared.Epoch, shared.Joining
 	return next, nil
 }
 
@@ -79,6 +79,9 @@ func (p *program) refreshFile(c *cluster, shared, before *config.Config, write b
 	}
 	name := p.options.config
 	changed, err := changedKeys(c.file, next)
+	if len(changed) == 0 && !slices.Equal(c.file.Joining, next.Joining) {
+		changed = []string{"nodes"}
+	}
 	switch {
 	case err != nil:
 		return err
@@ -111,7 +114,7 @@ func (p *program) writeFile(name string, changed []string, next *config.Config) 
 			return err
 		}
 	}
-	return replaceFile(name, text)
+	return replaceFile(name, next.MarkJoining(text))
 }
 
 // replaceFile replaces the contents of a file atomically. It follows symbolic links, and keeps the

@@ -22,6 +22,10 @@ type Config struct {
 	SaveBytes    int   // bytes executed from one saved state to the next; 0: 96 MiB
 	HistoryKeep  int64 // bytes of executed bodies kept on disk; 0: 1 GiB, negative: all
 
+	// Remembers reports that no client had been evicted when the epoch of the configuration began with a
+	// sealed or restored state. That state cannot tell, because MaxClients may have been lower before.
+	Remembers bool
+
 	// CheckRejoin reports whether the holder of a replica's key has signed a request to rejoin. All
 	// replicas must agree. nil: by GroupView.SignedBy.
 	CheckRejoin func(replica int, key crypto.PublicKey, g *request.GroupView) bool

@@ -1,0 +1,40 @@
+package config
+
+import (
+	"bytes"
+	"fmt"
+	"regexp"
+	"slices"
+)
+
+// A file marks each replica without a vote by a comment that names its key. A setting would be plainer,
+// but earlier releases refuse unknown ones, and must be able to start a new replica from such a file.
+var joiningMark = regexp.MustCompile(`(?m)^[ \t]*# no vote yet: (\S+)[ \t\r]*(\n|\z)`)
+
+// readJoining sets Joining from the marks in the text of a file.
+func (c *Config) readJoining(text []byte) {
+	marked := make(map[string]bool)
+	for _, m := range joiningMark.FindAllSubmatch(text, -1) {
+		marked[string(m[1])] = true
+	}
+	for _, n := range c.Nodes {
+		if marked[n.Key] {
+			c.Joining = append(c.Joining, n.Key)
+		}
+	}
+}
+
+// MarkJoining returns the text of a configuration file with a comment for each replica in c.Joining,
+// in place of any such comments that it had.
+func (c *Config) MarkJoining(text []byte) []byte {
+	text = joiningMark.ReplaceAll(text, nil)
+	if len(c.Joining) > 0 && !bytes.HasSuffix(text, []byte("\n")) {
+		text = append(text, '\n')
+	}
+	for _, n := range c.Nodes {
+		if slices.Contains(c.Joining, n.Key) {
+			text = fmt.Appendf(text, "# no vote yet: %s\n", n.Key)
+		}
+	}
+	return text
+}
