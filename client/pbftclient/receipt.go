@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -91,7 +92,7 @@ func (s *Session) collectReceipt(ctx context.Context, p *panel, number uint64) (
 	}
 	var tally agree.Tally[statement]
 	var signers agree.Set
-	receipts, d := map[int]*pbftv1.Receipt{}, &agree.Disagreement{Needed: p.receiptSigners()}
+	receipts, d := map[int]*pbftv1.Receipt{}, &agree.Disagreement{Needed: p.voters.Witnesses()}
 	for a := range agree.Poll(ctx, p.voters, ask) {
 		if a.Err != nil {
 			d.Failures = append(d.Failures, agree.Failure{Replica: a.Replica, Err: a.Err})
@@ -100,7 +101,7 @@ func (s *Session) collectReceipt(ctx context.Context, p *panel, number uint64) (
 		r := a.Value
 		receipts[a.Replica] = r.Receipt
 		equal := tally.Add(a.Replica, statement{r.signed, uint64(len(r.GetResult())) + r.GetTombstone().GetSize()})
-		if p.voters.Count(equal) < d.Needed {
+		if !p.voters.Vouch(equal) {
 			continue
 		}
 		if signers == 0 {
@@ -112,14 +113,6 @@ func (s *Session) collectReceipt(ctx context.Context, p *panel, number uint64) (
 		return nil, d
 	}
 	return mergeReceipts(receipts, signers), nil
-}
-
-// receiptSigners returns how many signatures VerifyReceipt requires with a current configuration file.
-func (p *panel) receiptSigners() int {
-	if !p.c.membersCanChange() || p.known.Epoch() == 0 {
-		return p.voters.Witnesses()
-	}
-	return min(request.KeyHolders(p.known.Anchor().Keys).WitnessesWithNewcomer(), p.voters.Quorum())
 }
 
 // mergeReceipts returns one receipt with the signatures of all signers. It copies only the fields that
@@ -162,8 +155,8 @@ func checkSignature(cluster crypto.ClusterID, replica int, key crypto.PublicKey,
 // replicas that signed it. At least one of them is correct, provided that no more than f of those keys
 // are in the wrong hands. The size in a tombstone is not signed.
 //
-// The file of a cluster that has been changed does not say whether a replica was just added and has no
-// vote yet. With 5, 6, 8, 9, … replicas, such a file therefore requires one signature more than f+1.
+// The signers must include f+1 replicas that are not in cfg.Joining, because all of those may be faulty
+// beside f voters.
 func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err error) {
 	if !cfg.Keyed() {
 		return nil, errors.New("the configuration has no keys of replicas, by which receipts are verified")
@@ -183,14 +176,16 @@ func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err er
 	for i, s := range x.GetSignatures() {
 		list[i] = request.ReceiptSignature{Replica: int(s.GetReplica()), Signature: s.GetSignature()}
 	}
-	if signers, err = r.Verify(cfg.ClusterID, file.Anchor().Keys, list); err != nil {
+	signers, err = r.Verify(cfg.ClusterID, file.Anchor().Keys, list)
+	if err != nil {
 		return nil, err
 	}
-	changed := cfg.Signed() && (cfg.Epoch > 0 || cfg.ClusterState == config.Existing)
-	if all := file.Voters(); changed && len(signers) < all.WitnessesWithNewcomer() {
-		return nil, fmt.Errorf(
-			"it has %d valid signatures and needs %d, because one of the %d replicas in the file may have no vote yet",
-			len(signers), all.WitnessesWithNewcomer(), all.Len())
+	joining := file.Voters().Where(func(i int) bool { return slices.Contains(cfg.Joining, cfg.Nodes[i].Key) })
+	voters := agree.NewVoters(slices.DeleteFunc(slices.Collect(file.Voters().All()), joining.Has)...)
+	if valid := agree.SetOf(signers...); !voters.Vouch(valid) {
+		return nil, fmt.Errorf("it needs the signatures of %d voters, and has %d: "+
+			"the replicas %v do not count, because they have no vote in this configuration",
+			voters.Witnesses(), voters.Count(valid), slices.Collect(joining.All()))
 	}
 	return signers, nil
 }

@@ -137,8 +137,8 @@ func (v Voters) appendSorted(numbers []uint64, of func(replica int) (uint64, boo
 	return numbers
 }
 
-// WitnessesWithNewcomer is Witnesses for a party that knows the replicas from a configuration file
-// alone. One of them may have been added and have no vote yet, and may lie beside f of the others.
+// WitnessesWithNewcomer is Witnesses for a party whose configuration file may not say who votes. One
+// of its replicas may have been added and have no vote yet, and may lie beside f of the others.
 func (v Voters) WitnessesWithNewcomer() int {
 	const fewestVoters = 4
 	if v.Len() <= fewestVoters {

@@ -1,6 +1,8 @@
 package pbft
 
 import (
+	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -64,36 +66,57 @@ func TestAReceiptProvesAnOperationOffline(t *testing.T) {
 	})
 }
 
+// signedBy returns a receipt of an operation that was never ordered. keys holds the signers' key files.
+func signedBy(t *testing.T, id crypto.ClusterID, keys map[uint32]string) string {
+	t.Helper()
+	op := []byte("never ordered")
+	r := request.Receipt{
+		Epoch: 1, Client: "eve", Number: 1, Kind: request.KindOperation, Op: op, N: 1, Result: id.ValueDigest(nil),
+	}
+	x := &pbftv1.Receipt{
+		ClusterId: id[:], Epoch: 1, Client: "eve", Number: 1, Op: op, N: 1,
+		Kind: pbftv1.RequestKind_REQUEST_KIND_OPERATION,
+	}
+	for i, name := range keys { //maporder: signatures may come in any order
+		key, err := identity.ReadKey(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sig := r.Sign(crypto.NewSigner(key), id)
+		x.Signatures = append(x.Signatures, &pbftv1.ReceiptSignature{Replica: i, Signature: sig[:]})
+	}
+	text, err := wire.Marshaler{}.Marshal(x)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func tempConfig(t *testing.T, text []byte) string {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "pbft.yaml")
+	if err := os.WriteFile(name, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return name
+}
+
 // One voter may be faulty, and so may a replica that was added and has no vote yet.
 func TestAReplicaWithoutAVoteSignsNoReceipt(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "ckpt_interval: 8")
-		joiner, present := filepath.Join(t.TempDir(), "replica-4.pem"), filepath.Join(t.TempDir(), "present.yaml")
-		r.want(t, exitOK, "member", "add", freeAddr(t), keyFile(t, joiner))
+		joiner := filepath.Join(t.TempDir(), "replica-4.pem")
+		r.want(t, exitOK, "member", "add", freeAddr(t), keyFile(t, joiner), "--write")
 		file := newTestbed("")
 		file.want(t, exitOK, "member", "list", "--file", "-c", r.file)
-		if err := os.WriteFile(present, file.stdout.Bytes(), 0o600); err != nil {
-			t.Fatal(err)
+		present := tempConfig(t, file.stdout.Bytes())
+		forged := signedBy(t, r.Config.ClusterID, map[uint32]string{3: r.Keys[3], 4: joiner})
+		for _, name := range []string{present, r.file} {
+			b := newTestbed(forged)
+			b.want(t, exitFailed, "verify", "-", "-c", name)
+			wantAll(t, b.stderr.String(), "the replicas [4] do not count")
 		}
-		id := r.Config.ClusterID
-		forged := request.Receipt{Epoch: 1, Client: "eve", Number: 1, Kind: request.KindOperation, Op: []byte("never ordered"), N: 1, Result: id.ValueDigest(nil)}
-		x := &pbftv1.Receipt{ClusterId: id[:], Epoch: 1, Client: "eve", Number: 1, Kind: pbftv1.RequestKind_REQUEST_KIND_OPERATION, Op: forged.Op, N: 1}
-		for i, name := range []string{r.Keys[3], joiner} {
-			key, err := identity.ReadKey(name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			sig := forged.Sign(crypto.NewSigner(key), id)
-			x.Signatures = append(x.Signatures, &pbftv1.ReceiptSignature{Replica: uint32(3 + i), Signature: sig[:]})
-		}
-		text, err := wire.Marshaler{}.Marshal(x)
-		if err != nil {
-			t.Fatal(err)
-		}
-		b := newTestbed(string(text))
-		b.want(t, exitFailed, "verify", "-", "-c", present)
-		wantAll(t, b.stderr.String(), "may have no vote yet")
 
 		r.want(t, exitOK, "submit", "--client", "admin/shop", "--number", "7", "ordered")
 		r.StopReplica(3)
@@ -101,8 +124,42 @@ func TestAReplicaWithoutAVoteSignsNoReceipt(t *testing.T) {
 		genuine.want(t, exitOK, "receipt", "admin/shop", "7", "-c", r.file)
 		newTestbed(genuine.stdout.String()).want(t, exitOK, "verify", "-", "-c", present)
 
-		b = newTestbed(`{"signatures":[` + strings.Repeat("{},", 100_000) + "{}]}")
+		b := newTestbed(`{"signatures":[` + strings.Repeat("{},", 100_000) + "{}]}")
 		b.want(t, exitUsage, "verify", "-", "-c", present)
 		wantAll(t, b.stderr.String(), "at most 64 signatures")
 	})
+}
+
+func TestAReceiptNeedsFPlusOneOfTheVotersInTheFile(t *testing.T) {
+	t.Parallel()
+	var keys, lines []string
+	head := "cluster_id: " + strings.Repeat("ab", 32) + "\nepoch: 1\ncluster_state: existing\nclient_auth: signature\n" +
+		"admins: [" + keyFile(t, filepath.Join(t.TempDir(), "admin.pem")) + "]\nnodes:\n"
+	for i := range 6 {
+		keys = append(keys, filepath.Join(t.TempDir(), "replica.pem"))
+		lines = append(lines, keyFile(t, keys[i]))
+		head += fmt.Sprintf("  - {host: localhost, port: %d, key: %s}\n", 30000+i, lines[i])
+	}
+	marks := "# no vote yet: " + lines[4] + "\r\n# no vote yet: " + lines[5]
+	for _, test := range []struct {
+		name, marks string
+		signers     []uint32
+		code        int
+		says        string
+	}{
+		{"a file of a release", "", []uint32{0, 1}, exitOK, "no signature to spare"},
+		{"two voters", marks, []uint32{0, 1}, exitOK, ""},
+		{"one voter and two newcomers", marks, []uint32{3, 4, 5}, exitFailed, "[4 5] do not count"},
+		{"two voters and a newcomer", marks, []uint32{2, 3, 4}, exitOK, ""},
+	} {
+		signers := map[uint32]string{}
+		for _, i := range test.signers {
+			signers[i] = keys[i]
+		}
+		b := newTestbed(signedBy(t, crypto.ClusterID(bytes.Repeat([]byte{0xab}, 32)), signers))
+		b.want(t, test.code, "verify", "-", "-c", tempConfig(t, []byte(head+test.marks)))
+		if got := b.stderr.String(); !strings.Contains(got, test.says) || test.says == "" && got != "" {
+			t.Errorf("%s: standard error is %q, want %q", test.name, got, test.says)
+		}
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/wire"
@@ -23,13 +24,13 @@ func (p *program) verifyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify FILE",
 		Short: "Check a receipt, without the cluster",
-		Long: `verify checks a receipt by the replicas' keys in the configuration, and prints
-what it proves. So many replicas signed it that at least one of them is correct.
-The command connects to nobody. FILE - is standard input. An operation or a result
-that is not one line of printable text is shown in base64.
+		Long: `verify checks a receipt against the replicas' keys in the configuration, and prints
+what it proves. A valid receipt is signed by f+1 voters, so at least one signer is
+correct. The command connects to nobody. If FILE is -, it reads standard input. An
+operation or a result that is not one line of printable text is shown in base64.
 
-After a change of the cluster's members or keys, name a configuration of the time
-in which the receipt was made: "` + p.names.Self + ` member list --file" writes the present one.
+After a change of the cluster's members or keys, use a configuration from the time
+when the receipt was made: "` + p.names.Self + ` member list --file" prints the current one.
 
 Exit codes: 0 valid, 1 not valid, 2 FILE is no receipt, or the configuration has
 no keys.`,
@@ -53,12 +54,19 @@ no keys.`,
 			if err != nil {
 				return fmt.Errorf("%s is not valid: %w", args[0], err)
 			}
-			if r.GetEpoch() != cfg.Epoch {
-				p.names.Notef(p.stderr, "the receipt is of epoch %d and %s of epoch %d, so it is only as good as the keys in that file",
-					r.GetEpoch(), p.options.config, cfg.Epoch)
-			}
+			p.warnOfNewcomers(cfg, len(signers))
 			return p.print(describeReceipt(r, signers))
 		},
+	}
+}
+
+// warnOfNewcomers warns if a receipt with so many signatures could rest on a replica without a vote that
+// the file does not mark.
+func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
+	unmarked := cfg.Signed() && (cfg.Epoch > 0 || cfg.ClusterState == config.Existing) && len(cfg.Joining) == 0
+	if unmarked && signatures < agree.Everybody(cfg.Present()).WitnessesWithNewcomer() {
+		p.names.Notef(p.stderr, "warning: the receipt has no signature to spare, so it proves nothing "+
+			"if one of its signers had no vote yet; files from earlier releases do not mark such replicas")
 	}
 }
 
