@@ -53,6 +53,10 @@ type Report struct {
 	// reading began is then in a batch before Next.
 	Complete bool
 
+	// Ahead and Behind hold the replicas that were still answering at the end. Those in Ahead claim to
+	// have executed batch Next, and those in Behind do not.
+	Ahead, Behind agree.Set
+
 	Liars    agree.Set       // Liars have sent other requests for a batch than f+1 others.
 	Failures []agree.Failure // Failures holds the errors of the replicas that dropped out.
 }
@@ -94,6 +98,7 @@ func (r *Reader) Read(ctx context.Context, from uint64) (Report, error) {
 	err := x.run(asking)
 	cancel()
 	x.wg.Wait()
+	x.Ahead, x.Behind = x.sides()
 	if err == nil || errors.Is(err, ErrCutShort) {
 		err = cmp.Or(x.reportGap(), err)
 	}
@@ -111,9 +116,7 @@ func (x *reading) run(ctx context.Context) error {
 		}
 		var pause <-chan time.Time
 		if x.ask(ctx); x.where(func(s *source) bool { return s.busy }) == 0 {
-			ahead := x.where(func(s *source) bool { return s.page.GetEnd() > x.Next })
-			behind := x.where(func(s *source) bool { return s.page.GetEnd() <= x.Next })
-			switch {
+			switch ahead, behind := x.sides(); {
 			case ahead != 0 && behind != 0 && x.rounds < lagRounds:
 				pause = time.After(lagPause)
 			case x.Voters.Vouch(ahead):
@@ -144,6 +147,12 @@ func (x *reading) run(ctx context.Context) error {
 // where returns the replicas that have not dropped out, and satisfy a condition.
 func (x *reading) where(holds func(*source) bool) agree.Set {
 	return x.Voters.Where(func(i int) bool { return !x.sources[i].out && holds(x.sources[i]) })
+}
+
+// sides returns the replicas that claim to have executed the next batch, and those that do not.
+func (x *reading) sides() (ahead, behind agree.Set) {
+	return x.where(func(s *source) bool { return s.page.GetEnd() > x.Next }),
+		x.where(func(s *source) bool { return s.page != nil && s.page.GetEnd() <= x.Next })
 }
 
 // ask asks the replicas whose pages are used up.

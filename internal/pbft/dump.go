@@ -27,9 +27,11 @@ Client ids that are not numbers are strings; data that is not UTF-8 is
 {"base64": "…"}. Standard error names the batches that are missing, and the
 replicas that contradict the others.
 
-With --replica it prints one replica's claim instead, which nobody has checked.
+If too few replicas answer to confirm the rest of the history, it prints the claim of
+a single replica, and says on standard error where that begins. With --replica, the
+whole output is one replica's claim, which nobody has checked.
 
-Exit codes: 0 done, 1 too few replicas answer, so the newest batches are missing.`,
+Exit codes: 0 done, 1 no replica answers, or those that have more stop answering.`,
 		Args: cli.Args(0, 0, "no argument"),
 	}
 	cmd.Flags().IntVar(&replica, "replica", 0, "the only replica to ask and believe, `INDEX` from 0 (default: compare all voters)")
@@ -47,75 +49,127 @@ Exit codes: 0 done, 1 too few replicas answer, so the newest batches are missing
 	return cmd
 }
 
+// A dump is a history that is being printed.
+type dump struct {
+	p     *program
+	c     *cluster
+	out   *bufio.Writer
+	line  []byte
+	begun bool // begun is set once the opening bracket has been written.
+
+	failures []agree.Failure
+}
+
 // printHistory prints the history that the given replicas vouch for.
 func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Voters) error {
-	out := bufio.NewWriterSize(p.stdout, 64<<10)
-	line, separator := []byte(nil), "["
-	r := history.Reader{
-		Voters: voters,
-		Fetch: func(ctx context.Context, i int, from uint64) (*pbftv1.DumpResponse, error) {
-			return askOne(ctx, c, i, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
-				return pbftv1.NewAdminServiceClient(g).Dump(ctx, &pbftv1.DumpRequest{From: from})
-			})
-		},
-		Batch: func(requests []*pbftv1.DumpEntry) error {
-			line = line[:0]
-			for _, e := range requests {
-				line, separator = wire.AppendDumpEntry(append(line, separator...), e.GetClient(), e.GetNumber(), e.GetOp()), ", "
-			}
-			if _, err := out.Write(cli.ForOutput(p.stdout, line)); err != nil {
-				return fmt.Errorf("standard output: %w", err)
-			}
-			return nil
-		},
-		Gap: func(gap history.Gap) error {
-			for i := range gap.Holders.All() {
-				p.names.Notef(p.stderr, "\"%s\" prints what that replica claims of the following",
-					p.line("dump", "--replica", i))
-			}
-			p.names.Notef(p.stderr, "batches %d to %d are missing", gap.First, gap.Last)
-			return nil
-		},
+	d := &dump{p: p, c: c, out: bufio.NewWriterSize(p.stdout, 64<<10)}
+	report, err := d.read(ctx, voters, 1)
+	if errors.Is(err, history.ErrCutShort) && report.Ahead|report.Behind != 0 {
+		if voters.Vouch(report.Behind) {
+			err = nil // Otherwise one liar could fail the command while another replica is down.
+		} else {
+			report, err = d.readClaims(ctx, voters, &report)
+		}
 	}
-	report, err := r.Read(ctx, 1)
 	if err != nil && !errors.Is(err, history.ErrCutShort) {
 		return err
 	}
-	if separator == "[" && err == nil {
-		_, _ = out.WriteString("[") // Flush returns the error
+	if d.begun {
+		_, _ = d.out.WriteString("]\n") // Flush returns the error
+	} else if err == nil {
+		_, _ = d.out.WriteString("[]\n")
 	}
-	if separator != "[" || err == nil {
-		_, _ = out.WriteString("]\n")
-	}
-	if err := out.Flush(); err != nil {
+	if err := d.out.Flush(); err != nil {
 		return fmt.Errorf("standard output: %w", err)
 	}
-	return p.judgeHistory(c, voters, &report, err != nil)
+	if err != nil {
+		return d.cutShort(report.Next)
+	}
+	if !report.Complete {
+		d.pointTo(report.Ahead)
+		p.names.Notef(p.stderr, "warning: no quorum confirms the end, so there may be batches from %d on", report.Next)
+	}
+	return nil
 }
 
-// judgeHistory says what the user must know about a history that was printed.
-func (p *program) judgeHistory(c *cluster, voters agree.Voters, report *history.Report, cutShort bool) error {
+// readClaims continues a reading that too few replicas confirm, with the word of one at a time. It
+// serves an operator who is left with a single replica.
+func (d *dump) readClaims(ctx context.Context, voters agree.Voters, before *history.Report) (history.Report, error) {
+	d.p.names.Notef(d.p.stderr, "warning: too few replicas answer alike to confirm the history: that takes %d",
+		voters.Witnesses())
+	next, reached := before.Next, before.Next
+	for i := range before.Ahead.All() {
+		d.p.names.Notef(d.p.stderr, "warning: from batch %d on, this is the claim of replica %d alone", next, i)
+		report, err := d.read(ctx, agree.NewVoters(i), next)
+		if err != nil && !errors.Is(err, history.ErrCutShort) {
+			return report, err
+		}
+		if err == nil && report.Next > next {
+			reached = report.Next
+		}
+		next = report.Next
+	}
+	if reached < next {
+		return history.Report{Next: next}, history.ErrCutShort
+	}
+	return history.Report{Next: next}, nil
+}
+
+// read prints the batches that the given replicas vouch for.
+func (d *dump) read(ctx context.Context, voters agree.Voters, from uint64) (history.Report, error) {
+	r := history.Reader{Voters: voters, Fetch: d.fetch, Batch: d.printBatch, Gap: d.noteGap}
+	report, err := r.Read(ctx, from)
 	for i := range report.Liars.All() {
-		p.names.Notef(p.stderr, "warning: replica %d at %s is faulty: its history contradicts that of the others",
-			i, c.addrs[i])
+		d.p.names.Notef(d.p.stderr, "warning: replica %d at %s is faulty: its history contradicts that of the others",
+			i, d.c.addrs[i])
 	}
-	if report.Complete {
-		return nil
+	d.failures = append(d.failures, report.Failures...)
+	return report, err
+}
+
+func (d *dump) fetch(ctx context.Context, i int, from uint64) (*pbftv1.DumpResponse, error) {
+	return askOne(ctx, d.c, i, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
+		return pbftv1.NewAdminServiceClient(g).Dump(ctx, &pbftv1.DumpRequest{From: from})
+	})
+}
+
+func (d *dump) printBatch(requests []*pbftv1.DumpEntry) error {
+	d.line = d.line[:0]
+	for _, e := range requests {
+		separator := ", "
+		if !d.begun {
+			separator, d.begun = "[", true
+		}
+		d.line = wire.AppendDumpEntry(append(d.line, separator...), e.GetClient(), e.GetNumber(), e.GetOp())
 	}
-	if !cutShort {
-		p.names.Notef(p.stderr, "warning: fewer than a quorum answer, so there may be batches from %d on", report.Next)
-		return nil
+	if _, err := d.out.Write(cli.ForOutput(d.p.stdout, d.line)); err != nil {
+		return fmt.Errorf("standard output: %w", err)
 	}
+	return nil
+}
+
+func (d *dump) noteGap(gap history.Gap) error {
+	d.pointTo(gap.Holders)
+	d.p.names.Notef(d.p.stderr, "batches %d to %d are missing", gap.First, gap.Last)
+	return nil
+}
+
+// pointTo says how to get the batches that were left out because too few replicas claim to have them.
+func (d *dump) pointTo(claimants agree.Set) {
+	for i := range claimants.All() {
+		d.p.names.Notef(d.p.stderr, "replica %d claims to have batches that too few others confirm; \"%s\" prints them",
+			i, d.p.line("dump", "--replica", i))
+	}
+}
+
+// cutShort returns the error for a dump that lacks the batches from next on.
+func (d *dump) cutShort(next uint64) error {
 	var errs []error
-	if voters.Len() > 1 {
-		errs = append(errs, fmt.Errorf("no %d replicas agree on what comes next; --replica prints the claim of a single one",
-			voters.Witnesses()))
+	for _, f := range d.failures {
+		errs = append(errs, fmt.Errorf("replica %d at %s: %w", f.Replica, d.c.addrs[f.Replica], f.Err))
 	}
-	for _, f := range report.Failures {
-		errs = append(errs, fmt.Errorf("replica %d at %s: %w", f.Replica, c.addrs[f.Replica], f.Err))
-	}
-	if report.Next > 1 || len(report.Failures) == 0 {
-		errs = append(errs, fmt.Errorf("batches from %d on are missing", report.Next))
+	if next > 1 || len(errs) == 0 {
+		errs = append(errs, fmt.Errorf("batches from %d on are missing", next))
 	}
 	return errors.Join(errs...)
 }

@@ -96,10 +96,27 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 			name: "two have everything", replicas: []historian{gone, all, all, gone}, want: "abcdefgh",
 			says: "there may be batches from 9 on\n",
 		},
-		{name: "only one answers", replicas: []historian{gone, all, gone, gone}, says: "gone\n", code: exitFailed},
+		{
+			name: "only one answers", replicas: []historian{gone, all, gone, gone}, want: "abcdefgh",
+			says: "from batch 1 on, this is the claim of replica 1 alone\n" +
+				"client: warning: no quorum confirms the end, so there may be batches from 9 on\n",
+		},
+		{
+			name: "only an empty one answers", replicas: []historian{gone, holds(""), gone, gone},
+			says: "there may be batches from 1 on\n",
+		},
+		{
+			name: "one of two is behind", replicas: []historian{holds("ab"), gone, gone, all}, want: "abcdefgh",
+			says: "from batch 3 on, this is the claim of replica 3 alone\n" +
+				"client: warning: no quorum confirms the end, so there may be batches from 9 on\n",
+		},
+		{
+			name: "the only one fails", replicas: []historian{all.until(4, nil, errors.New("gone")), gone, gone, gone},
+			want: "abc", says: "batches from 4 on are missing\n", code: exitFailed,
+		},
 		{
 			name: "only one is ahead", replicas: []historian{holds("ab"), holds(""), gone, all}, want: "ab",
-			says: "batches from 3 on are missing\n", code: exitFailed,
+			says: "there may be batches from 3 on\n",
 		},
 		{
 			name: "a state came from others", want: "abcdefghijkl",
@@ -117,7 +134,7 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 		{name: "a liar adds a batch", replicas: []historian{holds("abcX"), holds("abc"), holds("abc"), holds("abc")}, want: "abc"},
 		{name: "a liar hides the end", replicas: []historian{holds("ab"), holds("ab"), all, all}, want: "abcdefgh"},
 		{
-			name: "a liar skips ahead", want: "ab", says: "batches from 3 on are missing\n", code: exitFailed,
+			name: "a liar skips ahead", want: "ab", says: "there may be batches from 3 on\n",
 			replicas: []historian{holds("").until(0, &pbftv1.DumpResponse{Begin: 1 << 60, End: 1 << 60}, nil), holds("ab"), holds("ab"), gone},
 		},
 		{
@@ -127,8 +144,8 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 		},
 		{name: "one fails on the way", replicas: []historian{all.until(4, nil, errors.New("gone")), all, all, all}, want: "abcdefgh"},
 		{
-			name: "too many fail", replicas: []historian{all.until(4, nil, errors.New("gone")), all, gone, gone}, want: "abc",
-			says: "batches from 4 on are missing\n", code: exitFailed,
+			name: "one of two fails", replicas: []historian{all.until(4, nil, errors.New("gone")), all, gone, gone},
+			want: "abcdefgh", says: "there may be batches from 9 on\n",
 		},
 		{name: "nobody answers", replicas: []historian{gone, gone, gone, gone}, says: "gone\n", code: exitFailed},
 		{name: "a liar stands still", replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 4, End: 4, Next: 4}, nil), all, all, all}, want: "abcdefgh"},
