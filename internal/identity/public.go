@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"net"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -110,15 +111,29 @@ func (c *Certificates) For(h *tls.ClientHelloInfo) *tls.Certificate {
 	return &c.server
 }
 
-// Or chooses between the replica's own certificates and another one that its operator provides.
-// Under the replica's own host, programs expect what cluster.crt verifies. They get the other
-// certificate under all other names, and browsers get it wherever it is valid.
+// Or chooses between the replica's own certificates and another one that its operator provides. A
+// client gets the other one under the names that it is valid for, since no handshake tells which roots
+// a client trusts, and also under those that the replica's own are not valid for.
 func (c *Certificates) Or(other *tls.Certificate, h *tls.ClientHelloInfo) *tls.Certificate {
-	browser := !slices.Contains(h.SignatureSchemes, tls.Ed25519) && slices.Contains(h.SupportedProtos, "http/1.1")
-	if h.ServerName != ServerName && (!covers(c.server.Leaf, h) || browser && covers(other.Leaf, h)) {
+	if h.ServerName != ServerName && (!covers(c.server.Leaf, h) || c.prefers(other.Leaf, h)) {
 		return other
 	}
 	return c.For(h)
+}
+
+// prefers reports whether a client that has dialled the replica's host expects the other certificate.
+func (c *Certificates) prefers(other *x509.Certificate, h *tls.ClientHelloInfo) bool {
+	if h.ServerName != "" {
+		return covers(other, h)
+	}
+	named := func(ip net.IP) bool { return slices.ContainsFunc(other.IPAddresses, ip.Equal) }
+	if h.Conn != nil {
+		if local, ok := h.Conn.LocalAddr().(*net.TCPAddr); ok && named(local.IP) {
+			return true
+		}
+	}
+	browser := !slices.Contains(h.SignatureSchemes, tls.Ed25519) && slices.Contains(h.SupportedProtos, "http/1.1")
+	return slices.ContainsFunc(c.server.Leaf.IPAddresses, named) || browser && covers(other, h)
 }
 
 // covers reports whether a certificate can be valid for the host that a client has dialled. A client

@@ -69,7 +69,7 @@ func TestEveryClientGetsACertificateThatTheStoredOnesVerify(t *testing.T) {
 	}
 }
 
-func TestAnotherCertificateDoesNotDisplaceTheOwnOnes(t *testing.T) {
+func TestAnotherCertificateDisplacesTheOwnOnesOnlyWhereItIsValid(t *testing.T) {
 	own := certificatesOf(t, 1, "a.example")
 	web, overlapping := &certificatesOf(t, 2, "www.example").server, &certificatesOf(t, 2, "a.example").server
 	both := []string{"h2", "http/1.1"}
@@ -82,10 +82,11 @@ func TestAnotherCertificateDoesNotDisplaceTheOwnOnes(t *testing.T) {
 		want    *tls.Certificate
 	}{
 		{"curl", "a.example", withEd25519, both, web, &own.server},
-		{"curl", "a.example", withEd25519, both, overlapping, &own.server},
+		{"curl", "a.example", withEd25519, both, overlapping, overlapping},
 		{"curl", "www.example", withEd25519, both, web, web},
 		{"curl", "", withEd25519, both, web, web},
-		{"grpcio", "a.example", withoutEd25519, []string{"h2"}, overlapping, &own.ecdsa},
+		{"grpcio", "a.example", withoutEd25519, []string{"h2"}, overlapping, overlapping},
+		{"grpcio", "a.example", withoutEd25519, []string{"h2"}, web, &own.ecdsa},
 		{"a browser", "a.example", withoutEd25519, both, overlapping, overlapping},
 		{"a browser", "a.example", withoutEd25519, both, web, &own.ecdsa},
 		{"a browser", "www.example", withoutEd25519, both, web, web},
@@ -102,6 +103,12 @@ func TestAnotherCertificateDoesNotDisplaceTheOwnOnes(t *testing.T) {
 	byAddress := certificatesOf(t, 1, "10.0.0.1")
 	if got := byAddress.Or(web, &tls.ClientHelloInfo{SignatureSchemes: withEd25519}); got != &byAddress.server {
 		t.Errorf("a client that dials the replica's IP address gets %v", got.Leaf.Subject)
+	}
+	for host, want := range map[string]bool{"10.0.0.1": true, "10.0.0.2": false} { //maporder: each by itself
+		other := &certificatesOf(t, 2, host).server
+		if got := byAddress.Or(other, &tls.ClientHelloInfo{SignatureSchemes: withEd25519}); (got == other) != want {
+			t.Errorf("beside a certificate for %s, a client that dials 10.0.0.1 gets %v", host, got.Leaf.Subject)
+		}
 	}
 }
 

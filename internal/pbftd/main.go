@@ -153,7 +153,8 @@ func (o *options) define(fs *pflag.FlagSet) {
 	fs.StringVar(&o.logLevel, "log-level", "", "debug, info, warn or error (default info, or debug for a file)")
 	fs.StringVar(&o.pprof, "pprof", "", "serve profiles over HTTP at this `ADDRESS`; a port alone is one of 127.0.0.1")
 	fs.StringVar(&o.KeyFile, "key", "", "`FILE` with this replica's private key (default: replica-INDEX.pem or replica.pem beside the configuration)")
-	fs.StringVar(&o.TLSCert, "tls-cert", "", "`FILE` with a certificate for browsers, and for other names than the replica's host; read again when it changes")
+	fs.StringVar(&o.TLSCert, "tls-cert", "",
+		"`FILE` with another certificate, such as one for browsers, for the names in it; read again when it changes")
 	fs.StringVar(&o.TLSKey, "tls-key", "", "`FILE` with the key of --tls-cert")
 	fs.BoolVar(&o.insecure, "insecure", false, "allow addresses outside this machine although the configuration has no keys")
 	fs.IntVar(&o.gomaxprocs, "gomaxprocs", 0, "how many threads run Go code at once, `N` (default: one per CPU that the process may use)")

@@ -35,8 +35,8 @@ func (s *Server) secure() (func(net.Conn) (net.Conn, error), error) {
 			return nil, err
 		}
 		if host := o.Config.Nodes[o.Index].Host; others.Get().Leaf.VerifyHostname(host) == nil {
-			s.log.Warn("under the replica's own host name, only browsers get the certificate of --tls-cert; "+
-				"other programs must verify the replica with cluster.crt, or use another name", "host", host)
+			s.log.Warn("the certificate of --tls-cert names the replica's own host, so programs that dial that host "+
+				"must trust its authority; to let them use cluster.crt, issue it for another name", "host", host)
 		}
 		choose = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return s.own.Load().Or(others.Get(), h), nil }
 	}
