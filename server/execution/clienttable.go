@@ -206,7 +206,6 @@ func (t *clientTable) replace(clients []*client) {
 		byName: make(map[string]*client, len(clients)), sorted: clients, byAge: slices.Clone(clients),
 		tree: merkle.NewTree(2, t.hashNodes), version: t.version, nextID: t.nextID,
 	}
-	t.forgotten.unknown = t.forgotten.unknown || len(clients) > 0 && len(clients) >= t.cfg.MaxClients
 	for _, c := range clients {
 		t.byName[c.name] = c
 	}
@@ -214,6 +213,7 @@ func (t *clientTable) replace(clients []*client) {
 	if t.cfg.Limits.Signed {
 		t.grants.replace(clients)
 	}
+	t.forgotten.unknown = t.forgotten.unknown || t.mayHaveEvicted()
 	heap.Init(&t.byAge)
 }
 

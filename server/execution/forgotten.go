@@ -3,6 +3,7 @@ package execution
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -17,8 +18,7 @@ const forgottenBits = 1 << 20
 type forgotten struct {
 	bits []uint64 // bits is nil until the first eviction.
 
-	// unknown is set if the table was full when it was loaded, so that any client may have been
-	// evicted before.
+	// unknown is set if any client may have been evicted before the table was loaded.
 	unknown bool
 }
 
@@ -61,4 +61,23 @@ func (t *clientTable) mayHaveForgotten(id string) bool {
 	owner := t.byName[name]
 	neverEvicted := t.cfg.Limits.Signed && (name == request.AdminClient || owner != nil && owner.grant != nil)
 	return t.forgotten.unknown && !neverEvicted
+}
+
+// mayHaveEvicted reports whether a table that has just been loaded may have evicted clients before. A
+// table never shrinks, so it would be full, unless its limit has been raised.
+func (t *clientTable) mayHaveEvicted() bool {
+	switch {
+	case len(t.byName) == 0:
+		return false
+	case len(t.byName) >= t.cfg.MaxClients:
+		return true
+	case t.cfg.Limits.Signed: // Only the clients from before the cluster had keys can be evicted.
+		return slices.ContainsFunc(t.sorted, func(c *client) bool { return !c.granted })
+	}
+	return t.cfg.Epoch > 0 && !t.cfg.Remembers // Without keys, only a seal or a restore raises the limit.
+}
+
+// Remembers reports whether it is certain that the cluster has never evicted a client.
+func (e *Engine) Remembers() bool {
+	return !e.clients.forgotten.unknown && e.clients.forgotten.bits == nil
 }
