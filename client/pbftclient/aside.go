@@ -14,8 +14,14 @@ import (
 // it would use up or close numbers that the caller has yet to choose. So it is ordered under another
 // id, unless the caller has left all numbers of the session to this package.
 
-// readsSuffix follows the name of a key in the client id of its ordered reads.
-const readsSuffix = "/~reads"
+const (
+	// readsSuffix follows the name of a key in the client id of its ordered reads.
+	readsSuffix = "/~reads"
+
+	// leastFromClock is below every number that this package takes from the clock, which counts
+	// microseconds. It is above a caller's own counters, and its times in seconds or milliseconds.
+	leastFromClock = 1 << 49
+)
 
 // setReadsAside begins to order the reads among calls under another client id, if the session's
 // numbers may be the caller's own. It returns the other calls.
@@ -70,10 +76,11 @@ func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
 	c.mu.Lock()
 	chosen := s.chosen
 	c.mu.Unlock()
-	if next, _ := s.NextNumber(ctx); next >= firstSpan && !chosen {
+	if next, _ := s.NextNumber(ctx); next >= leastFromClock && !chosen {
 		return s.SubmitShared(ctx, op)
 	}
-	return Result{}, fmt.Errorf("a read that has to be ordered needs a client id of its own: %w", err)
+	return Result{}, fmt.Errorf("this read has to be ordered, which takes the client id %q; "+
+		"if the name has no id left, an administrator can grant it more with --ids: %w", owner+readsSuffix, err)
 }
 
 // readSession returns the session for ordered reads where clients have no keys.

@@ -25,6 +25,7 @@ type Outcome struct {
 // query is a query for the outcome of a number, under any session.
 type query struct {
 	number uint64
+	first  uint64 // first is the serial of its first question; see owedAnswers.
 	votes  votes
 	due    int64 // when it is sent again
 	done   chan struct{}
@@ -60,7 +61,7 @@ func (s *Session) Outcome(ctx context.Context, number uint64) (Outcome, error) {
 		c.mu.Unlock()
 		return Outcome{}, s.unknown(number, ErrClosed)
 	}
-	s.queries = append(s.queries, q)
+	q.first, s.queries = s.owed.next, append(s.queries, q)
 	c.questions++
 	c.useAllStreams("nobody vouches for a stored result")
 	s.lookAtQueries(c.now())
@@ -93,14 +94,14 @@ func (s *Session) lookAtQueries(now int64) {
 		if now >= q.due {
 			q.due = now + int64(s.c.patience())
 			for _, k := range s.c.conns {
-				k.ask(wire.OutcomeQuery{Handle: s.handle, Number: q.number})
+				s.askOutcome(k, q.number)
 			}
 		}
 	}
 }
 
 // answerQueries counts a replica's answer.
-func (s *Session) answerQueries(replica int, x *wire.Single) {
+func (s *Session) answerQueries(k *conn, x *wire.Single) {
 	if x.Result.Status == request.StatusRejected {
 		return // answers a request under some session; a query accepts any
 	}
@@ -108,16 +109,20 @@ func (s *Session) answerQueries(replica int, x *wire.Single) {
 	if unexecuted && x.Session != 0 {
 		return // answers a query for a request in flight, for which the replica does not catch up first
 	}
-	c := s.c
+	c, serial, outdated := s.c, s.owed.settle(k, x.Result.Number), false
 	for _, q := range slices.Clone(s.queries) {
 		if q.number != x.Result.Number {
+			continue
+		}
+		if unexecuted && serial < q.first {
+			outdated = true
 			continue
 		}
 		session := x.Session
 		if x.Result.Status != request.StatusOK {
 			session = 0
 		}
-		equal, r := c.addVote(&q.votes, replica, session, &x.Result)
+		equal, r := c.addVote(&q.votes, k.index, session, &x.Result)
 		if !c.voters.Vouch(equal) || unexecuted && !c.voters.Decide(equal) {
 			continue
 		}
@@ -127,5 +132,8 @@ func (s *Session) answerQueries(replica int, x *wire.Single) {
 		}
 		close(q.done)
 		s.forget(q)
+	}
+	if outdated { // The replica may have dropped the earlier question, so that this was its last answer.
+		s.askOutcome(k, x.Result.Number)
 	}
 }

@@ -38,6 +38,7 @@ type Session struct {
 	tally   tally
 	asked   int // outstanding requests that have votes
 	queries []*query
+	owed    owedAnswers
 
 	progress progress
 }

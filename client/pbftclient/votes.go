@@ -77,7 +77,7 @@ func (s *Session) onSingle(k *conn, x *wire.Single, ended []*Call) []*Call {
 	if x.Client != s.id {
 		return ended
 	}
-	s.answerQueries(k.index, x)
+	s.answerQueries(k, x)
 	if s.c.streams.phase == vouched && x.Result.Status != request.StatusNotExecuted && s.out.at(x.Result.Number) != nil {
 		s.c.useAllStreams("nobody vouches for a stored result")
 	}

@@ -2,9 +2,11 @@ package pbftclient_test
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -92,6 +94,46 @@ func TestAnAnsweredRequestIsNotCalledNotExecuted(t *testing.T) {
 	})
 }
 
+// Replica 3 answers a first query late, when the request has been executed. A liar and a replica that
+// lags make that answer a quorum for the second query.
+func TestALateAnswerDoesNotCountForTheNextQuery(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		c := startFakes(t, 4)
+		s := session(t, c.client(nil), "shop")
+		var held []wire.Single
+		var executed bool
+		var truthAt time.Time
+		for _, f := range c.replicas {
+			f.say = func(m *wire.SessionResponse) bool {
+				switch {
+				case len(m.Singles) == 0 || f.index < 2:
+				case !executed && f.index == 3:
+					held, m.Singles = append(held, m.Singles...), nil
+				case executed && time.Now().Before(truthAt):
+					m.Singles = nil
+					if f.index == 3 {
+						m.Singles, held = held, nil
+					}
+				case executed:
+					m.Singles[0].Session = 7
+					m.Singles[0].Result = request.Result{N: 1, Number: 1, Status: request.StatusOK}
+				}
+				return true
+			}
+		}
+		time.Sleep(time.Second) // All streams are up after this.
+		if o, err := s.Outcome(deadline(t), 1); err != nil || o.Executed {
+			t.Fatalf("before the request: %+v, %v", o, err)
+		}
+		time.Sleep(100 * time.Millisecond)
+		c.do(func() { executed, truthAt = true, time.Now().Add(time.Second/2) })
+		if o, err := s.Outcome(deadline(t), 1); err != nil || !o.Executed {
+			t.Errorf("after the request: %+v, %v", o, err)
+		}
+	})
+}
+
 // The primary has the client's only stream. It orders each request, and invents a verdict on it.
 func TestTheConnectedReplicaAloneDecidesNothing(t *testing.T) {
 	t.Parallel()
@@ -172,6 +214,28 @@ func TestAnOrderedReadClosesNoNumberOfItsCaller(t *testing.T) {
 			if _, err := s.SubmitNumber(deadline(t), number, []byte("pay")); err != nil {
 				t.Fatalf("number %d: %v", number, err)
 			}
+		}
+	})
+}
+
+// A program that numbers its requests by milliseconds has restarted, and its name has no id to spare.
+func TestAnOrderedReadTakesNoNumberAfterACallersOwn(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := replicatest.StartSigned(t, 4, "")
+		admin, shop := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "shop", nil)
+		g := request.Grant{Name: "shop", Rights: request.RightSubmit, IDs: 1}
+		copy(g.Key[:], shop.key.Public().(ed25519.PublicKey))
+		if _, err := admin.Grant(deadline(t), g); err != nil {
+			t.Fatal(err)
+		}
+		number := uint64(time.Now().UnixMilli())
+		if _, err := session(t, shop.Client, "shop").SubmitNumber(deadline(t), number, []byte("pay")); err != nil {
+			t.Fatal(err)
+		}
+		r, err := join(t, cluster, "shop", shop.key).Read(deadline(t), []byte("look"))
+		if !isRefusal(err) || !strings.Contains(err.Error(), "--ids") {
+			t.Errorf("the read took number %d after the caller's %d, with the error %v", r.Number, number, err)
 		}
 	})
 }
