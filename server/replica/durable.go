@@ -91,6 +91,7 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	}
 	of := engineConfig(r.cfg, r.o.Index)
 	of.Lost, of.Refilled, of.Bodies = r.batchLost, r.historyRefilled, d.store.Bodies
+	of.Remembers = storage.Remembers(dir, r.cfg.Digest())
 	engine, loaded, err := execution.Open(of, &guardedReader{hosted: d.past.app, log: r.log}, d.store.State)
 	if err != nil {
 		return nil, stateError(dir, err)

@@ -59,6 +59,7 @@ func (f *finisher) run(dir string) (err error) {
 	}()
 	c := engineConfig(first, f.old.Replica)
 	c.Bodies, c.SaveBytes = store.Bodies, math.MaxInt
+	c.Remembers = storage.Remembers(dir, first.Digest())
 	app := &recorder{application: application{sm, &stopwatch{}}}
 	var loaded *execution.Loaded
 	if f.engine, loaded, err = execution.Open(c, app, store.State); err != nil {
@@ -85,6 +86,11 @@ func (f *finisher) run(dir string) (err error) {
 	f.report.Executed, f.report.Lacks, f.report.Undecided = last, known-last, max(at.Highest, known)-known
 	if err := f.compareSettings(); err != nil {
 		return err
+	}
+	if f.engine.Remembers() {
+		if err := storage.MarkRemembers(dir, f.o.Config.Digest()); err != nil {
+			return err
+		}
 	}
 	return f.endEpoch(last, timeUS)
 }

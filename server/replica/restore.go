@@ -208,6 +208,11 @@ func (r *Replica) writeState(dir string, in *backup.Reader, old *config.Config) 
 	if err := adopt(e, in); err != nil {
 		return err
 	}
+	if old.Epoch == 0 && e.Clients() < old.MaxClients { // The old cluster's table has never been full.
+		if err := storage.MarkRemembers(dir, r.cfg.Digest()); err != nil {
+			return err
+		}
+	}
 	return executeNull(e, r, &in.Header.State)
 }
 
