@@ -2,24 +2,24 @@ package merkle
 
 import "math/bits"
 
-// bitset is a set of buckets, or of other small integers.
+// bitset is a set of small integers, such as bucket indexes.
 type bitset []uint64
 
-// newBitset returns an empty set of buckets.
+// newBitset returns an empty set with room for every bucket.
 func newBitset() bitset { return make(bitset, NumBuckets/64) }
 
 func (s bitset) add(i int)      { s[i/64] |= 1 << (i % 64) }
 func (s bitset) remove(i int)   { s[i/64] &^= 1 << (i % 64) }
 func (s bitset) has(i int) bool { return s[i/64]&(1<<(i%64)) != 0 }
 
-// join adds the integers of o to s. A nil set stays nil.
+// join adds the elements of o to s. It does nothing if s is nil.
 func (s bitset) join(o bitset) {
 	for i := range s {
 		s[i] |= o[i]
 	}
 }
 
-// count returns how many integers s holds.
+// count returns the number of elements in s.
 func (s bitset) count() (n int) {
 	for _, word := range s {
 		n += bits.OnesCount64(word)
@@ -27,7 +27,8 @@ func (s bitset) count() (n int) {
 	return n
 }
 
-// pop moves at most most integers, the smallest from the given one on, from s to the end of out.
+// pop removes up to most elements from s, in ascending order, and appends them to out. It starts at the word that
+// contains from.
 func (s bitset) pop(from, most int, out []int) []int {
 	for w := from / 64; w < len(s) && most > 0; w++ {
 		for word := s[w]; word != 0 && most > 0; word &= word - 1 {

@@ -2,26 +2,26 @@ package merkle
 
 import "slices"
 
-// A bucket of a large state has kilobytes, and between two checkpoints most buckets change in only
-// one or two entries. Copying each of them would make every checkpoint cost a copy of the state. So a
-// version first notes how to undo the changes, and copies a bucket only if that is cheaper.
+// In a large state each bucket holds kilobytes, yet between two checkpoints most buckets change in only one or two
+// entries. Copying all of them would make every checkpoint cost a copy of the state. So a version first records how
+// to undo each write, and copies a bucket only once that is cheaper.
 
 const (
-	// minPatched is the size of the smallest bucket that is not copied at once, in bytes.
+	// minPatched is the size, in bytes, below which a bucket is always copied rather than patched.
 	minPatched = 512
 	// maxPatches bounds the patches of a bucket in one version, and so the work to undo them.
 	maxPatches = 16
-	// patchOverhead is the size of a patch, without its entry.
+	// patchOverhead is the size of a patch in bytes, not counting its entry.
 	patchOverhead = 40
 )
 
-// A change is what a version has of a bucket that changed after its checkpoint: a copy, or patches.
-// A bucket with patches has had no long value at any time during the version.
+// A change is a version's record of a bucket that changed after its checkpoint: either a copy or a list of patches.
+// A bucket is patched only if it has had no long values at any time during the version.
 type change struct {
 	Bucket        // Bucket has only the index and the digest unless this is a copy.
 	last    int32 // last is the position of the newest patch, plus one, or 0 for a copy.
 	patches int32
-	bytes   int // bytes is the memory that the patches take.
+	bytes   int // bytes is the memory that the patches occupy.
 }
 
 func (c *change) isCopy() bool { return c.last == 0 }
@@ -29,11 +29,11 @@ func (c *change) isCopy() bool { return c.last == 0 }
 // A patch undoes one write.
 type patch struct {
 	offset, size uint32 // offset and size locate the new entry in the bucket's entries.
-	previous     int32  // previous is like change.last, for the write before.
+	previous     int32  // previous is the position of the bucket's preceding patch, plus one, or 0.
 	old          []byte // old is the entry that was replaced, if any.
 }
 
-// A write is a change of one entry that is about to be made.
+// A write describes a change to one entry that is about to be made.
 type write struct {
 	part   int // part is the index of the chunk, if the bucket is split.
 	at     place
@@ -41,7 +41,7 @@ type write struct {
 	isLong bool
 }
 
-// keep saves what the snapshots need of bucket i, before a write to it.
+// keep preserves what the snapshots need from bucket i before a write to it.
 func (s *Store) keep(i int, w write) {
 	first := !s.dirty.has(i)
 	if first {
@@ -74,7 +74,7 @@ func (s *Store) keep(i int, w write) {
 	}
 }
 
-// addPatch notes how to undo a write to bucket b.
+// addPatch records how to undo a write to bucket b.
 func (v *version) addPatch(c *change, b *chunk, w write) {
 	data, offset := b.data, w.at.offset
 	if parts := b.parts(); len(parts) > 0 {
@@ -88,7 +88,7 @@ func (v *version) addPatch(c *change, b *chunk, w write) {
 	c.last, c.patches, c.bytes = int32(len(v.patches)), c.patches+1, c.bytes+patchOverhead+len(old)
 }
 
-// setCopy makes a change a copy of the bucket, whose entries have size bytes. appendTo appends them.
+// setCopy turns c into a copy of its bucket. appendTo supplies the bucket's entries, which take size bytes.
 func (v *version) setCopy(c *change, size int, appendTo func(data []byte, large []ref) ([]byte, []ref)) {
 	first := len(v.large)
 	c.Entries, v.large = appendTo(v.room(size), v.large)
@@ -98,22 +98,22 @@ func (v *version) setCopy(c *change, size int, appendTo func(data []byte, large 
 	c.last = 0
 }
 
-// makeCopy replaces the patches of a change in the version at position at by a copy of the bucket.
+// makeCopy replaces the patches of c, a change in v.list[at], with a copy of the bucket.
 func (v *versions) makeCopy(at int, c *change) {
 	b := v.content(at, c.index, &v.scratch)
 	v.list[at].setCopy(c, len(b.Entries), b.appendTo)
 	v.scratch.shrink()
 }
 
-// shrink gives up the memory of a scratch bucket if an unusually large one has passed through it.
+// shrink frees the memory of a scratch bucket if it has grown unusually large.
 func (b *Bucket) shrink() {
 	if cap(b.Entries) > segmentSize {
 		*b = Bucket{}
 	}
 }
 
-// content returns the entries and long values that bucket i had at the checkpoint of the version at
-// position at. They are those of a copy, or else in the memory of scratch.
+// content returns the entries and long values that bucket i had at the checkpoint of v.list[at]. The result aliases
+// either a version's copy or scratch.
 func (v *versions) content(at, i int, scratch *Bucket) Bucket {
 	end, patched := at, false
 	var copied *change

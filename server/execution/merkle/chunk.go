@@ -8,47 +8,53 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// MaxInline is the longest value that stands in its entry; of a longer one the entry has the
-// digest, so that its neighbours' changes do not hash it again. It is a format.
+// MaxInline is the size, in bytes, of the longest value that is stored directly in its entry. The entry of a longer
+// value holds the value's digest instead, so that changes to neighbouring entries do not cause the value to be
+// rehashed. MaxInline is part of the state format.
 const MaxInline = 256
 
-// chunkSize is where a bucket's entries are split: a client that aims all its keys at one bucket
-// pays a search among chunks, not a walk over the bucket. Chunks change no digest.
+// chunkSize is the size, in bytes, above which a chunk is split. If a client aims all its keys at one bucket, a
+// lookup then costs a binary search over the chunks rather than a scan of the whole bucket. Splitting does not
+// affect any digest.
 const chunkSize = 4 << 10
 
-// partSize is the most that a split leaves in a part with several entries.
+// partSize is the maximum size, in bytes, of a part that a split produces, unless the part has a single entry.
 const partSize = chunkSize * 5 / 8
 
-// maxSlack keeps a chunk that is about half empty from being reallocated again and again.
+// maxSlack is the number of unused bytes that a chunk may have beyond half of its capacity before it is shrunk. It
+// keeps a chunk that is about half empty from being reallocated over and over.
 const maxSlack = 128
 
-// noDigest stands in the entry of a long value until a checkpoint needs its digest.
+// noDigest is the placeholder in the entry of a long value until a checkpoint needs the real digest.
 var noDigest crypto.Digest
 
-// chunk is a bucket, or a part of one that was split: its entries sorted by
-// key in canonical bytes, without a pointer per entry. An entry is u32 length
-// and key, u32 length of the value, and the value or its digest.
+// chunk is a bucket, or one part of a bucket that has been split. It stores its entries back to back in their
+// canonical encoding, sorted by key, so there is no pointer per entry. An entry consists of the key's length (u32),
+// the key, the value's length (u32), and the value or its digest.
 type chunk struct {
 	data []byte
-	more *more // nil for most
+	more *more // nil for most chunks
 }
 
-// more is what few chunks have.
+// more holds the fields that only a few chunks need.
 type more struct {
-	large []ref   // the long values, in the order of their entries; their bytes never change
-	parts []chunk // of a split bucket, none of them empty; the bucket's own data is empty then
-	bytes int     // of a bucket's entries as they travel; of a part 0
+	// large refers to the long values, in the order of their entries. The bytes of a long value never change.
+	large []ref
+	// parts holds the parts of a split bucket, none of which is empty. The bucket's own data is then empty.
+	parts []chunk
+	// bytes is the wire size of the bucket. It is 0 in a part.
+	bytes int
 }
 
-// place is where an entry is in a chunk, or where it belongs.
+// place is the position of an entry in a chunk, or the position at which it would be inserted.
 type place struct {
 	offset  int
-	size    int // of the entry, 0 if there is none
-	large   int // how many entries before it have long values
+	size    int // the size of the entry in bytes, or 0 if there is none
+	large   int // the number of preceding entries that have long values
 	isLarge bool
 }
 
-// part is the part of the bucket to which key belongs, and its index.
+// part returns the part of bucket b that key belongs to, and its index. An unsplit bucket is its own only part.
 func (b *chunk) part(key []byte) (c *chunk, i int) {
 	parts := b.parts()
 	if len(parts) == 0 {
@@ -57,7 +63,7 @@ func (b *chunk) part(key []byte) (c *chunk, i int) {
 	i, found := slices.BinarySearchFunc(parts, key, func(c chunk, key []byte) int {
 		return bytes.Compare(entryKey(c.data), key)
 	})
-	if !found { // it lies before part i
+	if !found { // The key sorts before part i.
 		i = max(i-1, 0)
 	}
 	return &parts[i], i
@@ -65,7 +71,7 @@ func (b *chunk) part(key []byte) (c *chunk, i int) {
 
 func entryKey(e []byte) []byte { return e[4 : 4+binary.BigEndian.Uint32(e)] }
 
-// entrySize is the size of the entry that e begins with, and whether its value is a long one.
+// entrySize returns the size of the first entry in e, and whether that entry has a long value.
 func entrySize(e []byte) (size int, isLarge bool) {
 	k := int(binary.BigEndian.Uint32(e))
 	v := int(binary.BigEndian.Uint32(e[4+k:]))
@@ -75,7 +81,7 @@ func entrySize(e []byte) (size int, isLarge bool) {
 	return 8 + k + v, false
 }
 
-// find looks for key, entry by entry.
+// find locates key by linear search.
 func (c *chunk) find(key []byte) (at place) {
 	for at.offset < len(c.data) {
 		e := c.data[at.offset:]
@@ -95,7 +101,7 @@ func (c *chunk) find(key []byte) (at place) {
 	return at
 }
 
-// bytes is the size of a bucket's entries as they travel, with their values whole.
+// bytes returns the wire size of the bucket.
 func (b *chunk) bytes() int {
 	if b.more == nil {
 		return len(b.data)
@@ -103,14 +109,14 @@ func (b *chunk) bytes() int {
 	return b.more.bytes
 }
 
-// setBytes notes that size.
+// setBytes records the wire size of the bucket.
 func (b *chunk) setBytes(size int) {
 	if b.more != nil {
 		b.more.bytes = size
 	}
 }
 
-// bytesOf is the size of the entry in a place as it travels.
+// bytesOf returns the wire size of the entry at the given place.
 func (c *chunk) bytesOf(at place) int {
 	if !at.isLarge {
 		return at.size
@@ -118,10 +124,11 @@ func (c *chunk) bytesOf(at place) int {
 	return at.size - len(noDigest) + int(c.more.large[at.large].size)
 }
 
-// put puts an entry, or none, in a place, and its value if that is a long one.
+// put replaces whatever is at the given place with entry, which is nil for a deletion. large refers to the entry's
+// long value, if it has one.
 func (c *chunk) put(at place, entry []byte, large *ref) {
 	if size := len(c.data) + len(entry) - at.size; size > cap(c.data) || size < cap(c.data)/2-maxSlack {
-		// The allocator's next size leaves enough room to grow. append would leave much more.
+		// Rounding up to the allocator's next size class leaves enough room to grow; append would leave far more.
 		data := append(slices.Grow([]byte(nil), size), c.data[:at.offset]...)
 		c.data = append(append(data, entry...), c.data[at.offset+at.size:]...)
 	} else {
@@ -141,7 +148,7 @@ func (c *chunk) put(at place, entry []byte, large *ref) {
 	}
 }
 
-// split splits part c of bucket b, which has index i, if it has more than one entry.
+// split splits c, which is part i of bucket b, unless it has only one entry.
 func (b *chunk) split(c *chunk, i int) {
 	var large []ref
 	if c.more != nil {
@@ -174,7 +181,7 @@ func (b *chunk) split(c *chunk, i int) {
 	}
 }
 
-// drop takes part i, which is empty, out of a bucket.
+// drop removes part i, which must be empty, from the bucket.
 func (b *chunk) drop(i int) {
 	if len(b.parts()) < 2 {
 		*b = chunk{}
@@ -183,10 +190,10 @@ func (b *chunk) drop(i int) {
 	b.more.parts = slices.Delete(b.more.parts, i, i+1)
 }
 
-// empty reports whether a bucket has no entry.
+// empty reports whether the bucket has no entries.
 func (b *chunk) empty() bool { return len(b.data) == 0 && len(b.parts()) == 0 }
 
-// hasLarge reports whether a bucket has long values.
+// hasLarge reports whether the bucket has any long values.
 func (b *chunk) hasLarge() (found bool) {
 	if b.more != nil {
 		b.each(func(part *chunk) { found = found || part.more != nil && len(part.more.large) > 0 })
@@ -194,7 +201,7 @@ func (b *chunk) hasLarge() (found bool) {
 	return found
 }
 
-// each calls f for the bucket's parts in order.
+// each calls f for each of the bucket's parts, in order.
 func (b *chunk) each(f func(part *chunk)) {
 	if len(b.parts()) == 0 {
 		f(b)
@@ -205,7 +212,7 @@ func (b *chunk) each(f func(part *chunk)) {
 	}
 }
 
-// appendTo appends the bucket's entries and its long values.
+// appendTo appends the bucket's entries to data and its long values to large.
 func (b *chunk) appendTo(data []byte, large []ref) ([]byte, []ref) {
 	b.each(func(part *chunk) {
 		data = append(data, part.data...)
@@ -223,10 +230,10 @@ func (b *chunk) parts() []chunk {
 	return b.more.parts
 }
 
-// unhashed is a long value whose digest is missing in its entry.
+// unhashed is a long value whose digest has not been computed yet. entry is the space for the digest in the chunk.
 type unhashed struct{ entry, value []byte }
 
-// unhashed lists the long values whose entries lack their digests.
+// unhashed appends to list the chunk's long values whose digests have not been computed yet.
 func (c *chunk) unhashed(v *values, list []unhashed) []unhashed {
 	if c.more == nil || len(c.more.large) == 0 {
 		return list

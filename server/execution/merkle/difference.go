@@ -5,21 +5,22 @@ import (
 	"errors"
 )
 
-// A peer that fetches a piece often has most of its entries. It says which by fingerprints, and gets
-// the others alone. Fingerprints are short, so two entries may have the same one: then the result is
-// another piece, whose digest is wrong, and the peer fetches the whole one. The seed follows from the
-// state, or a client could choose entries with equal fingerprints.
+// A peer that fetches a piece often has most of its entries already. It sends their fingerprints, and receives only
+// the other entries. Fingerprints are short, so two entries may collide. The peer then assembles a piece with the
+// wrong digest, and falls back to fetching the whole piece. The seed is derived from the state, because otherwise a
+// client could choose entries whose fingerprints collide.
 //
-// A difference is a list of steps, each with three numbers as varints: how many of its entries the
-// peer leaves out, how many it takes over after these, and how many bytes of other entries follow.
+// A difference is a list of steps. Each step starts with three varints: the number of its own entries that the peer
+// skips, the number that it then keeps, and the size in bytes of the new entries that follow.
 
 const (
-	// shortPrints is up to how many entries have fingerprints of two bytes; of more, they have four.
+	// A piece with up to shortPrints entries uses two-byte fingerprints. A larger one uses four-byte fingerprints.
 	shortPrints = 64
-	maxPrints   = 1 << 14 // entries; a larger piece is fetched whole
+	// A piece with more than maxPrints entries is fetched whole.
+	maxPrints = 1 << 14
 )
 
-// fingerprint is a hash of an entry.
+// fingerprint returns a short, seeded hash of an entry.
 func fingerprint(seed uint64, entry []byte) uint32 {
 	h := seed ^ uint64(len(entry))
 	for ; len(entry) >= 8; entry = entry[8:] {
@@ -30,14 +31,15 @@ func fingerprint(seed uint64, entry []byte) uint32 {
 	return uint32(fold(fold(h^binary.LittleEndian.Uint64(last[:]))^seed) >> 32)
 }
 
-// nextEntry cuts the first entry off a piece that is known to be valid.
+// nextEntry splits the first entry off a piece, which must be well formed.
 func nextEntry(piece []byte) (entry, rest []byte) {
 	value := 4 + binary.BigEndian.Uint32(piece)
 	end := value + 4 + binary.BigEndian.Uint32(piece[value:])
 	return piece[:end], piece[end:]
 }
 
-// AppendPrints appends the number of a piece's entries as u16, and their fingerprints.
+// AppendPrints appends the number of entries in a piece, as a u16, followed by their fingerprints. If there are
+// more than maxPrints entries, it appends only a count of zero.
 func AppendPrints(b []byte, seed uint64, piece []byte) []byte {
 	at, count := len(b), 0
 	b = append(b, 0, 0)
@@ -60,16 +62,17 @@ func AppendPrints(b []byte, seed uint64, piece []byte) []byte {
 	return b
 }
 
-// Prints are the fingerprints of the entries that a peer has.
+// Prints holds the fingerprints of the entries that a peer has.
 type Prints struct {
 	list []byte
-	size int // of each
+	size int // the size of each fingerprint, in bytes
 }
 
-// Empty reports whether the peer has no entry that it told of.
+// Empty reports whether the peer sent no fingerprints.
 func (p Prints) Empty() bool { return len(p.list) == 0 }
 
-// NextPrints cuts what AppendPrints appended off b. What is malformed counts as nothing.
+// NextPrints parses the output of one AppendPrints call from the start of b, and returns the rest of b. Malformed
+// input is treated as an empty list.
 func NextPrints(b []byte) (p Prints, rest []byte) {
 	if len(b) < 2 {
 		return p, nil
@@ -85,8 +88,8 @@ func NextPrints(b []byte) (p Prints, rest []byte) {
 	return p, b[count*p.size:]
 }
 
-// Difference returns what a peer with these entries lacks of a valid piece. It reports false if that
-// is as much as the piece, or above most bytes.
+// Difference encodes what a peer with these entries lacks of piece, which must be well formed. It returns false if
+// the difference would be no smaller than the piece, or larger than most bytes.
 func (p Prints) Difference(seed uint64, piece []byte, most int) (d []byte, ok bool) {
 	if p.Empty() {
 		return nil, false
@@ -100,8 +103,10 @@ func (p Prints) Difference(seed uint64, piece []byte, most int) (d []byte, ok bo
 		places[f] = i
 	}
 	most = min(most, len(piece)-1)
-	done, first, next := 0, 0, 0 // of the peer's entries: dealt with; to take over
-	from := 0                    // in piece: where the entries that it lacks begin
+	// Of the peer's entries, those before done are covered by earlier steps, and [first, next) is the run to keep.
+	done, first, next := 0, 0, 0
+	// from is the offset in piece of the current run of entries that the peer lacks.
+	from := 0
 	for at := 0; at < len(piece) && len(d) <= most; {
 		entry, _ := nextEntry(piece[at:])
 		f := fingerprint(seed, entry)
@@ -133,7 +138,8 @@ func appendStep(d []byte, leaveOut, takeOver int, entries []byte) []byte {
 
 var errDifference = errors.New("a difference that does not fit to the piece")
 
-// Apply makes a piece of a valid one and a difference, which nobody has verified.
+// Apply applies a difference to a piece and returns the resulting piece. piece must be well formed, but difference
+// may be untrusted.
 func Apply(piece, difference []byte) ([]byte, error) {
 	out := make([]byte, 0, len(piece)+len(difference))
 	for len(difference) > 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// fillBucket fills an empty bucket with entries and their long values.
+// fillBucket fills bucket i, which must be empty, with the given entries and their long values.
 func (s *Store) fillBucket(i int, data []byte, large []ref) {
 	b := &s.buckets[i]
 	b.data = data
@@ -25,7 +25,7 @@ func (s *Store) fillBucket(i int, data []byte, large []ref) {
 	b.setBytes(size)
 }
 
-// wholeSize is the size of a bucket's entries with their values whole.
+// wholeSize returns the wire size of the given entries, whose long values are large.
 func wholeSize(data []byte, large []ref) int {
 	size := len(data)
 	for _, r := range large {
@@ -34,15 +34,14 @@ func wholeSize(data []byte, large []ref) int {
 	return size
 }
 
-// Loader fills an empty store from what was saved of another one: the long
-// values first, then the buckets, both by number of the bucket. It checks each
-// long value; the store's root checks the rest.
+// Loader fills an empty store from a saved state. Add all long values first and then the buckets, each in ascending
+// order of bucket. The Loader verifies each long value; the caller verifies the rest by checking the store's root.
 type Loader struct {
 	store  *Store
-	values []loadedValue // whose bucket is still to come
+	values []loadedValue // the values whose buckets have not been added yet
 }
 
-// loadedValue is a long value whose bucket is still to come.
+// loadedValue is a long value whose bucket has not been added yet.
 type loadedValue struct {
 	bucket int
 	used   bool
@@ -52,7 +51,7 @@ type loadedValue struct {
 // NewLoader returns a loader that fills s.
 func NewLoader(s *Store) *Loader { return &Loader{store: s} }
 
-// AddValue adds a long value of a bucket.
+// AddValue verifies a long value against its digest, and adds it to the values of the given bucket.
 func (l *Loader) AddValue(bucket int, digest crypto.Digest, value []byte) error {
 	if got := l.store.tree.c.ValueDigest(value); got != digest {
 		return fmt.Errorf("a long value of bucket %d hashes to %s, it was saved as %s", bucket, got.Hex(), digest.Hex())
@@ -61,7 +60,7 @@ func (l *Loader) AddValue(bucket int, digest crypto.Digest, value []byte) error 
 	return nil
 }
 
-// AddBucket adds a bucket, and reports whether it has long values.
+// AddBucket adds bucket i, and reports whether it has long values.
 func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
 	end := 0
 	for end < len(l.values) && l.values[end].bucket == i {
@@ -82,7 +81,7 @@ func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
 			break
 		}
 		refs[k] = own[at].ref
-		if own[at].used { // entries with equal values get one each
+		if own[at].used { // Entries with equal values each get their own copy.
 			refs[k] = l.store.values.add(l.store.values.get(own[at].ref))
 		}
 		own[at].used = true
@@ -94,7 +93,7 @@ func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
 	return len(refs) > 0, nil
 }
 
-// Done reports whether every long value has its bucket.
+// Done returns an error if a long value was added but its bucket was not.
 func (l *Loader) Done() error {
 	if len(l.values) > 0 {
 		return fmt.Errorf("long values of bucket %d, which is not there", l.values[0].bucket)
@@ -102,8 +101,8 @@ func (l *Loader) Done() error {
 	return nil
 }
 
-// ValueDigests returns the digests of the long values of saved entries, which
-// nobody has verified, in the order of the entries.
+// ValueDigests returns the digests of the long values in a saved bucket, in the order of their entries. The input
+// need not have been verified.
 func ValueDigests(entries []byte) (list []crypto.Digest, err error) {
 	for data := entries; len(data) > 0; {
 		r := crypto.NewReader(data)

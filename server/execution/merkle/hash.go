@@ -7,16 +7,16 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// bucketTree is the tree over the buckets. The zero digest stands for a node with no key below it.
+// bucketTree is the Merkle tree over the buckets. A node with no keys below it has the zero digest.
 type bucketTree struct {
 	*Tree
-	pending bitset // buckets to hash, as they were at the checkpoint
-	from    int    // where step continues in it
-	at      []int  // scratch
+	pending bitset // the buckets still to be hashed, as of the last checkpoint
+	from    int    // the index in pending at which step resumes
+	at      []int  // scratch space for step
 
 	c      crypto.ClusterID
 	values *values
-	// What the digests of buckets begin with, and a buffer, which spares an allocation for each.
+	// bucketPrefix is the prefix of the hash input of every bucket. buf is reused to avoid an allocation per digest.
 	bucketPrefix, buf []byte
 	unhashed          []unhashed        // scratch
 	work              []hashing         // scratch
@@ -41,9 +41,11 @@ func (t *bucketTree) setLeaf(i int, d crypto.Digest) {
 	t.Set(i, d)
 }
 
-// step hashes at most limit buckets or nodes, and reports whether the root is complete. changed is
-// Store.changed.
-func (t *bucketTree) step(buckets []chunk, changed func(i int, scratch *Bucket) (*change, []byte), limit int) (done bool) {
+// step hashes at most limit buckets or nodes, and reports whether the root is complete. The caller passes
+// Store.changed as changed.
+func (t *bucketTree) step(
+	buckets []chunk, changed func(i int, scratch *Bucket) (*change, []byte), limit int,
+) (done bool) {
 	for limit > 0 {
 		t.at = t.pending.pop(t.from, min(batchSize, limit), t.at[:0])
 		if len(t.at) == 0 {
@@ -81,11 +83,12 @@ func (t *bucketTree) step(buckets []chunk, changed func(i int, scratch *Bucket) 
 // hashing is a bucket that is being hashed.
 type hashing struct {
 	index  int
-	data   []byte  // its entries, if they lie in one piece
-	change *change // nil: it has not changed
+	data   []byte  // the bucket's entries, if they are contiguous in memory
+	change *change // nil if the bucket has not changed since the checkpoint
 }
 
-// leaves hashes at most batchSize buckets whose long values are hashed: together, where each lies in one piece.
+// leaves hashes up to batchSize buckets, whose long values must already have their digests. Buckets that are
+// contiguous in memory are hashed in parallel.
 func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 	var (
 		whole         [batchSize]*hashing
@@ -96,9 +99,9 @@ func (t *bucketTree) leaves(buckets []chunk, work []hashing) {
 	n := 0
 	for k := range work {
 		switch w := &work[k]; {
-		case len(w.data) == 0 && w.change != nil: // it was empty
+		case len(w.data) == 0 && w.change != nil: // The bucket was empty at the checkpoint.
 			t.setHashed(w, crypto.Digest{})
-		case len(w.data) == 0: // empty or split
+		case len(w.data) == 0: // The bucket is empty or split.
 			t.leaf(w.index, &buckets[w.index])
 		default:
 			whole[n], heads[n], bodies[n] = w, crypto.AppendU16(indices[n][:0], uint16(w.index)), w.data
@@ -118,7 +121,7 @@ func (t *bucketTree) setHashed(w *hashing, d crypto.Digest) {
 	}
 }
 
-// prefetch brings what is hashed into the processor's caches.
+// prefetch loads the data that is about to be hashed into the processor's caches.
 func (t *bucketTree) prefetch(buckets []chunk, work []hashing) {
 	var sum uint64
 	for k := range work {
@@ -138,10 +141,10 @@ func (t *bucketTree) prefetch(buckets []chunk, work []hashing) {
 	t.touched = sum
 }
 
-// hashValues puts the digests of long values into the entries that lack them.
+// hashValues computes the missing digests of a chunk's long values and writes them into their entries.
 func (t *bucketTree) hashValues(part *chunk) { t.fillIn(part.unhashed(t.values, t.unhashed[:0])) }
 
-// fillIn does the same for a list of such entries.
+// fillIn computes the digests of the listed values and writes them into their entries.
 func (t *bucketTree) fillIn(list []unhashed) {
 	for part := range slices.Chunk(list, batchSize) {
 		var bodies [batchSize][]byte
@@ -158,7 +161,7 @@ func (t *bucketTree) fillIn(list []unhashed) {
 	t.unhashed = list
 }
 
-// bucket digests a bucket: its index and its entries.
+// bucket returns the digest of bucket i, which covers its index and its entries. It is zero for an empty bucket.
 func (t *bucketTree) bucket(i int, b *chunk) crypto.Digest {
 	buf := crypto.AppendU16(append(t.buf[:0], t.bucketPrefix...), uint16(i))
 	empty := len(buf)
@@ -176,7 +179,7 @@ func (t *bucketTree) bucket(i int, b *chunk) crypto.Digest {
 // nodes implements NodeHasher.
 func (t *bucketTree) nodes(level, below []crypto.Digest, at []int) {
 	var (
-		filled [batchSize]int // those of at with a key below them
+		filled [batchSize]int // the indexes in at whose subtrees are not empty
 		bodies [batchSize][]byte
 		sums   [batchSize]crypto.Digest
 	)
@@ -199,7 +202,7 @@ func (t *bucketTree) nodes(level, below []crypto.Digest, at []int) {
 	}
 }
 
-// Parents returns the digests of the nodes above the given ones, which are all children of each.
+// Parents returns the digests of the parents of the given nodes. children must include every child of each parent.
 func Parents(c crypto.ClusterID, children []crypto.Digest) []crypto.Digest {
 	t := bucketTree{c: c}
 	nodes := make([]crypto.Digest, (len(children)+Fanout-1)/Fanout)
@@ -213,7 +216,7 @@ func Parents(c crypto.ClusterID, children []crypto.Digest) []crypto.Digest {
 	return nodes
 }
 
-// RootOf returns the root of the tree over the digests of a whole level, such as those of all buckets.
+// RootOf computes the root from the digests of one complete level of the tree, such as those of all buckets.
 func RootOf(c crypto.ClusterID, level []crypto.Digest) crypto.Digest {
 	for len(level) > 1 {
 		level = Parents(c, level)

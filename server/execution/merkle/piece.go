@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// Entries calls f for every key and value of a bucket as it travels, until f returns an error.
+// Entries calls f for each key and value in piece, a bucket in wire format. It stops at the first error.
 func Entries(piece []byte, f func(key, value []byte) error) error {
 	r := crypto.NewReader(piece)
 	for r.Len() > 0 {
@@ -21,7 +21,8 @@ func Entries(piece []byte, f func(key, value []byte) error) error {
 	return nil
 }
 
-// entriesOf returns the entries of a bucket as it travels, and its long values, which alias piece.
+// entriesOf converts a bucket from wire format to the in-memory encoding. It also returns the long values, which
+// alias piece.
 func entriesOf(c crypto.ClusterID, piece []byte) (data []byte, large [][]byte, err error) {
 	data = make([]byte, 0, len(piece))
 	err = Entries(piece, func(key, value []byte) error {
@@ -38,7 +39,7 @@ func entriesOf(c crypto.ClusterID, piece []byte) (data []byte, large [][]byte, e
 	return data, large, err
 }
 
-// PieceDigest returns the digest of bucket i, of which piece is what travels.
+// PieceDigest returns the digest of bucket i, given its wire format.
 func PieceDigest(c crypto.ClusterID, i int, piece []byte) (d crypto.Digest, err error) {
 	data, _, err := entriesOf(c, piece)
 	if err != nil {

@@ -7,22 +7,23 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// Snapshot is the state at one moment, whatever is written later. It belongs to the store's goroutine.
+// Snapshot is a view of the state at a checkpoint, unaffected by later writes. Only the store's goroutine may use it.
 type Snapshot struct {
 	store   *Store
 	version *version
 }
 
-// Share returns the same snapshot for another user, who releases it, too.
+// Share returns another handle to the same snapshot. Each handle must be released separately.
 func (s *Snapshot) Share() *Snapshot {
 	s.version.held++
 	return &Snapshot{store: s.store, version: s.version}
 }
 
-// Release ends the use of a snapshot.
+// Release releases the handle, which must not be used afterwards.
 func (s *Snapshot) Release() {
 	if s.version.held == 1 && s.isLast() {
-		for i := range s.version.buckets { // the digest in progress may need them
+		// The version may be freed below, so hash the buckets that the digest in progress still needs from it.
+		for i := range s.version.buckets {
 			s.store.hashPending(s.version.buckets[i].index)
 		}
 	}
@@ -31,8 +32,7 @@ func (s *Snapshot) Release() {
 	*s = Snapshot{}
 }
 
-// Bucket returns bucket i in the memory of scratch, as far as it needs any: it is
-// valid until the next change of the store, or the next use of scratch.
+// Bucket returns bucket i. The result may alias scratch, and is valid until the store changes or scratch is reused.
 func (s *Snapshot) Bucket(i int, scratch *Bucket) Bucket {
 	if s.copied(i) == nil {
 		s.store.buckets[i].each(s.store.tree.hashValues)
@@ -40,7 +40,7 @@ func (s *Snapshot) Bucket(i int, scratch *Bucket) Bucket {
 	return s.store.versions.content(slices.Index(s.store.versions.list, s.version), i, scratch)
 }
 
-// copied returns the first change of bucket i after the snapshot, or nil.
+// copied returns the first change made to bucket i after the snapshot, or nil if there is none.
 func (s *Snapshot) copied(i int) *change {
 	later := false
 	for _, v := range s.store.versions.list {
@@ -54,13 +54,13 @@ func (s *Snapshot) copied(i int) *change {
 	return nil
 }
 
-// isLast reports whether this is the last checkpoint, whose digest may be in progress.
+// isLast reports whether s belongs to the most recent checkpoint, whose digest may still be in progress.
 func (s *Snapshot) isLast() bool {
 	list := s.store.versions.list
 	return len(list) > 0 && s.version == list[len(list)-1]
 }
 
-// Leaf returns the digest of bucket i, which is hashed only if the digest in progress lacks it.
+// Leaf returns the digest of bucket i. It hashes the bucket only if the digest in progress has not done so yet.
 func (s *Snapshot) Leaf(i int) crypto.Digest {
 	if s.isLast() {
 		s.store.hashPending(i)
@@ -71,13 +71,14 @@ func (s *Snapshot) Leaf(i int) crypto.Digest {
 	return s.store.tree.levels[0][i]
 }
 
-// Leaves returns the digests of all buckets. It is faster than Leaf for each.
+// Leaves returns the digests of all buckets. It is faster than calling Leaf for each one.
 func (s *Snapshot) Leaves() []crypto.Digest {
 	if s.isLast() {
 		s.store.CheckpointRoot()
 	}
 	leaves := slices.Clone(s.store.tree.levels[0])
-	for _, v := range slices.Backward(s.store.versions.list) { // the oldest copy counts
+	// Go from newest to oldest, so that the first change after the snapshot wins.
+	for _, v := range slices.Backward(s.store.versions.list) {
 		for i := range v.buckets {
 			leaves[v.buckets[i].index] = v.buckets[i].leaf
 		}
@@ -88,7 +89,7 @@ func (s *Snapshot) Leaves() []crypto.Digest {
 	return leaves
 }
 
-// Nodes returns the digests of the nodes above the buckets.
+// Nodes returns the digests of the buckets' parent nodes.
 func (s *Snapshot) Nodes() []crypto.Digest {
 	if !s.isLast() {
 		return Parents(s.store.tree.c, s.Leaves())
@@ -97,14 +98,14 @@ func (s *Snapshot) Nodes() []crypto.Digest {
 	return slices.Clone(s.store.tree.levels[1])
 }
 
-// Piece returns bucket i as peers fetch it: its entries with their values whole.
+// Piece returns bucket i in wire format, in which every entry holds its full value.
 func (s *Snapshot) Piece(i int) []byte {
 	bucket := s.Bucket(i, &Bucket{})
 	return s.store.piece(&bucket)
 }
 
-// View returns the same in the memory of scratch, as far as it needs any: it is valid until the next
-// change of the store, or the next use of scratch.
+// View is like Piece, but avoids allocating where it can. The result may alias scratch, and is valid until the
+// store changes or scratch is reused.
 func (s *Snapshot) View(i int, scratch *Bucket) []byte {
 	bucket := s.Bucket(i, scratch)
 	if len(bucket.large) == 0 {
@@ -131,13 +132,13 @@ func (s *Store) piece(bucket *Bucket) []byte {
 	return b
 }
 
-// LongValue is a value that a bucket's entry has the digest of.
+// LongValue identifies a value that is stored outside its bucket. The bucket's entry holds only its digest.
 type LongValue struct {
 	Digest crypto.Digest
 	ref    ref
 }
 
-// LongValues returns a bucket's long values by digest, equal ones once, in the memory of list.
+// LongValues appends the bucket's long values to list, and returns the list sorted by digest and without duplicates.
 func (b *Bucket) LongValues(list []LongValue) []LongValue {
 	large := 0
 	for data := b.Entries; len(data) > 0; {
@@ -152,5 +153,5 @@ func (b *Bucket) LongValues(list []LongValue) []LongValue {
 	return slices.CompactFunc(list, func(a, b LongValue) bool { return a.Digest == b.Digest })
 }
 
-// LongValue returns the bytes of a long value, valid until the next change.
+// LongValue returns the bytes of a long value. They are valid until the store next changes.
 func (s *Store) LongValue(v LongValue) []byte { return s.values.get(v.ref) }

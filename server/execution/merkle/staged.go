@@ -7,17 +7,16 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// Staged has buckets that are to replace those of a store, all at once: what another state has,
-// and the store has not.
+// Staged holds the buckets in which another state differs from a store's own, until Install swaps them all in at once.
 type Staged struct {
 	store *Store
-	list  []*Bucket // by index; nil: none
+	list  []*Bucket // indexed by bucket; nil if the bucket is not staged
 }
 
 // NewStaged returns an empty set of buckets for s.
 func NewStaged(s *Store) *Staged { return &Staged{store: s, list: make([]*Bucket, NumBuckets)} }
 
-// Leaf returns the digest of bucket i, if it is there.
+// Leaf returns the digest of bucket i, and whether that bucket is staged.
 func (g *Staged) Leaf(i int) (leaf crypto.Digest, ok bool) {
 	if g.list[i] == nil {
 		return leaf, false
@@ -25,10 +24,10 @@ func (g *Staged) Leaf(i int) (leaf crypto.Digest, ok bool) {
 	return g.list[i].leaf, true
 }
 
-// Piece returns bucket i, which is there, as Snapshot.Piece does.
+// Piece returns bucket i in wire format, like Snapshot.Piece. The bucket must be staged.
 func (g *Staged) Piece(i int) []byte { return g.store.piece(g.list[i]) }
 
-// Put puts bucket i, as Snapshot.Piece made it elsewhere, once that is seen to have the given digest.
+// Put verifies that piece, the wire format of bucket i, has the digest leaf, and then stages it.
 func (g *Staged) Put(i int, leaf crypto.Digest, piece []byte) error {
 	t := g.store.tree
 	data, large, err := entriesOf(t.c, piece)
@@ -47,7 +46,7 @@ func (g *Staged) Put(i int, leaf crypto.Digest, piece []byte) error {
 	return nil
 }
 
-// Drop takes bucket i out, if it is there.
+// Drop unstages bucket i, if it is staged.
 func (g *Staged) Drop(i int) {
 	if b := g.list[i]; b != nil {
 		for _, r := range b.large {
@@ -57,13 +56,14 @@ func (g *Staged) Drop(i int) {
 	}
 }
 
-// Install makes the state of a snapshot, but with the staged buckets, the present one. It ends all
-// snapshots, and leaves the set empty.
+// Install replaces the store's content with that of base, overlaid with the staged buckets. It invalidates all
+// snapshots and leaves g empty.
 func (g *Staged) Install(base *Snapshot) {
 	s := g.store
 	list := s.versions.list
 	at := slices.Index(list, base.version)
-	for _, v := range list[at:] { // what changed since then, oldest changes first
+	// Roll back the buckets that have changed since base. The oldest change of each has the right digest.
+	for _, v := range list[at:] {
 		for k := range v.buckets {
 			c := &v.buckets[k]
 			if g.list[c.index] != nil {
@@ -93,7 +93,7 @@ func (g *Staged) Install(base *Snapshot) {
 	clear(g.list)
 }
 
-// empty empties bucket i.
+// empty clears bucket i and frees its long values.
 func (s *Store) empty(i int) {
 	b := &s.buckets[i]
 	s.size -= b.bytes()

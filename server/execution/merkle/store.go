@@ -1,5 +1,20 @@
-// Package merkle holds the application's state in memory: keys and values with
-// a Merkle tree over them, and copy-on-write snapshots of it.
+// Package merkle holds the application's state in memory: its keys and values, a Merkle tree over them, and
+// copy-on-write snapshots. The package is an implementation detail of the server, not a supported API.
+//
+// The files are:
+//
+//	store.go       Store: reads, writes and checkpoints
+//	chunk.go       how a bucket stores its entries
+//	values.go      the slab allocator for long values
+//	tree.go        a generic incremental Merkle tree
+//	hash.go        the tree over the buckets
+//	snapshot.go    reading the state as of a checkpoint
+//	versions.go    the copy-on-write versions behind snapshots
+//	changes.go     the copies and undo patches within a version
+//	fill.go        loading a saved state
+//	piece.go       the wire format of a bucket
+//	difference.go  sending only the entries that a peer lacks
+//	staged.go      fetched buckets that wait to be installed
 package merkle
 
 import (
@@ -12,21 +27,21 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// The application's state is a set of buckets. A key's bucket follows from its hash, so the shape
-// of the tree over them depends on the content alone, not on the order in which it came. A bucket
-// holds its entries sorted by key. These are formats: a change is a new version.
+// The application's state is a fixed set of buckets. The hash of a key determines its bucket, and a bucket keeps
+// its entries sorted by key, so the tree depends only on the content and not on the order of the writes. These
+// constants are part of the state format: changing one requires a new format version.
 
 const (
-	// NumBuckets is the number of buckets: Fanout^4.
+	// NumBuckets is the number of buckets, which equals Fanout^4.
 	NumBuckets = 1 << 16
-	// Fanout is the number of children of a node of the tree.
+	// Fanout is the number of children of each inner node of the tree.
 	Fanout = 16
-	// BucketLevel is the level of the nodes whose children are buckets; the root's is 0.
+	// BucketLevel is the level of the nodes whose children are buckets. The root is at level 0.
 	BucketLevel = 3
 )
 
-// BucketOf returns the bucket of a key. It hashes eight bytes at a time, by
-// products folded in half: it needs balance, not secrecy.
+// BucketOf returns the bucket that a key belongs to. It hashes eight bytes at a time by multiplying and folding the
+// product in half. The hash has to spread keys evenly, but need not be cryptographic.
 func BucketOf(key []byte) int {
 	h := uint64(len(key)) ^ 0x9E3779B97F4A7C15
 	for ; len(key) >= 8; key = key[8:] {
@@ -44,32 +59,48 @@ func fold(x uint64) uint64 {
 	return hi ^ lo
 }
 
-// Store is the application's state in memory. It implements statemachine.State for one goroutine.
+// Store is the application's state in memory. It implements statemachine.State.
 //
-// It changes in place. What a checkpoint needs of a bucket is taken before the
-// bucket's first change after it: its digest, if it is still to be made, and
-// its content, while the checkpoint's snapshot is held.
+// A Store has no locks. It owns its buckets, its long values and the versions behind its snapshots, and only one
+// goroutine may use it and the Snapshot, Staged and Loader values derived from it. Even reading a snapshot may
+// modify the store, because digests and indexes are computed lazily.
+//
+// Writes change the buckets in place. Checkpoint starts a digest of the current state and returns a snapshot of it,
+// but hashes only what is left of the previous digest. The caller then advances the new digest in small steps with
+// Digest, between later writes. Before a write changes a bucket, the store preserves whatever the last checkpoint
+// still needs from that bucket, so the following invariants hold:
+//
+//   - The root depends only on the keys and values, not on the history of writes or on how buckets are split.
+//   - A snapshot and its digest are unaffected by later writes, until it is released or Staged.Install is called.
+//   - At most one digest is in progress, and it belongs to the most recent checkpoint.
+//
+// A bucket has two encodings. In memory and on disk, the entry of a long value (see MaxInline) holds the value's
+// digest. In a piece, which is what peers fetch, every entry holds its full value. The "wire size" of an entry or
+// a bucket is its size in a piece.
 type Store struct {
-	buckets  []chunk // NumBuckets
-	dirty    bitset  // buckets changed since the last checkpoint
-	patched  bitset  // those of them whose further changes must be noted, since they were not copied
-	unsaved  bitset  // and those that changed before it, but after what is saved; nil: nothing is
+	buckets []chunk // has NumBuckets elements
+	dirty   bitset  // the buckets changed since the last checkpoint
+	// patched holds the dirty buckets that were patched rather than copied, so every further write must be recorded.
+	patched bitset
+	// unsaved holds the buckets that changed between the last save and the last checkpoint. It is nil until
+	// TrackUnsaved is called.
+	unsaved  bitset
 	tree     *bucketTree
 	versions versions
 	values   *values
-	size     int // bytes of all entries, as they travel
-	limit    int // beyond which it does not grow
+	size     int // the total wire size of all entries, in bytes
+	limit    int // the maximum for size, in bytes
 
-	entry   []byte // scratch of Put
-	ahead   []int  // scratch of Prefetch
-	touched uint64 // keeps the compiler from leaving its reads out
+	entry   []byte // scratch space for Put
+	ahead   []int  // scratch space for Prefetch
+	touched uint64 // keeps the compiler from optimising away the reads in Prefetch
 }
 
-// MaxBucket is the most bytes of a bucket's entries, as they travel: a bucket is
-// fetched whole, and verified only then. It is more than any operation has.
+// MaxBucket is the maximum wire size of a bucket, in bytes. A limit is needed because a bucket can be verified only
+// after all of it has been fetched. The limit exceeds the size of any operation.
 const MaxBucket = 64 << 20
 
-// New returns an empty store that may grow without a limit.
+// New returns an empty store with no size limit.
 func New(c crypto.ClusterID) *Store {
 	v, buckets := &values{}, make([]chunk, NumBuckets)
 	return &Store{
@@ -78,16 +109,16 @@ func New(c crypto.ClusterID) *Store {
 	}
 }
 
-// SetLimit sets the most bytes that all keys and values may have.
+// SetLimit sets the maximum for Size, in bytes.
 func (s *Store) SetLimit(bytes int) { s.limit = bytes }
 
-// Size returns the bytes of all entries, as they travel.
+// Size returns the total wire size of all entries, in bytes.
 func (s *Store) Size() int { return s.size }
 
-// EntryOverhead is what an entry has in Size beside its key and its value.
+// EntryOverhead is the number of bytes that each entry adds to Size on top of its key and value.
 const EntryOverhead = 8
 
-// Keys returns how many keys there are. It reads the whole store.
+// Keys returns the number of keys. It scans the whole store.
 func (s *Store) Keys() (n int) {
 	for i := range s.buckets {
 		s.buckets[i].each(func(part *chunk) {
@@ -100,14 +131,14 @@ func (s *Store) Keys() (n int) {
 	return n
 }
 
-// Changed returns how many buckets changed since the last checkpoint.
+// Changed returns the number of buckets that have changed since the last checkpoint.
 func (s *Store) Changed() int { return s.dirty.count() }
 
-// TrackUnsaved begins to note which buckets change, for TakeUnsaved.
+// TrackUnsaved starts recording which buckets change, for TakeUnsaved.
 func (s *Store) TrackUnsaved() { s.unsaved = newBitset() }
 
-// TakeUnsaved returns the buckets that changed, up to the last checkpoint, since
-// it was called before. With all it returns those that are not empty.
+// TakeUnsaved returns the buckets that changed, up to the last checkpoint, and that no earlier call has returned.
+// If all is set, it returns every non-empty bucket instead.
 func (s *Store) TakeUnsaved(all bool) []int {
 	if all {
 		clear(s.unsaved)
@@ -120,14 +151,14 @@ func (s *Store) TakeUnsaved(all bool) []int {
 	return s.unsaved.pop(0, NumBuckets, nil)
 }
 
-// Held is what a store keeps for its snapshots, and its long values.
+// Held counts the objects that a store retains: the data behind its snapshots, and its long values.
 type Held struct {
-	Versions int // that a snapshot needs, or may need
-	Buckets  int // copies, and buckets with patches
-	Values   int // long values, with those that only snapshots have
+	Versions int // versions that a snapshot needs or may need
+	Buckets  int // buckets that were copied or patched
+	Values   int // long values, including those that only snapshots refer to
 }
 
-// Held counts what the store keeps.
+// Held counts the objects that the store currently retains.
 func (s *Store) Held() (h Held) {
 	h.Versions = len(s.versions.list)
 	for _, v := range s.versions.list {
@@ -141,11 +172,11 @@ func (s *Store) Held() (h Held) {
 
 const (
 	cacheLine     = 64
-	prefetchBytes = 512 // of a bucket
+	prefetchBytes = 512 // how much of each bucket is prefetched
 )
 
-// Prefetch brings what the keys need into the processor's caches. One key's
-// way through memory is a chain of waits; the ways of many keys overlap.
+// Prefetch loads the buckets of the given keys into the processor's caches. Looking up a single key incurs a chain
+// of dependent cache misses, whereas the misses for many keys can overlap.
 func (s *Store) Prefetch(keys [][]byte) {
 	at := s.ahead[:0]
 	for _, k := range keys {
@@ -153,7 +184,8 @@ func (s *Store) Prefetch(keys [][]byte) {
 	}
 	var sum uint64
 	for _, i := range at {
-		sum += uint64(len(s.buckets[i].data)) + uint64(s.tree.levels[0][i][0]) // a copy of the bucket has its digest
+		// Touch the bucket's digest too, since copy-on-write reads it.
+		sum += uint64(len(s.buckets[i].data)) + uint64(s.tree.levels[0][i][0])
 	}
 	for _, i := range at {
 		sum += touch(s.buckets[i].data)
@@ -162,7 +194,8 @@ func (s *Store) Prefetch(keys [][]byte) {
 	s.ahead = at
 }
 
-// touch reads a byte of each cache line. The caller keeps the sum, or no reads would be compiled.
+// touch reads one byte from each cache line in the first prefetchBytes of d, and returns their sum. The caller must
+// store the sum, or the compiler would eliminate the reads.
 func touch(d []byte) (sum uint64) {
 	for j := 0; j < len(d) && j < prefetchBytes; j += cacheLine {
 		sum += uint64(d[j])
@@ -170,7 +203,7 @@ func touch(d []byte) (sum uint64) {
 	return sum
 }
 
-// Get returns the value of key, valid until the next change.
+// Get returns the value of key. The slice is valid until the store next changes.
 func (s *Store) Get(key []byte) ([]byte, bool) {
 	c, _ := s.buckets[BucketOf(key)].part(key)
 	at := c.find(key)
@@ -184,15 +217,14 @@ func (s *Store) Get(key []byte) ([]byte, bool) {
 	return v[:len(v):len(v)], true
 }
 
-// Put stores a copy of value under a copy of key. It reports false, and changes
-// nothing, if that needs more room than there is. Whether there is depends on
-// the content alone, so that all replicas say the same.
+// Put stores a copy of value under a copy of key. It returns false and changes nothing if the entry would exceed the
+// size limit of the store or of its bucket. That depends only on the content, so all replicas reach the same decision.
 func (s *Store) Put(key, value []byte) bool {
 	i := BucketOf(key)
 	if !s.fits(&s.buckets[i], key, value) {
 		return false
 	}
-	// The entry is made aside: value may lie in the bucket.
+	// Build the entry in a separate buffer, because value may alias the bucket.
 	e := crypto.AppendBytes(s.entry[:0], key)
 	var large *ref
 	if len(value) > MaxInline {
@@ -207,7 +239,8 @@ func (s *Store) Put(key, value []byte) bool {
 	return true
 }
 
-// fits reports whether there is room for an entry, mostly without a look at the one it replaces.
+// fits reports whether there is room for an entry in bucket b. It looks up the entry being replaced only when space
+// is tight.
 func (s *Store) fits(b *chunk, key, value []byte) bool {
 	grow, room := 8+len(key)+len(value), min(MaxBucket-b.bytes(), s.limit-s.size)
 	if grow <= room {
@@ -217,11 +250,11 @@ func (s *Store) fits(b *chunk, key, value []byte) bool {
 	return grow-c.bytesOf(c.find(key)) <= max(room, 0)
 }
 
-// Delete removes key if it is there.
+// Delete removes key if it exists.
 func (s *Store) Delete(key []byte) { s.replace(BucketOf(key), key, nil, nil, 0) }
 
-// replace replaces the entry of a key, if it has one, by another, if there is one. With its value
-// whole, that has so many bytes.
+// replace sets the entry for key in bucket i, or deletes it if entry is nil. large refers to the entry's long
+// value, if it has one, and whole is the entry's wire size.
 func (s *Store) replace(i int, key, entry []byte, large *ref, whole int) {
 	b := &s.buckets[i]
 	c, part := b.part(key)
@@ -248,8 +281,9 @@ func (s *Store) replace(i int, key, entry []byte, large *ref, whole int) {
 	b.setBytes(size)
 }
 
-// firstChange prepares for the first change of a bucket after a checkpoint. If the digest in progress
-// needs the bucket, it is restored and hashed later, like the others: this batch should not wait for it.
+// firstChange prepares bucket i for its first write since the last checkpoint. If the digest in progress still needs
+// the bucket, hashing is normally left for later, when the old content is restored from the version, so that the
+// current batch is not delayed. The bucket is hashed right away only if there is no version or it has long values.
 func (s *Store) firstChange(i int) {
 	s.versions.merge(mergeRate)
 	if s.tree.pending.has(i) && (len(s.versions.list) == 0 || s.buckets[i].hasLarge()) {
@@ -258,9 +292,9 @@ func (s *Store) firstChange(i int) {
 	s.dirty.add(i)
 }
 
-// Checkpoint begins to digest the present state, and returns it. Later writes change neither.
+// Checkpoint starts a digest of the current state and returns a snapshot of it. Later writes affect neither.
 func (s *Store) Checkpoint() *Snapshot {
-	s.CheckpointRoot() // of the checkpoint before, if it is not done
+	s.CheckpointRoot() // Finish the previous digest, if it is still in progress.
 	copy(s.tree.pending, s.dirty)
 	s.tree.from = 0
 	s.unsaved.join(s.dirty)
@@ -269,12 +303,12 @@ func (s *Store) Checkpoint() *Snapshot {
 	return s.versions.begin(s)
 }
 
-// Digest does a piece of the digest that Checkpoint began: at most most
-// buckets or nodes of the tree. It reports whether the digest is complete.
+// Digest advances the digest that Checkpoint started, hashing no more than most buckets or tree nodes. It reports
+// whether the digest is complete.
 func (s *Store) Digest(most int) (done bool) { return s.tree.step(s.buckets, s.changed, most) }
 
-// changed returns the change of a bucket since the last checkpoint, or nil, and the entries that it
-// had then. These may be in the memory of scratch.
+// changed returns the record of how bucket i has changed since the last checkpoint, and the entries that it had at
+// that checkpoint, which may alias scratch. It returns nil if the bucket is unchanged.
 func (s *Store) changed(i int, scratch *Bucket) (c *change, entries []byte) {
 	if !s.dirty.has(i) {
 		return nil, nil
@@ -283,7 +317,7 @@ func (s *Store) changed(i int, scratch *Bucket) (c *change, entries []byte) {
 	return s.versions.list[last].find(i), s.versions.content(last, i, scratch).Entries
 }
 
-// hashPending hashes a bucket if the digest in progress lacks it.
+// hashPending hashes bucket i if the digest in progress has not covered it yet.
 func (s *Store) hashPending(i int) {
 	t := s.tree
 	if !t.pending.has(i) {
@@ -296,15 +330,15 @@ func (s *Store) hashPending(i int) {
 	}
 }
 
-// CheckpointRoot completes the digest that Checkpoint began, and returns it.
+// CheckpointRoot completes the digest that Checkpoint started, and returns it.
 func (s *Store) CheckpointRoot() crypto.Digest {
 	for !s.Digest(NumBuckets) {
 	}
 	return s.tree.Root()
 }
 
-// Root is the digest of the state as it is now: two stores have the same one if they hold the same
-// keys and values. It takes some milliseconds; a replica digests its state beside its work instead.
+// Root returns the digest of the current state. Two stores have the same root if they hold the same keys and
+// values. Root takes several milliseconds, so a running replica uses Checkpoint and Digest to spread the work out.
 func (s *Store) Root() crypto.Digest {
 	last := s.CheckpointRoot()
 	if s.dirty.count() == 0 {

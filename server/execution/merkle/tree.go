@@ -6,20 +6,22 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// Tree is a Merkle tree that keeps its inner nodes: a new root costs only the paths to changed leaves.
+// Tree is a Merkle tree that caches its inner nodes, so that computing a new root only rehashes the paths to the
+// leaves that changed.
 type Tree struct {
 	fanout int
 	hash   NodeHasher
-	// levels[0] are the leaves, the last level is the root. The last node of a level may have
-	// fewer children than the others.
+	// levels[0] holds the leaves, and the last level holds the root. The last node of a level may have fewer children
+	// than the others.
 	levels [][]crypto.Digest
-	stale  []bitset // by level: nodes to hash again; none of levels[0]
-	level  int      // that Step hashes
-	next   int      // where Step continues in it
-	batch  []int    // scratch
+	stale  []bitset // the nodes to rehash, by level; stale[0] is always empty
+	level  int      // the level that Step is hashing
+	next   int      // the index in that level at which Step resumes
+	batch  []int    // scratch space for Step
 }
 
-// NodeHasher sets the nodes of a level at up to batchSize indices, from their children in the level below.
+// NodeHasher computes level[i] for each index i in at, from the node's children in below. at has no more than
+// batchSize elements.
 type NodeHasher func(level, below []crypto.Digest, at []int)
 
 // Children returns the children of node i.
@@ -27,15 +29,16 @@ func Children(below []crypto.Digest, i, fanout int) []crypto.Digest {
 	return below[i*fanout : min((i+1)*fanout, len(below))]
 }
 
-// NewTree returns a tree without leaves, whose inner nodes are made by hash.
+// NewTree returns a tree with no leaves. It uses hash to compute inner nodes.
 func NewTree(fanout int, hash NodeHasher) *Tree {
 	return &Tree{fanout: fanout, hash: hash}
 }
 
-// batchSize is how many buckets or nodes are taken from a set at once.
+// batchSize is the number of buckets or nodes that are hashed together.
 const batchSize = crypto.HashesAtOnce
 
-// Resize appends leaves, which the caller then sets, or removes the last. The tree is complete before.
+// Resize changes the number of leaves by appending or removing at the end. The caller must then Set any new leaves.
+// Step must have completed the root before Resize is called.
 func (t *Tree) Resize(size int) {
 	old, k := 0, 0
 	if len(t.levels) > 0 {
@@ -55,11 +58,11 @@ func (t *Tree) Resize(size int) {
 	}
 	t.levels, t.stale = t.levels[:k], t.stale[:k]
 	if size > 0 && size < old {
-		t.Set(size-1, t.levels[0][size-1]) // a node above it lost a child
+		t.Set(size-1, t.levels[0][size-1]) // One of this leaf's ancestors has lost a child.
 	}
 }
 
-// Set sets a leaf.
+// Set sets leaf i and marks its parent for rehashing.
 func (t *Tree) Set(i int, leaf crypto.Digest) {
 	t.levels[0][i] = leaf
 	if len(t.levels) > 1 {
@@ -91,7 +94,7 @@ func (t *Tree) Step(limit int) (done bool) {
 	return true
 }
 
-// Root returns the root once Step has completed it: without leaves, the zero digest.
+// Root returns the root, which is valid once Step has completed. The root of an empty tree is the zero digest.
 func (t *Tree) Root() crypto.Digest {
 	if len(t.levels) == 0 || len(t.levels[0]) == 0 {
 		return crypto.Digest{}

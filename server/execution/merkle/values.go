@@ -1,31 +1,31 @@
 package merkle
 
-// values holds the long values, in slabs of places of one size. To the garbage
-// collector a million values are then a few thousand objects without pointers,
-// and memory that is not needed any more is used again while it is warm.
+// values stores the long values in slabs, each of which is divided into slots of one size. The garbage collector
+// then sees a million values as a few thousand pointer-free objects, and freed memory is reused while it is still
+// in the processor's caches.
 type values struct {
 	slabs []slab
-	gone  []uint32                  // slabs whose numbers are free
-	open  [slotClasses + 1][]uint32 // slabs with free places, by size of place
+	gone  []uint32                  // the unused indexes in slabs
+	open  [slotClasses + 1][]uint32 // the slabs that have free slots, by size class
 }
 
 const (
-	slotStep    = 512       // places have a multiple of it
-	slotClasses = 128       // up to 64 KiB; longer values have a slab of their own
-	slabSize    = 256 << 10 // bytes of the others
+	slotStep    = 512       // slot sizes are multiples of this many bytes
+	slotClasses = 128       // the classes reach 64 KiB; a longer value gets a slab of its own
+	slabSize    = 256 << 10 // the size of a shared slab, in bytes
 )
 
-// slab is memory for values of about one size.
+// slab is a block of memory for values of similar size.
 type slab struct {
 	data  []byte
-	slot  int      // bytes of a place
-	class int      // index in values.open; 0: one place only
-	free  []uint16 // places
-	live  int      // values in it
-	at    int      // in values.open, -1: no free place
+	slot  int      // the size of each slot, in bytes
+	class int      // the index in values.open, or 0 if the slab holds a single oversized value
+	free  []uint16 // the free slots
+	live  int      // the number of values in the slab
+	at    int      // the position in values.open[class], or -1 if no slot is free
 }
 
-// ref is a long value's place.
+// ref is the location of a long value.
 type ref struct {
 	slab uint32
 	slot uint16
@@ -53,7 +53,7 @@ func (v *values) add(value []byte) ref {
 	return r
 }
 
-// slab gives a slab a number.
+// slab registers s and returns its index.
 func (v *values) slab(s slab) uint32 {
 	if last := len(v.gone) - 1; last >= 0 {
 		i := v.gone[last]
@@ -73,7 +73,7 @@ func (v *values) openSlab(class int) {
 	v.open[class] = append(v.open[class], v.slab(s))
 }
 
-// close takes a slab off the list of those with free places.
+// close removes slab i from the list of slabs that have free slots.
 func (v *values) close(i uint32) {
 	s := &v.slabs[i]
 	list := v.open[s.class]
@@ -83,14 +83,14 @@ func (v *values) close(i uint32) {
 	v.open[s.class], s.at = list[:last], -1
 }
 
-// get is a stored value. Nobody writes to it.
+// get returns a stored value. The caller must not modify it.
 func (v *values) get(r ref) []byte {
 	s := &v.slabs[r.slab]
 	at := int(r.slot) * s.slot
 	return s.data[at : at+int(r.size) : at+int(r.size)]
 }
 
-// remove removes a value. An empty slab is given back, unless no other has free places of its size.
+// remove frees a value. A slab that becomes empty is freed too, unless it is the only one in its class with free slots.
 func (v *values) remove(r ref) {
 	s := &v.slabs[r.slab]
 	s.live--

@@ -6,47 +6,48 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// versions makes snapshots by copy-on-write: before a bucket changes after a checkpoint, the newest
-// version keeps what it takes to restore it (changes.go). So the store stays small and changes in
-// place, and a snapshot costs memory only for what changes.
+// versions implements snapshots by copy-on-write. Before a bucket changes after a checkpoint, the newest version
+// records enough to restore it (see changes.go). The store therefore stays compact and is updated in place, and a
+// snapshot uses memory only for what changes.
 type versions struct {
-	list    []*version // oldest first; changes go into the last one
-	unused  *version   // its memory is for the next one
-	merging *version   // the one after it is being merged into it, or nil
-	merged  int        // buckets of that one
+	list    []*version // oldest first; new changes are recorded in the last version
+	unused  *version   // a released version whose memory the next one reuses, or nil
+	merging *version   // the version that its successor is being merged into, or nil
+	merged  int        // the number of the successor's buckets merged so far
 	values  *values
-	buckets []chunk // buckets are those of the store.
+	buckets []chunk // the store's buckets
 	scratch Bucket
 }
 
-// version is the state at a checkpoint, as far as it differs from the next one.
+// version records how the state at one checkpoint differs from the state at the next. The newest version records
+// how it differs from the current state.
 type version struct {
-	held     int // snapshots of it in use
+	held     int // the number of unreleased snapshots of this version
 	buckets  []change
 	patches  []patch
-	large    []ref    // their long values
-	replaced []oldRef // long values that the buckets hold, and the store does not any more
-	segments [][]byte // the entries of copies and patches, one after the other
-	used     int      // segments in use
-	index    []uint32 // where in buckets a bucket is, plus one; nil: nobody asked yet
-	indexed  int      // buckets in index
+	large    []ref    // the long values of the copied buckets
+	replaced []oldRef // long values that the store has dropped but the copies may still refer to
+	segments [][]byte // backing memory for the entries of copies and patches
+	used     int      // the number of segments in use
+	index    []uint32 // maps a bucket to its position in buckets, plus one; nil until first needed
+	indexed  int      // the number of elements of buckets that index covers
 }
 
-// Bucket is the content of a bucket at one moment.
+// Bucket is the content of a bucket at one point in time.
 type Bucket struct {
 	index   int
-	Entries []byte // in canonical bytes, with the digests of long values
-	large   []ref  // those values
+	Entries []byte // the canonical encoding, with digests in place of long values
+	large   []ref  // the long values, in the order of their entries
 	leaf    crypto.Digest
 }
 
-// oldRef is a long value that a bucket had.
+// oldRef is a long value that has been removed from the given bucket.
 type oldRef struct {
 	ref
 	bucket uint16
 }
 
-// segmentSize is how many bytes of entries are allocated at once.
+// segmentSize is the size, in bytes, of the blocks that are allocated for the entries of copies and patches.
 const segmentSize = 1 << 20
 
 func (v *versions) begin(s *Store) *Snapshot {
@@ -59,14 +60,15 @@ func (v *versions) begin(s *Store) *Snapshot {
 	return &Snapshot{store: s, version: next}
 }
 
-// add adds a change for a bucket that had the given digest. The caller gives it a copy or a patch.
+// add adds a change for a bucket whose digest was leaf. The caller must then fill in a copy or a patch.
 func (v *version) add(bucket int, leaf crypto.Digest) *change {
 	v.buckets = append(v.buckets, change{Bucket: Bucket{index: bucket, leaf: leaf}})
 	return &v.buckets[len(v.buckets)-1]
 }
 
-// replaced takes a long value that the store does not need any more. One whose entry has its
-// digest was there at the checkpoint: the copy of its bucket may hold it.
+// replaced disposes of a long value that the store no longer needs. hashed says whether the value's entry had its
+// digest. If so, the value existed at the last checkpoint, and is retained because a copy of its bucket may refer
+// to it.
 func (v *versions) replaced(bucket int, r ref, hashed bool) {
 	if last := len(v.list) - 1; hashed && last >= 0 {
 		v.list[last].replaced = append(v.list[last].replaced, oldRef{r, uint16(bucket)})
@@ -75,7 +77,7 @@ func (v *versions) replaced(bucket int, r ref, hashed bool) {
 	}
 }
 
-// room is space for so many bytes.
+// room returns an empty slice with a capacity of size bytes.
 func (v *version) room(size int) []byte {
 	if size > segmentSize/4 {
 		return make([]byte, 0, size)
@@ -92,7 +94,7 @@ func (v *version) room(size int) []byte {
 	return (*s)[at:at:len(*s)]
 }
 
-// find returns the version's change of a bucket, nil if that did not change before the next version.
+// find returns the version's change for a bucket, or nil if the bucket did not change during this version.
 func (v *version) find(bucket int) *change {
 	if v.index == nil {
 		v.index = make([]uint32, NumBuckets)
@@ -106,7 +108,7 @@ func (v *version) find(bucket int) *change {
 	return nil
 }
 
-// release releases what no snapshot needs any more.
+// release frees the oldest versions, up to the first one that a snapshot still holds.
 func (v *versions) release() {
 	for len(v.list) > 0 && v.list[0].held == 0 {
 		old := v.list[0]
@@ -122,7 +124,7 @@ func (v *versions) release() {
 	v.beginMerge()
 }
 
-// beginMerge begins to merge two versions if there are too many.
+// beginMerge starts merging two adjacent versions if there are too many.
 func (v *versions) beginMerge() {
 	if v.merging != nil {
 		return
@@ -142,12 +144,12 @@ func (v *versions) clear() {
 	v.list, v.merging = nil, nil
 }
 
-// MaxIdle is how many versions without a user may follow one that is held.
-// Merging costs a copy of much of the state, and a save is done before that.
+// MaxIdle is the number of unused versions that may accumulate behind one that is still held. Merging copies much
+// of the state, so the limit is high enough for a save to finish first.
 const MaxIdle = 4
 
-// Surplus returns the first of n versions to merge with the one before it, or 0. Without merging, a
-// version that is held for long would keep everything that changed since then.
+// Surplus returns the index of the first of n versions that should be merged into its predecessor, or 0 if no merge
+// is needed. Without merging, a version that is held for a long time would retain every change made since.
 func Surplus(n int, held func(i int) bool) (first int) {
 	idle := 0
 	for i := n - 2; i > 0; i-- {
@@ -161,11 +163,13 @@ func Surplus(n int, held func(i int) bool) (first int) {
 	return first
 }
 
-// mergeRate is how many buckets are merged when one is copied: more than are added meanwhile.
+// mergeRate is the number of buckets that are merged for each bucket that changes. It exceeds 1 so that merging
+// outpaces new changes.
 const mergeRate = 2
 
-// merge moves into a version what it needs of the next one, at most most buckets or values of it:
-// all at once would keep a batch waiting for tens of milliseconds. Both stay valid until it is done.
+// merge advances the merge in progress by up to most buckets or values, moving what the older version needs out of
+// its successor. Merging everything at once would stall a batch for tens of milliseconds. Both versions remain
+// valid until the merge is complete.
 func (v *versions) merge(most int) {
 	if v.merging == nil {
 		return
@@ -205,7 +209,7 @@ func (b *Bucket) appendTo(data []byte, large []ref) ([]byte, []ref) {
 	return append(data, b.Entries...), append(large, b.large...)
 }
 
-// recycle keeps the memory of a version for the next one.
+// recycle resets a version and keeps its memory for the next one.
 func (v *versions) recycle(old *version) {
 	for i := range old.indexed {
 		old.index[old.buckets[i].index] = 0
@@ -215,7 +219,7 @@ func (v *versions) recycle(old *version) {
 	for i := range old.used {
 		old.segments[i] = old.segments[i][:0]
 	}
-	// What was not needed this time is given back.
+	// Segments that this version did not use are left to the garbage collector.
 	*old = version{
 		buckets: old.buckets[:0], patches: old.patches[:0], large: old.large[:0], replaced: old.replaced[:0],
 		segments: old.segments[:old.used:old.used], index: old.index,
