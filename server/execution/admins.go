@@ -9,10 +9,10 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file decides who may submit what under the name admin, and what a holder of the granted right
-// admin may do. While admin_quorum is above 1, everything that such a key can use up is its own.
+// This file decides who may submit what under the name "admin", and what a key that has been granted the admin right (a
+// holder) may do. While admin_quorum is above 1, each key has its own quota of everything that it could exhaust.
 
-// latestParams returns the agreed values of the last epoch that is ordered. The caller must not keep them.
+// latestParams returns the agreed values of the most recently ordered epoch. The caller must not retain the result.
 func (e *Engine) latestParams() *message.Params {
 	next, a := e.epochs.next, &e.clients.grants
 	if next == nil {
@@ -39,11 +39,11 @@ func (e *Engine) Administration() request.Administration {
 	return a
 }
 
-// quotaOf returns the quota of client ids that a key has where ids are separate.
+// quotaOf returns a key's quota of client ids, which applies while each key has separate ids.
 //
-// It counts the ids that the key itself has begun to use, and not the entries with its prefix, which
-// anybody with the right admin could have made under version 0. The key's request.AdminID counts from the
-// start, so that other uses of the key cannot leave it without an id to vote under.
+// It counts the ids that the key itself has started to use, rather than the entries with the key's prefix, which
+// any holder of the admin right could have created under version 0. The key's request.AdminID is counted from the
+// start, so that other uses of the key cannot leave it without an id to vote with.
 func (a *grants) quotaOf(key publicKey, p *message.Params) request.Quota {
 	q := request.Quota{Used: 1 + a.register.usedIDs[request.AdminID(key)]}
 	switch {
@@ -55,7 +55,7 @@ func (a *grants) quotaOf(key publicKey, p *message.Params) request.Quota {
 	return q
 }
 
-// quotas returns the quotas of all keys that have one, by their request.AdminID.
+// quotas returns the quota of every key that has one, indexed by the key's request.AdminID.
 func (a *grants) quotas(p *message.Params) map[string]request.Quota {
 	all := make(map[string]request.Quota, len(p.Admins)+len(a.holders))
 	for key := range a.holders { //maporder: the result is a map
@@ -67,8 +67,8 @@ func (a *grants) quotas(p *message.Params) map[string]request.Quota {
 	return all
 }
 
-// reservedForAdmins returns how many entries of the client table the name admin may come to have under
-// the given values. newHolders is the number of keys that are about to get the right admin.
+// reservedForAdmins returns the number of entries in the client table that the name "admin" may eventually occupy
+// under the agreed values p. newHolders is the number of keys that are about to be granted the admin right.
 func (t *clientTable) reservedForAdmins(p *message.Params, newHolders int) int {
 	n := t.grants.ids[request.AdminClient]
 	if !adminRulesOf(p).Separate() {
@@ -88,7 +88,7 @@ func (t *clientTable) reservedForAdmins(p *message.Params, newHolders int) int {
 	return max(AdminIDs, n+newHolders*rules.HolderIDs)
 }
 
-// authorizeAdmin reports whether the signer of a group of the name admin may submit it.
+// authorizeAdmin reports whether the signer of g, a group under the name "admin", may submit it.
 func (e *Engine) authorizeAdmin(g *request.GroupView) bool {
 	key, r := publicKey(g.Signer()), e.adminRules()
 	if slices.Contains(e.cfg.Admins, key) {
@@ -97,8 +97,9 @@ func (e *Engine) authorizeAdmin(g *request.GroupView) bool {
 	return e.clients.grants.holders[key] && r.Allow(key, string(g.Client)) && (r.Version == 0 || g.OnlyGrants())
 }
 
-// takeAdminID reports whether the signer of a group may begin to use its client id, which belongs to the
-// name admin. added is the number of such ids that the batch has begun to use so far.
+// takeAdminID reports whether the signer of g may start using g's client id, which belongs to the name "admin". If
+// so, it charges the id to the signer's quota, where one applies. added is the number of such ids that the batch
+// has introduced so far.
 func (e *Engine) takeAdminID(g *request.GroupView, added int) bool {
 	a, key := &e.clients.grants, publicKey(g.Signer())
 	switch {
@@ -118,7 +119,7 @@ func (e *Engine) takeAdminID(g *request.GroupView, added int) bool {
 	return true
 }
 
-// grantAsHolder executes the request of a key that is not listed under admins.
+// grantAsHolder executes an administrative request whose signer is not listed under admins.
 func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consensus.Exec, out *Output) (string, error) {
 	t, g := e.clients, op.Grant
 	if op.Change != nil || op.Vote != nil || !t.grants.holders[signer] {
@@ -131,7 +132,8 @@ func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consen
 			return "", err
 		}
 	}
-	// While admin_quorum is 1, a holder may change any name. It keeps only those that are new or its own.
+	// While admin_quorum is 1, a holder may change any name, but it manages the name afterwards only if the name is new
+	// or already its own.
 	manager := ""
 	if t.mayManage(holder.Name, g.Name) && t.hasRegister(r) {
 		manager = holder.Name
@@ -139,18 +141,19 @@ func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consen
 	return t.changeGrant(g, manager, x.N, e.grantableIDs(&g), out)
 }
 
-// mayManage reports whether a holder has granted a name, or nobody has ever had that name.
+// mayManage reports whether a holder may manage a name: either it already does, or the name has never been used and
+// there is room to record another managed name.
 func (t *clientTable) mayManage(holder, name string) bool {
 	managers := t.grants.register.managers
 	return managers[name] == holder || t.byName[name] == nil && len(managers) < rules.MaxManagedNames
 }
 
-// checkHolder returns the reason why a holder may not make a grant while admin_quorum is above 1, or nil.
+// checkHolder returns an error if a holder may not make grant g while admin_quorum is above 1.
 func (t *clientTable) checkHolder(holder, g *request.Grant) error {
 	old := t.grantOf(g.Name)
 	switch {
 	case g.Rights == 0 && old.IDs == 0:
-		return nil // checkGrant says that there is nothing to revoke.
+		return nil // checkGrant will report that there is nothing to revoke.
 	case !t.mayManage(holder.Name, g.Name):
 		return rules.NotManaged.Err(g.Name, holder.Name)
 	case g.Rights == 0:
@@ -168,11 +171,11 @@ func (t *clientTable) checkHolder(holder, g *request.Grant) error {
 	return nil
 }
 
-// preempts reports whether a grant that replaces old would take a name or a key that an open proposal is
-// about to give to somebody.
+// preempts reports whether replacing the grant old with g would take a name or a key that an open proposal is about
+// to assign.
 //
-// A proposal does not keep a holder from looking after a name that it manages already, and what the holder
-// does to that name does not void the proposal. Neither can therefore hold the other up.
+// A proposal does not stop a holder from changing a name that it already manages, and such changes do not void the
+// proposal. So neither can block the other.
 func (r *register) preempts(old, g *request.Grant) bool {
 	return slices.ContainsFunc(r.proposals, func(p *proposal) bool {
 		wanted := &p.op.Grant
@@ -196,8 +199,8 @@ func (a *grants) setManager(name, manager string, before, after int) {
 	}
 }
 
-// Manager returns the holder of the right admin who alone may change a name, beside the administrators. It
-// returns "" if there is none, or if admin_quorum is 1 and every holder may.
+// Manager returns the only holder of the admin right who may change a name, apart from the administrators. It
+// returns "" if there is none, or if admin_quorum is 1 and every holder may change the name.
 func (e *Engine) Manager(name string) string {
 	if !e.adminRules().Separate() {
 		return ""

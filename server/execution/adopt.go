@@ -8,18 +8,19 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Adoption gives an engine without a state that of another cluster. Digests depend on the cluster,
-// so all of it is hashed anew.
+// Adoption fills an empty engine with the state of another cluster. Digests depend on the cluster's id, so
+// everything is hashed again.
 type Adoption struct {
 	e        *Engine
 	clients  []*client
 	frontier crypto.Frontier
 }
 
-// Adopt begins to fill an engine that has executed nothing.
+// Adopt starts an adoption. The engine must not have executed anything.
 func (e *Engine) Adopt() *Adoption { return &Adoption{e: e} }
 
-// Add adds a piece that was checked: by its checker, and then by Done, before the engine is used.
+// Add adds a piece, which must have passed PieceChecker.Add. The engine must not be used unless PieceChecker.Done
+// has succeeded too.
 func (a *Adoption) Add(p *Piece) error {
 	e := a.e
 	switch p.Component {
@@ -37,7 +38,8 @@ func (a *Adoption) Add(p *Piece) error {
 		c, err := e.clients.decodeClient(p.Data)
 		a.clients = append(a.clients, c)
 		return err
-	default: // its digests are leaves of the new cluster's history
+	default:
+		// The new cluster's history tree continues from the peaks of the old one.
 		r := crypto.NewReader(p.Data)
 		a.frontier.Size = r.U64()
 		for r.Len() > 0 && r.Err() == nil {
@@ -47,7 +49,7 @@ func (a *Adoption) Add(p *Piece) error {
 	}
 }
 
-// Done completes the state, which is that after batch s.N. The next batch follows it.
+// Done completes the adoption of the state after batch s.N. The next batch to execute is s.N+1.
 func (a *Adoption) Done(s *message.State) {
 	e := a.e
 	e.clients.replace(a.clients)

@@ -7,11 +7,11 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// To digest a state takes as long as hundreds of batches when much of it has changed. So it
-// is done in pieces, while later batches are executed, and what they are about to change is
-// copied first: Store.firstChange and clientTable.firstChange.
+// When much of the state has changed, digesting it takes as long as executing hundreds of batches. So the digest is
+// computed in small steps while later batches execute, and anything that those batches are about to change is
+// preserved first: see merkle.Store.firstChange and clientTable.firstChange.
 
-// checkpoint is a state that peers may fetch.
+// checkpoint is a snapshot of the whole replicated state, which peers may fetch.
 type checkpoint struct {
 	state    *message.State
 	snapshot *merkle.Snapshot
@@ -19,14 +19,18 @@ type checkpoint struct {
 	frontier crypto.Frontier
 	epochs   epochs
 
-	nodes        []crypto.Digest // above the buckets, if a peer asked for them
-	offerable    bool            // the first one of its half second: see serveManifest
-	supersededAt uint64          // tick at which a newer one was known to be stable
-	private      bool            // for a transfer to this replica only: see transfer.own
+	// nodes caches the digests of the buckets' parent nodes. It is nil until a peer asks for them.
+	nodes []crypto.Digest
+	// offerable is set for the first checkpoint in each half second of agreed time; see serveManifest.
+	offerable bool
+	// supersededAt is the tick at which a newer checkpoint was found to be stable.
+	supersededAt uint64
+	// private is set if the checkpoint was taken only for this replica's own state transfer; see transfer.own.
+	private bool
 }
 
-// cachedDigests returns the digests first to end of size ones. It makes each once: all together cost
-// as much as many batches.
+// cachedDigests returns the digests [first, end) out of a total of size. It computes each digest on demand and
+// caches it, because computing all of them costs as much as many batches.
 func cachedDigests(cache *[]crypto.Digest, size, first, end int, digest func(i int) crypto.Digest) []crypto.Digest {
 	if *cache == nil {
 		*cache = make([]crypto.Digest, size)
@@ -39,21 +43,21 @@ func cachedDigests(cache *[]crypto.Digest, size, first, end int, digest func(i i
 	return (*cache)[first:end]
 }
 
-// release releases the copies that only this checkpoint needs.
+// release releases the checkpoint's snapshots of the store and of the client table.
 func (c *checkpoint) release(t *clientTable) {
 	c.snapshot.Release()
 	t.release(c.clients)
 }
 
 const (
-	minPiece         = 64 // the smallest piece in buckets: some 30 us
-	bucketsPerClient = 16 // that a client counts for
-	pagesPerLeaf     = 4  // changed ones that take as long as the leaf of a client
-	nodesPerLeaf     = 8  // of the tree over the clients that take as long as the leaf of one
+	minPiece         = 64 // the smallest digest step, in buckets; it takes about 30 µs
+	bucketsPerClient = 16 // hashing a client's leaf costs as much as hashing this many buckets
+	pagesPerLeaf     = 4  // hashing this many changed pages costs as much as a client's leaf
+	nodesPerLeaf     = 8  // hashing this many nodes of the client tree costs as much as a client's leaf
 )
 
-// beginCheckpoint takes a snapshot of the state after batch x, and begins to digest it. The
-// digest is complete after half as many batches as there were since the last checkpoint.
+// beginCheckpoint takes a snapshot of the state after batch x and starts to digest it. The work is spread over half
+// as many batches as have been executed since the previous checkpoint.
 func (e *Engine) beginCheckpoint(x *consensus.Exec) {
 	h := &checkpoint{}
 	e.beginDigest(h, int(x.N-e.checkpointN)/2)
@@ -69,7 +73,7 @@ func (e *Engine) beginCheckpoint(x *consensus.Exec) {
 	h.frontier, h.epochs = e.frontier.Clone(), e.epochs
 }
 
-// beginDigest begins to digest the present state, in so many pieces with the next batches.
+// beginDigest starts to digest the current state into h, spreading the work over the next pieces batches.
 func (e *Engine) beginDigest(h *checkpoint, pieces int) {
 	clients, leaves := e.clients.beginDigest()
 	work := e.store.Changed() + leaves*bucketsPerClient
@@ -84,8 +88,9 @@ func (e *Engine) newestCheckpoint() *checkpoint {
 	return e.checkpoints[len(e.checkpoints)-1]
 }
 
-// Advance does a piece of the digest in progress, or else of the save in progress: some 100 us of
-// work. It returns the checkpoint's state once, when its digest is complete, and else nil.
+// Advance does about 100 µs of background work: a step of the digest in progress or, if there is none, of the save
+// in progress. It returns the state of a checkpoint that is now ready to be voted for, or nil. Each checkpoint is
+// reported at most once, either here or by Execute.
 func (e *Engine) Advance() *message.State {
 	s, digesting := e.saver, e.hashing != nil
 	state := e.advanceDigest(4 * minPiece)
@@ -104,15 +109,16 @@ func (e *Engine) Advance() *message.State {
 // Digesting reports whether the digest of a checkpoint is still in progress.
 func (e *Engine) Digesting() bool { return e.hashing != nil }
 
-// HasWork reports whether Advance has something to do.
+// HasWork reports whether Advance has anything to do.
 func (e *Engine) HasWork() bool {
 	s := e.saver
 	return e.hashing != nil ||
-		s != nil && (s.gathering != nil && !s.mustWait(s.gathering) || len(s.deferred) > 0 && !s.lacksRequired() || s.progressDue())
+		s != nil && (s.gathering != nil && !s.mustWait(s.gathering) ||
+			len(s.deferred) > 0 && !s.lacksRequired() || s.progressDue())
 }
 
-// advanceDigest digests so many buckets, and clients that take as long. It returns the
-// checkpoint's state when that completes the digest.
+// advanceDigest hashes up to the given number of buckets and, once the store is done, an equivalent number of
+// clients. If that completes the digest, it returns the checkpoint's state, unless the checkpoint is private.
 func (e *Engine) advanceDigest(buckets int) *message.State {
 	h := e.hashing
 	if h == nil || !e.store.Digest(buckets) || !e.clients.digest(buckets/bucketsPerClient+1) {
@@ -121,7 +127,7 @@ func (e *Engine) advanceDigest(buckets int) *message.State {
 	h.state.AppRoot, h.state.ClientsRoot = e.store.CheckpointRoot(), e.clients.tree.Root()
 	e.hashing = nil
 	if h.private {
-		if t := e.transfer; t == nil || t.own != h { // it ended meanwhile
+		if t := e.transfer; t == nil || t.own != h { // The transfer has ended in the meantime.
 			h.release(e.clients)
 		}
 		return nil
@@ -137,9 +143,9 @@ func (e *Engine) finishCheckpoint() (s *message.State) {
 	return s
 }
 
-// releaseBelow releases the checkpoints below the stable one, but for those that peers
-// fetch: one for each peer, so that a faulty peer cannot take another one's. Those above
-// the stable one may become stable; there are at most as many as the window has room for.
+// releaseBelow releases the checkpoints below the stable one, except those that peers are fetching. Each peer holds
+// its own lease on one checkpoint, so a faulty peer cannot displace another's. Checkpoints above the stable one are
+// kept because they may become stable; the window limits their number.
 func (e *Engine) releaseBelow(stable uint64) {
 	for len(e.checkpoints) > 1 && e.checkpoints[1].state.N <= stable {
 		old := takeFirst(&e.checkpoints)

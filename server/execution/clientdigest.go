@@ -7,10 +7,11 @@ import (
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
-// The client table is digested like the store: in pieces, while later batches are
-// executed. Of a client that changed meanwhile, the checkpoint's copy is hashed.
+// Like the store, the client table is digested in small steps while later batches execute. If a client changes in
+// the meantime, the checkpoint's copy of it is hashed instead.
 
-// firstChange copies what checkpoints need of a client that is about to change.
+// firstChange must be called before a client changes. It copies the client if this is its first change since the
+// last checkpoint.
 func (t *clientTable) firstChange(c *client) {
 	if len(t.versions) > 0 && c.version != t.version {
 		c.version = t.version
@@ -27,8 +28,8 @@ func (t *clientTable) firstChange(c *client) {
 	}
 }
 
-// beginDigest begins to digest the table as it is, and returns that version of it, with one user.
-// work is how much there is to do, in leaves.
+// beginDigest starts a digest of the current table. It returns the table's version, which has one user, and an
+// estimate of the work, measured in client leaves.
 func (t *clientTable) beginDigest() (v *clientVersion, work int) {
 	work = t.updateTree() / nodesPerLeaf
 	for _, c := range t.changed {
@@ -42,7 +43,7 @@ func (t *clientTable) beginDigest() (v *clientVersion, work int) {
 	return t.beginVersion(), work
 }
 
-// hashWork returns how long it takes to hash a client, in leaves of clients with one changed page.
+// hashWork estimates the cost of hashing c, where 1 is the cost of a client with one changed page.
 func (c *clientState) hashWork() int {
 	changed := 0
 	for _, p := range c.pages {
@@ -53,8 +54,8 @@ func (c *clientState) hashWork() int {
 	return 1 + changed/pagesPerLeaf
 }
 
-// updateTree gives the tree a leaf for each client. It returns how many leaves moved: all
-// that follow a client that was added or evicted.
+// updateTree gives each client its leaf in the tree, and returns the number of leaves that moved. Adding or
+// evicting a client moves the leaves that follow it.
 func (t *clientTable) updateTree() (moved int) {
 	old := t.hashed
 	t.hashed = t.sortedClients()
@@ -72,7 +73,7 @@ func (t *clientTable) updateTree() (moved int) {
 	return moved
 }
 
-// updateLeaf hashes a client as it was when the digest began. Its copy gets the leaf, too.
+// updateLeaf hashes c as it was when the digest began, and stores the leaf in c, in its copy and in the tree.
 func (t *clientTable) updateLeaf(c *client) {
 	m := c.unhashed
 	m.leaf = t.hashClient(m)
@@ -80,8 +81,8 @@ func (t *clientTable) updateLeaf(c *client) {
 	t.tree.Set(c.leafIndex, c.leaf)
 }
 
-// digest makes about limit leaves, or as many pages or nodes of the tree as take that long. It
-// reports whether the digest is complete.
+// digest hashes about limit leaves, or an equivalent number of pages or tree nodes. It reports whether the digest
+// is complete.
 func (t *clientTable) digest(limit int) (done bool) {
 	rest := len(t.unhashed)
 	for ; rest > 0 && limit > 0; rest-- {
@@ -98,8 +99,8 @@ func (t *clientTable) digest(limit int) (done bool) {
 	return rest == 0 && t.tree.Step(max(limit, 1)*nodesPerLeaf)
 }
 
-// hashClient returns the leaf of a client: a digest of its id, low, last execution, the
-// root over its pages that are not empty, and its grant, if it has one.
+// hashClient returns a client's leaf. The leaf is a digest of the client's id, low, last execution, the root of its
+// non-empty pages, and its grant, if any.
 func (t *clientTable) hashClient(c *clientState) crypto.Digest {
 	t.pages.add(t.cfg.Cluster, c.pages)
 	t.pages.flush(t.cfg.Cluster)
@@ -119,7 +120,7 @@ func (t *clientTable) hashClient(c *clientState) crypto.Digest {
 	return t.cfg.Cluster.Hash(crypto.TagClient, b)
 }
 
-// hashNodes sets nodes of the tree over the clients' leaves, as ClusterID.MerkleRoot has them.
+// hashNodes is the merkle.NodeHasher of the tree over the clients. It builds the same tree as ClusterID.MerkleRoot.
 func (t *clientTable) hashNodes(level, below []crypto.Digest, at []int) {
 	for _, i := range at {
 		if children := merkle.Children(below, i, 2); len(children) == 1 {
@@ -130,17 +131,16 @@ func (t *clientTable) hashNodes(level, below []crypto.Digest, at []int) {
 	}
 }
 
-// clientVersion is the client table at a checkpoint, as far as it differs from the next
-// version: a client is copied before its first change after the checkpoint. The store
-// does the same with buckets (merkle/versions.go).
+// clientVersion records how the client table at a checkpoint differs from the next version. A client is copied
+// before its first change after the checkpoint. The store does the same with buckets (merkle/versions.go).
 type clientVersion struct {
-	users   int       // checkpoints and saves that read it
-	clients []*client // all clients at the checkpoint, by id
+	users   int       // the number of checkpoints, saves and other readers that hold the version
+	clients []*client // all clients at the checkpoint, sorted by id
 	copies  map[*client]*clientState
-	leaves  []crypto.Digest // by id, as far as peers asked for them
+	leaves  []crypto.Digest // the leaves of clients, filled in as peers ask for them
 }
 
-// beginVersion begins the version of a new checkpoint, which has one user.
+// beginVersion starts the version for a new checkpoint. The version has one user.
 func (t *clientTable) beginVersion() *clientVersion {
 	v := &clientVersion{users: 1, clients: t.sortedClients(), copies: make(map[*client]*clientState)}
 	t.versions = append(t.versions, v)
@@ -148,7 +148,7 @@ func (t *clientTable) beginVersion() *clientVersion {
 	return v
 }
 
-// release ends one use of a version, and removes the copies that no user needs any more.
+// release drops one user of v, and frees the copies that nobody needs any more.
 func (t *clientTable) release(v *clientVersion) {
 	v.users--
 	for len(t.versions) > 0 && t.versions[0].users == 0 {
@@ -165,7 +165,7 @@ func (t *clientTable) release(v *clientVersion) {
 	}
 }
 
-// clientAt returns a client as it was at a version's checkpoint. It is valid until the client changes.
+// clientAt returns c as it was at the checkpoint of v. The result is valid until c changes.
 func (t *clientTable) clientAt(v *clientVersion, c *client) *clientState {
 	for _, later := range t.versions[slices.Index(t.versions, v):] {
 		if m := later.copies[c]; m != nil {
@@ -175,7 +175,7 @@ func (t *clientTable) clientAt(v *clientVersion, c *client) *clientState {
 	return &c.clientState
 }
 
-// leavesOf returns the leaves of clients first to end of a version whose digest is complete.
+// leavesOf returns the leaves of the clients [first, end) in v, whose digest must be complete.
 func (t *clientTable) leavesOf(v *clientVersion, first, end int) []crypto.Digest {
 	leaf := func(i int) crypto.Digest { return t.clientAt(v, v.clients[i]).leaf }
 	return cachedDigests(&v.leaves, len(v.clients), first, end, leaf)

@@ -10,14 +10,14 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A replica that lags has most of the state already. So its queries say what it has, and the answers
-// leave that out: digests that it has, entries of buckets, and outcomes of clients. What it puts
-// together is verified like a whole piece. If it does not fit, the whole one is fetched.
+// A lagging replica already has most of the state. So its requests describe what it has, and the answers omit those
+// digests, bucket entries and client outcomes. The replica verifies the piece that it assembles just like a whole
+// piece. If verification fails, it fetches the whole piece.
 
 // nodeLevel is the level of the nodes whose grandchildren are buckets.
 const nodeLevel = merkle.BucketLevel - 1
 
-// appendDigestPrints appends the first bytes of digests, by which a peer sees which of them differ.
+// appendDigestPrints appends the first two bytes of each digest, from which a peer can tell which digests differ.
 func appendDigestPrints(b []byte, list []crypto.Digest) []byte {
 	for i := range list {
 		b = append(b, list[i][:2]...)
@@ -25,7 +25,7 @@ func appendDigestPrints(b []byte, list []crypto.Digest) []byte {
 	return b
 }
 
-// omitSame leaves out the digests that begin as the prints say.
+// omitSame removes from m the digests whose first two bytes match the peer's prints, and marks them in m.Same.
 func omitSame(m *message.Nodes, prints []byte) {
 	if len(prints) == 0 || len(prints) != 2*len(m.Digests) {
 		return
@@ -42,8 +42,8 @@ func omitSame(m *message.Nodes, prints []byte) {
 	m.Digests = kept
 }
 
-// addSame puts what omitSame left out back in. It reports false if there are not as many digests as
-// in own.
+// addSame reverses omitSame, taking the omitted digests from own. It returns false if m does not account for
+// exactly len(own) digests.
 func addSame(m *message.Nodes, own []crypto.Digest) (all []crypto.Digest, ok bool) {
 	if len(m.Same) == 0 {
 		return m.Digests, len(m.Digests) == len(own)
@@ -65,11 +65,12 @@ func addSame(m *message.Nodes, own []crypto.Digest) (all []crypto.Digest, ok boo
 	return all, len(rest) == 0
 }
 
-// printSeed is that of the fingerprints of entries. No client can know it before the state is complete.
+// printSeed returns the seed for the fingerprints of bucket entries. No client can predict it before the state is
+// final.
 func printSeed(s *message.State) uint64 { return binary.BigEndian.Uint64(s.AppRoot[:]) }
 
-// difference returns what the peer lacks of a piece, or nil to send all of it. An answer may have so
-// many bytes: those of a bucket are counted as if all were sent, because all of them are read.
+// difference returns what the peer lacks of piece i, or nil if the whole piece should be sent. cost is the number
+// of bytes to charge against the answer's limit. A bucket is charged at its full size, because all of it is read.
 func (e *Engine) difference(c *checkpoint, m *message.FetchPieces, i uint32, has merkle.Prints) (d []byte, cost int) {
 	switch {
 	case m.Component == message.Application && !has.Empty() && i < merkle.NumBuckets:
@@ -86,8 +87,9 @@ func (e *Engine) difference(c *checkpoint, m *message.FetchPieces, i uint32, has
 	return nil, 0
 }
 
-// clientDifference encodes a client for a peer that has the outcomes up to a batch. It begins with
-// the lowest number whose result of these is kept: those below became tombstones.
+// clientDifference encodes a client for a peer that already has the outcomes up to batch since. The encoding starts
+// with the lowest number among those outcomes whose result is still kept, which tells the peer that the results
+// below it have become tombstones.
 func clientDifference(m *clientState, since uint64) []byte {
 	kept := uint64(math.MaxUint64)
 	for i := range uint64(len(m.pages)) {
@@ -104,7 +106,8 @@ func clientDifference(m *clientState, since uint64) []byte {
 	return appendClient(crypto.AppendU64(nil, kept), m, since)
 }
 
-// addOutcomes adds to a client what clientDifference left out of it: what this replica has.
+// addOutcomes completes c with the outcomes that clientDifference omitted, taking them from own, this replica's
+// state of the client. The results of numbers below kept become tombstones.
 func (t *clientTable) addOutcomes(c *client, own *clientState, kept uint64) {
 	for i := range uint64(len(own.pages)) {
 		p := own.pages.find(own.low/pageSize + i)

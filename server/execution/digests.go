@@ -9,18 +9,18 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// treeDigests are those of the state that is being fetched. One source sends all of them: of the nodes
-// above the buckets first, and then of the buckets below those that differ from this replica's. A
-// source of an older version sends those of all buckets, which only the root verifies.
+// treeDigests holds the digests of the state that is being fetched. A single source sends all of them: first those
+// of the buckets' parent nodes, and then those of the buckets below each node that differs from this replica's. A
+// source that runs an older release sends the digests of all buckets, which can be verified only against the root.
 type treeDigests struct {
-	digestsLeft  int             // wants
-	ownNodes     []crypto.Digest // above the buckets, as they are here
-	nodes        []crypto.Digest // nil: not known
-	leaves       []crypto.Digest // of all buckets; until they come, as they are here
+	digestsLeft  int             // the number of outstanding wants for digests
+	ownNodes     []crypto.Digest // the local digests of the buckets' parent nodes
+	nodes        []crypto.Digest // the fetched digests of those nodes, or nil if they are not known
+	leaves       []crypto.Digest // the digests of all buckets; each is the local one until it has been fetched
 	clientLeaves []crypto.Digest
 }
 
-// compare notes the digests as they are here: of staged buckets, or else of this replica's own.
+// compare initialises leaves and ownNodes with the local digests, preferring staged buckets to this replica's own.
 func (t *transfer) compare() {
 	t.leaves = t.own.snapshot.Leaves()
 	staged := false
@@ -36,7 +36,7 @@ func (t *transfer) compare() {
 	}
 }
 
-// onNodes takes digests.
+// onNodes handles an answer that carries digests.
 func (t *transfer) onNodes(from int, m *message.Nodes) {
 	w := want{m.Component, m.Level, m.First}
 	if m.N != t.e.Transferring() || w.level == 0 || !t.isAskedOf(w, from) || len(m.Same) > 0 && !t.waiting[w].differences {
@@ -64,7 +64,7 @@ func (t *transfer) addClients(w want, m *message.Nodes) error {
 		return errors.New("more clients than there may be")
 	}
 	t.clientLeaves = append(t.clientLeaves, m.Digests...)
-	if len(m.Digests) == clientChunk { // there may be more
+	if len(m.Digests) == clientChunk { // A full chunk may be followed by another.
 		t.todo = append(t.todo, want{message.Clients, w.level, w.index + 1})
 		t.digestsLeft++
 	}
@@ -72,8 +72,8 @@ func (t *transfer) addClients(w want, m *message.Nodes) error {
 	return nil
 }
 
-// addNodes takes the digests of all nodes above the buckets, and asks for those of the buckets below
-// the ones that differ.
+// addNodes verifies and stores the digests of the buckets' parent nodes. For each node that differs from the local
+// one, it queues a want for the digests of the buckets below it.
 func (t *transfer) addNodes(from int, w want, m *message.Nodes) error {
 	all, ok := addSame(m, t.ownNodes)
 	if !ok || merkle.RootOf(t.e.cfg.Cluster, all) != t.state.AppRoot {
@@ -93,7 +93,7 @@ func (t *transfer) addNodes(from int, w want, m *message.Nodes) error {
 	return nil
 }
 
-// addLeaves takes the digests of the buckets below some nodes.
+// addLeaves stores the digests of the buckets below one or more nodes, verifying them if the nodes are known.
 func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
 	list := m.Indexes
 	if len(list) == 0 {
@@ -119,7 +119,7 @@ func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
 	for k, i := range list {
 		w.index = i
 		switch {
-		case !t.isAskedOf(w, from): // it came before, from an earlier request
+		case !t.isAskedOf(w, from): // An earlier request has already delivered this node.
 		case nodes == nil || nodes[k] == t.nodes[i]:
 			copy(t.leaves[i*merkle.Fanout:], all[k*merkle.Fanout:(k+1)*merkle.Fanout])
 			t.complete(w)
@@ -130,29 +130,31 @@ func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
 	return nil
 }
 
-// verifyDigests compares the digests with the certified roots, and then asks for the missing pieces.
+// verifyDigests checks the digests against the certified roots, and then queues wants for the missing pieces.
 func (t *transfer) verifyDigests() error {
 	c := t.e.cfg.Cluster
-	if t.nodes == nil && merkle.RootOf(c, t.leaves) != t.state.AppRoot || c.MerkleRoot(slices.Clone(t.clientLeaves)) != t.state.ClientsRoot {
-		t.digestsLeft++ // or it would seem that nothing is missing
+	if t.nodes == nil && merkle.RootOf(c, t.leaves) != t.state.AppRoot ||
+		c.MerkleRoot(slices.Clone(t.clientLeaves)) != t.state.ClientsRoot {
+		t.digestsLeft++ // Otherwise the transfer would appear to be complete.
 		return errors.New("its digests do not hash to the certified roots")
 	}
 	t.stage()
 	return nil
 }
 
-// A source that sends differences is asked for whole pieces after too many that did not fit: most
-// sources' do, as fingerprints are equal once in 2^16 times.
+// A misfit is a difference that does not produce the expected digest. Even correct sources cause a few, because two
+// fingerprints collide once in 2^16 times. Each misfit adds misfitWeight to the source's score, and each completed
+// want subtracts one. While the score is at least maxMisfits, the source is asked only for whole pieces.
 const (
 	misfitWeight = 16
 	maxMisfits   = 8 * misfitWeight
 )
 
-// sendsDifferences reports whether to ask a source for what is missing here alone.
+// sendsDifferences reports whether the source should be asked for differences rather than whole pieces.
 func (s *source) sendsDifferences() bool { return s.differences && s.misfits < maxMisfits }
 
-// misfit asks for something again as a whole, after a difference that did not fit to what is here. It
-// reports false if the answer was a whole one: then its sender is faulty.
+// misfit handles an answer for w that failed verification. If the request allowed differences, the cause may be a
+// collision of fingerprints, so misfit queues w to be fetched whole. Otherwise it returns false: the sender is faulty.
 func (t *transfer) misfit(from int, w want) bool {
 	f := t.waiting[w]
 	if !f.differences {

@@ -1,12 +1,13 @@
 package execution
 
-// Discard declares the engine's state wrong. The next transfer replaces it with a state at floor or
-// above, even if the engine has executed further, and nothing may be executed before that. floor
-// must not be below the engine's last checkpoint. The parts of the state that are right are not
-// fetched again. A floor of 0 takes the declaration back.
+// Discard declares that the engine's state is wrong. The next transfer replaces it with a state at or above floor,
+// even if the engine has executed beyond that, and nothing may be executed until then. floor must not be below the
+// engine's last checkpoint. The parts of the state that are correct are not fetched again. A floor of 0 withdraws
+// the declaration.
 func (e *Engine) Discard(floor uint64) { e.discardedTo = floor }
 
-// reached returns the last batch for which the engine has a state that it may continue from.
+// reached returns the batch that a fetched state must be newer than to be of use. Normally that is the last batch
+// executed, but after Discard it is the batch just below the floor.
 func (e *Engine) reached() uint64 {
 	if e.discardedTo > 0 {
 		return e.discardedTo - 1
@@ -14,5 +15,5 @@ func (e *Engine) reached() uint64 {
 	return e.lastN
 }
 
-// Discarded reports whether the state is wrong, and has not been replaced yet.
+// Discarded reports whether the state has been declared wrong and has not been replaced yet.
 func (e *Engine) Discarded() bool { return e.discardedTo > 0 }

@@ -1,47 +1,72 @@
-// Package execution executes ordered batches: each request exactly once. It keeps the results
-// for clients that ask again, the batches in a history, and the state under a digest.
+// Package execution executes ordered batches, running each request exactly once. It keeps the results for clients
+// that retry, a history of the executed batches, and a digest of the whole state. It also saves that state to disk
+// and transfers it between replicas. The package is an implementation detail of the server, not a supported API.
 //
-// Engine.Execute is deterministic: the same batches give the same state, results and digests
-// at all replicas. An Engine belongs to one goroutine.
+// Start with [Engine], which describes the goroutine rules and the invariants. The application's keys and values
+// are stored by package merkle.
 //
-// # Where to read what
+// # Files
 //
-//	Engine, its configuration                engine.go
-//	A batch on its way through execution     execute.go
-//	Exactly once: the client table           clienttable.go, client.go, page.go
-//	Its digest and its copies                clientdigest.go
-//	What each client may do                  grants.go, admins.go
-//	Changes that need several approvals      proposals.go, register.go
-//	Checkpoints, digested in pieces          checkpoint.go
-//	Executed batches: log, dump, late peers  history.go
-//	Queries and the results for them         query.go
+// Executing batches:
 //
-// The application's state itself is in package merkle.
+//	engine.go        Engine and its configuration
+//	execute.go       the steps of executing one batch
+//	checkpoint.go    checkpoints, which are digested incrementally
+//	history.go       the executed batches, for logs, dumps and lagging peers
+//	query.go         queries about the state, and the cache of recent results
+//	read.go          read-only operations that bypass ordering
+//	receipt.go       the content of receipts
 //
-// Persistence saves the state of a checkpoint now and then, in pieces:
+// The client table, which makes execution exactly-once:
 //
-//	When to save, when a vote must wait      persist.go
-//	What a save writes                       save.go, savepieces.go
-//	Where it is on disk                      layout.go
-//	The history on disk                      archive.go, trim.go
-//	Damaged batches of it                    damage.go, refill.go
-//	Start from the saved state               load.go
+//	clienttable.go   the table, and eviction from it
+//	client.go        one client's window of request numbers
+//	page.go          the outcomes of 64 consecutive request numbers
+//	clientdigest.go  the table's digest and its copy-on-write versions
+//	pagehasher.go    hashing several pages at once
+//	forgotten.go     which clients may have been evicted
 //
-// State transfer brings a lagging replica the state of others:
+// Administration:
 //
-//	Which state, from whom                   search.go
-//	Requests, late and faulty sources        transfer.go
-//	What is here already                     own.go
-//	Answers                                  receive.go, digests.go, piece.go
-//	Only what differs travels                difference.go
-//	The replica's state is replaced          install.go
-//	Also if it is ahead, but wrong           discard.go
-//	What was fetched survives a restart      progress.go
-//	The side that serves                     serve.go
+//	grants.go        what each client is allowed to do
+//	admins.go        what administrators and holders of the admin right are allowed to do
+//	change.go        changes to the members and settings
+//	proposals.go     changes that need several approvals
+//	register.go      how proposals and quotas are stored in the client table
+//	epochs.go        the current and the next epoch, and requests to rejoin
+//	versions.go      the agreed versions of the rules and of the application
 //
-// A backup is the state of a checkpoint, too:
+// Persistence, which saves the state of some checkpoints incrementally:
 //
-//	The side that reads it                   reading.go
-//	Who gets it checks it                    piececheck.go
-//	A new cluster begins with it             adopt.go
+//	persist.go       when to save, and when a checkpoint vote must wait for a save
+//	save.go          the steps of one save
+//	savepieces.go    writing buckets, clients and batches
+//	layout.go        the format on disk
+//	load.go          starting from the saved state
+//	archive.go       the history on disk
+//	spill.go         dropping from memory the batch bodies that the write-ahead log holds
+//	trim.go          limiting the size of the history on disk
+//	damage.go        finding damaged batches in the history
+//	refill.go        fetching damaged batches from other replicas
+//
+// State transfer, which brings a lagging replica up to date:
+//
+//	search.go        choosing a state and its sources
+//	transfer.go      sending requests, and handling slow or faulty sources
+//	patience.go      timeouts
+//	own.go           what the replica already has and need not fetch
+//	receive.go       handling answers
+//	digests.go       fetching and verifying the digests
+//	piece.go         encoding and verifying clients and the history's frontier
+//	difference.go    sending only what the peer lacks
+//	install.go       replacing the replica's state
+//	discard.go       replacing a state that is up to date but wrong
+//	progress.go      keeping fetched pieces across a restart
+//	serve.go         serving other replicas
+//
+// Backups, which also consist of the state of a checkpoint:
+//
+//	reading.go       reading a checkpoint piece by piece
+//	piececheck.go    verifying the pieces
+//	adopt.go         starting a new cluster from the pieces
 package execution

@@ -17,26 +17,35 @@ type Config struct {
 	message.Params
 	Self message.ReplicaID
 
-	HistoryBytes int   // bytes of executed bodies kept in memory
-	ResultCache  int   // bytes of recent results kept in memory, for clients that ask late
-	SaveBytes    int   // bytes executed from one saved state to the next; 0: 96 MiB
-	HistoryKeep  int64 // bytes of executed bodies kept on disk; 0: 1 GiB, negative: all
+	// HistoryBytes is the target size, in bytes, of the history in memory. Unsaved batches may exceed it.
+	HistoryBytes int
+	// ResultCache is the size, in bytes, of the cache of results that the client table no longer holds.
+	ResultCache int
+	// SaveBytes is the number of bytes of batches that are executed between two saves. Zero means 96 MiB.
+	SaveBytes int
+	// HistoryKeep is the maximum size, in bytes, of the history on disk. Zero means 1 GiB, and a negative value means
+	// no limit.
+	HistoryKeep int64
 
-	// Remembers reports that no client had been evicted when the epoch of the configuration began with a
-	// sealed or restored state. That state cannot tell, because MaxClients may have been lower before.
+	// Remembers is set if the configuration's epoch began with a sealed or restored state, and no client had been
+	// evicted up to then. The state itself does not show this, because MaxClients may have been lower before.
 	Remembers bool
 
-	// CheckRejoin reports whether the holder of a replica's key has signed a request to rejoin. All
-	// replicas must agree. nil: by GroupView.SignedBy.
+	// CheckRejoin reports whether a request to rejoin was signed with the replica's key. It must give the same answer
+	// on all replicas. If it is nil, GroupView.SignedBy is used.
 	CheckRejoin func(replica int, key crypto.PublicKey, g *request.GroupView) bool
 
-	Bodies BodyLog     // nil: the history on disk has all bodies itself
-	Lost   func(error) // is called for each batch that the history on disk has lost, or nil
+	// Bodies is the write-ahead log, in which the history on disk leaves batch bodies. If it is nil, the history stores
+	// all bodies itself.
+	Bodies BodyLog
+	// Lost, if not nil, is called for each batch that cannot be read back from the history on disk.
+	Lost func(error)
 
-	Refilled func(Refilled) // is called when the fate of lost batches is known, or nil
+	// Refilled, if not nil, is called when lost batches have been restored from other replicas, or given up.
+	Refilled func(Refilled)
 }
 
-// maxReplyBytes bounds ReplyBytes: the offset of a result has 32 bits.
+// maxReplyBytes is the upper limit for ReplyBytes, because a page stores the offsets of results in 32 bits.
 const maxReplyBytes = 1 << 30
 
 func (c *Config) check() error {
@@ -57,7 +66,37 @@ func (c *Config) check() error {
 	return nil
 }
 
-// Engine executes batches and has the state that they lead to.
+// Engine executes committed batches in order and holds the state that results from them.
+//
+// An Engine owns the replicated state: the application's keys and values, the client table, the frontier of the
+// history tree and the epochs. It also owns the local state that supports them: the retained checkpoints, the
+// history of executed batches, the save in progress and the state transfer in progress.
+//
+// # Concurrency
+//
+// An Engine has no locks, starts no goroutines and reads no clock; time enters only through Tick and the batches.
+// All of its methods, including those that only answer queries, must be called from one goroutine at a time. In a
+// running replica that is the executor (see driver.Executor). The application and the callbacks in Config run on
+// the same goroutine. The one exception is PendingSave.Commit, which waits for the disk and is meant to be called
+// from another goroutine.
+//
+// Digesting or saving a large state takes as long as hundreds of batches, so the engine does both incrementally,
+// from copy-on-write snapshots. Each call to Execute does a share of the work, and while the host is idle it calls
+// Advance for as long as HasWork reports true. Afterwards it calls TakeSave, commits any save that it gets, and
+// reports success with Saved.
+//
+// # Invariants
+//
+//   - Batches are executed in sequence, without gaps. Only loading, fetching or adopting a state makes lastN jump.
+//   - Execution is deterministic: the same batches produce the same state, results and digests on every replica.
+//     Local settings, caches, ticks and the progress of saves never affect them.
+//   - A request is executed at most once while its client is in the client table (docs/protocol.md section 4.7).
+//   - At most one digest is in progress. If the next checkpoint arrives first, Execute completes the old digest.
+//   - The newest stable checkpoint and all later ones are retained, so that peers can fetch them.
+//   - The state on disk is always that of a checkpoint, and a save replaces it atomically.
+//   - A checkpoint is reported, and so voted for, only if this replica's saved state and write-ahead log suffice to
+//     restore it (see saver.lacksRequired).
+//   - A fetched state replaces the engine's own all at once, and only after every piece has been verified.
 type Engine struct {
 	cfg Config
 	sm  statemachine.StateMachine
@@ -65,54 +104,58 @@ type Engine struct {
 	// The state after batch lastN.
 	store      *merkle.Store
 	clients    *clientTable
-	frontier   crypto.Frontier // of the history tree
+	frontier   crypto.Frontier // the frontier of the history tree
 	lastN      uint64
 	lastTimeUS int64
-	executed   uint64 // operations, without duplicates
+	executed   uint64 // the number of operations executed, not counting duplicates
 	epochs     epochs
 
-	run       batchRun // the batch that is being executed
-	out       Output   // of it
+	run       batchRun // the working memory for the batch being executed
+	out       Output   // the output of that batch
 	history   history
 	announced digestIndex
 
-	readBuffer []byte // of the last read
+	readBuffer []byte // holds the result of the last call to Answer
 
-	checkpoints []*checkpoint // complete ones, from the last stable one on, oldest first
-	hashing     *checkpoint   // the newest one while its digest is in progress, without two roots, or nil
-	hashPiece   int           // buckets of it to digest with each batch
-	checkpointN uint64        // number of the one that was begun last
-	saver       *saver        // nil: the state is in memory only
+	// checkpoints holds the checkpoints whose digests are complete, oldest first, starting at the last stable one.
+	checkpoints []*checkpoint
+	// hashing is the checkpoint whose digest is in progress, or nil. Its AppRoot and ClientsRoot are not yet set.
+	hashing     *checkpoint
+	hashPiece   int    // the number of buckets to digest with each batch
+	checkpointN uint64 // the sequence number of the checkpoint that was started last
+	saver       *saver // nil if the state is kept only in memory
 
-	tick uint64 // of the last call of Tick
+	tick uint64 // the highest tick passed to Tick
 
-	// For peers that fetch a state.
-	leased      []*checkpoint // that are older than the stable one, and still fetched
-	leases      []lease       // by peer
-	offer       *checkpoint   // see serveManifest, or nil
-	searchedAt  uint64        // tick at which a peer last looked for a state, plus one; 0: never
+	// These fields serve peers that fetch a state from this replica.
+	leased      []*checkpoint // checkpoints older than the stable one that peers still need
+	leases      []lease       // indexed by peer
+	offer       *checkpoint   // offered to peers whose checkpoint is gone (see serveManifest), or nil
+	searchedAt  uint64        // the tick at which a peer last looked for a state, plus one; 0 if none has
 	cachedPiece cachedPiece
 
-	discardedTo  uint64    // the oldest state that may replace this one, if it is wrong; else 0
-	transfer     *transfer // that replaces this state by one of other replicas, or nil
-	fetched      *staged   // by an earlier process, for the next transfer; or nil
-	received     uint64    // bytes of other replicas' states
+	// discardedTo is 0 unless the state is known to be wrong. It is then the lowest sequence number of a state that may
+	// replace it.
+	discardedTo  uint64
+	transfer     *transfer // the state transfer in progress, or nil
+	fetched      *staged   // pieces fetched before a restart, kept for the next transfer, or nil
+	received     uint64    // the total number of bytes received by state transfers
 	sourceErrors []error
 }
 
-// New makes an engine with an empty state, which it keeps in memory only. One of Open saves it.
+// New returns an engine with an empty state that is kept only in memory. Use Open for an engine that saves its state.
 func New(c Config, sm statemachine.StateMachine) (*Engine, error) {
 	e, _, err := Open(c, sm, nil)
 	return e, err
 }
 
-// Store is the state of an application that runs without a replica, as in its tests.
+// Store is the state of an application that runs without a replica, for example in the application's tests.
 type Store struct{ *merkle.Store }
 
-// NewStore returns an empty store that may grow without a limit.
+// NewStore returns an empty store with no size limit.
 func NewStore(c crypto.ClusterID) *Store { return &Store{merkle.New(c)} }
 
-// newStore returns an empty store with the limit that all replicas have.
+// newStore returns an empty store with the size limit that all replicas agree on.
 func newStore(c *Config) *merkle.Store {
 	s := merkle.New(c.Cluster)
 	s.SetLimit(limitOf(c))
@@ -121,7 +164,8 @@ func newStore(c *Config) *merkle.Store {
 
 func limitOf(c *Config) int { return cmp.Or(c.MaxStateBytes, math.MaxInt) }
 
-// replaceState replaces all but the application's state by a verified one, whose checkpoint is c.
+// replaceState switches the engine to the verified state of checkpoint c. The caller has already replaced the
+// application's keys and values.
 func (e *Engine) replaceState(c *checkpoint, clients []*client) {
 	e.leased, e.offer, e.hashing, e.discardedTo = nil, nil, nil, 0
 	e.frontier = c.frontier.Clone()
@@ -136,7 +180,8 @@ func (e *Engine) replaceState(c *checkpoint, clients []*client) {
 
 // notifyRestored passes the state to the application, if it implements Restorer.
 func (e *Engine) notifyRestored() error {
-	if r, ok := e.sm.(statemachine.Restorer); ok && e.CheckVersions() == nil { // Otherwise the replica is about to halt.
+	// If the versions are not supported, the replica is about to halt, and the application must not see the state.
+	if r, ok := e.sm.(statemachine.Restorer); ok && e.CheckVersions() == nil {
 		if err := r.Restored(e.lastN, e.appState()); err != nil {
 			return fmt.Errorf("execution: the application refuses the state at %d: %w", e.lastN, err)
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// forgottenBits is the size of the filter of evicted clients. After 100,000 evictions, fewer than
-// one in a hundred other clients are taken for evicted. The share rises from there, which is safe.
+// forgottenBits is the size, in bits, of the filter of evicted clients. After 100,000 evictions, fewer than one in a
+// hundred other clients are mistaken for evicted ones. The rate keeps rising after that, but false positives are safe.
 const forgottenBits = 1 << 20
 
 // forgotten is a Bloom filter of the client ids that were evicted from the client table. It is

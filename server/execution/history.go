@@ -9,13 +9,13 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// history has the newest executed batches in memory, up to a limit in bytes of their bodies,
-// and at least one. Older ones are on disk (archive.go).
+// history holds the most recently executed batches in memory, up to a limit in bytes. It never trims the newest
+// batch. Older batches are on disk (see archive.go).
 type history struct {
 	limit, bytes int
-	unsavedFrom  uint64      // entries from this number on are not on disk yet, and stay
-	spillFrom    uint64      // spillFrom is the first entry that saver.spill has not looked at.
-	entries      []*LogEntry // by rising N without gaps
+	unsavedFrom  uint64      // entries from this batch on are not on disk yet and must be kept
+	spillFrom    uint64      // the first batch that saver.spill has not looked at
+	entries      []*LogEntry // in ascending order of N, without gaps
 	byDigest     map[crypto.Digest]*LogEntry
 }
 
@@ -27,20 +27,20 @@ type LogEntry struct {
 	TimeUS   int64
 	Requests []LoggedRequest // filled in by Engine.Log
 
-	batch    *message.Batch // nil: the null batch
-	outcomes []byte         // by request: see outcomeOf
-	place    logPlace       // of the body, if it was read from disk or is spilled (spill.go)
+	batch    *message.Batch // nil for the null batch
+	outcomes []byte         // one for each request; see outcomeOf
+	place    logPlace       // the body's location in the log, if the entry is from disk or spilled (see spill.go)
 }
 
 const (
-	entryOverhead = 256 // bytes of an entry beside its body
-	dumpOverhead  = 40  // the most that one of a dump takes beside client and operation, as a message
+	entryOverhead = 256 // the bytes charged for an entry on top of its body
+	dumpOverhead  = 40  // the maximum encoded size of a DumpEntry in bytes, excluding its client and operation
 
-	// maxTrim is how many entries trim removes at once. Those that a save made removable go a few at
-	// a time, as others are added: the memory of thousands at once would be returned to the system,
-	// and cost 3 us a page to get again.
+	// maxTrim is the number of entries that trim removes per call if the history is saved. A save makes thousands of
+	// entries removable at once, but they are dropped gradually as new ones arrive. Otherwise their memory would be
+	// returned to the operating system, and getting it back costs 3 µs per page.
 	maxTrim = 2
-	// maxAnnounced is how many digests a peer has in digestIndex. It asks for a window at a time.
+	// maxAnnounced is the maximum number of digests per peer in digestIndex. A peer asks for one window at a time.
 	maxAnnounced = 4 * message.MaxCommitted
 )
 
@@ -59,7 +59,7 @@ func (h *history) add(x *LogEntry) {
 	h.trim()
 }
 
-// trim removes the oldest entries while there are too many bytes.
+// trim removes the oldest entries while the history exceeds its limit.
 func (h *history) trim() {
 	limit := math.MaxInt
 	if h.unsavedFrom != math.MaxUint64 {
@@ -87,8 +87,8 @@ func (h *history) from(n uint64) []*LogEntry {
 	return h.entries[min(n-h.entries[0].Header.N, uint64(len(h.entries))):]
 }
 
-// batches yields the batches from number from on that are in memory or on disk, in order, but none
-// that is damaged. Without bodies, those from disk have neither body nor outcomes.
+// batches yields, in order, the batches in memory or on disk whose numbers are at least from. It skips damaged
+// ones. If bodies is false, the entries may lack their bodies and outcomes.
 func (e *Engine) batches(from uint64, bodies bool) iter.Seq[*LogEntry] {
 	return func(yield func(*LogEntry) bool) {
 		held, more := e.history.from(from), true
@@ -114,7 +114,7 @@ func (e *Engine) batches(from uint64, bodies bool) iter.Seq[*LogEntry] {
 	}
 }
 
-// HistoryFirst returns the smallest number in the history, 0 if there is none.
+// HistoryFirst returns the number of the oldest batch in the history, or 0 if the history is empty.
 func (e *Engine) HistoryFirst() (first uint64) {
 	if held := e.history.entries; len(held) > 0 {
 		first = held[0].Header.N
@@ -125,7 +125,8 @@ func (e *Engine) HistoryFirst() (first uint64) {
 	return first
 }
 
-// Committed returns, for a peer, the digests of at most limit batches from..to of the history.
+// Committed returns the digests of at most limit batches in the range [from, to], for a peer. It remembers them so
+// that Body can find those batches.
 func (e *Engine) Committed(peer int, from, to uint64, limit int) (out []message.NDigest) {
 	for x := range e.batches(from, false) {
 		if x.Header.N > to || len(out) == limit {
@@ -137,8 +138,8 @@ func (e *Engine) Committed(peer int, from, to uint64, limit int) (out []message.
 	return out
 }
 
-// Body returns the batch with digest d, or nil. It finds a batch on disk only if Committed
-// returned its digest before: a peer that lacks a batch asks for that first.
+// Body returns the batch with digest d, or nil. It finds a batch on disk only if Committed has recently returned
+// its digest. That suffices, because a peer that lacks a batch first asks for the digest.
 func (e *Engine) Body(d crypto.Digest) (b *message.Batch) {
 	if x := e.history.byDigest[d]; x != nil {
 		if x = e.saver.withBody(x); x == nil {
@@ -147,7 +148,7 @@ func (e *Engine) Body(d crypto.Digest) (b *message.Batch) {
 		return x.batch
 	}
 	if n := e.announced.find(d); n != 0 {
-		e.batches(n, true)(func(x *LogEntry) bool { // of the first one
+		e.batches(n, true)(func(x *LogEntry) bool { // Only the first batch is of interest.
 			if x.Digest == d {
 				b = x.batch
 			}
@@ -157,9 +158,10 @@ func (e *Engine) Body(d crypto.Digest) (b *message.Batch) {
 	return b
 }
 
-// digestIndex has the numbers of the batches whose digests were sent to peers lately: digests are no
-// keys on disk. Each peer has its own part, so that one that asks without end removes only its own.
-type digestIndex []map[crypto.Digest]uint64 // by peer
+// digestIndex maps the digests that were recently sent to peers to their batch numbers, because the history on disk
+// is not indexed by digest. Each peer has its own map, so a peer that floods the replica with queries evicts only
+// its own entries.
+type digestIndex []map[crypto.Digest]uint64 // indexed by peer
 
 func (s *digestIndex) add(peer int, list []message.NDigest) {
 	for peer >= len(*s) {
@@ -183,7 +185,7 @@ func (s digestIndex) find(d crypto.Digest) uint64 {
 	return 0
 }
 
-// LoggedRequest is one request of an executed batch; its slices alias it.
+// LoggedRequest is one request of an executed batch. Its slices alias the batch.
 type LoggedRequest struct {
 	Client   string
 	Session  uint64
@@ -192,7 +194,7 @@ type LoggedRequest struct {
 	Op       []byte
 	Origin   uint16
 	Status   request.Status
-	Executed bool // here, not before
+	Executed bool // whether this batch executed the request, as opposed to skipping it
 }
 
 // decode returns all requests of the batch.
@@ -214,7 +216,7 @@ func (x *LogEntry) decode() (list []LoggedRequest) {
 	return list
 }
 
-// Log returns at most limit batches from number from on, decoded. Some between them may be missing.
+// Log returns at most limit decoded batches, starting at batch from. The sequence may have gaps.
 func (e *Engine) Log(from uint64, limit int) (out []LogEntry) {
 	for x := range e.batches(from, true) {
 		if len(out) == limit {
@@ -234,16 +236,16 @@ type DumpEntry struct {
 	N      uint64
 }
 
-// DumpPage has the requests that the batches from Begin to End-1 executed.
+// DumpPage holds the requests that were executed by the batches in the range [Begin, End).
 type DumpPage struct {
 	Entries    []DumpEntry
 	Begin, End uint64
-	Next       uint64 // from of the next call, 0 at the end
+	Next       uint64 // the value of from for the next call to Dump, or 0 at the end
 }
 
-// Dump returns executed requests, each once, from batch from on, as long as they fit into
-// limitBytes and no batch is missing. It returns at least one batch, whatever its size, unless
-// none is left. If Begin is above from, the batches between are missing.
+// Dump returns the executed requests, without duplicates, starting at batch from. It stops before it would exceed
+// limitBytes, or at a gap in the history. It returns at least one batch, however large, unless none is left. If
+// Begin is greater than from, the batches in between are missing.
 func (e *Engine) Dump(from uint64, limitBytes int) (d DumpPage) {
 	bytes := 0
 	for x := range e.batches(from, true) {

@@ -9,10 +9,10 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// staged is what was fetched and verified. It is not used before the state is complete.
+// staged holds the pieces that have been fetched and verified. They take effect only once the state is complete.
 type staged struct {
 	buckets *merkle.Staged
-	clients []*client // by id; nil: missing
+	clients []*client // sorted by id; an element is nil while its client is missing
 }
 
 func newStaged(e *Engine) *staged { return &staged{buckets: merkle.NewStaged(e.store)} }
@@ -23,7 +23,7 @@ func (s *staged) drop() {
 	}
 }
 
-// stage asks for the pieces that neither this replica's state has nor an earlier fetch brought.
+// stage queues wants for the pieces that are neither in this replica's state nor staged by an earlier fetch.
 func (t *transfer) stage() {
 	s := t.staged
 	t.todo = slices.Grow(t.todo, merkle.NumBuckets+len(t.clientLeaves))
@@ -34,14 +34,15 @@ func (t *transfer) stage() {
 			s.buckets.Drop(i)
 		case ok && leaf == t.leaves[i]:
 		case t.leaves[i].IsZero():
-			_ = s.buckets.Put(i, t.leaves[i], nil) // it is empty
+			_ = s.buckets.Put(i, t.leaves[i], nil) // An empty bucket needs no fetch and always verifies.
 		default:
 			t.todo = append(t.todo, want{message.Application, 0, uint32(i)})
 		}
 	}
 	old := make(map[crypto.Digest]*client, len(s.clients))
 	for _, c := range slices.Concat(t.own.clients.clients, s.clients) {
-		if c != nil { // an own client may have executed since: takeClients takes it as it was
+		// One of this replica's own clients may have changed since t.own; takeClients then restores its old state.
+		if c != nil {
 			old[t.e.clients.clientAt(t.own.clients, c).leaf] = c
 		}
 	}
@@ -57,7 +58,8 @@ func (t *transfer) stage() {
 	}
 }
 
-// stagePiece verifies a piece and stages it. It returns the size of the whole piece, which counts.
+// stagePiece verifies a piece and stages it. It returns the number of bytes that the source charged for the piece
+// against the answer's limit; see Engine.difference.
 func (t *transfer) stagePiece(w want, data []byte, difference bool) (size int, err error) {
 	size = len(data)
 	x := fetchedPiece{bucket: int(w.index)}
@@ -81,7 +83,7 @@ func (t *transfer) stagePiece(w want, data []byte, difference bool) (size int, e
 		x.client = *c
 	case message.History:
 		t.frontier, err = parseFrontier(t.e.cfg.Cluster, t.state.HistoryRoot, t.state.HistorySize, data)
-		return size, err // it is small
+		return size, err // The frontier is too small to be worth keeping across a restart.
 	case message.Configuration:
 		t.epochs, err = parseEpochs(&t.e.cfg, t.state, data)
 		return size, err
@@ -92,11 +94,12 @@ func (t *transfer) stagePiece(w want, data []byte, difference bool) (size int, e
 	return size, err
 }
 
-// install makes the staged state this replica's, as a whole, if its own is still older.
+// install replaces this replica's state with the staged one in a single step, unless the replica has caught up in
+// the meantime.
 func (t *transfer) install() *Installed {
 	e := t.e
 	if e.reached() >= t.state.N {
-		t.end() // the batches came first
+		t.end() // The replica has caught up by executing batches.
 		return &Installed{State: t.state, Overtaken: true}
 	}
 	clients := t.takeClients()
@@ -114,7 +117,7 @@ func (t *transfer) install() *Installed {
 	e.replaceState(c, clients)
 	if e.saver != nil {
 		e.saver.deferred = nil
-		if c.state.N > t.cert.N() { // this replica's vote for it counts
+		if c.state.N > t.cert.N() { // The state is not certified yet, and may need this replica's vote.
 			e.saver.deferred = []*message.State{c.state}
 		}
 		e.saver.begin(c, true)
@@ -126,8 +129,8 @@ func (t *transfer) install() *Installed {
 	return &Installed{State: t.state, Windows: e.clients.windows(), Next: c.epochs.next}
 }
 
-// takeClients returns the staged clients for a new table. Some are this replica's own: those of them
-// that executed meanwhile are taken as they were.
+// takeClients returns the staged clients for the new table. Some of them are this replica's own. Any of those that
+// have changed since t.own are replaced by their state at that point.
 func (t *transfer) takeClients() []*client {
 	table, list := t.e.clients, t.staged.clients
 	for i, c := range list {

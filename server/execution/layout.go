@@ -10,20 +10,21 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This is the layout of the state on disk. A save changes all of it atomically, and writes in
-// tablePosition which batch it is the state of. These are formats: a change is a new
-// layoutVersion. Version 1 has all bodies in 'i', and no segments in its position. Version 2 has no
-// epochs there; a state without any is still written so, which older programs can read.
+// This file defines the layout of the state on disk. A save updates all tables atomically, and records in
+// tablePosition which batch the state belongs to. Any change to the layout requires a new layoutVersion. In version
+// 1, all bodies are in table 'i' and the position lists no segments. In version 2, the position has no epochs; a
+// state without epochs is still written as version 2, so that older programs can read it.
 //
-//	b u16 bucket                its entries, with the digests of long values; no empty ones
-//	c u64 id                    a client: name, low, last execution, and its grant, if it has one
-//	h u64 n                     a batch of the history, without its body
-//	i u64 n                     the body, unless the log has it
-//	p u64 id, u64 index         a page of the client's outcomes
-//	s                           the position
-//	t u64 number                a piece of a state that is being fetched, no part of this one: the batch
-//	                            of that state u64, component u8, bucket u32, digest, and the piece
-//	v u16 bucket, digest        a long value of the bucket, once if several keys have it
+//	key                     value
+//	b u16 bucket            the bucket's entries, with digests in place of long values; omitted if empty
+//	c u64 id                a client: its name, low, last execution and grant, if any
+//	h u64 n                 a batch of the history, without its body
+//	i u64 n                 the batch's body, unless the write-ahead log holds it
+//	p u64 id, u64 index     a page of the client's outcomes
+//	s                       the position
+//	t u64 number            a piece of another state that is being fetched: that state's batch number (u64),
+//	                        the component (u8), the bucket (u32), the digest and the piece
+//	v u16 bucket, digest    a long value of the bucket, stored once even if several keys have it
 const (
 	tableBuckets  = 'b'
 	tableClients  = 'c'
@@ -35,15 +36,15 @@ const (
 	tableValues   = 'v'
 
 	layoutVersion = 3
-	layoutPlain   = 2 // without epochs
+	layoutPlain   = 2 // the version that is written for a state without epochs
 )
 
-// Expendable are the tables that a replica can lose: those of the history, and fetched pieces.
+// Expendable lists the tables that a replica can afford to lose: the history and the fetched pieces.
 var Expendable = []byte{tableHistory, tableBodies, tableFetched}
 
 func keyOf(b []byte, table byte, id uint64) []byte { return crypto.AppendU64(append(b[:0], table), id) }
 
-// bucketKey returns what the keys of a bucket in a table begin with.
+// bucketKey returns the key prefix of bucket i in a table. It reuses the memory of b.
 func bucketKey(b []byte, table byte, i int) []byte {
 	return crypto.AppendU16(append(b[:0], table), uint16(i))
 }
@@ -58,37 +59,39 @@ func scanTable(db StateStore, table byte, f func(key, value []byte) error) error
 	return db.Scan([]byte{table}, []byte{table + 1}, f)
 }
 
-// position says which state is on disk, and has the parts of it that are in no other table.
+// position identifies the state on disk, and holds the parts of it that are not in any other table.
 type position struct {
 	state    message.State
 	frontier crypto.Frontier
 	executed uint64
-	nextID   uint64 // of clients
+	nextID   uint64 // the highest id that has been assigned to a client
 	epochs   epochs
 	history  []span    // oldest first
-	segments []segment // of the log, by rising number
+	segments []segment // the log segments that the history refers to, in ascending order
 }
 
-// segment is a segment of the log with bodies of the history; last is the highest batch.
+// segment identifies a segment of the write-ahead log that holds bodies of the history. last is the highest batch
+// whose body it holds.
 type segment struct{ number, last uint64 }
 
-// useSegment notes that a segment has the body of batch n.
+// useSegment records that the given segment holds the body of batch n.
 func (p *position) useSegment(number, n uint64) {
-	i, ok := slices.BinarySearchFunc(p.segments, number, func(s segment, number uint64) int { return cmp.Compare(s.number, number) })
+	i, ok := slices.BinarySearchFunc(p.segments, number, func(s segment, number uint64) int {
+		return cmp.Compare(s.number, number)
+	})
 	if !ok {
 		p.segments = slices.Insert(p.segments, i, segment{number: number})
 	}
 	p.segments[i].last = max(p.segments[i].last, n)
 }
 
-// span is a part of the history on disk: between first and last, numbers are
-// missing if a state came from other replicas.
+// span is a range of batches in the history on disk. It may have gaps where a state transfer skipped batches.
 type span struct {
 	first, last uint64
-	bytes       int64 // roughly
+	bytes       int64 // the approximate size
 }
 
-// put writes the position, which changes the state on disk to the new one.
+// put adds the position to a save, which makes it the state on disk once the save is committed.
 func (p *position) put(out Save, c *Config) error {
 	version := uint16(layoutVersion)
 	if p.epochs.isPlain() {
@@ -99,7 +102,7 @@ func (p *position) put(out Save, c *Config) error {
 	b = p.state.Append(b)
 	b = crypto.AppendBytes(b, appendFrontier(nil, &p.frontier))
 	b = crypto.AppendU64(b, p.executed)
-	b = crypto.AppendU64(b, uint64(c.ClientWindow)) // on which the pages depend
+	b = crypto.AppendU64(b, uint64(c.ClientWindow)) // The layout of the pages depends on it.
 	b = crypto.AppendU64(b, p.nextID)
 	b = crypto.AppendU32(b, uint32(len(p.history)))
 	for _, h := range p.history {
@@ -117,7 +120,7 @@ func (p *position) put(out Save, c *Config) error {
 	return out.Put([]byte{tablePosition}, append(b, d[:]...))
 }
 
-// ErrDamaged is wrapped by the errors of a state that cannot be read back as it was saved.
+// ErrDamaged is wrapped by the errors that report a damaged saved state.
 var ErrDamaged = errors.New("it is not as it was saved")
 
 func damaged(format string, args ...any) error {
@@ -136,7 +139,9 @@ func readPosition(cfg *Config, db StateStore) (*position, error) {
 	r := crypto.NewReader(b)
 	version := r.U16()
 	if version == 0 || version > layoutVersion {
-		return nil, fmt.Errorf("execution: the saved state has layout %d, this program reads up to %d: use the one that wrote it", version, layoutVersion)
+		return nil, fmt.Errorf(
+			"execution: the saved state has layout %d, this program reads up to %d: use the one that wrote it",
+			version, layoutVersion)
 	}
 	if c := crypto.ClusterID(r.Digest()); c != cfg.Cluster {
 		return nil, fmt.Errorf("execution: the saved state is one of cluster %s, this one is %s", c, cfg.Cluster)
@@ -167,7 +172,9 @@ func readPosition(cfg *Config, db StateStore) (*position, error) {
 		return nil, damaged("position: %w", err)
 	}
 	if window != uint64(cfg.ClientWindow) {
-		return nil, fmt.Errorf("execution: the saved state has a client window of %d, the configuration says %d: all replicas must have kept it", window, cfg.ClientWindow)
+		return nil, fmt.Errorf(
+			"execution: the saved state has a client window of %d, the configuration says %d: all replicas must have kept it",
+			window, cfg.ClientWindow)
 	}
 	if p.frontier, err = parseFrontier(cfg.Cluster, p.state.HistoryRoot, p.state.HistorySize, peaks); err != nil {
 		return nil, damaged("%w", err)

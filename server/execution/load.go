@@ -15,19 +15,19 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// Loaded is the state that Open found on disk.
+// Loaded describes the state that Open found on disk.
 type Loaded struct {
-	N          uint64 // the last batch that it contains; 0: there is no state
+	N          uint64 // the last batch in the state, or 0 if there is no state
 	LastTimeUS int64
-	State      *message.State     // nil: there is none
-	Windows    []consensus.Window // of all clients
-	Next       *message.Epoch     // that was ordered; nil: none
-	Fetched    int                // pieces of another replica's state that are there, and need not be fetched again
+	State      *message.State     // nil if there is no state
+	Windows    []consensus.Window // the windows of all clients
+	Next       *message.Epoch     // the epoch that has been ordered but has not begun, or nil
+	Fetched    int                // the number of pieces kept from an interrupted state transfer
 }
 
-// Open makes an engine that keeps its state in db, and continues from the state that is there.
-// It verifies all of it but the history's batches: an error wraps ErrDamaged if something is
-// not as it was saved. The host calls TakeSave after each Execute and Advance.
+// Open returns an engine that keeps its state in db and resumes from the state saved there. It verifies everything
+// except the batches of the history, and returns an error that wraps ErrDamaged if it finds damage. The host must
+// call TakeSave after each call to Execute or Advance.
 func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Loaded, error) {
 	e, err := load(c, sm, db)
 	if err == nil {
@@ -38,7 +38,10 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 	}
 	loaded := &Loaded{}
 	if e.lastN > 0 {
-		loaded = &Loaded{N: e.lastN, LastTimeUS: e.lastTimeUS, State: e.checkpoints[0].state, Windows: e.clients.windows(), Next: e.checkpoints[0].epochs.next}
+		loaded = &Loaded{
+			N: e.lastN, LastTimeUS: e.lastTimeUS, State: e.checkpoints[0].state,
+			Windows: e.clients.windows(), Next: e.checkpoints[0].epochs.next,
+		}
 	}
 	if db != nil {
 		if loaded.Fetched, err = e.saver.loadFetched(); err != nil {
@@ -54,8 +57,8 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 	return e, loaded, nil
 }
 
-// load makes an engine with the state on disk, if there are both, and verifies that. The history
-// is read when somebody asks for it: else a start would take longer the more of it there is.
+// load creates an engine and, if db is not nil and holds a state, loads and verifies that state. The history is
+// read only on demand, so that its size does not affect the time that startup takes.
 func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error) {
 	if err := c.check(); err != nil {
 		return nil, err
@@ -85,7 +88,8 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	}
 	at := &checkpoint{state: &p.state, snapshot: e.store.Checkpoint(), frontier: p.frontier, epochs: p.epochs}
 	if got := e.store.Root(); got != p.state.AppRoot {
-		return nil, damaged("application: batch %d left root %s, what is there has %s", p.state.N, p.state.AppRoot.Hex(), got.Hex())
+		return nil, damaged("application: batch %d left root %s, what is there has %s",
+			p.state.N, p.state.AppRoot.Hex(), got.Hex())
 	}
 	clients, err := s.loadClients(p.nextID)
 	if err != nil {
@@ -96,7 +100,8 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 		leaves[i] = c.leaf
 	}
 	if got := e.cfg.Cluster.MerkleRoot(leaves); got != p.state.ClientsRoot {
-		return nil, damaged("clients: batch %d left root %s, what is there has %s", p.state.N, p.state.ClientsRoot.Hex(), got.Hex())
+		return nil, damaged("clients: batch %d left root %s, what is there has %s",
+			p.state.N, p.state.ClientsRoot.Hex(), got.Hex())
 	}
 	e.replaceState(at, clients)
 	e.executed, e.clients.nextID = p.executed, p.nextID
@@ -104,10 +109,10 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	return e, nil
 }
 
-// loadStore reads the application's state, the long values first.
+// loadStore reads the application's state, starting with the long values.
 func (s *saver) loadStore() error {
 	loader := merkle.NewLoader(s.e.store)
-	// load scans a table whose keys have so many bytes.
+	// load scans a table in which every key must be size bytes long.
 	load := func(table byte, size int, add func(bucket int, key, value []byte) error) error {
 		return scanTable(s.db, table, func(key, value []byte) error {
 			if len(key) != size {
@@ -139,7 +144,7 @@ func (s *saver) loadStore() error {
 	return nil
 }
 
-// loadClients reads the clients, whose ids on disk go up to lastID.
+// loadClients reads the clients. lastID is the highest id that a client on disk may have.
 func (s *saver) loadClients(lastID uint64) (clients []*client, err error) {
 	t := s.e.clients
 	err = scanTable(s.db, tableClients, func(key, value []byte) error {
@@ -163,7 +168,8 @@ func (s *saver) loadClients(lastID uint64) (clients []*client, err error) {
 	if err != nil {
 		return nil, err
 	}
-	rest := clients // with the client of the next page, and those after it
+	// Pages and clients are both sorted by id, so rest starts at the client that owns the current page.
+	rest := clients
 	err = scanTable(s.db, tablePages, func(key, value []byte) error {
 		r := crypto.NewReader(key[1:])
 		id, index := r.U64(), r.U64()
@@ -190,28 +196,30 @@ func (s *saver) loadClients(lastID uint64) (clients []*client, err error) {
 		c.leaf, c.clean = t.hashClient(&c.clientState), true
 	}
 	if len(clients) > t.cfg.mostClients() {
-		return nil, fmt.Errorf("execution: the saved state has %d clients, the configuration allows %d: all replicas must have kept it", len(clients), t.cfg.mostClients())
+		return nil, fmt.Errorf(
+			"execution: the saved state has %d clients, the configuration allows %d: all replicas must have kept it",
+			len(clients), t.cfg.mostClients())
 	}
 	return clients, nil
 }
 
-// Summary is what Inspect found.
+// Summary describes the state that Inspect found.
 type Summary struct {
 	N              uint64
-	State          *message.State // nil: there is no state
+	State          *message.State // nil if there is no state
 	Keys           int
-	KeyBytes       int64 // keys and values
+	KeyBytes       int64 // the total size of the keys and values
 	Clients        int
-	History        []Range // more than one if a state came from other replicas
+	History        []Range // the batches in the history; gaps are due to state transfers
 	HistoryBatches int
-	HistoryBytes   int64 // of bodies
+	HistoryBytes   int64 // the total size of the batches' bodies
 }
 
-// Range is the batches First to Last.
+// Range is the range of batches from First to Last, inclusive.
 type Range struct{ First, Last uint64 }
 
-// Inspect verifies the state in db as Open does, and each batch of the history. Without an error
-// all of it is as it was saved. No replica may have the data directory open.
+// Inspect verifies the state in db as Open does, and also verifies every batch of the history. If it returns no
+// error, everything is intact. The data directory must not be in use by a replica.
 func Inspect(c Config, db StateStore) (s Summary, err error) {
 	e, err := load(c, nil, db)
 	if err != nil || e.lastN == 0 {
@@ -219,7 +227,7 @@ func Inspect(c Config, db StateStore) (s Summary, err error) {
 	}
 	s.N, s.State, s.Clients, s.Keys = e.lastN, e.checkpoints[0].state, e.Clients(), e.store.Keys()
 	s.KeyBytes = int64(e.store.Size() - s.Keys*merkle.EntryOverhead)
-	var damage []error // the first error of each segment of the log, and of the database
+	var damage []error // the first error in each log segment, and the first in the database
 	reported := make(map[uint64]bool)
 	e.saver.lost = func(segment uint64, err error) {
 		if !reported[segment] {
@@ -247,7 +255,8 @@ func Inspect(c Config, db StateStore) (s Summary, err error) {
 		want = Range{saved[0].first, saved[len(saved)-1].last}
 	}
 	if got != want {
-		return s, damagedHistory("batches %d to %d are there, %d to %d were saved", got.First, got.Last, want.First, want.Last)
+		return s, damagedHistory("batches %d to %d are there, %d to %d were saved",
+			got.First, got.Last, want.First, want.Last)
 	}
 	return s, nil
 }

@@ -8,16 +8,19 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// What a transfer need not fetch: this replica's state as it was when the transfer began, and what
-// is staged already.
+// This file determines what a transfer need not fetch: whatever this replica's state contained when the transfer
+// began, and whatever is already staged.
 
 const (
-	busyCalls = 5  // of digestOwn, each after new batches
-	ownPieces = 64 // batches until the digest is complete, if there are any
+	// After this many calls to digestOwn have seen new batches, it settles for the last checkpoint.
+	busyCalls = 5
+	// If batches keep arriving, the digest of the replica's own state is spread over this many of them.
+	ownPieces = 64
 )
 
-// digestOwn digests this replica's state, unless its last checkpoint is that. While batches come, the
-// next checkpoint would have to wait for that digest, so the last one must do.
+// digestOwn sets t.own, the state that the fetched one is compared with. It uses the last checkpoint if that is the
+// current state, and otherwise digests the current state. But if batches keep arriving, the next checkpoint would
+// have to wait for that digest, so it makes do with the last checkpoint.
 func (t *transfer) digestOwn() {
 	e := t.e
 	if t.own != nil || e.hashing != nil {
@@ -37,13 +40,13 @@ func (t *transfer) digestOwn() {
 	}
 }
 
-// hasOwn reports whether that is complete.
+// hasOwn reports whether t.own is set and its digest is complete.
 func (t *transfer) hasOwn() bool { return t.own != nil && t.e.hashing != t.own }
 
-// end ends the transfer without a new state.
+// end ends the transfer without installing a new state.
 func (t *transfer) end() {
 	e := t.e
-	if t.hasOwn() { // else the last piece of its digest releases it
+	if t.hasOwn() { // Otherwise advanceDigest releases it when its digest is complete.
 		t.own.release(e.clients)
 	}
 	t.staged.drop()
@@ -53,7 +56,8 @@ func (t *transfer) end() {
 	e.transfer = nil
 }
 
-// bucket returns a bucket as it is here, valid until the next call.
+// bucket returns the local content of bucket i in wire format, preferring a staged bucket to the replica's own. The
+// result is valid until the next call.
 func (t *transfer) bucket(i int) []byte {
 	if _, ok := t.staged.buckets.Leaf(i); ok {
 		return t.staged.buckets.Piece(i)
@@ -61,7 +65,7 @@ func (t *transfer) bucket(i int) []byte {
 	return t.own.snapshot.View(i, &t.scratch)
 }
 
-// client returns a client as it was when the transfer began, or nil.
+// client returns the named client as it is in t.own, or nil.
 func (t *transfer) client(name string) *clientState {
 	list := t.own.clients.clients
 	i, ok := slices.BinarySearchFunc(list, name, func(c *client, name string) int { return strings.Compare(c.name, name) })
@@ -71,26 +75,27 @@ func (t *transfer) client(name string) *clientState {
 	return t.e.clients.clientAt(t.own.clients, list[i])
 }
 
-// query is a request that is being made.
+// query is a fetch request under construction.
 type query struct {
 	first       want
 	n           uint64
 	seed        uint64
-	limit       int // wants
+	limit       int // the maximum number of wants
 	differences bool
 	indexes     []uint32
 	prints      []byte
 	since       uint64
 }
 
-// newQuery begins a request for wants like this one.
+// newQuery starts a request to the given source for wants of the same kind as w.
 func (t *transfer) newQuery(w want, to int) *query {
 	q := &query{
 		first: w, n: t.state.N, seed: printSeed(t.state), limit: message.MaxIndexes,
 		differences: t.sources[to].sendsDifferences() && !t.whole[w],
 	}
 	if w.component == message.Clients {
-		if q.differences && !t.e.Discarded() { // a difference builds on results that this replica has right
+		// A client's difference builds on this replica's results, which cannot be trusted if its state is discarded.
+		if q.differences && !t.e.Discarded() {
 			q.since = t.own.state.N
 		}
 		switch {
@@ -103,7 +108,8 @@ func (t *transfer) newQuery(w want, to int) *query {
 	return q
 }
 
-// add adds a want, and says what is here of it. It reports false if there is no room for that.
+// add adds w to the request, with the fingerprints of what this replica already has of it. It returns false if w
+// does not fit into this request.
 func (q *query) add(t *transfer, w want) bool {
 	prints := q.prints
 	switch {
@@ -118,7 +124,7 @@ func (q *query) add(t *transfer, w want) bool {
 		return true
 	case w.component != message.Application:
 	case !q.differences && w.level != 0 && len(q.indexes) > 0 && q.indexes[len(q.indexes)-1]+1 != w.index:
-		return false // an older version answers as if they were consecutive
+		return false // Older releases answer as if the indexes were consecutive.
 	case !q.differences:
 	case w.level == merkle.BucketLevel:
 		first := w.index * merkle.Fanout
@@ -140,7 +146,11 @@ func (q *query) add(t *transfer, w want) bool {
 
 func (q *query) message(offset uint64) message.Message {
 	if q.first.level != 0 {
-		return &message.FetchNodes{N: q.n, Component: q.first.component, Level: q.first.level, Indexes: q.indexes, Prints: q.prints}
+		return &message.FetchNodes{
+			N: q.n, Component: q.first.component, Level: q.first.level, Indexes: q.indexes, Prints: q.prints,
+		}
 	}
-	return &message.FetchPieces{N: q.n, Component: q.first.component, Indexes: q.indexes, Offset: offset, Prints: q.prints, Since: q.since}
+	return &message.FetchPieces{
+		N: q.n, Component: q.first.component, Indexes: q.indexes, Offset: offset, Prints: q.prints, Since: q.since,
+	}
 }

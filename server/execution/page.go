@@ -9,15 +9,15 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// pageSize is how many numbers share a digest in the client table, so that a
-// request rehashes one page, not the client's whole window. It is a format.
+// pageSize is the number of consecutive request numbers that share a digest in the client table, so that a request
+// rehashes one page rather than the client's whole window. It is part of the state format.
 const pageSize = 64
 
-// pageRing has the pages of a client's window: page i is at i mod its length, which is
-// W/pageSize+1. Pages are made when they are first used.
+// pageRing holds the pages of a client's window. Its length is W/pageSize+1, and page i is stored at i modulo that
+// length. Pages are allocated on first use.
 type pageRing []*page
 
-// find returns page index if it has an outcome, or nil.
+// find returns the page with the given index, or nil if that page has no outcomes.
 func (r pageRing) find(index uint64) *page {
 	p := r[index%uint64(len(r))]
 	if p == nil || p.index != index || p.set == 0 {
@@ -26,53 +26,55 @@ func (r pageRing) find(index uint64) *page {
 	return p
 }
 
-// page has the outcomes of pageSize numbers of one client. All results are in one buffer:
-// a table of a million replies is no work for the garbage collector.
+// page holds the outcomes of pageSize consecutive request numbers of one client. All results share one buffer, so
+// even a table of a million replies is little work for the garbage collector.
 //
-// A copy of the client (clientVersion) shares its pages. The shared part never changes, but
-// new outcomes are appended to the same memory, as the copy ends where the page ended
-// then. So a client that only appends after a checkpoint copies nothing.
+// A checkpoint's copy of a client (see clientVersion) shares the client's pages. The shared part of a page is never
+// modified, but new outcomes may be appended to the same memory, because the copy's slices keep their old lengths.
+// So a client that only appends after a checkpoint copies no outcomes.
 type page struct {
-	index   uint64        // of the numbers index*pageSize and up
-	set     uint64        // bit i: number i of the page is executed
-	kept    uint64        // bit i: its result is kept, and not empty
-	digest  crypto.Digest // of the page, if clean
-	version uint64        // that it was made in: copies of later versions share it
+	index   uint64        // the page covers the numbers from index*pageSize up
+	set     uint64        // bit i is set if number i of the page has been executed
+	kept    uint64        // bit i is set if number i has a non-empty result that is not a tombstone
+	digest  crypto.Digest // valid only if clean is set
+	version uint64        // the version in which the page was created; later versions' copies share it
 
-	replies   []reply // the removed ones, then those of the executed numbers in rising order
+	replies   []reply // the removed replies, followed by the live ones in ascending order of number
 	buf       []byte
-	live      uint32 // bytes of buf that belong to a reply
-	removed   uint8  // replies at the start that belong to no number any more
-	shared    uint8  // replies at the start that a copy has, too
-	bufShared bool   // a copy has buf, too, or had it
+	live      uint32 // the number of bytes in buf that belong to a live reply
+	removed   uint8  // the number of leading replies that have been removed
+	shared    uint8  // the number of leading replies that are shared with a copy
+	bufShared bool   // whether buf is, or was, shared with a copy
 	clean     bool
-	saved     bool // the disk has it, or the save in progress has it
+	saved     bool // whether the page is on disk or in the save in progress
 }
 
-// reply is the outcome of one number. Of a tombstone, buf has digest and size of the result.
+// reply is the outcome of one request number. For a tombstone, page.buf holds the digest and size of the result
+// instead of the result itself.
 type reply struct {
 	n, session uint64
-	at, size   uint32 // in buf; before the result is known, at is the request's index in its batch
-	status     request.Status
-	tombstone  bool
+	// at and size locate the result in page.buf. Until the result is known, at is the request's index in its batch.
+	at, size  uint32
+	status    request.Status
+	tombstone bool
 }
 
 const (
 	tombstoneSize = len(crypto.Digest{}) + 8
-	keepBuffer    = 1 << 10 // the largest buffer that a page without replies keeps
-	compactAbove  = 512     // bytes of buf that may belong to no reply, beside as many as do
+	keepBuffer    = 1 << 10 // the capacity of the largest buffer that an empty page keeps
+	compactAbove  = 512     // buf is compacted once its dead bytes exceed its live bytes by this many
 )
 
-// needsDigest reports whether p is a page with outcomes that changed since it was hashed.
+// needsDigest reports whether p is a non-empty page that has changed since it was last hashed.
 func (p *page) needsDigest() bool { return p != nil && !p.clean && p.set != 0 }
 
-// replyIndex returns the index in replies for the reply of number i.
+// replyIndex returns the index in p.replies of the reply for number i.
 func (p *page) replyIndex(i uint64) int { return int(p.removed) + bits.OnesCount64(p.set&(1<<i-1)) }
 
-// reply returns the outcome of number i, which is executed.
+// reply returns the outcome of number i, which must have been executed.
 func (p *page) reply(i uint64) *reply { return &p.replies[p.replyIndex(i)] }
 
-// unshare copies the replies if the one at the given index is shared: it is about to change.
+// unshare prepares the reply at the given index for a change, by copying p.replies if that reply is shared.
 func (p *page) unshare(at int) {
 	if at < int(p.shared) {
 		p.replies = slices.Clone(p.replies[p.removed:])
@@ -92,7 +94,7 @@ func (p *page) mark(i uint64, r reply) {
 	p.set |= 1 << i
 }
 
-// value returns the result of number i, or a tombstone's bytes, in buf.
+// value returns the result of number i, or the bytes of its tombstone. The slice aliases p.buf.
 func (p *page) value(i uint64) []byte { return p.valueOf(p.reply(i)) }
 
 func (p *page) valueOf(r *reply) []byte {
@@ -102,7 +104,7 @@ func (p *page) valueOf(r *reply) []byte {
 	return p.buf[r.at : r.at+r.size]
 }
 
-// putValue replaces the bytes of number i.
+// putValue replaces the result or tombstone of number i.
 func (p *page) putValue(i uint64, tombstone bool, value []byte) {
 	p.unshare(p.replyIndex(i))
 	r := p.reply(i)
@@ -117,7 +119,7 @@ func (p *page) putValue(i uint64, tombstone bool, value []byte) {
 	p.compact()
 }
 
-// removeBelow removes the numbers below number i, and returns how many bytes their results had.
+// removeBelow removes the numbers below number i, and returns the total size of their results in bytes.
 func (p *page) removeBelow(i uint64) (bytes int) {
 	gone := p.set & (1<<i - 1)
 	for left := gone; left != 0; left &= left - 1 {
@@ -131,7 +133,7 @@ func (p *page) removeBelow(i uint64) (bytes int) {
 	p.set &^= gone
 	p.kept &^= gone
 	if p.set == 0 {
-		if p.shared > 0 { // the next page at this place most likely gets as many
+		if p.shared > 0 { // The next page in this slot will probably need the same capacity.
 			p.replies = make([]reply, 0, cap(p.replies))
 		}
 		p.replies, p.removed, p.shared = p.replies[:0], 0, 0
@@ -140,7 +142,7 @@ func (p *page) removeBelow(i uint64) (bytes int) {
 	return bytes
 }
 
-// compact releases the room of removed bytes.
+// compact reclaims the space of removed results.
 func (p *page) compact() {
 	live := int(p.live)
 	switch {
@@ -165,7 +167,7 @@ func (p *page) compact() {
 	}
 }
 
-// putTombstone replaces the bytes of number i by the digest and the size of value.
+// putTombstone replaces the result of number i with the digest and size of value.
 func (p *page) putTombstone(c crypto.ClusterID, i uint64, value []byte) {
 	var buf [tombstoneSize]byte
 	d := c.ValueDigest(value)
@@ -174,10 +176,10 @@ func (p *page) putTombstone(c crypto.ClusterID, i uint64, value []byte) {
 	p.putValue(i, true, buf[:])
 }
 
-// append appends the canonical bytes of the page: its index and its outcomes by rising number.
+// append appends the canonical encoding of the page: its index, followed by its outcomes in ascending order of number.
 func (p *page) append(b []byte) []byte { return p.appendSince(b, 0) }
 
-// appendSince does the same for the outcomes of the batches above since alone.
+// appendSince is like append, but includes only the outcomes from batches above since.
 func (p *page) appendSince(b []byte, since uint64) []byte {
 	b = crypto.AppendU64(b, p.index)
 	for k, left := int(p.removed), p.set; left != 0; k, left = k+1, left&(left-1) {

@@ -2,17 +2,18 @@ package execution
 
 import "github.com/pbft-go/pbft/crypto"
 
-// maxPagesBytes is the size from which pages do not wait for more: it bounds the buffer.
+// maxPagesBytes bounds the buffer of a pageHasher: once it holds this many bytes, it hashes them without waiting
+// for more pages.
 const maxPagesBytes = 256 << 10
 
-// pageHasher collects pages, because the processor hashes several at a time.
+// pageHasher collects pages and hashes them in groups, because the processor can compute several hashes at once.
 type pageHasher struct {
 	pages []*page
-	ends  []int // of each in buf
+	ends  []int // the offset in buf at which each page ends
 	buf   []byte
 }
 
-// add collects the changed pages of a client. They have their digests after flush.
+// add queues the changed pages of a client. Their digests are valid after the next flush.
 func (h *pageHasher) add(c crypto.ClusterID, ring pageRing) {
 	for _, p := range ring {
 		if !p.needsDigest() {

@@ -9,34 +9,33 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// An engine that keeps its state on disk saves it at some checkpoints. State, client table,
-// history and the number of the batch change there atomically. After a crash the batches
-// above that number are read from the write-ahead log and executed again. So a checkpoint's
-// vote need not wait for its save.
+// An engine that keeps its state on disk saves it at some of its checkpoints. A save updates the application's state,
+// the client table, the history and the batch number atomically. After a crash, the batches above that number are read
+// from the write-ahead log and executed again, so the vote for a checkpoint normally need not wait for a save.
 
-// StateStore has an engine's state on disk, as sorted keys with values. The first byte of a
-// key is its table. Package storage/state implements it.
+// StateStore stores an engine's state on disk as sorted key-value pairs. The first byte of a key identifies its
+// table. Package storage/state implements it.
 type StateStore interface {
-	// Get reads one key; the caller keeps the value.
+	// Get returns the value of a key. The caller may retain the value.
 	Get(key []byte) (value []byte, ok bool, err error)
-	// Scan calls f for every key in [from, to), in order. Key and value are valid until f
-	// returns. An error of f ends the scan and is returned.
+	// Scan calls f for every key in [from, to), in order. The key and value are valid only until f returns. If f
+	// returns an error, Scan stops and returns that error.
 	Scan(from, to []byte, f func(key, value []byte) error) error
 	NewSave() (Save, error)
 }
 
-// Save gathers changes of a StateStore and makes all of them atomically. The keys of each
-// table rise strictly; calls for several tables may alternate. It is an alias, so that a
-// store need not import this package.
+// Save collects changes to a StateStore and applies them atomically. Within each table, keys must be written in
+// strictly ascending order, but writes to different tables may be interleaved. Save is an alias so that a store
+// need not import this package.
 type Save = interface {
 	Put(key, value []byte) error
 	Delete(key []byte) error
-	// DeleteRange deletes the keys in [from, to) that were there before the save.
+	// DeleteRange deletes the keys in [from, to) that existed before this save.
 	DeleteRange(from, to []byte) error
-	// Behind reports whether the calls are ahead of the disk: more of them would wait for it.
+	// Behind reports whether the disk has fallen behind, so that further writes would block.
 	Behind() bool
-	// Commit makes the changes, all or none. Once it returns nil, they survive a loss of
-	// power. It may run in another goroutine.
+	// Commit applies either all of the changes or none. Once it has returned nil, they survive a power failure. It may
+	// be called from another goroutine.
 	Commit() error
 	Abort()
 }
@@ -44,79 +43,85 @@ type Save = interface {
 const (
 	defaultSaveBytes   = 96 << 20
 	defaultHistoryKeep = 1 << 30
-	copySaveBytes      = 64 << 20 // of bodies that CopyBodies writes in one save
-	batchOverhead      = 512      // bytes that a batch counts beside its body
-	saveBatches        = 8192     // from one save to the next at most; a crash may repeat a few hundred more
+	copySaveBytes      = 64 << 20 // CopyBodies writes about this many bytes of bodies per save
+	batchOverhead      = 512      // the bytes charged for each batch on top of its body
+	// saveBatches is the number of batches after which a save is due, whatever their size. A restart may have to replay
+	// a few hundred more than that.
+	saveBatches = 8192
 
-	// The first save comes up to three quarters of an interval early, so that replicas roughly
-	// take turns: while only one of them is slowed down, a quorum goes on at full speed.
+	// saveTurns staggers the replicas' saves. The first save comes up to three quarters of an interval early, depending
+	// on the replica's index, so that the replicas roughly take turns. As long as only one of them is slowed down by a
+	// save, a quorum continues at full speed.
 	saveTurns = 4
 )
 
-// saver keeps an engine's state on disk.
+// saver keeps an engine's state on disk. It runs on the engine's goroutine.
+//
+// A save passes through three stages. While it is gathering, the saver writes a checkpoint's changes to the store
+// in small steps. It is then pending, until the host has taken it with TakeSave and committed it. Finally Saved
+// marks it as durable. A save gathers nothing while another is pending, because it builds on what is on disk.
 type saver struct {
 	e  *Engine
 	db StateStore
 
-	bytes     int          // executed since the last save began
-	startedAt uint64       // the batch at which it began
-	wanted    bool         // see SaveSoon
-	headStart int          // see saveTurns; 0 after the first save
-	large     []bool       // by bucket: it has long values on disk
-	disk      position     // of the durable state; state.N 0: there is none
-	gathering *save        // the save in progress, or nil
-	pending   *PendingSave // gathered, but not durable yet, or nil
-	taken     bool         // TakeSave returned pending or readErr
-	requiredN uint64       // a state from here on must be durable before a checkpoint is reported
-	readErr   error        // of the history on disk
-	// lost is called for each batch that cannot be read back as it was saved, with the segment
-	// of the log where it should be, 0: the database.
+	bytes     int          // the bytes executed since the last save began
+	startedAt uint64       // the batch at which the last save began
+	wanted    bool         // set by SaveSoon
+	headStart int          // in quarters of an interval (see saveTurns); 0 after the first save
+	large     []bool       // whether each bucket has long values on disk
+	disk      position     // describes the durable state; state.N is 0 if there is none
+	gathering *save        // the save that is being gathered, or nil
+	pending   *PendingSave // the save that is gathered but not yet durable, or nil
+	taken     bool         // whether TakeSave has returned pending or readErr
+	requiredN uint64       // no checkpoint is reported until a state at or above this batch is durable
+	readErr   error        // the error from reading the history on disk, or nil
+	// lost is called for each batch that cannot be read back intact. segment is the log segment that should hold the
+	// batch, or 0 if the database should.
 	lost     func(segment uint64, err error)
-	refill   refill // of such batches
-	executed int    // bytes, since the last call of Refill
+	refill   refill // restores such batches from other replicas
+	executed int    // the bytes executed since the last call to Refill
 
-	progress progress // of a transfer
+	progress progress // the fetched pieces of a state transfer
 
-	unsaved  []*LogEntry      // removed from the history in memory before they were saved
+	unsaved  []*LogEntry      // batches that a state transfer removed from memory before they were saved
 	deferred []*message.State // checkpoints to report once the required save is durable
 
-	// Memory that all saves use.
+	// These buffers are reused by all saves.
 	key, value []byte
 	bucket     merkle.Bucket
 	values     []merkle.LongValue
 }
 
-// PendingSave is a state that is gathered, but not durable yet.
+// PendingSave is a save that has been gathered but is not yet durable.
 type PendingSave struct {
 	disk     position
-	bytes    int  // executed since the save before
-	full     bool // it replaces the whole state on disk
-	required bool // see saver.requiredN
-	aside    bool // it changes the history or the pieces of another state, not the one on disk
+	bytes    int  // the bytes executed since the previous save
+	full     bool // the save replaces the whole state on disk
+	required bool // checkpoint votes are waiting for the save; see saver.requiredN
+	aside    bool // the save changes only the history or fetched pieces, not the state on disk
 	refilled []uint64
 	save     Save
 	err      error
 }
 
-// N returns the number of its last batch.
+// N returns the number of the last batch in the saved state.
 func (p *PendingSave) N() uint64 { return p.disk.state.N }
 
-// HasState reports whether it replaces the state on disk. Otherwise it has history or fetched pieces, and the
-// disk may be beyond N by now.
+// HasState reports whether the save updates the state on disk. If not, it only changes the history or the fetched
+// pieces, and the state on disk may already be beyond N.
 func (p *PendingSave) HasState() bool { return !p.aside }
 
-// Urgent reports whether to commit at once: the replica votes for no checkpoint before, or the
-// next save waits for it. Any other state must wait until its checkpoint is stable. Else, if
-// all replicas restarted, a lagging one could get the last stable state from nobody, as the
-// others would only have later ones.
+// Urgent reports whether the save must be committed at once, because checkpoint votes or the next save are waiting
+// for it. Any other save must be held until its checkpoint is stable. Otherwise, if all replicas restarted, they
+// might have only later states, and a lagging replica could not fetch the last stable state from anyone.
 func (p *PendingSave) Urgent() bool { return p.full || p.required || p.aside }
 
-// Fetched reports whether the state came from other replicas.
+// Fetched reports whether the saved state was fetched from other replicas.
 func (p *PendingSave) Fetched() bool { return p.full }
 
-// Commit makes the state durable. It waits for the disk: call it once, from another goroutine
-// than the engine's. It also returns an error that occurred while the state was gathered.
-// After an error the replica must halt.
+// Commit makes the save durable. Call it only once and, since it waits for the disk, from a goroutine other than
+// the engine's. It also returns any error that occurred while the save was being gathered. After an error the
+// replica must halt.
 func (p *PendingSave) Commit() error {
 	if p.err != nil {
 		return p.err
@@ -127,8 +132,8 @@ func (p *PendingSave) Commit() error {
 	return nil
 }
 
-// TakeSave returns each gathered state once, to be committed, and nil if there is none. When
-// Commit has returned nil, call Saved.
+// TakeSave returns the next save that is ready to be committed, or nil if there is none. It returns each save only
+// once. Call Saved after the save's Commit has succeeded.
 func (e *Engine) TakeSave() *PendingSave {
 	s := e.saver
 	if s == nil {
@@ -148,7 +153,7 @@ func (e *Engine) TakeSave() *PendingSave {
 	return s.pending
 }
 
-// Saved notes that a state is durable.
+// Saved tells the engine that p is durable.
 func (e *Engine) Saved(p *PendingSave) {
 	s := e.saver
 	if p == s.progress.saving {
@@ -170,12 +175,14 @@ func (e *Engine) Saved(p *PendingSave) {
 	s.keepLogSegments()
 	due := s.requiredN > p.N() && s.requiredN <= e.lastN || s.wanted && e.lastN > p.N()
 	if due && s.gathering == nil && e.lastN == e.checkpointN && !e.Discarded() {
-		s.begin(e.newestCheckpoint(), false) // No batch may come, or the next one waits for the deferred vote.
+		// Start now rather than at the next checkpoint: there may be no more batches, or the next one may be waiting for
+		// the deferred vote.
+		s.begin(e.newestCheckpoint(), false)
 	}
 }
 
-// Abandon drops a save that was taken but not committed, because a fetched state has just been
-// installed. The save of that state replaces all of it, and takes over its part of the history.
+// Abandon drops a save that was taken but not committed, because a fetched state has just been installed. The save
+// of the fetched state supersedes it, and takes over its part of the history.
 func (e *Engine) Abandon(p *PendingSave) {
 	s := e.saver
 	if s.gathering == nil || !s.gathering.full {
@@ -183,7 +190,7 @@ func (e *Engine) Abandon(p *PendingSave) {
 	}
 	s.taken = false
 	if p != s.pending {
-		return // It only carried an error, which TakeSave returns again.
+		return // p only carried a read error, which TakeSave will return again.
 	}
 	if p.save != nil {
 		p.save.Abort()
@@ -192,7 +199,8 @@ func (e *Engine) Abandon(p *PendingSave) {
 	s.pending = nil
 }
 
-// SavedN returns the last batch of the durable state, or 0. A restart executes later ones again.
+// SavedN returns the number of the last batch in the durable state, or 0 if there is no such state. Later batches
+// are executed again after a restart.
 func (e *Engine) SavedN() uint64 {
 	if e.saver == nil {
 		return 0
@@ -200,8 +208,8 @@ func (e *Engine) SavedN() uint64 {
 	return e.saver.disk.state.N
 }
 
-// afterBatch does a piece of the save in progress, or begins one. state is that of a checkpoint
-// whose digest is complete now, or nil. It returns the checkpoint to report, or nil.
+// afterBatch advances the save in progress by one step, or starts a save if one is due. state belongs to the
+// checkpoint whose digest has just been completed, or is nil. afterBatch returns the checkpoint to report, or nil.
 func (s *saver) afterBatch(x *consensus.Exec, state *message.State) *message.State {
 	bytes := batchOverhead
 	if x.Batch != nil {
@@ -219,7 +227,7 @@ func (s *saver) afterBatch(x *consensus.Exec, state *message.State) *message.Sta
 	return s.report(state)
 }
 
-// due reports whether to save the checkpoint at n.
+// due reports whether the checkpoint at n should be saved.
 func (s *saver) due(n uint64) bool {
 	bytes, batches := s.e.cfg.SaveBytes, saveBatches
 	bytes -= bytes * s.headStart / saveTurns
@@ -227,34 +235,35 @@ func (s *saver) due(n uint64) bool {
 	return s.wanted || s.bytes >= bytes || n-s.startedAt >= uint64(batches) || s.requiredN > s.disk.state.N
 }
 
-// lacksRequired reports whether the state and the log on disk do not lead to the present
-// state: one of other replicas replaced it, or was about to (RequireSave), and no save of it is
-// durable. A checkpoint vote promises that this disk alone can restore the state. So until then
-// checkpoints are deferred.
+// lacksRequired reports whether the saved state and the write-ahead log may be insufficient to restore the current
+// state. That is so from the moment a fetched state replaces this replica's own, or is about to (see RequireSave),
+// until a new enough save is durable. A checkpoint vote promises that this replica's disk alone can restore the
+// state, so checkpoints are deferred in the meantime.
 func (s *saver) lacksRequired() bool {
 	return s.gathering != nil && s.gathering.full || s.pending != nil && s.pending.full || s.requiredN > s.disk.state.N
 }
 
-// RequireSave notes that the log up to n may be deleted, while the state on disk is older,
-// because a state at n is being fetched. If the batches come first, the next checkpoint is
-// saved, and none is reported before that is durable.
+// RequireSave tells the engine that the log may be deleted up to n although the state on disk is older, because a
+// state at n is being fetched. If the replica catches up by executing batches instead, the engine saves the next
+// checkpoint, and reports no checkpoint until a state at or above n is durable.
 func (e *Engine) RequireSave(n uint64) {
 	if e.saver != nil {
 		e.saver.requiredN = max(e.saver.requiredN, n)
 	}
 }
 
-// VoteAwaitsSave reports whether checkpoints are held back until a state is durable.
+// VoteAwaitsSave reports whether checkpoints are being held back until a save is durable.
 func (e *Engine) VoteAwaitsSave() bool { return e.saver != nil && e.saver.lacksRequired() }
 
-// SaveSoon makes the engine save the next checkpoint that it can.
+// SaveSoon asks the engine to save a checkpoint at the next opportunity.
 func (e *Engine) SaveSoon() {
 	if e.saver != nil {
 		e.saver.wanted = true
 	}
 }
 
-// report returns the checkpoint to report: the given one, or else the oldest deferred one.
+// report queues state, if it is not nil, and returns the oldest checkpoint in the queue. It returns nil if the
+// queue is empty or checkpoints are being deferred.
 func (s *saver) report(state *message.State) *message.State {
 	if state != nil {
 		s.deferred = append(s.deferred, state)
@@ -265,9 +274,9 @@ func (s *saver) report(state *message.State) *message.State {
 	return takeFirst(&s.deferred)
 }
 
-// abortSave aborts the save in progress, because its state is replaced. The history in memory
-// is, too: its unsaved entries are kept for the next save, up to the new state at n. That includes
-// those of a pending save, which may yet be abandoned.
+// abortSave aborts the save that is being gathered, because the state is about to be replaced by the one at n. The
+// history in memory will be cleared too, so its unsaved entries up to n are set aside for the next save. That
+// includes the entries of a pending save, which may yet be abandoned.
 func (s *saver) abortSave(n uint64) {
 	s.unsaved = append(s.unsaved, s.e.history.from(s.disk.state.N+1)...)
 	s.unsaved = slices.DeleteFunc(s.unsaved, func(x *LogEntry) bool { return x.Header.N > n })

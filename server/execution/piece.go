@@ -11,16 +11,16 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// A state is transferred in pieces: buckets of the application's state, clients, and the frontier
-// of the history tree. Each has a leaf digest under the certified roots, and is verified by it.
+// A state is transferred in pieces: the buckets of the application's state, the clients, and the frontier of the
+// history tree. Each piece is verified against a digest that the certified roots cover.
 
-// grantPage is in the place of a page's index before the client's grant.
+// grantPage takes the place of a page index in a client's piece, to mark the client's grant.
 const grantPage = math.MaxUint64
 
 // clientPiece encodes a client for a transfer.
 func clientPiece(m *clientState) []byte { return appendClient(nil, m, 0) }
 
-// appendClient does the same, with its outcomes of the batches above since.
+// appendClient appends the encoding of a client, including only the outcomes from batches above since.
 func appendClient(b []byte, m *clientState, since uint64) []byte {
 	b = m.appendHead(b)
 	if m.grant != nil {
@@ -31,9 +31,9 @@ func appendClient(b []byte, m *clientState, since uint64) []byte {
 		if p == nil {
 			continue
 		}
-		at := len(b) + 4 // after the length
+		at := len(b) + 4 // Leave room for the length.
 		b = p.appendSince(slices.Grow(b, 64+len(p.buf)+32*len(p.replies))[:at], since)
-		if len(b) == at+8 { // there is only its index
+		if len(b) == at+8 { // The page has no such outcomes, only its index, so leave it out.
 			b = b[:at-4]
 		} else {
 			binary.BigEndian.PutUint32(b[at-4:], uint32(len(b)-at))
@@ -44,7 +44,7 @@ func appendClient(b []byte, m *clientState, since uint64) []byte {
 
 var errClientPiece = errors.New("client: the piece has impossible numbers")
 
-// parseClientPiece decodes a client, and verifies it by its leaf.
+// parseClientPiece decodes a client and verifies it against its leaf.
 func (t *clientTable) parseClientPiece(leaf crypto.Digest, piece []byte) (*client, error) {
 	c, err := t.parseClient(piece)
 	if err != nil {
@@ -53,9 +53,11 @@ func (t *clientTable) parseClientPiece(leaf crypto.Digest, piece []byte) (*clien
 	return t.verifyClient(leaf, c)
 }
 
-// parseClientDifference does the same for what clientDifference encoded. find returns what this
-// replica has of the client, or nil.
-func (t *clientTable) parseClientDifference(leaf crypto.Digest, d []byte, find func(name string) *clientState) (*client, error) {
+// parseClientDifference is like parseClientPiece, but for the output of clientDifference. find returns this
+// replica's state of the named client, or nil.
+func (t *clientTable) parseClientDifference(
+	leaf crypto.Digest, d []byte, find func(name string) *clientState,
+) (*client, error) {
 	r := crypto.NewReader(d)
 	kept := r.U64()
 	c, err := t.parseClient(d[len(d)-r.Len():])
@@ -76,7 +78,7 @@ func (t *clientTable) verifyClient(leaf crypto.Digest, c *client) (*client, erro
 	return c, nil
 }
 
-// decodeClient decodes a client, and hashes it.
+// decodeClient decodes a client and computes its leaf, without verifying it.
 func (t *clientTable) decodeClient(piece []byte) (*client, error) {
 	c, err := t.parseClient(piece)
 	if err != nil {
@@ -127,7 +129,7 @@ func (c *client) addPage(b []byte) error {
 	p := c.writablePage(index * pageSize)
 	for r.Len() > 0 && r.Err() == nil {
 		x := r.U64()
-		// A number that is there twice would hash as if it were there once, but count twice.
+		// Reject duplicates: a number that appears twice would hash as if it appeared once, but be counted twice.
 		if x < c.low || x >= c.low+c.w || x/pageSize != index || c.executed(x) {
 			return errClientPiece
 		}
@@ -149,7 +151,7 @@ func (c *client) addPage(b []byte) error {
 	return r.Done()
 }
 
-// appendFrontier encodes the frontier of the history tree for a transfer, and for the disk.
+// appendFrontier encodes the frontier of the history tree, for a transfer or for the disk.
 func appendFrontier(b []byte, f *crypto.Frontier) []byte {
 	b = crypto.AppendU64(b, f.Size)
 	for i := range f.Peaks {
@@ -158,7 +160,7 @@ func appendFrontier(b []byte, f *crypto.Frontier) []byte {
 	return b
 }
 
-// parseFrontier decodes a frontier, and verifies it by the certified root and size.
+// parseFrontier decodes a frontier and verifies it against the certified root and size.
 func parseFrontier(c crypto.ClusterID, root crypto.Digest, size uint64, piece []byte) (f crypto.Frontier, err error) {
 	r := crypto.NewReader(piece)
 	f.Size = r.U64()

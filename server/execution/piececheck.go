@@ -9,17 +9,17 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// PieceChecker checks the pieces of a certified state, in the order of Reading. It keeps their
-// digests only.
+// PieceChecker verifies the pieces of a certified state, which must arrive in the order in which Reading returns
+// them. It retains only their digests.
 type PieceChecker struct {
 	state   *message.State
-	clients *clientTable // without clients: it decodes and hashes them
-	next    Piece        // the first one that may come
+	clients *clientTable // an empty table, used only to decode and hash clients
+	next    Piece        // the earliest piece that may come next
 	buckets []crypto.Digest
-	leaves  []crypto.Digest // of clients
+	leaves  []crypto.Digest // the leaves of the clients so far
 }
 
-// NewPieceChecker returns a checker for a state of a cluster with this client window.
+// NewPieceChecker returns a checker for state s of cluster c, which has the given client window.
 func NewPieceChecker(c crypto.ClusterID, clientWindow int, s *message.State) (*PieceChecker, error) {
 	cfg := &Config{Params: message.Params{Cluster: c, ClientWindow: clientWindow, MaxClients: 1}}
 	if err := cfg.check(); err != nil {
@@ -31,7 +31,7 @@ func NewPieceChecker(c crypto.ClusterID, clientWindow int, s *message.State) (*P
 	}, nil
 }
 
-// Add takes the next piece. What is wrong with it may show only when its component is complete.
+// Add checks the next piece. A corrupt piece may be detected only once its component is complete.
 func (k *PieceChecker) Add(p *Piece) error {
 	for k.next.Component < p.Component {
 		if err := k.complete(); err != nil {
@@ -65,8 +65,7 @@ func (k *PieceChecker) Add(p *Piece) error {
 	}
 }
 
-// complete compares the pieces of the present component with the certified root, and expects those
-// of the next one.
+// complete verifies the pieces of the current component against the certified root, and moves on to the next component.
 func (k *PieceChecker) complete() error {
 	c, what := k.clients.cfg.Cluster, "keys and values"
 	got, want := crypto.Digest{}, crypto.Digest{}
@@ -87,7 +86,7 @@ func (k *PieceChecker) complete() error {
 	return nil
 }
 
-// Done reports whether all pieces came.
+// Done returns an error unless the pieces that were added make up the whole certified state.
 func (k *PieceChecker) Done() error {
 	for k.next.Component <= message.History {
 		if err := k.complete(); err != nil {

@@ -8,47 +8,51 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A replica that stops while it fetches a state need not fetch again what it had verified: the
-// pieces are on disk, each with its digest, in a table that nothing else refers to. After a start they
-// are staged again, and compared with whatever state is fetched then. The save of that state deletes
-// them.
+// A replica that restarts during a state transfer does not have to fetch the verified pieces again. They are
+// written to disk with their digests, in a table that nothing else refers to. After the restart they are staged
+// again and compared with whichever state is then being fetched. The save of that state deletes them.
 
 const (
-	progressShare  = 24   // one part in so many of SaveBytes is written at once: 4 MiB
-	progressWrites = 8    // that are committed at once
-	progressTicks  = 50   // that a piece waits for others, and then for the commit: a crash costs a second
-	progressSlack  = 1024 // pieces that are of no use may stay, beside twice as many as are
+	// Pieces are written in groups of SaveBytes/progressShare bytes, which is 4 MiB by default.
+	progressShare = 24
+	// progressWrites is the number of such groups that are committed together.
+	progressWrites = 8
+	// progressTicks is the longest that a piece waits to be written, and again to be committed. A crash therefore loses
+	// about a second of progress.
+	progressTicks = 50
+	// The pieces on disk are rewritten once they number more than twice the useful ones plus progressSlack.
+	progressSlack = 1024
 )
 
-// progressBytes is how many bytes of pieces are written at once.
+// progressBytes returns the number of bytes of pieces that are written at once.
 func (s *saver) progressBytes() int { return s.e.cfg.SaveBytes / progressShare }
 
-// progress are the pieces on disk, by number in the order in which they came.
+// progress tracks the fetched pieces on disk, which are numbered in order of arrival.
 type progress struct {
-	n       uint64 // of the newest state that they are of; 0: there are none
-	deleted uint64 // pieces below this number are gone
-	first   uint64 // those below this one are of no use
+	n       uint64 // the batch of the newest state that the pieces belong to, or 0 if there are none
+	deleted uint64 // the pieces below this number have been deleted
+	first   uint64 // the pieces below this number are obsolete
 	next    uint64
-	size    int64 // bytes
+	size    int64 // the size of the pieces from first on, in bytes
 
-	open    *PendingSave // that pieces are being written to, or nil
-	opened  uint64       // tick
-	written int          // bytes in it
-	saving  *PendingSave // complete, but not durable yet, or nil
-	taken   bool         // TakeSave returned it
+	open    *PendingSave // the save that pieces are being written to, or nil
+	opened  uint64       // the tick at which open was started
+	written int          // the bytes written to open
+	saving  *PendingSave // the save that is complete but not yet durable, or nil
+	taken   bool         // whether TakeSave has returned saving
 
-	waiting []fetchedPiece // to be written
-	bytes   int            // of them
-	since   uint64         // tick at which the first of them came
+	waiting []fetchedPiece // the pieces that have not been written yet
+	bytes   int            // the size of the waiting pieces
+	since   uint64         // the tick at which the first waiting piece arrived
 }
 
-// fetchedPiece is one that is staged: a client, or else a bucket.
+// fetchedPiece identifies a staged piece: a client or, if client is nil, a bucket.
 type fetchedPiece struct {
 	client *client
 	bucket int
 }
 
-// addFetched notes that a piece of the state at n is staged.
+// addFetched queues a staged piece of the state at n for writing.
 func (s *saver) addFetched(n uint64, x fetchedPiece, size int) {
 	p := &s.progress
 	if len(p.waiting) == 0 {
@@ -57,7 +61,7 @@ func (s *saver) addFetched(n uint64, x fetchedPiece, size int) {
 	p.n, p.waiting, p.bytes = max(p.n, n), append(p.waiting, x), p.bytes+size
 }
 
-// keepFetched writes the staged pieces anew if most of those on disk are of earlier states.
+// keepFetched arranges for the staged pieces to be rewritten if most of the pieces on disk belong to earlier states.
 func (s *saver) keepFetched(staged *staged) {
 	var list []fetchedPiece
 	for i := range merkle.NumBuckets {
@@ -66,7 +70,7 @@ func (s *saver) keepFetched(staged *staged) {
 		}
 	}
 	for _, c := range staged.clients {
-		if c != nil && s.e.clients.byName[c.name] != c { // else it is this replica's own
+		if c != nil && s.e.clients.byName[c.name] != c { // Skip this replica's own clients.
 			list = append(list, fetchedPiece{client: c})
 		}
 	}
@@ -75,13 +79,14 @@ func (s *saver) keepFetched(staged *staged) {
 	}
 }
 
-// progressDue reports whether there is something for saveProgress.
+// progressDue reports whether saveProgress has anything to do.
 func (s *saver) progressDue() bool {
 	p := &s.progress
 	switch {
 	case s.gathering != nil && s.gathering.full:
 		return false
-	case s.e.transfer == nil: // the batches came first
+	case s.e.transfer == nil:
+		// No transfer is running. The pieces can be deleted once execution has reached their state.
 		return p.saving == nil && p.n > 0 && s.e.lastN >= p.n
 	default:
 		return s.writeDue() || s.commitDue()
@@ -100,8 +105,9 @@ func (s *saver) commitDue() bool {
 		(p.open.err != nil || p.written >= progressWrites*s.progressBytes() || s.e.tick-p.opened >= progressTicks)
 }
 
-// saveProgress writes pieces that wait, and commits what was written for some time, beside a save of
-// this replica's state. It deletes all if the batches of their state came first.
+// saveProgress writes the waiting pieces, and hands them over for a commit once enough data or time has
+// accumulated. This is independent of any save of the replica's own state. If the replica has caught up by
+// executing batches, saveProgress deletes all pieces instead.
 func (s *saver) saveProgress() {
 	p := &s.progress
 	if s.e.transfer == nil {
@@ -114,7 +120,7 @@ func (s *saver) saveProgress() {
 	}
 }
 
-// openProgress lets write write to the open save.
+// openProgress calls write with the open save, which it starts first if there is none.
 func (s *saver) openProgress(write func(out Save) error) {
 	p := &s.progress
 	if p.open == nil {
@@ -129,7 +135,7 @@ func (s *saver) openProgress(write func(out Save) error) {
 	}
 }
 
-// endProgress ends the writing of pieces, when the transfer has ended.
+// endProgress stops writing pieces because the transfer has ended.
 func (s *saver) endProgress() {
 	p := &s.progress
 	if p.open != nil {
@@ -148,7 +154,7 @@ func (p *PendingSave) abort() {
 	}
 }
 
-// deleteFetched deletes all pieces.
+// deleteFetched deletes all fetched pieces from disk.
 func (s *saver) deleteFetched(out Save) error {
 	if s.e.fetched != nil {
 		s.e.fetched.drop()
@@ -195,8 +201,9 @@ func (s *saver) writeFetched(out Save) error {
 	return nil
 }
 
-// room returns how many bytes of pieces to write at once. The state that they lead to needs as much
-// space, and more than this replica's own: without that, the pieces stay in memory only.
+// room returns the number of bytes of pieces to write now. The disk must still have space for the fetched state
+// itself, estimated as the size of the pieces plus that of the current state. If it does not, room drops the
+// waiting pieces, which then exist only in memory, and returns 0.
 func (s *saver) room() int {
 	most := s.progressBytes() + 1
 	db, ok := s.db.(interface {
@@ -207,7 +214,7 @@ func (s *saver) room() int {
 	}
 	free, _, err := db.FreeSpace()
 	if err != nil {
-		return most // the next write says why
+		return most // If the disk has a real problem, the next write will report it.
 	}
 	if free < uint64(s.e.store.Size())+2*uint64(s.progress.size+int64(most)) {
 		s.progress.waiting = nil
@@ -216,7 +223,7 @@ func (s *saver) room() int {
 	return most
 }
 
-// loadFetched stages the pieces on disk, and returns how many are of use.
+// loadFetched stages the pieces on disk, and returns the number of usable ones.
 func (s *saver) loadFetched() (count int, err error) {
 	e, p := s.e, &s.progress
 	found := newStaged(e)
@@ -229,7 +236,7 @@ func (s *saver) loadFetched() (count int, err error) {
 		}
 		p.n, p.next, p.size = max(p.n, n), number+1, p.size+int64(len(value))
 		if k.Done() != nil || r.Err() != nil || n <= e.lastN {
-			return nil // it is of no use
+			return nil // The piece is malformed or obsolete.
 		}
 		piece := value[len(value)-r.Len():]
 		if component == message.Clients {
@@ -240,7 +247,7 @@ func (s *saver) loadFetched() (count int, err error) {
 		} else if index < merkle.NumBuckets && found.buckets.Put(index, leaf, piece) == nil {
 			count++
 		}
-		return nil // a damaged one is fetched again
+		return nil // A damaged piece will be fetched again.
 	})
 	if p.n > 0 {
 		e.fetched = found

@@ -5,8 +5,8 @@ import "github.com/pbft-go/pbft/server/statemachine"
 // Epoch returns the epoch of the next batch.
 func (e *Engine) Epoch() uint64 { return e.epochs.number(&e.cfg) }
 
-// Answer answers an operation that only reads from the present state. ok is false if it has to be ordered. The result is valid
-// until the next call.
+// Answer evaluates a read-only operation against the current state. ok is false if the operation has to be ordered
+// instead. The result is valid until the next call.
 func (e *Engine) Answer(op []byte) (result []byte, ok bool) {
 	app, ok := e.sm.(statemachine.Reader)
 	if !ok || e.CheckVersions() != nil {
@@ -20,5 +20,5 @@ func (e *Engine) Answer(op []byte) (result []byte, ok bool) {
 	return result, ok
 }
 
-// maxReadBuffer is the largest buffer that is kept for the next read.
+// maxReadBuffer is the capacity, in bytes, of the largest buffer that is kept for the next read.
 const maxReadBuffer = 1 << 20

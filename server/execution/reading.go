@@ -8,59 +8,62 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A backup reads the state of a checkpoint as a whole, in small queries between the batches.
+// A backup reads the entire state of a checkpoint, in small queries that run between batches.
 
-// Piece is a part of a state as it travels: a bucket with its entries, a client, or the frontier
-// of the history tree.
+// Piece is one part of a state in wire format: a bucket with its entries, a client, or the frontier of the history
+// tree.
 type Piece struct {
 	Component message.Component
 	Index     uint32
 	Data      []byte
 }
 
-// Keys returns the number of keys in a piece of the application's state that has been checked.
+// Keys returns the number of keys in a piece of the application's state. The piece must have been verified.
 func (p *Piece) Keys() (n uint64) {
-	_ = merkle.Entries(p.Data, func(_, _ []byte) error { // a checked piece is well formed
+	_ = merkle.Entries(p.Data, func(_, _ []byte) error { // A verified piece is well formed.
 		n++
 		return nil
 	})
 	return n
 }
 
-// Reading reads the state of a checkpoint, which is kept until Release.
+// Reading iterates over the state of a checkpoint, and retains that state until Release is called. Only the
+// engine's goroutine may use it.
 type Reading struct {
 	e    *Engine
-	c    checkpoint // snapshot and clients are shared with the engine's
-	next Piece      // without data
+	c    checkpoint // shares its snapshots with the engine's checkpoint
+	next Piece      // the next piece to read; its Data is not set
 }
 
 const (
-	readBytes  = 128 << 10 // of pieces in one answer, and one piece more: some 50 us
-	readPieces = 512       // that an answer looks at, most of which may be empty
+	readBytes  = 128 << 10 // Next stops once it has collected this many bytes, which takes about 50 µs
+	readPieces = 512       // Next looks at no more than this many pieces, most of which may be empty
 )
 
-// Read begins to read the checkpoint at n. It returns nil if that is not kept, or not yet digested.
+// Read starts reading the checkpoint at n. It returns nil if that checkpoint is not retained or not yet digested.
 func (e *Engine) Read(n uint64) *Reading {
 	c := e.checkpointAt(n)
 	if c == nil {
 		return nil
 	}
 	c.clients.users++
-	shared := checkpoint{state: c.state, snapshot: c.snapshot.Share(), clients: c.clients, frontier: c.frontier, epochs: c.epochs}
+	shared := checkpoint{
+		state: c.state, snapshot: c.snapshot.Share(), clients: c.clients, frontier: c.frontier, epochs: c.epochs,
+	}
 	return &Reading{e: e, c: shared, next: Piece{Component: message.Application}}
 }
 
 // State returns the preimage of the checkpoint's digest.
 func (r *Reading) State() *message.State { return r.c.state }
 
-// Epoch returns the epoch of the checkpoint, nil if it began with the configuration.
+// Epoch returns the epoch of the checkpoint, or nil if that is the epoch that the configuration file started.
 func (r *Reading) Epoch() *message.Epoch { return r.c.epochs.now }
 
 // NextEpoch returns the epoch that was ordered but had not begun at the checkpoint, or nil if there
 // is none.
 func (r *Reading) NextEpoch() *message.Epoch { return r.c.epochs.next }
 
-// Release ends the reading. It may be called again.
+// Release ends the reading. It is safe to call more than once.
 func (r *Reading) Release() {
 	if r.c.snapshot != nil {
 		r.c.release(r.e.clients)
@@ -68,9 +71,10 @@ func (r *Reading) Release() {
 	}
 }
 
-var errReadingOver = errors.New("the checkpoint is gone: it was read too slowly, or the replica got its state from others meanwhile")
+var errReadingOver = errors.New(
+	"the checkpoint is gone: it was read too slowly, or the replica got its state from others meanwhile")
 
-// Next returns the next pieces of the state, without the empty ones. done reports that they are the last.
+// Next returns the next non-empty pieces of the state. done is true if there are no more after these.
 func (r *Reading) Next() (list []Piece, done bool, err error) {
 	if r.c.snapshot == nil || !slices.Contains(r.e.clients.versions, r.c.clients) {
 		return nil, false, errReadingOver
@@ -93,7 +97,7 @@ func (r *Reading) Next() (list []Piece, done bool, err error) {
 	return list, false, nil
 }
 
-// size returns how many pieces a component has.
+// size returns the number of pieces in a component.
 func (r *Reading) size(c message.Component) int {
 	switch c {
 	case message.Application:

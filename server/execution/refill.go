@@ -10,49 +10,48 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// refill replaces damaged batches of the history on disk by those of other replicas. It asks one
-// replica after the other which of the batches it has, and then for their bodies, a few at a time.
-// The digest in this replica's own entry proves a body. No state needs old batches, so this may take
-// its time.
+// refill replaces damaged batches in the history on disk with copies from other replicas. It asks each replica in
+// turn which of the batches it has, and then requests their bodies a few at a time. Each body is verified against
+// the digest in this replica's own entry. The state does not depend on old batches, so there is no hurry.
 type refill struct {
 	damage
 
-	source    int               // the replica that is asked
-	below     uint64            // it was asked about the batches from this number on
-	offered   []message.NDigest // damaged batches that it has
-	requested []message.NDigest // those whose bodies are still to come
-	waiting   bool              // for an answer
-	answered  bool              // a requested body came
-	askedAt   uint64            // tick
+	source    int               // the replica that is being asked
+	below     uint64            // the source has been asked about the batches from this number up
+	offered   []message.NDigest // the damaged batches that the source has
+	requested []message.NDigest // the batches whose bodies have been requested but have not arrived
+	waiting   bool              // whether an answer is outstanding
+	answered  bool              // whether any body of the last request has arrived
+	askedAt   uint64            // the tick at which the last request was sent
 
-	found    bool   // a body came in this round. A round asks all replicas
-	failures uint   // rounds in a row without one
-	resumeAt uint64 // tick at which the next round begins
-	workedAt uint64 // tick
+	found    bool   // whether a body has arrived in this round; a round asks every replica once
+	failures uint   // the number of consecutive rounds in which no body arrived
+	resumeAt uint64 // the tick at which the next round begins
+	workedAt uint64 // the tick at which Refill last did a step
 }
 
 const (
-	refillBatches = 16        // whose bodies are requested at once
-	refillBytes   = 256 << 10 // of these bodies, unless it is only one
-	refillSave    = 4 << 20   // bytes of bodies that are saved at once
+	refillBatches = 16        // the maximum number of bodies in one request
+	refillBytes   = 256 << 10 // the maximum total size of those bodies, unless there is only one
+	refillSave    = 4 << 20   // restored bodies are saved once they add up to this many bytes
 
-	refillTicks  = 200       // that an answer may take
-	refillPause  = 100       // ticks between rounds, doubled with each failure
-	refillRounds = 11        // after so many failures, in an hour, the batches are given up
-	busyBytes    = 128 << 10 // executed from one call of Refill to the next: the replica is busy
-	busyTicks    = 100       // from one step to the next in a busy replica
+	refillTicks  = 200       // the timeout for an answer, in ticks
+	refillPause  = 100       // the ticks between rounds; the pause doubles after each failed round
+	refillRounds = 11        // the batches are given up after this many failed rounds, or about half an hour
+	busyBytes    = 128 << 10 // the replica is busy if it executes more bytes between two calls to Refill
+	busyTicks    = 100       // the ticks between steps while the replica is busy
 )
 
-// Refilled says what became of some damaged batches.
+// Refilled reports what became of a set of damaged batches.
 type Refilled struct {
-	Range        // the first and the last one
-	Batches int  // between them
-	Found   bool // they are on disk again; else no other replica has them
-	Left    int  // damaged batches that are looked for
+	Range        // the first and the last batch of the set
+	Batches int  // the number of batches in the set
+	Found   bool // true if they are on disk again, false if no other replica supplied them
+	Left    int  // the number of damaged batches that are still being looked for
 }
 
-// Refill does the next step, if there are damaged batches. Call it after Tick. post sends a query to
-// a replica, whose answers go to ReceiveBatches. Call TakeSave after it.
+// Refill does the next step of finding and restoring damaged batches, if there is anything to do. Call it after Tick,
+// and call TakeSave afterwards. It uses post to send queries to other replicas; pass their answers to ReceiveBatches.
 func (e *Engine) Refill(post Post) {
 	s := e.saver
 	if s == nil {
@@ -60,7 +59,8 @@ func (e *Engine) Refill(post Post) {
 	}
 	r, busy := &s.refill, s.executed > busyBytes
 	s.executed = 0
-	if len(r.batches)+len(r.unchecked) == 0 || s.readErr != nil || e.transfer != nil || busy && e.tick < r.workedAt+busyTicks {
+	if len(r.batches)+len(r.unchecked) == 0 || s.readErr != nil || e.transfer != nil ||
+		busy && e.tick < r.workedAt+busyTicks {
 		return
 	}
 	r.workedAt = e.tick
@@ -74,7 +74,7 @@ func (e *Engine) Refill(post Post) {
 	}
 }
 
-// dropTrimmed drops the damaged batches that are not in the history any more.
+// dropTrimmed forgets the damaged batches that have been trimmed from the history.
 func (s *saver) dropTrimmed() {
 	first := uint64(math.MaxUint64)
 	if len(s.disk.history) > 0 {
@@ -84,20 +84,22 @@ func (s *saver) dropTrimmed() {
 	s.refill.batches = slices.Delete(s.refill.batches, 0, i)
 }
 
-// expire ends a request whose answer is late.
+// expire ends the outstanding request if it has timed out.
 func (r *refill) expire(e *Engine) {
 	switch {
 	case !r.waiting || e.tick < r.askedAt+refillTicks:
 		return
-	case len(r.requested) == 0: // it is down, or it has trimmed these batches, and older ones, too
+	case len(r.requested) == 0:
+		// The source is down, or it has trimmed these batches and therefore all older ones too.
 		r.nextSource(e)
-	case r.answered: // it has sent as much as it sends at once
+	case r.answered:
+		// The source has sent as much as it will send at once, so ask again for the rest.
 		r.offered = append(r.requested, r.offered...)
 	}
 	r.requested, r.waiting = nil, false
 }
 
-// nextSource goes on with the next replica, or ends the round after the last one.
+// nextSource moves on to the next replica, and ends the round after the last one.
 func (r *refill) nextSource(e *Engine) {
 	r.below, r.offered = math.MaxUint64, nil
 	if r.source = (r.source + 1) % e.cfg.N; r.source != int(e.cfg.Self) {
@@ -113,8 +115,8 @@ func (r *refill) nextSource(e *Engine) {
 	}
 }
 
-// giveUp forgets the batches that no other replica has. After a restart they are looked for again, once
-// somebody reads them.
+// giveUp forgets the batches that no other replica has supplied. After a restart, reading one of them starts the
+// search again.
 func (r *refill) giveUp(e *Engine) {
 	var gone []uint64
 	r.batches = slices.DeleteFunc(r.batches, func(b damagedBatch) bool {
@@ -127,8 +129,8 @@ func (r *refill) giveUp(e *Engine) {
 	r.failures = 0
 }
 
-// ask sends the next query: for bodies that the source has, or which of the batches it has. The newest
-// come first, since replicas trim the oldest.
+// ask sends the next query. It requests the bodies that the source has offered or, if there are none, asks which of
+// the damaged batches the source has. It asks about the newest batches first, because replicas trim the oldest.
 func (r *refill) ask(e *Engine, post Post) {
 	if r.waiting || e.tick < r.resumeAt || r.restoredBytes() >= refillSave {
 		return
@@ -148,7 +150,7 @@ func (r *refill) ask(e *Engine, post Post) {
 	r.waiting, r.answered, r.askedAt = true, false, e.tick
 }
 
-// restoredBytes returns the size of the bodies that are not saved yet.
+// restoredBytes returns the total size of the bodies that have been restored but not saved yet.
 func (r *refill) restoredBytes() (bytes int) {
 	for i := range r.batches {
 		if r.batches[i].restored != nil {
@@ -158,7 +160,7 @@ func (r *refill) restoredBytes() (bytes int) {
 	return bytes
 }
 
-// nextMissing returns the first and the last of the next batches to ask the source about.
+// nextMissing returns the next range of batches to ask the source about. ok is false if none is left.
 func (r *refill) nextMissing() (first, last uint64, ok bool) {
 	end, _ := r.find(r.below)
 	for i := end - 1; i >= 0; i-- {
@@ -190,7 +192,7 @@ func (r *refill) takeOffered() (digests []crypto.Digest) {
 	return digests
 }
 
-// ReceiveBatches takes an answer to a query of Refill. It takes only what this replica was asked for.
+// ReceiveBatches handles an answer to a query that Refill sent. It ignores anything that was not requested.
 func (e *Engine) ReceiveBatches(from message.ReplicaID, m message.Message, post Post) {
 	if e.saver == nil || !e.saver.refill.waiting || int(from) != e.saver.refill.source {
 		return
@@ -221,8 +223,8 @@ func (e *Engine) ReceiveBatches(from message.ReplicaID, m message.Message, post 
 	}
 }
 
-// restore takes the body of a damaged batch, if it is the right one. If the batch was trimmed
-// meanwhile, it is dropped.
+// restore verifies the body of a damaged batch and keeps it for saving. It drops the body if the batch has been
+// trimmed in the meantime.
 func (s *saver) restore(b *message.Batch) {
 	n := b.Header.N
 	i, ok := s.refill.find(n)
@@ -237,11 +239,13 @@ func (s *saver) restore(b *message.Batch) {
 	}
 }
 
-// saveRefill saves the restored batches in the database, as soon as they are enough or no more of them
-// will come soon. The segment of the log that had them stays until all of its batches are trimmed.
+// saveRefill saves the restored batches to the database once enough have accumulated, or straight away if more is
+// false, which means that no others are expected soon. The log segment that held them is kept until all of its
+// batches have been trimmed.
 func (s *saver) saveRefill(more bool) {
 	r := &s.refill
-	if bytes := r.restoredBytes(); bytes == 0 || more && bytes < refillSave || s.gathering != nil || s.pending != nil || s.lacksRequired() {
+	if bytes := r.restoredBytes(); bytes == 0 || more && bytes < refillSave ||
+		s.gathering != nil || s.pending != nil || s.lacksRequired() {
 		return
 	}
 	p := &PendingSave{disk: s.disk, aside: true}
@@ -259,7 +263,7 @@ func (s *saver) saveRefill(more bool) {
 	s.pending = p
 }
 
-// endRefill notes that restored batches are durable.
+// endRefill records that the restored batches with the given numbers are durable.
 func (s *saver) endRefill(numbers []uint64) {
 	if len(numbers) == 0 {
 		return

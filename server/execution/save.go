@@ -5,40 +5,42 @@ import (
 	"slices"
 )
 
-// To gather a state takes as long as hundreds of batches when much of it has changed. So it is
-// done in pieces beside later batches, like the digest (checkpoint.go), and from a snapshot.
+// When much of the state has changed, gathering a save takes as long as executing hundreds of batches. So, like the
+// digest (see checkpoint.go), a save is gathered from a snapshot in small steps between later batches.
 
-// save is a save in progress. Until its first write, it has no PendingSave.save.
+// save is a save that is being gathered. PendingSave.save is nil until the first write.
 type save struct {
 	PendingSave
-	checkpoint checkpoint // what it saves: snapshot and clients are shared with the engine's
-	piece      int        // units of work with each batch
+	checkpoint checkpoint // the state being saved; it shares its snapshots with the engine's checkpoint
+	piece      int        // the units of work to do with each batch
 
-	buckets []int // to write
+	buckets []int // the buckets still to be written
 	clients []clientSave
-	entries []*LogEntry // for the history on disk
-	added   int64       // bytes of entries
+	entries []*LogEntry // the batches still to be added to the history on disk
+	added   int64       // the size of all batches that the save adds, in bytes
 }
 
-// A unit of work is less than a microsecond: files are written by another goroutine.
+// Saves are paced in units of work. A unit takes less than a microsecond, since another goroutine writes the files.
 const (
-	minUnits  = 32      // in a piece
-	idleUnits = 128     // in a piece when there is no batch
-	unitBytes = 2 << 10 // that are written in a unit
+	minUnits  = 32      // the minimum number of units per batch
+	idleUnits = 128     // the number of units per call to Advance
+	unitBytes = 2 << 10 // writing this many bytes counts as one unit
 
-	maxPieces    = 256 // batches until the state is gathered
-	urgentPieces = 64  // the same, while checkpoints are deferred
+	maxPieces    = 256 // a save is spread over at most this many batches
+	urgentPieces = 64  // the same limit while checkpoints are deferred
 
-	spans = 16 // of a history on disk of full size, at least: it is trimmed span by span
+	// The history on disk is trimmed one span at a time. Spans are merged only up to 1/spans of HistoryKeep.
+	spans = 16
 )
 
-// begin begins to save the state of a checkpoint; no other save is in progress. The state is
-// gathered after half as many batches as there were since the last save.
+// begin starts saving the state of checkpoint c. No other save may be gathering. The work is spread over at most
+// half as many batches as have been executed since the last save.
 func (s *saver) begin(c *checkpoint, full bool) {
 	e := s.e
 	w := &save{
-		checkpoint: checkpoint{state: c.state, snapshot: c.snapshot.Share(), frontier: c.frontier, clients: c.clients, epochs: c.epochs},
-		buckets:    e.store.TakeUnsaved(full), clients: e.clients.takeUnsaved(full),
+		checkpoint: checkpoint{state: c.state, snapshot: c.snapshot.Share(),
+			frontier: c.frontier, clients: c.clients, epochs: c.epochs},
+		buckets: e.store.TakeUnsaved(full), clients: e.clients.takeUnsaved(full),
 	}
 	w.checkpoint.clients.users++
 	w.bytes, w.full, w.disk = s.bytes, full, position{executed: e.executed, nextID: e.clients.nextID}
@@ -51,10 +53,10 @@ func (s *saver) begin(c *checkpoint, full bool) {
 	s.gathering, s.bytes, s.startedAt, s.headStart, s.wanted = w, 0, c.state.N, 0, false
 }
 
-// mustWait reports whether what is on disk is about to change, and the save depends on it.
+// mustWait reports whether w has to wait because it depends on data on disk that another save is about to change.
 func (s *saver) mustWait(w *save) bool { return s.pending != nil || w.full && s.progress.saving != nil }
 
-// gather does some units of work. Once all is gathered, the save is pending.
+// gather does the given number of units of work. Once everything has been gathered, the save becomes pending.
 func (s *saver) gather(units int) {
 	w := s.gathering
 	if s.mustWait(w) {
@@ -79,7 +81,7 @@ func (s *saver) gather(units int) {
 		w.err = err
 	}
 	if w.err == nil && (units <= 0 || s.e.hashing != nil && s.e.hashing.state == w.checkpoint.state) {
-		return // there is more, or its digest is not complete
+		return // There is more to write, or the checkpoint's digest is not complete yet.
 	}
 	if w.err == nil {
 		w.disk.state, w.disk.frontier, w.disk.epochs = *w.checkpoint.state, w.checkpoint.frontier, w.checkpoint.epochs
@@ -94,7 +96,7 @@ func (s *saver) gather(units int) {
 	s.gathering = nil
 }
 
-// step writes the next bucket, client or batch. It returns the units that this took, 0 at the end.
+// step writes the next bucket, client or batch. It returns the units of work done, or 0 if nothing was left.
 func (s *saver) step(w *save) (units int, err error) {
 	switch {
 	case len(w.buckets) > 0:
@@ -107,7 +109,8 @@ func (s *saver) step(w *save) (units int, err error) {
 	return 0, nil
 }
 
-// open opens the save at the store, and deletes the old state if the save is a full one.
+// open starts the save in the StateStore and extends the list of history spans. A full save first deletes the old
+// state.
 func (s *saver) open(w *save) (err error) {
 	if w.save, err = s.db.NewSave(); err != nil {
 		return err
@@ -127,7 +130,8 @@ func (s *saver) open(w *save) (err error) {
 	if last := len(w.entries) - 1; last >= 0 {
 		added := span{w.entries[0].Header.N, w.entries[last].Header.N, w.added}
 		list, keep := w.disk.history, s.e.cfg.HistoryKeep
-		if k := len(list) - 1; k >= 0 && (keep < 0 || list[k].bytes+added.bytes <= keep/spans) { // it is small
+		// Merge with the last span if the result is still small.
+		if k := len(list) - 1; k >= 0 && (keep < 0 || list[k].bytes+added.bytes <= keep/spans) {
 			added.first, added.bytes = list[k].first, list[k].bytes+added.bytes
 			list = list[:k]
 		}

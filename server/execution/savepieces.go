@@ -8,14 +8,14 @@ import (
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
-// What a part of the state counts, in units of work.
+// These are the costs of some operations, in units of work.
 const (
-	getUnits    = 4 // a read from the disk
-	clientUnits = 4 // a client, when a save begins
+	getUnits    = 4 // the cost of one read from disk
+	clientUnits = 4 // the estimated cost of one client, used to pace a save
 )
 
-// saveBucket writes a bucket as it was at the checkpoint. Its long values have keys of their
-// own, so that a value is not written again when another entry changes.
+// saveBucket writes bucket i as it was at the checkpoint. Long values are stored under their own keys, so that they
+// are not rewritten when another entry in the bucket changes.
 func (s *saver) saveBucket(w *save, i int) (units int, err error) {
 	m := w.checkpoint.snapshot.Bucket(i, &s.bucket)
 	s.values = m.LongValues(s.values[:0])
@@ -30,7 +30,8 @@ func (s *saver) saveBucket(w *save, i int) (units int, err error) {
 	return units + 1 + len(m.Entries)/unitBytes, w.save.Put(s.key, m.Entries)
 }
 
-// saveValues makes the given values the bucket's long values on disk, which has equal ones once.
+// saveValues writes and deletes long values so that bucket i has exactly the given ones on disk. values must be
+// sorted by digest and free of duplicates.
 func (s *saver) saveValues(w *save, i int, values []merkle.LongValue) (units int, err error) {
 	var old []crypto.Digest
 	if s.large[i] {
@@ -59,7 +60,7 @@ func (s *saver) saveValues(w *save, i int, values []merkle.LongValue) (units int
 	return units, err
 }
 
-// valuesOnDisk returns the digests of a bucket's long values on disk, sorted.
+// valuesOnDisk returns the sorted digests of the long values that bucket i has on disk.
 func (s *saver) valuesOnDisk(i int) ([]crypto.Digest, error) {
 	data, ok, err := s.db.Get(bucketKey(nil, tableBuckets, i))
 	if err != nil {
@@ -76,7 +77,7 @@ func (s *saver) valuesOnDisk(i int) ([]crypto.Digest, error) {
 	return slices.Compact(list), nil
 }
 
-// saveClient writes a client as it was at the checkpoint: of its pages only the changed ones.
+// saveClient writes a client as it was at the checkpoint, skipping unchanged pages, or deletes an evicted client.
 func (s *saver) saveClient(w *save, c clientSave) (units int, err error) {
 	s.key = keyOf(s.key, tableClients, c.id)
 	if c.client == nil {
@@ -96,7 +97,7 @@ func (s *saver) saveClient(w *save, c clientSave) (units int, err error) {
 	units = 1
 	pages := uint64(len(m.pages))
 	first := m.low / pageSize
-	if c.client.onDisk > 0 { // delete pages that are below the window, or empty
+	if c.client.onDisk > 0 { // Delete the pages that have fallen below the window or become empty.
 		old := (c.client.onDisk - 1) / pageSize
 		for i := old; i < old+pages && i <= first; i++ {
 			if i == first && m.pages.find(i) != nil {
@@ -126,7 +127,7 @@ func (s *saver) saveClient(w *save, c clientSave) (units int, err error) {
 	return units, nil
 }
 
-// saveEntry writes a batch of the history, and its body, unless the log has it.
+// saveEntry writes one batch of the history. It includes the body unless the write-ahead log holds it.
 func (s *saver) saveEntry(w *save, x *LogEntry) (units int, err error) {
 	in := x.place
 	if s.e.cfg.Bodies != nil && x.batch != nil && !x.isSpilled() {

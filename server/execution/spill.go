@@ -6,14 +6,14 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A batch stays in the history in memory until a save has written it, and under load that is more
-// than HistoryBytes. But a save only refers to the bodies that the log keeps for it. So such a body is
-// spilled: its entry keeps the header, the outcomes and the place in the log, and drops the rest.
+// A batch stays in the in-memory history until a save has written it, and under load the unsaved batches exceed
+// HistoryBytes. But a save does not need a body that the write-ahead log retains; it only needs the body's location. So
+// such bodies are spilled: the entry keeps the header, the outcomes and the location in the log, and drops the rest.
 
-// isSpilled reports whether an entry of the history in memory has left its body to the log.
+// isSpilled reports whether an entry of the in-memory history has dropped its body because the log holds it.
 func (x *LogEntry) isSpilled() bool { return x.place.segment != 0 }
 
-// spill spills the oldest unsaved bodies while the history in memory is too large.
+// spill spills the oldest unsaved bodies until the in-memory history is within its limit.
 func (s *saver) spill() {
 	h, log := &s.e.history, s.e.cfg.Bodies
 	if log == nil || h.bytes <= h.limit || h.entries[0].Header.N < h.unsavedFrom {
@@ -33,8 +33,8 @@ func (s *saver) spill() {
 	}
 }
 
-// withBody returns an entry of the history in memory, or a copy of a spilled one that has its body
-// again. It returns nil if the log has lost that. s may be nil, since then nothing is spilled.
+// withBody returns x itself if it is not spilled, and otherwise a copy with the body read back from the log. It
+// returns nil if the log has lost the body. s may be nil, since nothing is spilled without a saver.
 func (s *saver) withBody(x *LogEntry) *LogEntry {
 	if !x.isSpilled() {
 		return x
@@ -47,8 +47,8 @@ func (s *saver) withBody(x *LogEntry) *LogEntry {
 	return &whole
 }
 
-// dropSpilled removes the spilled entries that are saved now, and all older ones. Only the history on
-// disk decides how long their bodies stay in the log.
+// dropSpilled removes the spilled entries that have been saved, along with all older entries. From then on, the
+// history on disk alone determines how long their bodies stay in the log.
 func (h *history) dropSpilled() {
 	saved := h.entries[:len(h.entries)-len(h.from(h.unsavedFrom))]
 	for i, x := range slices.Backward(saved) {
@@ -61,7 +61,7 @@ func (h *history) dropSpilled() {
 	}
 }
 
-// spilledSegments appends the segments of the log that have spilled bodies.
+// spilledSegments appends the numbers of the log segments that hold spilled bodies.
 func (s *saver) spilledSegments(numbers []uint64) []uint64 {
 	for _, x := range slices.Concat(s.unsaved, s.e.history.entries) {
 		if x.isSpilled() {

@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// The history on disk has a maximum size. A save of its own deletes the oldest part before anything
-// new is written: a disk that is nearly full has no room for both. One save for both would also
-// write a file from the oldest keys to the newest, and that would be merged with all files between.
+// The history on disk has a maximum size. Its oldest part is deleted by a separate save before anything new is
+// written, because a nearly full disk has no room for both. A single save would also produce a file that spans the
+// oldest and the newest keys, which the store would then have to merge with every file in between.
 
-// newest returns the newest part of a list, with limit bytes at most, and its bytes.
+// newest returns the longest suffix of list whose total size is at most limit bytes, and that size.
 func newest[T any](list []T, limit int64, size func(T) int64) (part []T, bytes int64) {
 	for i := len(list) - 1; i >= 0; i-- {
 		more := size(list[i])
@@ -22,16 +22,16 @@ func newest[T any](list []T, limit int64, size func(T) int64) (part []T, bytes i
 	return list, bytes
 }
 
-// newestSpans returns the newest part of the history on disk, with limit bytes at most.
+// newestSpans returns the newest spans of the history on disk that together fit into limit bytes.
 func (s *saver) newestSpans(limit int64) []span {
 	part, _ := newest(s.disk.history, limit, func(h span) int64 { return h.bytes })
 	return part
 }
 
-// chooseEntries chooses what the save adds to the history on disk: the batches since the last
-// save, or the newest of them, but at least one, if the history may not have all.
+// chooseEntries selects the batches that w adds to the history on disk. These are all batches since the last save
+// or, if those exceed HistoryKeep, the newest ones that fit, but at least one.
 func (s *saver) chooseEntries(w *save) {
-	var later []*LogEntry // in memory
+	var later []*LogEntry // the unsaved batches of the in-memory history
 	if !w.full {
 		later = s.e.history.from(s.disk.state.N + 1)
 		later = later[:min(int(w.checkpoint.state.N-s.disk.state.N), len(later))]
@@ -46,8 +46,8 @@ func (s *saver) chooseEntries(w *save) {
 	}
 }
 
-// trimBefore trims the history on disk if there is no room for what the save adds. It reports
-// whether that was so: then the save waits until the trim is durable.
+// trimBefore starts a trim of the history on disk if there is no room for what w adds, and reports whether it did.
+// In that case w must wait until the trim is durable.
 func (s *saver) trimBefore(w *save) bool {
 	keep := s.e.cfg.HistoryKeep
 	if keep < 0 {
@@ -61,7 +61,7 @@ func (s *saver) trimBefore(w *save) bool {
 	return true
 }
 
-// trimTo makes a save that only deletes the history on disk before the given part.
+// trimTo returns a save that only deletes the part of the history on disk that precedes the given spans.
 func (s *saver) trimTo(history []span) *PendingSave {
 	p := &PendingSave{disk: s.disk, aside: true}
 	from, to := s.disk.history[0].first, s.disk.state.N+1
@@ -83,9 +83,9 @@ func (s *saver) trimTo(history []span) *PendingSave {
 	return p
 }
 
-// TrimHistory trims the history on disk at once if HistoryKeep is smaller than before. Call it
-// between Open and the first batch, so that a replica that starts on a full disk has room
-// before it needs any. It waits for the disk.
+// TrimHistory trims the history on disk immediately if HistoryKeep has been lowered. Call it after Open and before
+// the first batch, so that a replica that starts on a full disk frees space before it needs any. It blocks until
+// the trim is durable.
 func (e *Engine) TrimHistory() error {
 	s, keep := e.saver, e.cfg.HistoryKeep
 	if s == nil || keep < 0 || len(s.disk.history) == 0 {
@@ -107,13 +107,13 @@ func (e *Engine) TrimHistory() error {
 	return nil
 }
 
-// shorten returns the newest part of a span, with about limit bytes, but at least one batch. It
-// reads only the first key of that part. If it cannot, nothing is kept.
+// shorten returns the newest part of a span, which has about limit bytes but at least one batch. It reads only the
+// first key of that part, and returns nil if it cannot.
 func (s *saver) shorten(h span, limit int64) (list []span) {
 	count := h.last - h.first + 1
 	kept := max(uint64(float64(count)*float64(limit)/float64(h.bytes)), 1)
 	from := h.last + 1 - min(kept, count)
-	if first, ok := s.firstEntry(from, h.last+1); ok { // numbers may be missing before it
+	if first, ok := s.firstEntry(from, h.last+1); ok { // The span may have a gap at from.
 		list = []span{{first: first, last: h.last, bytes: min(limit, h.bytes)}}
 	}
 	return list

@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// The agreed versions are settings of an epoch, so they change at its boundary and travel with
+// The agreed versions are part of an epoch's settings, so they change at an epoch boundary and are included in
 // every saved or fetched state (docs/upgrade.md).
 
 func versionsOf(p *message.Params) rules.Versions {
@@ -31,7 +31,7 @@ type appState struct {
 	version uint64
 }
 
-// AppVersion serves statemachine.VersionOf.
+// AppVersion returns the agreed version of the application, for statemachine.VersionOf.
 func (s *appState) AppVersion() uint64 { return s.version }
 
 // appState returns the state that is passed to the application.
