@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/server/storage/state"
 )
 
-// savedEngine holds values of 100 bytes, on a disk.
+// savedEngine returns an engine with a real disk and the given number of keys, each with a 100-byte value.
 func savedEngine(b *testing.B, keys int, cfg Config) (*Engine, *state.DB) {
 	db, err := state.Open(state.Options{Dir: b.TempDir(), Failed: func(err error) { b.Error(err) }})
 	if err != nil {
@@ -41,8 +41,8 @@ func benchConfig() Config {
 	}
 }
 
-// saveNow saves the state after an empty batch: the longest piece and the time
-// of the commit are what a replica feels of it.
+// saveNow executes a batch of reads and saves the resulting state. It returns the duration of the longest step, of
+// all steps together, and of the commit. The first and the last are what a running replica notices.
 func saveNow(b *testing.B, e *Engine) (longest, gather, commit time.Duration) {
 	x := benchBatch(e.lastN+1, e.lastN*1000, func(i uint64) []byte { return fmt.Appendf(nil, "get key%d", i) })
 	x.Checkpoint = true
@@ -63,14 +63,16 @@ func saveNow(b *testing.B, e *Engine) (longest, gather, commit time.Duration) {
 	return longest, gather, time.Since(began)
 }
 
-// BenchmarkExecutePutSaved is BenchmarkExecutePut with a save for each 96 MiB.
+// BenchmarkExecutePutSaved is like BenchmarkExecutePut, but saves the state every 96 MiB.
 func BenchmarkExecutePutSaved(b *testing.B) {
 	cfg := benchConfig()
 	cfg.SaveBytes = 0
 	e, _ := savedEngine(b, benchKeys, cfg)
 	done := make(chan *PendingSave, 1)
 	saves, committing := 0, false
-	benchmarkBatches(b, e, func(i uint64) []byte { return fmt.Appendf(nil, "put key%d %s", scatter(i), text(64)) }, func() {
+	benchmarkBatches(b, e, func(i uint64) []byte {
+		return fmt.Appendf(nil, "put key%d %s", scatter(i), text(64))
+	}, func() {
 		if p := e.TakeSave(); p != nil {
 			committing = true
 			go func() {

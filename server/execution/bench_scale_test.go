@@ -10,13 +10,13 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine/kv"
 )
 
-// What a batch costs is to follow what it changes, not how many clients and keys
-// there are. Each benchmark below does the same work beside few and beside many.
+// The cost of a batch should depend on what it changes, not on the total number of clients and keys. Each benchmark
+// below does the same work on states of different sizes.
 
-// benchInterval is how many batches go by between two checkpoints.
+// benchInterval is the number of batches between two checkpoints.
 const benchInterval = 10
 
-// benchExec is batch n of the groups. The checkpoint before is stable.
+// benchExec returns batch n with the given groups. It marks the previous checkpoint as stable.
 func benchExec(b *testing.B, n uint64, groups []request.Group) *consensus.Exec {
 	views := make([]request.GroupView, len(groups))
 	for i := range groups {
@@ -32,7 +32,7 @@ func benchExec(b *testing.B, n uint64, groups []request.Group) *consensus.Exec {
 	}
 }
 
-// benchmarkRounds executes batches from n on, that next makes while the timer is stopped.
+// benchmarkRounds executes b.N batches, starting at batch n. It calls next to build them while the timer is stopped.
 func benchmarkRounds(b *testing.B, e *Engine, n uint64, next func(n uint64) *consensus.Exec) {
 	batches := make([]*consensus.Exec, 0, 100)
 	b.ReportAllocs()
@@ -51,7 +51,7 @@ func benchmarkRounds(b *testing.B, e *Engine, n uint64, next func(n uint64) *con
 	}
 }
 
-// BenchmarkClients executes batches of 100 clients with a request each.
+// BenchmarkClients executes batches in which 100 clients send one request each.
 func BenchmarkClients(b *testing.B) {
 	const speakers, before = 100, 40
 	for _, clients := range []uint64{100, 1000, 10_000} {
@@ -64,14 +64,16 @@ func BenchmarkClients(b *testing.B) {
 					g := request.Group{Client: fmt.Sprint("client", turn%clients), Session: 7}
 					for k := range uint64(each) {
 						number := first + turn/clients + k
-						g.Requests = append(g.Requests, request.Request{Number: number, Kind: request.KindOperation, Op: []byte("get key1"), ClientTime: request.NoClientTime})
+						g.Requests = append(g.Requests, request.Request{
+							Number: number, Kind: request.KindOperation, Op: []byte("get key1"), ClientTime: request.NoClientTime,
+						})
 					}
 					groups[i] = g
 				}
 				return benchExec(b, n, groups)
 			}
 			n := uint64(1)
-			for ; n <= clients/speakers; n++ { // each has used some numbers
+			for ; n <= clients/speakers; n++ { // Give every client some executed requests first.
 				e.Execute(next(n, 0, before))
 			}
 			benchmarkRounds(b, e, n, func(n uint64) *consensus.Exec { return next(n, before, 1) })
@@ -99,7 +101,9 @@ func BenchmarkKeys(b *testing.B) {
 					for k := range uint64(200) {
 						x := ((n-1)*5+uint64(i))*200 + k
 						op := fmt.Appendf(nil, "put key%d %s", x*0x9E3779B97F4A7C15>>20%keys, text(100))
-						g.Requests = append(g.Requests, request.Request{Number: x, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime})
+						g.Requests = append(g.Requests, request.Request{
+							Number: x, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime,
+						})
 					}
 					groups[i] = g
 				}

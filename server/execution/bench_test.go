@@ -12,7 +12,7 @@ import (
 
 const benchKeys = 100_000
 
-// benchEngine holds benchKeys values of 64 bytes and the default limits.
+// benchEngine returns an engine with the default limits and benchKeys keys, each with a 64-byte value.
 func benchEngine(b *testing.B) *Engine {
 	e, err := New(Config{
 		Params: message.Params{
@@ -31,15 +31,16 @@ func benchEngine(b *testing.B) *Engine {
 	return e
 }
 
-// benchBatch is batch n of 1000 operations, in groups of 200, numbers going
-// on from first.
+// benchBatch returns batch n, which has 1000 operations in groups of 200. Their request numbers start at first.
 func benchBatch(n, first uint64, operation func(i uint64) []byte) *consensus.Exec {
 	var groups []request.GroupView
 	for k := range uint64(5) {
 		g := request.Group{Client: "client", Session: 7}
 		for j := range uint64(200) {
 			x := first + k*200 + j
-			g.Requests = append(g.Requests, request.Request{Number: x, Kind: request.KindOperation, Op: operation(x), ClientTime: request.NoClientTime})
+			g.Requests = append(g.Requests, request.Request{
+				Number: x, Kind: request.KindOperation, Op: operation(x), ClientTime: request.NoClientTime,
+			})
 		}
 		v, err := request.ParseGroup(g.Append(nil))
 		if err != nil {
@@ -82,7 +83,7 @@ func benchmarkBatches(b *testing.B, e *Engine, operation func(i uint64) []byte, 
 
 func scatter(i uint64) uint64 { return i * 0x9E3779B97F4A7C15 >> 20 % benchKeys }
 
-// The checkpoints of every 128th batch are part of what Execute costs.
+// Every 128th batch is a checkpoint, so these benchmarks include the cost of checkpoints.
 
 func BenchmarkExecutePut(b *testing.B) {
 	benchmarkExecute(b, func(i uint64) []byte { return fmt.Appendf(nil, "put key%d %s", scatter(i), text(64)) })

@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestTheClientTreeHasTheRootOfItsLeaves, whatever changed, came and went between two
-// roots, and in however many steps each is made.
+// TestTheClientTreeHasTheRootOfItsLeaves checks the incremental root against MerkleRoot, however leaves are
+// changed, added and removed between two roots, and however many steps each root takes.
 func TestTheClientTreeHasTheRootOfItsLeaves(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(8, 1))
 	tree := newClientTable(&Config{Params: message.Params{Cluster: testCluster}}).tree
@@ -41,12 +41,12 @@ func TestTheClientTreeHasTheRootOfItsLeaves(t *testing.T) {
 	}
 }
 
-// TestTheClientsRootIsThatOfTheirLeaves, while clients come, go and speak. What the last
-// checkpoints say of each stays as it was.
+// TestTheClientsRootIsThatOfTheirLeaves checks the root while clients are added, are evicted and send requests. It
+// also checks that the last checkpoint's view of each client does not change.
 func TestTheClientsRootIsThatOfTheirLeaves(t *testing.T) {
 	l := newLab(t, &echo{}, func(c *Config) { c.MaxClients, c.ClientWindow = 40, 64 })
 	rnd := rand.New(rand.NewPCG(8, 2))
-	var pieces [][]byte // of the last checkpoint
+	var pieces [][]byte // the clients' pieces at the last checkpoint
 	var before *clientVersion
 	for round := range 400 {
 		var groups []request.GroupView
@@ -92,7 +92,7 @@ func TestTheClientsRootIsThatOfTheirLeaves(t *testing.T) {
 func TestTheClientsPagesAreHashedInPieces(t *testing.T) {
 	const clients, window, interval = 50, 1024, 64
 	l := newLab(t, newLabMachine(), func(c *Config) { c.ClientWindow = window })
-	// execute executes one request of each client, on another page each time.
+	// execute executes one request for each client, on a different page each time.
 	execute := func(checkpoint bool) *message.State {
 		var groups []request.GroupView
 		for c := range clients {

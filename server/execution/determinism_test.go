@@ -14,8 +14,8 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine/kv"
 )
 
-// randomRun executes random batches and gives the states, and the digests of
-// all blocks. curious is called between batches.
+// randomRun executes random batches, and returns the checkpoint states and the digests of all blocks. It calls
+// curious, if that is not nil, after each batch.
 func randomRun(t *testing.T, curious func(l *lab)) (states []message.State, blocks []crypto.Digest) {
 	rnd := rand.New(rand.NewPCG(9, 9))
 	l := newLab(t, kv.New(), func(c *Config) { c.MaxClients = 4 })
@@ -99,8 +99,8 @@ func TestCheckpointsOfAnyIntervalAgree(t *testing.T) {
 	}
 }
 
-// A state that is digested in pieces, while batches change what it holds, has
-// the digest of one that is digested at once.
+// A state that is digested in small steps, while later batches change it, has the same digest as one that is
+// digested all at once.
 func TestACheckpointIsOfTheStateWhenItBegan(t *testing.T) {
 	for seed := range longtest.Pick[uint64](4, 20) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
@@ -139,7 +139,7 @@ func TestACheckpointIsOfTheStateWhenItBegan(t *testing.T) {
 	}
 }
 
-// randomCommands is a random group of commands on few keys.
+// randomCommands returns a group of random commands on a small set of keys.
 func randomCommands(t *testing.T, rnd *rand.Rand, base map[string]uint64) request.GroupView {
 	g := randomGroup(t, rnd, base)
 	own := request.Group{Client: string(g.Client), Session: g.Session}

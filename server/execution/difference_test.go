@@ -13,12 +13,12 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// crowd are 400 keys in ten buckets.
+// crowd returns 400 keys that fall into ten buckets.
 var crowd = sync.OnceValue(func() []string {
 	return findKeys("", 400, func(bucket int) bool { return bucket < 10 })
 })
 
-// manyPerBucket is a batch of writes to a few of them.
+// manyPerBucket returns batch n, which writes 40 of the keys in crowd.
 func manyPerBucket(n int) *message.Batch {
 	var ops []labOp
 	for k := range 40 {
@@ -27,24 +27,29 @@ func manyPerBucket(n int) *message.Batch {
 			size = 300
 		}
 		i := n*40 + k
-		ops = append(ops, labOp{client: fmt.Sprint("c", k%7), number: uint64(i), key: crowd()[i%400], value: bytes.Repeat([]byte{byte(n), byte(k)}, size/2)})
+		ops = append(ops, labOp{
+			client: fmt.Sprint("c", k%7), number: uint64(i), key: crowd()[i%400],
+			value: bytes.Repeat([]byte{byte(n), byte(k)}, size/2),
+		})
 	}
 	return labBatch(n, ops)
 }
 
-// newNearlyCurrent is a ring whose last engine missed the last few of 50 batches.
+// newNearlyCurrent returns a ring that has executed 50 batches, of which the last engine has missed the final few.
 func newNearlyCurrent(t *testing.T, missed int) *ring {
 	r := newRing(t, 50, 0, manyPerBucket)
 	for n := 1; n <= 50-missed; n++ {
 		b := manyPerBucket(n)
-		r.engines[3].Execute(&consensus.Exec{N: uint64(n), TimeUS: int64(1000 * n), Digest: b.Digest, Batch: b, Checkpoint: n%16 == 0})
+		r.engines[3].Execute(&consensus.Exec{
+			N: uint64(n), TimeUS: int64(1000 * n), Digest: b.Digest, Batch: b, Checkpoint: n%16 == 0,
+		})
 	}
 	r.engines[3].finishCheckpoint()
 	return r
 }
 
-// TestSection9_OnlyWhatDiffersIsSent: entries of buckets, and outcomes of clients. The replica's own
-// state counts up to its last batch.
+// TestSection9_OnlyWhatDiffersIsSent checks that only the missing bucket entries and client outcomes are sent. They
+// are relative to the replica's last batch, not to its last checkpoint.
 func TestSection9_OnlyWhatDiffersIsSent(t *testing.T) {
 	r := newNearlyCurrent(t, 1)
 	differences := map[message.Component]int{}
@@ -70,7 +75,8 @@ func TestSection9_OnlyWhatDiffersIsSent(t *testing.T) {
 	r.same(51, manyPerBucket)
 }
 
-// older makes a source answer like the previous version, which refuses queries with new fields.
+// older makes the sources in olds answer like the previous release. That release rejects queries with new fields,
+// so the test fails if one of them is asked for a difference.
 func older(t *testing.T, from int, m message.Message, olds ...int) message.Message {
 	for _, old := range olds {
 		if from != old {
@@ -108,8 +114,8 @@ func TestSection9_SourcesOfThePreviousVersionAreAskedForAll(t *testing.T) {
 	}
 }
 
-// TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece, and who sends many such ones is asked for
-// whole pieces.
+// TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece checks that a bad difference is followed by a request
+// for the whole piece, and that a source that sends many bad ones is asked only for whole pieces.
 func TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece(t *testing.T) {
 	r := newNearlyCurrent(t, 4)
 	e, wrong, whole := r.engines[3], map[want]int{}, 0
@@ -131,7 +137,8 @@ func TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece(t *testing.T) {
 			t.Errorf("%+v: %d differences that do not fit", w, times)
 		}
 	}
-	if len(e.sourceErrors) > 0 || len(wrong) == 0 || whole > 10+7+1 { // buckets, clients and the history
+	// The whole pieces are at most ten buckets, seven clients and the history's frontier.
+	if len(e.sourceErrors) > 0 || len(wrong) == 0 || whole > 10+7+1 {
 		t.Errorf("%d differences do not fit, %d whole pieces: %v", len(wrong), whole, errors.Join(e.sourceErrors...))
 	}
 	r.same(51, manyPerBucket)
@@ -144,8 +151,8 @@ func TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece(t *testing.T) {
 	}
 }
 
-// TestSection9_AClientFollowsFromItsPastAndTheLatestOutcomes: whatever became a tombstone or fell out
-// of the window since then.
+// TestSection9_AClientFollowsFromItsPastAndTheLatestOutcomes checks that a client can be rebuilt from an earlier
+// state and a difference, whichever results have since become tombstones or left the window.
 func TestSection9_AClientFollowsFromItsPastAndTheLatestOutcomes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(9, 9))
 	l := newLab(t, putter{}, nil)
@@ -156,7 +163,7 @@ func TestSection9_AClientFollowsFromItsPastAndTheLatestOutcomes(t *testing.T) {
 		for range rnd.IntN(12) {
 			c := rnd.IntN(len(number))
 			number[c] += 1 + rnd.Uint64N(2)*rnd.Uint64N(2)*rnd.Uint64N(60)
-			x := number[c] - min(number[c], rnd.Uint64N(40)) // some late ones
+			x := number[c] - min(number[c], rnd.Uint64N(40)) // Some requests arrive out of order.
 			list = append(list, labOp{client: fmt.Sprint("c", c), number: x, key: "k", value: make([]byte, rnd.IntN(150))})
 		}
 		b := labBatch(n, list)

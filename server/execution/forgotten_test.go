@@ -24,7 +24,7 @@ func TestAQueryNeverDeniesWhatAnEvictedClientMayHaveExecuted(t *testing.T) {
 	want("till", 2, request.StatusOK)
 	want("b", 2, request.StatusNotExecuted)
 
-	l.clients.forgotten = forgotten{} // as after a restart
+	l.clients.forgotten = forgotten{} // Simulate a restart.
 	l.clients.replace(l.clients.sortedClients())
 	want("a", 1, request.StatusExpired)
 	want("till", 1, request.StatusExpired)

@@ -68,7 +68,7 @@ func TestHistoryIsBoundedInBytes(t *testing.T) {
 	if l.Body(first.Digest) != nil {
 		t.Fatal("the first body is still there")
 	}
-	l.one("a", 1, 6000, text(2*limit)) // more than the limit: the newest stays
+	l.one("a", 1, 6000, text(2*limit)) // The newest batch is kept even if it exceeds the limit.
 	if got := l.Committed(0, 0, 1<<60, 10); len(got) != 1 || got[0].N != l.lastN {
 		t.Fatalf("got %v", got)
 	}
@@ -123,7 +123,7 @@ func TestDumpListsExecutedRequestsOnce(t *testing.T) {
 	}
 }
 
-// Clients take messages up to a size, so a page must stay below the limit.
+// Clients limit the size of the messages that they accept, so a page must stay within its limit.
 func TestDumpStaysBelowItsLimit(t *testing.T) {
 	l := newLab(t, &echo{}, nil)
 	for x := range uint64(8) {
@@ -156,14 +156,15 @@ func TestRecentKeepsTombstonesWhole(t *testing.T) {
 	l := newLab(t, &echo{}, func(c *Config) { c.ResultCache, c.ReplyBytes = 2000, 150 })
 	l.one("a", 7, 1, text(500))
 	l.one("a", 7, 2, text(100))
-	l.one("a", 7, 3, text(90)) // buries 2
+	l.one("a", 7, 3, text(90)) // This turns the result of 2 into a tombstone.
 	for x, size := range map[uint64]int{1: 500, 2: 100, 3: 90} {
 		r, _ := l.Lookup("a", 7, x)
 		wantOutcome(t, r, request.StatusOK, x, text(size))
 	}
 	r, _ := l.Lookup("a", 8, 1)
 	wantOutcome(t, r, request.StatusRejected, 1, "")
-	wantTombstone(t, l.cfg.Cluster, l.one("a", 7, 1, text(500)), 1, text(500)) // in a block the table speaks
+	// A block reports what the client table holds, and ignores the cache.
+	wantTombstone(t, l.cfg.Cluster, l.one("a", 7, 1, text(500)), 1, text(500))
 
 	for x := range uint64(3000) {
 		l.one("a", 7, 10+x, text(500))
@@ -180,15 +181,16 @@ func TestRecentKeepsTombstonesWhole(t *testing.T) {
 	wantOutcome(t, r, request.StatusOK, r.N, text(500))
 }
 
-// TestADumpTellsWhatIsMissing: a page ends before what is not held, and the next
-// one says where it begins.
+// TestADumpTellsWhatIsMissing checks that a page ends at a gap in the history, and that the next page says where
+// the history resumes.
 func TestADumpTellsWhatIsMissing(t *testing.T) {
 	r, h := transferred(t, 10)
 	want := func(from, begin, end, next uint64) {
 		t.Helper()
 		p := h.Dump(from, 1<<20)
 		if p.Begin != begin || p.End != end || p.Next != next {
-			t.Errorf("from %d: batches %d up to %d, next %d, want %d up to %d, next %d", from, p.Begin, p.End, p.Next, begin, end, next)
+			t.Errorf("from %d: batches %d up to %d, next %d, want %d up to %d, next %d",
+				from, p.Begin, p.End, p.Next, begin, end, next)
 		}
 		if k := len(p.Entries); (k > 0) != (begin < end) || k > 0 && (p.Entries[0].N != begin || p.Entries[k-1].N != end-1) {
 			t.Errorf("from %d: %+v", from, p.Entries)
@@ -213,8 +215,8 @@ func TestADumpTellsWhatIsMissing(t *testing.T) {
 	}
 }
 
-// TestAPeerThatAsksWithoutEndTakesNobodysNotes: who lacks a batch asks what is
-// committed, and then for the body, which may be on disk only.
+// TestAPeerThatAsksWithoutEndTakesNobodysNotes checks that a flood from one peer does not evict another peer's
+// digests. A peer that lacks a batch asks for its digest and then for its body, which may exist only on disk.
 func TestAPeerThatAsksWithoutEndTakesNobodysNotes(t *testing.T) {
 	var s digestIndex
 	s.add(1, []message.NDigest{{N: 7, Digest: crypto.Digest{7}}})

@@ -13,23 +13,25 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// four are the replicas of a cluster.
+// four lists the replicas of a four-replica cluster.
 var four = []int{0, 1, 2, 3}
 
-// echo is an application that answers with the operation.
+// echo is an application that returns each operation as its result, and records the batches that it sees.
 type echo struct{ batches []statemachine.Batch }
 
 func (a *echo) Apply(b *statemachine.Batch, _ statemachine.State, r *statemachine.Results) {
 	kept := *b
 	kept.Ops = nil
 	for _, op := range b.Ops {
-		kept.Ops = append(kept.Ops, statemachine.Op{Client: op.Client, Number: op.Number, Data: append([]byte(nil), op.Data...)})
+		kept.Ops = append(kept.Ops, statemachine.Op{
+			Client: op.Client, Number: op.Number, Data: append([]byte(nil), op.Data...),
+		})
 		r.Add(op.Data)
 	}
 	a.batches = append(a.batches, kept)
 }
 
-// lab is an engine under test that numbers its batches itself.
+// lab wraps an engine under test, and assigns sequence numbers and times to its batches.
 type lab struct {
 	*Engine
 	t      testing.TB
@@ -55,8 +57,8 @@ func newLab(t testing.TB, sm statemachine.StateMachine, edit func(*Config)) *lab
 	return &lab{Engine: e, t: t, timeUS: 1_000_000}
 }
 
-// snapshotRoot hashes the application's state at the checkpoint at n anew. It returns the zero
-// digest if that is not kept.
+// snapshotRoot hashes the application's state at checkpoint n from scratch. It returns the zero digest if that
+// checkpoint is not retained.
 func snapshotRoot(e *Engine, n uint64) crypto.Digest {
 	c := e.checkpointAt(n)
 	if c == nil {
@@ -69,7 +71,7 @@ func snapshotRoot(e *Engine, n uint64) crypto.Digest {
 	return merkle.RootOf(e.cfg.Cluster, leaves)
 }
 
-// bucketDigest hashes a bucket at a checkpoint anew.
+// bucketDigest hashes bucket i of a checkpoint from scratch.
 func bucketDigest(c *checkpoint, i int) (d crypto.Digest) {
 	if b := c.snapshot.Bucket(i, &merkle.Bucket{}); len(b.Entries) > 0 {
 		d = testCluster.Hash(crypto.TagBucket, crypto.AppendU16(nil, uint16(i)), b.Entries)
@@ -77,7 +79,7 @@ func bucketDigest(c *checkpoint, i int) (d crypto.Digest) {
 	return d
 }
 
-// op is one request of a test.
+// op is a request number and its operation.
 type op struct {
 	number uint64
 	data   string
@@ -94,7 +96,9 @@ func group(t testing.TB, client string, session uint64, list ...op) request.Grou
 	t.Helper()
 	g := request.Group{Client: client, Session: session}
 	for _, o := range list {
-		g.Requests = append(g.Requests, request.Request{Number: o.number, Kind: request.KindOperation, Op: []byte(o.data), ClientTime: request.NoClientTime})
+		g.Requests = append(g.Requests, request.Request{
+			Number: o.number, Kind: request.KindOperation, Op: []byte(o.data), ClientTime: request.NoClientTime,
+		})
 	}
 	return view(t, &g)
 }
@@ -108,7 +112,7 @@ func view(t testing.TB, g *request.Group) request.GroupView {
 	return v
 }
 
-// Execute executes a batch, and completes the checkpoint that it asks for.
+// Execute executes a batch and, if the batch is a checkpoint, completes its digest.
 func (l *lab) Execute(x *consensus.Exec) *Output {
 	if last := len(l.checkpoints) - 1; last >= 0 {
 		x.Stable = l.checkpoints[last].state.N
@@ -120,7 +124,7 @@ func (l *lab) Execute(x *consensus.Exec) *Output {
 	return out
 }
 
-// ran returns for each request of the last batch whether it was executed then.
+// ran reports, for each request in the last batch, whether that batch executed it.
 func (l *lab) ran() (list []bool) {
 	for _, o := range l.history.entries[len(l.history.entries)-1].outcomes {
 		list = append(list, o&1 == 1)
@@ -128,7 +132,7 @@ func (l *lab) ran() (list []bool) {
 	return list
 }
 
-// next is the batch of the given groups after the last one.
+// next returns the next batch, which contains the given groups and is a checkpoint.
 func (l *lab) next(groups ...request.GroupView) *consensus.Exec {
 	l.timeUS += 10
 	n := l.lastN + 1
@@ -150,28 +154,30 @@ func (l *lab) one(client string, session, number uint64, data string) request.Re
 	return out.Blocks[0].Results[0]
 }
 
-// wantOutcome compares all that a client compares, and the value.
+// wantOutcome fails the test unless r has the given status, batch number and value, and is not a tombstone.
 func wantOutcome(t testing.TB, r request.Result, status request.Status, n uint64, value string) {
 	t.Helper()
 	if r.Status != status || r.N != n || r.Tombstone || string(r.Value) != value {
-		t.Fatalf("outcome of %d: %s n %d tombstone %v %q, want %s n %d %q", r.Number, r.Status, r.N, r.Tombstone, r.Value, status, n, value)
+		t.Fatalf("outcome of %d: %s n %d tombstone %v %q, want %s n %d %q",
+			r.Number, r.Status, r.N, r.Tombstone, r.Value, status, n, value)
 	}
 }
 
 func wantTombstone(t testing.TB, c crypto.ClusterID, r request.Result, n uint64, value string) {
 	t.Helper()
-	if r.Status != request.StatusOK || r.N != n || !r.Tombstone || r.Value != nil || r.Size != uint64(len(value)) || r.Digest != c.ValueDigest([]byte(value)) {
+	if r.Status != request.StatusOK || r.N != n || !r.Tombstone || r.Value != nil ||
+		r.Size != uint64(len(value)) || r.Digest != c.ValueDigest([]byte(value)) {
 		t.Fatalf("outcome of %d: %+v, want a tombstone of n %d and %d bytes", r.Number, r, n, len(value))
 	}
 }
 
-// text is a result of the given size.
+// text returns a string of the given size.
 func text(size int) string { return strings.Repeat("v", size) }
 
 var testCluster = crypto.ClusterID{1}
 
-// putter is an application that stores what an operation says, key and value
-// apart at the first NUL, and answers with the value: long ones too.
+// putter is an application that splits each operation into a key and a value at the first NUL, stores the pair, and
+// returns the value, however long it is. If the value's length is 3 modulo 7, it deletes the key instead.
 type putter struct{}
 
 func (putter) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
@@ -205,12 +211,13 @@ type labOp struct {
 	value  []byte
 }
 
-// labBatch is batch n of these operations, each a group of its own.
+// labBatch returns batch n, with each of the operations in a group of its own.
 func labBatch(n int, list []labOp) *message.Batch {
 	var groups []request.GroupView
 	for _, o := range list {
 		g := request.Group{Client: o.client, Session: 5, Requests: []request.Request{{
-			Number: o.number, Kind: request.KindOperation, Op: append([]byte(o.key+"\x00"), o.value...), ClientTime: request.NoClientTime,
+			Number: o.number, Kind: request.KindOperation, Op: append([]byte(o.key+"\x00"), o.value...),
+			ClientTime: request.NoClientTime,
 		}}}
 		v, err := request.ParseGroup(g.Append(nil))
 		if err != nil {

@@ -12,19 +12,19 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// lives drives a host that saves, crashes, loads and fetches states, in any order,
-// beside a reference that does none of it, and a map.
+// lives drives a host through saves, crashes, loads and state transfers in random order. It compares the host with
+// a reference engine that does none of these, and with a plain map.
 type lives struct {
 	*host
 	r     *reference
 	rnd   *rand.Rand
-	model map[string]string // what the reference's application has
+	model map[string]string // the keys and values that the reference should have
 	keys  []string
 
-	stable uint64 // checkpoint that is certified
-	voted  uint64 // highest state that was reported
-	gone   uint64 // the log up to there
-	target uint64 // of the transfer in progress, 0: none
+	stable uint64 // the last certified checkpoint
+	voted  uint64 // the highest checkpoint that the host has reported
+	gone   uint64 // the log has been deleted up to this batch
+	target uint64 // the checkpoint being fetched, or 0
 	queue  []parcel
 	did    map[string]int
 }
@@ -43,8 +43,7 @@ func newLives(t *testing.T, seed uint64) *lives {
 	}
 }
 
-// grow lets the reference execute another batch: values that are empty, short, long
-// and equal, and deletions.
+// grow makes the reference execute another batch. The batches mix deletions with empty, short, long and equal values.
 func (l *lives) grow(interval uint64) {
 	n := l.r.LastExecuted() + 1
 	var list []labOp
@@ -52,7 +51,7 @@ func (l *lives) grow(interval uint64) {
 		o := labOp{client: string(rune('a' + l.rnd.IntN(6))), number: n*8 + uint64(k), key: l.keys[l.rnd.IntN(len(l.keys))]}
 		size := 7 * l.rnd.IntN(2*merkle.MaxInline/7) * l.rnd.IntN(2)
 		if l.rnd.IntN(5) == 0 {
-			size += 3 // putter deletes
+			size += 3 // This length makes putter delete the key.
 			delete(l.model, o.key)
 		}
 		o.value = bytes.Repeat([]byte{byte(size)}, size)
@@ -62,13 +61,15 @@ func (l *lives) grow(interval uint64) {
 		list = append(list, o)
 	}
 	b := labBatch(int(n), list)
-	l.r.execute(&consensus.Exec{N: n, TimeUS: int64(1000 * n), Digest: b.Digest, Batch: b, Checkpoint: n%interval == 0, Stable: l.stable})
+	l.r.execute(&consensus.Exec{
+		N: n, TimeUS: int64(1000 * n), Digest: b.Digest, Batch: b, Checkpoint: n%interval == 0, Stable: l.stable,
+	})
 	if n%interval == 0 && l.rnd.IntN(3) > 0 {
 		l.stable = n
 	}
 }
 
-// step does something that a replica may do now.
+// step performs one random action that a replica could take at this point.
 func (l *lives) step() {
 	n := l.LastExecuted()
 	switch l.rnd.IntN(12) {
@@ -103,8 +104,7 @@ func (l *lives) mayCommit() bool {
 	return p != nil && (p.Urgent() || p.N() <= l.stable)
 }
 
-// fetch begins to fetch the stable state. The log up to there goes, unless a vote
-// rests on it.
+// fetch starts fetching the stable state. The log is deleted up to that state, unless a vote depends on it.
 func (l *lives) fetch() {
 	l.target = l.stable
 	s := l.r.states[l.target]
@@ -121,7 +121,7 @@ func (l *lives) post(to message.ReplicaID, m message.Message) {
 	l.queue = append(l.queue, parcel{from: 3, to: int(to), m: m})
 }
 
-// deliver lets so many messages of the transfer arrive.
+// deliver delivers up to most messages of the transfer.
 func (l *lives) deliver(most int) {
 	for ; len(l.queue) > 0 && most > 0; most-- {
 		p := l.queue[0]
@@ -140,7 +140,7 @@ func (l *lives) deliver(most int) {
 	}
 }
 
-// report takes note of a state that the replica votes for.
+// report checks and records a state that the replica votes for.
 func (l *lives) report(s *message.State) {
 	if s == nil {
 		return
@@ -151,7 +151,7 @@ func (l *lives) report(s *message.State) {
 	l.voted = max(l.voted, s.N)
 }
 
-// crash loses power, perhaps after a commit that nobody was told of.
+// crash simulates a power failure, sometimes just after a commit that the engine has not been told about.
 func (l *lives) crash() {
 	if l.mayCommit() && l.rnd.IntN(3) == 0 {
 		if err := l.saver.pending.Commit(); err != nil {
@@ -171,8 +171,7 @@ func (l *lives) crash() {
 	l.sameHistory()
 }
 
-// sameHistory demands that the batches that are there are the reference's, each
-// once.
+// sameHistory checks that the batches in the host's history match the reference's, and that none appears twice.
 func (l *lives) sameHistory() {
 	last := uint64(0)
 	for _, x := range l.Log(0, 1<<20) {
@@ -184,7 +183,7 @@ func (l *lives) sameHistory() {
 	}
 }
 
-// finish lets the replica come to where the reference is.
+// finish runs the replica until it has caught up with the reference, and then compares the two.
 func (l *lives) finish() {
 	n := l.r.LastExecuted()
 	l.stable = n
@@ -212,13 +211,14 @@ func (l *lives) finish() {
 		l.t.Fatalf("root %s, that of the map is %s", got.Hex(), want.Root().Hex())
 	}
 	l.releaseBelow(n)
-	if live := l.store.Held().Values; live != long || len(l.saver.unsaved)+len(l.saver.deferred) > 0 || l.store.Held().Versions > 1 || len(l.clients.versions) > 1 {
+	if live := l.store.Held().Values; live != long || len(l.saver.unsaved)+len(l.saver.deferred) > 0 ||
+		l.store.Held().Versions > 1 || len(l.clients.versions) > 1 {
 		l.t.Fatalf("%d long values are held, %d are there; %+v", live, long, l.saver)
 	}
 }
 
-// TestWhateverAReplicaWentThroughItIsLikeTheOthers: saves, crashes, loads and
-// transfers, in any order and within each other.
+// TestWhateverAReplicaWentThroughItIsLikeTheOthers runs saves, crashes, loads and transfers in any order, including
+// in the middle of one another.
 func TestWhateverAReplicaWentThroughItIsLikeTheOthers(t *testing.T) {
 	seeds := longtest.Pick[uint64](3, 12)
 	did := map[string]int{}

@@ -19,8 +19,7 @@ import (
 	"github.com/pbft-go/pbft/server/storage/state"
 )
 
-// transferred is a ring whose last replica keeps its state on a disk. It executed
-// the first own batches; the others have the state at 20, and more batches.
+// transferred returns a ring that can serve state 20. Its last replica, on a disk, has executed batches 1 to own.
 func transferred(t *testing.T, own int) (*ring, *host) {
 	r := newRing(t, 20, 5, puts)
 	cfg := labConfig()
@@ -51,8 +50,7 @@ func (r *ring) install(n uint64) {
 	}
 }
 
-// TestSection5_2_NoVoteRestsOnAStateThatThisDiskCannotGiveBack: after a transfer
-// the log does not lead from the saved state to the present one.
+// After a state transfer, the log no longer leads from the saved state to the current one, so votes must wait.
 func TestSection5_2_NoVoteRestsOnAStateThatThisDiskCannotGiveBack(t *testing.T) {
 	r, h := transferred(t, 10)
 	h.settle()
@@ -93,8 +91,7 @@ func TestSection5_2_NoVoteRestsOnAStateThatThisDiskCannotGiveBack(t *testing.T) 
 	}
 }
 
-// TestSection5_2_NoVoteRestsOnALogThatMayGo: the others were faster than the
-// transfer of their state.
+// The batches arrive before the state that is being fetched, but the log below that state may already be gone.
 func TestSection5_2_NoVoteRestsOnALogThatMayGo(t *testing.T) {
 	_, h := transferred(t, 10)
 	h.settle()
@@ -148,8 +145,13 @@ func TestATransferredStateIsSavedWhole(t *testing.T) {
 				t.Fatal("none is")
 			}
 		},
-		"while one is on its way":     func(h *host) { h.advance() },
-		"while one is on its way too": func(h *host) { h.settle(); h.execute(ringExec(11, false)); h.execute(ringExec(12, true)); h.advance() },
+		"while one is on its way": func(h *host) { h.advance() },
+		"while one is on its way too": func(h *host) {
+			h.settle()
+			h.execute(ringExec(11, false))
+			h.execute(ringExec(12, true))
+			h.advance()
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, h := transferred(t, 10)
@@ -182,8 +184,7 @@ func TestATransferredStateIsSavedWhole(t *testing.T) {
 				h.execute(ringExec(n, n == 24))
 			}
 			h.settle()
-			// The own batches and those after the transfer are there.
-			var numbers []uint64
+			var numbers []uint64 // must cover the batches from before and after the transfer
 			for _, x := range h.Log(0, 100) {
 				numbers = append(numbers, x.Header.N)
 			}
@@ -204,7 +205,6 @@ func TestATransferredStateIsSavedWhole(t *testing.T) {
 	}
 }
 
-// TestALoadedStateIsServed: to a replica that has nobody else to ask.
 func TestALoadedStateIsServed(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	cfg := labConfig()
@@ -225,7 +225,6 @@ func TestALoadedStateIsServed(t *testing.T) {
 	r.same(21, puts)
 }
 
-// TestTheHistoryOnDiskMayHaveAGap: who asks is told of what there is.
 func TestTheHistoryOnDiskMayHaveAGap(t *testing.T) {
 	r, h := transferred(t, 18)
 	r.install(20)
@@ -277,7 +276,7 @@ func TestASecondTransferTakesThePlaceOfTheFirst(t *testing.T) {
 	r.same(41, puts)
 }
 
-// damagedHost has a bit of everything on its disk.
+// damagedHost returns a host that has every kind of data on its disk, for a test to damage.
 func damagedHost(t *testing.T) *host {
 	h, _ := quietHost(t, nil)
 	h.run("a", 0, "put k1 short", "put "+crowded()[0]+" "+text(300), "put "+crowded()[1]+" "+text(400))
@@ -285,8 +284,7 @@ func damagedHost(t *testing.T) *host {
 	return h
 }
 
-// TestWhatIsNotAsItWasSavedIsNotLoaded: whatever changed on disk, the error names
-// what it belongs to.
+// TestWhatIsNotAsItWasSavedIsNotLoaded corrupts each entry on disk, and expects an error that names the damaged part.
 func TestWhatIsNotAsItWasSavedIsNotLoaded(t *testing.T) {
 	h := damagedHost(t)
 	type entry struct{ key, value []byte }
@@ -303,7 +301,7 @@ func TestWhatIsNotAsItWasSavedIsNotLoaded(t *testing.T) {
 	}
 	seen := map[byte]bool{}
 	for _, e := range entries {
-		// The entry is deleted (-1), or one of its bytes is changed.
+		// Either delete the entry (place -1) or change one of its bytes.
 		places := []int{-1}
 		for at := len(e.value) / 12; at < len(e.value); at += 1 + len(e.value)/12 {
 			places = append(places, at)
@@ -313,7 +311,7 @@ func TestWhatIsNotAsItWasSavedIsNotLoaded(t *testing.T) {
 		}
 		for _, at := range places {
 			if e.key[0] == tableHistory && at >= 0 && at < 16 {
-				continue // view and time are in no digest; Pebble's checksums hold for all
+				continue // No digest covers the view and the time; only Pebble's checksums protect them.
 			}
 			change := func(s Save) error { return s.Delete(e.key) }
 			if at >= 0 {
@@ -322,7 +320,7 @@ func TestWhatIsNotAsItWasSavedIsNotLoaded(t *testing.T) {
 				change = func(s Save) error { return s.Put(e.key, value) }
 			}
 			if e.key[0] == tablePosition && at < 0 {
-				continue // then there is no state at all
+				continue // Without a position there is no state at all.
 			}
 			db := h.altered(change)
 			_, _, err := Open(h.cfg, kv.New(), db)
@@ -350,7 +348,7 @@ func TestWhatIsNotAsItWasSavedIsNotLoaded(t *testing.T) {
 	}
 }
 
-// altered is a copy of the host's disk with one change.
+// altered returns a copy of the host's database with one change applied.
 func (h *host) altered(change func(s Save) error) *state.DB {
 	h.t.Helper()
 	db, err := state.Open(state.Options{FS: h.fs.CrashClone(vfs.CrashCloneCfg{}), Dir: "db", Small: true})
@@ -404,14 +402,14 @@ func TestASavedStateOfAnotherClusterOrConfigurationIsRefused(t *testing.T) {
 	} {
 		cfg := h.cfg
 		edit(&cfg)
-		if _, _, err := Open(cfg, kv.New(), h.db); err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, ErrDamaged) {
+		if _, _, err := Open(cfg, kv.New(), h.db); err == nil ||
+			!strings.Contains(err.Error(), want) || errors.Is(err, ErrDamaged) {
 			t.Fatalf("%s: %v", want, err)
 		}
 	}
 }
 
-// TestADamagedBatchIsLeftOut: nothing rests on old batches, so the replica goes on, and
-// who asks gets the others.
+// TestADamagedBatchIsLeftOut checks that a replica keeps running and serving the other batches if an old one is lost.
 func TestADamagedBatchIsLeftOut(t *testing.T) {
 	h := damagedHost(t)
 	var lost []error
@@ -433,7 +431,7 @@ func TestADamagedBatchIsLeftOut(t *testing.T) {
 	}
 }
 
-// refuser is an application that takes no state but an empty one.
+// refuser is an application that rejects every restored state except the empty one.
 type refuser struct {
 	statemachine.StateMachine
 	restored []uint64
@@ -453,12 +451,13 @@ func (r *refuser) Restored(n uint64, st statemachine.State) error {
 func TestTheApplicationHearsOfTheLoadedState(t *testing.T) {
 	h := damagedHost(t)
 	sm := &refuser{StateMachine: kv.New()}
-	if _, _, err := Open(h.cfg, sm, h.db); err == nil || !strings.Contains(err.Error(), "too old for it") || !slices.Equal(sm.restored, []uint64{2}) {
+	if _, _, err := Open(h.cfg, sm, h.db); err == nil || !strings.Contains(err.Error(), "too old for it") ||
+		!slices.Equal(sm.restored, []uint64{2}) {
 		t.Fatalf("%v, told of %v", err, sm.restored)
 	}
 }
 
-// opened is another engine with what h has on disk.
+// opened opens a second engine on the database of h.
 func opened(t *testing.T, h *host) *Engine {
 	t.Helper()
 	e, _, err := Open(h.cfg, kv.New(), h.db)
@@ -479,9 +478,12 @@ func TestADataDirectoryIsLookedAtOffline(t *testing.T) {
 	for i := range 20 {
 		h.run("a", uint64(10*i), "put k"+fmt.Sprint(i%5)+" "+text(300), "get k1", "delete k9")
 	}
-	h.execute(h.batch(false, group(t, "a", 1, op{1000, "get k1"}))) // only in memory
+	h.execute(h.batch(false, group(t, "a", 1, op{1000, "get k1"}))) // This batch is not saved.
 	s, err := Inspect(h.cfg, h.db)
-	if want := (Summary{N: 20, State: s.State, Keys: 5, KeyBytes: 5 * 302, Clients: 1, History: []Range{{1, 20}}, HistoryBatches: 20, HistoryBytes: s.HistoryBytes}); err != nil || !reflect.DeepEqual(s, want) || *s.State != *h.CheckpointState(20) {
+	if want := (Summary{
+		N: 20, State: s.State, Keys: 5, KeyBytes: 5 * 302, Clients: 1,
+		History: []Range{{1, 20}}, HistoryBatches: 20, HistoryBytes: s.HistoryBytes,
+	}); err != nil || !reflect.DeepEqual(s, want) || *s.State != *h.CheckpointState(20) {
 		t.Fatalf("%+v, %v", s, err)
 	}
 	var all []DumpEntry

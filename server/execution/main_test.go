@@ -9,9 +9,9 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// TestMain makes garbage collection less frequent. The tests create hundreds of engines, each with
-// megabytes of tables, while little stays alive, so collecting would take a quarter of their time.
-// Benchmarks keep the usual setting, and so do the full sweeps, whose heaps are large.
+// TestMain makes garbage collection less frequent. The tests create hundreds of short-lived engines, each with
+// megabytes of tables, so collection would otherwise take a quarter of their time. Benchmarks keep the default
+// setting, and so do the full sweeps, whose heaps are large.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if flag.Lookup("test.bench").Value.String() == "" && !longtest.Enabled() {

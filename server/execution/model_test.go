@@ -12,8 +12,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// model is the client table as protocol and format describe it, without any
-// thought of speed.
+// model is a naive implementation of the client table, written straight from the protocol and the format with no
+// regard for speed.
 type model struct {
 	cfg     *Config
 	clients map[string]*modelClient
@@ -30,7 +30,7 @@ type modelReply struct {
 	value      []byte
 }
 
-// execute runs requests that are answered by their data.
+// execute executes the requests of batch n. The result of each request is its own operation.
 func (m *model) execute(n uint64, groups []request.GroupView) (results []request.Result) {
 	type ran struct {
 		at int
@@ -128,7 +128,10 @@ func (m *model) outcome(c *modelClient, x, session uint64) request.Result {
 	case s.session != session:
 		return request.Result{N: s.n, Number: x, Status: request.StatusRejected}
 	case s.tombstone:
-		return request.Result{N: s.n, Number: x, Status: request.StatusOK, Tombstone: true, Digest: m.cfg.Cluster.ValueDigest(s.value), Size: uint64(len(s.value))}
+		return request.Result{
+			N: s.n, Number: x, Status: request.StatusOK,
+			Tombstone: true, Digest: m.cfg.Cluster.ValueDigest(s.value), Size: uint64(len(s.value)),
+		}
 	}
 	return request.Result{N: s.n, Number: x, Status: request.StatusOK, Value: s.value}
 }
@@ -179,7 +182,9 @@ func TestClientTableIsTheModels(t *testing.T) {
 	seeds := longtest.Pick[uint64](2, 20)
 	for seed := range seeds {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		l := newLab(t, &echo{}, func(c *Config) { c.MaxClients, c.MaxCachedResult, c.ReplyBytes, c.ResultCache = 3, 60, 300, 0 })
+		l := newLab(t, &echo{}, func(c *Config) {
+			c.MaxClients, c.MaxCachedResult, c.ReplyBytes, c.ResultCache = 3, 60, 300, 0
+		})
 		m := &model{cfg: &l.cfg, clients: map[string]*modelClient{}}
 		base := map[string]uint64{}
 		for range 300 {
@@ -196,7 +201,8 @@ func TestClientTableIsTheModels(t *testing.T) {
 			}
 			for name, c := range m.clients {
 				for _, x := range m.numbers(c) {
-					if r, session := l.Lookup(name, 0, x); session != c.replies[x].session || !equalResults(r, m.outcome(c, x, session)) {
+					if r, session := l.Lookup(name, 0, x); session != c.replies[x].session ||
+						!equalResults(r, m.outcome(c, x, session)) {
 						t.Fatalf("seed %d, batch %d: lookup of %s %d: %+v", seed, n, name, x, r)
 					}
 				}
@@ -205,7 +211,7 @@ func TestClientTableIsTheModels(t *testing.T) {
 	}
 }
 
-// randomGroup moves ahead slowly, repeats much, and jumps at times.
+// randomGroup returns a group whose request numbers advance slowly, often repeat earlier ones, and occasionally jump.
 func randomGroup(t *testing.T, rnd *rand.Rand, base map[string]uint64) request.GroupView {
 	name := string(rune('a' + rnd.IntN(5)*rnd.IntN(2)))
 	if rnd.IntN(20) == 0 {
@@ -241,7 +247,7 @@ func compareWithModel(t *testing.T, l *lab, out *Output, groups []request.GroupV
 	}
 }
 
-// equalResults takes nil and empty values as equal.
+// equalResults compares two results, treating nil and empty values as equal.
 func equalResults(a, b request.Result) bool {
 	if len(a.Value) == 0 && len(b.Value) == 0 {
 		a.Value, b.Value = nil, nil

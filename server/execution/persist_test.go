@@ -23,7 +23,7 @@ import (
 	"github.com/pbft-go/pbft/server/storage/state"
 )
 
-// host runs an engine that keeps its state on a disk, which may lose power.
+// host runs an engine that keeps its state on a simulated disk, which can lose power.
 type host struct {
 	t   testing.TB
 	fs  *vfs.MemFS
@@ -37,7 +37,7 @@ type host struct {
 	saves    int
 }
 
-// newHost is a host with an empty disk.
+// newHost returns a host with an empty disk.
 func newHost(t testing.TB, cfg Config, sm func() statemachine.StateMachine) *host {
 	h := &host{t: t, fs: vfs.NewCrashableMem(), cfg: cfg, sm: sm, reported: map[uint64]message.State{}}
 	h.start()
@@ -48,7 +48,9 @@ func newHost(t testing.TB, cfg Config, sm func() statemachine.StateMachine) *hos
 func (h *host) start() {
 	h.t.Helper()
 	var err error
-	if h.db, err = state.Open(state.Options{FS: h.fs, Dir: "db", Small: true, Failed: func(err error) { h.t.Error(err) }}); err != nil {
+	if h.db, err = state.Open(state.Options{
+		FS: h.fs, Dir: "db", Small: true, Failed: func(err error) { h.t.Error(err) },
+	}); err != nil {
 		h.t.Fatal(err)
 	}
 	if h.Engine, h.loaded, err = Open(h.cfg, h.sm(), h.db); err != nil {
@@ -66,7 +68,7 @@ func closed(t testing.TB, db *state.DB) {
 	}
 }
 
-// crash loses power and starts again.
+// crash simulates a power failure and restarts the engine.
 func (h *host) crash() {
 	h.t.Helper()
 	fs := h.fs.CrashClone(vfs.CrashCloneCfg{})
@@ -75,7 +77,7 @@ func (h *host) crash() {
 	h.start()
 }
 
-// execute executes a batch and takes note of what is reported.
+// execute executes a batch and records any checkpoint that the engine reports.
 func (h *host) execute(x *consensus.Exec) *Output {
 	out := h.Execute(x)
 	h.note(out.State)
@@ -88,14 +90,14 @@ func (h *host) note(s *message.State) {
 	}
 }
 
-// advance does pieces of work until there is none.
+// advance calls Advance until the engine has no more work.
 func (h *host) advance() {
 	for h.HasWork() {
 		h.note(h.Advance())
 	}
 }
 
-// commit makes what is gathered durable, and reports whether there was anything.
+// commit commits the pending save, and reports whether there was one.
 func (h *host) commit() bool {
 	h.t.Helper()
 	p := h.TakeSave()
@@ -111,19 +113,19 @@ func (h *host) commit() bool {
 	return true
 }
 
-// settle completes all work.
+// settle advances and commits until nothing is left to do.
 func (h *host) settle() {
 	h.t.Helper()
 	for h.advance(); h.commit(); h.advance() {
 	}
 }
 
-// reference is an engine that never crashed, and what it said by number.
+// reference is an engine that never crashes, together with a record of its output for each batch.
 type reference struct {
 	*Engine
 	execs   []*consensus.Exec // execs[n-1] is batch n
 	blocks  [][]crypto.Digest
-	windows [][]consensus.Window // after batch n
+	windows [][]consensus.Window // windows[n] is the state of the windows after batch n
 	states  map[uint64]message.State
 }
 
@@ -152,7 +154,7 @@ func (r *reference) execute(x *consensus.Exec) {
 	}
 }
 
-// catchUp lets the host execute what the reference did, up to batch n.
+// catchUp makes the host execute the reference's batches up to batch n.
 func (r *reference) catchUp(h *host, n uint64) {
 	h.t.Helper()
 	for h.LastExecuted() < n {
@@ -160,7 +162,7 @@ func (r *reference) catchUp(h *host, n uint64) {
 	}
 }
 
-// step lets the host execute one batch.
+// step makes the host execute the next batch, and compares its output with the reference's.
 func (r *reference) step(h *host) {
 	h.t.Helper()
 	n := h.LastExecuted()
@@ -169,7 +171,7 @@ func (r *reference) step(h *host) {
 	}
 }
 
-// same demands that the host is where the reference is, and says the same.
+// same checks that the host's checkpoints, windows and request count match the reference's.
 func (r *reference) same(h *host) {
 	h.t.Helper()
 	h.advance()
@@ -187,8 +189,7 @@ func (r *reference) same(h *host) {
 	}
 }
 
-// sameHistory demands that the host has all of the reference's history from
-// number from on.
+// sameHistory checks that the host has all of the reference's history, starting at batch from.
 func (r *reference) sameHistory(h *host, from uint64) {
 	h.t.Helper()
 	n := h.LastExecuted()
@@ -216,14 +217,15 @@ func (r *reference) sameHistory(h *host, from uint64) {
 	if got := h.Committed(0, from+1, n-1, 1000); !slices.Equal(got, committed) {
 		h.t.Fatalf("committed: %v, want %v", got, committed)
 	}
-	for _, x := range committed { // who was told of a batch gets it, from disk too
-		if got, want := h.Body(x.Digest), r.Body(x.Digest); (got == nil) != (want == nil) || got != nil && !bytes.Equal(got.Body, want.Body) {
+	for _, x := range committed { // A peer that was sent a digest must get the body, even from disk.
+		if got, want := h.Body(x.Digest), r.Body(x.Digest); (got == nil) != (want == nil) ||
+			got != nil && !bytes.Equal(got.Body, want.Body) {
 			h.t.Fatalf("body of %d: %t, or another one, want %t", x.N, got != nil, want != nil)
 		}
 	}
 }
 
-// crowded are keys that share a bucket.
+// crowded returns keys that all fall into the same bucket.
 var crowded = sync.OnceValue(func() []string {
 	return findKeys("crowd", 40, func(bucket int) bool { return bucket == 77 })
 })
@@ -240,11 +242,13 @@ func findKeys(prefix string, count int, wanted func(bucket int) bool) (keys []st
 	return keys
 }
 
-// randomExec is a batch of commands on few keys: some in one bucket, some with
-// long values, many of them equal.
+// randomExec returns a batch of random commands on a small set of keys. Some of the keys share a bucket, and some
+// of the values are long, many of those being equal.
 func randomExec(t testing.TB, rnd *rand.Rand, e *Engine, base map[string]uint64, interval uint64) *consensus.Exec {
 	n := e.LastExecuted() + 1
-	x := &consensus.Exec{N: n, View: n / 10, TimeUS: e.lastTimeUS, Checkpoint: n%interval == 0, Stable: n - min(n, 2*interval)}
+	x := &consensus.Exec{
+		N: n, View: n / 10, TimeUS: e.lastTimeUS, Checkpoint: n%interval == 0, Stable: n - min(n, 2*interval),
+	}
 	if rnd.IntN(12) == 0 {
 		x.Digest = crypto.Digest{byte(n), byte(n >> 8), 1}
 		return x
@@ -286,7 +290,8 @@ func randomCommand(rnd *rand.Rand) string {
 	return "put " + key + " " + text(rnd.IntN(2*merkle.MaxInline))
 }
 
-// persistConfig evicts clients and makes tombstones soon.
+// persistConfig returns a configuration with limits so low that clients are soon evicted and results soon become
+// tombstones.
 func persistConfig() Config {
 	return Config{
 		Params: message.Params{
@@ -299,8 +304,8 @@ func persistConfig() Config {
 
 func newKV() statemachine.StateMachine { return kv.New() }
 
-// TestACrashedReplicaComesBackAsOneThatNeverCrashed: power is lost anywhere, and
-// what the disk has, executed on from there, is what it would have been.
+// TestACrashedReplicaComesBackAsOneThatNeverCrashed cuts the power at random points, and checks that resuming from
+// the saved state gives the same results as if there had been no crash.
 func TestACrashedReplicaComesBackAsOneThatNeverCrashed(t *testing.T) {
 	seeds := longtest.Pick[uint64](2, 12)
 	for seed := range seeds {
@@ -325,7 +330,7 @@ func TestACrashedReplicaComesBackAsOneThatNeverCrashed(t *testing.T) {
 				continue
 			}
 			p := h.TakeSave()
-			if p != nil && rnd.IntN(2) == 0 { // the last thing that it did
+			if p != nil && rnd.IntN(2) == 0 { // Sometimes the commit completes just before the crash.
 				if err := p.Commit(); err != nil {
 					t.Fatal(err)
 				}

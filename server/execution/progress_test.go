@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// interrupted is a ring whose last engine is on a disk, and lost power after so many pieces of the
-// state at 50 had come.
+// interrupted returns a ring whose last engine has a disk, and lost power after it had received the given number of
+// pieces of the state at 50.
 func interrupted(t *testing.T, pieces int) (*ring, *host) {
 	r := newRing(t, 50, 0, manyPerBucket)
 	cfg := labConfig()
@@ -43,11 +43,11 @@ func (r *ring) interrupt(h *host, pieces int) {
 	r.engines[3], r.queue, r.lie, r.sent = h.Engine, nil, nil, map[string]int{}
 }
 
-// TestSection9_WhatWasVerifiedIsNotFetchedAgain after a power failure.
+// TestSection9_WhatWasVerifiedIsNotFetchedAgain checks that a transfer resumes where a power failure interrupted it.
 func TestSection9_WhatWasVerifiedIsNotFetchedAgain(t *testing.T) {
-	r, h := interrupted(t, 12) // of ten buckets and seven clients
+	r, h := interrupted(t, 12) // The state has ten buckets and seven clients.
 	r.install(50)
-	if left := 17 - 12; r.sent["*message.Piece"] > left+1 { // and the history
+	if left := 17 - 12; r.sent["*message.Piece"] > left+1 { // The extra piece is the history's frontier.
 		t.Errorf("%d pieces were sent again, %d were missing", r.sent["*message.Piece"]-left-1, left)
 	}
 	h.settle()
@@ -59,7 +59,8 @@ func TestSection9_WhatWasVerifiedIsNotFetchedAgain(t *testing.T) {
 	r.same(51, manyPerBucket)
 }
 
-// TestSection9_PiecesAreNeverTakenForTheState, and go when the batches come first.
+// TestSection9_PiecesAreNeverTakenForTheState checks that fetched pieces are not loaded as the replica's state, and
+// that they are deleted if the replica catches up by executing batches.
 func TestSection9_PiecesAreNeverTakenForTheState(t *testing.T) {
 	r, h := interrupted(t, 12)
 	if h.loaded.N != 0 || h.store.Size() != 0 {
@@ -85,10 +86,10 @@ func TestSection9_PiecesAreNeverTakenForTheState(t *testing.T) {
 	r.same(51, manyPerBucket)
 }
 
-// TestSection9_PiecesOfEarlierStatesDoNotPileUp: those that are of use are written anew.
+// TestSection9_PiecesOfEarlierStatesDoNotPileUp checks that the useful pieces are rewritten and the rest deleted.
 func TestSection9_PiecesOfEarlierStatesDoNotPileUp(t *testing.T) {
 	r, h := interrupted(t, 12)
-	h.saver.progress.next += 5 * progressSlack // as if as many had come since then
+	h.saver.progress.next += 5 * progressSlack // Pretend that this many more pieces have been written.
 	r.interrupt(h, 2)
 	count := 0
 	if err := scanTable(h.db, tableFetched, func(_, _ []byte) error { count++; return nil }); err != nil {

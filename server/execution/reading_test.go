@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine/kv"
 )
 
-// readAll passes all pieces that are left of a reading to f.
+// readAll calls f for each remaining piece of r.
 func readAll(t *testing.T, r *Reading, f func(p *Piece) error) {
 	t.Helper()
 	for done := false; !done; {
@@ -31,7 +31,7 @@ func TestACheckpointIsReadAsItWasWhileBatchesGoOn(t *testing.T) {
 		l.one(fmt.Sprint("client ", k%50), 1, k/50, fmt.Sprintf("put %d %s", k, text(int(k))))
 	}
 	l.exec()
-	l.exec() // from now on there are two checkpoints at a time
+	l.exec() // From now on the engine retains two checkpoints at a time.
 	n := l.lastN
 	before := l.store.Held()
 	r := l.Read(n)
@@ -51,7 +51,7 @@ func TestACheckpointIsReadAsItWasWhileBatchesGoOn(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for k := range uint64(40) { // other batches and checkpoints, which replace this one
+	for k := range uint64(40) { // Later checkpoints supersede the one that is being read.
 		l.one(fmt.Sprint("client ", k), 1, 50, fmt.Sprintf("put %d other", 12*k))
 		l.exec()
 	}
@@ -63,7 +63,7 @@ func TestACheckpointIsReadAsItWasWhileBatchesGoOn(t *testing.T) {
 		t.Error(err)
 	}
 	r.Release()
-	r.Release() // nothing more to release
+	r.Release() // A second call does nothing.
 	if _, _, err := r.Next(); err == nil {
 		t.Error("a released checkpoint can be read")
 	}
@@ -85,7 +85,8 @@ func TestAStateMovesToAnotherCluster(t *testing.T) {
 	readAll(t, r, a.Add)
 	a.Done(r.State())
 
-	wantOutcome(t, next.one("a", 7, 1, "put colour green"), 1, 1, "OK") // as it was answered, at batch 1
+	// The retry gets its original result, from batch 1.
+	wantOutcome(t, next.one("a", 7, 1, "put colour green"), 1, 1, "OK")
 	wantOutcome(t, next.one("a", 7, 3, "get colour"), 1, old.lastN+2, "blue")
 	next.exec()
 	s := next.CheckpointState(next.lastN)

@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestAReplicaThatAnswersWronglyIsPassedOver: what it sends is not kept, and the next one is asked.
+// TestAReplicaThatAnswersWronglyIsPassedOver checks that wrong answers are dropped and the next replica is asked.
 func TestAReplicaThatAnswersWronglyIsPassedOver(t *testing.T) {
 	for name, lie := range map[string]func(l *refillLab, m message.Message) message.Message{
 		"no answer": func(*refillLab, message.Message) message.Message { return nil },
@@ -60,7 +60,7 @@ func committedOnly(m message.Message) message.Message {
 	return nil
 }
 
-// TestBatchesThatNobodyHasAreGivenUp after an hour, until the next start.
+// TestBatchesThatNobodyHasAreGivenUp checks that the replica eventually stops asking, until its next restart.
 func TestBatchesThatNobodyHasAreGivenUp(t *testing.T) {
 	l := newRefillLab(t, nil)
 	l.log.flip(2, 3, 44)
@@ -93,8 +93,8 @@ func TestBatchesThatNobodyHasAreGivenUp(t *testing.T) {
 	}
 }
 
-// TestTheWholeHistoryIsCheckedOnDemand, a part at a time: a file of the database is lost, and nobody
-// has read what was in it.
+// TestTheWholeHistoryIsCheckedOnDemand checks that CheckHistory finds damaged batches that nobody has tried to
+// read, as is needed when a file of the database has been lost.
 func TestTheWholeHistoryIsCheckedOnDemand(t *testing.T) {
 	l := newRefillLab(t, nil)
 	l.log.flip(20, 21)
@@ -105,7 +105,7 @@ func TestTheWholeHistoryIsCheckedOnDemand(t *testing.T) {
 	}
 }
 
-// TestARestartGoesOnWithTheRefill: what was saved before is not fetched again.
+// TestARestartGoesOnWithTheRefill checks that batches restored before a restart are not fetched again.
 func TestARestartGoesOnWithTheRefill(t *testing.T) {
 	l := newRefillLab(t, nil)
 	l.log.lost = numbers(1, 5)
@@ -128,7 +128,7 @@ func TestARestartGoesOnWithTheRefill(t *testing.T) {
 	}
 }
 
-// TestATrimmedBatchIsNotRefilled, though its body was on the way.
+// TestATrimmedBatchIsNotRefilled trims a damaged batch while its body is being fetched.
 func TestATrimmedBatchIsNotRefilled(t *testing.T) {
 	for name, late := range map[string]func(m message.Message) bool{
 		"before it was offered": func(m message.Message) bool { return committedOnly(m) != nil },
@@ -160,7 +160,7 @@ func TestATrimmedBatchIsNotRefilled(t *testing.T) {
 	}
 }
 
-// TestOnlyWhatWasAskedForIsKept: no replica fills another one's memory.
+// TestOnlyWhatWasAskedForIsKept checks that a peer cannot fill a replica's memory with unsolicited batches.
 func TestOnlyWhatWasAskedForIsKept(t *testing.T) {
 	l := newRefillLab(t, nil)
 	l.log.flip(7, 30)
@@ -184,8 +184,8 @@ func TestOnlyWhatWasAskedForIsKept(t *testing.T) {
 	}
 }
 
-// TestABatchWithoutItsEntryStaysLost: other replicas can prove its digest and body, but not its view,
-// its time and what its requests led to.
+// TestABatchWithoutItsEntryStaysLost damages the entries themselves. Other replicas can prove a batch's digest and
+// body, but not its view, its time or the outcomes of its requests.
 func TestABatchWithoutItsEntryStaysLost(t *testing.T) {
 	l := newRefillLab(t, nil)
 	save, err := l.db.NewSave()
@@ -194,8 +194,8 @@ func TestABatchWithoutItsEntryStaysLost(t *testing.T) {
 	}
 	for i, damage := range []func(value []byte) []byte{
 		func(v []byte) []byte { return v[:30] },
-		func(v []byte) []byte { v[20] ^= 1; return v }, // the digest
-		func(v []byte) []byte { return append(v, 1) },  // the outcome of one request more
+		func(v []byte) []byte { v[20] ^= 1; return v }, // corrupts the digest
+		func(v []byte) []byte { return append(v, 1) },  // adds an extra outcome
 	} {
 		key := keyOf(nil, tableHistory, uint64(20+i))
 		value, _, err := l.db.Get(key)
@@ -217,7 +217,7 @@ func TestABatchWithoutItsEntryStaysLost(t *testing.T) {
 	}
 }
 
-// TestABusyReplicaRefillsSlowly: a step a second, beside the batches.
+// TestABusyReplicaRefillsSlowly checks that a replica that is busy with batches does only one step per second.
 func TestABusyReplicaRefillsSlowly(t *testing.T) {
 	l := newRefillLab(t, nil)
 	l.log.lost = numbers(1, 5)

@@ -11,17 +11,17 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine/kv"
 )
 
-// refillLab is a replica with 50 old batches on its disk, whose bodies are in five segments of the
-// log, and three others that have them, too.
+// refillLab simulates a replica with 50 old batches on disk, whose bodies lie in five segments of the log, and
+// three peers that have the same batches.
 type refillLab struct {
 	*host
 	log     *bodyLog
 	others  *reference
 	tick    uint64
 	busy    bool
-	lie     func(from int, m message.Message) message.Message // what the others answer; nil: the truth
+	lie     func(from int, m message.Message) message.Message // alters the peers' answers, unless it is nil
 	answers []parcel
-	queries map[string]int // by type
+	queries map[string]int // the number of queries sent, by message type
 	told    []Refilled
 }
 
@@ -40,11 +40,12 @@ func newRefillLab(t *testing.T, edit func(*Config)) *refillLab {
 	return l
 }
 
-// run executes batches, and saves each.
+// run executes the given number of batches, and saves each one.
 func (l *refillLab) run(batches int) {
 	for range batches {
 		n := l.LastExecuted() + 1
-		x := l.batch(true, group(l.t, "a", 1, op{n, fmt.Sprint("put k ", n, text(500))}), group(l.t, "a", 2, op{n, "rejected"}))
+		x := l.batch(true,
+			group(l.t, "a", 1, op{n, fmt.Sprint("put k ", n, text(500))}), group(l.t, "a", 2, op{n, "rejected"}))
 		l.log.add(x)
 		l.others.execute(x)
 		l.execute(x)
@@ -52,7 +53,7 @@ func (l *refillLab) run(batches int) {
 	}
 }
 
-// post answers a query as the others do.
+// post answers a query on behalf of the other replicas.
 func (l *refillLab) post(to message.ReplicaID, m message.Message) {
 	l.queries[fmt.Sprintf("%T", m)]++
 	answer := func(m message.Message) {
@@ -75,7 +76,7 @@ func (l *refillLab) post(to message.ReplicaID, m message.Message) {
 	}
 }
 
-// pass lets seconds pass.
+// pass runs the replica for the given number of simulated seconds.
 func (l *refillLab) pass(seconds int) {
 	for range 10 * seconds {
 		if l.tick += 10; l.busy {
@@ -123,7 +124,7 @@ func (l *bodyLog) flip(places ...int) {
 	}
 }
 
-// TestDamagedBatchesComeBackFromOtherReplicas after somebody has read the first of them.
+// TestDamagedBatchesComeBackFromOtherReplicas checks that reading one damaged batch causes all of them to be restored.
 func TestDamagedBatchesComeBackFromOtherReplicas(t *testing.T) {
 	for name, tt := range map[string]struct {
 		harm func(l *refillLab)

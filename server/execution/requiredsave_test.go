@@ -8,16 +8,15 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestSection5_2_TheRequiredSaveComesWithoutABatch: the window is full, and the
-// checkpoint that would move it waits for this replica's vote. (Found by the
-// simulator, seed 7301158.)
+// TestSection5_2_TheRequiredSaveComesWithoutABatch covers the case where no more batches can arrive: the window is
+// full, and the checkpoint that would advance it needs this replica's vote. The simulator found it with seed 7301158.
 func TestSection5_2_TheRequiredSaveComesWithoutABatch(t *testing.T) {
 	r, h := transferred(t, 10)
 	h.settle()
 	r.install(20)
 	h.advance()
 	clear(h.reported)
-	h.RequireSave(40) // its state is fetched, and the batches are faster
+	h.RequireSave(40) // The state at 40 is being fetched, but the batches arrive first.
 	for n := 21; n <= 48; n++ {
 		h.execute(ringExec(n, n%8 == 0))
 	}
@@ -45,7 +44,8 @@ func TestSection5_2_TheRequiredSaveComesWithoutABatch(t *testing.T) {
 	}
 }
 
-// TestAStateIsSavedOnceWhileANewerOneIsFetched: it cannot be the required one.
+// TestAStateIsSavedOnceWhileANewerOneIsFetched checks that a state below the required one is not saved repeatedly,
+// since saving it again could not satisfy RequireSave.
 func TestAStateIsSavedOnceWhileANewerOneIsFetched(t *testing.T) {
 	r, h := transferred(t, 10)
 	h.settle()
@@ -86,7 +86,8 @@ func TestTheEndOfAnEpochIsReportedAtOnceAndSavedWithoutABatch(t *testing.T) {
 	for n := 1; n <= boundary; n++ {
 		x := ringExec(n, n%4 == 0)
 		if n == 2 {
-			x.Batch = message.NewBatch(cfg.Cluster, message.Header{N: 2, WallUS: 2000}, []request.GroupView{rejoinOf(t, 2, 2, 2, 77)})
+			x.Batch = message.NewBatch(cfg.Cluster, message.Header{N: 2, WallUS: 2000},
+				[]request.GroupView{rejoinOf(t, 2, 2, 2, 77)})
 			x.Digest = x.Batch.Digest
 			h.SaveSoon() // This save is still pending at the boundary.
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine/kv"
 )
 
-// watched counts what saves write, by table.
+// watched is a StateStore that counts the writes of the latest save, by table.
 type watched struct {
 	StateStore
 	puts, deletes, bytes map[byte]int
@@ -43,7 +43,7 @@ func (s *watchedSave) Delete(key []byte) error {
 	return s.Save.Delete(key)
 }
 
-// quietHost is a host whose saves are watched.
+// quietHost returns a host with generous limits, and the store that counts its writes.
 func quietHost(t *testing.T, edit func(*Config)) (*host, *watched) {
 	cfg := persistConfig()
 	cfg.ClientWindow, cfg.ReplyBytes, cfg.MaxCachedResult, cfg.MaxClients = 1024, 1<<16, 1<<12, 100
@@ -56,7 +56,7 @@ func quietHost(t *testing.T, edit func(*Config)) (*host, *watched) {
 	return h, w
 }
 
-// run executes a batch of one client's commands with a checkpoint, and saves it.
+// run executes one client's commands as a checkpoint batch, and completes any save that this starts.
 func (h *host) run(client string, number uint64, commands ...string) {
 	h.t.Helper()
 	var list []op
@@ -67,14 +67,14 @@ func (h *host) run(client string, number uint64, commands ...string) {
 	h.settle()
 }
 
-// batch is the batch after the last one.
+// batch returns the next batch for h.
 func (h *host) batch(checkpoint bool, groups ...request.GroupView) *consensus.Exec {
 	n := h.LastExecuted() + 1
 	b := message.NewBatch(h.cfg.Cluster, message.Header{N: n, WallUS: int64(n)}, groups)
 	return &consensus.Exec{N: n, TimeUS: int64(n), Digest: b.Digest, Batch: b, Checkpoint: checkpoint, Stable: n - 1}
 }
 
-// reload crashes, and demands the state that was there.
+// reload crashes the host, and checks that it comes back with the same state.
 func (h *host) reload() {
 	h.t.Helper()
 	want := *h.CheckpointState(h.LastExecuted())
@@ -116,8 +116,8 @@ func TestASaveWritesWhatChanged(t *testing.T) {
 	}
 }
 
-// TestALongValueIsWrittenOnce: a neighbour's change leaves it alone, in however
-// many entries of the bucket it is.
+// TestALongValueIsWrittenOnce checks that a long value is stored once per bucket, however many entries have it, and
+// is not rewritten when a neighbouring entry changes.
 func TestALongValueIsWrittenOnce(t *testing.T) {
 	h, w := quietHost(t, nil)
 	keys, number := crowded(), uint64(0)
@@ -126,7 +126,8 @@ func TestALongValueIsWrittenOnce(t *testing.T) {
 		h.run("a", number, commands...)
 		number += uint64(len(commands))
 		if w.puts[tableValues] != values || w.deletes[tableValues] != deleted {
-			t.Fatalf("%d batches: %d values were written and %d deleted, want %d and %d", number, w.puts[tableValues], w.deletes[tableValues], values, deleted)
+			t.Fatalf("%d batches: %d values were written and %d deleted, want %d and %d",
+				number, w.puts[tableValues], w.deletes[tableValues], values, deleted)
 		}
 		h.reload()
 	}
@@ -144,14 +145,15 @@ func TestALongValueIsWrittenOnce(t *testing.T) {
 	}
 }
 
-// TestEqualLongValuesAreApartOnceLoaded: the disk has them once.
+// TestEqualLongValuesAreApartOnceLoaded checks that entries with equal long values, which share one copy on disk,
+// are independent of each other after loading.
 func TestEqualLongValuesAreApartOnceLoaded(t *testing.T) {
 	h, _ := quietHost(t, nil)
 	keys := crowded()
 	h.run("a", 0, "put "+keys[0]+" "+text(400), "put "+keys[1]+" "+text(400))
 	h.reload()
 	h.run("a", 2, "put "+keys[0]+" short")
-	h.run("a", 3, "get k") // removes the old value
+	h.run("a", 3, "get k") // The next checkpoint frees the old value.
 	h.run("a", 4, "put "+keys[2]+" "+strings.Repeat("w", 400))
 	if v, ok := h.store.Get([]byte(keys[1])); !ok || string(v) != text(400) {
 		t.Fatalf("%q", v)
@@ -169,7 +171,7 @@ func TestOnlyPagesThatChangedAreWritten(t *testing.T) {
 		t.Fatalf("%d pages written and %d deleted, want 1 and 0", w.puts[tablePages], w.deletes[tablePages])
 	}
 	h.reload()
-	h.run("a", 64*18+5, "get k") // closes 0 to 133
+	h.run("a", 64*18+5, "get k") // This closes the numbers 0 to 133.
 	if w.puts[tablePages] != 1 || w.deletes[tablePages] != 3 {
 		t.Fatalf("%d pages written and %d deleted, want 1 and 3", w.puts[tablePages], w.deletes[tablePages])
 	}
@@ -185,7 +187,7 @@ func TestOnlyPagesThatChangedAreWritten(t *testing.T) {
 	}
 }
 
-// TestAnEvictedClientIsGoneFromDisk, also if it comes back between two saves.
+// TestAnEvictedClientIsGoneFromDisk includes clients that are evicted and come back between two saves.
 func TestAnEvictedClientIsGoneFromDisk(t *testing.T) {
 	h, _ := quietHost(t, func(c *Config) { c.MaxClients = 2 })
 	h.run("a", 0, "get k")
@@ -228,21 +230,23 @@ func TestTheHistoryOnDiskIsTrimmed(t *testing.T) {
 			}
 		}
 		if log := h.Log(0, 1<<20); log[0].Header.N != first || len(log) != int(h.LastExecuted()-first)+1 {
-			t.Fatalf("batch %d: the log begins with %d and has %d, the history begins with %d", i, log[0].Header.N, len(log), first)
+			t.Fatalf("batch %d: the log begins with %d and has %d, the history begins with %d",
+				i, log[0].Header.N, len(log), first)
 		}
 	}
 	if first := h.HistoryFirst(); first < 250 || first > 350 {
 		t.Fatalf("the history begins with %d", first)
 	}
 	s, err := Inspect(h.cfg, h.db)
-	if err != nil || !slices.Equal(s.History, []Range{{h.HistoryFirst(), h.SavedN()}}) || s.N != h.SavedN() || s.Keys != 1 || s.Clients != 1 || s.KeyBytes != 901 {
+	if err != nil || !slices.Equal(s.History, []Range{{h.HistoryFirst(), h.SavedN()}}) ||
+		s.N != h.SavedN() || s.Keys != 1 || s.Clients != 1 || s.KeyBytes != 901 {
 		t.Fatalf("%+v, %v", s, err)
 	}
 }
 
 const spansMost = spans
 
-// TestTheHistoryInMemoryKeepsWhatIsNotSaved, however small it is to be.
+// TestTheHistoryInMemoryKeepsWhatIsNotSaved checks that unsaved batches stay in memory however low HistoryBytes is.
 func TestTheHistoryInMemoryKeepsWhatIsNotSaved(t *testing.T) {
 	h, _ := quietHost(t, func(c *Config) { c.HistoryBytes, c.SaveBytes = 1, 30_000 })
 	for i := range 200 {
@@ -267,8 +271,8 @@ func TestTheHistoryInMemoryKeepsWhatIsNotSaved(t *testing.T) {
 	}
 }
 
-// TestASaveIsOfTheStateWhenItBegan: batches that change everything while it is
-// gathered, piece by piece, are not in it.
+// TestASaveIsOfTheStateWhenItBegan checks that a save is unaffected by batches that change everything while it is
+// being gathered.
 func TestASaveIsOfTheStateWhenItBegan(t *testing.T) {
 	h, _ := quietHost(t, func(c *Config) { c.SaveBytes = 500_000 })
 	fill := func(round int, checkpoint bool) {
@@ -277,7 +281,10 @@ func TestASaveIsOfTheStateWhenItBegan(t *testing.T) {
 			var list []op
 			for i := range 40 {
 				size := (round*13 + i*7) % 300
-				list = append(list, op{uint64(round*40 + i), fmt.Sprintf("put %s%d %s%d", []string{"k", crowded()[i]}[i%2], c, text(size), round)})
+				list = append(list, op{
+					uint64(round*40 + i),
+					fmt.Sprintf("put %s%d %s%d", []string{"k", crowded()[i]}[i%2], c, text(size), round),
+				})
 			}
 			groups = append(groups, group(t, fmt.Sprint("c", c), 1, list...))
 		}
@@ -312,7 +319,8 @@ func TestASaveIsOfTheStateWhenItBegan(t *testing.T) {
 	}
 }
 
-// TestASaveWaitsForItsDigest: the roots are part of it.
+// TestASaveWaitsForItsDigest checks that a save is not complete before its checkpoint's digest is, since it
+// includes the roots.
 func TestASaveWaitsForItsDigest(t *testing.T) {
 	h, _ := quietHost(t, nil)
 	var list []op
@@ -333,7 +341,7 @@ func TestASaveWaitsForItsDigest(t *testing.T) {
 	h.reload()
 }
 
-// TestASaveReleasesItsMemory: what it held for its snapshot.
+// TestASaveReleasesItsMemory checks that a completed save releases its snapshots.
 func TestASaveReleasesItsMemory(t *testing.T) {
 	h, _ := quietHost(t, nil)
 	for i := range 60 {
@@ -359,12 +367,12 @@ func TestASaveReleasesItsMemory(t *testing.T) {
 	}
 }
 
-// TestTheDirectoryStaysSmall: saves of the same keys, over and over.
+// TestTheDirectoryStaysSmall saves the same keys over and over, and checks that disk usage stays bounded.
 func TestTheDirectoryStaysSmall(t *testing.T) {
 	h, _ := quietHost(t, func(c *Config) { c.HistoryKeep = 50_000 })
 	value := bytes.Repeat([]byte("0123456789"), 40)
-	// The state has 100 KB, the history 50 KB and a batch of as much; some saves
-	// wait for the compaction after them.
+	// The state takes 100 KB, and the history 50 KB plus a batch of similar size. The rest allows for saves that have
+	// not been compacted yet.
 	const limit = 4 << 20
 	for round := range 60 {
 		var list []op
@@ -399,7 +407,8 @@ func TestWithoutADiskNothingIsSaved(t *testing.T) {
 	}
 }
 
-// TestAnErrorOfGatheringIsThatOfTheCommit: the host hears of it and halts.
+// TestAnErrorOfGatheringIsThatOfTheCommit checks that Commit returns an error that occurred during gathering, so
+// that the host learns of it and halts.
 func TestAnErrorOfGatheringIsThatOfTheCommit(t *testing.T) {
 	h, w := quietHost(t, nil)
 	w.StateStore = failing{h.db}
@@ -417,10 +426,10 @@ func (f failing) NewSave() (Save, error) { return nil, errPut }
 
 var errPut = fmt.Errorf("no room")
 
-// TestReplicasSaveInTurns: what a save costs is not seen where a quorum goes on
-// without who bears it.
+// TestReplicasSaveInTurns checks that no two replicas save the same checkpoint. The cost of a save is then hidden,
+// because a quorum can continue without the replica that is saving.
 func TestReplicasSaveInTurns(t *testing.T) {
-	var all [4][]uint64 // checkpoints that are saved, by replica
+	var all [4][]uint64 // the checkpoints that each replica saved
 	for self := range all {
 		h, _ := quietHost(t, func(c *Config) { c.Self, c.SaveBytes = message.ReplicaID(self), 40*(batchOverhead+100) })
 		for number := range uint64(140) {

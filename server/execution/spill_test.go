@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
-// keepingLog is a bodyLog that, like the real one, keeps a segment from Find until the next Keep.
+// keepingLog is a bodyLog that, like the real log, keeps a segment from a call to Find until the next call to Keep.
 type keepingLog struct{ bodyLog }
 
 func (l *keepingLog) Find(d crypto.Digest) (segment uint64, offset int64, ok bool) {

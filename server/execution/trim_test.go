@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// meter knows which bodies of the history a store has, and how many bytes they had
-// at most together with those that a save was writing.
+// meter is a StateStore that tracks the bodies in the history on disk. It records their peak total size, including
+// the bodies that a save is still writing.
 type meter struct {
 	StateStore
 	held map[uint64]int
@@ -59,10 +59,12 @@ func (s *meteredSave) Commit() error {
 	return s.Save.Commit()
 }
 
-// TestTheHistoryOnDiskIsNeverLargerThanItMayBe while a save is written either: what
-// has no room beside it is gone by then, and it writes no more than may be kept.
+// TestTheHistoryOnDiskIsNeverLargerThanItMayBe checks that the limit holds even while a save is being written: old
+// batches are deleted first to make room, and the save writes no more than may be kept.
 func TestTheHistoryOnDiskIsNeverLargerThanItMayBe(t *testing.T) {
-	for name, keep := range map[string]int{"of many saves": 50_000, "smaller than a save": 5000, "smaller than a batch": 10} {
+	for name, keep := range map[string]int{
+		"of many saves": 50_000, "smaller than a save": 5000, "smaller than a batch": 10,
+	} {
 		t.Run(name, func(t *testing.T) {
 			h, _ := quietHost(t, func(c *Config) { c.HistoryKeep, c.SaveBytes, c.HistoryBytes = int64(keep), 15_000, 1 })
 			m := &meter{StateStore: h.db, held: map[uint64]int{}}
@@ -92,15 +94,15 @@ func TestTheHistoryOnDiskIsNeverLargerThanItMayBe(t *testing.T) {
 	}
 }
 
-// TestAHistoryThatIsToBeSmallerIsTrimmedAtOnce, not by the next save: there may be no
-// room for that.
+// TestAHistoryThatIsToBeSmallerIsTrimmedAtOnce checks that a lower HistoryKeep takes effect at startup rather than
+// with the next save, for which the disk may have no room.
 func TestAHistoryThatIsToBeSmallerIsTrimmedAtOnce(t *testing.T) {
 	h, _ := quietHost(t, func(c *Config) { c.HistoryKeep, c.SaveBytes = -1, 20_000 })
 	for i := range 100 {
 		h.run("a", uint64(i), "put k "+text(900))
 	}
 	last := h.SavedN()
-	for _, keep := range []int64{60_000, 60_000, 5000, 1} { // the second one has nothing to do
+	for _, keep := range []int64{60_000, 60_000, 5000, 1} { // The second round has nothing to trim.
 		h.cfg.HistoryKeep = keep
 		h.crash()
 		if err := h.TrimHistory(); err != nil {
@@ -118,7 +120,7 @@ func TestAHistoryThatIsToBeSmallerIsTrimmedAtOnce(t *testing.T) {
 			t.Errorf("history %v, want %v; state %+v, want %+v", s.History, want, s.State, state)
 		}
 	}
-	for i := range 50 { // and it goes on
+	for i := range 50 { // Saving continues afterwards.
 		h.run("a", last+uint64(i), "put k "+text(900))
 	}
 	if h.SavedN() <= last {

@@ -20,18 +20,19 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-var update = flag.Bool("update", false, "write testdata/vectors.json anew: a change of it is a new version of the protocol")
+var update = flag.Bool("update", false,
+	"write testdata/vectors.json anew: a change of it is a new version of the protocol")
 
 const vectorsFile = "testdata/vectors.json"
 
-// vectors fix the bytes of every root: batches as they were ordered, and what
-// must come of them at every replica. Bytes are hexadecimal.
+// vectors pins the exact bytes of every root. It lists batches as they were ordered, and what every replica must
+// compute from them. Bytes are written in hexadecimal.
 type vectors struct {
 	About   string         `json:"about"`
 	Cluster string         `json:"cluster_id"`
 	Config  vectorsConfig  `json:"config"`
 	Batches []vectorsBatch `json:"batches"`
-	State   [][2]string    `json:"state"` // keys and values after the last batch
+	State   [][2]string    `json:"state"` // the keys and values after the last batch
 	Buckets map[string]int `json:"buckets"`
 }
 
@@ -48,7 +49,7 @@ type vectorsBatch struct {
 	Epoch       uint64         `json:"epoch"`
 	TimeUS      int64          `json:"time_us"`
 	Digest      string         `json:"digest"`
-	Body        string         `json:"body"` // absent: the null batch
+	Body        string         `json:"body"` // empty for the null batch
 	Blocks      []vectorsBlock `json:"blocks"`
 	ResultsRoot string         `json:"results_root"`
 	AppRoot     string         `json:"app_root"`
@@ -60,12 +61,12 @@ type vectorsBatch struct {
 type vectorsBlock struct {
 	Client  string   `json:"client"`
 	Session uint64   `json:"session"`
-	Results []string `json:"results"` // canonical bytes of each entry
+	Results []string `json:"results"` // the canonical encoding of each result
 	Digest  string   `json:"digest"`
 }
 
-// ledger puts each operation KEY=VALUE, deletes on KEY, and answers with what
-// was there before.
+// ledger is an application that stores a value for the operation KEY=VALUE, deletes it for the operation KEY, and
+// returns the previous value in both cases.
 type ledger struct{ content map[string]string }
 
 func (a *ledger) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
@@ -93,7 +94,9 @@ func makeVectors(t *testing.T) *vectors {
 		About: "Ordered batches, and the roots after each. The application puts KEY=VALUE, deletes KEY, " +
 			"and answers with the value that was there. Made by: go test ./server/execution -update",
 		Cluster: hex.EncodeToString(l.cfg.Cluster[:]), Buckets: map[string]int{},
-		Config: vectorsConfig{l.cfg.ClientWindow, l.cfg.MaxCachedResult, l.cfg.ReplyBytes, l.cfg.MaxClients, l.cfg.ConfigDigest.Hex()},
+		Config: vectorsConfig{
+			l.cfg.ClientWindow, l.cfg.MaxCachedResult, l.cfg.ReplyBytes, l.cfg.MaxClients, l.cfg.ConfigDigest.Hex(),
+		},
 	}
 	long := text(30)
 	for _, groups := range [][]request.GroupView{
@@ -101,9 +104,16 @@ func makeVectors(t *testing.T) *vectors {
 		{group(t, "alice", 7, op{1, "k=" + text(41)}, op{2, "k=w"}), group(t, "bob", 1<<52, op{1 << 50, "empty="})},
 		nil, // the null batch
 		{},  // the empty batch
-		{group(t, "alice", 7, op{1, "k=" + text(41)}), group(t, "alice", 8, op{1, "x=y"}), group(t, "bob", 5, op{3, "late=1"})},
-		{group(t, "alice", 7, op{3, "a=" + long}, op{4, "a=" + long}, op{5, "a=" + long}, op{6, "a=" + long}, op{7, "a"}, op{8, "a=1"})},
-		{group(t, "alice", 7, op{90, "far=1"}), group(t, "alice", 7, op{9, "k=2"}, op{100, "k=3"}), group(t, "carl", 1, op{0, "k=4"})},
+		{
+			group(t, "alice", 7, op{1, "k=" + text(41)}), group(t, "alice", 8, op{1, "x=y"}),
+			group(t, "bob", 5, op{3, "late=1"}),
+		},
+		{group(t, "alice", 7, op{3, "a=" + long}, op{4, "a=" + long}, op{5, "a=" + long},
+			op{6, "a=" + long}, op{7, "a"}, op{8, "a=1"})},
+		{
+			group(t, "alice", 7, op{90, "far=1"}), group(t, "alice", 7, op{9, "k=2"}, op{100, "k=3"}),
+			group(t, "carl", 1, op{0, "k=4"}),
+		},
 		{group(t, "dora", 1, op{0, "k=5"}), group(t, "dora", 1, op{0, "k=5"})}, // bob is evicted
 		{group(t, "dora", 1, op{1, "long=" + text(merkle.MaxInline+1)}, op{2, "inline=" + text(merkle.MaxInline)})},
 	} {

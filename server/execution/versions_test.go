@@ -13,11 +13,13 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// rejoinsAt reports whether replica 2 gets its next incarnation from a primary whose clock shows wallUS.
+// rejoinsAt submits a request for replica 2 to rejoin, under a primary whose clock shows wallUS, and reports
+// whether it took effect.
 func (l *lab) rejoinsAt(wallUS int64) bool {
 	number := l.LatestEpoch().Incarnation(2).Number + 1
 	l.timeUS = max(l.timeUS+1, wallUS)
-	b := message.NewBatch(l.cfg.Cluster, message.Header{N: l.lastN + 1, WallUS: wallUS}, []request.GroupView{rejoinOf(l.t, 2, 2, number, 77)})
+	b := message.NewBatch(l.cfg.Cluster, message.Header{N: l.lastN + 1, WallUS: wallUS},
+		[]request.GroupView{rejoinOf(l.t, 2, 2, number, 77)})
 	l.Execute(&consensus.Exec{N: b.Header.N, TimeUS: l.timeUS, Digest: b.Digest, Batch: b})
 	return l.LatestEpoch().Incarnation(2).Number == number
 }
@@ -27,7 +29,7 @@ func TestVersion1LetsAReplicaRejoinAfterTheClocksWereSetBack(t *testing.T) {
 	steps := []struct {
 		what   string
 		wallUS int64
-		want   [2]bool // by version
+		want   [2]bool // indexed by the version of the rules
 	}{
 		{"while the clocks are ahead", ahead, [2]bool{true, true}},
 		{"after they were set back", right, [2]bool{false, true}},
@@ -95,7 +97,9 @@ func TestTheApplicationsVersionChangesAtTheBoundary(t *testing.T) {
 }
 
 func TestNothingIsReadUnderAnUnsupportedVersion(t *testing.T) {
-	for name, v := range map[string]rules.Versions{"app_version": {Rules: 1, App: 2}, "rules_version": {Rules: rules.Latest + 1}} {
+	for name, v := range map[string]rules.Versions{
+		"app_version": {Rules: 1, App: 2}, "rules_version": {Rules: rules.Latest + 1},
+	} {
 		a, boundary := raise(t, v)
 		if a.runTo(boundary - 1); a.CheckVersions() != nil {
 			t.Errorf("%s: the version applies before the boundary", name)

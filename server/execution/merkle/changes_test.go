@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// bucketWith returns the bucket that has the given content.
+// bucketWith returns the wire format of a bucket with the given content.
 func bucketWith(content contents) (b []byte) {
 	for _, k := range slices.Sorted(maps.Keys(content)) {
 		b = crypto.AppendString(crypto.AppendString(b, k), content[k])
@@ -20,8 +20,8 @@ func bucketWith(content contents) (b []byte) {
 	return b
 }
 
-// One bucket grows, splits and shrinks, and has a long value at times, so that its versions have
-// patches and copies in every order. The oldest snapshot stays long enough for versions to be merged.
+// A single bucket grows, splits and shrinks, and sometimes has a long value, so that its versions mix patches and
+// copies in every order. The oldest snapshot is held long enough for versions to be merged.
 func TestPatchesAndCopiesRestoreEverySnapshot(t *testing.T) {
 	type held struct {
 		*Snapshot

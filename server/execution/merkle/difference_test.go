@@ -10,7 +10,8 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// pieceOf is a piece of some entries, which have numbers, in a version of their values.
+// pieceOf returns a piece with up to count numbered entries. version(i) selects the value of entry i; if it is
+// negative, the entry is left out.
 func pieceOf(version func(i int) int, count int) (piece []byte) {
 	for i := range count {
 		if v := version(i); v >= 0 {
@@ -25,7 +26,7 @@ func TestADifferenceLeadsToThePieceAndHasOnlyWhatIsMissing(t *testing.T) {
 	for _, count := range []int{1, 2, 15, shortPrints, shortPrints + 1, 2000} {
 		for range longtest.Pick(20, 200) {
 			changed := 0
-			version := make([]int, count) // -1: the entry is not there
+			version := make([]int, count) // -1 means that the entry is absent
 			for i := range version {
 				version[i] = rnd.IntN(30) - 1
 			}
@@ -80,7 +81,8 @@ func TestADifferenceThatIsNoGainIsNotMade(t *testing.T) {
 	}
 }
 
-// FuzzApply: what a peer sends leads to a piece that is no larger than both together, or to an error.
+// FuzzApply checks that whatever a peer sends, Apply either fails or returns a piece that is no larger than its two
+// inputs together.
 func FuzzApply(f *testing.F) {
 	own := pieceOf(func(int) int { return 0 }, 15)
 	p, _ := NextPrints(AppendPrints(nil, 7, own))
@@ -92,7 +94,7 @@ func FuzzApply(f *testing.F) {
 		if out, err := Apply(own, d); err == nil && len(out) > len(own)+len(d) {
 			t.Errorf("%d bytes from %d and %d", len(out), len(own), len(d))
 		}
-		for rest := d; len(rest) > 0; { // the same bytes as fingerprints
+		for rest := d; len(rest) > 0; { // Also parse the same bytes as fingerprints.
 			p, rest = NextPrints(rest)
 			if _, ok := p.Difference(7, own, 1<<20); ok && p.Empty() {
 				t.Error("a difference to nothing")

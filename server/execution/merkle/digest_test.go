@@ -8,7 +8,8 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// TestADigestIsOfTheCheckpoint, whatever is written before it is complete: also into what was empty.
+// TestADigestIsOfTheCheckpoint checks that writes made while a digest is in progress do not affect it, including
+// writes to buckets that were empty at the checkpoint.
 func TestADigestIsOfTheCheckpoint(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(6, 6))
 	s, content := New(testCluster), map[string]string{}

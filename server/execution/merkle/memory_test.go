@@ -31,7 +31,9 @@ func cpuNanoseconds(b *testing.B) float64 {
 // with the batches, and the previous checkpoint is released when the next one is complete.
 func BenchmarkMemory(b *testing.B) {
 	const batches, writes = 128, 512
-	for _, c := range []struct{ keys, value int }{{100_000, 100}, {1_000_000, 100}, {4_000_000, 16}, {200_000, 300}, {30_000, 4096}} {
+	for _, c := range []struct{ keys, value int }{
+		{100_000, 100}, {1_000_000, 100}, {4_000_000, 16}, {200_000, 300}, {30_000, 4096},
+	} {
 		b.Run(fmt.Sprintf("keys=%d/value=%d", c.keys, c.value), func(b *testing.B) {
 			empty := liveMiB()
 			s, rnd, value := New(testCluster), rand.New(rand.NewPCG(1, 1)), make([]byte, c.value)

@@ -8,14 +8,14 @@ import (
 func TestPrefetchChangesNothing(t *testing.T) {
 	s := New(testCluster)
 	keys := append([][]byte{nil, {}, []byte("absent"), bytes.Repeat([]byte("k"), 2000)}, sameBucket...)
-	s.Prefetch(keys) // of an empty state
+	s.Prefetch(keys) // The store is still empty.
 	for _, k := range sameBucket {
 		s.Put(k, []byte(text(300)))
 	}
 	s.Put([]byte("gone"), nil)
 	s.Delete([]byte("gone"))
 	before := s.Checkpoint().Root()
-	s.Prefetch(append(keys, []byte("gone"))) // the bucket is there, and empty
+	s.Prefetch(append(keys, []byte("gone"))) // The bucket of "gone" has been used, but is empty again.
 	s.Prefetch(nil)
 	if got := s.Checkpoint().Root(); got != before {
 		t.Errorf("root %s, was %s", got, before)

@@ -9,7 +9,8 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// TestStagedBucketsMakeTheOtherState, whatever the store executed since the snapshot.
+// TestStagedBucketsMakeTheOtherState checks that Install produces the other store's state, regardless of what was
+// written after the base snapshot.
 func TestStagedBucketsMakeTheOtherState(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(5, 5))
 	for round := range longtest.Pick(4, 20) {
@@ -60,7 +61,7 @@ func TestStagedBucketsMakeTheOtherState(t *testing.T) {
 				s.Checkpoint().Release()
 			}
 		}
-		for _, x := range []*Snapshot{base, want} { // the second is its store's last one
+		for _, x := range []*Snapshot{base, want} { // Unlike base, want is always its store's latest snapshot.
 			if !slices.Equal(x.Nodes(), Parents(s.tree.c, x.Leaves())) {
 				t.Fatalf("round %d: a snapshot's nodes are not those above its leaves", round)
 			}

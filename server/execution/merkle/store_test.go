@@ -16,10 +16,10 @@ import (
 
 var testCluster = crypto.ClusterID{1}
 
-// sameBucket finds keys that all fall into one bucket.
+// sameBucket holds keys that all fall into the same bucket.
 var sameBucket = func() (keys [][]byte) {
 	want := BucketOf([]byte("0"))
-	var k []byte // reused, because it takes millions of candidates
+	var k []byte // reused, because the search tries millions of candidates
 	for i := int64(0); len(keys) < 60; i++ {
 		if k = strconv.AppendInt(k[:0], i, 10); BucketOf(k) == want {
 			keys = append(keys, bytes.Clone(k))
@@ -28,10 +28,10 @@ var sameBucket = func() (keys [][]byte) {
 	return keys
 }()
 
-// text is a value of the given size.
+// text returns a value of the given size.
 func text(size int) string { return strings.Repeat("v", size) }
 
-// fill puts what a map holds in a random order.
+// fill returns a new store with the given content, which it inserts in random order.
 func fill(rnd *rand.Rand, content map[string]string) *Store {
 	s := New(testCluster)
 	keys := slices.Sorted(maps.Keys(content))
@@ -42,13 +42,13 @@ func fill(rnd *rand.Rand, content map[string]string) *Store {
 	return s
 }
 
-// rootOf is the root of the present state.
+// rootOf takes a checkpoint and returns the root of the current state.
 func rootOf(s *Store) crypto.Digest {
 	s.Checkpoint().Release()
 	return s.Root()
 }
 
-// Root hashes the whole snapshot anew.
+// Root hashes the whole snapshot from scratch, and panics if a bucket's stored digest is wrong.
 func (s *Snapshot) Root() crypto.Digest {
 	level := make([]crypto.Digest, NumBuckets)
 	var scratch Bucket
@@ -62,7 +62,8 @@ func (s *Snapshot) Root() crypto.Digest {
 	return RootOf(testCluster, level)
 }
 
-// TestRootIsThatOfThePresentState: applications are tried by it, without checkpoints.
+// TestRootIsThatOfThePresentState checks that Root is up to date without a checkpoint, which the tests of
+// applications rely on.
 func TestRootIsThatOfThePresentState(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 3))
 	s, content := New(testCluster), map[string]string{}
@@ -70,7 +71,7 @@ func TestRootIsThatOfThePresentState(t *testing.T) {
 	var held *Snapshot
 	var then crypto.Digest
 	for step := range longtest.Pick(32, 60) {
-		k, v := fmt.Sprint("k", step%20), strings.Repeat("v", step*50) // some of them are long
+		k, v := fmt.Sprint("k", step%20), strings.Repeat("v", step*50) // The later values are long values.
 		s.Put([]byte(k), []byte(v))
 		content[k] = v
 		if step%7 == 3 {
@@ -99,9 +100,9 @@ func TestStoreIsAMap(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
 		s, m := New(testCluster), map[string]string{}
 		if seed%2 == 1 {
-			s.limit = 10_000 // it is full at times
+			s.limit = 10_000 // The store is sometimes full.
 		}
-		size := 0 // of what m holds
+		size := 0 // the wire size of the content of m
 		key := func() []byte {
 			if rnd.IntN(2) == 0 {
 				return sameBucket[rnd.IntN(len(sameBucket))]
@@ -157,7 +158,8 @@ func TestStoreIsAMap(t *testing.T) {
 func TestRootDependsOnEveryKeyAndValue(t *testing.T) {
 	seen := map[crypto.Digest]string{}
 	for _, content := range []map[string]string{
-		{}, {"": ""}, {"a": ""}, {"": "a"}, {"a": "b"}, {"ab": ""}, {"a": "", "b": ""}, {"a": "b", "b": ""}, {"a": "", "b": "b"},
+		{}, {"": ""}, {"a": ""}, {"": "a"}, {"a": "b"}, {"ab": ""}, {"a": "", "b": ""},
+		{"a": "b", "b": ""}, {"a": "", "b": "b"},
 	} {
 		root := rootOf(fill(rand.New(rand.NewPCG(1, 1)), content))
 		if other, ok := seen[root]; ok {
@@ -168,8 +170,8 @@ func TestRootDependsOnEveryKeyAndValue(t *testing.T) {
 }
 
 func TestChunksChangeNoDigest(t *testing.T) {
-	// One bucket of several chunks: by insertion, and by deletion out of more.
-	// Of a long value the entry has the digest.
+	// Build one bucket of several chunks, and check its digest both after insertions and after deletions. The entry of
+	// a long value holds the value's digest.
 	content := map[string]string{}
 	for i, k := range sameBucket {
 		content[string(k)] = text(MaxInline + i%2)
@@ -204,13 +206,13 @@ func TestChunksChangeNoDigest(t *testing.T) {
 	}
 }
 
-// moment is a snapshot, and the root that its store had.
+// moment is a snapshot together with the root that the store had when it was taken.
 type moment struct {
 	snapshot *Snapshot
 	root     crypto.Digest
 }
 
-// check checks and releases the snapshot.
+// check verifies the snapshot's root and then releases the snapshot.
 func (m *moment) check(t *testing.T) {
 	t.Helper()
 	if got := m.snapshot.Root(); got != m.root {
@@ -224,7 +226,7 @@ func TestSnapshotsAreUnaffectedByLaterWrites(t *testing.T) {
 	s := New(testCluster)
 	var moments []moment
 	model := contents{}
-	for round := range longtest.Pick(52, 200) { // the oldest snapshot is released in round 50
+	for round := range longtest.Pick(52, 200) { // The oldest snapshot is held until round 50.
 		for range 40 {
 			k := sameBucket[rnd.IntN(len(sameBucket))]
 			v := bytes.Repeat([]byte{byte(rnd.IntN(256))}, MaxInline+rnd.IntN(2)*rnd.IntN(2*slotStep))
@@ -245,7 +247,8 @@ func TestSnapshotsAreUnaffectedByLaterWrites(t *testing.T) {
 		}
 		moments = append(moments, moment{snapshot: s.Checkpoint()})
 		moments[len(moments)-1].root = s.Root()
-		for len(moments) > 4 { // in any order, the first one late; their memory is used again
+		// Release snapshots in random order, but the oldest one only rarely. Their memory is then reused.
+		for len(moments) > 4 {
 			gone := max(rnd.IntN(len(moments)), min(round%50, 1))
 			moments[gone].check(t)
 			moments = slices.Delete(moments, gone, gone+1)
@@ -272,7 +275,7 @@ func TestSnapshotsAreUnaffectedByLaterWrites(t *testing.T) {
 	}
 }
 
-// contents is what a store should hold.
+// contents is the expected content of a store.
 type contents map[string]string
 
 func (m contents) check(t *testing.T, s *Store) {
@@ -303,7 +306,7 @@ func TestPutTakesWhatGetGave(t *testing.T) {
 		t.Fatal("empty")
 	}
 	snapshot := s.Checkpoint()
-	if got, want := s.Root(), snapshot.Root(); got != want { // the append wrote elsewhere
+	if got, want := s.Root(), snapshot.Root(); got != want { // The append must not have written into the store.
 		t.Fatalf("root %s, want %s", got, want)
 	}
 }

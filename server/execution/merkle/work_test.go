@@ -8,13 +8,13 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// The executor runs no batch while it is in a call of the store, and hashing or copying a
-// large state at once takes as long as hundreds of batches. The tests in this file count
-// the buckets that single calls hash or copy.
+// The executor cannot run a batch while it is inside a call to the store, and hashing or copying a large state in
+// one go takes as long as hundreds of batches. The tests in this file count how many buckets a single call hashes
+// or copies.
 
 const workKeys = 2000
 
-// rewrite gives each of workKeys keys a new value, and calls after following each write.
+// rewrite gives each of workKeys keys a new value, and calls the function after once per write.
 func rewrite(s *Store, round int, after func()) {
 	for i := range workKeys {
 		s.Put(fmt.Append(nil, "k", i), fmt.Append(nil, round))
@@ -54,7 +54,7 @@ func TestVersionsAreMergedInPieces(t *testing.T) {
 	s := New(testCluster)
 	oldest := s.Checkpoint().version
 	last := s.Checkpoint()
-	// The oldest version has no copies of its own, so all that it gets come from merging.
+	// The oldest version has no copies of its own, so any that it gains come from merging.
 	merged := 0
 	check := func() {
 		if n := len(oldest.buckets) - merged; n > 16 {
@@ -75,8 +75,8 @@ func TestVersionsAreMergedInPieces(t *testing.T) {
 	}
 }
 
-// TestKnownDigestsAreNotMadeAgain damages what is below a digest. A call that hashed it again
-// would return another digest.
+// TestKnownDigestsAreNotMadeAgain corrupts the data underneath a known digest, so that a call that recomputed the
+// digest would return a different one.
 func TestKnownDigestsAreNotMadeAgain(t *testing.T) {
 	key := []byte("k")
 	i := BucketOf(key)
