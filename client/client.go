@@ -1,4 +1,4 @@
-// Command client is pbft under its first name.
+// Command client is pbft under its original name.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Command server is pbftd under its first name.
+// Command server is pbftd under its original name.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Command pbft orders operations on a PBFT cluster, shows what the cluster does,
-// and measures it.
+// Command pbft is the client of a PBFT cluster. It submits operations, inspects and administers the cluster, and
+// benchmarks it.
 package main
 
 import (

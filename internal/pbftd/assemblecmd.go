@@ -121,7 +121,8 @@ type newFile struct {
 	text []byte
 }
 
-// writeOnce creates the files that are missing. It writes none if one exists with another content.
+// writeOnce creates those of the files that are missing. If any of them already exists with different contents, it
+// writes nothing and returns an error.
 func writeOnce(files ...newFile) error {
 	for _, f := range files {
 		if !exists(f.name) {

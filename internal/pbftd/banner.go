@@ -10,8 +10,8 @@ import (
 	"github.com/pbft-go/pbft/internal/cli"
 )
 
-// printBanner reports what is running, the new configuration file, if any, and useful
-// next commands. client is the name of the client program.
+// printBanner prints what is running and suggests commands to try next. made is the path of a newly created
+// configuration file, or "". client is the name of the client program.
 func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 	write, read := "hello", "hello again"
 	if cfg.StateMachine == "kv" {
@@ -28,10 +28,12 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 	if made != "" {
 		fmt.Fprintf(w, "There was no %s. The new one describes a cluster on this machine: %s\n", file, cli.Quote(made))
 	}
-	fmt.Fprintf(w, "%d %s in this process; %d may be faulty. %s\nType in another terminal:\n\n", cfg.Present(), noun, cfg.F(), whereTo(cfg))
+	fmt.Fprintf(w, "%d %s in this process; %d may be faulty. %s\nType in another terminal:\n\n",
+		cfg.Present(), noun, cfg.F(), whereTo(cfg))
 	if cfg.Signed() {
 		fmt.Fprintf(w, "  %s submit '%s'\n  %s status\n", client, write, client)
-		fmt.Fprintf(w, "  %s serve\n\nThe last one lets curl and programs without keys in, at http://127.0.0.1:8080.\nStop with ctrl-c.\n", client)
+		fmt.Fprintf(w, "  %s serve\n\nThe last one lets curl and programs without keys in, "+
+			"at http://127.0.0.1:8080.\nStop with ctrl-c.\n", client)
 		return
 	}
 	url, plain := "http://", "-plaintext"
@@ -51,13 +53,13 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 	fmt.Fprint(w, "\nStop with ctrl-c.\n")
 }
 
-// whereTo describes the data that stays after the process ends.
+// whereTo returns a sentence that says where the replicas keep their data.
 func whereTo(cfg *config.Config) string {
 	if cfg.Durability == config.Memory {
 		return "Nothing is kept on disk."
 	}
 	dir, err := cfg.LocateData(0)
-	if err != nil { // cannot happen: the running replicas have found theirs
+	if err != nil { // cannot happen, since the replicas are already using their directories
 		return ""
 	}
 	return "What they order is kept in " + cli.Quote(filepath.Dir(dir)) + "."

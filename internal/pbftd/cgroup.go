@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// noCgroupLimit is a size from which on a limit means none. Version 1 of cgroups has no word for
-// that, and shows the largest multiple of the page size.
+// noCgroupLimit is the size, in bytes, at or above which a limit is treated as absent. Version 1 of cgroups has no
+// keyword for "unlimited", and shows the largest multiple of the page size instead.
 const noCgroupLimit = 1 << 62
 
-// cgroupLimit returns the lowest memory limit of this process's control groups and their ancestors.
-// root is the root of the file system. What cannot be read or parsed counts as no limit.
+// cgroupLimit returns the lowest memory limit of this process's control groups and their ancestors. root is the root of
+// the file system. A limit that cannot be read or parsed is ignored.
 func cgroupLimit(root fs.FS) (lowest memoryLimit) {
 	groups := readText(root, "/proc/self/cgroup")
 	for line := range strings.Lines(readText(root, "/proc/self/mountinfo")) {
@@ -45,17 +45,19 @@ type cgroupMount struct {
 	v2    bool
 }
 
-// mountEscapes are the characters that mountinfo writes in octal.
+// mountEscapes decodes the characters that mountinfo writes in octal.
 var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-// parseCgroupMount parses a line of /proc/self/mountinfo. It reports false for other mounts.
+// parseCgroupMount parses a line of /proc/self/mountinfo. It reports false unless the line describes a cgroup hierarchy
+// that can limit memory.
 func parseCgroupMount(line string) (m cgroupMount, ok bool) {
 	before, after, _ := strings.Cut(line, " - ")
 	mount, system := strings.Fields(before), strings.Fields(after)
 	if len(mount) < 5 || len(system) < 2 {
 		return m, false
 	}
-	m = cgroupMount{root: mountEscapes.Replace(mount[3]), point: mountEscapes.Replace(mount[4]), v2: system[0] == "cgroup2"}
+	m = cgroupMount{root: mountEscapes.Replace(mount[3]), point: mountEscapes.Replace(mount[4]),
+		v2: system[0] == "cgroup2"}
 	return m, m.v2 || system[0] == "cgroup" && listsMemory(system[len(system)-1])
 }
 
@@ -88,6 +90,6 @@ func (m cgroupMount) limits(root fs.FS, dir string) []memoryLimit {
 	if m.v2 { // Above memory.high the kernel slows the process down so much that its peers give up on it.
 		return []memoryLimit{read("memory.max", ""), read("memory.high", "")}
 	}
-	// The second one includes ancestors that the mount does not show.
+	// The limit in memory.stat also covers ancestors that the mount does not show.
 	return []memoryLimit{read("memory.limit_in_bytes", ""), read("memory.stat", "hierarchical_memory_limit ")}
 }

@@ -16,12 +16,12 @@ import (
 	"github.com/pbft-go/pbft/server/replica"
 )
 
-// loadConfig reads a configuration and checks that this program can run it, so that
-// "config" reports the same errors as a start.
+// loadConfig reads a configuration and checks that this program can run it, so that the config command reports the same
+// errors as starting a replica would.
 func loadConfig(file string) (*config.Config, error) {
 	cfg, err := config.Load(file)
 	if errors.Is(err, fs.ErrNotExist) && file == defaultConfig {
-		dir, _ := os.Getwd() // nothing is named if it is unknown
+		dir, _ := os.Getwd() // on failure, the message just omits the directory
 		err = fmt.Errorf("%w (in %s): name a file by -c, or start with --all, which makes one", err, dir)
 	}
 	if err != nil {
@@ -37,8 +37,8 @@ func loadConfig(file string) (*config.Config, error) {
 	return cfg, nil
 }
 
-// makeConfig writes the configuration of a local cluster if the file does not exist. It
-// returns the full path of the new file, or "".
+// makeConfig writes the configuration of a local cluster if file is the default one and does not exist. It returns the
+// full path of the new file, or "" if it wrote none.
 func makeConfig(file string) (made string, err error) {
 	if file != defaultConfig {
 		return "", nil

@@ -21,7 +21,8 @@ them. It changes nothing. Exit codes: 0 whole, 1 damaged or in use.`,
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if backup.IsFile(args[0]) {
-				return fmt.Errorf("%s is a backup, not a data directory: check it with \"%s backup verify\"", args[0], p.names.Other)
+				return fmt.Errorf("%s is a backup, not a data directory: check it with \"%s backup verify\"",
+					args[0], p.names.Other)
 			}
 			return replica.Check(args[0], p.stdout)
 		},
@@ -92,8 +93,10 @@ batches that are dropped, and the settings that differ from the cluster's.`,
 	fs := cmd.Flags()
 	fs.IntVarP(&o.Index, "index", "i", 0, "whose data it is: `INDEX` from 0")
 	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE` of the next epoch")
-	fs.StringVar(&o.KeyFile, "key", "", "`FILE` with the replica's private key in that epoch (default: replica-INDEX.pem beside the configuration)")
-	fs.BoolVar(&replay, "replay", false, "execute the batches after the last stable checkpoint again, even if an orderly stop saved them")
+	fs.StringVar(&o.KeyFile, "key", "",
+		"`FILE` with the replica's private key in that epoch (default: replica-INDEX.pem beside the configuration)")
+	fs.BoolVar(&replay, "replay", false,
+		"execute the batches after the last stable checkpoint again, even if an orderly stop saved them")
 	fs.BoolVar(&borrowed, "borrowed", false, "DIR holds the data of another replica, which you trust")
 	return cmd
 }
@@ -105,10 +108,12 @@ func (p *program) reportSeal(s *replica.Sealed) {
 		fmt.Fprintf(p.stderr, "warning: %s; later answers may have changed too\n", s.Changed)
 	}
 	if s.Lacks > 0 {
-		fmt.Fprintf(p.stderr, "warning: the state lacks %d later batches that were committed, and their answered requests would be lost; "+
+		fmt.Fprintf(p.stderr, "warning: the state lacks %d later batches that were committed, "+
+			"and their answered requests would be lost; "+
 			"let this replica catch up first, or seal the data of one that has them with --borrowed\n", s.Lacks)
 	}
 	if s.Undecided > 0 {
-		fmt.Fprintf(p.stderr, "warning: %d more batches were still being ordered, and are dropped; other replicas may have answered them\n", s.Undecided)
+		fmt.Fprintf(p.stderr, "warning: %d more batches were still being ordered, and are dropped; "+
+			"other replicas may have answered them\n", s.Undecided)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// founderKey is the key file of a replica that describe makes.
+// founderKey is the name of the replica key file that describe creates.
 const founderKey = identity.FounderKey
 
 func (p *program) describeCommand() *cobra.Command {
@@ -48,7 +48,7 @@ func (p *program) describe(dir, addr string, peerPort int) error {
 		return cli.Misused(fmt.Errorf("the address must be HOST or HOST:PORT, got %q", addr))
 	}
 	nodes[0].PeerPort = peerPort
-	node, err := founding.CheckAddress(nodes[0]) // before any file is written
+	node, err := founding.CheckAddress(nodes[0]) // validate the address before any file is written
 	if err != nil {
 		return cli.Misused(err)
 	}
@@ -74,7 +74,7 @@ func (p *program) describe(dir, addr string, peerPort int) error {
 
 type keyMaker func(file string) (ed25519.PrivateKey, error)
 
-// readOrMake reads a private key, or makes it if its file does not exist.
+// readOrMake reads a private key from file, or creates the key if the file does not exist.
 func (p *program) readOrMake(file, whose string, makeKey keyMaker) (ed25519.PrivateKey, error) {
 	key, err := identity.ReadKey(file)
 	if err == nil {

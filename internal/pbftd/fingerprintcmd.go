@@ -97,14 +97,14 @@ func checkCertificates(file string, c *config.Config) error {
 	return nil
 }
 
-// ownKeys says where this organisation's keys are in a configuration.
+// ownKeys records where this organisation's keys appear in a configuration.
 type ownKeys struct {
 	dir            string
-	replica, admin int // These are indexes, or -1 if the key file is not in dir.
+	replica, admin int // replica and admin index Nodes and Admins, or are -1 if the key file is not in dir.
 }
 
-// findOwnKeys fails if dir holds a key that the configuration lacks. A key file may be missing,
-// because the administrator's is best kept on another machine.
+// findOwnKeys locates the keys in dir in a configuration, and fails if it lacks one of them. A missing key file is not
+// an error, because the administrator's key is best kept on another machine.
 func findOwnKeys(dir string, c *config.Config) (own ownKeys, err error) {
 	var replicas []string
 	for _, n := range c.Nodes {
@@ -184,7 +184,8 @@ func (p *program) startLine(file string, own ownKeys) string {
 	return line
 }
 
-// warningsOf returns what could not be checked, and what gives some party more power than a founder has.
+// warningsOf returns warnings about anything that could not be checked, that gives some party more power than a founder
+// should have, or that makes a replica's address unusable.
 func warningsOf(c *config.Config, own ownKeys) (warnings []string) {
 	warn := func(applies bool, format string, args ...any) {
 		if applies {

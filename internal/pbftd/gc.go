@@ -12,27 +12,26 @@ import (
 	"github.com/pbft-go/pbft/config"
 )
 
-// The highest GOGC, by durability. On disk, saves allocate more, and most of the slowest batches
-// coincided with a collection at some replica.
+// These are the upper bounds on GOGC with durability memory and disk. The bound for disk is higher because saves
+// allocate more, and most of the slowest batches were found to coincide with a collection on some replica.
 const (
 	gcPercent       = 50
 	gcPercentOnDisk = 100
 )
 
-// A collection costs time for the part of the heap that has pointers. The state and the batches have
-// none, so letting the heap double would waste as much memory as they take, and gain little. The
-// garbage between two collections is therefore held to garbageBytes for each replica, or to one part
-// in garbageShare of a large heap.
+// The cost of a collection depends on the part of the heap that contains pointers. The state and the batches contain
+// none, so letting the heap double would waste as much memory as they occupy, for little gain. The garbage between two
+// collections is therefore limited to garbageBytes per replica or, for a large heap, to 1/garbageShare of its size.
 const (
 	garbageBytes = 48 * mib
 	garbageShare = 8
 )
 
-// crowdedInterval is the time between two warnings that the memory limit is too low.
+// crowdedInterval is the minimum time between two warnings that the memory limit is too low.
 const crowdedInterval = time.Minute
 
-// tuneMemory adapts the garbage collector and the caches in cfg to the memory that the process may
-// use. It must be called before any large allocation. The function that it returns ends the tuning.
+// tuneMemory adapts the garbage collector and the caches in cfg to the memory that the process may use. It must be
+// called before any large allocation. Calling stop ends the tuning.
 func tuneMemory(cfg *config.Config, replicas int, log *slog.Logger) (stop func()) {
 	limit := chooseLimit(os.Getenv("GOMEMLIMIT"), debug.SetMemoryLimit(-1), os.DirFS("/"))
 	if limit.bytes == 0 || limit.bytes >= minLimitForHugePages {
@@ -72,7 +71,7 @@ func (p *pacer) stop() {
 	p.stopped = true
 }
 
-// collected adapts to the present heap, and arranges to be called again after the next collection.
+// collected adapts GOGC to the current heap, and arranges to be called again after the next collection.
 func (p *pacer) collected() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -87,10 +86,12 @@ func (p *pacer) collected() {
 		debug.SetGCPercent(int(percent))
 	}
 	p.warnIfCrowded(live, time.Now())
-	runtime.AddCleanup(new(*byte), (*pacer).collected, p) // An object without pointers could share its memory.
+	// The sentinel contains a pointer, because the runtime packs tiny pointer-free objects together, and the cleanup might
+	// then never run.
+	runtime.AddCleanup(new(*byte), (*pacer).collected, p)
 }
 
-// percentFor returns GOGC for a heap with so many live bytes, of which a collection has to scan some.
+// percentFor returns GOGC for a heap of live bytes, of which a collection must scan scanned bytes.
 func (p *pacer) percentFor(live, scanned int64) int64 {
 	garbage := max(p.replicas*garbageBytes, live/garbageShare, scanned)
 	return min(p.maxPercent, 100*garbage/max(live, 1))

@@ -11,17 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hugeHeap is the size of the heap that may use huge pages. It reserves address space,
-// not memory.
+// hugeHeap is the number of bytes of heap that may use huge pages. Only address space is reserved for it, not memory.
 const hugeHeap = 1 << 30
 
-// adviseHugePages requests huge pages for the heap, on systems that provide them on
-// request. The tables of the state are accessed at random, and with small pages nearly
-// every access misses the TLB.
+// adviseHugePages requests huge pages for the heap, on systems that provide them only on request. The state's tables
+// are accessed at random, so with small pages nearly every access misses the TLB.
 //
-// Go has no function for this. So it allocates a slice, advises its address range
-// without touching it, and frees it: the heap then grows into that range. Not with the
-// race detector, which would touch the memory.
+// Go has no API for this. Instead, the function allocates a slice, calls madvise on its address range without touching
+// it, and frees it; the heap then grows into that range. This file is not built with the race detector, which would
+// touch the memory.
 func adviseHugePages() {
 	if thpDisabled(os.Getenv("GODEBUG")) {
 		return
@@ -31,12 +29,12 @@ func adviseHugePages() {
 		return
 	}
 	b := make([]byte, hugeHeap)
-	_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // small pages work as well
+	_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // on failure, small pages still work
 	runtime.KeepAlive(b)
-	runtime.GC() // or the next collection would only start at twice that size
+	runtime.GC() // otherwise the next collection would not start until the heap was twice that size
 }
 
-// thpDisabled reports whether GODEBUG disables huge pages. The last value counts.
+// thpDisabled reports whether GODEBUG disables transparent huge pages. If the setting is repeated, the last value wins.
 func thpDisabled(godebug string) (disabled bool) {
 	for setting := range strings.SplitSeq(godebug, ",") {
 		if value, ok := strings.CutPrefix(strings.TrimSpace(setting), "disablethp="); ok {
@@ -46,8 +44,8 @@ func thpDisabled(godebug string) (disabled bool) {
 	return disabled
 }
 
-// mayMap reports whether the process can reserve size bytes of address space. Go would
-// abort the program if it cannot.
+// mayMap reports whether the process can reserve size bytes of address space. It is checked first because the Go
+// runtime aborts the program if an allocation fails.
 func mayMap(size int) bool {
 	b, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	return err == nil && unix.Munmap(b) == nil

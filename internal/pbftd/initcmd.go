@@ -23,13 +23,12 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// Names of the files beside the configuration.
+// These files are written next to the configuration.
 const (
-	certificates = "cluster.crt" // certificates of all replicas
-	adminKey     = "admin.pem"   // key of the first client
+	certificates = "cluster.crt" // certificates holds the certificates of all replicas.
+	adminKey     = "admin.pem"   // adminKey holds the private key of the first administrator.
 )
 
-// initCommand returns the command init.
 func (p *program) initCommand() *cobra.Command {
 	var hosts []string
 	cmd := &cobra.Command{
@@ -47,7 +46,8 @@ Clients need keys, too: ` + adminKey + ` is that of the first one, who lets othe
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(_ *cobra.Command, args []string) error { return p.initCluster(args[0], hosts) },
 	}
-	cmd.Flags().StringSliceVar(&hosts, "hosts", nil, "one `HOST[:PORT],…` for each replica (default: four on this machine)")
+	cmd.Flags().StringSliceVar(&hosts, "hosts", nil,
+		"one `HOST[:PORT],…` for each replica (default: four on this machine)")
 	return cmd
 }
 
@@ -60,13 +60,13 @@ func (p *program) initCluster(dir string, hosts []string) error {
 	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s is there already: name another directory (%w)", file, fs.ErrExist)
 	}
-	data := "" // unknown for other hosts
+	data := "" // stays empty for other hosts, whose paths are unknown
 	if hosts == nil {
 		if data, err = filepath.Abs(filepath.Join(dir, "data")); err != nil {
 			return err
 		}
 	}
-	checked, err := config.Parse(file, configOf(nodes, "", data)) // before any file is written
+	checked, err := config.Parse(file, configOf(nodes, "", data)) // validate before any file is written
 	if err != nil {
 		return cli.BadConfig(err)
 	}
@@ -88,8 +88,8 @@ func (p *program) initCluster(dir string, hosts []string) error {
 	return err
 }
 
-// makeKeys makes the private keys of all replicas beside a configuration, and their certificates.
-// It puts the public keys into nodes.
+// makeKeys creates the private keys and certificates of all replicas next to the configuration file, and stores the
+// public keys in nodes.
 func makeKeys(file string, nodes []config.Node) error {
 	var all []byte
 	for i := range nodes {
@@ -134,9 +134,9 @@ func nodesOf(hosts []string) ([]config.Node, error) {
 	return nodes, nil
 }
 
-// configOf returns the configuration of a new cluster. Its id is random, so that it
-// does not depend on the addresses. On one machine it also has a data directory of its
-// own, because another cluster may have left data in the default one.
+// configOf returns the configuration of a new cluster. Its ID is random, so that it does not depend on the addresses. A
+// cluster on a single machine also gets its own data directory, because another cluster may have left data in the
+// default one.
 func configOf(nodes []config.Node, admin, data string) []byte {
 	var id crypto.ClusterID
 	_, _ = rand.Read(id[:]) // never fails
@@ -173,8 +173,10 @@ func (p *program) printMade(dir string, nodes []config.Node, admin, hosts bool) 
 	line(certificates, "for curl --cacert and the like")
 	if !hosts {
 		file := cli.Quote(filepath.Join(dir, defaultConfig))
-		fmt.Fprintf(p.stdout, "\nStart it: %s --all -c %s\nUse it:   %s -c %s submit hello\n", p.names.Self, file, p.names.Other, file)
+		fmt.Fprintf(p.stdout, "\nStart it: %s --all -c %s\nUse it:   %s -c %s submit hello\n",
+			p.names.Self, file, p.names.Other, file)
 		return
 	}
-	fmt.Fprintf(p.stdout, "\nStart replica 0 on its host, beside %s and its key file: %s -i 0\n", defaultConfig, p.names.Self)
+	fmt.Fprintf(p.stdout, "\nStart replica 0 on its host, beside %s and its key file: %s -i 0\n",
+		defaultConfig, p.names.Self)
 }

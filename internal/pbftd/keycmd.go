@@ -17,7 +17,6 @@ import (
 	"github.com/pbft-go/pbft/server/replica"
 )
 
-// keyCommand returns the command key.
 func (p *program) keyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "key FILE",
@@ -30,7 +29,8 @@ there first. The file stays on the replica's host; the line may go anywhere.`,
 			key, err := identity.ReadKey(args[0])
 			if errors.Is(err, fs.ErrNotExist) {
 				if key, err = identity.MakeReplicaKey(args[0]); err == nil {
-					fmt.Fprintf(p.stderr, "%s: made %s: keep it on this host, with a backup that nobody else can read\n", p.names.Short, args[0])
+					fmt.Fprintf(p.stderr, "%s: made %s: keep it on this host, with a backup that nobody else can read\n",
+						p.names.Short, args[0])
 				}
 			}
 			if err != nil {
@@ -47,13 +47,13 @@ func keyFile(config string, index int) string {
 	return filepath.Join(filepath.Dir(config), identity.ReplicaKey(index))
 }
 
-// of returns the options of one replica.
+// of returns the options for the replica with the given index.
 func (o *options) of(cfg *config.Config, index int) replica.Options {
 	r := o.Options
 	r.Config, r.Index = cfg, index
 	if r.KeyFile == "" && cfg.Keyed() {
 		r.KeyFile = keyFile(o.config, index)
-		// A founder makes its key before it has an index, so that file has none in its name.
+		// A founder creates its key before it has an index, so that file's name contains none.
 		if founded := filepath.Join(filepath.Dir(o.config), founderKey); !exists(r.KeyFile) && exists(founded) {
 			r.KeyFile = founded
 		}

@@ -13,19 +13,19 @@ import (
 	"github.com/pbft-go/pbft/server/logqueue"
 )
 
-// logs holds the loggers of a process. They are asynchronous: a slow reader does not
-// block them.
+// logs holds the loggers of a process. They are asynchronous, so a slow reader of the log does not block the caller.
 type logs struct {
-	process  *slog.Logger   // for messages about all replicas
-	replicas []*slog.Logger // by index
+	process  *slog.Logger   // process logs messages that concern the whole process.
+	replicas []*slog.Logger // replicas has a logger for each replica that runs, in order.
 	files    []*logFile
 	queues   []*logqueue.Queue
-	out      io.Writer // destination of process, for raw text
+	out      io.Writer // out is the destination of process, for writing raw text.
 }
 
-// openLogs creates one logger per replica, writing to stderr or to a file for each.
+// openLogs creates one logger per replica. They all write to stderr, or each writes to its own file.
 func openLogs(stderr io.Writer, o *options, indices []int) (*logs, error) {
-	levels := map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}
+	levels := map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn,
+		"error": slog.LevelError}
 	level, known := levels[o.logLevel]
 	switch {
 	case o.logLevel == "" && o.logToFile:
@@ -101,7 +101,7 @@ func (l *logFile) Write(b []byte) (int, error) {
 	return l.f.Write(b)
 }
 
-// reopen opens the file with the configured name, which may be a new one.
+// reopen opens the file by its name again, and creates it if it was rotated away.
 func (l *logFile) reopen() error {
 	f, err := os.OpenFile(l.name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -111,6 +111,6 @@ func (l *logFile) reopen() error {
 	old := l.f
 	l.f = f
 	l.mu.Unlock()
-	_ = old.Close() // all lines are written; it is nil at first
+	_ = old.Close() // writes are unbuffered, so nothing is lost; old is nil on the first call
 	return nil
 }

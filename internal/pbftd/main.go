@@ -1,5 +1,10 @@
-// Package pbftd is the command line that runs one replica of a PBFT cluster, or all
-// replicas of a configuration file in one process.
+// Package pbftd implements the server's command line. It runs one replica of a PBFT cluster, or all replicas of a
+// configuration file in one process, and has subcommands that create clusters and work on stopped replicas' data. It is
+// an implementation detail of the commands cmd/pbftd and server.
+//
+// main.go defines the flags, and serve.go runs the replicas, with the help of signals.go, logging.go, pprof.go and
+// banner.go. The subcommands are in the files named *cmd.go, in configuration.go and in restoredir.go. memory.go,
+// cgroup.go, gc.go and hugepages_*.go adapt the process to the memory that it may use.
 package pbftd
 
 import (
@@ -22,7 +27,7 @@ const (
 	exitOK          = 0
 	exitFailed      = 1
 	exitUsage       = cli.ExitInvalid
-	exitInterrupted = 130 // as a shell reports SIGINT
+	exitInterrupted = 130 // the code that a shell reports for SIGINT
 )
 
 // programName is shown by --version and /healthz.
@@ -38,13 +43,13 @@ func Main(names cli.Names) int {
 	return p.main(os.Args[1:])
 }
 
-// program has everything that a command line uses from its environment.
+// program holds everything that the command line needs from its environment, so that tests can replace it.
 type program struct {
 	names          cli.Names
 	stdin          io.Reader
 	stdout, stderr io.Writer
-	signals        func() <-chan os.Signal // returns the signals for a running replica
-	exit           func(code int)          // called for a second signal
+	signals        func() <-chan os.Signal // signals starts catching the signals that a replica handles.
+	exit           func(code int)          // exit ends the process at once, without a graceful stop.
 	start          func(replica.Options) (runner, error)
 }
 
@@ -65,7 +70,7 @@ func (p *program) main(args []string) int {
 	return exitFailed
 }
 
-// briefly waits up to a second for f, which writes to a reader that may be blocked.
+// briefly runs f and waits up to a second for it to return. It is for output that blocks if nobody reads it.
 func briefly(f func()) {
 	done := make(chan struct{})
 	go func() {
@@ -131,7 +136,7 @@ func (p *program) command() *cobra.Command {
 
 // options are the flags of the root command.
 type options struct {
-	replica.Options // for every replica that runs
+	replica.Options // Options is the template for every replica that runs.
 	indexGiven      bool
 	all             bool
 	config          string
@@ -148,26 +153,30 @@ func (o *options) define(fs *pflag.FlagSet) {
 	fs.IntVarP(&o.Index, "index", "i", 0, "which entry of the configuration's nodes to be: `INDEX` from 0")
 	fs.BoolVar(&o.all, "all", false, "run every replica of the configuration in this process")
 	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE`")
-	fs.Func("log_to_file", "`True` or False, also as -lf: log to log_<index> in this directory, at level debug", o.setLogToFile)
+	fs.Func("log_to_file", "`True` or False, also as -lf: log to log_<index> in this directory, at level debug",
+		o.setLogToFile)
 	fs.StringVar(&o.logFormat, "log-format", "text", "text or json")
 	fs.StringVar(&o.logLevel, "log-level", "", "debug, info, warn or error (default info, or debug for a file)")
 	fs.StringVar(&o.pprof, "pprof", "", "serve profiles over HTTP at this `ADDRESS`; a port alone is one of 127.0.0.1")
-	fs.StringVar(&o.KeyFile, "key", "", "`FILE` with this replica's private key (default: replica-INDEX.pem or replica.pem beside the configuration)")
+	fs.StringVar(&o.KeyFile, "key", "",
+		"`FILE` with this replica's private key (default: replica-INDEX.pem or replica.pem beside the configuration)")
 	fs.StringVar(&o.TLSCert, "tls-cert", "",
 		"`FILE` with another certificate, such as one for browsers, for the names in it; read again when it changes")
 	fs.StringVar(&o.TLSKey, "tls-key", "", "`FILE` with the key of --tls-cert")
-	fs.BoolVar(&o.insecure, "insecure", false, "allow addresses outside this machine although the configuration has no keys")
-	fs.IntVar(&o.gomaxprocs, "gomaxprocs", 0, "how many threads run Go code at once, `N` (default: one per CPU that the process may use)")
+	fs.BoolVar(&o.insecure, "insecure", false,
+		"allow addresses outside this machine although the configuration has no keys")
+	fs.IntVar(&o.gomaxprocs, "gomaxprocs", 0,
+		"how many threads run Go code at once, `N` (default: one per CPU that the process may use)")
 }
 
 // defaultConfig is the default configuration file.
 const defaultConfig = "pbft.yaml"
 
-// oldFlags are flags of the original program: see cli.ReplaceFlags.
+// oldFlags maps the original program's flags to the current ones; see cli.ReplaceFlags.
 var oldFlags = map[string]string{"-lf": "--log_to_file", "--log-to-file": "--log_to_file"}
 
-// setLogToFile reads a flag that needs a value, as in the original program. Unlike
-// there, False means false.
+// setLogToFile parses the value of --log_to_file. The flag requires a value, as it did in the original program, but
+// here False really means false.
 func (o *options) setLogToFile(s string) error {
 	switch strings.ToLower(s) {
 	case "true", "1", "yes", "on":

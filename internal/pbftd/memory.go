@@ -12,14 +12,14 @@ import (
 const mib = 1 << 20
 
 const (
-	// minLimitForHugePages is the lowest limit under which the heap uses huge pages. The kernel charges
-	// a whole huge page of which the runtime believes that it has given most back.
+	// minLimitForHugePages is the lowest memory limit at which the heap uses huge pages. The kernel charges for a whole
+	// huge page even when the runtime believes that it has returned most of it.
 	minLimitForHugePages = 2048 * mib
 	// programBytes is what the kernel charges for the program's code, which the runtime does not count.
 	programBytes = 32 * mib
 
-	// defaultCache is the default of history_bytes and of result_cache. Under a limit, each of them
-	// gets at most one part in cacheShare of a replica's memory, but at least minCache.
+	// defaultCache is the default of history_bytes and of result_cache. Under a memory limit, each of them gets at most
+	// 1/cacheShare of a replica's memory, but no less than minCache.
 	defaultCache = 64 * mib
 	cacheShare   = 16
 	minCache     = 4 * mib
@@ -28,13 +28,13 @@ const (
 // A memoryLimit is how much memory the process may use.
 type memoryLimit struct {
 	bytes  int64  // bytes is 0 if there is no limit.
-	source string // source is fromEnvironment, or the file that has the limit.
+	source string // source is fromEnvironment, or the name of the file that sets the limit.
 }
 
 const fromEnvironment = "GOMEMLIMIT"
 
-// chooseLimit returns the limit that the runtime has parsed from GOMEMLIMIT if that is set, even to
-// "off", and otherwise that of the container.
+// chooseLimit returns the process's memory limit. If GOMEMLIMIT is set, even to "off", that is the value that the
+// runtime parsed from it. Otherwise it is the container's limit.
 func chooseLimit(variable string, parsed int64, root fs.FS) memoryLimit {
 	switch {
 	case variable == "":
@@ -45,8 +45,8 @@ func chooseLimit(variable string, parsed int64, root fs.FS) memoryLimit {
 	return memoryLimit{bytes: parsed, source: fromEnvironment}
 }
 
-// forRuntime returns the limit for Go's runtime. The kernel kills a process that exceeds the limit
-// of its container, and the runtime only aims at its own, so that one is lower.
+// forRuntime returns the limit to give to the Go runtime. The runtime's limit is only a target, whereas the kernel
+// kills a process that exceeds its container's limit, so a container's limit is reduced by a margin.
 func (l memoryLimit) forRuntime() int64 {
 	if l.source == fromEnvironment {
 		return l.bytes
@@ -54,8 +54,8 @@ func (l memoryLimit) forRuntime() int64 {
 	return max(l.bytes-l.bytes/20-programBytes, l.bytes/2)
 }
 
-// fit lowers the caches that have their default sizes, and warns if so many replicas may still need
-// more than the limit. The other large values are agreed, so one replica cannot change them.
+// fit shrinks the caches that are at their default sizes, and warns if the given number of replicas may still need more
+// than the limit. The other large settings are shared by the cluster, so a single replica cannot change them.
 func (l memoryLimit) fit(cfg *config.Config, replicas int, log *slog.Logger) {
 	each := l.bytes / int64(replicas)
 	for _, cache := range []*int{&cfg.HistoryBytes, &cfg.ResultCache} {
@@ -72,16 +72,18 @@ func (l memoryLimit) fit(cfg *config.Config, replicas int, log *slog.Logger) {
 		log.Warn("the memory limit is too low for a replica under load, even without a state; raise it (docs/memory.md)",
 			"needed_without_state_mib", int64(replicas)*base/mib, "needed_mib", needed)
 	case each < base+state:
-		log.Warn("a state of max_state_bytes does not fit into the memory limit; raise the limit, or lower max_state_bytes (docs/memory.md)",
-			"max_state_mib", cfg.MaxStateBytes/mib, "state_that_fits_mib", (each-base)*mib/stateMemory(mib)/mib, "needed_mib", needed)
+		log.Warn("a state of max_state_bytes does not fit into the memory limit; "+
+			"raise the limit, or lower max_state_bytes (docs/memory.md)",
+			"max_state_mib", cfg.MaxStateBytes/mib, "state_that_fits_mib", (each-base)*mib/stateMemory(mib)/mib,
+			"needed_mib", needed)
 	}
 }
 
 // stateMemory returns the memory that a state of the given size takes, with its checkpoints and garbage.
 func stateMemory(size int64) int64 { return size + size/2 }
 
-// baseMemory returns what a replica needs beside its state under a steady load of small requests,
-// by the formula of docs/memory.md.
+// baseMemory returns the memory that a replica needs in addition to its state under a steady load of small requests,
+// using the formula in docs/memory.md.
 func baseMemory(cfg *config.Config) int64 {
 	const fixed = 96*mib + garbageBytes
 	history := int64(cfg.HistoryBytes)

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	_ "net/http/pprof" // for http.DefaultServeMux
+	_ "net/http/pprof" // registers its handlers on http.DefaultServeMux
 	"strings"
 	"time"
 
@@ -22,14 +22,14 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("--pprof: %w: choose another address", err)
 	}
-	server := &http.Server{ReadHeaderTimeout: 10 * time.Second} // with the handlers of package pprof
+	server := &http.Server{ReadHeaderTimeout: 10 * time.Second} // serves http.DefaultServeMux
 	go server.Serve(ln)                                         //nolint:errcheck // ends with an error always, at the stop
 	log.Info("profiles are served", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
 	return func() { _ = server.Close() }, nil
 }
 
-// pprofAddr completes an address. The default host is localhost, because profiles show
-// memory contents.
+// pprofAddr turns the value of --pprof into a full address. The host defaults to 127.0.0.1, because profiles reveal the
+// contents of memory.
 func pprofAddr(s string) (string, error) {
 	if !strings.Contains(s, ":") {
 		s = ":" + s

@@ -21,9 +21,9 @@ import (
 	"github.com/pbft-go/pbft/server/replica"
 )
 
-// restoration has the flags of the command restore.
+// restoration holds the arguments of the restore command.
 type restoration struct {
-	options // of one replica
+	options // options is used when a single replica is restored.
 	file    string
 	from    string
 	hosts   []string
@@ -55,11 +55,13 @@ and put the lines that this prints under sealed, in all files.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.file = args[0]
 			if r.from == "" {
-				return cli.Misused(errors.New("which cluster was backed up? Name its configuration by --from: the keys in it prove the state"))
+				return cli.Misused(errors.New("which cluster was backed up? Name its configuration by --from: " +
+					"the keys in it prove the state"))
 			}
 			one := cmd.Flags().Changed("index") && cmd.Flags().Changed("config")
 			if one == (len(args) == 2) || one && r.hosts != nil {
-				return cli.Misused(errors.New("restore needs either a directory for the new cluster, or -c and -i for one replica of it"))
+				return cli.Misused(errors.New("restore needs either a directory for the new cluster, " +
+					"or -c and -i for one replica of it"))
 			}
 			return p.withBackup(r, func(b *openBackup) error {
 				if one {
@@ -74,7 +76,8 @@ and put the lines that this prints under sealed, in all files.`,
 	fs.StringSliceVar(&r.hosts, "hosts", nil, "one `HOST[:PORT],…` for each replica (default: all on this machine)")
 	fs.IntVarP(&r.Index, "index", "i", 0, "make the data of one replica only: `INDEX` from 0")
 	fs.StringVarP(&r.config, "config", "c", defaultConfig, "configuration `NEW` of the new cluster, with -i")
-	fs.StringVar(&r.KeyFile, "key", "", "`FILE` with that replica's private key (default: replica-INDEX.pem beside the configuration)")
+	fs.StringVar(&r.KeyFile, "key", "",
+		"`FILE` with that replica's private key (default: replica-INDEX.pem beside the configuration)")
 	return cmd
 }
 
@@ -117,7 +120,7 @@ func (p *program) warnAll(warnings []string) {
 	}
 }
 
-// restore makes the data of replicas.
+// restore creates the data directories of the replicas in keys, which maps their indices to their key files.
 func (b *openBackup) restore(next *config.Config, keys map[int]string) (*replica.Restored, error) {
 	done, err := replica.Restore(replica.RestoreOptions{Backup: b.whole, From: b.from, Config: next, KeyFiles: keys})
 	if err != nil {
@@ -126,7 +129,7 @@ func (b *openBackup) restore(next *config.Config, keys map[int]string) (*replica
 	return done, nil
 }
 
-// explain adds the backup's name to an error, and the remedy for damage.
+// explain adds the backup's name to an error and, if the backup is damaged, advice on what to do.
 func (b *openBackup) explain(err error) error {
 	if _, damaged := errors.AsType[*backup.DamageError](err); damaged {
 		err = fmt.Errorf("%w; use another copy of it, or another backup", err)
@@ -134,7 +137,7 @@ func (b *openBackup) explain(err error) error {
 	return fmt.Errorf("%s: %w", b.name, err)
 }
 
-// restoreReplica makes the data of one replica, and prints its vote.
+// restoreReplica creates the data directory of one replica, and prints its vote.
 func (p *program) restoreReplica(r *restoration, b *openBackup) error {
 	next, err := config.Load(r.config)
 	if err != nil {
@@ -158,7 +161,7 @@ func (p *program) restoreReplica(r *restoration, b *openBackup) error {
 	return nil
 }
 
-// restoreCluster makes the files of a new cluster.
+// restoreCluster creates all the files of a new cluster in dir.
 func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) error {
 	next, err := r.newConfig(b, dir)
 	if err != nil {
@@ -176,18 +179,20 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 		return errors.Join(err, target.abandon())
 	}
 	p.printMade(dir, next.Nodes, next.Signed(), r.hosts != nil)
-	fmt.Fprintf(p.stdout, "\nIt begins with %s.\nThese settings come from the backup:\n\n%s", done.Backup, b.head.Header.DescribeSettings())
+	fmt.Fprintf(p.stdout, "\nIt begins with %s.\nThese settings come from the backup:\n\n%s", done.Backup,
+		b.head.Header.DescribeSettings())
 	if next.Signed() {
 		fmt.Fprintf(p.stdout, "\n%s is the key of one more administrator, %s.\n", adminKey, next.Admins[0])
 	}
 	if r.hosts != nil {
-		fmt.Fprintf(p.stdout, "\nGive each host its directory of %s, too: data/0 to replica 0.\n", cli.Quote(filepath.Join(dir, dataName)))
+		fmt.Fprintf(p.stdout, "\nGive each host its directory of %s, too: data/0 to replica 0.\n",
+			cli.Quote(filepath.Join(dir, dataName)))
 	}
 	return nil
 }
 
-// newConfig returns the configuration of the new cluster, as yet without keys. What replicas agree on
-// comes from the backup, where it is certified, since the file may be of another time.
+// newConfig returns the configuration of the new cluster, without keys so far. The shared settings come from the
+// backup, where they are certified, because the old configuration file may be older or newer than the backup.
 func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, error) {
 	next, err := b.from.WithShared(config.EncodeValues(b.head.Header.Latest()))
 	if err != nil {
@@ -215,8 +220,10 @@ func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, erro
 	return next, nil
 }
 
-// fillCluster makes the keys and the data of a cluster, and returns the text of its configuration.
-func (r *restoration) fillCluster(b *openBackup, dir string, next *config.Config) (done *replica.Restored, text []byte, err error) {
+// fillCluster creates the keys and the data of a cluster, and returns the text of its configuration.
+func (r *restoration) fillCluster(
+	b *openBackup, dir string, next *config.Config,
+) (done *replica.Restored, text []byte, err error) {
 	file := filepath.Join(dir, defaultConfig)
 	if err := makeKeys(file, next.Nodes); err != nil {
 		return nil, nil, err
@@ -228,7 +235,7 @@ func (r *restoration) fillCluster(b *openBackup, dir string, next *config.Config
 		}
 		next.Admins = append([]string{crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey))}, next.Admins...)
 	}
-	if _, err := textOf(file, next); err != nil { // before the state is read
+	if _, err := textOf(file, next); err != nil { // fail early, before the state is read
 		return nil, nil, err
 	}
 	keys := make(map[int]string)
@@ -248,7 +255,7 @@ func (r *restoration) fillCluster(b *openBackup, dir string, next *config.Config
 	return done, text, err
 }
 
-// textOf returns the file of a configuration, if it is valid.
+// textOf returns a configuration as YAML, after checking that the text is valid.
 func textOf(file string, c *config.Config) ([]byte, error) {
 	text, err := c.YAML()
 	if err == nil {

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// dataName is the directory with the replicas' data, beside the configuration.
+	// dataName is the directory next to the configuration file that holds the replicas' data.
 	dataName = "data"
 
 	// unfinishedName marks a directory that restore has not completed. The last step renames it
@@ -23,7 +23,7 @@ const (
 type clusterDir struct {
 	path string
 	made bool     // made is true if the directory did not exist before.
-	mark *os.File // mark is locked, so that no other restore takes the directory for abandoned.
+	mark *os.File // mark is kept locked, so that another restore does not consider the directory abandoned.
 }
 
 // openClusterDir claims a directory that is missing or empty, or that an interrupted restore has
@@ -34,7 +34,7 @@ func openClusterDir(path string) (*clusterDir, error) {
 	if err := os.MkdirAll(path, 0o755); err != nil {
 		return nil, err
 	}
-	if _, err := d.leftovers(); err != nil { // before the mark is put among somebody's files
+	if _, err := d.leftovers(); err != nil { // check first, so that no mark is left among unrelated files
 		return nil, err
 	}
 	if d.mark, err = os.OpenFile(filepath.Join(path, unfinishedName), os.O_WRONLY|os.O_CREATE, 0o644); err != nil { //nolint:gosec // the configuration is public
@@ -42,7 +42,7 @@ func openClusterDir(path string) (*clusterDir, error) {
 	}
 	if err = syscall.Flock(int(d.mark.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		err = fmt.Errorf("another restore is filling %s: wait for it, or name another directory", path)
-	} else { // other errors mean a file system without locks, which the data directories report
+	} else { // any other error means that locks are unsupported, which opening the data directories will report
 		err = d.clear()
 	}
 	if err != nil {
@@ -66,7 +66,8 @@ func (d *clusterDir) leftovers() (names []string, err error) {
 		case marked && (isKey || name == adminKey || name == certificates || name == dataName):
 			names = append(names, name)
 		default:
-			return nil, fmt.Errorf("%s is there already: name another directory, or an empty one; this one has %s (%w)", d.path, name, fs.ErrExist)
+			return nil, fmt.Errorf("%s is there already: name another directory, or an empty one; this one has %s (%w)",
+				d.path, name, fs.ErrExist)
 		}
 	}
 	return names, nil
@@ -81,7 +82,7 @@ func (d *clusterDir) clear() error {
 	return err
 }
 
-// commit completes the directory with the text of its configuration file.
+// commit completes the directory by writing text to the mark and renaming that to the configuration file.
 func (d *clusterDir) commit(text []byte) error {
 	if err := d.mark.Truncate(0); err != nil {
 		return err
@@ -102,7 +103,7 @@ func (d *clusterDir) commit(text []byte) error {
 	return errors.Join(dir.Sync(), dir.Close(), d.mark.Close())
 }
 
-// abandon leaves the directory as restore found it, or empty.
+// abandon removes everything that restore has written, including the directory itself if restore created it.
 func (d *clusterDir) abandon() error {
 	defer func() { _ = d.mark.Close() }()
 	err := d.clear()

@@ -15,7 +15,7 @@ import (
 
 // runner is a replica whose ports are open.
 type runner interface {
-	// Run serves until ctx ends (nil) or the replica halts.
+	// Run serves until ctx ends, when it returns nil, or until the replica halts.
 	Run(ctx context.Context) error
 }
 
@@ -76,7 +76,7 @@ func (p *program) serve(o *options) error {
 	})
 }
 
-// check validates the flags without the configuration.
+// check validates the flags as far as is possible without the configuration.
 func (o *options) check() error {
 	switch {
 	case o.all && o.indexGiven:
@@ -84,7 +84,8 @@ func (o *options) check() error {
 	case !o.all && !o.indexGiven:
 		return errors.New("which replica? Give -i INDEX, or --all for every replica of the configuration in this process")
 	case o.all && o.KeyFile != "":
-		return errors.New("both --all and --key: every replica needs a key of its own, which is looked for beside the configuration")
+		return errors.New("both --all and --key: " +
+			"every replica needs a key of its own, which is looked for beside the configuration")
 	case (o.TLSCert == "") != (o.TLSKey == ""):
 		return errors.New("--tls-cert and --tls-key belong together: give both")
 	case o.gomaxprocs < 0:
@@ -93,7 +94,7 @@ func (o *options) check() error {
 	return nil
 }
 
-// indices returns the replicas to run, out of n.
+// indices returns the indices of the replicas to run, given that the configuration has n nodes.
 func (o *options) indices(n int) ([]int, error) {
 	switch {
 	case o.all:
@@ -106,7 +107,8 @@ func (o *options) indices(n int) ([]int, error) {
 		return nil, cli.Misused(fmt.Errorf("index %d is out of range: %s has nodes 0 to %d", o.Index, o.config, n-1))
 	case o.Index >= n:
 		return nil, cli.Misused(fmt.Errorf("index %d is out of range: %s has nodes 0 to %d; "+
-			"if the replica was added since that file was written, use the one that \"pbft member list --file\" prints", o.Index, o.config, n-1))
+			"if the replica was added since that file was written, use the one that \"pbft member list --file\" prints",
+			o.Index, o.config, n-1))
 	}
 	return []int{o.Index}, nil
 }
@@ -127,7 +129,7 @@ func (p *program) open(o *options, cfg *config.Config, indices []int, logs *logs
 	return runners, nil
 }
 
-// announce logs warnings about the configuration.
+// announce logs notes and warnings about the configuration.
 func announce(log *slog.Logger, cfg *config.Config) {
 	for _, note := range cfg.Notes {
 		log.Info("configuration adjusted", "what", note)
@@ -137,10 +139,12 @@ func announce(log *slog.Logger, cfg *config.Config) {
 	} else if cfg.Keyed() {
 		log.Warn("clients have no keys: whoever reaches a public port can order and read everything")
 	} else {
-		log.Warn("replicas use development keys: whoever knows the configuration can speak for them; their ports must not be reachable by strangers")
+		log.Warn("replicas use development keys: whoever knows the configuration can speak for them; " +
+			"their ports must not be reachable by strangers")
 	}
 	if cfg.Durability == config.Memory {
-		log.Warn("durability is memory: a replica that restarts has lost its promises and only follows; if more than f restart, the cluster stops, and if all do, everything is gone", "f", cfg.F())
+		log.Warn("durability is memory: a replica that restarts has lost its promises and only follows; "+
+			"if more than f restart, the cluster stops, and if all do, everything is gone", "f", cfg.F())
 	}
 }
 
@@ -154,7 +158,7 @@ type process struct {
 	done    chan struct{}
 }
 
-// begin starts to handle signals.
+// begin returns a process that is already handling signals.
 func (p *program) begin(logs *logs) *process {
 	l := &process{logs: logs, exit: p.exit, done: make(chan struct{})}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
@@ -162,8 +166,8 @@ func (p *program) begin(logs *logs) *process {
 	return l
 }
 
-// stop ends the replicas. Before they run, it ends the process at once, even if a
-// replica is still reading its log.
+// stop tells the replicas to stop. If they are not running yet, it exits the process at once, even if a replica is
+// still reading its log.
 func (l *process) stop() {
 	l.cancel()
 	if !l.running.Load() {

@@ -9,33 +9,33 @@ import (
 	"time"
 )
 
-// handOverTime bounds how long a primary takes to hand over its view. No signal ends
-// the process before.
+// handOverTime bounds how long a primary takes to hand over its view. A second signal does not end the process until
+// this much time has passed since the first.
 const handOverTime = time.Second
 
-// catchSignals returns the signals that a running replica handles. Other commands keep
-// the default behaviour.
+// catchSignals returns a channel with the signals that a running replica handles. Other commands keep the default
+// behaviour.
 //
-// PIPE and TTOU are sent for writes to a closed log or to a terminal from the
-// background: the line is lost, but the replica continues. TSTP and CONT suspend and
-// resume it, as for every program.
+// SIGPIPE and SIGTTOU, which result from writing to a closed log or from writing to a terminal in the background, are
+// ignored: the line may be lost, but the replica continues. SIGTSTP and SIGCONT suspend and resume the process as
+// usual.
 func catchSignals() <-chan os.Signal {
 	signal.Ignore(syscall.SIGPIPE, syscall.SIGTTOU)
 	c := make(chan os.Signal, 8)
 	signal.Notify(c, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)
-	if !signal.Ignored(syscall.SIGHUP) { // otherwise nohup started the process
+	if !signal.Ignored(syscall.SIGHUP) { // under nohup, it must stay ignored
 		signal.Notify(c, syscall.SIGHUP)
 	}
 	return c
 }
 
-// watchSignals handles signals until the process is done. The first one that ends it
-// stops the replicas gracefully. A second one ends it at once, but not before the primary
-// has handed over its view: process managers often send the same signal twice.
+// watchSignals handles signals until the process is done. The first terminating signal stops the replicas gracefully. A
+// second one exits immediately, except that it gives the primary time to hand over its view, because process managers
+// often send the same signal twice.
 func (l *process) watchSignals(signals <-chan os.Signal) {
 	terminal := hasTerminal()
-	var stopping time.Time    // zero: running
-	var exit <-chan time.Time // nil: no second signal
+	var stopping time.Time    // when the first terminating signal arrived, or zero
+	var exit <-chan time.Time // nil until a second one arrives
 	for {
 		select {
 		case s := <-signals:
@@ -57,8 +57,8 @@ func (l *process) watchSignals(signals <-chan os.Signal) {
 	}
 }
 
-// ends does what a signal asks for, and reports whether it ends the process. terminal
-// tells whether the process was started from one.
+// ends acts on a signal, and reports whether it is one that ends the process. terminal says whether the process was
+// started from a terminal.
 func (l *process) ends(s os.Signal, terminal bool) bool {
 	switch s {
 	case syscall.SIGHUP:
@@ -76,8 +76,8 @@ func (l *process) ends(s os.Signal, terminal bool) bool {
 	return s != syscall.SIGUSR2
 }
 
-// hasTerminal reports whether the process has a terminal. After a terminal closes, the
-// process has none when HUP arrives.
+// hasTerminal reports whether the process has a controlling terminal. If SIGHUP was caused by closing the terminal, the
+// process no longer has one by the time the signal arrives.
 func hasTerminal() bool {
 	f, err := os.Open("/dev/tty")
 	return err == nil && f.Close() == nil
@@ -85,5 +85,5 @@ func hasTerminal() bool {
 
 // writeStacks writes the stacks of all goroutines.
 func writeStacks(w io.Writer) {
-	_ = pprof.Lookup("goroutine").WriteTo(w, 2) // an error could not be reported anywhere
+	_ = pprof.Lookup("goroutine").WriteTo(w, 2) // there is nowhere to report an error
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine/log"
 )
 
-// application wraps the state machine for the executor. It measures the present batch,
-// and says in which line the application panicked.
+// application wraps the state machine for the executor. It times the batch that is being applied, and adds the source
+// position to any panic in the application.
 type application struct {
 	statemachine.StateMachine
 	applying *stopwatch
@@ -24,7 +24,8 @@ func (a application) Apply(b *statemachine.Batch, st statemachine.State, r *stat
 	defer func() {
 		a.applying.run(false)
 		if v := recover(); v != nil {
-			panic(fmt.Sprintf("the application panicked%s in batch %d, of %d operations, after %d results: %v", origin(), b.N, len(b.Ops), r.Len(), v))
+			panic(fmt.Sprintf("the application panicked%s in batch %d, of %d operations, after %d results: %v",
+				origin(), b.N, len(b.Ops), r.Len(), v))
 		}
 	}()
 	a.StateMachine.Apply(b, st, r)
@@ -33,7 +34,7 @@ func (a application) Apply(b *statemachine.Batch, st statemachine.State, r *stat
 // MaxVersion implements statemachine.Versioned.
 func (a application) MaxVersion() uint64 { return statemachine.MaxVersion(a.StateMachine) }
 
-// Restored implements statemachine.Restorer, if the application does.
+// Restored implements statemachine.Restorer. It does nothing if the application is not a Restorer.
 func (a application) Restored(n uint64, st statemachine.State) error {
 	if r, ok := a.StateMachine.(statemachine.Restorer); ok {
 		return r.Restored(n, st)
@@ -41,7 +42,7 @@ func (a application) Restored(n uint64, st statemachine.State) error {
 	return nil
 }
 
-// Read implements statemachine.Reader, if the application does.
+// Read implements statemachine.Reader. It refuses the read if the application is not a Reader.
 func (a application) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	if r, reads := a.StateMachine.(statemachine.Reader); reads {
 		return r.Read(op, st, b)
@@ -49,7 +50,8 @@ func (a application) Read(op []byte, st statemachine.View, b []byte) (result []b
 	return b, false
 }
 
-// origin returns the line that panicked. A deferred function that recovers calls it.
+// origin returns " at file:line" for the statement that panicked, or "" if there is none. It must be called from a
+// deferred function, while the panicking frames are still on the stack.
 func origin() string {
 	pcs := make([]uintptr, 32)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(1, pcs)])
@@ -69,8 +71,8 @@ var applications = map[string]func() statemachine.StateMachine{
 	"kv":  func() statemachine.StateMachine { return kv.New() },
 }
 
-// CheckStateMachine returns an error if New does not know the application that a
-// configuration names. A program with its own application need not call it.
+// CheckStateMachine returns an error unless name is one of the built-in applications. A program that sets
+// Options.StateMachine does not need to call it.
 func CheckStateMachine(name string) error {
 	_, err := stateMachine(name)
 	return err
@@ -80,6 +82,7 @@ func stateMachine(name string) (statemachine.StateMachine, error) {
 	if f := applications[name]; f != nil {
 		return f(), nil
 	}
-	return nil, fmt.Errorf("state_machine: is %q, this program has %s; another one needs a program of its own, see docs/application.md",
+	return nil, fmt.Errorf("state_machine: is %q, this program has %s; "+
+		"another one needs a program of its own, see docs/application.md",
 		name, strings.Join(slices.Sorted(maps.Keys(applications)), " and "))
 }

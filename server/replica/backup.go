@@ -16,14 +16,13 @@ import (
 )
 
 const (
-	// maxBackups is how many backups may be read at a time: each may cost a copy of the state.
+	// maxBackups is the number of backups that may be read concurrently. Each one may cost a copy of the state.
 	maxBackups = 2
-	// checkpointWait is how long a backup waits for a stable checkpoint whose state is here.
+	// checkpointWait is how long a backup waits for a stable checkpoint whose state this replica holds.
 	checkpointWait = 10 * time.Second
-	// readerWait is how long the next part of a backup waits for its reader. Then the
-	// checkpoint is released.
+	// readerWait is how long the reader may take to accept a part of a backup. After that, the checkpoint is released.
 	readerWait = 20 * time.Second
-	// partBytes is the size of a part.
+	// partBytes is the size of the parts in which a backup is sent. The last part may be smaller.
 	partBytes = 256 << 10
 )
 
@@ -33,8 +32,8 @@ type wantedCheckpoint struct {
 	since time.Time
 }
 
-// isOverdue notes that a backup waits for checkpoint n, and reports whether the primary has had
-// enough time to make it. The primary starts on at most one such checkpoint per second.
+// isOverdue records that a backup is waiting for checkpoint n, and reports whether the primary has had enough time to
+// produce it. The primary starts at most one such checkpoint per second.
 func (w *wantedCheckpoint) isOverdue(n uint64, now time.Time) bool {
 	if w.n != n {
 		w.n, w.since = n, now
@@ -42,18 +41,18 @@ func (w *wantedCheckpoint) isOverdue(n uint64, now time.Time) bool {
 	return now.Sub(w.since) > 2*time.Second
 }
 
-// PrepareBackup asks the core for a checkpoint, which it makes if this replica is the primary.
+// PrepareBackup asks the core for a checkpoint to back up. Only the primary acts on the request.
 func (b backend) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBackupResponse, error) {
 	got, err := askLoop(ctx, b.Replica, func() *pbftv1.PrepareBackupResponse {
 		covering := b.core.CoveringCheckpoint()
 		if start := b.core.EpochStart(); start != nil {
-			// The state that an epoch begins with is signed by the previous members. The next
-			// checkpoint has the signatures of those in a current configuration file.
+			// An epoch's initial state is signed by the previous members. The checkpoint after it is the first to be signed by
+			// the members that a current configuration file lists.
 			covering = max(covering, start.State.N+uint64(b.config().CheckpointInterval))
 		}
 		stable := b.core.Certificate().N()
 		if n > stable && b.wanted.isOverdue(n, time.Now()) {
-			// In an idle cluster nothing else would show that the primary is gone.
+			// In an idle cluster, nothing else would reveal that the primary is gone.
 			b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InComplaint}})
 		}
 		return &pbftv1.PrepareBackupResponse{N: covering, Stable: stable}
@@ -62,26 +61,29 @@ func (b backend) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBa
 		return nil, err
 	}
 	got.Primary = b.leads()
-	b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InWantCheckpoint, N: max(n, got.GetN())}})
+	b.inbox.put(driver.Item{From: driver.FromSelf,
+		Input: consensus.Input{Kind: consensus.InWantCheckpoint, N: max(n, got.GetN())}})
 	return got, nil
 }
 
-// ReadBackup is ReadBackupAs in the first format.
+// ReadBackup calls ReadBackupAs with version 1 of the file format.
 func (b backend) ReadBackup(ctx context.Context, n uint64, send func(part []byte) error) error {
 	return b.ReadBackupAs(ctx, n, 1, send)
 }
 
-// ReadBackupAs passes the state of a stable checkpoint at n or above to send, in parts, with its
-// proof. format is the newest version of the file format that the caller can read.
+// ReadBackupAs passes the state of a stable checkpoint at n or above, together with its proof, to send, one part at a
+// time. format is the newest version of the file format that the caller can read.
 func (b backend) ReadBackupAs(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	context.AfterFunc(ctx, func() { b.backups.Add(-1) }) // a reader that stalls holds up send, but no place
+	// A stalled reader may block send indefinitely, so its slot is freed when ctx ends rather than on return.
+	context.AfterFunc(ctx, func() { b.backups.Add(-1) })
 	if b.backups.Add(1) > maxBackups {
 		return fmt.Errorf("%d backups are read from replica %d already: ask another one", maxBackups, b.o.Index)
 	}
 	late := time.AfterFunc(checkpointWait, func() {
-		cancel(fmt.Errorf("replica %d has no stable checkpoint at %d or above yet: ask for one first, or ask another replica", b.o.Index, n))
+		cancel(fmt.Errorf("replica %d has no stable checkpoint at %d or above yet: "+
+			"ask for one first, or ask another replica", b.o.Index, n))
 	})
 	c, err := b.openCheckpoint(ctx, n)
 	late.Stop()
@@ -120,8 +122,8 @@ func (b backend) ReadBackupAs(ctx context.Context, n uint64, format uint32, send
 	return nil
 }
 
-// backupHeader returns the header for a checkpoint. The checkpoint may belong to an earlier epoch
-// than the replica is in, so the current settings are not necessarily its own.
+// backupHeader returns the header for a backup of checkpoint c. The checkpoint may belong to an earlier epoch, so its
+// settings are not necessarily the current ones.
 func (b backend) backupHeader(c certified, format uint32) (*backup.Header, error) {
 	state, chain := c.read.State(), b.known.Cluster().Chain()
 	h := &backup.Header{
@@ -138,7 +140,7 @@ func (b backend) backupHeader(c certified, format uint32) (*backup.Header, error
 		return h, nil
 	}
 	for _, m := range chain {
-		if m.NeedsFile() { // a replica that joined later has the cluster's first settings only here
+		if m.NeedsFile() { // a replica that joined later finds the cluster's original settings only here
 			candidates = append(candidates, m.File)
 		}
 	}
@@ -148,23 +150,24 @@ func (b backend) backupHeader(c certified, format uint32) (*backup.Header, error
 			return h, nil
 		}
 	}
-	return nil, fmt.Errorf("replica %d does not have the settings of epoch %d yet: ask another one", b.o.Index, state.Epoch)
+	return nil, fmt.Errorf("replica %d does not have the settings of epoch %d yet: ask another one",
+		b.o.Index, state.Epoch)
 }
 
-// certified is a checkpoint that is read, and its certificate.
+// certified is a checkpoint that is open for reading, together with its certificate.
 type certified struct {
 	proof *message.Certificate
-	read  *execution.Reading // nil: this replica has no such state, or not yet
+	read  *execution.Reading // nil if this replica does not hold the checkpoint's state, or not yet
 }
 
-// openCheckpoint waits for a stable checkpoint at n or above whose state is here. It is released
-// when ctx ends.
+// openCheckpoint waits for a stable checkpoint at n or above whose state this replica holds, and opens it. The
+// checkpoint is released when ctx ends.
 func (b backend) openCheckpoint(ctx context.Context, n uint64) (c certified, err error) {
 	for c.read == nil {
 		opened := make(chan certified, 1)
 		b.inbox.put(driver.Item{From: driver.FromSelf, Run: func() {
 			c := certified{proof: b.core.Certificate()}
-			b.exec.do(func() { // before any batch that would release this checkpoint
+			b.exec.do(func() { // queued ahead of any batch that would release this checkpoint
 				if at := c.proof.N(); at > 0 && at >= n {
 					c.read = b.exec.Engine.Read(at)
 				}
@@ -204,7 +207,7 @@ func (b backend) readPieces(ctx context.Context, r *execution.Reading) (list []e
 	return a.list, a.done, a.err
 }
 
-// causeOf returns why ctx ended, if that is why there was an error.
+// causeOf returns the cause of ctx if it ended for a more specific reason than plain cancellation, and err otherwise.
 func causeOf(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
 		return cause

@@ -10,14 +10,15 @@ import (
 // commitClock measures the time from accepting a batch to committing it. Only the event loop may call note.
 type commitClock struct {
 	durations
-	// accepted holds the batches in flight, n at n modulo its length. One that is overwritten is not measured.
+	// accepted holds the batches in flight, with batch n at index n modulo the length. A batch whose entry is overwritten
+	// is not measured.
 	accepted [256]struct {
 		n  uint64
 		at time.Time
 	}
 }
 
-// note takes the records of an iteration.
+// note starts and stops the clock for the batches that one iteration's log records accept and commit.
 func (c *commitClock) note(records []consensus.Record) {
 	var now time.Time
 	for i := range records {
@@ -37,7 +38,7 @@ func (c *commitClock) note(records []consensus.Record) {
 	}
 }
 
-// collectPace collects what this replica thinks of the primary's pace.
+// collectPace collects this replica's assessment of the primary's speed.
 func (r *Replica) collectPace(ctx context.Context, to scrape) {
 	pace, err := askLoop(ctx, r, func() consensus.PaceInfo { return r.core.Pace() })
 	if err != nil {

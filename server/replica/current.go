@@ -12,9 +12,9 @@ import (
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// "This key is unknown" and "this request was not executed" are true only of a current state. Like
-// a read, they wait until the replica has executed up to its read floor. If a quorum then says so,
-// one of them would have known better (docs/protocol.md section 10).
+// Answers such as "this key is unknown" and "this request was not executed" can be trusted only if they come from a
+// current state. So, like reads, they wait until the replica has executed up to its read floor. If the answer were out
+// of date, at least one replica in any quorum would then know better (docs/protocol.md section 10).
 
 // catchUpTimeout bounds the wait for a batch that may never be committed.
 const catchUpTimeout = 3 * time.Second
@@ -40,19 +40,22 @@ func (b backend) CatchUp(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("replica %d has not executed batch %d yet", b.o.Index, floor.N)
 		}
-		if ok { // The executor sends the replies of a batch before it takes the next query.
+		// The executor sends a batch's replies before it takes the next query, so one more query waits for them.
+		if ok {
 			_, err := askExecutor(ctx, b.exec, (*execution.Engine).LastExecuted)
 			return err
 		}
-		select { // The executor keeps a read for a tick or two only, and refuses it if too many wait.
+		// The executor holds a read for only a tick or two, and refuses it if too many are waiting, so try again.
+		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// answerFetch sends a replica the outcome of a request. It runs on the executor. A query under any
-// session that cannot be answered from a current state gets no answer, and is repeated.
+// answerFetch sends the outcome of a request to another replica. It runs on the executor. If the query is for any
+// session (session 0) and the request has not been executed, the answer must come from a current state. If none is
+// reached in time, no answer is sent, and the other replica asks again.
 func (r *Replica) answerFetch(to int, client string, session, number uint64) {
 	res, _ := r.exec.Engine.Lookup(client, session, number)
 	if session != 0 || res.Status != request.StatusNotExecuted {

@@ -12,27 +12,31 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// A full disk halts its replica, and equal replicas have full disks at the same time. So each
-// replica checks the free space on its own disk, and refuses new requests while there is
-// still enough for what it must write without them.
+// A full disk halts its replica, and identical replicas fill their disks at the same time. Each replica therefore
+// watches its own free space, and refuses new requests while there is still room for everything that it must write
+// anyway.
 
-// spaceCheck is the result of a check.
+// spaceCheck is the result of one check of the free space.
 type spaceCheck struct {
 	storage.Space
-	low error // why requests are refused, nil while they are accepted
+	low error // low is the reason for refusing requests, or nil if they are accepted.
 }
 
-// diskSpace has what is known of the disk.
+// diskSpace holds what the replica knows about its free disk space.
 type diskSpace struct {
-	last atomic.Pointer[spaceCheck] // nil before the first one
+	last atomic.Pointer[spaceCheck] // last is the latest check, or nil before the first one.
 
-	// Of shouldStepDown.
-	committed uint64    // at the last check
-	rose      time.Time // when a check found it higher than before
-	busy      time.Time // since when it rises although the disk is low, without a long pause; zero: it does not
+	// The remaining fields belong to shouldStepDown.
+	// committed is the last committed batch at the previous check.
+	committed uint64
+	// rose is the time at which a check last found that committed had increased.
+	rose time.Time
+	// busy is the time since which this replica, as primary, has kept committing batches on a low disk without a long
+	// pause. It is zero if that is not the case.
+	busy time.Time
 }
 
-// watchDiskSpace periodically checks the free space, and makes the record of answers durable.
+// watchDiskSpace periodically checks the free space and syncs the answer log.
 func (r *Replica) watchDiskSpace(ctx context.Context) {
 	if r.disk == nil {
 		return
@@ -43,14 +47,14 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 	for {
 		in, cancel := context.WithTimeout(ctx, checkInterval)
 		if n, err := inspectExecutor(in, r.exec, r.disk.bytesToWrite); err == nil {
-			rewritten = n // a busy executor has about as much as before
+			rewritten = n // if the executor is too busy to answer, the previous value is close enough
 		}
 		cancel()
-		if err := r.disk.past.answers.Sync(); err != nil { // here no request waits for it
+		if err := r.disk.past.answers.Sync(); err != nil { // syncing here keeps it off the path of requests
 			r.diskFailed(err)
 		}
 		now, err := r.disk.store.Space(rewritten)
-		if err == nil { // otherwise the next write fails
+		if err == nil { // after an error, the next write will fail too and report it
 			r.updateSpace(now)
 		}
 		if r.shouldStepDown(time.Now()) {
@@ -65,14 +69,14 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 	}
 }
 
-// bytesToWrite returns what the replica may have to write even if it takes no more requests: the
-// application's state at the next save, and the effects at a stop. It runs in the executor.
+// bytesToWrite returns the number of bytes that the replica may have to write even if it accepts no more requests: the
+// application's state at the next save, and the effects at shutdown. It runs on the executor.
 func (d *disk) bytesToWrite(e *execution.Engine) int {
 	return e.StateBytes() + storage.EffectsFileSize(len(d.past.app.effects), d.past.app.size)
 }
 
-// updateSpace decides whether requests are accepted. After a refusal it takes an eighth more
-// free space to accept them again, so that the decision does not flap.
+// updateSpace decides whether requests are accepted. Once they are refused, an eighth more free space is required to
+// accept them again, so that the decision does not flap.
 func (r *Replica) updateSpace(now storage.Space) {
 	was := r.checkSpace()
 	if was != nil {
@@ -80,7 +84,8 @@ func (r *Replica) updateSpace(now storage.Space) {
 	}
 	check := &spaceCheck{Space: now}
 	if now.Free < now.Required {
-		check.low = fmt.Errorf("the disk of replica %d is low: the file system of %s has %d MiB free, %d MiB are needed before it takes new requests; free space there, or restart with a smaller history_keep",
+		check.low = fmt.Errorf("the disk of replica %d is low: the file system of %s has %d MiB free, "+
+			"%d MiB are needed before it takes new requests; free space there, or restart with a smaller history_keep",
 			r.o.Index, r.disk.dir, now.Free>>20, (now.Required+1<<20-1)>>20)
 	}
 	r.space.last.Store(check)
@@ -95,7 +100,7 @@ func (r *Replica) updateSpace(now storage.Space) {
 // checkSpace returns an error while the disk is too full for new requests.
 func (r *Replica) checkSpace() error { return r.lastSpace().low }
 
-// lastSpace returns the result of the last check, zero before the first one.
+// lastSpace returns the result of the latest check, or the zero value before the first one.
 func (r *Replica) lastSpace() (c spaceCheck) {
 	if p := r.space.last.Load(); p != nil {
 		c = *p
@@ -104,17 +109,16 @@ func (r *Replica) lastSpace() (c spaceCheck) {
 }
 
 const (
-	// stepDownAfter is how long batches must continue while the disk of the primary is low
-	// before it starts a view change. Other replicas with low disks refuse their clients by
-	// then.
+	// stepDownAfter is how long batches must keep being committed while the primary's disk is low before it starts a view
+	// change. By then, any other replica with a low disk is refusing its clients too.
 	stepDownAfter = 3 * time.Second
-	// maxPause is the longest pause between these batches: clients that were refused here
-	// ask all replicas after a second.
+	// maxPause is the longest gap between those batches that does not reset the clock. It allows for refused clients,
+	// which turn to all replicas after a second.
 	maxPause = 2 * time.Second
 )
 
-// shouldStepDown reports whether this primary should start a view change: its disk is low,
-// and the others still relay requests. As a backup it continues while it has space.
+// shouldStepDown reports whether this replica should give up being the primary, because its disk is low and the others
+// keep relaying requests to it. It then continues as a backup for as long as it has space.
 func (r *Replica) shouldStepDown(now time.Time) bool {
 	p := r.loopState.Load()
 	if p == nil {

@@ -22,25 +22,27 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// disk writes to the replica's data directory.
+// disk is the replica's open data directory.
 type disk struct {
 	r     *Replica
 	dir   string
 	store *storage.Storage
 	w     *storage.Writer
-	lost  atomic.Bool // a part of the history is damaged, and the log says so
-	check atomic.Bool // the history must be read: a file of it was lost
+	// lost is set once damage to the history has been logged, until all of it has been repaired.
+	lost atomic.Bool
+	// check is set when a file of the history was lost, so that the history must be scanned for missing batches.
+	check atomic.Bool
 
 	past past
 
-	opened  atomic.Bool           // the replica uses this data
-	failure atomic.Pointer[error] // of the saved state
+	opened  atomic.Bool           // opened is set once the replica has begun to rely on this data.
+	failure atomic.Pointer[error] // failure is the latest error that the state's database reported, or nil.
 
-	saving sync.Mutex // held while the state is written
-	closed bool       // guarded by saving
+	saving sync.Mutex // saving is held while the state is being written.
+	closed bool       // closed is guarded by saving.
 }
 
-// buildMemory makes core and engine without a data directory.
+// buildMemory creates the core and the engine for a replica without a data directory.
 func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.Engine, err error) {
 	c := r.coreConfig()
 	c.Fresh = true
@@ -53,8 +55,8 @@ func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.E
 	return execution.New(engineConfig(r.cfg, r.o.Index), &guardedReader{hosted: application{sm, &r.applying}, log: r.log})
 }
 
-// buildDurable makes core and engine from the data directory. Damaged data counts as lost: the
-// replica sets it aside, starts empty and rejoins.
+// buildDurable creates the core and the engine from the data directory. Damaged data is treated as lost: the replica
+// sets it aside, starts empty and rejoins.
 func (r *Replica) buildDurable(sm statemachine.StateMachine) (*execution.Engine, error) {
 	dir := r.dir
 	engine, err := r.openData(dir, sm)
@@ -73,14 +75,16 @@ func (r *Replica) buildDurable(sm statemachine.StateMachine) (*execution.Engine,
 	if failed != nil {
 		return nil, errors.Join(err, failed)
 	}
-	r.log.Error("the data is damaged; this replica starts without it and rejoins. Replace the disk soon", "err", err, "moved_to", aside)
+	r.log.Error("the data is damaged; this replica starts without it and rejoins. Replace the disk soon",
+		"err", err, "moved_to", aside)
 	return r.openData(dir, sm)
 }
 
-// openData makes core and engine from a data directory.
+// openData opens a data directory and restores the core and the engine from it.
 func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *execution.Engine, err error) {
 	began := time.Now()
-	app := &recorder{application: application{sm, &r.applying}, limit: maxEffectSaves * protocol.SaveBytes(r.cfg.HistoryBytes)}
+	app := &recorder{application: application{sm, &r.applying},
+		limit: maxEffectSaves * protocol.SaveBytes(r.cfg.HistoryBytes)}
 	d := &disk{r: r, dir: dir, past: past{app: app}}
 	r.disk = d
 	if d.store, err = storage.Open(storage.Options{
@@ -104,7 +108,8 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	}
 	c := r.coreConfig()
 	c.SetAside = storage.HasAside(dir)
-	c.Invited = c.Invited || c.SetAside // or a cluster whose disks are all damaged would begin anew, empty
+	// Without this, a cluster whose disks were all damaged would start afresh with an empty state.
+	c.Invited = c.Invited || c.SetAside
 	if loaded.N == 0 {
 		if err := r.requireFirstState(&c, dir); err != nil {
 			return nil, err
@@ -138,7 +143,8 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 		},
 		Failed: r.diskFailed, Synced: r.syncs.observe, Working: r.writing.run,
 	})
-	r.log.Info("data directory opened", "dir", dir, "new", d.store.New, "sync", d.store.Sync(), "took", time.Since(began).Round(time.Millisecond),
+	r.log.Info("data directory opened",
+		"dir", dir, "new", d.store.New, "sync", d.store.Sync(), "took", time.Since(began).Round(time.Millisecond),
 		"view", at.View, "low_watermark", at.LowWatermark, "state", loaded.N, "committed", at.LastCommitted)
 	d.opened.Store(true)
 	if err := d.failure.Load(); err != nil {
@@ -147,21 +153,24 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	return engine, nil
 }
 
-// stateFailed halts the replica, unless it still opens the data: then it can set that aside and go on.
+// stateFailed halts the replica after an error in the saved state. While the data is still being opened it only records
+// the error, because the replica can then set the data aside and continue.
 func (d *disk) stateFailed(err error) {
 	if d.failure.Store(&err); d.opened.Load() {
 		d.r.diskFailed(err)
 	}
 }
 
-// stateError adds the data directory to an error of the state in it. If the state is not as it was
-// saved, although all checksums of the disk hold, this program or the memory is at fault. A faulty
-// release would be so at every replica at once, so such data is not set aside.
+// stateError adds the data directory to an error about the state in it. If the state differs from what was saved
+// although all checksums on disk are valid, either this program or the memory is at fault. A faulty release would
+// affect every replica at once, so such data is not set aside.
 func stateError(dir string, err error) error {
 	if !errors.Is(err, execution.ErrDamaged) {
 		return fmt.Errorf("data directory %s: %w", dir, err)
 	}
-	return fmt.Errorf("data directory %s: %w, though the disk's checksums hold. Nothing was changed. If other replicas say the same, start the release that ran before, and report it as a bug. Otherwise test this machine's memory, then move the directory away and start: the replica rejoins", dir, err)
+	return fmt.Errorf("data directory %s: %w, though the disk's checksums hold. Nothing was changed. "+
+		"If other replicas say the same, start the release that ran before, and report it as a bug. "+
+		"Otherwise test this machine's memory, then move the directory away and start: the replica rejoins", dir, err)
 }
 
 // diskFailed halts the replica. After a failed write or sync nothing is known about the
@@ -170,28 +179,28 @@ func (r *Replica) diskFailed(err error) {
 	r.halt(fmt.Sprintf("the disk failed, and this replica takes no part any more: %v", err))
 }
 
-// historyLost logs that a part of the history cannot be read any more. The protocol does
-// not need it, so the replica continues.
+// historyLost logs that part of the history is no longer readable. The protocol does not need it, so the replica
+// continues.
 func (r *Replica) historyLost(err error) {
 	r.disk.lost.Store(true)
 	r.log.Error("the disk has damaged old batches, and the replica fetches them from the others", "err", err)
 }
 
-// fileLost does the same for a file of the database. A compaction may have found the damage, and then
-// nobody has read the batches.
+// fileLost logs the loss of a database file and schedules a scan of the history. The damage may have been found by a
+// compaction, in which case nothing has tried to read the affected batches yet.
 func (r *Replica) fileLost(err error) {
 	r.historyLost(err)
 	r.disk.check.Store(true)
 }
 
-// batchLost does the same for a single batch, once: one line is enough.
+// batchLost logs the loss of a single batch, unless damage has been logged already.
 func (r *Replica) batchLost(err error) {
 	if !r.disk.lost.Load() {
 		r.historyLost(err)
 	}
 }
 
-// historyRefilled logs what became of such batches.
+// historyRefilled logs the outcome of an attempt to fetch lost batches from the other replicas.
 func (r *Replica) historyRefilled(x execution.Refilled) {
 	level, text := slog.LevelInfo, "damaged old batches were fetched from other replicas"
 	if !x.Found {
@@ -199,12 +208,12 @@ func (r *Replica) historyRefilled(x execution.Refilled) {
 	}
 	r.log.Log(nil, level, text, "first", x.First, "last", x.Last, "batches", x.Batches, "left", x.Left) //nolint:staticcheck // slog's handlers take no context here
 	if x.Found && x.Left == 0 {
-		r.disk.lost.Store(false) // more damage is news
+		r.disk.lost.Store(false) // any further damage is worth logging again
 	}
 }
 
-// commit writes a state that the engine has collected, once the records that led to it are
-// durable and its checkpoint is stable.
+// commit writes a state that the engine has collected. Unless the save is urgent, it waits until the records that led
+// to the state are durable and its checkpoint is stable.
 func (d *disk) commit(p *execution.PendingSave) {
 	n := p.N()
 	if p.Urgent() {
@@ -231,8 +240,7 @@ func (d *disk) commit(p *execution.PendingSave) {
 	})
 }
 
-// close writes the waiting records and closes the directory. Event loop and executor have
-// ended.
+// close writes any pending records and closes the directory. The event loop and the executor must have stopped.
 func (d *disk) close() {
 	if d == nil {
 		return
@@ -252,10 +260,10 @@ func (d *disk) close() {
 	}
 }
 
-// params returns the values that all replicas share. For the configuration of a later epoch, they must
-// equal those of settledParams.
+// params returns the values that all replicas share. For the configuration of a later epoch, the result must equal that
+// of settledParams.
 func params(c *config.Config) message.Params {
-	all, _ := admins(c) // they were read when the configuration was checked, as the replicas' keys
+	all, _ := admins(c) // these keys and the members' were parsed when the configuration was validated
 	members, _ := memberKeys(c)
 	keys := make([][ed25519.PublicKeySize]byte, len(all))
 	for i := range all {
@@ -265,10 +273,12 @@ func params(c *config.Config) message.Params {
 		Cluster: c.ClusterID, Epoch: c.Epoch, N: len(c.Nodes),
 		Interval: uint64(c.CheckpointInterval), Window: uint64(c.Window()),
 		Limits: limits(c), WindowBytes: c.WindowBytes, ClientWindow: c.ClientWindow,
-		RejoinPauseUS: rules.RejoinPause.Microseconds(), MaxCachedResult: c.MaxCachedResult, ReplyBytes: c.ReplyBytes, MaxClients: c.MaxClients, MaxStateBytes: c.MaxStateBytes,
+		RejoinPauseUS: rules.RejoinPause.Microseconds(), MaxCachedResult: c.MaxCachedResult, ReplyBytes: c.ReplyBytes,
+		MaxClients: c.MaxClients, MaxStateBytes: c.MaxStateBytes,
 		Admins: keys, ConfigDigest: c.Digest(), Keys: members,
 		RulesVersion: c.RulesVersion, AppVersion: c.AppVersion, AdminQuorum: max(c.AdminQuorum, 1),
-		Settle: readSettings(rules.Fixed{Cluster: c.ClusterID, StateMachine: c.StateMachine, ClientAuth: c.ClientAuth, Epoch: c.Epoch}),
+		Settle: readSettings(rules.Fixed{Cluster: c.ClusterID, StateMachine: c.StateMachine,
+			ClientAuth: c.ClientAuth, Epoch: c.Epoch}),
 	}
 }
 
@@ -277,11 +287,11 @@ func engineConfig(c *config.Config, index int) execution.Config {
 	return execution.Config{
 		Params: params(c), Self: message.ReplicaID(index),
 		HistoryBytes: c.HistoryBytes, ResultCache: c.ResultCache, SaveBytes: protocol.SaveBytes(c.HistoryBytes),
-		HistoryKeep: int64(c.HistoryKeep), // config.All is negative, as there
+		HistoryKeep: int64(c.HistoryKeep), // config.All is negative, which the engine also takes to mean all
 	}
 }
 
-// coreConfig returns the configuration of a core that can ask to rejoin.
+// coreConfig returns the configuration of this replica's core, including what it needs in order to rejoin.
 func (r *Replica) coreConfig() consensus.Config {
 	c := coreConfig(r.cfg, r.o.Index)
 	r.useKey(&c, r.key)
@@ -290,7 +300,7 @@ func (r *Replica) coreConfig() consensus.Config {
 	return c
 }
 
-// coreConfig returns the configuration of the core.
+// coreConfig returns the part of the core's configuration that follows from c alone.
 func coreConfig(c *config.Config, index int) consensus.Config {
 	return consensus.Config{
 		Params: params(c), Self: message.ReplicaID(index), Incarnation: incarnation,
@@ -299,7 +309,7 @@ func coreConfig(c *config.Config, index int) consensus.Config {
 		MaxDriftUS: c.MaxDrift.Microseconds(), Timeout: ticks(c.ViewChangeTimeout), MaxTimeout: ticks(config.MaxTimeout),
 		SyncInterval: ticks(c.SyncInterval), RetryFirst: ticks(100 * time.Millisecond),
 		StatusBudget: c.StatusBudget,
-		Reconfigure: func(settings []byte) (consensus.Config, error) { // for data that is only read
+		Reconfigure: func(settings []byte) (consensus.Config, error) { // a running replica replaces this
 			next, err := c.WithShared(settings)
 			if err != nil {
 				return consensus.Config{}, err

@@ -9,27 +9,27 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// A restart replays the log from the saved state, possibly with another program. So a replica
-// remembers what its application has written and answered since that state, and an orderly stop
-// saves these effects. The next start repeats them instead of calling the application. The saved
-// state and the log stay as they are, and the replay passes through every checkpoint, so the
-// replica can still serve the certified state, or go back to it.
+// A restart replays the log from the saved state, possibly with a different program. So a replica remembers what its
+// application has written and answered since that state, and an orderly stop saves these effects. The next start
+// applies them instead of calling the application. The saved state and the log are left as they are, and the replay
+// passes through every checkpoint, so the replica can still serve the certified state or roll back to it.
 
 const (
-	// maxEffectSaves bounds the effects in memory, as a multiple of the size at which they make the replica
-	// save its state early. Batches beyond the bound are not remembered: the next start executes them
-	// again and compares their results, as it does after a crash.
+	// maxEffectSaves bounds the effects held in memory, as a multiple of the size at which they trigger an early save of
+	// the state. Batches beyond the bound are not remembered: the next start executes them again and compares their
+	// results, as it does after a crash.
 	maxEffectSaves = 4
-	// maxEffectsBuffer is the largest buffer that is kept for the next batch.
+	// maxEffectsBuffer is the capacity, in bytes, of the largest buffer that is reused for the next batch.
 	maxEffectsBuffer = 4 << 20
 )
 
-// A recorder is an application that executes each batch only once, and remembers its effects.
+// A recorder wraps an application so that it executes each batch only once. It remembers the batch's effects, and
+// applies those if the batch is replayed.
 type recorder struct {
 	application
-	effects []storage.Effects // effects holds those above the saved state, in the order of their batches.
+	effects []storage.Effects // effects holds the effects above the saved state, in batch order.
 	size    int               // size is the total size of their data, in bytes.
-	fresh   int               // fresh is the size of the effects since a save last began.
+	fresh   int               // fresh is the number of bytes of effects since the last save began.
 	limit   int               // limit bounds size. If it is 0, nothing new is remembered.
 	state   recordingState
 
@@ -38,7 +38,7 @@ type recorder struct {
 	stale bool
 }
 
-// load takes the effects that a stop has saved, as far as they lie above the state at n.
+// load replaces the remembered effects with those in list that lie above the state at n.
 func (c *recorder) load(list []storage.Effects, n uint64) {
 	c.effects, c.size = list, 0
 	for i := range list {
@@ -98,7 +98,7 @@ func (c *recorder) Apply(b *statemachine.Batch, st statemachine.State, r *statem
 	}
 }
 
-// refresh shows the application the state after batch n, if it has missed changes.
+// refresh lets the application reload the state after batch n, if it has missed any changes.
 func (c *recorder) refresh(n uint64, st statemachine.State) {
 	if !c.stale {
 		return

@@ -9,17 +9,17 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// eventLog counts and logs the core's events. There is at most one line per logInterval
-// for each kind of event and peer. It says how many events it stands for.
+// eventLog counts and logs the core's events. Except for changes of status, it logs at most one line per logInterval
+// for each eventKey, and that line says how many events it stands for.
 type eventLog struct {
 	r    *Replica
 	mu   sync.Mutex
 	seen map[eventKey]*eventCount
 
-	refused map[consensus.Reason]uint64 // groups of clients
+	refused map[consensus.Reason]uint64 // refused counts the clients' groups that were not admitted.
 }
 
-// eventKey identifies events that are counted together. Their number is bounded.
+// eventKey identifies events that are counted together. The number of distinct keys is bounded.
 type eventKey struct {
 	kind    consensus.EventKind
 	replica message.ReplicaID
@@ -34,7 +34,7 @@ type eventCount struct {
 
 const logInterval = 10 * time.Second
 
-// refuse counts a client's group that is not admitted.
+// refuse counts a client's group that was not admitted.
 func (l *eventLog) refuse(why consensus.Reason) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -59,7 +59,7 @@ func (l *eventLog) take(e *consensus.Event) {
 		}
 		text := e.Text
 		select {
-		case <-l.r.halted: // The core does not know that its host has halted, and must not replace the reason.
+		case <-l.r.halted: // The core does not know that the replica has halted, and must not overwrite the reason.
 		default:
 			l.r.reason.Store(&text)
 			l.r.status.Store(uint32(e.Status))
@@ -86,7 +86,7 @@ func eventLevel(e *consensus.Event) slog.Level {
 		switch e.Status {
 		case message.Halted:
 			return slog.LevelError
-		case message.Learner: // it gets its vote back by itself
+		case message.Learner: // a learner regains its vote without the operator's help
 			return slog.LevelWarn
 		default:
 			return slog.LevelInfo
@@ -100,16 +100,16 @@ func eventLevel(e *consensus.Event) slog.Level {
 	}
 }
 
-// counterNames are the names of the totals in GetStatus. Those that end in a colon are
-// counted by reason or cause.
+// counterNames maps events to the names of their counters in GetStatus. A name that ends in a colon is followed by the
+// reason or cause.
 var counterNames = map[consensus.EventKind]string{
 	consensus.EvRejected: "rejected:", consensus.EvEquivocation: "equivocations", consensus.EvClockSkew: "clock_skew",
-	consensus.EvStable: "stable_checkpoints", consensus.EvDiverged: "diverged", consensus.EvSplit: "splits", consensus.EvInstalled: "states_installed",
-	consensus.EvStalled: "soft_expiries", consensus.EvViewChange: "view_changes:", consensus.EvNewView: "new_views",
+	consensus.EvStable: "stable_checkpoints", consensus.EvDiverged: "diverged", consensus.EvSplit: "splits",
+	consensus.EvInstalled: "states_installed",
+	consensus.EvStalled:   "soft_expiries", consensus.EvViewChange: "view_changes:", consensus.EvNewView: "new_views",
 }
 
-// counters returns the totals by name, and for each peer how many messages were rejected
-// and how many equivocations were seen.
+// counters returns the totals by name and, for each peer, the numbers of rejected messages and of equivocations.
 func (l *eventLog) counters() (totals map[string]uint64, rejected, equivocations map[int]uint64) {
 	totals, rejected, equivocations = make(map[string]uint64), make(map[int]uint64), make(map[int]uint64)
 	l.mu.Lock()

@@ -16,7 +16,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// executor runs driver.Executor in a goroutine, which alone uses the engine.
+// executor runs driver.Executor in its own goroutine, the only one that uses the engine. Other goroutines queue tasks
+// for it; mu guards queue and closed.
 type executor struct {
 	driver.Executor
 	r *Replica
@@ -25,19 +26,22 @@ type executor struct {
 	queue  *driver.Queue
 	closed bool
 	bell   bell
-	idle   *time.Timer          // of run
-	sizes  prometheus.Histogram // of executed batches
+	idle   *time.Timer          // idle times the pauses in run.
+	sizes  prometheus.Histogram // sizes records the number of requests in each executed batch.
 
-	logged chan []consensus.Exec // logged gets the batches that the log had at the start.
+	logged chan []consensus.Exec // logged receives the batches that the log held at start-up.
 
-	frames  []chan struct{} // by peer: those with state that wait
-	stopped chan struct{}   // closed by close
-	ticked  uint64          // of the event loop
+	// frames has a semaphore for each peer, which counts its queued state-transfer frames.
+	frames []chan struct{}
+	// stopped is closed by close.
+	stopped chan struct{}
+	// ticked is the last tick that was passed on. Only the event loop uses it.
+	ticked  uint64
 	ticking atomic.Bool
 }
 
-// maxStateFrames is how many frames with state of one peer may wait for the executor before
-// its bulk stream is not read any further.
+// maxStateFrames is the number of state-transfer frames from one peer that may wait for the executor. Beyond that, the
+// replica stops reading the peer's bulk stream.
 const maxStateFrames = 2
 
 func newExecutor(r *Replica, e *execution.Engine) *executor {
@@ -46,14 +50,15 @@ func newExecutor(r *Replica, e *execution.Engine) *executor {
 		r: r, queue: driver.NewQueue(n, r.o.Index), bell: make(bell, 1), idle: time.NewTimer(digestPause),
 		sizes: newBatchSizes(), stopped: make(chan struct{}), logged: make(chan []consensus.Exec, 1),
 	}
-	x.Executor = driver.Executor{Engine: e, Out: (*outlet)(x), Self: r.o.Index, Replicas: n, Members: r.members(), MaxReply: r.config().MaxBatchBytes, Cluster: r.cluster}
+	x.Executor = driver.Executor{Engine: e, Out: (*outlet)(x), Self: r.o.Index, Replicas: n, Members: r.members(),
+		MaxReply: r.config().MaxBatchBytes, Cluster: r.cluster}
 	for range protocol.MaxReplicas {
 		x.frames = append(x.frames, make(chan struct{}, maxStateFrames))
 	}
 	return x
 }
 
-// grow is called when an epoch begins. It has n replicas, of which members vote.
+// grow adapts the executor to a new epoch with n replicas, of which those in members vote.
 func (x *executor) grow(n int, members []int) {
 	x.mu.Lock()
 	x.queue.Grow(n, x.Self)
@@ -64,25 +69,25 @@ func (x *executor) grow(n int, members []int) {
 
 func (x *executor) execute(e *consensus.Exec) { x.put(driver.Task{Exec: *e}) }
 
-// do queues a task of the replica itself.
+// do queues one of the replica's own tasks. Unlike a query, it is never refused for lack of room.
 func (x *executor) do(f func()) { x.put(driver.Task{Do: f}) }
 
 func (x *executor) put(t driver.Task) {
 	x.add(func() bool { x.queue.Put(t); return true })
 }
 
-// ask queues a query of a peer, or of this replica's callers, that holds this many bytes of
-// a request. It reports false if too many queries wait.
+// ask queues a query from a peer or from one of this replica's callers. bytes is the amount of request data that the
+// query keeps in memory. ask reports false if too many queries are waiting or the executor is closed.
 func (x *executor) ask(from, bytes int, f func()) bool {
 	return x.add(func() bool { return x.queue.Ask(from, bytes, f) })
 }
 
-// askState queues a query about the state, or drops it if too many wait.
+// askState queues a state-transfer query, or drops it if too many are waiting.
 func (x *executor) askState(from int, f func()) {
 	x.add(func() bool { return x.queue.AskState(from, f) })
 }
 
-// add calls put, which queues something unless there is no room for it, and wakes the executor.
+// add calls put with the lock held, and wakes the executor if put reports that it queued something.
 func (x *executor) add(put func() bool) bool {
 	x.mu.Lock()
 	ok := !x.closed && put()
@@ -103,7 +108,7 @@ func (x *executor) close() {
 	x.bell.ring()
 }
 
-// errStopping is the answer to queries while the replica stops.
+// errStopping is returned for a query that cannot be served because the replica is stopping or overloaded.
 var errStopping = errors.New("the replica is stopping or overloaded: ask again, or ask another one")
 
 // waiting returns the number of waiting tasks, and how many of them are queries.
@@ -114,15 +119,14 @@ func (x *executor) waiting() (all, queries int) {
 }
 
 const (
-	// digestPause is how long the executor waits for a task between two parts of a
-	// checkpoint's digest. It must sleep, not only yield: while any goroutine can run, Go's
-	// scheduler polls the network only every 10 ms.
+	// digestPause is how long the executor waits for a task between two steps of computing a checkpoint's digest. It must
+	// sleep rather than yield: while any goroutine is runnable, Go's scheduler polls the network only every 10 ms.
 	digestPause = 100 * time.Microsecond
-	// digestDelay is the same after a batch. While batches arrive, each one also advances the
-	// digest. Doing more would take CPU time from the next batches.
+	// digestDelay replaces digestPause after a batch. While batches keep arriving, each one also advances the digest, and
+	// doing more would take CPU time from the batches that follow.
 	digestDelay = 5 * time.Millisecond
-	// maxQueriesAtOnce is how many queries are answered before the digest advances, so that
-	// an endless stream of queries does not block a checkpoint.
+	// maxQueriesAtOnce is the number of queries that are answered before the digest gets a turn, so that an endless stream
+	// of queries cannot hold up a checkpoint.
 	maxQueriesAtOnce = 64
 )
 
@@ -138,7 +142,7 @@ func (x *executor) run() {
 	defer x.close() // also after a panic, so that no caller waits forever
 	defer x.r.reportPanic()
 	wait, answered := digestPause, 0
-	worked := time.Now() // the end of the last task
+	worked := time.Now() // when the last task other than a query ended
 	for now := worked; ; {
 		x.mu.Lock()
 		t, ok := x.queue.Next()
@@ -149,7 +153,7 @@ func (x *executor) run() {
 			if t.Do != nil {
 				t.Do()
 			} else {
-				x.Execute(new(t.Exec)) // a copy, so that only a batch allocates
+				x.Execute(new(t.Exec)) // copied so that t stays on the stack and only batches allocate
 			}
 			began := now
 			now = time.Now()
@@ -169,7 +173,7 @@ func (x *executor) run() {
 			select {
 			case <-x.bell:
 				x.idle.Stop()
-			case <-x.idle.C: // no task came: do a piece of the checkpoint
+			case <-x.idle.C: // no task arrived, so work on the checkpoint
 				x.Advance()
 			}
 			wait = digestPause
@@ -180,7 +184,7 @@ func (x *executor) run() {
 	}
 }
 
-// tick advances the clock of the state transfer. Only the event loop calls it.
+// tick advances the clock for state transfer and triggers periodic disk work. Only the event loop calls it.
 func (x *executor) tick(k uint64) {
 	if k < x.ticked+driver.StateTicks || !x.ticking.CompareAndSwap(false, true) {
 		return
@@ -201,8 +205,8 @@ func (x *executor) tick(k uint64) {
 	})
 }
 
-// receiveState queues parts of a state that this replica fetches. It blocks while too many
-// frames of the peer wait.
+// receiveState queues parts of a state that this replica is fetching. It blocks while too many of the peer's frames are
+// waiting.
 func (x *executor) receiveState(from message.ReplicaID, msgs []message.Message) {
 	share := x.frames[from]
 	select {
@@ -273,7 +277,7 @@ func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 	if o.r.disk != nil {
 		o.r.disk.executed(e, out.Blocks)
 	}
-	requests := uint32(0) // the null batch has none
+	requests := uint32(0) // a null batch has no requests
 	if e.Batch != nil {
 		requests = e.Batch.Header.Count
 	}

@@ -19,9 +19,9 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// A finisher brings the copy of a data directory to the end of its epoch, for Seal. It replays the
-// log as a start would: under the configuration and the versions that held for each batch, and with
-// the effects that an orderly stop has saved. Unlike a start, it goes on when an answer changes.
+// A finisher brings a copy of a data directory to the end of its epoch, on behalf of Seal. It replays the log as a
+// starting replica would: under the configuration and versions that applied to each batch, and using the effects that
+// an orderly stop saved. Unlike a starting replica, it continues if an answer changes.
 type finisher struct {
 	o      *SealOptions
 	old    *storage.Inspection
@@ -31,8 +31,8 @@ type finisher struct {
 	earlier map[uint64]storage.Answers
 }
 
-// run executes the batches in the log of a data directory, then null batches up to the next
-// checkpoint, and saves the state as one of the next epoch.
+// run executes the batches in the data directory's log, followed by null batches up to the next checkpoint, and saves
+// the result as a state of the next epoch.
 func (f *finisher) run(dir string) (err error) {
 	first, sm := f.old.Config, f.o.StateMachine
 	if sm == nil {
@@ -40,13 +40,17 @@ func (f *finisher) run(dir string) (err error) {
 			return err
 		}
 	}
-	if err := (rules.Versions{Rules: f.o.Config.RulesVersion, App: f.o.Config.AppVersion}).Check(statemachine.MaxVersion(sm)); err != nil {
+	if err := (rules.Versions{
+		Rules: f.o.Config.RulesVersion, App: f.o.Config.AppVersion,
+	}).Check(statemachine.MaxVersion(sm)); err != nil {
 		return fmt.Errorf("new configuration: %w", err)
 	}
 	var failed error
 	store, err := storage.Open(storage.Options{
-		Dir: dir, Limits: limits(first), Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { failed = err }, Expendable: execution.Expendable,
-		Identity: storage.Identity{Cluster: f.old.Cluster, Replica: f.old.Replica, Incarnation: incarnation, Agreed: first.Agreed()},
+		Dir: dir, Limits: limits(first), Logger: slog.New(slog.DiscardHandler), Failed: func(err error) { failed = err },
+		Expendable: execution.Expendable,
+		Identity: storage.Identity{Cluster: f.old.Cluster, Replica: f.old.Replica,
+			Incarnation: incarnation, Agreed: first.Agreed()},
 	})
 	if err != nil {
 		return err
@@ -71,10 +75,11 @@ func (f *finisher) run(dir string) (err error) {
 	}
 	core := y.Replica()
 	at := y.Position()
-	if next := f.o.Config.Epoch; next != at.Epoch+1 { // changes and replicas that rejoined have begun epochs
-		return fmt.Errorf("epoch is %d in the new configuration, and %d in %s: write epoch: %d", next, at.Epoch, f.o.Dir, at.Epoch+1)
+	if next := f.o.Config.Epoch; next != at.Epoch+1 { // configuration changes and rejoins also begin epochs
+		return fmt.Errorf("epoch is %d in the new configuration, and %d in %s: write epoch: %d",
+			next, at.Epoch, f.o.Dir, at.Epoch+1)
 	}
-	effects, _ := store.ReadEffects() // what a damaged file lacks is executed again, and compared
+	effects, _ := store.ReadEffects() // whatever a damaged file lacks is executed again and compared
 	if app.load(effects, loaded.N); f.o.Replay {
 		app.effects = app.upTo(at.LowWatermark)
 	}
@@ -95,8 +100,8 @@ func (f *finisher) run(dir string) (err error) {
 	return f.endEpoch(last, timeUS)
 }
 
-// readLog restores the core from the log. A crash may have kept the last batches from being recorded
-// as committed there, but those in the record of answers were executed, and so were committed.
+// readLog restores the core from the log. After a crash, the log may not record the last batches as committed. But any
+// batch in the answer log was executed, and must therefore have been committed.
 func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution.Loaded) (*consensus.Recovery, error) {
 	y, err := recovery(coreConfig(f.old.Config, f.old.Replica), noSignature, loaded)
 	if err != nil {
@@ -122,15 +127,16 @@ func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution
 	f.earlier = earlier
 	for _, n := range slices.Sorted(maps.Keys(earlier)) {
 		a := earlier[n]
-		if n > loaded.N && !committed[n] && y.Take(&consensus.Record{Kind: consensus.RecCommitted, N: n, View: a.View, Digest: a.Batch}) != nil {
+		if n > loaded.N && !committed[n] &&
+			y.Take(&consensus.Record{Kind: consensus.RecCommitted, N: n, View: a.View, Digest: a.Batch}) != nil {
 			break // The rest lies beyond the window of a log that has lost its end, and is reported as lacking.
 		}
 	}
 	return y, answers.Close()
 }
 
-// replay executes the batches that the log has and the loaded state has not, and reports the first
-// change. It returns the number and the time of the last batch.
+// replay executes the batches in the log that lie above the loaded state, and records the first difference from the
+// earlier run in the report. It returns the number and time of the last batch.
 func (f *finisher) replay(core *consensus.Replica, from *execution.Loaded) (last uint64, timeUS int64) {
 	last, timeUS = from.N, from.LastTimeUS
 	var out consensus.Effects
@@ -160,8 +166,8 @@ func (f *finisher) noteChange(n uint64, what string) {
 	}
 }
 
-// compareSettings reports how the new configuration differs from the cluster's latest one, since a
-// file that is out of date would undo changes. It refuses versions that cannot follow.
+// compareSettings records in the report how the new configuration differs from the cluster's latest one, since an
+// outdated file would undo changes. It returns an error if the new configuration lowers a version.
 func (f *finisher) compareSettings() (err error) {
 	now, next := f.old.Config, f.o.Config
 	if e := f.engine.LatestEpoch(); e != nil && e.Settings != nil {
@@ -192,7 +198,7 @@ func describeChanges(from, to []config.Value) string {
 	return b.String()
 }
 
-// endEpoch executes null batches up to a checkpoint of the next epoch, and saves that.
+// endEpoch executes null batches up to a checkpoint of the next epoch, and saves the resulting state.
 func (f *finisher) endEpoch(last uint64, timeUS int64) error {
 	e, next := f.engine, f.o.Config
 	e.LeaveEpochs(next.Epoch, next.Digest())
@@ -200,7 +206,8 @@ func (f *finisher) endEpoch(last uint64, timeUS int64) error {
 	end := (last/interval + 1) * interval
 	e.RequireSave(end)
 	for n := last + 1; n <= end; n++ {
-		e.Execute(&consensus.Exec{Epoch: epoch, N: n, TimeUS: timeUS, Digest: f.old.Cluster.NullDigest(epoch, n), Checkpoint: n == end})
+		e.Execute(&consensus.Exec{Epoch: epoch, N: n, TimeUS: timeUS,
+			Digest: f.old.Cluster.NullDigest(epoch, n), Checkpoint: n == end})
 	}
-	return errors.Join(save(e, end), e.CopyBodies()) // the log is deleted afterwards
+	return errors.Join(save(e, end), e.CopyBodies()) // the bodies are copied because the log is about to be deleted
 }

@@ -17,8 +17,8 @@ func (b backend) Primary(ctx context.Context) (view uint64, primary int, err err
 	return info.View, info.Primary, err
 }
 
-// CanHandOver returns why the replica cannot give up the view now, or nil. A primary that has asked for the next
-// view cannot vote until that begins, so it does not ask unless a quorum can follow.
+// CanHandOver returns an error if the replica cannot give up the view now. A primary that has asked for the next view
+// cannot vote until that view begins, so it asks only if a quorum is able to follow.
 func (b backend) CanHandOver(view uint64) error {
 	state := b.loopState.Load()
 	switch {
@@ -41,7 +41,7 @@ func (b backend) CanHandOver(view uint64) error {
 
 // HandOver gives up the view if the replica still leads it, and waits for a later one.
 func (b backend) HandOver(ctx context.Context, view uint64) (next uint64, primary int, err error) {
-	// Only a primary obeys this, and the replica leads no later view before all others have had their turn.
+	// Only a primary acts on InDrain, and this replica will not be primary again until all others have had their turn.
 	if !b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDrain}}) {
 		return 0, 0, errStopping
 	}

@@ -11,26 +11,25 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// minStallTimeout is the least stallTimeout. A view change, or a pause of a busy machine, is
-// shorter.
+// minStallTimeout is the lower bound of stallTimeout. It is longer than a normal view change or a pause on a busy
+// machine.
 const minStallTimeout = time.Second
 
-// stallTimeout is how long a part of the replica may make no progress before the replica is
-// not ready. After the same time the others replace a primary.
+// stallTimeout returns how long a part of the replica may go without progress before the replica reports that it is not
+// ready. The others would replace a primary after the same time.
 func (r *Replica) stallTimeout() time.Duration {
 	return max(r.config().ViewChangeTimeout, minStallTimeout)
 }
 
-// loopState is what the event loop publishes at every tick. It can be read while the event
-// loop hangs.
+// loopState is the snapshot that the event loop publishes at every tick. It remains readable if the event loop hangs.
 type loopState struct {
 	at       time.Time
 	info     consensus.Info
-	changing time.Time // when the present view change began, zero if there is none
-	full     time.Time // since when the window is full, zero if it is not
+	changing time.Time // changing is when the current view change began, or zero if there is none.
+	full     time.Time // full is when the window became full, or zero if it is not full.
 }
 
-// publish stores the loopState. Only the event loop calls it.
+// publish stores a new loopState. Only the event loop calls it.
 func (r *Replica) publish(now time.Time, info *consensus.Info) {
 	window := uint64(r.config().Window())
 	r.window.update(now, info, window)
@@ -43,7 +42,7 @@ func (r *Replica) publish(now time.Time, info *consensus.Info) {
 	r.loopState.Store(p)
 }
 
-// since sets t to the time from which on a condition holds, zero while it does not.
+// since maintains *t as the time since which a condition has held. It is zero while the condition does not hold.
 func since(t *time.Time, now time.Time, holds bool) {
 	switch {
 	case !holds:
@@ -53,9 +52,8 @@ func since(t *time.Time, now time.Time, holds bool) {
 	}
 }
 
-// effectiveStatus returns the status that clients and operators see, and the reason for it.
-// A replica whose state may be wrong still votes for the order of batches, but it serves nothing,
-// so it counts as halted.
+// effectiveStatus returns the status that clients and operators see, and the reason for it. A replica whose state may
+// be wrong still votes on the order of batches, but it serves nothing, so it is reported as halted.
 func (r *Replica) effectiveStatus() (s message.ReplicaStatus, why string) {
 	s = message.ReplicaStatus(r.status.Load())
 	if text := r.reason.Load(); text != nil {
@@ -67,7 +65,7 @@ func (r *Replica) effectiveStatus() (s message.ReplicaStatus, why string) {
 	return s, why
 }
 
-// epochNumber returns the present epoch.
+// epochNumber returns the number of the current epoch.
 func (r *Replica) epochNumber() uint64 {
 	if m := r.epoch.Load(); m != nil {
 		return m.Number()
@@ -75,12 +73,13 @@ func (r *Replica) epochNumber() uint64 {
 	return r.config().Epoch
 }
 
-// isMoving reports whether an epoch has just begun. All links are made anew then, and requests wait for them.
+// isMoving reports whether an epoch has just begun. All links are re-established at that point, and requests wait for
+// them instead of being refused.
 func (r *Replica) isMoving() bool {
 	return time.Since(time.Unix(0, r.moved.Load())) < r.stallTimeout()
 }
 
-// incarnation returns this replica's incarnation in the present epoch.
+// incarnation returns this replica's incarnation in the current epoch.
 func (r *Replica) incarnation() uint32 {
 	if m := r.epoch.Load(); m != nil {
 		return m.Epoch.Incarnation(r.o.Index).Number
@@ -88,32 +87,37 @@ func (r *Replica) incarnation() uint32 {
 	return incarnation
 }
 
-// stalled returns an error if a part of the replica makes no progress for too long.
+// stalled returns an error if some part of the replica has made no progress for too long.
 func (r *Replica) stalled() error {
 	now, limit := time.Now(), r.stallTimeout()
 	p := r.loopState.Load()
 	if p == nil {
-		return nil // the event loop has not begun
+		return nil // the event loop has not started yet
 	}
 	if d := now.Sub(p.at); d > limit {
-		return fmt.Errorf("replica %d stands still: its main loop did nothing for %s, allowed is %s; if that lasts, send the process SIGUSR2 for a list of what it waits for, and restart it", r.o.Index, round(d), limit)
+		return fmt.Errorf("replica %d stands still: its main loop did nothing for %s, allowed is %s; "+
+			"if that lasts, send the process SIGUSR2 for a list of what it waits for, and restart it",
+			r.o.Index, round(d), limit)
 	}
 	if d := r.writing.age(); d > limit {
-		return fmt.Errorf("the disk of replica %d hangs: a write to %s takes %s so far, allowed is %s; it cannot vote until that ends", r.o.Index, r.config().ReplicaDir(r.o.Index), round(d), limit)
+		return fmt.Errorf("the disk of replica %d hangs: a write to %s takes %s so far, allowed is %s; "+
+			"it cannot vote until that ends", r.o.Index, r.config().ReplicaDir(r.o.Index), round(d), limit)
 	}
 	if d := r.applying.age(); d > limit {
-		return fmt.Errorf("the application of replica %d works on one batch for %s, allowed is %s", r.o.Index, round(d), limit)
+		return fmt.Errorf("the application of replica %d works on one batch for %s, allowed is %s",
+			r.o.Index, round(d), limit)
 	}
 	if !p.full.IsZero() && now.Sub(p.full) > limit {
-		return fmt.Errorf("replica %d waits for a checkpoint above %d for %s: too few replicas take part, or their states differ", r.o.Index, p.info.LowWatermark, round(now.Sub(p.full)))
+		return fmt.Errorf("replica %d waits for a checkpoint above %d for %s: "+
+			"too few replicas take part, or their states differ", r.o.Index, p.info.LowWatermark, round(now.Sub(p.full)))
 	}
 	return nil
 }
 
 func round(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }
 
-// voters returns the number of connected replicas whose status says that they vote, this one
-// included. Faulty replicas can lie only about themselves.
+// voters returns the number of connected replicas, including this one, whose status says that they vote. A faulty
+// replica can lie only about itself.
 func (r *Replica) voters() int {
 	p := r.loopState.Load()
 	if p == nil {
@@ -128,7 +132,7 @@ func (r *Replica) voters() int {
 	return n
 }
 
-// lastStatus returns the last Status of a peer, which may have joined since info was made.
+// lastStatus returns the latest Status message from a peer, or the zero value if the peer joined after info was taken.
 func lastStatus(info *consensus.Info, peer int) (s message.Status) {
 	if peer < len(info.Peers) {
 		s = info.Peers[peer]
@@ -136,12 +140,12 @@ func lastStatus(info *consensus.Info, peer int) (s message.Status) {
 	return s
 }
 
-// stopwatch measures an operation in progress. One goroutine calls run, any may read.
-type stopwatch struct{ since atomic.Int64 } // in nanoseconds after epoch, 0 if it is stopped
+// A stopwatch times an operation that is in progress. One goroutine calls run, and any goroutine may call age.
+type stopwatch struct{ since atomic.Int64 } // the start in nanoseconds after epoch, or 0 if stopped
 
 var epoch = time.Now()
 
-// run starts or stops it.
+// run starts the stopwatch if yes is true, and stops it otherwise.
 func (w *stopwatch) run(yes bool) {
 	var now time.Duration
 	if yes {
@@ -158,15 +162,17 @@ func (w *stopwatch) age() time.Duration {
 }
 
 const (
-	checkInterval  = 500 * time.Millisecond // between two checks of readiness, and of the disk
-	repeatInterval = time.Minute            // between two log lines while the replica is not ready
+	// checkInterval is the time between checks of readiness and of disk space.
+	checkInterval = 500 * time.Millisecond
+	// repeatInterval is the time between log lines while the replica is not ready.
+	repeatInterval = time.Minute
 )
 
 // logReadiness logs when the replica stops being ready, and when it is ready again.
 func (r *Replica) logReadiness(ctx context.Context) {
 	ticker := time.NewTicker(checkInterval)
 	defer ticker.Stop()
-	var lost, logged time.Time // since when it is not ready, and when the log said so
+	var lost, logged time.Time // when readiness was lost, and when that was last logged
 	was := false
 	for {
 		select {
@@ -191,9 +197,8 @@ func (r *Replica) logReadiness(ctx context.Context) {
 	}
 }
 
-// lag returns how many batches this replica has not executed that a correct one has. That is
-// certain up to the f+1st highest number that peers report, which f faulty ones cannot raise,
-// and up to a certified checkpoint.
+// lag returns a lower bound on the number of batches by which this replica trails a correct one. It relies only on the
+// stable checkpoint and on the (f+1)th highest number that peers report, which f faulty peers cannot inflate.
 func lag(info *consensus.Info, self, f int) uint64 {
 	reached := info.LowWatermark
 	var reported []uint64
@@ -209,15 +214,14 @@ func lag(info *consensus.Info, self, f int) uint64 {
 	return reached - min(reached, info.LastExecuted)
 }
 
-// windowClock adds up the time in which requests waited for a checkpoint. Only the event
-// loop uses it.
+// windowClock accumulates the time that requests have spent waiting for a checkpoint. Only the event loop uses it.
 type windowClock struct {
 	full time.Duration
-	last time.Time // of the last update
+	last time.Time // last is the time of the previous update.
 }
 
-// update is called at every tick. The time since the last tick counts if requests wait while all
-// numbers up to the high watermark are used: only a stable checkpoint can help.
+// update is called at every tick. It counts the time since the previous tick if requests are waiting while all numbers
+// up to the high watermark are in use, because only a stable checkpoint can then unblock them.
 func (c *windowClock) update(now time.Time, info *consensus.Info, window uint64) {
 	if !c.last.IsZero() && info.Pending > 0 && info.LastCommitted >= info.LowWatermark+window {
 		c.full += now.Sub(c.last)

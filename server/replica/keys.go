@@ -18,13 +18,13 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// readKey reads this replica's private key, if the configuration has its public half.
+// readKey reads this replica's private key, if the configuration lists a public key for it.
 func (r *Replica) readKey() (err error) {
 	r.key, err = r.keyFor(r.cfg)
 	return err
 }
 
-// NextKey is the suffix that turns the name of a replica's key file into that of the file with its next key.
+// NextKey is the suffix that is appended to the name of a replica's key file to name the file with its next key.
 const NextKey = ".next"
 
 // nextKeyFile returns the name of the file with the next key. A founder's key file has no index in its
@@ -39,16 +39,16 @@ func (r *Replica) nextKeyFile() string {
 	return r.o.KeyFile + NextKey
 }
 
-// keyFor returns this replica's private key for a configuration. Unless that is the key in use, it reads
-// the key file or the file of the next key. So a running replica needs the files only when its key changes.
-// If the key file holds a key that belongs to no replica of the configuration, keyFor returns that key
-// together with the error.
+// keyFor returns this replica's private key for configuration c. If that is not the key already in use, it tries the
+// next-key file and then the key file, so a running replica needs these files only when its key changes. If the key
+// file holds a key that belongs to no replica in c, keyFor returns that key together with an error.
 func (r *Replica) keyFor(c *config.Config) (ed25519.PrivateKey, error) {
 	i, name := r.o.Index, r.o.KeyFile
 	own := c.Nodes[i].Key
 	if own == "" && !c.Keyed() {
 		if name != "" {
-			return nil, fmt.Errorf("key file %s: the configuration has no keys: put the public one of every replica there, as nodes[%d].key", name, i)
+			return nil, fmt.Errorf("key file %s: the configuration has no keys: "+
+				"put the public one of every replica there, as nodes[%d].key", name, i)
 		}
 		return nil, nil
 	}
@@ -71,7 +71,8 @@ func (r *Replica) keyFor(c *config.Config) (ed25519.PrivateKey, error) {
 		return key, nil
 	case -1:
 		return key, fmt.Errorf("key file %s belongs to %s, which is the key of no replica; nodes[%d].key is %s; "+
-			"if the key was changed since the configuration file was written, use the one that \"pbft member list --file\" prints", name, line, i, own)
+			"if the key was changed since the configuration file was written, "+
+			"use the one that \"pbft member list --file\" prints", name, line, i, own)
 	default:
 		return nil, fmt.Errorf("key file %s is that of replica %d, this is replica %d", name, owner, i)
 	}
@@ -86,12 +87,12 @@ func (r *Replica) isRetired(key ed25519.PrivateKey) bool {
 	return retired
 }
 
-// mayBeLaterKey reports whether a key that keyFor did not recognize could be this replica's key in an
-// epoch that its data has not reached.
+// mayBeLaterKey reports whether a key that keyFor did not recognise could be this replica's key in an epoch that its
+// data has not reached yet.
 func (r *Replica) mayBeLaterKey(key ed25519.PrivateKey) bool { return key != nil && r.cfg.Signed() }
 
-// chooseFirstKey reads the key with which the replica starts. A replica without data must have the key
-// that the file names. Otherwise the data decides, in adoptEpoch.
+// chooseFirstKey reads the key with which the replica starts. A replica without data must have the key that the
+// configuration file lists. For a replica with data, adoptEpoch checks the key later, against the data's epoch.
 func (r *Replica) chooseFirstKey(hasData bool) (err error) {
 	if r.key, err = r.keyFor(r.cfg); hasData && (r.key != nil || r.cfg != r.file) {
 		return nil
@@ -103,7 +104,8 @@ func publicLine(key ed25519.PrivateKey) string {
 	return crypto.FormatPublicKey(key.Public().(ed25519.PublicKey))
 }
 
-// nextKey returns the public half of the next key if its file is there, or why it cannot be read.
+// nextKey returns the public half of the next key, or the reason why it cannot be read. Both are empty if there is no
+// next-key file.
 func (r *Replica) nextKey() (line, problem string) {
 	if r.o.KeyFile == "" {
 		return "", ""
@@ -119,10 +121,10 @@ func (r *Replica) nextKey() (line, problem string) {
 	return publicLine(key), ""
 }
 
-// signer returns a signer with this replica's key.
+// signer returns a signer that uses this replica's key.
 func (r *Replica) signer() crypto.Signer { return r.signerWith(r.key) }
 
-// signerWith returns a signer with a key, or with this replica's development key if key is nil.
+// signerWith returns a signer that uses key, or this replica's development key if key is nil.
 func (r *Replica) signerWith(key ed25519.PrivateKey) crypto.Signer {
 	if key == nil {
 		return crypto.DevelopmentSigner(r.cluster, r.o.Index)
@@ -136,13 +138,13 @@ func (r *Replica) sign() consensus.SignFunc {
 	return func(tag crypto.Tag, b []byte) [crypto.SignatureSize]byte { return signer.Sign(r.cluster, tag, b) }
 }
 
-// verifier returns a verifier for the epoch of the configuration file.
+// verifier returns a verifier for the epoch that the data began with.
 func (r *Replica) verifier() *message.Verifier {
 	p := params(r.cfg)
 	return message.NewVerifier(&p)
 }
 
-// memberKeys returns the public keys of all replicas, nil for removed ones.
+// memberKeys returns the public keys of all replicas by index, with nil for removed ones.
 func memberKeys(c *config.Config) (keys []crypto.PublicKey, err error) {
 	for i, node := range c.Nodes {
 		if node.Removed {
@@ -160,7 +162,7 @@ func memberKeys(c *config.Config) (keys []crypto.PublicKey, err error) {
 	return keys, nil
 }
 
-// newAuth returns the access rights of clients, nil if clients have no keys.
+// newAuth returns the table of clients' access rights, or nil if clients have no keys.
 func newAuth(c *config.Config) (*auth.Auth, error) {
 	if !c.Signed() {
 		return nil, nil

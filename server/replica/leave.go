@@ -11,11 +11,11 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// A process has no part in an epoch if its replica was removed, has a key that the process lacks, or
-// has moved to another address. It may still be the only one with the proof of that epoch, so it stays
-// until the others have the proof, too. It does so after a restart as well.
+// A process has no part in an epoch if its replica was removed, was given a key that the process lacks, or has moved to
+// another address. The process may still be the only one that holds the proof of that epoch, so it keeps running until
+// the others have the proof too. The same applies after a restart.
 
-// leaveTimeout bounds how long a process that has left waits until the members know it.
+// leaveTimeout bounds how long a departing process waits for the members to learn of the change.
 const leaveTimeout = 10 * time.Minute
 
 // RemovedError reports that a replica is no longer a member of its cluster.
@@ -25,7 +25,8 @@ type RemovedError struct {
 }
 
 func (e *RemovedError) Error() string {
-	return fmt.Sprintf("replica %d was removed from its cluster: since epoch %d it has no part in it, and its data may be deleted", e.Index, e.Epoch)
+	return fmt.Sprintf("replica %d was removed from its cluster: "+
+		"since epoch %d it has no part in it, and its data may be deleted", e.Index, e.Epoch)
 }
 
 // A departure is the reason why a process has no part in an epoch.
@@ -33,7 +34,7 @@ type departure struct {
 	error
 	epoch uint64
 	final bool   // final is false if the next start will succeed.
-	key   string // key is the public key that the process had.
+	key   string // key is the public key that the process was using.
 }
 
 func (d *departure) Unwrap() error { return d.error }
@@ -43,7 +44,7 @@ func (d *departure) Unwrap() error { return d.error }
 func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
 	i, known := r.o.Index, r.known.Cluster()
 	if epoch < known.Epoch() {
-		return nil // the core is about to enter a later epoch, which decides
+		return nil // the core is about to enter a later epoch, and that one decides
 	}
 	depart := func(final bool, why error) *departure {
 		d := &departure{error: why, epoch: epoch, final: final}
@@ -56,17 +57,22 @@ func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
 		return depart(true, &RemovedError{i, epoch})
 	}
 	if key, err := r.keyFor(c); err != nil && r.isRetired(key) {
-		return depart(true, fmt.Errorf("replica %d has had the key %s since epoch %d or earlier, and %s holds a retired one: "+
-			"if this host was replaced, destroy that file; otherwise put the new key there", i, c.Nodes[i].Key, epoch, r.o.KeyFile))
+		return depart(true, fmt.Errorf("replica %d has had the key %s since epoch %d or earlier, "+
+			"and %s holds a retired one: "+
+			"if this host was replaced, destroy that file; otherwise put the new key there",
+			i, c.Nodes[i].Key, epoch, r.o.KeyFile))
 	}
 	if to, moved := r.movedTo(known); moved {
-		return depart(false, fmt.Errorf("replica %d has moved from %s (peers: %s) to %s (peers: %s) by epoch %d: start it again on that host, "+
-			"with its data or with the file that \"pbft member list --file\" prints", i, r.place.Addr, r.place.PeerAddr, to.Addr, to.PeerAddr, epoch))
+		return depart(false, fmt.Errorf("replica %d has moved from %s (peers: %s) to %s (peers: %s) by epoch %d: "+
+			"start it again on that host, "+
+			"with its data or with the file that \"pbft member list --file\" prints",
+			i, r.place.Addr, r.place.PeerAddr, to.Addr, to.PeerAddr, epoch))
 	}
 	return nil
 }
 
-// checkRetired returns the reason for a departure if nothing is left to hand over.
+// checkRetired returns the reason for a final departure if the data directory records that the proof was already handed
+// over, and nil otherwise.
 func (r *Replica) checkRetired(d *departure) error {
 	if d.final && r.dir != "" && storage.Retired(r.dir, d.epoch) {
 		return d.error
@@ -86,15 +92,17 @@ func (r *Replica) leave(m *message.EpochStart, d *departure) error {
 	return r.transport.Load().Leave(m)
 }
 
-// finishLeaving waits until the others have the proof, and returns the error with which Run ends. A
-// replica that is removed while it runs has done nothing wrong, and ends without one.
+// finishLeaving waits until the others have the proof, and returns the error for Run to return. Being removed while
+// running is not a failure, so in that case it returns nil.
 func (r *Replica) finishLeaving(ctx context.Context) error {
 	handedOver := r.transport.Load().HandedOver
 	poll(leaveTimeout, func() bool { return ctx.Err() != nil || handedOver() })
-	// The departure may be out of date: a replica with a new file cannot tell an old proof from the latest one.
+	// The departure may be out of date: a replica with a new configuration file cannot tell an old proof from the latest.
 	known, i := r.known.Cluster(), r.o.Index
-	if now := known.Replicas(); r.departure.final && r.departure.key != "" && i < len(now) && now[i].Key == r.departure.key {
-		return fmt.Errorf("replica %d had no part in epoch %d, but is a member again in epoch %d: start it again", i, r.departure.epoch, known.Epoch())
+	if now := known.Replicas(); r.departure.final && r.departure.key != "" &&
+		i < len(now) && now[i].Key == r.departure.key {
+		return fmt.Errorf("replica %d had no part in epoch %d, but is a member again in epoch %d: start it again",
+			i, r.departure.epoch, known.Epoch())
 	}
 	if handedOver() && r.departure.final && r.dir != "" {
 		if err := storage.MarkRetired(r.dir, known.Epoch()); err != nil {

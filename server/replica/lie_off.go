@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// lying says that this is a test build, whose replicas can do wrong on purpose
-// (lie_on.go). No other build has any of it.
+// lying is true only in the test build with the tag liar, whose replicas can misbehave on purpose (lie_on.go). No other
+// build contains that code.
 const lying = false
 
 type liar struct{}

@@ -13,46 +13,44 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A liar is a replica of a test build that does one thing wrong on purpose, named by the
-// environment variable PBFT_LIE:
+// A liar makes a replica in a test build misbehave in one way, which the environment variable PBFT_LIE selects:
 //
-//	equivocate  proposes one batch to half of the replicas and another one to
-//	            the others, and votes for both
-//	silent      sends nothing to replica 0; replica 0 sends nothing to the last one
+//	equivocate  proposes one batch to half of the replicas and another to the rest, and votes for both
+//	silent      sends nothing to replica 0; replica 0 itself sends nothing to the last replica
 //	votes       votes for digests that nobody proposed, and claims to be far ahead
-//	starve      never proposes requests of the client PBFT_VICTIM
-//	replies     answers clients and other replicas with wrong results
-//	state       sends wrong pieces of state
-//	flood       relays as many requests as it can of clients that do not exist
-//	unwatched   the same as starve, and relays the requests to the others first, so that
-//	            they know them and start no timer for them
-//	victim      orders nothing, and in its views fills the window of one other
-//	            replica alone with proposals (lie_views.go)
-//	far         proposes once, at the end of the window, to one other replica alone
+//	starve      never proposes the requests of the client named by PBFT_VICTIM
+//	replies     sends wrong results to clients and to other replicas
+//	state       sends corrupt pieces of state
+//	flood       relays as many requests as it can from clients that do not exist
+//	unwatched   acts like starve, but first relays the requests to the others, so that they know
+//	            of them without having started a timer
+//	victim      orders nothing and, as primary, fills the window of a single other replica with
+//	            proposals (lie_views.go)
+//	far         proposes once, at the end of the window, to a single other replica
 //	questions   sends the others as many queries as it can
 //
-// The lists of docs/protocol.md name them B1 and B2, B18, B14 and B36, B11, B33,
-// B31, B9, B11, B5, B5, B36.
+// In the lists of docs/protocol.md, these are, in order: B1 and B2; B18; B14 and B36; B11; B33; B31; B9; B11; B5; B5;
+// B36.
 type liar struct {
 	replica *Replica
-	flooded uint64 // requests
+	flooded uint64 // flooded counts the requests that "flood" has sent.
 	bait    bait
-	asked   []message.Message // questions: the queries that never change
+	asked   []message.Message // asked holds the queries of "questions" that never change.
 	self, n int
 	cluster crypto.ClusterID
-	other   map[uint64]*message.Batch // equivocate: what the second half gets, by number
+	other   map[uint64]*message.Batch // other holds, by number, the batches that "equivocate" sent to the second half.
 }
 
 const lying = true
 
-// victim is the client that is starved.
+// victim returns the name of the client to starve.
 func victim() string { return os.Getenv("PBFT_VICTIM") }
 
 func (l *liar) init(r *Replica) {
 	l.replica, l.self, l.n, l.cluster = r, r.o.Index, len(r.cfg.Nodes), r.cluster
 }
 
-// postLies sends a message as the liar changes it.
+// postLies sends a message, letting the liar alter or drop it for each recipient.
 func (r *Replica) postLies(s consensus.Send) {
 	for to := range r.lies.n {
 		if to == r.o.Index || s.To != consensus.Everyone && s.To != to {
@@ -70,8 +68,8 @@ func (r *Replica) postLies(s consensus.Send) {
 
 func lie() string { return os.Getenv("PBFT_LIE") }
 
-// send returns the message that replica to gets instead of m, nil for none. It reports false
-// if m does not change.
+// send returns the message that the recipient gets instead of m, or nil to drop it. It reports false if m is to be sent
+// unchanged.
 func (l *liar) send(to int, m message.Message) (message.Message, bool) {
 	switch lie() {
 	case "equivocate":
@@ -132,8 +130,8 @@ func (l *liar) votes(m message.Message) (message.Message, bool) {
 	return nil, false
 }
 
-// ignores gets each input first, and reports whether the replica ignores it. At ticks the liar
-// sends what nobody asked for.
+// ignores sees each input before the core does, and reports whether to drop it. On ticks, it also sends the liar's
+// unsolicited messages.
 func (l *liar) ignores(in *consensus.Input) bool {
 	switch lie() {
 	case "flood":
@@ -160,7 +158,7 @@ func (l *liar) ignores(in *consensus.Input) bool {
 	return false
 }
 
-// isVictims reports whether an input is a request of the victim.
+// isVictims reports whether an input is one of the victim's requests.
 func isVictims(in *consensus.Input) bool {
 	if in.Kind == consensus.InRequest {
 		return string(in.Group.Client) == victim()
@@ -178,8 +176,8 @@ func (l *liar) relayEarly(from int, m *message.Relay) {
 	}
 }
 
-// flood invents this many clients every 10 ms, and this many in total: replicas can be compared
-// only after the flood.
+// flood invents floodPerTick clients every 10 ms. It stops at maxFlood, because the replicas can be compared only once
+// the flood is over.
 const (
 	floodPerTick = 200
 	maxFlood     = 200_000
@@ -193,19 +191,19 @@ func (l *liar) flood() {
 	}
 }
 
-// invent makes a valid request that no client sent.
+// invent returns a valid request that no client sent.
 func (l *liar) invent(k uint64) request.GroupView {
 	g := request.Group{Client: fmt.Sprintf("invented %d/%d", l.self, k), Requests: []request.Request{{
 		Number: 1, Kind: request.KindOperation, Op: []byte("get k"), ClientTime: request.NoClientTime,
 	}}}
 	v, err := request.ParseGroup(g.Append(nil))
 	if err != nil {
-		panic(err) // the liar must not be silently honest
+		panic(err) // a liar that silently behaved well would make tests pass for nothing
 	}
 	return v
 }
 
-// block falsifies the results of a batch that clients get.
+// block falsifies the results that a client gets for a batch.
 func (l *liar) block(b *execution.Block) {
 	if lie() != "replies" {
 		return
@@ -225,14 +223,14 @@ func (l *liar) reply(m *message.Reply) {
 	}
 }
 
-// The liar sends as many queries as the links take, but leaves itself time to vote: the cluster needs
-// its votes.
+// The liar sends as many queries as the links can carry, but leaves itself time to vote, because the cluster needs its
+// votes.
 const (
-	questionsPerTick = 64      // of each kind to each replica
-	questionsQueued  = 1 << 20 // bytes in the queue for a replica at which the liar pauses
+	questionsPerTick = 64      // the number of queries of each kind that each replica gets per tick
+	questionsQueued  = 1 << 20 // the liar pauses while more bytes than this are queued for a replica
 )
 
-// makeQuestions makes the queries that never change. Each is valid, and has the maximum size.
+// makeQuestions returns the queries that never change. Each is valid and as large as allowed.
 func (l *liar) makeQuestions() []message.Message {
 	bodies := &message.FetchBody{Digests: make([]crypto.Digest, message.MaxFetch)}
 	for i := range bodies.Digests {

@@ -12,14 +12,14 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// bait is the state of a liar that proposes to one replica alone. That replica waits for batches
-// that are never ordered, suspects each primary, and has no place left for fresh batches.
+// bait is the state of a liar that proposes to a single replica. That replica then waits for batches that are never
+// ordered, suspects every primary, and has no room left for new batches.
 type bait struct {
-	led   uint64 // the last view in which it did so, plus one
-	asked uint64 // the highest view that it asked for
+	led   uint64 // led is the last view in which the liar sent such proposals, plus one.
+	asked uint64 // asked is the highest view that the liar has asked for.
 }
 
-// orders reports whether a message serves to order batches. Without them a replica has view
+// orders reports whether a message is part of ordering batches. A replica that ignores these messages sends view
 // changes with empty sets.
 func orders(m message.Message) bool {
 	switch m.(type) {
@@ -40,8 +40,8 @@ func (l *liar) proposeToOne(in *consensus.Input) {
 	}
 }
 
-// fill proposes a batch at each number of the window to the next replica alone, once in each view
-// that this replica leads. The lie "far" proposes only one, at the last number.
+// fill proposes a batch at every number of the window to the next replica only, once in each view that this replica
+// leads. The lie "far" proposes just one batch, at the last number.
 func (l *liar) fill() {
 	info := l.replica.core.Info()
 	to := (l.self + 1) % l.n
@@ -59,8 +59,7 @@ func (l *liar) fill() {
 		first = last
 	}
 	l.bait.led = info.View + 1
-	// Almost the oldest time that is accepted: if another primary proposes the batch again,
-	// replicas refuse it.
+	// Use almost the oldest acceptable time, so that replicas refuse the batch if another primary proposes it again.
 	at := time.Now().Add(-l.replica.cfg.MaxDrift * 9 / 10).UnixMicro()
 	for n := first; n <= last; n++ {
 		b := message.NewBatch(l.cluster, message.Header{N: n, WallUS: at}, []request.GroupView{l.invent(n)})
@@ -69,14 +68,15 @@ func (l *liar) fill() {
 	l.replica.log.Warn("proposed to one replica alone", "view", info.View, "to", to, "first", first, "last", last)
 }
 
-// join sends a view change as soon as one other replica does: these are f+1 of four, and all others
-// follow. The core does not know of this message, because it sends one only for a reason.
+// join sends a view change as soon as one other replica does. In a cluster of four that makes f+1, so all the others
+// follow. The message bypasses the core, which would send one only for a valid reason.
 func (l *liar) join(view uint64) {
 	if view <= l.bait.asked {
 		return
 	}
 	l.bait.asked = view
-	m := &message.ViewChange{Replica: message.ReplicaID(l.self), Epoch: l.replica.epochNumber(), Incarnation: l.replica.incarnation(), NewView: view}
+	m := &message.ViewChange{Replica: message.ReplicaID(l.self), Epoch: l.replica.epochNumber(),
+		Incarnation: l.replica.incarnation(), NewView: view}
 	m.Signature = l.replica.signer().Sign(l.cluster, crypto.TagViewChange, m.AppendSigned(nil))
 	l.replica.transport.Load().Broadcast(m)
 }

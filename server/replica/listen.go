@@ -17,8 +17,8 @@ import (
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
-// ownNode returns this replica's entry with the address to listen at: the one that the cluster has
-// recorded, unless the file has an address of its own. It sets r.place.
+// ownNode returns this replica's configuration entry with the address to listen on, and sets r.place. That is the
+// address that the cluster has recorded, unless the file is newer (see movedTo).
 func (r *Replica) ownNode() (config.Node, error) {
 	node, known := r.file.Nodes[r.o.Index], r.known.Cluster()
 	r.place = membership.Replica{Addr: node.Addr(), PeerAddr: node.PeerAddr()}
@@ -27,7 +27,7 @@ func (r *Replica) ownNode() (config.Node, error) {
 		return node, nil
 	}
 	if next, _ := r.nextKey(); r.isRetired(r.key) && next != to.Key {
-		return node, nil // another host has taken this one's place, and this one only hands over the proof
+		return node, nil // another host has taken over, and this one only has to hand over the proof
 	}
 	now, err := known.Config(r.cfg)
 	if err != nil {
@@ -52,7 +52,7 @@ func (r *Replica) movedTo(known *membership.Cluster) (to membership.Replica, mov
 	return routes[0], true
 }
 
-// listen opens both ports, unless Options has listeners.
+// listen opens the public port and the peer port, except where Options supplies a listener.
 func (r *Replica) listen() error {
 	node, err := r.ownNode()
 	if err != nil || r.o.PublicListener != nil && r.o.PeerListener != nil {
@@ -64,21 +64,24 @@ func (r *Replica) listen() error {
 	}
 	if r.o.PublicListener == nil {
 		if r.o.PublicListener, err = listenOn(addrs, node.Port, net.Listen, r.log); err != nil {
-			return fmt.Errorf("public port of replica %d: %w%s", r.o.Index, err, hint(err, "is another replica running? port and peer_port are set in the configuration"))
+			return fmt.Errorf("public port of replica %d: %w%s", r.o.Index, err,
+				hint(err, "is another replica running? port and peer_port are set in the configuration"))
 		}
 	}
 	if r.o.PeerListener == nil {
 		if r.o.PeerListener, err = listenOn(addrs, node.PeerPort, net.Listen, r.log); err != nil {
-			return fmt.Errorf("peer port of replica %d: %w%s", r.o.Index, err, hint(err, "set peer_port in the configuration if it is taken"))
+			return fmt.Errorf("peer port of replica %d: %w%s", r.o.Index, err,
+				hint(err, "set peer_port in the configuration if it is taken"))
 		}
 	}
 	return nil
 }
 
-// hint says what to do about a port that could not be opened.
+// hint returns advice about a port that could not be opened. taken is the advice for a port that is in use.
 func hint(err error, taken string) string {
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
-		return " (host is no address of this machine: is the index the right one? In a container, or behind address translation, set listen: 0.0.0.0)"
+		return " (host is no address of this machine: " +
+			"is the index the right one? In a container, or behind address translation, set listen: 0.0.0.0)"
 	}
 	return " (" + taken + ")"
 }
@@ -93,10 +96,11 @@ func lookup(host string) ([]netip.Addr, error) {
 // allAddresses stands for every address of this machine, IPv4 and IPv6.
 var allAddresses = []netip.Addr{{}}
 
-// listenAddresses returns the addresses to listen on, for a replica that others reach as
-// host. For localhost these are loopback addresses only, which is what protects a cluster
-// without keys.
-func listenAddresses(listen, host string, lookup func(string) ([]netip.Addr, error), log *slog.Logger) ([]netip.Addr, error) {
+// listenAddresses returns the addresses to listen on for a replica that others reach as host. For localhost it returns
+// only loopback addresses, which is what protects a cluster without keys.
+func listenAddresses(
+	listen, host string, lookup func(string) ([]netip.Addr, error), log *slog.Logger,
+) ([]netip.Addr, error) {
 	name := cmp.Or(listen, host)
 	found, err := lookup(name)
 	var loopback, others []netip.Addr
@@ -108,17 +112,19 @@ func listenAddresses(listen, host string, lookup func(string) ([]netip.Addr, err
 		}
 	}
 	switch {
-	case name == "localhost" && len(loopback) == 0: // not every container has it in /etc/hosts
+	case name == "localhost" && len(loopback) == 0: // not every container lists it in /etc/hosts
 		loopback = []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
 	case name == "localhost":
 	case err != nil:
-		return nil, fmt.Errorf("where to listen: %w (this machine must know the name, or set listen to an address, such as 0.0.0.0 for all of them)", err)
+		return nil, fmt.Errorf("where to listen: %w (this machine must know the name, or set listen to an address, "+
+			"such as 0.0.0.0 for all of them)", err)
 	case len(others) > 0 && others[0].IsUnspecified():
 		return allAddresses, nil
 	case len(others) > 0:
 		return inOrder(others), nil
 	case listen == "" && !config.IsLoopback(host): // Debian maps the machine's own name to 127.0.1.1
-		log.Warn("listening on every address of this machine, since host means loopback here; listen in the configuration names one", "host", host, "is", loopback)
+		log.Warn("listening on every address of this machine, since host means loopback here; "+
+			"listen in the configuration names one", "host", host, "is", loopback)
 		return allAddresses, nil
 	}
 	if !config.IsLoopback(host) {
@@ -133,8 +139,11 @@ func inOrder(addrs []netip.Addr) []netip.Addr {
 	return slices.Compact(addrs)
 }
 
-// listenOn opens a port on every address. It is enough if one of them works.
-func listenOn(addrs []netip.Addr, port int, open func(network, addr string) (net.Listener, error), log *slog.Logger) (net.Listener, error) {
+// listenOn opens a port on each of the addresses. It skips those that this machine does not have, and fails if the
+// first one that it does have cannot be opened.
+func listenOn(
+	addrs []netip.Addr, port int, open func(network, addr string) (net.Listener, error), log *slog.Logger,
+) (net.Listener, error) {
 	var all []net.Listener
 	var failed error
 	for _, a := range addrs {
@@ -150,7 +159,7 @@ func listenOn(addrs []netip.Addr, port int, open func(network, addr string) (net
 			all = append(all, ln)
 		case len(all) == 0 && !absent:
 			return nil, err
-		case absent: // a name of several machines, or IPv6 is switched off
+		case absent: // the name also resolves to other machines, or IPv6 is disabled
 			failed = cmp.Or(failed, err)
 		default:
 			log.Warn("one of this replica's addresses is taken by another program", "addr", addr, "err", err)
@@ -165,7 +174,7 @@ func listenOn(addrs []netip.Addr, port int, open func(network, addr string) (net
 	return newMultiListener(all), nil
 }
 
-// multiListener accepts connections of several listeners.
+// multiListener accepts connections from several listeners.
 type multiListener struct {
 	all      []net.Listener
 	accepted chan accepted
@@ -187,8 +196,8 @@ func newMultiListener(all []net.Listener) *multiListener {
 	return l
 }
 
-// acceptFrom passes the connections and the errors of one listener to Accept, whose caller
-// waits after an error.
+// acceptFrom forwards one listener's connections and errors to Accept. It does not back off after an error, because
+// Accept's caller does.
 func (l *multiListener) acceptFrom(ln net.Listener) {
 	for {
 		c, err := ln.Accept()

@@ -18,15 +18,15 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// Check verifies the data directory of a replica that does not run, and prints what it holds.
-// It changes nothing. An error says what is damaged.
+// Check verifies the data directory of a stopped replica and prints a summary of its contents. It does not modify the
+// directory. If anything is damaged, the error says what.
 func Check(dir string, out io.Writer) (err error) {
 	i, err := storage.Inspect(dir, execution.Expendable)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, i.Close()) }()
-	var details bytes.Buffer // they follow the line about the members, which needs the log
+	var details bytes.Buffer // printed after the line about the members, which needs the log to be read first
 	start, err := checkContent(dir, i, &details)
 	var now *message.Epoch
 	epoch, members := i.Config.Epoch, membersOf(i.Config, nil)
@@ -38,7 +38,8 @@ func Check(dir string, out io.Writer) (err error) {
 			}
 		}
 	}
-	fmt.Fprintf(out, "%s: replica %d of %d, cluster %s, incarnation %d\n", dir, i.Replica, len(members), i.Cluster, now.Incarnation(i.Replica).Number)
+	fmt.Fprintf(out, "%s: replica %d of %d, cluster %s, incarnation %d\n",
+		dir, i.Replica, len(members), i.Cluster, now.Incarnation(i.Replica).Number)
 	fmt.Fprintf(out, "configuration: epoch %d, with the members %v\n", epoch, members)
 	err = errors.Join(err, checkProofs(dir, out), checkEffects(i, out))
 	_, _ = details.WriteTo(out)
@@ -65,7 +66,7 @@ func checkProofs(dir string, out io.Writer) error {
 	return nil
 }
 
-// checkEffects verifies what the last orderly stop has saved.
+// checkEffects verifies the effects that the last orderly stop saved.
 func checkEffects(i *storage.Inspection, out io.Writer) error {
 	list, err := i.ReadEffects()
 	if err != nil {
@@ -77,8 +78,8 @@ func checkEffects(i *storage.Inspection, out io.Writer) error {
 	return nil
 }
 
-// checkContent verifies the state and the log. It returns the proof of the epoch that the log ends in, or
-// nil if that is the first one.
+// checkContent verifies the state and the log. It returns the proof of the epoch in which the log ends, or nil if that
+// is the epoch that the data began with.
 func checkContent(dir string, i *storage.Inspection, out io.Writer) (start *message.EpochStart, err error) {
 	c := engineConfig(i.Config, i.Replica)
 	c.Bodies = i.Bodies
@@ -86,7 +87,8 @@ func checkContent(dir string, i *storage.Inspection, out io.Writer) (start *mess
 	if lost != nil && !errors.Is(lost, execution.ErrHistory) {
 		return nil, stateError(dir, lost)
 	}
-	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are right\n", sum.N, sum.Keys, sum.KeyBytes, sum.Clients)
+	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are right\n",
+		sum.N, sum.Keys, sum.KeyBytes, sum.Clients)
 	if len(sum.History) > 0 {
 		fmt.Fprint(out, "history: batches ")
 		for _, r := range sum.History {
@@ -117,10 +119,12 @@ func checkContent(dir string, i *storage.Inspection, out io.Writer) (start *mess
 	if err := storage.CheckContinuity(dir, y); err != nil {
 		return nil, err
 	}
-	fmt.Fprintf(out, "log: %d segments, %d bytes, %d records in frames %d to %d; %s\n", stats.Segments, stats.Bytes, records, stats.First, stats.Last, clean)
+	fmt.Fprintf(out, "log: %d segments, %d bytes, %d records in frames %d to %d; %s\n",
+		stats.Segments, stats.Bytes, records, stats.First, stats.Last, clean)
 	start = y.Replica().EpochStart()
 	p := y.Position()
-	fmt.Fprintf(out, "position: view %d, asked for view %d, low watermark %d, committed up to %d, accepted up to %d\n", p.View, p.Asked, p.LowWatermark, p.LastCommitted, p.Highest)
+	fmt.Fprintf(out, "position: view %d, asked for view %d, low watermark %d, committed up to %d, accepted up to %d\n",
+		p.View, p.Asked, p.LowWatermark, p.LastCommitted, p.Highest)
 	if p.Saved > sum.N {
 		fmt.Fprintln(out, lostSave(p.Saved, sum.N))
 	}
@@ -136,16 +140,17 @@ func checkContent(dir string, i *storage.Inspection, out io.Writer) (start *mess
 	return start, lost
 }
 
-// lostSave describes a disk that lost a saved state, but no batch: the log still has them.
+// lostSave returns the message for a disk that has lost a saved state while the log still holds all the batches.
 func lostSave(saved, now uint64) string {
-	return fmt.Sprintf("the disk has lost the state that was saved after batch %d, and has the one after %d; the log still has the batches between them. Check the disk", saved, now)
+	return fmt.Sprintf("the disk has lost the state that was saved after batch %d, and has the one after %d; "+
+		"the log still has the batches between them. Check the disk", saved, now)
 }
 
-// dumpPage is how many bytes of operations Dump reads at once.
+// dumpPage is the number of bytes of operations that Dump reads at a time.
 const dumpPage = 1 << 20
 
-// Dump prints the history in the data directory of a replica that does not run, as one line of
-// JSON, and returns the missing batches. It changes nothing.
+// Dump prints the history in the data directory of a stopped replica as one line of JSON, and returns the ranges of
+// batches that are missing from it. It does not modify the directory.
 func Dump(dir string, out io.Writer) (missing []execution.Range, err error) {
 	i, err := storage.Inspect(dir, execution.Expendable)
 	if err != nil {
@@ -185,10 +190,9 @@ func Dump(dir string, out io.Writer) (missing []execution.Range, err error) {
 	return missing, w.Flush()
 }
 
-// openHistory returns an engine with the whole history of a directory, and the batches at its
-// end that the disk has lost. Batches that only the log has are executed again, as at the
-// start of a replica, but without the application: which requests are executed does not
-// depend on it.
+// openHistory returns an engine with a directory's whole history, and the range of batches at its end that the disk has
+// lost. Batches that are only in the log are executed again, as when a replica starts. The application is left out,
+// because it has no influence on which requests are executed.
 func openHistory(i *storage.Inspection) (e *execution.Engine, lost execution.Range, err error) {
 	c := engineConfig(i.Config, i.Replica)
 	c.SaveBytes, c.Bodies = math.MaxInt, i.Bodies
@@ -210,13 +214,14 @@ func openHistory(i *storage.Inspection) (e *execution.Engine, lost execution.Ran
 	return e, lost, nil
 }
 
-// recovery returns a Recovery that begins with a state from disk.
+// recovery returns a Recovery that starts from a state loaded from disk.
 func recovery(c consensus.Config, sign consensus.SignFunc, from *execution.Loaded) (*consensus.Recovery, error) {
-	return consensus.NewRecovery(c, sign, consensus.Restored{N: from.N, LastTimeUS: from.LastTimeUS, Windows: from.Windows, Next: from.Next})
+	return consensus.NewRecovery(c, sign,
+		consensus.Restored{N: from.N, LastTimeUS: from.LastTimeUS, Windows: from.Windows, Next: from.Next})
 }
 
-// executeLog executes the batches that the log has and the loaded state has not, without
-// checkpoints. It returns number and time of the last batch.
+// executeLog executes the batches in the log that lie above the loaded state, without taking checkpoints. It returns
+// the number and time of the last batch.
 func executeLog(y *consensus.Recovery, e *execution.Engine, from *execution.Loaded) (last uint64, timeUS int64) {
 	last, timeUS = from.N, from.LastTimeUS
 	var out consensus.Effects
@@ -230,7 +235,7 @@ func executeLog(y *consensus.Recovery, e *execution.Engine, from *execution.Load
 	return last, timeUS
 }
 
-// noApplication executes operations without any effect.
+// noApplication is an application whose operations have no effect and empty results.
 type noApplication struct{}
 
 func (noApplication) Apply(b *statemachine.Batch, _ statemachine.State, r *statemachine.Results) {
@@ -239,5 +244,5 @@ func (noApplication) Apply(b *statemachine.Batch, _ statemachine.State, r *state
 	}
 }
 
-// noSignature signs for a replica whose data is only read, and which sends nothing.
+// noSignature stands in for the signing function of a core that only reads data and sends nothing.
 func noSignature(crypto.Tag, []byte) (none [crypto.SignatureSize]byte) { return none }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// peerPort lets one transport after the other accept the connections of one port.
+// peerPort keeps the peer port open across epochs, and lets successive transports accept its connections.
 type peerPort struct {
 	net.Listener
 	conns  chan net.Conn
@@ -16,7 +16,7 @@ type peerPort struct {
 	once   sync.Once
 }
 
-// acceptPause is the time until the next attempt after an error, such as one of too many open files.
+// acceptPause is how long to wait after Accept fails, for example because too many files are open.
 const acceptPause = 100 * time.Millisecond
 
 func newPeerPort(ln net.Listener) *peerPort {

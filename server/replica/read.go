@@ -5,16 +5,16 @@ import (
 	"github.com/pbft-go/pbft/server/driver"
 )
 
-// Reads without ordering (docs/protocol.md section 10). They do not pass the event loop, which only says from
-// which state they may be answered.
+// This file serves reads without ordering them (docs/protocol.md section 10). Reads bypass the event loop, which only
+// publishes the earliest state from which they may be answered.
 
 // ReadFrom implements driver.Env.
 func (e *env) ReadFrom(p consensus.ReadFloor) { e.readFrom.Store(&p) }
 
-// readCost is the memory of a read that waits, beside its operation.
+// readCost is the memory that a waiting read takes in addition to its operation, in bytes.
 const readCost = 256
 
-// AnswerReads queues reads for the executor as one query, in the share of the replica that asks.
+// AnswerReads queues reads for the executor as a single query, which counts against the asking replica's share.
 func (b backend) AnswerReads(asker int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool)) {
 	from, bytes := b.readFrom.Load(), 0
 	for _, op := range ops {

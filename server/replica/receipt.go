@@ -9,7 +9,8 @@ import (
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// Receipt signs what became of a request, if it was executed. Otherwise the receipt is nil.
+// Receipt returns a signed receipt for a request, together with its result. The receipt is nil unless the request was
+// executed.
 func (b backend) Receipt(ctx context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error) {
 	type answer struct {
 		receipt request.Receipt
@@ -26,14 +27,16 @@ func (b backend) Receipt(ctx context.Context, client string, number uint64) (*pb
 	if err != nil || a.result.Status != request.StatusOK {
 		return nil, a.result, err
 	}
-	signer, err := askLoop(ctx, b.Replica, func() crypto.Signer { return b.signer() }) // the key changes with an epoch
+	// The key can change with the epoch, so only the event loop may read it.
+	signer, err := askLoop(ctx, b.Replica, func() crypto.Signer { return b.signer() })
 	if err != nil {
 		return nil, a.result, err
 	}
 	r, result := &a.receipt, &a.result
 	sig := r.Sign(signer, b.cluster)
 	out := &pbftv1.Receipt{
-		ClusterId: b.cluster[:], Epoch: r.Epoch, Client: client, Number: number, Kind: pbftv1.RequestKind(r.Kind), Op: r.Op, N: r.N,
+		ClusterId: b.cluster[:], Epoch: r.Epoch, Client: client, Number: number,
+		Kind: pbftv1.RequestKind(r.Kind), Op: r.Op, N: r.N,
 		Signatures: []*pbftv1.ReceiptSignature{{Replica: uint32(b.o.Index), Signature: sig[:]}},
 	}
 	if result.Tombstone {

@@ -15,21 +15,21 @@ import (
 
 // The kinds of entries in storage.Effects.Data.
 const (
-	// These three have a key and a value with lengths of four bytes. They are only read.
+	// These three kinds have a key and a value with four-byte lengths. They are still read, but no longer written.
 	effectWidePut    = 1
 	effectWideDelete = 2
 	effectWideResult = 3
 
 	effectPut     = 4 // effectPut has a key and a value.
-	effectPutTail = 5 // effectPutTail has a key, an operation, and the length of the value that ends it.
+	effectPutTail = 5 // effectPutTail has a key, an operation's index, and the length of its tail that is the value.
 	effectDelete  = 6 // effectDelete has a key.
-	effectResults = 7 // effectResults has a result, and the number of operations in a row that get it.
+	effectResults = 7 // effectResults has a result, and the number of consecutive operations that return it.
 )
 
-// maxEntryOverhead is the most that an entry takes beside the bytes of its key and value.
+// maxEntryOverhead is the most bytes that an entry takes in addition to its key and value.
 const maxEntryOverhead = 1 + 3*binary.MaxVarintLen32
 
-// recordingState is a State that notes the writes of one batch.
+// recordingState is a State that records the writes of one batch.
 type recordingState struct {
 	statemachine.State
 	ops     []statemachine.Op
@@ -37,10 +37,11 @@ type recordingState struct {
 
 	buf     []byte
 	room    int // room bounds the length of buf.
-	dropped int // dropped is the size of the entries that found no room. If it is not 0, buf is useless.
+	dropped int // dropped is the total size of the entries that did not fit. If it is not 0, buf is incomplete.
 }
 
-// begin starts an entry with a byte string, if there is room for that and for so many more bytes.
+// begin starts an entry of the given kind whose first field is first. It reports false, and counts the entry as
+// dropped, unless there is room for that field and for more additional bytes.
 func (s *recordingState) begin(kind byte, first []byte, more int) bool {
 	if size := maxEntryOverhead + len(first) + more; s.dropped > 0 || len(s.buf)+size > s.room {
 		s.dropped += size
@@ -54,11 +55,11 @@ func appendSized(b, data []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(data))), data...)
 }
 
-// Put notes the write before it makes it, because key and value may be slices of the state.
+// Put records the write before performing it, because key and value may alias the state.
 func (s *recordingState) Put(key, value []byte) bool {
 	end, dropped := len(s.buf), s.dropped
-	// An application that answers as it goes is at the first operation without a result. Comparing a
-	// slice of that operation with itself takes constant time.
+	// An application that adds results as it goes is working on the first operation that has none. If value is a slice of
+	// that operation, the comparison takes constant time.
 	op := s.results.Len()
 	if op < len(s.ops) && bytes.HasSuffix(s.ops[op].Data, value) {
 		if s.begin(effectPutTail, key, 0) {
@@ -80,10 +81,10 @@ func (s *recordingState) Delete(key []byte) {
 	s.State.Delete(key)
 }
 
-// AppVersion serves statemachine.VersionOf.
+// AppVersion lets statemachine.VersionOf see through the wrapper.
 func (s *recordingState) AppVersion() uint64 { return statemachine.VersionOf(s.State) }
 
-// addResults notes the results of the batch.
+// addResults records the results of the batch.
 func (s *recordingState) addResults() {
 	for i, n := 0, s.results.Len(); i < n; {
 		result, count := s.results.Get(i), 1
@@ -97,7 +98,7 @@ func (s *recordingState) addResults() {
 	}
 }
 
-// repeat makes the writes of a batch again, and adds its results to r.
+// repeat applies the recorded writes of a batch to st, and adds its recorded results to r.
 func repeat(e *storage.Effects, ops []statemachine.Op, st statemachine.State, r *statemachine.Results) {
 	for in := (effectsReader{rest: e.Data}); len(in.rest) > 0; {
 		if !in.repeatEntry(ops, st, r) {
@@ -109,7 +110,7 @@ func repeat(e *storage.Effects, ops []statemachine.Op, st statemachine.State, r 
 // An effectsReader decodes the effects of a batch. After an error, it returns zero values.
 type effectsReader struct {
 	rest   []byte
-	wide   bool // wide is set if the numbers of the present entry have four bytes.
+	wide   bool // wide is set if the current entry uses four-byte numbers.
 	failed bool
 }
 
@@ -141,7 +142,8 @@ func (in *effectsReader) bytes() []byte {
 	return b
 }
 
-// repeatEntry repeats the next entry. It reports false if that is malformed, or does not fit.
+// repeatEntry applies the next entry. It reports false if the entry is malformed or does not fit the batch or the
+// state.
 func (in *effectsReader) repeatEntry(ops []statemachine.Op, st statemachine.State, r *statemachine.Results) bool {
 	kind := in.rest[0]
 	in.rest, in.wide = in.rest[1:], kind <= effectWideResult

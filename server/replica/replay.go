@@ -13,22 +13,22 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// A replica must not answer differently after a restart than it did before. After an orderly stop
-// it repeats the saved effects (effects.go). After a crash it has to execute the log again, and
-// compares the results with the fingerprints that it wrote before each answer left.
+// A replica must give the same answers after a restart as it did before. After an orderly stop, it applies the saved
+// effects (effects.go). After a crash, it has to execute the log again, and compares the results with the fingerprints
+// that it wrote to the answer log before sending each answer.
 
 // past is what a replica keeps about the batches above its saved state. It belongs to the executor.
 type past struct {
 	app     *recorder
 	answers *storage.AnswerLog
-	earlier map[uint64]storage.Answers // earlier holds the answers of earlier runs that were not compared yet.
+	earlier map[uint64]storage.Answers // earlier holds the answers of earlier runs that are yet to be compared.
 	blocks  []uint64
 	replied uint64 // replied is the last batch in which an earlier run answered a client.
-	written uint64 // written is the last batch in the file of effects, or 0.
+	written uint64 // written is the last batch in the effects file, or 0 if there is none.
 
-	// checked is set once the replay at the start has been compared with all that the disk has.
+	// checked is set once the replay at start-up has been compared with everything on disk.
 	checked bool
-	// held is a state that is not saved yet, because nothing shows that it is right.
+	// held is a state that has not been saved yet, because nothing has confirmed that it is correct.
 	held *execution.PendingSave
 }
 
@@ -36,7 +36,8 @@ type past struct {
 func (p *past) open(d *disk, n uint64) (err error) {
 	list, err := d.store.ReadEffects()
 	if err != nil {
-		d.r.log.Warn("cannot read all that the last stop saved; this replica executes the rest again and compares the results", "err", err)
+		d.r.log.Warn("cannot read all that the last stop saved; "+
+			"this replica executes the rest again and compares the results", "err", err)
 	}
 	if len(list) > 0 {
 		p.written = list[len(list)-1].N
@@ -95,7 +96,7 @@ func (x *executor) replay() {
 	judged := make(chan struct{})
 	judge := func() {
 		x.r.judge()
-		if x.r.core.Info().Status != message.Halted { // Otherwise the replica halts at the end of this iteration.
+		if x.r.core.Info().Status != message.Halted { // Otherwise the replica halts when this iteration ends.
 			close(judged)
 		}
 	}
@@ -115,14 +116,15 @@ func (x *executor) replay() {
 	}
 }
 
-// executed compares the results of a batch with those of an earlier run, or else records them.
+// executed compares the results of a batch with those of an earlier run, or records them if there are none.
 func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 	p, r := &d.past, d.r
 	earlier, known := p.earlier[e.N]
 	delete(p.earlier, e.N)
 	if known && earlier.Batch != e.Digest {
 		known = false
-		r.log.Warn("an earlier run executed another batch under this number, so its answers are lost: the log is an old copy, or has lost its end", "n", e.N)
+		r.log.Warn("an earlier run executed another batch under this number, so its answers are lost: "+
+			"the log is an old copy, or has lost its end", "n", e.N)
 	}
 	if known {
 		if what := changedAnswer(&earlier, blocks); what != "" && r.changed.CompareAndSwap(nil, &what) {
@@ -143,12 +145,12 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 	d.proceed()
 }
 
-// proceed writes what has waited for the state to be trusted. Results that nobody can get are not
-// recorded, or a start with the wrong program would make the right one look wrong.
+// proceed performs the writes that were waiting for the state to be trusted. Results that are withheld are not
+// recorded; otherwise a start with the wrong program would make the right one look wrong.
 //
-// A state replaces the one on disk only once a certificate has confirmed it, so that the replica can
-// always go back to a certified state. The exception is a transfer that the batches have overtaken:
-// the log may be gone by then, and the replica cannot vote until it has saved a newer state.
+// A state replaces the one on disk only after a certificate has confirmed it, so that the replica can always roll back
+// to a certified state. The exception is a state transfer that was overtaken by the batches: the log may be gone by
+// then, and the replica cannot vote until it has saved a newer state.
 func (d *disk) proceed() {
 	p := &d.past
 	if !p.checked || d.r.withheld() != nil {
@@ -166,7 +168,8 @@ func (d *disk) proceed() {
 	}
 }
 
-// save takes a state, or a part of the history, that the engine has collected.
+// save accepts a state, or a part of the history, that the engine has collected for saving. A state that this replica
+// computed is held back until proceed releases it.
 func (d *disk) save(s *execution.PendingSave) {
 	if !s.HasState() || s.Fetched() {
 		d.commit(s)
@@ -209,7 +212,7 @@ func (d *disk) installed(n uint64) {
 	d.r.changed.Store(nil)
 }
 
-// forget drops what a wrong state has left behind: all effects, and the answers above batch n.
+// forget discards what a wrong state has left behind: all effects, and the answers above batch n.
 func (d *disk) forget(n uint64) {
 	p := &d.past
 	p.app.release(math.MaxUint64)
@@ -239,7 +242,8 @@ func (d *disk) saveEffects() error {
 		last = v.Confirmed
 	}
 	if err := d.store.WriteEffects(d.past.app.upTo(last)); err != nil {
-		return fmt.Errorf("replica %d could not save its state, so start it with the same program again: %w", d.r.o.Index, err)
+		return fmt.Errorf("replica %d could not save its state, so start it with the same program again: %w",
+			d.r.o.Index, err)
 	}
 	return nil
 }

@@ -1,16 +1,35 @@
-// Package replica runs one replica: it connects the consensus core to a clock, the network,
-// the disk, an application and a public port.
+// Package replica runs one replica of a cluster. It connects the consensus core to a clock, the network, the disk, an
+// application and a public port.
 //
-// Every arrow is a queue with a bound. docs/architecture.md says what happens when it is full.
+// To run your own application, pass it to [New] in [Options] and call [Replica.Run]; docs/application.md shows an
+// example. [Check], [Dump], [Seal] and [Restore] work on the data directories of stopped replicas.
+//
+// # Data flow
+//
+// Every arrow is a bounded queue. docs/architecture.md says what happens when one is full.
 //
 //	peer readers ─┐                         ┌─> peer senders (transport)
 //	client streams┼─> inbox ─> loop ────────┼─> log writer ─> inbox (Durable)
 //	clock ────────┘           (the core)    └─> executor ───> inbox (Executed)
-//	                                             │ (state, client table, history)
-//	                                             └─> client streams, reply posts
+//	                                               │  (state, client table, history)
+//	                                               └─> client streams, webhooks
 //
-// Only the event loop uses the core, and only the executor uses execution.Engine. Neither ever
-// waits for a peer or a client.
+// Only the event loop uses the core, and only the executor uses execution.Engine. Neither ever waits for a peer or a
+// client.
+//
+// # Files
+//
+//   - Starting and stopping: replica.go, configfile.go, keys.go, listen.go, peerport.go, application.go.
+//   - The two main goroutines: loop.go, executor.go.
+//   - Calls from the gateway: backend.go, read.go, current.go, receipt.go, backup.go, handover.go, proposals.go,
+//     configuration.go.
+//   - The data directory: durable.go, diskspace.go.
+//   - Giving the same answers after a restart, and none from a doubtful state: effects.go, recording.go, replay.go,
+//     withhold.go.
+//   - Epochs: members.go, settings.go, versions.go, leave.go.
+//   - Monitoring: health.go, status.go, metrics.go, events.go, commits.go.
+//   - Tools for stopped replicas: offline.go, seal.go, finish.go, restore.go, restoredir.go.
+//   - Deliberately faulty replicas, built only with the tag liar: lie_on.go, lie_views.go.
 package replica
 
 import (
@@ -38,78 +57,123 @@ import (
 	"github.com/pbft-go/pbft/server/transport"
 )
 
-// incarnation is what the marker of each data directory says. Later incarnations are in the log.
+// incarnation is the incarnation that every data directory's marker file records. Later ones are recorded in the log.
 const incarnation = message.FirstIncarnation
 
-// stopTimeout bounds how long a stop waits for calls in progress.
+// stopTimeout bounds how long a stopping replica waits for calls in progress.
 const stopTimeout = 5 * time.Second
 
-// Options configure a replica.
+// Options configure a replica. Config and Index, the replica's position in Config.Nodes, are required.
 type Options struct {
-	Config       *config.Config
-	Index        int
-	StateMachine statemachine.StateMachine // nil: that of Config
-	Logger       *slog.Logger              // nil: discarded
-	Version      string                    // of the program
-	Together     int                       // replicas in this process, which share its open files; 0: one
-	KeyFile      string                    // holds this replica's private key, where Config has keys
-	TLSCert      string                    // file with another certificate for the public port, such as one for browsers; read again when it changes
-	TLSKey       string                    // and its key
+	Config *config.Config
+	Index  int
+	// StateMachine is the application. If it is nil, the replica runs the built-in one that Config names.
+	StateMachine statemachine.StateMachine
+	// Logger receives the replica's log. If it is nil, the log is discarded.
+	Logger *slog.Logger
+	// Version is the program's version, which the replica reports in its status and metrics.
+	Version string
+	// Together is the number of replicas in this process, which share its limit on open files. Zero means one.
+	Together int
+	// KeyFile names the file with this replica's private key. It is required if Config lists keys.
+	KeyFile string
+	// TLSCert optionally names a file with an additional certificate for the public port, such as one that browsers
+	// accept. The file is reloaded when it changes.
+	TLSCert string
+	// TLSKey names the file with the private key for TLSCert.
+	TLSKey string
 
-	// Listeners of the two ports; nil: New opens those of Config. PeerAddrs has the addresses of
-	// all peer ports, if they are not those of Config; then the members cannot change.
+	// PublicListener and PeerListener are the listeners for the two ports. If one is nil, New opens the port that Config
+	// names. PeerAddrs, if set, replaces the addresses of all peer ports in Config; the members cannot change in that
+	// case.
 	PublicListener, PeerListener net.Listener
 	PeerAddrs                    []string
 }
 
-// Replica is one running replica.
+// A Replica is one member of a cluster. [New] creates it, and [Replica.Run], which must be called exactly once, runs
+// it. [Replica.Addr] may be called from any goroutine.
+//
+// A Replica owns its two ports, its data directory, the consensus core, the execution engine with the application, and
+// the links to its peers. Run releases all of them before it returns.
+//
+// # Goroutines
+//
+// There is no lock for the Replica as a whole. Instead, mutable state belongs to one goroutine, and the others reach it
+// by queueing a function (askLoop, askExecutor) or by reading an atomic that the owner publishes.
+//
+//   - The event loop owns the core and the signing key, and switches to the configuration and the transport of each new
+//     epoch. It publishes the view, the status and the read floor.
+//   - The executor owns the engine, the application and the record of recent effects and answers. All calls to the
+//     application come from this goroutine, apart from those that New makes while loading the state.
+//   - The log writer appends and syncs the write-ahead log, and reports durable records through the inbox.
+//   - The goroutines of the transport and the gateway put messages into the inbox and queries into the executor's
+//     queue. They may block on the event loop or the executor, but neither of those ever blocks on them.
+//   - Two monitors periodically check readiness and free disk space.
+//
+// The locks are all local: inbox.mu and executor.mu each guard a queue, eventLog.mu guards the event counters, and
+// disk.saving keeps the data directory from being closed while a state is being written.
+//
+// # Invariants
+//
+//   - A vote is sent only after its log record is durable, unless durability is memory. If a write or sync fails, the
+//     replica halts, because it could otherwise contradict a vote that it has sent.
+//   - Halting is permanent, and the first reason is the one that is reported.
+//   - The executor replays the log and compares the results with those of earlier runs before it answers any query.
+//   - While the state is in doubt, clients and peers get no results or state from it (withhold.go). The replica keeps
+//     voting on the order of batches, and operators can still inspect it.
+//   - A state that the replica computed replaces the one on disk only after a certificate has confirmed it.
+//     disk.proceed describes the one exception.
 type Replica struct {
-	o       Options
-	file    *config.Config // as the operator wrote it, with the cluster's id
-	cfg     *config.Config // with the values that held when the data directory was made; config returns the present ones
+	o Options
+	// file is the configuration as the operator wrote it, but with the cluster ID of the data directory.
+	file *config.Config
+	// cfg has the values that applied when the data directory was created. The method config returns the current ones,
+	// from present.
+	cfg     *config.Config
 	present atomic.Pointer[epochConfig]
 	known   *membership.Keeper // known holds the chain of proofs, and may be ahead of present.
-	place   membership.Replica // place is the address that the replica listens at.
-	dir     string             // dir is the data directory, or empty with durability memory.
-	log     *slog.Logger       // never waits
+	place   membership.Replica // place is the address that the replica listens on.
+	dir     string             // dir is the data directory, or empty if durability is memory.
+	log     *slog.Logger       // log writes to logs, and never blocks.
 	logs    *logqueue.Queue
 	cluster crypto.ClusterID
-	key     ed25519.PrivateKey // signs checkpoints, view changes and links
-	auth    *auth.Auth         // access rights of clients, nil if they have no keys
+	key     ed25519.PrivateKey // key signs checkpoints and view changes, and authenticates links.
+	auth    *auth.Auth         // auth holds the clients' access rights. It is nil if they have no keys.
 
 	core           *consensus.Replica
 	inbox          *inbox
 	exec           *executor
 	transport      atomic.Pointer[transport.Transport]
 	peerPort       *peerPort
-	links          sync.WaitGroup // accept connections, for one transport after the other
+	links          sync.WaitGroup // links tracks the goroutines that serve and stop successive transports.
 	gateway        *gateway.Server
-	disk           *disk          // nil with durability memory
-	loaded         *message.State // the state on disk, nil if there was none
-	startingReason string         // why it is starting
+	disk           *disk          // disk is nil if durability is memory.
+	loaded         *message.State // loaded is the state that was read from disk, or nil if there was none.
+	startingReason string         // startingReason explains the status Starting to operators.
 	started        time.Time
 
 	replaying []consensus.Exec // replaying collects the batches of the first iteration, and is nil after it.
 
 	events    eventLog
 	window    windowClock
-	loopState atomic.Pointer[loopState] // nil before the first tick
+	loopState atomic.Pointer[loopState] // loopState is nil before the first tick.
 	space     diskSpace
 	lies      liar
-	filter    func(*consensus.Input) bool // filter lets a test drop inputs of the core; it is usually nil.
+	filter    func(*consensus.Input) bool // filter lets a test drop inputs to the core. It is usually nil.
 
-	// Written by the event loop, read by others.
+	// The event loop writes these fields, and any goroutine may read them. halt, which any goroutine may call, also sets
+	// status and reason.
 	view     atomic.Uint64
 	readFrom atomic.Pointer[consensus.ReadFloor]
-	epoch    atomic.Pointer[message.EpochStart] // nil: it began with the configuration
-	moved    atomic.Int64                       // when it began here, in nanoseconds since 1970
-	status   atomic.Uint32                      // message.ReplicaStatus
+	epoch    atomic.Pointer[message.EpochStart] // epoch is the current epoch's proof, or nil for the data's first epoch.
+	moved    atomic.Int64                       // moved is when this replica entered the epoch, in Unix nanoseconds.
+	status   atomic.Uint32                      // status holds a message.ReplicaStatus, which reason explains.
 	reason   atomic.Pointer[string]
-	halted   chan struct{} // closed when the core halts or panics
+	halted   chan struct{} // halted is closed by halt.
 	haltMu   sync.Once
 
-	// What is known about the state: see withhold.go.
-	verdict   consensus.Verdict      // verdict is the last one that the event loop has published.
+	// These fields say how far the state can be trusted; see withhold.go.
+	verdict   consensus.Verdict      // verdict is the last verdict that the event loop published.
 	disputed  atomic.Uint64          // disputed is verdict.Disputed.
 	confirmed atomic.Uint64          // confirmed is verdict.Confirmed.
 	changed   atomic.Pointer[string] // changed describes an answer that differs from an earlier run.
@@ -121,19 +185,19 @@ type Replica struct {
 
 	stopping atomic.Bool
 
-	hasReads   bool         // the application answers reads without ordering
-	backups    atomic.Int32 // that are being read
+	hasReads   bool         // hasReads is set if the application can answer reads without ordering.
+	backups    atomic.Int32 // backups counts the backups that are being read.
 	wanted     wantedCheckpoint
 	complaints atomic.Uint64
-	skipped    atomic.Uint64 // groups in batches whose clients had no right to them
-	iterations durations     // of the event loop
+	skipped    atomic.Uint64 // skipped counts ordered groups whose clients lacked the right to submit them.
+	iterations durations     // iterations times the iterations of the event loop.
 	commits    commitClock
-	syncs      durations // of the write-ahead log
-	writing    stopwatch // to the write-ahead log
-	applying   stopwatch // a batch, in the application
+	syncs      durations // syncs times the appends to the write-ahead log, including their syncs.
+	writing    stopwatch // writing runs during a write to the write-ahead log.
+	applying   stopwatch // applying runs while the application executes a batch.
 }
 
-// New makes a replica and opens its ports; Run starts it.
+// New creates a replica, opens its ports and loads its data. Call Run to start it.
 func New(o Options) (*Replica, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -145,7 +209,8 @@ func New(o Options) (*Replica, error) {
 		o: o, file: o.Config, cfg: o.Config, cluster: o.Config.ClusterID,
 		inbox: newInbox(len(o.Config.Nodes)), halted: make(chan struct{}), removed: make(chan struct{}), started: time.Now(),
 		iterations: newDurations(), syncs: newDurations(), commits: commitClock{durations: newDurations()},
-		startingReason: "it has just started and waits for a quorum of its peers; if this lasts, its log says why links are missing",
+		startingReason: "it has just started and waits for a quorum of its peers; " +
+			"if this lasts, its log says why links are missing",
 	}
 	r.log, r.logs = logqueue.New(o.Logger)
 	r.events.r, r.events.seen, r.events.refused = r, make(map[eventKey]*eventCount), make(map[consensus.Reason]uint64)
@@ -204,7 +269,7 @@ func (r *Replica) build() error {
 	return r.leave(start, departed)
 }
 
-// buildServices makes the executor, the links and the public port for the epoch that the core is in.
+// buildServices creates the executor, the transport and the gateway for the epoch that the core is in.
 func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochStart) (err error) {
 	info := r.core.Info()
 	r.status.Store(uint32(info.Status))
@@ -222,8 +287,9 @@ func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochSt
 	}
 	r.transport.Store(links)
 	r.gateway, err = gateway.New(gateway.Options{
-		Config: r.config(), Index: r.o.Index, Logger: r.log, Version: r.o.Version, Together: r.o.Together, Metrics: &metrics{r: r, timeout: askTimeout},
-		Key: r.key, Certificate: r.o.TLSCert, CertificateKey: r.o.TLSKey, Auth: r.auth, Send: r.sendToGateway,
+		Config: r.config(), Index: r.o.Index, Logger: r.log, Version: r.o.Version, Together: r.o.Together,
+		Metrics: &metrics{r: r, timeout: askTimeout},
+		Key:     r.key, Certificate: r.o.TLSCert, CertificateKey: r.o.TLSKey, Auth: r.auth, Send: r.sendToGateway,
 	}, backend{r})
 	if err != nil {
 		return err
@@ -231,23 +297,24 @@ func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochSt
 	return r.gateway.Reconfigure(r.config(), r.members(), r.key)
 }
 
-// tick is the length of the core's tick.
+// tick is the duration of one tick of the core's clock.
 const tick = 10 * time.Millisecond
 
 func ticks(d time.Duration) uint64 { return uint64(max((d+tick-1)/tick, 1)) }
 
-// Addr is the address of the public port.
+// Addr returns the address of the public port.
 func (r *Replica) Addr() net.Addr { return r.o.PublicListener.Addr() }
 
-// flushTimeout bounds how long a replica that stops waits until its log lines are written.
+// flushTimeout bounds how long a stopping replica waits for its queued log lines to be written.
 const flushTimeout = time.Second
 
-// Run serves until ctx ends, then stops gracefully and returns nil. It returns an error if the
-// replica had to halt, or if its state differs from that of the others.
+// Run serves until ctx ends or the replica is removed from its cluster, then stops gracefully and returns nil. It
+// returns an error if the replica had to halt, if its state is in doubt when it stops, or if this process can no longer
+// take part for another reason, such as a change of its address.
 func (r *Replica) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r.started = time.Now() // New may have taken long
+	r.started = time.Now() // New may have taken a long time
 	var wg sync.WaitGroup
 	failed := make(chan error, 1)
 	wg.Go(r.exec.start)
@@ -263,7 +330,8 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 	})
 	r.log.Info("replica started", "addr", r.Addr().String(), "peer_addr", r.o.PeerListener.Addr().String(),
-		"replicas", r.config().Present(), "cluster", r.cluster.String(), "state_machine", r.cfg.StateMachine, "durability", r.cfg.Durability)
+		"replicas", r.config().Present(), "cluster", r.cluster.String(),
+		"state_machine", r.cfg.StateMachine, "durability", r.cfg.Durability)
 	var err error
 	select {
 	case <-ctx.Done():
@@ -276,7 +344,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	cancel()
 	r.stop()
 	wg.Wait()
-	r.transport.Load().Stop() // the event loop may have begun an epoch, with new links, during the stop
+	r.transport.Load().Stop() // the event loop may have begun an epoch, with a new transport, during stop
 	r.links.Wait()
 	if failed := r.disk.saveEffects(); failed != nil {
 		err = errors.Join(err, failed)
@@ -291,16 +359,16 @@ func (r *Replica) Run(ctx context.Context) error {
 }
 
 const (
-	// handOverTimeout bounds how long a primary that stops waits for the next one.
+	// handOverTimeout bounds how long a stopping primary waits for its successor.
 	handOverTimeout = time.Second
-	// answerTimeout bounds how long a replica that stops still works for waiting callers.
+	// answerTimeout bounds how long a stopping replica keeps working for callers that are waiting.
 	answerTimeout = time.Second
-	// pollInterval is the time between two checks of these.
+	// pollInterval is the time between two checks of a polled condition.
 	pollInterval = 5 * time.Millisecond
 )
 
-// handOver starts a view change if this replica is the primary, and waits for the next one.
-// So clients need not wait for a timeout.
+// handOver starts a view change if this replica is the primary, and waits for the next primary to take over. This
+// spares clients the wait for a view-change timeout.
 func (r *Replica) handOver() {
 	if !r.leads() {
 		return
@@ -308,7 +376,7 @@ func (r *Replica) handOver() {
 	r.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDrain}})
 	done := false
 	inTime := poll(handOverTimeout, func() bool {
-		p := r.loopState.Load() // view and status of one moment
+		p := r.loopState.Load() // a consistent snapshot of view and status
 		done = p != nil && p.info.Status == message.Normal && p.info.Primary != r.o.Index
 		possible := r.connected() >= r.quorum() && !r.hasHalted()
 		return done || !possible
@@ -320,7 +388,7 @@ func (r *Replica) handOver() {
 	}
 }
 
-// poll calls done until it returns true, for at most this long.
+// poll calls done until it returns true or the timeout most expires, and reports whether it returned true.
 func poll(most time.Duration, done func() bool) (ok bool) {
 	for began := time.Now(); !done(); time.Sleep(pollInterval) {
 		if time.Since(began) > most {
@@ -330,12 +398,12 @@ func poll(most time.Duration, done func() bool) (ok bool) {
 	return true
 }
 
-// stop hands over, then stops the public port, so that calls in progress get their answers,
-// then the links, then the core.
+// stop shuts the replica down. It hands over the view and stops the public port first, so that calls in progress get
+// their answers. Then it stops the links, the event loop and the executor.
 func (r *Replica) stop() {
 	r.stopping.Store(true)
 	r.handOver()
-	// Callers get their results. New calls are accepted meanwhile, because load balancers still send some.
+	// Let waiting callers get their results. New calls are still accepted, because load balancers keep sending some.
 	poll(answerTimeout, func() bool { return r.gateway.Waiting() == 0 || r.ordering() != nil })
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
@@ -348,7 +416,7 @@ func (r *Replica) stop() {
 	r.exec.close()
 }
 
-// halt stops the replica for good. Only the first reason is kept.
+// halt stops the replica permanently. Only the first reason is kept.
 func (r *Replica) halt(why string) {
 	r.haltMu.Do(func() {
 		r.reason.Store(&why)
@@ -358,8 +426,9 @@ func (r *Replica) halt(why string) {
 	})
 }
 
-// configMismatch halts the replica. f+1 peers agree on another configuration, so one of them is
+// configMismatch halts the replica when f+1 peers agree on a different configuration, since at least one of them is
 // correct.
 func (r *Replica) configMismatch(d crypto.Digest, differing []string) {
-	r.halt(fmt.Sprintf("%d replicas use another configuration (digest %s); values that differ here: %v", r.config().F()+1, d.Hex(), differing))
+	r.halt(fmt.Sprintf("%d replicas use another configuration (digest %s); values that differ here: %v",
+		r.config().F()+1, d.Hex(), differing))
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// Names in a data directory that is being restored.
+// These are the names of special entries in a data directory that is being restored.
 const (
 	restoringName = "restoring"    // restoringName is the subdirectory in which the data is built.
-	identityName  = "replica.yaml" // identityName is the file that makes a directory a replica's.
-	dirLockName   = "LOCK"         // dirLockName is the lock that a running replica holds, too.
-	fsckName      = "lost+found"   // fsckName is all that a new file system contains.
+	identityName  = "replica.yaml" // identityName is the file that marks a directory as a replica's.
+	dirLockName   = "LOCK"         // dirLockName is the lock file, which a running replica also holds.
+	fsckName      = "lost+found"   // fsckName is the only entry in a newly created file system.
 )
 
 // A restoreDir is a data directory that Restore fills. The data is built inside it, and not beside
@@ -41,7 +41,7 @@ func openRestoreDir(c *config.Config, index int) (*restoreDir, error) {
 	if err := file.OS().MkdirAll(path); err != nil {
 		return nil, err
 	}
-	if err := d.checkUnused(); err != nil { // before the lock file is put among somebody's files
+	if err := d.checkUnused(); err != nil { // check first, so that no lock file is left among unrelated files
 		return nil, err
 	}
 	if d.lock, err = file.Lock(filepath.Join(path, dirLockName)); err != nil {
@@ -58,7 +58,7 @@ func openRestoreDir(c *config.Config, index int) (*restoreDir, error) {
 
 func (d *restoreDir) work() string { return filepath.Join(d.path, restoringName) }
 
-// contents returns the names in a directory, other than those that an unused one may have.
+// contents returns the names in a directory, except for those that even an unused directory may contain.
 func contents(dir string) (names []string, err error) {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -73,7 +73,8 @@ func contents(dir string) (names []string, err error) {
 func (d *restoreDir) checkUnused() error {
 	names, err := contents(d.path)
 	if err == nil && len(names) > 0 && (!slices.Contains(names, restoringName) || slices.Contains(names, identityName)) {
-		return fmt.Errorf("%s is there already, and is not empty: give the new cluster a data_dir of its own (%w)", d.path, fs.ErrExist)
+		return fmt.Errorf("%s is there already, and is not empty: give the new cluster a data_dir of its own (%w)",
+			d.path, fs.ErrExist)
 	}
 	return err
 }
@@ -92,7 +93,7 @@ func (d *restoreDir) clear() error {
 	return os.RemoveAll(d.work())
 }
 
-// commit moves the data into place. The identity comes last, so that a directory with one is complete.
+// commit moves the data into place. The identity file is moved last, so any directory that has one is complete.
 func (d *restoreDir) commit() error {
 	names, err := contents(d.work())
 	if err != nil {
@@ -111,7 +112,7 @@ func (d *restoreDir) commit() error {
 	return os.RemoveAll(d.work())
 }
 
-// close unlocks the directory. Unless keep is true, it removes what Restore has made.
+// close unlocks the directory. Unless keep is true, it first removes everything that Restore created.
 func (d *restoreDir) close(keep bool) (err error) {
 	switch {
 	case keep:

@@ -19,19 +19,20 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// Replicas cannot change the configuration that they agree on while they run: votes cast under
-// one configuration would count under another. So a stopped cluster ends its epoch. Each
-// replica seals its state, and votes for it under the next configuration. A quorum of these
-// votes is the first certificate of the next epoch, which begins with an empty log. Votes of
-// the old epoch are invalid in the new one.
+// Sealing is the offline way to begin a new epoch, for changes that a running cluster cannot make and for recovery when
+// it can no longer agree. Votes cast under one configuration must not count under another, so the stopped cluster ends
+// its epoch: each replica seals its state and votes for it under the next configuration. A quorum of these votes is the
+// first certificate of the next epoch, which begins with an empty log. Votes from the old epoch are invalid in the new
+// one.
 
 // SealOptions are the arguments of Seal.
 type SealOptions struct {
-	Dir          string                    // data directory of the replica, which must not run
-	Config       *config.Config            // of the next epoch
-	Index        int                       // of the replica
-	KeyFile      string                    // of the replica, where Config has keys
-	StateMachine statemachine.StateMachine // nil: the one that the old configuration names
+	Dir     string         // Dir is the data directory of the replica, which must be stopped.
+	Config  *config.Config // Config is the configuration of the next epoch.
+	Index   int            // Index is the replica's position in Config.Nodes.
+	KeyFile string         // KeyFile names the replica's private key file, if Config lists keys.
+	// StateMachine is the application. If it is nil, Seal uses the built-in one that the old configuration names.
+	StateMachine statemachine.StateMachine
 
 	// Replay executes the batches after the last stable checkpoint again, even if an orderly stop
 	// has saved their effects.
@@ -40,33 +41,34 @@ type SealOptions struct {
 	Borrowed bool
 }
 
-// Sealed is a sealed state and the vote for it.
+// Sealed describes a sealed state and this replica's vote for it.
 type Sealed struct {
-	N     uint64        // the last batch in it
-	State crypto.Digest // equal at all replicas
-	Dir   string        // of the next epoch
-	Vote  string        // for the key sealed in the next configuration
+	N     uint64        // N is the last batch in the state.
+	State crypto.Digest // State is the state's digest, which should be the same on all replicas.
+	Dir   string        // Dir is the data directory for the next epoch.
+	Vote  string        // Vote is the text to list under "sealed" in the next configuration.
 
 	// The remaining fields are set by Seal only. The caller should show them to the operator.
 
 	Executed  uint64 // Executed is the last batch of the old epoch that the state contains.
-	Lacks     uint64 // Lacks counts the later batches that are known to be committed, and are dropped.
-	Undecided uint64 // Undecided counts the batches after those that the replica accepted, and others may have answered.
+	Lacks     uint64 // Lacks counts the later batches that are known to be committed but are dropped.
+	Undecided uint64 // Undecided counts accepted batches beyond those, which other replicas may have answered.
 	ChangedAt uint64 // ChangedAt is the first batch at which the replay differed from the earlier run, or 0.
 	Changed   string // Changed describes that difference.
 	Settings  string // Settings has a line for each agreed value that differs from the cluster's latest one.
 }
 
-// Seal makes the data directory with which a replica begins the next epoch. It does not change
-// the old one: until a quorum has sealed the same state, the old epoch can continue.
+// Seal creates the data directory with which a replica begins the next epoch. It leaves the old directory unchanged, so
+// the old epoch can continue until a quorum has sealed the same state.
 //
-// Seal succeeds even if the program gives other answers than the one before it, or if batches are
-// missing. The result says so.
+// Seal succeeds even if this program gives different answers than the previous one, or if batches are missing. The
+// result reports both cases.
 func Seal(o SealOptions) (s *Sealed, err error) {
 	if err := checkPlace(o.Config, o.Index); err != nil {
 		return nil, err
 	}
-	r := &Replica{o: Options{Config: o.Config, Index: o.Index, KeyFile: o.KeyFile}, cfg: o.Config, cluster: o.Config.ClusterID}
+	r := &Replica{o: Options{Config: o.Config, Index: o.Index, KeyFile: o.KeyFile}, cfg: o.Config,
+		cluster: o.Config.ClusterID}
 	if err := r.readKey(); err != nil {
 		return nil, err
 	}
@@ -86,7 +88,8 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 		return nil, fmt.Errorf("%s is there already: give the next epoch a data_dir of its own (%w)", dir, fs.ErrExist)
 	}
 	work := dir + ".new"
-	if err := errors.Join(os.RemoveAll(work), storage.Copy(o.Dir, work)); err != nil { // a failed attempt may have left it
+	// A failed attempt may have left the working directory behind.
+	if err := errors.Join(os.RemoveAll(work), storage.Copy(o.Dir, work)); err != nil {
 		return nil, err
 	}
 	s = &Sealed{Dir: dir}
@@ -102,16 +105,19 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 	return s, os.Rename(work, dir)
 }
 
-// checkNextEpoch checks that a configuration is that of the next epoch for a data directory.
+// checkNextEpoch returns an error if the new configuration cannot continue from the old data directory.
 func checkNextEpoch(old *storage.Inspection, o *SealOptions) error {
 	next := o.Config
 	switch {
 	case old.Replica != o.Index && !o.Borrowed:
-		return fmt.Errorf("%s is the data of replica %d, not %d; to continue from another replica's data, add --borrowed", o.Dir, old.Replica, o.Index)
+		return fmt.Errorf("%s is the data of replica %d, not %d; to continue from another replica's data, add --borrowed",
+			o.Dir, old.Replica, o.Index)
 	case next.ClusterID != old.Cluster:
-		return fmt.Errorf("the new configuration is that of another cluster: keep this one by the line \"cluster_id: %s\" in it", crypto.Digest(old.Cluster).Hex())
+		return fmt.Errorf("the new configuration is that of another cluster: "+
+			"keep this one by the line \"cluster_id: %s\" in it", crypto.Digest(old.Cluster).Hex())
 	case next.ClientWindow != old.Config.ClientWindow:
-		return fmt.Errorf("client_window is %d in the new configuration, and %d in %s: it cannot change, since the state depends on it", next.ClientWindow, old.Config.ClientWindow, o.Dir)
+		return fmt.Errorf("client_window is %d in the new configuration, and %d in %s: "+
+			"it cannot change, since the state depends on it", next.ClientWindow, old.Config.ClientWindow, o.Dir)
 	}
 	return nil
 }
@@ -150,7 +156,8 @@ func (r *Replica) voteFor(dir string, s *Sealed) (err error) {
 		return fmt.Errorf("the new configuration does not fit the data: %w", err)
 	}
 	s.N, s.State = loaded.N, message.CheckpointDigest(r.cluster, loaded.State)
-	m := message.Checkpoint{Epoch: r.cfg.Epoch, Replica: message.ReplicaID(r.o.Index), Incarnation: incarnation, N: s.N, Digest: s.State}
+	m := message.Checkpoint{Epoch: r.cfg.Epoch, Replica: message.ReplicaID(r.o.Index),
+		Incarnation: incarnation, N: s.N, Digest: s.State}
 	m.Signature = r.signer().Sign(r.cluster, crypto.TagCheckpoint, m.AppendSigned(nil))
 	b := crypto.AppendU16(nil, uint16(m.Replica))
 	b = crypto.AppendU64(b, m.N)
@@ -159,11 +166,12 @@ func (r *Replica) voteFor(dir string, s *Sealed) (err error) {
 	return nil
 }
 
-// parseVote parses a vote of voteFor.
+// parseVote parses a vote that voteFor produced.
 func (r *Replica) parseVote(text string) (m message.Checkpoint, err error) {
 	b, err := base64.StdEncoding.DecodeString(text)
 	in := crypto.NewReader(b)
-	m = message.Checkpoint{Epoch: r.cfg.Epoch, Replica: message.ReplicaID(in.U16()), Incarnation: incarnation, N: in.U64(), Digest: in.Digest()}
+	m = message.Checkpoint{Epoch: r.cfg.Epoch, Replica: message.ReplicaID(in.U16()), Incarnation: incarnation,
+		N: in.U64(), Digest: in.Digest()}
 	if err != nil || in.Err() != nil || in.Len() != len(m.Signature) {
 		return m, errors.New("it is not as \"pbftd seal\" printed it: a part is missing, or too much")
 	}
@@ -171,7 +179,8 @@ func (r *Replica) parseVote(text string) (m message.Checkpoint, err error) {
 	return m, nil
 }
 
-// beginEpoch makes the log of a sealed directory. It begins with the certificate of the state.
+// beginEpoch creates the log of a sealed directory, starting with the certificate of its state. It does nothing for any
+// other directory.
 func (r *Replica) beginEpoch(store *storage.Storage, state *message.State) error {
 	sealed, err := store.Sealed()
 	if !sealed || err != nil {
@@ -183,14 +192,16 @@ func (r *Replica) beginEpoch(store *storage.Storage, state *message.State) error
 	}
 	own := message.CheckpointDigest(r.cluster, state)
 	if v := &c.Votes[0]; v.N != state.N || v.Digest != own {
-		return fmt.Errorf("a quorum has sealed %d %s, this replica %d %s: start it without data, and it fetches what the others have; or start the old epoch again, wait until all have executed the same, and seal again", v.N, v.Digest.Hex(), state.N, own.Hex())
+		return fmt.Errorf("a quorum has sealed %d %s, this replica %d %s: start it without data, "+
+			"and it fetches what the others have; or start the old epoch again, wait until all have executed the same, "+
+			"and seal again", v.N, v.Digest.Hex(), state.N, own.Hex())
 	}
 	r.log.Info("a new epoch begins", "epoch", r.cfg.Epoch, "after", state.N, "state", own.Hex())
-	return store.Begin([]consensus.Record{{Kind: consensus.RecJoined}, {Kind: consensus.RecStable, N: state.N, Certificate: c}})
+	return store.Begin([]consensus.Record{{Kind: consensus.RecJoined},
+		{Kind: consensus.RecStable, N: state.N, Certificate: c}})
 }
 
-// firstState returns the certificate of the state that the epoch begins with. Its votes are in
-// the configuration.
+// firstState returns the certificate of the epoch's initial state, which it builds from the votes in the configuration.
 func (r *Replica) firstState() (*message.Certificate, error) {
 	verifier := r.verifier()
 	c := &message.Certificate{}
@@ -204,28 +215,33 @@ func (r *Replica) firstState() (*message.Certificate, error) {
 		}
 		if len(c.Votes) > 0 && (m.N != c.Votes[0].N || m.Digest != c.Votes[0].Digest) {
 			v := &c.Votes[0]
-			return nil, fmt.Errorf("sealed[%d]: replica %d has sealed %d %s, replica %d %d %s: use the lines of a quorum that has sealed the same; if there is none, start the old epoch again, wait until all have executed the same, and seal again", i, m.Replica, m.N, m.Digest.Hex(), v.Replica, v.N, v.Digest.Hex())
+			return nil, fmt.Errorf("sealed[%d]: replica %d has sealed %d %s, replica %d %d %s: "+
+				"use the lines of a quorum that has sealed the same; if there is none, start the old epoch again, "+
+				"wait until all have executed the same, and seal again",
+				i, m.Replica, m.N, m.Digest.Hex(), v.Replica, v.N, v.Digest.Hex())
 		}
 		if !slices.ContainsFunc(c.Votes, func(v message.Checkpoint) bool { return v.Replica == m.Replica }) {
 			c.Votes = append(c.Votes, m)
 		}
 	}
 	if q := protocol.Quorum(r.cfg.Present()); len(c.Votes) < q {
-		return nil, fmt.Errorf("epoch %d begins with the votes of %d replicas for its first state, and the configuration has %d: put the lines that \"pbftd seal\" printed under sealed, and keep them there", r.cfg.Epoch, q, len(c.Votes))
+		return nil, fmt.Errorf("epoch %d begins with the votes of %d replicas for its first state, "+
+			"and the configuration has %d: put the lines that \"pbftd seal\" printed under sealed, and keep them there",
+			r.cfg.Epoch, q, len(c.Votes))
 	}
 	slices.SortFunc(c.Votes, func(a, b message.Checkpoint) int { return cmp.Compare(a.Replica, b.Replica) })
 	return c, nil
 }
 
-// requireFirstState makes a replica without a state fetch the one that its epoch begins with.
+// requireFirstState configures a replica that has no state to fetch the initial state of its epoch.
 func (r *Replica) requireFirstState(c *consensus.Config, where string) error {
 	if r.cfg.Epoch == 0 {
 		return nil
 	}
 	first, err := r.firstState()
 	if err != nil && (c.Invited || r.cfg != r.file) && c.N > 1 {
-		// The votes were signed by the members of that time. A replica that joins the running
-		// cluster does not need them, since it waits for the state of the others in any case.
+		// The votes were signed by the members at the time of the seal. A replica that joins the running cluster does not
+		// need them, since it waits for the others' state in any case.
 		c.Invited = true
 		return nil
 	}
@@ -234,9 +250,12 @@ func (r *Replica) requireFirstState(c *consensus.Config, where string) error {
 	}
 	c.First = first.N()
 	if c.N == 1 {
-		return fmt.Errorf("epoch %d begins with the state at %d, which is not in %s: name the directory that \"pbftd seal\" made as data_dir, or start the program where that path leads to it", r.cfg.Epoch, c.First, where)
+		return fmt.Errorf("epoch %d begins with the state at %d, which is not in %s: "+
+			"name the directory that \"pbftd seal\" made as data_dir, or start the program where that path leads to it",
+			r.cfg.Epoch, c.First, where)
 	}
-	r.startingReason = fmt.Sprintf("it found no data in %s, and waits for the state at %d, with which epoch %d begins, from the others", where, c.First, r.cfg.Epoch)
+	r.startingReason = fmt.Sprintf("it found no data in %s, and waits for the state at %d, with which epoch %d begins, "+
+		"from the others", where, c.First, r.cfg.Epoch)
 	r.log.Warn("this replica takes no part yet: " + r.startingReason)
 	return nil
 }

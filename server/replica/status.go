@@ -31,8 +31,9 @@ func (b backend) Status(ctx context.Context) (*pbftv1.GetStatusResponse, error) 
 	status, why := r.effectiveStatus()
 	n := len(r.members())
 	s := &pbftv1.GetStatusResponse{
-		Index: uint32(r.o.Index), ClusterId: r.cluster[:], Version: r.o.Version, Epoch: r.epochNumber(), Incarnation: r.incarnation(),
-		View: info.View, Primary: uint32(info.Primary), Status: pbftv1.ReplicaStatus(status),
+		Index: uint32(r.o.Index), ClusterId: r.cluster[:], Version: r.o.Version, Epoch: r.epochNumber(),
+		Incarnation: r.incarnation(),
+		View:        info.View, Primary: uint32(info.Primary), Status: pbftv1.ReplicaStatus(status),
 		Replicas: uint32(n), MaxFaulty: uint32(protocol.MaxFaulty(n)), Quorum: uint32(protocol.Quorum(n)),
 		LowWatermark: info.LowWatermark, HighWatermark: info.LowWatermark + uint64(r.config().Window()),
 		LastExecuted: info.LastExecuted, LastCommitted: info.LastCommitted,
@@ -84,8 +85,8 @@ func addUsage(s *pbftv1.GetStatusResponse) {
 	}
 }
 
-// position returns the state of the core. If the event loop does not answer in time it is
-// the last published one, because that is when operators need it most.
+// position returns the state of the core. If the event loop does not answer in time, it falls back to the last
+// published state, because that is when operators need the status most.
 func (r *Replica) position(ctx context.Context) (consensus.Info, message.Certificate, error) {
 	type answer struct {
 		info consensus.Info
@@ -103,16 +104,18 @@ func (r *Replica) position(ctx context.Context) (consensus.Info, message.Certifi
 	return consensus.Info{}, message.Certificate{}, err
 }
 
-// addExecuted adds the values of the executor, unless it does not answer in time.
+// addExecuted adds the executor's values to a status. It leaves them out if the executor does not answer in time.
 func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse, cert *message.Certificate) error {
 	in, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	got, err := inspectExecutor(in, r.exec, func(e *execution.Engine) *pbftv1.GetStatusResponse {
 		s := &pbftv1.GetStatusResponse{}
-		s.ExecutedRequests, s.HistoryFirst, s.Clients, s.Saved = e.ExecutedRequests(), e.HistoryFirst(), uint64(e.Clients()), e.SavedN()
+		s.ExecutedRequests, s.HistoryFirst, s.Clients, s.Saved =
+			e.ExecutedRequests(), e.HistoryFirst(), uint64(e.Clients()), e.SavedN()
 		if p := e.Progress(); p != nil {
 			s.StateTransfer = &pbftv1.StateTransfer{
-				Pieces: uint64(p.Pieces), PiecesDone: uint64(p.Done), Bytes: p.Bytes, ElapsedMs: p.Ticks * uint64(tick/time.Millisecond),
+				Pieces: uint64(p.Pieces), PiecesDone: uint64(p.Done), Bytes: p.Bytes,
+				ElapsedMs: p.Ticks * uint64(tick/time.Millisecond),
 			}
 		}
 		s.Checkpoint = &pbftv1.CheckpointInfo{}
@@ -124,7 +127,8 @@ func (r *Replica) addExecuted(ctx context.Context, to *pbftv1.GetStatusResponse,
 			s.Checkpoint.Signers = append(s.Checkpoint.Signers, uint32(cert.Votes[i].Replica))
 		}
 		if st := e.CheckpointState(cert.N()); st != nil {
-			s.Checkpoint.AppRoot, s.Checkpoint.ClientsRoot, s.Checkpoint.HistoryRoot = st.AppRoot[:], st.ClientsRoot[:], st.HistoryRoot[:]
+			s.Checkpoint.AppRoot, s.Checkpoint.ClientsRoot, s.Checkpoint.HistoryRoot =
+				st.AppRoot[:], st.ClientsRoot[:], st.HistoryRoot[:]
 		}
 		return s
 	})
@@ -157,11 +161,12 @@ func (r *Replica) addPeers(s *pbftv1.GetStatusResponse, info *consensus.Info) {
 	slices.SortFunc(s.Counters, func(a, b *pbftv1.Counter) int { return strings.Compare(a.GetName(), b.GetName()) })
 }
 
-// logEntry converts one executed batch.
+// logEntry converts an executed batch to its API form.
 func logEntry(e *execution.LogEntry) *pbftv1.LogEntry {
 	h := &e.Header
 	out := &pbftv1.LogEntry{
-		Header: &pbftv1.Header{Epoch: h.Epoch, N: h.N, WallUs: h.WallUS, Count: h.Count, Bytes: h.Bytes, GroupsRoot: h.GroupsRoot[:]},
+		Header: &pbftv1.Header{Epoch: h.Epoch, N: h.N, WallUs: h.WallUS, Count: h.Count, Bytes: h.Bytes,
+			GroupsRoot: h.GroupsRoot[:]},
 		Digest: e.Digest[:], View: e.View, TimeUs: e.TimeUS,
 	}
 	for i := range e.Requests {

@@ -11,11 +11,11 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// A replica whose state may be wrong serves nothing that comes from that state. Only the executor
-// has the state, and whatever leaves it passes withheld: what it sends through its outlet, and what
-// callers fetch through askExecutor and AnswerReads.
+// A replica whose state may be wrong serves nothing that is derived from that state. Only the executor has the state,
+// and every way out of it checks withheld: both what the executor sends through its outlet, and what callers fetch
+// through askExecutor and AnswerReads.
 
-// sealRemedy is the way out if no quorum of replicas has the same state.
+// sealRemedy tells the operator how to recover if no quorum of replicas has the same state.
 const sealRemedy = "stop all replicas, correct the program, and continue with \"pbftd seal\" (docs/recovery.md)"
 
 // withheld returns why the replica must not serve anything, or nil if it may.
@@ -30,26 +30,31 @@ func (r *Replica) withheld() error {
 func (r *Replica) distrust() string {
 	if what := r.changed.Load(); what != nil {
 		return *what + ": the program was replaced after a crash, or the application is not deterministic. " +
-			"If a quorum of the others goes on, this replica fetches their next certified state. Otherwise start the previous program " +
+			"If a quorum of the others goes on, this replica fetches their next certified state. " +
+			"Otherwise start the previous program " +
 			"and stop it in order before you replace it; or, to accept the change, " + sealRemedy
 	}
 	p, disputed := r.loopState.Load(), r.disputed.Load()
 	switch {
 	case p == nil:
 	case p.info.Diverged:
-		return "its state is not the one that a quorum certified: its memory is faulty, its program is another one, or the application is not deterministic. " +
-			"It fetches the certified state from the others. If none of them has that, start the previous program, or " + sealRemedy
+		return "its state is not the one that a quorum certified: " +
+			"its memory is faulty, its program is another one, or the application is not deterministic. " +
+			"It fetches the certified state from the others. If none of them has that, start the previous program, or " +
+			sealRemedy
 	case p.info.Split > 0:
-		return fmt.Sprintf("the replicas have different states at checkpoint %d and no quorum agrees: the application breaks a rule of docs/application.md, "+
+		return fmt.Sprintf("the replicas have different states at checkpoint %d and no quorum agrees: "+
+			"the application breaks a rule of docs/application.md, "+
 			"or more replicas are faulty than the %d that may be; %s", p.info.Split, r.config().F(), sealRemedy)
 	case disputed > 0:
-		return fmt.Sprintf("more than %d other replicas have signed another state at checkpoint %d, so it waits for a quorum to agree on one. If none does, %s",
+		return fmt.Sprintf("more than %d other replicas have signed another state at checkpoint %d, "+
+			"so it waits for a quorum to agree on one. If none does, %s",
 			r.config().F(), disputed, sealRemedy)
 	}
 	return ""
 }
 
-// hasHalted reports whether the replica has stopped for good.
+// hasHalted reports whether the replica has halted permanently.
 func (r *Replica) hasHalted() bool { return r.status.Load() == uint32(message.Halted) }
 
 // judge publishes the core's verdict on the state. The event loop calls it before it performs the
@@ -64,8 +69,8 @@ func (r *Replica) judge() {
 	if old.Confirmed = v.Confirmed; v == old {
 		return
 	}
-	// The executor may have installed a state just before the core gave up the previous one. The core
-	// then goes on with the new state, and the order to discard must be taken back.
+	// The executor may have installed a state just before the core gave up on the previous one. The core then continues
+	// with the new state, so the order to discard must be withdrawn.
 	if v.Discard != old.Discard {
 		r.exec.do(func() { r.exec.Engine.Discard(v.Discard) })
 	}
@@ -80,8 +85,8 @@ func (r *Replica) judge() {
 	}
 }
 
-// isFromState reports whether a message to a peer tells it something about this replica's state.
-// Committed batches do not: they were agreed on before they were executed.
+// isFromState reports whether a message to a peer reveals anything about this replica's state. Committed batches do
+// not, because they were agreed on before they were executed.
 func isFromState(m message.Message) bool {
 	switch m.(type) {
 	case *message.Committed, *message.Body, *message.FetchCommitted, *message.FetchBody,
@@ -96,7 +101,7 @@ func isFromState(m message.Message) bool {
 // ordered, and the same fault in Apply would stop every replica.
 const failedRead = "ERROR the application failed to answer this read"
 
-// guardedReader is an application whose reads may panic without stopping the replica.
+// guardedReader wraps an application so that a panic in a read does not stop the replica.
 type guardedReader struct {
 	hosted
 	log    *slog.Logger

@@ -1,11 +1,9 @@
-// Package replicatest runs whole clusters inside a test: real replicas, real
-// sockets on 127.0.0.1, ports that stay theirs across restarts. In this
-// module's tests that run on a fake clock, the sockets are in memory.
+// Package replicatest runs whole clusters inside a test, with real replicas on real sockets on 127.0.0.1. Each replica
+// keeps its ports across restarts. In this module's own tests that run on a fake clock, the sockets are in memory.
 //
-// Unless a test sets them, view_change_timeout and max_drift have their largest
-// values, so that a slow or paused machine does not cost the primary its view.
-// A cluster that starts on existing data keeps the usual view_change_timeout: it
-// begins with a view change, and the next primary may have lost its data.
+// Unless a test sets them, durability is memory, and view_change_timeout and max_drift have their largest values, so
+// that a slow or paused machine does not cost the primary its view. A cluster that starts on existing data keeps the
+// default view_change_timeout, because it begins with a view change and the next primary may have lost its data.
 package replicatest
 
 import (
@@ -39,11 +37,11 @@ import (
 	"github.com/pbft-go/pbft/server/replica"
 )
 
-// Cluster is a running cluster. Stop or the end of the test stops it.
+// A Cluster is a running cluster. It stops when Stop is called or the test ends.
 type Cluster struct {
-	Config *config.Config     // its ports are those in use
-	Keys   []string           // files with the replicas' private keys, nil: they have none
-	Admin  ed25519.PrivateKey // of the administrator, where clients have keys
+	Config *config.Config     // Config is the cluster's configuration, with the ports actually in use.
+	Keys   []string           // Keys names the replicas' private key files, or is nil if they have no keys.
+	Admin  ed25519.PrivateKey // Admin is the administrator's key, or nil if clients have no keys.
 	t      testing.TB
 	nodes  []*node
 }
@@ -56,27 +54,27 @@ type node struct {
 	once   sync.Once
 }
 
-// Start starts n replicas and waits until all of them take part. extra is
-// appended to the configuration, as YAML.
+// Start starts n replicas and waits until all of them are ready. extra is YAML that is appended to the configuration.
 func Start(t testing.TB, n int, extra string) *Cluster {
 	t.Helper()
 	return StartOn(t, t.TempDir(), n, extra)
 }
 
-// StartOn does the same on the data that a directory has.
+// StartOn is like Start, but uses dir as data_dir, including any data that is already there.
 func StartOn(t testing.TB, dir string, n int, extra string) *Cluster {
 	t.Helper()
 	return start(&Cluster{t: t}, dir, make([]string, n), extra)
 }
 
-// StartKeyed does the same as Start with replicas that have keys.
+// StartKeyed is like Start, but gives the replicas keys.
 func StartKeyed(t testing.TB, n int, extra string) *Cluster {
 	t.Helper()
 	files, lines := MakeKeys(t, n)
 	return StartWith(t, t.TempDir(), files, lines, extra)
 }
 
-// MakeKeys makes key files of replicas, and what the configuration says of each.
+// MakeKeys creates key files for n replicas. It returns their names and, for each, the text that adds its public key to
+// the replica's entry in the configuration.
 func MakeKeys(t testing.TB, n int) (files, lines []string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -92,13 +90,13 @@ func MakeKeys(t testing.TB, n int) (files, lines []string) {
 	return files, lines
 }
 
-// StartWith starts replicas with these keys on the data that a directory has.
+// StartWith is like StartOn, but uses keys from MakeKeys.
 func StartWith(t testing.TB, dir string, files, lines []string, extra string) *Cluster {
 	t.Helper()
 	return start(&Cluster{t: t, Keys: files}, dir, lines, extra)
 }
 
-// StartSigned does the same with clients who have keys, too.
+// StartSigned is like StartKeyed, but also requires clients to sign their requests. It sets Cluster.Admin.
 func StartSigned(t testing.TB, n int, extra string) *Cluster {
 	t.Helper()
 	_, admin, err := ed25519.GenerateKey(rand.Reader)
@@ -110,7 +108,7 @@ func StartSigned(t testing.TB, n int, extra string) *Cluster {
 	return start(&Cluster{t: t, Keys: files, Admin: admin}, t.TempDir(), lines, extra)
 }
 
-// start starts a replica for each of keys, which end their lines under nodes.
+// start starts one replica for each element of keys, which is appended to that replica's entry under nodes.
 func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
 	t, n := c.t, len(keys)
 	t.Helper()
@@ -127,7 +125,7 @@ func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
 		t.Fatal(err)
 	}
 	if !strings.Contains(extra, "durability:") {
-		c.Config.Durability = config.Memory // quicker, and what most tests are not about
+		c.Config.Durability = config.Memory // faster, and most tests are not about the disk
 	}
 	data, _ := os.ReadDir(dir) // A directory that is missing has no data either.
 	if len(data) == 0 && !strings.Contains(extra, "view_change_timeout:") {
@@ -171,8 +169,7 @@ func (c *Cluster) run(i int, public, peer net.Listener) *node {
 	return n
 }
 
-// RestartAll stops all replicas, and starts them again. It waits until all of them
-// take part.
+// RestartAll stops all replicas, starts them again, and waits until all of them are ready.
 func (c *Cluster) RestartAll() {
 	c.Stop()
 	for i := range c.nodes {
@@ -183,8 +180,7 @@ func (c *Cluster) RestartAll() {
 	}
 }
 
-// Restart starts a stopped replica again, with what its disk has; with
-// durability memory that is nothing.
+// Restart starts a stopped replica again on its existing data. If durability is memory, it starts empty.
 func (c *Cluster) Restart(i int) {
 	public, peer := testport.ListenOn(c.t, c.Addr(i)), testport.ListenOn(c.t, c.Config.Nodes[i].PeerAddr())
 	if old := c.nodes[i].client; old != nil {
@@ -193,7 +189,8 @@ func (c *Cluster) Restart(i int) {
 	c.nodes[i] = c.run(i, public, peer)
 }
 
-// Join starts a replica that became the next member, with a configuration that names it.
+// Join starts the replica that was just added to the cluster at the next index. cfg must list it, and replaces
+// c.Config.
 func (c *Cluster) Join(cfg *config.Config, keyFile string) {
 	i := len(c.nodes)
 	cfg.DataDir, cfg.Durability = c.Config.DataDir, c.Config.Durability
@@ -202,10 +199,10 @@ func (c *Cluster) Join(cfg *config.Config, keyFile string) {
 	c.nodes = append(c.nodes, c.run(i, testport.ListenOn(c.t, c.Addr(i)), testport.ListenOn(c.t, cfg.Nodes[i].PeerAddr())))
 }
 
-// WaitRemoved waits until a replica has stopped by itself, because it was removed.
+// WaitRemoved waits until replica i, which was removed from the cluster, has stopped by itself.
 func (c *Cluster) WaitRemoved(i int) { <-c.nodes[i].done }
 
-// Conn is a gRPC connection to replica i.
+// Conn returns a gRPC connection to replica i.
 func (c *Cluster) Conn(i int) *grpc.ClientConn {
 	n := c.nodes[i]
 	n.once.Do(func() {
@@ -235,7 +232,7 @@ func (c *Cluster) Conn(i int) *grpc.ClientConn {
 	return n.client
 }
 
-// WaitReady follows the health service until it says SERVING.
+// WaitReady waits until the health service of replica i reports SERVING.
 func (c *Cluster) WaitReady(i int) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	defer cancel()
@@ -249,13 +246,13 @@ func (c *Cluster) WaitReady(i int) {
 	c.t.Fatalf("replica %d does not become ready: %v", i, err)
 }
 
-// Addr is the public address of replica i, URL the same for HTTP.
+// Addr returns the address of the public port of replica i.
 func (c *Cluster) Addr(i int) string { return c.Config.Nodes[i].Addr() }
 
-// URL is a URL at replica i.
+// URL returns the HTTP URL of path on replica i.
 func (c *Cluster) URL(i int, path string) string { return "http://" + c.Addr(i) + path }
 
-// StopReplica stops one replica for good.
+// StopReplica stops replica i and waits for it. The test fails if the replica stopped with an error.
 func (c *Cluster) StopReplica(i int) {
 	n := c.nodes[i]
 	n.stop()
@@ -288,7 +285,7 @@ func (c *Cluster) Status(i int) *pbftv1.GetStatusResponse {
 	return s
 }
 
-// Dump lists everything that replica i executed, from sequence number 1.
+// Dump returns every request that replica i has executed, starting at sequence number 1.
 func (c *Cluster) Dump(i int) (all []*pbftv1.DumpEntry) {
 	a := pbftv1.NewAdminServiceClient(c.Conn(i))
 	for from := uint64(1); from != 0; {
@@ -302,10 +299,10 @@ func (c *Cluster) Dump(i int) (all []*pbftv1.DumpEntry) {
 	return all
 }
 
-// Backup returns the backup that replica i sends, of everything that was answered so far.
+// Backup returns a backup from replica i that covers every request answered so far.
 func (c *Cluster) Backup(i int) (file []byte) {
 	n := uint64(0)
-	for k := range c.nodes { // one of them is the primary
+	for k := range c.nodes { // ask all replicas, since only the primary can start the checkpoint
 		r, err := pbftv1.NewBackupServiceClient(c.Conn(k)).PrepareBackup(c.t.Context(), &pbftv1.PrepareBackupRequest{})
 		if err != nil {
 			c.t.Fatalf("backup of replica %d: %v", k, err)

@@ -6,8 +6,8 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
-// Spread puts a one-way delay between all replicas, and between them and their clients. The cluster
-// must run in testport.Simulate.
+// Spread adds a one-way delay to the links between replicas, and between replicas and clients. The cluster must be
+// running inside testport.Simulate.
 func (c *Cluster) Spread(delay time.Duration) {
 	for _, n := range c.Config.Nodes {
 		testport.Shape(c.t, n.Addr(), testport.Link{Delay: delay})
@@ -15,8 +15,8 @@ func (c *Cluster) Spread(delay time.Duration) {
 	}
 }
 
-// ClientTraffic returns what the public ports of the replicas in Config have carried, by index. The
-// cluster must run in testport.Simulate.
+// ClientTraffic returns the traffic that the public port of each replica in Config has carried, by index. The cluster
+// must be running inside testport.Simulate.
 func (c *Cluster) ClientTraffic() (all []testport.Traffic) {
 	for _, n := range c.Config.Nodes {
 		all = append(all, testport.TrafficOf(c.t, n.Addr()))
