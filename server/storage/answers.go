@@ -14,30 +14,36 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// answersNames are the two files of an AnswerLog. They lie beside the segments of the write-ahead
-// log, where older releases ignore them, and are set aside or removed together with it.
+// answersNames are the two files of an AnswerLog. They live beside the segments of the write-ahead log, where
+// older releases ignore them, and are set aside or removed together with it.
 var answersNames = [2]string{"answers.0", "answers.1"}
 
-// Answers holds fingerprints of the results that one batch gave.
+// Answers holds fingerprints of the results of one batch.
 type Answers struct {
 	N, View uint64
 	Batch   crypto.Digest // Batch is the digest of the batch.
-	Blocks  []uint64      // Blocks has a fingerprint for each session of a client in the batch.
+	// Blocks has one fingerprint for each client session in the batch.
+	Blocks []uint64
 }
 
-// An AnswerLog records the Answers of the batches above the saved state, so that a replay can be
-// compared with them. It appends to one of two files, and empties the other one once a saved
-// state covers it. Only Sync may be called concurrently with the other methods.
+// An AnswerLog records the Answers of the batches above the saved state, so that a replay can be checked
+// against them. It appends to one of two files, and switches to the other, emptying it, once a saved state
+// covers all of that file's batches. Only Sync may be called concurrently with the other methods.
 type AnswerLog struct {
-	files   [2]*os.File
-	last    [2]uint64 // last is the highest batch in each file.
+	files [2]*os.File
+	// last holds the highest batch number in each file.
+	last [2]uint64
+	// current is the index of the file that is being appended to.
 	current int
-	buf     []byte // buf holds the records that Flush has not written yet.
-	added   uint64 // added is the highest batch in buf.
-	dirty   [2]atomic.Bool
+	// buf holds the records that Flush has not written yet.
+	buf []byte
+	// added is the number of the batch that was added last.
+	added uint64
+	// dirty records, for each file, whether it has changed since it was last synced.
+	dirty [2]atomic.Bool
 }
 
-// appendFrame appends the bytes that payload appends, with their length and a checksum.
+// appendFrame appends a frame to b: a length, the bytes that payload appends, and a checksum.
 func appendFrame(b []byte, payload func([]byte) []byte) []byte {
 	start := len(b)
 	b = payload(crypto.AppendU32(b, 0))
@@ -45,7 +51,8 @@ func appendFrame(b []byte, payload func([]byte) []byte) []byte {
 	return crypto.AppendU32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// cutFrame returns the payload of the first frame. It reports false if there is no intact one.
+// cutFrame returns the payload of the first frame in b, and the bytes after that frame. It reports false if b
+// does not start with an intact frame.
 func cutFrame(b []byte) (payload, rest []byte, ok bool) {
 	if len(b) < 8 || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-8) {
 		return nil, b, false
@@ -57,8 +64,8 @@ func cutFrame(b []byte) (payload, rest []byte, ok bool) {
 	return b[4:end], b[end+4:], true
 }
 
-// readAnswers passes the intact records at the start of a file to take, until that returns false. It
-// returns the size of those that were taken, and the highest batch among them.
+// readAnswers passes the intact records at the start of a file to take, until take returns false. It returns
+// the total size in bytes of the records that were taken, and the highest batch number among them.
 func readAnswers(name string, take func(Answers) bool) (size int, last uint64, err error) {
 	b, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -78,8 +85,8 @@ func readAnswers(name string, take func(Answers) bool) (size int, last uint64, e
 	return size, last, err
 }
 
-// OpenAnswers opens the AnswerLog of the directory, and returns its records by batch. Replay must
-// have been called. A record that a loss of power has torn is dropped, together with all later ones.
+// OpenAnswers opens the directory's AnswerLog, and returns its records keyed by batch number. Replay must have been
+// called first. A record that was torn by a power failure is dropped, along with all later ones in its file.
 func (s *Storage) OpenAnswers() (*AnswerLog, map[uint64]Answers, error) {
 	l, all, dir := &AnswerLog{}, make(map[uint64]Answers), filepath.Join(s.o.Dir, logName)
 	for i, name := range answersNames {
@@ -107,7 +114,7 @@ func (s *Storage) OpenAnswers() (*AnswerLog, map[uint64]Answers, error) {
 	return l, all, nil
 }
 
-// Add adds a record in memory. It does not keep a.
+// Add buffers a record in memory. It does not retain a.
 func (l *AnswerLog) Add(a *Answers) {
 	l.added = a.N
 	l.buf = appendFrame(l.buf, func(b []byte) []byte {

@@ -10,14 +10,15 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// Damaged data is set aside as a whole: the replica then starts as one that lost its disk. It stays in
-// the directory until data is damaged again, because it may be the last copy of something.
+// Damaged data is set aside as a whole, and the replica then starts as if it had lost its disk. The data may be
+// the last copy of something, so it stays in the directory until the next damaged data replaces it.
 const (
 	asideName  = "damaged"
 	movingName = "damaged.new" // exists while the data is being moved
 )
 
-// SetAside makes the next Open begin with an empty directory. It returns where the damaged data will be.
+// SetAside arranges for the next Open to move the data aside and start with an empty directory. It returns the
+// path at which the damaged data will then be found.
 func SetAside(dir string) (aside string, err error) {
 	err = os.Mkdir(filepath.Join(dir, movingName), 0o700)
 	if err == nil || errors.Is(err, fs.ErrExist) {
@@ -29,13 +30,14 @@ func SetAside(dir string) (aside string, err error) {
 	return filepath.Join(dir, asideName), nil
 }
 
-// HasAside reports whether a directory has data that was set aside.
+// HasAside reports whether a directory contains data that was set aside.
 func HasAside(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, asideName))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// finishAside moves the data of a directory aside if SetAside was called. A crash may have come between.
+// finishAside moves a directory's data aside if SetAside has been called. It also completes a move that a crash
+// interrupted.
 func finishAside(disk *file.Disk, dir string) error {
 	moving := filepath.Join(dir, movingName)
 	if _, err := os.Stat(moving); errors.Is(err, fs.ErrNotExist) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestDamagedDataIsSetAsideAsAWhole, also if a crash interrupts that, and only the last one is kept.
+// Setting data aside must also work if a crash interrupts it. Only the most recently damaged data is kept.
 func TestDamagedDataIsSetAsideAsAWhole(t *testing.T) {
 	dir := t.TempDir()
 	open := func() (isNew bool) {
@@ -32,7 +32,8 @@ func TestDamagedDataIsSetAsideAsAWhole(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if crashed { // after the marker was moved
+		// Simulate a crash just after the marker was moved.
+		if crashed {
 			if err := os.Rename(filepath.Join(dir, markerName), filepath.Join(dir, movingName, markerName)); err != nil {
 				t.Fatal(err)
 			}

@@ -18,12 +18,12 @@ const (
 	effectsName  = "effects"
 	effectsMagic = "pbft effects 1\n"
 
-	// effectsPerWrite is the size of one write to that file. A copy of all effects could take a
-	// stopping replica over its memory limit.
+	// effectsPerWrite is the approximate size, in bytes, of each write to that file. Encoding all the effects in
+	// one buffer could take a stopping replica over its memory limit.
 	effectsPerWrite = 1 << 20
 )
 
-// Effects is what the application did in one batch: its writes and its results.
+// Effects records what the application did in one batch: its writes and its results.
 type Effects struct {
 	N     uint64
 	Batch crypto.Digest // Batch is the digest of the batch.
@@ -59,7 +59,8 @@ func (s *Storage) WriteEffects(list []Effects) error {
 	})
 }
 
-// EffectsFileSize returns the size of the file for so many batches, whose effects have so many bytes in all.
+// EffectsFileSize returns the size of the effects file for the given number of batches, whose Data amounts to
+// the given number of bytes in total.
 func EffectsFileSize(batches, bytes int) int { return len(effectsMagic) + 48*batches + bytes }
 
 // ReadEffects returns what WriteEffects wrote. If the file is damaged, it returns the effects that

@@ -14,18 +14,20 @@ import (
 	"github.com/pbft-go/pbft/server/storage/wal"
 )
 
-// Inspection is a data directory that is open for reading only.
+// Inspection is a data directory that is open read-only.
 type Inspection struct {
 	Storage
-	Config      *config.Config // only the values that replicas agree on
+	// Config contains only the values that the replicas agree on.
+	Config      *config.Config
 	Cluster     crypto.ClusterID
 	Replica     int
 	Incarnation uint32
-	Lost        error // the damage found so far in expendable tables
+	// Lost describes the damage found so far in expendable tables, or is nil if there is none.
+	Lost error
 }
 
-// Inspect opens a data directory that no replica uses, and changes nothing. Damaged parts of
-// expendable tables are skipped.
+// Inspect opens a data directory without changing it. No replica may be using the directory. Damaged parts of
+// the expendable tables are skipped.
 func Inspect(dir string, expendable []byte) (i *Inspection, err error) {
 	i = &Inspection{Storage: Storage{o: Options{Dir: dir}, disk: file.ReadOnly(), readOnly: true}}
 	i.Bodies = wal.NewBodies(i.disk, filepath.Join(dir, logName))
@@ -55,7 +57,7 @@ func Inspect(dir string, expendable []byte) (i *Inspection, err error) {
 	return i, nil
 }
 
-// identify takes the values of the marker.
+// identify fills in the identity and the configuration from the marker.
 func (i *Inspection) identify(m *marker) (err error) {
 	i.Replica, i.Incarnation = m.Replica, m.Incarnation
 	if i.Cluster, err = m.cluster(); err != nil {

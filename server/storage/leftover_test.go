@@ -9,14 +9,15 @@ import (
 	"github.com/pbft-go/pbft/server/storage/wal"
 )
 
-// TestWhatACrashedReleaseLeftStaysWhileItIsNeeded: a replica that was behind let
-// its log go, and a crash came before the files went. It starts from its old state
-// and executes again what they hold, so its next checkpoint vote rests on them.
+// A lagging replica released its log, but crashed before the files were recycled. It restarts from its old
+// state and executes the batches in those files again, so its next checkpoint vote depends on them.
 func TestWhatACrashedReleaseLeftStaysWhileItIsNeeded(t *testing.T) {
 	const saved, stable, last = 3, 25, 31
 	d := crashfs.New()
 	open := func() (l *wal.Log, numbers int) {
-		l, err := wal.Open(wal.Options{FS: d, Dir: "log", SegmentBytes: wal.MinSegmentBytes}, func(r *consensus.Record) error {
+		l, err := wal.Open(wal.Options{
+			FS: d, Dir: "log", SegmentBytes: wal.MinSegmentBytes,
+		}, func(r *consensus.Record) error {
 			if r.Kind == consensus.RecCommitted && r.N > saved {
 				numbers++
 			}
@@ -59,7 +60,7 @@ func TestWhatACrashedReleaseLeftStaysWhileItIsNeeded(t *testing.T) {
 	w = NewWriter(l, saved, consensus.Position{LowWatermark: stable, Voted: stable}, o.options())
 	w.Saved(stable)
 	w.Close()
-	if _, numbers = open(); numbers > last-stable+3 { // segments go as a whole
+	if _, numbers = open(); numbers > last-stable+3 { // only whole segments are released
 		t.Errorf("%d numbers are left when a newer state is on disk", numbers)
 	}
 }

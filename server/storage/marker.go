@@ -20,25 +20,26 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// Format is the version of everything in a data directory.
+// Format is the format version of a data directory as a whole.
 const Format = 1
 
-// markerName is the file that says to which replica the directory belongs.
+// markerName is the name of the marker, the file that says which replica the directory belongs to.
 const markerName = "replica.yaml"
 
 const markerHead = "# The data directory of one replica. Never edit it, restore an old copy of it, or give\n" +
 	"# it to another replica. docs/operations.md says what to do instead.\n"
 
-// Identity is the replica whose data a directory holds, and the configuration under which it was
+// Identity identifies the replica whose data a directory holds, and the configuration under which that data was
 // written.
 type Identity struct {
 	Cluster     crypto.ClusterID
 	Replica     int
 	Incarnation uint32
-	Agreed      []config.Value // values that all replicas must agree on
+	// Agreed lists the configuration values that all replicas must agree on.
+	Agreed []config.Value
 }
 
-// marker is the content of the file.
+// marker is the contents of the marker file.
 type marker struct {
 	Format      int               `yaml:"format"`
 	Cluster     string            `yaml:"cluster"`
@@ -58,7 +59,7 @@ func (id *Identity) marker() *marker {
 	return m
 }
 
-// cluster returns the cluster's id.
+// cluster parses the cluster ID.
 func (m *marker) cluster() (crypto.ClusterID, error) {
 	id, err := hex.DecodeString(m.Cluster)
 	if err != nil || len(id) != len(crypto.ClusterID{}) {
@@ -73,7 +74,7 @@ func (m *marker) sealedEpoch() uint64 {
 	return epoch
 }
 
-// readMarker returns the marker of dir, nil if there is none.
+// readMarker returns the marker of dir, or nil if there is none.
 func readMarker(dir string) (*marker, error) {
 	name := filepath.Join(dir, markerName)
 	text, err := os.ReadFile(name)
@@ -83,14 +84,16 @@ func readMarker(dir string) (*marker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("marker of the data directory: %w", err)
 	}
-	var first struct{ Format int } // a later format may have any other keys
+	// Read the format on its own first, because a later format may have entirely different keys.
+	var first struct{ Format int }
 	switch err := yaml.Unmarshal(text, &first); {
 	case err != nil:
 		return nil, unreadable(name, err)
 	case first.Format == 0:
 		return nil, unreadable(name, errors.New("it names no format"))
 	case first.Format != Format:
-		return nil, fmt.Errorf("%s: format %d, this program reads format %d: run the version that wrote it", name, first.Format, Format)
+		return nil, fmt.Errorf("%s: format %d, this program reads format %d: run the version that wrote it",
+			name, first.Format, Format)
 	}
 	m := &marker{}
 	d := yaml.NewDecoder(bytes.NewReader(text))
@@ -101,13 +104,15 @@ func readMarker(dir string) (*marker, error) {
 	return m, nil
 }
 
-// unreadable is no file.DamageError: the data may be intact, or not even that of a replica, and must not
-// be set aside.
+// unreadable returns the error for a marker that cannot be parsed. It is deliberately not a file.DamageError:
+// the data may be intact, or may not even be a replica's, so it must not be set aside.
 func unreadable(name string, err error) error {
-	return fmt.Errorf("%s is damaged, or of a later version: %w. Run the version that wrote it; if there is none, replace the disk, and start with an empty data directory", name, err)
+	return fmt.Errorf("%s is damaged, or of a later version: %w. Run the version that wrote it; if there is none, "+
+		"replace the disk, and start with an empty data directory", name, err)
 }
 
-// claim checks that dir belongs to id, or makes it so if it is empty. It reports whether it was.
+// claim checks that dir belongs to id. If dir is empty, it writes a marker for id and reports that the
+// directory is new.
 func claim(dir string, id *Identity) (isNew bool, err error) {
 	want := id.marker()
 	have, err := readMarker(dir)
@@ -122,15 +127,17 @@ func claim(dir string, id *Identity) (isNew bool, err error) {
 		return false, fmt.Errorf("data directory: %w", err)
 	}
 	for _, e := range entries {
-		if e.Name() != lockName && e.Name() != asideName && e.Name() != proofsName && e.Name() != "lost+found" && filepath.Ext(e.Name()) != ".tmp" {
-			return false, fmt.Errorf("data directory %s holds %s but no %s: it is not one of this service, or was damaged; name another data_dir, or an empty one", dir, e.Name(), markerName)
+		if e.Name() != lockName && e.Name() != asideName && e.Name() != proofsName && e.Name() != "lost+found" &&
+			filepath.Ext(e.Name()) != ".tmp" {
+			return false, fmt.Errorf("data directory %s holds %s but no %s: it is not one of this service, or was damaged; "+
+				"name another data_dir, or an empty one", dir, e.Name(), markerName)
 		}
 	}
 	return true, writeMarker(dir, id)
 }
 
-// Agreed returns the values that the replicas agreed on when a data directory was made, sorted by name, or
-// nil if there is none.
+// Agreed returns the values that the replicas had agreed on when a data directory was created, sorted by name.
+// It returns nil if the directory has no marker.
 func Agreed(dir string) (values []config.Value, err error) {
 	m, err := readMarker(dir)
 	if m == nil || err != nil {
@@ -142,7 +149,7 @@ func Agreed(dir string) (values []config.Value, err error) {
 	return values, nil
 }
 
-// Matches returns an error if a data directory is not that of id.
+// Matches returns an error if a data directory has a marker that does not match id.
 func Matches(dir string, id *Identity) error {
 	m, err := readMarker(dir)
 	if m == nil || err != nil {
@@ -151,7 +158,7 @@ func Matches(dir string, id *Identity) error {
 	return m.match(filepath.Join(dir, markerName), id.marker())
 }
 
-// Reclaim gives a data directory that holds no votes and no state to id.
+// Reclaim assigns a data directory to id. The directory must hold no votes and no state.
 func Reclaim(dir string, id *Identity) error { return writeMarker(dir, id) }
 
 func writeMarker(dir string, id *Identity) error {
@@ -162,24 +169,28 @@ func writeMarker(dir string, id *Identity) error {
 	return file.WriteFileAtomic(filepath.Join(dir, markerName), append([]byte(markerHead), text...))
 }
 
-// match returns an error if the marker differs from the one that the configuration wants.
+// match returns an error if the marker differs from the one that the configuration calls for.
 func (m *marker) match(name string, want *marker) error {
 	differs := func(what string, have, wanted any, cure string) error {
 		return fmt.Errorf("%s: %s is %v, the configuration has %v: %s", name, what, have, wanted, cure)
 	}
 	switch {
 	case m.Cluster != want.Cluster:
-		return differs("cluster", m.Cluster, want.Cluster, "the id follows from the addresses under nodes unless the file names it. "+
-			"If only they changed, keep the cluster and its data by the line \"cluster_id: "+m.Cluster+"\" in the file of every replica and client. "+
-			"If this is another cluster, give it another data_dir")
+		return differs("cluster", m.Cluster, want.Cluster,
+			"the id follows from the addresses under nodes unless the file names it. "+
+				"If only they changed, keep the cluster and its data by the line \"cluster_id: "+m.Cluster+
+				"\" in the file of every replica and client. "+
+				"If this is another cluster, give it another data_dir")
 	case m.Replica != want.Replica:
-		return differs("replica", m.Replica, want.Replica, "start the replica whose data this is, or name the directory above this one's own")
+		return differs("replica", m.Replica, want.Replica,
+			"start the replica whose data this is, or name the directory above this one's own")
 	case m.Incarnation != want.Incarnation:
 		return differs("incarnation", m.Incarnation, want.Incarnation, "this is the data of another replica")
 	}
 	if have, wanted := m.sealedEpoch(), want.sealedEpoch(); have < wanted {
-		return differs("epoch", have, wanted, "this directory is from before the cluster was sealed. Set data_dir to the directory that "+
-			"\"pbftd seal\" made, or seal this one (docs/recovery.md). Never start it again once the new epoch has begun")
+		return differs("epoch", have, wanted,
+			"this directory is from before the cluster was sealed. Set data_dir to the directory that "+
+				"\"pbftd seal\" made, or seal this one (docs/recovery.md). Never start it again once the new epoch has begun")
 	}
 	all := maps.Clone(want.Agreed)
 	maps.Copy(all, m.Agreed)

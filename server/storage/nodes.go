@@ -13,11 +13,11 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// nodesName is the file with the addresses of the replicas at the last start. They are not in the
-// marker, because that never changes.
+// nodesName is the file that records the replicas' addresses as of the last start. They are not in the marker,
+// because the marker never changes.
 const nodesName = "nodes.yaml"
 
-// recordNodes writes the addresses, unless the file has them already.
+// recordNodes writes the addresses to the file, unless it is already up to date.
 func recordNodes(dir string, nodes []config.Node) error {
 	if len(nodes) == 0 {
 		return nil
@@ -37,7 +37,7 @@ func recordNodes(dir string, nodes []config.Node) error {
 	return file.WriteFileAtomic(name, text)
 }
 
-// place returns the public address of a node. All names of loopback are the same.
+// place returns the public address of a node, with all loopback hosts normalised to "localhost".
 func place(n config.Node) string {
 	if config.IsLoopback(n.Host) {
 		n.Host = "localhost"
@@ -45,13 +45,12 @@ func place(n config.Node) string {
 	return n.Addr()
 }
 
-// SameCluster returns the id of the cluster to which a replica with configuration c and this
-// data directory belongs.
+// SameCluster returns the ID of the cluster that a replica with data directory dir and configuration c belongs to.
 //
-// That is the id in c, if the file names it. Otherwise c derives it from the addresses. If
-// more than f replicas still have the addresses of the last start, this is the same cluster,
-// because two clusters cannot share a port. It then keeps the id of the directory, under which
-// its votes were signed. Peers that come to another result have another id and refuse the link.
+// If the configuration file names an ID, that is the answer. Otherwise c derives an ID from the addresses, which may
+// have changed. If more than f replicas still have the addresses that they had at the last start, this must be the
+// same cluster, because two clusters cannot share a port. The replica then keeps the ID in its directory, under which
+// its votes were signed. A peer that reaches a different conclusion has a different ID, and refuses the connection.
 func SameCluster(dir string, c *config.Config) (crypto.ClusterID, error) {
 	m, err := readMarker(dir)
 	if err != nil || m == nil || !c.Derived() {
@@ -59,9 +58,10 @@ func SameCluster(dir string, c *config.Config) (crypto.ClusterID, error) {
 	}
 	id, err := m.cluster()
 	if err != nil {
-		return c.ClusterID, nil // claim refuses the marker, and says why
+		return c.ClusterID, nil // claim will reject the marker and explain why
 	}
-	var before []string // empty if the file cannot be read: then the configuration must have cluster_id
+	// If the old addresses cannot be read, the ID can be kept only by setting cluster_id in the configuration.
+	var before []string
 	if text, err := os.ReadFile(filepath.Join(dir, nodesName)); err != nil || yaml.Unmarshal(text, &before) != nil {
 		return c.ClusterID, nil
 	}

@@ -14,14 +14,13 @@ import (
 )
 
 const (
-	// proofsName is the file with the proofs of the epochs that changed the settings or the
-	// voters. The log keeps only the latest proof. The file stays in place when damaged data is
-	// set aside, because it says whom to trust.
+	// proofsName is the file that holds the proofs of the epochs that changed the settings or the voters; the log keeps
+	// only the latest proof. The file stays in place when damaged data is set aside, because it says whom to trust.
 	proofsName  = "proofs"
 	proofsMagic = "pbft proofs 1\n"
 
-	// retiredName is a file that exists once a replica that has left its cluster knows that
-	// the others have the proof of that.
+	// retiredName is a file that a replica creates after leaving its cluster, once it knows that the others have
+	// the proof of its departure.
 	retiredName = "RETIRED"
 )
 
@@ -51,7 +50,7 @@ func ReadProofs(dir string) ([]byte, error) {
 	return chain, nil
 }
 
-// retiredFormat is the content of the file retiredName.
+// retiredFormat is the format of the contents of the retiredName file.
 const retiredFormat = "This replica has no part in epoch %d, and the others know it.\n"
 
 // MarkRetired records that the replica of a data directory has left its cluster, and has
@@ -60,8 +59,8 @@ func MarkRetired(dir string, epoch uint64) error {
 	return file.WriteFileAtomic(filepath.Join(dir, retiredName), fmt.Appendf(nil, retiredFormat, epoch))
 }
 
-// Retired reports whether MarkRetired was called for an epoch or a later one. An earlier mark does
-// not count, because the replica may have returned with a new key since.
+// Retired reports whether MarkRetired was called for the given epoch or a later one. An earlier mark does not
+// count, because the replica may since have returned with a new key.
 func Retired(dir string, epoch uint64) bool {
 	b, err := os.ReadFile(filepath.Join(dir, retiredName))
 	if err != nil {

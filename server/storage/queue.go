@@ -21,59 +21,76 @@ type log interface {
 	Close() error
 }
 
-// maxAppend is how many bytes of bodies go into one append, unless a single body is larger.
+// maxAppend is the maximum total size of the batch bodies in one append, in bytes, unless a single body is larger.
 const maxAppend = 4 << 20
 
-// Queue collects records for the log and writes them by group commit: records that arrive during
-// one append go into the next, so that many iterations of the event loop share one sync. It
-// also deletes the part of the log that is not needed any more.
+// Queue collects records for the log and writes them by group commit: records that arrive during one append go
+// into the next, so that many iterations of the event loop share one sync. It also releases the part of the log
+// that is no longer needed.
 //
-// It has no goroutine. A Writer runs one on it, and the simulator steps it from a seed. Only
-// one goroutine may use Begin, Finish and Preallocate; the other methods are safe for
-// concurrent use.
+// A Queue has no goroutine of its own. In a replica, a Writer drives it; the simulator instead steps it
+// deterministically. Its methods fall into two groups:
+//
+//   - Persist, After, Saved, Fetching and Made may be called from any goroutine. They update the fields guarded
+//     by mu and wake the writing goroutine, and never wait for the disk.
+//   - Begin, Finish, Preallocate and Released may be called only by the writing goroutine, which owns the log
+//     and the fields from append onwards. Begin takes over the queued work while holding mu, and Finish does
+//     the I/O without it.
+//
+// Records reach the log in the order in which they were queued, and WriterOptions.Durable is called for a
+// PersistID only once all records up to it are durable. The log is released only as far as retention allows,
+// based on records that are already durable.
 type Queue struct {
-	log  log
-	o    WriterOptions
-	wake func() // the goroutine of a Writer
+	log log
+	o   WriterOptions
+	// wake wakes the Writer's goroutine. It does nothing if there is no Writer.
+	wake func()
 
-	mu      sync.Mutex
+	mu sync.Mutex
+	// records holds the records that are waiting for the next append.
 	records []consensus.Record
-	k       consensus.PersistID // of the last batch of records
-	urgent  bool                // a vote waits for them
-	after   []later             // when these are durable
-	keep    retention
-	made    *wal.Preallocation // a new segment
+	// k identifies the latest call to Persist.
+	k consensus.PersistID
+	// urgent is set if any of the waiting records must be written promptly.
+	urgent bool
+	// after holds the functions from After that Begin has not taken yet.
+	after []later
+	keep  retention
+	// made is a finished spare segment that Begin has not taken yet, or nil.
+	made *wal.Preallocation
 
-	// Of the goroutine that writes.
-	append   []consensus.Record // those of the present append
+	// The remaining fields belong to the writing goroutine. Begin fills append, appendK, adopt and waiting from
+	// records, k, made and after.
+	append   []consensus.Record // the records being written
 	appendK  consensus.PersistID
 	adopt    *wal.Preallocation
 	waiting  []later
 	released uint64
-	durable  consensus.PersistID // the last batch of which Durable was called
-	making   bool                // a segment is being made
+	durable  consensus.PersistID // the last PersistID passed to WriterOptions.Durable
+	making   bool                // a spare segment is being created
 }
 
-// later is a function to call when the checkpoint at n is stable.
+// later is a function to call once the checkpoint at n is stable.
 type later struct {
 	n uint64
 	f func()
 }
 
-// NewQueue makes a Queue for a log that ends at a position, beside the saved state after batch
-// saved.
+// NewQueue returns a Queue for the log l. at is the position that the log had reached when it was replayed, and
+// saved is the last batch in the saved state.
 func NewQueue(l log, saved uint64, at consensus.Position, o WriterOptions) *Queue {
 	if o.Working == nil {
 		o.Working = func(bool) {}
 	}
 	q := &Queue{log: l, o: o, wake: func() {}, keep: newRetention(saved, at, l.Leftover())}
-	q.records = q.keep.Saved(nil, saved) // the log may lack the record after a crash, or after a start of an older version
+	// The log may lack the record of the saved state, after a crash or if an older version saved it.
+	q.records = q.keep.Saved(nil, saved)
 	return q
 }
 
-// Persist queues batch k of records and copies the slice. It reports whether they must be written
-// now: records for which no vote waits are written with the next ones, so that a batch costs
-// two syncs, not three. The core bounds the queue, because its votes wait for their records.
+// Persist queues a copy of records under the ID k, and reports whether the queue must be written now. Records that no
+// vote is waiting for are held back and written with later ones, so that a batch costs two syncs rather than three.
+// The queue needs no limit of its own: the core bounds it, because its votes wait for their records.
 func (q *Queue) Persist(k consensus.PersistID, records []consensus.Record) (urgent bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -87,8 +104,8 @@ func (q *Queue) Persist(k consensus.PersistID, records []consensus.Record) (urge
 	return true
 }
 
-// After makes Finish return f once all earlier records are durable and the checkpoint at n is
-// stable; n may be 0.
+// After arranges for Finish to return f once all records queued so far are durable and the checkpoint at n is
+// stable. If n is 0, f waits only for the records.
 func (q *Queue) After(n uint64, f func()) {
 	q.mu.Lock()
 	q.after = append(q.after, later{n, f})
@@ -96,7 +113,7 @@ func (q *Queue) After(n uint64, f func()) {
 	q.wake()
 }
 
-// Saved is called when the state at n is on disk.
+// Saved tells the queue that the state after batch n is on disk.
 func (q *Queue) Saved(n uint64) {
 	q.mu.Lock()
 	q.records = q.keep.Saved(q.records, n)
@@ -104,9 +121,9 @@ func (q *Queue) Saved(n uint64) {
 	q.wake()
 }
 
-// Fetching is called when the state of the stable checkpoint n is being fetched from others. It replaces
-// the one on disk, so the log up to n is not needed, unless this replica voted for a checkpoint there. The
-// replica votes for no checkpoint until a state at n or above is saved.
+// Fetching tells the queue that the state of the stable checkpoint n is being fetched from other replicas. That state
+// will replace the one on disk, so the log up to n is not needed, unless this replica has voted for checkpoint n or a
+// later one. The replica does not vote for any checkpoint until it has saved a state at or above n.
 func (q *Queue) Fetching(n uint64) {
 	q.mu.Lock()
 	q.keep.fetched = max(q.keep.fetched, n)
@@ -114,7 +131,7 @@ func (q *Queue) Fetching(n uint64) {
 	q.wake()
 }
 
-// Begin takes the waiting records for the next append. Finish must follow.
+// Begin takes the waiting records for the next append. It must be followed by Finish.
 func (q *Queue) Begin() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -124,9 +141,9 @@ func (q *Queue) Begin() {
 	q.adopt, q.made = q.made, nil
 }
 
-// Finish writes the records, and deletes the part of the log that is not needed any more. It
-// returns the functions of After that can be called now. After an error the content of the
-// disk is unknown: no vote may be sent any more.
+// Finish writes the records that Begin took, and releases the part of the log that is no longer needed. It
+// returns the functions passed to After that are now ready to be called. After an error, the contents of the
+// disk are unknown, and the replica must send no more votes.
 func (q *Queue) Finish() (ready []func(), err error) {
 	defer q.o.Working(false)
 	if err := q.write(); err != nil {
@@ -156,7 +173,8 @@ func (q *Queue) write() error {
 		q.o.Synced(time.Since(began))
 		rest = rest[n:]
 	}
-	if q.appendK > q.durable { // there may be no records of the core
+	// This append may contain no records from the core, in which case there is nothing to report.
+	if q.appendK > q.durable {
 		q.durable = q.appendK
 		q.o.Durable(q.appendK)
 	}
@@ -181,8 +199,8 @@ func (q *Queue) write() error {
 	return q.log.Adopt(q.adopt)
 }
 
-// Preallocate returns the next segment of the log if it must be made, else nil. That takes as
-// long as hundreds of appends, so another goroutine does it meanwhile, and calls Made.
+// Preallocate returns a task that creates the log's next segment, or nil if none is needed. Creating a segment
+// takes as long as hundreds of appends, so the caller runs the task on another goroutine and then calls Made.
 func (q *Queue) Preallocate() *wal.Preallocation {
 	if q.making {
 		return nil
@@ -192,7 +210,7 @@ func (q *Queue) Preallocate() *wal.Preallocation {
 	return a
 }
 
-// Made returns it. The next append takes it.
+// Made hands back a finished task from Preallocate. The next append adds its segment to the log.
 func (q *Queue) Made(a *wal.Preallocation) {
 	q.mu.Lock()
 	q.made = a
@@ -200,10 +218,10 @@ func (q *Queue) Made(a *wal.Preallocation) {
 	q.wake()
 }
 
-// Released returns the number up to which the log was released.
+// Released returns the sequence number up to which the log has been released.
 func (q *Queue) Released() uint64 { return q.released }
 
-// recordsPerAppend returns how many of the records go into one append.
+// recordsPerAppend returns how many of the leading records fit in one append.
 func recordsPerAppend(records []consensus.Record) int {
 	bytes := 0
 	for i := range records {

@@ -5,30 +5,39 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// retention decides how much of the log must stay. A batch is needed until a saved state
-// contains it, or until the state of a newer stable checkpoint is fetched from others.
+// retention decides how much of the log must be kept. A batch is needed until a saved state contains it, or until the
+// state of a newer stable checkpoint is being fetched from other replicas. All positions are sequence numbers.
 type retention struct {
-	self     message.ReplicaID
-	stable   uint64 // the highest low watermark whose certificate is durable
-	voted    uint64 // the highest checkpoint for which this replica may have sent a vote
-	saved    uint64 // the saved state whose record is durable
-	recorded uint64 // the saved state whose record was given to the log
-	fetched  uint64 // the checkpoint whose state is being fetched from others
-	leftover uint64 // the next release deletes everything up to this number
+	self message.ReplicaID
+	// stable is the highest low watermark whose certificate is durable.
+	stable uint64
+	// voted is the highest checkpoint for which this replica may have sent a vote.
+	voted uint64
+	// saved is the latest saved state whose log record is durable.
+	saved uint64
+	// recorded is the latest saved state whose log record has been queued.
+	recorded uint64
+	// fetched is the latest checkpoint whose state has been requested from other replicas.
+	fetched uint64
+	// leftover is the value of wal.Log.Leftover at startup. Any release would delete the records up to it.
+	leftover uint64
 }
 
-// newRetention starts from the position of the log and the number of the saved state. leftover
-// is that of the log: its batches are executed again, so they stay until a newer state is
-// saved.
+// newRetention returns the retention for a log at position at, and a saved state that ends with batch saved.
+// leftover comes from wal.Log.Leftover. The batches that it covers are executed again, so they must stay until
+// a newer state has been saved.
 func newRetention(saved uint64, at consensus.Position, leftover uint64) retention {
-	return retention{self: at.Self, stable: at.LowWatermark, voted: at.Voted, saved: min(saved, at.Saved), recorded: at.Saved, leftover: leftover}
+	return retention{
+		self: at.Self, stable: at.LowWatermark, voted: at.Voted, saved: min(saved, at.Saved), recorded: at.Saved,
+		leftover: leftover,
+	}
 }
 
-// Durable takes records that have become durable.
+// Durable updates r with records that have become durable.
 func (r *retention) Durable(records []consensus.Record) {
 	for i := range records {
 		switch rec := &records[i]; rec.Kind {
-		case consensus.RecStable, consensus.RecEpoch: // which has a certificate, too
+		case consensus.RecStable, consensus.RecEpoch: // a RecEpoch contains a certificate too
 			r.stable = max(r.stable, rec.N)
 		case consensus.RecCheckpoint:
 			r.voted = max(r.voted, rec.N)
@@ -40,9 +49,9 @@ func (r *retention) Durable(records []consensus.Record) {
 	}
 }
 
-// Saved is called when the state at n is on disk. It appends a record of that, unless the log has
-// one. Once it is durable, the batches in the state can be deleted: if the disk loses the
-// state, the log still shows that there was one.
+// Saved notes that the state after batch n is on disk, and appends a record of that to records unless the log
+// already has one. The batches in that state may be deleted only once the record is durable: if the disk then
+// loses the state, the log still shows that it existed.
 func (r *retention) Saved(records []consensus.Record, n uint64) []consensus.Record {
 	if n <= r.recorded {
 		return records
@@ -51,12 +60,12 @@ func (r *retention) Saved(records []consensus.Record, n uint64) []consensus.Reco
 	return append(records, consensus.SavedRecord(r.self, n))
 }
 
-// Floor returns the number up to which the log can be deleted, 0 for none.
+// Floor returns the sequence number up to which the log may be released, or 0 if nothing may be.
 func (r *retention) Floor() uint64 {
 	floor := min(r.stable, r.saved)
 	if r.fetched > r.voted {
-		// This replica did not vote for that checkpoint. Those that did have its state, so
-		// nobody needs an older one.
+		// This replica did not vote for the checkpoint that is being fetched. The replicas that did have its state,
+		// so nobody needs an older one.
 		floor = max(floor, min(r.stable, r.fetched))
 	}
 	if floor < r.leftover {
@@ -65,13 +74,13 @@ func (r *retention) Floor() uint64 {
 	return floor
 }
 
-// maxWaiting is how many records may wait for an urgent one.
+// maxWaiting is the number of non-urgent records at which the queue is written anyway.
 const maxWaiting = 256
 
-// anyUrgent reports whether any of the records must be durable soon. Others may be lost in a crash,
-// because peers send their content again. Bodies are large, so they do not wait. Nor does the first vote
-// of a peer in an epoch, which has no number: if that peer loses its disk, only this record shows that
-// it is not new, and an idle cluster writes nothing else.
+// anyUrgent reports whether any of the records must become durable promptly. The others can safely be lost in a
+// crash, because peers will send their contents again. Bodies count as urgent because they are large. So does
+// the record of a peer's first vote in an epoch, which has no sequence number: if that peer loses its disk,
+// only this record shows that it is not new, and an idle cluster writes nothing else that would flush it.
 func anyUrgent(records []consensus.Record) bool {
 	for i := range records {
 		r := &records[i]

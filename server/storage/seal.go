@@ -13,11 +13,11 @@ import (
 	"github.com/pbft-go/pbft/server/storage/wal"
 )
 
-// sealedName is a file in a directory whose epoch has not begun: there is a state and no log.
+// sealedName is a file that marks a directory whose epoch has not yet begun. Such a directory has a state but no log.
 const sealedName = "SEALED"
 
-// Copy copies a data directory that no replica uses. Files that never change are hard links, if
-// the file system has them.
+// Copy copies a data directory, which no replica may be using. Immutable files are hard-linked instead of
+// copied, if the file system allows it.
 func Copy(from, to string) error {
 	if err := filepath.WalkDir(from, func(name string, e fs.DirEntry, err error) error {
 		if err != nil {
@@ -57,13 +57,15 @@ func copyFile(from, to string) error {
 	return errors.Join(err, out.Sync(), out.Close())
 }
 
-// Seal removes the log from a data directory whose state contains everything, and writes the
-// marker of id: the same replica in the next epoch. Begin makes the new log.
+// Seal removes the log from a data directory whose state is complete, and writes the marker for id, which
+// describes the same replica in the next epoch. Storage.Begin later creates the new log.
 func Seal(dir string, id *Identity) error {
-	if err := file.WriteFileAtomic(filepath.Join(dir, sealedName), []byte("This state begins an epoch: replica.yaml says which.\n")); err != nil {
+	if err := file.WriteFileAtomic(filepath.Join(dir, sealedName),
+		[]byte("This state begins an epoch: replica.yaml says which.\n")); err != nil {
 		return err
 	}
-	for _, name := range []string{logName, proofsName, retiredName, markerName} { // trust starts anew, with the next file
+	// The proofs are removed too, because trust starts afresh from the next configuration file.
+	for _, name := range []string{logName, proofsName, retiredName, markerName} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			return fmt.Errorf("sealed directory: %w", err)
 		}
@@ -71,7 +73,7 @@ func Seal(dir string, id *Identity) error {
 	return writeMarker(dir, id)
 }
 
-// Sealed reports whether the epoch of the directory has not begun.
+// Sealed reports whether the directory has been sealed and its new epoch has not yet begun.
 func (s *Storage) Sealed() (bool, error) {
 	_, err := os.Stat(filepath.Join(s.o.Dir, sealedName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -80,10 +82,10 @@ func (s *Storage) Sealed() (bool, error) {
 	return err == nil, err
 }
 
-// Begin makes the log of a sealed directory, with the first records of the epoch.
+// Begin creates the log of a sealed directory, and writes the first records of the epoch to it.
 func (s *Storage) Begin(records []consensus.Record) error {
 	var l *wal.Log
-	err := os.RemoveAll(filepath.Join(s.o.Dir, logName)) // a crash may have left a part
+	err := os.RemoveAll(filepath.Join(s.o.Dir, logName)) // a crash may have left a partial log
 	if err == nil {
 		l, err = wal.Open(s.logOptions(), func(*consensus.Record) error { return nil })
 	}

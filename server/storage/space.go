@@ -1,23 +1,23 @@
 package storage
 
-// Space is the free space on the file system of a data directory, and how much of it must be
-// there before new requests are accepted.
+// Space holds the free space on a data directory's file system, and the amount that must be free for new
+// requests to be accepted. Both are in bytes.
 type Space struct{ Free, Required uint64 }
 
-// saveSpace is three times the requests of a save, 96 MiB: for those of the next save, and for
-// those admitted before it, in the log and in that save.
+// saveSpace is three times the largest volume of requests between two saves, 96 MiB. It covers the requests in
+// the next save, plus those admitted before it, which are stored both in the log and in that save.
 const saveSpace = 3 * 96 << 20
 
-// Space returns the free and the required space, if the application's keys, values and effects
-// have this many bytes.
+// Space returns the free and the required space, given the total size in bytes of the application's keys,
+// values and effects.
 func (s *Storage) Space(application int) (Space, error) {
 	free, total, err := s.State.FreeSpace()
 	return Space{Free: free, Required: requiredSpace(total, uint64(application), uint64(s.logOptions().SegmentBytes))}, err
 }
 
-// requiredSpace is what a replica may still write after it refused the first request: the
-// requests that it admitted, four segments of the log, and the state, which is rewritten. On a
-// small file system the first two are at most a quarter of it, since its load is small too.
+// requiredSpace returns how many bytes a replica may still write after it has started to refuse requests: the
+// requests that it has already admitted, four log segments, and a rewrite of the whole state. The first two are
+// capped at a quarter of the file system, since a small file system implies a small load.
 func requiredSpace(total, application, segment uint64) uint64 {
 	return application + min(saveSpace+4*segment, total/4)
 }

@@ -1,15 +1,24 @@
-// Package storage is the data directory of a replica:
+// Package storage manages the data directory of a replica, which contains:
 //
-//	replica.yaml  the replica and the cluster that it belongs to (marker.go)
-//	nodes.yaml    the addresses of the replicas at the last start (nodes.go)
-//	LOCK          locked while a process uses the directory
-//	damaged/      data that could not be used any more (aside.go)
-//	log/          write-ahead log: votes, bodies, view changes (package wal)
-//	state/        application state, client table, history (package state)
+//	replica.yaml  the replica and cluster that the directory belongs to (marker.go)
+//	nodes.yaml    the replicas' addresses as of the last start (nodes.go)
+//	proofs        the proofs of the epochs that changed the settings or voters (proofs.go)
+//	LOCK          locked while a process is using the directory
+//	SEALED        present between sealing and the start of the next epoch (seal.go)
+//	RETIRED       present once the replica has left its cluster (proofs.go)
+//	damaged/      data that was set aside as unusable (aside.go)
+//	log/          the write-ahead log of votes, bodies and view changes (package wal), and
+//	              the records that a replay is checked against (answers.go, effects.go)
+//	state/        the application state, client table and history (package state)
 //
-// A vote is sent only after its record is durable: the core's records go through a Writer,
-// which reports when they are. The log has everything that the saved state does not contain
-// yet. docs/operations.md describes the directory, docs/log-format.md the log.
+// A vote is sent only after its record is durable. The core's records go through a Queue (queue.go), which a
+// Writer (writer.go) drives and which reports when they have become durable. The log holds everything that the
+// saved state does not yet contain; retention.go decides when the rest can be released. inspect.go opens a
+// directory read-only, and space.go computes how much free space a replica needs.
+//
+// docs/operations.md describes the directory for operators, and docs/log-format.md describes the log.
+//
+// This package is an implementation detail of the replica, not a supported API.
 package storage
 
 import (
@@ -42,20 +51,40 @@ const (
 type Options struct {
 	Dir      string
 	Identity Identity
-	Nodes    []config.Node // the present addresses of the replicas
-	Limits   message.Limits
-	Logger   *slog.Logger
-	Failed   func(error) // gets errors of background work, from any goroutine
+	// Nodes lists the current addresses of the replicas.
+	Nodes  []config.Node
+	Limits message.Limits
+	Logger *slog.Logger
+	// Failed receives errors from background work. It may be called from any goroutine.
+	Failed func(error)
 
-	Expendable []byte      // tables of the state that the protocol does not need
-	Lost       func(error) // gets the damage in these tables, from any goroutine
+	// Expendable lists the tables of the state that the protocol can do without.
+	Expendable []byte
+	// Lost receives reports of damage to those tables. It may be called from any goroutine.
+	Lost func(error)
 }
 
-// Storage is an open data directory.
+// Storage is an open data directory. It owns the directory's lock, the state database and the index of batch
+// bodies, and Close releases all three. It does not own the write-ahead log or the AnswerLog: Replay and
+// OpenAnswers hand those to the caller, who must close them first.
+//
+// A replica calls Open and then Replay, passes the log to a Writer, and at shutdown closes the Writer before
+// the Storage. Storage has no lock of its own, because its fields do not change between Open and Close. State
+// and Bodies are safe for concurrent use.
+//
+// The directory obeys these invariants, on which the detection of lost data relies:
+//
+//   - Only one process at a time opens it for writing, and only as the replica that its marker names.
+//   - The marker is written before the state is created, and the state is created before the log. A log without
+//     a state is therefore damage, and so is a non-empty state without a log, unless the directory is sealed.
+//   - The log records each saved state before it releases the batches in it, so that CheckContinuity can tell
+//     if the database has lost a save.
 type Storage struct {
-	State  *state.DB
-	Bodies *wal.Bodies // in the log
-	New    bool        // the directory was empty
+	State *state.DB
+	// Bodies locates the batch bodies in the log.
+	Bodies *wal.Bodies
+	// New is set if Open found the directory empty.
+	New bool
 
 	o        Options
 	disk     *file.Disk
@@ -63,8 +92,8 @@ type Storage struct {
 	lock     io.Closer
 }
 
-// Open locks a data directory, and makes it if it is missing. Replay must follow. Errors name
-// the file and what to do. Damage is never repaired.
+// Open locks and opens a data directory, creating it if necessary. It must be followed by Replay. Open never
+// repairs damage; its errors name the file concerned and say what to do.
 func Open(o Options) (s *Storage, err error) {
 	s = &Storage{o: o, disk: file.OS()}
 	s.Bodies = wal.NewBodies(s.disk, filepath.Join(o.Dir, logName))
@@ -88,12 +117,15 @@ func Open(o Options) (s *Storage, err error) {
 	if err := recordNodes(o.Dir, o.Nodes); err != nil {
 		return s, err
 	}
-	// The state is made before the log: if there is a log, there must be a state.
+	// The state is created before the log, so if there is a log, there must also be a state.
 	logged, err := wal.Exists(s.disk, filepath.Join(o.Dir, logName))
 	if err != nil {
 		return s, fmt.Errorf("write-ahead log: %w", err)
 	}
-	s.State, err = state.Open(state.Options{Dir: filepath.Join(o.Dir, stateName), MustExist: logged, Logger: o.Logger, Failed: o.Failed, Expendable: o.Expendable, Lost: o.Lost})
+	s.State, err = state.Open(state.Options{
+		Dir: filepath.Join(o.Dir, stateName), MustExist: logged, Logger: o.Logger, Failed: o.Failed,
+		Expendable: o.Expendable, Lost: o.Lost,
+	})
 	if _, told := errors.AsType[*file.DamageError](err); !told && errors.Is(err, fs.ErrNotExist) {
 		return s, file.Damaged(o.Dir, "its state is not all there: %w", err)
 	}
@@ -103,7 +135,7 @@ func Open(o Options) (s *Storage, err error) {
 	return s, nil
 }
 
-// lock locks a data directory by file.Lock or file.LockToLook.
+// lock locks a data directory using take, which is file.Lock or file.LockToLook.
 func lock(dir string, take func(name string) (io.Closer, error)) (io.Closer, error) {
 	l, err := take(filepath.Join(dir, lockName))
 	switch {
@@ -115,8 +147,8 @@ func lock(dir string, take func(name string) (io.Closer, error)) (io.Closer, err
 	return l, nil
 }
 
-// Replay calls f for every record of the log, in order, and returns the log, open to append.
-// It may be missing only if the state is empty.
+// Replay calls f for every record in the log, in order, and returns the log ready for appending. A missing log
+// is an error unless the state is empty.
 func (s *Storage) Replay(f func(*consensus.Record) error) (*wal.Log, error) {
 	isNew, err := s.State.Empty()
 	if err != nil {
@@ -131,20 +163,22 @@ func (s *Storage) Replay(f func(*consensus.Record) error) (*wal.Log, error) {
 	return l, nil
 }
 
-// CheckContinuity checks that there is no gap between the state of a data directory and its log,
-// whose records y has. The log deletes what a saved state contains. If the database loses its
-// last saves, because the end of its manifest is damaged, it opens with an older state and
-// without an error. Then batches are missing that other replicas may rely on.
+// CheckContinuity checks that there is no gap between a data directory's state and its log, whose records have
+// been passed to y. The log drops the batches that a saved state contains. If the database then loses its last
+// saves, because the end of its manifest is damaged, it opens with an older state and reports no error. Batches
+// that other replicas may rely on would then be missing.
 func CheckContinuity(dir string, y *consensus.Recovery) error {
 	saved, now := y.Reach()
 	if now >= saved {
 		return nil
 	}
-	return file.Damaged(dir, "its state is an old one: the log says that the state after batch %d was saved, and state and log together lead to batch %d only", saved, now)
+	return file.Damaged(dir, "its state is an old one: the log says that the state after batch %d was saved, "+
+		"and state and log together lead to batch %d only", saved, now)
 }
 
 func (s *Storage) logOptions() wal.Options {
-	// An epoch may have raised the limits of batches. Those in the log were checked when they came.
+	// An epoch may have raised the batch limits, so none are applied here. The batches in the log were checked
+	// when they arrived.
 	limits := message.Limits{MaxBatch: math.MaxInt, MaxBatchBytes: math.MaxInt, Signed: s.o.Limits.Signed}
 	segment := cmp.Or(testhook.SegmentBytes(), max(wal.DefaultSegmentBytes, 2*int64(s.o.Limits.MaxBatchBytes)))
 	return wal.Options{
@@ -154,7 +188,7 @@ func (s *Storage) logOptions() wal.Options {
 	}
 }
 
-// Close closes and unlocks the directory. The Writer must have closed the log.
+// Close closes and unlocks the directory. The Writer must already have closed the log.
 func (s *Storage) Close() (err error) {
 	s.Bodies.Close()
 	if s.State != nil {
@@ -167,7 +201,7 @@ func (s *Storage) Close() (err error) {
 	return err
 }
 
-// Sync names the system calls that write the log.
+// Sync describes the method by which log writes are made durable and, if it is a fallback, the reason.
 func (s *Storage) Sync() string {
 	method, err := s.disk.SyncMethod(filepath.Join(s.o.Dir, logName))
 	if err != nil {
@@ -176,8 +210,8 @@ func (s *Storage) Sync() string {
 	return string(method)
 }
 
-// Usage returns the bytes on disk of the log, and of state and history. Segments that the log
-// left to the history count for the latter.
+// Usage returns the number of bytes that the log and the state, including the history, occupy on disk. Segments
+// that the log has handed over to the history count towards the state.
 func (s *Storage) Usage() (log, state uint64) {
 	state = s.State.DiskUsage()
 	entries, err := os.ReadDir(filepath.Join(s.o.Dir, logName))
@@ -187,7 +221,7 @@ func (s *Storage) Usage() (log, state uint64) {
 	for _, e := range entries {
 		i, err := e.Info()
 		switch {
-		case err != nil: // it was deleted meanwhile
+		case err != nil: // the file has been deleted in the meantime
 		case wal.OfHistory(e.Name()):
 			state += uint64(i.Size())
 		default:

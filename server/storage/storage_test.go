@@ -16,7 +16,10 @@ import (
 )
 
 func testIdentity() Identity {
-	return Identity{Cluster: crypto.ClusterID{7}, Replica: 2, Incarnation: 1, Agreed: []config.Value{{Name: "replicas", Value: "4"}, {Name: "ckpt_interval", Value: "128"}}}
+	return Identity{
+		Cluster: crypto.ClusterID{7}, Replica: 2, Incarnation: 1,
+		Agreed: []config.Value{{Name: "replicas", Value: "4"}, {Name: "ckpt_interval", Value: "128"}},
+	}
 }
 
 func TestADirectoryIsClaimedOnce(t *testing.T) {
@@ -41,8 +44,10 @@ func TestADirectoryOfAnotherIsRefused(t *testing.T) {
 		"replica is 2":         func(id *Identity) { id.Replica = 3 },
 		"incarnation is 1":     func(id *Identity) { id.Incarnation = 2 },
 		"ckpt_interval is 128": func(id *Identity) { id.Agreed[1].Value = "64" },
-		"max_batch is not":     func(id *Identity) { id.Agreed = append(id.Agreed, config.Value{Name: "max_batch", Value: "9"}) },
-		"replicas is 4":        func(id *Identity) { id.Agreed = id.Agreed[1:] },
+		"max_batch is not": func(id *Identity) {
+			id.Agreed = append(id.Agreed, config.Value{Name: "max_batch", Value: "9"})
+		},
+		"replicas is 4": func(id *Identity) { id.Agreed = id.Agreed[1:] },
 	} {
 		other := testIdentity()
 		edit(&other)
@@ -86,8 +91,7 @@ func TestADirectoryThatIsNoneIsRefused(t *testing.T) {
 	}
 }
 
-// TestOnlyALockThatIsHeldMeansInUse: one that cannot be opened has another cause,
-// and another cure.
+// A lock file that cannot be opened is a different problem from a lock that is held, and needs different advice.
 func TestOnlyALockThatIsHeldMeansInUse(t *testing.T) {
 	dir := t.TempDir()
 	held, err := lock(dir, file.Lock)
@@ -109,8 +113,7 @@ func TestOnlyALockThatIsHeldMeansInUse(t *testing.T) {
 	}
 }
 
-// TestAPartThatIsGoneIsDamage: a replica that went on without it would have
-// forgotten what it promised, and not know.
+// A replica that carried on without its state or its log would have forgotten its promises without knowing it.
 func TestAPartThatIsGoneIsDamage(t *testing.T) {
 	for _, gone := range []string{stateName, stateName + "/MANIFEST-*", logName} {
 		o := Options{Dir: t.TempDir(), Identity: testIdentity(), Logger: slog.New(slog.DiscardHandler)}
@@ -143,7 +146,7 @@ func TestAPartThatIsGoneIsDamage(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for range 2 { // it is not made anew
+		for range 2 { // the failed start must not recreate the missing part
 			if err := start(); err == nil || !strings.Contains(err.Error(), "damaged") {
 				t.Errorf("without %s: %v", gone, err)
 			}
@@ -151,10 +154,13 @@ func TestAPartThatIsGoneIsDamage(t *testing.T) {
 	}
 }
 
-// TestAnyLimitOfBatchesOpens: a segment has whole blocks, whatever max_batch_bytes is.
+// A segment must consist of whole blocks, whatever the value of max_batch_bytes.
 func TestAnyLimitOfBatchesOpens(t *testing.T) {
 	for _, size := range []int{1 << 20, 10_000_001, 64 << 20} {
-		s, err := Open(Options{Dir: t.TempDir(), Limits: message.Limits{MaxBatchBytes: size}, Logger: slog.New(slog.DiscardHandler), Identity: testIdentity()})
+		s, err := Open(Options{
+			Dir: t.TempDir(), Limits: message.Limits{MaxBatchBytes: size}, Logger: slog.New(slog.DiscardHandler),
+			Identity: testIdentity(),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,7 +177,8 @@ func TestAnyLimitOfBatchesOpens(t *testing.T) {
 
 func TestTheFormatOfAMarkerIsReadFirst(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, markerName), []byte("shoe: 4\nreplica: [a]\nformat: 9\n"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, markerName),
+		[]byte("shoe: 4\nreplica: [a]\nformat: 9\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := readMarker(dir); err == nil || !strings.Contains(err.Error(), "format 9, this program reads format 1") {
@@ -185,7 +192,8 @@ func TestADirectoryFromBeforeASealIsNotToBeStartedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := Matches(dir, &Identity{Agreed: []config.Value{{Name: "admins[0]", Value: "new"}, {Name: "epoch", Value: "2"}}})
-	if err == nil || !strings.Contains(err.Error(), "from before the cluster was sealed") || strings.Contains(err.Error(), "Restore the old value") {
+	if err == nil || !strings.Contains(err.Error(), "from before the cluster was sealed") ||
+		strings.Contains(err.Error(), "Restore the old value") {
 		t.Errorf("got %v, want advice to use the sealed directory", err)
 	}
 }

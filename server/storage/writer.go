@@ -11,13 +11,18 @@ import (
 
 // WriterOptions are the callbacks of a Writer. They are called from its goroutine.
 type WriterOptions struct {
-	Durable func(consensus.PersistID) // all records up to this batch are durable
-	Failed  func(error)               // the disk failed: no vote may be sent any more
-	Synced  func(took time.Duration)  // an append
-	Working func(yes bool)            // a disk operation begins, or the last one has ended; may be nil
+	// Durable is called once all records up to and including the given PersistID are durable.
+	Durable func(consensus.PersistID)
+	// Failed is called if the disk fails. The replica must then send no more votes.
+	Failed func(error)
+	// Synced is called after each append, with the time that it took.
+	Synced func(took time.Duration)
+	// Working is called with true when a disk operation begins, and with false when the last one has ended. It may
+	// be nil.
+	Working func(yes bool)
 }
 
-// Writer is a Queue with a goroutine, which writes what is queued and calls the functions of After, each
+// Writer drives a Queue with a goroutine that writes whatever is queued. It runs each function passed to After
 // in a goroutine of its own.
 type Writer struct {
 	*Queue
@@ -27,7 +32,7 @@ type Writer struct {
 	helper sync.WaitGroup
 }
 
-// NewWriter starts a Writer for a log. See NewQueue.
+// NewWriter starts a Writer for a log. The arguments are those of NewQueue.
 func NewWriter(l log, saved uint64, at consensus.Position, o WriterOptions) *Writer {
 	w := &Writer{Queue: NewQueue(l, saved, at, o), bell: make(chan struct{}, 1), done: make(chan struct{})}
 	w.wake = w.notify
@@ -35,7 +40,8 @@ func NewWriter(l log, saved uint64, at consensus.Position, o WriterOptions) *Wri
 	return w
 }
 
-// Close writes the waiting records and closes the log. It drops the functions of After that still wait.
+// Close writes the queued records and closes the log. Functions passed to After that are not ready by then are
+// never called.
 func (w *Writer) Close() {
 	w.closed.Store(true)
 	w.notify()
@@ -49,10 +55,11 @@ func (w *Writer) notify() {
 	}
 }
 
-// yieldToSenders lets queued messages leave before a sync blocks the only thread that runs Go code.
-// Otherwise the backups would begin their sync of a proposal after the primary's, not beside it.
+// yieldToSenders lets queued messages go out before a sync blocks the only thread that runs Go code. Otherwise
+// the backups would sync a proposal after the primary does, rather than in parallel with it.
 func yieldToSenders() {
-	const turns = 3 // a link's sender, gRPC's writer, and that again after its own yield
+	// Yield once for the link's sender and twice for gRPC's writer, which itself yields once.
+	const turns = 3
 	if runtime.GOMAXPROCS(0) == 1 {
 		for range turns {
 			runtime.Gosched()
@@ -64,13 +71,13 @@ func (w *Writer) run() {
 	defer close(w.done)
 	for range w.bell {
 		yieldToSenders()
-		closed := w.closed.Load() // loaded first, so that Begin takes all records that came before Close
+		closed := w.closed.Load() // load this first, so that Begin takes every record queued before Close
 		w.Begin()
 		ready, err := w.Finish()
 		if err != nil {
 			w.o.Failed(err)
 			w.helper.Wait()
-			_ = w.log.Close() // Failed got the first error
+			_ = w.log.Close() // the first error has already been passed to Failed
 			return
 		}
 		for _, f := range ready {

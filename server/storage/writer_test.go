@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/storage/wal"
 )
 
-// fakeLog notes what is done to it. Append waits for a turn if turns is set.
+// fakeLog records the calls made to it. If turns is set, Append signals on began and then waits to receive from turns.
 type fakeLog struct {
 	mu       sync.Mutex
 	appends  [][]consensus.Record
@@ -197,7 +197,8 @@ func TestAnAppendIsBounded(t *testing.T) {
 	big := &message.Batch{Body: make([]byte, maxAppend/2)}
 	var records []consensus.Record
 	for range 5 {
-		records = append(records, consensus.Record{Kind: consensus.RecAccept, Batch: big}, consensus.Record{Kind: consensus.RecPrepared})
+		records = append(records, consensus.Record{Kind: consensus.RecAccept, Batch: big},
+			consensus.Record{Kind: consensus.RecPrepared})
 	}
 	l := &fakeLog{}
 	o := newTold()
@@ -223,7 +224,7 @@ func TestAnAppendIsBounded(t *testing.T) {
 	}
 }
 
-// toldLog wants to know of a state before it lets go what led there.
+// toldLog checks that a saved state is recorded in the log before the batches in it are released.
 type toldLog struct {
 	fakeLog
 	t *testing.T
@@ -249,7 +250,8 @@ func (l *toldLog) Release(n uint64) error {
 func TestTheLogIsToldOfAStateBeforeItIsReleased(t *testing.T) {
 	l := &toldLog{t: t}
 	o := newTold()
-	w := NewWriter(l, 8, consensus.Position{Self: 2, LowWatermark: 32}, o.options()) // an older version saved it
+	// The log has no record of the saved state, as if an older version had saved it.
+	w := NewWriter(l, 8, consensus.Position{Self: 2, LowWatermark: 32}, o.options())
 	w.Persist(1, accept(33))
 	<-o.durable
 	for n := uint64(16); n <= 32; n += 8 {

@@ -2,9 +2,9 @@ package file
 
 import "unsafe"
 
-// Aligned makes a buffer for WriteSync: size zero bytes that begin at a multiple of Block in memory,
-// with a capacity that is the next multiple of Block. It is always on the heap, because a stack
-// may move while the device reads from it.
+// Aligned returns a zeroed buffer of size bytes that is suitable for WriteSync: its address is a multiple of
+// Block, and its capacity is rounded up to a multiple of Block. The buffer is always on the heap, because a
+// stack may move while the device reads from it.
 //
 //go:noinline
 func Aligned(size int) []byte {
@@ -20,7 +20,7 @@ func Aligned(size int) []byte {
 	return b[skip : skip+size : skip+capacity]
 }
 
-// isAligned reports whether a device can read from b.
+// isAligned reports whether the address of b is a multiple of Block, as direct I/O requires.
 func isAligned(b []byte) bool {
 	return uintptr(unsafe.Pointer(unsafe.SliceData(b)))%Block == 0
 }

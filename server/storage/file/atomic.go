@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 )
 
-// WriteFileAtomic replaces the content of a file. After a crash it has the old or the new content,
-// and the new one if WriteFileAtomic has returned. It writes to the file name.tmp first, which may
-// remain after a crash, so only one goroutine at a time may write a name.
+// WriteFileAtomic replaces the contents of a file. After a crash, the file has either its old or its new contents;
+// once WriteFileAtomic has returned nil, the new contents are durable. The data is first written to name.tmp, which a
+// crash may leave behind. Since that name is fixed, only one goroutine at a time may write a given file.
 func WriteFileAtomic(name string, data []byte) error {
 	return WriteAtomic(name, func(w io.Writer) error {
 		_, err := w.Write(data)
@@ -20,7 +20,7 @@ func WriteFileAtomic(name string, data []byte) error {
 	})
 }
 
-// WriteAtomic is like WriteFileAtomic, but write produces the content.
+// WriteAtomic is like WriteFileAtomic, but calls write to produce the contents.
 func WriteAtomic(name string, write func(io.Writer) error) error {
 	tmp := name + ".tmp"
 	err := writeSynced(tmp, write)
@@ -39,7 +39,7 @@ func WriteAtomic(name string, write func(io.Writer) error) error {
 	return nil
 }
 
-// writeSynced writes and syncs a file.
+// writeSynced creates or truncates a file, fills it by calling write, and syncs it.
 func writeSynced(name string, write func(io.Writer) error) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

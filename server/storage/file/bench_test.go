@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// BenchmarkWriteSync shows what a write costs by each method, on one processor
-// of Go's: alone, the time and the CPU time of this process, and beside goroutines
-// that play ping-pong over a socket, how long these have to wait. Compare within one run, on a machine that does nothing
-// else and on one that does.
+// BenchmarkWriteSync measures the cost of a write with each method, with GOMAXPROCS set to 1. Run alone, it
+// reports the latency of a write and the CPU time of the process. Run beside two goroutines that play ping-pong
+// over a socket, it reports how long those have to wait. Compare figures only within one run, and try both an
+// idle machine and a busy one.
 func BenchmarkWriteSync(b *testing.B) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for _, size := range []int{4 << 10, 64 << 10, 1 << 20} {
@@ -74,7 +74,7 @@ func benchmarkWrites(b *testing.B, m Method, size int, pings bool) {
 	b.ReportMetric(float64(cpu.Microseconds())/float64(b.N), "cpu-us/op")
 }
 
-// report reports a percentile.
+// report reports a percentile of d as a metric, in microseconds.
 func report(b *testing.B, d []time.Duration, percent int, unit string) {
 	if len(d) > 0 {
 		slices.Sort(d)
@@ -82,7 +82,7 @@ func report(b *testing.B, d []time.Duration, percent int, unit string) {
 	}
 }
 
-// cpuTime is what this process has used so far.
+// cpuTime returns the CPU time that this process has used so far.
 func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -91,8 +91,8 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// playPingPong begins a game of two goroutines over loopback. Stopping it gives
-// how long the round trips took.
+// playPingPong starts two goroutines that bounce a message over a loopback connection. The function that it
+// returns stops them, and returns the round-trip times.
 func playPingPong(b *testing.B) (stop func() []time.Duration) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openDirect opens a file for writing past the page cache. If durable is set, a write returns when
-// its bytes are durable.
+// openDirect opens a file for writes that bypass the page cache. If durable is set, each write returns only
+// once its data is durable.
 func openDirect(name string, durable bool) (*os.File, error) {
 	flag := os.O_WRONLY | unix.O_DIRECT
 	if durable {
@@ -27,13 +27,13 @@ func openDirect(name string, durable bool) (*os.File, error) {
 	return f, nil
 }
 
-// checkDirect returns an error if the file system or the device reports that it needs larger blocks.
-// Many report nothing: see tryDirect.
+// checkDirect returns an error if the file system reports that it does not support direct I/O, or that it needs
+// an alignment larger than Block. Many file systems report nothing, so tryDirect also makes a trial write.
 func checkDirect(f *os.File) error {
 	var s unix.Statx_t
 	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_DIOALIGN, &s)
 	if err != nil || s.Mask&unix.STATX_DIOALIGN == 0 {
-		return nil // the kernel is too old to report it
+		return nil // the kernel or the file system does not report the alignment
 	}
 	if s.Dio_offset_align == 0 {
 		return errors.New("the file system has no direct I/O")

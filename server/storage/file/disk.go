@@ -11,26 +11,28 @@ import (
 	"sync"
 )
 
-// Disk is the operating system's file system. Many goroutines may use it.
+// Disk implements FS on the operating system's file system. It is safe for concurrent use.
 type Disk struct {
 	readOnly bool
 	prefer   Method
 
-	mu      sync.Mutex
-	refused map[string]error // why Direct does not work, by directory; nil: it does
+	mu sync.Mutex
+	// refused caches the result of trying Direct in each directory: nil if it works, and otherwise the reason why
+	// it does not. It is guarded by mu.
+	refused map[string]error
 }
 
-// OS returns the file system of the operating system. It writes by Direct, or by Plain where that does
-// not work.
+// OS returns the operating system's file system. It writes with the Direct method, and falls back to Plain
+// where that does not work.
 func OS() *Disk { return osBy(Direct) }
 
 func osBy(m Method) *Disk { return &Disk{prefer: m, refused: make(map[string]error)} }
 
-// ReadOnly returns a Disk whose changes fail with ErrReadOnly.
+// ReadOnly returns a Disk on which every change fails with ErrReadOnly.
 func ReadOnly() *Disk { return &Disk{readOnly: true} }
 
-// MkdirAll makes dir and its missing parents, for the owner only. It syncs each parent, so that dir is
-// durable, even if an earlier process made a part of the path and died.
+// MkdirAll creates dir and any missing parents, accessible only to their owner. It syncs the parent of each, so
+// that dir is durable even if an earlier process created part of the path and then died.
 func (d *Disk) MkdirAll(dir string) error {
 	if err := d.mayChange("make", dir); err != nil {
 		return err
@@ -44,7 +46,7 @@ func (d *Disk) MkdirAll(dir string) error {
 	case err == nil:
 		err := d.SyncDir(parent)
 		if errors.Is(err, fs.ErrPermission) {
-			return nil // another user made dir
+			return nil // another user created dir
 		}
 		return err
 	case !errors.Is(err, fs.ErrNotExist):
@@ -59,7 +61,7 @@ func (d *Disk) MkdirAll(dir string) error {
 	return d.SyncDir(parent)
 }
 
-// List returns the names of the files in dir, sorted, without directories.
+// List returns the sorted names of the files in dir. It leaves out subdirectories.
 func (d *Disk) List(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -74,7 +76,7 @@ func (d *Disk) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-// Rename renames a file, and replaces new if it exists.
+// Rename renames a file, replacing new if it exists.
 func (d *Disk) Rename(old, new string) error {
 	if err := d.mayChange("rename", old); err != nil {
 		return err
@@ -90,7 +92,7 @@ func (d *Disk) Remove(name string) error {
 	return os.Remove(name)
 }
 
-// SyncDir makes the names in dir durable.
+// SyncDir makes the entries of dir durable.
 func (d *Disk) SyncDir(dir string) error {
 	if err := d.mayChange("sync", dir); err != nil {
 		return err
@@ -102,7 +104,7 @@ func (d *Disk) SyncDir(dir string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// mayChange returns an error if the Disk is open for reading only.
+// mayChange returns an error if the Disk is read-only.
 func (d *Disk) mayChange(what, name string) error {
 	if d.readOnly {
 		return fmt.Errorf("%s %s: %w", what, name, ErrReadOnly)

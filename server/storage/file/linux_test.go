@@ -25,7 +25,8 @@ func TestAFullFileSystemMakesNoFile(t *testing.T) {
 	for _, m := range []Method{Plain, Direct} {
 		d := osBy(m)
 		_, err := d.Create(filepath.Join(dir, "f"), 1<<20, nil)
-		if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "f of 1048576 bytes: no space left on device: free space") {
+		if !errors.Is(err, syscall.ENOSPC) ||
+			!strings.Contains(err.Error(), "f of 1048576 bytes: no space left on device: free space") {
 			t.Errorf("%s: %v", m, err)
 		}
 		if err := WriteFileAtomic(filepath.Join(dir, "g"), make([]byte, 1<<20)); !errors.Is(err, syscall.ENOSPC) {

@@ -13,12 +13,12 @@ import (
 	"syscall"
 )
 
-// ErrLocked is the error of Lock while another holds the lock.
+// ErrLocked is returned by Lock and LockToLook if somebody else holds a conflicting lock.
 var ErrLocked = errors.New("locked")
 
-// Lock locks a file for this process, and makes it if it is missing. Close or the end of the process
-// unlocks it. The file is never removed, because two processes could then lock two files of the
-// same name. It has the number of the process that holds the lock.
+// Lock takes an exclusive lock on a file, creating the file if necessary, and writes the process ID to it. The
+// lock is released by Close, or when the process exits. The file is never removed, because two processes could
+// then lock different files with the same name.
 func Lock(name string) (io.Closer, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -44,8 +44,9 @@ func Lock(name string) (io.Closer, error) {
 	return heldLock{f}, nil
 }
 
-// LockToLook takes a shared lock, for processes that only read: Lock fails meanwhile. It changes
-// nothing on disk. If the file does not exist, or cannot be locked, it succeeds without a lock.
+// LockToLook takes a shared lock for a process that only reads. Lock fails while it is held. LockToLook changes
+// nothing on disk: if the file does not exist or does not support locking, or if this user may not open it, it
+// succeeds without taking a lock.
 func LockToLook(name string) (io.Closer, error) {
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
@@ -65,12 +66,12 @@ func LockToLook(name string) (io.Closer, error) {
 	return f, nil
 }
 
-// flock locks f without waiting.
+// flock locks f without blocking.
 func flock(f *os.File, how int) error {
 	return uninterrupted(func() error { return syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB) })
 }
 
-// uninterrupted calls f again while signals interrupt it.
+// uninterrupted calls f, and retries whenever a signal interrupts it.
 func uninterrupted(f func() error) error {
 	for {
 		if err := f(); !errors.Is(err, syscall.EINTR) {
@@ -79,7 +80,7 @@ func uninterrupted(f func() error) error {
 	}
 }
 
-// holder describes the process that wrote its number to f.
+// holder describes the process whose ID is in f, for use in an error message.
 func holder(f *os.File) string {
 	b := make([]byte, 20)
 	n, _ := f.ReadAt(b, 0)
@@ -93,7 +94,7 @@ func holder(f *os.File) string {
 	return fmt.Sprintf("process %d", pid)
 }
 
-// heldLock is a lock that this process holds.
+// heldLock is an exclusive lock that this process holds.
 type heldLock struct{ f *os.File }
 
 func (l heldLock) Close() error {

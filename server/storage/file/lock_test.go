@@ -14,21 +14,21 @@ import (
 	"testing"
 )
 
-// lockEnv names the lock that a child process of these tests is to take.
+// lockEnv is the environment variable that tells a child process of these tests which file to lock.
 const lockEnv = "FILE_TEST_LOCK"
 
 func TestMain(m *testing.M) {
 	if name := os.Getenv(lockEnv); name != "" {
 		_, err := Lock(name)
 		fmt.Println(err)
-		_, _ = io.Copy(io.Discard, os.Stdin) // until the test closes it
-		os.Exit(0)                           // and the lock with it
+		_, _ = io.Copy(io.Discard, os.Stdin) // wait until the test closes the pipe
+		os.Exit(0)                           // exiting releases the lock
 	}
 	os.Exit(m.Run())
 }
 
-// lockInChild tries a lock in another process, and gives that process's number,
-// what became of the lock, and how to end the process.
+// lockInChild tries to take a lock in a child process. It returns the child's process ID, the result of Lock as
+// the child printed it, and a function that ends the child.
 func lockInChild(t *testing.T, name string) (pid int, said string, end func()) {
 	t.Helper()
 	c := exec.Command(os.Args[0])
@@ -63,7 +63,8 @@ func TestALockHasOneHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := fmt.Sprintf("process %d: stop that process, or name another directory", os.Getpid())
-	if _, err := Lock(name); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), name+" is locked by this process, ") {
+	if _, err := Lock(name); !errors.Is(err, ErrLocked) ||
+		!strings.Contains(err.Error(), name+" is locked by this process, ") {
 		t.Errorf("in the same process: %v", err)
 	}
 	_, said, end := lockInChild(t, name)

@@ -10,19 +10,19 @@ import (
 	"path/filepath"
 )
 
-// Method is how WriteSync makes bytes durable.
+// Method is the way in which WriteSync makes data durable.
 type Method string
 
-// Direct needs less CPU than Plain, because it bypasses the page cache. With both, a write holds one
-// of the GOMAXPROCS processors until Go's monitor takes it back: for 20 us at least, for the whole
-// write at most.
+// Direct uses less CPU than Plain, because it bypasses the page cache. With either method, a write occupies one
+// of the GOMAXPROCS processors until the Go runtime's monitor reclaims it, which takes between 20 µs and the
+// duration of the whole write.
 const (
-	Direct Method = "direct"    // write to a file with O_DIRECT and O_DSYNC
-	Plain  Method = plainMethod // write, then fdatasync or its equivalent
+	Direct Method = "direct"    // write to a file opened with O_DIRECT and O_DSYNC
+	Plain  Method = plainMethod // write, then call fdatasync or its equivalent
 )
 
-// SyncMethod returns the method of WriteSync for the files in dir, and an error if that is not the
-// preferred one. It tries once for each directory, with a temporary file.
+// SyncMethod returns the method that WriteSync uses for files in dir. If that is not the preferred method, the
+// error explains why. The first call for each directory finds out by writing to a temporary file.
 func (d *Disk) SyncMethod(dir string) (Method, error) {
 	if err := d.mayChange("write in", dir); err != nil {
 		return Plain, err
@@ -46,8 +46,8 @@ func (d *Disk) SyncMethod(dir string) (Method, error) {
 	return Direct, nil
 }
 
-// tryDirect writes a block to a temporary file and reads it again. The block is at an odd multiple of
-// Block, so that a device with larger blocks returns an error.
+// tryDirect writes a block to a temporary file with direct I/O, and reads it back. The offset is an odd
+// multiple of Block, so that a device with larger blocks returns an error.
 func tryDirect(dir string) error {
 	f, err := os.CreateTemp(dir, ".sync-trial-*")
 	if err != nil {

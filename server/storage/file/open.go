@@ -10,12 +10,13 @@ import (
 	"syscall"
 )
 
-// Create makes a file of size bytes, a multiple of Block. After an error it removes the file.
+// Create creates a file filled with size bytes of zeros. The size must be a multiple of Block. If the file
+// cannot be filled, it is removed again.
 func (d *Disk) Create(name string, size int64, pace func(int64)) (File, error) {
 	return d.make(name, size, true, pace)
 }
 
-// Reserve makes such a file without writing zeros, if the file system supports that.
+// Reserve is like Create, but does not write the zeros if the file system can allocate blocks without that.
 func (d *Disk) Reserve(name string, size int64) (File, error) { return d.make(name, size, false, nil) }
 
 func (d *Disk) make(name string, size int64, zeros bool, pace func(int64)) (File, error) {
@@ -37,7 +38,8 @@ func (d *Disk) make(name string, size int64, zeros bool, pace func(int64)) (File
 	return o, nil
 }
 
-// allocate gives a new file its blocks.
+// allocate allocates the blocks of a new file and syncs it. It writes zeros to them if zeros is set, or if the
+// file system has no other way to allocate them.
 func (o *osFile) allocate(zeros bool, pace func(int64)) error {
 	err := reserve(o.f, o.size)
 	if errors.Is(err, errors.ErrUnsupported) {
@@ -55,8 +57,8 @@ func (o *osFile) allocate(zeros bool, pace func(int64)) error {
 	return o.f.Sync()
 }
 
-// fill writes the zeros, past the page cache if WriteSync bypasses it: the kernel would have to drop
-// the cached pages one by one later.
+// fill fills the file with zeros. If WriteSync will bypass the page cache, so does fill: otherwise the kernel
+// would later have to evict the cached pages one by one.
 func (o *osFile) fill(pace func(int64)) error {
 	if o.direct == nil {
 		return fill(o.f, o.size, pace)
@@ -69,11 +71,13 @@ func (o *osFile) fill(pace func(int64)) error {
 }
 
 const (
+	// zerosAtOnce is the size of each write of zeros, in bytes.
 	zerosAtOnce = 1 << 20
-	zerosPaced  = 64 << 10 // between two calls of pace
+	// zerosPaced replaces zerosAtOnce when there is a pace function to call between writes.
+	zerosPaced = 64 << 10
 )
 
-// fill writes size zeros to f.
+// fill writes size bytes of zeros to f.
 func fill(f *os.File, size int64, pace func(int64)) error {
 	most := int64(zerosAtOnce)
 	if pace != nil {
@@ -91,7 +95,7 @@ func fill(f *os.File, size int64, pace func(int64)) error {
 	return nil
 }
 
-// Open opens a file. Nobody else may write to it.
+// Open opens an existing file. Nobody else may write to the file while it is open.
 func (d *Disk) Open(name string) (File, error) {
 	flag := os.O_RDWR
 	if d.readOnly {
@@ -115,7 +119,7 @@ func (d *Disk) Open(name string) (File, error) {
 	return o, nil
 }
 
-// openToWrite opens the file a second time if the method of its directory is Direct.
+// openToWrite opens the file a second time, for direct I/O, if its directory uses the Direct method.
 func (o *osFile) openToWrite() (err error) {
 	if method, _ := o.disk.SyncMethod(filepath.Dir(o.f.Name())); method == Direct {
 		o.direct, err = openDirect(o.f.Name(), true)
@@ -123,7 +127,7 @@ func (o *osFile) openToWrite() (err error) {
 	return err
 }
 
-// cause removes the names of the call and the file from err, for callers that add them.
+// cause strips the operation and the file name from err, for callers that supply their own.
 func cause(err error) error {
 	var p *os.PathError
 	var s *os.SyscallError
@@ -136,7 +140,8 @@ func cause(err error) error {
 	return err
 }
 
-// advice returns what operators can do about err, "" if nothing.
+// advice returns a suffix for an error message that says what an operator can do about err, or "" if there is
+// no advice.
 func advice(err error) string {
 	switch {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):

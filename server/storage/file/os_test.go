@@ -22,7 +22,7 @@ var (
 	_ File = (*osFile)(nil)
 )
 
-// eachMethod runs a test by every method that works in a temporary directory.
+// eachMethod runs a test once for each method that works in a temporary directory.
 func eachMethod(t *testing.T, test func(t *testing.T, d *Disk, dir string)) {
 	for _, m := range []Method{Plain, Direct} {
 		t.Run(string(m), func(t *testing.T) {
@@ -45,7 +45,7 @@ func create(t *testing.T, d *Disk, name string, blocks int) File {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = f.Close() }) // a test may have closed it
+	t.Cleanup(func() { _ = f.Close() }) // the test may already have closed it
 	return f
 }
 
@@ -56,7 +56,7 @@ func closed(t *testing.T, c io.Closer) {
 	}
 }
 
-// pattern is a buffer of blocks that hold seed, seed+1 and so on.
+// pattern returns an aligned buffer whose blocks are filled with seed, seed+1 and so on.
 func pattern(seed, blocks int) []byte {
 	b := Aligned(blocks * Block)
 	for i := range b {
@@ -102,7 +102,7 @@ func TestWhatIsWrittenIsReadAgain(t *testing.T) {
 		for at, seed := range map[int64]int{0: 1, 1: 41, 299: 21, 7: 31, 2: 0} {
 			want := pattern(seed, 1)
 			mustRead(t, f, at*Block, want)
-			mustRead(t, f, at*Block+5, want[5:77]) // reading knows no alignment
+			mustRead(t, f, at*Block+5, want[5:77]) // reads need not be aligned
 		}
 		mustRead(t, f, 20*Block, big)
 		mustRead(t, f, 10*Block, big[3*Block:][:2*Block])
@@ -174,7 +174,7 @@ func TestAClosedFileTakesNoWrite(t *testing.T) {
 	})
 }
 
-// /dev/full says that the device is full to whoever writes.
+// The test relies on /dev/full, which fails every write with ENOSPC.
 func TestAWriteThatFailedIsTheLast(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)
 	if err != nil {
@@ -189,11 +189,13 @@ func TestAWriteThatFailedIsTheLast(t *testing.T) {
 	for m, o := range map[Method]*osFile{Plain: {f: full}, Direct: {f: full, direct: full}} {
 		o.disk, o.size = osBy(m), 8*Block
 		err := o.WriteSync(pattern(1, 2), Block)
-		if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "write 8192 bytes at 4096 of /dev/full: no space left on device: free space") {
+		if !errors.Is(err, syscall.ENOSPC) ||
+			!strings.Contains(err.Error(), "write 8192 bytes at 4096 of /dev/full: no space left on device: free space") {
 			t.Errorf("%s: %v", m, err)
 		}
-		o.f, o.direct = zero, nil // which would take all
-		if err := o.WriteSync(pattern(1, 1), 0); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "after a write that failed") {
+		o.f, o.direct = zero, nil // /dev/zero would accept any write
+		if err := o.WriteSync(pattern(1, 1), 0); !errors.Is(err, syscall.ENOSPC) ||
+			!strings.Contains(err.Error(), "after a write that failed") {
 			t.Errorf("%s, again: %v", m, err)
 		}
 	}
@@ -233,7 +235,7 @@ func TestManyWriteAtOnce(t *testing.T) {
 func TestCreateMakesWholeNewFilesOnly(t *testing.T) {
 	eachMethod(t, func(t *testing.T, d *Disk, dir string) {
 		name := filepath.Join(dir, "f")
-		f := create(t, d, name, 600) // more than one write of zeros
+		f := create(t, d, name, 600) // large enough to need several writes of zeros
 		mustRead(t, f, 0, make([]byte, 600*Block))
 		if err := f.WriteSync(pattern(5, 1), 0); err != nil {
 			t.Fatal(err)

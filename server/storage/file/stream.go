@@ -9,22 +9,26 @@ import (
 	"path/filepath"
 )
 
-// Stream writes a file sequentially, past the page cache if the method of the directory is Direct. For
-// a file that is rarely read, caching its pages would double the CPU time of writing it. One
-// goroutine uses it.
+// Stream writes a file sequentially, bypassing the page cache if the directory uses the Direct method. It is
+// meant for files that are rarely read, for which caching would only double the CPU cost of writing. A Stream
+// is not safe for concurrent use.
 type Stream struct {
-	f      *os.File
-	direct *os.File // the same file, or nil
-	buf    []byte   // not written as whole blocks yet; its offset is off
-	off    int64    // a multiple of Block
-	tail   int      // bytes of buf that Flush has written
+	f *os.File
+	// direct is the same file, opened for direct I/O. It is nil with the Plain method.
+	direct *os.File
+	// buf holds the data that has not yet been written as whole blocks.
+	buf []byte
+	// off is the file offset at which buf starts. It is a multiple of Block.
+	off int64
+	// tail is the number of bytes of buf that Flush has already written.
+	tail int
 }
 
-// streamBytes are written at once. It is small, so that the write-ahead log does not wait long for the
-// device.
+// streamBytes is the size of a Stream's buffer, and thus of its largest write. It is small so that the
+// write-ahead log never waits long for the device.
 const streamBytes = 128 << 10
 
-// Stream opens a file that exists and is empty.
+// Stream opens an existing, empty file for sequential writing.
 func (d *Disk) Stream(name string) (*Stream, error) {
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {
@@ -39,7 +43,7 @@ func (d *Disk) Stream(name string) (*Stream, error) {
 	return s, nil
 }
 
-// Write implements io.Writer. It buffers up to streamBytes until Flush.
+// Write implements io.Writer. Up to streamBytes of data remain buffered until Flush is called.
 func (s *Stream) Write(b []byte) (n int, err error) {
 	for n < len(b) {
 		k := copy(s.buf[len(s.buf):cap(s.buf)], b[n:])
@@ -70,7 +74,7 @@ func (s *Stream) Flush() error {
 	if len(s.buf) == 0 {
 		return nil
 	}
-	// An incomplete block goes through the page cache. It is written again when it is full.
+	// A partial block has to go through the page cache. It is written again once it is full.
 	if _, err := s.f.WriteAt(s.buf, s.off); err != nil {
 		return s.explain(err)
 	}
@@ -78,7 +82,7 @@ func (s *Stream) Flush() error {
 	return nil
 }
 
-// put writes whole blocks at off.
+// put writes whole blocks at offset s.off.
 func (s *Stream) put(b []byte) error {
 	if len(b) == 0 {
 		return nil
@@ -98,5 +102,5 @@ func (s *Stream) explain(err error) error {
 	return fmt.Errorf("write %s at %d: %w%s", s.f.Name(), s.off, cause(err), advice(err))
 }
 
-// Close closes the file. It does not flush.
+// Close closes the file without flushing it.
 func (s *Stream) Close() error { return closeBoth(s.f, s.direct) }

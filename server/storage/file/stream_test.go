@@ -16,7 +16,10 @@ import (
 func TestAStreamWritesAllInOrder(t *testing.T) {
 	eachMethod(t, func(t *testing.T, d *Disk, dir string) {
 		rnd := rand.New(rand.NewPCG(1, 2))
-		for _, sizes := range [][]int{{0}, {1}, {Block}, {streamBytes}, {streamBytes + 1}, {5, Block, 3 * streamBytes, 7}, {Block - 1, 1, streamBytes - Block, 100}} {
+		for _, sizes := range [][]int{
+			{0}, {1}, {Block}, {streamBytes}, {streamBytes + 1}, {5, Block, 3 * streamBytes, 7},
+			{Block - 1, 1, streamBytes - Block, 100},
+		} {
 			name := filepath.Join(dir, "f")
 			if err := os.WriteFile(name, nil, 0o600); err != nil {
 				t.Fatal(err)
@@ -26,7 +29,8 @@ func TestAStreamWritesAllInOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 			var want []byte
-			for _, size := range sizes { // flushed now and then: the rest of a block is written again
+			// Flush at random, so that partial blocks have to be written again.
+			for _, size := range sizes {
 				b := make([]byte, size)
 				for i := range b {
 					b[i] = byte(rnd.Uint32())
@@ -58,7 +62,8 @@ func TestAStreamTellsOfAFullDevice(t *testing.T) {
 	}
 	s := &Stream{f: full, buf: Aligned(streamBytes)[:0]}
 	defer closed(t, s)
-	if n, err := s.Write(make([]byte, streamBytes)); n != streamBytes || !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "/dev/full at 0: no space left on device: free space") {
+	if n, err := s.Write(make([]byte, streamBytes)); n != streamBytes || !errors.Is(err, syscall.ENOSPC) ||
+		!strings.Contains(err.Error(), "/dev/full at 0: no space left on device: free space") {
 		t.Errorf("%d, %v", n, err)
 	}
 	s.buf = s.buf[:10]

@@ -8,13 +8,13 @@ import (
 
 const plainMethod = "fdatasync"
 
-// syncData makes the written bytes of f durable, and only the metadata that reading them needs.
+// syncData makes the data written to f durable, along with only the metadata that is needed to read it back.
 func syncData(f *os.File) error {
 	return os.NewSyscallError("fdatasync", uninterrupted(func() error { return unix.Fdatasync(int(f.Fd())) }))
 }
 
-// reserve allocates the blocks of a new file, so that a lack of space shows before anything is
-// written. Not all file systems support it.
+// reserve allocates the blocks of a new file, so that a lack of space is detected before anything is written.
+// Not all file systems support this.
 func reserve(f *os.File, size int64) error {
 	if size == 0 {
 		return nil

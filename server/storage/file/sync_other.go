@@ -9,9 +9,9 @@ import (
 
 const plainMethod = "fsync"
 
-// syncData makes the written bytes of f durable. On Darwin, Sync is F_FULLFSYNC, which also flushes
-// the device's cache.
+// syncData makes the data written to f durable. On Darwin, Sync uses F_FULLFSYNC, which also flushes the
+// device's cache.
 func syncData(f *os.File) error { return f.Sync() }
 
-// reserve is not supported: the zeros allocate the blocks.
+// reserve is not supported on this platform, so callers allocate the blocks by writing zeros.
 func reserve(*os.File, int64) error { return errors.ErrUnsupported }

@@ -8,13 +8,17 @@ import (
 	"os"
 )
 
-// osFile is an open file of the operating system.
+// osFile implements File for the operating system's file system.
 type osFile struct {
-	disk   *Disk
-	f      *os.File // for all but WriteSync
-	direct *os.File // the same file for Direct, nil for Plain
-	size   int64    // never changes while it is open
-	failed error    // of an earlier write: the content of the file is unknown
+	disk *Disk
+	// f is used for everything except direct writes.
+	f *os.File
+	// direct is the same file, opened for direct I/O. It is nil with the Plain method.
+	direct *os.File
+	// size is the size of the file in bytes. It does not change while the file is open.
+	size int64
+	// failed is the error from an earlier write, which left the contents of the file unknown.
+	failed error
 }
 
 func (o *osFile) Size() (int64, error) { return o.size, nil }
@@ -23,7 +27,7 @@ func (o *osFile) ReadAt(b []byte, off int64) (int, error) { return o.f.ReadAt(b,
 
 func (o *osFile) Close() error { return closeBoth(o.f, o.direct) }
 
-// closeBoth closes a file that is open a second time, unless direct is nil.
+// closeBoth closes f and, if it is not nil, direct, which is a second handle for the same file.
 func closeBoth(f, direct *os.File) error {
 	if direct == nil {
 		return f.Close()
@@ -31,7 +35,7 @@ func closeBoth(f, direct *os.File) error {
 	return errors.Join(f.Close(), direct.Close())
 }
 
-// WriteSync implements File. After an error all later writes fail.
+// WriteSync implements File. Once a write has failed, all later writes fail too.
 func (o *osFile) WriteSync(b []byte, off int64) error {
 	if err := o.checkWrite(b, off); err != nil {
 		return err
@@ -45,7 +49,7 @@ func (o *osFile) WriteSync(b []byte, off int64) error {
 	return o.failed
 }
 
-// checkWrite checks the arguments of WriteSync.
+// checkWrite checks that the file can be written, and that the arguments of WriteSync are valid.
 func (o *osFile) checkWrite(b []byte, off int64) error {
 	if err := o.disk.mayChange("write", o.f.Name()); err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// disk lets a test stand between a database and its files.
+// disk is a file system that lets a test intercept the database's file operations.
 type disk struct {
 	*vfs.MemFS
 	link   sync.Mutex
@@ -23,14 +23,14 @@ type disk struct {
 	before func(op errorfs.Op) error
 }
 
-// on sets what is called before each operation.
+// on sets the function that is called before each operation.
 func (d *disk) on(f func(op errorfs.Op) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.before = f
 }
 
-// MaybeError and String implement errorfs.Injector.
+// MaybeError implements errorfs.Injector, together with String.
 func (d *disk) MaybeError(op errorfs.Op) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -42,23 +42,22 @@ func (d *disk) MaybeError(op errorfs.Op) error {
 
 func (d *disk) String() string { return "disk" }
 
-// Link implements vfs.FS. MemFS locks twice in it, which a clone in between turns
-// into a deadlock.
+// Link implements vfs.FS. MemFS.Link takes its lock twice, which deadlocks if the file system is cloned in
+// between, so Link and crash exclude each other.
 func (d *disk) Link(from, to string) error {
 	d.link.Lock()
 	defer d.link.Unlock()
 	return d.MemFS.Link(from, to)
 }
 
-// crash is the disk as a loss of power may leave it.
+// crash returns the disk as a power failure might leave it, keeping the given percentage of unsynced data.
 func (d *disk) crash(rnd *rand.Rand, unsynced int) *vfs.MemFS {
 	d.link.Lock()
 	defer d.link.Unlock()
 	return d.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: unsynced, RNG: rnd})
 }
 
-// write commits a save that changes all of several tables: every value is that
-// of the round.
+// write commits a save that rewrites several tables completely, with values that identify the round.
 func write(d *DB, round int) error {
 	s, err := d.NewSave()
 	if err != nil {
@@ -77,8 +76,7 @@ func write(d *DB, round int) error {
 	return s.Commit()
 }
 
-// roundOf tells which round a database holds, and fails if it holds parts of
-// several.
+// roundOf returns the round whose data a database holds. It fails the test if the data comes from several rounds.
 func roundOf(t *testing.T, d *DB) int {
 	t.Helper()
 	round, keys, c := -1, 0, 0
@@ -102,8 +100,7 @@ func roundOf(t *testing.T, d *DB) int {
 	return round
 }
 
-// TestACrashAnywhereLeavesASaveWhole: at each operation on the files of a save
-// and of its commit.
+// The test simulates crashes at a sample of the file operations of a save and its commit.
 func TestACrashAnywhereLeavesASaveWhole(t *testing.T) {
 	step := longtest.Pick(17, 5)
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -145,7 +142,7 @@ func TestACrashAnywhereLeavesASaveWhole(t *testing.T) {
 	must(t, d.Close())
 }
 
-// TestWhatIsCommittedSurvives: a crash right behind the commit gives it back.
+// A save must survive a crash immediately after its commit.
 func TestWhatIsCommittedSurvives(t *testing.T) {
 	mem := &disk{MemFS: vfs.NewCrashableMem()}
 	d, err := Open(Options{FS: mem, Dir: "db", Small: true})
@@ -164,10 +161,12 @@ func TestWhatIsCommittedSurvives(t *testing.T) {
 
 var errDisk = errors.New("the disk is broken")
 
-// TestAFailedWriteIsReported: whichever operation of a save fails, its commit
-// says so, or the host hears of it, and the state before is still there.
+// Whichever operation of a save fails, either Commit returns an error or Options.Failed is called, and the
+// previous state remains intact.
 func TestAFailedWriteIsReported(t *testing.T) {
-	for _, kind := range []errorfs.OpKind{errorfs.OpCreate, errorfs.OpFileWrite, errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpLink} {
+	for _, kind := range []errorfs.OpKind{
+		errorfs.OpCreate, errorfs.OpFileWrite, errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpLink,
+	} {
 		for _, where := range []string{"save/", ".sst", "MANIFEST"} {
 			mem := &disk{MemFS: vfs.NewCrashableMem()}
 			heard := make(chan error, 1)
@@ -190,7 +189,7 @@ func TestAFailedWriteIsReported(t *testing.T) {
 			case hit > 0 && where == "MANIFEST" && (err == nil || len(heard) == 0):
 				t.Fatalf("%v %s: the host did not hear of the failure: %v", kind, where, err)
 			}
-			want := 1 // Pebble copies what it cannot link
+			want := 1 // Pebble copies a file that it cannot link
 			if err != nil {
 				want = 0
 			}
@@ -204,7 +203,7 @@ func TestAFailedWriteIsReported(t *testing.T) {
 	}
 }
 
-// TestADiskThatCannotBeginIsReported: Pebble would end the process.
+// Left to itself, Pebble would exit the process if it cannot sync its first manifest.
 func TestADiskThatCannotBeginIsReported(t *testing.T) {
 	mem := &disk{MemFS: vfs.NewCrashableMem()}
 	mem.on(func(op errorfs.Op) error {
@@ -223,8 +222,8 @@ func TestADiskThatCannotBeginIsReported(t *testing.T) {
 	}
 }
 
-// TestDamageIsFoundAndReported: a byte that changed on disk is never read as if
-// it were right. The host hears of it once, however often it is found.
+// A byte that has changed on disk is never returned as if it were correct. The damage is reported once, however
+// often it is found.
 func TestDamageIsFoundAndReported(t *testing.T) {
 	mem := vfs.NewMem()
 	d, err := Open(Options{FS: mem, Dir: "db", Small: true})
@@ -252,8 +251,8 @@ func TestDamageIsFoundAndReported(t *testing.T) {
 	}
 }
 
-// TestADeadDatabaseHoldsNobodyUp: Pebble's goroutine stays behind with its locks.
-// Whoever asks for figures then must not wait for them, or the replica never ends.
+// After a fatal error, Pebble's goroutine stays blocked while holding its locks. A caller that asks for metrics
+// must not wait for those locks, or the replica would never shut down.
 func TestADeadDatabaseHoldsNobodyUp(t *testing.T) {
 	mem := &disk{MemFS: vfs.NewCrashableMem()}
 	d, err := Open(Options{FS: errorfs.Wrap(mem, mem), Dir: "db", Small: true})
@@ -280,7 +279,7 @@ func TestADeadDatabaseHoldsNobodyUp(t *testing.T) {
 	must(t, d.Close())
 }
 
-// harmTables does the same to every table of db.
+// harmTables applies harm to every sstable in the directory db.
 func harmTables(t *testing.T, mem *vfs.MemFS, at int64) {
 	t.Helper()
 	names, err := mem.List("db")
@@ -293,7 +292,7 @@ func harmTables(t *testing.T, mem *vfs.MemFS, at int64) {
 	}
 }
 
-// harm changes one byte of a file of db, counted from its end if at is negative.
+// harm changes the byte at offset at in a file in the directory db. A negative offset counts from the end.
 func harm(t *testing.T, mem *vfs.MemFS, name string, at int64) {
 	t.Helper()
 	f, err := mem.OpenReadWrite("db/"+name, vfs.WriteCategoryUnspecified)
@@ -308,10 +307,9 @@ func harm(t *testing.T, mem *vfs.MemFS, name string, at int64) {
 	must(t, err, f.Close())
 }
 
-// TestDamageIsToldInOneLine: which file it is and what was found, without the
-// stacks that Pebble adds.
+// The error says which file is damaged and what was found, without the stack traces that Pebble adds.
 func TestDamageIsToldInOneLine(t *testing.T) {
-	for _, at := range []int64{100, -5} { // a block, the table's end
+	for _, at := range []int64{100, -5} { // in a data block, and in the footer
 		mem := vfs.NewMem()
 		d, err := Open(Options{FS: mem, Dir: "db", Small: true})
 		must(t, err)
@@ -329,15 +327,15 @@ func TestDamageIsToldInOneLine(t *testing.T) {
 			told = append(told, err)
 		}
 		for _, err := range told {
-			if err == nil || !strings.Contains(err.Error(), ".sst is damaged: ") || strings.Contains(err.Error(), "\n") || strings.Contains(err.Error(), "carrier") {
+			if err == nil || !strings.Contains(err.Error(), ".sst is damaged: ") || strings.Contains(err.Error(), "\n") ||
+				strings.Contains(err.Error(), "carrier") {
 				t.Errorf("byte %d changed: %v", at, err)
 			}
 		}
 	}
 }
 
-// TestWhyADatabaseDoesNotOpen: only a damaged one is called that, since its disk is
-// given up then.
+// A database must be reported as damaged only if it really is, because its data is then given up.
 func TestWhyADatabaseDoesNotOpen(t *testing.T) {
 	for want, harm := range map[string]func(mem *vfs.MemFS, name string) error{
 		"db is damaged: ": func(mem *vfs.MemFS, name string) error {
@@ -362,7 +360,8 @@ func TestWhyADatabaseDoesNotOpen(t *testing.T) {
 		for _, name := range names {
 			must(t, harm(mem, name))
 		}
-		if _, err := Open(Options{FS: mem, Dir: "db", Small: true}); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "damaged") != strings.Contains(want, "damaged") {
+		if _, err := Open(Options{FS: mem, Dir: "db", Small: true}); err == nil || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "damaged") != strings.Contains(want, "damaged") {
 			t.Errorf("want %q, got: %v", want, err)
 		}
 	}

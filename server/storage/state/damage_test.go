@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestADamagedFileIsNamedWithItsCure, however it is damaged, unless the replica can do without it.
+// However a file is damaged, the error names it and says what to do, unless the replica can do without the file.
 func TestADamagedFileIsNamedWithItsCure(t *testing.T) {
 	for how, change := range map[string]func(mem *vfs.MemFS, name string, content []byte) error{
 		"a flipped bit": func(mem *vfs.MemFS, name string, content []byte) error {
@@ -33,7 +33,9 @@ func TestADamagedFileIsNamedWithItsCure(t *testing.T) {
 				name = "db/" + name
 				must(t, change(mem, name, contentOf(t, mem, name)))
 				var lost atomic.Int64
-				d, err = Open(Options{FS: mem, Dir: "db", Small: true, Expendable: []byte(expendable), Lost: func(error) { lost.Add(1) }})
+				d, err = Open(Options{
+					FS: mem, Dir: "db", Small: true, Expendable: []byte(expendable), Lost: func(error) { lost.Add(1) },
+				})
 				if err == nil {
 					err = d.Scan([]byte("a"), []byte("z"), func(_, _ []byte) error { return nil })
 					must(t, d.Close())

@@ -9,23 +9,25 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// A damaged file of an expendable table is deleted from the database, so that neither readers nor
-// compactions read it again. Only its own keys are lost.
+// A damaged file that belongs to an expendable table is deleted from the database, so that neither readers nor
+// compactions run into it again. Only the keys in that file's range are lost.
 
-// lost are the deleted files.
+// lost tracks the damaged files that have been, or are being, deleted.
 type lost struct {
-	files sync.Map // by path, a func() error that deletes the file once
-	wg    sync.WaitGroup
+	// files maps each file's path to a func() error that deletes the file, at most once.
+	files sync.Map
+	// wg counts the deletions that are running in the background.
+	wg sync.WaitGroup
 }
 
-// expendable reports whether a damaged file has keys of one expendable table only.
+// expendable reports whether all keys in a damaged file belong to a single expendable table.
 func (d *DB) expendable(info *pebble.DataCorruptionInfo) bool {
 	first, last := info.Bounds.Start, info.Bounds.End.Key
 	return len(first) > 0 && len(last) > 0 && first[0] == last[0] && bytes.IndexByte(d.o.Expendable, first[0]) >= 0
 }
 
-// skipDamaged deletes the damaged file that err is about, and returns the first key after it. If the
-// file is not expendable, it returns err.
+// skipDamaged deletes the damaged file that caused err, and returns the first key after it. If err is not about
+// an expendable file, it returns err.
 func (d *DB) skipDamaged(err error) (next []byte, _ error) {
 	info := pebble.ExtractDataCorruptionInfo(err)
 	if info == nil || !d.expendable(info) {
@@ -37,16 +39,16 @@ func (d *DB) skipDamaged(err error) (next []byte, _ error) {
 	return after(info), nil
 }
 
-// after returns the first key after a damaged file.
+// after returns the first key after the range of a damaged file.
 func after(info *pebble.DataCorruptionInfo) []byte {
 	return append(bytes.Clone(info.Bounds.End.Key), 0)
 }
 
-// excise deletes a damaged file. A database that is open for reading only skips it.
+// excise reports a damaged file to Options.Lost and deletes it. In a read-only database, it only reports the file.
 func (d *DB) excise(info *pebble.DataCorruptionInfo) error {
 	f, _ := d.lost.files.LoadOrStore(info.Path, sync.OnceValue(func() error {
 		if d.o.Lost != nil {
-			d.o.Lost(fmt.Errorf("%s is damaged: %w", info.Path, info.Details)) // the replica can go on
+			d.o.Lost(fmt.Errorf("%s is damaged: %w", info.Path, info.Details)) // the replica can carry on
 		}
 		if d.o.ReadOnly {
 			return nil
@@ -79,7 +81,7 @@ func (d *DB) onCorruption(info pebble.DataCorruptionInfo) {
 	})
 }
 
-// onBackgroundError is called by Pebble for errors of background work.
+// onBackgroundError is called by Pebble when background work fails.
 func (d *DB) onBackgroundError(err error) {
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil && d.expendable(info) {
 		return // onCorruption handles it
@@ -87,7 +89,7 @@ func (d *DB) onBackgroundError(err error) {
 	_ = d.fail(fmt.Errorf("state: in the background: %w", plain(err)))
 }
 
-// onePerTable makes Pebble write each table to files of its own.
+// onePerTable is a span policy that keeps Pebble from mixing the keys of different tables in one file.
 func onePerTable(first []byte) (policy pebble.SpanPolicy, end []byte, err error) {
 	if len(first) > 0 && first[0] < 0xff {
 		end = []byte{first[0] + 1}

@@ -6,19 +6,20 @@ import (
 )
 
 const (
-	// blockSize is the unit of reading. A bucket of an application with a million keys has
-	// 2 KiB, and most reads are full scans.
+	// blockSize is the unit of reading, in bytes. It can be large because most reads are full scans. For
+	// comparison, a bucket of an application with a million keys takes 2 KiB.
 	blockSize = 16 << 10
 
-	// fileSize is the maximum size of a file. Pebble moves large files to lower levels without
-	// rewriting them, if they overlap with no other.
+	// fileSize is the target size of a file, in bytes. Pebble moves a large file to a lower level without
+	// rewriting it, provided that it overlaps no other.
 	fileSize = 32 << 20
 
-	// cacheSize is small: there are few reads between saves.
+	// cacheSize is the size of the block cache, in bytes. It is small because there are few reads between saves.
 	cacheSize = 4 << 20
 )
 
-// sizes are the options that depend on Options.Small.
+// sizes holds the settings that depend on Options.Small. files is the maximum number of open files, and the
+// other numbers are in bytes.
 type sizes struct {
 	memTable, cache, file int64
 	block, files          int
@@ -27,15 +28,20 @@ type sizes struct {
 
 func (o *Options) sizes() sizes {
 	if o.Small {
-		// Pebble's minimum: a simulation has many short-lived databases.
-		return sizes{memTable: 64 << 10, cache: 64 << 10, file: 256 << 10, block: 4 << 10, files: 64, compression: sstable.NoCompression}
+		// Use Pebble's minimum sizes, because a simulation has many short-lived databases.
+		return sizes{
+			memTable: 64 << 10, cache: 64 << 10, file: 256 << 10, block: 4 << 10, files: 64, compression: sstable.NoCompression,
+		}
 	}
-	return sizes{memTable: 256 << 10, cache: cacheSize, file: fileSize, block: blockSize, files: 500, compression: sstable.FastestCompression}
+	return sizes{
+		memTable: 256 << 10, cache: cacheSize, file: fileSize, block: blockSize, files: 500,
+		compression: sstable.FastestCompression,
+	}
 }
 
-// options returns the options for Pebble. Its log and its memtables are not used, so they are as
-// small as possible. Compactions use the cheapest compression. Saves use none: it would cost
-// 0.12 us per request of 64 bytes on four replicas, 3 % of the total.
+// options returns the options for Pebble. Saves bypass Pebble's own log and its memtables, so the log is
+// disabled and the memtables are as small as possible. Compactions use the cheapest compression. Saves use
+// none, because with four replicas it would cost 0.12 µs per 64-byte request, or 3 % of the total.
 func (d *DB) options() *pebble.Options {
 	z := d.sizes
 	o := &pebble.Options{

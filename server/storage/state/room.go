@@ -8,11 +8,11 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Deleted keys use space on disk until a compaction rewrites their files. A disk that is nearly full
-// has no space for that, so files with deleted keys only are removed without a compaction.
+// Deleted keys take up disk space until a compaction rewrites their files. A nearly full disk has no room for a
+// compaction, so files that contain only deleted keys are removed directly.
 
-// deleteFiles deletes the files, or parts of files, in ranges of keys that a save deleted. It leaves
-// small ones to compactions, and allows these.
+// deleteFiles removes the files, or parts of files, in the key ranges that a save has deleted. It leaves small
+// ranges to compactions, which it then enables.
 func (d *DB) deleteFiles(ranges []pebble.KeyRange) error {
 	for _, r := range ranges {
 		size, err := d.pebble.EstimateDiskUsage(r.Start, r.End)
@@ -27,13 +27,14 @@ func (d *DB) deleteFiles(ranges []pebble.KeyRange) error {
 	return nil
 }
 
-// scheduler allows one compaction at a time, and none before the first save after Open, which may
-// free space on a full disk. It implements pebble.CompactionScheduler and pebble.CompactionGrantHandle.
+// scheduler allows one compaction at a time, and none until the first save after Open, because that save may be
+// what frees space on a full disk. It implements pebble.CompactionScheduler and pebble.CompactionGrantHandle.
 type scheduler struct {
 	db pebble.DBForCompaction
 
-	mu       sync.Mutex
-	idle     sync.Cond // not granting
+	mu sync.Mutex
+	// idle is signalled when granting becomes false.
+	idle     sync.Cond
 	begun    bool
 	ended    bool
 	granting bool
@@ -56,8 +57,8 @@ func (c *scheduler) begin() {
 	}
 }
 
-// grant starts a waiting compaction, if there is one. It is called with the lock, and releases it
-// meanwhile, because Pebble calls the other methods while it holds its own locks.
+// grant starts a waiting compaction, if there is one. The caller must hold c.mu. grant releases it while
+// calling Pebble, because Pebble calls the other methods with its own locks held.
 func (c *scheduler) grant() {
 	for c.granting {
 		c.idle.Wait()
@@ -71,7 +72,7 @@ func (c *scheduler) grant() {
 	started := waits && c.db.Schedule(c)
 	c.mu.Lock()
 	if started {
-		c.running++ // it may have ended: then this is 0 again
+		c.running++ // if the compaction has already finished, this brings the count back to 0
 	}
 	c.granting = false
 	c.idle.Broadcast()
@@ -105,14 +106,14 @@ func (c *scheduler) Done() {
 	c.grant()
 }
 
-// These need nothing done: the limit never changes.
+// The remaining methods have nothing to do, because the limit never changes.
 func (c *scheduler) UpdateGetAllowedWithoutPermission()                {}
 func (c *scheduler) Started()                                          {}
 func (c *scheduler) MeasureCPU(pebble.CompactionGoroutineKind)         {}
 func (c *scheduler) CumulativeStats(pebble.CompactionGrantHandleStats) {}
 
-// FreeSpace returns the free and the total bytes of the file system for this user. Space that a
-// compaction or a deleted file still uses counts as free.
+// FreeSpace returns the number of bytes that are available to this user on the file system, and its total size.
+// Space that is temporarily held by a compaction or by a deleted file counts as free.
 func (d *DB) FreeSpace() (free, total uint64, err error) {
 	u, err := d.fs.GetDiskUsage(d.o.Dir)
 	if err != nil {
@@ -126,8 +127,8 @@ func (d *DB) FreeSpace() (free, total uint64, err error) {
 // DiskUsage returns how many bytes the database uses on disk.
 func (d *DB) DiskUsage() uint64 { return d.metrics().DiskSpaceUsage() }
 
-// metrics returns Pebble's metrics, all zero after a fatal error: Pebble needs a lock for them that
-// it holds forever then.
+// metrics returns Pebble's metrics. After a fatal error they are all zero, because the lock that Pebble needs
+// to collect them is then held forever.
 func (d *DB) metrics() *pebble.Metrics {
 	var m *pebble.Metrics
 	if d.guard(func() error { m = d.pebble.Metrics(); return nil }) != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// crowd commits saves that each write the same keys, and lets no compaction run.
+// crowd disables compactions, and commits the given number of saves that all write the same keys.
 func crowd(t *testing.T, d *DB, saves int) {
 	t.Helper()
 	d.scheduler.mu.Lock()
@@ -23,8 +23,8 @@ func crowd(t *testing.T, d *DB, saves int) {
 	}
 }
 
-// TestWhatIsDeletedTakesNoRoom when the save that deletes it is committed: there may
-// be none for a compaction.
+// Deleted data must stop taking up space as soon as the save is committed, because there may be no room for a
+// compaction.
 func TestWhatIsDeletedTakesNoRoom(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	crowd(t, d, 1)
@@ -58,7 +58,7 @@ func TestWhatIsDeletedTakesNoRoom(t *testing.T) {
 	}
 }
 
-// TestNothingIsCompactedBeforeTheFirstSave, which may make the room for it.
+// Compactions wait for the first save, because it may free the space that they need.
 func TestNothingIsCompactedBeforeTheFirstSave(t *testing.T) {
 	mem := vfs.NewMem()
 	d, err := Open(Options{FS: mem, Dir: "db", Small: true})
@@ -80,7 +80,7 @@ func TestNothingIsCompactedBeforeTheFirstSave(t *testing.T) {
 	}
 }
 
-// TestAFullDiskIsOpened if an unfinished save filled it.
+// The database must open even if an unfinished save has filled the disk.
 func TestAFullDiskIsOpened(t *testing.T) {
 	full := &disk{MemFS: vfs.NewMem()}
 	fs := errorfs.Wrap(full, full)
@@ -92,7 +92,8 @@ func TestAFullDiskIsOpened(t *testing.T) {
 	must(t, err, left.Close())
 	full.on(func(op errorfs.Op) error {
 		_, err := full.Stat("db/save/7-0.sst")
-		if writes := op.Kind == errorfs.OpCreate || op.Kind == errorfs.OpFileWrite; writes && err == nil && !strings.HasSuffix(op.Path, "LOCK") {
+		if writes := op.Kind == errorfs.OpCreate || op.Kind == errorfs.OpFileWrite; writes && err == nil &&
+			!strings.HasSuffix(op.Path, "LOCK") {
 			return syscall.ENOSPC
 		}
 		return nil

@@ -9,8 +9,8 @@ import (
 	"slices"
 )
 
-// Changes are the methods of a Save. It is an alias, so that other packages can declare an
-// interface with NewSave and need not import this one.
+// Changes is the method set of a Save. It is an alias, so that other packages can declare an interface that
+// includes NewSave without importing this package.
 type Changes = interface {
 	Put(key, value []byte) error
 	Delete(key []byte) error
@@ -20,29 +20,32 @@ type Changes = interface {
 	Abort()
 }
 
-// Save collects changes and makes all of them at once. The keys of a table must increase strictly;
-// tables may alternate. After an error all later calls return it, and only Abort is left.
+// A Save collects changes and applies them atomically. Within each table, keys must be strictly increasing, but
+// changes to different tables may be interleaved. After an error, all later calls return that error, and the
+// only thing left to do is Abort.
 //
-// Each table is written to files of its own, as sorted string tables, which Pebble ingests at
-// Commit. So a save needs neither a memtable nor Pebble's log. A goroutine writes the files
-// (writer.go), so that the caller waits for the disk only if many changes are queued.
+// Each table is written to its own sstables, which Pebble ingests on Commit, so a save needs neither a memtable
+// nor Pebble's log. A separate goroutine writes the files (see writer.go), so that the caller waits for the
+// disk only if many changes are queued.
 type Save struct {
-	d    *DB
-	buf  []byte      // changes that are not queued yet
-	work chan []byte // queue of the writer
+	d *DB
+	// buf holds the encoded changes that have not been queued yet.
+	buf []byte
+	// work is the writer's queue of buffers. It is nil once it has been closed.
+	work chan []byte
 	w    *writer
 	done bool
 }
 
 const (
-	// bufferBytes is how many bytes of changes are queued at once.
+	// bufferBytes is the size at which a buffer of changes is queued for the writer.
 	bufferBytes = 64 << 10
-	// maxQueued is how many buffers may wait for the writer before the caller must wait.
-	// Behind reports that earlier.
+	// maxQueued is the number of buffers that may be queued for the writer before the caller blocks. Behind gives
+	// an earlier warning.
 	maxQueued = 128
 )
 
-// NewSave begins a save. Several may be open if they write to different tables.
+// NewSave begins a save. Several saves may be open at once if they write to different tables.
 func (d *DB) NewSave() (Changes, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -56,14 +59,15 @@ func (d *DB) NewSave() (Changes, error) {
 	return s, nil
 }
 
-// Put sets a key. Both are copied.
+// Put sets the value of a key. It copies both key and value.
 func (s *Save) Put(key, value []byte) error { return s.add(opPut, key, value) }
 
-// Delete removes a key, if it is there.
+// Delete removes a key, if it exists.
 func (s *Save) Delete(key []byte) error { return s.add(opDelete, key, nil) }
 
-// DeleteRange removes the keys in [from, to), within one table, that were there before the save: it
-// can put new ones there later. Ranges must increase and not overlap.
+// DeleteRange removes the keys in [from, to), which must lie within one table. It affects only keys that
+// existed before the save, so the save may go on to put new keys in the range. Ranges must be in increasing
+// order and must not overlap.
 func (s *Save) DeleteRange(from, to []byte) error {
 	if bytes.Compare(from, to) >= 0 || len(from) == 0 || from[0] != to[0] && (to[0] != from[0]+1 || len(to) > 1) {
 		return s.w.fail(fmt.Errorf("range from %x to %x", from, to))
@@ -71,8 +75,8 @@ func (s *Save) DeleteRange(from, to []byte) error {
 	return s.add(opDeleteRange, from, to)
 }
 
-// Behind reports whether the queue of the writer is half full. It is always false for a small
-// database, because simulations must be deterministic.
+// Behind reports whether the writer's queue is more than half full. It is always false with Options.Small,
+// because simulations must be deterministic.
 func (s *Save) Behind() bool { return !s.d.o.Small && len(s.work) > maxQueued/2 }
 
 // add appends a change to the buffer.
@@ -96,7 +100,7 @@ func (s *Save) add(op byte, key, value []byte) error {
 	return nil
 }
 
-// flush queues the buffer for the writer, and takes an empty one.
+// flush queues the buffer for the writer, and replaces it with an empty one.
 func (s *Save) flush() {
 	s.work <- s.buf
 	select {
@@ -108,9 +112,8 @@ func (s *Save) flush() {
 
 var errOver = errors.New("the save is over")
 
-// Commit makes the changes. They are durable when it returns nil; after a crash before that there
-// are all of them or none. It waits for the disk, and may be called from another goroutine than
-// the earlier calls.
+// Commit applies the changes. They are durable once it has returned nil, and a crash before then leaves either all or
+// none of them. Commit waits for the disk, and may be called from a different goroutine than the earlier calls.
 func (s *Save) Commit() error {
 	if s.done {
 		return s.w.fail(errOver)
@@ -127,8 +130,8 @@ func (s *Save) Commit() error {
 	if len(s.w.paths) == 0 {
 		return nil
 	}
-	// Pebble links the files into its directory, syncs that, and writes all of them in one
-	// synced record of its manifest.
+	// Pebble links the files into its directory, syncs the directory, and adds all of them to its manifest in a
+	// single synced record.
 	if err := s.d.guard(func() error { return s.d.pebble.Ingest(context.Background(), s.w.paths) }); err != nil {
 		return s.w.fail(err)
 	}
@@ -138,7 +141,7 @@ func (s *Save) Commit() error {
 	return nil
 }
 
-// end waits until the writer has synced its files, or dropped them.
+// end queues the last buffer, and waits until the writer has synced its files or given up.
 func (s *Save) end() {
 	if s.work == nil {
 		return
@@ -149,7 +152,7 @@ func (s *Save) end() {
 	<-s.w.ended
 }
 
-// Abort drops the changes and removes the files. After Commit it does nothing.
+// Abort discards the changes and removes the save's files. It does nothing after Commit.
 func (s *Save) Abort() {
 	if s.done {
 		return
@@ -167,7 +170,7 @@ func (s *Save) release() {
 	s.d.mu.Unlock()
 }
 
-// Operations in a buffer.
+// The operation codes in a buffer of changes.
 const (
 	opPut = iota
 	opDelete

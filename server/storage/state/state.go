@@ -1,8 +1,18 @@
-// Package state stores sorted keys and values on disk: the application's state, the client table
-// and the history, in the layout of package execution. It is a thin layer on Pebble. All changes
-// are made by a Save, which is atomic.
+// Package state stores sorted keys and values on disk: the application's state, the client table and the
+// history, in the layout that package execution defines. It is a thin layer over Pebble. All changes are made
+// through a Save, which is atomic.
 //
-// The first byte of a key is its table. Each table has files of its own.
+// The first byte of a key identifies its table. Each table is stored in files of its own.
+//
+//	state.go       DB: opening, reading and fatal errors
+//	save.go        Save, which collects changes and commits them
+//	writer.go      the goroutine that writes a save's files
+//	expendable.go  recovery from damage to tables that a replica can do without
+//	room.go        disk space, and the scheduling of compactions
+//	options.go     Pebble's options
+//	tables.go      the file systems that Pebble is given
+//
+// This package is an implementation detail of the replica, not a supported API.
 package state
 
 import (
@@ -25,28 +35,45 @@ import (
 
 // Options are the arguments of Open. Dir is required.
 type Options struct {
-	FS        vfs.FS // nil: the operating system's
-	Dir       string // made if it is missing
-	MustExist bool   // it must hold a DB
-	ReadOnly  bool   // it must hold a DB, which nobody has open
-	Small     bool   // little memory and small files, for simulations
+	// FS is the file system to use. Nil means that of the operating system.
+	FS vfs.FS
+	// Dir is the database's directory. It is created if it does not exist.
+	Dir string
+	// MustExist makes it an error if Dir does not contain a database.
+	MustExist bool
+	// ReadOnly opens an existing database, which nobody else may have open, without changing it.
+	ReadOnly bool
+	// Small selects minimal memory use and small files, for simulations.
+	Small bool
 
-	Logger *slog.Logger // gets Pebble's messages, at level debug; may be nil
+	// Logger receives Pebble's messages, at debug level. It may be nil.
+	Logger *slog.Logger
 
-	// Failed gets the first error of background work, or the first damage that a reader
-	// found. The DB cannot be used after it: the replica must halt. It is called once,
-	// because Pebble reads a damaged file again and again, and from any goroutine. It must
-	// not use the DB. It may be nil.
+	// Failed receives the first error from background work, or the first damage that a reader finds. The DB is
+	// unusable afterwards, and the replica must halt. Failed is called only once, even though Pebble rereads a
+	// damaged file again and again. It may be called from any goroutine, must not use the DB, and may be nil.
 	Failed func(error)
 
-	// Expendable are tables that the replica can lose. A damaged file with keys of one such
-	// table is not a failure: all keys from its first to its last one are deleted, and Lost gets
-	// the error, unless that is nil. So the keys of these tables should increase from save to save.
+	// Expendable lists the tables that the replica can afford to lose. A damaged file whose keys all belong to one
+	// such table is not a failure. Instead, every key from the file's first to its last is deleted, and the error
+	// is passed to Lost, if that is not nil. To keep such losses small, the keys of these tables should increase
+	// from one save to the next.
 	Expendable []byte
 	Lost       func(error)
 }
 
-// DB is an open database. Any goroutine may call its methods; one at a time those of a Save.
+// DB is an open database. It owns the Pebble instance, and the directory in which unfinished saves keep their files.
+//
+// The methods of a DB, except for Close, may be called from any goroutine. Those of a Save must be called by
+// one goroutine at a time. Each open Save has a goroutine that writes its files, and Pebble runs compactions on
+// goroutines of its own. mu guards saves and open; the scheduler has its own lock.
+//
+// Data enters the database only when a Save is committed, as a set of files that Pebble ingests atomically.
+// Pebble's log is disabled and its memtables stay empty, so after a crash the database holds whole saves only.
+//
+// Pebble reports a fatal error by calling a logger method that must not return, while it may be holding locks.
+// The DB parks that goroutine forever and closes dead. Calls that might need those locks go through guard,
+// which returns an error instead of hanging, so that the replica can still shut down.
 type DB struct {
 	o         Options
 	fs        vfs.FS
@@ -54,25 +81,33 @@ type DB struct {
 	sizes     sizes
 	tables    sstable.WriterOptions
 	scheduler *scheduler
-	dead      chan struct{} // closed after a fatal error of Pebble
-	spare     chan []byte   // buffers of saves
-	opened    chan struct{} // opened is closed once the attempts to open Pebble are over.
-	usable    bool          // usable says whether one of them succeeded. It is set before opened is closed.
+	// dead is closed after a fatal error in Pebble.
+	dead chan struct{}
+	// spare holds empty buffers for saves to reuse.
+	spare chan []byte
+	// opened is closed once the attempts to open Pebble are over.
+	opened chan struct{}
+	// usable is set if one of those attempts succeeded. It is written before opened is closed.
+	usable bool
 
-	mu       sync.Mutex
-	saves    uint64    // made so far, for the names of their files
-	open     []*Save   // not committed and not aborted
-	once     sync.Once // for dead
-	reported sync.Once // for Failed
+	mu sync.Mutex
+	// saves counts the saves begun so far, to give their files unique names.
+	saves uint64
+	// open lists the saves that have been neither committed nor aborted.
+	open []*Save
+	// once ensures that dead is closed only once.
+	once sync.Once
+	// reported ensures that Options.Failed is called only once.
+	reported sync.Once
 	lost     lost
 }
 
-// saveDir is where the files of an unfinished save are.
+// saveDir is the subdirectory that holds the files of unfinished saves.
 const saveDir = "save"
 
-// Open opens the database in a directory, and makes both if they are missing. It removes the files
-// of an unfinished save. It fails if another process has the database open. If there must be a
-// DB and there is none, the error is fs.ErrNotExist.
+// Open opens the database in a directory, creating both if necessary, and removes the files of any unfinished
+// save. It fails if another process has the database open. If the options require an existing database and
+// there is none, the error wraps fs.ErrNotExist.
 func Open(o Options) (*DB, error) {
 	d := &DB{
 		o: o, fs: o.FS, sizes: o.sizes(),
@@ -95,7 +130,9 @@ func Open(o Options) (*DB, error) {
 		}
 	}
 	po, err := d.openPebble(true)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // a shortened file may be expendable: whoever reads it finds the damage
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		// A truncated file fails the size check, but may be expendable. Open the database without the check, and
+		// leave it to whoever reads the file to find the damage.
 		po, err = d.openPebble(false)
 	}
 	d.usable = err == nil
@@ -109,11 +146,12 @@ func Open(o Options) (*DB, error) {
 		}
 	}
 	d.tables = po.MakeWriterOptions(0, d.pebble.TableFormat())
-	d.tables.Compression = sstable.NoCompression // a save competes with batches; what is merged later is compressed
+	// A save competes with batches for the CPU, so compression is left to later compactions.
+	d.tables.Compression = sstable.NoCompression
 	return d, nil
 }
 
-// openPebble opens the database, and may check the sizes of all files before.
+// openPebble opens Pebble. If check is set, Pebble verifies the sizes of all files.
 func (d *DB) openPebble(check bool) (*pebble.Options, error) {
 	d.scheduler = newScheduler()
 	o := d.options()
@@ -124,24 +162,26 @@ func (d *DB) openPebble(check bool) (*pebble.Options, error) {
 	})
 }
 
-// errDead is returned after a fatal error of Pebble.
+// errDead is returned after a fatal error in Pebble.
 var errDead = errors.New("an error that was reported before ended the database")
 
-// unopened explains why Pebble could not open the database.
+// unopened converts Pebble's failure to open the database into the error that Open returns.
 func (d *DB) unopened(err error) error {
 	err = plain(err)
-	if _, named := errors.AsType[*file.DamageError](err); !named && (pebble.IsCorruptionError(err) || errors.Is(err, fs.ErrNotExist)) { // a file is missing
+	// A missing file counts as damage too.
+	if _, named := errors.AsType[*file.DamageError](err); !named &&
+		(pebble.IsCorruptionError(err) || errors.Is(err, fs.ErrNotExist)) {
 		err = file.Damaged(d.o.Dir, "%w", err)
 	}
 	return fmt.Errorf("state: %w", err)
 }
 
-// damaged describes a damaged file in one line. Pebble's own text has stack traces.
+// damaged describes a damaged file in one line, without the stack traces that Pebble's own message has.
 func damaged(info *pebble.DataCorruptionInfo) error {
 	return &file.DamageError{Path: info.Path, Found: info.Details}
 }
 
-// plain returns damaged if err is about a damaged file, else err.
+// plain returns the result of damaged if err is about a damaged file, and err itself otherwise.
 func plain(err error) error {
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
 		return damaged(info)
@@ -149,8 +189,8 @@ func plain(err error) error {
 	return err
 }
 
-// guard calls f, unless the database is dead. After a fatal error of Pebble f does not return, so
-// guard does: see Fatalf. Pebble's locks are held forever then.
+// guard calls f, unless the database is dead. If Pebble hits a fatal error, f may never return (see logger.Fatalf) and
+// Pebble's locks stay held forever, so guard runs f on another goroutine and returns errDead in that case.
 func (d *DB) guard(f func() error) error {
 	select {
 	case <-d.dead:
@@ -167,8 +207,9 @@ func (d *DB) guard(f func() error) error {
 	}
 }
 
-// clean removes the files of an unfinished save. It is called before Pebble opens, which must write: on a
-// full disk these files may be the only space. Package storage has locked the directory above.
+// clean removes the files of unfinished saves. It runs before Pebble is opened, because Pebble has to write
+// when it opens, and on a full disk these files may be the only space to be had. This is safe without Pebble's
+// lock, because package storage has locked the parent directory.
 func (d *DB) clean() error {
 	dir := d.fs.PathJoin(d.o.Dir, saveDir)
 	names, err := d.fs.List(dir)
@@ -181,7 +222,7 @@ func (d *DB) clean() error {
 	return err
 }
 
-// Get reads one key. The value is a copy.
+// Get returns a copy of the value of a key, and reports whether the key exists.
 func (d *DB) Get(key []byte) (value []byte, ok bool, err error) {
 	v, closer, err := d.pebble.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
@@ -200,7 +241,7 @@ func (d *DB) Get(key []byte) (value []byte, ok bool, err error) {
 	return nil, false, nil
 }
 
-// Empty reports whether no save was ever committed.
+// Empty reports whether the database contains no keys, as is the case until the first save is committed.
 func (d *DB) Empty() (bool, error) {
 	empty := true
 	err := d.Scan([]byte{0}, []byte{0xff}, func(_, _ []byte) error {
@@ -213,11 +254,11 @@ func (d *DB) Empty() (bool, error) {
 	return empty, err
 }
 
-// errEnough ends a scan.
+// errEnough ends a scan early.
 var errEnough = errors.New("enough")
 
-// Scan calls f for every key in [from, to), in order. Key and value are valid until f returns. An
-// error of f ends the scan and is returned.
+// Scan calls f for every key in [from, to), in order. The key and value are valid only until f returns. If f
+// returns an error, Scan stops and returns that error.
 func (d *DB) Scan(from, to []byte, f func(key, value []byte) error) error {
 	for {
 		done, err := d.scan(from, to, f)
@@ -235,7 +276,8 @@ func (d *DB) Scan(from, to []byte, f func(key, value []byte) error) error {
 	}
 }
 
-// scan reports whether Scan must return the error: it is that of f, not of the disk.
+// scan makes one pass for Scan. done is set if the error came from f rather than from the disk, in which case
+// Scan must return it.
 func (d *DB) scan(from, to []byte, f func(key, value []byte) error) (done bool, err error) {
 	it, err := d.pebble.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
@@ -277,7 +319,7 @@ func (d *DB) Close() error {
 	return nil
 }
 
-// fail reports the first error to Options.Failed, and returns the error.
+// fail passes err to Options.Failed if it is the first error, and returns it.
 func (d *DB) fail(err error) error {
 	if d.o.Failed != nil {
 		d.reported.Do(func() { d.o.Failed(err) })
@@ -285,21 +327,22 @@ func (d *DB) fail(err error) error {
 	return err
 }
 
-// logger receives the messages of Pebble.
+// logger receives Pebble's log messages.
 type logger struct{ d *DB }
 
-// Infof and Errorf implement pebble.Logger.
+// Infof implements pebble.Logger.
 func (l *logger) Infof(format string, args ...any) {
 	if log := l.d.o.Logger; log != nil && log.Enabled(context.Background(), slog.LevelDebug) {
 		log.Debug("pebble: " + fmt.Sprintf(format, args...))
 	}
 }
 
-// Errorf gets errors that Pebble can handle.
+// Errorf implements pebble.Logger. It is called for errors that Pebble can handle itself.
 func (l *logger) Errorf(format string, args ...any) { l.Infof(format, args...) }
 
-// Fatalf must not return: Pebble calls it when it cannot continue, for example after a failed write
-// of its manifest. The goroutine stays here, with the locks that it holds.
+// Fatalf implements pebble.Logger. Pebble calls it when it cannot continue, for example after failing to write
+// its manifest, and it must not return. The calling goroutine therefore blocks here forever, along with any
+// locks that it holds.
 func (l *logger) Fatalf(format string, args ...any) {
 	_ = l.d.fail(fmt.Errorf("state: fatal error of pebble: "+format, args...))
 	l.d.once.Do(func() { close(l.d.dead) })

@@ -13,8 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// open opens a database, and closes it at the end of the test. What it reports
-// fails the test.
+// open opens a database, and closes it at the end of the test. Any failure that the database reports fails the test.
 func open(t *testing.T, fs vfs.FS) *DB {
 	t.Helper()
 	d, err := Open(Options{FS: fs, Dir: "db", Small: true, Failed: func(err error) { t.Error(err) }})
@@ -45,7 +44,7 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-// put commits a save of the given keys and values, by turns.
+// put commits a save of the given pairs, which alternate between keys and values.
 func put(t *testing.T, d *DB, pairs ...string) {
 	t.Helper()
 	s := begin(t, d)
@@ -55,7 +54,7 @@ func put(t *testing.T, d *DB, pairs ...string) {
 	must(t, s.Commit())
 }
 
-// content is all that a database holds.
+// content returns all keys and values in a database, as text.
 func content(t *testing.T, d *DB) string {
 	t.Helper()
 	var b strings.Builder
@@ -111,8 +110,7 @@ func TestAnAbortedSaveLeavesNothing(t *testing.T) {
 	put(t, d, "a", "newer")
 }
 
-// TestARangeIsDeletedAsItWasBeforeTheSave: what the same save puts into the range
-// stays, in however many files it is.
+// Keys that a save puts into a range that it has deleted must survive, however many files they span.
 func TestARangeIsDeletedAsItWasBeforeTheSave(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	key := func(i int) []byte { return binary.BigEndian.AppendUint32([]byte("a"), uint32(i)) }
@@ -166,8 +164,8 @@ func TestARangeIsDeletedAsItWasBeforeTheSave(t *testing.T) {
 	}
 }
 
-// TestASaveThatOnlyRemovesKeepsAFarRangeApart: in one save with the newest keys, the file
-// that removes the oldest would reach to them, and all between would be written again.
+// The oldest keys are deleted in a save of their own. If that save also wrote the newest keys, its file would
+// span the whole table, and a compaction would rewrite everything in between.
 func TestASaveThatOnlyRemovesKeepsAFarRangeApart(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	key := func(i int) []byte { return fmt.Appendf(nil, "a%04d", i) }
@@ -213,7 +211,7 @@ func TestKeysOfATableMustRise(t *testing.T) {
 			if err := errors.Join(wrong(s), s.Commit()); err == nil {
 				t.Fatal("committed")
 			}
-			put(t, d, "a", "v") // the next one can begin
+			put(t, d, "a", "v") // the next save still works
 			if got := content(t, d); got != "a=v " {
 				t.Fatal(got)
 			}
@@ -267,13 +265,15 @@ func TestAScanEndsWithTheErrorOfItsReader(t *testing.T) {
 	put(t, d, "a", "1", "b", "2")
 	enough := errors.New("enough")
 	seen := 0
-	if err := d.Scan([]byte("a"), []byte("z"), func(_, _ []byte) error { seen++; return enough }); !errors.Is(err, enough) || seen != 1 {
+	if err := d.Scan([]byte("a"), []byte("z"), func(_, _ []byte) error {
+		seen++
+		return enough
+	}); !errors.Is(err, enough) || seen != 1 {
 		t.Fatalf("%v after %d", err, seen)
 	}
 }
 
-// TestADamagedFileOfAnExpendableTableCostsOnlyWhatItHeld: whoever reads gets the rest, and
-// so does a compaction.
+// Both readers and compactions still get all the data outside the damaged file.
 func TestADamagedFileOfAnExpendableTableCostsOnlyWhatItHeld(t *testing.T) {
 	for _, test := range []struct {
 		expendable   string
@@ -319,7 +319,7 @@ func TestADamagedFileOfAnExpendableTableCostsOnlyWhatItHeld(t *testing.T) {
 	}
 }
 
-// TestACompactionGoesOnWithoutADamagedFile of an expendable table.
+// The damaged file in this test belongs to an expendable table.
 func TestACompactionGoesOnWithoutADamagedFile(t *testing.T) {
 	mem := vfs.NewMem()
 	d, err := Open(Options{FS: mem, Dir: "db", Small: true})
@@ -329,10 +329,13 @@ func TestACompactionGoesOnWithoutADamagedFile(t *testing.T) {
 	must(t, d.Close())
 	harm(t, mem, name, 100)
 	lost := make(chan error, 1)
-	d, err = Open(Options{FS: mem, Dir: "db", Small: true, Expendable: []byte("b"), Failed: func(err error) { t.Error(err) }, Lost: func(err error) { lost <- err }})
+	d, err = Open(Options{
+		FS: mem, Dir: "db", Small: true, Expendable: []byte("b"), Failed: func(err error) { t.Error(err) },
+		Lost: func(err error) { lost <- err },
+	})
 	must(t, err)
-	d.scheduler.begin()                                                // as the first save does
-	_ = d.pebble.Compact(t.Context(), []byte("b"), []byte("c"), false) // may meet the damage
+	d.scheduler.begin()                                                // as the first save would
+	_ = d.pebble.Compact(t.Context(), []byte("b"), []byte("c"), false) // this may run into the damage
 	if err := <-lost; !strings.Contains(err.Error(), name+" is damaged") {
 		t.Error(err)
 	}
@@ -340,7 +343,7 @@ func TestACompactionGoesOnWithoutADamagedFile(t *testing.T) {
 	must(t, d.pebble.Compact(t.Context(), []byte("a"), []byte("z"), false), d.Close())
 }
 
-// fileOf is the newest file with keys of a table, and its first key.
+// fileOf returns the name and first key of the newest file that holds keys of a table.
 func fileOf(t *testing.T, d *DB, table byte) (name string, first []byte) {
 	t.Helper()
 	levels, err := d.pebble.SSTables()
@@ -355,7 +358,7 @@ func fileOf(t *testing.T, d *DB, table byte) (name string, first []byte) {
 	return name, first
 }
 
-// TestNoFileHasKeysOfTwoTables: else damage of one would cost the other.
+// If two tables shared a file, damage to one would also cost data from the other.
 func TestNoFileHasKeysOfTwoTables(t *testing.T) {
 	d, err := Open(Options{FS: vfs.NewMem(), Dir: "db", Small: true})
 	must(t, err)
@@ -379,17 +382,17 @@ func TestNoFileHasKeysOfTwoTables(t *testing.T) {
 	must(t, d.Close())
 }
 
-// Metrics are sizes and counts of a database.
+// Metrics holds sizes and counts that describe a database.
 type Metrics struct {
-	DiskBytes      uint64 // of all files
+	DiskBytes      uint64 // total size of all files
 	Files          int
-	Saves          uint64 // committed since Open
-	CompactedBytes uint64 // written by compactions since Open
-	Debt           uint64 // bytes that compactions have before them, roughly
-	ReadAmp        int    // files that a read may look at
+	Saves          uint64 // saves committed since Open
+	CompactedBytes uint64 // bytes written by compactions since Open
+	Debt           uint64 // estimated bytes that remain to be compacted
+	ReadAmp        int    // number of files that a read may have to consult
 }
 
-// Metrics returns those of d.
+// Metrics returns the current metrics of d.
 func (d *DB) Metrics() Metrics {
 	p := d.metrics()
 	m := Metrics{DiskBytes: p.DiskSpaceUsage(), Saves: p.Ingest.Count, Debt: p.Compact.EstimatedDebt, ReadAmp: p.ReadAmp()}

@@ -13,23 +13,23 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// tableFS is the operating system's file system, but writes tables past the page cache and with
-// pauses. A goroutine with many short system calls keeps its processor, because each one ends
-// before Go's monitor takes the processor away: with GOMAXPROCS=1 the replica stopped for 150 ms
-// at each save.
+// tableFS is the operating system's file system, except that it writes sstables past the page cache and with
+// pauses. The pauses are needed because a goroutine that makes many short system calls keeps its processor:
+// each call ends before the Go runtime's monitor would take the processor away. Without them, a replica with
+// GOMAXPROCS=1 stalled for 150 ms on every save.
 type tableFS struct {
 	vfs.FS
 	disk *file.Disk
 }
 
-// osFS returns the operating system's file system.
+// osFS returns the operating system's file system, wrapped in a tableFS.
 func osFS() vfs.FS { return tableFS{vfs.Default, file.OS()} }
 
-// lookFS is a file system for a database that is open for reading only.
+// lookFS is the file system of a read-only database.
 type lookFS struct{ vfs.FS }
 
-// Lock implements vfs.FS. It succeeds without a lock if the file is missing or cannot be locked by
-// this user, because a reader must not make it.
+// Lock implements vfs.FS. A reader must not create the lock file, so Lock succeeds without taking a lock if the
+// file is missing or this user cannot lock it.
 func (l lookFS) Lock(name string) (io.Closer, error) {
 	_, err := l.Stat(name)
 	if err == nil {
@@ -47,7 +47,7 @@ func (l lookFS) Lock(name string) (io.Closer, error) {
 const (
 	tableExt = ".sst"
 
-	paceBytes = 64 << 10 // written between two pauses
+	paceBytes = 64 << 10 // bytes written between two pauses
 	pace      = 100 * time.Microsecond
 )
 
@@ -63,11 +63,11 @@ func (t tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, 
 	return &tableFile{File: f, stream: s}, nil
 }
 
-// tableFile is a table that is being written, by one goroutine.
+// tableFile is an sstable that is being written. It is not safe for concurrent use.
 type tableFile struct {
 	vfs.File
 	stream *file.Stream
-	since  int // bytes since the last pause
+	since  int // bytes written since the last pause
 }
 
 func (f *tableFile) Write(b []byte) (int, error) {

@@ -17,31 +17,41 @@ import (
 
 // writer writes the files of a save.
 type writer struct {
-	d       *DB
-	id      uint64
-	tables  [256]*table
-	paths   []string
-	emptied []pebble.KeyRange     // deleted ranges without new keys
-	err     atomic.Pointer[error] // the first one
-	ended   chan struct{}         // closed by run
+	d      *DB
+	id     uint64
+	tables [256]*table
+	paths  []string
+	// emptied lists the deleted ranges in which the save has put no new keys.
+	emptied []pebble.KeyRange
+	// err is the first error that the save encountered, or nil.
+	err atomic.Pointer[error]
+	// ended is closed when run returns.
+	ended chan struct{}
 }
 
-// table writes one table. A deleted range is open until a key after it arrives, or its file ends.
+// table is the state for writing one table. A deleted range stays open until a key beyond it arrives or the
+// table's last file is finished.
 type table struct {
-	w        *sstable.Writer // nil: there is no open file
-	size     int             // of the file
-	last     []byte          // key, or start of a range
-	ranged   bool            // last is the start of a range: the same key may follow
-	from, to []byte          // the open range; to nil: none
-	refilled bool            // the open range has new keys
+	// w writes the current file. It is nil if no file is open.
+	w *sstable.Writer
+	// size is the approximate size of the current file, in bytes.
+	size int
+	// last is the most recent key, or the start of the most recent range.
+	last []byte
+	// ranged is set if last is the start of a range, in which case the same key may follow.
+	ranged bool
+	// from and to are the bounds of the open range. to is nil if there is none.
+	from, to []byte
+	// refilled is set if the save has written keys within the open range.
+	refilled bool
 }
 
 func newWriter(d *DB, id uint64) *writer { return &writer{d: d, id: id, ended: make(chan struct{})} }
 
-// errDropped ends the writer of a save that was aborted.
+// errDropped stops the writer of an aborted save.
 var errDropped = errors.New("the save was dropped")
 
-// fail ends the save with an error, if err is one, and returns the first one.
+// fail fails the save with err, unless err is nil, and returns the save's first error, if any.
 func (w *writer) fail(err error) error {
 	if err != nil {
 		err = fmt.Errorf("state: %w", err)
@@ -57,7 +67,7 @@ func (w *writer) failed() error {
 	return nil
 }
 
-// run applies changes until the queue is closed, and finishes the files.
+// run applies changes until the queue is closed, and then finishes the files.
 func (w *writer) run(work <-chan []byte) {
 	defer close(w.ended)
 	for buf := range work {
@@ -78,7 +88,7 @@ func (w *writer) run(work <-chan []byte) {
 	}
 }
 
-// apply makes the changes in a buffer.
+// apply writes the changes in a buffer.
 func (w *writer) apply(buf []byte) error {
 	for len(buf) > 0 {
 		op := buf[0]
@@ -113,7 +123,7 @@ func (w *writer) change(op byte, key, value []byte) error {
 	return nil
 }
 
-// at prepares the table for a key, which must be above the last one.
+// at returns the table for a key, ready for that key to be written. The key must be above the table's previous one.
 func (w *writer) at(key []byte) (*table, error) {
 	t := w.tables[key[0]]
 	if t == nil {
@@ -143,7 +153,7 @@ func (w *writer) at(key []byte) (*table, error) {
 	return t, nil
 }
 
-// closeRange writes the open range up to a key. The rest of the range stays open.
+// closeRange writes the deletion of the open range as far as the key to. Any remainder of the range stays open.
 func (w *writer) closeRange(t *table, to []byte) error {
 	if err := t.w.DeleteRange(t.from, to); err != nil {
 		return err
@@ -159,8 +169,8 @@ func (w *writer) closeRange(t *table, to []byte) error {
 	return nil
 }
 
-// syncEvery is how many bytes of a file are written between two syncs, so that neither the last
-// sync nor that of the write-ahead log must wait for the whole file.
+// syncEvery is the number of bytes written to a file between syncs. Syncing as the file grows means that
+// neither its final sync nor a sync of the write-ahead log has to wait for the whole file.
 const syncEvery = 512 << 10
 
 func (w *writer) begin(t *table) error {
@@ -175,7 +185,7 @@ func (w *writer) begin(t *table) error {
 	return nil
 }
 
-// saveFile is a file whose writes fail once the save has failed or is aborted.
+// saveFile is a file whose writes fail once the save has failed or been aborted.
 type saveFile struct {
 	objstorage.Writable
 	w *writer
@@ -189,8 +199,8 @@ func (f *saveFile) Write(b []byte) error {
 	return f.Writable.Write(b)
 }
 
-// finish closes and syncs the file of a table. next is the first key of the table's next file, or
-// nil.
+// finish syncs and closes the current file of a table. next is the first key of the table's next file, or nil
+// if this is the last one.
 func (w *writer) finish(t *table, next []byte) error {
 	if t.to != nil {
 		if next == nil {
@@ -205,15 +215,15 @@ func (w *writer) finish(t *table, next []byte) error {
 	return sst.Close()
 }
 
-// drop removes the files of a save that has failed. run must have ended.
+// drop removes the files of a failed or aborted save. run must have returned.
 func (w *writer) drop() {
 	for _, t := range w.tables {
 		if t != nil && t.w != nil {
-			_ = t.w.Close() // an error: see saveFile
+			_ = t.w.Close() // this is expected to fail; see saveFile
 			t.w = nil
 		}
 	}
 	for _, path := range w.paths {
-		_ = w.d.fs.Remove(path) // Open removes it otherwise
+		_ = w.d.fs.Remove(path) // if this fails, the next Open removes the file
 	}
 }

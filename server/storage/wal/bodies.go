@@ -12,41 +12,51 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// Bodies finds the bodies of batches in the log, so that the history need not store them again. A
-// segment with a body that Find returned is kept for the history, until Keep. Many goroutines may
-// use it, also while the log is closed.
+// Bodies is an index of the batch bodies in the log, which lets the history refer to them instead of storing a
+// second copy. Once Find has returned a location in a segment, that segment is kept for the history until a
+// call to Keep omits it. Bodies is safe for concurrent use, even while the log is closed.
 type Bodies struct {
 	fs  file.FS
 	dir string
 
-	mu     sync.Mutex
-	above  uint64                 // Find is called for batches above this number only
-	places map[crypto.Digest]body // of these batches
-	shares map[uint64]share       // by segment
-	kept   map[uint64]bool        // segments that the history needs
-	f      file.File              // of the segment that was read last
-	of     uint64
+	// mu guards the fields below.
+	mu sync.Mutex
+	// above is a sequence number. Find is only called for batches above it.
+	above uint64
+	// places holds the locations of the bodies of those batches, by digest.
+	places map[crypto.Digest]body
+	// shares records how much of each segment consists of bodies, by segment number.
+	shares map[uint64]share
+	// kept is the set of segments that the history needs.
+	kept map[uint64]bool
+	// f is the open file of the segment that was read last, or nil, and of is the number of that segment.
+	f  file.File
+	of uint64
 }
 
-// body is the place of the body of batch n, whose bytes are contiguous.
+// body is the location of the body of batch n. A body is stored contiguously.
 type body struct {
 	n, segment uint64
-	offset     int64 // in the file
+	offset     int64 // byte offset in the segment's file
 }
 
-// share counts the bytes of bodies, and all used bytes, of a segment.
+// share holds the number of bytes that bodies occupy in a segment, and the total number of bytes in use.
 type share struct{ bodies, used int64 }
 
-// dense reports whether a segment is worth keeping: three quarters of it are bodies. With small
-// batches most of it is votes and padding, and the history stores the bodies itself.
+// dense reports whether a segment is worth keeping for the history, which it is if at least three quarters of
+// its used bytes are bodies. With small batches, a segment is mostly votes and padding, so the history stores
+// the bodies itself.
 func (s share) dense() bool { return s.bodies > 0 && 4*s.bodies >= 3*s.used }
 
 // NewBodies returns a Bodies for the log in dir.
 func NewBodies(fsys file.FS, dir string) *Bodies {
-	return &Bodies{fs: fsys, dir: dir, places: make(map[crypto.Digest]body), shares: make(map[uint64]share), kept: make(map[uint64]bool)}
+	return &Bodies{
+		fs: fsys, dir: dir, places: make(map[crypto.Digest]body), shares: make(map[uint64]share), kept: make(map[uint64]bool),
+	}
 }
 
-// Find returns the place of a body, if its segment is dense, and keeps the segment.
+// Find returns the location of the body with digest d, and marks its segment as kept. It reports false if the
+// body is unknown, or if its segment is neither dense nor already kept.
 func (b *Bodies) Find(d crypto.Digest) (segment uint64, offset int64, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -58,13 +68,14 @@ func (b *Bodies) Find(d crypto.Digest) (segment uint64, offset int64, ok bool) {
 	return x.segment, x.offset, true
 }
 
-// Keep sets the segments that the history needs. Find will not be called for batches up to n any
-// more.
+// Keep replaces the set of segments that the history needs. The caller promises not to call Find again for
+// batches up to n.
 func (b *Bodies) Keep(segments []uint64, n uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.above = max(b.above, n)
-	for d, x := range b.places { //maporder: each by itself
+	// Forget the locations that Find will no longer be asked for.
+	for d, x := range b.places { //maporder: each entry is handled independently
 		if x.n <= b.above {
 			delete(b.places, d)
 		}
@@ -76,7 +87,7 @@ func (b *Bodies) Keep(segments []uint64, n uint64) {
 	b.close()
 }
 
-// Read reads a body. If its segment is not kept, it may have been overwritten.
+// Read fills body with the bytes at the given location. If the segment is not kept, they may have been overwritten.
 func (b *Bodies) Read(segment uint64, offset int64, body []byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -98,7 +109,8 @@ func (b *Bodies) Read(segment uint64, offset int64, body []byte) error {
 	return nil
 }
 
-// open opens a segment. The log may rename it once, meanwhile, so it tries both names.
+// open opens a segment for reading. The log may concurrently rename it from .log to .history, so open tries
+// both names, in that order.
 func (b *Bodies) open(segment uint64) (err error) {
 	b.close()
 	o := Options{Dir: b.dir}
@@ -124,13 +136,13 @@ func (b *Bodies) Close() {
 
 func (b *Bodies) close() {
 	if b.f != nil {
-		_ = b.f.Close() // it was only read
+		_ = b.f.Close() // the file was only read
 		b.f = nil
 	}
 }
 
-// retire reports whether the history needs a segment that the log does not need any more. If not, Find
-// returns no place in it from now on.
+// retire reports whether the history still needs a segment that the log has finished with. If it does not, Find
+// returns no further locations in that segment.
 func (b *Bodies) retire(segment uint64) bool {
 	if b == nil {
 		return false
@@ -141,8 +153,9 @@ func (b *Bodies) retire(segment uint64) bool {
 	return b.kept[segment]
 }
 
-// fills reports whether bodies fill the log at present: a segment, or the one before it, is dense. The
-// first frames of a segment say little about it.
+// fills reports whether the log is currently being filled mostly with bodies, that is, whether the given
+// segment or the one before it is dense. The previous segment counts because the first few frames of a new one
+// say little about the load.
 func (b *Bodies) fills(segment uint64) bool {
 	if b == nil {
 		return false
@@ -152,7 +165,7 @@ func (b *Bodies) fills(segment uint64) bool {
 	return b.shares[segment].dense() || segment > 0 && b.shares[segment-1].dense()
 }
 
-// note adds the bodies of a durable frame, the last one of a segment.
+// note indexes the bodies of a durable frame, which must be the latest frame of seg.
 func (b *Bodies) note(seg *segment, bodies []bodyAt) {
 	if b == nil {
 		return
@@ -170,15 +183,18 @@ func (b *Bodies) note(seg *segment, bodies []bodyAt) {
 	b.shares[seg.number] = s
 }
 
-// bodyAt is a body in a frame.
+// bodyAt describes a body within a frame.
 type bodyAt struct {
 	digest crypto.Digest
 	n      uint64
-	offset int64 // of its first byte: first in the frame, then in the file
+	// offset is the position of the body's first byte. Append computes it relative to the frame, and converts it
+	// to a file offset once the frame has been written.
+	offset int64
 	size   int64
 }
 
-// bodyBefore returns the body of a record that ends at an offset. The body is its last field.
+// bodyBefore returns the position of the body in a record whose encoding ends at offset end. This works because
+// the body is the last field. It reports false if the record has no body.
 func bodyBefore(end int64, r *consensus.Record) (x bodyAt, ok bool) {
 	if r.Batch == nil {
 		return x, false
@@ -187,7 +203,7 @@ func bodyBefore(end int64, r *consensus.Record) (x bodyAt, ok bool) {
 	return bodyAt{digest: r.Digest, n: r.N, offset: end - size, size: size}, true
 }
 
-// RecycleHistory recycles the segments that the history does not need any more.
+// RecycleHistory recycles the segments that the history no longer needs.
 func (l *Log) RecycleHistory() error {
 	if err := l.usable(); err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file/crashfs"
 )
 
-// historian is a history that rests on a log: it says of each batch where its body is.
+// historian stands in for the history. It remembers where in the log the body of each batch is.
 type historian struct {
 	*Bodies
 	o        Options
@@ -19,7 +19,7 @@ type historian struct {
 	segments []uint64
 }
 
-// largeBody is the size of an operation of which three fill a segment.
+// largeBody is an operation size, in bytes, at which three batches fill a segment.
 const largeBody = 30_000
 
 func newHistorian(d *crashfs.Disk) *historian {
@@ -28,7 +28,7 @@ func newHistorian(d *crashfs.Disk) *historian {
 	return h
 }
 
-// save notes where the log has the bodies of the batches in [from, to).
+// save records the locations of the bodies of the batches in [from, to).
 func (h *historian) save(from, to uint64, size int) {
 	for n := from; n < to; n++ {
 		if segment, offset, ok := h.Find(batch(n, size).Digest); ok {
@@ -41,7 +41,7 @@ func (h *historian) save(from, to uint64, size int) {
 	h.Keep(h.segments, to-1)
 }
 
-// missing gives the batches whose bodies are not where they were.
+// missing returns the numbers of the batches whose bodies can no longer be read from their recorded locations.
 func (h *historian) missing(size int) (list []uint64) {
 	for n, x := range h.at { //maporder: sorted below
 		want := batch(n, size).Body
@@ -69,8 +69,8 @@ func names(t testing.TB, d *crashfs.Disk, suffix string) (list []string) {
 	return slices.DeleteFunc(all, func(name string) bool { return !strings.HasSuffix(name, suffix) })
 }
 
-// TestSegmentsStayAsLongAsTheHistoryNeedsTheirBodies, also when the log needs them no more,
-// and is opened again. Then they are written again.
+// A segment stays while the history needs it, even after the log has released it and been reopened. Once the
+// history has finished with it, it becomes a spare.
 func TestSegmentsStayAsLongAsTheHistoryNeedsTheirBodies(t *testing.T) {
 	const size = largeBody
 	d := crashfs.New()
@@ -110,8 +110,8 @@ func TestSegmentsStayAsLongAsTheHistoryNeedsTheirBodies(t *testing.T) {
 	}
 }
 
-// TestSegmentsOfSmallBatchesGo: most of them is votes and padding, and the history has less
-// to keep without them.
+// Segments of small batches are mostly votes and padding, so it takes less space for the history to store the
+// bodies itself.
 func TestSegmentsOfSmallBatchesGo(t *testing.T) {
 	d := crashfs.New()
 	h := newHistorian(d)
@@ -125,8 +125,7 @@ func TestSegmentsOfSmallBatchesGo(t *testing.T) {
 	}
 }
 
-// TestASegmentThatBodiesWillFillIsNotFilledWithZerosFirst: its first frames, votes here, are not
-// what decides.
+// The decision must not rest on the first frames of the current segment, which are only votes in this test.
 func TestASegmentThatBodiesWillFillIsNotFilledWithZerosFirst(t *testing.T) {
 	for _, tt := range []struct {
 		size   int
@@ -147,7 +146,7 @@ func TestASegmentThatBodiesWillFillIsNotFilledWithZerosFirst(t *testing.T) {
 	}
 }
 
-// TestACrashLosesNoBodyThatTheHistoryNeeds, whatever the log was doing.
+// The test crashes at every disk operation of the log in turn.
 func TestACrashLosesNoBodyThatTheHistoryNeeds(t *testing.T) {
 	const size = largeBody
 	ops, held := 0, 0
@@ -170,7 +169,7 @@ func TestACrashLosesNoBodyThatTheHistoryNeeds(t *testing.T) {
 						return err
 					}
 				}
-				if n == 12 { // the first ones are trimmed
+				if n == 12 { // trim the oldest batches from the history
 					for k := range uint64(5) {
 						delete(h.at, k)
 					}

@@ -14,7 +14,8 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file/crashfs"
 )
 
-// crashAt makes power fail at the operation with this index, and notes it.
+// crashAt makes the power fail during the operation with the given index. That operation is stored in the
+// returned Op when it happens.
 func crashAt(d *crashfs.Disk, index int) *crashfs.Op {
 	at := &crashfs.Op{}
 	count := 0
@@ -36,11 +37,11 @@ func offsets(first, last, step int64) (list []int64) {
 	return append(list, last)
 }
 
-// scriptEnd is the number that the script of these tests reaches. It rolls some
-// ten times, and writes segments again from the fourth one on.
+// scriptEnd is the last sequence number in the script that these tests run. The script starts about ten
+// segments, and reuses old files from the fourth segment on.
 const scriptEnd = 36
 
-// life runs the script on a new disk up to the end, or until power fails.
+// life runs the script on a new disk until it ends or the power fails.
 func life(d *crashfs.Disk) (*script, error) {
 	s := &script{}
 	r, err := open(options(d))
@@ -62,8 +63,7 @@ func (s *script) clone() *script {
 	return &c
 }
 
-// reopens opens what a crash left and holds it against the script, which may
-// then go on.
+// reopens opens the log that a crash left behind and checks it against the script, which can then continue.
 func (s *script) reopens(d *crashfs.Disk) (*Log, error) {
 	r, err := open(options(d))
 	if err != nil {
@@ -72,7 +72,7 @@ func (s *script) reopens(d *crashfs.Disk) (*Log, error) {
 	return r.log, s.check(r)
 }
 
-// goesOn appends some more, over the end of a segment, and releases.
+// goesOn appends enough further records to cross into a new segment, and releases old ones.
 func (s *script) goesOn(l *Log, seed uint64) error {
 	return s.live(l, rand.New(rand.NewPCG(seed, 1)), 100, 105)
 }
@@ -93,7 +93,7 @@ func cuts(op crashfs.Op, index uint64) map[string]crashfs.Power {
 	return all
 }
 
-// allCuts returns the ways in which an operation that is under way may come out.
+// allCuts returns a range of possible outcomes for an interrupted operation, by name.
 func allCuts(op crashfs.Op, seed uint64) map[string]crashfs.Power {
 	all := map[string]crashfs.Power{"nothing": {}, "everything": crashfs.Everything()}
 	for i := range uint64(6) {
@@ -102,7 +102,10 @@ func allCuts(op crashfs.Op, seed uint64) map[string]crashfs.Power {
 	if op.Kind != crashfs.Write {
 		return all
 	}
-	for _, n := range []int{1, checksumAt + 2, counterAt + 8, headerSize - 1, headerSize, headerSize + 1, 511, 512, 4095, 4096, 4097, int(op.Size) - 1} {
+	for _, n := range []int{
+		1, checksumAt + 2, counterAt + 8, headerSize - 1, headerSize, headerSize + 1, 511, 512, 4095, 4096, 4097,
+		int(op.Size) - 1,
+	} {
 		all[fmt.Sprintf("%d bytes", n)] = crashfs.Prefix(true, n)
 	}
 	return all
@@ -165,15 +168,15 @@ func TestASecondCrashWhileTheLogComesBack(t *testing.T) {
 	}
 }
 
-// class is a kind of write. recycled: old frames are below it.
+// class is a category of write. recycled is set if the write overwrites old frames.
 type class struct {
 	kind     kind
 	blocks   int64
 	recycled bool
 }
 
-// TestACrashAtEveryByteOfAWrite cuts one write of each kind behind every one of
-// its bytes. By default it cuts behind every byte of the header and a sample of the others.
+// TestACrashAtEveryByteOfAWrite interrupts one write of each class after each of its bytes. Unless long tests
+// are enabled, it covers every byte of the header but only a sample of the rest.
 func TestACrashAtEveryByteOfAWrite(t *testing.T) {
 	done := map[class]bool{}
 	for ops := 0; ; ops++ {
@@ -199,7 +202,7 @@ func TestACrashAtEveryByteOfAWrite(t *testing.T) {
 		done[c] = true
 		h, err := parseHeader(frame)
 		must(t, err)
-		end := int64(headerSize + h.length) // padding alone changes nothing behind it
+		end := int64(headerSize + h.length) // a cut in the padding would add nothing new
 		for _, n := range append(offsets(0, headerSize-1, 1), offsets(headerSize, end, longtest.Pick[int64](97, 1))...) {
 			then := s.clone()
 			if _, err := then.reopens(d.Copy().Crash(crashfs.Prefix(true, int(n)))); err != nil {
@@ -217,8 +220,8 @@ func TestACrashAtEveryByteOfAWrite(t *testing.T) {
 	}
 }
 
-// TestOldFramesAreNotTakenForNewOnes has a spare whose old frames begin just
-// where the next one would, after a crash at each write into it.
+// TestOldFramesAreNotTakenForNewOnes reuses spares in which an old frame starts exactly where the next frame
+// would, and crashes after each write to them.
 func TestOldFramesAreNotTakenForNewOnes(t *testing.T) {
 	d := crashfs.New()
 	s := &script{}
@@ -235,7 +238,7 @@ func TestOldFramesAreNotTakenForNewOnes(t *testing.T) {
 		t.Fatalf("stats %+v", l.Stats())
 	}
 	met := 0
-	for l.last() < 8 { // two spares are written again
+	for l.last() < 8 { // until two spares have been reused
 		n++
 		must(t, s.append(l, one(n)))
 		after := d.Copy().Crash(crashfs.Power{})
@@ -255,7 +258,7 @@ func TestOldFramesAreNotTakenForNewOnes(t *testing.T) {
 	}
 }
 
-// frameAt is the header of the whole frame behind the end of a segment.
+// frameAt returns the header of the intact old frame that follows the used part of a segment.
 func frameAt(t *testing.T, d *crashfs.Disk, seg *segment) header {
 	t.Helper()
 	s := scan{l: &Log{o: options(d)}}
@@ -267,8 +270,8 @@ func frameAt(t *testing.T, d *crashfs.Disk, seg *segment) header {
 	return h
 }
 
-// TestWhatAKilledProcessLeftIsDurableOnceRead: without a loss of power the next
-// start may read what was never synced, and acts on it. It must be durable then.
+// If the process is killed without a power failure, the next start may read data that was never synced. It acts
+// on that data, so it must first make it durable.
 func TestWhatAKilledProcessLeftIsDurableOnceRead(t *testing.T) {
 	for ops := 0; ; ops++ {
 		d := crashfs.New()

@@ -16,7 +16,7 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file/crashfs"
 )
 
-// written is a disk with a log of several segments, and the script that wrote it.
+// written returns a disk with a log of several segments, the script that wrote it, and the open log.
 func written(t *testing.T) (*crashfs.Disk, *script, *Log) {
 	t.Helper()
 	d := crashfs.New()
@@ -53,7 +53,7 @@ func TestAFlippedBitInAnEarlierFrameIsDamage(t *testing.T) {
 	}
 }
 
-// lastFrameAt is where the last frame of the last segment begins.
+// lastFrameAt returns the offset of the last frame in the last segment.
 func (l *Log) lastFrameAt(t *testing.T, d *crashfs.Disk) (at int64) {
 	t.Helper()
 	seg := l.segs[len(l.segs)-1]
@@ -68,8 +68,8 @@ func (l *Log) lastFrameAt(t *testing.T, d *crashfs.Disk) (at int64) {
 	return at
 }
 
-// TestAFlippedBitInTheLastFrame takes it away, as if its write had been cut, and
-// never changes what it says.
+// A flipped bit in the last frame must drop the frame, as if its write had been interrupted. It must never
+// alter the frame's records.
 func TestAFlippedBitInTheLastFrame(t *testing.T) {
 	d, s, l := written(t)
 	last := accept(31, 1, 5000)
@@ -80,7 +80,7 @@ func TestAFlippedBitInTheLastFrame(t *testing.T) {
 		hurt := d.Copy()
 		must(t, hurt.Flip(l.o.path(seg.name()), off, 1<<(off%8)))
 		then := s.clone()
-		then.acked-- // and so not promised
+		then.acked-- // treat the last append as never acknowledged
 		then.inFlight = true
 		if _, err := then.reopens(hurt); err != nil {
 			t.Fatalf("bit at %d: %v", off, err)
@@ -104,16 +104,26 @@ func TestWhatIsMissingIsDamage(t *testing.T) {
 		file string
 		want string
 	}{
-		"the oldest segment": {func(d *crashfs.Disk) error { return d.Remove(path(first)) }, path(first), "this segment is missing: the log begins with"},
-		"one in the middle":  {func(d *crashfs.Disk) error { return d.Remove(path(l.segs[1])) }, path(l.segs[1]), "this segment is missing, "},
+		"the oldest segment": {
+			func(d *crashfs.Disk) error { return d.Remove(path(first)) }, path(first),
+			"this segment is missing: the log begins with",
+		},
+		"one in the middle": {
+			func(d *crashfs.Disk) error { return d.Remove(path(l.segs[1])) }, path(l.segs[1]), "this segment is missing, ",
+		},
 		"all segments": {func(d *crashfs.Disk) error {
 			for _, s := range l.segs {
 				must(t, d.Remove(path(s)))
 			}
 			return nil
 		}, filepath.Join(testDir, "0000000001.log"), "there is no segment, but"},
-		"the end of a segment": {func(d *crashfs.Disk) error { return truncate(d, path(last), last.size-file.Block) }, path(last), "was made with 32768 bytes, the file has 28672"},
-		"half a block":         {func(d *crashfs.Disk) error { return truncate(d, path(last), last.size-100) }, path(last), "no multiple of 4096"},
+		"the end of a segment": {
+			func(d *crashfs.Disk) error { return truncate(d, path(last), last.size-file.Block) }, path(last),
+			"was made with 32768 bytes, the file has 28672",
+		},
+		"half a block": {
+			func(d *crashfs.Disk) error { return truncate(d, path(last), last.size-100) }, path(last), "no multiple of 4096",
+		},
 		"a whole file": {func(d *crashfs.Disk) error {
 			return d.Put(path(l.segs[1]), make([]byte, first.size))
 		}, path(l.segs[0]), "but frame"},
@@ -141,8 +151,8 @@ func truncate(d *crashfs.Disk, name string, size int64) error {
 	return d.Put(name, content[:size])
 }
 
-// TestASegmentThatReplacesAnotherIsDamage mixes an older state of one file with
-// a newer one of the others.
+// TestASegmentThatReplacesAnotherIsDamage combines an old version of one segment with the current versions of
+// the others.
 func TestASegmentThatReplacesAnotherIsDamage(t *testing.T) {
 	d := crashfs.New()
 	l := mustOpen(t, d).log
@@ -154,13 +164,14 @@ func TestASegmentThatReplacesAnotherIsDamage(t *testing.T) {
 	}
 	must(t, d.Put(l.o.path(l.segs[0].name()), old))
 	_, err = open(options(d))
-	if c := corrupt(t, err); c.Offset != 2*file.Block || !strings.Contains(c.Reason, "frame 3 is not there") || !strings.Contains(c.Reason, "but frame 9 is, at 0 of data/log/0000000002.log") {
+	if c := corrupt(t, err); c.Offset != 2*file.Block || !strings.Contains(c.Reason, "frame 3 is not there") ||
+		!strings.Contains(c.Reason, "but frame 9 is, at 0 of data/log/0000000002.log") {
 		t.Errorf("%v", err)
 	}
 }
 
-// TestAFrameOfAnotherPastIsDamage puts a frame behind another frame of the same
-// counter than the one it was written behind.
+// TestAFrameOfAnotherPastIsDamage splices two diverging copies of a log, so that a frame follows a predecessor
+// with the right counter but different contents.
 func TestAFrameOfAnotherPastIsDamage(t *testing.T) {
 	d := crashfs.New()
 	must(t, mustOpen(t, d).log.Append([]consensus.Record{seen(1)}))
@@ -177,7 +188,8 @@ func TestAFrameOfAnotherPastIsDamage(t *testing.T) {
 	copy(contents[0][3*file.Block:], contents[1][3*file.Block:])
 	must(t, d.Put(name, contents[0]))
 	_, err := open(options(d))
-	if c := corrupt(t, err); c.Offset != 3*file.Block || !strings.Contains(c.Reason, "does not belong to the frame 3 before it") {
+	if c := corrupt(t, err); c.Offset != 3*file.Block ||
+		!strings.Contains(c.Reason, "does not belong to the frame 3 before it") {
 		t.Errorf("%v", err)
 	}
 }
@@ -198,8 +210,8 @@ func TestALostTailLooksLikeAnOlderLog(t *testing.T) {
 	}
 }
 
-// TestBytesOfAClientAreNoFrames has a client send what would be a later frame
-// of the log, if only it knew the log's id; and power fails in a write of it.
+// In TestBytesOfAClientAreNoFrames, a client sends bytes that would be later frames of the log if the client
+// knew the log's ID, and the power fails while they are being written.
 func TestBytesOfAClientAreNoFrames(t *testing.T) {
 	forged := make([]byte, 3*file.Block)
 	for off := 0; off < len(forged); off++ {
@@ -215,7 +227,7 @@ func TestBytesOfAClientAreNoFrames(t *testing.T) {
 		l := mustOpen(t, d).log
 		must(t, l.Append([]consensus.Record{seen(1)}))
 		rec := accept(1, 1, 5*file.Block)
-		// Wherever the encoding puts it, one forged frame begins with a block.
+		// Align the forged frames with block boundaries, wherever the encoding places the body.
 		at := strings.Index(string(appendRecords(make([]byte, headerSize), []consensus.Record{rec})), string(rec.Batch.Body))
 		op := rec.Batch.Body[len(rec.Batch.Body)-4*file.Block-200:]
 		start := file.Block - (at+len(rec.Batch.Body)-len(op))%file.Block
@@ -243,7 +255,7 @@ func TestBytesOfAClientAreNoFrames(t *testing.T) {
 	}
 }
 
-// TestAFailedWriteIsReportedAndFinal injects an error into each operation.
+// TestAFailedWriteIsReportedAndFinal injects an error into each operation in turn.
 func TestAFailedWriteIsReportedAndFinal(t *testing.T) {
 	for i, cause := range []error{syscall.ENOSPC, syscall.EIO} {
 		for at := i; ; at += 2 {
@@ -293,9 +305,8 @@ func staysFailed(t *testing.T, d *crashfs.Disk, l *Log, cause error) {
 	must(t, l.Close())
 }
 
-// FuzzOpen puts bytes over a log, with the checksum of the frame they are in made
-// right or not. Nothing may bring Open down, and what it takes it must be able to
-// take again.
+// FuzzOpen overwrites part of a log with arbitrary bytes, and optionally repairs the checksum of the affected
+// frame. Open must never panic, and a log that it accepts once must yield the same records again.
 func FuzzOpen(f *testing.F) {
 	good := func(t testing.TB) (*crashfs.Disk, *Log) {
 		d := crashfs.New()

@@ -1,31 +1,46 @@
-// Package wal is the write-ahead log of a replica: its votes, and the bodies of the batches that
-// they are for. Append writes records, and the next Open returns them in the same order. Section
-// 5 of docs/protocol.md says why no vote may be lost, docs/log-format.md describes the format.
+// Package wal implements the write-ahead log of a replica, which holds its votes and the bodies of the batches
+// that it voted for. Append writes records, and the next Open returns them in the same order. Section 5 of
+// docs/protocol.md explains why no vote may be lost, and docs/log-format.md describes the format.
+//
+// This package is an implementation detail of the replica, not a supported API.
 //
 // # Guarantees
 //
-// After a crash the log has whole appends only, in order and without a gap: all that returned,
-// and perhaps the last one that did not. Each append is one frame and one synced write of whole
-// blocks that no later write changes. Frame k has its counter k and a hash of frame k-1, and is
-// written only when frame k-1 is durable. If frame k+1 is not valid, there are two cases. Without
-// a later frame, its write was cut by the crash. Append did not return, so the frame is dropped.
-// With a later frame, frame k+1 was durable and the log is damaged: Open returns a CorruptError,
-// and the replica must not continue.
+// After a crash, the log contains only whole appends, in order and without gaps: every append that returned,
+// and possibly the one that was in progress. Each append is a single frame, stored with a single synced write
+// of whole blocks that no later write changes. Frame k carries the counter k and a hash of frame k-1, and is
+// written only once frame k-1 is durable.
 //
-// Records are durable when Open returns them. A process that was killed during a write may leave
-// a frame that can be read but was not synced, so Open writes the last frame again.
+// If frame k+1 is invalid, there are two cases. If no later frame exists, the crash interrupted its write.
+// Append cannot have returned, so the frame is dropped. If a later frame does exist, frame k+1 was once durable
+// and the log is damaged. Open then returns a CorruptError, and the replica must not continue.
+//
+// The records that Open reads are durable by the time it returns. A process that is killed during a write may
+// leave a frame that is readable but was never synced, so Open rewrites the last frame.
 //
 // # Limits
 //
-// If a device loses writes that it reported as synced, the log ends early and looks valid. So
-// does an old copy of the directory. The missing mark of a clean end proves nothing, because a
-// crash does not leave one either. But the other replicas remember the votes of this one, and
-// send them when it returns.
+// If a device loses writes that it reported as synced, the log ends early but looks valid. So does an old copy
+// of the directory. The absence of the clean-shutdown marker proves nothing, because a crash does not leave one
+// either. However, the other replicas remember this replica's votes, and send them to it when it returns.
 //
 // # Segments
 //
-// The log consists of files of equal size. They are filled with zeros or old frames before their
-// first use, so that a write changes no metadata. Release recycles the oldest ones. Live records,
-// such as that of the present view, are copied to the start of each segment. A record about a
-// sequence number keeps its segment until that number is released.
+// The log consists of segment files, normally of equal size. A segment is filled with zeros or old frames before it is
+// used, so that a write changes no metadata; only when large bodies fill the log are its blocks merely reserved.
+// Release recycles the oldest segments. Live records, such as the one for the current view, are copied to the start of
+// every segment. A record about a sequence number keeps its segment from being recycled until that number is released.
+//
+// # Files
+//
+//	log.go      Log, its options, and Append
+//	open.go     Open, which finds the segments and prepares the log for appending
+//	scan.go     reading and verifying the log, and finding its end
+//	segment.go  starting, preallocating, releasing and recycling segments
+//	frame.go    the frame format
+//	record.go   the record format and its consistency checks
+//	signed.go   the encoding of signed messages within records
+//	live.go     the live records
+//	bodies.go   the index through which the history reads batch bodies
+//	errors.go   errors, and the failed state of a Log
 package wal

@@ -7,11 +7,11 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// CorruptError reports damage of the log, as file.DamageError does.
+// CorruptError reports damage to the log. It unwraps to a file.DamageError.
 type CorruptError struct {
 	File   string
-	Offset int64  // in bytes, of the invalid frame
-	Reason string // what was found
+	Offset int64  // byte offset of the invalid frame
+	Reason string // what was found there
 }
 
 func (e *CorruptError) Error() string { return e.Unwrap().Error() }
@@ -20,22 +20,22 @@ func (e *CorruptError) Unwrap() error {
 	return file.Damaged(e.File, "at byte %d: %s", e.Offset, e.Reason)
 }
 
-// missing returns the error for a segment that should be there.
+// missing returns the error for a segment that should exist but does not.
 func (o *Options) missing(number uint64, format string, args ...any) error {
 	return &CorruptError{o.path(nameOf(number, suffixLog)), 0, fmt.Sprintf(format, args...)}
 }
 
-// errClosed is the error of a log that was closed.
+// errClosed is returned for an attempt to change a closed log.
 var errClosed = errors.New("the log is closed")
 
-// fail makes the log refuse all further changes: after a failed write the content of the disk is
-// unknown until a restart.
+// fail records err, which makes the log refuse all further changes. After a failed write, the contents of the
+// disk are unknown until a restart reads them again.
 func (l *Log) fail(err error) error {
 	l.err = err
 	return err
 }
 
-// usable returns why the log accepts no changes any more, nil if it does.
+// usable returns nil if the log accepts changes, and otherwise an error that says why it does not.
 func (l *Log) usable() error {
 	switch {
 	case l.err == nil || errors.Is(l.err, errClosed) || l.o.ReadOnly:

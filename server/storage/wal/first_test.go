@@ -10,8 +10,7 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file/crashfs"
 )
 
-// TestADamagedFirstFrameIsNoNewLog: without its first frame a log does not even
-// know its id.
+// This is a special case because, without its first frame, a log does not even know its own ID.
 func TestADamagedFirstFrameIsNoNewLog(t *testing.T) {
 	d := crashfs.New()
 	l := mustOpen(t, d).log
@@ -25,7 +24,7 @@ func TestADamagedFirstFrameIsNoNewLog(t *testing.T) {
 		if c := corrupt(t, err); c.File != name || c.Offset != 0 || !strings.Contains(c.Reason, "something is at 4096") {
 			t.Fatalf("bit at %d: %v", off, err)
 		}
-		// Alone it cannot be told from one whose write was cut, and nothing is lost.
+		// If the damaged frame is the only one, it is indistinguishable from an interrupted write, and no records are lost.
 		hurt = alone.Copy()
 		must(t, hurt.Flip(name, off, 16))
 		must(t, mustOpen(t, hurt).log.Append([]consensus.Record{seen(2)}))
@@ -74,7 +73,7 @@ func TestAReleaseThatACrashCutIsFinishedByTheNext(t *testing.T) {
 	for l.last() < 4 {
 		must(t, l.Append([]consensus.Record{prepared(9, 1)}))
 	}
-	crashAt(d, 2) // the frame that says so, one segment, and no further one
+	crashAt(d, 2) // crash after writing the release frame and renaming one segment
 	if err := l.Release(9); !errors.Is(err, crashfs.ErrCrash) {
 		t.Fatal(err)
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// The frame's header, all big-endian: magic u32, checksum u32, id 16 bytes,
-// counter u64, chain 16 bytes, segment u64, payload length u32, kind u8, three
-// zero bytes. The checksum is CRC-32C over all of the frame but itself.
+// The layout of a frame's header is: magic u32, checksum u32, id (16 bytes), counter u64, chain (16 bytes),
+// segment u64, payload length u32, kind u8, and three zero bytes. Integers are big-endian. The checksum is the
+// CRC-32C of the whole frame except for the checksum field.
 const (
 	headerSize = 64
 	magic      = 0x70626c67 // "pblg"
@@ -25,26 +25,25 @@ const (
 	kindAt     = 60
 )
 
-// maxPayload is the maximum length of a payload. It is far above what one append needs, and
-// lengths fit into 32 bits.
+// maxPayload is the maximum length of a payload, in bytes. It is far more than one append needs, and ensures
+// that lengths fit in 32 bits.
 const maxPayload = 1 << 30
 
 // kind is the kind of a frame's payload.
 type kind uint8
 
 const (
-	kindSegment kind = 1 // the first frame of a segment: cluster and live records
-	kindRecords kind = 2 // one append
-	kindClean   kind = 3 // the log was closed; no payload
-	kindRelease kind = 4 // segments below this one may be missing
+	kindSegment kind = 1 // the first frame of a segment, with the cluster ID and the live records
+	kindRecords kind = 2 // the records of one append
+	kindClean   kind = 3 // marks a clean shutdown, and has no payload
+	kindRelease kind = 4 // names the oldest segment still needed; earlier ones may be missing
 )
 
-// id marks the frames of this log. It is random, so that a client cannot put valid frames into a
-// request.
+// id identifies the frames of one log. It is random, so that a client cannot embed valid frames in a request.
 type id = [16]byte
 
-// chain links a frame to the one before it: the first bytes of SHA-256 over the header of that
-// one, whose checksum covers the payload.
+// chain links a frame to its predecessor. It is a prefix of the SHA-256 digest of the predecessor's header,
+// whose checksum in turn covers the payload.
 type chain [16]byte
 
 // header is the header of a frame.
@@ -53,7 +52,7 @@ type header struct {
 	counter uint64 // 1, 2, 3, ... over the life of the log
 	chain   chain
 	segment uint64
-	length  int // of the payload
+	length  int // payload length in bytes
 	kind    kind
 }
 
@@ -63,7 +62,7 @@ func checksum(frame []byte) uint32 {
 	return crc32.Update(crc32.Checksum(frame[:checksumAt], castagnoli), castagnoli, frame[checksumAt+4:])
 }
 
-// seal writes the header of a frame that has payload and padding.
+// seal writes the header, including the checksum, into a frame whose payload and padding are already in place.
 func (h *header) seal(frame []byte) {
 	clear(frame[:headerSize])
 	binary.BigEndian.PutUint32(frame, magic)
@@ -76,14 +75,14 @@ func (h *header) seal(frame []byte) {
 	binary.BigEndian.PutUint32(frame[checksumAt:], checksum(frame))
 }
 
-// link returns the chain of the next frame.
+// link returns the chain value for the frame that follows the given one.
 func link(frame []byte) chain {
 	sum := sha256.Sum256(frame[:headerSize])
 	return chain(sum[:len(chain{})])
 }
 
-// parseHeader parses the header at the start of b, which ends with the segment. It does not verify the
-// checksum.
+// parseHeader parses the header at the start of b, which must extend to the end of the segment. It does not
+// verify the checksum.
 func parseHeader(b []byte) (h header, err error) {
 	if got := binary.BigEndian.Uint32(b); got != magic {
 		return h, fmt.Errorf("no frame begins there (%#08x)", got)
@@ -102,16 +101,16 @@ func parseHeader(b []byte) (h header, err error) {
 	return h, nil
 }
 
-// size returns the size of the whole frame with its padding.
+// size returns the size of the whole frame in bytes, including its padding.
 func (h *header) size() int64 { return blocks(headerSize + int64(h.length)) }
 
-// blocks rounds n up to whole blocks.
+// blocks rounds n bytes up to a multiple of the block size.
 func blocks(n int64) int64 { return (n + file.Block - 1) / file.Block * file.Block }
 
-// buffer holds one frame at a time and reuses its memory, so that an append allocates nothing.
+// buffer holds one frame at a time. It reuses its memory, so that an append does not allocate.
 type buffer struct{ b []byte }
 
-// begin returns the slice to append the payload to.
+// begin starts a frame. It returns a slice with room for the header, to which the caller appends the payload.
 func (f *buffer) begin() []byte {
 	if cap(f.b) < 16*file.Block {
 		f.b = file.Aligned(16 * file.Block)
@@ -119,10 +118,11 @@ func (f *buffer) begin() []byte {
 	return f.b[:headerSize]
 }
 
-// end takes the slice of begin with its payload, and pads it to whole blocks.
+// end takes the slice from begin, with the payload appended, and returns the frame padded to whole blocks.
 func (f *buffer) end(b []byte) []byte {
 	size := int(blocks(int64(len(b))))
-	if size > cap(f.b) { // append has moved b to memory that is not aligned
+	if size > cap(f.b) {
+		// The payload outgrew the buffer, so append has moved b to unaligned memory.
 		f.b = file.Aligned(size + size/4)
 		copy(f.b[:size], b)
 	}

@@ -24,14 +24,16 @@ var (
 
 const testDir = "data/log"
 
-// smallSegment is so small that a script of some dozens of appends rolls often.
+// smallSegment is small enough that a script of a few dozen appends starts many segments.
 const smallSegment = 32 << 10
 
 func options(d *crashfs.Disk) Options {
-	return Options{FS: d, Dir: testDir, Cluster: testCluster, Limits: testLimits, SegmentBytes: smallSegment, ID: [16]byte{7, 7}}
+	return Options{
+		FS: d, Dir: testDir, Cluster: testCluster, Limits: testLimits, SegmentBytes: smallSegment, ID: [16]byte{7, 7},
+	}
 }
 
-// reading is what Open found.
+// reading is the result of Open: the log and its records.
 type reading struct {
 	log     *Log
 	records []consensus.Record
@@ -86,13 +88,16 @@ func signature(i uint64) (s [crypto.SignatureSize]byte) {
 func batch(n uint64, size int) *message.Batch {
 	group := request.Group{
 		Client: "c", Session: 5,
-		Requests: []request.Request{{Number: n, Kind: request.KindOperation, Op: bytes.Repeat([]byte{byte(n)}, size), ClientTime: request.NoClientTime}},
+		Requests: []request.Request{
+			{Number: n, Kind: request.KindOperation, Op: bytes.Repeat([]byte{byte(n)}, size), ClientTime: request.NoClientTime},
+		},
 	}
 	view, err := request.ParseGroup(group.Append(nil))
 	if err != nil {
 		panic(err)
 	}
-	return message.NewBatch(testCluster, message.Header{Epoch: 1, N: n, WallUS: int64(n) * 1000}, []request.GroupView{view})
+	return message.NewBatch(testCluster, message.Header{Epoch: 1, N: n, WallUS: int64(n) * 1000},
+		[]request.GroupView{view})
 }
 
 func accept(n, view uint64, size int) consensus.Record {
@@ -109,7 +114,9 @@ func committed(n, view uint64) consensus.Record {
 }
 
 func vote(n uint64, from message.ReplicaID) *message.Checkpoint {
-	return &message.Checkpoint{Epoch: 1, Replica: from, Incarnation: 2, N: n, Digest: digest(n), Boundary: 9, Signature: signature(n + uint64(from))}
+	return &message.Checkpoint{
+		Epoch: 1, Replica: from, Incarnation: 2, N: n, Digest: digest(n), Boundary: 9, Signature: signature(n + uint64(from)),
+	}
 }
 
 func checkpoint(n uint64) consensus.Record {
@@ -138,7 +145,9 @@ func changed(view, h uint64) consensus.Record {
 }
 
 func installed(view, h uint64) consensus.Record {
-	m := &message.NewView{Epoch: 1, Replica: 1, Incarnation: 2, View: view, DecisionDigest: digest(view), Signature: signature(view)}
+	m := &message.NewView{
+		Epoch: 1, Replica: 1, Incarnation: 2, View: view, DecisionDigest: digest(view), Signature: signature(view),
+	}
 	r := consensus.Record{Kind: consensus.RecNewView, View: view, Msg: m}
 	for _, from := range []message.ReplicaID{0, 2, 3} {
 		v := viewChange(view, h, from)
@@ -152,10 +161,15 @@ func seen(from message.ReplicaID) consensus.Record {
 	return consensus.Record{Kind: consensus.RecSeen, Replica: from}
 }
 
-// epochBegan is the record of replica 3, which votes in the epoch.
+// epochBegan returns the RecEpoch of replica 3, which votes in the new epoch.
 func epochBegan(epoch, n uint64) consensus.Record {
-	next := message.Epoch{Number: epoch, Boundary: n, Config: digest(1), Replicas: []message.Incarnation{{Number: 1}, {Number: 2, Nonce: epoch, BeganUS: 9}}}
-	m := &message.EpochStart{Epoch: next, State: message.State{Epoch: epoch - 1, N: n, AppRoot: digest(n)}, Certificate: *certificate(n)}
+	next := message.Epoch{
+		Number: epoch, Boundary: n, Config: digest(1),
+		Replicas: []message.Incarnation{{Number: 1}, {Number: 2, Nonce: epoch, BeganUS: 9}},
+	}
+	m := &message.EpochStart{
+		Epoch: next, State: message.State{Epoch: epoch - 1, N: n, AppRoot: digest(n)}, Certificate: *certificate(n),
+	}
 	if epoch > 1 {
 		before := next
 		before.Number--
@@ -168,14 +182,15 @@ func equal(a, b []consensus.Record) bool {
 	return slices.EqualFunc(a, b, func(x, y consensus.Record) bool { return reflect.DeepEqual(x, y) })
 }
 
-// model is what a log must hold.
+// model describes what a log must contain.
 type model struct {
 	appends [][]consensus.Record
-	started []int // appends before each segment's begin, by number-1
+	// started[i] is the number of appends that preceded the start of segment i+1.
+	started []int
 }
 
-// standing are the records that must begin a log whose first segment began after
-// count appends. It says in its own way what liveRecords says.
+// standing returns the live records that must begin a log whose oldest segment was started after count appends.
+// It is an independent implementation of the rules in liveRecords.
 func (m *model) standing(count int) []consensus.Record {
 	var all []consensus.Record
 	for _, a := range m.appends[:count] {
@@ -218,15 +233,15 @@ func (m *model) standing(count int) []consensus.Record {
 	return out
 }
 
-// script is a life of a replica: it drives a log until an error.
+// script imitates the life of a replica. It drives a log until an error occurs.
 type script struct {
 	m        model
-	acked    int // appends that returned
+	acked    int // number of appends that returned successfully
 	inFlight bool
 }
 
-// live makes a replica live for the numbers first to last, and releases what
-// lies far behind.
+// live writes the records that a replica would write for sequence numbers first to last, and releases those
+// that are far behind.
 func (s *script) live(l *Log, r *rand.Rand, first, last uint64) error {
 	for n := first; n <= last; n++ {
 		turns := [][]consensus.Record{
@@ -235,7 +250,9 @@ func (s *script) live(l *Log, r *rand.Rand, first, last uint64) error {
 		}
 		switch {
 		case n == 1:
-			turns = append(turns, []consensus.Record{{Kind: consensus.RecJoined}, {Kind: consensus.RecStarted}}, []consensus.Record{seen(2), seen(1)})
+			turns = append(turns, []consensus.Record{
+				{Kind: consensus.RecJoined}, {Kind: consensus.RecStarted},
+			}, []consensus.Record{seen(2), seen(1)})
 		case n%8 == 0:
 			turns = append(turns, []consensus.Record{checkpoint(n)})
 		case n%8 == 3 && n > 8:
@@ -277,8 +294,7 @@ func (s *script) append(l *Log, turn []consensus.Record) error {
 	return err
 }
 
-// track notes which segments began while f ran: all of them before the append
-// in flight.
+// track calls f and records any segments that it starts. They all precede the append in flight.
 func (s *script) track(l *Log, f func() error) error {
 	err := f()
 	for uint64(len(s.m.started)) < l.last() {
@@ -287,13 +303,12 @@ func (s *script) track(l *Log, f func() error) error {
 	return err
 }
 
-// check holds a reading against the script: live records of the first segment, then
-// everything from there on that was acknowledged, and at most the append in
-// flight behind it, whole. The script goes on from there.
+// check compares a reading with the script. It expects the live records of the oldest segment, then every acknowledged
+// append since, and finally either all or none of the append in flight. The script then continues from what was read.
 func (s *script) check(r *reading) error {
 	s.m.started = s.m.started[:min(len(s.m.started), int(r.log.last()))]
 	for len(s.m.started) < int(r.log.last()) {
-		s.m.started = append(s.m.started, s.acked) // opening an empty directory begins one
+		s.m.started = append(s.m.started, s.acked) // opening an empty directory starts a segment
 	}
 	first := r.log.segs[0].number
 	count := s.m.started[first-1]
@@ -310,7 +325,8 @@ func (s *script) check(r *reading) error {
 	}
 	s.m.appends, s.inFlight = s.m.appends[:s.acked], false
 	if !equal(r.records, want) {
-		return fmt.Errorf("log from segment %d on: %d records:%s; want %d:%s", first, len(r.records), brief(r.records), len(want), brief(want))
+		return fmt.Errorf("log from segment %d on: %d records:%s; want %d:%s",
+			first, len(r.records), brief(r.records), len(want), brief(want))
 	}
 	return nil
 }

@@ -9,36 +9,41 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// liveRecord is a record that is needed until a newer one replaces it. It is kept encoded: each
-// segment begins with a copy of all live records.
+// A liveRecord is a record that is needed until a newer one supersedes it. It is stored in encoded form,
+// because every segment begins with a copy of all live records.
 type liveRecord struct {
-	kind  consensus.RecordKind
-	key   uint64 // distinguishes live records of one kind
-	epoch uint64 // of a new view or a view change
+	kind consensus.RecordKind
+	// key distinguishes live records of the same kind. It is a replica, a sequence number or a view.
+	key uint64
+	// epoch is the epoch of a new view or view change, and zero for other kinds.
+	epoch uint64
 	bytes []byte
 }
 
-// liveRecords are sorted by rank: first those about the replica itself, then certificates by
-// number, then votes and views. A replica restores them in this order.
+// liveRecords is the set of live records, sorted by rank and then by key: first the records about the replica
+// itself, then certificates, then checkpoint votes and views. A replica restores them in this order.
 type liveRecords struct {
-	all   []liveRecord
-	free  [][]byte // memory of deleted ones
-	epoch uint64   // epoch is that of the newest RecEpoch.
+	all []liveRecord
+	// free holds the buffers of deleted records, for reuse.
+	free [][]byte
+	// epoch is the epoch of the newest RecEpoch.
+	epoch uint64
 }
 
-// rank returns the position of a kind among the live records, 0 if it is never one.
+// rank returns the sort position of a kind among the live records, or 0 if records of that kind are never live.
 func rank(k consensus.RecordKind) int { return 1 + slices.Index(liveKinds[:], k) }
 
 var liveKinds = [...]consensus.RecordKind{
-	consensus.RecEpoch, consensus.RecRejoin, consensus.RecJoined, consensus.RecLost, consensus.RecStarted, consensus.RecSeen,
+	consensus.RecEpoch, consensus.RecRejoin, consensus.RecJoined, consensus.RecLost, consensus.RecStarted,
+	consensus.RecSeen,
 	consensus.RecStable, consensus.RecCheckpoint, consensus.RecNewView, consensus.RecViewChange,
 }
 
-// stableKept is how many stable checkpoints are live: the state of the last but one is kept too,
-// and needs its certificate.
+// stableKept is the number of stable checkpoints that are live. The state of the previous checkpoint is kept as
+// well as the latest, and needs its certificate.
 const stableKept = 2
 
-// note replaces the live records that a new record replaces.
+// note updates the set with a new record, deleting any live records that it supersedes.
 func (s *liveRecords) note(r *consensus.Record) {
 	if rank(r.Kind) == 0 || s.isOver(r) {
 		return
@@ -62,15 +67,14 @@ func (s *liveRecords) note(r *consensus.Record) {
 	}
 }
 
-// isOver reports whether a record has a message of an epoch that has ended. Earlier releases wrote
-// such records.
+// isOver reports whether a record holds a message from an epoch that has ended. Earlier releases wrote such records.
 func (s *liveRecords) isOver(r *consensus.Record) bool {
 	return r.Msg != nil && epochOf(r.Msg) < s.epoch
 }
 
-// endEpoch deletes what a new epoch makes void: all votes, and which ones were seen of other replicas.
-// The fact that a peer has voted stays, and so does a loss of votes until the replica has rejoined.
-// That a state was saved is recorded like a vote of the replica itself, and stays too.
+// endEpoch deletes the records that a new epoch makes obsolete: this replica's votes, and the details of the votes
+// seen from other replicas. It keeps the fact that a peer has voted, and it keeps RecLost unless this replica votes in
+// the new epoch. It also keeps the record of the last saved state, which is a RecSeen that names this replica.
 func (s *liveRecords) endEpoch(r *consensus.Record) {
 	s.epoch = r.View
 	for i := len(s.all) - 1; i >= 0; i-- {
@@ -85,7 +89,8 @@ func (s *liveRecords) endEpoch(r *consensus.Record) {
 	}
 }
 
-// stable keeps the newest certificates, and deletes the votes up to the newest one.
+// stable adds a certificate. It keeps only the newest stableKept certificates, and deletes the checkpoint votes
+// up to the newest of them.
 func (s *liveRecords) stable(r *consensus.Record) {
 	s.put(liveRecord{kind: r.Kind, key: r.N}, r)
 	newest, count := s.newest(consensus.RecStable).key, 0
@@ -103,8 +108,8 @@ func (s *liveRecords) stable(r *consensus.Record) {
 	}
 }
 
-// view keeps the newest new view, and the newest view change if it is for a higher view. Of two
-// new views for the same view the later record is live.
+// view adds a new view or a view change. It keeps the newest new view, and also the newest view change if that
+// is for a higher view. If two new-view records are for the same view, the later one wins.
 func (s *liveRecords) view(r *consensus.Record) {
 	f := liveRecord{kind: r.Kind, epoch: epochOf(r.Msg), key: r.View}
 	old, installed := s.newest(r.Kind), s.newest(consensus.RecNewView)
@@ -143,7 +148,7 @@ func epochOf(m message.Message) uint64 {
 	}
 }
 
-// newest returns the live record of a kind with the highest key, nil if there is none.
+// newest returns the live record of kind k with the highest key, or nil if there is none.
 func (s *liveRecords) newest(k consensus.RecordKind) *liveRecord {
 	for i := len(s.all) - 1; i >= 0; i-- {
 		if s.all[i].kind == k {
@@ -153,7 +158,7 @@ func (s *liveRecords) newest(k consensus.RecordKind) *liveRecord {
 	return nil
 }
 
-// find returns the position of a live record, or that at which to insert it.
+// find returns the index of a live record, or the index at which it should be inserted.
 func (s *liveRecords) find(f *liveRecord) int {
 	at := len(s.all)
 	for at > 0 && cmp.Or(cmp.Compare(rank(f.kind), rank(s.all[at-1].kind)), cmp.Compare(f.key, s.all[at-1].key)) <= 0 {
@@ -182,7 +187,7 @@ func (s *liveRecords) remove(i int) {
 	s.all = slices.Delete(s.all, i, i+1)
 }
 
-// append encodes the number of live records, then each one.
+// append appends the number of live records to b, followed by the records themselves.
 func (s *liveRecords) append(b []byte) []byte {
 	b = crypto.AppendU32(b, uint32(len(s.all)))
 	for i := range s.all {
@@ -191,9 +196,9 @@ func (s *liveRecords) append(b []byte) []byte {
 	return b
 }
 
-// numberOf returns the highest sequence number that must be released before the segment of a
-// record can be recycled, 0 for none. A new view selects digests up to the highest number that is
-// prepared in its set.
+// numberOf returns the highest sequence number that must be released before the segment holding r can be
+// recycled, or 0 if there is none. For a new view, that is the highest number prepared in its set of view
+// changes, because the new view selects digests up to there.
 func numberOf(r *consensus.Record) (n uint64) {
 	switch r.Kind {
 	case consensus.RecAccept, consensus.RecPrepared, consensus.RecCommitted, consensus.RecBody:

@@ -9,8 +9,8 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file/crashfs"
 )
 
-// recycled gives what a log says in which the segments that these records were
-// written to are gone.
+// recycled appends records to a log, recycles the segments that they were written to, and returns the records
+// that survive.
 func recycled(t *testing.T, records []consensus.Record) []consensus.Record {
 	t.Helper()
 	d := crashfs.New()
@@ -31,39 +31,71 @@ func recycled(t *testing.T, records []consensus.Record) []consensus.Record {
 }
 
 func TestFactsOutliveTheirSegments(t *testing.T) {
-	joined, lost, started := consensus.Record{Kind: consensus.RecJoined}, consensus.Record{Kind: consensus.RecLost}, consensus.Record{Kind: consensus.RecStarted}
+	joined, lost, started := consensus.Record{Kind: consensus.RecJoined}, consensus.Record{Kind: consensus.RecLost},
+		consensus.Record{Kind: consensus.RecStarted}
 	withoutVote := epochBegan(1, 16)
 	withoutVote.Selected = false
 	later := installed(7, 40)
-	later.Set[0].Signature[3]++ // another one of the same view
+	later.Set[0].Signature[3]++ // a different record for the same view
 	for name, c := range map[string]struct{ written, want []consensus.Record }{
-		"who it is":                      {[]consensus.Record{started, seen(3), joined, seen(0), lost, seen(3)}, []consensus.Record{joined, lost, started, seen(0), seen(3)}},
-		"two proofs":                     {[]consensus.Record{stable(8), stable(16), stable(24)}, []consensus.Record{stable(16), stable(24)}},
-		"an older proof changes nothing": {[]consensus.Record{stable(24), stable(16), stable(8)}, []consensus.Record{stable(16), stable(24)}},
-		"one proof":                      {[]consensus.Record{stable(24), stable(24)}, []consensus.Record{stable(24)}},
-		"own votes above the proof":      {[]consensus.Record{checkpoint(32), checkpoint(8), checkpoint(16), checkpoint(24), stable(16)}, []consensus.Record{stable(16), checkpoint(24), checkpoint(32)}},
-		"own votes below the proof":      {[]consensus.Record{stable(16), checkpoint(16), checkpoint(8)}, []consensus.Record{stable(16)}},
-		"own votes before any proof":     {[]consensus.Record{checkpoint(16), checkpoint(8)}, []consensus.Record{checkpoint(8), checkpoint(16)}},
-		"the newest view":                {[]consensus.Record{installed(3, 8), installed(7, 40), installed(5, 16)}, []consensus.Record{installed(7, 40)}},
+		"who it is": {
+			[]consensus.Record{started, seen(3), joined, seen(0), lost, seen(3)},
+			[]consensus.Record{joined, lost, started, seen(0), seen(3)},
+		},
+		"two proofs": {
+			[]consensus.Record{stable(8), stable(16), stable(24)}, []consensus.Record{stable(16), stable(24)},
+		},
+		"an older proof changes nothing": {
+			[]consensus.Record{stable(24), stable(16), stable(8)}, []consensus.Record{stable(16), stable(24)},
+		},
+		"one proof": {[]consensus.Record{stable(24), stable(24)}, []consensus.Record{stable(24)}},
+		"own votes above the proof": {
+			[]consensus.Record{checkpoint(32), checkpoint(8), checkpoint(16), checkpoint(24), stable(16)},
+			[]consensus.Record{stable(16), checkpoint(24), checkpoint(32)},
+		},
+		"own votes below the proof": {
+			[]consensus.Record{stable(16), checkpoint(16), checkpoint(8)}, []consensus.Record{stable(16)},
+		},
+		"own votes before any proof": {
+			[]consensus.Record{checkpoint(16), checkpoint(8)}, []consensus.Record{checkpoint(8), checkpoint(16)},
+		},
+		"the newest view": {
+			[]consensus.Record{installed(3, 8), installed(7, 40), installed(5, 16)}, []consensus.Record{installed(7, 40)},
+		},
 		"the later one of two new views": {[]consensus.Record{installed(7, 40), later}, []consensus.Record{later}},
-		"a view change that is answered": {[]consensus.Record{changed(3, 8), changed(7, 8), installed(7, 8)}, []consensus.Record{installed(7, 8)}},
-		"a view change that waits":       {[]consensus.Record{installed(7, 8), changed(8, 8), changed(9, 8)}, []consensus.Record{installed(7, 8), changed(9, 8)}},
-		"a view change without a view":   {[]consensus.Record{changed(8, 8)}, []consensus.Record{changed(8, 8)}},
-		"an old view change":             {[]consensus.Record{installed(7, 8), changed(7, 8), changed(6, 8)}, []consensus.Record{installed(7, 8)}},
+		"a view change that is answered": {
+			[]consensus.Record{changed(3, 8), changed(7, 8), installed(7, 8)}, []consensus.Record{installed(7, 8)},
+		},
+		"a view change that waits": {
+			[]consensus.Record{installed(7, 8), changed(8, 8), changed(9, 8)},
+			[]consensus.Record{installed(7, 8), changed(9, 8)},
+		},
+		"a view change without a view": {[]consensus.Record{changed(8, 8)}, []consensus.Record{changed(8, 8)}},
+		"an old view change": {
+			[]consensus.Record{installed(7, 8), changed(7, 8), changed(6, 8)}, []consensus.Record{installed(7, 8)},
+		},
 		"what an epoch makes void": {
-			[]consensus.Record{joined, started, {Kind: consensus.RecSeen, Replica: 1, N: 9, View: 3}, {Kind: consensus.RecSeen, Replica: 3, N: 8}, stable(8), checkpoint(16), installed(3, 8), changed(7, 8), epochBegan(1, 16)},
+			[]consensus.Record{
+				joined, started, {Kind: consensus.RecSeen, Replica: 1, N: 9, View: 3}, {Kind: consensus.RecSeen, Replica: 3, N: 8},
+				stable(8), checkpoint(16), installed(3, 8), changed(7, 8), epochBegan(1, 16),
+			},
 			[]consensus.Record{epochBegan(1, 16), seen(1), {Kind: consensus.RecSeen, Replica: 3, N: 8}, stable(8)},
 		},
 		"the newest epoch, and what was asked for": {
 			[]consensus.Record{epochBegan(1, 16), lost, {Kind: consensus.RecRejoin, View: 5}, epochBegan(2, 32), started},
 			[]consensus.Record{epochBegan(2, 32), {Kind: consensus.RecRejoin, View: 5}, started},
 		},
-		"a loss that is not made good": {[]consensus.Record{joined, lost, withoutVote}, []consensus.Record{withoutVote, lost}},
+		"a loss that is not made good": {
+			[]consensus.Record{joined, lost, withoutVote}, []consensus.Record{withoutVote, lost},
+		},
 		"votes of an epoch that is over": {
 			[]consensus.Record{epochBegan(2, 32), installed(3, 8), changed(7, 8), checkpoint(32)},
 			[]consensus.Record{epochBegan(2, 32)},
 		},
-		"a view change overtaken": {[]consensus.Record{installed(3, 8), changed(7, 8), installed(5, 8)}, []consensus.Record{installed(5, 8), changed(7, 8)}},
+		"a view change overtaken": {
+			[]consensus.Record{installed(3, 8), changed(7, 8), installed(5, 8)},
+			[]consensus.Record{installed(5, 8), changed(7, 8)},
+		},
 	} {
 		if got := recycled(t, c.written); !equal(got, c.want) {
 			t.Errorf("%s: got%s, want%s", name, brief(got), brief(c.want))
@@ -102,11 +134,11 @@ func TestARecordAboutANumberKeepsItsSegment(t *testing.T) {
 			t.Errorf("kind %d: 19 is released, and %+v", rec.Kind, s)
 		}
 		must(t, l.Release(20))
-		must(t, l.Release(3)) // a lower number takes nothing back
+		must(t, l.Release(3)) // a lower number does not undo a release
 		if s := l.Stats(); s.Segments != 1 || s.First == 1 {
 			t.Errorf("kind %d: 20 is released, and %+v", rec.Kind, s)
 		}
-		// What is known of the numbers is known after a restart too.
+		// The sequence numbers that pin a segment are recovered after a restart.
 		d = d.Crash(crashfs.Power{})
 		l = mustOpen(t, d).log
 		must(t, l.Append([]consensus.Record{rec}))

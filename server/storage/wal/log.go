@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// DefaultSegmentBytes is the size of a segment unless Options says otherwise,
-// MinSegmentBytes the smallest one that is allowed.
+// DefaultSegmentBytes is the segment size that is used unless Options specifies another, and MinSegmentBytes is
+// the smallest size allowed.
 const (
 	DefaultSegmentBytes = 16 << 20
 	MinSegmentBytes     = 4 * file.Block
@@ -20,21 +20,23 @@ const (
 
 // Options are the arguments of Open.
 type Options struct {
-	FS      file.FS
-	Dir     string // of the log alone; made if it is missing
+	FS file.FS
+	// Dir is a directory dedicated to the log. It is created if it does not exist.
+	Dir     string
 	Cluster crypto.ClusterID
-	Limits  message.Limits // of batches, as configured when they were recorded
-	// SegmentBytes is the size of a segment, in whole blocks; 0 is
-	// DefaultSegmentBytes. A larger frame gets a larger segment, which is not recycled.
+	// Limits are the limits that the batches in the log must satisfy when they are read.
+	Limits message.Limits
+	// SegmentBytes is the size of a segment, and must be a multiple of file.Block. Zero means DefaultSegmentBytes.
+	// A frame too large to fit gets a larger segment, which is not reused.
 	SegmentBytes int64
-	// MustExist makes a missing log an error: there was one.
+	// MustExist makes a missing log an error. Set it if a log is known to have existed.
 	MustExist bool
-	// Bodies gets the places of bodies in the log. nil: they are not needed.
+	// Bodies, if it is not nil, is told the locations of the batch bodies in the log.
 	Bodies *Bodies
-	// ReadOnly changes nothing on disk, not even a torn tail.
+	// ReadOnly makes Open leave the disk unchanged, even if the last write was torn.
 	ReadOnly bool
-	// ID marks the frames of a new log. Zero: a random one, which clients cannot know. They
-	// could send bytes that look like frames otherwise.
+	// ID identifies the frames of a new log. Zero means a random ID. Clients must not know the ID, or they could
+	// send bytes that look like valid frames.
 	ID [16]byte
 }
 
@@ -51,41 +53,71 @@ func (o *Options) check() error {
 
 func (o *Options) path(name string) string { return filepath.Join(o.Dir, name) }
 
-// Log is the log of one replica, open to append to. One goroutine uses it.
+// Log is the write-ahead log of one replica, open for appending. It owns the files in its directory: the
+// segments, the spares that will become segments, and the former segments that the history still reads.
+//
+// A Log has no lock and is not safe for concurrent use; in a replica, only the goroutine of storage.Writer
+// calls it. Two things may run on other goroutines: Preallocation.Make, which reads only the options and off,
+// and the methods of Bodies, which has its own lock.
+//
+// These invariants hold between calls, as long as the log is writable:
+//
+//   - Segments are numbered consecutively, and frames are counted consecutively across them.
+//   - Every frame up to k is durable, and the next one goes at offset off of the last segment.
+//   - Every segment begins with a copy of the records that were live when it was started, so older segments can
+//     be recycled without losing those.
+//   - A segment is recycled only after a durable frame has declared that it is no longer needed.
+//
+// The first failure is final. It is stored in err, and all further changes are refused, because the contents of
+// the disk are unknown until Open has read them again.
 type Log struct {
-	o       Options
-	id      id
-	segs    []segment    // oldest first; the last one is open
-	spares  []segment    // files to reuse
-	history []segment    // segments that the history needs, or needed
-	f       file.File    // of the last segment
-	off     atomic.Int64 // where the next frame goes; Preallocation reads it too
-	k       uint64       // counter of the last frame
-	chain   chain        // of the next frame
-	oldest  uint64       // number of the first segment that must be there
-	freed   uint64       // highest released number
-	clean   bool         // the last frame says that the log was closed
+	o  Options
+	id id
+	// segs lists the segments, oldest first. The last one is being appended to.
+	segs []segment
+	// spares lists the files that are ready to be reused as segments.
+	spares []segment
+	// history lists the released segments that were kept for the history and have not been recycled yet.
+	history []segment
+	// f is the open file of the last segment.
+	f file.File
+	// off is the offset in f for the next frame. It is atomic because Preallocation reads it too.
+	off atomic.Int64
+	// k is the counter of the last frame.
+	k uint64
+	// chain is the chain value for the next frame.
+	chain chain
+	// oldest is the number of the first segment that must exist.
+	oldest uint64
+	// freed is the highest sequence number that has been released.
+	freed uint64
+	// clean is set if the last frame marks a clean shutdown.
+	clean bool
 
-	live   liveRecords
-	frame  buffer // of appends
-	begins buffer // of first frames
-	err    error  // the first failure
-	stats  Stats
-	bodies []bodyAt // in the present frame
+	live liveRecords
+	// frame is the buffer for all frames except the first of a segment.
+	frame buffer
+	// begins is the buffer for the first frame of a segment, which is written while another frame is waiting.
+	begins buffer
+	// err is the reason why the log refuses changes: its first failure, or that it is closed or read-only.
+	err   error
+	stats Stats
+	// bodies lists the batch bodies in the frame that is being written or read.
+	bodies []bodyAt
 }
 
-// Stats describe a log.
+// Stats describes a log.
 type Stats struct {
 	Segments, Spares int
-	Bytes            int64  // of all files
-	First, Last      uint64 // counters of the oldest and the newest frame
+	Bytes            int64  // total size of the segments and spares
+	First, Last      uint64 // counters of the oldest and newest frames
 
-	// At Open:
-	Clean bool // the log was closed, or is new
+	// The remaining fields describe what Open found.
+	Clean bool // the log had been closed cleanly, or is new
 	Torn  bool // the last write was incomplete and has been dropped
 }
 
-// Stats returns the present numbers.
+// Stats returns the current statistics.
 func (l *Log) Stats() Stats {
 	s := l.stats
 	s.Segments, s.Spares, s.Last = len(l.segs), len(l.spares), l.k
@@ -101,9 +133,9 @@ func (l *Log) Stats() Stats {
 	return s
 }
 
-// Append writes records as one frame. All of them are durable when it returns. After an error all
-// of them are durable or none, and the log accepts nothing more. It allocates nothing unless a
-// segment ends, or the frame is the largest so far.
+// Append writes records as a single frame. If it returns nil, they are all durable. After an error, either all
+// or none of them are durable, and the log accepts no further changes. Append does not allocate unless it
+// starts a new segment or the frame is the largest so far.
 func (l *Log) Append(records []consensus.Record) error {
 	if err := l.usable(); err != nil {
 		return err
@@ -139,11 +171,13 @@ func (l *Log) Append(records []consensus.Record) error {
 	return nil
 }
 
-// write writes the frame in l.frame. It begins a new segment if the present one is full.
+// write writes the frame b, which was begun in l.frame. It starts a new segment if the frame does not fit in
+// the current one.
 func (l *Log) write(k kind, b []byte) error {
 	payload := len(b) - headerSize
 	if payload > maxPayload {
-		return l.fail(fmt.Errorf("append %d bytes to the log: a frame has at most %d, append fewer records at once", payload, maxPayload))
+		return l.fail(fmt.Errorf("append %d bytes to the log: a frame has at most %d, append fewer records at once",
+			payload, maxPayload))
 	}
 	frame := l.frame.end(b)
 	if l.off.Load()+int64(len(frame)) > l.segs[len(l.segs)-1].size {
@@ -154,7 +188,7 @@ func (l *Log) write(k kind, b []byte) error {
 	return l.put(k, frame, payload)
 }
 
-// put seals a frame and writes it.
+// put seals a frame and writes it at the end of the current segment.
 func (l *Log) put(k kind, frame []byte, payload int) error {
 	seg := &l.segs[len(l.segs)-1]
 	h := header{id: l.id, counter: l.k + 1, chain: l.chain, segment: seg.number, length: payload, kind: k}
@@ -169,10 +203,11 @@ func (l *Log) put(k kind, frame []byte, payload int) error {
 	return nil
 }
 
-// Close writes the mark of a clean end, unless the log has failed, and closes the log.
+// Close closes the log. Unless the log has failed, it first writes a frame that marks a clean shutdown.
 func (l *Log) Close() error {
 	var err error
-	if l.err == nil && !l.clean { // else nothing was written since the last clean end
+	// If the log already ends with the marker, there is no need for another.
+	if l.err == nil && !l.clean {
 		err = l.write(kindClean, l.frame.begin())
 	}
 	if l.err == nil {

@@ -120,7 +120,8 @@ func TestAnErrorOfTheReaderEndsOpening(t *testing.T) {
 		return nil
 	})
 	var c *CorruptError
-	if !errors.Is(err, no) || errors.As(err, &c) || !strings.Contains(err.Error(), "record 2 of 2") || !strings.Contains(err.Error(), "0000000001.log") {
+	if !errors.Is(err, no) || errors.As(err, &c) || !strings.Contains(err.Error(), "record 2 of 2") ||
+		!strings.Contains(err.Error(), "0000000001.log") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -131,7 +132,9 @@ func TestAppendAllocatesNothing(t *testing.T) {
 	o.SegmentBytes = 64 << 20
 	r, err := open(o)
 	must(t, err)
-	turn := []consensus.Record{accept(1, 1, 20000), prepared(1, 1), committed(1, 1), prepared(2, 1), seen(2), checkpoint(8)}
+	turn := []consensus.Record{
+		accept(1, 1, 20000), prepared(1, 1), committed(1, 1), prepared(2, 1), seen(2), checkpoint(8),
+	}
 	must(t, r.log.Append(turn))
 	if n := testing.AllocsPerRun(100, func() { must(t, r.log.Append(turn)) }); n != 0 {
 		t.Errorf("%v allocations per append", n)
@@ -165,7 +168,8 @@ func TestReadOnlyChangesNothing(t *testing.T) {
 		t.Errorf("%d records, stats %+v", len(r.records), r.log.Stats())
 	}
 	for what, err := range map[string]error{
-		"append": r.log.Append([]consensus.Record{seen(1)}), "release": r.log.Release(1 << 40), "adopt": r.log.Adopt(&Preallocation{}),
+		"append": r.log.Append([]consensus.Record{seen(1)}), "release": r.log.Release(1 << 40),
+		"adopt": r.log.Adopt(&Preallocation{}),
 	} {
 		if !errors.Is(err, file.ErrReadOnly) {
 			t.Errorf("%s: %v", what, err)
@@ -210,8 +214,8 @@ func TestTheLogStaysSmall(t *testing.T) {
 		must(t, err)
 		most = max(most, len(names))
 	}
-	// 8 blocks a segment, one for its begin; 20 numbers of one block each, and what
-	// is there to spare.
+	// A segment has 8 blocks, one of which holds its first frame. The limit allows for 20 sequence numbers of one
+	// block each, plus spares.
 	if most > 8 {
 		t.Errorf("%d files", most)
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// Open verifies the whole log, calls take for each record, in order, and returns the log, open to
-// append. A missing log is made. The first records are those that were live when the oldest
-// segment began. take may keep the records.
+// Open verifies the whole log, calls take for each record in order, and returns the log ready for appending. It
+// creates the log if there is none. The first records passed to take are those that were live when the oldest
+// segment was started. take may retain the records.
 //
-// An incomplete last write is dropped: its append did not return. Any other damage is a
-// *CorruptError, and Open changes nothing on disk then. An error of take ends Open too.
+// An incomplete last write is dropped, since its Append cannot have returned. Any other damage is reported as a
+// *CorruptError, in which case Open changes nothing on disk. Open also fails if take returns an error.
 func Open(o Options, take func(*consensus.Record) error) (*Log, error) {
 	if err := o.check(); err != nil {
 		return nil, err
@@ -41,8 +41,8 @@ func Open(o Options, take func(*consensus.Record) error) (*Log, error) {
 	return l, nil
 }
 
-// files finds the segments and the spares. It returns the names of files that a crash left
-// unfinished.
+// files lists the log's directory to find its segments, spares and history files. It returns the names of any
+// files that a crash left unfinished.
 func (l *Log) files() (leftover []string, err error) {
 	if !l.o.ReadOnly {
 		if err := l.o.FS.MkdirAll(l.o.Dir); err != nil {
@@ -70,7 +70,7 @@ func (l *Log) files() (leftover []string, err error) {
 			leftover = append(leftover, name)
 		}
 	}
-	// Names are not in this order: their numbers can have more than ten digits.
+	// Sorting by name is not enough, because a number can have more than ten digits.
 	for _, list := range [][]segment{l.segs, l.spares} {
 		slices.SortFunc(list, func(a, b segment) int { return cmp.Compare(a.number, b.number) })
 	}
@@ -89,7 +89,7 @@ func (l *Log) files() (leftover []string, err error) {
 	return leftover, nil
 }
 
-// resume makes the verified log ready to append.
+// resume prepares a verified log for appending. tail is the size of its last frame, in bytes.
 func (l *Log) resume(leftover []string, tail int64) error {
 	for _, name := range leftover {
 		if err := l.remove(name); err != nil {
@@ -117,14 +117,15 @@ func (l *Log) resume(leftover []string, tail int64) error {
 	l.f = f
 	l.off.Store(last.used)
 	if err := l.rewriteLast(tail); err != nil {
-		return fmt.Errorf("make the last frame of the log durable, at %d of %s: %w", last.used-tail, l.o.path(last.name()), err)
+		return fmt.Errorf("make the last frame of the log durable, at %d of %s: %w",
+			last.used-tail, l.o.path(last.name()), err)
 	}
 	return nil
 }
 
-// rewriteLast writes the last frame again, unchanged. If the process died before the sync
-// returned, the frame may be in the page cache only. The replica acts on its records, so it must
-// be durable. All frames before it are.
+// rewriteLast writes the last frame again, unchanged. If the process died before the sync returned, that frame
+// may exist only in the page cache, but the replica is about to act on its records, so it must be durable. All
+// earlier frames already are.
 func (l *Log) rewriteLast(tail int64) error {
 	l.frame.b = file.Aligned(int(tail))
 	at := l.off.Load() - tail
@@ -137,7 +138,7 @@ func (l *Log) rewriteLast(tail int64) error {
 	return l.f.WriteSync(l.frame.b, at)
 }
 
-// trimSpares removes surplus spares, and those of another size.
+// trimSpares removes surplus spares, and those whose size is not the configured segment size.
 func (l *Log) trimSpares() error {
 	kept := l.spares[:0]
 	for _, s := range l.spares {

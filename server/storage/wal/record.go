@@ -9,14 +9,14 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A record is: kind u8, flags u8, n u64, view u64, digest, replica u16, and the fields of the flags
-// in their order.
+// A record is encoded as kind u8, flags u8, n u64, view u64, digest and replica u16, followed by the optional
+// fields that its flags announce, in the order of the flags.
 const (
 	flagSelected    = 1 << iota
-	flagBatch       // header and body
-	flagMessage     // its kind u8, then as signed, and the signature
-	flagSet         // number u32, then view changes
-	flagCertificate // number of votes u32, then votes
+	flagBatch       // the batch's header and body
+	flagMessage     // the message's kind u8, its signed bytes and its signature
+	flagSet         // a count u32, then the view changes
+	flagCertificate // a count u32, then the votes
 	flagsKnown      = 1<<iota - 1
 )
 
@@ -27,10 +27,10 @@ const (
 	messageEpochStart = 4
 )
 
-// recordSize is the size of the smallest record.
+// recordSize is the size in bytes of a record without optional fields.
 const recordSize = 1 + 1 + 8 + 8 + 32 + 2
 
-// flags returns the optional fields that a record has.
+// flags returns the flags byte for a record.
 func flags(r *consensus.Record) (f byte) {
 	if r.Selected {
 		f |= flagSelected
@@ -81,8 +81,7 @@ func appendRecord(b []byte, r *consensus.Record) []byte {
 	return b
 }
 
-// record decodes the next record and checks that its fields agree. The record does not alias the
-// input.
+// record decodes the next record and checks that its fields are consistent. The result does not alias the input.
 func (d *decoder) record() (r consensus.Record) {
 	r.Kind = consensus.RecordKind(d.U8())
 	has := d.U8()
@@ -138,8 +137,8 @@ func (d *decoder) message(r *consensus.Record) {
 	}
 }
 
-// check returns an error if the fields of a record do not agree. It is called before writing and
-// after reading, so that whatever is written can be read.
+// check returns an error if the fields of a record are inconsistent. It is called both before writing and after
+// reading, so that whatever is written can be read back.
 func check(r *consensus.Record, c crypto.ClusterID) error {
 	if err := checkShape(r); err != nil {
 		return err
@@ -158,12 +157,14 @@ func check(r *consensus.Record, c crypto.ClusterID) error {
 		}
 	case *message.EpochStart:
 		if m.Number() != r.View || m.State.N != r.N || m.Certificate.N() != r.N {
-			return fmt.Errorf("record of epoch %d after %d holds the beginning of epoch %d after %d, with a certificate of %d", r.View, r.N, m.Number(), m.State.N, m.Certificate.N())
+			return fmt.Errorf("record of epoch %d after %d holds the beginning of epoch %d after %d, with a certificate of %d",
+				r.View, r.N, m.Number(), m.State.N, m.Certificate.N())
 		}
 		return checkCertificate(&m.Certificate)
 	}
 	if b := r.Batch; b != nil && (b.Header.N != r.N || b.Digest != r.Digest || int(b.Header.Bytes) != len(b.Body)) {
-		return fmt.Errorf("record of %s at %d holds batch %s of %d with %d bytes of %d", r.Digest, r.N, b.Digest, b.Header.N, len(b.Body), b.Header.Bytes)
+		return fmt.Errorf("record of %s at %d holds batch %s of %d with %d bytes of %d",
+			r.Digest, r.N, b.Digest, b.Header.N, len(b.Body), b.Header.Bytes)
 	}
 	if r.Certificate == nil {
 		return nil
@@ -174,16 +175,16 @@ func check(r *consensus.Record, c crypto.ClusterID) error {
 	return checkCertificate(r.Certificate)
 }
 
-// fieldsOf has the optional fields of each kind of record.
+// fieldsOf gives the optional fields that each kind of record must have.
 var fieldsOf = [...]byte{
-	consensus.RecAccept:     flagBatch, // or none
+	consensus.RecAccept:     flagBatch, // the batch may also be absent
 	consensus.RecBody:       flagBatch,
 	consensus.RecViewChange: flagMessage,
 	consensus.RecNewView:    flagMessage | flagSet,
 	consensus.RecCheckpoint: flagMessage,
 	consensus.RecStable:     flagCertificate,
 	consensus.RecEpoch:      flagMessage,
-	consensus.RecRejoin:     0, // the last kind
+	consensus.RecRejoin:     0, // listed so that the array covers every kind
 }
 
 // checkShape checks that a record has the optional fields of its kind and no others.
@@ -207,7 +208,8 @@ func checkShape(r *consensus.Record) error {
 		ok = false
 	}
 	if !ok {
-		return fmt.Errorf("record of kind %d with batch %t, message %T, %d view changes, certificate %t: that kind has others",
+		return fmt.Errorf("record of kind %d with batch %t, message %T, %d view changes, certificate %t: "+
+			"that kind has others",
 			r.Kind, r.Batch != nil, r.Msg, len(r.Set), r.Certificate != nil)
 	}
 	return nil
@@ -215,7 +217,8 @@ func checkShape(r *consensus.Record) error {
 
 func checkNewView(r *consensus.Record, m *message.NewView, c crypto.ClusterID) error {
 	if m.View != r.View || len(r.Set) != len(m.ViewChanges) {
-		return fmt.Errorf("record of view %d with %d view changes holds the new view %d of %d", r.View, len(r.Set), m.View, len(m.ViewChanges))
+		return fmt.Errorf("record of view %d with %d view changes holds the new view %d of %d",
+			r.View, len(r.Set), m.View, len(m.ViewChanges))
 	}
 	for i, v := range r.Set {
 		if err := checkViewChange(v); err != nil {

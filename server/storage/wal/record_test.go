@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// everyKind has a record of each kind, with every field set that it can have.
+// everyKind returns at least one record of each kind, with every applicable field set.
 func everyKind() []consensus.Record {
 	selected := consensus.Record{Kind: consensus.RecAccept, Selected: true, N: 7, View: 3, Digest: digest(7)}
 	body := accept(8, 0, 100)
@@ -46,7 +46,7 @@ func TestARecordOfEveryKindComesBackAsItWas(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	clear(payload) // nothing may alias it
+	clear(payload) // the records must not alias the payload
 	for i := range want {
 		if !reflect.DeepEqual(got[i], want[i]) {
 			t.Errorf("kind %d: got\n%+v, want\n%+v", want[i].Kind, got[i], want[i])
@@ -80,8 +80,7 @@ func TestATruncatedRecordIsRefused(t *testing.T) {
 	}
 }
 
-// inconsistent are records whose fields contradict each other, each with what the
-// error must say.
+// inconsistent returns records whose fields contradict each other, keyed by text that the error must contain.
 func inconsistent() map[string]consensus.Record {
 	otherN, otherDigest := accept(6, 1, 10), accept(6, 1, 10)
 	otherN.N, otherDigest.Digest = 7, digest(1)
@@ -100,21 +99,25 @@ func inconsistent() map[string]consensus.Record {
 	surplus := prepared(4, 2)
 	surplus.Certificate = certificate(4)
 	return map[string]consensus.Record{
-		"at 7 holds batch":                                               otherN,
-		"at 6 holds batch":                                               otherDigest,
-		"record of view 5 holds a view":                                  view,
-		"record of view 5 with 3":                                        wrongView,
-		"its certificate proves 8, h is 9":                               {Kind: consensus.RecViewChange, View: 4, Msg: unproven},
-		"with 2 view changes holds":                                      missing,
-		"is not the one of replica 2":                                    stranger,
-		"record of " + digest(8).String() + " at checkpoint 16":          otherVote,
-		"holds a certificate of 8":                                       otherProof,
-		"do not agree, or are not in order":                              disorder,
-		"record of kind 10 with batch false":                             noBody,
-		"record of kind 2 with batch false":                              surplus,
-		"record of kind 4 with batch false, message *message.Checkpoint": {Kind: consensus.RecViewChange, N: 8, Digest: digest(8), Msg: vote(8, 0)},
-		"unknown kind 99":                                                {Kind: 99},
-		"unknown kind 0":                                                 {},
+		"at 7 holds batch":              otherN,
+		"at 6 holds batch":              otherDigest,
+		"record of view 5 holds a view": view,
+		"record of view 5 with 3":       wrongView,
+		"its certificate proves 8, h is 9": {
+			Kind: consensus.RecViewChange, View: 4, Msg: unproven,
+		},
+		"with 2 view changes holds":                             missing,
+		"is not the one of replica 2":                           stranger,
+		"record of " + digest(8).String() + " at checkpoint 16": otherVote,
+		"holds a certificate of 8":                              otherProof,
+		"do not agree, or are not in order":                     disorder,
+		"record of kind 10 with batch false":                    noBody,
+		"record of kind 2 with batch false":                     surplus,
+		"record of kind 4 with batch false, message *message.Checkpoint": {
+			Kind: consensus.RecViewChange, N: 8, Digest: digest(8), Msg: vote(8, 0),
+		},
+		"unknown kind 99": {Kind: 99},
+		"unknown kind 0":  {},
 	}
 }
 
@@ -139,8 +142,8 @@ func TestABatchAboveTheLimitsIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzDecode shows that no bytes bring the decoder down, and that what it takes
-// is written as it was read.
+// FuzzDecode checks that no input makes the decoder panic, and that any input it accepts is encoded back to the
+// same bytes.
 func FuzzDecode(f *testing.F) {
 	for _, r := range everyKind() {
 		f.Add(appendRecords(nil, []consensus.Record{r}))
@@ -157,7 +160,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// appendRecords appends the payload of an append.
+// appendRecords appends the payload of the frame that Log.Append would write for records.
 func appendRecords(b []byte, records []consensus.Record) []byte {
 	b = crypto.AppendU32(b, uint32(len(records)))
 	for i := range records {

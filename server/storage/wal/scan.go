@@ -13,20 +13,23 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// scan reads a log from its first frame to its last.
+// scan holds the state for reading a log from its first frame to its last.
 type scan struct {
 	l    *Log
 	take func(*consensus.Record) error
-	tail int64 // size of the last frame
+	// tail is the size of the last frame read, in bytes.
+	tail int64
 
-	path string // of the segment in data
+	// path is the path of the segment whose contents are in data.
+	path string
 	data []byte
 }
 
-// largestSegment is more than the larger of a segment's usual size and a frame with its first one.
+// largestSegment is an upper bound on the size of a segment, in bytes. It exceeds both the usual size and that
+// of a segment made to hold its first frame plus the largest possible append.
 const largestSegment = 4 * maxPayload
 
-// load reads a whole segment, unless it is the one that was read last.
+// load reads a whole segment into s.data, unless it is already there.
 func (s *scan) load(seg *segment) error {
 	path := s.l.o.path(seg.name())
 	if path == s.path {
@@ -37,7 +40,7 @@ func (s *scan) load(seg *segment) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = f.Close() }() // it is only read
+	defer func() { _ = f.Close() }() // the file is only read
 	size, err := f.Size()
 	if err != nil {
 		return err
@@ -52,11 +55,11 @@ func (s *scan) load(seg *segment) error {
 	return nil
 }
 
-// run reads all segments and sets the state of the log.
+// run reads all segments and initialises the state of the log.
 //
-// Frame k+1 follows frame k, or is at the start of the next segment. If it is missing, frame k is
-// the last one, unless a frame with a higher counter exists after it. That one was written when
-// frame k+1 was durable, so frame k+1 was damaged later, and not by a crash.
+// Frame k+1 either directly follows frame k or starts the next segment. If it is missing, frame k is the last
+// frame, unless a frame with a higher counter exists further on. Such a frame can only have been written after
+// frame k+1 was durable, so frame k+1 must have been damaged later, and not by a crash.
 func (s *scan) run() error {
 	l := s.l
 	rest := l.segs
@@ -88,7 +91,7 @@ func (s *scan) run() error {
 	}
 }
 
-// segment reads the frames of one segment, and returns why there is no further one.
+// segment reads the frames of one segment, and returns the reason why it stopped.
 func (s *scan) segment(seg *segment) (why string, err error) {
 	l := s.l
 	if seg.size%file.Block != 0 || seg.size == 0 {
@@ -119,7 +122,7 @@ func (s *scan) segment(seg *segment) (why string, err error) {
 	return "the segment is full", nil
 }
 
-// follows returns why a valid frame is not the next one of the log, "" if it is.
+// follows returns "" if a valid frame is the next frame of the log, and otherwise the reason why it is not.
 func (s *scan) follows(h *header, seg *segment) string {
 	l := s.l
 	switch {
@@ -137,8 +140,8 @@ func (s *scan) follows(h *header, seg *segment) string {
 	return ""
 }
 
-// frame reads the frame at off. The reason says why there is none; the header is what was read of
-// it anyway.
+// frame reads the frame at offset off. If there is no valid frame, reason says why, and h holds as much of the
+// header as could be parsed.
 func (s *scan) frame(off int64) (h header, frame []byte, reason string) {
 	h, err := parseHeader(s.data[off:])
 	if err != nil {
@@ -151,7 +154,8 @@ func (s *scan) frame(off int64) (h header, frame []byte, reason string) {
 	return h, frame, ""
 }
 
-// payload applies a frame. Its checksum is valid, so any error was written that way.
+// payload decodes and applies the payload of a frame. The checksum has been verified, so a payload that cannot
+// be decoded was written that way, and is not a torn write.
 func (s *scan) payload(h *header, frame []byte, seg *segment, first bool) error {
 	l := s.l
 	d := decoder{Reader: crypto.NewReader(frame[headerSize:][:h.length]), o: &l.o}
@@ -193,8 +197,8 @@ func (s *scan) record(r *consensus.Record, seg *segment) error {
 	return s.take(r)
 }
 
-// begin applies the first frame of a segment. Only the live records of the first segment are new:
-// those of later ones were read where they were recorded.
+// begin applies the first frame of a segment. Its live records are passed on only for the oldest segment; the
+// copies in later segments repeat records that have already been read.
 func (s *scan) begin(d *decoder, h *header, seg *segment, first bool) error {
 	b, err := d.begin()
 	switch {
@@ -218,18 +222,19 @@ func (s *scan) begin(d *decoder, h *header, seg *segment, first bool) error {
 	})
 }
 
-// oldest sets the first segment that must be there. It never decreases.
+// oldest records the number of the first segment that must exist, which never decreases.
 func (s *scan) oldest(n uint64, seg *segment) error {
 	if n < s.l.oldest || n > seg.number {
-		return fmt.Errorf("it says that segment %d is the oldest one needed, which was %d in segment %d", n, s.l.oldest, seg.number)
+		return fmt.Errorf("it says that segment %d is the oldest one needed, which was %d in segment %d",
+			n, s.l.oldest, seg.number)
 	}
 	s.l.oldest = n
 	return nil
 }
 
-// end checks that the log ends after the last frame that was read, and returns a CorruptError if
-// not. One more segment may have a name but no first frame yet: the next one replaces it. why
-// says what is in place of the next frame.
+// end checks that the log really ends after the last frame that was read, and returns a CorruptError if it does not.
+// rest lists the segments from which no frame was read. One such segment is allowed: it was named but did not get its
+// first frame, and the next new segment replaces it. why describes what was found in place of the next frame.
 func (s *scan) end(rest []segment, why string) error {
 	l := s.l
 	first, last := &l.segs[0], &l.segs[len(l.segs)-1]
@@ -256,7 +261,7 @@ func (s *scan) end(rest []segment, why string) error {
 	return nil
 }
 
-// later returns an error if there is a newer frame in a segment, from an offset on.
+// later returns an error if seg contains a frame newer than the last one read, at or after offset from.
 func (s *scan) later(seg *segment, from int64, expected *CorruptError) error {
 	l := s.l
 	if err := s.load(seg); err != nil {
@@ -274,14 +279,15 @@ func (s *scan) later(seg *segment, from int64, expected *CorruptError) error {
 	return nil
 }
 
-// nothing checks that a log without a first frame is new: a file of zeros, except for its first
-// block, which may be incomplete.
+// nothing checks that a log without a first frame is new rather than damaged. It must consist of a single file
+// of zeros, except that the first block may have been partly written.
 func (s *scan) nothing(rest []segment, why string) error {
 	l := s.l
 	name := l.o.path(rest[0].name())
 	damaged := &CorruptError{name, 0, "the log's first frame is not there (" + why + ")"}
 	if rest[0].number != 1 || len(rest) > 1 || len(l.spares) > 0 {
-		damaged.Reason += fmt.Sprintf(", but there are %d segments from %d on, and %d spares", len(rest), rest[0].number, len(l.spares))
+		damaged.Reason += fmt.Sprintf(", but there are %d segments from %d on, and %d spares",
+			len(rest), rest[0].number, len(l.spares))
 		return damaged
 	}
 	if _, _, reason := s.frame(0); reason == "" {

@@ -13,26 +13,26 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// Version of the log's format. Every segment names it.
+// Version is the version of the log format. Every segment records it.
 const Version = 1
 
-// maxSpares is how many old segments are kept for reuse.
+// maxSpares is the maximum number of old segments that are kept for reuse.
 const maxSpares = 8
 
-// Names: 0000000007.log is segment 7. 0000000005.history was segment 5, and has bodies that the
-// history needs. 0000000003.spare was segment 3 and will be reused. 0000000000.new and
-// 0000000001.new are being made.
+// The names of the log's files. 0000000007.log is segment 7. 0000000005.history was segment 5, and holds bodies
+// that the history needs. 0000000003.spare was segment 3, and will be reused. 0000000000.new and 0000000001.new
+// are files that are still being created.
 const (
 	suffixLog     = ".log"
 	suffixHistory = ".history"
 	suffixSpare   = ".spare"
 	nameNew       = "0000000000.new"
-	namePrealloc  = "0000000001.new" // made by Preallocation
+	namePrealloc  = "0000000001.new" // used by Preallocation
 )
 
 func nameOf(number uint64, suffix string) string { return fmt.Sprintf("%010d%s", number, suffix) }
 
-// numberIn returns the number in a name. It reports false if nameOf does not make such a name.
+// numberIn is the inverse of nameOf. It reports false if nameOf could not have produced the name.
 func numberIn(name, suffix string) (uint64, bool) {
 	digits, ok := strings.CutSuffix(name, suffix)
 	if !ok {
@@ -42,26 +42,29 @@ func numberIn(name, suffix string) (uint64, bool) {
 	return n, err == nil && nameOf(n, suffix) == name
 }
 
-// OfHistory reports whether only the history needs a file of the log's directory.
+// OfHistory reports whether a file in the log's directory is needed only by the history.
 func OfHistory(name string) bool { return strings.HasSuffix(name, suffixHistory) }
 
-// segment is a file of frames. Those of a spare are old, and their counters are too low to be taken for
-// new ones; with number 0 it has zeros, and was never a segment.
+// segment describes a file of frames. A spare contains old frames, whose counters are too low to be mistaken
+// for new ones. A spare with number 0 contains zeros, and has never been a segment.
 type segment struct {
 	number uint64
 	size   int64
-	used   int64  // offset of the end of its last frame
-	first  uint64 // counter of its first frame
-	high   uint64 // highest number that must be released before it is recycled, 0: none
+	// used is the offset at which the segment's last frame ends.
+	used int64
+	// first is the counter of the segment's first frame.
+	first uint64
+	// high is the highest sequence number that must be released before the segment can be recycled, or 0 if none.
+	high uint64
 }
 
 func (s *segment) name() string { return nameOf(s.number, suffixLog) }
 
-// begin is the header of the first frame's payload in a segment.
+// begin holds the fields that precede the live records in the first frame of a segment.
 type begin struct {
-	size   int64  // of the file
-	first  uint64 // its own counter
-	oldest uint64 // the first segment that must be there
+	size   int64  // size of the file in bytes
+	first  uint64 // counter of this frame
+	oldest uint64 // number of the first segment that must exist
 }
 
 func (l *Log) appendBegin(b []byte, s *begin) []byte {
@@ -73,21 +76,22 @@ func (l *Log) appendBegin(b []byte, s *begin) []byte {
 	return l.live.append(b)
 }
 
-// begin decodes it, up to the live records.
+// begin decodes the first frame of a segment, stopping at the live records.
 func (d *decoder) begin() (s begin, err error) {
 	if v := d.U16(); d.Err() == nil && v != Version {
 		return s, refused("the log has format version %d, this program knows %d: start the version that wrote it", v, Version)
 	}
 	if c := crypto.ClusterID(d.Digest()); d.Err() == nil && c != d.o.Cluster {
-		return s, refused("the log is of cluster %s, this is a replica of %s: check the data directory and the configuration", c, d.o.Cluster)
+		return s, refused("the log is of cluster %s, this is a replica of %s: check the data directory and the configuration",
+			c, d.o.Cluster)
 	}
 	s = begin{size: int64(d.U64()), first: d.U64(), oldest: d.U64()}
 	return s, d.Err()
 }
 
-// roll begins the next segment, with room for a frame of need bytes. Its name is durable before
-// its first frame, and that frame before any other. So after a crash at most one segment has no
-// first frame, and it is the last one.
+// roll starts the next segment, with room for a frame of need bytes. The segment's name is made durable before
+// its first frame is written, and that frame before any other. After a crash, therefore, only the last segment
+// can lack a first frame.
 func (l *Log) roll(need int64) error {
 	number := l.last() + 1
 	b := l.appendBegin(l.begins.begin(), &begin{})
@@ -111,7 +115,7 @@ func (l *Log) roll(need int64) error {
 	return l.put(kindSegment, l.begins.end(b), payload)
 }
 
-// last returns the number of the last segment, 0 if there is none.
+// last returns the number of the last segment, or 0 if there is none.
 func (l *Log) last() uint64 {
 	if len(l.segs) == 0 {
 		return 0
@@ -119,7 +123,7 @@ func (l *Log) last() uint64 {
 	return l.segs[len(l.segs)-1].number
 }
 
-// next makes a segment of size bytes from a spare or from a new file, and opens it.
+// next opens a segment of size bytes with the given number. It reuses a spare if it can, and otherwise creates a file.
 func (l *Log) next(number uint64, size int64) (file.File, error) {
 	from := nameNew
 	if n := len(l.spares); n > 0 && l.spares[n-1].size == size {
@@ -135,7 +139,7 @@ func (l *Log) next(number uint64, size int64) (file.File, error) {
 	return l.o.FS.Open(l.o.path(to))
 }
 
-// rename renames a file, durably.
+// rename renames a file and syncs the directory.
 func (l *Log) rename(from, to string) error {
 	if err := l.o.FS.Rename(l.o.path(from), l.o.path(to)); err != nil {
 		return err
@@ -143,7 +147,7 @@ func (l *Log) rename(from, to string) error {
 	return l.o.FS.SyncDir(l.o.Dir)
 }
 
-// remove removes a file, durably.
+// remove removes a file and syncs the directory.
 func (l *Log) remove(name string) error {
 	if err := l.o.FS.Remove(l.o.path(name)); err != nil {
 		return err
@@ -151,8 +155,8 @@ func (l *Log) remove(name string) error {
 	return l.o.FS.SyncDir(l.o.Dir)
 }
 
-// create makes a file of zeros. For a segment that bodies will fill it reserves the blocks only:
-// that saves writing everything twice, and costs a change of metadata per write.
+// create creates a file of zeros. If filled is set, the segment is expected to fill up with bodies, and create only
+// reserves its blocks. That avoids writing every byte twice, at the cost of a metadata update on each write.
 func (o *Options) create(name string, size int64, filled bool, pace func(int64)) error {
 	make := o.FS.Create
 	if filled {
@@ -165,16 +169,20 @@ func (o *Options) create(name string, size int64, filled bool, pace func(int64))
 	return f.Close()
 }
 
-// Preallocation makes a spare segment before it is needed, so that no append waits for it.
+// A Preallocation is the task of creating a spare segment ahead of time, so that no append has to wait for one.
 type Preallocation struct {
-	o      *Options
-	used   *atomic.Int64 // the log's
-	size   int64
-	filled bool  // bodies fill the present segment
-	err    error // of Make
+	o *Options
+	// used points to Log.off, which shows how full the current segment is.
+	used *atomic.Int64
+	size int64
+	// filled is set if the log is filling up mostly with bodies; see Options.create.
+	filled bool
+	// err is the result of Make.
+	err error
 }
 
-// Preallocate returns a spare segment to make, nil if there is one.
+// Preallocate returns a task that creates a spare segment. It returns nil if the log already has a spare, or
+// accepts no more changes.
 func (l *Log) Preallocate() *Preallocation {
 	if len(l.spares) > 0 || l.err != nil {
 		return nil
@@ -182,23 +190,23 @@ func (l *Log) Preallocate() *Preallocation {
 	return &Preallocation{o: &l.o, used: &l.off, size: l.o.SegmentBytes, filled: l.o.Bodies.fills(l.last())}
 }
 
-// Make writes the file. It may run in any goroutine. Adopt must follow.
+// Make creates the file. It may be called from any goroutine, and must be followed by Log.Adopt.
 func (a *Preallocation) Make() {
 	a.err = a.o.create(namePrealloc, a.size, a.filled, a.pace)
 }
 
-// preallocPause is the pause of Make between two writes. A sync waits for all earlier writes to the
-// device, which several replicas may share: without the pause some syncs took 20 ms.
+// preallocPause is how long Make pauses between writes. A sync waits for all earlier writes to the device,
+// which several replicas may share. Without the pause, some syncs took 20 ms.
 const preallocPause = 4 * time.Millisecond
 
-// pace pauses, unless the present segment fills so fast that the spare would be late.
+// pace pauses, unless the current segment is filling so fast that the spare would not be ready in time.
 func (a *Preallocation) pace(written int64) {
 	if written > 2*a.used.Load() {
 		time.Sleep(preallocPause)
 	}
 }
 
-// Adopt adds the new spare segment to the log, or returns the error of Make.
+// Adopt adds the new spare segment to the log, or returns the error that Make encountered.
 func (l *Log) Adopt(a *Preallocation) error {
 	if err := l.usable(); err != nil {
 		return err
@@ -206,7 +214,8 @@ func (l *Log) Adopt(a *Preallocation) error {
 	if a.err != nil {
 		return l.fail(fmt.Errorf("make a spare segment of the log: %w", a.err))
 	}
-	if len(l.spares) > 0 { // one was released meanwhile
+	if len(l.spares) > 0 {
+		// A released segment has become a spare in the meantime.
 		return l.remove(namePrealloc)
 	}
 	if err := l.rename(namePrealloc, nameOf(0, suffixSpare)); err != nil {
@@ -216,8 +225,8 @@ func (l *Log) Adopt(a *Preallocation) error {
 	return nil
 }
 
-// Leftover returns the highest number in segments whose release a crash interrupted, 0 if there are
-// none. Open returned their records. The next Release recycles them, whatever its number.
+// Leftover returns the highest sequence number in the segments whose release was interrupted by a crash, or 0 if there
+// are none. Open has returned their records, but the next call to Release recycles them regardless of its argument.
 func (l *Log) Leftover() (n uint64) {
 	for i := range l.segs {
 		if s := &l.segs[i]; s.number < l.oldest {
@@ -227,27 +236,28 @@ func (l *Log) Leftover() (n uint64) {
 	return n
 }
 
-// Release recycles the oldest segments, as long as all their records are about numbers up to n. It
-// never recycles the present one. Live records are not lost: every segment begins with a copy.
+// Release recycles the oldest segments, stopping at the first that has a record about a sequence number above n. It
+// never recycles the current segment. Live records are not lost, because every segment begins with a copy of them.
 func (l *Log) Release(n uint64) error {
 	if err := l.usable(); err != nil {
 		return err
 	}
 	l.freed = max(l.freed, n)
 	count := 0
+	// A segment below l.oldest has already been released, but a crash kept it from being recycled.
 	for count < len(l.segs)-1 && (l.segs[count].high <= l.freed || l.segs[count].number < l.oldest) {
-		count++ // the second condition: a crash interrupted its release
+		count++
 	}
 	if count == 0 {
 		return nil
 	}
-	// The release is durable before the files are recycled, so that Open finds a first segment
-	// that is missing for another reason.
+	// Record the release durably before recycling any file, so that Open can tell a released segment from a lost one.
 	l.oldest = l.segs[count].number
 	if err := l.write(kindRelease, crypto.AppendU64(l.frame.begin(), l.oldest)); err != nil {
 		return err
 	}
-	for range count { // one by one, so that a crash leaves no gap
+	// Retire the segments one at a time, oldest first, so that a crash leaves no gap.
+	for range count {
 		if err := l.retire(&l.segs[0]); err != nil {
 			return l.fail(fmt.Errorf("release segment %d of the log: %w", l.segs[0].number, err))
 		}
@@ -256,7 +266,7 @@ func (l *Log) Release(n uint64) error {
 	return nil
 }
 
-// retire leaves a segment to the history if that needs it, and otherwise makes it a spare.
+// retire hands a segment over to the history if the history needs it, and recycles it otherwise.
 func (l *Log) retire(s *segment) error {
 	if !l.o.Bodies.retire(s.number) {
 		return l.spareOrRemove(s, suffixLog)
@@ -265,7 +275,7 @@ func (l *Log) retire(s *segment) error {
 	return l.rename(s.name(), nameOf(s.number, suffixHistory))
 }
 
-// spareOrRemove makes a file a spare, or removes it if there are enough or its size is unusual.
+// spareOrRemove turns a file into a spare, or removes it if there are enough spares or it has a non-standard size.
 func (l *Log) spareOrRemove(s *segment, suffix string) error {
 	name := nameOf(s.number, suffix)
 	if len(l.spares) >= maxSpares || s.size != l.o.SegmentBytes {

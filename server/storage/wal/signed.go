@@ -9,10 +9,11 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Signed messages are written as the signed bytes, followed by the signature. It is not verified
-// again: that was done before they were recorded, and the checksum of the log covers them.
+// A signed message is stored as the bytes that were signed, followed by the signature. Signatures are not verified on
+// reading: they were verified before the message was recorded, and the frame's checksum covers them.
 
-// Minimum sizes of values in lists, which bound the length of a list before memory is allocated.
+// The minimum encoded sizes of list elements, in bytes. They bound the length of a list before memory is
+// allocated for it.
 const (
 	voteSize       = 2 + 8 + 2 + 4 + 8 + 32 + 8 + crypto.SignatureSize
 	pqSize         = 8 + 32 + 8
@@ -32,7 +33,7 @@ func appendCertificate(b []byte, c *message.Certificate) []byte {
 	return b
 }
 
-// decoder decodes records. It keeps the first error.
+// decoder decodes records. It remembers the first error.
 type decoder struct {
 	crypto.Reader
 	o   *Options
@@ -45,7 +46,7 @@ func (d *decoder) fail(format string, args ...any) {
 	}
 }
 
-// failed returns the first error.
+// failed returns the first error, or nil if there has been none.
 func (d *decoder) failed() error {
 	if d.err != nil {
 		return d.err
@@ -53,7 +54,8 @@ func (d *decoder) failed() error {
 	return d.Err()
 }
 
-// count reads the length of a list whose values have at least size bytes.
+// count reads the length of a list whose elements take at least size bytes each. It fails if the rest of the
+// input is too short to hold them.
 func (d *decoder) count(what string, size int) int {
 	n := d.U32()
 	if int64(n)*int64(size) > int64(d.Len()) {
@@ -63,7 +65,7 @@ func (d *decoder) count(what string, size int) int {
 	return int(n)
 }
 
-// list reads a list of values, which have at least size bytes each. It returns nil for an empty one.
+// list reads a list whose elements take at least size bytes each. It returns nil for an empty list.
 func list[T any](d *decoder, what string, size int, read func() T) (all []T) {
 	if n := d.count(what, size); n > 0 {
 		all = make([]T, n)
@@ -133,7 +135,7 @@ func (d *decoder) newView() *message.NewView {
 	return m
 }
 
-// batch reads a header and a body. It copies the body, because the buffer is reused.
+// batch reads a header and a body. It copies the body, because the input buffer is reused.
 func (d *decoder) batch() *message.Batch {
 	h := message.ReadHeader(&d.Reader)
 	body := d.Bytes()
@@ -148,12 +150,13 @@ func (d *decoder) batch() *message.Batch {
 	return b
 }
 
-// checkCertificate checks that the votes agree and are sorted.
+// checkCertificate checks that the votes are for the same checkpoint, and are sorted by replica without duplicates.
 func checkCertificate(c *message.Certificate) error {
 	for i := 1; i < len(c.Votes); i++ {
 		a, b := &c.Votes[i-1], &c.Votes[i]
 		if a.Epoch != b.Epoch || a.N != b.N || a.Digest != b.Digest || a.Replica >= b.Replica {
-			return fmt.Errorf("certificate of %d: the votes of replicas %d and %d do not agree, or are not in order", a.N, a.Replica, b.Replica)
+			return fmt.Errorf("certificate of %d: the votes of replicas %d and %d do not agree, or are not in order",
+				a.N, a.Replica, b.Replica)
 		}
 	}
 	return nil

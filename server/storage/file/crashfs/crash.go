@@ -10,24 +10,23 @@ import (
 // Sector is the number of bytes that a device writes atomically.
 const Sector = 512
 
-// Power decides which volatile changes survive a power failure.
+// Power describes a power failure, by deciding which volatile changes survive it. The zero value loses them all.
 type Power struct {
-	// Kept reports whether a change of a directory that was not synced survives. nil: none
-	// does.
+	// Kept reports whether an unsynced change to a directory survives. If it is nil, none does.
 	Kept func(op Op) bool
-	// Filled returns the size of a file whose Create was interrupted, if its name survives.
-	// nil: 0.
+	// Filled returns the size, in bytes, that a file is left with if its Create was interrupted but its name
+	// survives. If Filled is nil, the file is empty.
 	Filled func(op Op) int64
-	// Cut changes old, the content before an interrupted write, to what is there afterwards;
-	// fresh is what was written. nil: old does not change.
+	// Cut decides the outcome of an interrupted write. It is given the previous contents in old and the data being
+	// written in fresh, and modifies old in place. If Cut is nil, the write has no effect.
 	Cut func(op Op, old, fresh []byte)
 }
 
-// Everything keeps all volatile changes.
+// Everything returns a Power that keeps all volatile changes.
 func Everything() Power { return Prefix(true, math.MaxInt) }
 
-// Prefix keeps changes of directories if kept is set, and the first n bytes of
-// writes and new files.
+// Prefix returns a Power that keeps the first n bytes of each interrupted write and of each new file. It keeps
+// changes to directories if kept is set.
 func Prefix(kept bool, n int) Power {
 	return Power{
 		Kept:   func(Op) bool { return kept },
@@ -36,8 +35,8 @@ func Prefix(kept bool, n int) Power {
 	}
 }
 
-// Random keeps each change of a directory and each sector of a write with probability 1/2. One write in
-// four is cut to a prefix instead.
+// Random returns a Power that keeps each change to a directory, and each sector of a write, with probability
+// 1/2. For one write in four, it keeps a random prefix instead.
 func Random(r *rand.Rand) Power {
 	return Power{
 		Kept:   func(Op) bool { return r.IntN(2) == 0 },
@@ -56,8 +55,8 @@ func Random(r *rand.Rand) Power {
 	}
 }
 
-// Crash returns the disk as the next start finds it after a power failure. d and its open files cannot
-// be used any more. The new disk has no OnOp.
+// Crash simulates a power failure, and returns the disk as the next start would find it. Neither d nor its open
+// files can be used afterwards. The new disk has no OnOp hook.
 func (d *Disk) Crash(p Power) *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -80,7 +79,7 @@ func (d *Disk) Crash(p Power) *Disk {
 	return after
 }
 
-// settle decides the result of an interrupted write or Create.
+// settle decides the outcome of an interrupted write or Create.
 func (p *Power) settle(w *written) {
 	if w.op.Kind == Create {
 		size := int64(0)
@@ -99,10 +98,10 @@ func (p *Power) settle(w *written) {
 	}
 }
 
-// Kill returns the disk as the next start finds it after the process died without a power failure. p
-// decides what can be read of interrupted operations. They are still volatile, and so are changes of
-// directories that were not synced, all of which can be seen. d and its open files cannot be used any
-// more. The new disk has no OnOp.
+// Kill simulates the death of the process without a power failure, and returns the disk as the next start would
+// find it. p decides how much of each interrupted operation is visible. Unsynced changes to directories are all
+// visible. Both remain volatile, so a later Crash can still lose them. Neither d nor its open files can be used
+// afterwards. The new disk has no OnOp hook.
 func (d *Disk) Kill(p Power) *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()

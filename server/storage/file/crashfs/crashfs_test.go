@@ -23,7 +23,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// filled is a buffer of blocks full of one byte.
+// filled returns an aligned buffer of the given number of blocks, filled with the byte c.
 func filled(blocks int, c byte) []byte {
 	b := file.Aligned(blocks * file.Block)
 	for i := range b {
@@ -32,7 +32,7 @@ func filled(blocks int, c byte) []byte {
 	return b
 }
 
-// made is a disk with the synced file d/a of four blocks.
+// made returns a disk with one synced file of four blocks, d/a, and a handle for that file.
 func made(t *testing.T) (*Disk, file.File) {
 	t.Helper()
 	d := New()
@@ -57,7 +57,7 @@ func names(t *testing.T, d *Disk) string {
 	return strings.Join(all, " ")
 }
 
-// failing makes the next operation of a kind fail.
+// failing makes the next operation of kind k fail with err.
 func failing(d *Disk, k Kind, err error) {
 	d.OnOp = func(op Op) error {
 		if op.Kind == k {
@@ -85,7 +85,10 @@ func TestAWriteUnderWayIsCutAsAsked(t *testing.T) {
 	}{
 		"nothing":    {Power{}, func(b []byte) bool { return bytes.Count(b, []byte{'y'}) == 0 }},
 		"everything": {Everything(), func(b []byte) bool { return bytes.Count(b, []byte{'y'}) == 2*file.Block }},
-		"a prefix":   {Prefix(false, 5000), func(b []byte) bool { return b[4999] == 'y' && b[5000] == 'x' && bytes.Count(b, []byte{'y'}) == 5000 }},
+		"a prefix": {
+			Prefix(false, 5000),
+			func(b []byte) bool { return b[4999] == 'y' && b[5000] == 'x' && bytes.Count(b, []byte{'y'}) == 5000 },
+		},
 		"sectors": {Random(rand.New(rand.NewPCG(1, 3))), func(b []byte) bool {
 			n := bytes.Count(b, []byte{'y'})
 			return n%Sector == 0 && n > 0 && n < 2*file.Block && bytes.Count(b, []byte("xy")) > 0
@@ -254,8 +257,9 @@ func TestADiskWithoutPowerDoesNothing(t *testing.T) {
 	_, reading := f.ReadAt(make([]byte, 1), 0)
 	_, size := f.Size()
 	for what, err := range map[string]error{
-		"write": f.WriteSync(filled(1, 'x'), 0), "rename": d.Rename("d/a", "d/b"), "sync": d.SyncDir("d"), "mkdir": d.MkdirAll("e"),
-		"list": listing, "open": opening, "read": reading, "size": size,
+		"write": f.WriteSync(filled(1, 'x'), 0), "rename": d.Rename("d/a", "d/b"), "sync": d.SyncDir("d"),
+		"mkdir": d.MkdirAll("e"),
+		"list":  listing, "open": opening, "read": reading, "size": size,
 	} {
 		if !errors.Is(err, ErrCrash) {
 			t.Errorf("%s: %v", what, err)
@@ -325,10 +329,11 @@ func TestWhatTheLogMustNotDoIsRefused(t *testing.T) {
 		"no multiple of 4096":  odd,
 		fs.ErrNotExist.Error(): errors.Join(nowhere, missing, d.Rename("d/b", "d/c"), d.Remove("d/b"), d.SyncDir("e")),
 		"another directory":    d.Rename("d/a", "e/a"),
-		"not in blocks":        errors.Join(f.WriteSync(buffer[:100], 0), f.WriteSync(buffer[:file.Block], 512), f.WriteSync(nil, 0)),
-		"file.Aligned":         f.WriteSync(buffer[8:][:file.Block], 0),
-		"has 16384 bytes":      errors.Join(f.WriteSync(buffer, 2*file.Block), f.WriteSync(buffer, -file.Block)),
-		io.EOF.Error():         far,
+		"not in blocks": errors.Join(f.WriteSync(buffer[:100], 0), f.WriteSync(buffer[:file.Block], 512),
+			f.WriteSync(nil, 0)),
+		"file.Aligned":    f.WriteSync(buffer[8:][:file.Block], 0),
+		"has 16384 bytes": errors.Join(f.WriteSync(buffer, 2*file.Block), f.WriteSync(buffer, -file.Block)),
+		io.EOF.Error():    far,
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

@@ -12,35 +12,41 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// Disk is a file.FS in memory.
+// Disk is an in-memory implementation of file.FS. Its methods are safe for concurrent use.
 type Disk struct {
-	// OnOp, unless nil, is called before each operation. ErrCrash makes power fail. Any other
-	// error, such as syscall.ENOSPC, makes the operation fail: a write may be incomplete then,
-	// other operations have no effect. It may use the disk. Set it while nobody else does.
+	// OnOp, if it is not nil, is called before each operation that changes the disk. If it returns ErrCrash, the
+	// power fails. Any other error, such as syscall.ENOSPC, fails just that operation: a write may then be partly
+	// applied, while other operations have no effect. OnOp may itself use the disk. Set it only while no other
+	// goroutine is using the disk.
 	OnOp func(Op) error
-	// Undo is how many of the newest writes Lose can revert. Each costs a copy of what it
-	// overwrites.
+	// Undo is the number of recent writes that Lose can revert. Each one costs a copy of the data that it overwrote.
 	Undo int
 
-	mu      sync.Mutex
-	dead    bool // power has failed
-	dirs    map[string]*dir
-	pending []written // interrupted writes, oldest first
-	undo    []written // oldest first
+	// mu guards the fields below, and the directories and nodes that they refer to.
+	mu sync.Mutex
+	// dead is set once the power has failed.
+	dead bool
+	dirs map[string]*dir
+	// pending holds the interrupted writes and Creates, oldest first.
+	pending []written
+	// undo holds the writes that Lose can revert, oldest first.
+	undo []written
 }
 
-// dir is a directory: its present names, and the durable ones.
+// dir is a directory. now holds its current entries, and durable holds those that are certain to survive a crash.
 type dir struct {
 	now, durable map[string]*node
-	changes      []change // from durable to now
+	// changes lists the unsynced changes that lead from durable to now.
+	changes []change
 }
 
-// change removes the name old, then gives node the name new; either may be empty.
+// A change removes the name old from a directory, and then links node under the name new. Either name may be empty.
 type change struct {
 	op       Op
 	old, new string
 	node     *node
-	undone   bool // it was interrupted, and is not in now
+	// undone is set if the operation was interrupted, so that dir.now does not reflect it.
+	undone bool
 }
 
 func (c *change) apply(names map[string]*node) {
@@ -52,10 +58,11 @@ func (c *change) apply(names map[string]*node) {
 	}
 }
 
-// node is the content of a file, all of it durable.
+// node holds the contents of a file. They are durable, except where Disk.pending says otherwise.
 type node struct {
-	data   []byte
-	shared bool // another disk has the same slice: copy it before a write
+	data []byte
+	// shared is set if another disk may refer to the same slice, which must then be copied before a write.
+	shared bool
 }
 
 func (n *node) own() []byte {
@@ -65,18 +72,20 @@ func (n *node) own() []byte {
 	return n.data
 }
 
-// written is a write. data is what it wrote, or in Disk.undo what it overwrote.
+// written records a write. data is what was written or, in Disk.undo, what was overwritten.
 type written struct {
-	op    Op
-	node  *node
-	data  []byte
-	below []byte // unless nil, data can be read already, and this is the durable content
+	op   Op
+	node *node
+	data []byte
+	// below is set if the write is already visible to readers, as it is after Kill. It then holds the durable
+	// contents underneath the write.
+	below []byte
 }
 
 // New returns an empty disk.
 func New() *Disk { return &Disk{dirs: map[string]*dir{}} }
 
-// ask calls OnOp, without the lock.
+// ask calls the OnOp hook, without holding the lock, and returns its verdict on op.
 func (d *Disk) ask(op Op) error {
 	d.mu.Lock()
 	hook, dead := d.OnOp, d.dead
@@ -90,7 +99,7 @@ func (d *Disk) ask(op Op) error {
 	return hook(op)
 }
 
-// refused returns the error of an operation that fails.
+// refused returns the error for a failed operation. If err is ErrCrash, it also marks the disk as dead.
 func (d *Disk) refused(op Op, err error) error {
 	if errors.Is(err, ErrCrash) {
 		d.dead = true
@@ -98,7 +107,7 @@ func (d *Disk) refused(op Op, err error) error {
 	return fmt.Errorf("%s: %w", op, err)
 }
 
-// MkdirAll makes a directory and its parents, durably.
+// MkdirAll creates a directory and its parents. They are durable at once.
 func (d *Disk) MkdirAll(name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -111,7 +120,7 @@ func (d *Disk) MkdirAll(name string) error {
 	return nil
 }
 
-// List returns the names of the files in a directory, sorted.
+// List returns the sorted names of the files in a directory.
 func (d *Disk) List(name string) ([]string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -125,7 +134,7 @@ func (d *Disk) List(name string) ([]string, error) {
 	return slices.Sorted(maps.Keys(in.now)), nil
 }
 
-// Create makes a file of zeros.
+// Create creates a file filled with zeros.
 func (d *Disk) Create(name string, size int64, _ func(int64)) (file.File, error) {
 	op := Op{Kind: Create, Name: filepath.Clean(name), Size: size}
 	asked := d.ask(op)
@@ -152,10 +161,10 @@ func (d *Disk) Create(name string, size int64, _ func(int64)) (file.File, error)
 	return &handle{d, n, op.Name}, nil
 }
 
-// Reserve is the same as Create here.
+// Reserve is the same as Create on this file system.
 func (d *Disk) Reserve(name string, size int64) (file.File, error) { return d.Create(name, size, nil) }
 
-// Open opens a file to read and to write.
+// Open opens a file for reading and writing.
 func (d *Disk) Open(name string) (file.File, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -201,7 +210,7 @@ func (d *Disk) change(op Op) error {
 	return nil
 }
 
-// SyncDir makes all changes of a directory durable.
+// SyncDir makes all changes to a directory durable.
 func (d *Disk) SyncDir(name string) error {
 	op := Op{Kind: SyncDir, Name: filepath.Clean(name)}
 	asked := d.ask(op)
@@ -221,7 +230,7 @@ func (d *Disk) SyncDir(name string) error {
 	return nil
 }
 
-// at returns the directory of a clean path, nil if there is none, and the name in it.
+// at splits a clean path into its directory, which is nil if it does not exist, and its base name.
 func (d *Disk) at(name string) (*dir, string) {
 	return d.dirs[filepath.Dir(name)], filepath.Base(name)
 }

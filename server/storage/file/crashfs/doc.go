@@ -1,10 +1,11 @@
-// Package crashfs is a file system in memory that simulates power failures. It distinguishes durable
-// from volatile changes, and Crash returns the disk as the next start may find it. It is
+// Package crashfs is an in-memory file system that simulates power failures. It distinguishes durable changes
+// from volatile ones, and Crash returns the disk as the next start might find it. The simulation is
 // deterministic: the caller decides which volatile changes survive.
 //
-// A WriteSync that returned nil is durable. Power.Cut decides what is left of one that was
-// interrupted or failed. Power.Kept decides which changes of a directory since the last SyncDir
-// survive.
+// A WriteSync that returned nil is durable. Power.Cut decides what is left of a write that failed or was
+// interrupted. Power.Kept decides which of the changes made to a directory since its last SyncDir survive.
+//
+// This package is an implementation detail of the tests and the simulator, not a supported API.
 package crashfs
 
 import (
@@ -12,14 +13,14 @@ import (
 	"fmt"
 )
 
-// ErrCrash is returned by Disk.OnOp to make power fail during an operation. It is the error of that
-// operation and of all later ones.
+// ErrCrash is the error that a Disk.OnOp hook returns to make the power fail during an operation. That
+// operation and all later ones then fail with ErrCrash.
 var ErrCrash = errors.New("the simulated disk has lost power")
 
 // Kind is a kind of operation that changes the disk.
 type Kind uint8
 
-// The operations.
+// The kinds of operation.
 const (
 	Create Kind = iota + 1
 	Write
@@ -28,13 +29,17 @@ const (
 	SyncDir
 )
 
-// Op is an operation that changes the disk. MkdirAll is not an Op: it is durable at once.
+// Op is an operation that changes the disk. MkdirAll is not an Op, because it is durable at once.
 type Op struct {
 	Kind Kind
-	Name string // a path, clean; the directory of SyncDir
-	To   string // Rename: the new path
-	Off  int64  // Write: where
-	Size int64  // Write: bytes; Create: the size of the file
+	// Name is the clean path of the file or, for SyncDir, of the directory.
+	Name string
+	// To is the new path, for Rename.
+	To string
+	// Off is the byte offset, for Write.
+	Off int64
+	// Size is the number of bytes written, for Write, or the size of the new file, for Create.
+	Size int64
 }
 
 // String describes the operation for errors and logs.

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/server/storage/file"
 )
 
-// handle is an open file. It stays valid when the file is renamed or removed, and keeps the old name.
+// handle is an open file. It stays valid if the file is renamed or removed, and keeps using the original name.
 type handle struct {
 	d    *Disk
 	n    *node
@@ -67,7 +67,7 @@ func (h *handle) WriteSync(b []byte, off int64) error {
 	return nil
 }
 
-// write makes b durable, and settles interrupted writes there.
+// write stores b durably. It supersedes any interrupted writes to the same range.
 func (d *Disk) write(op Op, n *node, b []byte) {
 	at := n.own()[op.Off:][:len(b)]
 	if len(d.pending) > 0 {
@@ -82,8 +82,7 @@ func (d *Disk) write(op Op, n *node, b []byte) {
 	copy(at, b)
 }
 
-// decide applies the durable write of b at off to an interrupted one, and reports whether b replaces
-// all of it.
+// decide applies a durable write of b at off to the interrupted write w. It reports whether b covers all of w.
 func (w *written) decide(off int64, b []byte) bool {
 	from, to := max(off, w.op.Off), min(off+int64(len(b)), w.op.Off+int64(len(w.data)))
 	if w.op.Kind != Write || from >= to {

@@ -8,9 +8,9 @@ import (
 	"slices"
 )
 
-// Copy returns a second disk with the same durable and volatile changes: an old backup, or the start
-// of several crashes. It is copy-on-write. Open files belong to d. The copy can be used even if d
-// has lost power, and has no OnOp.
+// Copy returns an independent disk with the same durable and volatile state, to stand for an old backup or to
+// try several crashes from the same point. File contents are copied on write. Open files continue to refer to
+// d. The copy is usable even if d has lost power, and has no OnOp hook.
 func (d *Disk) Copy() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -49,7 +49,7 @@ func (d *Disk) Copy() *Disk {
 	return c
 }
 
-// Flip inverts the bits in mask of one byte of a file.
+// Flip inverts the bits given by mask in the byte at offset off of a file.
 func (d *Disk) Flip(name string, off int64, mask byte) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -64,7 +64,7 @@ func (d *Disk) Flip(name string, off int64, mask byte) error {
 	return nil
 }
 
-// Put sets the content of a file, durably, and makes the file if it is missing.
+// Put durably sets the contents of a file, creating the file if necessary.
 func (d *Disk) Put(name string, content []byte) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -77,7 +77,7 @@ func (d *Disk) Put(name string, content []byte) error {
 	return nil
 }
 
-// Content returns a copy of the content of a file.
+// Content returns a copy of the contents of a file.
 func (d *Disk) Content(name string) ([]byte, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -88,8 +88,8 @@ func (d *Disk) Content(name string) ([]byte, error) {
 	return slices.Clone(n.data), nil
 }
 
-// Lose reverts the newest writes to the files of a directory: n of them, or as many as Undo kept. It
-// simulates a device that reports syncs and loses them. It returns the number of lost writes.
+// Lose reverts the n most recent writes to files in a directory, or as many of them as Undo allows, and returns
+// the number reverted. It simulates a device that acknowledges a sync but loses the data.
 func (d *Disk) Lose(name string, n int) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -107,12 +107,12 @@ func (d *Disk) Lose(name string, n int) int {
 	return lost
 }
 
-// Same reports whether two disks have the same files with the same content.
+// Same reports whether two disks have the same files with the same contents.
 func (d *Disk) Same(o *Disk) bool {
 	return maps.EqualFunc(d.flat(), o.flat(), bytes.Equal)
 }
 
-// flat returns the content of all files by path. It must not be changed.
+// flat returns the contents of all files, keyed by path. The caller must not modify them.
 func (d *Disk) flat() map[string][]byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
