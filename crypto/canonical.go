@@ -15,27 +15,27 @@ func AppendU32(b []byte, v uint32) []byte { return binary.BigEndian.AppendUint32
 // AppendU64 appends v in big-endian order.
 func AppendU64(b []byte, v uint64) []byte { return binary.BigEndian.AppendUint64(b, v) }
 
-// AppendBytes appends the u32 length of v and v.
+// AppendBytes appends the length of v as a u32, followed by v.
 func AppendBytes(b, v []byte) []byte {
 	return append(AppendU32(b, uint32(len(v))), v...)
 }
 
-// AppendString appends the u32 length of s and s.
+// AppendString appends the length of s as a u32, followed by s.
 func AppendString(b []byte, s string) []byte {
 	return append(AppendU32(b, uint32(len(s))), s...)
 }
 
-// ErrShort means that the input ends before the value does.
+// ErrShort means that the input ended in the middle of a value.
 var ErrShort = errors.New("canonical bytes end early")
 
-// Reader decodes canonical bytes. The first error is kept: read all fields, then check
-// Done once.
+// Reader decodes the canonical encoding. It remembers the first error, after which all reads return zero
+// values, so a caller can read every field and then check Done once.
 type Reader struct {
 	b   []byte
 	err error
 }
 
-// NewReader reads b without copying it.
+// NewReader returns a Reader for b. It does not copy b.
 func NewReader(b []byte) Reader { return Reader{b: b} }
 
 // take returns the next n bytes, or nil if there are fewer.
@@ -49,8 +49,8 @@ func (r *Reader) take(n uint64) []byte {
 	return v
 }
 
-// short notes that fewer than n bytes are left. If it were part of take, its formatting would slow
-// that down.
+// short records that fewer than n bytes are left. It is a separate function so that the formatting code does
+// not slow down take.
 //
 //go:noinline
 func (r *Reader) short(n uint64) {
@@ -91,7 +91,7 @@ func (r *Reader) U64() uint64 {
 	return 0
 }
 
-// Bytes reads a length and that many bytes, which alias the input.
+// Bytes reads a u32 length followed by that many bytes. The result aliases the input.
 func (r *Reader) Bytes() []byte { return r.take(uint64(r.U32())) }
 
 // Digest reads 32 bytes.
@@ -103,10 +103,10 @@ func (r *Reader) Digest() (d Digest) {
 // Len returns the number of remaining bytes.
 func (r *Reader) Len() int { return len(r.b) }
 
-// Err returns the first error so far.
+// Err returns the first error, or nil if there has been none.
 func (r *Reader) Err() error { return r.err }
 
-// Done returns the first error, or an error if bytes are left.
+// Done returns the first error. If there has been none, it returns an error if any input is left over.
 func (r *Reader) Done() error {
 	if r.err == nil && len(r.b) > 0 {
 		return fmt.Errorf("canonical bytes: %d bytes too many", len(r.b))

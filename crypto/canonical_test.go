@@ -14,7 +14,9 @@ func TestReaderReadsWhatWasAppended(t *testing.T) {
 	b = AppendBytes(b, nil)
 	b = AppendString(b, "text")
 	b = append(b, d[:]...)
-	if want := []byte{7, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 0, 0, 0, 0, 0, 0, 0, 4, 't', 'e', 'x', 't'}; !bytes.HasPrefix(b, want) {
+	if want := []byte{
+		7, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 0, 0, 0, 0, 0, 0, 0, 4, 't', 'e', 'x', 't',
+	}; !bytes.HasPrefix(b, want) {
 		t.Fatalf("% x", b)
 	}
 	r := NewReader(b)

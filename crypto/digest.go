@@ -17,22 +17,22 @@ func (d Digest) IsZero() bool { return d == Digest{} }
 // String returns the first eight hexadecimal digits, for logs.
 func (d Digest) String() string { return hex.EncodeToString(d[:4]) }
 
-// Hex returns all digits.
+// Hex returns the whole digest in hexadecimal.
 func (d Digest) Hex() string { return hex.EncodeToString(d[:]) }
 
-// Less orders digests by their bytes.
+// Less reports whether d sorts before o, comparing them bytewise.
 func (d Digest) Less(o Digest) bool { return string(d[:]) < string(o[:]) }
 
-// Tag separates the domains of digests and signatures. Each ends in NUL, so that none
-// is a prefix of another.
+// A Tag provides domain separation for digests and signatures. Every tag ends in NUL, so that none is a prefix
+// of another.
 type Tag string
 
 // The tags of version 1.
 const (
 	TagRequest    Tag = "pbft1/request\x00"    // one request, for signed replies
 	TagBatch      Tag = "pbft1/batch\x00"      // a batch's header
-	TagNull       Tag = "pbft1/null\x00"       // the null batch of one number
-	TagGroup      Tag = "pbft1/group\x00"      // leaf of groups_root; what a client signs
+	TagNull       Tag = "pbft1/null\x00"       // the null batch at one sequence number
+	TagGroup      Tag = "pbft1/group\x00"      // a leaf of groups_root; also what a client signs
 	TagBlock      Tag = "pbft1/block\x00"      // a reply block
 	TagResult     Tag = "pbft1/result\x00"     // leaf of results_root
 	TagValue      Tag = "pbft1/value\x00"      // one result's bytes
@@ -40,7 +40,7 @@ const (
 	TagNode       Tag = "pbft1/node\x00"       // inner node of every tree
 	TagBucket     Tag = "pbft1/bucket\x00"     // bucket of the application's state
 	TagClient     Tag = "pbft1/client\x00"     // client in the client table
-	TagClientPage Tag = "pbft1/clientpage\x00" // run of replies of one client
+	TagClientPage Tag = "pbft1/clientpage\x00" // a run of replies to one client
 	TagCheckpoint Tag = "pbft1/ckpt\x00"       // checkpoint digest and vote
 	TagViewChange Tag = "pbft1/vc\x00"         // view change
 	TagNewView    Tag = "pbft1/nv\x00"         // new view and its decision
@@ -53,18 +53,17 @@ const (
 	TagReadVoucher  Tag = "pbft1/vouchread\x00" // MAC of a read's result
 )
 
-// ClusterID identifies a cluster. It is part of every digest and signature, so that
-// none is valid in another cluster.
+// ClusterID identifies a cluster. It is part of every digest and signature, so that they are not valid in any
+// other cluster.
 type ClusterID [sha256.Size]byte
 
 // String returns the first eight hexadecimal digits.
 func (c ClusterID) String() string { return Digest(c).String() }
 
-// smallHash is the size up to which input is assembled on the stack, so that hashing it
-// does not allocate.
+// smallHash is the input size, in bytes, up to which Hash assembles its input on the stack to avoid allocating.
 const smallHash = 640
 
-// AppendPrefix appends the common prefix of all digest input with this tag.
+// AppendPrefix appends tag || c, the prefix of everything that is hashed or signed with this tag.
 func (c ClusterID) AppendPrefix(b []byte, tag Tag) []byte { return append(append(b, tag...), c[:]...) }
 
 // Hash returns SHA-256(tag || c || parts...).
@@ -92,8 +91,8 @@ func (c ClusterID) Hash(tag Tag, parts ...[]byte) Digest {
 	return d
 }
 
-// HashPair returns SHA-256(tag || c || x) and SHA-256(tag || c || y). With hardware
-// support it takes little longer than one of them.
+// HashPair returns SHA-256(tag || c || x) and SHA-256(tag || c || y). With hardware support, it takes little
+// longer than computing one of them.
 func (c ClusterID) HashPair(tag Tag, x, y []byte) (Digest, Digest) {
 	var buf [64]byte
 	prefix := c.AppendPrefix(buf[:0], tag)
@@ -101,20 +100,22 @@ func (c ClusterID) HashPair(tag Tag, x, y []byte) (Digest, Digest) {
 	return a, b
 }
 
-// HashAll sets each sums[i] to SHA-256(tag || c || heads[i] || bodies[i]). heads may be nil; tag and head
-// have at most 32 bytes together. With hardware support it is several times as fast as Hash for each.
+// HashAll sets each sums[i] to SHA-256(tag || c || heads[i] || bodies[i]). heads may be nil. The tag and any
+// one head must not exceed 32 bytes in total. With hardware support, HashAll is several times as fast as
+// calling Hash for each message.
 func (c ClusterID) HashAll(tag Tag, sums []Digest, heads, bodies [][]byte) {
 	var buf [64]byte
 	sha256pair.SumAll(sums, c.AppendPrefix(buf[:0], tag), heads, bodies)
 }
 
-// HashesAtOnce is a number of messages for HashAll that keeps the hardware busy, and fits on the stack.
+// HashesAtOnce is a good number of messages to pass to HashAll: enough to keep the hardware busy, but few
+// enough to fit on the stack.
 const HashesAtOnce = 32
 
 // ValueDigest returns the digest of one result.
 func (c ClusterID) ValueDigest(value []byte) Digest { return c.Hash(TagValue, value) }
 
-// NullDigest is the digest of the null batch at n.
+// NullDigest returns the digest of the null batch at sequence number n of an epoch.
 func (c ClusterID) NullDigest(epoch, n uint64) Digest {
 	var b [16]byte
 	return c.Hash(TagNull, AppendU64(AppendU64(b[:0], epoch), n))

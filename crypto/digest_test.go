@@ -7,7 +7,7 @@ import (
 )
 
 func TestHashIsOverTagClusterAndParts(t *testing.T) {
-	for _, size := range []int{0, 1, 400, 500, 5000} { // on the stack and beyond
+	for _, size := range []int{0, 1, 400, 500, 5000} { // sizes both below and above smallHash
 		text := strings.Repeat("x", size)
 		want := Digest(sha256.Sum256([]byte("pbft1/batch\x00" + string(testCluster[:]) + text)))
 		for _, cut := range []int{0, size / 2, size} {

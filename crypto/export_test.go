@@ -1,6 +1,6 @@
 package crypto
 
-// For tests that also use packages that import this one.
+// These are exported for the external tests, which also use packages that import this one.
 var (
 	TestCluster = testCluster
 	AllTags     = allTags

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// TestGroupsAreJudgedAlikeAloneAndTogether: signatures that libraries disagree on.
+// The test uses signatures on which Ed25519 libraries disagree.
 func TestGroupsAreJudgedAlikeAloneAndTogether(t *testing.T) {
 	parse := func(g request.Group) request.GroupView {
 		v, err := request.ParseGroup(g.Append(nil))

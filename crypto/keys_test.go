@@ -26,10 +26,11 @@ func TestSignaturesOfAnythingElseDoNotVerify(t *testing.T) {
 	flipped := sig
 	flipped[0] ^= 1
 	for name, err := range map[string]error{
-		"another message":     Verify(s.Public(), testCluster, TagCheckpoint, []byte("massage"), sig[:]),
-		"another tag":         Verify(s.Public(), testCluster, TagViewChange, message, sig[:]),
-		"another cluster":     Verify(s.Public(), ClusterID{}, TagCheckpoint, message, sig[:]),
-		"another replica":     Verify(DevelopmentSigner(testCluster, 3).Public(), testCluster, TagCheckpoint, message, sig[:]),
+		"another message": Verify(s.Public(), testCluster, TagCheckpoint, []byte("massage"), sig[:]),
+		"another tag":     Verify(s.Public(), testCluster, TagViewChange, message, sig[:]),
+		"another cluster": Verify(s.Public(), ClusterID{}, TagCheckpoint, message, sig[:]),
+		"another replica": Verify(DevelopmentSigner(testCluster, 3).Public(), testCluster, TagCheckpoint, message,
+			sig[:]),
 		"a flipped bit":       Verify(s.Public(), testCluster, TagCheckpoint, message, flipped[:]),
 		"no signature":        Verify(s.Public(), testCluster, TagCheckpoint, message, nil),
 		"a short signature":   Verify(s.Public(), testCluster, TagCheckpoint, message, sig[:63]),
@@ -55,8 +56,7 @@ func TestDevelopmentKeysDiffer(t *testing.T) {
 	}
 }
 
-// smallOrder are all encodings of the eight points of small order: the
-// canonical ones, then those that are not canonical.
+// smallOrder lists every encoding of the eight points of small order, with the canonical encodings first.
 var smallOrder = []string{
 	"0100000000000000000000000000000000000000000000000000000000000000",
 	"c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a",
@@ -74,10 +74,9 @@ var smallOrder = []string{
 	"edffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
 }
 
-// By ZIP-215 every message has the signature (R, 0) under the key A if A and R
-// are of small order, however they are encoded. Rules without cofactor, such
-// as crypto/ed25519's, judge these signatures otherwise, and differently from
-// message to message: replicas that mixed the rules would part.
+// Under ZIP-215, (R, 0) is a valid signature of every message under the key A if both A and R have small order,
+// however they are encoded. Cofactorless rules, such as those of crypto/ed25519, accept such a signature for
+// some messages and reject it for others, so replicas that used different rules would diverge.
 func TestVerifyFollowsZIP215(t *testing.T) {
 	message := []byte("Zcash")
 	signed := append(append([]byte(TagReply), testCluster[:]...), message...)
@@ -109,8 +108,8 @@ func TestVerifyFollowsZIP215(t *testing.T) {
 func TestVerifyRefusesScalarsAboveTheOrder(t *testing.T) {
 	s := DevelopmentSigner(testCluster, 0)
 	sig := s.Sign(testCluster, TagReply, []byte("m"))
-	// s + l means the same to the equation: were it accepted, anybody could
-	// make a second signature of a first.
+	// s + l satisfies the verification equation just as s does. If it were accepted, anybody could turn one valid
+	// signature into another.
 	order, err := hex.DecodeString("edd3f55c1a631258d69cf7a2def9de1400000000000000000000000000000010")
 	if err != nil {
 		t.Fatal(err)

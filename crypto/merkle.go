@@ -2,12 +2,12 @@ package crypto
 
 import "math/bits"
 
-// MerkleRoot returns the root of a Merkle tree as in RFC 6962, section 2.1: the left
-// subtree is the largest full one. The root of no leaves is the zero digest, that of
-// one leaf the leaf itself. It overwrites leaves.
+// MerkleRoot returns the root of a Merkle tree shaped as in RFC 6962, section 2.1, where the left subtree is
+// the largest possible full one. The root of an empty tree is the zero digest, and the root of a single leaf is
+// the leaf itself. MerkleRoot overwrites the contents of leaves.
 func (c ClusterID) MerkleRoot(leaves []Digest) Digest {
-	// Hash pairs level by level and move an odd last one up unchanged. This results in
-	// the same tree as the recursive definition.
+	// Hash pairs level by level, carrying an unpaired last node up unchanged. This builds the same tree as the
+	// recursive definition.
 	if len(leaves) == 0 {
 		return Digest{}
 	}
@@ -22,7 +22,8 @@ func (c ClusterID) MerkleRoot(leaves []Digest) Digest {
 	return leaves[0]
 }
 
-// hashLevel puts the nodes above each two digests at the start of the list, and returns their number.
+// hashLevel computes the parent of each pair of digests in level. It stores the parents at the start of level,
+// and returns their number.
 func (c ClusterID) hashLevel(level []Digest) (count int) {
 	var children [HashesAtOnce][2 * len(Digest{})]byte
 	var bodies [HashesAtOnce][]byte
@@ -43,8 +44,8 @@ func (c ClusterID) Node(left, right Digest) Digest {
 	return c.Hash(TagNode, left[:], right[:])
 }
 
-// Frontier is an append-only Merkle tree that keeps only its peaks, the roots of its
-// full subtrees: O(log n) digests. The zero value is the empty tree.
+// Frontier is an append-only Merkle tree that stores only its peaks, the roots of its full subtrees, which
+// takes O(log n) digests. The zero value is an empty tree.
 type Frontier struct {
 	Size  uint64
 	Peaks []Digest // largest subtree first
@@ -76,7 +77,7 @@ func (f *Frontier) Root(c ClusterID) Digest {
 // Valid reports whether the number of peaks matches the size.
 func (f *Frontier) Valid() bool { return len(f.Peaks) == bits.OnesCount64(f.Size) }
 
-// Clone copies f.
+// Clone returns a deep copy of f.
 func (f *Frontier) Clone() Frontier {
 	return Frontier{Size: f.Size, Peaks: append([]Digest(nil), f.Peaks...)}
 }

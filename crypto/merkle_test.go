@@ -2,7 +2,7 @@ package crypto
 
 import "testing"
 
-// rfc6962 is MTH of RFC 6962, section 2.1, as it is written there.
+// rfc6962 is a direct transcription of the function MTH from RFC 6962, section 2.1.
 func rfc6962(leaves []Digest) Digest {
 	switch len(leaves) {
 	case 0:

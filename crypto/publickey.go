@@ -19,35 +19,37 @@ import (
 // (RFC 8410), the format of "openssl pkey -pubout".
 const spkiPrefix = "\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00"
 
-// FormatPublicKey returns the canonical text of a public key: the line between BEGIN
-// and END of its PEM file.
+// FormatPublicKey returns the canonical text form of a public key, which is the line between BEGIN and END in
+// its PEM file.
 func FormatPublicKey(key PublicKey) string {
 	return base64.StdEncoding.EncodeToString(append([]byte(spkiPrefix), key...))
 }
 
-// ErrPrivateKey means that a private key was given instead of a public one. Errors must
-// not quote it.
-var ErrPrivateKey = errors.New("a private key, which must not leave its file: put the public key here, and make a new key, since this one has been seen")
+// ErrPrivateKey means that a private key was given instead of a public one. Error messages must not quote the key.
+var ErrPrivateKey = errors.New("a private key, which must not leave its file: put the public key here, " +
+	"and make a new key, since this one has been seen")
 
-// ParsePublicKey parses the text of FormatPublicKey, or a whole PEM file. It refuses
-// unsafe keys: anyone can sign for a key of small order, and a key with two encodings
-// would count as two.
+// ParsePublicKey parses the output of FormatPublicKey, or a whole PEM file. It rejects unsafe keys: anyone can
+// sign for a key of small order, and a key with two encodings could be counted twice.
 func ParsePublicKey(text string) (PublicKey, error) {
 	line := strings.Join(strings.Fields(strings.NewReplacer(
 		"-----BEGIN PUBLIC KEY-----", "", "-----END PUBLIC KEY-----", "").Replace(text)), "")
 	switch {
-	case strings.Contains(text, "PRIVATE KEY") || strings.HasPrefix(line, "MC4CAQAwBQYDK2Vw") || strings.HasPrefix(line, "MFECAQEwBQYDK2Vw"):
+	case strings.Contains(text, "PRIVATE KEY") || strings.HasPrefix(line, "MC4CAQAwBQYDK2Vw") ||
+		strings.HasPrefix(line, "MFECAQEwBQYDK2Vw"):
 		return nil, ErrPrivateKey
 	case strings.HasPrefix(text, "ssh-"):
 		return nil, errors.New("a key of SSH, need the line between BEGIN and END of a PEM file")
 	}
 	der, err := base64.RawStdEncoding.Strict().DecodeString(strings.TrimRight(line, "="))
 	if err != nil {
-		return nil, errors.New("not base64, need the line between BEGIN and END of an Ed25519 public key in PEM: 60 characters that begin with MCowBQYDK2VwAyEA")
+		return nil, errors.New("not base64, need the line between BEGIN and END of an Ed25519 public key in PEM: " +
+			"60 characters that begin with MCowBQYDK2VwAyEA")
 	}
 	raw, ok := bytes.CutPrefix(der, []byte(spkiPrefix))
 	if !ok || len(raw) != ed25519.PublicKeySize {
-		return nil, fmt.Errorf("%s, need an Ed25519 public key: 60 characters that begin with MCowBQYDK2VwAyEA", kindOfKey(der))
+		return nil, fmt.Errorf("%s, need an Ed25519 public key: 60 characters that begin with MCowBQYDK2VwAyEA",
+			kindOfKey(der))
 	}
 	return PublicKey(raw), CheckPublicKey(raw)
 }
@@ -60,7 +62,7 @@ func kindOfKey(der []byte) string {
 	return KindOfKey(key) + " key"
 }
 
-// KindOfKey returns the algorithm of a key that is not Ed25519.
+// KindOfKey names the algorithm of a key that is not an Ed25519 key, with an article, for use in error messages.
 func KindOfKey(key any) string {
 	switch key.(type) {
 	case *rsa.PublicKey, *rsa.PrivateKey:
@@ -73,8 +75,7 @@ func KindOfKey(key any) string {
 	return "another"
 }
 
-// CheckPublicKey refuses a key that is not a point of the curve, not in canonical form,
-// or of small order.
+// CheckPublicKey returns an error if a key is not a point on the curve, is not in canonical form, or has small order.
 func CheckPublicKey(key PublicKey) error {
 	p, err := new(edwards25519.Point).SetBytes(key)
 	switch {

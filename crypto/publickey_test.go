@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Made by: openssl genpkey -algorithm ed25519 | openssl pkey -pubout
+// opensslKey was generated with: openssl genpkey -algorithm ed25519 | openssl pkey -pubout
 const opensslKey = `-----BEGIN PUBLIC KEY-----
 MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=
 -----END PUBLIC KEY-----
@@ -16,7 +16,10 @@ MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=
 
 func TestPublicKeysAreReadAsPeoplePasteThem(t *testing.T) {
 	line := strings.Split(opensslKey, "\n")[1]
-	for _, text := range []string{line, opensslKey, strings.ReplaceAll(opensslKey, "\n", "\r\n"), " " + line + "\n", strings.TrimSuffix(line, "="), line[:30] + "\n  " + line[30:]} {
+	for _, text := range []string{
+		line, opensslKey, strings.ReplaceAll(opensslKey, "\n", "\r\n"), " " + line + "\n", strings.TrimSuffix(line, "="),
+		line[:30] + "\n  " + line[30:],
+	} {
 		key, err := ParsePublicKey(text)
 		if err != nil {
 			t.Errorf("%q: %v", text, err)
@@ -31,7 +34,11 @@ func TestPublicKeysThatCannotStandForSomebodyAreRefused(t *testing.T) {
 		{"", "0 bytes"},
 		{"hello!", "not base64"},
 		{"MCowBQYDK2VuAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=", "an X25519 key, need an Ed25519"},
-		{"MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEsMryo/CqhIogSb8CpfsfMfkJ1A6Alhzr7pEbeg5l3gk7JdPGWGqg5lJJx/8C4GfZpcyGRWlkZULr2zkf59XwvA==", "an ECDSA key, need an Ed25519"},
+		{
+			"MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEsMryo/CqhIogSb8CpfsfMfkJ1A6A" +
+				"lhzr7pEbeg5l3gk7JdPGWGqg5lJJx/8C4GfZpcyGRWlkZULr2zkf59XwvA==",
+			"an ECDSA key, need an Ed25519",
+		},
 		{"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIBm/RAlphM3+hUG6wWfcO5bIUIaqMLa2ywxcOK1wMWbh", "SSH"},
 		{"MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZg==", "43 bytes"},
 	} {
@@ -41,7 +48,8 @@ func TestPublicKeysThatCannotStandForSomebodyAreRefused(t *testing.T) {
 	}
 	for _, text := range []string{
 		"MC4CAQAwBQYDK2VwBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y",
-		"-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y\n-----END PRIVATE KEY-----",
+		"-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y\n" +
+			"-----END PRIVATE KEY-----",
 	} {
 		if _, err := ParsePublicKey(text); !errors.Is(err, ErrPrivateKey) {
 			t.Errorf("%q: %v", text, err)

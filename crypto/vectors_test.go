@@ -17,7 +17,7 @@ var update = flag.Bool("update", false, "write testdata/vectors.json anew")
 
 const vectorsFile = "testdata/vectors.json"
 
-// hexBytes is written as hexadecimal digits.
+// hexBytes is a byte string that is encoded in JSON as hexadecimal.
 type hexBytes []byte
 
 func (h hexBytes) MarshalText() ([]byte, error) { return []byte(hex.EncodeToString(h)), nil }
@@ -27,10 +27,9 @@ func (h *hexBytes) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// The vectors, for implementations in other languages as well: all bytes in
-// hexadecimal digits, 64-bit numbers in decimal digits within a string, since
-// many JSON readers round them. A change of any of them is a new version of
-// the wire.
+// vectors is the layout of the golden vectors file, which implementations in other languages can use too. Bytes
+// are in hexadecimal, and 64-bit numbers are decimal strings, because many JSON parsers would round them.
+// Changing any vector means a new version of the wire format.
 type vectors struct {
 	About           string            `json:"about"`
 	ClusterID       hexBytes          `json:"cluster_id"`
@@ -43,7 +42,7 @@ type vectors struct {
 	DevelopmentKeys []signatureVector `json:"development_keys"`
 }
 
-// digestVector: digest = SHA-256(tag || cluster_id || input).
+// In a digestVector, digest is SHA-256(tag || cluster_id || input).
 type digestVector struct {
 	Tag    hexBytes `json:"tag"`
 	Input  hexBytes `json:"input"`
@@ -58,8 +57,8 @@ type requestVector struct {
 	ReplyURL   string   `json:"reply_url"`
 }
 
-// groupVector: signed is what the client signs, canonical what replicas keep,
-// digest the leaf of canonical in a batch's groups_root.
+// In a groupVector, signed is what the client signs, canonical is what the replicas store, and digest is the
+// leaf for canonical in a batch's groups_root.
 type groupVector struct {
 	Name      string          `json:"name"`
 	Client    string          `json:"client"`
@@ -82,8 +81,8 @@ type resultVector struct {
 	Size      uint64   `json:"size,string,omitempty"`
 }
 
-// blockVector: list is the canonical list of the results, digest that of the
-// block, leaf the block's leaf in results_root.
+// In a blockVector, list is the canonical list of results, digest is the digest of the block, and leaf is the
+// block's leaf in results_root.
 type blockVector struct {
 	Client  string         `json:"client"`
 	Session uint64         `json:"session,string"`
@@ -93,7 +92,7 @@ type blockVector struct {
 	Leaf    hexBytes       `json:"leaf"`
 }
 
-// valueVector: session is that of a request which came without one.
+// In a valueVector, session is the session that is assigned to a request with this value if it arrives without one.
 type valueVector struct {
 	Value   hexBytes `json:"value"`
 	Digest  hexBytes `json:"digest"`
@@ -106,15 +105,15 @@ type nullVector struct {
 	Digest hexBytes `json:"digest"`
 }
 
-// merkleVector: leaf i of a tree is SHA-256(pbft1/leaf || cluster_id || u64 i).
+// In a merkleVector, leaf i of the tree is SHA-256(pbft1/leaf || cluster_id || u64 i).
 type merkleVector struct {
 	Leaves int        `json:"leaves"`
 	Peaks  []hexBytes `json:"peaks"` // roots of the full subtrees, largest first
 	Root   hexBytes   `json:"root"`
 }
 
-// signatureVector: the key is that of a replica in a cluster without key
-// files, the signature that of tag || cluster_id || message.
+// In a signatureVector, public is the key of a replica in a cluster without key files, and signature covers tag
+// || cluster_id || message.
 type signatureVector struct {
 	Index     int      `json:"index"`
 	Public    hexBytes `json:"public"`
@@ -129,7 +128,7 @@ func makeVectors() vectors {
 			"vectors_test.go explains every field. A change of a vector is a new version of the wire.",
 		ClusterID: crypto.TestCluster[:],
 	}
-	long := bytes.Repeat([]byte("pbft"), 300) // longer than what is hashed on the stack
+	long := bytes.Repeat([]byte("pbft"), 300) // too long to be hashed on the stack
 	digest := func(tag crypto.Tag, input []byte) {
 		d := crypto.TestCluster.Hash(tag, input)
 		v.Digests = append(v.Digests, digestVector{hexBytes(tag), input, d[:]})
@@ -159,7 +158,9 @@ func makeVectors() vectors {
 	for _, index := range []int{0, 1, 63} {
 		s, message := crypto.DevelopmentSigner(crypto.TestCluster, index), []byte("message")
 		sig := s.Sign(crypto.TestCluster, crypto.TagCheckpoint, message)
-		v.DevelopmentKeys = append(v.DevelopmentKeys, signatureVector{index, hexBytes(s.Public()), hexBytes(crypto.TagCheckpoint), message, sig[:]})
+		v.DevelopmentKeys = append(v.DevelopmentKeys, signatureVector{
+			index, hexBytes(s.Public()), hexBytes(crypto.TagCheckpoint), message, sig[:],
+		})
 	}
 	return v
 }
@@ -189,7 +190,10 @@ func vectorGroups() []namedGroup {
 			Requests: []request.Request{
 				{Number: 0, Kind: request.KindRead, Op: []byte{0}, ClientTime: 0},
 				{Number: 1, Kind: request.KindConfig, Op: []byte{0xff}, ClientTime: 1<<64 - 1},
-				{Number: request.MaxNumber, Kind: request.KindRejoin, Op: bytes.Repeat([]byte("x"), 300), ClientTime: request.NoClientTime},
+				{
+					Number: request.MaxNumber, Kind: request.KindRejoin, Op: bytes.Repeat([]byte("x"), 300),
+					ClientTime: request.NoClientTime,
+				},
 			},
 		}},
 	}
@@ -203,7 +207,9 @@ func makeGroupVector(g namedGroup) groupVector {
 		Signed: g.AppendSigned(nil), Canonical: canonical, Digest: leaf[:],
 	}
 	for _, r := range g.Requests {
-		v.Requests = append(v.Requests, requestVector{r.Number, uint8(r.Kind), r.Op, crypto.AppendU64(nil, r.ClientTime), string(r.ReplyURL)})
+		v.Requests = append(v.Requests, requestVector{
+			r.Number, uint8(r.Kind), r.Op, crypto.AppendU64(nil, r.ClientTime), string(r.ReplyURL),
+		})
 	}
 	return v
 }
@@ -221,7 +227,10 @@ func vectorBlocks() []block {
 			{N: 5, Number: 7, Status: request.StatusOK, Value: []byte("41")},
 			{N: 0, Number: 3, Status: request.StatusExpired},
 			{N: 4, Number: 6, Status: request.StatusRejected},
-			{N: 1 << 40, Number: request.MaxNumber, Status: request.StatusOK, Tombstone: true, Digest: crypto.TestCluster.ValueDigest([]byte("large")), Size: 5},
+			{
+				N: 1 << 40, Number: request.MaxNumber, Status: request.StatusOK, Tombstone: true,
+				Digest: crypto.TestCluster.ValueDigest([]byte("large")), Size: 5,
+			},
 		}},
 	}
 }
@@ -231,7 +240,9 @@ func makeBlockVector(b block) blockVector {
 	for i := range b.results {
 		r := &b.results[i]
 		v.List = request.AppendResult(v.List, b.session, r)
-		result := resultVector{N: r.N, Number: r.Number, Status: uint8(r.Status), Value: r.Value, Tombstone: r.Tombstone, Size: r.Size}
+		result := resultVector{
+			N: r.N, Number: r.Number, Status: uint8(r.Status), Value: r.Value, Tombstone: r.Tombstone, Size: r.Size,
+		}
 		if r.Tombstone {
 			result.Digest = r.Digest[:]
 		}
@@ -278,14 +289,14 @@ func TestGoldenVectors(t *testing.T) {
 	gotLines, wantLines := strings.Split(string(got), "\n"), strings.Split(string(want), "\n")
 	for i, line := range gotLines {
 		if i >= len(wantLines) || line != wantLines[i] {
-			t.Fatalf("%s:%d differs: computed is\n%s\nA change here is a new version of the wire; if it is meant: go test ./crypto -run Golden -update", vectorsFile, i+1, line)
+			t.Fatalf("%s:%d differs: computed is\n%s\nA change here is a new version of the wire; if it is meant: "+
+				"go test ./crypto -run Golden -update", vectorsFile, i+1, line)
 		}
 	}
 	t.Fatalf("%s has %d lines more than what is computed", vectorsFile, len(wantLines)-len(gotLines))
 }
 
-// The file must do without this test's types: each group's canonical bytes
-// say what its fields say.
+// The file must be consistent in itself: each group's canonical bytes must decode to the fields listed beside them.
 func TestGoldenGroupsParse(t *testing.T) {
 	file, err := os.ReadFile(vectorsFile)
 	if err != nil {

@@ -7,19 +7,19 @@ import (
 
 type digest interface{ ~[sha256.Size]byte }
 
-// SumAll sets each sums[i] to SHA-256(prefix || heads[i] || bodies[i]). heads may be nil. The prefix and a head
-// have at most 64 bytes together. SumAll does not allocate, and is safe for concurrent use.
+// SumAll sets each sums[i] to SHA-256(prefix || heads[i] || bodies[i]). heads may be nil. The prefix and any
+// one head must not exceed 64 bytes in total. SumAll does not allocate, and is safe for concurrent use.
 func SumAll[D digest](sums []D, prefix []byte, heads, bodies [][]byte) {
 	sumAll(sums[:len(bodies)], &messages{prefix, heads, bodies})
 }
 
-// messages are the arguments of SumAll.
+// messages holds the arguments of SumAll.
 type messages struct {
 	prefix        []byte
 	heads, bodies [][]byte
 }
 
-// start appends what message i has before its body to an empty buffer.
+// start appends the part of message i that precedes its body to b, which must be empty.
 func (m *messages) start(b []byte, i int) []byte {
 	b = append(b, m.prefix...)
 	if m.heads != nil {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// ways are the implementations of SumAll that this processor can run.
+// ways holds the implementations of SumAll that this processor can run.
 var ways = map[string]func([][32]byte, *messages){
 	"SumAll": func(sums [][32]byte, m *messages) { SumAll(sums, m.prefix, m.heads, m.bodies) },
 	"pairs":  sumPairs[[32]byte],
@@ -74,7 +74,9 @@ func TestAStartAboveOneBlockPanics(t *testing.T) {
 }
 
 func BenchmarkSumAll(b *testing.B) {
-	for _, c := range []struct{ count, size int }{{1, 16 << 10}, {2, 64}, {2, 16 << 10}, {32, 64}, {32, 512}, {32, 4 << 10}} {
+	for _, c := range []struct{ count, size int }{
+		{1, 16 << 10}, {2, 64}, {2, 16 << 10}, {32, 64}, {32, 512}, {32, 4 << 10},
+	} {
 		m, sums := messages{prefix: random(1, 44)}, make([][32]byte, c.count)
 		for i := range c.count {
 			m.bodies = append(m.bodies, random(int64(i), c.size))

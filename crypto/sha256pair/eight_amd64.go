@@ -9,23 +9,25 @@ import (
 	"golang.org/x/sys/cpu"
 )
 
-// hasVectors reports whether eight_amd64.s can run here.
+// hasVectors reports whether this processor can run eight_amd64.s.
 var hasVectors = cpu.X86.HasAVX2 && cpu.X86.HasAVX512F && cpu.X86.HasAVX512VL
 
 const lanes = 8
 
-// states has word a of all lanes, then word b, and so on.
+// states holds the SHA-256 states of all lanes, transposed: word a of every lane, then word b, and so on.
 type states [8][lanes]uint32
 
-// initialWords are a to h at the start of a message.
-var initialWords = [8]uint32{0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19}
+// initialWords holds the initial values of the words a to h.
+var initialWords = [8]uint32{
+	0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19,
+}
 
-// blocks8 hashes n blocks of 64 bytes from each p into its lane of s. n is at least 1.
+// blocks8 hashes n 64-byte blocks from each pointer in p into the corresponding lane of s. n must be at least 1.
 //
 //go:noescape
 func blocks8(s *states, p *[lanes]*byte, n uint64)
 
-// maxBlocks bounds one call of blocks8, which the scheduler cannot interrupt.
+// maxBlocks limits the work of one call to blocks8, which the scheduler cannot preempt.
 const maxBlocks = 256
 
 func sumAll[D digest](sums []D, m *messages) {
@@ -36,12 +38,12 @@ func sumAll[D digest](sums []D, m *messages) {
 	sumPairs(sums, m)
 }
 
-// sumEights gives each message to the next lane that is free, so that their lengths may differ.
+// sumEights hashes eight messages at a time. Each message goes to the next free lane, so their lengths may differ.
 func sumEights[D digest](sums []D, m *messages) {
 	var (
 		s       states
 		all     [lanes]lane
-		message [lanes]int // of each lane
+		message [lanes]int // the index of the message in each lane
 		at      [lanes]*byte
 		buf     [blockSize]byte
 	)
@@ -65,7 +67,7 @@ func sumEights[D digest](sums []D, m *messages) {
 		}
 		for i := range at {
 			if at[i] == nil {
-				at[i] = some // an idle lane must read something
+				at[i] = some // an idle lane still needs valid memory to read
 			}
 		}
 		blocks8(&s, &at, uint64(n))

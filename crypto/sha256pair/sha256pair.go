@@ -1,22 +1,23 @@
-// Package sha256pair hashes messages side by side: in pairs with the SHA instructions of amd64, and
-// otherwise in the eight lanes of AVX-512 registers.
+// Package sha256pair hashes several messages in parallel: two at a time with the SHA instructions of amd64 or,
+// where those are missing, eight at a time with AVX-512.
 //
-// The rounds of SHA-256 depend on each other. A processor's SHA instructions take four
-// cycles for two rounds, but could start two others after two cycles, so one message
-// leaves half of the unit idle. On AMD Zen 5, two interleaved messages of 4 KiB take 2.2 µs,
-// and 4.2 µs with crypto/sha256.
+// Each round of SHA-256 depends on the previous one. A processor's SHA instructions take four cycles for two rounds,
+// but could start two independent rounds after only two cycles, so a single message leaves the unit idle half of the
+// time. On AMD Zen 5, two 4 KiB messages take 2.2 µs when interleaved, compared with 4.2 µs using crypto/sha256.
 //
-// Intel's Skylake and Cascade Lake servers have no SHA instructions. There a vector instruction does
-// the same step for eight messages.
+// Intel's Skylake and Cascade Lake server processors have no SHA instructions. On those, each vector
+// instruction performs the same step for eight messages.
 //
-// On other processors, or with the build tag purego, crypto/sha256 hashes one message after the other.
+// On other processors, or with the purego build tag, the messages are hashed one at a time by crypto/sha256.
+//
+// This package is an implementation detail of package crypto, not a supported API.
 package sha256pair
 
 import "crypto/sha256"
 
 const blockSize = sha256.BlockSize
 
-// sumEach is Sum with crypto/sha256, one message after the other.
+// sumEach implements Sum with crypto/sha256, one message at a time.
 func sumEach(pa, a, pb, b []byte) (da, db [sha256.Size]byte) { return sumOne(pa, a), sumOne(pb, b) }
 
 func sumOne(prefix, m []byte) (d [sha256.Size]byte) {

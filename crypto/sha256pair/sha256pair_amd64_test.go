@@ -5,7 +5,7 @@ package sha256pair
 import "testing"
 
 func init() {
-	if hasVectors { // also where SumAll prefers the SHA instructions
+	if hasVectors { // test this even where SumAll would prefer the SHA instructions
 		ways["eights"] = sumEights[[32]byte]
 	}
 }

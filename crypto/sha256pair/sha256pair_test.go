@@ -29,7 +29,7 @@ func reference(prefix, m []byte) [32]byte { return sha256.Sum256(append(bytes.Cl
 
 func TestSumOfAbcIsThePublishedOne(t *testing.T) {
 	const want = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad" // FIPS 180-2, B.1
-	const none = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855" // of nothing
+	const none = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855" // the empty message
 	eachWay(t, func(t *testing.T, sum func(prefix, a, b []byte) (da, db [32]byte)) {
 		da, db := sum([]byte("a"), []byte("bc"), []byte("bc"))
 		if hex.EncodeToString(da[:]) != want || hex.EncodeToString(db[:]) != want {

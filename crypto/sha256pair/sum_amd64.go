@@ -9,14 +9,13 @@ import (
 	"golang.org/x/sys/cpu"
 )
 
-// hasSHA reports whether blocks_amd64.s can run here. A processor with AVX has leaf 7 of
-// CPUID, which tells about the SHA instructions. It is a variable for a test.
+// hasSHA reports whether this processor can run blocks_amd64.s. Any processor with AVX has CPUID leaf 7, which
+// indicates support for the SHA instructions. A test overrides this variable.
 var hasSHA = cpu.X86.HasAVX && cpuidSHA()
 
 func cpuidSHA() bool
 
-// state is a SHA-256 state in the order of the SHA instructions: f, e, b, a, h, g, d,
-// c.
+// state is a SHA-256 state, with its words in the order that the SHA instructions use: f, e, b, a, h, g, d, c.
 type state [8]uint32
 
 var initial = state{
@@ -24,7 +23,7 @@ var initial = state{
 	0x5be0cd19, 0x1f83d9ab, 0xa54ff53a, 0x3c6ef372,
 }
 
-// k256 are the round constants, for blocks_amd64.s.
+// k256 holds the round constants for blocks_amd64.s.
 var k256 = [64]uint32{ //nolint:unused // the assembler reads it
 	0x428a2f98, 0x71374491, 0xb5c0fbcf, 0xe9b5dba5, 0x3956c25b, 0x59f111f1, 0x923f82a4, 0xab1c5ed5,
 	0xd807aa98, 0x12835b01, 0x243185be, 0x550c7dc3, 0x72be5d74, 0x80deb1fe, 0x9bdc06a7, 0xc19bf174,
@@ -41,9 +40,8 @@ var k256 = [64]uint32{ //nolint:unused // the assembler reads it
 //go:noescape
 func blocks2(sa, sb *state, pa, pb *byte, n uint64)
 
-// Sum returns SHA-256(pa || a) and SHA-256(pb || b). Prefixes above 64 bytes are allowed
-// but not faster than crypto/sha256. Sum does not allocate, and is safe for concurrent
-// use.
+// Sum returns SHA-256(pa || a) and SHA-256(pb || b). A prefix may be longer than 64 bytes, but Sum is then no
+// faster than crypto/sha256. Sum does not allocate, and is safe for concurrent use.
 func Sum(pa, a, pb, b []byte) (da, db [sha256.Size]byte) {
 	if !hasSHA || max(len(pa), len(pb)) > blockSize {
 		return sumEach(pa, a, pb, b)
@@ -67,25 +65,25 @@ func Sum(pa, a, pb, b []byte) (da, db [sha256.Size]byte) {
 	return la.digest(), lb.digest()
 }
 
-// lane is one message, in up to three parts: a block that starts with the prefix,
-// blocks that are read from the message in place, and one or two with its end and the
-// padding.
+// A lane is a message that is being hashed. It has up to three parts: a head block that starts with the prefix,
+// whole blocks that are read from the message in place, and one or two tail blocks with the end of the message
+// and the padding.
 type lane struct {
 	state state
 	head  [blockSize]byte
 	tail  [2 * blockSize]byte
-	heads int // 0 if prefix and message are shorter than a block
-	skip  int // bytes of the message that are in head
-	whole int // blocks read from the message
-	total int // blocks of all three kinds
-	done  int // of total
+	heads int // number of head blocks: 1, or 0 if prefix and message together are shorter than a block
+	skip  int // number of bytes of the message that are in head
+	whole int // number of blocks that are read in place
+	total int // number of blocks in all three parts
+	done  int // number of blocks hashed so far
 }
 
-// init lays out prefix || m. The prefix has at most one block.
+// init prepares the lane to hash prefix || m. The prefix must not be longer than one block.
 func (l *lane) init(prefix, m []byte) {
 	l.state = initial
 	size := len(prefix) + len(m)
-	var used int // of tail
+	var used int // bytes of tail that are in use
 	if size < blockSize {
 		used = copy(l.tail[:], prefix)
 		used += copy(l.tail[used:], m)
@@ -104,9 +102,8 @@ func (l *lane) init(prefix, m []byte) {
 	l.total = l.heads + l.whole + end/blockSize
 }
 
-// next returns the position of the next block and the number of consecutive blocks
-// there, or 0 at the end. The lane keeps no pointer to m, so the caller passes it each
-// time.
+// next returns the address of the next block and the number of contiguous blocks there, which is 0 at the end
+// of the message. The lane keeps no pointer to m, so the caller passes it in each time.
 func (l *lane) next(m []byte) (p *byte, n int) {
 	toTail := l.heads + l.whole - l.done
 	switch {

@@ -9,22 +9,24 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Coder encodes or decodes one message. A function that passes each field to it, in the
-// order of their numbers, describes the message for both directions:
+// A Coder encodes or decodes one message. A single function describes the message for both directions, by
+// passing each field to the Coder in field number order:
 //
 //	func ref(c *protobuf.Coder, r *Ref) {
 //		protobuf.Int(c, 1, &r.Number)
 //		c.Array(2, "digest", r.Digest[:])
 //	}
 //
-// Encoding only reads the message. Names of fields are for errors.
+// Encoding does not modify the message. Field names are used only in error messages.
 type Coder struct {
-	b        []byte // encoded so far, or to be decoded
+	// b is the output so far when encoding, and the input when decoding.
+	b        []byte
 	decoding bool
-	err      error // the first one of decoding
+	// err is the first decoding error.
+	err error
 
-	// Where in b the fields of each number begin and end, so that a description does not read all of b for each
-	// field. Numbers that are equal modulo the length share an element.
+	// spans records the part of b in which the fields with each number occur, so that a description does not have
+	// to scan all of b for every field. Field numbers that are equal modulo len(spans) share an element.
 	spans [16]struct{ from, to uint32 }
 }
 
@@ -40,7 +42,7 @@ func Append[M any](b []byte, m M, describe func(*Coder, M)) []byte {
 	return b
 }
 
-// Decode decodes b into m, which must be zero. Byte slices of m alias b.
+// Decode decodes b into m, which must point to a zero value. Byte slices in the decoded message alias b.
 func Decode[M any](b []byte, m M, describe func(*Coder, M)) error {
 	c := coders.Get().(*Coder)
 	defer coders.Put(c)
@@ -50,8 +52,8 @@ func Decode[M any](b []byte, m M, describe func(*Coder, M)) error {
 	return c.err
 }
 
-// Decoder returns a Coder to call a description directly. Unlike Decode, this leaves the
-// message on the stack.
+// Decoder returns a Coder that decodes b, for calling a description directly. Unlike Decode, this lets the
+// message stay on the stack.
 func Decoder(b []byte) Coder {
 	c, f := Coder{b: b, decoding: true}, Read(b)
 	for from := 0; f.Next(); from = f.pos {
@@ -65,26 +67,26 @@ func Decoder(b []byte) Coder {
 	return c
 }
 
-// Err returns the first error of decoding.
+// Err returns the first decoding error.
 func (c *Coder) Err() error { return c.err }
 
-// Decoding reports whether the Coder decodes.
+// Decoding reports whether c is decoding rather than encoding.
 func (c *Coder) Decoding() bool { return c.decoding }
 
-// LimitError is the error of a list whose length is not allowed.
+// LimitError reports that a count, such as the length of a list, exceeds its limit.
 type LimitError struct{ text string }
 
 // Error implements error.
 func (e *LimitError) Error() string { return e.text }
 
-// Limit fails decoding with a LimitError if n, such as the length of a list, is above most.
+// Limit makes decoding fail with a LimitError if n, typically the length of a list, exceeds most.
 func (c *Coder) Limit(name string, n, most int) {
 	if c.decoding && n > most {
 		c.fail(&LimitError{fmt.Sprintf("%s: %d, the most allowed is %d", name, n, most)})
 	}
 }
 
-// Check fails decoding unless ok is true.
+// Check makes decoding fail with the formatted error unless ok is true.
 func (c *Coder) Check(ok bool, format string, args ...any) {
 	if !ok && c.decoding {
 		c.fail(fmt.Errorf(format, args...))
@@ -108,13 +110,14 @@ func (c *Coder) each(num, wireType int, do func(num uint64, data []byte)) {
 	}
 }
 
-// last returns the last occurrence of a field, which counts, or zero values.
+// last returns the value of the last occurrence of a field, which is the one that counts in protobuf. It
+// returns zero values if the field is absent.
 func (c *Coder) last(num, wireType int) (v uint64, data []byte) {
 	c.each(num, wireType, func(n uint64, d []byte) { v, data = n, d })
 	return v, data
 }
 
-// Int describes an integer of 64 bits, or a uint32.
+// Int describes a 64-bit integer or a uint32.
 func Int[T ~uint32 | ~uint64 | ~int64](c *Coder, num int, v *T) {
 	if !c.decoding {
 		c.b = AppendVarint(c.b, num, uint64(*v))
@@ -132,7 +135,7 @@ func Int32[T ~int | ~int32](c *Coder, num int, v *T) {
 	}
 }
 
-// Range describes a uint32 or an enum that must be between least and most.
+// Range describes a uint32 or an enum that must be between least and most, inclusive.
 func Range[T ~int | ~int32 | ~uint8 | ~uint16](c *Coder, num int, name string, v *T, least, most T) {
 	n := uint64(*v)
 	if Int(c, num, &n); !c.decoding {
@@ -189,7 +192,7 @@ func (c *Coder) String(num int, name string, v *string) {
 	})
 }
 
-// Array describes bytes of a fixed length.
+// Array describes a bytes field that must have exactly len(v) bytes.
 func (c *Coder) Array(num int, name string, v []byte) {
 	if !c.decoding {
 		c.b = AppendBytes(c.b, num, v)
@@ -206,18 +209,18 @@ func (c *Coder) copy(name string, to, from []byte) {
 	copy(to, from)
 }
 
-// Raw describes an element of a list that is bytes of a fixed length instead of a message.
+// Raw describes a list element that is a fixed-length byte string rather than a message. See Messages.
 func (c *Coder) Raw(name string, v []byte) {
 	if c.decoding {
-		c.err = nil // Decoder has read the bytes as fields
+		c.err = nil // Decoder tried to parse the bytes as fields, which may have failed
 		c.copy(name, v, c.b)
 	} else {
 		c.b = append(c.b, v...)
 	}
 }
 
-// Found reports whether a field of bytes or a message was found to decode, and is not
-// empty. It is true when encoding.
+// Found reports whether the input contains a non-empty bytes or message field with the given number. It always
+// reports true when encoding.
 func (c *Coder) Found(num int) bool {
 	if !c.decoding {
 		return true
@@ -226,13 +229,14 @@ func (c *Coder) Found(num int) bool {
 	return len(data) > 0
 }
 
-// Present reports whether a field of bytes or a message was found to decode, even an empty one.
+// Present reports whether the input contains a bytes or message field with the given number, even an empty one.
 func (c *Coder) Present(num int) bool {
 	_, data := c.last(num, Bytes)
 	return data != nil
 }
 
-// Has is Found for an optional field, which is not encoded if it is zero.
+// Has is like Found for an optional field: when encoding, it reports false if *v is zero, so that the field is
+// omitted.
 func Has[T comparable](c *Coder, num int, v *T) bool {
 	return c.Found(num) && (c.decoding || *v != *new(T))
 }
@@ -251,15 +255,15 @@ func Message[T any](c *Coder, num int, name string, m *T, describe func(*Coder, 
 	c.in(name, Decode(all, m, describe))
 }
 
-// merge appends a repeated message to those before it, because decoding them together
-// merges them.
+// merge appends another occurrence of an embedded message to the earlier ones. Decoding the concatenation
+// merges them, as protobuf requires.
 func (c *Coder) merge(all, data []byte) []byte {
 	f := Read(data)
-	for f.Next() { // each must be valid on its own
+	for f.Next() { // each occurrence must be valid on its own
 	}
 	c.fail(f.Err)
 	if all == nil {
-		return data // without spare capacity, so that append copies it
+		return data // data has no spare capacity, so a later append copies it
 	}
 	return append(all, data...)
 }
@@ -270,7 +274,8 @@ func (c *Coder) in(name string, err error) {
 	}
 }
 
-// Messages describes a list of at most most messages, or of elements that Raw describes.
+// Messages describes a list of messages, or of elements that Raw describes. Decoding fails if there are more
+// than most of them.
 func Messages[T any](c *Coder, num int, name string, list *[]T, most int, describe func(*Coder, *T)) {
 	if !c.decoding {
 		for i := range *list {
@@ -296,7 +301,8 @@ func Messages[T any](c *Coder, num int, name string, list *[]T, most int, descri
 	})
 }
 
-// OneOf describes a oneof of bytes and a message. isMessage tells which of the two is set.
+// OneOf describes a oneof that holds either bytes, in field num, or a message, in field other. isMessage says
+// which of the two is set.
 func OneOf[T any](
 	c *Coder, num int, v *[]byte, other int, name string, m *T, isMessage *bool, describe func(*Coder, *T),
 ) {
@@ -311,7 +317,7 @@ func OneOf[T any](
 	var all []byte
 	f := Read(c.b)
 	for f.Next() {
-		switch f.Key { // the last one counts
+		switch f.Key { // the last occurrence wins
 		case num<<3 | Bytes:
 			*v, *isMessage, all = f.Data(), false, nil
 		case other<<3 | Bytes:
@@ -323,7 +329,8 @@ func OneOf[T any](
 	}
 }
 
-// Numbers describes a list of at most most uint32, as varints, or fixed64.
+// Numbers describes a list of uint32 varints or fixed64 values, depending on wireType. Decoding fails if there
+// are more than most of them.
 func Numbers[T uint32 | uint64](c *Coder, num, wireType int, name string, list *[]T, most int) {
 	if c.decoding {
 		n, f := 0, Read(c.b)

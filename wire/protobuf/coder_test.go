@@ -32,13 +32,14 @@ func TestAListAboveItsLimitIsRefusedAndNotHeld(t *testing.T) {
 		var m outer
 		err := protobuf.Decode(b, &m, outerFields)
 		var limit *protobuf.LimitError
-		if !errors.As(err, &limit) || err.Error() != name+": 1048576, the most allowed is 3" || len(m.list) > 3 || len(m.nums) > 3 {
+		if !errors.As(err, &limit) || err.Error() != name+": 1048576, the most allowed is 3" || len(m.list) > 3 ||
+			len(m.nums) > 3 {
 			t.Errorf("%s: %v, %d and %d elements", name, err, len(m.list), len(m.nums))
 		}
 	}
 }
 
-// With a copy for each, this would take minutes.
+// This test would take minutes if merging copied the accumulated message for every occurrence.
 func TestRepeatedMessagesMerge(t *testing.T) {
 	var m outer
 	b := append(bytes.Repeat([]byte{1<<3 | protobuf.Bytes, 2, 1 << 3, 7}, 1<<20), 1<<3|protobuf.Bytes, 0)

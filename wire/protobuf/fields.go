@@ -1,6 +1,8 @@
-// Package protobuf encodes and decodes protobuf messages without generated types. Fields
-// and the Append functions are for messages that must be fast. For all others, one
-// function describes a message to a Coder, which then works in both directions.
+// Package protobuf encodes and decodes protobuf messages without generated types. Fields and the Append
+// functions are for messages on the hot path. Any other message is described to a Coder by a single function,
+// which then serves for both encoding and decoding.
+//
+// This package is an implementation detail of the replicas and the Go client, not a supported API.
 package protobuf
 
 import (
@@ -11,26 +13,26 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Wire types. A key is a field's number<<3 | wire type, as encoded before its value. A
-// known field with an unexpected type is skipped as unknown, as in generated code.
+// The wire types. A field's key, which precedes its value, is its number<<3 | wire type. A known field with an
+// unexpected wire type is skipped as unknown, as it is in generated code.
 const (
 	Varint  = 0
 	Fixed64 = 1
 	Bytes   = 2
 )
 
-// Fields iterates over the fields of one message and stops at the first error. It uses
-// positions instead of slices to avoid write barriers.
+// Fields iterates over the fields of one message, stopping at the first error. It stores offsets rather than
+// slices, to avoid write barriers.
 type Fields struct {
 	b    []byte
-	pos  int    // end of the current field
-	from int    // start of a length-delimited value
-	Key  int    // of the current field
+	pos  int    // offset of the end of the current field
+	from int    // offset of the start of a length-delimited value
+	Key  int    // key of the current field
 	Num  uint64 // value of a varint or fixed64 field
 	Err  error
 }
 
-// Read returns an iterator before the first field of a message.
+// Read returns an iterator that is positioned before the first field of the message b.
 func Read(b []byte) Fields { return Fields{b: b} }
 
 // Next advances to the next field and reports whether there is one.
@@ -94,8 +96,7 @@ func skip(b []byte, pos int, n uint64) int {
 // Data returns a length-delimited value. It aliases the input.
 func (f *Fields) Data() []byte { return f.b[f.from:f.pos:f.pos] }
 
-// malformed stops the iteration. If it were inlined, its formatting would slow Next
-// down.
+// malformed stops the iteration with an error. It is not inlined, so that the formatting code does not slow down Next.
 //
 //go:noinline
 func (f *Fields) malformed() bool {
@@ -118,7 +119,8 @@ func (f *Fields) Text(name string) []byte {
 	return f.Data()
 }
 
-// numbers calls do for the current field of a list of numbers, which may be packed.
+// numbers calls do for each number in the current field, which is either a single element of a list or a packed
+// run of them.
 func (f *Fields) numbers(wireType int, do func(uint64)) {
 	if f.Key&7 == wireType {
 		do(f.Num)
@@ -173,7 +175,7 @@ func AppendBytes[T []byte | string](b []byte, num int, v T) []byte {
 	return append(AppendLength(b, num, len(v)), v...)
 }
 
-// AppendLength starts a length-delimited field of n bytes.
+// AppendLength appends the key and length of a length-delimited field of n bytes, even if n is zero.
 func AppendLength(b []byte, num, n int) []byte {
 	return protowire.AppendVarint(appendKey(b, num, Bytes), uint64(n))
 }
@@ -185,14 +187,14 @@ func appendKey(b []byte, num, wireType int) []byte {
 	return protowire.AppendVarint(b, uint64(num<<3|wireType))
 }
 
-// Begin starts a message in field num. End needs the position that it returns.
+// Begin starts an embedded message in field num. It returns the extended buffer, and the offset to pass to End.
 func Begin(b []byte, num int) (_ []byte, start int) {
-	b = append(appendKey(b, num, Bytes), 0) // the length of a message below 128 bytes
+	b = append(appendKey(b, num, Bytes), 0) // one byte of length, enough for a message of up to 127 bytes
 	return b, len(b)
 }
 
-// End inserts the length of the message that began at start. The last bytes of it, as
-// many as absent, are not in b.
+// End fills in the length of the message that began at offset start. absent is the number of trailing bytes
+// that belong to the message but are not in b.
 func End(b []byte, start, absent int) []byte {
 	n := len(b) - start + absent
 	if n < 0x80 {
