@@ -8,8 +8,8 @@ package longtest
 
 import "os"
 
-// Enabled reports whether sweeps run in full. Call it from a test, not while a package is
-// being initialized: only then does the go command's test cache notice the variable.
+// Enabled reports whether sweeps run in full. Call it from a test rather than during package initialisation, or
+// the go command's test cache will not notice that the variable has changed.
 func Enabled() bool {
 	v := os.Getenv("PBFT_LONG")
 	return v != "" && v != "0"

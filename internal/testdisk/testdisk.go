@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// memoryDir is where Linux systems keep a file system in memory.
+	// memoryDir is where Linux systems mount an in-memory file system.
 	memoryDir = "/dev/shm"
-	// memoryNeeded leaves room for the tests' files, and for the free space below which a
-	// replica refuses requests.
+	// memoryNeeded is the number of bytes that must be free there. It covers the tests' files, plus the reserve
+	// below which a replica refuses requests.
 	memoryNeeded = 2 << 30
 )
 

@@ -35,5 +35,5 @@ func Dialer() DialFunc {
 // segments that are almost empty.
 func UseSmallSegments() { segmentBytes.Store(512 << 10) }
 
-// SegmentBytes returns the size of a segment that a test has asked for, or 0.
+// SegmentBytes returns the segment size that a test has asked for, or 0 if none has.
 func SegmentBytes() int64 { return segmentBytes.Load() }

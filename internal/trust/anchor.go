@@ -17,9 +17,9 @@ type Anchor struct {
 	Epoch   uint64
 	Keys    []crypto.PublicKey // Keys holds the replicas' keys by index; a removed replica has none.
 	Voters  []int              // Voters lists the indexes of the replicas that vote.
-	Quorum  int                // Quorum is the number of voters whose word the party accepts.
+	Quorum  int                // Quorum is the number of voters that must agree before the party believes them.
 
-	// Settle reads the settings of an epoch. Only Keys and ConfigDigest of its result are used.
+	// Settle parses the settings of an epoch. Only the Keys and ConfigDigest of its result are used.
 	Settle func(settings []byte) (message.Params, error)
 
 	// Check verifies a signature. If it is nil, crypto.Verify is used.
@@ -29,11 +29,11 @@ type Anchor struct {
 // minVoters is the number of voters in the smallest cluster that tolerates a fault.
 const minVoters = 4
 
-// NewAnchor returns the anchor of a party that has only a configuration file, with the cluster
-// id, the epoch, the keys and the Settle function in p.
+// NewAnchor returns the anchor of a party that has nothing but a configuration file. It takes the cluster ID,
+// the epoch, the keys and the Settle function from p.
 //
-// A file does not say whether one of its replicas was just added and has no vote yet, so the
-// quorum is that of one replica fewer. That is still more than f+1.
+// A file does not say whether one of its replicas has only just been added and cannot vote yet, so the quorum
+// is computed for one replica fewer. That is still more than f+1.
 func NewAnchor(p *message.Params) Anchor {
 	a := Anchor{Cluster: p.Cluster, Epoch: p.Epoch, Keys: p.Keys, Settle: p.Settle}
 	a.Voters = votersOf(p.Keys, nil)
@@ -51,7 +51,7 @@ func votersOf(keys []crypto.PublicKey, e *message.Epoch) (voters []int) {
 	return voters
 }
 
-// Voter returns the index of the voter that has a key, or -1 if there is none.
+// Voter returns the index of the voter with the given key, or -1 if there is none.
 func (a Anchor) Voter(key crypto.PublicKey) int {
 	for _, i := range a.Voters {
 		if bytes.Equal(a.Keys[i], key) {
@@ -66,9 +66,9 @@ var ErrUntrusted = errors.New("it is not signed by a quorum of the trusted repli
 
 // Next verifies the proof of a later epoch, and returns the anchor of that epoch.
 //
-// The proof must lead away from the anchor's keys, or to them, and a quorum of the anchor's
-// voters must have signed it. Signatures alone would not be enough: a party with a new file
-// does not know its epoch, so an old proof could lead it back to keys that were retired.
+// The anchor's keys must be those of the epoch that the proof ends or of the one that it begins, and a quorum
+// of the anchor's voters must have signed the proof. Signatures alone would not be enough: a party with a new
+// file does not know its epoch, so an old proof could lead it back to keys that have been retired.
 func (a Anchor) Next(m *message.EpochStart) (Anchor, error) {
 	if m.Number() <= a.Epoch {
 		return a, fmt.Errorf("epoch %d does not follow epoch %d", m.Number(), a.Epoch)
@@ -89,10 +89,9 @@ func (a Anchor) signers(m *message.EpochStart, before *Anchor) (n int) {
 	return n
 }
 
-// Enter returns the anchor of an epoch that the caller already believes in, because its
-// proof comes from the caller's own disk or because enough replicas vouch for it. Enter only
-// checks that the proof is consistent in itself, which anybody can achieve with keys of their
-// own.
+// Enter returns the anchor of an epoch that the caller already believes in, because its proof comes from the
+// caller's own disk or because enough replicas vouch for it. Enter checks only that the proof is internally
+// consistent, which anybody can achieve with keys of their own.
 func (a Anchor) Enter(m *message.EpochStart) (Anchor, error) {
 	return a.advance(m, func(_, _ *Anchor) bool { return true })
 }
@@ -107,7 +106,7 @@ func (a Anchor) Follow(c Chain) (Anchor, Chain) {
 		case err == nil:
 			a, accepted = next, append(accepted, m)
 		case !errors.Is(err, ErrUntrusted):
-			// Going on would let a faulty source have any number of signatures verified.
+			// Continuing would let a faulty source make us verify any number of signatures.
 			return a, accepted
 		}
 	}
@@ -142,13 +141,14 @@ func (a Anchor) advance(m *message.EpochStart, trusted func(before, next *Anchor
 	return next, nil
 }
 
-// checkDigests checks that the certified state names everything else in a proof.
+// checkDigests checks that the certified state commits to everything else in a proof.
 func (a Anchor) checkDigests(m *message.EpochStart) error {
 	s, votes := &m.State, m.Certificate.Votes
 	switch {
 	case m.Number() != s.Epoch+1 || m.Epoch.Boundary != s.N:
 		return fmt.Errorf("it does not follow the state after batch %d of epoch %d", s.N, s.Epoch)
-	case len(votes) == 0 || votes[0].N != s.N || votes[0].Boundary != s.N || votes[0].Digest != message.CheckpointDigest(a.Cluster, s):
+	case len(votes) == 0 || votes[0].N != s.N || votes[0].Boundary != s.N ||
+		votes[0].Digest != message.CheckpointDigest(a.Cluster, s):
 		return errors.New("its certificate is not for its state")
 	case s.NextConfigDigest != m.Epoch.ConfigDigest(a.Cluster, crypto.Digest{}):
 		return errors.New("its state names a different next epoch")
@@ -169,8 +169,8 @@ func (a Anchor) checkDigests(m *message.EpochStart) error {
 	return nil
 }
 
-// at returns the anchor of an epoch. Its settings are those of e, or else the first settings
-// of the cluster. If neither is given, the keys have never changed, so they are a's.
+// at returns the anchor of the epoch with the given number. It uses the settings of e if there are any, and otherwise
+// first, the cluster's original settings. If neither is available, the keys have never changed, so a's keys apply.
 func (a Anchor) at(number uint64, e *message.Epoch, first []byte) (Anchor, error) {
 	settings := settingsOf(e)
 	if settings == nil {
@@ -191,12 +191,14 @@ func (a Anchor) at(number uint64, e *message.Epoch, first []byte) (Anchor, error
 	return a, nil
 }
 
-// Verifier returns a verifier for the checkpoint certificates of the anchor's epoch, which e
-// describes. The first epoch of a cluster is nil.
+// Verifier returns a verifier for the checkpoint certificates of the anchor's epoch, which e describes. For the
+// first epoch of a cluster, e is nil.
 func (a Anchor) Verifier(e *message.Epoch) *message.Verifier {
 	v := &message.Verifier{Cluster: a.Cluster, Epoch: a.Epoch, Quorum: protocol.Quorum(len(a.Voters)), Check: a.Check}
 	for i, key := range a.Keys {
-		v.Members = append(v.Members, message.Member{Key: key, Incarnation: e.Incarnation(i).Number, Mute: !slices.Contains(a.Voters, i)})
+		v.Members = append(v.Members, message.Member{
+			Key: key, Incarnation: e.Incarnation(i).Number, Mute: !slices.Contains(a.Voters, i),
+		})
 	}
 	return v
 }

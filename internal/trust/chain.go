@@ -1,9 +1,9 @@
 // Package trust decides which epochs to believe.
 //
-// A party starts out trusting the replicas' keys in its configuration file or its data
-// directory: that is its Anchor. Every later epoch begins with a proof that a quorum of the
-// epoch before has signed. The proofs that changed members, keys or settings form a Chain,
-// along which the party moves its anchor forward, whoever delivers them.
+// A party starts out trusting the replicas' keys in its configuration file or its data directory; these form
+// its Anchor. Every later epoch begins with a proof signed by a quorum of the previous epoch. The proofs that
+// changed members, keys or settings form a Chain, along which the party can advance its anchor no matter who
+// delivers them. A Follower does this for a running replica, and Collect fetches a long chain in pages.
 //
 // The package is deterministic and does no I/O, so replicas, clients, the readers of
 // backups and the simulator all use the same rules. docs/protocol.md section 12.2 explains
@@ -20,9 +20,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A Chain holds proofs that epochs began, sorted by epoch: those that changed the settings or
-// the voters, and the latest one. An epoch in which a replica merely rejoined can be skipped,
-// because the same keys verify the next proof. So a faulty replica cannot make a chain grow.
+// A Chain holds proofs that epochs began, sorted by epoch. It keeps those that changed the settings or the
+// voters, and the latest one. An epoch in which a replica merely rejoined can be skipped, because the same keys
+// verify the next proof, so a faulty replica cannot make a chain grow.
 //
 // A Chain and its proofs are never modified.
 type Chain []*message.EpochStart
@@ -31,15 +31,16 @@ type Chain []*message.EpochStart
 // of the epoch before.
 func Changes(m *message.EpochStart) bool { return !sameMembers(m.Before, &m.Epoch) }
 
-// sameMembers reports whether two epochs have the same settings and voters. The first epoch
-// of a cluster is nil. Its voters cannot change before its settings do.
+// sameMembers reports whether two epochs have the same settings and voters. Nil stands for the first epoch of a
+// cluster, whose voters cannot change until its settings do.
 func sameMembers(a, b *message.Epoch) bool {
 	if settingsOf(a) == nil || settingsOf(b) == nil {
 		return settingsOf(a) == nil && settingsOf(b) == nil
 	}
-	return bytes.Equal(a.Settings, b.Settings) && slices.EqualFunc(a.Replicas, b.Replicas, func(x, y message.Incarnation) bool {
-		return (x.Number == 0) == (y.Number == 0)
-	})
+	return bytes.Equal(a.Settings, b.Settings) &&
+		slices.EqualFunc(a.Replicas, b.Replicas, func(x, y message.Incarnation) bool {
+			return (x.Number == 0) == (y.Number == 0)
+		})
 }
 
 // settingsOf returns the settings of an epoch, or nil if they are still those that the
@@ -66,10 +67,12 @@ func (c Chain) Has(epoch uint64) bool {
 }
 
 func (c Chain) search(epoch uint64) (int, bool) {
-	return slices.BinarySearchFunc(c, epoch, func(m *message.EpochStart, e uint64) int { return cmp.Compare(m.Number(), e) })
+	return slices.BinarySearchFunc(c, epoch, func(m *message.EpochStart, e uint64) int {
+		return cmp.Compare(m.Number(), e)
+	})
 }
 
-// With returns the chain with a proof added, which the caller has verified.
+// With returns the chain with the proof m added. The caller must have verified m.
 func (c Chain) With(m *message.EpochStart) Chain {
 	i, found := c.search(m.Number())
 	switch {

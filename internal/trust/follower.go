@@ -26,7 +26,7 @@ type Follower struct {
 
 // A report is what one voter has shown over an authenticated connection.
 type report struct {
-	epoch  uint64 // epoch is the latest one that the voter claimed to know.
+	epoch  uint64 // epoch is the latest epoch that the voter has claimed to know.
 	proofs map[crypto.Digest]bool
 }
 
@@ -46,8 +46,7 @@ func (f *Follower) Add(m *message.EpochStart) error {
 	return nil
 }
 
-// Hear takes proofs from the holder of a key, who may be anybody. They are accepted in four
-// ways:
+// Hear processes proofs sent by the holder of the key from, who may be anybody. A proof can be accepted in four ways:
 //
 //   - A proof of a later epoch that the anchor verifies needs no other support.
 //   - Any other proof of a later epoch is accepted once a quorum of the voters has shown it.
@@ -159,10 +158,11 @@ func (f *Follower) witnesses(a *Anchor, m *message.EpochStart) int {
 	return f.count(a, func(r *report) bool { return r.proofs[digest] })
 }
 
-// Spread reports whether f+1 voters claim to know an epoch. One of them is correct then, and
-// passes its proof on to the others.
+// Spread reports whether f+1 voters claim to know an epoch. If so, at least one of them is correct, and will
+// pass the epoch's proof on to the others.
 func (f *Follower) Spread(epoch uint64) bool {
-	return f.count(&f.Anchor, func(r *report) bool { return r.epoch >= epoch }) >= protocol.WeakQuorum(len(f.Anchor.Voters))
+	return f.count(&f.Anchor, func(r *report) bool { return r.epoch >= epoch }) >=
+		protocol.WeakQuorum(len(f.Anchor.Voters))
 }
 
 func (f *Follower) count(a *Anchor, holds func(*report) bool) (n int) {

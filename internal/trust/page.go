@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// PageBytes is the size of the proofs in one message, unless a single proof is larger.
-	// A proof takes about 3 KiB with four replicas, and up to 80 KiB with 64.
+	// PageBytes is the maximum total size of the proofs in one message, unless a single proof is larger. A proof
+	// takes about 3 KiB with four replicas, and up to 80 KiB with 64.
 	PageBytes = 256 << 10
 
 	// MaxChainBytes bounds how much of a chain is accepted from one source at a time.
@@ -28,9 +28,8 @@ func (c Chain) Page() (proofs [][]byte, more bool) {
 	return proofs, false
 }
 
-// Collect fetches the proofs of the epochs that follow after, page by page. It does not
-// verify them. A chain that exceeds MaxChainBytes is cut short; the caller can follow what it
-// got, and then ask again.
+// Collect fetches the proofs of the epochs later than after, page by page. It does not verify them. A chain
+// that exceeds MaxChainBytes is cut short; the caller can follow what it received and then ask again.
 func Collect(after uint64, fetch func(after uint64) (proofs [][]byte, more bool, err error)) (Chain, error) {
 	var all Chain
 	for size := 0; size < MaxChainBytes; {

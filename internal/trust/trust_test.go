@@ -40,7 +40,10 @@ func history(settings ...string) (c Chain) {
 	var before *message.Epoch
 	for i, next := range settings[1:] {
 		number, old := uint64(i+1), []byte(settings[i])
-		m := &message.EpochStart{Before: before, Epoch: message.Epoch{Number: number, Boundary: 64 * number, Config: cluster.ValueDigest([]byte(next))}}
+		m := &message.EpochStart{
+			Before: before,
+			Epoch:  message.Epoch{Number: number, Boundary: 64 * number, Config: cluster.ValueDigest([]byte(next))},
+		}
 		if next != settings[0] || settingsOf(before) != nil {
 			m.Epoch.Settings = []byte(next)
 		}
@@ -52,7 +55,8 @@ func history(settings ...string) (c Chain) {
 		}
 		m.State = message.State{
 			Epoch: number - 1, N: m.Epoch.Boundary,
-			ConfigDigest: before.ConfigDigest(cluster, cluster.ValueDigest(old)), NextConfigDigest: m.Epoch.ConfigDigest(cluster, crypto.Digest{}),
+			ConfigDigest:     before.ConfigDigest(cluster, cluster.ValueDigest(old)),
+			NextConfigDigest: m.Epoch.ConfigDigest(cluster, crypto.Digest{}),
 		}
 		for index, name := range old {
 			v := message.Checkpoint{
@@ -105,8 +109,8 @@ func TestAFileOfAnyAgeLeadsToTheLatestEpoch(t *testing.T) {
 
 func TestRetiredKeysBelowAQuorumForgeNoEpoch(t *testing.T) {
 	for file, forged := range map[string]string{"abcd": "xycd", "abcdefg": "wxyzefg"} {
-		// The forger has f+1 keys of the file. It claims that the cluster began with them and
-		// keys of its own, and then changed to the very keys of the file, or to others.
+		// The forger holds f+1 of the file's keys. It claims that the cluster began with those and some keys of its
+		// own, and then changed either to exactly the keys in the file or to others.
 		for _, next := range []string{file, "Q" + forged[1:]} {
 			if _, err := anchorOf(file).Next(history(forged, next)[0]); !errors.Is(err, ErrUntrusted) {
 				t.Errorf("%s to %s: the file %s gives %v, want ErrUntrusted", forged, next, file, err)
@@ -141,7 +145,7 @@ func TestNoSignedByteOfAProofCanBeChanged(t *testing.T) {
 func TestAProofThatCannotBeVerifiedNeedsAQuorumOfWitnesses(t *testing.T) {
 	latest := history("abcd", "Abcd", "ABcd", "ABcd")[2:]
 	f := Follower{Anchor: anchorOf("ABcX")}
-	for _, name := range []byte("ABBAzd") { // two members, twice, and two strangers
+	for _, name := range []byte("ABBAzd") { // two members, each twice, and two unknown keys
 		if f.Hear(key(name), latest); f.Anchor.Epoch != 0 {
 			t.Fatalf("the proof is believed after %c has shown it", name)
 		}

@@ -9,7 +9,8 @@ import (
 
 const batchSize = crypto.HashesAtOnce
 
-// Batch collects vouchers, because the processor hashes several messages at a time. Its zero value is empty.
+// A Batch collects vouchers in order to compute them together, because the processor can hash several messages
+// in parallel. The zero value is an empty batch.
 type Batch struct {
 	count int
 	keys  [batchSize]Key
@@ -17,7 +18,7 @@ type Batch struct {
 	macs  [batchSize]*MAC
 }
 
-// Read sets mac to what k.Read returns, with the next Flush at the latest.
+// Read arranges for *mac to be set to the result of k.Read, no later than the next call to Flush.
 func (b *Batch) Read(mac *MAC, k Key, epoch, nonce uint64, op []byte, result crypto.Digest) {
 	text := appendHead(make([]byte, 0, headSize+len(op)), crypto.TagReadVoucher, epoch, nonce, result)
 	b.keys[b.count], b.texts[b.count], b.macs[b.count] = k, append(text, op...), mac
@@ -26,7 +27,7 @@ func (b *Batch) Read(mac *MAC, k Key, epoch, nonce uint64, op []byte, result cry
 	}
 }
 
-// Flush makes the MACs that wait.
+// Flush computes all pending MACs.
 func (b *Batch) Flush() {
 	var (
 		blocks       [batchSize][sha256.BlockSize]byte

@@ -1,9 +1,9 @@
 // Package voucher lets a replica vouch for an answer that another replica passes on to a client
 // (docs/protocol.md 4.10).
 //
-// A replica gives each client a ticket and a key, on their own connection. The ticket is public. From it the
-// replica derives the key again, so it need not keep anything per client. A voucher is a MAC under that key: it
-// convinces this client and nobody else.
+// A replica gives each client a ticket and a key over their direct connection. The ticket is public, and the
+// replica can derive the key from it again, so it need not store anything per client. A voucher is a MAC under
+// that key, so it convinces that client and nobody else.
 package voucher
 
 import (
@@ -19,20 +19,21 @@ import (
 )
 
 type (
-	// Ticket names a key to the replica that issued it.
+	// A Ticket identifies a key to the replica that issued it.
 	Ticket [16]byte
-	// Key is known to one replica and one client.
+	// A Key is a secret shared by one replica and one client.
 	Key [32]byte
-	// MAC is the first half of an HMAC-SHA256.
+	// A MAC is an HMAC-SHA256, truncated to its first half.
 	MAC [16]byte
 )
 
-// Issuer is a replica's secret. Its tickets end with it, when the process ends.
+// An Issuer issues tickets and derives their keys from a replica's secret. The secret exists only in memory, so
+// tickets become invalid when the process exits. An Issuer is safe for concurrent use.
 type Issuer struct {
 	secret Key
 
-	// Each read names its ticket, and deriving the key costs as much as the voucher. So the last keys are kept, in
-	// a place that the ticket chooses.
+	// Every read carries its ticket, and deriving the key costs as much as computing the voucher, so recent caches
+	// keys in slots chosen by the ticket. mu guards it.
 	mu     sync.Mutex
 	recent [recentKeys]issued
 }
@@ -41,17 +42,18 @@ const recentKeys = 1 << 12
 
 type issued struct {
 	ticket Ticket
-	key    Key // zero: none
+	key    Key // zero if the slot is empty
 }
 
-// NewIssuer draws a secret.
+// NewIssuer returns an Issuer with a new random secret.
 func NewIssuer() *Issuer {
 	var i Issuer
 	_, _ = rand.Read(i.secret[:]) // never fails
 	return &i
 }
 
-// Issue returns a new ticket and its key. Nobody can choose the ticket, so nobody gets the key of another one's.
+// Issue returns a new ticket and its key. The ticket is random, so that a client cannot obtain the key to
+// somebody else's ticket by asking for it.
 func (i *Issuer) Issue() (t Ticket, k Key) {
 	_, _ = rand.Read(t[:]) // never fails
 	return t, i.Key(t)
@@ -68,14 +70,14 @@ func (i *Issuer) Key(t Ticket) Key {
 	return r.key
 }
 
-// Block vouches for the digest of a session's results in batch n. The replica is in an epoch.
+// Block returns the voucher for the digest of a session's results in batch n. epoch is the replica's current epoch.
 func (k *Key) Block(epoch, n uint64, client string, session uint64, results crypto.Digest) MAC {
 	who := append(crypto.AppendU64(make([]byte, 0, 72), session), client...)
 	return k.vouch(crypto.TagBlockVoucher, epoch, n, results, who)
 }
 
-// Read vouches for the digest of a read's result. The client must draw the nonce when the read begins: whoever
-// can foresee it can collect vouchers early, and pass them on when they are stale.
+// Read returns the voucher for the digest of a read's result. The client must choose a random nonce when the read
+// begins: anyone who could predict it could collect vouchers in advance, and pass them on once they are stale.
 func (k *Key) Read(epoch, nonce uint64, op []byte, result crypto.Digest) MAC {
 	return k.vouch(crypto.TagReadVoucher, epoch, nonce, result, op)
 }
@@ -85,19 +87,19 @@ func (k *Key) vouch(tag crypto.Tag, epoch, n uint64, d crypto.Digest, rest []byt
 	return MAC(sum[:])
 }
 
-// headSize is the most that appendHead appends.
+// headSize is an upper bound on the number of bytes that appendHead appends.
 const headSize = 64
 
-// appendHead appends what every voucher begins with.
+// appendHead appends the fields with which the input of every voucher begins.
 func appendHead(b []byte, tag crypto.Tag, epoch, n uint64, d crypto.Digest) []byte {
 	return append(crypto.AppendU64(crypto.AppendU64(append(b, tag...), epoch), n), d[:]...)
 }
 
-// Half a block of each pad of HMAC, which is as long as a key.
+// innerPad and outerPad are HMAC's two pads. Each is half a block long, the same length as a key.
 var innerPad, outerPad = bytes.Repeat([]byte{0x36}, len(Key{})), bytes.Repeat([]byte{0x5c}, len(Key{}))
 
-// sum is HMAC-SHA256 (RFC 2104) of head and rest. Package hmac allocates its states for each key, and a read
-// needs four sums.
+// sum returns the HMAC-SHA256 (RFC 2104) of head || rest. It avoids package hmac, which allocates state for
+// every key, because each read needs four of these sums.
 func (k *Key) sum(head, rest []byte) [sha256.Size]byte {
 	var buf [256]byte
 	block := buf[:sha256.BlockSize]
@@ -105,12 +107,12 @@ func (k *Key) sum(head, rest []byte) [sha256.Size]byte {
 	return sha256.Sum256(append(k.padded(block, outerPad), inner[:]...))
 }
 
-// padded fills a block with the key and a pad, and returns it.
+// padded fills block with the zero-extended key XORed with pad, and returns it.
 func (k *Key) padded(block, pad []byte) []byte {
 	subtle.XORBytes(block, pad, k[:])
 	copy(block[len(k):], pad)
 	return block
 }
 
-// Equal compares in constant time.
+// Equal reports, in constant time, whether two MACs are equal.
 func (m MAC) Equal(o MAC) bool { return hmac.Equal(m[:], o[:]) }

@@ -36,7 +36,7 @@ func TestAVoucherServesForOneAnswerOnly(t *testing.T) {
 	for i, mac := range []MAC{
 		k.Block(1, 2, "a", 3, d), other.Block(1, 2, "a", 3, d), k.Block(9, 2, "a", 3, d), k.Block(1, 9, "a", 3, d),
 		k.Block(1, 2, "b", 3, d), k.Block(1, 2, "a", 9, d), k.Block(1, 2, "a", 3, crypto.Digest{9}),
-		k.Read(1, 2, append(crypto.AppendU64(nil, 3), 'a'), d), // the bytes of the first block
+		k.Read(1, 2, append(crypto.AppendU64(nil, 3), 'a'), d), // the same bytes as the first Block call, apart from the tag
 		k.Read(1, 2, []byte("x"), d), k.Read(9, 2, []byte("x"), d), k.Read(1, 9, []byte("x"), d),
 		k.Read(1, 2, []byte("y"), d), k.Read(1, 2, []byte("x"), crypto.Digest{9}),
 	} {

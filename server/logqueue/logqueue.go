@@ -1,6 +1,7 @@
-// Package logqueue keeps whoever logs from waiting for the log. A pipe that nobody
-// reads, a terminal that was stopped and a disk that hangs hold up whoever writes to
-// them; in a replica that must not be the loop that votes.
+// Package logqueue makes logging asynchronous. A write to a log can block, for example on a pipe that nobody
+// reads, a stopped terminal or a hung disk, and a replica's event loop must not be held up by that.
+//
+// This package is an implementation detail of the replica, not a supported API.
 package logqueue
 
 import (
@@ -10,30 +11,34 @@ import (
 	"time"
 )
 
-// mostLines is how many lines may wait. When that many do, new ones are dropped and
-// counted until half of them are written: what led to a trouble is kept.
+// mostLines is the maximum number of queued lines. Once it is reached, new lines are dropped and counted until
+// half of the queue has been written. Keeping the oldest lines preserves whatever led up to the problem.
 const mostLines = 4096
 
-// Queue writes lines in the order in which they came, on a goroutine that lives as
-// long as there are any.
+// Queue writes log lines in the order in which they arrived, on a goroutine that runs only while there are
+// lines to write. It is safe for concurrent use; mu guards all other fields.
 type Queue struct {
 	mu      sync.Mutex
 	waiting []line
-	full    bool
-	written chan struct{} // closed when nothing waits any more; nil: nothing does
-	lost    uint64        // lines that nobody was told of
-	dropped uint64        // all of them
+	// full is set while new lines are being dropped.
+	full bool
+	// written is closed once every queued line has been written. It is nil while the goroutine is not running.
+	written chan struct{}
+	// lost is the number of dropped lines that the log has yet to report.
+	lost uint64
+	// dropped is the total number of dropped lines.
+	dropped uint64
 }
 
 // line is a record on its way to its handler.
 type line struct {
 	to     slog.Handler
 	record slog.Record
-	lost   uint64 // lines that were dropped just before it
+	lost   uint64 // number of lines that were dropped just before this one
 }
 
-// New gives a logger that never waits, and writes where l does. If l is one
-// already, it is l itself, with its queue.
+// New returns a logger that writes to the same destination as l but never blocks, along with its queue. If l is
+// already such a logger, New returns l and its existing queue.
 func New(l *slog.Logger) (*slog.Logger, *Queue) {
 	if h, ok := l.Handler().(*handler); ok {
 		return l, h.queue
@@ -42,14 +47,14 @@ func New(l *slog.Logger) (*slog.Logger, *Queue) {
 	return slog.New(&handler{l.Handler(), q}), q
 }
 
-// Dropped is how many lines were never written: too many waited, or writing failed.
+// Dropped returns the number of lines that were never written, because the queue was full or the write failed.
 func (q *Queue) Dropped() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.dropped
 }
 
-// Flush waits until everything is written, most at most.
+// Flush waits until all queued lines have been written, or until the timeout most expires.
 func (q *Queue) Flush(most time.Duration) {
 	q.mu.Lock()
 	written := q.written
@@ -79,7 +84,7 @@ func (q *Queue) put(to slog.Handler, r slog.Record) {
 	}
 }
 
-// write writes what waits.
+// write writes queued lines until there are none left.
 func (q *Queue) write() {
 	for {
 		q.mu.Lock()
@@ -101,11 +106,12 @@ func (q *Queue) write() {
 func (q *Queue) writeLine(l *line) {
 	ctx := context.Background()
 	if l.lost > 0 {
-		note := slog.NewRecord(time.Now(), slog.LevelWarn, "log lines were dropped: nobody read the log, or it could not be written", 0)
+		note := slog.NewRecord(time.Now(), slog.LevelWarn,
+			"log lines were dropped: nobody read the log, or it could not be written", 0)
 		note.AddAttrs(slog.Uint64("lines", l.lost))
 		if l.to.Handle(ctx, note) != nil {
 			q.mu.Lock()
-			q.lost += l.lost // to be told later
+			q.lost += l.lost // report them with a later line
 			q.mu.Unlock()
 		}
 	}
@@ -117,7 +123,7 @@ func (q *Queue) writeLine(l *line) {
 	}
 }
 
-// handler hands records to a queue.
+// handler is a slog.Handler that passes records to a queue.
 type handler struct {
 	slog.Handler
 	queue *Queue

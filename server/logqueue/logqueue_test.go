@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// pipe is a log whose reader can stop, or go away.
+// pipe is a log destination whose reader can stall or go away.
 type pipe struct {
 	reading sync.Mutex
 	text    strings.Builder
@@ -37,10 +37,10 @@ func TestNobodyWaitsForALogThatNobodyReads(t *testing.T) {
 	p.reading.Lock()
 	const more = 100
 	for i := range mostLines + 1 + more {
-		log.Info("line", "i", i) // would stand here for ever
+		log.Info("line", "i", i) // without the queue, this would block forever
 	}
 	dropped := q.Dropped()
-	if dropped < more || dropped > more+1 { // the one that is being written may have left the queue
+	if dropped < more || dropped > more+1 { // the line that is being written may already have left the queue
 		t.Errorf("%d lines dropped of %d, the queue holds %d", dropped, mostLines+1+more, mostLines)
 	}
 	p.reading.Unlock()
@@ -52,7 +52,8 @@ func TestNobodyWaitsForALogThatNobodyReads(t *testing.T) {
 		t.Error("the oldest lines are not those that were kept")
 	}
 	lines := strings.Split(strings.TrimSpace(text), "\n")
-	if last := lines[len(lines)-2:]; !strings.Contains(last[0], "log lines were dropped") || !strings.Contains(last[0], "lines=10") || !strings.Contains(last[1], "read again") {
+	if last := lines[len(lines)-2:]; !strings.Contains(last[0], "log lines were dropped") ||
+		!strings.Contains(last[0], "lines=10") || !strings.Contains(last[1], "read again") {
 		t.Errorf("the log ends with %q", last)
 	}
 }
@@ -92,7 +93,7 @@ func TestFlushGivesUpOnALogThatHangs(t *testing.T) {
 	})
 }
 
-// hanging is a handler that waits.
+// hanging is a handler that blocks until its channel is closed.
 type hanging struct {
 	slog.Handler
 	until chan struct{}

@@ -110,7 +110,7 @@ func TestLease(t *testing.T) {
 		{1, "anna", "printer", "GRANTED"},
 		{2, "bert", "printer", "HELD by anna"},
 		{2, "bert", "door", "GRANTED"},
-		{3, "anna", "printer", "GRANTED"}, // again: longer
+		{3, "anna", "printer", "GRANTED"}, // renewing extends the lease
 		{termUS + 2, "bert", "printer", "HELD by anna"},
 		{termUS + 3, "bert", "printer", "GRANTED"},
 		{termUS + 4, "anna", "printer", "HELD by bert"},

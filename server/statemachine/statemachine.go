@@ -1,83 +1,90 @@
-// Package statemachine is what an application implements to be replicated.
+// Package statemachine defines the interface that an application implements in order to be replicated.
 //
-// An application is called from one goroutine, with whole batches, in the agreed order. Given the
-// same batches it must make the same changes and give the same results on every replica: it takes
-// time and randomness from the batch only, keeps everything that matters in the State it is handed,
-// and depends on nothing else.
+// A replica calls its application from a single goroutine, with whole batches, in the agreed order. The
+// application must be deterministic: given the same batches, it must make the same changes and return the same
+// results on every replica. It must therefore take time and randomness only from the batch, keep everything
+// that matters in the State that it is given, and depend on nothing else.
+//
+// Only [StateMachine] is required. An application may also implement [Reader], [Restorer] and [Versioned].
+// docs/application.md walks through an example.
 package statemachine
 
-// StateMachine executes batches.
+// A StateMachine executes batches of operations.
 type StateMachine interface {
-	// Apply executes the operations of b in order, reads and writes st, and adds exactly one result
-	// per operation to r, in order. It must not keep b, an operation or a slice of st beyond the
-	// call. An operation that makes no sense still gets a result, one that says so.
+	// Apply executes the operations in b in order, reading and writing st, and adds exactly one result to r for
+	// each of them, in the same order. It must not retain b, an operation or a slice obtained from st after it
+	// returns. An invalid operation still needs a result, which should say that it is invalid.
 	Apply(b *Batch, st State, r *Results)
 }
 
-// Restorer is implemented by applications that keep caches beside the State.
+// Restorer is implemented by applications that keep caches alongside the State.
 type Restorer interface {
-	// Restored is called when st was replaced as a whole: at the start and
-	// after a state transfer. n is the last batch that st contains.
+	// Restored is called after st has been replaced as a whole, such as at startup or after a state transfer. n is
+	// the last batch that st reflects.
 	Restored(n uint64, st State) error
 }
 
-// Reader is implemented by applications that answer some operations without ordering. Clients ask for that
-// where they only read, and get the same guarantee as for ordered operations.
+// Reader is implemented by applications that can answer some operations without ordering them. Clients request
+// this for read-only operations, and get the same guarantee as for ordered ones.
 type Reader interface {
-	// Read appends the result of an operation to b, the same that Apply would give for a batch with this
-	// operation alone. It reports false if the operation could change the state, or depends on anything else,
-	// such as the time: then it is ordered. It must not keep op or a slice of st.
+	// Read appends the result of op to b. The result must be the one that Apply would give for a batch containing
+	// only this operation. Read reports false if the operation could change the state, or depends on anything
+	// besides the state, such as the time; the operation is then ordered instead. Read must not retain op or a
+	// slice obtained from st.
 	Read(op []byte, st View, b []byte) (result []byte, ok bool)
 }
 
-// View is a State that cannot be changed.
+// View is a read-only State.
 type View interface {
-	// Get returns the value of key, valid until Read returns.
+	// Get returns the value of key, and reports whether it exists. The value is valid until Read returns.
 	Get(key []byte) (value []byte, ok bool)
 }
 
-// Batch is one agreed batch, without the requests that were executed before.
-// It is valid until Apply returns.
+// Batch is an agreed batch, from which any requests that were already executed have been removed. It is valid
+// only until Apply returns.
 type Batch struct {
-	N      uint64   // sequence number, rising, not without gaps
-	TimeUS int64    // agreed time, microseconds since 1970, strictly rising
-	Seed   [32]byte // agreed randomness; the same on every replica, known to the primary beforehand
-	Ops    []Op
+	// N is the batch's sequence number. It increases from one call to the next, but may skip numbers.
+	N uint64
+	// TimeUS is the agreed time, in microseconds since the Unix epoch. It is strictly increasing.
+	TimeUS int64
+	// Seed is a source of randomness that is the same on every replica. The primary knows it in advance.
+	Seed [32]byte
+	Ops  []Op
 
 	// Version is the agreed version of the application, under which Ops must be executed; see Versioned.
 	Version uint64
 }
 
-// Op is one operation of a client.
+// Op is a single operation submitted by a client.
 type Op struct {
 	Client string
 	Number uint64
 	Data   []byte
 }
 
-// State is the application's replicated state: byte strings under byte
-// strings. The host owns it, digests it and snapshots it between batches.
+// State is the application's replicated state, a map from byte strings to byte strings. The replica owns it,
+// and computes digests and takes snapshots of it between batches.
 type State interface {
-	// Prefetch announces the keys that a batch will touch. It may be ignored.
+	// Prefetch announces keys that the batch is about to access. It is only a hint, and may be ignored.
 	Prefetch(keys [][]byte)
-	// Get returns the value of key, valid until the next Put or Delete.
+	// Get returns the value of key, and reports whether it exists. The value is valid until the next Put or Delete.
 	Get(key []byte) (value []byte, ok bool)
-	// Put stores a copy of value under a copy of key. It reports false, and
-	// changes nothing, if the state has no room for it: all keys and values hold
-	// max_state_bytes at most, and those whose keys hash alike 64 MiB. What makes
-	// an entry smaller is always taken. All replicas get the same answer.
+	// Put stores a copy of value under a copy of key. If the state has no room for the entry, Put changes nothing
+	// and reports false. All keys and values together may take up at most max_state_bytes, and the entries whose
+	// keys hash to the same bucket at most 64 MiB. A Put that makes an entry smaller always succeeds. Every
+	// replica gets the same answer.
 	Put(key, value []byte) bool
-	// Delete removes key if it is there.
+	// Delete removes key, if it exists.
 	Delete(key []byte)
 }
 
-// Results collects one result per operation in one buffer.
+// Results collects the results of a batch, one per operation, in a single buffer.
 type Results struct {
 	buf  []byte
 	ends []int
 }
 
-// Add appends one result, which is copied.
+// Add appends a copy of one result.
 func (r *Results) Add(result []byte) {
 	r.buf = append(r.buf, result...)
 	r.ends = append(r.ends, len(r.buf))
@@ -89,16 +96,16 @@ func (r *Results) AddString(result string) {
 	r.ends = append(r.ends, len(r.buf))
 }
 
-// Append lets f append one result to a buffer and adds it.
+// Append adds one result without an intermediate copy. f must append the result to b and return the extended slice.
 func (r *Results) Append(f func(b []byte) []byte) {
 	r.buf = f(r.buf)
 	r.ends = append(r.ends, len(r.buf))
 }
 
-// Len is the number of results.
+// Len returns the number of results.
 func (r *Results) Len() int { return len(r.ends) }
 
-// Get returns result i, valid until Reset.
+// Get returns result i. The slice is valid until Reset is called.
 func (r *Results) Get(i int) []byte {
 	start := 0
 	if i > 0 {
@@ -107,14 +114,14 @@ func (r *Results) Get(i int) []byte {
 	return r.buf[start:r.ends[i]:r.ends[i]]
 }
 
-// Size is the number of bytes of all results. Results are kept for the clients
-// until they are answered: an application that gives large ones bounds this.
+// Size returns the total size of the results, in bytes. A replica keeps results until their clients have been
+// answered, so an application that returns large results should put a limit on this total.
 func (r *Results) Size() int { return len(r.buf) }
 
-// keepResults is the largest buffer that Reset keeps.
+// keepResults is the capacity, in bytes, of the largest buffer that Reset keeps.
 const keepResults = 1 << 20
 
-// Reset empties r and keeps its memory, unless a batch had unusual need of it.
+// Reset empties r. It keeps the buffer for reuse, unless that has grown unusually large.
 func (r *Results) Reset() {
 	r.buf, r.ends = r.buf[:0], r.ends[:0]
 	if cap(r.buf) > keepResults {

@@ -2,11 +2,10 @@ package statemachine
 
 // Versioned is implemented by applications whose rules have changed since their first release.
 //
-// The replicas agree on one version, the setting app_version, which an administrator raises
-// once they have been upgraded. It changes between two batches, at the same point at every
-// replica. An application must keep the behavior of every earlier version, because it executes
-// old batches again when it replays its log. One that does not implement Versioned supports
-// only version 0.
+// The replicas agree on one version, the setting app_version, which an administrator raises once they have been
+// upgraded. It changes between two batches, at the same point on every replica. An application must preserve
+// the behaviour of every earlier version, because it executes old batches again when it replays its log. An
+// application that does not implement Versioned supports only version 0.
 type Versioned interface {
 	// MaxVersion returns the newest version that this program supports. It must be constant, and
 	// may be called from any goroutine. A replica halts rather than use a newer version.

@@ -1,17 +1,17 @@
-// Package kv is a key-value store with commands in text:
+// Package kv is a key-value store with text commands. The commands and their results are:
 //
-//	put K V        OK
-//	get K          the value, or NOT_FOUND
-//	delete K       OK, or NOT_FOUND
-//	cas K OLD NEW  OK, MISMATCH and the present value, or NOT_FOUND
+//	put K V         OK
+//	get K           the value, or NOT_FOUND
+//	delete K        OK, or NOT_FOUND
+//	cas K OLD NEW   OK, MISMATCH followed by the current value, or NOT_FOUND
 //
-// A value may be NOT_FOUND, too, and get gives it as it is. "cas K NOT_FOUND
-// NOT_FOUND" tells the two apart and changes nothing.
+// A value may itself be the text NOT_FOUND, which get returns as it is. The command "cas K NOT_FOUND NOT_FOUND"
+// distinguishes that from a missing key without changing anything.
 //
-// Words are separated by one space. A value of put, and NEW of cas, is the rest of the operation
-// and may hold any bytes. What makes no sense, or finds no room, is answered by ERROR and the
-// reason, and changes nothing. So is a command that would give a value when those of its batch are
-// MaxResults bytes already: a few bytes of commands could ask for gigabytes otherwise.
+// Words are separated by a single space. V and NEW extend to the end of the operation, and may contain any
+// bytes. A command that is malformed, or for which the state has no room, changes nothing and returns ERROR
+// followed by the reason. So does a command that would return a value once the results of its batch have
+// reached MaxResults bytes; otherwise a few bytes of commands could ask for gigabytes.
 package kv
 
 import (
@@ -21,23 +21,23 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// Bounds of what a command may hold and a batch may answer.
+// Limits on commands and their results.
 const (
-	MaxKey     = 1024     // bytes of the longest key
-	MaxResults = 16 << 20 // bytes of results of one batch beyond which no value is given
+	MaxKey     = 1024     // maximum length of a key, in bytes
+	MaxResults = 16 << 20 // size of a batch's results, in bytes, at which no further values are returned
 )
 
-// KV is the application.
+// KV is the key-value store application.
 type KV struct {
 	commands [window]command
 	keys     [window][]byte
 }
 
-// window is how many commands have their keys brought near at once: what they
-// need fits into a processor's own cache.
+// window is the number of commands whose keys are prefetched at once. It is small enough that their data fits
+// in a core's private cache.
 const window = 128
 
-// New makes one.
+// New returns a new key-value store application.
 func New() statemachine.StateMachine { return &KV{} }
 
 var (
@@ -66,7 +66,8 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	clear(kv.keys[:])
 }
 
-// Read answers get, and cas with twice the same value, which changes nothing.
+// Read implements statemachine.Reader. It answers get, and also a cas whose OLD and NEW are equal, since that
+// changes nothing.
 func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	var c command
 	c.parse(op)
@@ -91,10 +92,10 @@ func (kv *KV) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok
 	}
 }
 
-// command is an operation in parts, which a space separates.
+// command is an operation that has been split at its first two spaces.
 type command struct {
 	name, key, rest []byte
-	more            bool // a space follows the key
+	more            bool // whether a space follows the key
 }
 
 func (c *command) parse(op []byte) {
@@ -169,11 +170,12 @@ func put(st statemachine.State, r *statemachine.Results, key, value []byte) {
 	r.Add(okText)
 }
 
-// give answers with a value, if the batch has room for it. All replicas see
-// the same batch, so all of them say the same.
+// give adds prefix and value as a result, or an error if the batch's results are already too large. All
+// replicas execute the same batch, so they all make the same decision.
 func give(r *statemachine.Results, prefix string, value []byte) {
 	if r.Size() >= MaxResults {
-		r.AddString("ERROR the values of this batch have " + strconv.Itoa(MaxResults) + " bytes already: ask again, under a new number")
+		r.AddString("ERROR the values of this batch have " + strconv.Itoa(MaxResults) +
+			" bytes already: ask again, under a new number")
 		return
 	}
 	r.Append(func(b []byte) []byte { return append(append(b, prefix...), value...) })

@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// table is a state that a test can look into.
+// table is a State that a test can inspect.
 type table map[string]string
 
 func (s table) Prefetch([][]byte) {}
@@ -59,13 +59,13 @@ func TestCommands(t *testing.T) {
 		{"cas k b c", "MISMATCH a"},
 		{"cas k a c", "OK"},
 		{"get k", "c"},
-		{"put k one two  three ", "OK"}, // the rest of the line
+		{"put k one two  three ", "OK"}, // the value is the rest of the operation
 		{"get k", "one two  three "},
 		{"cas k one x", "MISMATCH one two  three "},
 		{"put k v", "OK"},
 		{"cas k v new words", "OK"},
 		{"get k", "new words"},
-		{"put k ", "OK"}, // empty
+		{"put k ", "OK"}, // the value is empty
 		{"get k", ""},
 		{"cas k  x", "OK"}, // OLD is empty
 		{"get k", "x"},
@@ -94,7 +94,7 @@ func TestAValueIsToldFromNoKey(t *testing.T) {
 	}
 }
 
-// full is a state that takes nothing new.
+// full is a State that refuses every Put.
 type full struct{ table }
 
 func (full) Put([]byte, []byte) bool { return false }
@@ -180,10 +180,12 @@ func TestABatchCannotAskForMoreThanMaxResults(t *testing.T) {
 	}
 }
 
-// FuzzApply runs two commands of any bytes: one result each, nothing but the
-// key that they name changed, and the same on every run.
+// FuzzApply runs two arbitrary commands. Each must have one result and change no key but the one that it names,
+// and the outcome must be the same whether they run in one batch or in two.
 func FuzzApply(f *testing.F) {
-	for _, s := range []string{"", "put k v", "get k", "delete k", "cas k v w", "cas k  ", "  ", "put k \x00", "get \xff", "put"} {
+	for _, s := range []string{
+		"", "put k v", "get k", "delete k", "cas k v w", "cas k  ", "  ", "put k \x00", "get \xff", "put",
+	} {
 		f.Add([]byte(s), []byte("get k"))
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte) {

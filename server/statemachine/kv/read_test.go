@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// TestReadsAnswerAsTheCommandsDo, and take none that may change the state.
+// Read must give the same result as Apply, and must decline any operation that could change the state.
 func TestReadsAnswerAsTheCommandsDo(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	words := []string{"get", "cas", "put", "delete", "k", "a", "b", "NOT_FOUND", ""}

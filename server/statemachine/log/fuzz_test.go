@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// FuzzApply appends operations of any bytes: one result each, and the same
-// state in one batch as one by one.
+// FuzzApply appends arbitrary operations. Each must have one result, and the state must be the same whether
+// they are applied in one batch or one at a time.
 func FuzzApply(f *testing.F) {
 	f.Add([]byte("a"), []byte(""))
 	f.Fuzz(func(t *testing.T, first, second []byte) {

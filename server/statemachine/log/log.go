@@ -1,8 +1,8 @@
-// Package log is the default application: it appends every operation to a log
-// and answers with its position, in decimal, from 0.
+// Package log is the default application. It appends every operation to a log, and returns the operation's
+// zero-based position as a decimal number.
 //
-// The content is the ordered log that the replicas keep anyway; the state is
-// its length and a hash chain over it.
+// The application does not store the operations, because the replicas keep the ordered log anyway. Its state is
+// just the length of the log and a hash chain over it.
 package log
 
 import (
@@ -16,13 +16,13 @@ import (
 // The keys of the state.
 var (
 	keyLength = []byte("length") // u64, big-endian
-	keyChain  = []byte("chain")  // SHA-256(chain || operation), from 32 zeros
+	keyChain  = []byte("chain")  // SHA-256(chain || operation), starting from 32 zero bytes
 )
 
-// Log is the application.
+// Log is the log application.
 type Log struct{}
 
-// New makes one.
+// New returns a new log application.
 func New() statemachine.StateMachine { return Log{} }
 
 // Apply appends the operations.

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// table is a state that a test can look into.
+// table is a State that a test can inspect.
 type table map[string][]byte
 
 func (s table) Prefetch([][]byte) {}
