@@ -83,7 +83,7 @@ func keysOf(c *Config) []key {
 		{"client_pending_bytes", "4 MiB", no, size{minBatchBytes, 64 * gib, &c.ClientPendingBytes}, "size of one client's waiting requests"},
 		{"result_cache", "64 MiB", no, size{mib, tib, &c.ResultCache}, "recent results of all clients kept in memory, for retries"},
 		{"history_bytes", "64 MiB", no, size{mib, tib, &c.HistoryBytes}, "executed batches kept in memory"},
-		{"status_budget", "1 MiB", no, size{minBatchBytes, gib, &c.StatusBudget}, "what one peer is sent again per sync_interval"},
+		{"status_budget", "1 MiB", no, size{minBatchBytes, gib, &c.StatusBudget}, "what one peer is sent again per sync_interval, and four times that of old batches"},
 	}
 }
 
