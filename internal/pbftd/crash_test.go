@@ -24,7 +24,7 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
-// asServer makes this test binary behave as the server program.
+// asServer is the environment variable that makes this test binary act as the server program.
 const asServer = "PBFT_TEST_AS_SERVER"
 
 // hangAfter limits each wait for a process. It only turns a hang into a failure.
@@ -34,15 +34,15 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asServer) != "" {
 		os.Exit(Main(cli.Names{Short: "server", Self: "server", Other: "client"}))
 	}
-	// Each start of the program allocates a gibibyte to ask for huge pages. That is free in a new
-	// process, but a heap that was used before has to be cleared.
+	// Each start of the program allocates a gibibyte in order to request huge pages. That costs nothing in a new process,
+	// but a heap that has been used before must be zeroed.
 	if err := os.Setenv("GODEBUG", strings.TrimPrefix(os.Getenv("GODEBUG")+",disablethp=1", ",")); err != nil {
 		panic(err)
 	}
 	os.Exit(m.Run())
 }
 
-// processes are four replicas, each a process of its own.
+// processes is a cluster of four replicas, each in its own process.
 type processes struct {
 	t     *testing.T
 	dir   string
@@ -82,7 +82,7 @@ func (p *processes) start(i int) {
 	p.cmds[i] = cmd
 }
 
-// kill ends a replica like a power failure, and waits for its end.
+// kill sends SIGKILL to a replica and waits for it to exit.
 func (p *processes) kill(i int) {
 	if p.cmds[i] != nil {
 		_ = p.cmds[i].Process.Kill()
@@ -91,15 +91,16 @@ func (p *processes) kill(i int) {
 	}
 }
 
-// order submits a request to replica i, with retries while the cluster starts. It
-// returns the number of its batch.
+// order submits a request to replica i, retrying while the cluster starts. It returns the number of the request's
+// batch.
 func (p *processes) order(i, number int, data string) uint64 {
 	p.t.Helper()
 	body := fmt.Sprintf(`{"id":[7,%d],"data":%q}`, number, data)
-	for range 3000 { // the server makes each one wait
-		r, err := http.Post(fmt.Sprintf("http://127.0.0.1:%d/request", p.ports[i]), "application/json", strings.NewReader(body))
+	for range 3000 { // no pause is needed, because each attempt waits for the server
+		r, err := http.Post(fmt.Sprintf("http://127.0.0.1:%d/request", p.ports[i]), "application/json",
+			strings.NewReader(body))
 		if err != nil {
-			p.awaitReady(i) // it did not listen yet
+			p.awaitReady(i) // it was not listening yet
 			continue
 		}
 		text, _ := io.ReadAll(r.Body)
@@ -120,17 +121,19 @@ func (p *processes) order(i, number int, data string) uint64 {
 	return 0
 }
 
-// awaitReady waits until a replica takes part, by its health service.
+// awaitReady waits until a replica's health service reports SERVING.
 func (p *processes) awaitReady(i int) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), hangAfter)
 	defer cancel()
-	conn, err := grpc.NewClient(fmt.Sprint("127.0.0.1:", p.ports[i]), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.5, MaxDelay: 100 * time.Millisecond}}))
+	conn, err := grpc.NewClient(fmt.Sprint("127.0.0.1:", p.ports[i]),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.5,
+			MaxDelay: 100 * time.Millisecond}}))
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
-	for ctx.Err() == nil { // a connection may break: then another one is made
+	for ctx.Err() == nil { // start a new watch if the connection breaks
 		var w grpc.ServerStreamingClient[healthv1.HealthCheckResponse]
 		w, err = healthv1.NewHealthClient(conn).Watch(ctx, &healthv1.HealthCheckRequest{}, grpc.WaitForReady(true))
 		for err == nil {
@@ -143,7 +146,7 @@ func (p *processes) awaitReady(i int) {
 	p.t.Fatalf("replica %d does not become ready: %v", i, err)
 }
 
-// lines sends the log of a process to the test's.
+// lines copies the log of a process to the test's log.
 type lines struct {
 	t    *testing.T
 	name string
@@ -157,7 +160,7 @@ func (l *lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-const rounds, perRound = 5, 8 // of killing, and requests in each
+const rounds, perRound = 5, 8 // rounds of killing, and requests per round
 
 // TestKilledAllAtOnceNothingIsForgotten kills replicas without warning, sometimes all
 // four, between acknowledged requests. All replicas must then have each request once,
@@ -186,7 +189,7 @@ func TestKilledAllAtOnceNothingIsForgotten(t *testing.T) {
 	p.order(0, number, "the last one")
 	for i := range 4 {
 		p.awaitReady(i)
-		p.order(i, number, "the last one") // answered once more: this replica has it
+		p.order(i, number, "the last one") // the repeated answer shows that this replica has executed it
 	}
 	for i := range 4 {
 		p.kill(i)
@@ -220,7 +223,7 @@ func TestKilledAllAtOnceNothingIsForgotten(t *testing.T) {
 	}
 }
 
-// settled is the dump of a replica once it holds the last request.
+// settled waits until a replica has executed the last request, and returns its dump.
 func (p *processes) settled(i int) (dump string) {
 	for deadline := time.Now().Add(hangAfter); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		if dump = p.dump(i); strings.Contains(dump, fmt.Sprintf("[7,%d]", rounds*perRound)) {

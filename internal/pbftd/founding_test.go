@@ -27,8 +27,8 @@ func writeText(t *testing.T, name, text string) {
 	}
 }
 
-// describeAll makes a directory with keys for each of the organisations a to d, and returns the names
-// of their descriptions.
+// describeAll creates a directory with keys for each of the organisations a to d, and returns the file names of their
+// descriptions.
 func describeAll(t *testing.T) (files []string) {
 	t.Helper()
 	t.Chdir(t.TempDir())

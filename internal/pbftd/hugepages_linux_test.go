@@ -19,7 +19,7 @@ func TestTheHeapLiesInHugePages(t *testing.T) {
 	}
 	t.Setenv("GODEBUG", "") // TestMain has turned huge pages off.
 	adviseHugePages()
-	b := make([]byte, 128<<20) // fits nowhere below what was advised
+	b := make([]byte, 128<<20) // too large for any free space below the advised range
 	at := uintptr(unsafe.Pointer(unsafe.SliceData(b))) + uintptr(len(b))/2
 	if flags := flagsOf(t, at); !strings.Contains(flags, " hg ") {
 		t.Errorf("new memory of the heap has the flags %q, want hg among them", flags)
@@ -38,7 +38,7 @@ func TestGODEBUGKeepsTheHeapOutOfHugePages(t *testing.T) {
 	}
 }
 
-// flagsOf gives VmFlags of the mapping that holds address at.
+// flagsOf returns the VmFlags of the mapping that contains the address at.
 func flagsOf(t *testing.T, at uintptr) string {
 	t.Helper()
 	maps, err := os.ReadFile("/proc/self/smaps")

@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// TestInitMakesAClusterWithKeys: replicas start with the files that init writes, and
-// the output of key for each file is in the configuration.
+// TestInitMakesAClusterWithKeys checks that replicas start with the files that init writes, and that the key command
+// prints the configured public key for each key file.
 func TestInitMakesAClusterWithKeys(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "demo")
 	b := newTestbed(0, untilEnd)
@@ -20,7 +20,8 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 		t.Fatalf("exit code %d: %s", code, b.stderr.String())
 	}
 	file := filepath.Join(dir, "pbft.yaml")
-	if out := b.stdout.String(); !strings.Contains(out, "private key of replica 3, for localhost alone") || !strings.Contains(out, "--all -c "+file) {
+	if out := b.stdout.String(); !strings.Contains(out, "private key of replica 3, for localhost alone") ||
+		!strings.Contains(out, "--all -c "+file) {
 		t.Errorf("it says %s", out)
 	}
 	cfg, err := config.Load(file)
@@ -52,7 +53,8 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 		t.Errorf("it says %s", out)
 	}
 	again := newTestbed(0, untilEnd)
-	if code := again.main([]string{"init", dir}); code != exitFailed || !strings.Contains(again.stderr.String(), "is there already") {
+	if code := again.main([]string{"init", dir}); code != exitFailed ||
+		!strings.Contains(again.stderr.String(), "is there already") {
 		t.Errorf("made again: exit code %d, %s", code, again.stderr.String())
 	}
 }
@@ -62,7 +64,8 @@ func TestInitForHosts(t *testing.T) {
 		{"a.example,b.example:4000,10.0.0.3,[fd00::1]", "a.example:30000 b.example:4000 10.0.0.3:30000 [fd00::1]:30000"},
 		{"a.example,a.example,a.example,a.example", "a.example:30000 a.example:30001 a.example:30002 a.example:30003"},
 		{"a.example,b.example:x", `must be HOST or HOST:PORT, got "b.example:x"`},
-		{"a.example, B.Example., c.example:4000 , d.example", "a.example:30000 b.example:30000 c.example:4000 d.example:30000"},
+		{"a.example, B.Example., c.example:4000 , d.example",
+			"a.example:30000 b.example:30000 c.example:4000 d.example:30000"},
 		{"a.example,b.example,c.example,[fe80::1%eth0]:4000", "[fe80::1%eth0]:4000"},
 		{"a.example,b.example,c.example,[fe80::1%a/b]:4000", "the zone after % must be the name"},
 		{"a.example,b.example,c.example,d.example,", `got ""`},

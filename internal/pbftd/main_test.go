@@ -41,7 +41,7 @@ func untilEnd(ctx context.Context) error {
 	return nil
 }
 
-// output takes what several goroutines write, as a file does.
+// output is a buffer that, like a file, is safe for concurrent writes.
 type output struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -54,26 +54,25 @@ func (o *output) Write(b []byte) (int, error) {
 	return o.b.Write(b)
 }
 
-// String is all of it.
+// String returns everything written so far.
 func (o *output) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.b.String()
 }
 
-// Len is how much of it there is.
+// Len returns the number of bytes written so far.
 func (o *output) Len() int { return len(o.String()) }
 
-// testbed is a program with fake replicas, which sends itself signals once
-// all of them run. The program waits only a second for its log to be written, so
-// tests that read the log run on a fake clock.
+// testbed is a program with fake replicas that sends itself signals once all of them are running. The program waits
+// only a second for its log to be written, so tests that read the log run on a fake clock.
 type testbed struct {
 	program
 	stdout, stderr output
 	options        []replica.Options
 }
 
-// newTestbed makes one that gets the given signals when expect replicas run.
+// newTestbed returns a testbed that receives the given signals once expect replicas are running.
 func newTestbed(expect int, run func(ctx context.Context) error, signals ...os.Signal) *testbed {
 	ch := make(chan os.Signal, 2)
 	var running atomic.Int64
@@ -164,10 +163,12 @@ func TestOneReplicaRunsUntilASignal(t *testing.T) {
 			if code := b.main([]string{"--index", "3", "--config", sample}); code != exitOK {
 				t.Fatalf("%v: exit code %d: %s", s, code, &b.stderr)
 			}
-			if len(b.options) != 1 || b.options[0].Index != 3 || b.options[0].Config.CheckpointInterval != 10 || b.options[0].Version == "" {
+			if len(b.options) != 1 || b.options[0].Index != 3 || b.options[0].Config.CheckpointInterval != 10 ||
+				b.options[0].Version == "" {
 				t.Errorf("options %+v", b.options)
 			}
-			if b.stdout.Len() > 0 || !strings.Contains(b.stderr.String(), "development keys") || !strings.Contains(b.stderr.String(), "pipeline lowered") {
+			if b.stdout.Len() > 0 || !strings.Contains(b.stderr.String(), "development keys") ||
+				!strings.Contains(b.stderr.String(), "pipeline lowered") {
 				t.Errorf("stdout %q, stderr %q", &b.stdout, &b.stderr)
 			}
 		}
@@ -207,8 +208,7 @@ func TestAllRunsEveryReplicaAndSaysWhatToType(t *testing.T) {
 	})
 }
 
-// TestASecondSignalEndsTheProcessOnceTheViewIsHandedOver: process managers often send
-// the same signal twice within a moment.
+// Process managers often send the same signal twice in quick succession, which must not cut the handover short.
 func TestASecondSignalEndsTheProcessOnceTheViewIsHandedOver(t *testing.T) {
 	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT} {
 		synctest.Test(t, func(t *testing.T) {
@@ -245,7 +245,8 @@ func TestASignalEndsAReplicaThatStillReadsItsDisk(t *testing.T) {
 			return nil, fmt.Errorf("exit code %d", <-ended)
 		}
 		b.main([]string{"-i", "0", "-c", sample})
-		if s := b.stderr.String(); !strings.Contains(s, "server: exit code 0\n") || !strings.Contains(s, "signal=terminated") {
+		if s := b.stderr.String(); !strings.Contains(s, "server: exit code 0\n") ||
+			!strings.Contains(s, "signal=terminated") {
 			t.Errorf("stderr %q", s)
 		}
 	})
@@ -315,16 +316,20 @@ func TestWrongUseIsRefusedWithCode2(t *testing.T) {
 		{[]string{"-x"}, "server: unknown shorthand flag: 'x'"},
 		{[]string{"-i", "0", "-c", sample, "-lf"}, "server: flag needs an argument: --log_to_file"},
 		{[]string{"-i", "0", "-c", sample, "-lf", "maybe"}, `"maybe" for "--log_to_file" flag: allowed are True and False`},
-		{[]string{"-i", "0", "-c", sample, "--log-level", "loud"}, `server: --log-level is "loud", allowed are debug, info, warn and error`},
-		{[]string{"-i", "0", "-c", sample, "--log-format", "xml"}, `server: --log-format is "xml", allowed are text and json`},
+		{[]string{"-i", "0", "-c", sample, "--log-level", "loud"},
+			`server: --log-level is "loud", allowed are debug, info, warn and error`},
+		{[]string{"-i", "0", "-c", sample, "--log-format", "xml"},
+			`server: --log-format is "xml", allowed are text and json`},
 		{[]string{"-i", "0", "-c", sample, "--gomaxprocs", "-1"}, "server: --gomaxprocs is -1, allowed are 1 and more"},
 		{[]string{"-i", "0", "-c", sample, "--pprof", "a:b:c"}, `server: --pprof is "a:b:c", allowed are PORT and HOST:PORT`},
 		{[]string{"-i", "0", "-c", "absent.yaml"}, "server: configuration: open absent.yaml: no such file"},
 		{[]string{"-i", "0", "-c", kvv}, `cluster.yaml: state_machine: is "kvv", this program has kv and log`},
 		{[]string{"config", kvv}, `cluster.yaml: state_machine: is "kvv", this program has kv and log`},
-		{[]string{"config", write(t, "nodes: [{host: localhost, port: 30000}]\ndata_dir: $HOME/x\n")}, `cluster.yaml: data_dir: is "$HOME/x", variables have no value here`},
+		{[]string{"config", write(t, "nodes: [{host: localhost, port: 30000}]\ndata_dir: $HOME/x\n")},
+			`cluster.yaml: data_dir: is "$HOME/x", variables have no value here`},
 		{[]string{"-i", "0", "-c", far}, `nodes[0].host: is "10.1.2.3", allowed is loopback`},
-		{[]string{"-i", "0", "-c", bad}, "server: " + bad + ":2: loss%: is 101, allowed is a number from 0 to 100\nserver: " + bad + `:3: unknown key "los"`},
+		{[]string{"-i", "0", "-c", bad},
+			"server: " + bad + ":2: loss%: is 101, allowed is a number from 0 to 100\nserver: " + bad + `:3: unknown key "los"`},
 		{[]string{"config", bad}, "server: " + bad + ":2: loss%: is 101"},
 		{[]string{"config", "absent.yaml"}, "server: configuration: open absent.yaml: no such file"},
 		{[]string{"config", "a", "b"}, "server: config takes one file, not 2"},
@@ -343,7 +348,8 @@ func TestWithoutAFileAllReplicasRunAndSayWhereEverythingIs(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	b := newTestbed(1, untilEnd)
-	if code := b.main([]string{"-i", "0"}); code != exitUsage || !strings.Contains(b.stderr.String(), "start with --all, which makes one") {
+	if code := b.main([]string{"-i", "0"}); code != exitUsage ||
+		!strings.Contains(b.stderr.String(), "start with --all, which makes one") {
 		t.Errorf("one replica without a file: exit code %d, %s", code, &b.stderr)
 	}
 	for _, first := range []bool{true, false} {
@@ -351,7 +357,8 @@ func TestWithoutAFileAllReplicasRunAndSayWhereEverythingIs(t *testing.T) {
 		if code := b.main([]string{"--all"}); code != exitOK {
 			t.Fatalf("exit code %d: %s", code, &b.stderr)
 		}
-		if says := strings.Contains(b.stdout.String(), "There was no pbft.yaml. The new one describes a cluster on this machine: "+dir+"/pbft.yaml\n"); says != first {
+		if says := strings.Contains(b.stdout.String(),
+			"There was no pbft.yaml. The new one describes a cluster on this machine: "+dir+"/pbft.yaml\n"); says != first {
 			t.Errorf("first start %t, says that it made a file: %t", first, says)
 		}
 		if !strings.Contains(b.stdout.String(), "What they order is kept in "+dir+"/data.") {
@@ -426,19 +433,20 @@ func TestVersionAndHelpAreOnStdout(t *testing.T) {
 	}
 }
 
-// TestTheFirstReleasesFlagsStay: unit files and scripts name them.
+// Unit files and scripts depend on the flags of the first release.
 func TestTheFirstReleasesFlagsStay(t *testing.T) {
 	b := newTestbed(1, untilEnd)
 	b.main([]string{"--help"})
 	has := strings.FieldsFunc(b.stdout.String(), func(r rune) bool { return strings.ContainsRune(" ,\n()[]", r) })
-	for _, flag := range strings.Fields("--all --config -c --gomaxprocs --index -i --insecure --log-format --log-level --log_to_file -lf --pprof --version -v --help -h config check dump") {
+	for _, flag := range strings.Fields("--all --config -c --gomaxprocs --index -i --insecure --log-format --log-level " +
+		"--log_to_file -lf --pprof --version -v --help -h config check dump") {
 		if !slices.Contains(has, flag) {
 			t.Errorf("the server has no %s any more", flag)
 		}
 	}
 }
 
-// write makes a configuration file.
+// write writes text to a temporary configuration file and returns its name.
 func write(t *testing.T, text string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "cluster.yaml")

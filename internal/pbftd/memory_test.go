@@ -16,11 +16,13 @@ import (
 )
 
 const (
-	mountV2 = "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n30 24 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n"
-	mountV1 = "31 24 0:27 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n32 24 0:28 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n"
+	mountV2 = "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n" +
+		"30 24 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n"
+	mountV1 = "31 24 0:27 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n" +
+		"32 24 0:28 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n"
 )
 
-// fakeRoot returns a directory with the two files of /proc, and with files below /sys/fs/cgroup.
+// fakeRoot returns a file system with /proc/self/mountinfo, /proc/self/cgroup and the given files under /sys/fs/cgroup.
 func fakeRoot(t *testing.T, mounts, groups string, files map[string]string) fs.FS {
 	dir := t.TempDir()
 	write := func(name, text string) {
@@ -53,17 +55,21 @@ func TestTheLowestLimitOfAllEnclosingCgroupsCounts(t *testing.T) {
 		"v2 without limit":  {mountV2, "0::/a\n", files{"a/memory.max": "max", "b/memory.max": "5"}, 0, ""},
 		"v2 nested": {mountV2, "0::/a/b:c/d\n",
 			files{"a/memory.max": "700", "a/b:c/memory.max": "300", "a/b:c/d/memory.max": "900"}, 300, "a/b:c/memory.max"},
-		"v2 high":                  {mountV2, "0::/a\n", files{"a/memory.max": "500", "a/memory.high": "400"}, 400, "a/memory.high"},
+		"v2 high": {mountV2, "0::/a\n",
+			files{"a/memory.max": "500", "a/memory.high": "400"}, 400, "a/memory.high"},
 		"v2 outside the namespace": {mountV2, "0::/../other\n", files{"memory.max": "500"}, 0, ""},
 		"v1 nested": {mountV1, "5:cpu:/x\n4:memory:/a/b\n",
-			files{"memory/a/memory.limit_in_bytes": "600", "memory/a/b/memory.limit_in_bytes": none, "memory/x/memory.limit_in_bytes": "1"},
+			files{"memory/a/memory.limit_in_bytes": "600", "memory/a/b/memory.limit_in_bytes": none,
+				"memory/x/memory.limit_in_bytes": "1"},
 			600, "memory/a/memory.limit_in_bytes"},
 		"v1 without limit": {mountV1, "4:memory:/\n", files{"memory/memory.limit_in_bytes": none}, 0, ""},
 		"v1 in a container, below a hidden limit": {
 			"32 24 0:28 /docker/ab /sys/fs/cgroup/my\\040memory ro - cgroup cgroup rw,cpu,memory\n", "4:cpu,memory:/docker/ab\n",
-			files{"my memory/memory.limit_in_bytes": none, "my memory/memory.stat": "rss 1\nhierarchical_memory_limit 800\ntotal_rss 2"},
+			files{"my memory/memory.limit_in_bytes": none,
+				"my memory/memory.stat": "rss 1\nhierarchical_memory_limit 800\ntotal_rss 2"},
 			800, "my memory/memory.stat"},
-		"v1 mount of another group": {"32 24 0:28 /docker/ab /sys/fs/cgroup/memory ro - cgroup cgroup rw,memory\n", "4:memory:/docker/abc\n",
+		"v1 mount of another group": {"32 24 0:28 /docker/ab /sys/fs/cgroup/memory ro - cgroup cgroup rw,memory\n",
+			"4:memory:/docker/abc\n",
 			files{"memory/memory.limit_in_bytes": "5"}, 0, ""},
 		"both versions": {mountV1 + "33 24 0:29 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n", "4:memory:/a\n0::/b\n",
 			files{"memory/a/memory.limit_in_bytes": "600", "unified/a/memory.max": "1"}, 600, "memory/a/memory.limit_in_bytes"},
@@ -123,7 +129,9 @@ func TestALimitLowersTheDefaultCachesOrLeadsToAWarning(t *testing.T) {
 
 func TestGarbageDoesNotGrowWithTheState(t *testing.T) {
 	p := &pacer{replicas: 1, maxPercent: gcPercentOnDisk}
-	for _, tt := range []struct{ live, scanned, want int64 }{{0, 0, 100}, {20, 5, 100}, {240, 10, 20}, {8000, 10, 12}, {400, 300, 75}} {
+	for _, tt := range []struct{ live, scanned, want int64 }{
+		{0, 0, 100}, {20, 5, 100}, {240, 10, 20}, {8000, 10, 12}, {400, 300, 75},
+	} {
 		if got := p.percentFor(tt.live*mib, tt.scanned*mib); got != tt.want {
 			t.Errorf("%+v: GOGC is %d", tt, got)
 		}
@@ -133,7 +141,8 @@ func TestGarbageDoesNotGrowWithTheState(t *testing.T) {
 func TestThePacerFollowsTheHeapAndWarnsOnce(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
 	var out strings.Builder
-	p := &pacer{replicas: 1, maxPercent: 100, limit: memoryLimit{100 * mib, fromEnvironment}, log: slog.New(slog.NewTextHandler(&out, nil))}
+	p := &pacer{replicas: 1, maxPercent: 100, limit: memoryLimit{100 * mib, fromEnvironment},
+		log: slog.New(slog.NewTextHandler(&out, nil))}
 	p.collected()
 	defer p.stop()
 	lowered := func() bool {

@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 )
 
-// The sample backup has a change ordered that removes the first administrator and raises max_clients.
+// The sample backup includes an ordered change that removes the first administrator and raises max_clients.
 const (
 	sampleBackup = "../../server/backup/testdata/version2.pbft"
 	sampleFirst  = "../../server/backup/testdata/version2-first.yaml"
@@ -58,7 +58,7 @@ func touch(t *testing.T, dir string, names ...string) {
 func TestRestoreTakesItsSettingsFromTheBackup(t *testing.T) {
 	t.Parallel()
 	first, last, dir := mustLoad(t, sampleFirst), mustLoad(t, sampleLast), t.TempDir()
-	touch(t, dir, unfinishedName, adminKey, "replica-0.pem", "data/0/restoring/x") // as an interruption leaves it
+	touch(t, dir, unfinishedName, adminKey, "replica-0.pem", "data/0/restoring/x") // left by an interrupted restore
 	wantRestore(t, exitOK, []string{dir}, "keys that have since been retired", last.Admins[0], "max_clients         20000")
 	next := mustLoad(t, filepath.Join(dir, defaultConfig))
 	if next.MaxClients != 20000 || !slices.Equal(next.Admins[1:], last.Admins) || next.RulesVersion != last.RulesVersion {
@@ -66,7 +66,7 @@ func TestRestoreTakesItsSettingsFromTheBackup(t *testing.T) {
 	}
 	wantRestore(t, exitFailed, []string{dir}, "is there already")
 
-	// One host restores its own replica, into a directory that exists.
+	// Restore a single replica, as its host would, into an existing directory.
 	one := func(code int, edit func(*config.Config), parts ...string) {
 		t.Helper()
 		c := *next
@@ -82,7 +82,8 @@ func TestRestoreTakesItsSettingsFromTheBackup(t *testing.T) {
 	one(exitFailed, func(c *config.Config) { c.Admins = first.Admins }, "who was removed before the backup")
 	one(exitFailed, func(c *config.Config) { c.RulesVersion = 0 }, "a version cannot be lowered")
 	one(exitOK, func(c *config.Config) { c.MaxClients, c.AppVersion = 10000, 2 },
-		"max_clients is 10000 in the new configuration, and 20000 in the backup", "app_version is 2", "who is not in the backup")
+		"max_clients is 10000 in the new configuration, and 20000 in the backup", "app_version is 2",
+		"who is not in the backup")
 	one(exitFailed, func(*config.Config) {}, "is there already, and is not empty")
 }
 

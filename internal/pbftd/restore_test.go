@@ -12,7 +12,8 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// backedUp is a backup of a cluster that did some requests, and the configuration of that.
+// backedUp starts a cluster, submits a request if clients need no keys, and returns the names of a backup of the
+// cluster and of its configuration file.
 func backedUp(t *testing.T, start func(t testing.TB, n int, extra string) *replicatest.Cluster) (file, from string) {
 	t.Helper()
 	c := start(t, 4, "state_machine: kv\nclient_window: 256\n")
@@ -37,8 +38,8 @@ func backedUp(t *testing.T, start func(t testing.TB, n int, extra string) *repli
 	return file, from
 }
 
-// TestRestoreMakesAClusterThatRuns: with the files that restore writes, replicas start with the
-// state of the backup.
+// TestRestoreMakesAClusterThatRuns checks that replicas start with the backup's state from the files that restore
+// writes.
 func TestRestoreMakesAClusterThatRuns(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -48,7 +49,9 @@ func TestRestoreMakesAClusterThatRuns(t *testing.T) {
 		if code := b.main([]string{"restore", file, dir, "--from", from}); code != exitOK {
 			t.Fatalf("exit code %d: %s", code, b.stderr.String())
 		}
-		if out := b.stdout.String(); !strings.Contains(out, "Start it: go run ./server --all -c "+filepath.Join(dir, "pbft.yaml")) || !strings.Contains(out, "It begins with the state after batch 128, of ") {
+		if out := b.stdout.String(); !strings.Contains(out,
+			"Start it: go run ./server --all -c "+filepath.Join(dir, "pbft.yaml")) ||
+			!strings.Contains(out, "It begins with the state after batch 128, of ") {
 			t.Errorf("it says %s", out)
 		}
 		text, err := os.ReadFile(filepath.Join(dir, "pbft.yaml"))
@@ -59,7 +62,7 @@ func TestRestoreMakesAClusterThatRuns(t *testing.T) {
 		if err != nil || cfg.ClientWindow != 256 || cfg.DataDir != filepath.Join(dir, "data") {
 			t.Fatalf("%v, %s", err, text)
 		}
-		// The test's cluster has other ports.
+		// Leave out the nodes, because the test's cluster uses different ports.
 		settings, rest, _ := strings.Cut(string(text), "nodes:\n")
 		settings += rest[strings.Index(rest, "epoch:"):]
 		var files, lines []string
@@ -67,8 +70,9 @@ func TestRestoreMakesAClusterThatRuns(t *testing.T) {
 			files, lines = append(files, keyFile(filepath.Join(dir, "pbft.yaml"), i)), append(lines, ", key: "+n.Key)
 		}
 		c := replicatest.StartWith(t, cfg.DataDir, files, lines, settings)
-		for i, op := range []string{"put colour green", "get colour"} { // the first one was answered by the old cluster
-			r, err := pbftv1.NewClientServiceClient(c.Conn(i)).Submit(t.Context(), &pbftv1.SubmitRequest{Client: "7", Number: uint64(i + 1), Op: []byte(op)})
+		for i, op := range []string{"put colour green", "get colour"} { // the old cluster already answered the first one
+			r, err := pbftv1.NewClientServiceClient(c.Conn(i)).Submit(t.Context(),
+				&pbftv1.SubmitRequest{Client: "7", Number: uint64(i + 1), Op: []byte(op)})
 			if want := []string{"OK", "green"}[i]; err != nil || string(r.GetResult()) != want {
 				t.Errorf("%s: %v, %v, want %s", op, r, err, want)
 			}
@@ -82,7 +86,9 @@ func TestRestoreForHostsThatHaveKeys(t *testing.T) {
 		file, from := backedUp(t, replicatest.StartSigned)
 		dir := filepath.Join(t.TempDir(), "new")
 		b := newTestbed(0, untilEnd)
-		if code := b.main([]string{"restore", file, dir, "--from", from, "--hosts", "a.example,b.example,c.example,d.example"}); code != exitOK {
+		if code := b.main([]string{
+			"restore", file, dir, "--from", from, "--hosts", "a.example,b.example,c.example,d.example",
+		}); code != exitOK {
 			t.Fatalf("exit code %d: %s", code, b.stderr.String())
 		}
 		cfg, err := config.Load(filepath.Join(dir, "pbft.yaml"))
@@ -90,7 +96,7 @@ func TestRestoreForHostsThatHaveKeys(t *testing.T) {
 			t.Errorf("%+v, %v", cfg, err)
 		}
 
-		// One replica alone, as its host makes it, comes to the same state.
+		// Restoring a single replica, as its host would, yields the same state.
 		cfg.DataDir, cfg.Sealed = filepath.Join(dir, "again"), nil
 		text, err := cfg.YAML()
 		if err == nil {
@@ -100,10 +106,13 @@ func TestRestoreForHostsThatHaveKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		one := newTestbed(0, untilEnd)
-		if code := one.main([]string{"restore", file, "--from", from, "-c", filepath.Join(dir, "again.yaml"), "-i", "2"}); code != exitOK {
+		if code := one.main([]string{
+			"restore", file, "--from", from, "-c", filepath.Join(dir, "again.yaml"), "-i", "2",
+		}); code != exitOK {
 			t.Fatalf("exit code %d: %s", code, one.stderr.String())
 		}
-		if vote := strings.TrimSpace(one.stdout.String()); !strings.Contains(string(must(os.ReadFile(filepath.Join(dir, "pbft.yaml")))), vote) {
+		if vote := strings.TrimSpace(one.stdout.String()); !strings.Contains(
+			string(must(os.ReadFile(filepath.Join(dir, "pbft.yaml")))), vote) {
 			t.Errorf("it votes %s, which is not in the file of the whole cluster", vote)
 		}
 	})
@@ -132,7 +141,8 @@ func TestRestoreRefusesWhatItCannotProve(t *testing.T) {
 		}
 		changed := append([]byte(nil), whole...)
 		changed[len(changed)-30] ^= 1
-		other := write("other.yaml", []byte("cluster_id: "+strings.Repeat("ab", 32)+"\nnodes: [{host: a, port: 1}, {host: b, port: 1}, {host: c, port: 1}, {host: d, port: 1}]\n"))
+		other := write("other.yaml", []byte("cluster_id: "+strings.Repeat("ab", 32)+
+			"\nnodes: [{host: a, port: 1}, {host: b, port: 1}, {host: c, port: 1}, {host: d, port: 1}]\n"))
 		next := filepath.Join(dir, "new")
 		for _, test := range []struct {
 			args []string
@@ -142,13 +152,16 @@ func TestRestoreRefusesWhatItCannotProve(t *testing.T) {
 			{[]string{file, next}, exitUsage, "Name its configuration by --from"},
 			{[]string{file, "--from", from}, exitUsage, "either a directory for the new cluster, or -c and -i"},
 			{[]string{file, next, "--from", other}, exitFailed, "the configuration is that of cluster abab"},
-			{[]string{write("cut.pbft", whole[:1000]), next, "--from", from}, exitFailed, "cut.pbft: at byte 1000: it is cut short here; use another copy of it, or another backup"},
-			{[]string{write("changed.pbft", changed), next, "--from", from}, exitFailed, "it was changed or damaged; use another copy of it"},
+			{[]string{write("cut.pbft", whole[:1000]), next, "--from", from}, exitFailed,
+				"cut.pbft: at byte 1000: it is cut short here; use another copy of it, or another backup"},
+			{[]string{write("changed.pbft", changed), next, "--from", from}, exitFailed,
+				"it was changed or damaged; use another copy of it"},
 			{[]string{file, dir, "--from", from}, exitFailed, "is there already: name another directory"},
 			{[]string{file, "--from", from, "-c", from, "-i", "0"}, exitFailed, "the new cluster needs an id of its own"},
 		} {
 			b := newTestbed(0, untilEnd)
-			if code := b.main(append([]string{"restore"}, test.args...)); code != test.code || !strings.Contains(b.stderr.String(), test.want) {
+			if code := b.main(append([]string{"restore"}, test.args...)); code != test.code ||
+				!strings.Contains(b.stderr.String(), test.want) {
 				t.Errorf("%q: exit code %d, %q, want %q", test.args, code, b.stderr.String(), test.want)
 			}
 			if _, err := os.Stat(next); err == nil {

@@ -9,9 +9,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// TestConfigAgreesWithTheCore holds the constants that the configuration's
-// digest names against those that the core and the codecs use: config may not
-// import them.
+// TestConfigAgreesWithTheCore checks that the constants in the configuration's digest equal those that the core and the
+// codecs use.
 func TestConfigAgreesWithTheCore(t *testing.T) {
 	c, err := config.Parse("test", []byte("nodes: [{host: localhost, port: 1}]"))
 	if err != nil {

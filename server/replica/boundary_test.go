@@ -23,8 +23,8 @@ const (
 	secondBoundary = 40
 )
 
-// lateBug is an adder that also writes its mark, but only in the last checkpoint interval of the
-// second epoch. So replicas with different marks first disagree at the boundary.
+// lateBug is an adder that also writes its mark, but only in the last checkpoint interval of the second epoch. Replicas
+// with different marks therefore first disagree at the boundary.
 type lateBug struct {
 	adder
 	mark int
@@ -47,11 +47,12 @@ func boundaryLab(t *testing.T, marks ...int) *epochLab {
 	return l
 }
 
-// endEpochWithAddition orders the next epoch, and has an addition executed just before the boundary.
+// endEpochWithAddition orders the next epoch, and arranges for an addition to be executed just before the boundary.
 // From then on, inputs must pass the given filter.
 func (l *epochLab) endEpochWithAddition(filter func(to int, in *consensus.Input) bool) {
 	l.t.Helper()
-	l.pass(func(_ int, in *consensus.Input) bool { // Without votes, the window ends one checkpoint early.
+	// Without checkpoint votes, the window ends one checkpoint before the boundary.
+	l.pass(func(_ int, in *consensus.Input) bool {
 		_, vote := in.Msg.(*message.Checkpoint)
 		return !vote
 	})
@@ -64,7 +65,7 @@ func (l *epochLab) endEpochWithAddition(filter func(to int, in *consensus.Input)
 	<-submitted // The answers race with the votes for the boundary.
 }
 
-// wantSavedState checks which state the disk of a stopped replica has.
+// wantSavedState checks that the state on a stopped replica's disk is the one after batch n.
 func (l *epochLab) wantSavedState(i int, n uint64) {
 	l.t.Helper()
 	var out strings.Builder
@@ -74,7 +75,7 @@ func (l *epochLab) wantSavedState(i int, n uint64) {
 	}
 }
 
-// A crashPoint stops a replica at an input, with the files that it has at that moment.
+// A crashPoint simulates a crash of a replica at a chosen input, preserving its files as they are at that moment.
 type crashPoint struct {
 	l       *epochLab
 	replica int
@@ -86,13 +87,13 @@ func (l *epochLab) crashPoint(i int) *crashPoint {
 	return &crashPoint{l: l, replica: i, image: l.t.TempDir()}
 }
 
-// passes is a filter for inputs. The replica crashes at the first one for which now is set.
+// passes is a filter for inputs. The replica crashes at the first input for which now is true.
 func (c *crashPoint) passes(to int, now bool) bool {
 	if to != c.replica {
 		return true
 	}
 	if now && !c.reached.Load() {
-		// Writes that have begun will end, but the executor stays idle for too short a time to collect a state.
+		// This pause lets writes in progress finish, but is too short for the idle executor to collect a state.
 		time.Sleep(time.Millisecond)
 		if err := os.CopyFS(c.image, os.DirFS(c.l.file.ReplicaDir(to))); err != nil {
 			c.l.t.Error(err)
@@ -126,7 +127,8 @@ func (l *epochLab) wantRecovery() {
 	l.await("replica 3 serves", func() bool { return l.replicas[3].Backend().Ready() == nil })
 	l.stop(0)
 	l.count(3, 8)
-	l.await("a checkpoint is stable with the vote of replica 3", func() bool { return l.info(3).LowWatermark > secondBoundary })
+	l.await("a checkpoint is stable with the vote of replica 3",
+		func() bool { return l.info(3).LowWatermark > secondBoundary })
 }
 
 func TestASplitAtTheEndOfAnEpochCanBeSealed(t *testing.T) {
@@ -141,7 +143,8 @@ func TestASplitAtTheEndOfAnEpochCanBeSealed(t *testing.T) {
 		l.wantSavedState(0, firstBoundary)
 
 		l.app = steps(1)
-		if s := l.seal(2, ownData, nil); s.Executed != secondBoundary || s.ChangedAt != 0 || s.Lacks != 0 || s.Settings != "" {
+		if s := l.seal(2, ownData, nil); s.Executed != secondBoundary || s.ChangedAt != 0 ||
+			s.Lacks != 0 || s.Settings != "" {
 			t.Errorf("seal reported %+v, want all batches, and no change", s)
 		}
 		l.start(everyone...)
@@ -177,8 +180,8 @@ func TestACrashBeforeAFetchedStateIsSavedLeavesTheLastCertifiedOne(t *testing.T)
 	})
 }
 
-// The replica had fetched the state at 4 and answered two more batches, but crashed before it saved
-// that state. So its log has a gap, and the only certified state is older than its last answer.
+// The replica fetches the state at 4 and answers two more batches, but crashes before saving that state. Its log then
+// has a gap, and the only certified state is older than its last answer.
 func TestAnswersAboveAFetchedStateAreStillCompared(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
@@ -196,8 +199,9 @@ func TestAnswersAboveAFetchedStateAreStillCompared(t *testing.T) {
 		l.count(2, 6)
 		crash.await()
 		l.wantSavedState(3, 0)
-		// A state as small as this one is saved with the next batch, so the later answers are taken from a peer.
-		if b, err := os.ReadFile(l.logFile(0, "answers.0")); err != nil || os.WriteFile(l.logFile(3, "answers.0"), b, 0o600) != nil {
+		// A state this small is saved with the next batch, so copy the later answers from a peer instead.
+		if b, err := os.ReadFile(l.logFile(0, "answers.0")); err != nil ||
+			os.WriteFile(l.logFile(3, "answers.0"), b, 0o600) != nil {
 			t.Fatal("cannot copy the answers", err)
 		}
 

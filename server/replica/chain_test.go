@@ -25,7 +25,7 @@ func runningLab(t *testing.T) *epochLab {
 	return l
 }
 
-// finishRotation renames the next key of a replica, as the manual says. The old key is gone then.
+// finishRotation renames a replica's next key over its old one, as the manual instructs.
 func (l *epochLab) finishRotation(i int) {
 	l.t.Helper()
 	if err := os.Rename(l.keys[i]+replica.NextKey, l.keys[i]); err != nil {
@@ -60,8 +60,8 @@ func TestReplicasRestartAfterAllKeysWereRotated(t *testing.T) {
 	})
 }
 
-// TestOnePeerIsEnoughToCatchUp has a replica miss a new key and a new address for every peer. Its file
-// is the first one, so it cannot reach them, and it knows none of their keys.
+// In TestOnePeerIsEnoughToCatchUp, a replica is down while every peer gets a new key and a new address. It restarts
+// with the original configuration file, so it can neither reach the peers nor recognise their keys.
 func TestOnePeerIsEnoughToCatchUp(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
@@ -80,7 +80,7 @@ func TestOnePeerIsEnoughToCatchUp(t *testing.T) {
 		}
 		l.stop(0, 1, 2)
 		l.start(3)
-		l.startWith(l.present, 1) // it has only its data directory to take the proofs from
+		l.startWith(l.present, 1) // its data directory is the only source of the proofs
 		l.await("replica 3 is in the last epoch", func() bool { return l.info(3).Epoch == epoch })
 		l.startWith(l.present, 0)
 		l.wantAnswer("put a 2")
@@ -135,7 +135,8 @@ func TestAReplicaWithAnEmptyDiskGetsTheWholeChain(t *testing.T) {
 				if l.info(3).Diverged {
 					t.Error("replica 3 has diverged")
 				}
-				l.await("replica 3 has all proofs", func() bool { return slices.Equal(l.replicas[3].ProvenEpochs(), []uint64{1, 2, 3, 4}) })
+				l.await("replica 3 has all proofs",
+					func() bool { return slices.Equal(l.replicas[3].ProvenEpochs(), []uint64{1, 2, 3, 4}) })
 			})
 		})
 	}
@@ -173,8 +174,8 @@ func TestAMistypedFileCanBeCorrectedBeforeTheReplicaTookPart(t *testing.T) {
 	})
 }
 
-// TestAReplacedHostHandsItsProofOverAfterARestart has the old host of replica 1 get the last
-// certificate of the epoch alone, and stop before anybody has asked for it.
+// In TestAReplacedHostHandsItsProofOverAfterARestart, only the old host of replica 1 gets the epoch's last certificate,
+// and it stops before anyone has asked for it.
 func TestAReplacedHostHandsItsProofOverAfterARestart(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
@@ -186,7 +187,8 @@ func TestAReplacedHostHandsItsProofOverAfterARestart(t *testing.T) {
 		l.pass(func(to int, in *consensus.Input) bool {
 			return to == 1 && in.Kind != consensus.InCheckpointReady || to != 1 && !endsEpoch(in)
 		})
-		l.await("replica 1 has the last certificate", func() bool { x := l.info(1); return x.Boundary != 0 && x.LowWatermark == x.Boundary })
+		l.await("replica 1 has the last certificate",
+			func() bool { x := l.info(1); return x.Boundary != 0 && x.LowWatermark == x.Boundary })
 		l.stop(0, 1, 2, 3)
 		l.pass(func(to int, in *consensus.Input) bool { return to == 1 || !endsEpoch(in) })
 		l.start(1)
@@ -232,7 +234,7 @@ func TestARemovedReplicaLearnsOfItHoweverLateItReturns(t *testing.T) {
 	})
 }
 
-// TestReplicasKeepTheirOwnAddresses gives every replica a new address in the files alone, as when a
+// TestReplicasKeepTheirOwnAddresses gives every replica a new address in the configuration files only, as when a
 // network is renumbered while the cluster is stopped.
 func TestReplicasKeepTheirOwnAddresses(t *testing.T) {
 	simulate(t, func(t *testing.T) {
@@ -247,12 +249,13 @@ func TestReplicasKeepTheirOwnAddresses(t *testing.T) {
 		}
 		l.startWith(&renumbered, 0, 1, 2, 3)
 		l.await("all replicas vote", func() bool {
-			return !slices.ContainsFunc(l.replicas, func(r *replica.Replica) bool { return r.CoreInfo().Status != message.Normal })
+			return !slices.ContainsFunc(l.replicas,
+				func(r *replica.Replica) bool { return r.CoreInfo().Status != message.Normal })
 		})
 	})
 }
 
-// TestARunningReplicaNeedsNoKeyFile has a faulty replica end an epoch while the key files are away.
+// In TestARunningReplicaNeedsNoKeyFile, a faulty replica ends an epoch after the key files have been removed.
 func TestARunningReplicaNeedsNoKeyFile(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := runningLab(t)
@@ -281,14 +284,14 @@ func TestAReplicaThatMissedItsNewKeyAndAddressTakesThemFromItsFile(t *testing.T)
 		l.awaitVotes(3, 0, 1, 2)
 		l.startWith(l.present, 3)
 		l.awaitVotes(3, 3)
-		time.Sleep(5 * time.Second) // a process that has left would stop now
+		time.Sleep(5 * time.Second) // long enough for a departing process to stop
 		l.stop(0)
 		l.wantAnswer("put a 2")
 	})
 }
 
-// TestTheFirstChangeLeavesAReplicaItsOwnAddress has replica 3 listen at an address that the others
-// do not know. It dials all of them, so it has its links nevertheless.
+// In TestTheFirstChangeLeavesAReplicaItsOwnAddress, replica 3 listens on an address that the others do not know. It
+// still has its links, because it dials all of them.
 func TestTheFirstChangeLeavesAReplicaItsOwnAddress(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := newEpochLab(t, shortEpochs)
@@ -298,11 +301,11 @@ func TestTheFirstChangeLeavesAReplicaItsOwnAddress(t *testing.T) {
 		l.start(0, 1, 2)
 		l.startWith(&own, 3)
 		l.awaitVotes(0, 0, 1, 2, 3)
-		// Only replica 3 can make the proof, so the proof has the addresses of its file.
+		// Only replica 3 can build the proof, so the proof carries the addresses from its file.
 		l.pass(func(to int, in *consensus.Input) bool { return to == 3 || !endsEpoch(in) })
 		l.change(func(c *config.Config) { c.MaxClients++ })
 		l.awaitVotes(1, 0, 1, 2, 3)
-		time.Sleep(5 * time.Second) // a process that has left would stop now
+		time.Sleep(5 * time.Second) // long enough for a departing process to stop
 		select {
 		case <-l.runs[3].done:
 			t.Errorf("replica 3 has stopped: %v", l.runs[3].err)
@@ -311,8 +314,8 @@ func TestTheFirstChangeLeavesAReplicaItsOwnAddress(t *testing.T) {
 	})
 }
 
-// TestANewerFileBridgesAGapInTheChain has a replica miss two new keys, while its peers keep only
-// their latest proof, as earlier releases did.
+// In TestANewerFileBridgesAGapInTheChain, a replica misses two key changes, and its peers keep only their latest proof,
+// as earlier releases did.
 func TestANewerFileBridgesAGapInTheChain(t *testing.T) {
 	skipIfShort(t)
 	simulate(t, func(t *testing.T) {

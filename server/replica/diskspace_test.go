@@ -24,15 +24,16 @@ func (l lines) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// low is a replica that is normal, in a data directory of its own.
+// low returns a replica with normal status and a stub disk, for tests of low disk space, and the counts of its log
+// lines.
 func low(t *testing.T) (*Replica, lines) {
 	r, l := started(t), lines{}
 	r.disk, r.log = &disk{r: r, dir: "/data/0"}, slog.New(l)
 	return r, l
 }
 
-// TestRequestsAreRefusedWhileTheDiskIsLow with a reason that says what to do, and taken
-// again when there is room. What was admitted before goes on.
+// TestRequestsAreRefusedWhileTheDiskIsLow also checks that the reason says what to do, that requests are accepted again
+// once there is room, and that those admitted earlier are still relayed.
 func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 	r, told := low(t)
 	submit := func() consensus.Reason { return backend{r}.Submit(request.GroupView{}, consensus.Source{}, nil) }
@@ -40,7 +41,8 @@ func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 	for i, step := range []struct {
 		free    uint64
 		refused bool
-	}{{128 * mib, false}, {128*mib - 1, true}, {90 * mib, true}, {143 * mib, true}, {144 * mib, false}, {130 * mib, false}, {5 * mib, true}} {
+	}{{128 * mib, false}, {128*mib - 1, true}, {90 * mib, true}, {143 * mib, true}, {144 * mib, false},
+		{130 * mib, false}, {5 * mib, true}} {
 		r.updateSpace(storage.Space{Free: step.free, Required: 128 * mib})
 		err := r.checkSpace()
 		if (err != nil) != step.refused || (submit() == consensus.NotReady) != step.refused {
@@ -48,7 +50,8 @@ func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 		}
 	}
 	err := r.checkSpace()
-	for _, want := range []string{"replica 0", "/data/0", "5 MiB free", "128 MiB are needed", "free space there", "history_keep"} {
+	for _, want := range []string{"replica 0", "/data/0", "5 MiB free", "128 MiB are needed",
+		"free space there", "history_keep"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q lacks %q", err, want)
 		}
@@ -63,13 +66,12 @@ func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 	}
 }
 
-// TestAPrimaryWhoseDiskIsLowGivesItsViewUp if the requests of others do not end, and
-// only then.
+// A primary whose disk is low gives up its view if, and only if, requests from the other replicas keep arriving.
 func TestAPrimaryWhoseDiskIsLowGivesItsViewUp(t *testing.T) {
 	for name, tt := range map[string]struct {
 		free  uint64
 		view  uint64
-		looks string // c: something was committed since the last one
+		looks string // one character per check; c means that a batch was committed since the previous one
 		want  bool
 	}{
 		"a low one":                    {free: 1, looks: "cccccccc", want: true},

@@ -212,8 +212,8 @@ func (r *Replica) historyRefilled(x execution.Refilled) {
 	}
 }
 
-// commit writes a state that the engine has collected. Unless the save is urgent, it waits until the records that led
-// to the state are durable and its checkpoint is stable.
+// commit writes a state that the engine has collected, once the records that led to it are durable. Unless the save is
+// urgent, it also waits until the state's checkpoint is stable.
 func (d *disk) commit(p *execution.PendingSave) {
 	n := p.N()
 	if p.Urgent() {

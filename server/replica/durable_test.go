@@ -19,8 +19,8 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// submit sends a request, again if a view change stands in its way: primaries that
-// restart abdicate, also after they were ready.
+// submit sends a request, and retries if a view change gets in the way. A restarted primary abdicates, possibly after
+// it has reported that it is ready.
 func submit(t *testing.T, c *replicatest.Cluster, to int, number uint64) {
 	t.Helper()
 	for {
@@ -47,18 +47,19 @@ func TestAClusterThatWasStoppedGoesOn(t *testing.T) {
 			submit(t, c, int(number%4), number)
 		}
 		c.RestartAll()
-		if s := c.Status(0); s.GetDurability() != "disk" || s.GetLogBytes() == 0 || s.GetDataDir() == "" || len(s.GetSyncs().GetCounts()) == 0 {
-			t.Errorf("status says durability %q, data in %q, %d bytes of log", s.GetDurability(), s.GetDataDir(), s.GetLogBytes())
+		if s := c.Status(0); s.GetDurability() != "disk" || s.GetLogBytes() == 0 || s.GetDataDir() == "" ||
+			len(s.GetSyncs().GetCounts()) == 0 {
+			t.Errorf("status says durability %q, data in %q, %d bytes of log",
+				s.GetDurability(), s.GetDataDir(), s.GetLogBytes())
 		}
 		for number := range uint64(12) {
-			submit(t, c, 3, number) // the first ten are answered from what was kept
+			submit(t, c, 3, number) // the first ten are answered from the stored results
 		}
 		until(t, "replica 3 has executed 12 requests, each once", func() bool { return len(c.Dump(3)) == 12 })
 	})
 }
 
-// TestAClusterKeepsItsDataWhenAnAddressChanges by itself for one address, and by
-// cluster_id for all of them.
+// A cluster keeps its data automatically if one address changes, and with the help of cluster_id if all of them do.
 func TestAClusterKeepsItsDataWhenAnAddressChanges(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow under the race detector, and TestAClusterThatWasStoppedGoesOn also restarts a cluster")
@@ -103,12 +104,12 @@ func TestAClusterKeepsItsDataWhenAnAddressChanges(t *testing.T) {
 		move(0, line)
 		c.RestartAll()
 		submit(t, c, 2, 5)
-		until(t, "all requests are there", func() bool { return len(c.Dump(2)) == 6 }) // f+1 others may have answered first
+		// Replica 2 may still be behind, because f+1 others can answer first.
+		until(t, "all requests are there", func() bool { return len(c.Dump(2)) == 6 })
 	})
 }
 
-// TestADataDirectoryIsExaminedAndDumped while no replica uses it, and not while
-// one does.
+// A data directory can be checked and dumped, but only while no replica is using it.
 func TestADataDirectoryIsExaminedAndDumped(t *testing.T) {
 	t.Parallel()
 	c := replicatest.Start(t, 1, "durability: disk\nckpt_interval: 4\n")
@@ -123,7 +124,7 @@ func TestADataDirectoryIsExaminedAndDumped(t *testing.T) {
 	c.StopReplica(0)
 	out.Reset()
 	locks := []string{filepath.Join(dir, "LOCK"), filepath.Join(dir, "state", "LOCK")}
-	for _, name := range locks { // as in a copy that one may only read: they cannot be made there
+	for _, name := range locks { // as in a read-only copy, where the locks could not be created
 		if err := os.Remove(name); err != nil {
 			t.Fatal(err)
 		}
@@ -143,7 +144,8 @@ func TestADataDirectoryIsExaminedAndDumped(t *testing.T) {
 	}
 	out.Reset()
 	missing, err := replica.Dump(dir, &out)
-	if err != nil || missing != nil || !strings.HasPrefix(out.String(), `[[["me", 0], "op 0"], `) || !strings.HasSuffix(out.String(), `[["me", 5], "op 5"]]`+"\n") {
+	if err != nil || missing != nil || !strings.HasPrefix(out.String(), `[[["me", 0], "op 0"], `) ||
+		!strings.HasSuffix(out.String(), `[["me", 5], "op 5"]]`+"\n") {
 		t.Errorf("dump without %v: %s, %v", missing, &out, err)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "log", "*.log"))
@@ -154,12 +156,13 @@ func TestADataDirectoryIsExaminedAndDumped(t *testing.T) {
 	if err := replica.Check(dir, &out); err == nil || !strings.Contains(err.Error(), files[0]) {
 		t.Errorf("a damaged log: %v", err)
 	}
-	if _, err := replica.New(replica.Options{Config: c.Config, Index: 0}); err == nil || !strings.Contains(err.Error(), files[0]) {
+	if _, err := replica.New(replica.Options{Config: c.Config, Index: 0}); err == nil ||
+		!strings.Contains(err.Error(), files[0]) {
 		t.Errorf("a replica started on a damaged log: %v", err)
 	}
 }
 
-// harm changes one byte of a file.
+// harm flips one bit of a file.
 func harm(t *testing.T, name string, at int64) {
 	t.Helper()
 	f, err := os.OpenFile(name, os.O_RDWR, 0)

@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine/log"
 )
 
-// testExecutor is that of replica 0, which nothing runs yet.
+// testExecutor returns an executor for replica 0 that is not running yet.
 func testExecutor(replicas int) *executor {
 	r := &Replica{
 		cfg: &config.Config{Nodes: make([]config.Node, replicas)}, log: slog.New(slog.DiscardHandler),
@@ -24,8 +24,8 @@ func testExecutor(replicas int) *executor {
 	return newExecutor(r, e)
 }
 
-// TestAFailedExecutorHoldsNobodyUp: a replica stops its links before it stops its
-// executor, and a link ends when its reader does, which may have state to hand over.
+// A replica stops its links before its executor, and a link ends only when its reader returns. That reader may be
+// trying to pass state to the failed executor, so it must not block.
 func TestAFailedExecutorHoldsNobodyUp(t *testing.T) {
 	x := testExecutor(4)
 	x.ask(1, 0, func() { panic("the application is broken") })
@@ -36,8 +36,8 @@ func TestAFailedExecutorHoldsNobodyUp(t *testing.T) {
 	}
 }
 
-// TestAFloodOfQueriesHoldsNoCheckpointUp: it is digested where nothing else is to
-// do, and without it the window closes.
+// Checkpoints are normally digested when the executor is idle. If queries could starve that work, the window would fill
+// up.
 func TestAFloodOfQueriesHoldsNoCheckpointUp(t *testing.T) {
 	x := testExecutor(4)
 	x.execute(&consensus.Exec{N: 1, Checkpoint: true})

@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// started is an idle replica whose loop was seen just now.
+// started returns an idle replica with normal status whose event loop appears to have just ticked.
 func started(t *testing.T) *Replica {
 	r := idle(t)
 	r.status.Store(uint32(message.Normal))
@@ -19,12 +19,15 @@ func started(t *testing.T) *Replica {
 }
 
 func TestAReplicaSaysWhatOfItStandsStill(t *testing.T) {
-	long := 61 * time.Second // The others give a primary up after 60.
+	long := 61 * time.Second // The others would replace a primary after 60 seconds.
 	for want, harm := range map[string]func(*Replica, *loopState){
-		"":                       func(*Replica, *loopState) {},
-		"its main loop":          func(_ *Replica, p *loopState) { p.at = p.at.Add(-long) },
-		"the disk":               func(r *Replica, _ *loopState) { r.writing.since.Store(int64(time.Since(epoch)-long) | 1) },
-		"the application":        func(r *Replica, _ *loopState) { r.applying.since.Store(int64(time.Since(epoch)-long) | 1) },
+		"":              func(*Replica, *loopState) {},
+		"its main loop": func(_ *Replica, p *loopState) { p.at = p.at.Add(-long) },
+		"the disk":      func(r *Replica, _ *loopState) { r.writing.since.Store(int64(time.Since(epoch)-long) | 1) },
+		"the application": func(r *Replica,
+			_ *loopState) {
+			r.applying.since.Store(int64(time.Since(epoch)-long) | 1)
+		},
 		"waits for a checkpoint": func(_ *Replica, p *loopState) { p.full = p.at.Add(-long) },
 	} {
 		epoch = time.Now().Add(-2 * long) // A stopwatch cannot have started before the epoch.
@@ -46,7 +49,8 @@ func TestAFullWindowIsTroubleOnlyWhileItLasts(t *testing.T) {
 		r.publish(now.Add(after), &consensus.Info{LowWatermark: h, LastCommitted: committed})
 		return r.loopState.Load().full
 	}
-	if !look(0, 0, window-1).IsZero() || look(1, 0, window).IsZero() || !look(2, 0, window).Equal(now.Add(1)) || !look(3, 8, window).IsZero() {
+	if !look(0, 0, window-1).IsZero() || look(1, 0, window).IsZero() || !look(2, 0, window).Equal(now.Add(1)) ||
+		!look(3, 8, window).IsZero() {
 		t.Error("the time since which no number is free is wrong")
 	}
 }
@@ -83,7 +87,8 @@ func TestAPanicOfTheApplicationIsTracedToItsLine(t *testing.T) {
 	var w stopwatch
 	defer func() {
 		s, _ := recover().(string)
-		for _, want := range []string{"the application panicked at ", "health_test.go:", "batch 812, of 2 operations", "index out of range"} {
+		for _, want := range []string{"the application panicked at ", "health_test.go:",
+			"batch 812, of 2 operations", "index out of range"} {
 			if !strings.Contains(s, want) {
 				t.Errorf("%q lacks %q", s, want)
 			}
@@ -92,5 +97,6 @@ func TestAPanicOfTheApplicationIsTracedToItsLine(t *testing.T) {
 			t.Error("it is taken for at work still")
 		}
 	}()
-	application{careless{}, &w}.Apply(&statemachine.Batch{N: 812, Ops: make([]statemachine.Op, 2)}, nil, &statemachine.Results{})
+	application{careless{}, &w}.Apply(&statemachine.Batch{N: 812, Ops: make([]statemachine.Op, 2)},
+		nil, &statemachine.Results{})
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// person is somebody with a key, who speaks to one replica by hand.
+// A person is a holder of a key who calls one replica directly, without the client library.
 type person struct {
 	t    *testing.T
 	c    *replicatest.Cluster
@@ -61,7 +61,7 @@ func (p *person) tls() *tls.Config {
 	return config
 }
 
-// sign makes a signed request. Its session is the one that the operation stands for.
+// sign returns a signed request whose session is derived from the operation.
 func (p *person) sign(client string, number uint64, kind request.Kind, op []byte) *pbftv1.SubmitRequest {
 	id := p.c.Config.ClusterID
 	g := request.Group{Client: client, Session: request.SessionOfData(id, op), Requests: []request.Request{
@@ -86,8 +86,8 @@ func (p *person) grant(number uint64, g request.Grant, to *person) {
 	}
 }
 
-// TestHostileRequestsAreRefusedByReason: what clients, and those who are none, send to a
-// cluster that wants signatures.
+// TestHostileRequestsAreRefusedByReason sends invalid requests, from both clients and strangers, to a cluster that
+// requires signatures.
 func TestHostileRequestsAreRefusedByReason(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -115,7 +115,7 @@ func TestHostileRequestsAreRefusedByReason(t *testing.T) {
 		config := request.Grant{Name: "eve", Rights: request.RightAdmin, IDs: 1}
 		copy(config.Key[:], eve.key.Public().(ed25519.PublicKey))
 		weak := config
-		weak.Key = [32]byte{1} // of small order: anybody could sign for it
+		weak.Key = [32]byte{1} // a point of small order, for which anyone can forge signatures
 		for _, test := range []struct {
 			name string
 			by   *person
@@ -123,30 +123,46 @@ func TestHostileRequestsAreRefusedByReason(t *testing.T) {
 			code codes.Code
 			want string
 		}{
-			{"unsigned", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature = nil }), codes.Unauthenticated, "signature of 0 bytes, need 96"},
-			{"a signature without its key", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature = r.Signature[32:] }), codes.Unauthenticated, "signature of 64 bytes"},
-			{"a flipped bit", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature[50] ^= 1 }), codes.Unauthenticated, "does not verify"},
-			{"a second signature of the first", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature[95] |= 0xf0 }), codes.Unauthenticated, "does not verify"},
-			{"another operation", alice, changed(func(r *pbftv1.SubmitRequest) { r.Op = []byte("pay eve 1") }), codes.Unauthenticated, "does not verify"},
-			{"another number", alice, changed(func(r *pbftv1.SubmitRequest) { r.Number++ }), codes.Unauthenticated, "does not verify"},
+			{"unsigned", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature = nil }), codes.Unauthenticated,
+				"signature of 0 bytes, need 96"},
+			{"a signature without its key", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature = r.Signature[32:] }),
+				codes.Unauthenticated, "signature of 64 bytes"},
+			{"a flipped bit",
+				alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature[50] ^= 1 }), codes.Unauthenticated, "does not verify"},
+			{"a second signature of the first", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature[95] |= 0xf0 }),
+				codes.Unauthenticated, "does not verify"},
+			{"another operation", alice, changed(func(r *pbftv1.SubmitRequest) { r.Op = []byte("pay eve 1") }),
+				codes.Unauthenticated, "does not verify"},
+			{"another number",
+				alice, changed(func(r *pbftv1.SubmitRequest) { r.Number++ }), codes.Unauthenticated, "does not verify"},
 			{"signed for another cluster", alice, elsewhere(), codes.Unauthenticated, "does not verify"},
-			{"another's name", eve, eve.sign("alice", 2, request.KindOperation, op), codes.Unauthenticated, `client "alice" has another key`},
-			{"an id of another's name", bob, bob.sign("alice/x", 2, request.KindOperation, op), codes.Unauthenticated, `client "alice/x" is not yours`},
-			{"a stranger", eve, eve.sign("eve", 1, request.KindOperation, op), codes.Unauthenticated, `client "eve" is not known here`},
-			{"the right to read only", bob, bob.sign("bob", 1, request.KindOperation, op), codes.Unauthenticated, "may not order: its rights are read"},
-			{"a replica's name", alice, alice.sign("member/1", 1, request.KindOperation, op), codes.Unauthenticated, "reserved for the replicas"},
-			{"a grant to oneself", eve, eve.sign("admin", 9, request.KindConfig, config.AppendOp(nil)), codes.Unauthenticated, "is for administrators"},
-			{"a grant under another name", alice, alice.sign("alice", 3, request.KindConfig, config.AppendOp(nil)), codes.Unauthenticated, `only client "admin" may`},
-			{"a grant to a key of small order", admin, admin.sign("admin", 9, request.KindConfig, weak.AppendOp(nil)), codes.Unauthenticated, "small order"},
-			{"a grant that is none", admin, admin.sign("admin", 9, request.KindConfig, []byte("me")), codes.Unauthenticated, "grant"},
-			{"another operation under a used number", alice, alice.sign("alice", 1, request.KindOperation, []byte("pay bob 2")), codes.AlreadyExists, "was not executed"},
+			{"another's name", eve, eve.sign("alice", 2, request.KindOperation, op), codes.Unauthenticated,
+				`client "alice" has another key`},
+			{"an id of another's name", bob, bob.sign("alice/x", 2, request.KindOperation, op), codes.Unauthenticated,
+				`client "alice/x" is not yours`},
+			{"a stranger", eve, eve.sign("eve", 1, request.KindOperation, op), codes.Unauthenticated,
+				`client "eve" is not known here`},
+			{"the right to read only", bob, bob.sign("bob", 1, request.KindOperation, op), codes.Unauthenticated,
+				"may not order: its rights are read"},
+			{"a replica's name", alice, alice.sign("member/1", 1, request.KindOperation, op), codes.Unauthenticated,
+				"reserved for the replicas"},
+			{"a grant to oneself", eve, eve.sign("admin", 9, request.KindConfig, config.AppendOp(nil)), codes.Unauthenticated,
+				"is for administrators"},
+			{"a grant under another name", alice, alice.sign("alice", 3, request.KindConfig, config.AppendOp(nil)),
+				codes.Unauthenticated, `only client "admin" may`},
+			{"a grant to a key of small order", admin, admin.sign("admin", 9, request.KindConfig, weak.AppendOp(nil)),
+				codes.Unauthenticated, "small order"},
+			{"a grant that is none",
+				admin, admin.sign("admin", 9, request.KindConfig, []byte("me")), codes.Unauthenticated, "grant"},
+			{"another operation under a used number", alice, alice.sign("alice", 1, request.KindOperation, []byte("pay bob 2")),
+				codes.AlreadyExists, "was not executed"},
 		} {
 			r, err := test.by.submit(test.r)
 			if status.Code(err) != test.code || !strings.Contains(status.Convert(err).Message(), test.want) {
 				t.Errorf("%s: %v, %v, want %v with %q", test.name, r, err, test.code, test.want)
 			}
 		}
-		if r, err := eve.submit(good); err != nil || r.GetN() != 3 { // what Alice signed, sent again by somebody else
+		if r, err := eve.submit(good); err != nil || r.GetN() != 3 { // someone else replays what Alice signed
 			t.Errorf("a replayed request: %v, %v, want what the first one got", r, err)
 		}
 		for i := range 4 {
@@ -158,7 +174,7 @@ func TestHostileRequestsAreRefusedByReason(t *testing.T) {
 	})
 }
 
-// TestWhatIsReadNeedsTheRight: by HTTPS, with a key shown as curl --cert does.
+// TestWhatIsReadNeedsTheRight reads over HTTPS, presenting a client certificate as curl --cert does.
 func TestWhatIsReadNeedsTheRight(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -184,8 +200,9 @@ func TestWhatIsReadNeedsTheRight(t *testing.T) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			return r.StatusCode
 		}
-		until(t, "the asked replica has executed the grants, too", func() bool { return get(bob, "/v1/status", true) == http.StatusOK })
-		for path, want := range map[string][4]int{ // bob, alice, nobody, and without a key
+		until(t, "the asked replica has executed the grants, too",
+			func() bool { return get(bob, "/v1/status", true) == http.StatusOK })
+		for path, want := range map[string][4]int{ // the status for bob, alice, a stranger, and a caller without a key
 			"/v1/status":                   {200, 403, 401, 401},
 			"/v1/log":                      {200, 403, 401, 401},
 			"/v1/dump":                     {200, 403, 401, 401},
@@ -198,7 +215,8 @@ func TestWhatIsReadNeedsTheRight(t *testing.T) {
 			"/readyz":                      {200, 200, 200, 200},
 			"/openapi.json":                {200, 200, 200, 200},
 		} {
-			if got := [4]int{get(bob, path, true), get(alice, path, true), get(nobody, path, true), get(bob, path, false)}; got != want {
+			if got := [4]int{get(bob, path, true), get(alice, path, true), get(nobody, path, true),
+				get(bob, path, false)}; got != want {
 				t.Errorf("%s: %v, want %v", path, got, want)
 			}
 		}

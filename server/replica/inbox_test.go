@@ -19,8 +19,8 @@ func TestSmallFramesCountForWhatTheyTake(t *testing.T) {
 	}
 }
 
-// TestNobodyWaitsBehindAFloodOfAnotherPeer: a turn takes a part of the flood and
-// all that others sent, and the flood keeps its order over the turns.
+// Each iteration of the event loop takes part of the flood and everything that other peers sent. The flood stays in
+// order across iterations.
 func TestNobodyWaitsBehindAFloodOfAnotherPeer(t *testing.T) {
 	r := &Replica{inbox: newInbox(4)}
 	sent := uint64(0)
@@ -32,7 +32,7 @@ func TestNobodyWaitsBehindAFloodOfAnotherPeer(t *testing.T) {
 		}
 		(*handler)(r).Receive(3, 0, frame, 44*votes)
 	}
-	flood(5*driver.PeerWork + 7) // one frame
+	flood(5*driver.PeerWork + 7) // a single large frame
 	for range 3 * driver.PeerWork / 100 {
 		flood(100)
 	}
@@ -62,7 +62,7 @@ func TestNobodyWaitsBehindAFloodOfAnotherPeer(t *testing.T) {
 			if others != 1 {
 				t.Error("another peer's message waits for the flood")
 			}
-			flood(1) // comes behind what waits
+			flood(1) // must queue behind the messages that are already waiting
 		}
 	}
 	if f := r.inbox.waiting(); f.Peers != (driver.Load{}) {
@@ -83,7 +83,7 @@ func TestWhatCostsMoreIsTakenLessOfInATurn(t *testing.T) {
 	}
 }
 
-// TestAPeerWithoutRoomIsReadNoFurther: its reader goes on once turns have made room.
+// A peer's reader blocks while its share of the inbox is full, and resumes once the event loop has made room.
 func TestAPeerWithoutRoomIsReadNoFurther(t *testing.T) {
 	b := newInbox(4)
 	one := driver.Item{From: 3, Bytes: driver.PeerShare / 4, Work: driver.PeerWork}

@@ -13,14 +13,13 @@ import (
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
-// TestAReplicaStartsWithItsOwnKeyAlone: an operator who mixed up files is told which
-// they are, before anything else of the replica begins.
+// An operator who has mixed up key files is told which file is wrong, before any other part of the replica starts.
 func TestAReplicaStartsWithItsOwnKeyAlone(t *testing.T) {
 	dir := t.TempDir()
 	var files []string
 	var text strings.Builder
 	text.WriteString("nodes:\n")
-	for i := range 5 { // the last one is nobody's
+	for i := range 5 { // the last key belongs to no replica
 		name := filepath.Join(dir, fmt.Sprintf("replica-%d.pem", i))
 		key, err := identity.MakeKey(name)
 		if err != nil {
@@ -28,7 +27,8 @@ func TestAReplicaStartsWithItsOwnKeyAlone(t *testing.T) {
 		}
 		files = append(files, name)
 		if i < 4 {
-			fmt.Fprintf(&text, "  - {host: localhost, port: %d, key: %s}\n", 30000+i, crypto.FormatPublicKey(key.Public().(ed25519.PublicKey)))
+			fmt.Fprintf(&text, "  - {host: localhost, port: %d, key: %s}\n", 30000+i,
+				crypto.FormatPublicKey(key.Public().(ed25519.PublicKey)))
 		}
 	}
 	keyed, err := config.Parse("keyed", []byte(text.String()))
@@ -57,7 +57,8 @@ func TestAReplicaStartsWithItsOwnKeyAlone(t *testing.T) {
 		{keyed, open, "has mode 0644, others can read it: chmod 600"},
 		{keyless, files[2], "the configuration has no keys"},
 	} {
-		if _, err := New(Options{Config: test.cfg, Index: 2, KeyFile: test.file}); err == nil || !strings.Contains(err.Error(), test.want) {
+		if _, err := New(Options{Config: test.cfg, Index: 2, KeyFile: test.file}); err == nil ||
+			!strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: %v, want %q", test.file, err, test.want)
 		}
 	}

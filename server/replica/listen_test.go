@@ -53,7 +53,8 @@ func TestAReplicaListensWhereItsPeersCanReachIt(t *testing.T) {
 		}
 	}
 	delete(hosts, "localhost")
-	if addrs, err := listenAddresses("", "localhost", lookup, slog.New(slog.DiscardHandler)); err != nil || !reflect.DeepEqual(texts(addrs), []string{"127.0.0.1"}) {
+	if addrs, err := listenAddresses("", "localhost", lookup, slog.New(slog.DiscardHandler)); err != nil ||
+		!reflect.DeepEqual(texts(addrs), []string{"127.0.0.1"}) {
 		t.Errorf("localhost that the machine does not know: %v, %v", addrs, err)
 	}
 }

@@ -19,7 +19,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// words makes what the core knows of a cluster whose replica 0 is this one.
+// words returns the Info of replica 0, given its own last executed batch, its low watermark, and the last executed
+// batch that each peer reports.
 func words(own, h uint64, executed ...uint64) *consensus.Info {
 	i := &consensus.Info{LastExecuted: own, LowWatermark: h, Peers: make([]message.Status, 1+len(executed))}
 	for k, n := range executed {
@@ -53,7 +54,7 @@ func TestLagIsWhatFPlusOnePeersSayOrACertificateProves(t *testing.T) {
 		}
 	}
 	low := words(7, 0, 0, 0, 0)
-	low.Peers[1].H, low.Peers[2].H = 10, 10 // they have the state, not the log
+	low.Peers[1].H, low.Peers[2].H = 10, 10 // they have the state but not the log
 	if got := lag(low, 0, 1); got != 3 {
 		t.Errorf("behind two low watermarks: lag %d, want 3", got)
 	}
@@ -66,22 +67,23 @@ func TestTheWindowClockRunsWhileRequestsWaitForACheckpoint(t *testing.T) {
 		now = now.Add(time.Second)
 		c.update(now, &consensus.Info{Pending: pending, LowWatermark: h, LastCommitted: committed}, 10)
 	}
-	step(1, 0, 10) // the first look knows of no time before
+	step(1, 0, 10) // the first update has no previous time to measure from
 	step(1, 0, 9)
-	step(0, 0, 10) // nobody waits
+	step(0, 0, 10) // no request is waiting
 	if c.full != 0 {
 		t.Fatalf("full for %s", c.full)
 	}
 	step(1, 0, 10)
 	step(5, 0, 10)
-	step(5, 10, 11) // a checkpoint opened it
+	step(5, 10, 11) // a checkpoint has opened the window
 	if c.full != 2*time.Second {
 		t.Errorf("full for %s, want 2s", c.full)
 	}
 }
 
 func TestBatchSizesFallIntoTheirBucket(t *testing.T) {
-	for n, want := range map[float64]int{0: 0, 1: 0, 2: 1, 4: 1, 5: 2, 16: 2, 17: 3, 64: 3, 8192: 7, 1 << 20: 10, 1<<32 - 1: -1} {
+	for n, want := range map[float64]int{0: 0, 1: 0, 2: 1, 4: 1, 5: 2, 16: 2, 17: 3, 64: 3, 8192: 7,
+		1 << 20: 10, 1<<32 - 1: -1} {
 		h := newBatchSizes()
 		h.Observe(n)
 		buckets := snapshot(h).GetBucket()
@@ -107,13 +109,14 @@ func TestDurationsFallIntoTheBucketsOfGetStatus(t *testing.T) {
 		h.observe(d)
 		h.observe(0)
 		got := h.status()
-		if len(got.GetCounts()) != 21 || slices.Index(got.GetCounts()[1:], 1) != want-1 || got.GetLongestUs() != uint64(d.Microseconds()) {
+		if len(got.GetCounts()) != 21 || slices.Index(got.GetCounts()[1:], 1) != want-1 ||
+			got.GetLongestUs() != uint64(d.Microseconds()) {
 			t.Errorf("%s: %v, want it in bucket %d", d, got, want)
 		}
 	}
 }
 
-// TestMetricsKeepTheirFormerNames compares what a scrape has under both names.
+// TestMetricsKeepTheirFormerNames checks that a scrape has the same values under both names.
 func TestMetricsKeepTheirFormerNames(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -129,7 +132,8 @@ func TestMetricsKeepTheirFormerNames(t *testing.T) {
 		got := gather(t, r, time.Second)
 		for name, former := range formerNames {
 			a, b := got[name], got[former]
-			if a == nil || b == nil || a.GetType() != b.GetType() || !slices.EqualFunc(a.GetMetric(), b.GetMetric(), func(x, y *dto.Metric) bool { return proto.Equal(x, y) }) {
+			if a == nil || b == nil || a.GetType() != b.GetType() ||
+				!slices.EqualFunc(a.GetMetric(), b.GetMetric(), func(x, y *dto.Metric) bool { return proto.Equal(x, y) }) {
 				t.Errorf("%s is %v, %s is %v", name, a, former, b)
 			}
 		}
@@ -152,15 +156,17 @@ func TestTheInboxTellsWhatWaitsByClass(t *testing.T) {
 	}
 }
 
-// idle makes a replica that never runs: its loop and executor answer nothing. Its
-// view_change_timeout is long, so that a pause of the test does not make it report a stall.
+// idle returns a replica that never runs, so its event loop and executor do not answer. Its view_change_timeout is
+// long, so that a pause in the test does not make it report a stall.
 func idle(t *testing.T) *Replica {
 	var l [2]net.Listener
 	for i := range l {
 		l[i] = testport.Listen(t)
 		t.Cleanup(func() { _ = l[i].Close() })
 	}
-	cfg, err := config.Parse("test", fmt.Append(nil, "durability: memory\nview_change_timeout: 60\nnodes: [{host: 127.0.0.1, port: 1}, {host: 127.0.0.1, port: 2}, {host: 127.0.0.1, port: 3}, {host: 127.0.0.1, port: 4}]"))
+	cfg, err := config.Parse("test", fmt.Append(nil, "durability: memory\nview_change_timeout: 60\n"+
+		"nodes: [{host: 127.0.0.1, port: 1}, {host: 127.0.0.1, port: 2}, "+
+		"{host: 127.0.0.1, port: 3}, {host: 127.0.0.1, port: 4}]"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,7 +181,7 @@ func idle(t *testing.T) *Replica {
 	return r
 }
 
-// gather returns one scrape, by name.
+// gather scrapes a replica and returns the metrics by name.
 func gather(t *testing.T, r *Replica, timeout time.Duration) map[string]*dto.MetricFamily {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(&metrics{r: r, timeout: timeout})
@@ -198,8 +204,10 @@ func TestAScrapeOfAStuckReplicaTellsWhatItKnowsAndThatItIsStuck(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]bool{
-		"pbft_view": true, "pbft_status": true, "pbft_inbox_items": true, "pbft_peer_connected": true, "pbft_scrape_answered": true,
-		"pbft_last_executed": false, "pbft_lag_batches": false, "pbft_executed_requests_total": false, "pbft_batch_size_requests": false,
+		"pbft_view": true, "pbft_status": true, "pbft_inbox_items": true, "pbft_peer_connected": true,
+		"pbft_scrape_answered": true,
+		"pbft_last_executed":   false, "pbft_lag_batches": false, "pbft_executed_requests_total": false,
+		"pbft_batch_size_requests": false,
 	} {
 		if found := got[name] != nil; found != want {
 			t.Errorf("%s: in the scrape: %t, want %t", name, found, want)
@@ -207,8 +215,8 @@ func TestAScrapeOfAStuckReplicaTellsWhatItKnowsAndThatItIsStuck(t *testing.T) {
 	}
 }
 
-// TestAScrapeKnowsEveryCause fails if a cause has no name: pbft_view_changes_total shows those before the
-// first unknown one.
+// TestAScrapeKnowsEveryCause fails if a cause has no name, because pbft_view_changes_total stops at the first unnamed
+// one.
 func TestAScrapeKnowsEveryCause(t *testing.T) {
 	for c := consensus.NoProgress; c <= consensus.PassedOver+1; c++ {
 		if name := c.String(); (name == "unknown" || name == "") != (c > consensus.PassedOver) {

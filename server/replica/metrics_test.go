@@ -18,7 +18,7 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// figures is one scrape, by name.
+// figures holds the metrics of one scrape, by name.
 type figures map[string]*dto.MetricFamily
 
 func scrape(t *testing.T, url string) figures {
@@ -28,7 +28,8 @@ func scrape(t *testing.T, url string) figures {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if ct := resp.Header.Get("Content-Type"); resp.StatusCode != 200 || !strings.HasPrefix(ct, "text/plain; version=0.0.4") {
+	if ct := resp.Header.Get("Content-Type"); resp.StatusCode != 200 ||
+		!strings.HasPrefix(ct, "text/plain; version=0.0.4") {
 		t.Fatalf("status %d, Content-Type %q", resp.StatusCode, ct)
 	}
 	p := expfmt.NewTextParser(model.LegacyValidation)
@@ -39,7 +40,7 @@ func scrape(t *testing.T, url string) figures {
 	return f
 }
 
-// value is a figure; labels are name, value, ...
+// value returns the value of a metric. labels holds alternating names and values.
 func (f figures) value(t *testing.T, name string, labels ...string) float64 {
 	t.Helper()
 	for _, m := range f[name].GetMetric() {
@@ -112,10 +113,11 @@ func TestAScrapeCountsViewChangesByCause(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "")
-		c.StopReplica(0) // hands over
+		c.StopReplica(0) // the primary hands over when it stops
 		until(t, "replica 1 leads", func() bool { return c.Status(1).GetView() == 1 })
 		f := scrape(t, c.URL(1, "/metrics"))
-		sum := f.value(t, "pbft_view_changes_total", "cause", "abdication") + f.value(t, "pbft_view_changes_total", "cause", "joined")
+		sum := f.value(t, "pbft_view_changes_total", "cause", "abdication") +
+			f.value(t, "pbft_view_changes_total", "cause", "joined")
 		if sum == 0 || f.value(t, "pbft_view") == 0 || f.value(t, "pbft_new_views_total") == 0 {
 			t.Errorf("view %v, view changes %v", f["pbft_view"], f["pbft_view_changes_total"])
 		}
@@ -136,8 +138,8 @@ func TestALearnerShowsInAScrape(t *testing.T) {
 	})
 }
 
-// TestEveryFigureIsDocumentedAndThereIsNoOther compares the documents with a scrape:
-// docs/metrics.md has every metric, and no document has another one.
+// TestEveryFigureIsDocumentedAndThereIsNoOther checks that docs/metrics.md lists every metric in a scrape, and that no
+// document mentions a metric that does not exist.
 func TestEveryFigureIsDocumentedAndThereIsNoOther(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -154,7 +156,7 @@ func TestEveryFigureIsDocumentedAndThereIsNoOther(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, name := range regexp.MustCompile(`\bpbft_[a-z0-9_]+`).FindAllString(string(text), -1) {
-				name = strings.TrimSuffix(name, "_bucket") // of a histogram, in queries
+				name = strings.TrimSuffix(name, "_bucket") // example queries add this suffix to histograms
 				if got[name] == nil {
 					t.Errorf("%s names %s, and a scrape does not hold it", document, name)
 				}

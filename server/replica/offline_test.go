@@ -31,7 +31,7 @@ func batchOf(t *testing.T, cluster crypto.ClusterID, n uint64, checkpoint bool) 
 	return &consensus.Exec{N: n, TimeUS: int64(n), Digest: b.Digest, Batch: b, Checkpoint: checkpoint}
 }
 
-// settle completes what an engine has under way.
+// settle lets an engine finish its pending checkpoints and saves.
 func settle(t *testing.T, e *execution.Engine) {
 	t.Helper()
 	for e.HasWork() {
@@ -45,11 +45,11 @@ func settle(t *testing.T, e *execution.Engine) {
 	}
 }
 
-// TestADirectoryNamesWhatItsHistoryLacks: the replica executed 2 batches, took the
-// others' state at 8, and executed 2 more.
+// The replica executes two batches, installs the others' state at 8, and executes two more.
 func TestADirectoryNamesWhatItsHistoryLacks(t *testing.T) {
 	t.Parallel()
-	cfg, err := config.Parse("test", []byte("nodes: [{host: a, port: 1}, {host: b, port: 1}, {host: c, port: 1}, {host: d, port: 1}]\n"))
+	cfg, err := config.Parse("test",
+		[]byte("nodes: [{host: a, port: 1}, {host: b, port: 1}, {host: c, port: 1}, {host: d, port: 1}]\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,17 +105,19 @@ func TestADirectoryNamesWhatItsHistoryLacks(t *testing.T) {
 	if err != nil || !slices.Equal(missing, []execution.Range{{First: 3, Last: 8}}) {
 		t.Errorf("missing %v, %v", missing, err)
 	}
-	if want := `[[["me", 1], "op 1"], [["me", 2], "op 2"], [["me", 9], "op 9"], [["me", 10], "op 10"]]` + "\n"; out.String() != want {
+	if want := `[[["me", 1], "op 1"], [["me", 2], "op 2"], [["me", 9], "op 9"], [["me", 10], "op 10"]]` +
+		"\n"; out.String() != want {
 		t.Errorf("dump %s, want %s", &out, want)
 	}
 }
 
-// install has an engine take the state of another one at n.
+// install transfers the state at n from the engine other to the engine own.
 func install(t *testing.T, own, other *execution.Engine, cluster crypto.ClusterID, n uint64) {
 	t.Helper()
-	proof := &message.Certificate{Votes: []message.Checkpoint{{N: n, Digest: message.CheckpointDigest(cluster, other.CheckpointState(n))}}}
+	proof := &message.Certificate{Votes: []message.Checkpoint{{N: n,
+		Digest: message.CheckpointDigest(cluster, other.CheckpointState(n))}}}
 	own.Install(proof, []int{0, 1, 2, 3})
-	var asked []func() // queries on their way
+	var asked []func() // queries in flight
 	var ask execution.Post
 	ask = func(to message.ReplicaID, m message.Message) {
 		asked = append(asked, func() {

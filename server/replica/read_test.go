@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// TestReadsSeeEveryAnsweredWriteWithoutBeingOrdered, for clients that compare replicas and for curl.
+// This test covers both the Go client, which compares the answers of several replicas, and plain HTTP callers.
 func TestReadsSeeEveryAnsweredWriteWithoutBeingOrdered(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -51,7 +51,8 @@ func TestReadsSeeEveryAnsweredWriteWithoutBeingOrdered(t *testing.T) {
 			}
 			text, _ := io.ReadAll(a.Body)
 			_ = a.Body.Close()
-			if want := fmt.Sprintf(`{"result":%q}`, base64.StdEncoding.EncodeToString([]byte(fmt.Sprint(i)))); strings.TrimSpace(string(text)) != want {
+			if want := fmt.Sprintf(`{"result":%q}`,
+				base64.StdEncoding.EncodeToString([]byte(fmt.Sprint(i)))); strings.TrimSpace(string(text)) != want {
 				t.Fatalf("replica %d answers %s after put %d, want %s", i%4, text, i, want)
 			}
 		}

@@ -35,7 +35,7 @@ func newRecorder(sm statemachine.StateMachine, limit int) *recorder {
 	return &recorder{application: application{sm, &stopwatch{}}, limit: limit}
 }
 
-// outcomeOf applies a batch to an empty state with room for 4 KiB, and describes what it has done.
+// outcomeOf applies a batch to an empty state that is limited to 4 KiB, and returns the state's root and the results.
 func outcomeOf(sm statemachine.StateMachine, b *statemachine.Batch) string {
 	st, r := execution.NewStore(crypto.ClusterID{}), &statemachine.Results{}
 	st.SetLimit(4 << 10)
@@ -62,8 +62,9 @@ func TestEffectsRepeatABatchWithoutItsApplication(t *testing.T) {
 
 func TestEffectsWithWideEntriesAreRepeated(t *testing.T) {
 	c := newRecorder(noApplication{}, 0)
-	c.load([]storage.Effects{{N: 1, Data: []byte("\x01\x00\x00\x00\x01a\x00\x00\x00\x011" + "\x01\x00\x00\x00\x01b\x00\x00\x00\x012" +
-		"\x02\x00\x00\x00\x01a\x00\x00\x00\x00" + strings.Repeat("\x03\x00\x00\x00\x00\x00\x00\x00\x02OK", 3))}}, 0)
+	c.load([]storage.Effects{{N: 1,
+		Data: []byte("\x01\x00\x00\x00\x01a\x00\x00\x00\x011" + "\x01\x00\x00\x00\x01b\x00\x00\x00\x012" +
+			"\x02\x00\x00\x00\x01a\x00\x00\x00\x00" + strings.Repeat("\x03\x00\x00\x00\x00\x00\x00\x00\x02OK", 3))}}, 0)
 	b := textBatch(1, "put a 1", "put b 2", "delete a")
 	if got, want := outcomeOf(c, b), outcomeOf(kv.New(), b); got != want {
 		t.Errorf("got %s, want %s", got, want)

@@ -20,7 +20,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// adder is an application that adds step to a counter. It keeps a copy of the counter beside the state.
+// adder is an application that adds step to a counter. It caches the counter outside the state.
 type adder struct {
 	step   int
 	note   string       // note is written to the state with each addition, but changes no result.
@@ -61,7 +61,7 @@ func (*adder) MaxVersion() uint64 { return 1 }
 
 var everyone = []int{0, 1, 2, 3}
 
-// adderLab returns a running lab whose replicas have the applications that app makes.
+// adderLab returns a running lab whose replicas run the applications that app creates.
 func adderLab(t *testing.T, app func(i int) statemachine.StateMachine) *epochLab {
 	l := newEpochLab(t, shortEpochs)
 	l.app = app
@@ -86,7 +86,7 @@ func (l *epochLab) wantResult(op string, want int) {
 	}
 }
 
-// count adds until the counter goes from one value to another in steps of one, and lets all replicas finish.
+// count increments the counter from one value to another, checking each result, and then lets all replicas catch up.
 func (l *epochLab) count(from, to int) {
 	l.t.Helper()
 	for n := from + 1; n <= to; n++ {
@@ -106,7 +106,7 @@ func (l *epochLab) crash(which ...int) {
 	}
 }
 
-// wantSilence waits until replicas refuse to serve for a reason with all the given words.
+// wantSilence waits until the replicas refuse to serve, with a reason that contains all the given words.
 func (l *epochLab) wantSilence(which []int, words ...string) {
 	l.t.Helper()
 	for _, i := range which {
@@ -135,15 +135,16 @@ func (l *epochLab) wantSilence(which []int, words ...string) {
 	}
 }
 
-// seal seals the data of the stopped replicas, and makes the result the lab's configuration. Replica i
-// takes the data of replica from[i]. It returns the report of the first one.
+// seal seals the data of the stopped replicas, and makes the result the lab's configuration. Replica i uses the data of
+// replica from[i]. It returns the report of whichever replica is sealed first.
 func (l *epochLab) seal(epoch uint64, from map[int]int, edit func(*replica.SealOptions)) (first *replica.Sealed) {
 	l.t.Helper()
 	next := *l.present
 	next.Epoch, next.DataDir, next.Sealed = epoch, l.t.TempDir(), nil
 	for i, source := range from {
 		o := replica.SealOptions{
-			Dir: l.file.ReplicaDir(source), Config: &next, Index: i, KeyFile: l.keys[i], StateMachine: l.app(i), Borrowed: source != i,
+			Dir: l.file.ReplicaDir(source), Config: &next, Index: i, KeyFile: l.keys[i],
+			StateMachine: l.app(i), Borrowed: source != i,
 		}
 		if edit != nil {
 			edit(&o)
@@ -179,7 +180,7 @@ func TestAnotherProgramKeepsTheAnswersFromBeforeAnOrderlyStop(t *testing.T) {
 		l.start(3)
 		l.wantResult("add", 16)
 		time.Sleep(time.Second)
-		for i := range 4 { // the effects of both programs are saved, one replica after the other
+		for i := range 4 { // restart one replica at a time, with saved effects from both programs
 			l.stop(i)
 			l.app = steps(100)
 			l.start(i)
@@ -215,7 +216,7 @@ func TestAReplayThatChangesAnAnswerServesNothing(t *testing.T) {
 		l.wantSilence(everyone, "batch 1 gives another answer", `client "admin`, "pbftd seal")
 		l.stop(everyone...)
 
-		l.app = steps(1) // the wrong program has left no trace
+		l.app = steps(1) // the wrong program must have left no trace
 		l.start(everyone...)
 		l.wantResult("add", 3)
 		time.Sleep(time.Second)
@@ -326,7 +327,8 @@ func TestSealContinuesAChangedClusterThatLostThreeDisks(t *testing.T) {
 		if err := replica.Check(l.file.ReplicaDir(1), &out); err != nil {
 			t.Fatal(err)
 		}
-		for _, want := range []string{"epoch 4, with the members [1 2 3 4]", "proofs: 4, up to epoch 4", "saved by an orderly stop"} {
+		for _, want := range []string{"epoch 4, with the members [1 2 3 4]", "proofs: 4, up to epoch 4",
+			"saved by an orderly stop"} {
 			if !strings.Contains(out.String(), want) {
 				t.Errorf("check printed\n%swant it to contain %q", &out, want)
 			}
@@ -336,7 +338,8 @@ func TestSealContinuesAChangedClusterThatLostThreeDisks(t *testing.T) {
 		s := l.seal(5, map[int]int{1: added, 2: added, 3: added, added: added}, func(o *replica.SealOptions) {
 			o.Config.AppVersion, o.Config.RulesVersion, o.Config.ClusterState = 1, 1, config.Existing
 		})
-		if s.ChangedAt != 0 || s.Lacks != 0 || !strings.Contains(s.Settings, "app_version changes") || strings.Count(s.Settings, "\n") != 2 {
+		if s.ChangedAt != 0 || s.Lacks != 0 || !strings.Contains(s.Settings, "app_version changes") ||
+			strings.Count(s.Settings, "\n") != 2 {
 			t.Errorf("seal reported %+v, want nothing but the two versions", s)
 		}
 		l.start(members...)

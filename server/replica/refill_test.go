@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// TestAReplicaGetsItsDamagedHistoryBack from the others, once somebody has read it.
+// A replica fetches damaged batches from the others once a read has revealed the damage.
 func TestAReplicaGetsItsDamagedHistoryBack(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -32,7 +32,7 @@ func TestAReplicaGetsItsDamagedHistoryBack(t *testing.T) {
 					largest, size = name, i.Size()
 				}
 			}
-			harm(t, largest, size/2) // it has bodies
+			harm(t, largest, size/2) // the largest file holds batch bodies
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// TestAReplicaThatLostItsDiskVotesAgain, one after the other, in an idle cluster and without an operator:
-// in the end the cluster needs the votes of those that lost theirs.
+// In an idle cluster, the replicas lose their disks one after another and rejoin without an operator's help. In the
+// end, the cluster depends on their votes.
 func TestAReplicaThatLostItsDiskVotesAgain(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"lost", "damaged"} {
@@ -31,18 +31,20 @@ func TestAReplicaThatLostItsDiskVotesAgain(t *testing.T) {
 				}
 				put(0)
 				for i := range 4 {
-					until(t, fmt.Sprintf("replica %d votes, and the others know it", i), func() bool { return c.Status(i).GetLowWatermark() >= uint64(i) })
+					until(t, fmt.Sprintf("replica %d votes, and the others know it", i),
+						func() bool { return c.Status(i).GetLowWatermark() >= uint64(i) })
 					c.StopReplica(i)
 					lose(t, c.Config.ReplicaDir(i), how)
 					c.Restart(i)
 					until(t, fmt.Sprintf("replica %d votes again", i), func() bool {
 						s := c.Status(i)
-						return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && s.GetIncarnation() == 2 && s.GetEpoch() == uint64(i+1)
+						return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && s.GetIncarnation() == 2 &&
+							s.GetEpoch() == uint64(i+1)
 					})
 					put(i + 1)
 				}
 				c.StopReplica(0)
-				put(9) // with the votes of all that rejoined
+				put(9) // needs the votes of all remaining replicas, each of which has rejoined
 			})
 		})
 	}

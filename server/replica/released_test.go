@@ -21,18 +21,19 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// released is data that a released version wrote (testdata/released/README.md).
+// released describes data directories that released versions wrote (testdata/released/README.md).
 var released = []struct {
 	archive, config string
 	requests        int
-	first           string            // what client 0 asked for first
-	answers         map[string]string // by operation, of what the clients were told before
+	first           string            // first is the first operation that client 0 submitted.
+	answers         map[string]string // answers maps operations to the results that the release gave.
 }{{
 	archive: "format1.tgz",
 	config: "cluster_id: d0b48f6c100040d5febbec43d313d3163a47ad093ff1f46fa21942f33313667a\n" +
 		"durability: disk\nckpt_interval: 8\nstate_machine: kv\nmax_batch_bytes: 260 KiB\nhistory_keep: 1 MiB\n",
 	requests: 305, first: "put key0 0",
-	answers: map[string]string{"get city": "Basel", "get empty": "", "get key19": "299" + strings.Repeat(" 299", 299*299%400)},
+	answers: map[string]string{"get city": "Basel", "get empty": "",
+		"get key19": "299" + strings.Repeat(" 299", 299*299%400)},
 }, {
 	archive: "format2.tgz",
 	config: "cluster_id: d0b48f6c100040d5febbec43d313d3163a47ad093ff1f46fa21942f33313667a\n" +
@@ -41,8 +42,7 @@ var released = []struct {
 	answers: map[string]string{"get city": "Basel", "get empty": "", "get key19": "79" + strings.Repeat(" 79", 13333)},
 }}
 
-// TestDataOfReleasedVersionsOpens: whole, by every later version, and the cluster goes
-// on with it.
+// Every later version must open the data of a release intact, and the cluster must continue from it.
 func TestDataOfReleasedVersionsOpens(t *testing.T) {
 	skipIfShort(t)
 	for _, r := range released {
@@ -74,8 +74,8 @@ func TestDataOfReleasedVersionsOpens(t *testing.T) {
 	}
 }
 
-// TestDumpsAreThoseOfTheReleasesThatWroteTheData: replica 0 was killed, and replica 3 stopped in order. Check
-// computes the roots of the state anew, and compares them with those that the release saved.
+// In these archives, replica 0 was killed and replica 3 was stopped gracefully. Check recomputes the roots of the
+// state, and compares them with those that the release saved.
 func TestDumpsAreThoseOfTheReleasesThatWroteTheData(t *testing.T) {
 	skipIfShort(t)
 	for _, c := range []struct{ archive, replica, state, dump string }{
@@ -90,14 +90,15 @@ func TestDumpsAreThoseOfTheReleasesThatWroteTheData(t *testing.T) {
 			t.Errorf("%s, replica %s: %v\n%s", c.archive, c.replica, err, &out)
 		}
 		sum := sha256.New()
-		if missing, err := replica.Dump(dir, sum); err != nil || len(missing) > 0 || fmt.Sprintf("%x", sum.Sum(nil)) != c.dump {
+		if missing, err := replica.Dump(dir, sum); err != nil || len(missing) > 0 ||
+			fmt.Sprintf("%x", sum.Sum(nil)) != c.dump {
 			t.Errorf("%s, replica %s: dump %x without %v, %v", c.archive, c.replica, sum.Sum(nil), missing, err)
 		}
 	}
 }
 
-// TestCheckNamesEveryDamagedFile of the state and of the history, though a replica goes on
-// without the latter. What is left goes into the next epoch.
+// Check must name every damaged file of the state and of the history, even though a replica can continue without the
+// latter. After damage to the history, the remaining data can still be sealed.
 func TestCheckNamesEveryDamagedFile(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
@@ -114,7 +115,8 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		harmed := bytes.Clone(whole)
-		harmed[min(len(harmed)/3, 512)] ^= 1 // early in its block: Pebble searches for the bit at each read
+		// Flip a bit early in its block, because Pebble searches for the flipped bit on every read.
+		harmed[min(len(harmed)/3, 512)] ^= 1
 		for _, harmed := range [][]byte{whole[:len(whole)/2], harmed} {
 			if err := os.WriteFile(name, harmed, 0o600); err != nil {
 				t.Fatal(err)
@@ -123,7 +125,8 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), name+" is damaged: ") {
 				t.Errorf("%s: %v", filepath.Base(name), err)
 			}
-			if err != nil && strings.Count(err.Error(), "the replica goes on without")+strings.Count(err.Error(), "replace the disk") != 1 {
+			if err != nil &&
+				strings.Count(err.Error(), "the replica goes on without")+strings.Count(err.Error(), "replace the disk") != 1 {
 				t.Errorf("%s: what to do is not told once: %v", filepath.Base(name), err)
 			}
 		}
@@ -143,8 +146,8 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 	}
 }
 
-// TestAReplicaWithADamagedStateRejoinsAtItsFirstStart: the database reports the damage while it is being opened,
-// which must not halt the replica that goes on without it.
+// The database reports the damage while it is being opened. That must not halt the replica, which continues without the
+// data.
 func TestAReplicaWithADamagedStateRejoinsAtItsFirstStart(t *testing.T) {
 	t.Parallel()
 	dir := unpack(t, filepath.Join("testdata", "released", released[0].archive))
@@ -177,7 +180,7 @@ func TestAClusterWhoseDisksAreAllDamagedDoesNotBeginAnew(t *testing.T) {
 	}
 }
 
-// damageState flips a bit in each table of the replicas that a pattern names.
+// damageState flips a bit in every database table of the replicas that match a glob pattern.
 func damageState(t *testing.T, dir, replicas string) {
 	t.Helper()
 	tables, _ := filepath.Glob(filepath.Join(dir, replicas, "state", "*.sst"))
@@ -193,7 +196,7 @@ func damageState(t *testing.T, dir, replicas string) {
 	}
 }
 
-// order orders an operation, also while views change.
+// order submits an operation and returns its result, retrying during view changes.
 func order(t *testing.T, c *replicatest.Cluster, to int, client string, number uint64, op string) string {
 	t.Helper()
 	for {
@@ -211,7 +214,7 @@ func order(t *testing.T, c *replicatest.Cluster, to int, client string, number u
 	}
 }
 
-// unpack gives the directory data of an archive.
+// unpack extracts an archive and returns the path of the directory "data" in it.
 func unpack(t *testing.T, archive string) string {
 	t.Helper()
 	f, err := os.Open(archive)

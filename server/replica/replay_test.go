@@ -11,13 +11,13 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// logFile returns the path of a file beside the log of a replica.
+// logFile returns the path of a file in a replica's log directory.
 func (l *epochLab) logFile(i int, name string) string {
 	return filepath.Join(l.file.ReplicaDir(i), "log", name)
 }
 
-// The certified state repairs the first answer that changed, but the same program would go on to
-// change those after it. One replica after the other, that would rewrite them in the whole cluster.
+// The certified state repairs the first answer that changed, but the same program would go on to change the later ones.
+// Repeated on one replica after another, that would rewrite them across the whole cluster.
 func TestAFetchedStateMustCoverAllEarlierAnswers(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
@@ -104,7 +104,7 @@ func TestEffectsAreKeptUntilAFetchedStateIsSaved(t *testing.T) {
 	})
 }
 
-// The data of a release without fingerprints is checked by the replica's own vote alone.
+// With data from a release that kept no fingerprints, the replica's own checkpoint vote is the only check.
 func TestAReplayThatContradictsAVoteRecordsNoAnswers(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))

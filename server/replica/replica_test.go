@@ -30,12 +30,12 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	testdisk.Cheapen()
-	debug.SetGCPercent(400) // the clusters allocate much and hold little
+	debug.SetGCPercent(400) // the clusters allocate a lot but retain little
 	m.Run()
 }
 
-// skipIfShort leaves a slow test out of the race step of CI, in which quicker tests run the same
-// goroutines. make long runs it under the race detector, too.
+// skipIfShort leaves a slow test out of CI's race step, where faster tests exercise the same goroutines. "make long"
+// still runs it under the race detector.
 func skipIfShort(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
@@ -49,12 +49,12 @@ var web = &http.Client{Transport: testport.Transport()}
 // patientPosts configures replicas so that they do not give up on posting a reply.
 const patientPosts = "misc: {network_timeout: 3600}\n"
 
-// listener is a client with a reply URL: it takes the POSTs of all replicas
-// and counts, per request, the replicas that sent one.
+// listener is a client with a reply URL. It receives the POSTs of all replicas, and records which replicas replied to
+// each request.
 type listener struct {
 	url     string
 	mu      sync.Mutex
-	replies map[string]map[int]int // by id and data, by index
+	replies map[string]map[int]int // counts by request, then by replica index
 	bell    chan struct{}
 }
 
@@ -99,7 +99,7 @@ func (l *listener) serve(_ http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// wait waits until f+1 replicas replied to a request.
+// wait waits until want replicas have replied to a request.
 func (l *listener) wait(t *testing.T, id [2]uint64, timestamp float64, data string, want int) {
 	t.Helper()
 	key := fmt.Sprint(id, timestamp, data)
@@ -143,7 +143,8 @@ func TestProofOfConceptClientGetsRepliesWhicheverReplicaItAsks(t *testing.T) {
 	l := newListener(t)
 	for i := range 4 {
 		id := [2]uint64{0, uint64(i)}
-		if code, m := post(t, c.URL(i, "/request"), oldRequest(l, id, 1.5, "x")); code != 200 || m["status"] != "ACCEPTED" || m["index"] != float64(i) {
+		if code, m := post(t, c.URL(i, "/request"), oldRequest(l, id, 1.5, "x")); code != 200 || m["status"] != "ACCEPTED" ||
+			m["index"] != float64(i) {
 			t.Fatalf("replica %d: %d %v", i, code, m)
 		}
 		l.wait(t, id, 1.5, "x", 4)
@@ -158,7 +159,8 @@ func TestTwentyOutstandingRequestsOutOfOrder(t *testing.T) {
 	for i := range 20 {
 		wg.Go(func() {
 			n := uint64((i*7 + 3) % 20)
-			if code, m := post(t, c.URL(int(n%4), "/request"), oldRequest(l, [2]uint64{1, n}, 2, strconv.Itoa(int(n)))); code != 200 {
+			if code, m := post(t, c.URL(int(n%4), "/request"),
+				oldRequest(l, [2]uint64{1, n}, 2, strconv.Itoa(int(n)))); code != 200 {
 				t.Errorf("request %d: %d %v", n, code, m)
 			}
 		})
@@ -179,7 +181,8 @@ func TestRetransmissionIsAnsweredAgainNotExecutedAgain(t *testing.T) {
 	id := [2]uint64{5, 1}
 	post(t, c.URL(0, "/request"), oldRequest(l, id, 1, "same"))
 	l.wait(t, id, 1, "same", 4)
-	post(t, c.URL(0, "/request"), oldRequest(l, id, 2, "same")) // a new timestamp, as the old client sends it
+	// The original client sends a new timestamp with each retransmission.
+	post(t, c.URL(0, "/request"), oldRequest(l, id, 2, "same"))
 	l.wait(t, id, 2, "same", 4)
 	if code, m := post(t, c.URL(0, "/request"), oldRequest(l, id, 3, "other")); code != 409 {
 		t.Fatalf("other data under one id: %d %v", code, m)
@@ -220,9 +223,11 @@ func TestCheckpointsAreEqualAndDropTheLog(t *testing.T) {
 			}
 		}
 		for i := range 4 {
-			until(t, fmt.Sprintf("replica %d has the low watermark 20", i), func() bool { return c.Status(i).GetLowWatermark() >= 20 })
+			until(t, fmt.Sprintf("replica %d has the low watermark 20", i),
+				func() bool { return c.Status(i).GetLowWatermark() >= 20 })
 			a, b := c.Status(0).GetCheckpoint(), c.Status(i).GetCheckpoint()
-			if !bytes.Equal(a.GetDigest(), b.GetDigest()) || !bytes.Equal(a.GetAppRoot(), b.GetAppRoot()) || len(b.GetAppRoot()) != 32 {
+			if !bytes.Equal(a.GetDigest(), b.GetDigest()) || !bytes.Equal(a.GetAppRoot(), b.GetAppRoot()) ||
+				len(b.GetAppRoot()) != 32 {
 				t.Fatalf("checkpoints of replicas 0 and %d: %v, %v", i, a, b)
 			}
 		}
@@ -276,11 +281,12 @@ func until(t *testing.T, what string, f func() bool) {
 	}
 }
 
-// learnerFor restarts a replica without a disk twice. One that has just rejoined must wait for ten seconds
-// until it can do so again, so the test must run on a fake clock.
+// learnerFor turns a diskless replica into a learner by restarting it twice. A replica that has just rejoined must wait
+// ten seconds before it can rejoin again, so the test must run on a fake clock.
 func learnerFor(t *testing.T, c *replicatest.Cluster, i int) {
 	t.Helper()
-	for _, want := range []pbftv1.ReplicaStatus{pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL, pbftv1.ReplicaStatus_REPLICA_STATUS_LEARNER} {
+	for _, want := range []pbftv1.ReplicaStatus{pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL,
+		pbftv1.ReplicaStatus_REPLICA_STATUS_LEARNER} {
 		c.StopReplica(i)
 		c.Restart(i)
 		until(t, fmt.Sprintf("replica %d has %s", i, want), func() bool { return c.Status(i).GetStatus() == want })
@@ -318,7 +324,7 @@ func TestReplicaThatLostItsMemoryStaysSilentAndSaysSo(t *testing.T) {
 	})
 }
 
-// TestReadinessCountsThoseWhoVote: links to replicas that lost their memory order nothing.
+// Links to replicas that have lost their memory do not count towards readiness, because those replicas cannot vote.
 func TestReadinessCountsThoseWhoVote(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -334,14 +340,14 @@ func TestReadinessCountsThoseWhoVote(t *testing.T) {
 		c.Restart(2)
 		c.Restart(3)
 		until(t, "replica 0 says that too few take part", func() bool {
-			code, m := post(t, c.URL(0, "/request"), `{"id":[1,0],"data":"x"}`) // answered before: it waits for nobody
-			return strings.Contains(c.Status(0).GetStatusReason(), "2 of 4 replicas that take part") || code == 503 && strings.Contains(fmt.Sprint(m), "changing")
+			code, m := post(t, c.URL(0, "/request"), `{"id":[1,0],"data":"x"}`) // answered before, so it does not wait
+			return strings.Contains(c.Status(0).GetStatusReason(), "2 of 4 replicas that take part") || code == 503 &&
+				strings.Contains(fmt.Sprint(m), "changing")
 		})
 	})
 }
 
-// TestAReplicaBeyondTheLogFetchesTheState: a learner whose peers have dropped
-// what it lacks takes a certified state over, and follows from there.
+// A learner whose peers have discarded the batches that it lacks installs a certified state, and follows from there.
 func TestAReplicaBeyondTheLogFetchesTheState(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -349,7 +355,8 @@ func TestAReplicaBeyondTheLogFetchesTheState(t *testing.T) {
 		put := func(n int) {
 			t.Helper()
 			value := strings.Repeat("v", 50_000+n*100)
-			if code, m := post(t, c.URL(0, "/request"), fmt.Sprintf(`{"id":[%d,%d],"data":"put k%d %s"}`, n%5, n, n%17, value)); code != 200 {
+			if code, m := post(t, c.URL(0, "/request"),
+				fmt.Sprintf(`{"id":[%d,%d],"data":"put k%d %s"}`, n%5, n, n%17, value)); code != 200 {
 				t.Fatal(code, m)
 			}
 		}
@@ -365,7 +372,8 @@ func TestAReplicaBeyondTheLogFetchesTheState(t *testing.T) {
 		})
 		until(t, "replica 3 rejoins", func() bool {
 			s := c.Status(3)
-			return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && s.GetEpoch() == 1 && s.GetIncarnation() == 2 && s.GetInstalling() == 0
+			return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && s.GetEpoch() == 1 &&
+				s.GetIncarnation() == 2 && s.GetInstalling() == 0
 		})
 		for n := range 4 {
 			put(40 + n)
@@ -414,14 +422,17 @@ func TestIndexOutOfRangeAndPortInUseAreNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	cfg, err := config.Parse("test", fmt.Appendf(nil, "durability: memory\nnodes: [{host: 127.0.0.1, port: %d}]", ln.Addr().(*net.TCPAddr).Port))
+	cfg, err := config.Parse("test",
+		fmt.Appendf(nil, "durability: memory\nnodes: [{host: 127.0.0.1, port: %d}]", ln.Addr().(*net.TCPAddr).Port))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := replica.New(replica.Options{Config: cfg, Index: 1}); err == nil || !strings.Contains(err.Error(), "index 1 is out of range") {
+	if _, err := replica.New(replica.Options{Config: cfg, Index: 1}); err == nil ||
+		!strings.Contains(err.Error(), "index 1 is out of range") {
 		t.Fatalf("error %v", err)
 	}
-	if _, err := replica.New(replica.Options{Config: cfg}); err == nil || !strings.Contains(err.Error(), ln.Addr().String()) {
+	if _, err := replica.New(replica.Options{Config: cfg}); err == nil ||
+		!strings.Contains(err.Error(), ln.Addr().String()) {
 		t.Fatalf("error %v", err)
 	}
 }

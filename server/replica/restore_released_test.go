@@ -24,7 +24,8 @@ func TestAReleasedBackupIsRestored(t *testing.T) {
 	next.ClusterID, next.FormerIDs = crypto.ClusterID{1}, []crypto.ClusterID{c.current.ClusterID}
 	next.Epoch, next.DataDir, next.Nodes = 1, t.TempDir(), append([]config.Node(nil), next.Nodes...)
 	next.Nodes[1].Key = lines[0][len(", key: "):]
-	done, err := replica.Restore(replica.RestoreOptions{Backup: f, From: c.current, Config: &next, KeyFiles: map[int]string{1: files[0]}})
+	done, err := replica.Restore(replica.RestoreOptions{Backup: f, From: c.current, Config: &next,
+		KeyFiles: map[int]string{1: files[0]}})
 	c.must(err)
 	if len(done.Differences) > 0 || done.Replicas[0].N <= keyedCheckpoint {
 		t.Errorf("restored at %d, with the differences %q", done.Replicas[0].N, done.Differences)

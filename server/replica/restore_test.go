@@ -19,7 +19,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// tally answers each operation with how many there were. It keeps the number beside the state.
+// tally answers each operation with the number of operations so far. It caches that number outside the state.
 type tally struct{ count int }
 
 func (a *tally) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
@@ -47,7 +47,8 @@ type alone struct {
 func startAlone(t *testing.T, c *config.Config) *alone {
 	t.Helper()
 	public, peer := testport.Listen(t), testport.Listen(t)
-	r, err := replica.New(replica.Options{Config: c, StateMachine: &tally{}, PublicListener: public, PeerListener: peer, PeerAddrs: []string{peer.Addr().String()}})
+	r, err := replica.New(replica.Options{Config: c, StateMachine: &tally{}, PublicListener: public, PeerListener: peer,
+		PeerAddrs: []string{peer.Addr().String()}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,14 +72,15 @@ func startAlone(t *testing.T, c *config.Config) *alone {
 
 func (a *alone) submit(t *testing.T, number uint64) string {
 	t.Helper()
-	r, err := pbftv1.NewClientServiceClient(a.conn).Submit(t.Context(), &pbftv1.SubmitRequest{Client: "a", Number: number, Op: []byte("x")}, grpc.WaitForReady(true))
+	r, err := pbftv1.NewClientServiceClient(a.conn).Submit(t.Context(),
+		&pbftv1.SubmitRequest{Client: "a", Number: number, Op: []byte("x")}, grpc.WaitForReady(true))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return string(r.GetResult())
 }
 
-// TestAnApplicationOfAProgramMovesToANewCluster: it gets the state, and rebuilds what it keeps beside.
+// A custom application receives the restored state, and rebuilds its caches from it.
 func TestAnApplicationOfAProgramMovesToANewCluster(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -114,17 +116,21 @@ func TestAnApplicationOfAProgramMovesToANewCluster(t *testing.T) {
 			{settings + "durability: memory\n", "only a disk can keep the state"},
 			{settings + "client_window: 64\n", "client_window is 64 in the new configuration, and 1024 in the backup"},
 		} {
-			if _, err := replica.Restore(replica.RestoreOptions{Backup: bytes.NewReader(file), From: old.config, Config: parse(test.settings), KeyFiles: map[int]string{0: ""}}); err == nil || !strings.Contains(err.Error(), test.want) {
+			if _, err := replica.Restore(replica.RestoreOptions{Backup: bytes.NewReader(file), From: old.config,
+				Config: parse(test.settings), KeyFiles: map[int]string{0: ""}}); err == nil ||
+				!strings.Contains(err.Error(), test.want) {
 				t.Errorf("%q: %v, want %q", test.settings, err, test.want)
 			}
 		}
 		next := parse(settings)
-		done, err := replica.Restore(replica.RestoreOptions{Backup: bytes.NewReader(file), From: old.config, Config: next, KeyFiles: map[int]string{0: ""}})
+		done, err := replica.Restore(replica.RestoreOptions{Backup: bytes.NewReader(file), From: old.config, Config: next,
+			KeyFiles: map[int]string{0: ""}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		var report bytes.Buffer
-		if err := replica.Check(done.Replicas[0].Dir, &report); err != nil || !strings.HasSuffix(report.String(), "log: none yet, epoch 1 begins with this state\n") {
+		if err := replica.Check(done.Replicas[0].Dir, &report); err != nil ||
+			!strings.HasSuffix(report.String(), "log: none yet, epoch 1 begins with this state\n") {
 			t.Errorf("a check of the new directory: %v, %s", err, &report)
 		}
 		next.Sealed = []string{done.Replicas[0].Vote}
@@ -141,7 +147,7 @@ func TestAReplicaServesFewBackupsAtATime(t *testing.T) {
 		service := pbftv1.NewBackupServiceClient(c.Conn(0))
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		for range 2 { // these wait for a checkpoint that does not come
+		for range 2 { // these wait for a checkpoint that never comes
 			if _, err := service.ReadBackup(ctx, &pbftv1.ReadBackupRequest{N: 1 << 40}); err != nil {
 				t.Fatal(err)
 			}

@@ -41,7 +41,7 @@ func TestResultsAreThoseOfTheRelease(t *testing.T) {
 			if line == "" || line[0] == '#' || line[0] == '\t' {
 				continue
 			}
-			// ASCII, because %q depends on Go's Unicode tables.
+			// Quote to ASCII, because the output of %q depends on Go's Unicode tables.
 			if got := "\t" + strconv.QuoteToASCII(run.do(line)); got != lines[i+1] {
 				t.Errorf("%s:%d: %s\ngot %s\nwant%s", file, i+1, line, got, lines[i+1])
 			}
@@ -55,10 +55,10 @@ type vectorRun struct {
 	file   *config.Config
 	params message.Params
 	engine *execution.Engine
-	number uint64 // the number of the last request
-	signer int    // the key that signs the requests
-	client string // their client id
-	waitUS int64  // the time that has passed, beside a microsecond for each batch
+	number uint64 // number is that of the last request.
+	signer int    // signer is the index of the key that signs the requests.
+	client string // client is the client ID that the requests carry.
+	waitUS int64  // waitUS is the time waited so far, in addition to one microsecond per batch.
 }
 
 // vectorKey returns key i. Keys 0 to 4 are the replicas', and key 9 is the administrator's.
@@ -76,11 +76,12 @@ func (r *vectorRun) do(line string) string {
 		return r.change(r.engine.SettingsDigest(), r.edit(args))
 	case "unversioned-change":
 		op := (&request.Change{From: r.engine.SettingsDigest(), Settings: r.edit(args)}).AppendOp(nil)
-		op[0] = 3 // the only code that d59798c has for a change
+		op[0] = 3 // the only code that the release at d59798c knows for a change
 		return r.order(request.KindConfig, op)
 	case "padded-change":
 		padding := r.atoi(args[0]) - len(r.edit([]string{"-rules_version", "padding="}))
-		return r.change(r.engine.SettingsDigest(), r.edit([]string{"-rules_version", "padding=" + strings.Repeat("x", padding)}))
+		return r.change(r.engine.SettingsDigest(),
+			r.edit([]string{"-rules_version", "padding=" + strings.Repeat("x", padding)}))
 	case "versions":
 		return fmt.Sprintf("%+v", rules.VersionsOf(r.engine.LatestEpoch().Settings))
 	case "stale-change":
@@ -127,7 +128,8 @@ func (r *vectorRun) doForProposals(verb string, args []string) string {
 	case "grant-many":
 		var ops [][]byte
 		for i := range r.atoi(args[0]) {
-			g := request.Grant{Name: "n" + strconv.Itoa(i), Key: request.Key(vectorKey(100 + i)), Rights: request.RightRead, IDs: 1}
+			g := request.Grant{Name: "n" + strconv.Itoa(i), Key: request.Key(vectorKey(100 + i)),
+				Rights: request.RightRead, IDs: 1}
 			ops = append(ops, g.AppendOp(nil))
 		}
 		return r.order(request.KindConfig, ops...)
@@ -178,7 +180,7 @@ func (r *vectorRun) atoi(s string) int {
 	return n
 }
 
-// start replaces the engine by an empty one. It returns the digest of the configuration.
+// start replaces the engine with an empty one. It returns the digest of the configuration.
 func (r *vectorRun) start(application string, options []string) string {
 	text := "state_machine: " + application + "\nmax_state_bytes: 1 MiB\nclient_auth: signature\n" +
 		"admins: [" + crypto.FormatPublicKey(vectorKey(9)) + "]\nnodes:\n"
@@ -249,8 +251,8 @@ func (r *vectorRun) change(from crypto.Digest, settings []byte) string {
 	return result
 }
 
-// checkTheReplicaCanFollow checks that accepted settings also make a configuration, and
-// that the core gets the same parameters from it as the engine has.
+// checkTheReplicaCanFollow checks that settings accepted by the engine also form a valid configuration, and that the
+// core derives the same parameters from it as the engine.
 func (r *vectorRun) checkTheReplicaCanFollow(settings []byte) {
 	next, err := r.file.WithShared(settings)
 	if err != nil {
@@ -277,14 +279,15 @@ func (r *vectorRun) describeNextEpoch() string {
 	})
 }
 
-// order executes one batch with requests of the administrator, and returns the last result.
+// order executes one batch with requests from the current client, and returns the last result.
 func (r *vectorRun) order(kind request.Kind, ops ...[]byte) string {
-	// The engine looks at the key in front of the signature, and leaves the rest to its caller.
+	// The engine reads only the key that precedes the signature, and leaves verification to its caller.
 	g := request.Group{Client: r.client, Session: 1, Signature: make([]byte, request.GroupSignatureSize)}
 	copy(g.Signature, vectorKey(r.signer))
 	for _, op := range ops {
 		r.number++
-		g.Requests = append(g.Requests, request.Request{Number: r.number, Kind: kind, Op: op, ClientTime: request.NoClientTime})
+		g.Requests = append(g.Requests,
+			request.Request{Number: r.number, Kind: kind, Op: op, ClientTime: request.NoClientTime})
 	}
 	view, err := request.ParseGroup(g.Append(nil))
 	if err != nil {

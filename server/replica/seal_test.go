@@ -14,7 +14,7 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// nextEpoch is the configuration of the released data's next epoch.
+// nextEpoch returns a configuration for the epoch that follows the released data.
 func nextEpoch(t *testing.T, lines []string, extra string) *config.Config {
 	t.Helper()
 	var b strings.Builder
@@ -30,8 +30,8 @@ func nextEpoch(t *testing.T, lines []string, extra string) *config.Config {
 	return c
 }
 
-// standing is the released data after all replicas have executed the same, as they must
-// have before an epoch ends.
+// standing returns the released data after all replicas have executed the same batches, which is required before an
+// epoch is sealed.
 func standing(t *testing.T) string {
 	t.Helper()
 	r := released[0]
@@ -50,9 +50,8 @@ func standing(t *testing.T) string {
 	return dir
 }
 
-// TestReleasedDataGoesIntoAClusterWithKeys: the way from a cluster without keys to one
-// with them keeps everything, and so does the way from there to other keys. Who lost its
-// disk before the second epoch votes in it.
+// Sealing loses nothing, whether it takes a cluster from no keys to keys or from one set of keys to another. A replica
+// that loses its disk before the second epoch still votes in it.
 func TestReleasedDataGoesIntoAClusterWithKeys(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow under the race detector, and TestOneReplicaWithTheSealedStateIsEnough also begins an epoch")
@@ -66,9 +65,10 @@ func TestReleasedDataGoesIntoAClusterWithKeys(t *testing.T) {
 			extra := fmt.Sprintf("%sepoch: %d\nmax_clients: %d\n", r.config, epoch, 5000+epoch)
 			next := nextEpoch(t, lines, extra)
 			sealed, state := "sealed:\n", ""
-			first := epoch - 1 // the first one that has its disk
+			first := epoch - 1 // the first replica that still has its disk
 			for i := first; i < 4; i++ {
-				s, err := replica.Seal(replica.SealOptions{Dir: filepath.Join(dir, fmt.Sprint(i)), Config: next, Index: i, KeyFile: files[i]})
+				s, err := replica.Seal(replica.SealOptions{Dir: filepath.Join(dir, fmt.Sprint(i)), Config: next,
+					Index: i, KeyFile: files[i]})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -100,7 +100,8 @@ func TestReleasedDataGoesIntoAClusterWithKeys(t *testing.T) {
 			for i := range 4 {
 				until(t, fmt.Sprintf("replica %d votes", i), func() bool {
 					s := c.Status(i)
-					return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL && s.GetLastExecuted() == c.Status(first).GetLastExecuted()
+					return s.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL &&
+						s.GetLastExecuted() == c.Status(first).GetLastExecuted()
 				})
 			}
 			c.Stop()
@@ -109,8 +110,7 @@ func TestReleasedDataGoesIntoAClusterWithKeys(t *testing.T) {
 	})
 }
 
-// TestOneReplicaWithTheSealedStateIsEnough: the others have sealed it, too, but start
-// without data, as they do in a wrong working directory.
+// The other replicas have sealed the state too, but start without data, as they would in the wrong working directory.
 func TestOneReplicaWithTheSealedStateIsEnough(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -121,7 +121,8 @@ func TestOneReplicaWithTheSealedStateIsEnough(t *testing.T) {
 		next := nextEpoch(t, lines, extra)
 		sealed := "sealed:\n"
 		for i := range 4 {
-			s, err := replica.Seal(replica.SealOptions{Dir: filepath.Join(dir, fmt.Sprint(i)), Config: next, Index: i, KeyFile: files[i]})
+			s, err := replica.Seal(replica.SealOptions{Dir: filepath.Join(dir, fmt.Sprint(i)), Config: next,
+				Index: i, KeyFile: files[i]})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -153,7 +154,8 @@ func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 		dir := standing(t)
 		files, lines := replicatest.MakeKeys(t, 4)
 		seal := func(i int, next *config.Config) (string, error) {
-			s, err := replica.Seal(replica.SealOptions{Dir: filepath.Join(dir, fmt.Sprint(i)), Config: next, Index: i, KeyFile: files[i]})
+			s, err := replica.Seal(replica.SealOptions{Dir: filepath.Join(dir, fmt.Sprint(i)), Config: next,
+				Index: i, KeyFile: files[i]})
 			if err != nil {
 				return "", err
 			}
@@ -168,10 +170,12 @@ func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 			}
 			votes = append(votes, v)
 		}
-		if _, err := seal(0, next); err == nil || !strings.Contains(err.Error(), "is there already: give the next epoch a data_dir of its own") {
+		if _, err := seal(0, next); err == nil ||
+			!strings.Contains(err.Error(), "is there already: give the next epoch a data_dir of its own") {
 			t.Errorf("sealed twice: %v", err)
 		}
-		later := nextEpoch(t, lines, strings.Replace(r.config, "ckpt_interval: 8", "ckpt_interval: 64", 1)+"epoch: 1\n") // its first checkpoint is another one
+		// This configuration has a different first checkpoint.
+		later := nextEpoch(t, lines, strings.Replace(r.config, "ckpt_interval: 8", "ckpt_interval: 64", 1)+"epoch: 1\n")
 		other, err := seal(3, later)
 		if err != nil {
 			t.Fatal(err)
@@ -200,11 +204,13 @@ func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 			{"epoch: 2\n", "write epoch: 1"},
 			{"epoch: 1\nclient_window: 64\n", "client_window is 64 in the new configuration"},
 		} {
-			if _, err := seal(0, nextEpoch(t, lines, r.config+test.extra)); err == nil || !strings.Contains(err.Error(), test.want) {
+			if _, err := seal(0, nextEpoch(t, lines, r.config+test.extra)); err == nil ||
+				!strings.Contains(err.Error(), test.want) {
 				t.Errorf("%q: %v, want %q", test.extra, err, test.want)
 			}
 		}
-		if _, err := seal(0, nextEpoch(t, lines, "epoch: 1\n")); err == nil || !strings.Contains(err.Error(), "keep this one by the line \"cluster_id: ") {
+		if _, err := seal(0, nextEpoch(t, lines, "epoch: 1\n")); err == nil ||
+			!strings.Contains(err.Error(), "keep this one by the line \"cluster_id: ") {
 			t.Errorf("another cluster: %v", err)
 		}
 		if _, err := os.Stat(filepath.Join(dir, "0", "log")); err != nil {

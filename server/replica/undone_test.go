@@ -24,16 +24,16 @@ import (
 type saves struct {
 	cfg *config.Config
 	dir string
-	end map[uint64]int // of the database's manifest after each save
+	end map[uint64]int // end is the length of the database's manifest after each save.
 }
 
 const lastSave = 8
 
-// kept says what the log of a directory has.
+// kept describes the contents of a directory's log.
 type kept struct {
-	batches bool   // all of them, else none
-	untold  bool   // it was not told of saves, as by versions before
-	behind  uint64 // it lets go what leads to this state, which is fetched
+	batches bool   // batches is true if the log has all batches, and false if it has none.
+	untold  bool   // untold is true if the log does not record saves, as in earlier versions.
+	behind  uint64 // behind, if not 0, is a later stable checkpoint whose state is being fetched.
 }
 
 func makeSaves(t *testing.T, k kept) saves {
@@ -41,7 +41,8 @@ func makeSaves(t *testing.T, k kept) saves {
 	s := saves{end: map[uint64]int{}}
 	var err error
 	root := t.TempDir()
-	if s.cfg, err = config.Parse("test", []byte("nodes: [{host: a, port: 1}, {host: b, port: 1}, {host: c, port: 1}, {host: d, port: 1}]\ndata_dir: "+root+"\n")); err != nil {
+	if s.cfg, err = config.Parse("test", []byte("nodes: [{host: a, port: 1}, {host: b, port: 1}, "+
+		"{host: c, port: 1}, {host: d, port: 1}]\ndata_dir: "+root+"\n")); err != nil {
 		t.Fatal(err)
 	}
 	s.dir = s.cfg.ReplicaDir(0)
@@ -87,7 +88,8 @@ func makeSaves(t *testing.T, k kept) saves {
 		}
 	}
 	proof := max(lastSave, k.behind)
-	records = append(records, consensus.Record{Kind: consensus.RecStable, N: proof, Certificate: &message.Certificate{Votes: []message.Checkpoint{{N: proof}}}})
+	records = append(records, consensus.Record{Kind: consensus.RecStable, N: proof,
+		Certificate: &message.Certificate{Votes: []message.Checkpoint{{N: proof}}}})
 	w.Persist(1, records)
 	w.Close()
 	if err := store.Close(); err != nil {
@@ -105,7 +107,7 @@ func (s *saves) manifestName(t *testing.T) string {
 	return slices.Max(names)
 }
 
-// manifest is its content without the zeros that it is filled up with.
+// manifest returns the contents of the database's manifest, without its zero padding.
 func (s *saves) manifest(t *testing.T) []byte {
 	t.Helper()
 	b, err := os.ReadFile(s.manifestName(t))
@@ -115,8 +117,8 @@ func (s *saves) manifest(t *testing.T) []byte {
 	return bytes.TrimRight(b, "\x00")
 }
 
-// TestAStateThatLostItsLastSavesIsFound: the database passes over the damaged end of
-// its manifest, and opens with an older state.
+// The database silently skips the damaged end of its manifest and opens with an older state, which the replica must
+// notice.
 func TestAStateThatLostItsLastSavesIsFound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow under the race detector, and it runs no replica")
@@ -124,9 +126,9 @@ func TestAStateThatLostItsLastSavesIsFound(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		kept  kept
-		back  uint64 // the save that is the last one when the disk is damaged
-		says  string // by check, if all is well
-		lacks bool   // the log does not meet the state
+		back  uint64 // the last save that survives the damage
+		says  string // what Check prints if it succeeds
+		lacks bool   // the log does not connect to the surviving state
 	}{
 		"whole":                       {kept{}, 8, "low watermark 8", false},
 		"the last save":               {kept{}, 4, "", true},
@@ -144,7 +146,8 @@ func TestAStateThatLostItsLastSavesIsFound(t *testing.T) {
 			}
 			var out strings.Builder
 			err := Check(s.dir, &out)
-			if !strings.Contains(out.String(), fmt.Sprintf("state: after batch %d,", tt.back)) || !strings.Contains(out.String(), tt.says) {
+			if !strings.Contains(out.String(), fmt.Sprintf("state: after batch %d,", tt.back)) ||
+				!strings.Contains(out.String(), tt.says) {
 				t.Errorf("check prints\n%s", &out)
 			}
 			s.judge(t, "check", err, tt.lacks, tt.back)
@@ -157,7 +160,7 @@ func TestAStateThatLostItsLastSavesIsFound(t *testing.T) {
 	}
 }
 
-// judge wants an error that names directory, both numbers and the cure, or none.
+// judge checks that err is nil or, if want is true, that it names the directory, both batch numbers and the remedy.
 func (s *saves) judge(t *testing.T, who string, err error, want bool, back uint64) {
 	t.Helper()
 	switch {
@@ -166,7 +169,8 @@ func (s *saves) judge(t *testing.T, who string, err error, want bool, back uint6
 	case want && err == nil:
 		t.Errorf("%s finds nothing", who)
 	case want:
-		for _, part := range []string{s.dir, fmt.Sprintf("after batch %d was saved", lastSave), fmt.Sprintf("lead to batch %d only", back), "replace the disk"} {
+		for _, part := range []string{s.dir, fmt.Sprintf("after batch %d was saved", lastSave),
+			fmt.Sprintf("lead to batch %d only", back), "replace the disk"} {
 			if !strings.Contains(err.Error(), part) {
 				t.Errorf("%s: %v: no %q in it", who, err, part)
 			}
@@ -174,8 +178,7 @@ func (s *saves) judge(t *testing.T, who string, err error, want bool, back uint6
 	}
 }
 
-// undo damages what the manifest says of the save that follows the one after batch n,
-// and takes away the rest.
+// undo damages the manifest's record of the save that follows the one after batch n, and removes all later records.
 func (s *saves) undo(t *testing.T, n uint64) {
 	t.Helper()
 	b := s.manifest(t)[:s.end[n+4]]
@@ -185,8 +188,8 @@ func (s *saves) undo(t *testing.T, n uint64) {
 	}
 }
 
-// TestAStateWithAWrongDigestIsNotSetAside: the checksums hold, so it may be this release that is wrong,
-// and all replicas would lose their data at once.
+// The checksums are valid, so this release may be at fault, and setting the data aside would then lose it on all
+// replicas at once.
 func TestAStateWithAWrongDigestIsNotSetAside(t *testing.T) {
 	t.Parallel()
 	s := makeSaves(t, kept{})
@@ -207,7 +210,8 @@ func TestAStateWithAWrongDigestIsNotSetAside(t *testing.T) {
 	}
 }
 
-// change changes an entry of the saved state that has a digest, as the database itself would.
+// change alters an entry of the saved state that a digest covers. It writes through the database, so the checksums stay
+// valid.
 func (s *saves) change(t *testing.T) {
 	t.Helper()
 	db, err := state.Open(state.Options{Dir: filepath.Join(s.dir, "state")})
@@ -238,7 +242,8 @@ func (s *saves) change(t *testing.T) {
 // unopenedReplica returns a replica that is ready to open its data directory, and has no ports.
 func unopenedReplica(t *testing.T, c *config.Config) *Replica {
 	t.Helper()
-	r := &Replica{o: Options{Config: c}, file: c, cfg: c, cluster: c.ClusterID, log: slog.New(slog.DiscardHandler), syncs: newDurations()}
+	r := &Replica{o: Options{Config: c}, file: c, cfg: c, cluster: c.ClusterID,
+		log: slog.New(slog.DiscardHandler), syncs: newDurations()}
 	if _, err := r.resolveCluster(); err != nil {
 		t.Fatal(err)
 	}

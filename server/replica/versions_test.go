@@ -44,7 +44,7 @@ func (j journal) Restored(_ uint64, st statemachine.State) error {
 	return nil
 }
 
-// newJournal makes a replica whose application supports versions up to maxVersion.
+// newJournal creates a replica whose application supports versions up to maxVersion.
 func (l *epochLab) newJournal(file *config.Config, i int, maxVersion uint64) (*replica.Replica, error) {
 	o := l.options(file, i, file.Nodes[i])
 	o.StateMachine = journal{l.t, maxVersion}
@@ -196,7 +196,8 @@ func TestSealRaisesVersionsAndNeverLowersThem(t *testing.T) {
 		next.Epoch, next.DataDir = 1, filepath.Join(t.TempDir(), "next")
 		seal := func(i int, appVersion, maxVersion uint64) (*replica.Sealed, error) {
 			next.AppVersion = appVersion
-			return replica.Seal(replica.SealOptions{Dir: l.file.ReplicaDir(i), Config: &next, Index: i, KeyFile: l.keys[i], StateMachine: journal{t, maxVersion}})
+			return replica.Seal(replica.SealOptions{Dir: l.file.ReplicaDir(i), Config: &next, Index: i, KeyFile: l.keys[i],
+				StateMachine: journal{t, maxVersion}})
 		}
 		_, err := seal(0, 0, 2)
 		wantErrorWith(t, err, `write "app_version: 1"`)

@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 )
 
-// FuzzSealedVote: what is read of a line under sealed is all that the line says.
+// FuzzSealedVote checks that parseVote accepts only input of the right length, and decodes its fields faithfully.
 func FuzzSealedVote(f *testing.F) {
 	r := &Replica{cfg: &config.Config{Epoch: 1}}
 	f.Add(make([]byte, 2+8+32+64))
