@@ -19,7 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// A ProposalID identifies a proposal by a digest of its content. Its String method returns 32
+// A ProposalID identifies a proposal by a digest of its content. Its String method returns 64
 // hexadecimal digits.
 type ProposalID = request.ProposalID
 

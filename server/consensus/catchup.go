@@ -186,7 +186,7 @@ func (r *Replica) onStateInstalled(s *message.State, windows []Window, next *mes
 	r.reachedBoundary(s)
 	r.replaceWindows(windows)
 	if r.c.Limits.Signed {
-		r.revoked = s.N
+		r.revoked = revocations{installed: s.N}
 	}
 	r.event(Event{Kind: EvInstalled, N: s.N})
 	r.timers.progressed(r.tick)

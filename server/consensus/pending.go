@@ -251,7 +251,7 @@ func (r *Replica) dropExpired(c *client) {
 // dropRevoked removes the requests of names that lost rights in batch n. No correct
 // primary orders them, and waiting for them would cost that primary its view.
 func (r *Replica) dropRevoked(n uint64, names []string) {
-	r.revoked = n
+	r.revoked.add(n, names)
 	for e := r.pend.all.Front(); e != nil; {
 		g := e.Value.(*group)
 		e = e.Next() // g may leave the list

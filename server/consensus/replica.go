@@ -44,7 +44,6 @@ type Replica struct {
 	lastCommitted uint64 // every batch up to it is committed
 	execSent      uint64 // last number given to execution
 	lastExec      uint64
-	revoked       uint64 // the last batch that revoked rights of clients
 	lastTimeUS    int64  // agreed time of the last batch given to execution
 	highest       uint64 // highest number with a log entry, or above it
 	awaited       uint64 // highest number that should be executed: it is committed, or was accepted or vouched for in this view
@@ -52,6 +51,7 @@ type Replica struct {
 
 	ckpt     checkpoints
 	pend     pending
+	revoked  revocations
 	views    views
 	catchUp  catchUp
 	fetching fetching

@@ -20,7 +20,7 @@ func (r *Replica) onRequest(in *Input) {
 }
 
 func (r *Replica) admitRequest(in *Input) Reason {
-	if !r.takesPart() || in.Source.Known < r.revoked {
+	if !r.takesPart() || r.revoked.after(in.Source.Known, &in.Group) {
 		return NotReady // or the client may have lost its right since: the host checks again
 	}
 	if !r.fitsBatch(&in.Group) {
@@ -148,7 +148,7 @@ func (r *Replica) watch(g *group) {
 
 // onRelay handles a group that another replica relays.
 func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
-	if !r.takesPart() || m.Known < r.revoked {
+	if !r.takesPart() || r.revoked.after(m.Known, &m.Group) {
 		r.reject(from, NotReady, 0)
 		return
 	}

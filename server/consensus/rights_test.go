@@ -64,6 +64,16 @@ func TestSection3_2_NobodyAwaitsWhatARevokedClientSent(t *testing.T) {
 	}
 }
 
+func TestARevocationTurnsNoOtherNameAway(t *testing.T) {
+	l := signedLab(t)
+	l.dropRevoked(5, []string{"alice"})
+	l.do(Input{Kind: InRequest, Group: signedBy(1, "bob", 1, "x"), Source: Source{Known: 4}})
+	l.do(Input{Kind: InMessage, From: 2, Msg: &message.Relay{Group: signedBy(1, "bob", 2, "x"), Known: 4}})
+	if l.pend.requests != 2 {
+		t.Errorf("%d of bob's 2 requests wait", l.pend.requests)
+	}
+}
+
 // TestSection8_2_ANameHasOneShareWhateverItsIDs: many client ids of one name get as many
 // bytes of a batch as the one of another.
 func TestSection8_2_ANameHasOneShareWhateverItsIDs(t *testing.T) {

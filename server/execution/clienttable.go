@@ -72,7 +72,7 @@ func (t *clientTable) open(name []byte, known *client, n uint64) *client {
 }
 
 func (t *clientTable) add(name string, n uint64) *client {
-	if len(t.byName) >= t.cfg.MaxClients {
+	if len(t.byName) >= t.cfg.MaxClients && t.mayEvict() {
 		t.evict()
 	}
 	c := newClient(name, uint64(t.cfg.ClientWindow))
@@ -123,12 +123,13 @@ func (t *clientTable) evict() {
 	delete(t.byName, c.name)
 	t.forgotten.add(c.name)
 	t.evicted = append(t.evicted, c.name)
+	t.grants.stale = t.grants.stale || c.granted
 	c.evicted, t.lastFound = true, nil
 }
 
 // ageHeap orders clients by the last execution that it knows of, then by id. Those with
-// a grant come last, and as all of them fit into the table (clientTable.changeGrant) none
-// is ever evicted: what it signed could be executed again.
+// a grant come last, because what they signed could be executed again if they were evicted
+// (see clientTable.mayEvict).
 type ageHeap []*client
 
 func (h ageHeap) Len() int { return len(h) }

@@ -290,6 +290,7 @@ func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 	if len(out.Grants)+len(out.NewIDs)+len(out.Executed.Revoked) > 0 {
 		o.r.auth.SetAdministration(o.Engine.Administration())
 		o.r.auth.Change(e.N, out.Grants, out.NewIDs)
+		o.r.auth.Release(out.GoneIDs)
 		o.r.gateway.RightsChanged()
 	}
 }

@@ -106,6 +106,7 @@ func (h *host) Executed(x *consensus.Exec, out *execution.Output) {
 	if len(out.Grants)+len(out.NewIDs)+len(out.Executed.Revoked) > 0 {
 		h.auth.SetAdministration(h.engine.Administration())
 		h.auth.Change(x.N, out.Grants, out.NewIDs)
+		h.auth.Release(out.GoneIDs)
 	}
 }
 

@@ -183,7 +183,7 @@ func (x *ListProposalsResponse) GetProposals() []*AdminProposal {
 // AdminProposal is a grant, a revocation or a change that an administrator has asked for.
 type AdminProposal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 32 hexadecimal digits: a digest of serial, author and operation.
+	// 64 hexadecimal digits: a digest of serial, author and operation.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The number of proposals that were made before this one, plus one.
 	Serial uint64 `protobuf:"varint,2,opt,name=serial,proto3" json:"serial,omitempty"`
