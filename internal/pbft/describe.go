@@ -26,6 +26,9 @@ func describeGrant(g *pbftclient.Grant, now *pbftv1.Grant) []string {
 	}
 	if g.Rights&pbftclient.RightAdmin != 0 {
 		lines = append(lines, fmt.Sprintf("let it grant submit and read to names of its own, with up to %d further client ids", g.IDs))
+		if now != nil {
+			lines = append(lines, "let it act as any client that this name has granted before")
+		}
 	}
 	switch {
 	case now == nil || g.Rights == 0:

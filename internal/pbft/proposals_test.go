@@ -63,10 +63,10 @@ func (a actor) wants(t *testing.T, code int, text string, args ...string) {
 func (a actor) propose(t *testing.T, args ...string) string {
 	t.Helper()
 	out := a.r.want(t, exitProposed, append(args, "--key", a.file)...)
-	if !regexp.MustCompile(`^[0-9a-f]{32}\n`).MatchString(out) {
+	if !regexp.MustCompile(`^[0-9a-f]{64}\n`).MatchString(out) {
 		t.Fatalf("%q prints no id:\n%s", args, out)
 	}
-	return out[:32]
+	return out[:64]
 }
 
 func (a actor) ownID(t *testing.T) string {
@@ -144,13 +144,13 @@ func TestAHolderOfTheRightAdminLooksAfterItsOwnClientsOnly(t *testing.T) {
 		first.wants(t, exitOK, "granted", "grant", "old", old.key, "--rights", "admin,read")
 		old.wants(t, exitRefused, "to grant and revoke, and nothing else", "member", "set", setAdmins(old))
 		old.wants(t, exitRefused, "to grant and revoke, and nothing else", "submit", "x", "--client", "admin")
-		first.wants(t, exitRefused, "its rules_version is 0", "withdraw", strings.Repeat("0", 32))
+		first.wants(t, exitRefused, "its rules_version is 0", "withdraw", strings.Repeat("0", 64))
 		first.wants(t, exitOK, "no open proposals", "proposals")
 
 		first.wants(t, exitOK, "begins", "member", "set", setAdmins(first, second), "admin_quorum=2")
 		id := first.propose(t, "grant", "desk", desk.key, "--rights", "admin")
 		old.wants(t, exitRefused, "nothing else", "approve", id)
-		second.wants(t, exitUsage, "all of its 32 hexadecimal digits", "approve", id[:8])
+		second.wants(t, exitUsage, "all of its 64 hexadecimal digits", "approve", id[:8])
 		second.wants(t, exitOK, "desk: granted", "approve", id)
 		for _, name := range []string{"shop", "till"} {
 			desk.wants(t, exitOK, name+": granted", "grant", name, r.newActor(t, name).key)

@@ -10,11 +10,12 @@ import (
 )
 
 // A ProposalID identifies a proposal by its content, so an approval cannot be applied to anything
-// but what the administrator has seen. It is long enough that not even the author can find two
-// proposals with the same id, which is why it must not be abbreviated.
-type ProposalID [16]byte
+// but what the administrator has seen. It must not be abbreviated: an author who found two
+// proposals with the same id could have one approved, and a faulty primary could order those
+// approvals for the other. With half as many bytes, that would take only 2^64 attempts.
+type ProposalID [sha256.Size]byte
 
-// String returns the id as 32 hexadecimal digits.
+// String returns the id as 64 hexadecimal digits.
 func (id ProposalID) String() string { return hex.EncodeToString(id[:]) }
 
 // ParseProposalID parses the result of ProposalID.String.
@@ -61,10 +62,9 @@ type Proposal struct {
 
 // ID computes the id of the proposal. It does not depend on the cluster's id, so that it stays the
 // same when a backup is restored. The signature of an approval names the cluster.
-func (p *Proposal) ID() (id ProposalID) {
+func (p *Proposal) ID() ProposalID {
 	b := crypto.AppendU64(crypto.AppendString(nil, "pbft proposal"), p.Serial)
-	sum := sha256.Sum256(crypto.AppendBytes(append(b, p.Author[:]...), p.Op))
-	return ProposalID(sum[:len(id)])
+	return sha256.Sum256(crypto.AppendBytes(append(b, p.Author[:]...), p.Op))
 }
 
 // Append appends the proposal as the state stores it.

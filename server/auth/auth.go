@@ -89,6 +89,18 @@ func (a *Auth) Change(n uint64, changes []request.Grant, come []string) {
 	a.take(n, changes)
 }
 
+// Release counts one client id less for each of the names, because a batch has evicted it.
+func (a *Auth) Release(names []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, name := range names {
+		a.ids[name]--
+		if a.ids[name] <= 0 {
+			delete(a.ids, name)
+		}
+	}
+}
+
 // Full reports whether the name of a client id has used up its client ids, and how many
 // it may have. If so, the client cannot use a new one.
 func (a *Auth) Full(id string) (most int, full bool) {

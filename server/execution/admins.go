@@ -141,11 +141,11 @@ func (e *Engine) grantAsHolder(op *request.ConfigOp, signer publicKey, x *consen
 	return t.changeGrant(g, manager, x.N, e.grantableIDs(&g), out)
 }
 
-// mayManage reports whether a holder may manage a name: either it already does, or the name has never been used and
-// there is room to record another managed name.
+// mayManage reports whether a holder may manage a name: either it already does, or the name is unused and there is
+// room to record another managed name. A client id from before the cluster had keys counts as a use.
 func (t *clientTable) mayManage(holder, name string) bool {
 	managers := t.grants.register.managers
-	return managers[name] == holder || t.byName[name] == nil && len(managers) < rules.MaxManagedNames
+	return managers[name] == holder || t.grants.ids[name] == 0 && len(managers) < rules.MaxManagedNames
 }
 
 // checkHolder returns an error if a holder may not make grant g while admin_quorum is above 1.

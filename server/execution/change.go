@@ -132,11 +132,15 @@ func (e *Engine) checkChange(version uint64, old, p *message.Params, next *messa
 		}
 	}
 	clients := max(len(e.clients.byName), e.clients.grants.reserved+e.clients.reservedForAdmins(p, 0))
+	indexes := e.cfg.N
+	if version > 0 {
+		indexes = old.N // A replica that is only about to be added has its index too.
+	}
 	switch {
 	case e.cfg.N == 1 || votes < 4:
 		return rules.TooFewVotes.In(version).Err(votes)
-	case p.N < e.cfg.N:
-		return rules.FewerReplicas.In(version).Err(p.N, e.cfg.N)
+	case p.N < indexes:
+		return rules.FewerReplicas.In(version).Err(p.N, indexes)
 	case p.ClientWindow != e.cfg.ClientWindow:
 		return rules.ClientWindowFixed.In(version).Err(e.cfg.ClientWindow)
 	case p.Limits.Signed != e.cfg.Limits.Signed:

@@ -17,6 +17,7 @@ type Output struct {
 	Blocks   []Block         // one per (client, session), in order of first appearance
 	Grants   []request.Grant // that were made or revoked
 	NewIDs   []string        // names, each as often as it used a new client id
+	GoneIDs  []string        // names, each as often as one of its client ids was evicted
 	State    *message.State  // of a checkpoint whose digest is complete now, or nil
 }
 
@@ -165,6 +166,9 @@ func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
 	e.applyOperations(x)
 	e.storeResults(x, entry, out)
 	e.clients.saveRegister(x.N)
+	if e.cfg.Limits.Signed {
+		out.GoneIDs = e.clients.uncountEvicted()
+	}
 	for i := range out.Blocks {
 		b := &out.Blocks[i]
 		e.run.hasher.Reset(e.cfg.Cluster)

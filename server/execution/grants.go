@@ -26,6 +26,7 @@ type grants struct {
 	ids      map[string]int        // how many entries each name has
 	reserved int                   // how many entries all granted names together may have
 	newIDs   []string              // names that got an entry in the batch that is being executed
+	stale    bool                  // that batch has evicted an entry of a granted name
 
 	register   register
 	managedIDs map[string]int // by holder, how many entries the names that it manages may have
@@ -70,6 +71,39 @@ func (a *grants) replace(table []*client) {
 		}
 		a.index(c)
 	}
+}
+
+// mayEvict reports whether a full table evicts an entry to make room for another.
+//
+// The entries of granted names normally all fit, but a seal or a restore can lower max_clients. Version 0
+// evicts them then. Later versions let the table grow up to what was reserved, because they would
+// otherwise lose grants, proposals, and the numbers that keep signed requests from being executed again.
+func (t *clientTable) mayEvict() bool {
+	return !t.byAge[0].granted || t.cfg.RulesVersion == 0 && t.grants.register.serial == 0
+}
+
+// uncountEvicted removes the entries that a batch has evicted from the index, and returns their names.
+//
+// A replica that restarts builds the index from the table, so after each batch it must be what that would
+// give. Within the batch the entries still count, as they did in the releases whose logs are replayed.
+func (t *clientTable) uncountEvicted() (names []string) {
+	a := &t.grants
+	for _, id := range t.evicted {
+		name := request.NameOf(id)
+		names = append(names, name)
+		a.ids[name]--
+		if a.ids[name] == 0 {
+			delete(a.ids, name)
+		}
+		a.stale = a.stale || t.grantOf(name).IDs > 0 // The batch has granted the name since, and reserved too much.
+	}
+	if a.stale {
+		newIDs := a.newIDs
+		a.replace(t.byAge)
+		a.newIDs = newIDs
+		heap.Init(&t.byAge)
+	}
+	return names
 }
 
 // index makes the key of an entry's grant known, unless the grant is revoked.
@@ -173,7 +207,7 @@ func (t *clientTable) checkGrant(g request.Grant, limit idLimit) (more int, err 
 // takesFromManager reports whether it means something to revoke a name that has no rights. It does if a
 // holder manages the name, who could otherwise escape a revocation by revoking the name for a moment.
 func (t *clientTable) takesFromManager(name string) bool {
-	return t.cfg.AdminQuorum > 1 && t.grants.register.managers[name] != ""
+	return t.cfg.AdminQuorum > 1 && t.grants.register.managers[name] != "" && t.grantOf(name).IDs > 0
 }
 
 // changeGrant makes or revokes a grant from the batch after n on, and returns the client's result. manager

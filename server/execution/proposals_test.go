@@ -163,3 +163,22 @@ func TestTheRecordDropsItsOldestEntries(t *testing.T) {
 		t.Errorf("the record has %d entries in %d bytes", len(r.record), size)
 	}
 }
+
+// Such a proposal would outlive the epoch, and approvers would not be shown the replica that it leaves out.
+func TestAProposalCannotLeaveOutAReplicaThatIsBeingAdded(t *testing.T) {
+	l := newLab(t, &echo{}, func(c *Config) {
+		c.RulesVersion = 1
+		memberConfig(c)
+		c.Keys = []crypto.PublicKey{{'1'}, {'2'}, {'3'}, {'4'}}
+	})
+	c := &council{t: t, run: func(groups ...request.GroupView) *Output { return l.runTo(l.lastN+1, groups...) }}
+	change := func(settings string) string {
+		return c.ask(0, (&request.Change{From: l.SettingsDigest(), Settings: []byte(settings)}).AppendOp(nil))
+	}
+	if got := change("12345 49"); !strings.HasPrefix(got, "epoch") {
+		t.Fatal(got)
+	}
+	if got := change("1234 49"); !strings.Contains(got, "must list at least 5") {
+		t.Errorf("the change gets %q", got)
+	}
+}

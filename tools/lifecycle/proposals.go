@@ -66,7 +66,7 @@ func (r *run) decidingLine(ctx context.Context, m *model, want facts, file strin
 	return r.pbftAs(m, last, file, append([]string{"approve", p.ID}, flags...)...), err
 }
 
-var proposalID = regexp.MustCompile(`proposal ([0-9a-f]{32})`)
+var proposalID = regexp.MustCompile(`proposal ([0-9a-f]{64})`)
 
 // propose has one administrator make a proposal, and a second one approve it. The author approves it as well,
 // which must not count twice. All of these commands are safe to repeat.
