@@ -133,9 +133,12 @@ func (b backend) RoundTrip() time.Duration {
 }
 
 // RelayAll relays a group to every replica, so that all of them start a timer for it. It
-// was admitted before.
+// was admitted before, but the core refuses it unless the client's rights were checked
+// after the last revocation.
 func (b backend) RelayAll(g request.GroupView) {
-	b.submit(g, consensus.Source{Alone: true, Retry: true}, nil)
+	if known, err := b.auth.Admits(&g); err == nil {
+		b.submit(g, consensus.Source{Alone: true, Retry: true, Known: known}, nil)
+	}
 }
 
 // FetchReplies asks every replica for the outcome of a request.
