@@ -17,7 +17,9 @@ type measuring struct {
 	channel *channel
 }
 
-func (m measuring) ClientHandshake(ctx context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (m measuring) ClientHandshake(
+	ctx context.Context, _ string, raw net.Conn,
+) (net.Conn, credentials.AuthInfo, error) {
 	m.channel.hop.Store(int64(hopOf(raw)))
 	began := time.Now()
 	// Under any other name, a replica may show the certificate that it has for browsers.

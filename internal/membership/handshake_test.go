@@ -46,7 +46,8 @@ func TestCallsThatPrecedeTheServersSettingsSucceed(t *testing.T) {
 		defer server.Stop()
 
 		dialer := Dialer{Options: []grpc.DialOption{grpc.WithContextDialer(testport.Dial)}}
-		link, err := dialer.Dial(Endpoint{Addrs: []string{ln.Addr().String()}, Key: crypto.FormatPublicKey(identity.Public(key))})
+		public := crypto.FormatPublicKey(identity.Public(key))
+		link, err := dialer.Dial(Endpoint{Addrs: []string{ln.Addr().String()}, Key: public})
 		if err != nil {
 			t.Fatal(err)
 		}
