@@ -1,5 +1,7 @@
 package consensus
 
+import "github.com/pbft-go/pbft/internal/request"
+
 // Admission by what the cluster drains (docs/protocol.md section 4.1).
 //
 // The quotas of S18 bound the memory of pending requests, which may be minutes of work on a thin
@@ -18,7 +20,11 @@ func (r *Replica) minBacklog() int {
 
 // backlogLimit returns how many bytes of this replica's clients the cluster serves in good time.
 func (r *Replica) backlogLimit() int {
-	return max(r.served.rate()*int(r.c.Timeout*3/4+2*r.ticksToQuorum()), r.minBacklog())
+	rate := r.served.rate()
+	if f := &r.flight; r.isPrimary() && f.latency < f.unloaded+r.c.Timeout/8 {
+		rate *= 2 // batches hardly queue yet, so the rate is still rising with the bytes in flight
+	}
+	return max(rate*int(r.c.Timeout*3/4+2*r.ticksToQuorum()), r.minBacklog())
 }
 
 // hasStandingQueue reports whether requests stay pending although batches are executed. Without
@@ -47,6 +53,8 @@ func (r *Replica) admitsBacklog(c *client, size int) bool {
 	switch {
 	case p.own.bytes <= limit || !r.hasStandingQueue():
 		return true
+	case r.isPrimary() && p.own.bytes <= batchesPerFlight*min(size, request.MaxGroupBytes):
+		return true // with fewer groups of this size, the links would fall idle
 	case c.pending.count == 0 && p.own.bytes <= 2*limit:
 		return true // its group may be larger than any share, or its name may have a busy client
 	case c.owner.bytes == 0 && p.ownOwners < fewOwners:
