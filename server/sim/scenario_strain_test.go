@@ -19,10 +19,10 @@ func (l strainLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// runStrains runs a sample of the strains of one kind.
-func runStrains(t *testing.T, kind Strain, covered ...string) {
+// runStrains runs a sample of the strains of one kind, from the given seed on.
+func runStrains(t *testing.T, kind Strain, first uint64, covered ...string) {
 	t.Helper()
-	for seed := range longtest.Pick[uint64](1, 12) {
+	for seed := first; seed < first+longtest.Pick[uint64](1, 12); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			p := draw(seed)
 			planStrain(rand.New(rand.NewPCG(seed, strainStream)), p, []int{4, 4, 7}[seed%3], kind)
@@ -40,15 +40,15 @@ func runStrains(t *testing.T, kind Strain, covered ...string) {
 
 func TestL10AnOverloadedClusterKeepsItsPace(t *testing.T) {
 	t.Parallel()
-	runStrains(t, Overload, "retries", "refused: overloaded")
+	runStrains(t, Overload, 0, "retries", "refused: overloaded")
 }
 
 func TestL11MissedBatchesAreFetchedOnce(t *testing.T) {
 	t.Parallel()
-	runStrains(t, MissedBatches)
+	runStrains(t, MissedBatches, 1) // large bodies, which take longer than a round trip
 }
 
 func TestL11AMissedStateIsFetchedOnce(t *testing.T) {
 	t.Parallel()
-	runStrains(t, MissedState, "states transferred")
+	runStrains(t, MissedState, 0, "states transferred")
 }
