@@ -82,10 +82,15 @@ const (
 // timeouts to work it off. The groups of all other owners keep their timers, and so come to the front.
 func (r *Replica) excuseBacklog() {
 	p := &r.pend
-	for since, ok := r.oldestWatched(); ok && r.tick >= since+(fairFactor-1)*r.timeout(); since, ok = r.oldestWatched() {
+	for {
+		since, ok := r.oldestWatched()
+		if !ok || r.tick < since+(fairFactor-1)*r.timeout() {
+			return
+		}
 		g := p.watched.Front().Value.(*group)
 		o := g.client.owner
-		if g.excuses == maxExcuses || o.served-g.ownerServed < excuseBytes || r.tick >= o.servedAt+r.timeout() || !g.forwarded {
+		inBulk := o.served-g.ownerServed >= excuseBytes && r.tick < o.servedAt+r.timeout()
+		if g.excuses == maxExcuses || !inBulk || !g.forwarded {
 			return
 		}
 		if p.nextForward == g.watch {

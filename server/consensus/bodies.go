@@ -78,7 +78,8 @@ func (r *Replica) clearBodyMissing(s *slot) {
 // so a replica with a slow link always knows of some that it lacks.
 func (r *Replica) isProposalOnItsWay(s *slot) bool {
 	x := &r.fetching
-	if s.fetch.tries > 0 || s.n <= max(r.h, r.maxS, x.proposal) || s.rejected == s.missingBody || !r.normal() || r.bodySize <= smallBytes {
+	expected := s.n > max(r.h, r.maxS, x.proposal) && s.rejected != s.missingBody
+	if s.fetch.tries > 0 || !expected || !r.normal() || r.bodySize <= smallBytes {
 		return false
 	}
 	wait := r.c.RetryFirst + min(r.transferTime(r.bodySize), r.timeout()/4)
@@ -106,7 +107,8 @@ func (r *Replica) fetchBodies() {
 		}
 	})
 	r.eachSlot(func(s *slot) {
-		if !s.missingBody.IsZero() && s.fetch.turn == 0 && r.tick >= s.fetch.at && r.isOfUse(s) && !r.isProposalOnItsWay(s) {
+		due := !s.missingBody.IsZero() && s.fetch.turn == 0 && r.tick >= s.fetch.at
+		if due && r.isOfUse(s) && !r.isProposalOnItsWay(s) {
 			r.askForBody(s, sources)
 		}
 	})
@@ -183,7 +185,8 @@ func (r *Replica) askForBody(s *slot, sources []sourceLoad) {
 
 // hasVouched reports whether a replica has voted for the missing body, or reported it as committed.
 func (s *slot) hasVouched(i int) bool {
-	return s.prepares[i].digest == s.missingBody || s.commits[i].digest == s.missingBody || s.reportedCommitted[i] == s.missingBody
+	d := s.missingBody
+	return s.prepares[i].digest == d || s.commits[i].digest == d || s.reportedCommitted[i] == d
 }
 
 // bodyTimeout returns how long the source of an open question may be silent. It doubles each time
@@ -215,7 +218,8 @@ func (r *Replica) noteDuplicate(from message.ReplicaID) {
 	r.peers[from].owesSince = r.tick
 	r.eachSlot(func(s *slot) {
 		q := &s.fetch
-		if s.committed && !s.missingBody.IsZero() && q.turn != 0 && q.source == int(from) && r.tick < q.askedAt+2*r.timeout() {
+		open := !s.missingBody.IsZero() && q.turn != 0 && q.source == int(from)
+		if open && s.committed && r.tick < q.askedAt+2*r.timeout() {
 			q.at = r.tick + r.bodyTimeout(q)
 		}
 	})

@@ -83,5 +83,6 @@ func (r *Replica) isDueAtDistance() bool {
 		return false
 	}
 	rtt, f := r.ticksToQuorum(), &r.flight
-	return rtt > 1 && r.tick >= f.proposedAt+(rtt+batchesPerRoundTrip-1)/batchesPerRoundTrip && f.latency <= 2*f.unloaded+rtt
+	interval := (rtt + batchesPerRoundTrip - 1) / batchesPerRoundTrip
+	return rtt > 1 && r.tick >= f.proposedAt+interval && f.latency <= 2*f.unloaded+rtt
 }

@@ -95,7 +95,9 @@ func (r *Replica) transferTime(bytes int) uint64 {
 // before the primary is suspected, however large the message is.
 func (r *Replica) lossTimeout(to, bytes int, tries uint) uint64 {
 	rtt, tries := r.ticksTo(to), min(tries, maxDoublings)
-	return max(rtt, min(max(rtt, 1)<<tries, r.busyInterval()/2)) + min(r.transferTime(bytes)<<tries, r.timeout()/2<<min(tries/2, 2))
+	forDistance := max(rtt, min(max(rtt, 1)<<tries, r.busyInterval()/2))
+	forBytes := min(r.transferTime(bytes)<<tries, r.timeout()/2<<min(tries/2, 2))
+	return forDistance + forBytes
 }
 
 // ticksTo returns the mean round trip to a peer, or 0 if it is unknown.

@@ -74,7 +74,8 @@ func (r *Replica) isOverdue(g *group) bool {
 // executed. It is then more likely to be waiting at the primary than to be lost.
 func (r *Replica) isQueuedBehindOthers(g *group) bool {
 	size, servedAt := len(g.view.Raw), g.client.owner.servedAt
-	return size > smallBytes && servedAt > 0 && r.tick < servedAt+min(r.transferTime(r.pend.bytes+r.bodySize), r.timeout()/2)
+	turn := min(r.transferTime(r.pend.bytes+r.bodySize), r.timeout()/2)
+	return size > smallBytes && servedAt > 0 && r.tick < servedAt+turn
 }
 
 // forward relays a group to the primary, once per primary. A watched group is always
@@ -160,7 +161,8 @@ func (r *Replica) relayAgain(g *group) {
 		return
 	}
 	switch {
-	case r.status == message.Changing, g.urgent && !r.isPrimary() && r.tick >= g.broadcastAt+r.timeout()/2 && r.mayRelay():
+	case r.status == message.Changing,
+		g.urgent && !r.isPrimary() && r.tick >= g.broadcastAt+r.timeout()/2 && r.mayRelay():
 		g.broadcastAt = r.tick
 		r.send(Everyone, &message.Relay{Group: g.view, Watch: true})
 		r.chargeRelay(size, r.c.N-1)
