@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,7 +33,7 @@ and prints the new primary. Requests wait for a few message delays meanwhile, an
 none is lost. Use it before work on the primary's host, or to move the lead nearer
 to the clients.
 
-It needs an administrator's key, or with --key the primary's own. Each replica
+It needs a key listed under admins, or with --key the primary's own. Each replica
 obeys administrators once in 15 seconds times the number of replicas, which is
 enough to move the lead to any replica at once. Its own key has no limit.
 
@@ -53,7 +54,7 @@ over, 3 it refuses this key or was asked too recently, 4 no new view began in ti
 			if err != nil {
 				return err
 			}
-			if agreed { // no quorum confirms the members to a replica's own key, and none needs to
+			if agreed { // A replica's own key relies on that replica alone.
 				p.warnUnconfirmed(c)
 			}
 			ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -101,11 +102,22 @@ func (c *cluster) findPrimary(ctx context.Context) (_ lead, agreed bool, _ error
 		return found, true, err
 	}
 	var denied error
-	answers := askAll(ctx, c, getPrimary)
+	var outdated atomic.Int32
+	answers := askAll(ctx, c, func(ctx context.Context, g grpc.ClientConnInterface) (lead, error) {
+		l, err := getPrimary(ctx, g)
+		if errors.Is(err, errNoHandover) {
+			outdated.Add(1)
+		}
+		return l, err
+	})
 	for _, a := range answers {
 		if errors.As(a.err, &deniedError{}) {
 			denied = a.err
 		}
+	}
+	if n := int(outdated.Load()); denied == nil && n >= c.voters().Witnesses() {
+		return found, false, fmt.Errorf("%d replicas run a release without this command: "+
+			"upgrade them, or restart the primary, which also hands over", n)
 	}
 	if denied == nil {
 		return found, false, fmt.Errorf("cannot tell which replica is the primary: %w", err)

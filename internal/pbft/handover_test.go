@@ -2,7 +2,6 @@ package pbft
 
 import (
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -32,16 +31,23 @@ func TestAnAdministratorMovesTheLeadButCannotKeepItMoving(t *testing.T) {
 func TestAClientThatIsNoAdministratorCannotMoveTheLead(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t)
-		alice := filepath.Join(t.TempDir(), "alice.pem")
-		made := newTestbed("")
-		made.want(t, exitOK, "key", alice)
-		r.want(t, exitOK, "grant", "alice", strings.TrimSpace(made.stdout.String()))
-		if out := r.want(t, exitRefused, "--key", alice, "handover"); !strings.Contains(out, "needs an administrator's key") {
-			t.Errorf("got %s", out)
+		for name, rights := range map[string]string{"alice": "submit,read", "deputy": "admin"} {
+			a := r.newActor(t, name)
+			r.want(t, exitOK, "grant", name, a.key, "--rights", rights)
+			a.wants(t, exitRefused, "needs an administrator's key", "handover")
 		}
+		r.wants(t, exitRefused, "the primary is replica 0", "--key", r.Keys[2], "handover")
 		if got := r.want(t, exitOK, "handover"); got != "replica 1 is the primary of view 1\n" {
 			t.Errorf("the view has changed meanwhile: %s", got)
 		}
+	})
+}
+
+func TestThePrimarysOperatorMovesTheLead(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		r.want(t, exitOK, "submit", "--client", "admin", "before")
+		r.wants(t, exitOK, "replica 1 is the primary of view 1", "--key", r.Keys[0], "handover")
 	})
 }
 

@@ -39,16 +39,28 @@ type handoverService struct {
 
 // leader returns the backend if the caller may ask it to hand over.
 func (h *handoverService) leader(ctx context.Context) (leader, error) {
-	if !h.s.caller(ctx).operator {
-		if err := h.s.may(ctx, request.RightAdmin); err != nil {
-			return nil, err
-		}
+	if err := h.s.recheckCaller(ctx, func() error { return h.mayAsk(ctx) }); err != nil {
+		return nil, err
 	}
 	l, ok := h.s.backend.(leader)
 	if !ok {
 		return nil, status.Error(codes.Unimplemented, "this server is not a replica: ask the primary itself")
 	}
 	return l, nil
+}
+
+// mayAsk returns nil if the caller has this replica's key, or one that is listed under admins. The right admin
+// is not enough: its holders only look after clients, and could use up the administrators' allowance.
+func (h *handoverService) mayAsk(ctx context.Context) error {
+	c := h.s.caller(ctx)
+	switch {
+	case h.s.auth == nil, c.operator, request.NameOf(c.name) == request.AdminClient:
+		return nil
+	case c.rights == 0:
+		return status.Error(codes.Unauthenticated, "this needs a key that is listed under admins, or this replica's own")
+	}
+	return status.Errorf(codes.PermissionDenied,
+		"the key of client %q is not listed under admins, and no right that can be granted allows a handover", c.name)
 }
 
 // GetPrimary tells which replica leads.

@@ -30,7 +30,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // HandoverService lets an operator ask the primary to give up its view. The caller needs the
-// replica's own key or the right admin.
+// replica's own key, or one that is listed under admins.
 type HandoverServiceClient interface {
 	// GetPrimary tells which replica leads, as far as this one knows.
 	GetPrimary(ctx context.Context, in *GetPrimaryRequest, opts ...grpc.CallOption) (*GetPrimaryResponse, error)
@@ -74,7 +74,7 @@ func (c *handoverServiceClient) HandOver(ctx context.Context, in *HandOverReques
 // for forward compatibility.
 //
 // HandoverService lets an operator ask the primary to give up its view. The caller needs the
-// replica's own key or the right admin.
+// replica's own key, or one that is listed under admins.
 type HandoverServiceServer interface {
 	// GetPrimary tells which replica leads, as far as this one knows.
 	GetPrimary(context.Context, *GetPrimaryRequest) (*GetPrimaryResponse, error)
