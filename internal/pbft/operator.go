@@ -3,6 +3,7 @@ package pbft
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
@@ -26,15 +28,15 @@ func (c *cluster) ownReplica() int {
 	return slices.IndexFunc(c.cfg.Nodes, func(n config.Node) bool { return n.Key == line })
 }
 
-// withClusterOrOwn is like withCluster. If the cluster does not answer the key of a replica, which
-// usually has no grant, the command is left with the connection to that replica alone.
+// withClusterOrOwn is like withCluster. If the others do not show their status to the key of a replica,
+// which usually has no grant, the command is left with the connection to that replica alone.
 func (p *program) withClusterOrOwn(run clusterCommand) func(*cobra.Command, []string) error {
 	return p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		if err := c.resolve(ctx, askTimeout); err != nil {
 			return err
 		}
 		own := c.ownReplica()
-		if own < 0 || c.unconfirmed == nil {
+		if own < 0 || c.unconfirmed == nil && c.seesOthers(ctx, own) {
 			p.warnUnconfirmed(c)
 			return run(ctx, c, args)
 		}
@@ -47,6 +49,18 @@ func (p *program) withClusterOrOwn(run clusterCommand) func(*cobra.Command, []st
 		c.file = nil // keeps the command from looking for the members again
 		return run(ctx, c, args)
 	})
+}
+
+// seesOthers reports whether f+1 replicas other than the operator's own show their status to its key.
+func (c *cluster) seesOthers(ctx context.Context, own int) bool {
+	allowed, err := agree.Ask(ctx, c.voters(), func(ctx context.Context, i int) (bool, error) {
+		if i == own {
+			return false, errors.New("it is the operator's own")
+		}
+		_, err := askOne(ctx, c, i, getStatus)
+		return err == nil, nil
+	}, func(allowed bool) bool { return allowed })
+	return allowed && err == nil
 }
 
 // onlyOwn reports whether withClusterOrOwn has left the command with the operator's own replica.

@@ -48,10 +48,10 @@ func (p *program) token(ctx context.Context, c *cluster, replica string, valid t
 	if valid < time.Second || valid > identity.MaxTokenLife {
 		return cli.Misused(fmt.Errorf("--valid must be between 1s and 1h, got %v", valid))
 	}
-	if c.ownReplica() < 0 { // a replica's key may not ask for the members
-		if err := c.resolve(ctx, askTimeout); err != nil {
-			return err
-		}
+	if err := c.resolve(ctx, askTimeout); err != nil {
+		return err
+	}
+	if c.ownReplica() < 0 { // An operator needs no quorum to know the key of its own replica.
 		p.warnUnconfirmed(c)
 	}
 	i, err := c.indexOf(replica)

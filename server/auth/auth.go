@@ -180,7 +180,7 @@ func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	own, holds := a.names[key(k)]
-	g := a.grants[name]
+	g, granted := a.grants[name]
 	switch {
 	case name == request.AdminClient:
 		return a.known, a.speaksAsAdmin(key(k), id)
@@ -192,6 +192,9 @@ func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
 		return a.known, fmt.Errorf("client %q is not yours: your key is granted to %q, and the client ids that begin with it and a slash", id, own)
 	case g.Rights != 0:
 		return a.known, fmt.Errorf("client %q has another key than %s", id, crypto.FormatPublicKey(k))
+	case granted:
+		return a.known, fmt.Errorf("client %q was revoked, so its key is not known here any more: "+
+			"an administrator can let it in again by: pbft grant %s %s", id, name, crypto.FormatPublicKey(k))
 	}
 	return a.known, fmt.Errorf("client %q is not known here: an administrator lets it in by: pbft grant %s %s", id, name, crypto.FormatPublicKey(k))
 }

@@ -62,6 +62,9 @@ func TestALaterGrantTakesTheKeyOfANameAway(t *testing.T) {
 	if _, r := a.Rights(signer(2).Public()); r != 0 {
 		t.Errorf("revoked, and has %s", r)
 	}
+	if _, err := a.Speaks(signer(2).Public(), "alice/7"); err == nil || !strings.Contains(err.Error(), "was revoked") {
+		t.Errorf("the revoked client is told: %v", err)
+	}
 	a.Replace(9, []request.Grant{grantTo("bob", 1, request.RightRead)}, nil)
 	if all := a.Grants("", 10); len(all) != 1 || all[0].Name != "bob" {
 		t.Errorf("the grants of another state are %+v", all)

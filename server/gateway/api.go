@@ -113,7 +113,7 @@ type prover interface {
 // GetConfiguration returns the configuration of the present epoch, the next one, and the proofs
 // that the caller asks for.
 func (a api) GetConfiguration(ctx context.Context, in *pbftv1.GetConfigurationRequest) (*pbftv1.GetConfigurationResponse, error) {
-	if err := a.may(ctx, request.RightSubmit|request.RightRead|request.RightAdmin); err != nil {
+	if err := a.mayFollow(ctx); err != nil {
 		return nil, err
 	}
 	out, err := answer(ctx, a.backend.Configuration)

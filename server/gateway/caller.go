@@ -4,11 +4,13 @@ import (
 	"context"
 	"crypto/x509"
 	"net"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
@@ -95,6 +97,27 @@ func (s *Server) holderOf(key crypto.PublicKey) principal {
 // mayRead returns nil if the caller has the right to read.
 func (s *Server) mayRead(ctx context.Context) error { return s.may(ctx, request.RightRead) }
 
+// mayFollow returns nil if the caller may read the configuration and its proofs. Every replica has both anyway,
+// and its operator needs them to keep a configuration file current. In all other respects, the key of another
+// replica is that of a stranger.
+func (s *Server) mayFollow(ctx context.Context) error {
+	return s.recheckCaller(ctx, func() error {
+		if s.isReplica(s.caller(ctx)) {
+			return nil
+		}
+		return s.mayNow(ctx, anyRight)
+	})
+}
+
+// isReplica reports whether a caller has the current key of this replica or of another one.
+func (s *Server) isReplica(c principal) bool {
+	if c.operator || c.key == nil {
+		return c.operator
+	}
+	line := crypto.FormatPublicKey(c.key)
+	return slices.ContainsFunc(s.config().Nodes, func(n config.Node) bool { return !n.Removed && n.Key == line })
+}
+
 // may returns nil if the caller has at least one of the given rights.
 func (s *Server) may(ctx context.Context, right request.Rights) error {
 	return s.recheckCaller(ctx, func() error { return s.mayNow(ctx, right) })
@@ -107,12 +130,13 @@ func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
 		return nil
 	case c.key == nil:
 		return status.Errorf(codes.Unauthenticated, "this is for clients with the right %s: show a key, as in: curl --cert FILE, or a token from \"pbft token\"", right)
-	case c.rights == 0 && c.operator:
-		return status.Errorf(codes.Unauthenticated,
-			"this needs a client's key with the right %s; the replica's own key reads only its status and metrics", right)
+	case c.rights == 0 && s.isReplica(c):
+		return status.Errorf(codes.Unauthenticated, "this needs a client's key with the right %s; a replica's key "+
+			"reads only the configuration, and the status and metrics of that replica", right)
 	case c.rights == 0:
 		line := crypto.FormatPublicKey(c.key)
-		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: an administrator lets its client in by: pbft grant NAME %s", line, line)
+		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: it was revoked, removed or replaced, "+
+			"or was never granted; an administrator lets its client in by: pbft grant NAME %s", line, line)
 	default:
 		return status.Errorf(codes.PermissionDenied, "client %q has the rights %s, this needs %s", c.name, c.rights, right)
 	}

@@ -36,6 +36,7 @@ const (
 // strangers, and leaves the exact rights to the handler.
 type policy struct {
 	open     bool           // open admits strangers, and leaves any refusal to the handler.
+	members  bool           // members also admits the keys of all replicas.
 	unsigned bool           // unsigned admits nobody if clients have keys.
 	right    request.Rights // right, if set, is needed to begin the call.
 	large    bool           // large admits requests of the size of a batch.
@@ -51,6 +52,8 @@ var policies = map[string]policy{
 	pbftv1.ClientService_GetClientInfo_FullMethodName: {open: true},
 	pbftv1.ClientService_GetOutcome_FullMethodName:    {open: true},
 	pbftv1.ReceiptService_GetReceipt_FullMethodName:   {open: true},
+
+	pbftv1.ConfigurationService_GetConfiguration_FullMethodName: {members: true},
 
 	pbftv1.AdminService_GetStatus_FullMethodName:        {right: request.RightRead},
 	pbftv1.AdminService_ListLog_FullMethodName:          {right: request.RightRead},
@@ -83,6 +86,8 @@ func (s *Server) permit(ctx context.Context, p policy) error {
 		return errUnsigned
 	case p.open, !p.large && s.caller(ctx).operator:
 		return nil
+	case p.members:
+		return s.mayFollow(ctx)
 	}
 	return s.may(ctx, cmp.Or(p.right, anyRight))
 }

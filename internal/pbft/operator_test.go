@@ -1,0 +1,55 @@
+package pbft
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/testport"
+)
+
+func TestAnOperatorWithAnOldFileUsesTheReplicasNewKey(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "ckpt_interval: 8")
+		retired := actor{r: r, file: r.Keys[1] + ".old"}
+		operator := actor{r, r.Keys[1], keyFile(t, r.Keys[1]+".next")}
+		r.want(t, exitOK, "member", "key", "1")
+		for _, move := range [][2]string{{operator.file, retired.file}, {operator.file + ".next", operator.file}} {
+			if err := os.Rename(move[0], move[1]); err != nil {
+				t.Fatal(err)
+			}
+		}
+		checkOwn := func() {
+			t.Helper()
+			out := r.want(t, exitOK, "--key", operator.file, "status")
+			if !strings.Contains(out, "\n1 ") || strings.Contains(out, "\n0 ") {
+				t.Errorf("want the status of replica 1 alone, got:\n%s", out)
+			}
+			token, err := identity.ParseToken(strings.TrimSpace(r.want(t, exitOK, "--key", operator.file, "token", "1")))
+			if err != nil || crypto.FormatPublicKey(token.Replica) != operator.key {
+				t.Errorf("got the token %+v, %v; want one for the new key", token, err)
+			}
+		}
+		checkOwn()
+		operator.wants(t, exitOK, operator.key, "member", "list", "--file")
+		operator.wants(t, exitFailed, "a replica's key reads only", "grants")
+		retired.wants(t, exitFailed, "refuse this client's key", "member", "list", "--file")
+
+		for _, i := range []int{0, 2, 3} {
+			r.StopReplica(i)
+		}
+		checkOwn()
+	})
+}
+
+func TestAReplicasKeyWithAGrantSeesAllReplicas(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		r.want(t, exitOK, "grant", "north", r.Config.Nodes[1].Key, "--rights", "read")
+		r.wants(t, exitOK, "\n0 ", "--key", r.Keys[1], "status")
+	})
+}
