@@ -23,7 +23,10 @@ an approval cannot be taken back. ID is a digest of the proposal's content, so t
 approval counts for nothing else.
 
 The approval that completes admin_quorum puts the proposal into effect. It is refused
-if the change would stop the cluster, or if a voter does not support it.`,
+if the change would stop the cluster, or if a voter does not support it.
+
+Exit codes: 0 the approval counts, 3 the cluster refuses this key, 8 it refuses the
+approval, or there is no such open proposal.`,
 		Args: cli.Args(1, 1, "the id of a proposal"),
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			id, err := pbftclient.ParseProposalID(args[0])
@@ -56,7 +59,11 @@ func (p *program) approve(ctx context.Context, c *cluster, id pbftclient.Proposa
 	}
 	fmt.Fprint(p.stdout, shown[0].text(c.publicKey()))
 	if x.State == pbftclient.ProposalEnacted {
-		return p.print([]byte("it has already taken effect\n"))
+		err := p.print([]byte("it has already taken effect\n"))
+		if err != nil || !write {
+			return err
+		}
+		return p.refreshFile(c, a.Config, a.Config, true)
 	}
 	change, err := patiently(ctx, func() (*plan, error) {
 		change, err := a.checkProposal(x, force)
@@ -72,7 +79,14 @@ func (p *program) approve(ctx context.Context, c *cluster, id pbftclient.Proposa
 	defer cancel()
 	r, err := a.client.Approve(ordering, id)
 	if w, waiting := r.Waiting(); waiting {
-		return p.print(fmt.Appendf(nil, "approved; it has %d of %d approvals now\n", w.Approvals, w.Needed))
+		if write && x.Change != nil {
+			p.noteNothingWritten()
+		}
+		format := "approved; it has %d of %d approvals now\n"
+		if slices.Contains(x.Approvals, c.publicKey()) {
+			format = "you had already approved it; it still has %d of %d approvals\n"
+		}
+		return p.print(fmt.Appendf(nil, format, w.Approvals, w.Needed))
 	}
 	if err := p.checkResult(r, err); err != nil {
 		return err

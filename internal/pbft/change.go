@@ -57,7 +57,11 @@ func (p *program) changeCommand(use, short, long string, args cobra.PositionalAr
 			return err
 		}
 		r, err := p.change(ctx, c, x, force)
-		if _, waiting := r.Waiting(); waiting && x.then != "" {
+		_, waiting := r.Waiting()
+		if waiting && write {
+			p.noteNothingWritten()
+		}
+		if waiting && x.then != "" {
 			fmt.Fprintf(p.stderr, "Once the proposal has taken effect:\n%s\n\n", x.then)
 		}
 		if err != nil {
@@ -66,6 +70,12 @@ func (p *program) changeCommand(use, short, long string, args cobra.PositionalAr
 		return p.completeChange(ctx, c, x, r, write)
 	})
 	return cmd
+}
+
+// noteNothingWritten explains why --write does nothing while a change is only proposed.
+func (p *program) noteNothingWritten() {
+	p.names.Notef(p.stderr, "--write has not changed %s; once the proposal has taken effect, run \"%s\"",
+		p.options.config, p.line("member", "list", "--write"))
 }
 
 // completeChange waits until a change that is ordered holds, and updates the file if write is set.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -15,6 +16,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/cli"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -22,6 +24,9 @@ import (
 const (
 	// grantTimeout bounds a grant.
 	grantTimeout = 10 * time.Second
+
+	// grantCheckTimeout bounds the part of that time in which the command looks for an equal grant.
+	grantCheckTimeout = 2 * time.Second
 
 	// holderIDs is the default of --ids for the right admin while admin_quorum is above 1. It is also the
 	// holder's quota then, and the usual default would be used up by its first client.
@@ -90,9 +95,13 @@ func (p *program) grant(ctx context.Context, c *cluster, g request.Grant, defaul
 	}
 	ctx, cancel := c.withTimeout(ctx, grantTimeout)
 	defer cancel()
-	if defaultIDs && g.Rights&request.RightAdmin != 0 {
-		if id, err := client.AdminID(ctx); err == nil && id != request.AdminClient { // Grant reports an error.
+	id, err := client.AdminID(ctx)
+	if err == nil && id != request.AdminClient { // Grant reports an error.
+		if defaultIDs && g.Rights&request.RightAdmin != 0 {
 			g.IDs = holderIDs
+		}
+		if g.Rights != 0 && c.hasGrant(ctx, g) {
+			return p.print(fmt.Appendf(nil, "%s: already granted, so there is nothing to propose\n", cli.Printable(g.Name)))
 		}
 	}
 	r, err := client.Grant(ctx, g)
@@ -100,6 +109,39 @@ func (p *program) grant(ctx context.Context, c *cluster, g request.Grant, defaul
 		return err
 	}
 	return p.printGrant(g.Name, r)
+}
+
+// hasGrant reports whether this client is an administrator, and a quorum confirms that the administrators have
+// made exactly this grant already. If that takes long, it reports false: a needless proposal does no harm.
+func (c *cluster) hasGrant(ctx context.Context, g request.Grant) bool {
+	ctx, cancel := withTrips(ctx, grantCheckTimeout, askTrips, c.pool.RoundTrip)
+	defer cancel()
+	if c.resolve(ctx, askTimeout) != nil || !slices.Contains(c.cfg.Admins, c.publicKey()) {
+		return false
+	}
+	isSame := func(x *pbftv1.Grant) bool {
+		rights, _ := request.ParseRights(strings.Join(x.GetRights(), ",")) // An invalid list gives no rights.
+		return x.GetName() == g.Name && x.GetKey() == crypto.FormatPublicKey(g.Key[:]) && rights == g.Rights &&
+			x.GetClientIds() == g.IDs && x.GetManager() == ""
+	}
+	_, last := utf8.DecodeLastRuneInString(g.Name)
+	page := &pbftv1.ListGrantsRequest{After: g.Name[:len(g.Name)-last]} // It begins shortly before the name.
+	list := func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListGrantsResponse, error) {
+		return pbftv1.NewAccessServiceClient(conn).ListGrants(ctx, page)
+	}
+	ask := func(ctx context.Context, i int) (*pbftv1.ListGrantsResponse, error) { return askOne(ctx, c, i, list) }
+	var same, other agree.Set
+	for a := range agree.Poll(ctx, c.voters(), ask) {
+		if slices.ContainsFunc(a.Value.GetGrants(), isSame) {
+			same = same.With(a.Replica)
+		} else {
+			other = other.With(a.Replica)
+		}
+		if c.voters().Decide(same) || c.voters().Vouch(other) {
+			break
+		}
+	}
+	return c.voters().Decide(same)
 }
 
 func (p *program) printGrant(name string, r pbftclient.Result) error {

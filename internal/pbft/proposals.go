@@ -3,6 +3,7 @@ package pbft
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -94,10 +95,14 @@ func (c *cluster) agenda(ctx context.Context, enacted bool) (a *agenda, err erro
 		return nil, errNoAdmins
 	}
 	a = &agenda{}
-	if a.members, err = c.members(ctx, resolveTimeout); err != nil {
-		return nil, err
+	a.members, err = c.members(ctx, resolveTimeout)
+	if err == nil {
+		err = c.needQuorum()
 	}
-	if err := c.needQuorum(); err != nil {
+	if errors.Is(err, membership.ErrDenied) {
+		return nil, coded{err, exitRefused}
+	}
+	if err != nil {
 		return nil, err
 	}
 	if a.client, err = c.adminClient(); err != nil || a.Config.RulesVersion == 0 { // Version 0 has no proposals.
@@ -127,6 +132,7 @@ func (p *program) findProposal(a *agenda, id pbftclient.ProposalID) (*pbftclient
 type shownProposal struct {
 	ID        string    `json:"id"`
 	State     string    `json:"state"`
+	Reason    string    `json:"reason,omitempty"` // Reason says why the proposal is void.
 	Changes   []string  `json:"changes"`
 	Author    string    `json:"author"`
 	Approvals []string  `json:"approvals"`
@@ -151,6 +157,9 @@ func (a *agenda) show(ctx context.Context, chosen []pbftclient.Proposal) ([]show
 		if open {
 			s.Needed, s.Expires = a.Config.AdminQuorum, x.Expires.UTC()
 		}
+		if x.State == pbftclient.ProposalVoid {
+			s.Reason = a.whyVoid(&x, history)
+		}
 		switch {
 		case x.Change != nil:
 			next, err := a.parse(x.Change.Settings)
@@ -167,6 +176,31 @@ func (a *agenda) show(ctx context.Context, chosen []pbftclient.Proposal) ([]show
 		}
 	}
 	return all, nil
+}
+
+// whyVoid returns what has made a proposal void. The replicas do not record that, so it is inferred from the
+// present configuration and from the record of past changes.
+func (a *agenda) whyVoid(x *pbftclient.Proposal, history membership.SettingsIndex) string {
+	if !slices.Contains(a.Config.Admins, x.Author) {
+		return "its author is no longer an administrator"
+	}
+	for _, later := range a.proposals {
+		switch {
+		case later.State != pbftclient.ProposalEnacted || later.Enacted.Before(x.Created):
+		case x.Grant != nil && later.Grant != nil && later.Grant.Name == x.Grant.Name:
+			return fmt.Sprintf("proposal %s has granted or revoked %q since", later.ID, x.Grant.Name)
+		case x.Change != nil && later.Change != nil && later.Change.From == x.Change.From:
+			reason := fmt.Sprintf("proposal %s has changed the members or settings since", later.ID)
+			if next, err := a.parse(later.Change.Settings); err == nil {
+				reason += " (" + strings.Join(describeChange(a.base(later.Change, history), next), "; ") + ")"
+			}
+			return reason
+		}
+	}
+	if x.Change != nil {
+		return "the members or settings have changed since, or the cluster was sealed or restored"
+	}
+	return "the name was granted or revoked since, or its author was not an administrator for a while"
 }
 
 // presentGrants returns the cluster's grants by name, if an open proposal may replace one.
@@ -216,6 +250,8 @@ func (s *shownProposal) text(own string) string {
 	switch {
 	case !s.Enacted.IsZero():
 		fmt.Fprintf(&b, " at %s", s.Enacted.Format(time.RFC3339))
+	case s.Reason != "":
+		fmt.Fprintf(&b, ", because %s", cli.Printable(s.Reason))
 	case s.Needed > 0:
 		fmt.Fprintf(&b, " with %d of %d approvals, until %s", len(s.Approvals), s.Needed, s.Expires.Format(time.RFC3339))
 	}

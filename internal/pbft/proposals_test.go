@@ -95,7 +95,7 @@ func TestThreeAdministratorsRemoveAFourthWhoResists(t *testing.T) {
 
 		coup := rogue.propose(t, "member", "set", setAdmins(rogue), "admin_quorum=1", "--force")
 		theft := rogue.propose(t, "grant", "alice", r.newActor(t, "thief").key)
-		rogue.wants(t, exitOK, "it has 1 of 3 approvals now", "approve", coup)
+		rogue.wants(t, exitOK, "you had already approved it; it still has 1 of 3", "approve", coup)
 		b.wants(t, exitOK, "so that any one administrator can change everything", "proposals")
 		b.wants(t, exitOK, "replace the name's present key "+alice.key, "proposals", theft)
 
@@ -106,7 +106,7 @@ func TestThreeAdministratorsRemoveAFourthWhoResists(t *testing.T) {
 		c.wants(t, exitOK, "updated", "approve", removal, "--write")
 		c.wants(t, exitOK, "already taken effect", "approve", removal)
 		a.wants(t, exitApplication, "is void", "approve", theft)
-		rogue.wants(t, exitFailed, "refuse this client's key", "approve", coup)
+		rogue.wants(t, exitRefused, "refuse this client's key", "approve", coup)
 
 		key := keyFile(t, filepath.Join(t.TempDir(), "replica-3.pem"))
 		replacement := b.propose(t, "member", "replace", "3", freeAddr(t), key)
