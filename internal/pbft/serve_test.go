@@ -112,3 +112,22 @@ func TestTheProxyKeepsNoIdleSessions(t *testing.T) {
 		}
 	})
 }
+
+func TestTheProxyReportsTheViewAndIsNotReadyOnceRevoked(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		ask := r.startProxy(t)
+		r.want(t, exitOK, "handover")
+		if got := ask("/request", `{"id":[1,0],"data":"a"}`); !strings.Contains(got, `"view":1`) {
+			t.Errorf("the reply in view 1 is %s", got)
+		}
+		if got := ask("/readyz", ""); !strings.HasPrefix(got, "200") {
+			t.Errorf("before the revocation: %s", got)
+		}
+		r.want(t, exitOK, "revoke", "web")
+		time.Sleep(10 * time.Second)
+		if got := ask("/readyz", ""); !strings.HasPrefix(got, "503") || !strings.Contains(got, "was revoked") {
+			t.Errorf("after the revocation: %s", got)
+		}
+	})
+}

@@ -39,6 +39,8 @@ const (
 	stopTimeout = 5 * time.Second
 	// connectTime is how long after the start requests wait for the connections to the replicas.
 	connectTime = 10 * time.Second
+	// keyInterval is the time between two checks that the cluster still accepts the proxy's key.
+	keyInterval = 5 * time.Second
 )
 
 // Options configure a proxy.
@@ -62,12 +64,16 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	if d.server, err = gateway.New(gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}, d); err != nil {
 		return err
 	}
+	watching, stopWatching := context.WithCancel(ctx)
+	defer stopWatching()
+	d.orders.Go(func() { d.watchKey(watching) })
 	served := make(chan error, 1)
 	go func() { served <- d.server.Serve(ln) }()
 	select {
 	case err = <-served:
 	case <-ctx.Done():
 	}
+	stopWatching()
 	late, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	stopped := d.server.Stop(late)
@@ -101,6 +107,38 @@ type proxy struct {
 
 	complaining  atomic.Bool   // complaining is set while a complaint is being passed on.
 	lastExecuted atomic.Uint64 // lastExecuted is the latest batch that has answered a request.
+	view         atomic.Uint64 // view is the cluster's view as of the latest answer.
+
+	refusal atomic.Pointer[pbftclient.RefusedError] // refusal is set while the cluster refuses the proxy's key.
+}
+
+// watchKey keeps d.refusal current until ctx ends. It asks the cluster itself, because a load balancer sends no
+// requests to a proxy that is not ready, and those would never show that the key was granted again.
+func (d *proxy) watchKey(ctx context.Context) {
+	for {
+		err := d.checkKey(ctx)
+		if refused, ok := errors.AsType[*pbftclient.RefusedError](err); ok || err == nil {
+			d.refusal.Store(refused)
+		}
+		select {
+		case <-time.After(keyInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// checkKey asks the cluster a question that needs a granted key, and that orders nothing.
+func (d *proxy) checkKey(ctx context.Context) error {
+	s, release, err := d.o.Client.Borrow(d.o.Name)
+	if err != nil {
+		return err
+	}
+	defer release()
+	ctx, cancel := context.WithTimeout(ctx, connectTime)
+	defer cancel()
+	_, err = s.NextNumber(ctx)
+	return err
 }
 
 // borrow returns the session of a caller's client id in the cluster. Callers may name any number of
@@ -138,10 +176,19 @@ func (d *proxy) Info() wire.ServerInfo {
 	return wire.ServerInfo{
 		Replicas: 1, Cluster: c.ClusterID, ClientWindow: uint64(c.ClientWindow),
 		MaxGroup: request.MaxGroup, MaxGroupBytes: request.MaxGroupBytes, MaxOperationBytes: c.MaxOperationBytes(), Normal: true, Reads: true,
+		View: d.view.Load(),
 	}
 }
 
 func (d *proxy) Ready() error {
+	if refused := d.refusal.Load(); refused != nil {
+		return fmt.Errorf("the cluster refuses this proxy's key: %s", refused.Message)
+	}
+	return d.connected()
+}
+
+// connected returns nil if a quorum of the replicas is connected.
+func (d *proxy) connected() error {
 	n := d.o.Client.Members()
 	if up, need := d.o.Client.Connected(), protocol.Quorum(n); up < need {
 		return fmt.Errorf("%d of %d replicas are connected, %d are needed", up, n, need)
@@ -154,7 +201,7 @@ func (d *proxy) Accepts() error {
 	if time.Since(d.began) < connectTime || d.o.Client.Connected() >= protocol.WeakQuorum(d.o.Client.Members()) {
 		return nil
 	}
-	return d.Ready()
+	return d.connected()
 }
 
 // Submit implements gateway.Backend. The gateway calls Forward instead.
@@ -205,6 +252,7 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	switch {
 	case err == nil:
 		d.executed(got.N)
+		d.view.Store(got.View)
 	case errors.Is(err, pbftclient.ErrNumberReused):
 		used, _ := s.Outcome(ctx, r.Number) // under any session: only the batch is needed
 		result = request.Result{N: used.N, Number: r.Number, Status: request.StatusRejected}
