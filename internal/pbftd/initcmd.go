@@ -83,7 +83,7 @@ func (p *program) initCluster(dir string, hosts []string) error {
 	}
 	text := configOf(nodes, crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey)), data)
 	if err = identity.WriteNew(file, text, 0o644); err == nil {
-		p.printMade(dir, nodes, true, hosts != nil)
+		p.printMade(dir, nodes, soleAdmin, hosts != nil)
 	}
 	return err
 }
@@ -159,16 +159,20 @@ func configOf(nodes []config.Node, admin, data string) []byte {
 	return b.Bytes()
 }
 
-// printMade lists the new files and the next steps.
-func (p *program) printMade(dir string, nodes []config.Node, admin, hosts bool) {
+// soleAdmin describes the key of an administrator who needs no approval from others.
+const soleAdmin = "the first client, who lets others in"
+
+// printMade lists the new files and the next steps. admin describes the holder of the administrator's key, and is
+// empty if there is none.
+func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts bool) {
 	fmt.Fprintf(p.stdout, "Made in %s:\n\n", cli.Quote(dir))
 	line := func(name, what string) { fmt.Fprintf(p.stdout, "  %-16s %s\n", name, what) }
 	line(defaultConfig, fmt.Sprintf("%d replicas with their public keys, for every host", len(nodes)))
 	for i, n := range nodes {
 		line(filepath.Base(keyFile("", i)), fmt.Sprintf("private key of replica %d, for %s alone", i, n.Host))
 	}
-	if admin {
-		line(adminKey, "private key of the first client, who lets others in")
+	if admin != "" {
+		line(adminKey, "private key of "+admin)
 	}
 	line(certificates, "for curl --cacert and the like")
 	if !hosts {

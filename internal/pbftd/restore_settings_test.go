@@ -1,6 +1,7 @@
 package pbftd
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -8,6 +9,10 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
 // The sample backup includes an ordered change that removes the first administrator and raises max_clients.
@@ -110,4 +115,28 @@ func TestTwoRestoresDoNotShareADirectory(t *testing.T) {
 	if err := running.abandon(); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestRestoreWarnsIfOnePartyGetsAClusterOfSeveral(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		file, from := backedUp(t, func(t testing.TB, n int, extra string) *replicatest.Cluster {
+			files, lines := replicatest.MakeKeys(t, n)
+			_, other := replicatest.MakeKeys(t, 1)
+			admin := must(identity.MakeClient(filepath.Join(t.TempDir(), adminKey), "admin"))
+			extra += fmt.Sprintf("durability: disk\nclient_auth: signature\nrules_version: 1\nadmin_quorum: 2\nadmins: [%s, %s]\n",
+				crypto.FormatPublicKey(identity.Public(admin)), strings.TrimPrefix(other[0], ", key: "))
+			c := replicatest.StartWith(t, t.TempDir(), files, lines, extra)
+			c.Admin = admin
+			c.RestartAll() // The new connections show that key.
+			return c
+		})
+		b := newTestbed(0, untilEnd)
+		code := b.main([]string{"restore", file, filepath.Join(t.TempDir(), "new"), "--from", from})
+		out, warning := b.stdout.String(), b.stderr.String()
+		if code != exitOK || !strings.Contains(out, "one of 3 administrators, of whom 2 must approve") ||
+			!strings.Contains(warning, "you now hold the keys of all 4 replicas") {
+			t.Errorf("exit code %d:\n%s%s", code, out, warning)
+		}
+	})
 }

@@ -44,9 +44,11 @@ settings, such as timeouts, come from OLD. Like init, restore makes new keys for
 replicas, which run on this machine, or on those of --hosts, and the key of one more
 administrator. Clients keep their keys and their numbers.
 
+Whoever runs that holds all keys, so it does not suit a cluster of several organisations.
 Where no key may leave its host, copy OLD to NEW. Give it the new nodes, epoch: 1, a
 cluster_id of its own, the old one under former_ids, and the settings that
-"` + p.names.Other + ` backup verify FILE" prints. On each host, run
+"` + p.names.Other + ` backup verify FILE" prints. Compare what "` + p.names.Self + ` fingerprint NEW" prints
+on each host, and then run there
 
   restore FILE --from OLD -c NEW -i INDEX
 
@@ -178,7 +180,15 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	if err != nil {
 		return errors.Join(err, target.abandon())
 	}
-	p.printMade(dir, next.Nodes, next.Signed(), r.hosts != nil)
+	admin := ""
+	switch {
+	case next.AdminQuorum > 1:
+		admin = fmt.Sprintf("one of %d administrators, of whom %d must approve a change", len(next.Admins), next.AdminQuorum)
+		defer p.warnOfOneParty(dir, next) // It comes last, so that it is not overlooked.
+	case next.Signed():
+		admin = soleAdmin
+	}
+	p.printMade(dir, next.Nodes, admin, r.hosts != nil)
 	fmt.Fprintf(p.stdout, "\nIt begins with %s.\nThese settings come from the backup:\n\n%s", done.Backup,
 		b.head.Header.DescribeSettings())
 	if next.Signed() {
@@ -189,6 +199,16 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 			cli.Quote(filepath.Join(dir, dataName)))
 	}
 	return nil
+}
+
+// warnOfOneParty tells whoever restores a cluster of several organisations that it now depends on one of them.
+func (p *program) warnOfOneParty(dir string, next *config.Config) {
+	p.warnAll([]string{
+		fmt.Sprintf("this cluster needs %d administrators for every change, but you now hold the keys of all %d replicas, "+
+			"which is enough to control it alone, and the key of an additional administrator", next.AdminQuorum, len(next.Nodes)),
+		fmt.Sprintf("unless the other organisations trust you with that, delete %s and have each of them restore its own "+
+			"replica with -c and -i (\"If no key may leave its host\" in docs/backup.md)", cli.Quote(dir)),
+	})
 }
 
 // newConfig returns the configuration of the new cluster, without keys so far. The shared settings come from the

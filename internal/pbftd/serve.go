@@ -11,6 +11,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cli"
+	"github.com/pbft-go/pbft/server/replica"
 )
 
 // runner is a replica whose ports are open.
@@ -189,7 +190,10 @@ func (l *process) run(runners []runner, started func()) error {
 	for k, r := range runners {
 		go func() {
 			err := r.Run(l.ctx)
-			if err != nil {
+			switch {
+			case errors.Is(err, replica.ErrLeft):
+				l.logs.replicas[k].Info("replica has left its cluster", "reason", err)
+			case err != nil:
 				l.logs.replicas[k].Error("replica ended", "err", err)
 			}
 			ends <- err

@@ -153,7 +153,8 @@ func (r *Replica) enterNextEpoch() {
 	case !votes && r.mayBeNew():
 		r.setStatus(message.Starting, fmt.Sprintf("epoch %d began, and this replica has never taken part: it asks whether its peers hold votes of it", m.Number()))
 	case !votes:
-		r.setStatus(message.Learner, fmt.Sprintf("epoch %d began, and this replica has lost its votes: it must not vote again in it", m.Number()))
+		r.setStatus(message.Learner, fmt.Sprintf("epoch %d began, and this replica is new or has lost its data: "+
+			"it votes once it has the state and has rejoined", m.Number()))
 	case wasVoting && r.hasFirstState():
 		r.joinEpoch()
 	default:

@@ -71,7 +71,7 @@ func TestOnePeerIsEnoughToCatchUp(t *testing.T) {
 			l.rotateKey(i)
 			l.awaitVotes(epoch+1, 0, 1, 2)
 			l.change(func(c *config.Config) { l.move(c, i) })
-			if err := l.awaitEnd(i); err == nil || !strings.Contains(err.Error(), "has moved") {
+			if err := l.awaitEnd(i); !errors.Is(err, replica.ErrLeft) || !strings.Contains(err.Error(), "has moved") {
 				t.Fatalf("replica %d ended with %v, want it to say that it has moved", i, err)
 			}
 			epoch += 2

@@ -17,6 +17,8 @@ type eventLog struct {
 	seen map[eventKey]*eventCount
 
 	refused map[consensus.Reason]uint64 // refused counts the clients' groups that were not admitted.
+
+	learner bool // learner reports whether the last status was Learner. Only the event loop uses it.
 }
 
 // eventKey identifies events that are counted together. The number of distinct keys is bounded.
@@ -53,7 +55,12 @@ func (l *eventLog) take(e *consensus.Event) {
 	c.total++
 	c.unlogged++
 	l.mu.Unlock()
+	level := eventLevel(e)
 	if e.Kind == consensus.EvStatus {
+		if e.Status == message.Learner && l.learner { // One warning is enough while it passes through epochs.
+			level = slog.LevelInfo
+		}
+		l.learner = e.Status == message.Learner
 		if e.Status == message.Learner && l.r.disk != nil {
 			e.Text += "; its data directory is " + l.r.disk.dir
 		}
@@ -66,7 +73,6 @@ func (l *eventLog) take(e *consensus.Event) {
 		}
 		l.r.gateway.Changed()
 	}
-	level := eventLevel(e)
 	if !l.r.log.Enabled(nil, level) { //nolint:staticcheck // slog's handlers take no context here
 		return
 	}

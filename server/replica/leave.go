@@ -18,6 +18,10 @@ import (
 // leaveTimeout bounds how long a departing process waits for the members to learn of the change.
 const leaveTimeout = 10 * time.Minute
 
+// ErrLeft matches the error of Run if the replica has stopped in good order, because a change of the members has
+// given its place to another key or address.
+var ErrLeft = errors.New("the replica has left its cluster")
+
 // RemovedError reports that a replica is no longer a member of its cluster.
 type RemovedError struct {
 	Index int
@@ -38,6 +42,9 @@ type departure struct {
 }
 
 func (d *departure) Unwrap() error { return d.error }
+
+// Is makes a departure match ErrLeft.
+func (d *departure) Is(target error) bool { return target == ErrLeft }
 
 // departureFrom returns why this process has no part in an epoch with the given configuration, or nil
 // if it has one.
@@ -109,8 +116,11 @@ func (r *Replica) finishLeaving(ctx context.Context) error {
 			r.log.Warn("cannot record that this replica has left", "err", err)
 		}
 	}
-	if _, removed := errors.AsType[*RemovedError](r.departure); removed && !r.leftBeforeStart {
+	if r.leftBeforeStart { // Starting it was a mistake.
+		return r.departure.error
+	}
+	if _, removed := errors.AsType[*RemovedError](r.departure); removed {
 		return nil
 	}
-	return r.departure.error
+	return r.departure
 }

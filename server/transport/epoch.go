@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/trust"
@@ -121,6 +122,10 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 	switch own := number(e.start); {
 	case t.leaving.Load():
 		return status.Errorf(codes.Unavailable, "replica %d has left the cluster", t.self)
+	case number(theirs) > t.o.Cluster.Cluster().Epoch() && e.start == nil && t.o.Config.ClusterState == config.Existing:
+		// This is how every replica begins that joins a running cluster, so it deserves no warning.
+		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d is still fetching the proofs "+
+			"of the epochs before", from, number(theirs), t.self)
 	case number(theirs) > t.o.Cluster.Cluster().Epoch():
 		return status.Errorf(codes.PermissionDenied, "replica %d claims to be in epoch %d, which replica %d cannot verify from epoch %d without the proofs in between", from, number(theirs), t.self, own)
 	case number(theirs) > own:
