@@ -163,3 +163,27 @@ func TestAReceiptNeedsFPlusOneOfTheVotersInTheFile(t *testing.T) {
 		}
 	}
 }
+
+func TestVerifySuspectsAnOldFile(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "ckpt_interval: 8")
+		keys := map[uint32]string{}
+		for i := range uint32(2) {
+			keys[i] = r.Keys[i] + ".next"
+			keyFile(t, keys[i])
+			r.want(t, exitOK, "member", "key", fmt.Sprint(i))
+		}
+		receipt := signedBy(t, r.Config.ClusterID, keys)
+		b := newTestbed(receipt)
+		b.want(t, exitFailed, "verify", "-", "-c", r.file)
+		wantAll(t, b.stderr.String(), "is not valid", "lacks the keys of epoch 1", "member list --write")
+
+		r.want(t, exitOK, "member", "list", "--write")
+		b = newTestbed(receipt)
+		b.want(t, exitOK, "verify", "-", "-c", r.file)
+		if got := b.stderr.String(); strings.Contains(got, "epoch") {
+			t.Errorf("with a current file, verify says %q", got)
+		}
+	})
+}

@@ -52,12 +52,24 @@ no keys.`,
 			}
 			signers, err := pbftclient.VerifyReceipt(cfg, r)
 			if err != nil {
-				return fmt.Errorf("%s is not valid: %w", args[0], err)
+				return fmt.Errorf("%s is not valid: %w%s", args[0], err, p.hintAtOtherKeys(cfg, r))
 			}
 			p.warnOfNewcomers(cfg, len(signers))
 			return p.print(describeReceipt(r, signers))
 		},
 	}
+}
+
+// hintAtOtherKeys returns advice for a receipt that may have failed only because the configuration is from another
+// time, or "". The epoch in a file cannot settle that, because --write updates the keys and not the epoch.
+func (p *program) hintAtOtherKeys(cfg *config.Config, r *pbftv1.Receipt) string {
+	mayDiffer := r.GetEpoch() > 0 || cfg.Epoch > 0 || cfg.Signed()
+	if !mayDiffer || !bytes.Equal(r.GetClusterId(), cfg.ClusterID[:]) {
+		return ""
+	}
+	return fmt.Sprintf("\neither the receipt is forged or damaged, or %s lacks the keys of epoch %d, in which it claims "+
+		"to have been signed\nif the file is older than the receipt, \"%s\" updates it; if it is newer, use a file from that time",
+		p.options.config, r.GetEpoch(), p.line("member", "list", "--write"))
 }
 
 // warnOfNewcomers warns if a receipt with so many signatures could rest on a replica without a vote that
