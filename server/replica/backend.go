@@ -31,8 +31,8 @@ func (b backend) Info() wire.ServerInfo {
 	}
 }
 
-// Accepts returns why requests are refused, nil while they are accepted. Requests that
-// arrive during a view change wait for the new view.
+// Accepts returns nil if the replica accepts requests, and otherwise the reason why it does not. Requests that arrive
+// during a view change are accepted, and wait for the new view.
 func (b backend) Accepts() error {
 	if err := b.ordering(); err != nil {
 		return err
@@ -40,7 +40,7 @@ func (b backend) Accepts() error {
 	return b.checkSpace()
 }
 
-// ordering returns why admitted requests are not ordered, nil while they are.
+// ordering returns nil if admitted requests can be ordered, and otherwise the reason why they cannot.
 func (r *Replica) ordering() error {
 	switch s, why := r.effectiveStatus(); s {
 	case message.Normal:
@@ -63,12 +63,13 @@ func (r *Replica) ordering() error {
 		return err
 	}
 	if up, q := r.connected(), r.quorum(); up < q && !r.isMoving() {
-		return fmt.Errorf("replica %d reaches %d of %d replicas, itself included; a quorum is %d", r.o.Index, up, len(r.members()), q)
+		return fmt.Errorf("replica %d reaches %d of %d replicas, itself included; a quorum is %d",
+			r.o.Index, up, len(r.members()), q)
 	}
 	return nil
 }
 
-// Ready returns why the replica is not ready, nil while it orders requests or would.
+// Ready returns nil if the replica is able to order requests, and otherwise the reason why it is not ready.
 func (b backend) Ready() error {
 	if b.stopping.Load() {
 		return fmt.Errorf("replica %d is stopping", b.o.Index)
@@ -80,12 +81,13 @@ func (b backend) Ready() error {
 		return err
 	}
 	if n, q := b.voters(), b.quorum(); n < q && !b.isMoving() {
-		return fmt.Errorf("replica %d knows %d of %d replicas that take part, itself included; a quorum is %d: look for learners (pbft status)", b.o.Index, n, len(b.members()), q)
+		return fmt.Errorf("replica %d knows %d of %d replicas that take part, itself included; a quorum is %d: "+
+			"look for learners (pbft status)", b.o.Index, n, len(b.members()), q)
 	}
 	return nil
 }
 
-// connected returns the number of members with a link, this one included.
+// connected returns the number of members that this replica has a link to, plus one for itself.
 func (r *Replica) connected() int {
 	up := 1
 	for _, p := range r.transport.Load().Peers() {
@@ -96,7 +98,7 @@ func (r *Replica) connected() int {
 	return up
 }
 
-// Submit queues a client's group for the core, if the replica serves and has enough disk space.
+// Submit queues a client's group for the core, unless the replica's state is in doubt or its disk is low.
 func (b backend) Submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
 	if b.checkSpace() != nil || b.withheld() != nil {
 		b.events.refuse(consensus.NotReady)
@@ -116,7 +118,7 @@ func (b backend) submit(g request.GroupView, src consensus.Source, admitted func
 	return consensus.OK
 }
 
-// RetryAfter returns when a client that was refused for overload should ask again.
+// RetryAfter returns how long a client that was refused because of overload should wait before it retries.
 func (b backend) RetryAfter() time.Duration {
 	if p := b.loopState.Load(); p != nil {
 		return time.Duration(p.info.RetryHint) * tick
@@ -124,7 +126,7 @@ func (b backend) RetryAfter() time.Duration {
 	return 0
 }
 
-// RoundTrip returns the time in which a quorum can answer, or 0 if it is unknown.
+// RoundTrip returns how long a quorum takes to answer, or 0 if that is unknown.
 func (b backend) RoundTrip() time.Duration {
 	if p := b.loopState.Load(); p != nil {
 		return time.Duration(p.info.RoundTrip) * tick
@@ -132,9 +134,9 @@ func (b backend) RoundTrip() time.Duration {
 	return 0
 }
 
-// RelayAll relays a group to every replica, so that all of them start a timer for it. It
-// was admitted before, but the core refuses it unless the client's rights were checked
-// after the last revocation.
+// RelayAll relays a group to every replica, so that all of them start a timer for it. Although the group was admitted
+// earlier, its client's rights are checked again, because the core refuses a group that was last checked before the
+// latest revocation.
 func (b backend) RelayAll(g request.GroupView) {
 	if known, err := b.auth.Admits(&g); err == nil {
 		b.submit(g, consensus.Source{Alone: true, Retry: true, Known: known}, nil)
@@ -148,7 +150,9 @@ func (b backend) FetchReplies(client string, session, number uint64) {
 }
 
 // Lookup returns this replica's own answer to FetchReplies.
-func (b backend) Lookup(ctx context.Context, client string, session, number uint64) (view, realSession uint64, res request.Result, err error) {
+func (b backend) Lookup(
+	ctx context.Context, client string, session, number uint64,
+) (view, realSession uint64, res request.Result, err error) {
 	type answer struct {
 		res  request.Result
 		real uint64
@@ -166,7 +170,7 @@ func (b backend) Lookup(ctx context.Context, client string, session, number uint
 	return b.view.Load(), a.real, a.res, err
 }
 
-// ClientInfo returns the window of a client as this replica has it.
+// ClientInfo returns a client's window of request numbers, as this replica knows it.
 func (b backend) ClientInfo(ctx context.Context, client string) (low, next, lastExecuted uint64, err error) {
 	type answer struct{ low, next, last uint64 }
 	a, err := askExecutor(ctx, b.exec, func(e *execution.Engine) (a answer) {
@@ -177,7 +181,7 @@ func (b backend) ClientInfo(ctx context.Context, client string) (low, next, last
 	return a.low, a.next, a.last, err
 }
 
-// Proofs returns a page of the proofs of the epochs after the given one.
+// Proofs returns one page of the proofs for the epochs after the given one.
 func (b backend) Proofs(after uint64) (proofs [][]byte, more bool) {
 	return b.known.Cluster().Chain().After(after).Page()
 }
@@ -196,7 +200,8 @@ func (b backend) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListL
 // Dump lists executed requests.
 func (b backend) Dump(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error) {
 	page, err := b.dumpPage(ctx, from, limitBytes)
-	// The last page should have every answered request. A replica that cannot catch up shows what it has.
+	// The last page should include every answered request, so catch up first. A replica that cannot catch up returns what
+	// it has.
 	if err == nil && page.GetNext() == 0 && b.CatchUp(ctx) == nil {
 		return b.dumpPage(ctx, from, limitBytes)
 	}
@@ -223,14 +228,15 @@ func (b backend) Complain() {
 
 // askLoop runs f on the event loop and returns its result.
 func askLoop[T any](ctx context.Context, r *Replica, f func() T) (answer T, err error) {
-	done := make(chan T, 1) // nobody may read a late answer
+	done := make(chan T, 1) // buffered, because the caller may have given up by then
 	if !r.inbox.put(driver.Item{From: driver.FromSelf, Run: func() { done <- f() }}) {
 		return answer, errStopping
 	}
 	return await(ctx, r, done)
 }
 
-// askExecutor runs f on the executor and returns its result, unless the replica must serve nothing.
+// askExecutor runs f on the executor and returns its result. While the replica withholds its state, it returns an error
+// instead.
 func askExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engine) T) (answer T, err error) {
 	var withheld error
 	answer, err = inspectExecutor(ctx, x, func(e *execution.Engine) (answer T) {
@@ -245,7 +251,8 @@ func askExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engi
 	return answer, withheld
 }
 
-// inspectExecutor is askExecutor for what an operator needs to diagnose a halted replica.
+// inspectExecutor is like askExecutor, but also runs f while the state is withheld. It is for the information that an
+// operator needs in order to diagnose a halted replica.
 func inspectExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engine) T) (answer T, err error) {
 	done := make(chan T, 1)
 	if !x.ask(x.Self, 0, func() { done <- f(x.Engine) }) {

@@ -14,10 +14,9 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// After the first start, the data directory and the cluster own the values that replicas share.
-// The configuration file may be older or newer than they are: it then only contributes local
-// settings and addresses. This file reads what the data directory knows, and package membership
-// combines the sources.
+// After the first start, the values that replicas share are owned by the data directory and the cluster. The
+// configuration file may be older or newer than those, in which case it contributes only local settings and addresses.
+// This file reads what the data directory knows, and package membership combines the sources.
 
 // resolveCluster sets r.cfg to the values that the replica's data began with, and r.known to the
 // cluster as far as the file and the data directory describe it. It reports whether there is data.
@@ -51,8 +50,8 @@ func (r *Replica) resolveCluster() (hasData bool, err error) {
 	return hasData, nil
 }
 
-// loadChain reads the proofs in the data directory. They can be fetched again, so damage does not
-// prevent a start.
+// loadChain reads the proofs in the data directory. They can be fetched again, so damage to them does not prevent the
+// replica from starting.
 func (r *Replica) loadChain() trust.Chain {
 	b, err := storage.ReadProofs(r.dir)
 	var chain trust.Chain
@@ -68,27 +67,30 @@ func (r *Replica) loadChain() trust.Chain {
 
 func (r *Replica) storeChain(chain trust.Chain) {
 	if err := storage.WriteProofs(r.dir, chain.Append(nil)); err != nil {
-		r.log.Error("cannot save the proofs of earlier epochs; after a restart this replica fetches them from the others", "err", err)
+		r.log.Error("cannot save the proofs of earlier epochs; after a restart this replica fetches them from the others",
+			"err", err)
 	}
 }
 
-// firstConfig returns the file with the values that the replicas agreed on when a data directory was
-// made. The log and the state in it say how they have changed since.
+// firstConfig returns the configuration in file, but with the agreed values that applied when the data directory was
+// created. The directory's log and state record how they have changed since. If the values cannot be combined with the
+// file, it returns file itself.
 func firstConfig(file *config.Config, agreed []config.Value) *config.Config {
 	if agreed == nil || slices.Equal(agreed, sorted(file.Agreed())) {
 		return file
 	}
 	first, err := file.WithShared(config.EncodeValues(agreed))
 	if err != nil {
-		return file // storage says what differs
+		return file // opening the storage will report the differences
 	}
-	if shared, err := config.ParseShared(file.ClusterID, config.EncodeValues(agreed)); err == nil && shared.Epoch > file.Epoch {
-		first.Epoch, first.Sealed = shared.Epoch, nil // the file is older than a seal
+	if shared, err := config.ParseShared(file.ClusterID, config.EncodeValues(agreed)); err == nil &&
+		shared.Epoch > file.Epoch {
+		first.Epoch, first.Sealed = shared.Epoch, nil // the file predates a seal
 	}
 	if !slices.Equal(agreed, sorted(first.Agreed())) {
 		return file
 	}
-	for i := range min(len(first.Nodes), len(file.Nodes)) { // the directory has no addresses
+	for i := range min(len(first.Nodes), len(file.Nodes)) { // the data directory does not record addresses
 		if n, own := &first.Nodes[i], file.Nodes[i]; !n.Removed && !own.Removed {
 			n.Host, n.Port, n.PeerPort = own.Host, own.Port, own.PeerPort
 		}
@@ -101,10 +103,11 @@ func sorted(values []config.Value) []config.Value {
 	return values
 }
 
-// errBlank says that a data directory was made with other values than the file has, and holds nothing.
+// errBlank reports that a data directory was created with values that differ from the file's, but holds no data.
 var errBlank = errors.New("the data directory is blank")
 
-// checkData is called once the log has been replayed, with the number of the saved state.
+// checkData checks the data directory against the configuration file, once the log has been replayed. saved is the
+// number of the saved state.
 func (r *Replica) checkData(at consensus.Position, saved uint64) error {
 	if start := r.core.EpochStart(); start != nil {
 		if err := r.known.Add(start); err != nil {
@@ -118,8 +121,8 @@ func (r *Replica) checkData(at consensus.Position, saved uint64) error {
 	return r.checkFile()
 }
 
-// reclaim gives a blank data directory the values of the file. The replica never took part with the
-// earlier ones, which may have been out of date or mistyped.
+// reclaim resets a blank data directory to the values in the configuration file. The replica never took part under the
+// earlier values, which may have been outdated or mistyped.
 func (r *Replica) reclaim() error {
 	r.cfg = r.file
 	if err := storage.Reclaim(r.dir, r.identity()); err != nil {
@@ -133,9 +136,9 @@ func (r *Replica) reclaim() error {
 
 // checkFile compares the configuration file with the cluster's values.
 //
-// Where administrators can change them, a difference only means that the file is older or newer than
-// the data. Elsewhere, somebody has edited the file and expects an effect, so the replica refuses to
-// start. So it does if the difference is one that no change of a running cluster can cause.
+// In a cluster whose administrators can change those values, a difference only means that the file is older or newer
+// than the data. In any other cluster, it means that someone has edited the file and expects an effect, so the replica
+// refuses to start. It also refuses if no change to a running cluster could have caused the difference.
 func (r *Replica) checkFile() error {
 	now, err := r.known.Cluster().Config(r.cfg)
 	if err != nil {
@@ -145,37 +148,42 @@ func (r *Replica) checkFile() error {
 	canChange := now.Signed() && file.Signed() && len(now.Nodes) > 1 &&
 		now.StateMachine == file.StateMachine && now.ClientWindow == file.ClientWindow
 	if r.cfg != file && now == r.cfg && !canChange && file.Epoch == now.Epoch {
-		return storage.Matches(r.dir, &storage.Identity{Cluster: r.cluster, Replica: r.o.Index, Incarnation: incarnation, Agreed: file.Agreed()})
+		return storage.Matches(r.dir,
+			&storage.Identity{Cluster: r.cluster, Replica: r.o.Index, Incarnation: incarnation, Agreed: file.Agreed()})
 	}
 	if now == file {
 		return nil
 	}
 	if names := file.Differs(config.EncodeValues(now.Shared())); len(names) > 0 {
-		r.log.Info("the configuration file is older or newer than this replica's data, and the cluster's values apply; change them with \"pbft member set\"", "differs", names)
+		r.log.Info("the configuration file is older or newer than this replica's data, and the cluster's values apply; "+
+			"change them with \"pbft member set\"", "differs", names)
 	}
 	return nil
 }
 
-// checkPlace refuses a start with an index that the file does not have.
+// checkPlace returns an error unless index is that of a current replica in the configuration file.
 func checkPlace(file *config.Config, index int) error {
-	const newerFile = "if the replica was added since the file was written, use the one that \"pbft member list --file\" prints"
+	const newerFile = "if the replica was added since the file was written, " +
+		"use the one that \"pbft member list --file\" prints"
 	switch {
 	case index < 0 || index >= len(file.Nodes):
-		return fmt.Errorf("replica index %d is out of range: the configuration has nodes 0 to %d; %s", index, len(file.Nodes)-1, newerFile)
+		return fmt.Errorf("replica index %d is out of range: the configuration has nodes 0 to %d; %s",
+			index, len(file.Nodes)-1, newerFile)
 	case file.Nodes[index].Removed:
 		return fmt.Errorf("replica %d was removed: nodes[%d] in the configuration says so; %s", index, index, newerFile)
 	}
 	return nil
 }
 
-// adoptClusterID uses the cluster id of the data directory, if this is the same cluster at other
-// addresses. The id is a hash of the addresses unless the configuration has one.
+// adoptClusterID switches to the data directory's cluster ID if the file describes the same cluster at different
+// addresses. That is needed because the ID is a hash of the addresses unless the configuration sets one.
 func (r *Replica) adoptClusterID() error {
 	id, err := storage.SameCluster(r.dir, r.file)
 	if err != nil || id == r.cluster {
 		return err
 	}
-	r.log.Warn("the id that follows from the addresses is not that of the data, which the cluster keeps; write it into the configuration, since a replica without data cannot know it",
+	r.log.Warn("the id that follows from the addresses is not that of the data, which the cluster keeps; "+
+		"write it into the configuration, since a replica without data cannot know it",
 		"cluster_id", crypto.Digest(id).Hex())
 	c := *r.file
 	c.ClusterID = id

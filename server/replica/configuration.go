@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Configuration returns the configuration of the present epoch, and the next one.
+// Configuration returns the configuration of the current epoch, and that of the next one if it has been ordered.
 func (b backend) Configuration(ctx context.Context) (*pbftv1.GetConfigurationResponse, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) *pbftv1.GetConfigurationResponse {
 		var now *message.Epoch
@@ -18,7 +18,8 @@ func (b backend) Configuration(ctx context.Context) (*pbftv1.GetConfigurationRes
 			now = &start.Epoch
 		}
 		out := &pbftv1.GetConfigurationResponse{ClusterId: b.cluster[:], Present: b.configuration(now)}
-		if next := e.LatestEpoch(); next != nil && next.Number > out.GetPresent().GetEpoch() { // the links to the others may not be ready yet
+		// An epoch counts as the next one until the event loop has entered it.
+		if next := e.LatestEpoch(); next != nil && next.Number > out.GetPresent().GetEpoch() {
 			out.Next = b.configuration(next)
 		}
 		return out
@@ -29,7 +30,7 @@ func (b backend) Configuration(ctx context.Context) (*pbftv1.GetConfigurationRes
 func (r *Replica) configuration(e *message.Epoch) *pbftv1.Configuration {
 	cfg, digest := r.cfg, r.cfg.Digest()
 	if e != nil && e.Settings != nil {
-		if next, err := config.ParseShared(r.cluster, e.Settings); err == nil { // execution has read them
+		if next, err := config.ParseShared(r.cluster, e.Settings); err == nil { // execution has already validated them
 			cfg, digest = next, r.cluster.ValueDigest(e.Settings)
 		}
 	}

@@ -18,7 +18,8 @@ type eventLoop struct {
 	r *Replica
 }
 
-// loop runs the event loop. Each iteration takes what the inbox has for it.
+// loop runs the event loop until the inbox is closed. Each iteration steps the waiting inputs through the core, and
+// then performs their effects together.
 func (r *Replica) loop() {
 	defer r.reportPanic()
 	clock := time.NewTicker(tick)
@@ -29,7 +30,7 @@ func (r *Replica) loop() {
 	}
 	l.tick(time.Now())
 	l.step(consensus.Input{Kind: consensus.InStart})
-	if r.loaded != nil { // the replica continues from the state and the log on its disk
+	if r.loaded != nil { // resume from the state and the log on disk
 		l.step(consensus.Input{Kind: consensus.InCheckpointReady, State: r.loaded})
 	}
 	r.replaying = []consensus.Exec{}
@@ -56,7 +57,7 @@ func (r *Replica) loop() {
 		}
 		began := time.Now()
 		select {
-		case now := <-clock.C: // the clock also ticks under load
+		case now := <-clock.C: // keep ticking even if the inbox is never empty
 			l.tick(now)
 		default:
 		}
@@ -70,8 +71,8 @@ func (r *Replica) loop() {
 	}
 }
 
-// reportPanic halts the replica after a panic, and logs the stack: a core whose state is
-// known to be wrong must not continue.
+// reportPanic recovers from a panic, logs the stack and halts the replica, because a core whose state is known to be
+// wrong must not continue. It must be deferred.
 func (r *Replica) reportPanic() {
 	if v := recover(); v != nil {
 		r.log.Error("the core failed", "panic", fmt.Sprint(v), "stack", string(debug.Stack()))
@@ -80,7 +81,7 @@ func (r *Replica) reportPanic() {
 	}
 }
 
-// perform ends an iteration.
+// perform ends an iteration: it publishes the core's verdict on the state, and then performs the effects.
 func (l *eventLoop) perform() {
 	l.r.judge()
 	l.Perform()
@@ -88,8 +89,8 @@ func (l *eventLoop) perform() {
 
 func (l *eventLoop) step(in consensus.Input) { l.Take(&driver.Item{From: driver.FromSelf, Input: in}) }
 
-// tick steps the core's clock: ticks since the start by the monotonic clock, and the wall
-// clock as data.
+// tick advances the core's clock. The tick count comes from the monotonic clock, and the wall-clock time is passed
+// along only as data.
 func (l *eventLoop) tick(now time.Time) {
 	info := l.r.core.Info()
 	l.r.publish(now, &info)
@@ -101,8 +102,9 @@ func (l *eventLoop) tick(now time.Time) {
 // env implements driver.Env.
 type env Replica
 
-// Persist reports whether the records are durable already; if not, InDurable follows. Without a
-// disk nothing is written: a replica that restarts has lost its votes and counts as faulty.
+// Persist hands records to the log writer, and reports whether they count as durable already. If not, InDurable
+// follows. Without a disk nothing is written, so a replica that restarts has lost its votes and counts as faulty until
+// it has rejoined.
 func (e *env) Persist(k consensus.PersistID, records []consensus.Record) bool {
 	e.commits.note(records)
 	if e.disk != nil {
@@ -133,7 +135,7 @@ func (e *env) Resend(s *consensus.Resend)   { e.exec.ask(e.exec.Resend(s)) }
 func (e *env) View(view uint64)             { (*Replica)(e).view.Store(view) }
 func (e *env) Refused(why consensus.Reason) { e.events.refuse(why) }
 func (e *env) Halt(why string)              { (*Replica)(e).halt(why) }
-func (e *env) Dead() bool                   { return false } // a process dies at once
+func (e *env) Dead() bool                   { return false } // only a simulated replica keeps running after its crash
 
 func (e *env) Serve(s *consensus.Serve) {
 	serve := *s
@@ -166,7 +168,8 @@ func (r *Replica) post(s consensus.Send) {
 	}
 }
 
-// sendToGateway sends a message to the gateway of a peer, if that can take it.
+// sendToGateway sends a message to a peer's gateway. It reports false if there is no link to the peer, or if the peer
+// runs a release that does not understand such messages.
 func (r *Replica) sendToGateway(to int, m message.Message) bool {
 	t := r.transport.Load()
 	if !t.Vouches(to) {
@@ -176,12 +179,12 @@ func (r *Replica) sendToGateway(to int, m message.Message) bool {
 	return true
 }
 
-// inbox is the event loop's queue for many goroutines: the reader of a peer that has
-// more than its share waiting blocks until the loop has taken some of it.
+// inbox is the event loop's queue, and is safe for concurrent use. The reader of a peer that has used up its share
+// blocks until the loop has taken some of that peer's items. mu guards queue, room and closed.
 type inbox struct {
 	mu     sync.Mutex
 	queue  *driver.Inbox
-	room   []*sync.Cond // by peer
+	room   []*sync.Cond // room wakes each peer's reader when there may be room again.
 	closed bool
 	bell   bell
 }
@@ -194,8 +197,8 @@ func newInbox(n int) *inbox {
 	return b
 }
 
-// put appends an item, after waiting for room if it is a peer's. It reports
-// false if the item was refused or the inbox is closed.
+// put appends an item. For an item from a peer, it first waits for room. It reports false if the item was refused or
+// the inbox is closed.
 func (b *inbox) put(it driver.Item) bool {
 	b.mu.Lock()
 	for it.From >= 0 && !b.closed && !b.queue.Room(it.From, it.Bytes) {
@@ -209,7 +212,7 @@ func (b *inbox) put(it driver.Item) bool {
 	return ok
 }
 
-// bell wakes the goroutine that receives from it. It has a buffer of one.
+// A bell wakes the goroutine that receives from it. It must have a buffer of one, so that a ring is never lost.
 type bell chan struct{}
 
 func (b bell) ring() {
@@ -219,7 +222,7 @@ func (b bell) ring() {
 	}
 }
 
-// grow makes room for the queues of n peers.
+// grow extends the inbox to n peers.
 func (b *inbox) grow(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -229,7 +232,7 @@ func (b *inbox) grow(n int) {
 	}
 }
 
-// take returns the items of an iteration, and goes on with the memory of spare.
+// take returns the items for one iteration. The inbox reuses the memory of spare for later items.
 func (b *inbox) take(spare []driver.Item) (items []driver.Item, closed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -259,16 +262,16 @@ func (b *inbox) waiting() driver.Waiting {
 // handler implements transport.Handler.
 type handler Replica
 
-// Receive takes a frame of a peer. State, replies and queries for them go to the executor
-// and the gateway, everything else to the core. It blocks while the peer's share of the
-// inbox is full.
+// Receive handles a frame from a peer. State transfer, replies, reads and vouchers go to the executor or the gateway,
+// and everything else goes to the core. It blocks while the peer's share of the inbox is full.
 func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.Message, bytes int) {
 	r := (*Replica)(h)
 	keep, work := msgs[:0], 0
 	var state []message.Message
 	var reads []*message.Read
 	put := func() {
-		r.inbox.put(driver.Item{From: int(from), Epoch: epoch, Bytes: bytes + len(keep)*driver.MessageCost, Work: work, Messages: keep})
+		r.inbox.put(driver.Item{From: int(from), Epoch: epoch, Bytes: bytes + len(keep)*driver.MessageCost,
+			Work: work, Messages: keep})
 		bytes, work, keep = 0, 0, keep[len(keep):]
 	}
 	for _, m := range msgs {
@@ -278,7 +281,7 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 		case *message.Manifest, *message.Nodes, *message.Piece:
 			state = append(state, m)
 		case *message.Reply:
-			m.Replica = from // the link is authenticated, the message is not
+			m.Replica = from // trust the authenticated link, not the field that the sender filled in
 			if slices.Contains(r.members(), int(from)) {
 				r.gateway.DeliverReply(m)
 			}
@@ -290,7 +293,7 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 			r.exec.ask(int(from), 0, func() { r.answerFetch(int(from), m.Client, m.Session, m.Number) })
 		default:
 			w := driver.Work(m)
-			if len(keep) > 0 && work+w > driver.PeerWork { // a large frame takes several iterations
+			if len(keep) > 0 && work+w > driver.PeerWork { // spread a large frame over several iterations
 				put()
 			}
 			keep, work = append(keep, m), work+w
@@ -305,12 +308,12 @@ func (h *handler) Receive(from message.ReplicaID, epoch uint64, msgs []message.M
 	}
 }
 
-// EpochBegan gives the core a peer's proof.
+// EpochBegan passes a peer's proof of a new epoch to the core.
 func (h *handler) EpochBegan(m *message.EpochStart) {
 	h.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InEpochStart, Epoch: m}})
 }
 
-// Connected makes both sides of a new link exchange their status.
+// Connected tells the gateway and the core about a new link, so that both sides exchange their status.
 func (h *handler) Connected(peer message.ReplicaID, up bool) {
 	if up {
 		h.gateway.Linked(int(peer))

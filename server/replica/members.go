@@ -17,9 +17,9 @@ import (
 	"github.com/pbft-go/pbft/server/transport"
 )
 
-// Members, their addresses and keys, and the agreed values change with an epoch, while the replica runs
-// (docs/protocol.md section 12). The core and the engine change by themselves. This file replaces the
-// links and reconfigures the public port.
+// The members, their addresses and keys, and the agreed values can change with each epoch while the replica is running
+// (docs/protocol.md section 12). The core and the engine switch over by themselves. This file replaces the links and
+// reconfigures the public port.
 
 // An epochConfig is the configuration of the epoch that the core is in.
 type epochConfig struct {
@@ -28,7 +28,7 @@ type epochConfig struct {
 	members  []int  // members lists the replicas that vote.
 }
 
-// config returns the configuration of the present epoch.
+// config returns the configuration of the current epoch.
 func (r *Replica) config() *config.Config { return r.epochConfig().cfg }
 
 func (r *Replica) members() []int { return r.epochConfig().members }
@@ -56,16 +56,17 @@ func membersOf(c *config.Config, e *message.Epoch) (members []int) {
 	return members
 }
 
-// leads reports whether this replica is the primary and orders requests.
+// leads reports whether this replica is the active primary of a cluster with more than one member.
 func (r *Replica) leads() bool {
 	all := r.members()
-	return len(all) > 1 && r.status.Load() == uint32(message.Normal) && all[protocol.Primary(r.view.Load(), len(all))] == r.o.Index
+	return len(all) > 1 && r.status.Load() == uint32(message.Normal) &&
+		all[protocol.Primary(r.view.Load(), len(all))] == r.o.Index
 }
 
 // reconfigure returns the core's configuration for an epoch's settings.
 //
-// The replica need not have that epoch's private key. It may only be passing through the epoch while it
-// replays its log, long after the key was destroyed. Without the key it has no links, and so never votes.
+// The replica need not have that epoch's private key, because it may merely be passing through the epoch as it replays
+// its log, long after the key was destroyed. Without the key it has no links, and so it never votes.
 func (r *Replica) reconfigure(settings []byte) (consensus.Config, error) {
 	cfg, err := r.cfg.WithShared(settings)
 	if err != nil {
@@ -93,8 +94,9 @@ func (r *Replica) useKey(c *consensus.Config, key ed25519.PrivateKey) {
 	}
 }
 
-// adoptEpoch takes the configuration of the epoch in which the core is, unless this process has no part
-// in it. m is nil for the epoch that the data began with. Only New and the event loop call it.
+// adoptEpoch switches to the configuration and key of the epoch that the core is in. If this process has no part in
+// that epoch, it returns a departure instead. m is nil for the epoch that the data began with. Only New and the event
+// loop call it.
 func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
 	next, epoch := r.first(), r.cfg.Epoch
 	if m != nil {
@@ -119,7 +121,8 @@ func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
 	switch {
 	case err == nil:
 	case r.mayBeLaterKey(key):
-		r.log.Warn("this replica's key is not that of its epoch, so it asks its peers for a later epoch", "epoch", epoch, "err", err)
+		r.log.Warn("this replica's key is not that of its epoch, so it asks its peers for a later epoch",
+			"epoch", epoch, "err", err)
 	default:
 		return nil, err
 	}
@@ -128,7 +131,7 @@ func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
 	return nil, nil
 }
 
-// newTransport returns the links of the present epoch.
+// newTransport creates a transport for the current epoch.
 func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport, error) {
 	cfg := r.config()
 	p := params(cfg)
@@ -139,7 +142,7 @@ func (r *Replica) newTransport(start *message.EpochStart) (*transport.Transport,
 	}, (*handler)(r))
 }
 
-// BeginEpoch moves links, callers and queues to an epoch.
+// BeginEpoch switches the links, the gateway and the queues to a new epoch.
 func (e *env) BeginEpoch(m *message.EpochStart) {
 	r := (*Replica)(e)
 	before := r.present.Load()
@@ -168,7 +171,8 @@ func (r *Replica) enterEpoch(m *message.EpochStart, before *epochConfig) error {
 	if bytes.Equal(now.settings, before.settings) {
 		return r.transport.Load().SetEpoch(m)
 	}
-	r.log.Info("the configuration has changed", "epoch", m.Number(), "replicas", now.cfg.Present(), "with_a_vote", len(now.members))
+	r.log.Info("the configuration has changed",
+		"epoch", m.Number(), "replicas", now.cfg.Present(), "with_a_vote", len(now.members))
 	next, err := r.newTransport(m)
 	if err != nil {
 		return err
@@ -179,7 +183,7 @@ func (r *Replica) enterEpoch(m *message.EpochStart, before *epochConfig) error {
 	return nil
 }
 
-// serveLinks accepts and dials links, until the transport is stopped.
+// serveLinks has a transport accept and dial links in the background, until it is stopped.
 func (r *Replica) serveLinks(t *transport.Transport) {
 	ln := r.peerPort.listener()
 	r.links.Go(func() {

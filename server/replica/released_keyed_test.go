@@ -224,7 +224,7 @@ func (c *keyedCluster) checkAnswers(receipts []*pbftv1.Receipt) {
 	}
 }
 
-// submit orders an operation of alice, whose grant is in the replayed part of the log.
+// submit orders an operation as alice, whose grant is in the replayed part of the log.
 func (c *keyedCluster) submit(number uint64, op, want string) {
 	c.t.Helper()
 	id := c.current.ClusterID
@@ -243,7 +243,7 @@ func (c *keyedCluster) submit(number uint64, op, want string) {
 	})
 }
 
-// verifyBackup reads the backup to its end, which proves it by the replicas' signatures.
+// verifyBackup reads the backup to its end, which verifies it against the replicas' signatures.
 func (c *keyedCluster) verifyBackup() {
 	f, err := os.Open(filepath.Join(c.dir, "backup.pbft"))
 	c.must(err)

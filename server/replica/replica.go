@@ -310,7 +310,7 @@ const flushTimeout = time.Second
 
 // Run serves until ctx ends or the replica is removed from its cluster, then stops gracefully and returns nil. It
 // returns an error if the replica had to halt, if its state is in doubt when it stops, or if this process can no longer
-// take part for another reason, such as a change of its address.
+// take part for another reason, such as a change of its address (see [ErrLeft]).
 func (r *Replica) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -20,31 +20,36 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// A backup begins a new cluster as a sealed state begins an epoch (seal.go): each replica has a
-// data directory with the state, and a quorum of votes for it is the first certificate. The new
-// cluster has an id of its own, so no vote, signature or digest of the old one counts in it.
+// A backup begins a new cluster in the same way as a sealed state begins an epoch (seal.go): each replica gets a data
+// directory with the state, and a quorum of votes for that state is the first certificate. The new cluster has its own
+// ID, so no vote, signature or digest from the old cluster is valid in it.
 
 // RestoreOptions are the arguments of Restore.
 type RestoreOptions struct {
-	Backup   io.Reader      // as "pbft backup" wrote it
-	From     *config.Config // of the cluster that the backup is of: its replicas' keys prove the state
-	Config   *config.Config // of the new cluster
-	KeyFiles map[int]string // by index, the replicas whose data to make, with the file of the private key where Config has keys
+	// Backup is a backup as written by "pbft backup".
+	Backup io.Reader
+	// From is a configuration of the cluster that was backed up. Its replicas' keys are used to verify the backup.
+	From *config.Config
+	// Config is the configuration of the new cluster.
+	Config *config.Config
+	// KeyFiles has an entry for the index of each replica to restore. The value names that replica's private key file, or
+	// is empty if Config lists no keys.
+	KeyFiles map[int]string
 }
 
-// Restored is what a new cluster begins with.
+// Restored describes the result of Restore.
 type Restored struct {
-	Of       crypto.ClusterID // the cluster of the backup, for the key former_ids
-	Backup   string           // describes it
-	Replicas []*Sealed        // by rising index
+	Of       crypto.ClusterID // Of is the ID of the cluster that was backed up, to list under former_ids.
+	Backup   string           // Backup describes the backup for the operator.
+	Replicas []*Sealed        // Replicas has an entry for each restored replica, in order of index.
 
 	// Differences has one sentence for each way in which the new configuration departs from the
 	// administrators, limits and versions in the backup.
 	Differences []string
 }
 
-// Restore makes the data directories with which replicas begin a new cluster out of a backup.
-// Each of them must be missing or empty, or hold only what an interrupted Restore has left.
+// Restore creates, from a backup, the data directories with which replicas begin a new cluster. Each directory must be
+// missing or empty, or contain only what an interrupted Restore left behind.
 func Restore(o RestoreOptions) (done *Restored, err error) {
 	in, err := backup.NewReader(o.Backup, o.From)
 	if err != nil {
@@ -72,7 +77,8 @@ func Restore(o RestoreOptions) (done *Restored, err error) {
 		if err := checkPlace(o.Config, i); err != nil {
 			return nil, err
 		}
-		r := &Replica{o: Options{Config: o.Config, Index: i, KeyFile: o.KeyFiles[i]}, cfg: o.Config, cluster: o.Config.ClusterID}
+		r := &Replica{o: Options{Config: o.Config, Index: i, KeyFile: o.KeyFiles[i]}, cfg: o.Config,
+			cluster: o.Config.ClusterID}
 		if err := r.readKey(); err != nil {
 			return nil, err
 		}
@@ -115,7 +121,8 @@ func checkNewCluster(next *config.Config, of *backup.Header) error {
 	window, machine := of.Setting("client_window"), of.Setting("state_machine")
 	switch {
 	case next.ClusterID == of.Cluster || next.Derived():
-		return errors.New("the new cluster needs an id of its own, or votes of another one could count in it: write cluster_id: and 64 random hexadecimal digits (openssl rand -hex 32)")
+		return errors.New("the new cluster needs an id of its own, or votes of another one could count in it: " +
+			"write cluster_id: and 64 random hexadecimal digits (openssl rand -hex 32)")
 	case next.Epoch == 0:
 		return errors.New("epoch is 0 in the new configuration, which begins without a state: write epoch: 1")
 	case next.Durability == config.Memory:
@@ -123,16 +130,18 @@ func checkNewCluster(next *config.Config, of *backup.Header) error {
 	case next.StateMachine != machine:
 		return fmt.Errorf("state_machine is %s in the new configuration, and %s in the backup", next.StateMachine, machine)
 	case strconv.Itoa(next.ClientWindow) != window:
-		return fmt.Errorf("client_window is %d in the new configuration, and %s in the backup: it cannot change, since the state depends on it", next.ClientWindow, window)
+		return fmt.Errorf("client_window is %d in the new configuration, and %s in the backup: "+
+			"it cannot change, since the state depends on it", next.ClientWindow, window)
 	}
 	return nil
 }
 
-// compareSettings compares a new configuration with old, the latest settings in a backup.
-// Operators may have good reasons for a difference, such as a lost administrator's key, so most are
-// only described. It refuses those that would undo what the old cluster had answered.
+// compareSettings compares a new configuration with old, the latest settings in a backup. Operators may have good
+// reasons for a difference, such as the loss of an administrator's key, so most differences are only described. Those
+// that would undo something that the old cluster had confirmed are errors.
 func compareSettings(next, old *config.Config, of *backup.Header) (differences []string, err error) {
-	const lowered = "%s is %d in the new configuration, and %d in the backup: a version cannot be lowered, so write \"%[1]s: %[3]d\""
+	const lowered = "%s is %d in the new configuration, and %d in the backup: " +
+		"a version cannot be lowered, so write \"%[1]s: %[3]d\""
 	switch {
 	case next.RulesVersion < old.RulesVersion:
 		return nil, fmt.Errorf(lowered, rules.RulesVersionName, next.RulesVersion, old.RulesVersion)
@@ -142,7 +151,8 @@ func compareSettings(next, old *config.Config, of *backup.Header) (differences [
 	note := func(format string, args ...any) { differences = append(differences, fmt.Sprintf(format, args...)) }
 	for _, key := range next.Admins {
 		if of.Withdrawn(key) {
-			return nil, fmt.Errorf("the new configuration has the administrator %s, who was removed before the backup: delete that key from admins; \"pbft member set\" can add it again later", key)
+			return nil, fmt.Errorf("the new configuration has the administrator %s, who was removed before the backup: "+
+				"delete that key from admins; \"pbft member set\" can add it again later", key)
 		}
 		if !slices.Contains(old.Admins, key) {
 			note("the new configuration has the administrator %s, who is not in the backup", key)
@@ -153,7 +163,8 @@ func compareSettings(next, old *config.Config, of *backup.Header) (differences [
 			note("the new configuration lacks the backup's administrator %s", key)
 		}
 	}
-	if quorum := max(next.AdminQuorum, 1); quorum != old.AdminQuorum { // It is absent from the agreed values while it is 1.
+	// The quorum is compared separately, because the agreed values omit it when it is 1.
+	if quorum := max(next.AdminQuorum, 1); quorum != old.AdminQuorum {
 		note("%s is %d in the new configuration, and %d in the backup", rules.AdminQuorumName, quorum, old.AdminQuorum)
 	}
 	for _, v := range backup.Limits(next.Agreed()) {
@@ -169,20 +180,21 @@ func compareSettings(next, old *config.Config, of *backup.Header) (differences [
 		}
 	}
 	if !slices.Contains(next.FormerIDs, of.Cluster) {
-		note("former_ids in the new configuration lacks %s, so clients that repeat a request will not recognize their old one", crypto.Digest(of.Cluster).Hex())
+		note("former_ids in the new configuration lacks %s, "+
+			"so clients that repeat a request will not recognize their old one", crypto.Digest(of.Cluster).Hex())
 	}
 	return differences, nil
 }
 
-// anyVersion stands in for the application during a restore. It gets no operations, so it suits
+// anyVersion stands in for the application during a restore. It never receives an operation, so it can claim to support
 // every version.
 type anyVersion struct{ noApplication }
 
 // MaxVersion implements statemachine.Versioned.
 func (anyVersion) MaxVersion() uint64 { return math.MaxUint64 }
 
-// writeState makes a data directory with the state of the backup, as one of the new cluster.
-// old holds the latest settings in the backup.
+// writeState creates a data directory for the new cluster with the state from the backup. old holds the latest settings
+// in the backup.
 func (r *Replica) writeState(dir string, in *backup.Reader, old *config.Config) (err error) {
 	var failed error
 	store, err := storage.Open(storage.Options{
@@ -216,7 +228,7 @@ func (r *Replica) writeState(dir string, in *backup.Reader, old *config.Config) 
 	return executeNull(e, r, &in.Header.State)
 }
 
-// adopt fills an empty engine from a backup, all of which is verified then.
+// adopt fills an empty engine from a backup. If it succeeds, the whole backup has been verified.
 func adopt(e *execution.Engine, in *backup.Reader) error {
 	a := e.Adopt()
 	for {
@@ -234,13 +246,14 @@ func adopt(e *execution.Engine, in *backup.Reader) error {
 	}
 }
 
-// executeNull executes null batches up to the next checkpoint of the new cluster, and saves that.
+// executeNull executes null batches up to the next checkpoint of the new cluster, and saves the resulting state.
 func executeNull(e *execution.Engine, r *Replica, s *message.State) error {
 	interval := uint64(r.cfg.CheckpointInterval)
 	end := (s.N/interval + 1) * interval
 	e.RequireSave(end)
 	for n := s.N + 1; n <= end; n++ {
-		e.Execute(&consensus.Exec{Epoch: r.cfg.Epoch, N: n, TimeUS: s.LastTimeUS, Digest: r.cluster.NullDigest(r.cfg.Epoch, n), Checkpoint: n == end})
+		e.Execute(&consensus.Exec{Epoch: r.cfg.Epoch, N: n, TimeUS: s.LastTimeUS,
+			Digest: r.cluster.NullDigest(r.cfg.Epoch, n), Checkpoint: n == end})
 	}
 	return save(e, end)
 }
