@@ -8,18 +8,18 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Header describes a batch. The view is not in it: a batch keeps its digest
-// when a later view proposes it again.
+// Header describes a batch. It does not include the view, so that a batch keeps its digest when a later view proposes
+// it again.
 type Header struct {
 	Epoch      uint64
-	N          uint64
-	WallUS     int64  // proposer's clock, microseconds since 1970
-	Count      uint32 // requests
-	Bytes      uint32 // length of the body
+	N          uint64 // N is the sequence number.
+	WallUS     int64  // WallUS is the proposer's clock, in microseconds since 1970.
+	Count      uint32 // Count is the number of requests.
+	Bytes      uint32 // Bytes is the length of the body.
 	GroupsRoot crypto.Digest
 }
 
-// Append appends the canonical bytes.
+// Append appends the header's canonical encoding to b.
 func (h *Header) Append(b []byte) []byte {
 	b = crypto.AppendU64(b, h.Epoch)
 	b = crypto.AppendU64(b, h.N)
@@ -29,41 +29,48 @@ func (h *Header) Append(b []byte) []byte {
 	return append(b, h.GroupsRoot[:]...)
 }
 
-// ReadHeader decodes what Append encoded.
+// ReadHeader decodes a header that was encoded by [Header.Append].
 func ReadHeader(r *crypto.Reader) Header {
-	return Header{Epoch: r.U64(), N: r.U64(), WallUS: int64(r.U64()), Count: r.U32(), Bytes: r.U32(), GroupsRoot: r.Digest()}
+	return Header{
+		Epoch: r.U64(), N: r.U64(), WallUS: int64(r.U64()), Count: r.U32(), Bytes: r.U32(), GroupsRoot: r.Digest(),
+	}
 }
 
-// Digest is the batch digest, H(batch || header).
+// Digest returns the batch digest, H(batch || header).
 func (h *Header) Digest(c crypto.ClusterID) crypto.Digest {
 	var buf [80]byte
 	return c.Hash(crypto.TagBatch, h.Append(buf[:0]))
 }
 
-// Batch is a header with its body, from ParseBatch or NewBatch: header and body are
-// consistent, and every group is well-formed.
+// Batch is a header together with its body. Batches come from [ParseBatch] or [NewBatch], which guarantee that the
+// header matches the body and that every group is well-formed.
 type Batch struct {
 	Header Header
 	Digest crypto.Digest
 	Body   []byte
-	Groups []request.GroupView // in order; alias Body
+	Groups []request.GroupView // Groups lists the groups in order. They point into Body.
 }
 
-// Limits bound a batch. They are part of the epoch's configuration.
+// Limits determines which batches are valid. The limits are part of the epoch's configuration.
 type Limits struct {
-	MaxBatch      int  // requests
-	MaxBatchBytes int  // bytes of the body
-	Signed        bool // clients have keys, and sign their groups
-	Past          bool // the batch was executed already, perhaps in an epoch with other rules for clients
+	// MaxBatch is the maximum number of requests in a batch.
+	MaxBatch int
+	// MaxBatchBytes is the maximum size of the body, in bytes.
+	MaxBatchBytes int
+	// Signed is set if clients have keys and sign their groups.
+	Signed bool
+	// Past is set for a batch that has already been executed. Its groups are not passed to [CheckGroup], because its epoch
+	// may have had different rules for clients.
+	Past bool
 }
 
-// MaxSignedGroups bounds the groups of a batch that have signatures: verifying so many
-// takes some 30 ms.
+// MaxSignedGroups is the maximum number of groups in a batch when clients sign them. Verifying that many signatures
+// takes about 30 ms.
 const MaxSignedGroups = 1024
 
-// ParseBatch decodes a received body and checks rules 5 and 6 for accepting a
-// pre-prepare: header and body agree, the root matches the groups as received, sizes
-// are within limits, and all groups are valid.
+// ParseBatch decodes a received body and checks rules 5 and 6 for accepting a pre-prepare (docs/protocol.md 3.3): the
+// header matches the body, the root matches the groups as received, the sizes are within the limits, and every group is
+// valid.
 func ParseBatch(c crypto.ClusterID, lim Limits, h Header, body []byte) (*Batch, error) {
 	if len(body) > lim.MaxBatchBytes {
 		return nil, fmt.Errorf("batch %d: body of %d bytes, the most allowed is %d", h.N, len(body), lim.MaxBatchBytes)
@@ -76,7 +83,8 @@ func ParseBatch(c crypto.ClusterID, lim Limits, h Header, body []byte) (*Batch, 
 		return nil, fmt.Errorf("batch %d: %w", h.N, err)
 	}
 	if count > lim.MaxBatch || count != int(h.Count) {
-		return nil, fmt.Errorf("batch %d: %d requests, header says %d, the most allowed is %d", h.N, count, h.Count, lim.MaxBatch)
+		return nil, fmt.Errorf("batch %d: %d requests, header says %d, the most allowed is %d",
+			h.N, count, h.Count, lim.MaxBatch)
 	}
 	if root := groupsRoot(c, groups); root != h.GroupsRoot {
 		return nil, fmt.Errorf("batch %d: groups hash to %s, header says %s", h.N, root, h.GroupsRoot)
@@ -84,8 +92,8 @@ func ParseBatch(c crypto.ClusterID, lim Limits, h Header, body []byte) (*Batch, 
 	return &Batch{Header: h, Digest: h.Digest(c), Body: body, Groups: groups}, nil
 }
 
-// minGroupBytes is the size of the smallest group in a body: its length, an
-// one-letter client, session, count, one empty request, no signature, origin.
+// minGroupBytes is the size of the smallest possible group in a body. The terms are its length, a one-letter client ID,
+// the session, the request count, one empty request, an empty signature and the origin.
 const minGroupBytes = 4 + 5 + 8 + 4 + 25 + 4 + 2
 
 func parseBody(body []byte, lim Limits) (groups []request.GroupView, count int, err error) {
@@ -112,7 +120,7 @@ func parseBody(body []byte, lim Limits) (groups []request.GroupView, count int, 
 	return groups, count, r.Done()
 }
 
-// BodySize returns the size of a body with this group alone.
+// BodySize returns the size in bytes of a body that contains only g.
 func BodySize(g *request.GroupView) int { return 4 + 4 + len(g.Raw) }
 
 // NewBatch builds a batch from copies of the groups. It sets h.Count, h.Bytes and h.GroupsRoot.

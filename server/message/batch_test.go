@@ -29,7 +29,7 @@ func TestBatchSurvivesTheWire(t *testing.T) {
 	}
 }
 
-// A batch must not change with the buffers that its groups came in.
+// A batch must not change when the buffers that held its groups are reused.
 func TestNewBatchCopiesItsGroups(t *testing.T) {
 	groups := testGroups()
 	b := NewBatch(testCluster, Header{N: 1}, groups)
@@ -87,11 +87,17 @@ func TestParseBatchRefuses(t *testing.T) {
 		{"too many requests", nil, Limits{MaxBatch: 2, MaxBatchBytes: 1 << 20}, nil, "the most allowed is 2"},
 		{"too many bytes", nil, Limits{MaxBatch: 100, MaxBatchBytes: 64}, nil, "the most allowed is 64"},
 		{"no body at all", nil, testLimits, func(b *Batch) { b.Body, b.Header.Bytes = nil, 0 }, "batch 9"},
-		{"more groups than fit", nil, testLimits, func(b *Batch) { binary.BigEndian.PutUint32(b.Body, 1<<32-1) }, "4294967295 groups do not fit"},
+		{
+			"more groups than fit", nil, testLimits, func(b *Batch) { binary.BigEndian.PutUint32(b.Body, 1<<32-1) },
+			"4294967295 groups do not fit",
+		},
 		{"fewer groups than there are", nil, testLimits, func(b *Batch) { binary.BigEndian.PutUint32(b.Body, 1) }, "batch 9"},
 		{"more groups than there are", nil, testLimits, func(b *Batch) { binary.BigEndian.PutUint32(b.Body, 3) }, "batch 9"},
 		{"an invalid group", nil, testLimits, func(b *Batch) { body(b, make([]byte, 60)) }, "client id"},
-		{"a length beyond the end", nil, testLimits, func(b *Batch) { binary.BigEndian.PutUint32(b.Body[4:], 1<<31) }, "batch 9"},
+		{
+			"a length beyond the end", nil, testLimits, func(b *Batch) { binary.BigEndian.PutUint32(b.Body[4:], 1<<31) },
+			"batch 9",
+		},
 		{"a kind that is not served", requests(request.KindRead, "c"), testLimits, nil, "of kind 2"},
 		{"the administrator's name", requests(request.KindOperation, request.AdminClient), testLimits, nil, "reserved"},
 		{"a member's name", requests(request.KindOperation, "member/1"), testLimits, nil, "reserved"},
@@ -121,7 +127,7 @@ func FuzzParseBatch(f *testing.F) {
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff}, uint32(1))
 	f.Fuzz(func(t *testing.T, body []byte, count uint32) {
 		h := Header{N: 1, Count: count, Bytes: uint32(len(body))}
-		// With the root of whatever parses the rest of the checks is reached.
+		// Use the correct root whenever the body parses, so that the remaining checks are reached.
 		groups, _, err := parseBody(body, Limits{})
 		if err == nil {
 			h.GroupsRoot = groupsRoot(testCluster, groups)

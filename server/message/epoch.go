@@ -9,36 +9,43 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Epoch describes an epoch that began while the cluster ran, because replicas that had lost their
-// votes rejoined, or the members or agreed values changed (docs/protocol.md section 12). It is part of
-// the replicated state.
+// Epoch describes an epoch that began while the cluster was running, either because replicas rejoined after losing
+// their votes or because the members or agreed values changed (docs/protocol.md section 12). It is part of the
+// replicated state. A nil *Epoch stands for the epoch that began with the configuration file.
 type Epoch struct {
-	Number   uint64
-	Boundary uint64        // the last batch of the epoch before
-	Config   crypto.Digest // of the agreed values
-	Replicas []Incarnation // by index
-	Settings []byte        // the members' addresses and keys, and the agreed values; nil: those of the configuration file
+	Number uint64
+	// Boundary is the sequence number of the previous epoch's last batch.
+	Boundary uint64
+	// Config is the digest of the agreed values.
+	Config crypto.Digest
+	// Replicas holds each replica's incarnation, by index.
+	Replicas []Incarnation
+	// Settings encodes the members' addresses and keys and the agreed values. If it is nil, those in the configuration
+	// file apply.
+	Settings []byte
 }
 
-// Incarnation is a replica from an empty disk to the loss of it.
+// Incarnation identifies one lifetime of a replica's data, from starting with an empty disk until losing that disk.
 type Incarnation struct {
-	Number uint32 // is in whatever the replica signs; the first one is 1; 0: this replica does not vote
-	// Nonce is chosen at random by the replica, which keeps it on its disk; 0: the first
-	// incarnation. Numbers do not suffice: a replica that loses its disk twice, and hears of the
-	// first loss late, would ask for the same number again.
-	Nonce   uint64
-	BeganUS int64 // time of the batch in which it was ordered; see rules.PauseIsOver
+	// Number is included in everything that the replica signs, and starts at 1. Zero means that the replica does not vote.
+	Number uint32
+	// Nonce is a random value that the replica chooses and keeps on its disk. It is 0 for the first incarnation. Number
+	// alone is not enough: a replica that loses its disk twice, and learns of the first loss late, would ask for the same
+	// number again.
+	Nonce uint64
+	// BeganUS is the time of the batch that ordered this incarnation, in microseconds since 1970. See rules.PauseIsOver.
+	BeganUS int64
 }
 
 const (
 	epochHead        = 8 + 8 + 32 + 4
 	incarnationBytes = 4 + 8 + 8
 
-	// withSettings is added to the number of replicas if settings follow them.
+	// withSettings is a flag in the encoded number of replicas. It is set if settings follow the replicas.
 	withSettings = 1 << 31
 )
 
-// Append appends the canonical bytes.
+// Append appends the epoch's canonical encoding to b.
 func (e *Epoch) Append(b []byte) []byte {
 	b = crypto.AppendU64(b, e.Number)
 	b = crypto.AppendU64(b, e.Boundary)
@@ -59,7 +66,7 @@ func (e *Epoch) Append(b []byte) []byte {
 	return b
 }
 
-// ReadEpoch decodes what Append encoded.
+// ReadEpoch decodes an epoch that was encoded by [Epoch.Append].
 func ReadEpoch(r *crypto.Reader) (e Epoch, err error) {
 	e = Epoch{Number: r.U64(), Boundary: r.U64(), Config: r.Digest()}
 	count := r.U32()
@@ -73,13 +80,14 @@ func ReadEpoch(r *crypto.Reader) (e Epoch, err error) {
 	if count != n {
 		e.Settings = append([]byte{}, r.Bytes()...)
 		if len(e.Settings) > request.MaxSettings {
-			return e, fmt.Errorf("epoch %d: settings of %d bytes, allowed are %d", e.Number, len(e.Settings), request.MaxSettings)
+			return e, fmt.Errorf("epoch %d: settings of %d bytes, allowed are %d",
+				e.Number, len(e.Settings), request.MaxSettings)
 		}
 	}
 	return e, r.Err()
 }
 
-// AppendEpoch appends an epoch that may be missing.
+// AppendEpoch appends an optional epoch to b: a byte that says whether e is non-nil, and then its encoding if it is.
 func AppendEpoch(b []byte, e *Epoch) []byte {
 	if e == nil {
 		return append(b, 0)
@@ -87,7 +95,7 @@ func AppendEpoch(b []byte, e *Epoch) []byte {
 	return e.Append(append(b, 1))
 }
 
-// ReadOptionalEpoch decodes what AppendEpoch encoded.
+// ReadOptionalEpoch decodes an optional epoch that was encoded by [AppendEpoch].
 func ReadOptionalEpoch(r *crypto.Reader) (*Epoch, error) {
 	switch r.U8() {
 	case 0:
@@ -99,8 +107,8 @@ func ReadOptionalEpoch(r *crypto.Reader) (*Epoch, error) {
 	return nil, errors.New("epoch: neither there nor missing")
 }
 
-// ConfigDigest returns what a checkpoint says about the configuration of an epoch. An epoch that
-// began with the configuration file is nil, and has the digest of the file's agreed values.
+// ConfigDigest returns the digest by which a checkpoint identifies the epoch's configuration. If e is nil, the epoch
+// began with the configuration file, and the result is file, the digest of that file's agreed values.
 func (e *Epoch) ConfigDigest(c crypto.ClusterID, file crypto.Digest) crypto.Digest {
 	if e == nil {
 		return file
@@ -108,7 +116,7 @@ func (e *Epoch) ConfigDigest(c crypto.ClusterID, file crypto.Digest) crypto.Dige
 	return c.Hash(crypto.TagConfig, e.Append(nil))
 }
 
-// Incarnation returns the present incarnation of a replica.
+// Incarnation returns a replica's incarnation in this epoch.
 func (e *Epoch) Incarnation(replica int) Incarnation {
 	switch {
 	case e == nil:

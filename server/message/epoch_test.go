@@ -9,9 +9,10 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-var testFile = crypto.Digest{7} // digest of the agreed values
+var testFile = crypto.Digest{7} // testFile is the digest of the configuration file's agreed values.
 
-// testEpochStart returns the proof that epoch number began after n, in which replica 1 has rejoined.
+// testEpochStart returns the proof that the epoch with the given number began after batch n, because replica 1
+// rejoined.
 func testEpochStart(before *Epoch, number, n uint64) *EpochStart {
 	e := Epoch{Number: number, Boundary: n, Config: testFile}
 	for i := range 4 {
@@ -19,12 +20,13 @@ func testEpochStart(before *Epoch, number, n uint64) *EpochStart {
 	}
 	e.Replicas[1] = Incarnation{Number: e.Replicas[1].Number + 1, Nonce: number * 100, BeganUS: 5}
 	m := &EpochStart{Before: before, Epoch: e, State: State{Epoch: number - 1, N: n}}
-	m.State.ConfigDigest, m.State.NextConfigDigest = before.ConfigDigest(testCluster, testFile), e.ConfigDigest(testCluster, testFile)
+	m.State.ConfigDigest, m.State.NextConfigDigest = before.ConfigDigest(testCluster, testFile),
+		e.ConfigDigest(testCluster, testFile)
 	m.certify(0, 2, 3)
 	return m
 }
 
-// certify has these replicas sign the state.
+// certify replaces the certificate with one signed by the given replicas.
 func (m *EpochStart) certify(replicas ...int) {
 	m.Certificate = Certificate{}
 	for _, i := range replicas {
@@ -76,12 +78,15 @@ func TestSection12_AnEpochIsProvenByTheReplicasOfTheOneBefore(t *testing.T) {
 
 func TestSection12_AFalseProofOfAnEpochIsRefused(t *testing.T) {
 	for want, change := range map[string]func(m *EpochStart){
-		"2 votes":                            func(m *EpochStart) { m.certify(0, 3) },
-		"certificate of its boundary":        func(m *EpochStart) { m.Certificate = Certificate{} },
-		"names another one":                  func(m *EpochStart) { m.Epoch.Replicas[1].Nonce++ },
-		"does not follow the state":          func(m *EpochStart) { m.Epoch.Number++ },
-		"not that of the boundary":           func(m *EpochStart) { m.State.LastTimeUS++ },
-		"another configuration":              func(m *EpochStart) { m.Before = &Epoch{Replicas: make([]Incarnation, 4)}; m.certify(0, 2, 3) },
+		"2 votes":                     func(m *EpochStart) { m.certify(0, 3) },
+		"certificate of its boundary": func(m *EpochStart) { m.Certificate = Certificate{} },
+		"names another one":           func(m *EpochStart) { m.Epoch.Replicas[1].Nonce++ },
+		"does not follow the state":   func(m *EpochStart) { m.Epoch.Number++ },
+		"not that of the boundary":    func(m *EpochStart) { m.State.LastTimeUS++ },
+		"another configuration": func(m *EpochStart) {
+			m.Before = &Epoch{Replicas: make([]Incarnation, 4)}
+			m.certify(0, 2, 3)
+		},
 		"it has 3 replicas, its settings 4":  func(m *EpochStart) { m.Epoch.Replicas = m.Epoch.Replicas[:3] },
 		"replica 2: signature":               func(m *EpochStart) { m.Certificate.Votes[1].Signature[0]++ },
 		"does not follow the state at 64 of": func(m *EpochStart) { m.Epoch.Config[0]++ },
@@ -94,7 +99,7 @@ func TestSection12_AFalseProofOfAnEpochIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzReadEpochStart: the proof comes from replicas that may be faulty.
+// FuzzReadEpochStart fuzzes the decoding and verification of proofs, which may come from faulty replicas.
 func FuzzReadEpochStart(f *testing.F) {
 	f.Add(testEpochStart(nil, 1, 64).Append(nil))
 	f.Add(changed(nil, 1, 64, "0123456", 0, 1, 2).Append(nil))
@@ -111,7 +116,8 @@ func FuzzReadEpochStart(f *testing.F) {
 	})
 }
 
-// settling makes an epoch one with other settings: the indexes of the replicas that have a key.
+// settling lets v parse toy settings, which have one character for each replica: '-' if it was removed, and anything
+// else if it has a key. The settings "file" stand for the original four replicas.
 func settling(v *Verifier) *Verifier {
 	v.Settle = func(settings []byte) (Params, error) {
 		p := Params{Cluster: testCluster, N: len(settings), Window: v.Window, ConfigDigest: testCluster.ValueDigest(settings)}
@@ -131,7 +137,7 @@ func settling(v *Verifier) *Verifier {
 	return v
 }
 
-// changed returns the proof that an epoch with other settings follows the one before.
+// changed returns the proof that an epoch with new settings follows the epoch before.
 func changed(before *Epoch, number, n uint64, settings string, signers ...int) *EpochStart {
 	e := Epoch{Number: number, Boundary: n, Config: testCluster.ValueDigest([]byte(settings)), Settings: []byte(settings)}
 	for _, has := range settings {
@@ -142,7 +148,8 @@ func changed(before *Epoch, number, n uint64, settings string, signers ...int) *
 		e.Replicas = append(e.Replicas, now)
 	}
 	m := &EpochStart{Before: before, Epoch: e, State: State{Epoch: number - 1, N: n}}
-	m.State.ConfigDigest, m.State.NextConfigDigest = before.ConfigDigest(testCluster, testFile), e.ConfigDigest(testCluster, testFile)
+	m.State.ConfigDigest, m.State.NextConfigDigest = before.ConfigDigest(testCluster, testFile),
+		e.ConfigDigest(testCluster, testFile)
 	if m.NeedsFile() {
 		m.File = []byte("file")
 	}
@@ -174,7 +181,7 @@ func TestSection12_AnEpochWithOtherMembers(t *testing.T) {
 	if last.Quorum != 4 || !last.Members[0].Mute {
 		t.Errorf("six replicas: %+v", last)
 	}
-	// Who knows the first four only cannot tell whether the seven are members.
+	// A verifier that knows only the first four replicas cannot tell whether the seven are members.
 	if _, err := settling(epochVerifier()).EpochStart(second); !errors.Is(err, ErrStrangers) {
 		t.Errorf("a proof by unknown members: %v", err)
 	}

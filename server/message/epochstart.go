@@ -10,25 +10,27 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// EpochStart proves that an epoch began: a quorum of the epoch before has certified the state at
-// its boundary, which names the next epoch. Whoever knows the members of the epoch before can verify it.
+// EpochStart proves that an epoch has begun: a quorum of the previous epoch has certified the state at the boundary,
+// and that state names the new epoch. Anyone who knows the members of the previous epoch can verify the proof.
 type EpochStart struct {
-	Before      *Epoch // nil: that of the configuration file
+	// Before is the previous epoch, or nil if that one began with the configuration file.
+	Before      *Epoch
 	Epoch       Epoch
-	State       State // at the boundary
+	State       State // State is the state at the boundary.
 	Certificate Certificate
-	// File has the settings of the configuration file, if this is the first epoch with others: a new
-	// member has another file.
+	// File holds the settings of the original configuration file, if this is the first epoch to change them. A member that
+	// joins later needs them, because its own file is different.
 	File []byte
 }
 
 // Number returns the number of the epoch that begins.
 func (m *EpochStart) Number() uint64 { return m.Epoch.Number }
 
-// NeedsFile reports whether File is needed.
+// NeedsFile reports whether the proof must include File, which is the case for the first epoch with settings of its
+// own.
 func (m *EpochStart) NeedsFile() bool { return m.Epoch.Settings != nil && m.Before.settings() == nil }
 
-// Append appends the canonical bytes, for the log and for peers.
+// Append appends the proof's canonical encoding to b. The log and messages to peers both use it.
 func (m *EpochStart) Append(b []byte) []byte {
 	b = m.appendContent(b)
 	b = crypto.AppendU32(b, uint32(len(m.Certificate.Votes)))
@@ -49,12 +51,13 @@ func (m *EpochStart) appendContent(b []byte) []byte {
 	return m.State.Append(b)
 }
 
-// Digest identifies what is proven. Two proofs of it may have the votes of different replicas.
+// Digest identifies what m proves. It leaves out the certificate, because two proofs of the same epoch may carry the
+// votes of different replicas.
 func (m *EpochStart) Digest(c crypto.ClusterID) crypto.Digest {
 	return c.Hash(crypto.TagConfig, m.appendContent(nil))
 }
 
-// ReadEpochStart decodes what Append encoded.
+// ReadEpochStart decodes a proof that was encoded by [EpochStart.Append].
 func ReadEpochStart(r *crypto.Reader) (*EpochStart, error) {
 	m := &EpochStart{}
 	var err error
@@ -67,7 +70,8 @@ func ReadEpochStart(r *crypto.Reader) (*EpochStart, error) {
 	m.State = ReadState(r)
 	n := r.U32()
 	if r.Err() == nil && n > protocol.MaxReplicas {
-		return nil, fmt.Errorf("epoch %d: certificate of %d votes, there are at most %d replicas", m.Epoch.Number, n, protocol.MaxReplicas)
+		return nil, fmt.Errorf("epoch %d: certificate of %d votes, there are at most %d replicas",
+			m.Epoch.Number, n, protocol.MaxReplicas)
 	}
 	for i := uint32(0); i < n && r.Err() == nil; i++ {
 		v, err := ReadCheckpoint(r)
@@ -80,17 +84,19 @@ func ReadEpochStart(r *crypto.Reader) (*EpochStart, error) {
 		m.File = append([]byte{}, r.Bytes()...)
 	}
 	if len(m.File) > request.MaxSettings {
-		return nil, fmt.Errorf("epoch %d: settings of %d bytes, allowed are %d", m.Epoch.Number, len(m.File), request.MaxSettings)
+		return nil, fmt.Errorf("epoch %d: settings of %d bytes, allowed are %d",
+			m.Epoch.Number, len(m.File), request.MaxSettings)
 	}
 	return m, r.Err()
 }
 
-// ErrStrangers is the error for a proof by members that the verifier does not know: more than one epoch
-// with other members began. The proof is valid if a correct replica vouches for its content.
+// ErrStrangers means that a proof was signed by members that the verifier does not know, because the members or their
+// settings changed between the verifier's epoch and the one that signed the proof. Such a proof is valid if a correct
+// replica vouches for its content.
 var ErrStrangers = errors.New("the members that certified it are not those that this replica knows")
 
-// EpochStart verifies a proof that an epoch began, and returns the verifier for it. It returns one with
-// ErrStrangers, too. v may be that of any earlier epoch.
+// EpochStart verifies the proof that an epoch has begun, and returns the verifier for that epoch. If the error is
+// [ErrStrangers], it returns the verifier as well. v may belong to any earlier epoch.
 func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
 	s := &m.State
 	fail := func(format string, args ...any) (*Verifier, error) {
@@ -113,7 +119,8 @@ func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
 		return fail("it does not follow the state at %d of epoch %d", s.N, s.Epoch)
 	case first.N != s.N || first.Boundary != s.N || first.Digest != CheckpointDigest(v.Cluster, s):
 		return fail("its certificate is not that of the boundary %d", s.N)
-	case s.ConfigDigest != m.Before.ConfigDigest(v.Cluster, before.Config) || m.Before != nil && m.Before.Config != before.Config:
+	case s.ConfigDigest != m.Before.ConfigDigest(v.Cluster, before.Config) ||
+		m.Before != nil && m.Before.Config != before.Config:
 		return fail("the state at %d has another configuration than the epoch before", s.N)
 	case s.NextConfigDigest != m.Epoch.ConfigDigest(v.Cluster, next.Config):
 		return fail("the state at %d names another one", s.N)
@@ -122,14 +129,15 @@ func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
 		return fail("%w", err)
 	}
 	next.before, next.first = before, *first
-	if before.Config != v.Config || !slices.EqualFunc(before.Members, v.Members, func(a, b Member) bool { return a.Mute == b.Mute }) {
+	if before.Config != v.Config ||
+		!slices.EqualFunc(before.Members, v.Members, func(a, b Member) bool { return a.Mute == b.Mute }) {
 		return next, fmt.Errorf("epoch %d: %w", m.Epoch.Number, ErrStrangers)
 	}
 	return next, nil
 }
 
-// of returns the verifier of another epoch. Its settings are those of e, or else those of the
-// configuration file: v's own, unless file has others.
+// of returns the verifier for another epoch. It takes the settings from e if e has any, otherwise from file if that is
+// not nil, and otherwise from v.
 func (v *Verifier) of(number uint64, e *Epoch, file []byte) (*Verifier, error) {
 	other := *v
 	other.Epoch, other.before, other.first = number, nil, Checkpoint{}
@@ -160,7 +168,7 @@ func (v *Verifier) of(number uint64, e *Epoch, file []byte) (*Verifier, error) {
 	return &other, nil
 }
 
-// adopt takes the values that replicas agree on.
+// adopt copies the agreed values and the members' keys from p.
 func (v *Verifier) adopt(p *Params) {
 	v.Config, v.Window, v.PerNumber = p.ConfigDigest, p.Window, protocol.M*p.N+1
 	v.Members = make([]Member, p.N)
@@ -169,7 +177,7 @@ func (v *Verifier) adopt(p *Params) {
 	}
 }
 
-// NewVerifier returns the verifier for the epoch of the configuration file.
+// NewVerifier returns the verifier for the epoch that began with the configuration file.
 func NewVerifier(p *Params) *Verifier {
 	v := &Verifier{Cluster: p.Cluster, Epoch: p.Epoch, Quorum: protocol.Quorum(len(p.Members(nil))), Settle: p.Settle}
 	v.adopt(p)

@@ -5,7 +5,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// The tests' cluster: four replicas of epoch 1, each of incarnation 0.
+// The test cluster has four replicas in epoch 1, each with incarnation 0.
 const (
 	testEpoch    = 1
 	testReplicas = 4
@@ -36,8 +36,14 @@ func operation(number uint64, op string) request.Request {
 
 func testGroups() []request.GroupView {
 	return []request.GroupView{
-		view(request.Group{Client: "alice", Session: 5, Origin: 1, Requests: []request.Request{operation(1, "put k v"), operation(2, "get k")}}),
-		view(request.Group{Client: "bob", Session: 1 << 63, Signature: make([]byte, crypto.SignatureSize), Requests: []request.Request{operation(7, "")}}),
+		view(request.Group{
+			Client: "alice", Session: 5, Origin: 1,
+			Requests: []request.Request{operation(1, "put k v"), operation(2, "get k")},
+		}),
+		view(request.Group{
+			Client: "bob", Session: 1 << 63, Signature: make([]byte, crypto.SignatureSize),
+			Requests: []request.Request{operation(7, "")},
+		}),
 	}
 }
 
@@ -56,10 +62,12 @@ func signNewView(m *NewView) *NewView {
 	return m
 }
 
-// testCertificate holds the votes of replicas 0, 1 and 3.
+// testCertificate returns a certificate for n with the votes of replicas 0, 1 and 3.
 func testCertificate(n uint64) (c Certificate) {
 	for _, i := range []ReplicaID{0, 1, 3} {
-		c.Votes = append(c.Votes, sign(&Checkpoint{Epoch: testEpoch, Replica: i, N: n, Digest: digestOf("state"), Boundary: 1 << 20}))
+		c.Votes = append(c.Votes, sign(&Checkpoint{
+			Epoch: testEpoch, Replica: i, N: n, Digest: digestOf("state"), Boundary: 1 << 20,
+		}))
 	}
 	return c
 }

@@ -1,8 +1,19 @@
-// Package message defines the protocol's messages as plain structs, their canonical
-// encoding, and the checks that need no state.
+// Package message defines the protocol's messages as plain structs, together with their canonical encodings and the
+// checks that need no replica state. It is an implementation detail of the server, and its API may change.
 //
-// The transport has decoded a message, identified its sender and verified its
-// signatures, including nested ones, before it reaches the core.
+// By the time a message reaches the consensus core, the transport has decoded it, identified its sender and verified
+// its signatures, including nested ones.
+//
+// The files are:
+//   - message.go: the messages for ordering, view changes, repair and state transfer
+//   - batch.go: batches and their headers
+//   - validity.go: the checks on a client's group of requests
+//   - signed.go: the bytes that replicas sign, and the [Verifier]
+//   - sets.go: the checks on the sets P and Q of a view change
+//   - epoch.go, epochstart.go: epochs, and the proof that one has begun
+//   - params.go: the values that all replicas of an epoch share
+//   - pace.go: the message that backups use to detect a slow primary
+//   - voucher.go: the messages that gateways exchange for clients with a single connection
 package message
 
 import (
@@ -10,19 +21,19 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Version of the wire and of all canonical bytes.
+// Version is the version of the wire format and of all canonical encodings.
 const Version = 1
 
 // ReplicaID is a replica's position in the configuration.
 type ReplicaID uint16
 
-// Message is one of the message structs below, by pointer.
+// Message is a pointer to one of this package's message structs.
 type Message interface{ message() }
 
 // PrePrepare proposes a batch for Header.N in View.
 type PrePrepare struct {
 	View  uint64
-	Batch *Batch // nil if the proposal was invalid
+	Batch *Batch // Batch is nil if the proposal was invalid.
 }
 
 // Prepare is the first vote: the sender accepted Digest at N in View.
@@ -37,22 +48,22 @@ type Commit struct {
 	Digest  crypto.Digest
 }
 
-// Checkpoint is a signed vote for the state after N.
+// Checkpoint is a signed vote for the state after batch N.
 type Checkpoint struct {
 	Epoch       uint64
 	Replica     ReplicaID
 	Incarnation uint32
 	N           uint64
 	Digest      crypto.Digest
-	Boundary    uint64 // last number of the epoch if known at N, else 0
+	Boundary    uint64 // Boundary is the epoch's last sequence number if that is known at N, and otherwise 0.
 	Signature   [crypto.SignatureSize]byte
 }
 
-// Certificate proves a stable checkpoint: a quorum of equal votes of distinct replicas, sorted by
+// Certificate proves that a checkpoint is stable. It holds a quorum of matching votes from distinct replicas, sorted by
 // replica. The zero value is the certificate of checkpoint 0, the genesis state.
 type Certificate struct{ Votes []Checkpoint }
 
-// N returns the certified sequence number, 0 for genesis.
+// N returns the certified sequence number, which is 0 for the genesis state.
 func (c *Certificate) N() uint64 {
 	if len(c.Votes) == 0 {
 		return 0
@@ -60,7 +71,7 @@ func (c *Certificate) N() uint64 {
 	return c.Votes[0].N
 }
 
-// PQ is one entry of the sets P and Q.
+// PQ is an entry in the set P (prepared batches) or Q (pre-prepared batches) of a view change.
 type PQ struct {
 	N      uint64
 	Digest crypto.Digest
@@ -73,9 +84,10 @@ type ViewChange struct {
 	Replica     ReplicaID
 	Incarnation uint32
 	NewView     uint64
+	// H is the sender's last stable checkpoint, which Certificate proves.
 	H           uint64
 	Certificate Certificate
-	P, Q        []PQ // sorted by N, then Digest
+	P, Q        []PQ // P and Q are sorted by N, then by Digest.
 	Signature   [crypto.SignatureSize]byte
 }
 
@@ -91,73 +103,84 @@ type NewView struct {
 	Replica        ReplicaID
 	Incarnation    uint32
 	View           uint64
-	ViewChanges    []ViewChangeRef // sorted by Replica
+	ViewChanges    []ViewChangeRef // ViewChanges is sorted by Replica.
 	DecisionDigest crypto.Digest
 	Signature      [crypto.SignatureSize]byte
 }
 
-// ReplicaStatus is the extent to which a replica takes part, numbered as on the wire.
+// ReplicaStatus says how a replica currently takes part in the protocol. The values are those used on the wire.
 type ReplicaStatus uint8
 
 // Values of ReplicaStatus.
 const (
-	Starting ReplicaStatus = 1 // started without data, asks the others whether it ever voted
-	Normal   ReplicaStatus = 2 // votes in its view
-	Changing ReplicaStatus = 3 // in a view change
-	Learner  ReplicaStatus = 4 // lost its votes: follows without voting
-	Halted   ReplicaStatus = 5 // stopped after it detected an inconsistency
+	Starting ReplicaStatus = 1 // It started without data, and is asking the others whether it has ever voted.
+	Normal   ReplicaStatus = 2 // It votes in its current view.
+	Changing ReplicaStatus = 3 // It is in a view change.
+	Learner  ReplicaStatus = 4 // It has no vote at the moment, and only follows the others.
+	Halted   ReplicaStatus = 5 // It has stopped after detecting an inconsistency.
 )
 
-// String returns the status as logs show it.
+// String returns the name of the status as it appears in logs.
 func (s ReplicaStatus) String() string {
 	return [...]string{"unknown", "starting", "normal", "changing", "learner", "halted"}[min(int(s), 5)%6]
 }
 
-// StatusSpan is how many numbers above LastCommitted a Status describes.
+// StatusSpan is how many sequence numbers above LastCommitted a Status describes.
 const StatusSpan = 64
 
-// Status reports the sender's position to a peer. Bit i of the bitmaps and entry i of
-// Accepted refer to number LastCommitted+1+i.
+// Status reports the sender's progress to a peer. Bit i of HasBody, Prepared and Committed, and entry i of Accepted,
+// refer to sequence number LastCommitted+1+i.
 type Status struct {
-	View              uint64
-	Status            ReplicaStatus
-	VCView            uint64
-	H                 uint64
-	LastExecuted      uint64
-	LastCommitted     uint64
-	HasBody           uint64
-	Prepared          uint64
-	Committed         uint64
-	Accepted          []uint64 // first 8 bytes of the digests, 0 if none; at most StatusSpan
-	ViewChanges       uint64   // bitmap by replica
-	HasNewView        bool
-	SeenYou           bool // the sender has seen a vote of the receiver, in this epoch or an earlier one
-	HighestVote       PQ   // the highest one of the receiver; zero if none
+	View   uint64
+	Status ReplicaStatus
+	// VCView is the highest view for which the sender has sent a view change.
+	VCView uint64
+	// H is the sender's last stable checkpoint.
+	H             uint64
+	LastExecuted  uint64
+	LastCommitted uint64
+	HasBody       uint64
+	Prepared      uint64
+	Committed     uint64
+	// Accepted holds the first 8 bytes of each accepted digest, or 0 where none was accepted. It has at most StatusSpan
+	// entries.
+	Accepted []uint64
+	// ViewChanges has a bit for each replica whose view change for VCView the sender holds.
+	ViewChanges uint64
+	HasNewView  bool
+	// SeenYou is set if the sender has seen a vote from the receiver, in this epoch or an earlier one.
+	SeenYou bool
+	// HighestVote is the receiver's highest vote that the sender knows of, or zero if there is none.
+	HighestVote       PQ
 	HighestViewChange uint64
-	WantStatus        bool // the receiver should answer with a Status
-	Probe             bool // to the primary: propose something
-	Rejoins           bool // the sender executes requests to rejoin
+	// WantStatus asks the receiver to answer with its own Status.
+	WantStatus bool
+	// Probe asks the primary to propose a batch, even an empty one.
+	Probe bool
+	// Rejoins is set if the sender executes requests to rejoin.
+	Rejoins bool
 
-	// Stamp is the sender's tick plus one. It is 0 in earlier releases, which do not understand Pace either.
+	// Stamp is the sender's current tick plus one. Earlier releases, which do not understand Pace either, send 0.
 	Stamp uint64
-	// Echo is the receiver's last Stamp plus the ticks since it arrived, or 0.
+	// Echo is the last Stamp from the receiver plus the ticks since it arrived, or 0. It measures the round trip.
 	Echo uint64
 }
 
 // Relay forwards a client's group.
 type Relay struct {
 	Group  request.GroupView
-	Watch  bool // forward it to the primary, and start a timer for it
-	Answer bool // POST the reply if the request was executed already
+	Watch  bool // Watch asks the receiver to forward the group to the primary and to start a timer for it.
+	Answer bool // Answer asks the receiver to POST the reply if it has already executed the request.
 
-	// Known is the batch up to which the receiver knew the client's rights. It is not sent.
+	// Known is the last batch whose changes to client rights the receiver knew when it admitted the group. The receiver
+	// sets it; it is not sent.
 	Known uint64
 }
 
 // MaxFetch is the largest number of digests in a FetchBody.
 const MaxFetch = 64
 
-// FetchBody requests bodies by digest, at most MaxFetch.
+// FetchBody requests up to MaxFetch batch bodies by digest.
 type FetchBody struct{ Digests []crypto.Digest }
 
 // Body answers FetchBody.
@@ -169,10 +192,10 @@ type FetchViewChange struct {
 	View uint64
 }
 
-// FetchCommitted requests commit notifications for From to To.
+// FetchCommitted requests commit notifications for the sequence numbers From to To.
 type FetchCommitted struct{ From, To uint64 }
 
-// NDigest is a number and the batch digest that was committed there.
+// NDigest is a sequence number and the digest of the batch that was committed at it.
 type NDigest struct {
 	N      uint64
 	Digest crypto.Digest
@@ -187,49 +210,52 @@ type Committed struct{ Entries []NDigest }
 // FetchCertificate requests the latest stable certificate.
 type FetchCertificate struct{ Epoch uint64 }
 
-// StableCertificate carries a certificate.
+// StableCertificate carries the certificate of a stable checkpoint.
 type StableCertificate struct{ Certificate Certificate }
 
-// Component is a part of the replicated state, numbered as on the wire.
+// Component identifies a part of the replicated state. The values are those used on the wire.
 type Component uint8
 
 // The components that are transferred in pieces.
 const (
-	Application Component = 1 // buckets of keys and values
-	Clients     Component = 2 // the client table, by client id
-	History     Component = 3 // the peaks of the history's Merkle tree, a single piece
+	// Application is the application's keys and values, in buckets.
+	Application Component = 1
+	// Clients is the client table, sorted by client ID.
+	Clients Component = 2
+	// History is the peaks of the history's Merkle tree, in a single piece.
+	History Component = 3
 
-	// Configuration is the present epoch and the next one, a single piece. A state has it only if a
-	// replica has rejoined.
+	// Configuration is the current epoch and the next one, in a single piece. It is needed only if they do not follow from
+	// the configuration file.
 	Configuration Component = 4
 )
 
-// FetchManifest requests the description of the state that the certificate of N with Digest proves.
+// FetchManifest requests the description of the certified state that has sequence number N and the given Digest.
 type FetchManifest struct {
 	N      uint64
 	Digest crypto.Digest
 }
 
-// Manifest answers FetchManifest with the preimage of the digest. If its number is
-// another one, the sender only has that state.
+// Manifest answers FetchManifest with the preimage of the digest. If State.N is not the requested number, the sender
+// does not have the requested state and offers this one instead.
 type Manifest struct {
 	State State
-	// Differences reports whether the sender reads the fields Prints and Since of queries. An older
-	// version would refuse those that are too long for it.
+	// Differences is set if the sender understands the Prints and Since fields of queries. An older version would reject
+	// queries that these fields make too long.
 	Differences bool
 }
 
 // MaxIndexes is the largest number of indexes in a FetchNodes or FetchPieces.
 const MaxIndexes = 256
 
-// FetchNodes requests digests: of the children of 1 to MaxIndexes nodes in a level of the
-// application's Merkle tree, or of chunk Indexes[0] of the clients.
+// FetchNodes requests digests. For the application, they are the digests of the children of 1 to MaxIndexes nodes on
+// one level of its Merkle tree. For the client table, they are those of chunk Indexes[0].
 type FetchNodes struct {
 	N         uint64
 	Component Component
 	Level     uint32
 	Indexes   []uint32
-	Prints    []byte // the first two bytes of each digest that the sender has, or empty
+	Prints    []byte // Prints holds the first two bytes of each of the sender's own digests, or is empty.
 }
 
 // MaxNodes is the largest number of digests in a Nodes.
@@ -240,36 +266,41 @@ type Nodes struct {
 	N         uint64
 	Component Component
 	Level     uint32
-	First     uint32 // the first index requested
-	Digests   []crypto.Digest
-	Same      []byte   // bitmap of the digests that begin as Prints says, and are left out; empty: none
-	Indexes   []uint32 // those requested, unless they are consecutive
+	// First is the first of the requested indexes.
+	First   uint32
+	Digests []crypto.Digest
+	// Same is a bitmap of the digests that match Prints and are therefore left out. If it is empty, none is left out.
+	Same []byte
+	// Indexes repeats the requested indexes, unless they are consecutive.
+	Indexes []uint32
 }
 
 // MaxPrints is the largest number of bytes in FetchPieces.Prints.
 const MaxPrints = 64 << 10
 
-// FetchPieces requests pieces by index, 1 to MaxIndexes, the first one starting at Offset.
+// FetchPieces requests 1 to MaxIndexes pieces by index. Offset is the position at which to start in the first piece.
 type FetchPieces struct {
 	N         uint64
 	Component Component
 	Indexes   []uint32
 	Offset    uint64
-	Prints    []byte // what the sender has of each bucket (merkle.AppendPrints), or empty
-	Since     uint64 // the batch up to which it has the clients' outcomes, or 0
+	// Prints describes what the sender already has of each bucket (see merkle.AppendPrints), or is empty.
+	Prints []byte
+	// Since is the batch up to which the sender already has the clients' outcomes, or 0.
+	Since uint64
 }
 
 // MaxFragment is the largest number of bytes in a Piece.
 const MaxFragment = 256 << 10
 
-// Piece is a fragment of a piece that has Size bytes.
+// Piece carries the fragment at Offset of a piece whose total length is Size bytes.
 type Piece struct {
 	N            uint64
 	Component    Component
 	Index        uint32
 	Offset, Size uint64
 	Data         []byte
-	Difference   bool // Data is only what the receiver lacks
+	Difference   bool // Difference is set if Data holds only what the receiver lacks.
 }
 
 // FetchReply requests the outcome of one request. Session 0 means any session.
@@ -279,8 +310,8 @@ type FetchReply struct {
 	Session uint64
 }
 
-// Reply is the outcome of one request as its sender executed it. It never enters the
-// core: the gateway of the replica that waits for it counts replies.
+// Reply is the outcome of one request, as executed by the sender. It never enters the consensus core: replies are
+// counted by the gateway of the replica that is waiting for the outcome.
 type Reply struct {
 	View    uint64
 	Client  string

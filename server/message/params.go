@@ -6,47 +6,58 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// Params are the values that all replicas of an epoch share: they determine which messages a
-// replica accepts and what it executes. package config reads them from pbft.yaml, and its
-// Digest covers them, so that replicas notice a difference when they connect.
+// Params holds the values that all replicas of an epoch share. They determine which messages a replica accepts and what
+// it executes. Package config reads them from pbft.yaml, and its digest covers them, so replicas notice any difference
+// when they connect.
 type Params struct {
 	Cluster crypto.ClusterID
 	Epoch   uint64
-	N       int // replicas by index, some of which may not vote, or have been removed
+	// N is the number of replica indexes, including those of replicas that do not vote or have been removed.
+	N int
 
-	// Keys has the replicas' public keys by index; nil: the replica was removed.
+	// Keys holds the replicas' public keys, by index. The key of a removed replica is nil.
 	Keys []crypto.PublicKey
 
-	Interval     uint64 // K, batches between checkpoints
-	Window       uint64 // L, a multiple of K, at least 2K
-	Limits       Limits
-	WindowBytes  int // fresh bodies per view above h
-	ClientWindow int // W, request numbers per client, a multiple of 64
+	// Interval is K, the number of batches between checkpoints.
+	Interval uint64
+	// Window is L, the number of sequence numbers in the log window. It is a multiple of K, and at least 2K.
+	Window uint64
+	Limits Limits
+	// WindowBytes limits the total size of the bodies that are newly proposed in one view above the stable checkpoint.
+	WindowBytes int
+	// ClientWindow is W, the number of request numbers in each client's window. It is a multiple of 64.
+	ClientWindow int
 
-	MaxCachedResult int                           // bytes of the largest result in the client table
-	ReplyBytes      int                           // bytes of results per client in the client table
-	MaxClients      int                           // clients in the client table
-	MaxStateBytes   int                           // bytes of the application's keys and values; 0: no bound
-	Admins          [][ed25519.PublicKeySize]byte // that may grant rights from the beginning
+	// MaxCachedResult is the size in bytes of the largest result that the client table keeps.
+	MaxCachedResult int
+	// ReplyBytes is the number of bytes of results that the client table keeps for each client.
+	ReplyBytes int
+	// MaxClients is the maximum number of clients in the client table.
+	MaxClients int
+	// MaxStateBytes limits the total size of the application's keys and values. Zero means no limit.
+	MaxStateBytes int
+	// Admins holds the public keys of the administrators, who may grant rights without first being granted any.
+	Admins [][ed25519.PublicKeySize]byte
 
 	// AdminQuorum is the number of distinct Admins who must approve a change or a grant. Zero means 1.
 	AdminQuorum int
 
-	// RulesVersion and AppVersion are the agreed versions of the service's execution rules and of the
-	// application's.
+	// RulesVersion and AppVersion are the agreed versions of the service's execution rules and of the application.
 	RulesVersion, AppVersion uint64
 
-	RejoinPauseUS int64 // between two incarnations of one replica, at least
+	// RejoinPauseUS is the minimum time between two incarnations of the same replica, in microseconds.
+	RejoinPauseUS int64
 
-	ConfigDigest crypto.Digest // of all values
+	// ConfigDigest is the digest of all agreed values.
+	ConfigDigest crypto.Digest
 
-	// Settle returns the values that follow from the settings of an epoch. It is nil if they cannot
-	// change, and its results at all replicas must be equal.
+	// Settle parses the settings of an epoch and returns the resulting Params. It must give the same result on every
+	// replica. It is nil if the settings cannot change.
 	Settle func(settings []byte) (Params, error)
 }
 
-// Members returns the indexes of the replicas that vote in an epoch. In that of the configuration file,
-// which is nil, all do that were not removed.
+// Members returns the indexes of the replicas that vote in epoch e. If e is nil, which stands for the epoch of the
+// configuration file, every replica votes unless it has been removed.
 func (p *Params) Members(e *Epoch) []int {
 	members := make([]int, 0, p.N)
 	for i := range p.N {

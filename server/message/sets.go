@@ -6,10 +6,10 @@ import (
 	"fmt"
 )
 
-// CheckSets validates the sets P and Q of a view change (section 3.7): all entries are
-// in the window and of lower views, each number has at most one entry in P and
-// perNumber in Q, and each entry of P is covered by one of Q. It does not check
-// signature and certificate. A view change that fails is ignored: its sender is faulty.
+// CheckSets validates the sets P and Q of a view change (docs/protocol.md 3.7). Every entry must lie in the window and
+// belong to an earlier view, each sequence number may have at most one entry in P and perNumber entries in Q, and each
+// entry of P must be covered by one of Q. CheckSets does not verify the signature or the certificate. A view change
+// that fails these checks comes from a faulty replica and is ignored.
 func (m *ViewChange) CheckSets(window uint64, perNumber int) error {
 	if m.NewView == 0 {
 		return fmt.Errorf("view change of replica %d: to view 0, which needs none", m.Replica)
@@ -23,27 +23,31 @@ func (m *ViewChange) CheckSets(window uint64, perNumber int) error {
 			q = q[1:]
 		}
 		if len(q) == 0 || order(q[0], p) != 0 || q[0].View < p.View {
-			return fmt.Errorf("view change of replica %d: prepared %s at %d in view %d, but not pre-prepared it there", m.Replica, p.Digest, p.N, p.View)
+			return fmt.Errorf("view change of replica %d: prepared %s at %d in view %d, but not pre-prepared it there",
+				m.Replica, p.Digest, p.N, p.View)
 		}
 	}
 	return nil
 }
 
-// checkSet validates one set; what is its name.
+// checkSet validates one of the two sets. Its errors refer to the set as what.
 func (m *ViewChange) checkSet(what string, set []PQ, window uint64, perNumber int) error {
-	at := 0 // entries at the current number
+	at := 0 // at counts the entries with the current sequence number.
 	for i, e := range set {
 		if i > 0 && order(set[i-1], e) >= 0 {
-			return fmt.Errorf("view change of replica %d: %s is not sorted, or holds an entry twice, at %d", m.Replica, what, e.N)
+			return fmt.Errorf("view change of replica %d: %s is not sorted, or holds an entry twice, at %d",
+				m.Replica, what, e.N)
 		}
 		if at++; i == 0 || set[i-1].N != e.N {
 			at = 1
 		}
 		switch {
 		case e.N <= m.H || e.N-m.H > window:
-			return fmt.Errorf("view change of replica %d: %s has an entry at %d, allowed are %d to %d", m.Replica, what, e.N, m.H+1, m.H+window)
+			return fmt.Errorf("view change of replica %d: %s has an entry at %d, allowed are %d to %d",
+				m.Replica, what, e.N, m.H+1, m.H+window)
 		case e.View >= m.NewView:
-			return fmt.Errorf("view change of replica %d: %s has an entry of view %d, asked for is %d", m.Replica, what, e.View, m.NewView)
+			return fmt.Errorf("view change of replica %d: %s has an entry of view %d, asked for is %d",
+				m.Replica, what, e.View, m.NewView)
 		case at > perNumber:
 			return fmt.Errorf("view change of replica %d: %s has more than %d entries at %d", m.Replica, what, perNumber, e.N)
 		}
@@ -51,7 +55,7 @@ func (m *ViewChange) checkSet(what string, set []PQ, window uint64, perNumber in
 	return nil
 }
 
-// order compares two entries by number, then digest.
+// order compares two entries by sequence number, then by digest.
 func order(a, b PQ) int {
 	return cmp.Or(cmp.Compare(a.N, b.N), bytes.Compare(a.Digest[:], b.Digest[:]))
 }

@@ -6,13 +6,13 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// CheckpointDigest is the digest of a state: of its components' roots and of the values
-// that the next batch depends on.
+// CheckpointDigest returns the digest of a state. It covers the roots of the state's components and the values that the
+// next batch depends on.
 func CheckpointDigest(c crypto.ClusterID, s *State) crypto.Digest {
 	return c.Hash(crypto.TagCheckpoint, s.Append(nil))
 }
 
-// Append appends the canonical bytes.
+// Append appends the state's canonical encoding to b.
 func (s *State) Append(b []byte) []byte {
 	b = crypto.AppendU64(b, s.Epoch)
 	b = crypto.AppendU64(b, s.N)
@@ -25,7 +25,7 @@ func (s *State) Append(b []byte) []byte {
 	return append(b, s.NextConfigDigest[:]...)
 }
 
-// ReadState decodes what Append encoded.
+// ReadState decodes a state that was encoded by [State.Append].
 func ReadState(r *crypto.Reader) State {
 	return State{
 		Epoch: r.U64(), N: r.U64(),
@@ -41,10 +41,10 @@ type State struct {
 	HistorySize                       uint64
 	LastTimeUS                        int64
 	ConfigDigest                      crypto.Digest
-	NextConfigDigest                  crypto.Digest // zero if none
+	NextConfigDigest                  crypto.Digest // NextConfigDigest is zero unless a new epoch has been ordered.
 }
 
-// AppendSigned appends the signed bytes of a checkpoint vote.
+// AppendSigned appends the bytes that the vote's signature covers.
 func (m *Checkpoint) AppendSigned(b []byte) []byte {
 	b = appendEnvelope(b, m.Epoch, m.Replica, m.Incarnation)
 	b = crypto.AppendU64(b, m.N)
@@ -52,7 +52,7 @@ func (m *Checkpoint) AppendSigned(b []byte) []byte {
 	return crypto.AppendU64(b, m.Boundary)
 }
 
-// ReadCheckpoint decodes the signed bytes of a checkpoint vote, and the signature behind them.
+// ReadCheckpoint decodes the signed bytes of a checkpoint vote and the signature that follows them.
 func ReadCheckpoint(r *crypto.Reader) (m Checkpoint, err error) {
 	if v := r.U16(); v != Version && r.Err() == nil {
 		return m, fmt.Errorf("message of version %d, this program knows %d", v, Version)
@@ -66,7 +66,7 @@ func ReadCheckpoint(r *crypto.Reader) (m Checkpoint, err error) {
 	return m, r.Err()
 }
 
-// AppendSigned appends the signed bytes of a view change.
+// AppendSigned appends the bytes that the view change's signature covers.
 func (m *ViewChange) AppendSigned(b []byte) []byte {
 	b = appendEnvelope(b, m.Epoch, m.Replica, m.Incarnation)
 	b = crypto.AppendU64(b, m.NewView)
@@ -96,7 +96,7 @@ func appendPQ(b []byte, set []PQ) []byte {
 	return b
 }
 
-// AppendSigned appends the signed bytes of a new view.
+// AppendSigned appends the bytes that the new view's signature covers.
 func (m *NewView) AppendSigned(b []byte) []byte {
 	b = appendEnvelope(b, m.Epoch, m.Replica, m.Incarnation)
 	b = crypto.AppendU64(b, m.View)
@@ -115,32 +115,35 @@ func appendEnvelope(b []byte, epoch uint64, from ReplicaID, incarnation uint32) 
 	return crypto.AppendU32(b, incarnation)
 }
 
-// Member is what a replica needs to verify another one's signatures.
+// Member holds what is needed to verify a replica's signatures.
 type Member struct {
 	Key         crypto.PublicKey
 	Incarnation uint32
-	Mute        bool // it has no vote
+	Mute        bool // Mute is set if the replica has no vote.
 }
 
-// Verifier checks signed messages against the members of one epoch.
+// Verifier checks signed messages against the members of one epoch. Its methods never modify it: [Verifier.EpochStart]
+// returns a new Verifier for the next epoch. It is therefore safe for concurrent use, provided that Settle and Check
+// are.
 type Verifier struct {
 	Cluster crypto.ClusterID
 	Epoch   uint64
 	Members []Member
 	Quorum  int
 
-	Window    uint64 // L: a view change may refer to this many numbers above h
-	PerNumber int    // largest number of entries in Q per sequence number
+	Window    uint64 // Window is L: a view change may refer to this many sequence numbers above h.
+	PerNumber int    // PerNumber is the maximum number of entries in Q for one sequence number.
 
-	Config crypto.Digest // of the agreed values, which all of this follows from
+	// Config is the digest of the agreed values from which the fields above are derived.
+	Config crypto.Digest
 	Settle func(settings []byte) (Params, error)
 
-	// Check verifies a signature like crypto.Verify, which is the default. A caller can
-	// set it to cache results.
+	// Check verifies a signature. If it is nil, crypto.Verify is used. A caller can set it in order to cache results.
 	Check func(key crypto.PublicKey, c crypto.ClusterID, tag crypto.Tag, signed, sig []byte) error
 
-	// The certificate of the state that an epoch begins with has votes of the epoch before.
-	before *Verifier  // nil: the epoch began with the configuration file
+	// before is the verifier of the previous epoch, whose members certified the state that this epoch began with. It is
+	// nil if this epoch began with the configuration file.
+	before *Verifier
 	first  Checkpoint // first is one of the votes for that state.
 }
 
@@ -168,20 +171,21 @@ func (v *Verifier) verify(tag crypto.Tag, from ReplicaID, epoch uint64, incarnat
 
 // Checkpoint verifies one vote.
 func (v *Verifier) Checkpoint(m *Checkpoint) error {
-	if err := v.verify(crypto.TagCheckpoint, m.Replica, m.Epoch, m.Incarnation, m.AppendSigned(nil), m.Signature[:]); err != nil {
+	if err := v.verify(crypto.TagCheckpoint, m.Replica, m.Epoch, m.Incarnation,
+		m.AppendSigned(nil), m.Signature[:]); err != nil {
 		return fmt.Errorf("checkpoint %d: %w", m.N, err)
 	}
 	return nil
 }
 
-// Certificate verifies a certificate: a quorum of equal, valid votes of distinct
-// members, sorted by member. The genesis certificate is valid.
+// Certificate verifies that c holds a quorum of valid, matching votes from distinct members, sorted by member. The
+// genesis certificate is always valid.
 func (v *Verifier) Certificate(c *Certificate) error {
 	if len(c.Votes) == 0 {
 		return nil
 	}
 	if v.before != nil && c.N() == v.first.N {
-		// The keys of the epoch before may be retired by now, so they cannot certify anything new.
+		// The previous epoch's keys may have been retired by now, so they must not certify anything new.
 		if got := &c.Votes[0]; got.Digest != v.first.Digest || got.Boundary != v.first.Boundary {
 			return fmt.Errorf("certificate %d: it is not for the state that epoch %d began with", c.N(), v.Epoch)
 		}
@@ -202,7 +206,8 @@ func (v *Verifier) Certificate(c *Certificate) error {
 			return fmt.Errorf("certificate %d: replicas %d and %d do not agree", c.N(), first.Replica, m.Replica)
 		}
 	}
-	for i := range c.Votes { // last, because it is by far the most expensive check
+	// The signatures are checked last, because that is by far the most expensive step.
+	for i := range c.Votes {
 		if err := v.Checkpoint(&c.Votes[i]); err != nil {
 			return fmt.Errorf("certificate: %w", err)
 		}
@@ -215,7 +220,8 @@ func (v *Verifier) ViewChange(m *ViewChange) error {
 	if m.Certificate.N() != m.H {
 		return fmt.Errorf("view change of replica %d: certificate proves %d, h is %d", m.Replica, m.Certificate.N(), m.H)
 	}
-	if err := v.verify(crypto.TagViewChange, m.Replica, m.Epoch, m.Incarnation, m.AppendSigned(nil), m.Signature[:]); err != nil {
+	if err := v.verify(crypto.TagViewChange, m.Replica, m.Epoch, m.Incarnation,
+		m.AppendSigned(nil), m.Signature[:]); err != nil {
 		return fmt.Errorf("view change to %d: %w", m.NewView, err)
 	}
 	if err := m.CheckSets(v.Window, v.PerNumber); err != nil {
@@ -226,7 +232,8 @@ func (v *Verifier) ViewChange(m *ViewChange) error {
 
 // NewView verifies the signature and the order of the references.
 func (v *Verifier) NewView(m *NewView) error {
-	if err := v.verify(crypto.TagNewView, m.Replica, m.Epoch, m.Incarnation, m.AppendSigned(nil), m.Signature[:]); err != nil {
+	if err := v.verify(crypto.TagNewView, m.Replica, m.Epoch, m.Incarnation,
+		m.AppendSigned(nil), m.Signature[:]); err != nil {
 		return fmt.Errorf("new view %d: %w", m.View, err)
 	}
 	for i := 1; i < len(m.ViewChanges); i++ {

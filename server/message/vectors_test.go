@@ -16,8 +16,8 @@ var update = flag.Bool("update", false, "write testdata/vectors.json anew")
 
 const vectorsFile = "testdata/vectors.json"
 
-// vector: digest is SHA-256(tag || cluster_id || canonical); for what is
-// signed, signature is that of the replica's development key over the same.
+// vector is one golden vector. Digest is SHA-256(tag || cluster_id || canonical). For signed messages, Signature is
+// made over the same bytes with the replica's development key.
 type vector struct {
 	Name      string `json:"name"`
 	Tag       string `json:"tag"`
@@ -63,10 +63,13 @@ func makeVectors() vectors {
 	}
 	batch := NewBatch(testCluster, Header{Epoch: 1, N: 9, WallUS: 1_700_000_000_000_000}, testGroups())
 	empty := NewBatch(testCluster, Header{}, nil)
-	largest := Header{Epoch: 1<<64 - 1, N: 1<<64 - 1, WallUS: -1, Count: 1<<32 - 1, Bytes: 1<<32 - 1, GroupsRoot: digestOf("root")}
+	largest := Header{
+		Epoch: 1<<64 - 1, N: 1<<64 - 1, WallUS: -1, Count: 1<<32 - 1, Bytes: 1<<32 - 1, GroupsRoot: digestOf("root"),
+	}
 	state := &State{
 		Epoch: 2, N: 128, AppRoot: digestOf("app"), ClientsRoot: digestOf("clients"), HistoryRoot: digestOf("history"),
-		HistorySize: 77, LastTimeUS: 1_700_000_000_000_001, ConfigDigest: digestOf("config"), NextConfigDigest: digestOf("next"),
+		HistorySize: 77, LastTimeUS: 1_700_000_000_000_001, ConfigDigest: digestOf("config"),
+		NextConfigDigest: digestOf("next"),
 	}
 	first := *state
 	first.NextConfigDigest = crypto.Digest{}
@@ -80,8 +83,14 @@ func makeVectors() vectors {
 		hashed("header of a batch without groups", crypto.TagBatch, empty.Header.Append(nil)),
 		hashed("header, largest values", crypto.TagBatch, largest.Append(nil)),
 		{Name: "body of the batch above", Canonical: hex.EncodeToString(batch.Body), Digest: batch.Header.GroupsRoot.Hex()},
-		{Name: "state", Tag: hex.EncodeToString([]byte(crypto.TagCheckpoint)), Digest: CheckpointDigest(testCluster, state).Hex()},
-		{Name: "state without a next configuration", Tag: hex.EncodeToString([]byte(crypto.TagCheckpoint)), Digest: CheckpointDigest(testCluster, &first).Hex()},
+		{
+			Name: "state", Tag: hex.EncodeToString([]byte(crypto.TagCheckpoint)),
+			Digest: CheckpointDigest(testCluster, state).Hex(),
+		},
+		{
+			Name: "state without a next configuration", Tag: hex.EncodeToString([]byte(crypto.TagCheckpoint)),
+			Digest: CheckpointDigest(testCluster, &first).Hex(),
+		},
 		signedBy("checkpoint", crypto.TagCheckpoint, certificate.Votes[1].AppendSigned(nil), certificate.Votes[1].Signature),
 		signedBy("view change on genesis", crypto.TagViewChange, genesis.AppendSigned(nil), genesis.Signature),
 		signedBy("view change", crypto.TagViewChange, change.AppendSigned(nil), change.Signature),
@@ -111,7 +120,8 @@ func TestGoldenVectors(t *testing.T) {
 	wantLines := strings.Split(string(want), "\n")
 	for i, line := range strings.Split(string(got), "\n") {
 		if i >= len(wantLines) || line != wantLines[i] {
-			t.Fatalf("%s:%d differs: computed is\n%s\nA change here is a new version of the wire; if it is meant: go test ./server/message -run Golden -update", vectorsFile, i+1, line)
+			t.Fatalf("%s:%d differs: computed is\n%s\nA change here is a new version of the wire; if it is meant: "+
+				"go test ./server/message -run Golden -update", vectorsFile, i+1, line)
 		}
 	}
 	t.Fatalf("%s has more lines than what is computed", vectorsFile)

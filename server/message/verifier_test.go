@@ -45,7 +45,7 @@ func TestVerifierRefusesCheckpoint(t *testing.T) {
 	for _, test := range []struct {
 		name   string
 		change func(*Checkpoint)
-		again  bool // signed after the change
+		again  bool // again signs the message again after the change.
 		want   string
 	}{
 		{"another epoch", func(m *Checkpoint) { m.Epoch = 2 }, true, "epoch 2, ours is 1"},
@@ -83,7 +83,10 @@ func TestVerifierRefusesCertificate(t *testing.T) {
 		want   string
 	}{
 		{"too few votes", func(c *Certificate) { c.Votes = c.Votes[:2] }, "2 votes, need 3 to 4"},
-		{"more votes than members", func(c *Certificate) { c.Votes = slices.Concat(c.Votes, c.Votes) }, "6 votes, need 3 to 4"},
+		{
+			"more votes than members", func(c *Certificate) { c.Votes = slices.Concat(c.Votes, c.Votes) },
+			"6 votes, need 3 to 4",
+		},
 		{"one vote twice", func(c *Certificate) { c.Votes[2] = c.Votes[1] }, "behind that of 1"},
 		{"votes out of order", func(c *Certificate) { slices.Reverse(c.Votes) }, "behind that of"},
 		{"another number", func(c *Certificate) { c.Votes[1].N++; sign(&c.Votes[1]) }, "do not agree"},
@@ -105,23 +108,44 @@ func TestVerifierRefusesViewChange(t *testing.T) {
 		want   string
 	}{
 		{"h above the certificate", func(m *ViewChange) { m.H++ }, true, "certificate proves 128, h is 129"},
-		{"h without a certificate", func(m *ViewChange) { m.Certificate = Certificate{} }, true, "certificate proves 0, h is 128"},
+		{
+			"h without a certificate", func(m *ViewChange) { m.Certificate = Certificate{} }, true,
+			"certificate proves 0, h is 128",
+		},
 		{"another view", func(m *ViewChange) { m.NewView++ }, false, "does not verify"},
 		{"another P", func(m *ViewChange) { m.P = m.P[:1] }, false, "does not verify"},
 		{"another Q", func(m *ViewChange) { m.Q[1].View++ }, false, "does not verify"},
-		{"an entry moved from P to Q", func(m *ViewChange) { m.Q, m.P = append(m.P[1:], m.Q...), m.P[:1] }, false, "does not verify"},
+		{
+			"an entry moved from P to Q", func(m *ViewChange) { m.Q, m.P = append(m.P[1:], m.Q...), m.P[:1] }, false,
+			"does not verify",
+		},
 		{"P not sorted", func(m *ViewChange) { slices.Reverse(m.P) }, true, "not sorted"},
 		{"Q not sorted", func(m *ViewChange) { slices.Reverse(m.Q) }, true, "not sorted"},
-		{"a forged vote in the certificate", func(m *ViewChange) { m.Certificate.Votes[0].Signature[0]++ }, true, "does not verify"},
+		{
+			"a forged vote in the certificate", func(m *ViewChange) { m.Certificate.Votes[0].Signature[0]++ }, true,
+			"does not verify",
+		},
 		{"another epoch", func(m *ViewChange) { m.Epoch = 0 }, true, "epoch 0, ours is 1"},
 		{"view 0", func(m *ViewChange) { m.NewView, m.P, m.Q = 0, nil, nil }, true, "to view 0"},
 		{"P at h", func(m *ViewChange) { m.P[0].N = 128 }, true, "P has an entry at 128, allowed are 129 to 384"},
 		{"Q above the window", func(m *ViewChange) { m.Q[1].N = 385 }, true, "Q has an entry at 385, allowed are 129 to 384"},
 		{"Q at the end of numbers", func(m *ViewChange) { m.Q[1].N = 1<<64 - 1 }, true, "allowed are 129 to 384"},
-		{"P of the view asked for", func(m *ViewChange) { m.P[0].View, m.Q[0].View = 6, 6 }, true, "P has an entry of view 6, asked for is 6"},
-		{"Q of the view asked for", func(m *ViewChange) { m.Q[0].View = 6 }, true, "Q has an entry of view 6, asked for is 6"},
-		{"two in P at one number", func(m *ViewChange) { m.P[1].N = 129; m.Q[1].N = 129; sortSets(m) }, true, "P has more than 1 entries at 129"},
-		{"an entry twice in Q", func(m *ViewChange) { m.Q = append(m.Q[:1:1], m.Q...) }, true, "holds an entry twice, at 129"},
+		{
+			"P of the view asked for", func(m *ViewChange) { m.P[0].View, m.Q[0].View = 6, 6 }, true,
+			"P has an entry of view 6, asked for is 6",
+		},
+		{
+			"Q of the view asked for", func(m *ViewChange) { m.Q[0].View = 6 }, true,
+			"Q has an entry of view 6, asked for is 6",
+		},
+		{
+			"two in P at one number", func(m *ViewChange) { m.P[1].N = 129; m.Q[1].N = 129; sortSets(m) }, true,
+			"P has more than 1 entries at 129",
+		},
+		{
+			"an entry twice in Q", func(m *ViewChange) { m.Q = append(m.Q[:1:1], m.Q...) }, true,
+			"holds an entry twice, at 129",
+		},
 		{"too many in Q", func(m *ViewChange) {
 			for i := range 10 {
 				m.Q = append(m.Q, PQ{N: 131, Digest: digestOf(string(rune('a' + i)))})
@@ -129,8 +153,14 @@ func TestVerifierRefusesViewChange(t *testing.T) {
 			sortSets(m)
 		}, true, "Q has more than 9 entries at 131"},
 		{"prepared what Q lacks", func(m *ViewChange) { m.Q = m.Q[1:] }, true, "at 129 in view 3, but not pre-prepared"},
-		{"prepared another digest than Q has", func(m *ViewChange) { m.Q[0].Digest[0]++ }, true, "at 129 in view 3, but not pre-prepared"},
-		{"prepared in a later view than Q says", func(m *ViewChange) { m.Q[1].View = 3 }, true, "at 130 in view 4, but not pre-prepared"},
+		{
+			"prepared another digest than Q has", func(m *ViewChange) { m.Q[0].Digest[0]++ }, true,
+			"at 129 in view 3, but not pre-prepared",
+		},
+		{
+			"prepared in a later view than Q says", func(m *ViewChange) { m.Q[1].View = 3 }, true,
+			"at 130 in view 4, but not pre-prepared",
+		},
 	} {
 		m := testViewChange(128)
 		test.change(m)
@@ -141,10 +171,12 @@ func TestVerifierRefusesViewChange(t *testing.T) {
 	}
 }
 
-// Two digests at one number are in order by their bytes.
+// Two entries with the same sequence number are ordered by the bytes of their digests.
 func TestViewChangeSetsAreSortedByNumberThenDigest(t *testing.T) {
 	low, high := crypto.Digest{1}, crypto.Digest{2}
-	m := &ViewChange{Epoch: testEpoch, Replica: 1, NewView: 1, Q: []PQ{{N: 1, Digest: low}, {N: 1, Digest: high}, {N: 2, Digest: low}}}
+	m := &ViewChange{
+		Epoch: testEpoch, Replica: 1, NewView: 1, Q: []PQ{{N: 1, Digest: low}, {N: 1, Digest: high}, {N: 2, Digest: low}},
+	}
 	if err := testVerifier().ViewChange(signViewChange(m)); err != nil {
 		t.Error(err)
 	}
@@ -175,14 +207,16 @@ func TestVerifierRefusesNewView(t *testing.T) {
 }
 
 func TestReplicaStatusHasAName(t *testing.T) {
-	for s, want := range map[ReplicaStatus]string{0: "unknown", Starting: "starting", Normal: "normal", Learner: "learner", Halted: "halted"} {
+	for s, want := range map[ReplicaStatus]string{
+		0: "unknown", Starting: "starting", Normal: "normal", Learner: "learner", Halted: "halted",
+	} {
 		if s.String() != want {
 			t.Errorf("status %d is %q, want %q", s, s, want)
 		}
 	}
 }
 
-// sortSets sorts P and Q as the rules want it.
+// sortSets sorts P and Q into the order that the protocol requires.
 func sortSets(m *ViewChange) {
 	slices.SortFunc(m.P, order)
 	slices.SortFunc(m.Q, order)

@@ -5,34 +5,37 @@ import (
 	"github.com/pbft-go/pbft/internal/voucher"
 )
 
-// These messages serve clients that talk to one replica (docs/protocol.md 4.10 and 10). They go from gateway to
-// gateway, and never enter the core.
+// The messages in this file serve clients that talk to a single replica (docs/protocol.md 4.10 and 10). They travel
+// from gateway to gateway, and never enter the consensus core.
 
-// Subscribe asks for a Voucher for each block of a session, as long as the link lasts.
+// Subscribe asks for a Voucher for each block of a session's results, for as long as the link stays up.
 type Subscribe struct {
-	ID      uint64 // chosen by the sender
+	ID      uint64 // ID is chosen by the sender.
 	Client  string
 	Session uint64
-	Ticket  voucher.Ticket // that the client has of the receiver; zero: the subscription ends
+	Ticket  voucher.Ticket // Ticket is the client's ticket from the receiver. Zero ends the subscription.
 }
 
-// MaxReadBytes bounds the operation of a Read.
+// MaxReadBytes is the maximum size of Read.Op.
 const MaxReadBytes = 4 << 10
 
-// Read asks for a Voucher for the result of an operation that changes nothing.
+// Read asks for a Voucher for the result of a read-only operation.
 type Read struct {
-	ID     uint64 // chosen by the sender
-	Nonce  uint64 // chosen by the client
+	ID     uint64 // ID is chosen by the sender.
+	Nonce  uint64 // Nonce is chosen by the client.
 	Op     []byte
-	Ticket voucher.Ticket // zero: the caller trusts the sender, and needs no MAC
+	Ticket voucher.Ticket // Ticket is zero if the caller trusts the sender and needs no MAC.
 }
 
-// Voucher is its sender's answer to a client of the receiver.
+// Voucher carries the sender's answer to a client that is connected to the receiver.
 type Voucher struct {
-	ID     uint64 // of the Subscribe or the Read
-	N      uint64 // of the batch; 0 for a Read
-	Epoch  uint64
-	Digest crypto.Digest // of the block or the result; zero: the read has to be ordered
+	// ID is the ID of the Subscribe or Read that is being answered.
+	ID uint64
+	// N is the sequence number of the batch, or 0 in the answer to a Read.
+	N     uint64
+	Epoch uint64
+	// Digest is the digest of the block or of the read's result. Zero means that the read has to be ordered.
+	Digest crypto.Digest
 	MAC    voucher.MAC
 }
 
