@@ -1,4 +1,4 @@
-// Package docs embeds the OpenAPI description that replicas serve.
+// Package docs embeds the OpenAPI description that replicas serve. It is an implementation detail of the server.
 package docs
 
 import (
@@ -9,20 +9,19 @@ import (
 	"sync"
 )
 
-// generated is created from proto/ by `make generate`.
+// generated is the description that `make generate` creates from proto/.
 //
 //go:embed api/pbft.swagger.json
 var generated []byte
 
-// plain has the paths that are not defined in proto/.
+// plain describes the HTTP paths that are not defined in proto/.
 //
 //go:embed plain.json
 var plain []byte
 
-// OpenAPI returns the description of the JSON API, in OpenAPI 2. It corrects the
-// generated one where the service differs: 64-bit integers are JSON numbers, errors
-// have a name as their code, POST /reply is served only by clients, and there are paths
-// for health checks and metrics.
+// OpenAPI returns the description of the JSON API in OpenAPI 2 format. It corrects the generated description where the
+// service behaves differently: 64-bit integers are JSON numbers, error codes are names, POST /reply is served only by
+// clients, and there are additional paths for health checks and metrics.
 var OpenAPI = sync.OnceValue(func() []byte {
 	b, err := correct(generated)
 	if err != nil {
@@ -42,14 +41,14 @@ func correct(document []byte) ([]byte, error) {
 	}
 	errorFields["code"] = map[string]any{"type": "string", "description": "Name of a gRPC code, such as INVALID_ARGUMENT."}
 	delete(paths, "/reply")
-	if err := json.Unmarshal(plain, &paths); err != nil { // adds to paths
+	if err := json.Unmarshal(plain, &paths); err != nil { // This adds to the existing paths.
 		return nil, err
 	}
 	numbers(d)
 	return json.MarshalIndent(d, "", "  ")
 }
 
-// at returns the object under these keys, nil if there is none.
+// at returns the nested object that the keys lead to, or nil if there is none.
 func at(d map[string]any, keys ...string) map[string]any {
 	for _, key := range keys {
 		d, _ = d[key].(map[string]any)
@@ -57,7 +56,7 @@ func at(d map[string]any, keys ...string) map[string]any {
 	return d
 }
 
-// numbers changes the type of all 64-bit integers in v to numbers.
+// numbers changes the schema type of every 64-bit integer in v from string to integer.
 func numbers(v any) {
 	switch v := v.(type) {
 	case map[string]any:

@@ -21,7 +21,8 @@ func TestOpenAPISaysWhatTheServiceDoes(t *testing.T) {
 	if err := json.Unmarshal(OpenAPI(), &d); err != nil {
 		t.Fatal(err)
 	}
-	if id := d.Definitions["v1OrderRequest"].Properties["id"]; id.Type != "array" || id.Items.Type != "integer" || id.Items.Format != "uint64" {
+	if id := d.Definitions["v1OrderRequest"].Properties["id"]; id.Type != "array" || id.Items.Type != "integer" ||
+		id.Items.Format != "uint64" {
 		t.Errorf("id of a request is described as %+v: it is a list of JSON numbers", id)
 	}
 	if bytes.Contains(OpenAPI(), []byte(`"format": "uint64",

@@ -21,7 +21,7 @@ import (
 
 const module = "github.com/pbft-go/pbft"
 
-// source is a parsed Go file; path is slash-separated, from the root.
+// source is a parsed Go file. Its path is slash-separated and relative to the root of the repository.
 type source struct {
 	path string
 	fset *token.FileSet
@@ -33,7 +33,7 @@ func (s source) test() bool  { return strings.HasSuffix(s.path, "_test.go") }
 
 func (s source) lineOf(pos token.Pos) int { return s.fset.Position(pos).Line }
 
-// problem is a finding as the go command writes one: where, and what to do.
+// problem formats a finding in the style of the go command: file and line, then the message.
 func (s source) problem(pos token.Pos, format string, args ...any) string {
 	return fmt.Sprintf("%s:%d: ", s.path, s.lineOf(pos)) + fmt.Sprintf(format, args...)
 }
@@ -48,7 +48,7 @@ func (s source) imports() map[string]token.Pos {
 	return found
 }
 
-// covers says whether the pattern is pkg, or x/... with pkg at x or below.
+// covers reports whether pattern matches pkg. The pattern x/... matches x and every package below it.
 func covers(pattern, pkg string) bool {
 	base, below := strings.CutSuffix(pattern, "/...")
 	return pkg == base || below && strings.HasPrefix(pkg, base+"/")
@@ -61,20 +61,23 @@ func checkImports(sources []source, may map[string][]string) (problems []string)
 		}
 		allowed, known := ruleOf(may, s.dir())
 		if !known {
-			problems = append(problems, s.problem(s.file.Package, "package %s is not in the table mayImport: add it, with what it may import", s.dir()))
+			problems = append(problems, s.problem(s.file.Package,
+				"package %s is not in the table mayImport: add it, with what it may import", s.dir()))
 			continue
 		}
 		for imported, pos := range s.imports() {
 			pkg, ours := strings.CutPrefix(imported, module+"/")
-			if ours && !slices.Contains(shared, pkg) && !slices.ContainsFunc(allowed, func(p string) bool { return covers(p, pkg) }) {
-				problems = append(problems, s.problem(pos, "%s must not import %s: it may import %v (mayImport in internal/lint says why)", s.dir(), pkg, allowed))
+			if ours && !slices.Contains(shared, pkg) &&
+				!slices.ContainsFunc(allowed, func(p string) bool { return covers(p, pkg) }) {
+				problems = append(problems, s.problem(pos,
+					"%s must not import %s: it may import %v (mayImport in internal/lint says why)", s.dir(), pkg, allowed))
 			}
 		}
 	}
 	return problems
 }
 
-// ruleOf finds a package's own entry, else the longest x/... above it.
+// ruleOf returns the entry for pkg itself or, failing that, the longest x/... entry that matches it.
 func ruleOf(may map[string][]string, pkg string) (allowed []string, known bool) {
 	if allowed, known = may[pkg]; known {
 		return allowed, known
@@ -87,7 +90,7 @@ func ruleOf(may map[string][]string, pkg string) (allowed []string, known bool) 
 	return nil, false
 }
 
-// checkSequential finds what the scheduler would decide.
+// checkSequential reports go and select statements, whose behaviour depends on the scheduler.
 func checkSequential(sources []source) (problems []string) {
 	for _, s := range sources {
 		ast.Inspect(s.file, func(n ast.Node) bool {
@@ -95,7 +98,8 @@ func checkSequential(sources []source) (problems []string) {
 			case *ast.GoStmt:
 				problems = append(problems, s.problem(n.Pos(), "a go statement: the host owns the goroutines, give it an effect"))
 			case *ast.SelectStmt:
-				problems = append(problems, s.problem(n.Pos(), "a select picks at random: the host owns the channels, take an input"))
+				problems = append(problems, s.problem(n.Pos(),
+					"a select picks at random: the host owns the channels, take an input"))
 			}
 			return true
 		})
@@ -103,13 +107,11 @@ func checkSequential(sources []source) (problems []string) {
 	return problems
 }
 
-// ordered are the functions whose result does not depend on the order of the
-// iterator they are given.
+// ordered lists the functions whose result does not depend on the order in which their iterator yields values.
 var ordered = []string{"slices.Sorted", "slices.SortedFunc", "slices.SortedStableFunc"}
 
-// checkMapOrder finds loops over a map, and maps.All, Keys and Values outside
-// of a sort, unless a comment on the line or on the one above says why the
-// order does not matter: //maporder: reason.
+// checkMapOrder reports loops over a map, and calls of maps.All, maps.Keys and maps.Values whose result is not sorted
+// straight away. A comment of the form "//maporder: reason" on the same line or the line above suppresses the report.
 func checkMapOrder(sources []source, info *types.Info) (problems []string) {
 	const cure = "depends on map order: range over sorted keys, or say why it does not matter with //maporder: reason"
 	for _, s := range sources {
@@ -153,7 +155,7 @@ func excusedLines(s source) map[int]bool {
 	return lines
 }
 
-// mayBeMap is true of a map, and of a type parameter, which may stand for one.
+// mayBeMap reports whether t is a map, or a type parameter that could stand for one.
 func mayBeMap(t types.Type) bool {
 	if _, param := types.Unalias(t).(*types.TypeParam); param {
 		return true
@@ -162,8 +164,8 @@ func mayBeMap(t types.Type) bool {
 	return isMap
 }
 
-// callee is the called function as package.Name, empty where it is no function
-// of a package.
+// callee returns the name of the called function as package.Name, or "" if the call is not to a function of an imported
+// package.
 func callee(info *types.Info, call *ast.CallExpr) string {
 	fun := ast.Unparen(call.Fun)
 	if generic, ok := fun.(*ast.IndexExpr); ok {
@@ -180,8 +182,7 @@ func callee(info *types.Info, call *ast.CallExpr) string {
 	return f.Pkg().Path() + "." + f.Name()
 }
 
-// typesOf checks the files of one package against the compiled packages that
-// they import.
+// typesOf type-checks the files of one package against the compiled packages that they import.
 func typesOf(t *testing.T, files []source) *types.Info {
 	t.Helper()
 	fset, asts := files[0].fset, []*ast.File{}
@@ -206,7 +207,9 @@ func typesOf(t *testing.T, files []source) *types.Info {
 	}
 	lookup := func(pkg string) (io.ReadCloser, error) { return os.Open(exports[pkg]) }
 	conf := types.Config{Importer: importer.ForCompiler(fset, "gc", lookup)}
-	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}, Defs: map[*ast.Ident]types.Object{}}
+	info := &types.Info{
+		Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}, Defs: map[*ast.Ident]types.Object{},
+	}
 	if _, err := conf.Check(files[0].dir(), fset, asts, info); err != nil {
 		t.Fatal(err)
 	}
@@ -218,16 +221,14 @@ var (
 	backtick = regexp.MustCompile("`([^`\n]+)`")
 )
 
-// checkDocument finds words in backticks, outside of code blocks, that name
-// what is not there:
+// checkDocument reports words in backticks, outside code blocks, that name something that does not exist. It checks:
 //
-//   - a path of the repository (a slash, and a folder of the root in front). It
-//     may have a * and end in /... or :LINE or :SYMBOL, and may go on with a
-//     symbol: server/consensus.Replica.Step;
-//   - where they stand alone, a file (timer.go, timer.go:quickRepair) and what
-//     looks like a declaration: f(), Type.Member, package.Name and Name.
+//   - Paths in the repository, which it recognises by a top-level directory followed by a slash. A path may contain a
+//     *, may end in /..., :LINE or :SYMBOL, and may continue with a symbol, as in server/consensus.Replica.Step.
+//   - Words that stand alone in their backticks and look like a file (timer.go, timer.go:quickRepair) or a declaration
+//     (f(), Type.Member, package.Name or Name).
 //
-// What is there is in names; see namesOf.
+// names is the set of names that do exist; see namesOf.
 func checkDocument(name, text string, root fs.FS, names map[string]bool) (problems []string) {
 	blank := func(block string) string { return strings.Repeat("\n", strings.Count(block, "\n")) }
 	text = fenced.ReplaceAllStringFunc(text, blank)
@@ -245,7 +246,7 @@ func checkDocument(name, text string, root fs.FS, names map[string]bool) (proble
 
 var lineNumber = regexp.MustCompile(`:\d+$`)
 
-// bare is a word without what may stand around a name.
+// bare strips a word of a leading ./, trailing punctuation and a line number.
 func bare(word string) string {
 	w := strings.TrimRight(strings.TrimPrefix(word, "./"), ".,;:()")
 	return strings.TrimSuffix(lineNumber.ReplaceAllString(w, ""), "/")
@@ -258,18 +259,17 @@ func leadsSomewhere(word string, root fs.FS, names map[string]bool) bool {
 		return true
 	}
 	if info, err := fs.Stat(root, top); err != nil || !info.IsDir() {
-		return true // no path of ours
+		return true // It is not a path in this repository.
 	}
 	found, err := fs.Glob(root, p)
 	return err == nil && len(found) > 0
 }
 
 var (
-	// claims are the shapes of what is declared somewhere: a file, with a symbol
-	// of it or not; a call; a member of a package or type; a method of a service;
-	// a capitalised name.
+	// claims matches words that look as if they were declared somewhere: a file with an optional symbol, a call, a member
+	// of a package or type, a method of a service, or a capitalised name.
 	claims = regexp.MustCompile(`^([\w-][\w.-]*\.(go|proto|md|ya?ml|mod|sum|svg|json|txt)(:[\w.]+)?|[\w.]+\(\)|[A-Za-z_]\w*(\.[A-Za-z_]\w*)+(/[A-Z]\w*)?|[A-Z]\w*/[A-Z]\w*|[A-Z]\w+)$`)
-	// label is a name of the protocol's own: S11, R4, I15, B18, S17b.
+	// label matches the labels of the protocol's rules and invariants, such as S11, R4, I15, B18 and S17b.
 	label = regexp.MustCompile(`^[A-Z]\d+[a-z]?$`)
 )
 
@@ -278,16 +278,15 @@ func isDeclared(word string, names map[string]bool) bool {
 	return known || names[bare(word)] || label.MatchString(word) || !claims.MatchString(word)
 }
 
-// namesOf is all that a document may name: declarations by the folder
-// (server/consensus.Replica.Step), by the package (consensus.Replica.Step), by
-// themselves (Replica.Step, Step) and behind their file (replica.go:Step,
-// server/consensus/replica.go:Replica.Step); what the wire is made of; and the
-// base names of files.
+// namesOf returns every name that a document may use. A declaration may be qualified by its directory
+// (server/consensus.Replica.Step), by its package (consensus.Replica.Step) or by its file (replica.go:Step,
+// server/consensus/replica.go:Replica.Step), or it may stand alone (Replica.Step, Step). The set also holds the names
+// in the proto files and the base names of all files.
 func namesOf(sources []source, root fs.FS) (map[string]bool, error) {
 	names := map[string]bool{}
 	for _, s := range sources {
 		if ast.IsGenerated(s.file) {
-			continue // it would make almost every word a name; the wire has its own
+			continue // Generated code would make almost every word a name. addWire covers the proto files instead.
 		}
 		for _, d := range declarations(s) {
 			last := d[strings.LastIndex(d, ".")+1:]
@@ -320,9 +319,9 @@ var (
 	protoMember  = regexp.MustCompile(`(?m)^ *(?:rpc (\w+)|(?:[\w.]+ )*(\w+) = \d+)`)
 )
 
-// addWire adds messages, enums and services, alone and in their package, and
-// with their members: Status.probe, ClientService/Submit. A value of an enum may
-// be told by its last words: REPLY_STATUS_OK is OK.
+// addWire adds the messages, enums and services of a proto file to names, both with and without their package, and also
+// their members, as in Status.probe and ClientService/Submit. An enum value may be shortened to its last words, so OK
+// stands for REPLY_STATUS_OK.
 func addWire(names map[string]bool, root fs.FS, file string) error {
 	text, err := fs.ReadFile(root, file)
 	if err != nil {
@@ -352,8 +351,8 @@ func addWire(names map[string]bool, root fs.FS, file string) error {
 	return nil
 }
 
-// declarations are the names that a file declares: Quorum, Replica, and
-// Replica.Step for methods, fields and calls alike.
+// declarations returns the names that a file declares, such as Quorum and Replica. Methods, fields and interface
+// methods are qualified by their type, as in Replica.Step.
 func declarations(s source) (found []string) {
 	add := func(names ...string) { found = append(found, strings.Join(names, ".")) }
 	for _, decl := range s.file.Decls {

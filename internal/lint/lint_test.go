@@ -1,7 +1,6 @@
-// Package lint_test holds this repository's own rules, those that no linter knows: who
-// may import whom, that the consensus core does not depend on map order or the scheduler,
-// and that the docs name only what exists. check_test.go has the checks, and self_test.go
-// shows that each of them can fail. Other rules are in .golangci.yml.
+// Package lint_test enforces the rules of this repository that no linter covers: which packages may import which, that
+// the consensus core depends on neither map order nor the scheduler, and that the docs name only things that exist. The
+// checks are in check_test.go, and self_test.go shows that each of them can fail. All other rules are in .golangci.yml.
 package lint_test
 
 import (
@@ -17,19 +16,19 @@ import (
 	"testing"
 )
 
-// root is the root of the repository. Tests go there themselves: what is opened before
-// they run does not count for the go command's cache.
+// root is the root of the repository. Each test changes to it by itself, because the go command's test cache does not
+// track files that are opened before the tests run.
 const root = "../.."
 
-// shared are the packages that any other may import: the numbers that all parts of the protocol
-// share, the rules for whom to believe and who gives way, and the types of requests, results and vouchers.
+// shared lists the packages that any package may import. They hold the protocol's common limits, the rules for when to
+// believe replicas and for who gives way at a shared limit, and the types of requests, results and vouchers.
 var shared = []string{"internal/agree", "internal/crowd", "internal/protocol", "internal/request", "internal/voucher"}
 
-// mayImport says which packages of this module a package may import; x/... is
-// x and all below it, and a key without dots goes before one with them.
-// Imports run one way, from the two programs down to crypto. Only what speaks
-// protobuf imports gen, and client and server meet in internal/proxy alone, and in the
-// format of server/backup. Test files may import what they like.
+// mayImport lists, for each package, the packages of this module that it may import. The pattern x/... matches x and
+// everything below it, and an exact key takes precedence over a pattern.
+//
+// Imports run one way, from the two programs down to crypto. Only packages that speak protobuf import gen. Client and
+// server code meet only in internal/proxy and in the file format of server/backup. Test files may import anything.
 var mayImport = map[string][]string{
 	"internal/protocol":       {},
 	"internal/request":        {"crypto", "internal/zip215"},
@@ -53,10 +52,10 @@ var mayImport = map[string][]string{
 	"wire/...":                {"crypto", "gen/...", "internal/testhook", "wire/..."},
 	"cmd/pbft":                {"internal/cli", "internal/pbft"},
 	"cmd/pbftd":               {"internal/cli", "internal/pbftd"},
-	"client":                  {"internal/cli", "internal/pbft"}, // the first names of the two
+	"client":                  {"internal/cli", "internal/pbft"}, // client and server are the programs' original names.
 	"server":                  {"internal/cli", "internal/pbftd"},
 	"internal/cli":            {},
-	"internal/proxy":          {"client/pbftclient", "config", "crypto", "gen/...", "server/consensus", "server/gateway", "server/message", "wire/..."}, // a client that answers like a replica
+	"internal/proxy":          {"client/pbftclient", "config", "crypto", "gen/...", "server/consensus", "server/gateway", "server/message", "wire/..."}, // The proxy is a client that answers like a replica.
 	"internal/founding":       {"config", "crypto", "internal/identity", "internal/rules"},
 	"internal/identity":       {"crypto", "internal/cli"},
 	"internal/pbft":           {"client/pbftclient", "config", "crypto", "gen/...", "internal/cli", "internal/history", "internal/identity", "internal/membership", "internal/proxy", "internal/rules", "internal/trust", "server/backup", "server/message", "wire/..."},
@@ -69,13 +68,13 @@ var mayImport = map[string][]string{
 	"server/execution":        {"crypto", "internal/rules", "server/consensus", "server/execution/...", "server/message", "server/statemachine"},
 	"server/execution/merkle": {"crypto"},
 	"server/gateway":          {"config", "crypto", "docs", "gen/...", "internal/identity", "server/auth", "server/consensus", "server/execution", "server/message", "wire/..."},
-	"server/perfbudget":       {}, // tests only: they measure the others
+	"server/perfbudget":       {}, // It has only tests, which measure other packages.
 	"server/logqueue":         {},
 	"server/message":          {"crypto"},
-	"server/replica":          {"config", "crypto", "gen/...", "internal/identity", "internal/membership", "internal/rules", "internal/trust", "server/...", "wire/..."}, // gen: it fills in the admin service's answers
-	"server/replica/...":      {"config", "crypto", "gen/...", "internal/identity", "internal/testport", "server/replica"},                                               // clusters for tests
+	"server/replica":          {"config", "crypto", "gen/...", "internal/identity", "internal/membership", "internal/rules", "internal/trust", "server/...", "wire/..."}, // It needs gen to fill in the admin service's answers.
+	"server/replica/...":      {"config", "crypto", "gen/...", "internal/identity", "internal/testport", "server/replica"},                                               // These are clusters for tests.
 	"server/sim":              {"crypto", "internal/rules", "internal/trust", "server/auth", "server/consensus", "server/driver", "server/execution", "server/message", "server/statemachine/...", "server/storage/..."},
-	"server/sim/...":          {"server/sim"}, // programs that run it
+	"server/sim/...":          {"server/sim"}, // These programs run the simulator.
 	"server/statemachine":     {},
 	"server/statemachine/...": {"server/statemachine"},
 	"server/storage":          {"config", "crypto", "internal/testhook", "server/consensus", "server/message", "server/storage/..."},
@@ -83,7 +82,7 @@ var mayImport = map[string][]string{
 	"server/transport":        {"config", "crypto", "gen/...", "internal/identity", "internal/membership", "internal/trust", "server/auth", "server/message", "wire/..."},
 }
 
-// importRow is a row of the table of packages in docs/architecture.md.
+// importRow matches a row in the table of packages in docs/architecture.md.
 var importRow = regexp.MustCompile("(?m)^\\| `([^`]+)` \\| .+ \\| (.+) \\|$")
 
 func TestTheArchitectureShowsTheImports(t *testing.T) {
@@ -111,8 +110,7 @@ func TestTheArchitectureShowsTheImports(t *testing.T) {
 	}
 }
 
-// deterministic are the packages where the same inputs must give the same
-// effects, byte for byte.
+// deterministic lists the packages in which the same inputs must produce the same effects, byte for byte.
 var deterministic = []string{"server/consensus", "server/message"}
 
 func TestImportsRunOneWay(t *testing.T) {
@@ -133,8 +131,8 @@ func TestTheCoreIsDeterministic(t *testing.T) {
 	}
 }
 
-// foreign are the names that documents may use although nothing here declares
-// them, each with what it belongs to.
+// foreign lists the names that documents may use even though nothing in the repository declares them. Each value says
+// what the name refers to.
 var foreign = map[string]string{
 	"admin.pem":            "a file that pbftd init makes",
 	"alice.pem":            "a user's",
@@ -181,7 +179,7 @@ func report(t *testing.T, problems []string) {
 	}
 }
 
-// tree is every Go file of this module.
+// tree returns all Go files of this module, parsed.
 func tree(t *testing.T) []source {
 	t.Helper()
 	sources, err := parseTree()
@@ -221,7 +219,7 @@ var parseTree = sync.OnceValues(func() ([]source, error) {
 	return sources, err
 })
 
-// notOurs are the folders that the go command leaves out of ./... too.
+// notOurs reports whether dir is one of the directories that the go command also leaves out of ./... patterns.
 func notOurs(dir string) bool {
 	base := filepath.Base(dir)
 	if base == "testdata" || base == "vendor" || strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_") {
@@ -231,7 +229,7 @@ func notOurs(dir string) bool {
 	return err == nil
 }
 
-// production are the files of a folder that a program is built from.
+// production returns the files in dir that are not tests.
 func production(sources []source, dir string) []source {
 	return slices.DeleteFunc(slices.Clone(sources), func(s source) bool { return s.dir() != dir || s.test() })
 }

@@ -10,20 +10,20 @@ import (
 	"time"
 )
 
-// latency is how long bytes travel in memory, unless Shape sets a delay. Without it, a client that
-// sends its next request as soon as it has an answer would never let the fake clock advance.
+// latency is the one-way delay of in-memory connections, unless Shape sets another. Without it, a client that sends its
+// next request as soon as it has an answer would never let the fake clock advance.
 const latency = time.Millisecond
 
 func loopback(port int) net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port} }
 
-// listener is a net.Listener in memory.
+// listener is an in-memory net.Listener.
 type listener struct {
 	port int
 
 	mu      sync.Mutex
 	changed sync.Cond
 	backlog []*conn
-	clients int // counts connections, so that each has an address of its own
+	clients int // clients counts the connections, so that each gets a distinct address.
 	closed  bool
 }
 
@@ -171,7 +171,7 @@ func (p *pipe) wait() {
 	p.changed.Wait()
 }
 
-// conn is one end of a connection in memory.
+// conn is one end of an in-memory connection.
 type conn struct {
 	in, out       *pipe
 	local, remote net.Addr

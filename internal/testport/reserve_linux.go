@@ -5,9 +5,10 @@ import (
 	"testing"
 )
 
-// reserve binds a socket that never listens to the port, or to any port for 0. Linux gives a bound
-// port to no socket that leaves the choice to it. A listener may share the port if both have
-// SO_REUSEADDR, as all listeners of Go do. Setting it after the bind keeps two reservations apart.
+// reserve binds a socket to the port, or to any free port if port is 0, and never listens on it. Linux does not pick a
+// bound port when it chooses one for another socket. A listener can still share the port if both sockets have
+// SO_REUSEADDR, which Go sets on all listeners. The option is set after the bind, so that a second reservation of the
+// same port fails.
 func reserve(t testing.TB, port int) (int, error) {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {

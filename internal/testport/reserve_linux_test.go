@@ -41,7 +41,7 @@ func TestTheKernelGivesAReservedPortToNobodyElse(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, _ = ln.Close(), conn.Close() // in this order, no port stays in TIME_WAIT
+		_, _ = ln.Close(), conn.Close() // Closing in this order leaves no port in TIME_WAIT.
 		for _, a := range []net.Addr{ln.Addr(), conn.LocalAddr()} {
 			if reserved[a.(*net.TCPAddr).Port] {
 				t.Fatalf("%v is reserved, and was given away", a)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A Link describes the network in front of a port in memory.
+// A Link describes the network in front of an in-memory port.
 type Link struct {
 	// Delay is the one-way delay. Opening a connection takes twice as long, as it does with TCP.
 	Delay time.Duration
@@ -18,13 +18,13 @@ type Link struct {
 	BytesPerSecond int
 }
 
-// Traffic counts what a port in memory has carried since it was reserved.
+// Traffic counts what an in-memory port has carried since it was reserved.
 type Traffic struct {
 	Connections int
-	In, Out     int // In is the number of bytes that were sent to the port, and Out of those that it sent.
+	In, Out     int // In is the number of bytes sent to the port, and Out the number sent from it.
 }
 
-// Shape puts a port in memory behind a link. It also applies to connections that are already open.
+// Shape puts an in-memory port behind a link. The link also applies to connections that are already open.
 func Shape(t testing.TB, addr string, l Link) {
 	t.Helper()
 	p := pathOf(t, addr)
@@ -33,7 +33,7 @@ func Shape(t testing.TB, addr string, l Link) {
 	p.link = l
 }
 
-// TrafficOf returns the traffic of a port in memory.
+// TrafficOf returns the traffic of an in-memory port.
 func TrafficOf(t testing.TB, addr string) Traffic {
 	t.Helper()
 	p := pathOf(t, addr)

@@ -16,18 +16,18 @@ import (
 	"github.com/pbft-go/pbft/internal/testhook"
 )
 
-// hangAfter is the fake time after which a simulated test is taken to hang. Package synctest
-// cannot tell by itself, because the clock of a replica keeps ticking.
+// hangAfter is the fake time after which a simulated test is considered hung. Package synctest cannot detect this by
+// itself, because a replica's clock keeps ticking.
 const hangAfter = 10 * time.Minute
 
-// Simulate runs f on the fake clock of testing/synctest, with a network in memory. The clock
-// advances only while all goroutines of the test wait, so timeouts take no real time, and they
-// expire in the same way on a machine of any speed.
+// Simulate runs f on the fake clock of testing/synctest, with an in-memory network. The clock advances only while all
+// of the test's goroutines are blocked, so timeouts take no real time, and they expire in the same way however fast the
+// machine is.
 //
-// All ports that are reserved with the T passed to f are in memory. Clients and replicas reach
-// them by themselves; the test reaches them with Dial or Transport. A loop that waits for
-// something must sleep or use the network, or else the clock stands still. Nothing in f may
-// look up a host name: the resolver's state is shared by the whole process.
+// Every port reserved with the T that is passed to f is an in-memory port. Clients and replicas connect to these ports
+// automatically; the test itself must use Dial or Transport. A loop that waits for something must sleep or use the
+// network, or else the clock stands still. Nothing in f may look up a host name, because the resolver's state is shared
+// by the whole process.
 func Simulate(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	testhook.SetDialer(Dial)
@@ -51,7 +51,7 @@ func Simulate(t *testing.T, f func(t *testing.T)) {
 // simulated is the set of tests that run in Simulate.
 var simulated sync.Map
 
-// Ports in memory lie below those that kernels choose, so that Dial can tell the two kinds apart.
+// In-memory ports lie below the range from which kernels choose ports, so that Dial can tell the two kinds apart.
 const firstMemoryPort, lastMemoryPort = 2000, 9999
 
 // memory holds the reserved ports of all simulated tests.
@@ -59,10 +59,10 @@ var memory = struct {
 	sync.Mutex
 	ports map[int]*listener // The listener is nil while nothing listens on the port.
 	paths map[int]*path
-	turn  int // counts the ports that were tried, so that none is reused soon
+	turn  int // turn counts the ports tried so far, so that a port is not reused soon.
 }{ports: map[int]*listener{}, paths: map[int]*path{}}
 
-// reserveInMemory reserves a port in memory, or any port for 0.
+// reserveInMemory reserves the given in-memory port, or any free one if port is 0.
 func reserveInMemory(t testing.TB, port int) (int, error) {
 	memory.Lock()
 	defer memory.Unlock()
@@ -110,7 +110,7 @@ func listenInMemory(addr string) (net.Listener, error) {
 	return ln, nil
 }
 
-// Dial connects to a port, whether it is in memory or a real one.
+// Dial connects to addr, which may be an in-memory port or a real one.
 func Dial(ctx context.Context, addr string) (net.Conn, error) {
 	port := portOf(addr)
 	memory.Lock()

@@ -1,9 +1,10 @@
-// Package testport gives tests ports of 127.0.0.1 that stay theirs while nothing listens on them.
+// Package testport reserves ports on 127.0.0.1 for a test, and keeps them reserved even while nothing listens on them.
 //
-// A port that a test merely closes may go to any listener or outgoing connection of the machine. Then
-// a server of the test cannot start again, or its clients reach a server of another test.
+// A port that a test merely closes may be taken by any other listener or outgoing connection on the machine. The test's
+// server then cannot restart, or its clients reach a server that belongs to another test.
 //
-// A test that runs in Simulate gets ports in memory instead, and a fake clock.
+// A test that runs in [Simulate] gets in-memory ports and a fake clock instead. [Shape] adds delay and a bandwidth
+// limit to such a port.
 package testport
 
 import (
@@ -15,8 +16,8 @@ import (
 // Addr returns the address of a port.
 func Addr(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// Reserve returns a port that the kernel gives to nobody else until the test ends. Go programs can
-// listen on it, one at a time. While none does, it refuses connections.
+// Reserve returns a port that the kernel will not assign to anyone else until the test ends. Go programs can listen on
+// it, one at a time. While none is listening, connections to it are refused.
 func Reserve(t testing.TB) int {
 	t.Helper()
 	port, err := reserveFor(t, 0)
@@ -26,7 +27,8 @@ func Reserve(t testing.TB) int {
 	return port
 }
 
-// reserveFor reserves the kind of port that the test uses, and any port for 0.
+// reserveFor reserves an in-memory port if the test runs in Simulate, and a real one otherwise. If port is 0, it
+// chooses a free one.
 func reserveFor(t testing.TB, port int) (int, error) {
 	if _, ok := simulated.Load(t); ok {
 		return reserveInMemory(t, port)
@@ -34,10 +36,10 @@ func reserveFor(t testing.TB, port int) (int, error) {
 	return reserve(t, port)
 }
 
-// ReservePair reserves two ports with a distance between them, and returns the lower one.
+// ReservePair reserves two ports that are the given distance apart, and returns the lower one.
 func ReservePair(t testing.TB, distance int) int {
 	t.Helper()
-	for { // Reserve ends the test when the ports run out
+	for { // Reserve fails the test if the ports run out.
 		port := Reserve(t)
 		if _, err := reserveFor(t, port+distance); err == nil {
 			return port
@@ -51,7 +53,7 @@ func Listen(t testing.TB) net.Listener {
 	return ListenOn(t, Addr(Reserve(t)))
 }
 
-// ListenOn does the same on the address of a reserved port.
+// ListenOn listens on the address of a port that is already reserved. The caller closes the listener.
 func ListenOn(t testing.TB, addr string) net.Listener {
 	t.Helper()
 	var ln net.Listener

@@ -10,8 +10,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// The normal case: a batch with groups of four clients, each with 250 requests of 64
-// bytes, and the default configuration.
+// These constants describe the normal case. The configuration is the default, and a batch holds one group from each of
+// four clients, with 250 requests of 64 bytes in each group.
 const (
 	clients      = 4
 	groupSize    = 250
@@ -20,7 +20,7 @@ const (
 	keys         = 20_000
 	session      = 7
 	replicas     = 4
-	interval     = 128 // batches between checkpoints
+	interval     = 128 // interval is the number of batches between checkpoints.
 	windowSize   = 4 * interval
 	clientWindow = 1024
 )
@@ -32,7 +32,7 @@ var (
 
 func clientName(i int) string { return fmt.Sprintf("client-%d", i) }
 
-// requests returns one client's requests in batch n, counted from 0.
+// requests returns one client's requests for batch n. Batches are counted from 0.
 func requests(client int, n uint64) []request.Request {
 	list := make([]request.Request, groupSize)
 	for i := range list {

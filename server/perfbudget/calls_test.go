@@ -12,16 +12,16 @@ import (
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// work is what a call of an engine did, in bytes.
+// work measures what one call to an engine did, in bytes.
 type work struct {
 	allocated int
-	written   int // to a save
-	posted    int // to the other replica
+	written   int // written counts the bytes written to a save.
+	posted    int // posted counts the bytes sent to the other replica.
 }
 
-// callBudgets limit the work of a single call, during which the executor can do nothing else.
-// They hold for both sizes of the state; go test -v prints the current figures. The allocations
-// are mostly tables with an entry for each bucket, and an answer is a megabyte and one more piece.
+// callBudgets limits the work of a single call, during which the executor can do nothing else. The limits hold for both
+// sizes of the state; run go test -v to print the current figures. Most allocations are tables with an entry for each
+// bucket. An answer to a query holds up to one megabyte plus one more piece.
 var callBudgets = []struct {
 	call string
 	most work
@@ -37,13 +37,13 @@ var callBudgets = []struct {
 // checkCalls rewrites the whole state and lets the replica fetch it under load. No call of either
 // engine may do more than a small piece of that work.
 //
-// Hashing and merging leave no trace that could be counted from here. The tests in
-// server/execution/merkle/work_test.go and TestTheClientsPagesAreHashedInPieces count them.
+// Hashing and merging cannot be counted from outside the engine. They are covered by the tests in
+// server/execution/merkle/work_test.go and by TestTheClientsPagesAreHashedInPieces.
 func checkCalls(t *testing.T, keys int) {
 	disk := &countingStore{}
 	l := newLagging(t, keys, disk)
 	// The runtime updates this figure one span at a time, so it may be off by some kilobytes.
-	// It is read for every message, for which runtime.ReadMemStats is too slow.
+	// It is read for every message, and runtime.ReadMemStats would be too slow for that.
 	heap := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	total := func() work {
 		metrics.Read(heap)
@@ -62,7 +62,7 @@ func checkCalls(t *testing.T, keys int) {
 	}
 	l.call = func(what string, f func()) {
 		if what == "Execute" {
-			f() // write uses batches that are ten times as large as those under load
+			f() // This is not measured, because the batches of write are ten times as large as those under load.
 		} else {
 			measure(what, f)
 		}
@@ -105,8 +105,8 @@ func (s *countingStore) Put(key, value []byte) error {
 	return nil
 }
 
-// BenchmarkLongestCalls reports the processor time of the longest call of each kind in the run
-// of checkCalls, with a million keys and a real disk. Garbage is collected between the calls.
+// BenchmarkLongestCalls runs the scenario of checkCalls with a million keys and a real disk, and reports the CPU time
+// of the longest call of each kind. Garbage is collected only between calls.
 func BenchmarkLongestCalls(b *testing.B) {
 	l := newLagging(b, fullKeys, openState(b))
 	runtime.LockOSThread()

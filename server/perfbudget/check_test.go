@@ -10,7 +10,7 @@ func TestAFigureFailsAboveItsBudgetAndFarBelowIt(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		cost
-		want string // part of the error; "": none
+		want string // want is a part of the expected error, or "" if none is expected.
 	}{
 		{"at the budget", cost{figure: 100, budget: 100, slack: 2}, ""},
 		{"at the tolerance", cost{figure: 112, budget: 100, slack: 2}, ""},
@@ -31,7 +31,8 @@ func TestAFigureFailsAboveItsBudgetAndFarBelowIt(t *testing.T) {
 			switch {
 			case c.want == "" && err != nil:
 				t.Errorf("got error %q, want none", err)
-			case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want) || !strings.HasPrefix(err.Error(), "allocations: ")):
+			case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want) ||
+				!strings.HasPrefix(err.Error(), "allocations: ")):
 				t.Errorf("got error %v, want one of allocations that says %q", err, c.want)
 			}
 		})

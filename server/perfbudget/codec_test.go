@@ -8,16 +8,16 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// Later batches have numbers of several bytes, as in a cluster that has run for a
-// while.
+// someBatch is large enough that sequence and request numbers take several bytes to encode, as they do in a cluster
+// that has been running for a while.
 const someBatch = 1 << 20
 
-// requestPath is what the gateway does with a batch's messages: it parses each, and
-// encodes and checks its group.
+// requestPath is the gateway's work for one batch: it parses each client's message, then encodes and checks the group
+// in it.
 type requestPath struct {
 	tb     testing.TB
-	frames [][]byte // one per client
-	sizes  []int    // of their encoded groups
+	frames [][]byte // frames holds one message from each client.
+	sizes  []int    // sizes holds the encoded size of each client's group.
 	in     wire.SessionRequest
 }
 
@@ -76,7 +76,7 @@ func (p *proposalPath) handle() {
 // client parses it.
 type replyPath struct {
 	tb     testing.TB
-	blocks []wire.SessionResponse // one per client
+	blocks []wire.SessionResponse // blocks holds one response for each client.
 	buf    []byte
 	in     wire.SessionResponse
 }
@@ -86,7 +86,9 @@ func newReplyPath(tb testing.TB) path {
 	for i := range clients {
 		k := wire.Block{Handle: 3, N: someBatch, View: 1}
 		for _, r := range requests(i, someBatch) {
-			k.Results = append(k.Results, request.Result{N: someBatch, Number: r.Number, Status: request.StatusOK, Value: []byte("OK")})
+			k.Results = append(k.Results, request.Result{
+				N: someBatch, Number: r.Number, Status: request.StatusOK, Value: []byte("OK"),
+			})
 		}
 		p.blocks = append(p.blocks, wire.SessionResponse{Blocks: []wire.Block{k}})
 	}

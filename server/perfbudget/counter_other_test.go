@@ -7,10 +7,11 @@ import (
 	"runtime"
 )
 
-// counter counts instructions, on linux/amd64 only.
+// counter is a stub, because instructions are counted only on linux/amd64.
 type counter struct{}
 
-var errNoCounter = errors.New("instructions are counted on linux/amd64 only, this is " + runtime.GOOS + "/" + runtime.GOARCH)
+var errNoCounter = errors.New("instructions are counted on linux/amd64 only, this is " + runtime.GOOS + "/" +
+	runtime.GOARCH)
 
 func openInstructions() (*counter, error) { return nil, errNoCounter }
 

@@ -1,19 +1,18 @@
-// Package perfbudget contains only tests. They count what a request costs: allocations,
-// bytes and, where the processor's counters are readable, user-space instructions.
-// Unlike times, counts do not depend on the load of the machine. So a change that makes
-// the normal case more expensive fails
+// Package perfbudget contains only tests, and has no API. The tests count what a request costs in allocations, in bytes
+// and, where the processor's counters can be read, in user-space instructions. Unlike timings, these counts do not
+// depend on the load on the machine, so a change that makes the normal case more expensive reliably fails
 //
 //	go test ./server/perfbudget
 //
-// The budgets are in budget_test.go. A figure above its budget and tolerance fails, and
-// so does one below half of its budget, except for instructions, whose budgets are
-// upper bounds. If a change makes the normal case more expensive on purpose, raise the
-// budget in the same commit and give the reason there.
+// The budgets are in budget_test.go. A figure fails if it exceeds its budget by more than the tolerance. It also fails
+// if it is below half of its budget, except for instructions, whose budgets are only upper bounds. If a change
+// deliberately makes the normal case more expensive, raise the budget in the same commit and explain why in the commit
+// message.
 //
-// The paths are measured separately and without I/O: a group in the gateway, a proposal
-// at a backup, ordering in the cores of four replicas, execution, and the reply at both
-// ends. The transport's frames need a network and are not included.
+// Five paths are measured separately and without I/O: admitting a group in the gateway, parsing a proposal at a backup,
+// ordering in the cores of four replicas, execution, and encoding and parsing the reply. The transport's frames need a
+// network and are not included.
 //
-// TestALargeState counts the bytes of state transfers, and the most work that a single call
-// of the execution engine does during one. Those budgets are in calls_test.go.
+// TestALargeState counts the bytes that state transfers send, and the most work that any single call to the execution
+// engine does during a transfer. The budgets for those calls are in calls_test.go.
 package perfbudget

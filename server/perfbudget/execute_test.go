@@ -15,9 +15,9 @@ import (
 type executePath struct {
 	tb     testing.TB
 	engine *execution.Engine
-	made   uint64 // batches
+	made   uint64 // made is the number of batches prepared so far.
 	execs  []consensus.Exec
-	states int // digested
+	states int // states is the number of checkpoint digests completed so far.
 }
 
 func newExecutePath(tb testing.TB) path {
@@ -26,8 +26,7 @@ func newExecutePath(tb testing.TB) path {
 			Cluster: cluster, ClientWindow: clientWindow, MaxCachedResult: 4 << 10, ReplyBytes: 64 << 10,
 			MaxClients: 10_000,
 		},
-		// Small, so that the steady state, in which new entries replace old ones,
-		// starts soon.
+		// These limits are small so that the steady state, in which new entries replace old ones, is reached quickly.
 		HistoryBytes: 4 << 20,
 		ResultCache:  1 << 20,
 	}, kv.New())
@@ -76,8 +75,10 @@ func (p *executePath) check(x *consensus.Exec, out *execution.Output) {
 	}
 	for i := range out.Blocks {
 		results := out.Blocks[i].Results
-		if r := &results[len(results)-1]; len(results) != groupSize || r.Status != request.StatusOK || string(r.Value) != "OK" {
-			p.tb.Fatalf("batch %d, client %s: %d results, the last one of status %d: %q", x.N, out.Blocks[i].Client, len(results), r.Status, r.Value)
+		if r := &results[len(results)-1]; len(results) != groupSize || r.Status != request.StatusOK ||
+			string(r.Value) != "OK" {
+			p.tb.Fatalf("batch %d, client %s: %d results, the last one of status %d: %q",
+				x.N, out.Blocks[i].Client, len(results), r.Status, r.Value)
 		}
 	}
 }

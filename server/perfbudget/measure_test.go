@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// path is a part of the work for every request.
+// path is one stage of the work that every request causes.
 type path interface {
 	// prepare creates the inputs of the next batches.
 	prepare(batches int)
@@ -23,8 +23,8 @@ func (b *budget) run(p path, batches int) {
 	}
 }
 
-// measure brings the path into its steady state and returns the rise of count in one
-// cycle. Only one goroutine runs, without garbage collection.
+// measure brings the path into its steady state and returns how much count grows during one cycle. It measures on a
+// single processor, with garbage collection turned off.
 func (b *budget) measure(t *testing.T, count func() counts) (rise counts) {
 	p := b.start(t)
 	b.run(p, b.warm)
@@ -32,7 +32,7 @@ func (b *budget) measure(t *testing.T, count func() counts) (rise counts) {
 	p.prepare(1 + b.cycle)
 	runtime.GC()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	p.handle() // refills what the garbage collector emptied
+	p.handle() // This refills the pools that the garbage collector emptied.
 	before := count()
 	for range b.cycle {
 		p.handle()
@@ -44,13 +44,13 @@ func (b *budget) measure(t *testing.T, count func() counts) (rise counts) {
 	return rise
 }
 
-// counts are a number of allocations and their bytes, or a number of instructions.
+// counts holds either a number of allocations and their total size, or a number of instructions.
 type counts [2]uint64
 
 // memory is a global variable so that the measurement does not allocate.
 var memory runtime.MemStats
 
-// allocated returns the process's allocations and their bytes.
+// allocated returns the number of allocations that the process has made, and their total size in bytes.
 func allocated() counts {
 	runtime.ReadMemStats(&memory)
 	return counts{memory.Mallocs, memory.TotalAlloc}
@@ -73,7 +73,9 @@ func TestABatchAllocatesWithinItsBudget(t *testing.T) {
 			rise := b.measure(t, allocated)
 			report(t,
 				cost{what: "allocations per batch", figure: per(rise[0], b.cycle), budget: b.allocations, slack: slackAllocations},
-				cost{what: "bytes allocated per request", figure: per(rise[1], b.cycle*batchSize), budget: b.bytes, slack: slackBytes})
+				cost{
+					what: "bytes allocated per request", figure: per(rise[1], b.cycle*batchSize), budget: b.bytes, slack: slackBytes,
+				})
 		})
 	}
 }
@@ -85,7 +87,7 @@ func TestARequestTakesInstructionsWithinItsBudget(t *testing.T) {
 	for i := range budgets {
 		b := &budgets[i]
 		t.Run(b.path, func(t *testing.T) {
-			runtime.LockOSThread() // the counter counts one thread
+			runtime.LockOSThread() // The counter covers only one thread.
 			defer runtime.UnlockOSThread()
 			c, err := openInstructions()
 			if err != nil {
@@ -102,7 +104,9 @@ func TestARequestTakesInstructionsWithinItsBudget(t *testing.T) {
 			if rise[0] == 0 {
 				t.Fatal("no instruction was counted: the counter is broken")
 			}
-			report(t, cost{what: "instructions per request", figure: per(rise[0], b.cycle*batchSize), budget: b.instructions, bound: true})
+			report(t, cost{
+				what: "instructions per request", figure: per(rise[0], b.cycle*batchSize), budget: b.instructions, bound: true,
+			})
 		})
 	}
 }

@@ -9,30 +9,29 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// orderPath orders batches with the cores of four replicas: from the groups at the
-// primary to their execution at all four, including checkpoints. It delivers the
-// effects by hand and adds next to nothing to the cores' cost. The clock stands still,
-// because gossip is not part of a request's cost.
+// orderPath orders batches in the cores of four replicas. It covers everything from the arrival of the groups at the
+// primary until all four hand the batch over for execution, including checkpoints. It delivers the effects by hand,
+// which adds almost nothing to the cost of the cores. The clock stands still, because gossip is not part of a request's
+// cost.
 type orderPath struct {
 	tb     testing.TB
 	hosts  [replicas]*host
-	groups [][]request.GroupView // of the next batches
-	made   uint64                // batches prepared
-	n      uint64                // current batch, from 1
-	// windows are those of all clients after batch n, at every replica.
+	groups [][]request.GroupView // groups holds the groups of the upcoming batches.
+	made   uint64                // made is the number of batches prepared so far.
+	n      uint64                // n is the current batch, counted from 1.
+	// windows holds every client's window after batch n. All replicas share it.
 	windows []consensus.Window
 }
 
-// host does for one core what a replica does: in each iteration it steps the queued
-// inputs, then performs the effects.
+// host drives one core as a replica would: in each iteration it steps the queued inputs, then performs the effects.
 type host struct {
 	p        *orderPath
 	self     message.ReplicaID
 	core     *consensus.Replica
 	out      consensus.Effects
 	inbox    []consensus.Input
-	spare    []consensus.Input // the inbox of the previous iteration
-	held     []consensus.Send  // messages whose records are not durable yet
+	spare    []consensus.Input // spare is the previous iteration's inbox, kept for reuse.
+	held     []consensus.Send  // held holds the messages whose records are not durable yet.
 	durable  consensus.PersistID
 	executed consensus.Executed
 }
@@ -51,7 +50,7 @@ func newOrderPath(tb testing.TB) path {
 			Self: message.ReplicaID(i), Incarnation: 1, FirstFlight: 4 << 20, Pipeline: 32, Depth: 1, MaxPending: 20_000,
 			MaxPendingBytes: 64 << 20, ClientPendingBytes: 4 << 20, MaxDriftUS: 5e6, Timeout: 200, SyncInterval: 50,
 			RetryFirst: 10, StatusBudget: 1 << 20,
-		}, func(crypto.Tag, []byte) (s [crypto.SignatureSize]byte) { return s }) // the cores do not verify
+		}, func(crypto.Tag, []byte) (s [crypto.SignatureSize]byte) { return s }) // The cores verify no signatures.
 		if err != nil {
 			tb.Fatal(err)
 		}
@@ -85,13 +84,12 @@ func (p *orderPath) handle() {
 	}
 }
 
-// moveWindows marks the numbers of batch n, which follow those of the previous batch,
-// as executed.
+// moveWindows marks the request numbers of batch n as executed. They directly follow those of the previous batch.
 func (p *orderPath) moveWindows() {
 	next := p.n * groupSize
 	for i := range p.windows {
 		w := &p.windows[i]
-		if next > clientWindow { // all bits are set
+		if next > clientWindow { // The window is full, so it slides.
 			w.Low = next - clientWindow
 		}
 		for x := next - groupSize; x < next; x++ {
@@ -125,8 +123,8 @@ func (h *host) turn() {
 	}
 }
 
-// perform ends an iteration and performs its effects. With memory, records are durable
-// at once.
+// perform ends an iteration and performs its effects. Records become durable at once, as with durability: memory. It
+// reports whether there were any, in which case it must be called again.
 func (h *host) perform() (again bool) {
 	h.core.Step(&consensus.Input{Kind: consensus.InFlush}, &h.out)
 	out := &h.out

@@ -13,8 +13,8 @@ import (
 	"github.com/pbft-go/pbft/server/storage/state"
 )
 
-// A large state has a million keys, each of 100 bytes with its value, that a hundred clients
-// wrote. By default the tests use sampleKeys of them.
+// A large state has a million keys, written by a hundred clients. Each key takes 100 bytes together with its value. By
+// default the tests use only sampleKeys keys.
 const (
 	fullKeys   = 1_000_000
 	sampleKeys = 100_000
@@ -22,7 +22,7 @@ const (
 	writers    = 100
 )
 
-// TestALargeState measures what a large state costs when a replica fetches it, and beside other work.
+// TestALargeState measures how many bytes it takes to fetch a large state, and how long that holds up other work.
 func TestALargeState(t *testing.T) {
 	if race {
 		t.Skip("the race detector allocates too, and takes a minute for a million keys")
@@ -35,24 +35,27 @@ func TestALargeState(t *testing.T) {
 // checkBytes counts the bytes of transfers, including requests, digests and the client table.
 func checkBytes(t *testing.T, keys int) {
 	l := newLagging(t, keys, openState(t))
-	// The shares depend on the number of keys in a bucket, so each size has its own limits.
-	for _, c := range []struct{ changed, ofSample, ofFull float64 }{{0.1, 0.35, 0.35}, {1, 1.85, 2.5}, {10, 15, 18}} { // per cent
+	// All figures are percentages. The share of bytes sent depends on the number of keys in a bucket, so each size of the
+	// state has its own limits.
+	for _, c := range []struct{ changed, ofSample, ofFull float64 }{{0.1, 0.35, 0.35}, {1, 1.85, 2.5}, {10, 15, 18}} {
 		l.write(int(c.changed * float64(keys) / 100))
 		l.fetch().check(c.changed, longtest.Pick(c.ofSample, c.ofFull))
 	}
 }
 
-// check compares what a transfer took with the whole state.
+// check fails the test if the transfer sent more than most per cent of the bytes of a full transfer. changed is the
+// percentage of keys that had changed.
 func (x *fetching) check(changed, most float64) {
 	share := 100 * float64(x.bytes) / float64(x.whole)
-	x.tb.Logf("%g %% of the keys changed: %.2f MB in %d messages, %.2f %%", changed, float64(x.bytes)/1e6, x.messages, share)
+	x.tb.Logf("%g %% of the keys changed: %.2f MB in %d messages, %.2f %%",
+		changed, float64(x.bytes)/1e6, x.messages, share)
 	if share > most {
 		x.tb.Errorf("%g %% of the keys changed, and %.2f %% of the bytes were sent, want at most %g %%", changed, share, most)
 	}
 }
 
-// fetchUnderLoad fetches the state while the source executes batches of 1000 puts, with checkpoints
-// and saves. Each batch lets some messages through.
+// fetchUnderLoad fetches the state while the source executes batches of 1000 puts, takes checkpoints and saves its
+// state. Some messages are delivered after every fourth batch.
 func (l *lagging) fetchUnderLoad() *fetching {
 	x := l.beginFetch()
 	for batch := 1; !x.done; batch++ {
@@ -88,7 +91,7 @@ func (l *lagging) advance() {
 	l.countPiece(digested)
 }
 
-// countPiece counts a call towards the digest in progress, which it completed if digested is not nil.
+// countPiece counts one call towards the digest in progress. If digested is not nil, that call completed the digest.
 func (l *lagging) countPiece(digested *message.State) {
 	l.pieces++
 	if digested != nil {
@@ -96,7 +99,7 @@ func (l *lagging) countPiece(digested *message.State) {
 	}
 }
 
-// save makes durable what the source gathered.
+// save commits the source's pending save, if it has one.
 func (l *lagging) save() {
 	if p := l.source.TakeSave(); p != nil {
 		if err := p.Commit(); err != nil {
@@ -106,7 +109,7 @@ func (l *lagging) save() {
 	}
 }
 
-// newStoreEngine is an engine on a disk, if it has a db.
+// newStoreEngine returns an engine that saves its state in db, or keeps it only in memory if db is nil.
 func newStoreEngine(tb testing.TB, self message.ReplicaID, keys int, db execution.StateStore) *execution.Engine {
 	e, _, err := execution.Open(execution.Config{
 		Params: message.Params{
@@ -134,11 +137,12 @@ func openState(tb testing.TB) *state.DB {
 	return db
 }
 
-// write writes new values to count keys, spread over all, with a checkpoint after the last.
+// write writes new values to count keys, spread over the whole key space, and takes a checkpoint after the last batch.
 func (l *lagging) write(count int) {
-	const most = 10_000 // in a batch
+	const most = 10_000 // most is the maximum number of puts in a batch.
 	for done := 0; done < count; done += most {
-		x := l.batch(min(count-done, most), func(i int) uint64 { return uint64(done+i) * 7_777_777 % uint64(l.keys) }) // each key once
+		// The multiplier scatters the keys without choosing any of them twice.
+		x := l.batch(min(count-done, most), func(i int) uint64 { return uint64(done+i) * 7_777_777 % uint64(l.keys) })
 		x.Checkpoint = done+most >= count
 		l.execute(x)
 		for l.save(); l.source.HasWork(); l.save() {
@@ -147,7 +151,7 @@ func (l *lagging) write(count int) {
 	}
 }
 
-// batch makes the next batch: count puts, shared among the writers.
+// batch returns the next batch, which has count puts divided among the writers.
 func (l *lagging) batch(count int, key func(i int) uint64) *consensus.Exec {
 	list := make([]request.GroupView, writers)
 	each := count / writers
@@ -158,7 +162,9 @@ func (l *lagging) batch(count int, key func(i int) uint64) *consensus.Exec {
 			for len(op) < 4+1+storedSize {
 				op = append(op, 'x')
 			}
-			g.Requests = append(g.Requests, request.Request{Number: l.numbers + uint64(i), Kind: request.KindOperation, ClientTime: request.NoClientTime, Op: op})
+			g.Requests = append(g.Requests, request.Request{
+				Number: l.numbers + uint64(i), Kind: request.KindOperation, ClientTime: request.NoClientTime, Op: op,
+			})
 		}
 		view, err := request.ParseGroup(g.Append(nil))
 		if err != nil {

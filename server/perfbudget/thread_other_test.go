@@ -6,5 +6,5 @@ import "time"
 
 var began = time.Now()
 
-// threadTime returns the time: processor time is measured on linux only.
+// threadTime returns the elapsed wall time, because CPU time is measured only on Linux.
 func threadTime() time.Duration { return time.Since(began) }

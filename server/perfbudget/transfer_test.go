@@ -11,24 +11,24 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// lagging is a replica that fetches the state of another one, which plays all its sources.
+// lagging is a pair of engines: replica fetches the state from source, which stands in for all of its peers.
 type lagging struct {
 	tb              testing.TB
 	source, replica *execution.Engine
 	lastN, stable   uint64
-	numbers         uint64 // that each writer used
+	numbers         uint64 // numbers is how many request numbers each writer has used.
 	tick            uint64
-	keys            int   // in the state
-	whole           int   // bytes of a transfer of all
-	posted          int   // bytes of state and digests that both engines have sent
-	pieces          int   // calls of the source since its last checkpoint
-	digests         []int // how many calls each digest of a checkpoint took
+	keys            int   // keys is the number of keys in the state.
+	whole           int   // whole is the size of a full transfer, in bytes.
+	posted          int   // posted counts the bytes of state and digests that both engines have sent.
+	pieces          int   // pieces counts the calls to the source since its last checkpoint.
+	digests         []int // digests records how many calls each checkpoint digest took.
 
-	// call makes a call of an engine, and may measure it.
+	// call runs f, which calls an engine, and may measure it under the name what.
 	call func(what string, f func())
 }
 
-// newLagging returns a source that keeps a state of so many keys in db, and a replica that has
+// newLagging returns a source that keeps a state with the given number of keys in db, and a replica that has already
 // fetched all of it.
 func newLagging(tb testing.TB, keys int, db execution.StateStore) *lagging {
 	l := &lagging{
@@ -47,7 +47,7 @@ type fetching struct {
 	*lagging
 	state           *message.State
 	queue           []parcel
-	bytes, messages int // sent in both directions
+	bytes, messages int // Both directions are counted.
 	done            bool
 }
 
@@ -73,7 +73,9 @@ func (l *lagging) beginFetch() *fetching {
 	l.stable = l.lastN
 	c := &message.Certificate{}
 	for i := range replicas - 1 {
-		c.Votes = append(c.Votes, message.Checkpoint{N: l.lastN, Replica: message.ReplicaID(i), Digest: message.CheckpointDigest(cluster, x.state)})
+		c.Votes = append(c.Votes, message.Checkpoint{
+			N: l.lastN, Replica: message.ReplicaID(i), Digest: message.CheckpointDigest(cluster, x.state),
+		})
 	}
 	l.replica.Install(c, []int{0, 1, 2, 3})
 	return x
@@ -91,7 +93,7 @@ func (x *fetching) post(from message.ReplicaID) execution.Post {
 	}
 }
 
-// step lets a tick pass, and delivers at most so many messages.
+// step advances the clock by one tick and delivers up to most messages.
 func (x *fetching) step(most int) {
 	const self = replicas - 1
 	x.tick++
@@ -119,7 +121,7 @@ func (x *fetching) step(most int) {
 	}
 }
 
-// wireSize returns the size of a message of the state transfer in a frame.
+// wireSize returns the size of a frame that holds only m, which must be a state transfer message.
 func wireSize(tb testing.TB, m message.Message) int {
 	w := &pbftv1.PeerMessage{}
 	switch m := m.(type) {
@@ -137,15 +139,18 @@ func wireSize(tb testing.TB, m message.Message) int {
 		}}
 	case *message.Nodes:
 		w.Message = &pbftv1.PeerMessage_Nodes{Nodes: &pbftv1.Nodes{
-			N: m.N, Component: pbftv1.Component(m.Component), Level: m.Level, First: m.First, Digests: digests(m.Digests), Same: m.Same, Indexes: m.Indexes,
+			N: m.N, Component: pbftv1.Component(m.Component), Level: m.Level, First: m.First,
+			Digests: digests(m.Digests), Same: m.Same, Indexes: m.Indexes,
 		}}
 	case *message.FetchPieces:
 		w.Message = &pbftv1.PeerMessage_FetchPieces{FetchPieces: &pbftv1.FetchPieces{
-			N: m.N, Component: pbftv1.Component(m.Component), Indexes: m.Indexes, Offset: m.Offset, Prints: m.Prints, Since: m.Since,
+			N: m.N, Component: pbftv1.Component(m.Component), Indexes: m.Indexes, Offset: m.Offset,
+			Prints: m.Prints, Since: m.Since,
 		}}
 	case *message.Piece:
 		w.Message = &pbftv1.PeerMessage_Piece{Piece: &pbftv1.Piece{
-			N: m.N, Component: pbftv1.Component(m.Component), Index: m.Index, Offset: m.Offset, Size: m.Size, Data: m.Data, Difference: m.Difference,
+			N: m.N, Component: pbftv1.Component(m.Component), Index: m.Index, Offset: m.Offset,
+			Size: m.Size, Data: m.Data, Difference: m.Difference,
 		}}
 	default:
 		tb.Fatalf("%T is no message of the state transfer", m)
