@@ -16,11 +16,11 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 )
 
-// keySuffix turns the name of a certificate's file into that of its key.
+// keySuffix is appended to the name of a certificate file to get the name of its key file.
 const keySuffix = ".key"
 
-// writeCertificate writes a self-signed certificate to file, and its new Ed25519 key beside it. All of etcd's nodes
-// and clients show this certificate and trust only it, which costs as much as one certificate each would.
+// writeCertificate writes a self-signed certificate to file, and its new Ed25519 key next to it. All of etcd's nodes
+// and clients present this certificate and trust no other. The handshakes cost the same as with a certificate for each.
 func writeCertificate(file string) error {
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -49,7 +49,7 @@ func writePEM(file, kind string, der []byte) error {
 	return os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600)
 }
 
-// mutualTLS returns etcd's settings for connections on which both ends show the certificate in file.
+// mutualTLS returns etcd's settings for connections on which both ends present the certificate in file.
 func mutualTLS(file string) transport.TLSInfo {
 	return transport.TLSInfo{CertFile: file, KeyFile: file + keySuffix, TrustedCAFile: file, ClientCertAuth: true}
 }

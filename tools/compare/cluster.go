@@ -21,7 +21,7 @@ const (
 	pollEvery    = 100 * time.Millisecond
 )
 
-// cluster is the processes of one system, each with a log in dir.
+// cluster holds the processes of one system. Each writes its log to a file in dir.
 type cluster struct {
 	dir   string
 	nodes []*process
@@ -33,7 +33,7 @@ func (c *cluster) start(program string, args ...string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = file.Close() }() // the process has a descriptor of its own
+	defer func() { _ = file.Close() }() // The process has its own copy of the descriptor.
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, file, file
 	p, err := start(cmd)
@@ -46,8 +46,8 @@ func (c *cluster) start(program string, args ...string) error {
 
 func (c *cluster) log(i int) string { return filepath.Join(c.dir, fmt.Sprintf("%d.log", i)) }
 
-// waitUntilReady repeats check until it finds nothing missing. The error has the end of the
-// log of a node that ended, or else of every node.
+// waitUntilReady polls check until it succeeds. If a node exits, the error includes the end of that node's log. After a
+// timeout, it includes the end of every node's log.
 func (c *cluster) waitUntilReady(ctx context.Context, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("not ready after %v", readyTimeout))
 	defer cancel()
@@ -91,11 +91,11 @@ func (c *cluster) close() {
 	}
 }
 
-// The ports tried lie below those that Linux gives to outgoing connections, which could
-// take one before its node listens.
+// Ports are chosen below the range that Linux uses for outgoing connections. Otherwise such a connection could take a
+// port before its node listens on it.
 const lowestPort, highestPort = 20_000, 32_000
 
-// freePorts returns n ports on which nobody listens.
+// freePorts returns n ports that are not in use.
 func freePorts(n int) ([]int, error) {
 	var ports []int
 	for port := lowestPort + rand.IntN((highestPort-lowestPort)/2); port < highestPort; port++ {
@@ -108,7 +108,8 @@ func freePorts(n int) ([]int, error) {
 			return ports, nil
 		}
 	}
-	return nil, fmt.Errorf("fewer than %d free ports below %d on %s: end some of the programs that listen there", n, highestPort, host)
+	return nil, fmt.Errorf("fewer than %d free ports below %d on %s: end some of the programs that listen there",
+		n, highestPort, host)
 }
 
 func address(port int) string { return fmt.Sprintf("%s:%d", host, port) }

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	members = 3 // one of them may stop
-	// maxTxnOps is the default limit of etcd for one transaction.
+	members = 3 // Three nodes tolerate one that stops.
+	// maxTxnOps is etcd's default limit on the number of operations in a transaction.
 	maxTxnOps = 128
-	// askTimeout bounds a question about a member's state.
+	// askTimeout bounds connecting to etcd and querying the status of its members.
 	askTimeout = 5 * time.Second
 )
 
@@ -31,7 +31,7 @@ type etcd struct {
 	endpoints   []string
 }
 
-// startAll starts the nodes, each as this program's part "node".
+// startAll starts the nodes. Each is a copy of this program that runs the subcommand "node".
 func (c *etcd) startAll(ctx context.Context) error {
 	ports, err := freePorts(3 * members)
 	if err != nil {
@@ -77,7 +77,7 @@ func (c *etcd) startPart(m *member) error {
 	return c.start(self, "node", string(arg))
 }
 
-// leader returns the endpoint of the leader, once every node knows it.
+// leader returns the leader's endpoint. It fails unless every node knows of a leader.
 func (c *etcd) leader(ctx context.Context) (endpoint string, err error) {
 	client, err := connect(c.certificate, c.endpoints...)
 	if err != nil {
@@ -103,10 +103,11 @@ func (c *etcd) leader(ctx context.Context) (endpoint string, err error) {
 	return endpoint, nil
 }
 
-// fill puts values to all keys.
+// fill stores a value under every key.
 func (c *etcd) fill(ctx context.Context) error {
 	const limit = time.Minute
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%d puts took more than %v: this disk is too slow, TMPDIR names a folder on another", keys, limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%d puts took more than %v: this disk is too slow, "+
+		"TMPDIR names a folder on another", keys, limit))
 	defer cancel()
 	leader, err := c.leader(ctx)
 	if err != nil {
@@ -130,8 +131,8 @@ func (c *etcd) fill(ctx context.Context) error {
 	return nil
 }
 
-// measure puts a load on etcd, from this program's part "load". All clients speak to the
-// leader, which spares the others the work of passing requests on.
+// measure puts a load on etcd, using this program's subcommand "load". All clients talk to the leader, which spares the
+// followers the work of forwarding requests.
 func (c *etcd) measure(ctx context.Context, l *load) (*figures, error) {
 	leader, err := c.leader(ctx)
 	if err != nil {

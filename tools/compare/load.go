@@ -19,19 +19,19 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// etcdLoad is a load with where it goes.
+// etcdLoad is a load together with the etcd cluster that it is sent to.
 type etcdLoad struct {
 	load
 	Endpoint    string
 	Certificate string
-	Nodes       []int // process ids, for their CPU time
+	Nodes       []int // Nodes holds the process IDs of the nodes, for measuring their CPU time.
 }
 
 const (
-	// The load uses some MB, as that of "pbft bench" does, and collects its garbage as
-	// seldom: otherwise ten times a second, which would add to latencies each time.
+	// gcPercent makes the load generator collect garbage as rarely as "pbft bench" does. With a heap of only a few MB, it
+	// would otherwise collect ten times a second, and each collection would add to the latencies.
 	gcPercent = 800
-	// errorPause keeps a request that is refused at once from being repeated at full speed.
+	// errorPause keeps a request that fails immediately from being retried at full speed.
 	errorPause = 10 * time.Millisecond
 )
 
@@ -58,7 +58,8 @@ func runLoad(arg string) error {
 	return json.NewEncoder(os.Stdout).Encode(f)
 }
 
-// run keeps the requests in flight, and counts those that are answered in the measured part.
+// run keeps l.InFlight requests in flight, and measures those that are answered between the end of the warm-up and the
+// end of the load.
 func (l *etcdLoad) run(clients []*clientv3.Client) (*figures, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -87,7 +88,7 @@ func (l *etcdLoad) run(clients []*clientv3.Client) (*figures, error) {
 	return summarize(workers, took, after-before), errors.Join(err1, err2)
 }
 
-// worker has one request in flight.
+// A worker keeps one request in flight.
 type worker struct {
 	client    *clientv3.Client
 	random    *rand.Rand
@@ -130,7 +131,7 @@ func (w *worker) request(ctx context.Context) error {
 		_, err := w.client.Put(ctx, k, w.value)
 		return err
 	}
-	r, err := w.client.Get(ctx, k) // linearizable, by default
+	r, err := w.client.Get(ctx, k) // Reads are linearizable by default.
 	if err == nil && len(r.Kvs) == 0 {
 		return errors.New("a key has no value, although all were put")
 	}
@@ -158,8 +159,7 @@ func summarize(workers []*worker, took, used time.Duration) *figures {
 	return f
 }
 
-// quantile returns the least of the sorted latencies that a share q of them does not
-// exceed, in microseconds.
+// quantile returns the q-quantile of the sorted latencies by the nearest-rank method, in microseconds.
 func quantile(sorted []time.Duration, q float64) float64 {
 	return microseconds(sorted[max(0, int(math.Ceil(q*float64(len(sorted))))-1)])
 }

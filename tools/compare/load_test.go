@@ -11,7 +11,7 @@ import (
 func TestSummarizeAddsUpAllWorkers(t *testing.T) {
 	a := &worker{errors: map[string]int{"x": 1}}
 	b := &worker{errors: map[string]int{"x": 2, "y": 1}}
-	for i := range 100 { // 1 to 100 us
+	for i := range 100 { // The latencies range from 1 to 100 µs.
 		w := []*worker{a, b}[i%2]
 		w.latencies = append(w.latencies, time.Duration(100-i)*time.Microsecond)
 	}

@@ -1,29 +1,28 @@
 //go:build linux
 
-// Command compare puts the same load on a cluster of this repository's replicas and on an
-// etcd cluster, by turns, and prints how they compare:
+// Command compare puts the same load on a cluster of this repository's replicas and on an etcd cluster, in turn, and
+// prints how they compare:
 //
 //	go -C tools/compare run .                              five rounds, about eight minutes
-//	go -C tools/compare run . --rounds 1 --duration 1s     does it work here?
+//	go -C tools/compare run . --rounds 1 --duration 1s     a quick check that it works
 //	go -C tools/compare run . --json /tmp/figures.json --plot /tmp/plot.svg
 //
-// Either cluster tolerates one faulty node: four replicas one that lies, three etcd nodes
-// one that stopped. Both have their default settings, sync every write to disk, and use
-// mutual TLS between nodes and with clients. The replicas' clients also sign every request.
-// Every node is a process of its own on this machine, and so is the load: "pbft bench" for
-// the replicas, and the same closed loop with etcd's Go client for etcd.
+// Each cluster tolerates one faulty node: the four replicas tolerate one that lies, and the three etcd nodes one that
+// stops. Both use their default settings, sync every write to disk, and use mutual TLS between nodes and with clients.
+// The replicas' clients also sign every request. Every node runs as a separate process on this machine, and so does the
+// load generator, which is "pbft bench" for the replicas and an equivalent closed loop on etcd's Go client for etcd.
 //
-// On a machine with fewer than four CPUs, all processes of both systems get one thread for
-// Go code and a timer slack of 1 ms. The flag --tune=false leaves those settings alone.
+// On a machine with fewer than four CPUs, all processes of both systems run with GOMAXPROCS=1 and a timer slack of 1
+// ms. The flag --tune=false leaves those settings alone.
 //
-// Other work on the machine changes a single figure more than what is compared, so the
-// systems take turns, and the table has medians of all rounds and the ratio within a round.
-// It also has the CPU time of a request, of all processes of a system and its load.
+// Other work on the machine can affect a single measurement more than the two systems differ. The systems therefore
+// take turns, and the table shows medians over all rounds, and ratios that are computed within each round. It also
+// shows the CPU time per request, summed over all of a system's processes and its load generator.
 //
-// The data lies in a temporary folder, which TMPDIR moves to another disk. To leave some
-// CPUs to others, start it as: taskset -c 0-3 go -C tools/compare run .
+// The data is kept in a temporary directory; set TMPDIR to move it to another disk. To leave some CPUs free for other
+// work, run: taskset -c 0-3 go -C tools/compare run .
 //
-// Exit codes: 0 measured, 1 failed, 2 for a wrong command line, 130 after a signal.
+// The exit code is 0 on success, 1 on failure, 2 for an invalid command line, and 130 after a signal.
 package main
 
 import (
@@ -42,7 +41,7 @@ const (
 	exitSignal = 130
 )
 
-// options are the flags.
+// options holds the command-line flags.
 type options struct {
 	rounds   int
 	duration time.Duration
@@ -76,7 +75,8 @@ func (o *options) check(args []string) error {
 	case o.rounds < 1:
 		return fmt.Errorf("--rounds must be at least 1, got %d", o.rounds)
 	case o.duration < 100*time.Millisecond:
-		return fmt.Errorf("--duration must be at least 100ms, because CPU time is counted in steps of 10ms; got %v", o.duration)
+		return fmt.Errorf("--duration must be at least 100ms, because CPU time is counted in steps of 10ms; got %v",
+			o.duration)
 	case o.warmup < 0:
 		return fmt.Errorf("--warmup must not be negative, got %v", o.warmup)
 	case len(shapesNamed(o.only)) == 0:
@@ -94,7 +94,7 @@ func main() {
 	var o options
 	fs := flag.NewFlagSet("compare", flag.ExitOnError)
 	o.define(fs)
-	_ = fs.Parse(os.Args[1:]) // ends the program after an error
+	_ = fs.Parse(os.Args[1:]) // The flag set exits the program on an error.
 	if err := o.check(fs.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "compare:", err)
 		os.Exit(exitUsage)
@@ -109,8 +109,7 @@ func main() {
 	exit(err)
 }
 
-// parts are what this program also does in processes of its own. Each takes one argument,
-// in JSON.
+// parts lists the subcommands that this program runs in child processes. Each takes one argument, in JSON.
 var parts = map[string]func(string) error{"node": runNode, "load": runLoad}
 
 func exit(err error) {

@@ -18,11 +18,12 @@ type member struct {
 	Certificate        string // Certificate names the file for TLS, and is empty without TLS.
 }
 
-// quota keeps etcd from refusing puts after 2 GB, its default: it keeps the old values, too.
+// quota is etcd's storage limit, in bytes. etcd keeps old values too, so with the default of 2 GB it would soon refuse
+// puts.
 const quota = 64 << 30
 
-// runNode is an etcd server with default settings except for addresses, TLS and quota. Its data
-// lies in the working directory.
+// runNode runs an etcd server with default settings, except for its addresses, TLS and the quota. It keeps its data in
+// the working directory.
 func runNode(arg string) error {
 	var m member
 	if err := json.Unmarshal([]byte(arg), &m); err != nil {

@@ -11,14 +11,14 @@ import (
 	"text/template"
 )
 
-// Sizes in pixels: the area between the axes, and a bar. plot.svg.tmpl has the same.
+// These are the edges of the plot area and the width of a bar, in pixels. They must match plot.svg.tmpl.
 const (
 	plotLeft, plotRight = 80, 780
 	plotTop, plotBottom = 72, 400
 	barWidth            = 44
 )
 
-// colours also differ in brightness, so that colour-blind readers can tell them apart.
+// colours holds each system's colour. They also differ in brightness, so that colour-blind readers can tell them apart.
 var colours = [2]string{"#0072b2", "#e69f00"}
 
 //go:embed plot.svg.tmpl
@@ -32,14 +32,14 @@ type bar struct {
 	Colour, Text         string
 }
 
-// mark is a text at a position on an axis.
+// mark is a label at a position on an axis.
 type mark struct {
 	At    float64
 	Lines []string
 }
 
-// plot returns the throughput of all shapes as an SVG document: a group of bars for each,
-// on a logarithmic axis, because one request at a time gets a hundredth of what many get.
+// plot draws the throughput as an SVG document, with a group of bars for each shape. The axis is logarithmic, because
+// one request at a time achieves only about a hundredth of the throughput of many.
 func plot(o *options, results []*result) []byte {
 	p := struct {
 		Title, Subtitle string
@@ -70,15 +70,15 @@ func plot(o *options, results []*result) []byte {
 		}
 	}
 	var b bytes.Buffer
-	_ = plotTemplate.Execute(&b, p) // cannot fail: the test draws every part
+	_ = plotTemplate.Execute(&b, p) // This cannot fail, since the test exercises the whole template.
 	return b.Bytes()
 }
 
-// axis is the vertical, logarithmic axis between two powers of ten.
+// axis is the vertical, logarithmic axis. It runs from 10^low to 10^high.
 type axis struct{ low, high int }
 
-// newAxis covers all values. The least of them is at least twice the low end, so that its
-// bar can be seen.
+// newAxis returns an axis that covers all values. The smallest value is at least twice the lower end, so that its bar
+// is visible.
 func newAxis(values []float64) axis {
 	low, high := math.Inf(1), 0.0
 	for _, v := range values {
@@ -87,12 +87,12 @@ func newAxis(values []float64) axis {
 	return axis{int(math.Floor(math.Log10(low / 2))), int(math.Ceil(math.Log10(high)))}
 }
 
-// at returns the pixel of a value.
+// at returns the vertical position of a value, in pixels.
 func (a axis) at(value float64) float64 {
 	return plotBottom - (plotBottom-plotTop)*(math.Log10(value)-float64(a.low))/float64(a.high-a.low)
 }
 
-// grouped returns a number with commas between its thousands, and a fraction only below 10.
+// grouped formats a number with commas as thousands separators. Only numbers below 10 keep a fraction.
 func grouped(value float64) string {
 	if value < 10 {
 		return fmt.Sprintf("%.2g", value)

@@ -15,18 +15,18 @@ import (
 	"time"
 )
 
-// The kernel ends a child process together with the thread that started it. So all of them
-// are started by the first thread, which lives until the end.
+// The kernel kills a child process when the thread that started it exits. All children are therefore started from the
+// main thread, which lives as long as the program.
 func init() { runtime.LockOSThread() }
 
-// process is a child process. It dies with this program, however that ends.
+// process is a child process. It is killed when this program exits, for whatever reason.
 type process struct {
 	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has ended
-	err  error         // how it ended, valid after done is closed
+	done chan struct{} // done is closed when the process has exited.
+	err  error         // err says how it exited, and is valid after done is closed.
 }
 
-// start starts cmd in a process group of its own, which Ctrl-C does not reach.
+// start starts cmd in its own process group, so that Ctrl-C does not reach it.
 func start(cmd *exec.Cmd) (*process, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
@@ -40,9 +40,9 @@ func start(cmd *exec.Cmd) (*process, error) {
 	return p, nil
 }
 
-// kill ends the process and those that it started. Its data is not needed any more.
+// kill kills the process and its children. There is no need for a clean shutdown, because their data is thrown away.
 func (p *process) kill() {
-	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // it may have ended already
+	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // It may already have exited.
 	<-p.done
 }
 
@@ -55,8 +55,8 @@ func (p *process) running() bool {
 	}
 }
 
-// output runs a program to its end, for at most limit, and returns its standard output. The
-// error has what it printed last.
+// output runs a program for at most limit, and returns its standard output. If the program fails, the error includes
+// the end of its standard error.
 func output(ctx context.Context, limit time.Duration, program string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("did not end within %v", limit))
 	defer cancel()
@@ -75,12 +75,13 @@ func output(ctx context.Context, limit time.Duration, program string, args ...st
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s %s: %w\n%s", filepath.Base(program), strings.Join(args, " "), err, lastLines(stderr.Bytes()))
+		return nil, fmt.Errorf("%s %s: %w\n%s", filepath.Base(program), strings.Join(args, " "), err,
+			lastLines(stderr.Bytes()))
 	}
 	return stdout.Bytes(), nil
 }
 
-// shownLines is how much of a log an error shows.
+// shownLines is the number of log lines that an error includes.
 const shownLines = 10
 
 func lastLines(text []byte) []byte {
@@ -88,8 +89,8 @@ func lastLines(text []byte) []byte {
 	return bytes.Join(lines[max(0, len(lines)-shownLines):], []byte("\n"))
 }
 
-// endWithGoRun has the kernel send SIGTERM to this process when "go run" ends, because
-// that dies of the signal without passing it on.
+// endWithGoRun asks the kernel to send SIGTERM to this process when its parent "go run" exits, because "go run" dies of
+// that signal without passing it on.
 func endWithGoRun() {
 	parent, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", os.Getppid()))
 	if string(parent) == "go\n" {

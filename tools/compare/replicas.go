@@ -13,27 +13,27 @@ import (
 	"time"
 )
 
-const replicas = 4 // one of them may lie
+const replicas = 4 // Four replicas tolerate one that lies.
 
 // pbft is a cluster of this repository's replicas.
 type pbft struct {
 	cluster
-	bin string // directory of pbftd and pbft
+	bin string // bin is the directory that holds pbftd and pbft.
 	tls bool   // tls reports whether replicas and clients have keys.
 }
 
 func (c *pbft) program(name string) string { return filepath.Join(c.bin, name) }
 func (c *pbft) config() string             { return filepath.Join(c.dir, "pbft.yaml") }
 
-// root is the module of the replicas, from this tool's folder.
+// root is the path of the main module, relative to this tool's directory.
 const root = "../.."
 
-// build builds the programs.
+// build builds pbftd and pbft.
 func (c *pbft) build(ctx context.Context) error {
 	if _, err := os.Stat(filepath.Join(root, "cmd", "pbftd")); err != nil {
 		return fmt.Errorf("%w: \"go -C tools/compare run .\" starts this tool where it finds the replicas", err)
 	}
-	const limit = 10 * time.Minute // with an empty cache, on a slow machine
+	const limit = 10 * time.Minute // This allows for an empty build cache on a slow machine.
 	_, err := output(ctx, limit, "go", "-C", root, "build", "-o", c.bin+"/", "./cmd/pbftd", "./cmd/pbft")
 	return err
 }
@@ -61,7 +61,7 @@ func (c *pbft) startAll(ctx context.Context) error {
 	return c.grant(ctx)
 }
 
-// configure writes the configuration, and the keys if there are to be any.
+// configure writes the configuration file and, if TLS is used, the keys.
 func (c *pbft) configure(ctx context.Context) error {
 	ports, err := freePorts(2 * replicas)
 	if err != nil {
@@ -95,10 +95,10 @@ func (c *pbft) newKey(ctx context.Context, program, file string) (string, error)
 	return string(bytes.TrimSpace(key)), err
 }
 
-// The load is an ordinary client, with this name and this key file.
+// The load generator is an ordinary client, with this name and key file.
 const clientName, clientFile = "bench", "bench.pem"
 
-// grant lets the load's client in, with enough client ids for every shape.
+// grant gives the load generator access, with enough client IDs for every shape.
 func (c *pbft) grant(ctx context.Context) error {
 	key, err := c.newKey(ctx, "pbft", clientFile)
 	if err != nil {
@@ -108,18 +108,19 @@ func (c *pbft) grant(ctx context.Context) error {
 	return err
 }
 
-// fill puts values to nearly all keys, at most one in a thousand is left out, so that reads
-// find one. "pbft bench" draws the keys at random, hence the number of puts.
+// fill stores values under nearly all keys, so that reads find one. "pbft bench" draws its keys at random, so it takes
+// seven puts per key to leave only about one key in a thousand empty.
 func (c *pbft) fill(ctx context.Context) error {
 	const puts, limit = 7 * keys, time.Minute
 	since := time.Now()
-	for done, seed := 0, 1_000_000; done < puts; seed++ { // seeds that no round has
+	for done, seed := 0, 1_000_000; done < puts; seed++ { // No round uses these seeds.
 		f, err := c.measure(ctx, &load{shape: shape{InFlight: 2000, Connections: 1}, Seed: seed, Duration: time.Second})
 		if err != nil {
 			return err
 		}
 		if done += f.Requests; time.Since(since) > limit {
-			return fmt.Errorf("only %d of %d puts in %v: this disk is too slow, TMPDIR names a folder on another", done, puts, limit)
+			return fmt.Errorf("only %d of %d puts in %v: this disk is too slow, TMPDIR names a folder on another",
+				done, puts, limit)
 		}
 	}
 	return nil

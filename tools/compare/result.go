@@ -13,13 +13,13 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 )
 
-// result has the measurements of one shape.
+// result holds the measurements of one shape.
 type result struct {
 	shape
-	Rounds [2][]*figures // by system
+	Rounds [2][]*figures // Rounds is indexed by system, in the order of names.
 }
 
-// medians are those of all rounds of one system.
+// medians holds one system's medians over all rounds.
 type medians struct {
 	Throughput float64 `json:"throughput_per_s"`
 	P50        float64 `json:"p50_us"`
@@ -45,14 +45,14 @@ func mediansOf(rounds []*figures) medians {
 func throughput(f *figures) float64 { return f.Throughput }
 func p50(f *figures) float64        { return f.Latency.P50 }
 
-// median returns the middle one of some values, or the mean of the middle two.
+// median returns the middle value, or the mean of the two middle values.
 func median(values []float64) float64 {
 	sorted := slices.Sorted(slices.Values(values))
 	n := len(sorted)
 	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
 
-// ratio is pbft's value divided by etcd's, of every round.
+// ratio summarises pbft's value divided by etcd's, which is computed separately for each round.
 type ratio struct {
 	Median   float64 `json:"median"`
 	Least    float64 `json:"least"`
@@ -89,8 +89,8 @@ func write(o *options, results []*result) error {
 	return nil
 }
 
-// tryFile makes a file that is written at the end, so that a wrong name does not waste the
-// measurement. No name is none.
+// tryFile checks that an output file can be created, so that a bad name is noticed before the measurement rather than
+// after it. It does nothing if name is empty.
 func tryFile(name string) error {
 	if name == "" {
 		return nil
@@ -102,7 +102,8 @@ func tryFile(name string) error {
 	return f.Close()
 }
 
-// writeFile tells the whole name, because a relative one starts at this tool's folder.
+// writeFile writes a file and prints its absolute path, because a relative name is resolved against this tool's
+// directory and not the user's.
 func writeFile(name string, text []byte) error {
 	name, err := filepath.Abs(name)
 	if err != nil {

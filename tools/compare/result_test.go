@@ -29,7 +29,7 @@ func TestMedian(t *testing.T) {
 	}
 }
 
-// measured returns a result with the throughputs of some rounds.
+// measured returns a result with the given throughputs, one pair for each round.
 func measured(name string, rounds ...[2]float64) *result {
 	r := &result{shape: shape{Name: name}}
 	for _, round := range rounds {
@@ -117,7 +117,7 @@ func TestAxisCoversAllValues(t *testing.T) {
 		want   axis
 	}{
 		{[]float64{500, 5000}, axis{2, 4}},
-		{[]float64{150, 100}, axis{1, 3}}, // a bar of 100 would have no height
+		{[]float64{150, 100}, axis{1, 3}}, // On an axis that began at 100, that bar would have no height.
 		{[]float64{1000}, axis{2, 3}},
 	} {
 		if got := newAxis(c.values); got != c.want {

@@ -18,10 +18,10 @@ type system interface {
 	close()
 }
 
-// names are those of the systems, in the order of results.
+// names holds the names of the systems, in the order used in results.
 var names = [2]string{"pbft", "etcd"}
 
-// run starts both systems, measures and reports. Nothing that it started is left behind.
+// run starts both systems, measures them and reports the results. It leaves no process or data behind.
 func run(ctx context.Context, o *options) error {
 	for _, name := range []string{o.json, o.plot} {
 		if err := tryFile(name); err != nil {
@@ -68,8 +68,8 @@ func run(ctx context.Context, o *options) error {
 	return write(o, results)
 }
 
-// measureAll puts every shape on both systems in every round. The system that is first
-// changes from round to round.
+// measureAll measures every shape on both systems in every round. The system that goes first alternates from round to
+// round.
 func measureAll(ctx context.Context, o *options, systems [2]system) ([]*result, error) {
 	var results []*result
 	for _, s := range shapesNamed(o.only) {
@@ -91,13 +91,13 @@ func measureAll(ctx context.Context, o *options, systems [2]system) ([]*result, 
 	return results, nil
 }
 
-// progress tells on standard error what happens, apart from the results.
+// progress prints a progress message to standard error, which keeps it separate from the results.
 func progress(format string, values ...any) { fmt.Fprintf(os.Stderr, format+"\n", values...) }
 
-// tmpfs is the type of a file system in memory, from statfs(2).
+// tmpfs is the type that statfs(2) reports for an in-memory file system.
 const tmpfs = 0x01021994
 
-// warnOfMemory warns if syncs cost nothing in dir.
+// warnOfMemory warns if dir is on an in-memory file system, where syncs cost nothing.
 func warnOfMemory(dir string) {
 	var fs syscall.Statfs_t
 	if syscall.Statfs(dir, &fs) == nil && fs.Type == tmpfs {

@@ -10,19 +10,19 @@ import (
 
 const (
 	keys = 100_000
-	// A put of 64 bytes is "put k01234 " and its value, which is all that the replicas
-	// get. etcd gets the same key and value.
+	// operationBytes is the size of a put as the replicas receive it: "put k01234 " followed by the value. etcd gets a key
+	// and a value of the same sizes.
 	operationBytes = 64
 	valueBytes     = operationBytes - len("put k01234 ")
 )
 
-// shape is a load, the same for both systems: so many requests in flight, each sent when the
-// one before it was answered.
+// shape describes a load that is applied to both systems. It is a closed loop with InFlight requests in flight: each
+// answer triggers the next request.
 type shape struct {
 	Name        string `json:"name"`
 	InFlight    int    `json:"in_flight"`
 	Connections int    `json:"connections"`
-	Reads       bool   `json:"reads"` // linearizable
+	Reads       bool   `json:"reads"` // Reads selects linearizable reads instead of puts.
 }
 
 var shapes = []shape{
@@ -38,18 +38,17 @@ func shapesNamed(text string) []shape {
 	return slices.DeleteFunc(slices.Clone(shapes), func(s shape) bool { return !strings.Contains(s.Name, text) })
 }
 
-// load is a shape with what else both load generators need.
+// load is a shape together with the other parameters that both load generators need.
 type load struct {
 	shape
 	Seed             int
 	Warmup, Duration time.Duration
 }
 
-// limit is how long a process with this load may take: to connect, and to wait for the last
-// answers.
+// limit returns how long a load generator may run. It includes time to connect and to wait for the last answers.
 func (l *load) limit() time.Duration { return l.Warmup + l.Duration + 30*time.Second }
 
-// figures are the measurements of a load, a part of the report of "pbft bench".
+// figures holds the measurements of one load. It is a subset of the report of "pbft bench".
 type figures struct {
 	Requests   int            `json:"requests"`
 	Errors     int            `json:"errors"`
@@ -64,7 +63,7 @@ type latency struct {
 	P99 float64 `json:"p99"`
 }
 
-// cpu is the CPU time of all processes, the load's included.
+// cpu is the CPU time per request of all processes, including the load generator, in microseconds.
 type cpu struct {
 	Total float64 `json:"total"`
 }

@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 )
 
-// about says what was compared.
+// about returns a one-line description of what was compared.
 func about(o *options) string {
 	with := "without keys"
 	if o.tls {
@@ -24,11 +24,11 @@ func about(o *options) string {
 		replicas, members, version.Version, with, o.rounds, o.duration)
 }
 
-// table returns two lines for each shape, one for each system, and below them what went
-// wrong.
+// table formats the results, with one line per shape and system, followed by a list of any failed requests.
 func table(o *options, results []*result) []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "%s\nlatency in ms, CPU in us per request of all processes; ratios: pbft/etcd, median of the rounds (least-greatest)\n\n", about(o))
+	fmt.Fprintf(&b, "%s\nlatency in ms, CPU in us per request of all processes; ratios: pbft/etcd, "+
+		"median of the rounds (least-greatest)\n\n", about(o))
 	var rows bytes.Buffer
 	w := tabwriter.NewWriter(&rows, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "IN FLIGHT\tSYSTEM\tREQUESTS/S\tP50\tP99\tCPU\tRATIO OF REQUESTS/S\tRATIO OF P50")
@@ -38,12 +38,13 @@ func table(o *options, results []*result) []byte {
 		name := r.Name
 		for i, system := range names {
 			m := mediansOf(r.Rounds[i])
-			fmt.Fprintf(w, "%s\t%s\t%.0f\t%.2f\t%.2f\t%.1f%s\n", name, system, m.Throughput, m.P50/1000, m.P99/1000, m.CPU, ratios)
-			name, ratios = "", "\t\t" // empty cells keep the columns aligned
+			fmt.Fprintf(w, "%s\t%s\t%.0f\t%.2f\t%.2f\t%.1f%s\n", name, system, m.Throughput, m.P50/1000, m.P99/1000, m.CPU,
+				ratios)
+			name, ratios = "", "\t\t" // Empty cells keep the columns aligned.
 			remarks = append(remarks, failures(r, i)...)
 		}
 	}
-	_ = w.Flush() // cannot fail in memory
+	_ = w.Flush() // Writing to a buffer cannot fail.
 	for row := range strings.Lines(rows.String()) {
 		fmt.Fprintln(&b, strings.TrimRight(row, " \n"))
 	}
@@ -57,7 +58,8 @@ func table(o *options, results []*result) []byte {
 func failures(r *result, system int) (all []string) {
 	for i, f := range r.Rounds[system] {
 		if f.Errors > 0 {
-			all = append(all, fmt.Sprintf("%s, %s, round %d: %d requests failed: %v", r.Name, names[system], i+1, f.Errors, f.ErrorTexts))
+			all = append(all, fmt.Sprintf("%s, %s, round %d: %d requests failed: %v",
+				r.Name, names[system], i+1, f.Errors, f.ErrorTexts))
 		}
 	}
 	return all

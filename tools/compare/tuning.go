@@ -11,12 +11,12 @@ import (
 )
 
 // timerSlack is how long the kernel may delay a timer in order to combine it with another. With the
-// default of 50 us, the monitor thread of every Go process wakes up many thousand times a second.
+// default of 50 µs, the monitor thread of every Go process wakes up many thousands of times a second.
 const timerSlack = time.Millisecond
 
-// shareCPUs prepares all later child processes, those of both systems and their loads, for a machine on which
-// they outnumber the CPUs. There, a second thread finds no idle CPU, and waking it only takes time from the
-// other processes. It reports whether the machine is that small.
+// shareCPUs tunes all later child processes, of both systems and their load generators, for a machine on which they
+// outnumber the CPUs. On such a machine, a second thread finds no idle CPU, and waking it only takes time from the
+// other processes. It reports whether the machine is that small; if not, it changes nothing.
 //
 // The caller must be the thread that starts the children, because they inherit its timer slack.
 func shareCPUs() (bool, error) {

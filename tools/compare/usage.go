@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// clockTick is the unit of CPU times in /proc, on every architecture of Go.
+// clockTick is the unit of CPU times in /proc on every architecture that Go supports.
 const clockTick = 10 * time.Millisecond
 
 // cpuTime returns the CPU time that this process and the given ones have used so far.
@@ -36,10 +36,9 @@ func cpuTime(pids []int) (time.Duration, error) {
 	return sum, nil
 }
 
-// parseStat returns the time in user and in kernel mode: fields 14 and 15 of
-// proc_pid_stat(5).
+// parseStat returns a process's total CPU time in user and kernel mode, from fields 14 and 15 in proc_pid_stat(5).
 func parseStat(text []byte) (time.Duration, error) {
-	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:]) // the name may contain anything
+	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:]) // Skip the name, which may contain any character.
 	if len(fields) < 13 {
 		return 0, fmt.Errorf("%q has no CPU times", text)
 	}

@@ -9,36 +9,42 @@ import (
 	"time"
 )
 
-// fault is one case: a fault that is injected into a cluster under load.
+// fault describes one test case: a fault that is injected into a cluster under load.
 type fault struct {
 	name string
 	what string
-	long bool // runs only if it is named
+	long bool // long is set if the case runs only when it is named on the command line.
 
-	settings []string // lines of pbft.yaml
-	loss     float64  // percent of the messages between replicas
-	network  bool     // each replica has a network namespace
-	mounts   bool     // mountedReplica has a file system of its own
-	lie      string   // of the faulty replicas: see server/replica/lie_on.go
-	liars    []int    // the faulty replicas; with two of them there are seven replicas
+	settings []string // settings holds extra lines for pbft.yaml.
+	loss     float64  // loss is the percentage of messages between replicas that are dropped.
+	network  bool     // network gives each replica its own network namespace.
+	mounts   bool     // mounts gives mountedReplica its own file system.
+	lie      string   // lie names the behaviour of the faulty replicas; see server/replica/lie_on.go.
+	liars    []int    // liars lists the faulty replicas. With two of them, the cluster has seven replicas.
 
-	rate           float64       // of the load per second, 0: --rate
-	load           []string      // more flags of client bench
-	duration       time.Duration // used without --duration; 0: usualDuration
-	durationFactor int           // factor for the duration of the load; 0: 1
-	runs           int           // number of consecutive clusters; 0: one; must be 1 with network
-	slowest        time.Duration // limit for the median over all runs of the slowest request; 0: none
+	// rate is the load in requests per second. Zero selects the --rate flag.
+	rate float64
+	// load holds extra flags for pbft bench.
+	load []string
+	// duration is the default for --duration. Zero selects usualDuration.
+	duration time.Duration
+	// durationFactor multiplies the duration of the load. Zero means 1.
+	durationFactor int
+	// runs is the number of times that the case runs, each time on a new cluster. Zero means 1. A case that sets network
+	// can run only once.
+	runs int
+	// slowest limits the median, over all runs, of each run's slowest request. Zero means no limit.
+	slowest time.Duration
 
-	// steps are done while the load runs, to the replica that is so many places after the
-	// primary, or to mountedReplica.
+	// steps are applied while the load runs. Their target is the replica whose index is place higher than the primary's,
+	// or than mountedReplica if mounts is set.
 	steps  []action
 	place  int
-	inTurn bool // to each replica, one after the other
-	// ownLoad replaces steps and the load for cases with a load of their own. Its result is
-	// a failure.
+	inTurn bool // inTurn applies the steps to every replica, one after the other.
+	// ownLoad, if set, runs in place of the standard load and the steps. The case fails if it returns an error.
 	ownLoad func(ctx context.Context, c *cluster) error
-	limit   time.Duration // of ownLoad
-	bare    bool          // ownLoad starts its replicas itself
+	limit   time.Duration // limit extends the time limit of the case, for an ownLoad that needs longer.
+	bare    bool          // bare is set if ownLoad starts the replicas itself.
 }
 
 var (
@@ -49,7 +55,7 @@ var (
 
 var cutOff = []action{link("down"), rest(1), link("up"), catchUp}
 
-// suspended are the steps for a replica that stands still for a while.
+// suspended returns the steps that suspend a replica for a while, resume it, and wait for it to catch up.
 func suspended(share float64) []action {
 	return []action{send(syscall.SIGSTOP), rest(share), send(syscall.SIGCONT), catchUp}
 }
@@ -80,7 +86,7 @@ var faults = []fault{
 	liarsOfSeven("replies", "answer with wrong results"),
 	liarsOfSeven("flood", "relay 20,000 requests/s each of clients that do not exist"),
 
-	// What replicas keep, or lose, when they end.
+	// The following cases test what replicas keep, or lose, when they stop.
 	{
 		name: "kill-memory", what: "SIGKILL of a backup without a disk: it rejoins",
 		settings: []string{"durability: memory"}, place: 1, steps: []action{kill, restartAndRejoin},
@@ -116,7 +122,8 @@ var faults = []fault{
 		limit: lossLimit, settings: kv, ownLoad: testLosses,
 	},
 	{
-		name: "members", what: "a cluster grows from four replicas to seven and back, a host is replaced, keys and limits change",
+		name: "members",
+		what: "a cluster grows from four replicas to seven and back, a host is replaced, keys and limits change",
 		bare: true, limit: membersLimit, settings: kv, ownLoad: testMembers,
 	},
 	{
@@ -124,8 +131,8 @@ var faults = []fault{
 		place: 1, steps: []action{kill, copyData, restart, rest(0.2), kill, removeData, restoreCopy, restartAndRejoin},
 	},
 	{
-		name: "disk-damaged", what: "a byte of a backup's log is changed: it sets its data aside and rejoins", durationFactor: 2,
-		place: 1, steps: []action{kill, damageLog},
+		name: "disk-damaged", what: "a byte of a backup's log is changed: it sets its data aside and rejoins",
+		durationFactor: 2, place: 1, steps: []action{kill, damageLog},
 	},
 	{
 		name: "bounded", what: "ten million puts on the same keys (--requests): disk and memory stay bounded",
@@ -142,13 +149,13 @@ var faults = []fault{
 	liarOfFour("far", "proposes once to one of the others alone, far ahead, and joins each view change"),
 }
 
-// liarsOfSeven returns a case with two faulty replicas of seven that do the same: the first primary and
-// the third one, so that each causes a view change of its own.
+// liarsOfSeven returns a case in which two of seven replicas tell the same lie. They are the primaries of views 0 and
+// 3, so each of them causes a separate view change.
 func liarsOfSeven(lie, what string) fault {
 	return fault{name: "lie-" + lie, what: "two of seven replicas " + what, lie: lie, liars: []int{0, 3}}
 }
 
-// liarOfFour returns a case with one faulty replica of four: the first primary.
+// liarOfFour returns a case in which one of four replicas, the first primary, is faulty.
 func liarOfFour(lie, what string) fault {
 	return fault{
 		name: "liar-" + lie, what: "one of four replicas " + what, lie: lie, liars: []int{0},

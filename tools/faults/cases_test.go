@@ -55,9 +55,15 @@ func TestTheLongestSinceABaselineIsBounded(t *testing.T) {
 		over, most time.Duration
 	}{
 		{"nothing new", *before, 0, 0},
-		{"a new longest one", histogram{Counts: []uint64{5, 3, 0, 2}, LongestUS: 120}, 120 * time.Microsecond, 120 * time.Microsecond},
+		{
+			"a new longest one", histogram{Counts: []uint64{5, 3, 0, 2}, LongestUS: 120}, 120 * time.Microsecond,
+			120 * time.Microsecond,
+		},
 		{"a class", histogram{Counts: []uint64{5, 4, 0, 1}, LongestUS: 100}, 16 * time.Microsecond, 32 * time.Microsecond},
-		{"the longest one's class", histogram{Counts: []uint64{5, 3, 0, 2}, LongestUS: 100}, 64 * time.Microsecond, 100 * time.Microsecond},
+		{
+			"the longest one's class", histogram{Counts: []uint64{5, 3, 0, 2}, LongestUS: 100}, 64 * time.Microsecond,
+			100 * time.Microsecond,
+		},
 		{"the first class", histogram{Counts: []uint64{6, 3, 0, 1}, LongestUS: 100}, 0, 16 * time.Microsecond},
 	} {
 		if over, most := tt.after.since(before); over != tt.over || most != tt.most {

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	replicas    = 4 // with one faulty replica at most
+	replicas    = 4 // Four replicas tolerate one faulty replica.
 	stopTimeout = 10 * time.Second
 )
 
@@ -26,18 +26,18 @@ const (
 type cluster struct {
 	o      *options
 	f      *fault
-	result *result // of all runs of the case
+	result *result // result is shared by all runs of the case.
 
 	dir      string
-	addrs    []string // public, by index
+	addrs    []string // addrs holds the replicas' public addresses. Like the slices below, it is indexed by replica.
 	procs    []*process.Process
-	excluded []bool // ended on purpose, or faulty
-	forgot   []bool // lost its data, and so its old history
-	logged   []int  // size of its log at its last start
-	bench    *bench // the load, unless the case has its own
+	excluded []bool // excluded marks the replicas that are faulty or were stopped on purpose.
+	forgot   []bool // forgot marks the replicas that lost their data, and with it their early history.
+	logged   []int  // logged holds the size of each replica's log file at its last start, in bytes.
+	bench    *bench // bench is the standard load, or nil if the case has its own.
 }
 
-// liarProgram is the server, built with the tag liar.
+// liarProgram is the name of the server binary that is built with the liar tag.
 const liarProgram = "liar-server"
 
 func newCluster(dir string, o *options, f *fault, r *result) *cluster {
@@ -87,13 +87,13 @@ func (c *cluster) clear() error {
 	return os.RemoveAll(c.data())
 }
 
-// start starts replica i, with the data that it has.
+// start starts replica i with whatever data it has.
 func (c *cluster) start(i int) error {
-	file, err := os.OpenFile(c.log(i), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644) // appends to an existing log
+	file, err := os.OpenFile(c.log(i), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = file.Close() }() // the process has a descriptor of its own
+	defer func() { _ = file.Close() }() // The process has its own copy of the descriptor.
 	if info, err := file.Stat(); err == nil {
 		c.logged[i] = int(info.Size())
 	}
@@ -130,14 +130,14 @@ func (c *cluster) start(i int) error {
 	return err
 }
 
-// lastLogLine returns the end of a replica's log.
+// lastLogLine returns the last line of a replica's log.
 func (c *cluster) lastLogLine(i int) string {
 	text, _ := os.ReadFile(c.log(i))
 	text = bytes.TrimSpace(text)
 	return string(text[bytes.LastIndexByte(text, '\n')+1:])
 }
 
-// included returns the replicas that run until the end of a case.
+// included returns the replicas that are correct and are expected to be running.
 func (c *cluster) included() (all []int) {
 	for i := range c.procs {
 		if !c.excluded[i] {
@@ -147,23 +147,24 @@ func (c *cluster) included() (all []int) {
 	return all
 }
 
-// kill ends replicas by SIGKILL, all at once, and waits for them.
+// kill sends SIGKILL to all the given replicas at once, and waits for them to exit.
 func (c *cluster) kill(all ...int) {
 	for _, i := range all {
 		c.excluded[i] = true
-		_ = c.procs[i].Signal(syscall.SIGKILL) // it may have ended by itself, which the case detects later
+		_ = c.procs[i].Signal(syscall.SIGKILL) // If it has already exited, the case notices that later.
 	}
 	for _, i := range all {
 		<-c.procs[i].Done
 	}
 }
 
-// waitForFailure waits until replica i has ended with an error, and returns its log since its last start.
+// waitForFailure waits for replica i to exit with an error, and returns what it has logged since its last start.
 func (c *cluster) waitForFailure(ctx context.Context, i int, limit time.Duration) (log string, err error) {
 	c.excluded[i] = true
 	_ = c.procs[i].Wait(ctx, limit)
 	if state := c.procs[i].Cmd.ProcessState; state.ExitCode() <= 0 {
-		return "", fmt.Errorf("replica %d should end with an error within %v, but: %v; its log: %s", i, limit, state, c.lastLogLine(i))
+		return "", fmt.Errorf("replica %d should end with an error within %v, but: %v; its log: %s",
+			i, limit, state, c.lastLogLine(i))
 	}
 	return c.newLog(i), nil
 }
@@ -174,7 +175,7 @@ func (c *cluster) newLog(i int) string {
 	return string(text[min(len(text), c.logged[i]):])
 }
 
-// close ends all processes and removes the replicas' data.
+// close kills all processes and, unless --keep was given, removes the replicas' data.
 func (c *cluster) close() {
 	for _, p := range c.procs {
 		if p != nil {
@@ -182,6 +183,6 @@ func (c *cluster) close() {
 		}
 	}
 	if !c.o.keep {
-		_ = os.RemoveAll(c.data()) // mounted file systems end with the namespace
+		_ = os.RemoveAll(c.data()) // Mounted file systems disappear with the namespace.
 	}
 }

@@ -30,14 +30,14 @@ func (c *cluster) configure() error {
 	}
 	lines = append(lines, merge([]string{
 		fmt.Sprintf("loss%%: %v", c.f.loss),
-		"history_bytes: 1 GiB", // keeps everything that a case orders, so that dumps are complete
+		"history_bytes: 1 GiB", // This keeps everything that a case orders, so that dumps are complete.
 		"history_keep: all",
 		"data_dir: " + c.data(),
 	}, c.f.settings, c.o.settings)...)
 	return os.WriteFile(c.config(), []byte(strings.Join(lines, "\n")+"\n"), 0o644)
 }
 
-// merge merges settings. Of two with the same key, the later one counts.
+// merge concatenates lists of settings. If a key occurs more than once, the last setting wins.
 func merge(lists ...[]string) (all []string) {
 	for _, line := range slices.Concat(lists...) {
 		key, _, _ := strings.Cut(line, ":")
@@ -56,16 +56,16 @@ func (c *cluster) data() string { return filepath.Join(c.dir, "data") }
 
 func (c *cluster) dataOf(i int) string { return filepath.Join(c.data(), strconv.Itoa(i)) }
 
-// Ports are chosen below the kernel's range for outgoing connections, which could take
-// a replica's port while it is down.
+// Ports are chosen below the kernel's range for outgoing connections. Otherwise such a connection could take a
+// replica's port while the replica is down.
 const (
 	lowestPort   = 15_000
 	localPorts   = "/proc/sys/net/ipv4/ip_local_port_range"
-	highestPort  = 32_768 // default start of the kernel's range
+	highestPort  = 32_768 // This is where the kernel's range starts by default.
 	portAttempts = 10_000
 )
 
-// freePorts returns ports of loopback that are not in use.
+// freePorts returns n loopback ports that are not in use.
 func freePorts(n int) ([]int, error) {
 	end := highestPort
 	if text, err := os.ReadFile(localPorts); err == nil {
@@ -80,9 +80,9 @@ func freePorts(n int) ([]int, error) {
 	for range portAttempts {
 		l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(lowestPort+rand.IntN(end-lowestPort))))
 		if err != nil {
-			continue // in use
+			continue // The port is in use.
 		}
-		defer l.Close() // all stay open until the end, so that they differ
+		defer l.Close() // Keeping every listener open until the end ensures that the ports are distinct.
 		if ports = append(ports, l.Addr().(*net.TCPAddr).Port); len(ports) == n {
 			return ports, nil
 		}

@@ -13,19 +13,19 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// Limits of the random choices of crash.
+// These constants shape the random choices of the crash case.
 const (
 	opsPerRound    = 2000
 	crashKeys      = 4
-	abandonedShare = 0.03 // share of operations that are abandoned early
-	killsPerRound  = 4    // at most
+	abandonedShare = 0.03 // This fraction of the operations is abandoned early.
+	killsPerRound  = 4    // A round has at most this many kills.
 	killInterval   = 300 * time.Millisecond
 	// crashLimit bounds the duration of a round.
 	crashLimit = 3 * time.Minute
 )
 
-// thinkTimes are mean pauses of a recorder's client. Without any, a round is over at
-// once; with the longest, it takes some seconds.
+// thinkTimes lists the mean pauses between a recorder client's operations, from which each round picks one. With no
+// pause, a round is over almost at once; with the longest, it takes several seconds.
 var thinkTimes = []time.Duration{0, 5 * time.Millisecond, 15 * time.Millisecond, 30 * time.Millisecond}
 
 // crash is a series of rounds in which replicas are killed at random.
@@ -35,15 +35,15 @@ type crash struct {
 	ledger *ledger
 
 	operations, unknown int
-	kills, allKilled    int           // number of kills, and of those that hit all four replicas
-	wait                time.Duration // longest wait of a client
+	kills, allKilled    int           // kills counts all kills, and allKilled those that hit all four replicas.
+	wait                time.Duration // wait is the longest time that any client waited.
 	recoveries          []time.Duration
 }
 
-// killing is the SIGKILL of some replicas at once, and their restart.
+// killing records that some replicas were killed at the same time and then restarted.
 type killing struct {
 	replicas []int
-	started  time.Time // when the last of them was started
+	started  time.Time // started is when the last of them was restarted.
 }
 
 func testCrashes(ctx context.Context, c *cluster) error {
@@ -56,7 +56,7 @@ func testCrashes(ctx context.Context, c *cluster) error {
 		k.report(n + 1)
 		if len(r.failures) > 0 {
 			r.fail("this was round %d", n+1)
-			return nil // later ones would show nothing new
+			return nil // Later rounds would show nothing new.
 		}
 		if (n+1)%20 == 0 && n+1 < o.rounds {
 			fmt.Fprintf(os.Stderr, "crash: so far %s\n", r.note)
@@ -101,7 +101,7 @@ func (k *crash) round(ctx context.Context) error {
 	return nil
 }
 
-// killReplicas kills and restarts replicas while the load runs, at least once.
+// killReplicas kills and restarts replicas at least once, and possibly more often while the load is still running.
 func (k *crash) killReplicas(ctx context.Context, rec *recording, think time.Duration) (kills []killing, err error) {
 	wait := k.upTo(100*time.Millisecond + 40*think)
 	for range 1 + k.random.IntN(killsPerRound) {
@@ -130,7 +130,7 @@ func (k *crash) killReplicas(ctx context.Context, rec *recording, think time.Dur
 			}
 		}
 		kills = append(kills, killing{all, time.Now()})
-		wait = k.upTo(killInterval) // before everything has recovered
+		wait = k.upTo(killInterval) // The next kill comes before everything has recovered.
 		if k.random.IntN(2) == 0 {
 			wait = 2*killInterval + k.upTo(2*killInterval)
 		}
@@ -138,7 +138,7 @@ func (k *crash) killReplicas(ctx context.Context, rec *recording, think time.Dur
 	return kills, nil
 }
 
-// victims chooses some replicas in random order, and all of them every third time.
+// victims chooses the replicas to kill, in random order. With a probability of one in three, it chooses all of them.
 func (k *crash) victims() []int {
 	n := len(k.c.procs)
 	all := k.random.Perm(n)
@@ -150,7 +150,7 @@ func (k *crash) victims() []int {
 
 func (k *crash) upTo(d time.Duration) time.Duration { return time.Duration(k.random.Int64N(int64(d))) }
 
-// count collects figures from the clients' records.
+// count adds a round's operations and kills to the statistics.
 func (k *crash) count(ops []operation, kills []killing) {
 	k.operations += len(ops)
 	for i := range ops {
@@ -169,7 +169,7 @@ func (k *crash) count(ops []operation, kills []killing) {
 		started := s.started.UnixNano()
 		next, _ := slices.BinarySearch(at, started)
 		if next == len(at) || i+1 < len(kills) && at[next] > kills[i+1].started.UnixNano() {
-			continue // no client asked any more, or the replicas were killed again
+			continue // The load had ended, or the replicas were killed again before they answered.
 		}
 		k.recoveries = append(k.recoveries, time.Duration(at[next]-started))
 	}

@@ -19,15 +19,14 @@ import (
 
 // entry is one executed operation, as JSON text.
 type entry struct {
-	id string // client, number
-	op string // the digest of a long one
+	id string // id holds the client and the request number.
+	op string // op is the operation, or its digest if it is long.
 }
 
-// longOp is the size in bytes from which an operation is replaced by its digest,
-// because some cases order gigabytes.
+// Operations of at least longOp bytes are replaced by their digest, because some cases order gigabytes.
 const longOp = 256
 
-// dump returns what replica i executed, as reported by client dump.
+// dump returns the operations that replica i has executed, as reported by pbft dump.
 func (c *cluster) dump(ctx context.Context, i int) ([]entry, error) {
 	if err := c.ended(i); err != nil {
 		return nil, err
@@ -42,7 +41,7 @@ func (c *cluster) dump(ctx context.Context, i int) ([]entry, error) {
 	return readDump(&p.stdout)
 }
 
-// stored returns the output of server dump for the data directory of replica i, which must not run.
+// stored returns the operations that pbftd dump finds in the data directory of replica i. The replica must be stopped.
 func (c *cluster) stored(ctx context.Context, i int) ([]entry, error) {
 	p, err := c.output(ctx, "server", "dump", c.dataOf(i))
 	if err != nil {
@@ -51,14 +50,14 @@ func (c *cluster) stored(ctx context.Context, i int) ([]entry, error) {
 	return readDump(&p.stdout)
 }
 
-// check runs server check on the data directory of replica i, which must not run.
+// check runs pbftd check on the data directory of replica i. The replica must be stopped.
 func (c *cluster) check(ctx context.Context, i int) error {
 	_, err := c.output(ctx, "server", "check", c.dataOf(i))
 	return err
 }
 
-// dumps returns the dumps of all running replicas that have all history. That of a replica that lost its
-// data is compared here: it may start late, but must end like the others.
+// dumps returns the dumps of all running replicas that have the complete history. The dump of a replica that lost its
+// data is checked here instead of being returned: it may start late, but it must end like the others.
 func (c *cluster) dumps(ctx context.Context) map[int][]entry {
 	dumps := map[int][]entry{}
 	var longest []entry
@@ -85,10 +84,10 @@ func (c *cluster) dumps(ctx context.Context) map[int][]entry {
 	return dumps
 }
 
-// endDifference describes how d differs from the end of all, or returns "".
+// endDifference describes how d differs from the end of all. It returns "" if d is a suffix of all.
 func endDifference(d, all []entry) string { return difference(d, all[max(0, len(all)-len(d)):]) }
 
-// readDump parses [[[client, number], data], …].
+// readDump parses a dump, which has the form [[[client, number], data], …].
 func readDump(r io.Reader) ([]entry, error) {
 	dec := json.NewDecoder(r)
 	switch t, err := dec.Token(); {
@@ -113,9 +112,9 @@ func readDump(r io.Reader) ([]entry, error) {
 	return entries, err
 }
 
-// checkDumps compares the dumps with each other and with the acknowledged operations:
-// one by one for acks, and by number for client bench, whose clients have names of
-// their own. It returns the problems.
+// checkDumps compares the dumps with each other and with the acknowledged operations, and returns the problems that it
+// finds. The probe's operations, acks, are checked one by one. Those of pbft bench, which are recognised by their
+// client names, are only counted: there must be at least benched of them.
 func checkDumps(dumps map[int][]entry, acks []ack, benched uint64) (problems []string) {
 	if len(dumps) == 0 {
 		return nil
@@ -127,7 +126,7 @@ func checkDumps(dumps map[int][]entry, acks []ack, benched uint64) (problems []s
 		if i != longest {
 			other := difference(d, dumps[longest])
 			if other == "" {
-				continue // equal dumps are checked once
+				continue // Identical dumps need to be checked only once.
 			}
 			problems = append(problems, fmt.Sprintf("replica %d differs from replica %d: %s", i, longest, other))
 		}
@@ -138,7 +137,7 @@ func checkDumps(dumps map[int][]entry, acks []ack, benched uint64) (problems []s
 	return problems
 }
 
-// difference describes the first difference, or returns "".
+// difference describes the first difference between a and b, or returns "" if they are equal.
 func difference(a, b []entry) string {
 	for i := range min(len(a), len(b)) {
 		if a[i] != b[i] {

@@ -62,7 +62,7 @@ func TestWhatIsWrongWithDumpsIsFound(t *testing.T) {
 		{"acknowledged with other data", map[int][]entry{0: good}, []ack{{id: "7000, 0", op: `"z"`}}, 2, []string{
 			"replica 0: 1 acknowledged operations of the probe are missing or differ",
 		}},
-		{"no dump", nil, acks, 2, nil}, // its error is reported already
+		{"no dump", nil, acks, 2, nil}, // The failure to get a dump is reported elsewhere.
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if got := checkDumps(tt.dumps, tt.acks, tt.bench); !slices.Equal(got, tt.says) {
@@ -86,9 +86,9 @@ func TestThePauseIsTheLongestTimeWithoutAnAcknowledgement(t *testing.T) {
 	}{
 		{nil, 10 * time.Second},
 		{at(1, 2, 3, 5, 8, 9), 3 * time.Second},
-		{at(9, 1, 5), 4 * time.Second}, // in any order
-		{at(6, 8), 6 * time.Second},    // before the first
-		{at(1, 2), 8 * time.Second},    // after the last
+		{at(9, 1, 5), 4 * time.Second}, // The acknowledgements may be in any order.
+		{at(6, 8), 6 * time.Second},    // The longest pause is before the first one.
+		{at(1, 2), 8 * time.Second},    // The longest pause is after the last one.
 		{at(2, 4, 6, 8, 10, 30), 20 * time.Second},
 	} {
 		p := probe{begin: begin, acks: tt.acks}

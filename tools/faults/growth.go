@@ -11,18 +11,18 @@ import (
 
 const (
 	boundedKeys   = 10_000
-	boundedFlight = 1000 // requests
-	boundedKeep   = 256  // MiB of history on disk
-	// boundedDisk is the limit for a data directory: the history, twice while it is
-	// rewritten, and the log with its spare segments.
+	boundedFlight = 1000 // This many requests are in flight.
+	boundedKeep   = 256  // This many MiB of history are kept on disk.
+	// boundedDisk is the maximum size of a data directory, in bytes. It allows for two copies of the history, which exist
+	// while it is being rewritten, and for the log with its spare segments.
 	boundedDisk = (2*boundedKeep + 512) << 20
-	// boundedMemory is the limit for the growth of resident memory in the second half.
+	// boundedMemory is the largest factor by which resident memory may grow in the second half of the run.
 	boundedMemory = 1.2
 	boundedLimit  = time.Hour
 )
 
-// testBounds orders very many requests on the same keys, and checks that replicas use
-// bounded resources.
+// testBounds orders a very large number of requests on the same keys, and checks that the replicas' disk and memory
+// usage stay bounded.
 func testBounds(ctx context.Context, c *cluster) error {
 	load := args("--workload kv-put --keys %d --outstanding %d", boundedKeys, boundedFlight)
 	b, err := c.startBench(boundedLimit, 0, load...)
@@ -62,7 +62,7 @@ func testBounds(ctx context.Context, c *cluster) error {
 	return c.waitForAgreement(ctx)
 }
 
-// waitForRequests waits until all replicas have executed so many requests.
+// waitForRequests waits until every replica has executed n requests.
 func (c *cluster) waitForRequests(ctx context.Context, load *bench, n uint64) error {
 	return waitUntil(ctx, boundedLimit, func() (string, error) {
 		least, busy := n, error(nil)

@@ -10,16 +10,16 @@ import (
 
 const (
 	loopKeys       = 1_000_000
-	loopOpSize     = 100 // of an operation
-	loopLoadFactor = 12  // factor for --duration
+	loopOpSize     = 100 // loopOpSize is the size of an operation, in bytes.
+	loopLoadFactor = 12  // The load lasts this many times --duration.
 	loopLimit      = 30 * time.Minute
 	// longestIteration bounds one iteration of a replica's event loop.
 	longestIteration = 20 * time.Millisecond
 	loadTimeout      = 10 * time.Minute
 )
 
-// testLoopLatency looks for iterations of the event loops that take too long: work on the
-// million keys must be done elsewhere, or in parts.
+// testLoopLatency checks that no iteration of a replica's event loop takes too long. Any work on the million keys must
+// be done outside the loop, or in small pieces.
 func testLoopLatency(ctx context.Context, c *cluster) error {
 	loading, err := c.run(recorderProgram, append(args("-load %d -size %d -c", loopKeys, loopOpSize), c.config())...)
 	if err != nil {
@@ -42,7 +42,8 @@ func testLoopLatency(ctx context.Context, c *cluster) error {
 	r := c.result
 	report, err := b.report(ctx)
 	r.check(err)
-	r.note = fmt.Sprintf("%d requests in %v, longest iterations in ms, under load, and since the start:", report.Requests, length)
+	r.note = fmt.Sprintf("%d requests in %v, longest iterations in ms, under load, and since the start:",
+		report.Requests, length)
 	for i, now := range c.statuses(ctx) {
 		was := &before[i]
 		if now.err != nil || was.err != nil {

@@ -9,20 +9,20 @@ import (
 	"math"
 )
 
-// ledger holds the executed operations of several rounds, as far as they were compared
-// with the clients' records. Its entries must never change.
+// ledger holds the executed operations that have been checked against the clients' records so far, over any number of
+// rounds. Later dumps must begin with exactly these entries.
 type ledger struct {
 	entries []entry
-	seen    map[string]bool      // ids of entries
-	open    map[string]operation // may still be executed
-	values  map[string]value     // of keys, after entries
+	seen    map[string]bool      // seen holds the IDs of the entries.
+	open    map[string]operation // open holds the unanswered operations that may still be executed, by ID.
+	values  map[string]value     // values holds the value of each key after the last entry.
 }
 
 func newLedger() *ledger {
 	return &ledger{seen: map[string]bool{}, open: map[string]operation{}, values: map[string]value{}}
 }
 
-// findings counts findings of one kind and keeps the first.
+// findings counts the problems of one kind and remembers the first.
 type findings struct {
 	count int
 	first string
@@ -42,8 +42,8 @@ func (f *findings) appendTo(problems []string, what string) []string {
 	return append(problems, fmt.Sprintf("%d %s, the first: %s", f.count, what, f.first))
 }
 
-// check compares the clients' records of a round with the dump after it, which must be
-// complete. It returns the problems.
+// check compares the clients' records of a round with the complete dump taken after it, and returns the problems that
+// it finds.
 func (l *ledger) check(ops []operation, dump []entry) (problems []string) {
 	if len(dump) < len(l.entries) {
 		return []string{fmt.Sprintf("the dump has %d operations, it had %d before", len(dump), len(l.entries))}
@@ -53,7 +53,7 @@ func (l *ledger) check(ops []operation, dump []entry) (problems []string) {
 	}
 	asked := maps.Clone(l.open)
 	for _, o := range ops {
-		if o.Number != 0 { // otherwise nothing was sent
+		if o.Number != 0 { // An operation without a number was never sent for ordering.
 			asked[o.id()] = o
 		}
 	}
@@ -70,7 +70,7 @@ func (l *ledger) check(ops []operation, dump []entry) (problems []string) {
 	problems = missing.appendTo(problems, "acknowledged operations are missing")
 	for id, o := range l.open {
 		if executed[id] {
-			ops = append(ops, o) // from an earlier round
+			ops = append(ops, o) // The operation was submitted in an earlier round.
 		}
 	}
 	problems = append(problems, checkLinear(before, ops)...)
@@ -83,13 +83,13 @@ func (l *ledger) check(ops []operation, dump []entry) (problems []string) {
 	return problems
 }
 
-// replay executes the new entries of a dump. Each operation must have been requested,
-// occur once, have the recorded result, and not follow one that was requested only
-// after it was answered.
+// replay applies the new entries of a dump to the model. Each operation must have been requested, must occur only once,
+// and must produce the recorded result. The order must also respect real time: an operation may not follow one that was
+// requested only after it had been answered.
 func (l *ledger) replay(asked map[string]operation, dump []entry) (executed map[string]bool, problems []string) {
 	var twice, strange, wrong, late findings
 	executed = make(map[string]bool, len(dump))
-	latest := int64(math.MinInt64) // when the previous one was requested
+	latest := int64(math.MinInt64) // latest is the latest call time of the operations replayed so far.
 	for _, e := range dump {
 		if l.seen[e.id] {
 			twice.add("[%s] %s", e.id, e.op)

@@ -43,10 +43,19 @@ func TestTheLedgerFindsWhatIsWrong(t *testing.T) {
 		{"nothing", dumpOf(ops, all...), ""},
 		{"one is missing", dumpOf(ops, 0, 1, 2, 3), `1 acknowledged operations are missing, the first: ["b", 2] delete k`},
 		{"one is there twice", dumpOf(ops, 0, 1, 2, 3, 5, 5), `1 operations were executed twice, the first: ["b", 2]`},
-		{"one is another", append(dumpOf(ops, 0, 1, 2, 3), dumpOf(other, 5)...), `1 operations were executed that no client requested`},
-		{"one is a stranger's", append(dumpOf(ops, all...), entry{`"d", 1`, `"put k x"`}), `1 operations were executed that no client requested`},
+		{
+			"one is another", append(dumpOf(ops, 0, 1, 2, 3), dumpOf(other, 5)...),
+			`1 operations were executed that no client requested`,
+		},
+		{
+			"one is a stranger's", append(dumpOf(ops, all...), entry{`"d", 1`, `"put k x"`}),
+			`1 operations were executed that no client requested`,
+		},
 		{"a result is another's", dumpOf(ops, 0, 1, 3, 2, 5), `["a", 2] cas k x y was answered "MISMATCH z" and is "OK"`},
-		{"the times forbid it", dumpOf(ops, 0, 2, 1, 5, 3), `executed after one that was requested after their reply, the first: ["a", 2]`},
+		{
+			"the times forbid it", dumpOf(ops, 0, 2, 1, 5, 3),
+			`executed after one that was requested after their reply, the first: ["a", 2]`,
+		},
 	} {
 		problems := newLedger().check(ops, tt.dump)
 		if tt.says == "" {
@@ -85,7 +94,7 @@ func TestTheLedgerFindsAChangedPast(t *testing.T) {
 func TestAnOperationWithoutAnAnswerMayComeInALaterRound(t *testing.T) {
 	ops := round()
 	ops[3].Result, ops[3].Op = "z", "get k"
-	ops[3].Result = "x" // as if the put of z had not been executed yet
+	ops[3].Result = "x" // This is the result if the put of z has not been executed yet.
 	l := newLedger()
 	if p := l.check(ops, dumpOf(ops, 0, 1, 3, 5)); len(p) > 0 {
 		t.Fatal(p)
@@ -116,14 +125,23 @@ func TestOnlyLinearizableResultsPass(t *testing.T) {
 		{"another key had something before", map[string]value{"other": "x"}, round(), true},
 		{"the unknown one never happened", nil, with(func(ops []operation) { ops[3].Result = "OK" }), true},
 		{"the read came first", nil, with(func(ops []operation) { ops[1].Result = notFound }), true},
-		{"the read came first, of what was before", map[string]value{"k": "w"}, with(func(ops []operation) { ops[1].Result = "w" }), true},
+		{
+			"the read came first, of what was before", map[string]value{"k": "w"},
+			with(func(ops []operation) { ops[1].Result = "w" }), true,
+		},
 		{"a result is not kept", nil, with(func(ops []operation) { ops[1].Result, ops[1].Gone = "", true }), true},
 		{"a value from nowhere", nil, with(func(ops []operation) { ops[1].Result = "v" }), false},
 		{"a stale read", nil, with(func(ops []operation) { ops[1].Call, ops[1].Result = 21, notFound }), false},
-		{"the unknown one happened before it was asked for", nil, with(func(ops []operation) { ops[2].Call, ops[2].Return = 45, 46 }), false},
+		{
+			"the unknown one happened before it was asked for", nil,
+			with(func(ops []operation) { ops[2].Call, ops[2].Return = 45, 46 }), false,
+		},
 		{"what was never sent was read", nil, with(func(ops []operation) { ops[3].Result = "MISMATCH never" }), false},
 		{"a write is lost", nil, with(func(ops []operation) { ops[5].Result = notFound }), false},
-		{"what was before is lost", map[string]value{"k": "w"}, with(func(ops []operation) { ops[1].Result = notFound }), false},
+		{
+			"what was before is lost", map[string]value{"k": "w"}, with(func(ops []operation) { ops[1].Result = notFound }),
+			false,
+		},
 	} {
 		if p := checkLinear(tt.before, tt.ops); (len(p) == 0) != tt.good {
 			t.Errorf("%s: %q", tt.name, p)

@@ -13,41 +13,45 @@ import (
 const (
 	liarDuration = 5 * time.Minute
 	liarLimit    = time.Hour
-	// answerLimit bounds a request: four timeouts until the others suspect a primary
-	// that ignores one client, and two for the next one to start.
+	// answerLimit bounds the duration of a request. It allows four timeouts for the backups to suspect a primary that
+	// ignores one client, and two more for the next primary to take over.
 	answerLimit = (4 + 2) * viewTimeout
 )
 
-// phase is a part of such a case. All parts are equally long.
+// phase is one part of a case with a single liar. All phases are equally long.
 type phase struct {
-	load     bool // clients send requests
-	restarts bool // an operator restarts the other replicas, which gives the faulty one new views; otherwise view changes must cease
+	// load is set if clients send requests.
+	load bool
+	// restarts is set if an operator restarts the correct replicas, which gives the faulty one new views to exploit. In a
+	// phase without restarts, view changes must cease.
+	restarts bool
 }
 
-// Without requests at first, views can return to the faulty replica before anything is
+// The first phase has no requests, so that the faulty replica can become the primary again before anything has been
 // ordered.
 var phases = []phase{{}, {load: true, restarts: true}, {load: true, restarts: true}, {}, {load: true}}
 
-// oneLiar is a run of such a case.
+// oneLiar is one run of a case with a single liar.
 type oneLiar struct {
 	*cluster
 	p         *probe
-	length    time.Duration // of a phase
+	length    time.Duration // length is the duration of each phase.
 	benched   uint64
-	slowest   time.Duration // slowest request of client bench
-	restarted []time.Time   // when each restarted replica was back
-	note      string        // CPU time in the phases without restarts
+	slowest   time.Duration // slowest is the duration of the slowest request of pbft bench.
+	restarted []time.Time   // restarted records when each restarted replica was back in service.
+	note      string        // note reports the CPU usage in the phases without restarts.
 }
 
 func testOneLiar(ctx context.Context, c *cluster) error {
 	l := &oneLiar{cluster: c, p: newProbe(c.addrs[1:]), length: c.o.duration / time.Duration(len(phases))}
-	l.p.sticky = true // clients that change the replica would send their requests to all, which the faulty one prevents
+	// A client that switched replicas would get its request to all of them, which is just what the liar tries to prevent.
+	l.p.sticky = true
 	l.p.paused.Store(true)
 	l.p.start(ctx)
 	for i, now := range phases {
 		if err := l.runPhase(ctx, now); err != nil {
 			c.result.fail("phase %d of %d: %v", i+1, len(phases), err)
-			break // later phases would show nothing new
+			break // Later phases would show nothing new.
 		}
 	}
 	l.p.end()
@@ -78,13 +82,13 @@ func (l *oneLiar) runPhase(ctx context.Context, now phase) error {
 	return err
 }
 
-// checkViewsStable checks that view changes cease, and what they cost the correct replicas.
+// checkViewsStable checks that view changes cease during a phase, and notes the CPU usage of the correct replicas.
 func (l *oneLiar) checkViewsStable(ctx context.Context) error {
 	before, err := l.usages()
 	if err != nil {
 		return err
 	}
-	first := min(answerLimit, l.length/2) // timeouts grow exponentially, so a later check might miss them
+	first := min(answerLimit, l.length/2) // Timeouts grow exponentially, so a later check might miss view changes.
 	if err := process.Sleep(ctx, first); err != nil {
 		return err
 	}
@@ -122,9 +126,9 @@ func (l *oneLiar) restartOthers(ctx context.Context) error {
 	return nil
 }
 
-// slowestAnswer returns the longest wait of the probe's requests, in all and without
-// the time in which a replica was restarted. During a restart more than f replicas are
-// missing, and the restarted one forgets how long it has waited.
+// slowestAnswer returns the longest time that a probe request waited, both in total and counted from the last restart
+// during that request. Restarts are excused because more than f replicas are then unavailable, and because the
+// restarted replica forgets how long it has been waiting.
 func (l *oneLiar) slowestAnswer() (all, undisturbed time.Duration) {
 	for _, a := range l.p.acks {
 		since := a.asked
@@ -138,7 +142,7 @@ func (l *oneLiar) slowestAnswer() (all, undisturbed time.Duration) {
 	return all, undisturbed
 }
 
-// report checks the reports of clients and replicas at the end.
+// report makes the final checks on clients and replicas, and summarises the run.
 func (l *oneLiar) report(ctx context.Context) error {
 	longest, undisturbed := l.slowestAnswer()
 	if took := max(l.slowest, undisturbed); took >= answerLimit {

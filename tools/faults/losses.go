@@ -9,18 +9,19 @@ import (
 )
 
 const (
-	lossRounds = 5 // of all replicas
+	lossRounds = 5 // Every replica loses its data this many times.
 	lossKeys   = 200
 	lossLimit  = 15 * time.Minute
 	// rejoinLimit is how long a replica may take from its start until it votes again.
 	rejoinLimit = 30 * time.Second
 )
 
-// testLosses deletes the data of one replica after the other, as soon as the one before votes again.
-// Each client must get each answer, and together they must be linearizable.
+// testLosses deletes the data of each replica in turn, moving on as soon as the previous one votes again. Every
+// operation must be answered, and the history must be linearizable.
 func testLosses(ctx context.Context, c *cluster) error {
 	r := c.result
-	rec, err := c.startRecording(args("-seed %d -ops %d -keys %d -think %v", c.o.seed, int64(1e9), lossKeys, 5*time.Millisecond))
+	rec, err := c.startRecording(args("-seed %d -ops %d -keys %d -think %v", c.o.seed, int64(1e9), lossKeys,
+		5*time.Millisecond))
 	if err != nil {
 		return err
 	}
@@ -51,7 +52,8 @@ func testLosses(ctx context.Context, c *cluster) error {
 	r.failures = append(r.failures, failures(ops)...)
 	r.failures = append(r.failures, checkLinear(nil, ops)...)
 	gap := longestGap(answers(ops), began.UnixNano(), time.Now().UnixNano())
-	r.note = fmt.Sprintf("%d losses, the longest until a vote %.1f s; %d operations, longest pause %.2f s, longest wait of a client %.2f s",
+	r.note = fmt.Sprintf("%d losses, the longest until a vote %.1f s; %d operations, longest pause %.2f s, "+
+		"longest wait of a client %.2f s",
 		lossRounds*len(c.procs), longest.Seconds(), len(ops), gap.Seconds(), longestWait(ops).Seconds())
 	return c.waitForAgreement(ctx)
 }

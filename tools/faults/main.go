@@ -1,24 +1,28 @@
 //go:build linux
 
-// Command faults starts clusters of replica processes, puts them under load, injects
-// faults, and reports whether the service survived. A cluster has four replicas, one of
-// which may be Byzantine, or seven with two:
+// Command faults starts clusters of replica processes, puts them under load, injects faults, and reports whether the
+// service survived. A cluster has four replicas, one of which may be Byzantine, or seven replicas, two of which are:
 //
-//	go -C tools run ./faults                    every case that is not long, about 20 minutes
-//	go -C tools run ./faults kill loss          two of them
-//	go -C tools run ./faults crash --rounds 5   replicas killed at random, also all at once
-//	go -C tools run ./faults liar-victim        one Byzantine replica of four, for five minutes
-//	go -C tools run ./faults -h                 the cases and the flags
+//	go -C tools run ./faults                    all cases except the long ones, about 20 minutes
+//	go -C tools run ./faults kill loss          only these two cases
+//	go -C tools run ./faults crash --rounds 5   kill replicas at random, sometimes all at once
+//	go -C tools run ./faults liar-victim        one Byzantine replica out of four, for five minutes
+//	go -C tools run ./faults -h                 list the cases and the flags
 //
-// Each case has a cluster of its own and prints one line. It fails if nothing was
-// acknowledged for twice the view change timeout, if a request took that long or
-// failed, if an acknowledged operation is missing or repeated at a running replica, if
-// such replicas differ, or if one that was away does not catch up in time. Exit codes:
-// 0 if no case failed, 1 if one did, 2 for a wrong command line, 130 after a signal.
+// Each case runs on its own cluster and prints one line. A case fails if:
+//   - nothing was acknowledged for twice the view change timeout;
+//   - a request took that long, or failed;
+//   - a running replica lacks an acknowledged operation or executed one twice;
+//   - the running replicas differ from each other; or
+//   - a replica that was away does not catch up in time.
 //
-// The cases that disconnect a replica need the ip command and network namespaces: root,
-// or a kernel that allows them to users. All their addresses are inside namespaces that
-// end with the processes in them.
+// The exit code is 0 if every case passed, 1 if one failed, 2 for an invalid command line, and 130 after a signal.
+//
+// The cases that disconnect a replica need the ip command and network namespaces, and therefore either root or a kernel
+// that lets ordinary users create namespaces. All their addresses live inside namespaces, which disappear when the
+// processes in them exit.
+//
+// To add a case, start with the table in cases.go and the actions in steps.go. run.go runs a case and judges it.
 package main
 
 import (
@@ -41,21 +45,21 @@ const (
 	exitSignal = 130
 )
 
-// options are the flags.
+// options holds the command-line flags.
 type options struct {
 	bin      string
-	dir      string // for logs and configurations
+	dir      string // dir is the directory for logs and configuration files.
 	keep     bool
-	duration time.Duration // 0: the default of the case
+	duration time.Duration // duration is the length of the load. Zero selects the case's default.
 	rate     float64
 	settings []string
-	rounds   int    // of crash
-	seed     uint64 // of crash and rolling-disk
-	requests uint64 // of bounded
-	inside   bool   // this process runs inside the namespace
+	rounds   int    // rounds is the number of rounds in the crash case.
+	seed     uint64 // seed drives the random choices of the cases that use the recorder.
+	requests uint64 // requests is the number of requests in the bounded case.
+	inside   bool   // inside is set if this process already runs in a case's namespace.
 }
 
-// args returns the flags for a process in a namespace.
+// args returns the flags to pass to a copy of this program that runs in a namespace.
 func (o *options) args() []string {
 	flags := args("--inside --duration=%v --rate=%g --seed=%d --keep=%t", o.duration, o.rate, o.seed, o.keep)
 	for _, line := range o.settings {
@@ -65,9 +69,11 @@ func (o *options) args() []string {
 }
 
 func (o *options) define(fs *flag.FlagSet) {
-	fs.StringVar(&o.bin, "bin", "", "`DIR` with server, client, recorder and, for the cases of liars, liar-server ready-made (default: they are built)")
+	fs.StringVar(&o.bin, "bin", "",
+		"`DIR` with server, client, recorder and, for the cases of liars, liar-server ready-made (default: they are built)")
 	fs.BoolVar(&o.keep, "keep", false, "keep configurations, logs and the replicas' data, and say where")
-	fs.DurationVar(&o.duration, "duration", 0, fmt.Sprintf("length of the load of a case, at least 10s; some cases take several times that (default %v, %v for the cases of one liar)", usualDuration, liarDuration))
+	fs.DurationVar(&o.duration, "duration", 0, fmt.Sprintf("length of the load of a case, at least 10s; "+
+		"some cases take several times that (default %v, %v for the cases of one liar)", usualDuration, liarDuration))
 	fs.Float64Var(&o.rate, "rate", 1000, "requests per second, beside 150 of the probe; terminate has a rate of its own")
 	fs.Func("set", "a `LINE` for pbft.yaml, such as 'ckpt_interval: 10'; may be repeated", func(line string) error {
 		o.settings = append(o.settings, line)
@@ -94,12 +100,12 @@ func (o *options) define(fs *flag.FlagSet) {
 
 func main() {
 	if len(os.Args) > 1 && os.Args[1] == launchArg {
-		fail(launch(os.Args[2:])) // returns only after an error
+		fail(launch(os.Args[2:])) // launch returns only if it fails.
 	}
 	var o options
 	fs := flag.NewFlagSet("faults", flag.ExitOnError)
 	o.define(fs)
-	names, _ := parse(fs, os.Args[1:]) // ends the program after an error
+	names, _ := parse(fs, os.Args[1:]) // The flag set exits the program on an error.
 	chosen, err := choose(names)
 	if err == nil {
 		err = o.check()
@@ -122,7 +128,7 @@ func main() {
 	}
 }
 
-// parse accepts flags before, between and after the names of cases, which it returns.
+// parse parses the flags and returns the names of the cases. Flags may come before, between or after the names.
 func parse(fs *flag.FlagSet, args []string) (names []string, err error) {
 	for {
 		if err := fs.Parse(args); err != nil {
@@ -157,7 +163,7 @@ func fail(err error) {
 	os.Exit(exitFailed)
 }
 
-// choose returns the cases with these names; without names, all that are not long.
+// choose returns the named cases. If no names are given, it returns all cases except the long ones.
 func choose(names []string) ([]fault, error) {
 	if len(names) == 0 {
 		return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return f.long }), nil
@@ -193,7 +199,7 @@ func runAll(ctx context.Context, o *options, chosen []fault) (bool, error) {
 			return false, err
 		}
 	}
-	bin, err := filepath.Abs(o.bin) // a name without a slash would be looked up in PATH
+	bin, err := filepath.Abs(o.bin) // A relative name without a slash would be looked up in PATH.
 	if err != nil {
 		return false, err
 	}
@@ -213,7 +219,7 @@ func runAll(ctx context.Context, o *options, chosen []fault) (bool, error) {
 	return ok, nil
 }
 
-// build builds server and client from the module above this one.
+// build builds the server, the client, the lying server and the recorder from the main module.
 func build(ctx context.Context, into string) error {
 	for _, args := range [][]string{
 		{"-C", "..", "build", "-o", into + "/", "./server", "./client"},
@@ -221,7 +227,8 @@ func build(ctx context.Context, into string) error {
 		append([]string{"-C", "..", "build", "-o", filepath.Join(into, recorderProgram)}, recorderSources...),
 	} {
 		if out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput(); err != nil {
-			return fmt.Errorf("go build: %w\n%sstart it as: go -C tools run ./faults, or name ready-made programs with --bin", err, out)
+			return fmt.Errorf("go build: %w\n%sstart it as: go -C tools run ./faults, or name ready-made programs with --bin",
+				err, out)
 		}
 	}
 	return nil

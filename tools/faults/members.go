@@ -21,33 +21,34 @@ import (
 )
 
 const (
-	membersPause = time.Second // that a change may make a client wait
+	membersPause = time.Second // This is the longest that a change may keep a client waiting.
 	membersThink = 2 * time.Millisecond
 	membersLimit = 5 * time.Minute
-	peerPort     = 100 // above the public port
+	peerPort     = 100 // The peer port is this much higher than the public port.
 )
 
-// keyedCluster is a cluster whose members change. All replicas and its one administrator have keys.
+// keyedCluster is a cluster whose membership changes. All its replicas and its single administrator have keys.
 type keyedCluster struct {
 	*cluster
-	file  string   // the latest configuration: one serves as long as f+1 of its replicas are members
-	procs []*keyed // by index
+	file  string   // file is the latest configuration file. A file works while it lists f+1 current members.
+	procs []*keyed // procs is indexed by replica.
 }
 
 type keyed struct {
 	*process.Process
-	key string // its file
+	key string // key is the path of the replica's key file.
 }
 
-// testMembers grows a cluster from four replicas to seven and back, replaces a host, gives each replica
-// another key, and changes limits, all under load.
+// testMembers grows a cluster from four replicas to seven and shrinks it again, replaces a host, rotates every
+// replica's key, and changes limits, all under load.
 func testMembers(ctx context.Context, c *cluster) error {
 	k := &keyedCluster{cluster: c, file: c.config()}
 	defer k.end()
 	if err := k.begin(ctx); err != nil {
 		return err
 	}
-	rec, err := c.startRecording(args("-seed %d -ops %d -keys %d -think %v -key %s", c.o.seed, int64(1e9), lossKeys, membersThink, filepath.Join(c.dir, "admin.pem")))
+	rec, err := c.startRecording(args("-seed %d -ops %d -keys %d -think %v -key %s",
+		c.o.seed, int64(1e9), lossKeys, membersThink, filepath.Join(c.dir, "admin.pem")))
 	if err != nil {
 		return err
 	}
@@ -70,11 +71,12 @@ func testMembers(ctx context.Context, c *cluster) error {
 	}
 	r.failures = append(r.failures, failures(ops)...)
 	r.failures = append(r.failures, checkLinear(nil, ops)...)
-	r.note = fmt.Sprintf("%d changes, %d operations, longest wait of a client %d ms", changes, len(ops), wait.Milliseconds())
+	r.note = fmt.Sprintf("%d changes, %d operations, longest wait of a client %d ms",
+		changes, len(ops), wait.Milliseconds())
 	return nil
 }
 
-// steps returns the changes in their order.
+// steps returns the changes in the order in which they are made.
 func (k *keyedCluster) steps() (all []func(context.Context) error) {
 	for range 3 {
 		all = append(all, k.add)
@@ -92,7 +94,7 @@ func (k *keyedCluster) steps() (all []func(context.Context) error) {
 	})
 }
 
-// begin makes the keys and the configuration, and starts four replicas.
+// begin creates the keys and the configuration file, and starts four replicas.
 func (k *keyedCluster) begin(ctx context.Context) error {
 	if err := k.clear(); err != nil {
 		return err
@@ -110,7 +112,8 @@ func (k *keyedCluster) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	lines = append(lines, "client_auth: signature", "admins: ["+strings.TrimSpace(admin.stdout.String())+"]", "data_dir: "+k.data())
+	lines = append(lines, "client_auth: signature", "admins: ["+strings.TrimSpace(admin.stdout.String())+"]",
+		"data_dir: "+k.data())
 	lines = append(lines, merge(k.f.settings, k.o.settings)...)
 	if err := os.WriteFile(k.file, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
 		return err
@@ -128,7 +131,7 @@ func (k *keyedCluster) begin(ctx context.Context) error {
 	return nil
 }
 
-// newHost makes the key of a replica that is yet to start, and chooses its address.
+// newHost creates the key for a replica that has not started yet, and chooses its address.
 func (k *keyedCluster) newHost(ctx context.Context, i int, suffix string) (key, addr string, err error) {
 	file := filepath.Join(k.dir, fmt.Sprintf("replica-%d%s.pem", i, suffix))
 	made, err := k.output(ctx, "server", "key", file)
@@ -166,7 +169,7 @@ func (k *keyedCluster) startMember(i int, file string) error {
 	return err
 }
 
-// member runs a command of an administrator.
+// member runs pbft member as the administrator, and returns its output.
 func (k *keyedCluster) member(ctx context.Context, words ...string) (string, error) {
 	p, err := k.output(ctx, "client", append([]string{"member", "-c", k.file}, words...)...)
 	if err != nil {
@@ -175,7 +178,7 @@ func (k *keyedCluster) member(ctx context.Context, words ...string) (string, err
 	return p.stdout.String(), nil
 }
 
-// join starts a new member with the present configuration, and waits until it votes.
+// join starts a new member with the current configuration, and waits until it votes.
 func (k *keyedCluster) join(ctx context.Context, i int, data string) error {
 	text, err := k.member(ctx, "list", "--file")
 	if err != nil {
@@ -223,7 +226,7 @@ func (k *keyedCluster) remove(ctx context.Context, i int) error {
 	if _, err := k.member(ctx, "remove", strconv.Itoa(i)); err != nil {
 		return err
 	}
-	return k.procs[i].Wait(ctx, catchUpTimeout) // it stops by itself
+	return k.procs[i].Wait(ctx, catchUpTimeout) // A removed replica stops by itself.
 }
 
 func (k *keyedCluster) replace(ctx context.Context, i int) error {
@@ -235,7 +238,7 @@ func (k *keyedCluster) replace(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
-	_ = old.Wait(ctx, catchUpTimeout) // it stops by itself, with an error
+	_ = old.Wait(ctx, catchUpTimeout) // A replaced replica stops by itself, with an error.
 	return k.join(ctx, i, k.data()+"-new")
 }
 

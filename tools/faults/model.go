@@ -12,13 +12,13 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// value is the value of a key. "" means none, because no client writes it.
+// value is the value of a key. The empty string, which no client writes, means that the key does not exist.
 type value string
 
 const notFound = "NOT_FOUND"
 
-// step models the server's key-value store with one key: it returns the result of an
-// operation, and the value after it.
+// step models a single key of the server's key-value store. It returns the result of applying op to v, and the new
+// value.
 func step(v value, op string) (result string, next value) {
 	words := strings.Fields(op)
 	switch {
@@ -43,7 +43,7 @@ func keyOf(op string) string { return strings.Fields(op)[1] }
 // output is the result of an operation, or nil if the client does not know it.
 type output *string
 
-// linear is the model for Porcupine.
+// linear is the model that Porcupine checks histories against.
 var linear = porcupine.Model{
 	Init: func() any { return value("") },
 	Step: func(state, in, out any) (bool, any) {
@@ -53,13 +53,12 @@ var linear = porcupine.Model{
 	},
 }
 
-// linearTimeout bounds the check of one key's operations.
+// linearTimeout bounds the time spent checking the operations on one key.
 const linearTimeout = time.Minute
 
-// checkLinear checks linearizability: for each key there must be an order of the
-// operations that explains every result and respects their times. before has the
-// initial values. An operation with an unknown outcome may have been executed at any
-// time after its call, or not at all: then it comes last.
+// checkLinear checks that ops is linearizable: for each key, there must be an order of the operations that explains
+// every result and respects real time. before holds the initial values. An operation with an unknown outcome may have
+// been executed at any time after its call, or not at all, which is equivalent to coming last.
 func checkLinear(before map[string]value, ops []operation) (problems []string) {
 	byKey := map[string][]porcupine.Operation{}
 	for key, v := range before {
@@ -84,7 +83,8 @@ func checkLinear(before map[string]value, ops []operation) (problems []string) {
 	}
 	for key, history := range byKey {
 		if r := porcupine.CheckOperationsTimeout(linear, history, linearTimeout); r != porcupine.Ok {
-			problems = append(problems, fmt.Sprintf("the %d operations on %s are not linearizable: Porcupine says %s", len(history), key, r))
+			problems = append(problems, fmt.Sprintf("the %d operations on %s are not linearizable: Porcupine says %s",
+				len(history), key, r))
 		}
 	}
 	slices.Sort(problems)

@@ -18,17 +18,17 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// mountedReplica has a file system of its own: it is the first primary.
+// mountedReplica is the replica that gets its own file system. It is the first primary.
 const mountedReplica = 0
 
 const (
-	diskSize = 512 << 20 // of that file system
-	diskRoom = 40 << 20  // free space when the load starts
-	// diskFailureTimeout is the time after which a failed disk must have stopped its replica.
+	diskSize = 512 << 20 // diskSize is the size of that file system, in bytes.
+	diskRoom = 40 << 20  // diskRoom is the free space that fillDisk leaves, in bytes.
+	// diskFailureTimeout is how long a replica may keep running after its disk has failed.
 	diskFailureTimeout = time.Minute
 )
 
-// cannotMount returns why file systems cannot be mounted here, or "".
+// cannotMount returns the reason why file systems cannot be mounted on this machine, or "" if they can.
 func cannotMount() string {
 	if os.Getuid() != 0 {
 		return "skipped: only root may mount"
@@ -48,8 +48,8 @@ func (c *cluster) image() string { return filepath.Join(c.data(), "image") }
 
 func (c *cluster) ballast() string { return filepath.Join(c.dataOf(mountedReplica), "ballast") }
 
-// mountOne gives one replica a file system of its own, an ext4 in a file. This process
-// has its own mount namespace, with which the mount ends.
+// mountOne gives mountedReplica its own ext4 file system, backed by a file. This process has its own mount namespace,
+// so the mount disappears when it exits.
 func (c *cluster) mountOne() error {
 	return command("sh", "-ec", `
 		mount --make-rprivate /
@@ -65,7 +65,7 @@ func mountAgain(_ context.Context, c *cluster, i int) error {
 	return command("sh", "-ec", `umount "$1"; mount -o loop "$2" "$1"`, "sh", c.dataOf(i), c.image())
 }
 
-// fillDisk uses up space on the file system, so that the load fills it.
+// fillDisk takes up all but diskRoom bytes of the file system, so that the load soon fills the rest.
 func fillDisk(_ context.Context, c *cluster, i int) error {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(c.dataOf(i), &s); err != nil {
@@ -84,8 +84,8 @@ func fillDisk(_ context.Context, c *cluster, i int) error {
 
 func freeDisk(_ context.Context, c *cluster, _ int) error { return os.Remove(c.ballast()) }
 
-// shutdown is FS_IOC_SHUTDOWN of linux/fs.h, _IOR('X', 125, __u32), with the flag not
-// to write anything more.
+// shutdown is the ioctl FS_IOC_SHUTDOWN from linux/fs.h, _IOR('X', 125, __u32). shutdownAtOnce is the flag that stops
+// the file system without flushing anything.
 const (
 	shutdown       = 0x8004587d
 	shutdownAtOnce = 2
@@ -112,8 +112,8 @@ func shutDownDisk(_ context.Context, c *cluster, i int) error {
 	return fmt.Errorf("shut down the file system: %w", errno)
 }
 
-// endsWith waits until the failure of its disk has ended the replica. The log must have a line with
-// the reason and a file of the directory.
+// endsWith returns an action that waits for a replica to exit because its disk has failed. One line of its log must
+// give both the reason and the name of a file in the data directory.
 func endsWith(reason string) action {
 	return func(ctx context.Context, c *cluster, i int) error {
 		log, err := c.waitForFailure(ctx, i, diskFailureTimeout)

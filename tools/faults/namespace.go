@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// runInNamespace runs one case in another process of this program, in a network or mount
-// namespace of its own. The kernel removes the namespace with its last process.
+// runInNamespace runs one case in a copy of this program that has its own network or mount namespace. The kernel
+// removes the namespace when the last process in it exits.
 func runInNamespace(ctx context.Context, o *options, f *fault) bool {
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", append(o.args(), f.name)...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
@@ -35,5 +35,5 @@ func runInNamespace(ctx context.Context, o *options, f *fault) bool {
 		r.print(f)
 		return false
 	}
-	return cmd.Wait() == nil // it has printed the reason
+	return cmd.Wait() == nil // The child has already printed the reason for any failure.
 }

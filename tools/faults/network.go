@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-// Each replica can have a network namespace of its own. A bridge in this process's namespace has a
-// virtual cable to each of them.
+// Each replica can have its own network namespace. A veth pair connects each of them to a bridge in this process's
+// namespace.
 
 // launchArg makes this program start a replica in its own network namespace.
 const launchArg = "launch"
@@ -30,7 +30,7 @@ func makeBridge() error {
 
 func hostOf(i int) string { return fmt.Sprintf("10.77.0.%d", i+1) }
 
-// attach connects the process of replica i.
+// attach connects the namespace of replica i, whose process ID is pid, to the bridge.
 func attach(i, pid int) error {
 	return ip(
 		fmt.Sprintf("link add replica%d type veth peer name eth0 netns %d", i, pid),
@@ -38,14 +38,14 @@ func attach(i, pid int) error {
 	)
 }
 
-// link disconnects a replica, or connects it again: to is down or up.
+// link returns an action that disconnects a replica if to is "down", and reconnects it if to is "up".
 func link(to string) action {
 	return func(_ context.Context, _ *cluster, i int) error {
 		return ip(fmt.Sprintf("link set replica%d %s", i, to))
 	}
 }
 
-// ip runs the ip command with each of these arguments.
+// ip runs the ip command once for each of the given command lines.
 func ip(commands ...string) error {
 	for _, args := range commands {
 		if err := command("ip", strings.Fields(args)...); err != nil {
@@ -55,8 +55,8 @@ func ip(commands ...string) error {
 	return nil
 }
 
-// launch waits until its namespace is connected, sets the address, and executes the
-// program, which therefore has this process's id.
+// launch waits until its namespace has been attached to the bridge, sets the address, and then execs the program, which
+// therefore keeps this process's ID.
 func launch(args []string) error {
 	address, program := args[0], args[1]
 	if _, err := os.Stdin.Read(make([]byte, 1)); err != nil {

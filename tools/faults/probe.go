@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// probeClients is two for each of four replicas.
+	// probeClients provides two clients for each of the four replicas.
 	probeClients = 2 * replicas
 	firstClient  = 7000
 	thinkTime    = 50 * time.Millisecond
@@ -29,15 +29,14 @@ const (
 	retryAfter   = 20 * time.Millisecond
 )
 
-// probe is a set of JSON clients that record when each operation was acknowledged. Each
-// client has one operation in flight. It uses another replica after an error, unless it is
-// sticky.
+// probe is a set of JSON clients that record when each operation was acknowledged. Each client has one operation in
+// flight. After an error, a client moves on to the next replica, unless sticky is set.
 type probe struct {
 	addrs  []string
 	sticky bool
-	paused atomic.Bool // clients send no new requests
+	paused atomic.Bool // While paused is set, clients send no new requests.
 	http   http.Client
-	stop   func() // clients send no new requests, and end
+	stop   func() // stop makes each client exit after its current request.
 	wg     sync.WaitGroup
 	begin  time.Time
 
@@ -48,7 +47,7 @@ type probe struct {
 
 // ack is an acknowledged operation.
 type ack struct {
-	id, op    string // as in dumps
+	id, op    string // id and op have the same format as in dumps.
 	at, asked time.Time
 }
 
@@ -66,14 +65,14 @@ func (p *probe) start(ctx context.Context) {
 	}
 }
 
-// end waits for the operations in flight.
+// end stops the clients and waits for the operations in flight.
 func (p *probe) end() {
 	p.stop()
 	p.wg.Wait()
 	p.http.CloseIdleConnections()
 }
 
-// client runs one client. ctx is that of its requests.
+// client runs one client until the context running ends. Its requests use ctx, so the last one can still complete.
 func (p *probe) client(ctx, running context.Context, index int) {
 	replica := index % len(p.addrs)
 	for number := 0; process.Sleep(running, thinkTime) == nil; {
@@ -96,8 +95,8 @@ func (p *probe) client(ctx, running context.Context, index int) {
 	}
 }
 
-// submit retries one operation with the same number at one replica after the other until
-// it is acknowledged, and returns the replica that did so.
+// submit sends one operation and retries it under the same number until it is acknowledged. It returns the replica that
+// acknowledged it.
 func (p *probe) submit(ctx context.Context, replica, client, number int, op string) (int, error) {
 	body, err := json.Marshal(map[string]any{"id": []int{client, number}, "data": op})
 	if err != nil {
@@ -150,7 +149,8 @@ func (p *probe) attempt(ctx context.Context, addr string, body []byte) (again bo
 	return again, fmt.Errorf("%s from %s: %s", resp.Status, addr, bytes.TrimSpace(text))
 }
 
-// pause returns the longest time until end without an acknowledged operation.
+// pause returns the longest interval without an acknowledgement between the start of the probe and end, or the last
+// acknowledgement if that came later.
 func (p *probe) pause(end time.Time) time.Duration {
 	at := []int64{end.UnixNano()}
 	for _, a := range p.acks {

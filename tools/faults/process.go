@@ -15,18 +15,18 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// The kernel ends a child process together with the thread that started it, and fails
-// to do so if a thread other than the first one executed the program. So all of this
-// stays on the first thread, which lives until the end.
+// The kernel kills a child process when the thread that started it exits, and fails to do so if the child execs a
+// program from any thread but its first. The main goroutine is therefore locked to the first thread, which lives as
+// long as the process.
 func init() { runtime.LockOSThread() }
 
-// program is a run of a program that does not belong to the cluster.
+// program is a process other than a replica, together with its output.
 type program struct {
 	*process.Process
 	stdout, stderr bytes.Buffer
 }
 
-// run starts a program of --bin.
+// run starts one of the programs in the --bin directory.
 func (c *cluster) run(name string, args ...string) (*program, error) {
 	p := &program{}
 	cmd := exec.Command(filepath.Join(c.o.bin, name), args...)
@@ -36,7 +36,7 @@ func (c *cluster) run(name string, args ...string) (*program, error) {
 	return p, err
 }
 
-// end waits for the end. Its error has the last output.
+// end waits for the program to exit. If it fails, the error includes the end of its output.
 func (p *program) end(ctx context.Context, limit time.Duration) error {
 	if err := p.Wait(ctx, limit); err != nil {
 		return fmt.Errorf("%s: %w: %s", strings.Join(p.Cmd.Args, " "), err, process.Tail(p.stdout.String()+p.stderr.String()))
@@ -46,7 +46,7 @@ func (p *program) end(ctx context.Context, limit time.Duration) error {
 
 const outputTimeout = time.Minute
 
-// output runs a program of --bin to its end.
+// output runs one of the programs in the --bin directory to completion.
 func (c *cluster) output(ctx context.Context, name string, args ...string) (*program, error) {
 	p, err := c.run(name, args...)
 	if err != nil {
@@ -55,7 +55,7 @@ func (c *cluster) output(ctx context.Context, name string, args ...string) (*pro
 	return p, p.end(ctx, outputTimeout)
 }
 
-// command runs a program of the operating system.
+// command runs a system command to completion.
 func command(name string, args ...string) error {
 	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, process.Tail(string(out)))
@@ -63,12 +63,12 @@ func command(name string, args ...string) error {
 	return nil
 }
 
-// args returns the words of a formatted text.
+// args formats a command line and splits it into words.
 func args(format string, values ...any) []string {
 	return strings.Fields(fmt.Sprintf(format, values...))
 }
 
-// waitUntil calls check again and again until nothing is missing, for at most limit.
+// waitUntil polls check until it reports that nothing is missing, or until limit has passed.
 func waitUntil(ctx context.Context, limit time.Duration, check func() (missing string, err error)) error {
 	return process.Poll(ctx, pollEvery, limit, check)
 }

@@ -14,30 +14,29 @@ import (
 	"time"
 )
 
-// recorderProgram records every operation: see the directory recorder.
+// recorderProgram is the name of the program that records every operation. Its source is in the recorder directory.
 const recorderProgram = "recorder"
 
-// recorderSources are its files, relative to the root of the repository.
+// recorderSources lists the recorder's source files, relative to the root of the repository.
 var recorderSources = []string{"tools/faults/recorder/main.go", "tools/faults/recorder/load.go"}
 
-// operation is one operation as a client of the recorder knows it. Times are
-// nanoseconds since 1970.
+// operation records one operation as a client of the recorder saw it. Times are in nanoseconds since 1970.
 type operation struct {
 	Client string `json:"client"`
 	Number uint64 `json:"number"`
 	Op     string `json:"op"`
 	Call   int64  `json:"call"`
 	Return int64  `json:"return"`
-	Known  bool   `json:"known"`  // it was executed; otherwise it may have been
-	Read   bool   `json:"read"`   // without ordering: it has no number, and is in no dump
-	Gone   bool   `json:"gone"`   // its result is not known
-	Result string `json:"result"` // if known
-	Error  string `json:"error"`  // if not known
-	Unsent bool   `json:"unsent"` // it never will be executed
-	Failed bool   `json:"failed"` // it should have been answered
+	Known  bool   `json:"known"`  // Known is set if the operation was executed. Otherwise it may or may not have been.
+	Read   bool   `json:"read"`   // Read is set if it was not ordered, so that it has no number and is in no dump.
+	Gone   bool   `json:"gone"`   // Gone is set if it was executed but its result is no longer kept.
+	Result string `json:"result"` // Result is valid only if Known is set.
+	Error  string `json:"error"`  // Error says why the outcome is not known.
+	Unsent bool   `json:"unsent"` // Unsent is set if it was never sent, and so will never be executed.
+	Failed bool   `json:"failed"` // Failed is set if it should have been answered but was not.
 }
 
-// id returns the operation's id as in dumps.
+// id returns the operation's ID in the format that dumps use.
 func (o *operation) id() string { return fmt.Sprintf("%q, %d", o.Client, o.Number) }
 
 // recording is a run of the recorder.
@@ -62,11 +61,11 @@ func (c *cluster) startRecording(flags []string) (*recording, error) {
 
 // stop lets the clients finish their current operations and returns all records.
 func (r *recording) stop(ctx context.Context) ([]operation, error) {
-	_ = r.Signal(syscall.SIGTERM) // it may have ended already
+	_ = r.Signal(syscall.SIGTERM) // It may already have exited.
 	return r.result(ctx, answerTimeout+10*time.Second)
 }
 
-// result waits until all operations are finished.
+// result waits for the recorder to exit and returns the operations that it recorded.
 func (r *recording) result(ctx context.Context, limit time.Duration) ([]operation, error) {
 	if err := r.end(ctx, limit); err != nil {
 		return nil, err
@@ -102,8 +101,7 @@ func answers(ops []operation) (at []int64) {
 	return at
 }
 
-// longestGap returns the longest time between from and to without an acknowledged
-// operation.
+// longestGap returns the longest interval between from and to that contains none of the sorted times in at.
 func longestGap(at []int64, from, to int64) (longest time.Duration) {
 	last := from
 	for _, t := range at {
@@ -132,7 +130,7 @@ func longestWait(ops []operation) (longest time.Duration) {
 	return longest
 }
 
-// failures lists operations that should have been answered.
+// failures reports the operations that should have been answered but were not.
 func failures(ops []operation) (problems []string) {
 	var failed findings
 	for i := range ops {

@@ -31,7 +31,8 @@ func TestARecordingReadsAsItIsWritten(t *testing.T) {
 	if !slices.Equal(ops, want) {
 		t.Errorf("got %+v", ops)
 	}
-	if p := failures(ops); len(p) != 1 || !strings.Contains(p[0], `1 operations failed, the first: ["recorder-2", 8] delete key0: late`) {
+	if p := failures(ops); len(p) != 1 ||
+		!strings.Contains(p[0], `1 operations failed, the first: ["recorder-2", 8] delete key0: late`) {
 		t.Errorf("failures are %q", p)
 	}
 }
@@ -40,7 +41,9 @@ func TestPausesAreMeasuredOverAllClientsAndOverEachOne(t *testing.T) {
 	op := func(client string, call, back int64, known bool) operation {
 		return operation{Client: client, Call: call, Return: back, Known: known}
 	}
-	ops := []operation{op("a", 0, 10, true), op("b", 5, 40, true), op("a", 11, 100, true), op("b", 41, 70, false), op("b", 71, 120, true)}
+	ops := []operation{
+		op("a", 0, 10, true), op("b", 5, 40, true), op("a", 11, 100, true), op("b", 41, 70, false), op("b", 71, 120, true),
+	}
 	at := answers(ops)
 	if got := longestGap(at, 0, 130); got != 60*time.Nanosecond {
 		t.Errorf("longest gap is %d, want 60", got)
@@ -56,8 +59,7 @@ func TestPausesAreMeasuredOverAllClientsAndOverEachOne(t *testing.T) {
 	}
 }
 
-// The recorder is built with the module above, so go build ./... does not include it
-// here.
+// The recorder is built as part of the main module, so go build ./... in the tools module does not cover it.
 func TestTheRecorderCompiles(t *testing.T) {
 	args := append([]string{"-C", "../..", "vet"}, recorderSources...)
 	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {

@@ -14,9 +14,8 @@ import (
 const (
 	rollingKeys  = 32
 	rollingThink = 10 * time.Millisecond
-	rollingOps   = 1_000_000 // more than can be executed in time
-	// rollingPause bounds the interruption that a restart may cause for all clients
-	// together.
+	rollingOps   = 1_000_000 // This is more than can be executed before the case ends.
+	// rollingPause bounds the time for which a restart may leave all clients without an acknowledgement.
 	rollingPause = time.Second
 	// rollingRest is how long all replicas run between two restarts.
 	rollingRest = time.Second
@@ -34,7 +33,7 @@ func testRollingRestarts(ctx context.Context, c *cluster) error {
 	if err := process.Sleep(ctx, rollingRest); err != nil {
 		return err
 	}
-	times := []int64{time.Now().UnixNano()} // between the restarts
+	times := []int64{time.Now().UnixNano()} // times marks the boundaries between the restarts.
 	for i := range c.procs {
 		if err := rollingRestart(ctx, c, i); err != nil {
 			return err
@@ -85,7 +84,7 @@ func (c *cluster) checkRecording(ctx context.Context, l *ledger, ops []operation
 			r.fail("replica %d differs from replica 0: %s", i, d)
 		}
 	}
-	if len(r.failures) == before { // further problems would only be consequences
+	if len(r.failures) == before { // After a failure, any further problems would only be its consequences.
 		r.failures = append(r.failures, l.check(ops, dumps[0])...)
 	}
 }

@@ -29,12 +29,12 @@ const (
 // result is the result of one or more runs of a case.
 type result struct {
 	pause    time.Duration
-	slowest  []time.Duration // per run
+	slowest  []time.Duration // slowest holds the duration of each run's slowest request.
 	requests uint64
-	caughtUp time.Duration // longest time for a replica to catch up
-	view     uint64        // highest
-	note     string        // a report that replaces the figures above
-	skipped  string        // why the case could not run
+	caughtUp time.Duration // caughtUp is the longest time that a replica took to catch up.
+	view     uint64        // view is the highest view that was reached.
+	note     string        // note, if set, is printed in place of the figures above.
+	skipped  string        // skipped, if set, says why the case could not run.
 	failures []string
 }
 
@@ -49,7 +49,7 @@ func (r *result) check(err error) {
 	}
 }
 
-// runCase runs a case and prints its line.
+// runCase runs a case, prints its result, and reports whether it passed.
 func runCase(ctx context.Context, o *options, f *fault) bool {
 	own := *o
 	own.duration = cmp.Or(o.duration, f.duration, usualDuration)
@@ -76,7 +76,7 @@ func runCase(ctx context.Context, o *options, f *fault) bool {
 	return len(r.failures) == 0
 }
 
-// test runs the case on this cluster, and ends its processes.
+// test runs the case on this cluster, and then kills the cluster's processes.
 func (c *cluster) test(ctx context.Context) error {
 	length := c.o.duration * time.Duration(max(c.f.durationFactor, 1))
 	ctx, cancel := context.WithTimeout(ctx, max(length+caseTimeout, c.f.limit))
@@ -124,7 +124,7 @@ func (c *cluster) checkLoad(pause, slowest time.Duration) {
 	}
 }
 
-// checkReplicas checks the replicas after a load: all must have executed what clients were told.
+// checkReplicas checks that, after a load, every replica has executed all the operations that were acknowledged.
 func (c *cluster) checkReplicas(ctx context.Context, p *probe, benched uint64) {
 	r := c.result
 	r.requests += uint64(len(p.acks)) + benched
@@ -140,7 +140,7 @@ func median(all []time.Duration) time.Duration {
 	return slices.Sorted(slices.Values(all))[len(all)/2]
 }
 
-// print prints the line of a case, and its failures below.
+// print prints one line with the result of a case, followed by its failures.
 func (r *result) print(f *fault) {
 	verdict := "ok"
 	switch {

@@ -37,7 +37,7 @@ type replicaStatus struct {
 		Connected bool `json:"connected"`
 	} `json:"peers"`
 
-	err error // the replica did not answer, and the others are zero
+	err error // err is set if the replica did not answer. All other fields are then zero.
 }
 
 func (s *replicaStatus) connected() (n int) {
@@ -85,7 +85,7 @@ func (c *cluster) primary(ctx context.Context) (int, error) {
 	return slices.MaxFunc(all, func(a, b replicaStatus) int { return cmp.Compare(a.View, b.View) }).Primary, nil
 }
 
-// ended returns an error if replica i does not run.
+// ended returns an error if replica i is no longer running.
 func (c *cluster) ended(i int) error {
 	if c.procs[i].Running() {
 		return nil
@@ -93,7 +93,7 @@ func (c *cluster) ended(i int) error {
 	return fmt.Errorf("replica %d ended by itself: %v; its log: %s", i, c.procs[i].Cmd.ProcessState, c.lastLogLine(i))
 }
 
-// waitUntilReady waits until all replicas are connected and take part.
+// waitUntilReady waits until every replica is voting and is connected to all its peers.
 func (c *cluster) waitUntilReady(ctx context.Context) error {
 	return waitUntil(ctx, startTimeout, func() (missing string, err error) {
 		for i, s := range c.statuses(ctx) {
@@ -108,9 +108,9 @@ func (c *cluster) waitUntilReady(ctx context.Context) error {
 	})
 }
 
-// waitForCatchUp waits until replica i has executed what the others had a moment ago.
+// waitForCatchUp waits until replica i has executed everything that the others had executed at the previous poll.
 func (c *cluster) waitForCatchUp(ctx context.Context, i int, began time.Time) error {
-	before := ^uint64(0) // of the others, at the previous poll
+	before := ^uint64(0) // before is the others' last executed batch at the previous poll.
 	var own, first uint64
 	err := waitUntil(ctx, catchUpTimeout, func() (string, error) {
 		var others uint64
@@ -166,8 +166,8 @@ func (c *cluster) waitForAgreement(ctx context.Context) error {
 			c.result.view = max(c.result.view, s.View)
 			lines = append(lines, strings.TrimSpace(fmt.Sprintf("replica %d executed %d in view %d, %s %s",
 				i, s.LastExecuted, s.View, s.Status, s.Reason)))
-			// One replica may have left the common view alone: until the others follow, it
-			// executes batches but does not vote.
+			// One replica may have left the common view on its own. Until the others follow, it executes batches but does not
+			// vote.
 			if s.Status == changing && !ahead && (last == nil || s.LastExecuted == last.LastExecuted) {
 				ahead = true
 				continue
@@ -177,7 +177,7 @@ func (c *cluster) waitForAgreement(ctx context.Context) error {
 			last = &s
 		}
 		now := strings.Join(lines, "; ")
-		if same && now == previous { // twice in a row: nothing is in flight
+		if same && now == previous { // The same state twice in a row means that nothing is in flight.
 			return "", nil
 		}
 		previous = now
@@ -193,8 +193,8 @@ func (c *cluster) highestView(ctx context.Context) (view uint64) {
 	return view
 }
 
-// histogram is a histogram of durations since the start of the replica. Entry i of Counts
-// is for those up to shortestSpan << i, the last one for all longer ones.
+// histogram counts durations since the replica started. Entry i of Counts covers durations up to shortestClass << i,
+// and the last entry covers all longer ones.
 type histogram struct {
 	Counts    []uint64 `json:"counts"`
 	LongestUS uint64   `json:"longest_us"`
@@ -204,8 +204,8 @@ const shortestClass = 16 * time.Microsecond
 
 func (s *histogram) longest() time.Duration { return time.Duration(s.LongestUS) * time.Microsecond }
 
-// since returns bounds for the longest duration since an earlier snapshot: it is above
-// the first and at most the second. Both are equal if it is the longest of all.
+// since returns bounds on the longest duration recorded since the snapshot before: it is greater than low and at most
+// high. If it is the longest ever recorded, it is known exactly, and low equals high.
 func (s *histogram) since(before *histogram) (low, high time.Duration) {
 	if s.LongestUS > before.LongestUS {
 		return s.longest(), s.longest()

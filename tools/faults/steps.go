@@ -18,10 +18,10 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// action is a part of a case: it harms replica i, ends that, or waits.
+// action is one step of a case. It injects a fault into replica i, removes the fault, or waits.
 type action func(ctx context.Context, c *cluster, i int) error
 
-// inject does the steps of the case, until one finds that it cannot run here.
+// inject performs the steps of the case. It stops early if a step finds that it cannot run on this machine.
 func (c *cluster) inject(ctx context.Context) error {
 	if len(c.f.steps) == 0 {
 		return nil
@@ -51,14 +51,14 @@ func (c *cluster) inject(ctx context.Context) error {
 	return nil
 }
 
-// rest waits. share is that of the usual duration of a fault.
+// rest returns an action that waits for the given share of a fault's usual duration, which is a third of --duration.
 func rest(share float64) action {
 	return func(ctx context.Context, c *cluster, _ int) error {
 		return process.Sleep(ctx, time.Duration(share*float64(c.o.duration/3)))
 	}
 }
 
-// send sends a signal that does not end the process.
+// send returns an action that sends a signal. The signal must not end the process.
 func send(s syscall.Signal) action {
 	return func(_ context.Context, c *cluster, i int) error { return c.procs[i].Signal(s) }
 }
@@ -104,7 +104,7 @@ func restartAndRejoin(ctx context.Context, c *cluster, i int) error {
 
 func removeData(_ context.Context, c *cluster, i int) error { return os.RemoveAll(c.dataOf(i)) }
 
-// copyData keeps a copy of a replica's directory, which will lack later votes.
+// copyData saves a copy of a replica's data directory. The copy will lack any votes that the replica casts later.
 func copyData(_ context.Context, c *cluster, i int) error {
 	return os.CopyFS(c.oldData(), os.DirFS(c.dataOf(i)))
 }
@@ -115,7 +115,7 @@ func restoreCopy(_ context.Context, c *cluster, i int) error {
 
 func (c *cluster) oldData() string { return filepath.Join(c.data(), "old") }
 
-// damageLog changes one byte in the middle of a replica's log. The replica must report it, and rejoin
+// damageLog corrupts one byte in the middle of a replica's log. The replica must report the damage, and then rejoin
 // without its data.
 func damageLog(ctx context.Context, c *cluster, i int) error {
 	if err := c.check(ctx, i); err != nil {
@@ -163,7 +163,7 @@ func middleOfLog(dir string) (name string, at int64, err error) {
 	return name, int64(end / 2), nil
 }
 
-// invert changes every bit of a byte.
+// invert flips every bit of the byte at the given offset in a file.
 func invert(name string, at int64) error {
 	file, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
@@ -177,8 +177,8 @@ func invert(name string, at int64) error {
 	return errors.Join(err, file.Close())
 }
 
-// damageDistance is the largest distance in bytes between the reported offset and the
-// damage: the report names the start of the record.
+// damageDistance bounds the distance in bytes between the reported offset and the damaged byte. The two differ because
+// the report names the start of the record.
 const damageDistance = 2 << 20
 
 var offsets = regexp.MustCompile(`\d+`)

@@ -14,14 +14,14 @@ import (
 	"time"
 )
 
-// usage is what a replica uses.
+// usage is a replica's resource usage.
 type usage struct {
 	replica           int
-	cpu               time.Duration // of its process
-	memory, disk, log int64         // bytes; the log is that of all its processes together
+	cpu               time.Duration // cpu is the CPU time of its current process.
+	memory, disk, log int64         // These are in bytes. The log file includes the output of its earlier processes.
 }
 
-// usages returns the figures of all correct replicas.
+// usages returns the resource usage of all correct, running replicas.
 func (c *cluster) usages() (all []usage, err error) {
 	for _, i := range c.included() {
 		u := usage{replica: i}
@@ -41,18 +41,18 @@ func (c *cluster) usages() (all []usage, err error) {
 	return all, nil
 }
 
-// clockTick is the unit of CPU times in /proc, on every architecture of Go.
+// clockTick is the unit of CPU times in /proc on every architecture that Go supports.
 const clockTick = 10 * time.Millisecond
 
-// processUsage returns the CPU time of a process in user and kernel mode, and its resident memory:
-// fields 14, 15 and 24 of proc_pid_stat(5).
+// processUsage returns a process's CPU time in user and kernel mode, and its resident memory in bytes. They come from
+// fields 14, 15 and 24 in proc_pid_stat(5).
 func processUsage(pid int) (cpu time.Duration, memory int64, err error) {
 	name := fmt.Sprintf("/proc/%d/stat", pid)
 	text, err := os.ReadFile(name)
 	if err != nil {
 		return 0, 0, err
 	}
-	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:]) // the name may contain anything
+	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:]) // Skip the name, which may contain any character.
 	if len(fields) < 22 {
 		return 0, 0, fmt.Errorf("%s is %q", name, text)
 	}
@@ -62,7 +62,7 @@ func processUsage(pid int) (cpu time.Duration, memory int64, err error) {
 	return time.Duration(user+system) * clockTick, pages * int64(os.Getpagesize()), errors.Join(err1, err2, err3)
 }
 
-// diskUsage returns the disk space of the files below dir, in bytes.
+// diskUsage returns the disk space used by the files below dir, in bytes.
 func diskUsage(dir string) (sum int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -70,7 +70,7 @@ func diskUsage(dir string) (sum int64, err error) {
 		}
 		info, err := d.Info()
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil // it was deleted in the meantime
+			return nil // The file was deleted in the meantime.
 		}
 		if err != nil {
 			return err

@@ -26,7 +26,7 @@ func wantError(t *testing.T, err error, text string) {
 func TestTheLedgerChecksResults(t *testing.T) {
 	for _, c := range []struct {
 		name, machine string
-		rounds        [][]string // the results of requests that are in flight together
+		rounds        [][]string // Each round holds the results of requests that are in flight together.
 		want          string
 	}{
 		{"in order", "log", [][]string{{"0"}, {"1"}, {"2"}}, ""},
@@ -71,9 +71,12 @@ func TestTheLedgerChecksReadsAndRepeats(t *testing.T) {
 	wantError(t, checkRepeat(some[0], "MISMATCH 300"), "an answer changed")
 }
 
-// The cluster of these tests has had its replica 1 removed.
+// In the cluster that these tests use, replica 1 has been removed.
 var (
-	testNames = &names{subnet: "127.64.0", keys: map[int]string{1: "K1", 2: "K2", 3: "A", 4: "G"}, newest: 1, defaults: facts{"max_batch": "8192"}}
+	testNames = &names{
+		subnet: "127.64.0", keys: map[int]string{1: "K1", 2: "K2", 3: "A", 4: "G"}, newest: 1,
+		defaults: facts{"max_batch": "8192"},
+	}
 	testModel = &model{
 		members: []member{{host: 1, key: 1}, {}, {host: 2, key: 2}}, admins: []int{3}, machine: "kv", raised: true,
 		grants: map[string]grant{"alice": {4, "submit,read", 16}}, settings: map[string]int{"reply_bytes": 128 << 10},
@@ -105,7 +108,9 @@ reply_bytes: 128 KiB
 func observed(t *testing.T, index int, old, changed string) *observation {
 	t.Helper()
 	o := &observation{index: index}
-	for text, into := range map[string]any{testConfiguration: &o.configuration, testGrants: &o.grants, testStatus: &o.status} {
+	for text, into := range map[string]any{
+		testConfiguration: &o.configuration, testGrants: &o.grants, testStatus: &o.status,
+	} {
 		if err := json.Unmarshal([]byte(strings.ReplaceAll(text, old, changed)), into); err != nil {
 			t.Fatal(err)
 		}
@@ -178,10 +183,11 @@ func TestAFileIsComparedWithTheModel(t *testing.T) {
 		}
 		wantError(t, r.checkFile(path, testModel, c.tunnels), c.want)
 	}
-	if err := os.WriteFile(path, []byte(strings.ReplaceAll(testFile, "127.64.0.2, port: 12000", "127.64.0.9, port: 12050")), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(strings.ReplaceAll(testFile, "127.64.0.2, port: 12000",
+		"127.64.0.9, port: 12050")), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	wantError(t, r.checkFile(path, testModel, true), "replica 2 is") // its tunnel leads to another host
+	wantError(t, r.checkFile(path, testModel, true), "replica 2 is") // Its tunnel leads to another host.
 	wantError(t, r.checkFile(path, testModel, true, 2), "")
 }
 

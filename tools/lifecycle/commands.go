@@ -23,7 +23,7 @@ import (
 // after which a client retries.
 const slowStart = 1300 * time.Millisecond
 
-// A commandError is the failure of a command that ran to its end.
+// A commandError reports that a command exited with a non-zero code.
 type commandError struct {
 	line, stderr string
 	code         int
@@ -33,7 +33,7 @@ func (e *commandError) Error() string {
 	return fmt.Sprintf("%s: exit code %d: %s", e.line, e.code, process.Tail(e.stderr))
 }
 
-// The exit codes of pbft that a timeout can cause.
+// These are the exit codes with which pbft may report a timeout.
 const (
 	exitFailed  = 1
 	exitUnknown = 4
@@ -41,8 +41,8 @@ const (
 
 var timeoutText = regexp.MustCompile(`(?i)deadline ?exceeded|timed out|within \d|became stable for \d`)
 
-// timedOut reports whether a command gave up waiting, which says nothing about the product on
-// a slow machine. Any other failure is a refusal or a wrong answer.
+// timedOut reports whether a command gave up waiting. On a slow machine, that does not indicate a bug. Any other
+// failure is a refusal or a wrong answer.
 func timedOut(err error) bool {
 	e, ok := errors.AsType[*commandError](err)
 	return ok && (e.code == exitUnknown || e.code == exitFailed && timeoutText.MatchString(e.stderr))
@@ -58,7 +58,7 @@ func (r *run) execute(ctx context.Context, dir string, line ...string) (string, 
 	if err != nil {
 		return "", err
 	}
-	err = p.Wait(ctx, 2*r.patience) // the command's own timeouts come first
+	err = p.Wait(ctx, 2*r.patience) // The command's own timeouts expire first.
 	r.logf("%s: %v\n%.300s%s", text, cmd.ProcessState, &stdout, &stderr)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return "", &commandError{text, stderr.String(), exit.ExitCode()}
@@ -68,7 +68,7 @@ func (r *run) execute(ctx context.Context, dir string, line ...string) (string, 
 	return stdout.String(), checkLog(text, stderr.Bytes())
 }
 
-// insist runs a command that is safe to repeat until it does not time out.
+// insist runs a command, and repeats it for as long as it times out. The command must be safe to repeat.
 func (r *run) insist(ctx context.Context, line ...string) (out string, err error) {
 	err = process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
 		if out, err = r.execute(ctx, r.dir, line...); timedOut(err) {
@@ -80,12 +80,12 @@ func (r *run) insist(ctx context.Context, line ...string) (out string, err error
 	return out, err
 }
 
-// pbft returns a command line for the administrator of a model.
+// pbft returns a pbft command line that uses the key of the model's administrator.
 func (r *run) pbft(m *model, file string, args ...string) []string {
 	return r.pbftAs(m, m.admin(), file, args...)
 }
 
-// pbftAs returns a command line for the holder of a key.
+// pbftAs returns a pbft command line that uses the given key.
 func (r *run) pbftAs(m *model, key int, file string, args ...string) []string {
 	return append([]string{r.program(m, "pbft"), "-c", file, "--key", r.keyFiles[key]}, args...)
 }
@@ -98,14 +98,15 @@ func (r *run) pbftd(ctx context.Context, m *model, host int, args ...string) (st
 	return r.execute(ctx, r.onHost(host), append([]string{r.program(m, "pbftd")}, args...)...)
 }
 
-// replicaKey makes the key of replica i in a file on its host, unless that file exists.
+// replicaKey creates the key of replica i in a file on its host, unless the file exists, and records the public key.
 func (r *run) replicaKey(ctx context.Context, m *model, i int, file string) error {
 	out, err := r.pbftd(ctx, m, m.members[i].host, "key", file)
 	r.keys[m.members[i].key] = strings.TrimSpace(out)
 	return err
 }
 
-// clientKey makes the key file of a client, or takes a copy of an existing one.
+// clientKey creates a client's key file, as a copy of the file existing if that is not empty, and records the public
+// key.
 func (r *run) clientKey(ctx context.Context, m *model, key int, name, existing string) error {
 	file := filepath.Join(r.dir, "keys", fmt.Sprint(key), name+".pem")
 	err := os.MkdirAll(filepath.Dir(file), 0o700)
@@ -161,9 +162,9 @@ func (r *run) change(ctx context.Context, s *step, from, to *model, args ...stri
 	return err
 }
 
-// settleOutcome repeats a command that has timed out until a replica reports the wanted facts. The first
-// attempt may still be executed, and then a later one is rightly refused; so a refusal ends the
-// repetition, and is an error unless the change shows up.
+// settleOutcome repeats a command that has timed out, until a replica reports the wanted facts. The first attempt may
+// still be executed, in which case a later one is rightly refused. A refusal therefore ends the retries, and is an
+// error only if the change never shows up.
 func (r *run) settleOutcome(ctx context.Context, m *model, want facts, line []string, last error) error {
 	return process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
 		for _, i := range r.running(m) {
@@ -215,7 +216,7 @@ func (r *run) list(ctx context.Context, s *step, with int, path string) error {
 	return r.checkFile(path, s.after, false)
 }
 
-// publish makes the file that describes the cluster after a step.
+// publish writes the configuration file that describes the cluster after a step.
 func (r *run) publish(ctx context.Context, s *step) error {
 	return r.list(ctx, s, s.file, r.file(s.number))
 }

@@ -12,11 +12,11 @@ import (
 	"strings"
 )
 
-// facts is a description of a cluster in which the model, a replica's answers and a configuration
-// file can be compared. An absent fact equals an empty one.
+// facts describes a cluster in a common form, so that the model, a replica's answers and a configuration file can be
+// compared. A missing fact is the same as an empty one.
 type facts map[string]string
 
-// differences lists the facts that differ, or returns "" if there is none.
+// differences lists the facts that differ, or returns "" if there are none.
 func differences(got, want facts) string {
 	all := maps.Clone(want)
 	maps.Copy(all, got)
@@ -95,7 +95,7 @@ func (o *observation) facts() facts {
 	nodes := map[string]string{}
 	for _, v := range present.Values {
 		switch {
-		case v.Name == "epoch": // no setting, but the epoch that the last seal or restore began
+		case v.Name == "epoch": // This is not a setting, but the epoch that the last seal or restore began.
 		case strings.HasPrefix(v.Name, "admins["):
 			admins = append(admins, v.Value)
 		case strings.HasPrefix(v.Name, "nodes["):
@@ -105,7 +105,7 @@ func (o *observation) facts() facts {
 		}
 	}
 	got.addAdmins(admins)
-	n, _ := strconv.Atoi(got["replicas"]) // a bad number shows as a difference
+	n, _ := strconv.Atoi(got["replicas"]) // An invalid number shows up as a difference.
 	for i := range n {
 		field := func(name string) string { return nodes[fmt.Sprintf("nodes[%d].%s", i, name)] }
 		if field("host") != "" {
@@ -149,7 +149,7 @@ func mayOmit(name, value string) bool {
 	return name != "admin_quorum" && !strings.HasPrefix(name, "replica ")
 }
 
-// inBytes writes a size such as "4 KiB" without its unit, and returns any other value unchanged.
+// inBytes converts a size such as "4 KiB" to a number of bytes, and returns any other value unchanged.
 func inBytes(value string) string {
 	number, unit, _ := strings.Cut(value, " ")
 	n, err := strconv.Atoi(number)

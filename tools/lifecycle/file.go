@@ -10,7 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// A configFile is a pbft.yaml that is read or edited by hand.
+// A configFile is a parsed pbft.yaml, which the test reads and edits as an operator would by hand.
 type configFile map[string]any
 
 func readConfig(path string) (configFile, error) {
@@ -18,7 +18,7 @@ func readConfig(path string) (configFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	var f map[string]any // nested mappings get the type of the outer one
+	var f map[string]any // Nested mappings are decoded with the same type as the outer one.
 	if err := yaml.Unmarshal(text, &f); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}

@@ -32,8 +32,8 @@ const (
 	maxHost = 254
 )
 
-// leaseSubnet reserves the addresses 127.A.B.* for one run, against all other runs on the machine.
-// The lease is a listening socket, so it ends with the process at the latest.
+// leaseSubnet reserves the addresses 127.A.B.* for one run, so that no other run on the machine uses them. The lease is
+// a listening socket, so it never outlives the process.
 func leaseSubnet() (subnet string, lease io.Closer, err error) {
 	for range 100 {
 		subnet = fmt.Sprintf("127.%d.%d", 64+rand.IntN(128), rand.IntN(256))
@@ -44,7 +44,7 @@ func leaseSubnet() (subnet string, lease io.Closer, err error) {
 	return "", nil, fmt.Errorf("cannot reserve loopback addresses: %w", err)
 }
 
-// A daemon is a process that fails the run if it ends without having been asked to.
+// A daemon is a process that fails the run if it exits while mayEnd is not set.
 type daemon struct {
 	*process.Process
 	mayEnd atomic.Bool
@@ -57,7 +57,7 @@ func (r *run) startDaemon(name string, cmd *exec.Cmd) (*daemon, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = log.Close() }() // the process has a descriptor of its own
+	defer func() { _ = log.Close() }() // The process has its own copy of the descriptor.
 	fmt.Fprintf(log, "=== step %d: %s\n", r.stepNumber, cmd)
 	cmd.Stderr = log
 	p, err := process.Start(cmd)
@@ -133,7 +133,8 @@ func (r *run) start(m *model, indexes ...int) error {
 	return nil
 }
 
-// stop ends replicas at the same time. After SIGTERM they must exit with code 0.
+// stop stops the given replicas at the same time, with SIGKILL if kill is set. After SIGTERM, they must exit with code
+// 0.
 func (r *run) stop(ctx context.Context, m *model, kill bool, indexes ...int) error {
 	signal := syscall.SIGTERM
 	if kill {
@@ -154,14 +155,14 @@ func (r *run) stop(ctx context.Context, m *model, kill bool, indexes ...int) err
 	return nil
 }
 
-// expectEnd allows replica i to end, if it is running.
+// expectEnd allows replica i to exit without failing the run.
 func (r *run) expectEnd(m *model, i int) {
 	if d := r.replicas[m.members[i].host]; d != nil {
 		d.mayEnd.Store(true)
 	}
 }
 
-// awaitEnd waits until replica i has ended. If clean is true, its exit code must be 0.
+// awaitEnd waits until replica i has exited. If clean is true, its exit code must be 0.
 func (r *run) awaitEnd(ctx context.Context, m *model, i int, clean bool) error {
 	host := m.members[i].host
 	d := r.replicas[host]
@@ -179,6 +180,6 @@ func (r *run) awaitEnd(ctx context.Context, m *model, i int, clean bool) error {
 // signalAll sends a signal to all running replicas.
 func (r *run) signalAll(s syscall.Signal) {
 	for _, d := range r.replicas {
-		_ = d.Signal(s) // an unexpected end is reported by startDaemon
+		_ = d.Signal(s) // startDaemon reports an unexpected exit.
 	}
 }

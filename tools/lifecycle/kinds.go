@@ -8,12 +8,12 @@ import (
 	"slices"
 )
 
-// A kind is an operation of the manual.
+// A kind is one of the operations that the manual describes.
 type kind struct {
 	name  string
 	theme theme
 
-	possible func(*model) bool                        // possible is nil if the operation always is.
+	possible func(*model) bool                        // possible is nil if the operation is always possible.
 	plan     func(*planner, *step)                    // plan draws the arguments, and updates the step's model.
 	run      func(*run, context.Context, *step) error // run does what an operator would.
 
@@ -26,22 +26,40 @@ type kind struct {
 }
 
 var kinds = []*kind{
-	{name: "add", theme: growing, possible: canGrow, plan: planAdd, run: (*run).add, command: "member", growth: 1, onRelease: true},
-	{name: "remove", theme: growing, possible: canShrink, plan: planRemove, run: (*run).remove, command: "member", growth: -1, onRelease: true},
-	{name: "remove-dead", theme: growing, possible: canShrink, plan: planRemove, run: afterDeath((*run).remove), command: "member", growth: -1, faults: 1},
+	{
+		name: "add", theme: growing, possible: canGrow, plan: planAdd, run: (*run).add, command: "member", growth: 1,
+		onRelease: true,
+	},
+	{
+		name: "remove", theme: growing, possible: canShrink, plan: planRemove, run: (*run).remove, command: "member",
+		growth: -1, onRelease: true,
+	},
+	{
+		name: "remove-dead", theme: growing, possible: canShrink, plan: planRemove, run: afterDeath((*run).remove),
+		command: "member", growth: -1, faults: 1,
+	},
 	{name: "replace", theme: hosts, plan: planReplace, run: (*run).replace, command: "member", faults: 1},
 	{name: "replace-dead", theme: hosts, plan: planReplace, run: afterDeath((*run).replace), command: "member", faults: 1},
 	{name: "move", theme: disks, plan: planMove, run: afterDeath((*run).move), command: "member", faults: 1},
 	{name: "move-running", theme: hosts, plan: planMove, run: (*run).move, command: "member", faults: 1},
 	{name: "renumber", theme: upgrading, plan: planRenumber, run: (*run).renumber, offline: true},
-	{name: "rotate", theme: upgrading, plan: planRotate, run: (*run).rotate, command: "member", faults: 1, onRelease: true},
+	{
+		name: "rotate", theme: upgrading, plan: planRotate, run: (*run).rotate, command: "member", faults: 1,
+		onRelease: true,
+	},
 	{name: "lose-key", theme: disks, plan: planLoseKey, run: afterDeath((*run).loseKey), command: "member", faults: 1},
 	{name: "set", theme: upgrading, plan: planSet, run: (*run).set, command: "member", onRelease: true},
 	{name: "admins", theme: hosts, plan: planAdmins, run: (*run).changeAdmins, command: "member"},
 	{name: "grant", theme: upgrading, plan: planGrant, run: (*run).grant, command: "grant", onRelease: true},
-	{name: "revoke", theme: upgrading, possible: canRevoke, plan: planRevoke, run: (*run).revoke, command: "revoke", onRelease: true},
+	{
+		name: "revoke", theme: upgrading, possible: canRevoke, plan: planRevoke, run: (*run).revoke, command: "revoke",
+		onRelease: true,
+	},
 	{name: "lose-disk", theme: disks, plan: planLoseDisk, run: afterDeath((*run).loseDisk), faults: 1, forgets: true},
-	{name: "old-disk", theme: disks, possible: hasOldDisk, plan: planOldDisk, run: afterDeath((*run).returnWithOldDisk), faults: 1, forgets: true},
+	{
+		name: "old-disk", theme: disks, possible: hasOldDisk, plan: planOldDisk, run: afterDeath((*run).returnWithOldDisk),
+		faults: 1, forgets: true,
+	},
 	{name: "restore", theme: disks, plan: planRestore, run: (*run).restore, offline: true},
 	{name: "restore-by-host", theme: hosts, plan: planNewCluster, run: (*run).restoreByHost, offline: true},
 	{name: "seal", theme: hosts, plan: planSeal, run: (*run).seal, offline: true},
@@ -51,7 +69,7 @@ var kinds = []*kind{
 	{name: "raise", theme: upgrading, possible: canRaise, plan: planRaise, run: (*run).raise, command: "member"},
 }
 
-// guests are the clients whose rights come and go.
+// guests lists the clients whose rights are granted and revoked during a run.
 var guests = []string{"alice", "bob"}
 
 func canGrow(m *model) bool    { return m.size() < maxReplicas }
@@ -69,7 +87,7 @@ func withOldDisk(m *model) []int {
 	return slices.DeleteFunc(m.indexes(), func(i int) bool { return !m.members[i].oldDisk })
 }
 
-// chooseTarget picks any replica, and returns it in the model after the step.
+// chooseTarget picks a random replica as the step's target, and returns its entry in s.after.
 func (p *planner) chooseTarget(s *step) *member {
 	s.target = pick(p, s.before.indexes()...)
 	return &s.after.members[s.target]
@@ -130,7 +148,8 @@ func (s *step) set(name string, value int) {
 // changeLimit gives limits[i] another value.
 func (p *planner) changeLimit(s *step, i int) {
 	name := limits[i].name
-	s.set(name, pick(p, slices.DeleteFunc(slices.Clone(limits[i].values), func(v int) bool { return v == s.before.settings[name] })...))
+	s.set(name, pick(p, slices.DeleteFunc(slices.Clone(limits[i].values),
+		func(v int) bool { return v == s.before.settings[name] })...))
 }
 
 func planSet(p *planner, s *step) {
@@ -138,11 +157,11 @@ func planSet(p *planner, s *step) {
 		p.changeLimit(s, i)
 	}
 	if size := s.before.settings["max_batch_bytes"]; size < 1<<20 && p.chance(4) {
-		s.set("max_batch_bytes", size+128<<10) // it can only rise
+		s.set("max_batch_bytes", size+128<<10) // This limit can only be raised.
 	}
 }
 
-// planAdmins adds an administrator, who usually removes all the others.
+// planAdmins adds an administrator, who usually then removes all the others.
 func planAdmins(p *planner, s *step) {
 	s.after.admins = append(s.after.admins, p.newKey())
 	if !p.chance(4) {
@@ -171,7 +190,7 @@ func planNewCluster(p *planner, s *step) {
 	}
 }
 
-// planRestore plans a restore into a directory, which makes one more administrator.
+// planRestore plans a restore into a directory, which also creates a new administrator.
 func planRestore(p *planner, s *step) {
 	planNewCluster(p, s)
 	s.after.admins = append(s.after.admins, p.newKey())
@@ -207,7 +226,7 @@ func planSealBorrowed(p *planner, s *step) {
 func planUpgrade(_ *planner, s *step) { s.after.released, s.after.firstFile = false, s.number }
 func planRaise(p *planner, s *step)   { p.raise(s.after) }
 
-// raise gives a model the newest rules, and its partners if the plan has any.
+// raise switches a model to the newest rules, and adds the partners if the plan calls for several administrators.
 func (p *planner) raise(m *model) {
 	m.raised = true
 	if p.several {

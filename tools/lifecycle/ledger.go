@@ -19,13 +19,12 @@ type request struct {
 	result string
 }
 
-// A ledger makes the requests of the load and checks their results. Each client has one
-// request in flight at most. It is safe for concurrent use.
+// A ledger generates the requests of the load and checks their results. Each client has at most one request in flight.
+// A ledger is safe for concurrent use.
 //
-// The application "log" answers with a position. Every request is answered in the end, so the
-// positions must count from 0 in real-time order: a lost request frees a position, and one
-// that is executed twice takes an extra one. With "kv", each client increments a counter of
-// its own by compare-and-swap, and reads it back.
+// The "log" application answers with a position. Every request is eventually answered, so the positions must count up
+// from 0 in real-time order: a lost request frees a position, and a request that is executed twice takes an extra one.
+// With "kv", each client increments its own counter by compare-and-swap, and reads it back.
 type ledger struct {
 	machine string
 
@@ -69,11 +68,14 @@ func (l *ledger) finish(q *request, result string) error {
 	case err != nil:
 		return fmt.Errorf("%q returned %q, which is not a position", q.Op, result)
 	case position < q.least:
-		return fmt.Errorf("an answered request was lost: %q got position %d after position %d had been answered", q.Op, position, q.least-1)
+		return fmt.Errorf("an answered request was lost: %q got position %d after position %d had been answered",
+			q.Op, position, q.least-1)
 	case l.positions[position] != nil:
-		return fmt.Errorf("an answered request was lost: %q and %q both got position %d", l.positions[position].Op, q.Op, position)
+		return fmt.Errorf("an answered request was lost: %q and %q both got position %d",
+			l.positions[position].Op, q.Op, position)
 	case position >= l.sent:
-		return fmt.Errorf("a request was executed twice: %q got position %d, but only %d requests were sent", q.Op, position, l.sent)
+		return fmt.Errorf("a request was executed twice: %q got position %d, but only %d requests were sent",
+			q.Op, position, l.sent)
 	}
 	l.positions[position], l.next = q, max(l.next, position+1)
 	return nil
@@ -100,7 +102,8 @@ func (l *ledger) sample(client string, n int) (some []*request) {
 // checkRepeat checks the result of sending an answered request again.
 func checkRepeat(q *request, result string) error {
 	if result != q.result {
-		return fmt.Errorf("an answer changed: request %d of %s, %q, returned %q at first and %q now", q.Number, q.Client, q.Op, q.result, result)
+		return fmt.Errorf("an answer changed: request %d of %s, %q, returned %q at first and %q now",
+			q.Number, q.Client, q.Op, q.result, result)
 	}
 	return nil
 }

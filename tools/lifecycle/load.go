@@ -22,14 +22,15 @@ const (
 	plainSession    = libraryClient + "/plain"
 )
 
-// A loader is the process with the long-lived Go client; see the directory loader.
+// A loader is the process that runs the long-lived Go client. Its source is in the loader directory.
 type loader struct {
 	*daemon
 	requests *json.Encoder
 	replies  *json.Decoder
 }
 
-// startLoader starts the Go client with a file, in place of the one before. The load must be paused.
+// startLoader starts the Go client with the given configuration file, replacing any previous one. The load must be
+// paused.
 func (r *run) startLoader(ctx context.Context, m *model, file int) error {
 	if r.loader != nil {
 		r.loader.mayEnd.Store(true)
@@ -53,8 +54,8 @@ func (r *run) startLoader(ctx context.Context, m *model, file int) error {
 	return nil
 }
 
-// ask sends a request through the Go client. The client never gives up, so the caller needs a
-// watchdog; the end of the run ends the process, and with it this call.
+// ask sends a request through the Go client. The client never gives up, so the caller needs a watchdog. Aborting the
+// run kills the process, which makes this call return.
 func (l *loader) ask(q *request) (string, error) {
 	var reply struct{ Result, Error string }
 	err := l.requests.Encode(q)
@@ -83,7 +84,7 @@ func (r *run) order(session string) error {
 	return r.ledger.finish(q, result)
 }
 
-// read reads a counter through the Go client, if the application has any.
+// read reads and checks a client's counter through the Go client. It does nothing unless the application is "kv".
 func (r *run) read(client string) error {
 	if r.ledger.machine != "kv" {
 		return nil
@@ -95,7 +96,7 @@ func (r *run) read(client string) error {
 	return r.ledger.checkCounter(client, result)
 }
 
-// generateLoad keeps the Go client busy whenever it can take the turn, until ctx ends.
+// generateLoad sends requests through the Go client whenever it can take the token from r.turn, until ctx ends.
 func (r *run) generateLoad(ctx context.Context) {
 	for n := 0; process.Sleep(ctx, thinkTime) == nil; n++ {
 		select {
@@ -116,7 +117,7 @@ func (r *run) generateLoad(ctx context.Context) {
 	}
 }
 
-// pauseLoad waits for the answer to the request in flight, and lets no other one follow.
+// pauseLoad waits for the request in flight to be answered, and keeps the load from sending another.
 func (r *run) pauseLoad(ctx context.Context) error {
 	if r.loadPaused {
 		return nil
@@ -185,7 +186,8 @@ func (r *run) checkRequests(ctx context.Context, s *step) error {
 			return err
 		}
 	}
-	watchdog := time.AfterFunc(r.patience, func() { r.abort(fmt.Errorf("the Go client got no answer within %v", r.patience)) })
+	watchdog := time.AfterFunc(r.patience,
+		func() { r.abort(fmt.Errorf("the Go client got no answer within %v", r.patience)) })
 	defer watchdog.Stop()
 	for _, q := range r.ledger.sample(numberedSession, 8) {
 		result, err := r.loader.ask(q)

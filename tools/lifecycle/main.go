@@ -1,14 +1,19 @@
 //go:build linux
 
-// Command lifecycle takes clusters of real replica processes through random sequences of the
-// operations in the manual, and checks after each one that nothing was lost or changed unasked:
+// Command lifecycle takes clusters of real replica processes through random sequences of the operations in the manual.
+// After each operation, it checks that nothing was lost and nothing changed unexpectedly:
 //
 //	go -C tools run ./lifecycle                        eight seeds
 //	go -C tools run ./lifecycle -first 1000 -for 30m   new seeds for half an hour
 //	go -C tools run ./lifecycle -first 17 -seeds 1     one seed
 //
-// It exits with 0 if every seed passed, 1 if one failed, 2 for a wrong command line, and 130
-// after a signal. See docs/lifecycle.md.
+// The exit code is 0 if every seed passed, 1 if one failed, 2 for an invalid command line, and 130 after a signal. See
+// docs/lifecycle.md.
+//
+// A seed determines a plan (plan.go), which is a list of steps (step.go). Each step is one kind of operation
+// (kinds.go), and comes with a model of the cluster before and after it (model.go). A run (run.go) carries out the
+// steps (online.go, offline.go, proposals.go), compares the replicas with the model (observe.go, facts.go), and checks
+// the results of the load (load.go, ledger.go).
 package main
 
 import (
@@ -25,7 +30,7 @@ import (
 	"time"
 )
 
-// maxSteps keeps a plan within the hosts of one subnet: a step may give every replica a new one.
+// maxSteps limits a plan to the hosts that fit into one subnet. A single step may move every replica to a new host.
 const maxSteps = (maxHost - minReplicas) / maxReplicas
 
 type options struct {
@@ -49,8 +54,10 @@ func parseFlags() (*options, error) {
 	flag.IntVar(&o.parallel, "parallel", 4, "`number` of seeds that run at the same time")
 	flag.DurationVar(&o.patience, "patience", 2*time.Minute, "how `long` to wait for anything before a seed fails")
 	flag.StringVar(&o.bin, "bin", "", "`directory` with pbftd and pbft (default: build them)")
-	flag.StringVar(&o.old, "old", "", "`directory` with pbftd and pbft of commit "+release+" (default: build them from the history)")
-	flag.BoolVar(&o.released, "released", false, "test the programs of -old throughout, without the commands that they lack")
+	flag.StringVar(&o.old, "old", "",
+		"`directory` with pbftd and pbft of commit "+release+" (default: build them from the history)")
+	flag.BoolVar(&o.released, "released", false,
+		"test the programs of -old throughout, without the commands that they lack")
 	flag.BoolVar(&o.keep, "keep", false, "keep the directories of seeds that pass, too")
 	flag.BoolVar(&o.planOnly, "plan", false, "print the steps of the seeds without running them")
 	flag.Parse()
@@ -142,11 +149,13 @@ func runSeed(ctx context.Context, o *options, seed uint64, total *tally) {
 	case ctx.Err() != nil:
 	case err != nil:
 		total.add(seed, r, steps[:max(0, r.stepNumber-1)], false)
-		fmt.Printf("FAIL seed %d, step %d: %v\n%slogs: %s\nrepeat: %s\n\n", seed, r.stepNumber, err, describe(steps[:r.stepNumber]), dir, o.repeat(seed, r.stepNumber))
+		fmt.Printf("FAIL seed %d, step %d: %v\n%slogs: %s\nrepeat: %s\n\n",
+			seed, r.stepNumber, err, describe(steps[:r.stepNumber]), dir, o.repeat(seed, r.stepNumber))
 		return
 	default:
 		total.add(seed, r, steps, true)
-		fmt.Printf("ok   seed %d: %d steps, %d requests, %v\n", seed, len(steps), r.ledger.count(), time.Since(begin).Round(time.Second))
+		fmt.Printf("ok   seed %d: %d steps, %d requests, %v\n",
+			seed, len(steps), r.ledger.count(), time.Since(begin).Round(time.Second))
 	}
 	if o.keep {
 		fmt.Println("logs:", dir)

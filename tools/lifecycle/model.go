@@ -7,13 +7,13 @@ import (
 	"slices"
 )
 
-// A model is what the cluster must look like between two steps. It follows from the seed alone,
-// so hosts and keys are numbers here; a run maps them to addresses and real keys.
+// A model describes what the cluster must look like between two steps. It is derived from the seed alone, so hosts and
+// keys are just numbers here; a run maps them to addresses and real keys.
 //
-// Configuration files are numbers, too: file n describes the cluster after step n.
+// Configuration files are numbered too: file n describes the cluster after step n.
 type model struct {
 	members  []member         // members holds the replicas by index.
-	admins   []int            // admins holds the administrators' keys. The last one gives the commands.
+	admins   []int            // admins holds the administrators' keys. The last one runs the commands.
 	grants   map[string]grant // grants holds the clients' rights by name.
 	settings map[string]int   // settings holds the agreed values that the plan varies.
 	shutOut  int              // shutOut is the key that most recently lost its rights, or 0.
@@ -26,8 +26,9 @@ type model struct {
 	released bool // released is true while the replicas run the programs of the release.
 	raised   bool // raised is true if rules_version is the newest one, and false if it is 0.
 
-	// firstFile is the oldest file from which a newcomer can reach the current epoch. A seal and a
-	// restore begin a new chain of proofs, the release kept none, and a renumbering keeps no address.
+	// firstFile is the oldest file from which a newcomer can reach the current epoch. Older files are useless after a seal
+	// or a restore, which begin a new chain of proofs, after an upgrade, because the old release kept no proofs, and after
+	// a renumbering, which changes every address.
 	firstFile int
 }
 
@@ -46,7 +47,7 @@ func (m member) sameEntry(other member) bool {
 	return m.present() && m.host == other.host && m.key == other.key
 }
 
-// A grant holds the rights of a client. A revoked one keeps only its ids.
+// A grant holds the rights of a client. A revoked grant keeps only its number of IDs.
 type grant struct {
 	key    int
 	rights string
@@ -60,7 +61,7 @@ func (m *model) clone() *model {
 	return &c
 }
 
-// member returns the member with index i, which need not exist.
+// member returns the member with index i, or the zero member if there is none.
 func (m *model) member(i int) member {
 	if i < 0 || i >= len(m.members) {
 		return member{}

@@ -18,7 +18,7 @@ import (
 
 const (
 	pollInterval = 100 * time.Millisecond
-	queryTimeout = 10 * time.Second // a query that takes longer is repeated
+	queryTimeout = 10 * time.Second // A query that takes longer than this is repeated.
 )
 
 // An observation holds the answers of one replica. The test asks replicas directly, over
@@ -57,7 +57,7 @@ type epoch struct {
 // A caller is a client's key together with the key that it expects a replica to have.
 type caller struct{ key, replicaKey int }
 
-// httpClient returns a client that shows one key, and accepts only the other.
+// httpClient returns a client that authenticates with c.key, and accepts only a server that presents c.replicaKey.
 func (r *run) httpClient(c caller) (*http.Client, error) {
 	if client := r.callers[c]; client != nil {
 		return client, nil
@@ -69,7 +69,7 @@ func (r *run) httpClient(c caller) (*http.Client, error) {
 	want := r.keys[c.replicaKey]
 	r.callers[c] = &http.Client{Timeout: queryTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{
 		Certificates:       []tls.Certificate{own},
-		InsecureSkipVerify: true, // there is no authority; VerifyConnection pins the key instead
+		InsecureSkipVerify: true, // There is no certificate authority; VerifyConnection pins the key instead.
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if got := base64.StdEncoding.EncodeToString(s.PeerCertificates[0].RawSubjectPublicKeyInfo); got != want {
 				return fmt.Errorf("it shows the key %s, want %s", got, want)
@@ -80,7 +80,7 @@ func (r *run) httpClient(c caller) (*http.Client, error) {
 	return r.callers[c], nil
 }
 
-// get decodes a replica's answer to a GET request that shows the given key.
+// get sends a GET request to a replica, authenticated with the given key, and decodes the response into answer.
 func (r *run) get(ctx context.Context, replica member, key int, path string, answer any) error {
 	client, err := r.httpClient(caller{key, replica.key})
 	if err != nil {
@@ -105,7 +105,7 @@ func (r *run) get(ctx context.Context, replica member, key int, path string, ans
 	return json.Unmarshal(body, answer)
 }
 
-// observe asks replica i of a model. It asks for the status first, so the rest is at least as recent.
+// observe queries replica i of a model. It asks for the status first, so the other answers are at least as recent.
 func (r *run) observe(ctx context.Context, m *model, i int) (*observation, error) {
 	o := &observation{index: i}
 	err := r.get(ctx, m.members[i], m.admin(), "/v1/status", &o.status)
@@ -121,8 +121,9 @@ func (r *run) observe(ctx context.Context, m *model, i int) (*observation, error
 	return o, nil
 }
 
-// await polls the running replicas of a model until they all answer and nothing is missing.
-func (r *run) await(ctx context.Context, m *model, missing func([]*observation) string) (all []*observation, err error) {
+// await polls the running replicas of a model until they all answer and the function missing returns "".
+func (r *run) await(ctx context.Context, m *model,
+	missing func([]*observation) string) (all []*observation, err error) {
 	err = process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
 		if err := r.checkLogs(); err != nil {
 			return "", err
@@ -140,8 +141,9 @@ func (r *run) await(ctx context.Context, m *model, missing func([]*observation) 
 	return all, err
 }
 
-// unsettled says why replicas are not yet all voters of one epoch that have executed a given batch.
-// Up to f of them may have asked for a view alone: the protocol lets them wait for the others to follow.
+// unsettled returns "" if all replicas vote in the same epoch and have executed the given batch, and otherwise
+// describes what is missing. Up to f replicas may have asked for a new view on their own, because the protocol lets
+// them wait for the others to follow.
 func unsettled(all []*observation, f, executed int) string {
 	ahead := 0
 	for _, o := range all {
@@ -155,7 +157,8 @@ func unsettled(all []*observation, f, executed int) string {
 		case o.configuration.Next != nil:
 			return fmt.Sprintf("replica %d has not begun epoch %d", o.index, o.configuration.Next.Epoch)
 		case o.status.Epoch != present.Epoch || present.Epoch != all[0].status.Epoch:
-			return fmt.Sprintf("replica %d is in epoch %d, and replica %d in epoch %d", o.index, present.Epoch, all[0].index, all[0].status.Epoch)
+			return fmt.Sprintf("replica %d is in epoch %d, and replica %d in epoch %d",
+				o.index, present.Epoch, all[0].index, all[0].status.Epoch)
 		case !slices.Contains(present.Members, o.index):
 			return fmt.Sprintf("replica %d has no vote", o.index)
 		case o.status.LastExecuted < executed:

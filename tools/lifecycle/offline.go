@@ -17,9 +17,9 @@ import (
 	"strings"
 )
 
-// This file has the operations that make a cluster, or stop it as a whole.
+// This file holds the operations that create a cluster or stop all of its replicas.
 
-// initialize makes the first cluster, starts it, and lets the clients of the load in.
+// initialize creates the first cluster, starts it, and grants access to the clients that generate the load.
 func (r *run) initialize(ctx context.Context, m *model) error {
 	made := filepath.Join(r.dir, "made-0")
 	if _, err := r.execute(ctx, r.dir, r.program(m, "pbftd"), "init", made, "--hosts", r.endpoints(m)); err != nil {
@@ -82,7 +82,7 @@ func (r *run) endpoints(m *model) string {
 	return strings.Join(all, ",")
 }
 
-// distribute hands out the keys that "pbftd init" or "pbftd restore" has made in a directory.
+// distribute hands out the keys that "pbftd init" or "pbftd restore" has created in the directory made.
 func (r *run) distribute(ctx context.Context, m *model, made string) error {
 	for i, replica := range m.members {
 		if err := os.MkdirAll(r.onHost(replica.host, m.dataDir), 0o755); err != nil {
@@ -98,7 +98,7 @@ func (r *run) distribute(ctx context.Context, m *model, made string) error {
 	return r.clientKey(ctx, m, m.admin(), "admin", filepath.Join(made, "admin.pem"))
 }
 
-// renumber moves all replicas to new addresses at once, by their files. If the cluster has a
+// renumber moves all replicas to new addresses at once, by editing their configuration files. If the cluster has a
 // record of the old addresses, it then corrects that record.
 func (r *run) renumber(ctx context.Context, s *step) error {
 	if err := r.stop(ctx, s.before, s.kill, s.before.indexes()...); err != nil {
@@ -128,7 +128,9 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 	recorded := s.before.clone()
 	for _, i := range s.after.indexes() {
 		recorded.members[i] = s.after.members[i]
-		args := []string{"member", "replace", strconv.Itoa(i), r.endpoint(s.after.members[i].host), r.keys[s.after.members[i].key]}
+		args := []string{
+			"member", "replace", strconv.Itoa(i), r.endpoint(s.after.members[i].host), r.keys[s.after.members[i].key],
+		}
 		line, err := r.decidingLine(ctx, s.after, r.facts(recorded), r.file(s.number), args...)
 		if err != nil {
 			return err
@@ -166,7 +168,8 @@ func (r *run) restore(ctx context.Context, s *step) error {
 		return err
 	}
 	m, made := s.after, filepath.Join(r.dir, fmt.Sprint("made-", s.number))
-	if _, err := r.execute(ctx, r.dir, r.program(m, "pbftd"), "restore", backup, made, "--from", r.file(s.file), "--hosts", r.endpoints(m)); err != nil {
+	if _, err := r.execute(ctx, r.dir, r.program(m, "pbftd"), "restore", backup, made,
+		"--from", r.file(s.file), "--hosts", r.endpoints(m)); err != nil {
 		return err
 	}
 	if err := r.distribute(ctx, m, made); err != nil {
@@ -183,7 +186,7 @@ func (r *run) restore(ctx context.Context, s *step) error {
 	return r.start(m, m.indexes()...)
 }
 
-// restoreByHost restores a backup in the way that lets no key leave its host.
+// restoreByHost restores a backup on each host separately, so that no private key leaves its host.
 func (r *run) restoreByHost(ctx context.Context, s *step) error {
 	backup, err := r.abandon(ctx, s)
 	if err != nil {
@@ -207,8 +210,8 @@ func (r *run) restoreByHost(ctx context.Context, s *step) error {
 	return r.beginEpoch(ctx, s, f, func(int) []string { return []string{"restore", backup, "--from", r.file(s.file)} })
 }
 
-// beginEpoch has every host run a command that makes its data for the new file and prints a vote.
-// It then puts the votes into the file, and starts the replicas.
+// beginEpoch has every host run a command that creates its data directory for the new file and prints a vote. It then
+// adds the votes to the file, and starts the replicas.
 func (r *run) beginEpoch(ctx context.Context, s *step, f configFile, command func(i int) []string) error {
 	delete(f, "sealed")
 	f["data_dir"] = s.after.dataDir
@@ -231,12 +234,15 @@ func (r *run) beginEpoch(ctx context.Context, s *step, f configFile, command fun
 	return r.start(s.after, s.after.indexes()...)
 }
 
-// standstill waits until all replicas have executed the same batches, and returns their epoch.
+// standstill waits until all replicas have executed the same batches, at least up to batch least. It returns their
+// epoch and their last executed batch.
 func (r *run) standstill(ctx context.Context, m *model, least int) (epoch, executed int, err error) {
 	all, err := r.await(ctx, m, func(all []*observation) string {
 		for _, o := range all {
-			if a, b := &o.status, &all[0].status; a.LastExecuted < least || a.LastExecuted != b.LastExecuted || a.Epoch != b.Epoch {
-				return fmt.Sprintf("replica %d is at batch %d of epoch %d, replica %d at batch %d of epoch %d, and all must reach batch %d",
+			if a, b := &o.status, &all[0].status; a.LastExecuted < least || a.LastExecuted != b.LastExecuted ||
+				a.Epoch != b.Epoch {
+				return fmt.Sprintf("replica %d is at batch %d of epoch %d, replica %d at batch %d of epoch %d, "+
+					"and all must reach batch %d",
 					o.index, a.LastExecuted, a.Epoch, all[0].index, b.LastExecuted, b.Epoch, least)
 			}
 		}
@@ -278,7 +284,7 @@ func (r *run) sealWith(ctx context.Context, s *step, command func(i int) []strin
 	for name, value := range s.after.settings {
 		f[name] = value
 	}
-	delete(f, "pipeline") // the printed value may not fit another window
+	delete(f, "pipeline") // The listed value may not be valid for a different window.
 	f["epoch"], f["admins"] = epoch+1, r.adminKeys(s.after)
 	if err := r.beginEpoch(ctx, s, f, command); err != nil {
 		return err
@@ -291,7 +297,7 @@ func (r *run) sealWith(ctx context.Context, s *step, command func(i int) []strin
 	return nil
 }
 
-// copyProofs gives a replica that lost its disk the proofs of a survivor, if that has any.
+// copyProofs copies a surviving replica's proofs, if it has any, to a replica that lost its disk.
 func (r *run) copyProofs(s *step, to int) error {
 	all := s.before.indexes()
 	survivor := all[slices.IndexFunc(all, func(i int) bool { return !slices.Contains(s.lost, i) })]

@@ -11,11 +11,11 @@ import (
 	"strings"
 )
 
-// This file has the operations that an operator carries out while the cluster runs.
+// This file holds the operations that an operator carries out while the cluster is running.
 
 type operation = func(*run, context.Context, *step) error
 
-// afterDeath returns an operation that begins with its target stopped.
+// afterDeath returns an operation that stops the step's target and then runs op.
 func afterDeath(op operation) operation {
 	return func(r *run, ctx context.Context, s *step) error {
 		if err := r.stop(ctx, s.before, s.kill, s.target); err != nil {
@@ -104,7 +104,7 @@ func (r *run) rotate(ctx context.Context, s *step) error {
 			return err
 		}
 	}
-	return os.Rename(file+".next", file) // this destroys the old key
+	return os.Rename(file+".next", file) // This destroys the old key.
 }
 
 // loseKey gives a new key to a replica that has lost its key file but not its data.
@@ -152,7 +152,8 @@ func (r *run) changeAdmins(ctx context.Context, s *step) error {
 	return r.publish(ctx, s)
 }
 
-// grantArgs makes a key for a client of the model, and returns the command that grants it.
+// grantArgs creates a key for one of the model's clients, and returns the arguments of the command that grants its
+// rights.
 func (r *run) grantArgs(ctx context.Context, m *model, name string) ([]string, error) {
 	g := m.grants[name]
 	err := r.clientKey(ctx, m, g.key, name, "")
@@ -237,7 +238,7 @@ func (r *run) raise(ctx context.Context, s *step) error {
 		args = append(args, "admins="+strings.Join(r.adminKeys(s.after), ","), fmt.Sprint("admin_quorum=", adminQuorum))
 	}
 	if len(s.down) > 0 {
-		args = append(args, "--force") // a replica that is down cannot show its support
+		args = append(args, "--force") // A replica that is down cannot confirm that it supports the new rules.
 	}
 	if err := r.member(ctx, s, args...); err != nil {
 		return err

@@ -11,8 +11,8 @@ import (
 type theme uint64
 
 const (
-	upgrading theme = iota // the plan begins on the programs of the release
-	growing                // the cluster grows to seven replicas and shrinks again
+	upgrading theme = iota // The plan starts with the programs of the old release.
+	growing                // The cluster grows to seven replicas and shrinks again.
 	disks
 	hosts
 	themes
@@ -31,7 +31,7 @@ const (
 type planner struct {
 	*rand.Rand
 	theme    theme
-	history  []*model // history holds the model after each step, which is what the file of that number says.
+	history  []*model // history holds the model after each step. Entry n is what file n describes.
 	last     *step
 	used     map[*kind]bool
 	shrinks  bool // shrinks is true from the time the cluster has seven replicas until it has four.
@@ -40,7 +40,7 @@ type planner struct {
 	lastKey  int
 }
 
-// plan returns the first model of a seed and n steps. If upgrade is false, it never changes programs.
+// plan returns the initial model of a seed, and its first n steps. If upgrade is false, the plan includes no upgrade.
 func plan(seed uint64, n int, upgrade bool) (*model, []*step) {
 	p := &planner{Rand: rand.New(rand.NewPCG(seed, 0)), theme: theme(seed) % themes, used: map[*kind]bool{}, last: &step{}}
 	m := &model{
@@ -69,7 +69,7 @@ func (p *planner) next() *step {
 	s := &step{number: len(p.history), kind: p.chooseKind(m), before: m, after: m.clone(), target: -1, copyDisk: -1}
 	s.kind.plan(p, s)
 	if m.released {
-		// The release has faults of its own in all the harder circumstances.
+		// The old release has known bugs in all the harder circumstances, so none of them is chosen.
 		s.file, s.checkFile = s.number-1, s.number
 	} else {
 		p.chooseOutage(s)
@@ -99,7 +99,7 @@ func (p *planner) chooseKind(m *model) *kind {
 				weight = 100
 			}
 		case m.released && k.name == "upgrade":
-			weight = 20 * (len(p.history) - 1) // something should happen on the release first
+			weight = 20 * (len(p.history) - 1) // Let something happen on the old release first.
 		case !p.used[k] && k.theme == p.theme:
 			weight = 20
 		case !p.used[k]:
@@ -110,7 +110,8 @@ func (p *planner) chooseKind(m *model) *kind {
 	return pick(p, lots...)
 }
 
-// chooseOutage stops as many replicas as the cluster tolerates besides the operation itself.
+// chooseOutage picks the replicas that are down during the step. Together with those that the operation itself takes
+// away, they never exceed f.
 func (p *planner) chooseOutage(s *step) {
 	spare := min(s.before.f(), s.after.f()) - s.kind.faults
 	if s.kind.offline || spare <= 0 {
@@ -124,7 +125,7 @@ func (p *planner) chooseOutage(s *step) {
 	}
 	for _, i := range s.down {
 		if !s.linger && p.chance(2) {
-			s.after.members[i].file = s.number // it returns with a file that is newer than its data
+			s.after.members[i].file = s.number // It comes back with a file that is newer than its data.
 		}
 	}
 }
@@ -150,9 +151,9 @@ func (p *planner) chooseClients(s *step) {
 	}
 }
 
-// usableFile returns a file from before the step that still leads to the cluster: it has the address
-// of a replica that stays up. If own is present, the file is for a replica without its data, which
-// needs that replica's key as well, and its own current entry.
+// usableFile picks a file from before the step that still leads to the cluster, because it has the address of a replica
+// that stays up. If own is not the zero member, the file is for a replica that has lost its data. It must then also
+// have the running replica's current key, and an entry that matches own.
 func (p *planner) usableFile(s *step, own member) int {
 	var files []int
 	for n := s.before.firstFile; n < s.number; n++ {
@@ -180,7 +181,7 @@ func (p *planner) chooseRestart(s *step) {
 	s.kill = p.chance(2)
 	for _, i := range s.restart {
 		r := &s.after.members[i]
-		if i != s.target && !slices.Contains(s.down, i) { // those keep the file that they have just started with
+		if i != s.target && !slices.Contains(s.down, i) { // Those keep the file that they have just started with.
 			r.file = pick(p, r.file, r.firstFile, r.firstFile+p.IntN(s.number-r.firstFile+1), s.number)
 		}
 	}
@@ -204,10 +205,10 @@ func (p *planner) newMember(file int) member {
 	return member{host: p.newHost(), key: p.newKey(), firstFile: file, file: file}
 }
 
-// chance returns true once in n times.
+// chance returns true with a probability of 1/n.
 func (p *planner) chance(n int) bool { return p.IntN(n) == 0 }
 
-// some returns n of the indexes, in ascending order.
+// some returns n randomly chosen indexes, in ascending order.
 func (p *planner) some(indexes []int, n int) []int {
 	indexes = slices.Clone(indexes)
 	p.Shuffle(len(indexes), func(i, j int) { indexes[i], indexes[j] = indexes[j], indexes[i] })

@@ -68,7 +68,8 @@ func TestPlansUseOnlyFilesThatCanWork(t *testing.T) {
 		if s.file < s.before.firstFile || s.file >= s.number || s.checkFile < s.after.firstFile || s.checkFile > s.number {
 			return "a client's file is from another chain, or does not exist yet"
 		}
-		if !slices.ContainsFunc(s.before.indexes(s.down...), func(i int) bool { return history[s.file].member(i).host == s.before.members[i].host }) {
+		if !slices.ContainsFunc(s.before.indexes(s.down...),
+			func(i int) bool { return history[s.file].member(i).host == s.before.members[i].host }) {
 			return "the client's file names no running replica"
 		}
 		for _, i := range s.after.indexes() {
@@ -94,7 +95,7 @@ func TestTheSeedsOfCICoverEverything(t *testing.T) {
 		t.Fatal(".ci/run does not run the lifecycle test with -first, -seeds and -steps")
 	}
 	number := func(i int) int {
-		n, _ := strconv.Atoi(string(match[i])) // the pattern allows only digits
+		n, _ := strconv.Atoi(string(match[i])) // The pattern matches only digits.
 		return n
 	}
 	first, seeds, steps := number(1), number(2), number(3)
@@ -124,7 +125,8 @@ func uncovered(first, seeds, n int) (missing []string) {
 	}
 	for _, name := range []string{
 		"f rises", "f falls", "replicas down", "long outage", "stale client file", "stale replica file", "newer replica file",
-		"several administrators", "--write", string(paused), string(tunneled), string(idle), string(asleep), "SIGKILL", "SIGTERM",
+		"several administrators", "--write",
+		string(paused), string(tunneled), string(idle), string(asleep), "SIGKILL", "SIGTERM",
 	} {
 		if total.circumstances[name] == 0 {
 			missing = append(missing, name)

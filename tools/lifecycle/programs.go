@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	release      = "d59798c" // release is the commit that upgrades begin with.
+	release      = "d59798c" // release is the commit of the old release, from which upgrades start.
 	repository   = ".."
 	loaderSource = "lifecycle/loader/main.go"
 )
@@ -29,8 +29,9 @@ func (o *options) program(m *model, name string) string {
 	return o.newPrograms[name]
 }
 
-// findPrograms takes the programs that the directory ready has, and builds the others into a new
-// directory. It calls source for the root of their module only if there is something to build.
+// findPrograms uses the programs in the directory ready, if one is given, and builds the rest into the directory into.
+// Only the loader may be missing from ready. It calls source, which returns the root of the module, only if there is
+// something to build.
 func findPrograms(ctx context.Context, ready, into string, source func() (string, error)) (programs, error) {
 	loader, err := filepath.Abs(loaderSource)
 	if err != nil {
@@ -54,7 +55,8 @@ func findPrograms(ctx context.Context, ready, into string, source func() (string
 			}
 		}
 		found[name] = filepath.Join(into, name)
-		if err := tool(ctx, "go", "-C", root, "build", "-buildvcs=false", "-ldflags=-s -w", "-o", found[name], pkg); err != nil {
+		if err := tool(ctx, "go", "-C", root, "build", "-buildvcs=false", "-ldflags=-s -w",
+			"-o", found[name], pkg); err != nil {
 			return nil, fmt.Errorf("%w\nrun the test as: go -C tools run ./lifecycle", err)
 		}
 	}
@@ -83,7 +85,8 @@ func tool(ctx context.Context, name string, args ...string) error {
 // prepare finds or builds the programs that the seeds need, using a temporary directory.
 func (o *options) prepare(ctx context.Context, temp string) (err error) {
 	if !o.released {
-		o.newPrograms, err = findPrograms(ctx, o.bin, filepath.Join(temp, "new"), func() (string, error) { return repository, nil })
+		o.newPrograms, err = findPrograms(ctx, o.bin, filepath.Join(temp, "new"),
+			func() (string, error) { return repository, nil })
 	}
 	if err != nil || !o.needsRelease() {
 		return err

@@ -12,18 +12,18 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// This file has the operations and checks of a cluster whose changes need several administrators.
+// This file holds the operations and checks for a cluster whose changes need the approval of several administrators.
 
 const (
 	adminQuorum  = 3
 	exitProposed = 10
 )
 
-// partnerKeys are the keys of the other organizations' administrators, whom no step removes. Their numbers
-// are beyond those that a plan draws.
+// partnerKeys are the keys of the other organisations' administrators, whom no step removes. Their numbers are higher
+// than any that a plan draws.
 var partnerKeys = []int{1001, 1002, 1003}
 
-// A proposal is what a replica must say about one.
+// A proposal is the entry that every replica must list for a proposed change.
 type proposal struct {
 	ID        string
 	State     string
@@ -39,9 +39,9 @@ func (r *run) makePartners(ctx context.Context, m *model) error {
 	return nil
 }
 
-// decidingLine returns the command line that makes a change, after which the facts in want hold. If that takes
-// several administrators, it is the last approval. decidingLine then does all the rest, and checks that nothing
-// has changed yet.
+// decidingLine returns the command line that makes a change, after which the facts in want hold. If the change needs
+// several administrators, that command is the final approval. In that case, decidingLine first makes the proposal and
+// gives the other approvals, and checks that nothing has changed yet.
 func (r *run) decidingLine(ctx context.Context, m *model, want facts, file string, args ...string) ([]string, error) {
 	if m.partners == nil {
 		return r.pbft(m, file, args...), nil
@@ -70,7 +70,8 @@ var proposalID = regexp.MustCompile(`proposal ([0-9a-f]{64})`)
 
 // propose has one administrator make a proposal, and a second one approve it. The author approves it as well,
 // which must not count twice. All of these commands are safe to repeat.
-func (r *run) propose(ctx context.Context, m *model, author, second int, file string, args ...string) (proposal, error) {
+func (r *run) propose(ctx context.Context, m *model, author, second int, file string,
+	args ...string) (proposal, error) {
 	p := proposal{State: "PROPOSAL_STATE_OPEN", Approvals: []string{r.keys[author], r.keys[second]}}
 	_, err := r.insist(ctx, r.pbftAs(m, author, file, args...)...)
 	e, ok := errors.AsType[*commandError](err)
@@ -89,7 +90,7 @@ func (r *run) propose(ctx context.Context, m *model, author, second int, file st
 	return p, nil
 }
 
-// leaveProposalOpen proposes to revoke the rights of the load, and leaves that one approval short for good.
+// leaveProposalOpen proposes to revoke the Go client's rights, and leaves the proposal one approval short for good.
 func (r *run) leaveProposalOpen(ctx context.Context, m *model, file string) error {
 	if m.partners == nil {
 		return nil
@@ -109,7 +110,8 @@ func (r *run) checkProposals(ctx context.Context, s *step) error {
 	})
 }
 
-// missingProposals describes the first of some proposals that a running replica does not list, or returns "".
+// missingProposals describes the first proposal in want that some running replica does not list. It returns "" if all
+// are listed.
 func (r *run) missingProposals(ctx context.Context, m *model, want ...proposal) string {
 	for _, i := range r.running(m) {
 		var listed struct{ Proposals []proposal }

@@ -22,7 +22,7 @@ type tally struct {
 func newTally() *tally {
 	t := &tally{kinds: map[string]int{}, circumstances: map[string]int{}}
 	for _, k := range kinds {
-		t.kinds[k.name] = 0 // so that a kind that never ran shows up
+		t.kinds[k.name] = 0 // This makes a kind that never ran show up in the report.
 	}
 	return t
 }
@@ -50,7 +50,8 @@ func (t *tally) addSteps(steps []*step) {
 }
 
 func (t *tally) String() string {
-	return fmt.Sprintf("steps: %s\ncircumstances: %s\n%d seeds, %d failed; %d requests; %d commands timed out and were repeated\n",
+	return fmt.Sprintf("steps: %s\ncircumstances: %s\n%d seeds, %d failed; %d requests; "+
+		"%d commands timed out and were repeated\n",
 		counts(t.kinds), counts(t.circumstances), t.seeds, len(t.failed), t.requests, t.timeouts)
 }
 

@@ -16,8 +16,8 @@ import (
 	"syscall"
 )
 
-// A run carries out the plan of one seed in a directory. One goroutine drives it; the load and
-// a command in the background use only the ledger, the loader, the log and the counters.
+// A run carries out the plan of one seed in its own directory. A single goroutine drives it. The load and the
+// background commands run in other goroutines, and use only the ledger, the loader, the log and the counters.
 type run struct {
 	*options
 	names
@@ -51,7 +51,7 @@ func newRun(o *options, dir string, first *model) *run {
 
 func (r *run) logf(format string, args ...any) { r.log.Printf(format, args...) }
 
-// carryOut runs a plan. After a failure, stepNumber is that of the failed step, or 0 for the start.
+// carryOut runs a plan. After a failure, r.stepNumber is the number of the failed step, or 0 if the setup failed.
 func (r *run) carryOut(ctx context.Context, first *model, steps []*step) error {
 	for _, name := range []string{"files", "backups"} {
 		if err := os.MkdirAll(filepath.Join(r.dir, name), 0o755); err != nil {
@@ -120,7 +120,8 @@ func (r *run) step(ctx context.Context, s *step) error {
 	return nil
 }
 
-// prepare leaves exactly the step's replicas down, and starts the load unless the step is idle.
+// prepare starts and stops replicas so that exactly those in s.down are down, and resumes the load unless the step is
+// idle.
 func (r *run) prepare(ctx context.Context, s *step) error {
 	if returning := s.before.indexes(append(r.running(s.before), s.down...)...); len(returning) > 0 {
 		if err := r.start(s.before, returning...); err != nil {
@@ -143,7 +144,7 @@ func (r *run) operate(ctx context.Context, s *step) error {
 		return s.kind.run(r, ctx, s)
 	}
 	if s.load == asleep {
-		_ = r.loader.Signal(syscall.SIGSTOP) // an unexpected end is reported by startDaemon
+		_ = r.loader.Signal(syscall.SIGSTOP) // startDaemon reports an unexpected exit.
 		defer func() { _ = r.loader.Signal(syscall.SIGCONT) }()
 	}
 	wait := r.startSubmit(ctx, s.before, s.file, commandClient)
@@ -173,7 +174,7 @@ func (r *run) restart(ctx context.Context, s *step) error {
 	}
 	if s.copyDisk >= 0 {
 		to := r.onHost(s.after.members[s.copyDisk].host, oldDisk)
-		if err := os.RemoveAll(to); err != nil { // a seal leaves a useless copy behind
+		if err := os.RemoveAll(to); err != nil { // A seal leaves a stale copy behind.
 			return err
 		}
 		if _, err := r.execute(ctx, r.dir, "cp", "-a", "--sparse=always", r.disk(s.after, s.copyDisk), to); err != nil {
@@ -186,11 +187,11 @@ func (r *run) restart(ctx context.Context, s *step) error {
 	return r.checkCluster(ctx, s.after)
 }
 
-// backUp takes a backup and verifies it with a file that may be older. It also verifies the
-// backup of the step before with the current file, which may be newer.
+// backUp takes a backup, and verifies it with a configuration file that may be older than the backup. It also verifies
+// the previous step's backup with the current file, which may be newer than that backup.
 func (r *run) backUp(ctx context.Context, s *step) error {
 	if s.after.released {
-		return nil // the release cannot take a backup at every moment
+		return nil // The old release cannot always take a backup.
 	}
 	backup := func(n int) string { return filepath.Join(r.dir, "backups", fmt.Sprintf("%d.pbft", n)) }
 	lines := [][]string{r.pbft(s.after, r.file(s.checkFile), "backup", backup(s.number))}
@@ -225,7 +226,7 @@ func (r *run) audit(ctx context.Context, s *step) error {
 		return err
 	}
 	if s.before.released && !s.after.released {
-		return r.startLoader(ctx, s.after, s.number) // the application is upgraded last
+		return r.startLoader(ctx, s.after, s.number) // The application that uses the Go client is upgraded last.
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ type step struct {
 	lost   []int    // lost holds the replicas that lose their disks before a seal.
 	byKey  bool     // byKey is true if "member key" replaces a lost key, and false if "member replace" does.
 
-	// The circumstances of the operation.
+	// These fields describe the circumstances of the operation.
 	down   []int    // down holds the replicas that are stopped throughout the operation.
 	linger bool     // linger is true if they stay down until the next step.
 	file   int      // file is the file that the commands use.
@@ -28,7 +28,7 @@ type step struct {
 	slow   slowness // slow says how the administrator's command is delayed.
 	load   loadMode
 
-	// The checks that follow it.
+	// These fields describe the checks that follow the operation.
 	restart   []int // restart holds the replicas that are restarted together.
 	kill      bool  // kill is true if this step stops replicas with SIGKILL instead of SIGTERM.
 	copyDisk  int   // copyDisk is the replica whose disk is copied during the restart, or -1.
@@ -38,15 +38,15 @@ type step struct {
 type slowness string
 
 const (
-	paused   slowness = "paused replicas" // all replicas are suspended while the command starts
-	tunneled slowness = "slow tunnels"    // the command reaches the replicas through tunnels that open late
+	paused   slowness = "paused replicas" // All replicas are suspended while the command starts.
+	tunneled slowness = "slow tunnels"    // The command reaches the replicas through tunnels that open late.
 )
 
 type loadMode string
 
 const (
-	idle   loadMode = "idle cluster"     // no request is sent until the backup has been taken
-	asleep loadMode = "suspended client" // the Go client misses the whole operation
+	idle   loadMode = "idle cluster"     // No request is sent until the backup has been taken.
+	asleep loadMode = "suspended client" // The Go client misses the whole operation.
 )
 
 // movedSinceFile returns the replicas that earlier steps have moved with their disks since the
@@ -99,7 +99,9 @@ func (s *step) String() string {
 	if s.lost != nil {
 		what += fmt.Sprint(" ", s.lost)
 	}
-	parts := []string{strings.Join(strings.Fields(what+" "+s.client+" "+strings.Join(s.values, " ")), " "), fmt.Sprint("file ", s.file)}
+	parts := []string{
+		strings.Join(strings.Fields(what+" "+s.client+" "+strings.Join(s.values, " ")), " "), fmt.Sprint("file ", s.file),
+	}
 	add := func(applies bool, format string, args ...any) {
 		if applies {
 			parts = append(parts, fmt.Sprintf(format, args...))

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// replacePort changes the public port of the replicas that have the old one, and counts them.
+// replacePort changes the public port from old to port wherever it occurs, and returns the number of replicas changed.
 func (f configFile) replacePort(old, port int) (n int) {
 	for _, node := range f.nodes() {
 		if node["port"] == old {
@@ -23,8 +23,8 @@ func (f configFile) replacePort(old, port int) (n int) {
 	return n
 }
 
-// openTunnels opens a tunnel to each replica in a file, and makes the file name the tunnels.
-// They pass nothing on until slowStart has passed.
+// openTunnels opens a tunnel to each replica in a configuration file, and rewrites the file to point at the tunnels.
+// They forward nothing until slowStart has passed.
 func openTunnels(ctx context.Context, path string) (closeAll func(), err error) {
 	f, err := readConfig(path)
 	if err != nil {
@@ -52,7 +52,7 @@ func openTunnels(ctx context.Context, path string) (closeAll func(), err error) 
 	for _, node := range f.nodes() {
 		host, ok := node["host"].(string)
 		if !ok {
-			continue // the replica was removed
+			continue // The replica was removed.
 		}
 		l, err := net.Listen("tcp", fmt.Sprintf("%s:%d", host, tunnelPort))
 		if err != nil {
@@ -83,7 +83,7 @@ func forward(ctx context.Context, client net.Conn, address string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	pipe := func(to, from net.Conn) {
-		_, _ = io.Copy(to, from) // either side learns of an error by the end of its connection
+		_, _ = io.Copy(to, from) // Both sides learn of an error when their connections close.
 		cancel()
 	}
 	go pipe(client, replica)

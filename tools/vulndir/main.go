@@ -1,12 +1,11 @@
-// Command vulndir converts the reports of golang.org/x/vulndb, at the version pinned in
-// tools/go.mod, to the file database for govulncheck -db. So a scan needs only the Go
-// module proxy:
+// Command vulndir converts the reports in golang.org/x/vulndb, at the version pinned in tools/go.mod, into a database
+// directory for govulncheck -db. A scan then needs no network access other than the Go module proxy:
 //
 //	go -C tools run ./vulndir DIR
 //	govulncheck -db file://DIR ./...
 //
-// The format is described in https://go.dev/security/vuln/database#api: an index of
-// modules, the time of the latest change, and one file for each report.
+// The format is described at https://go.dev/security/vuln/database#api. It consists of an index of modules, the time of
+// the latest change, and one file for each report.
 package main
 
 import (
@@ -55,7 +54,7 @@ func run(dst string) error {
 func reportDir() (string, error) {
 	cmd := exec.Command("go", "mod", "download", "-json", vulndb)
 	cmd.Stderr = os.Stderr
-	out, err := cmd.Output() // after an error, the reason is in the JSON
+	out, err := cmd.Output() // If the command fails, the reason is in its JSON output.
 	var m struct{ Dir, Error string }
 	if jsonErr := json.Unmarshal(out, &m); jsonErr != nil {
 		return "", fmt.Errorf("%s: %w; run it in tools/, whose go.mod pins %s", cmd, errors.Join(err, jsonErr), vulndb)
@@ -72,7 +71,7 @@ type report struct {
 	Modified time.Time `json:"modified"`
 	Affected []struct {
 		Package struct {
-			Name string `json:"name"` // a module path, or stdlib, or toolchain
+			Name string `json:"name"` // Name is a module path, "stdlib" or "toolchain".
 		} `json:"package"`
 	} `json:"affected"`
 }
@@ -115,8 +114,8 @@ type vulnEntry struct {
 	Modified time.Time `json:"modified"`
 }
 
-// index lists the reports of each module, both sorted, and the time of the latest
-// change, which is zero if the reports have none.
+// index returns the affected modules, sorted by path, each with its reports in their original order. It also returns
+// the time of the latest change, which is zero if no report has one.
 func index(reports []report) (modules []module, newest time.Time) {
 	vulns := map[string][]vulnEntry{}
 	for _, r := range reports {
@@ -124,7 +123,7 @@ func index(reports []report) (modules []module, newest time.Time) {
 			newest = r.Modified
 		}
 		entry := vulnEntry{r.ID, r.Modified}
-		for _, a := range r.Affected { // a module is listed once for each major version
+		for _, a := range r.Affected { // A module may be listed more than once.
 			if path := a.Package.Name; !slices.Contains(vulns[path], entry) {
 				vulns[path] = append(vulns[path], entry)
 			}
@@ -137,8 +136,8 @@ func index(reports []report) (modules []module, newest time.Time) {
 	return modules, newest
 }
 
-// layOut writes the index. ID is a link to the reports in the module cache, which is
-// read-only.
+// layOut writes the database to dst. Its ID directory is a symbolic link to src, the read-only reports in the module
+// cache.
 func layOut(dst, src string, reports []report) error {
 	if found, err := os.ReadDir(dst); err == nil && len(found) > 0 {
 		return fmt.Errorf("%s holds %s already: give an empty folder or a new one", dst, found[0].Name())

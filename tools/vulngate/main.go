@@ -2,9 +2,9 @@
 //
 //	govulncheck -format json ./... | vulngate
 //
-// It fails for a vulnerability that the code reaches in a module of go.mod, if a newer
-// version of that module fixes it. One in the standard library is only reported,
-// because it depends on the Go release and not on this repository.
+// It fails if the code reaches a vulnerability in one of the modules in go.mod, whether or not a fix exists. A
+// vulnerability in the standard library is only reported, because it depends on the Go release and not on this
+// repository.
 package main
 
 import (
@@ -28,8 +28,8 @@ func main() {
 	}
 }
 
-// message is one object of govulncheck's output: a configuration, then findings and
-// others that are ignored here.
+// message is one object in govulncheck's output. The first holds the configuration. Of the rest, only findings are used
+// here.
 type message struct {
 	Config  *struct{} `json:"config"`
 	Finding *finding  `json:"finding"`
@@ -38,7 +38,7 @@ type message struct {
 type finding struct {
 	OSV   string  `json:"osv"`
 	Fixed string  `json:"fixed_version"`
-	Trace []frame `json:"trace"` // from the vulnerable symbol to our code
+	Trace []frame `json:"trace"` // Trace leads from the vulnerable symbol to our code.
 }
 
 type frame struct {
@@ -46,11 +46,10 @@ type frame struct {
 	Version  string `json:"version"`
 	Package  string `json:"package"`
 	Receiver string `json:"receiver"`
-	Function string `json:"function"` // empty if only the module or package is imported
+	Function string `json:"function"` // Function is empty if the module or package is merely imported.
 }
 
-// read returns one finding for each vulnerability whose symbol is reached, sorted by
-// number.
+// read returns one finding for each vulnerability whose symbol the code reaches, sorted by ID.
 func read(r io.Reader) ([]finding, error) {
 	byID := map[string]finding{}
 	scanned := false
@@ -81,17 +80,20 @@ func read(r io.Reader) ([]finding, error) {
 	return reached, nil
 }
 
-// judge prints the findings and reports whether none can be fixed here.
+// judge prints the findings and reports whether the scan passes, which it does if all of them are in the standard
+// library.
 func judge(w io.Writer, reached []finding) bool {
 	ours := 0
 	for _, f := range reached {
 		at := f.Trace[0]
 		if at.Module == "stdlib" {
-			fmt.Fprintf(w, "note: %s in the standard library %s, %s: %s\n", f.OSV, at.Version, at.symbol(), fixedIn("Go", f.Fixed))
+			fmt.Fprintf(w, "note: %s in the standard library %s, %s: %s\n",
+				f.OSV, at.Version, at.symbol(), fixedIn("Go", f.Fixed))
 			continue
 		}
 		ours++
-		fmt.Fprintf(w, "%s: %s %s, reached at %s: %s\n", f.OSV, at.Module, at.Version, at.symbol(), fixedIn(at.Module, f.Fixed))
+		fmt.Fprintf(w, "%s: %s %s, reached at %s: %s\n", f.OSV, at.Module, at.Version, at.symbol(),
+			fixedIn(at.Module, f.Fixed))
 	}
 	fmt.Fprintf(w, "%d reached outside the standard library, %d in it\n", ours, len(reached)-ours)
 	return ours == 0

@@ -20,11 +20,11 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// port is the public port of every replica. Each has a network of its own, so no port of the machine is used.
+// port is the public port of every replica. Each has its own network namespace, so none of the machine's ports is used.
 const port = ":26000"
 
-// A cluster is a set of replicas with keys, on disk, and with default settings. Replica i runs on host i, and
-// the clients run on the last host.
+// A cluster is a set of replicas that use keys, store their data on disk, and otherwise have the default settings.
+// Replica i runs on host i, and the clients run on the last host.
 type cluster struct {
 	*network
 	*options
@@ -56,13 +56,14 @@ func (c *cluster) startReplicas(ctx context.Context) error {
 	})
 }
 
-// configure writes the cluster's files, and loads those that c needs to ask for metrics.
+// configure writes the cluster's files, and loads the key and the certificates that c needs to fetch metrics.
 func (c *cluster) configure(ctx context.Context) error {
 	var addresses []string
 	for _, h := range c.hosts[:c.replicas] {
 		addresses = append(addresses, h.address+port)
 	}
-	create := exec.CommandContext(ctx, filepath.Join(c.bin, "pbftd"), "init", c.dir, "--hosts", strings.Join(addresses, ","))
+	create := exec.CommandContext(ctx, filepath.Join(c.bin, "pbftd"), "init", c.dir,
+		"--hosts", strings.Join(addresses, ","))
 	if output, err := create.CombinedOutput(); err != nil {
 		return fmt.Errorf("pbftd init: %w\n%s", err, output)
 	}
@@ -115,7 +116,7 @@ func (c *cluster) setDistance(d time.Duration) {
 	c.setDelays(func(int, int) time.Duration { return d })
 }
 
-// limitReplicas limits the link of every replica to so many Mbit/s.
+// limitReplicas limits every replica's link to the given rate in Mbit/s.
 func (c *cluster) limitReplicas(mbit float64) {
 	for i := range c.replicas {
 		c.setRate(i, mbit)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// latency measures in one-way delays. PBFT needs five for a write, and two for a read.
+// latency measures latencies as multiples of the one-way delay. PBFT needs five delays for a write, and two for a read.
 func latency(ctx context.Context, c *cluster, r *report) error {
 	const many = "--rate 50 --clients 25 --connections 25 --outstanding 250 --warmup 5s --duration 8s"
 	for _, m := range []struct {
@@ -50,8 +50,8 @@ var roundTrips = [4][4]time.Duration{
 	{165, 65, 145, 1},
 }
 
-// unequal checks that a correct primary keeps its place although it is far away. The clients are in Virginia,
-// and their load changes between light and heavy.
+// unequal checks that a correct primary is not replaced even though it is far away. The clients are in Virginia, and
+// their load alternates between light and heavy.
 func unequal(ctx context.Context, c *cluster, r *report) error {
 	site := func(host int) int {
 		if host == c.replicas {

@@ -26,7 +26,7 @@ type host struct {
 	calls   chan func()
 }
 
-// The main thread cannot end, so it must never become a host's thread.
+// The main thread never exits, so it must not become a host's thread.
 func init() { runtime.LockOSThread() }
 
 func newHost(index int) (*host, error) {

@@ -18,7 +18,7 @@ const (
 	maxQueueing = 100 * time.Millisecond
 )
 
-// subnet is the first three bytes of every host's address. The last byte is the host's index plus one.
+// subnet holds the first three bytes of every host's address. The last byte is the host's index plus one.
 var subnet = []byte{10, 88, 0}
 
 // links is the model of the network: it decides when each packet arrives. It does no I/O and has no clock.
@@ -42,7 +42,8 @@ type shaper struct {
 	free time.Duration // free is when everything that is queued will have passed.
 }
 
-// pass returns when a packet that comes at the given time has passed. It reports false if the queue is full.
+// pass returns when a packet that enters the link at the given time will have passed through it. It reports false if
+// the queue is full and the packet is dropped.
 func (s *shaper) pass(at time.Duration, size int) (time.Duration, bool) {
 	if s.mbit == 0 {
 		return at, true

@@ -6,14 +6,14 @@
 //	go -C tools run ./wan overload catchup    two of them
 //	go -C tools run ./wan -for 10m unequal    ten minutes at unequal distances
 //
-// Each host is a network namespace, and this program carries the IP packets between them with a delay and
-// at a limited rate. TCP is the kernel's own, so handshakes, slow start and loss cost what they cost between
-// real sites. Nothing leaves these namespaces. It needs root, /dev/net/tun and the program ip.
+// Each host is a network namespace, and this program carries the IP packets between them with a delay and at a limited
+// rate. The hosts use the kernel's own TCP, so handshakes, slow start and loss cost as much as they do between real
+// sites. No traffic leaves these namespaces. The tool needs root, /dev/net/tun and the ip command.
 //
 // Each scenario prints its figures beside their limits. They are measurements, not tests: if the emulator
 // reports that its packets were more than a few milliseconds late, the machine was too busy.
 //
-// Exit codes: 0 if all figures are within their limits, 1 if not, and 2 for a wrong command line.
+// The exit code is 0 if all figures are within their limits, 1 if not, and 2 for an invalid command line.
 package main
 
 import (
@@ -30,7 +30,7 @@ import (
 	"time"
 )
 
-// options are the flags.
+// options holds the command-line flags.
 type options struct {
 	bin      string
 	settings string

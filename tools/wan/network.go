@@ -85,7 +85,7 @@ func (n *network) setDelays(delay func(from, to int) time.Duration) {
 	}
 }
 
-// setRate limits both directions of a host's link to so many Mbit/s.
+// setRate limits both directions of a host's link to the given rate in Mbit/s.
 func (n *network) setRate(host int, mbit float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
-// overload offers more than the links can carry, and then takes the client away.
+// overload offers more load than the links can carry, then kills the client and checks that the cluster recovers.
 func overload(ctx context.Context, c *cluster, r *report) error {
 	const mbit, length = 20, 20 * time.Second
 	// The primary sends each put to every backup, in segments that carry 1,448 of their 1,500 bytes.

@@ -15,17 +15,18 @@ func slowAtOnce(ctx context.Context, c *cluster, r *report) error {
 	})
 }
 
-// slowByDegrees has no step that a timeout could notice. It measures the whole time, including the part in
-// which the primary is slow but has not been replaced yet.
+// slowByDegrees slows the primary down gradually, so that there is no sudden change for a timeout to notice. It
+// measures the whole run, including the time in which the primary is slow but has not been replaced yet.
 func slowByDegrees(ctx context.Context, c *cluster, r *report) error {
 	return slowPrimary(ctx, c, r, "--warmup 2s --duration 60s", func(since time.Duration) time.Duration {
 		return since / 100
 	})
 }
 
-// slowPrimary compares the throughput of a healthy cluster with that of one whose first primary sends
-// everything late. extra returns how late, given the time since the fault began.
-func slowPrimary(ctx context.Context, c *cluster, r *report, timing string, extra func(time.Duration) time.Duration) error {
+// slowPrimary compares the throughput of a healthy cluster with that of one whose first primary sends everything late.
+// extra returns the additional delay, given the time since the fault began.
+func slowPrimary(ctx context.Context, c *cluster, r *report, timing string,
+	extra func(time.Duration) time.Duration) error {
 	const flags = "--outstanding 100 --clients 10 "
 	healthy, err := c.bench(ctx, flags+"--warmup 2s --duration 8s")
 	if err != nil {

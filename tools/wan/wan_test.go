@@ -13,7 +13,7 @@ import (
 
 const ms = time.Millisecond
 
-// packetTo returns an IP packet of the given size for a host, behind its virtio header.
+// packetTo returns an IP packet of the given size, addressed to a host and preceded by its virtio header.
 func packetTo(host, size int) []byte {
 	b := make([]byte, virtioHeader+size)
 	b[virtioHeader] = 0x45

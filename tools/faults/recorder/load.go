@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	loaders = 4   // clients of -load
-	flight  = 512 // operations in flight for each
+	loaders = 4   // -load uses this many clients.
+	flight  = 512 // Each client has this many operations in flight.
 )
 
-// load stores the keys k0, k1, ..., with leading zeros, once each.
+// load stores each of the keys k0, k1, ... once. The numbers are padded with leading zeros.
 func load(ctx context.Context, c *config.Config) error {
 	client, err := pbftclient.New(pbftclient.FromConfig(c))
 	if err != nil {
@@ -39,7 +39,7 @@ func load(ctx context.Context, c *config.Config) error {
 	return errors.Join(errs...)
 }
 
-// loadEvery stores the keys of one client.
+// loadEvery stores one client's share of the keys: the key with index from, and the following ones in steps of loaders.
 func loadEvery(ctx context.Context, s *pbftclient.Session, from int) error {
 	digits := len(strconv.Itoa(*toLoad - 1))
 	padding := strings.Repeat("x", *size)

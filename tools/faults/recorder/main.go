@@ -1,14 +1,12 @@
 //go:build ignore
 
-// Command recorder generates the load for cases that check every single operation. Its
-// clients use the client library, each with one operation in flight, on a few keys of a
-// key-value store. It writes each operation with its result and times, as one JSON
-// object per line (see type operation). With -load it stores many keys concurrently and
-// records nothing.
+// Command recorder generates the load for the cases that check every single operation. Its clients use the client
+// library to work on a few keys of the key-value store, each with one operation in flight. It writes each operation,
+// with its result and times, as a line of JSON (see the type operation). With -load, it instead stores many keys
+// concurrently and records nothing.
 //
-// It needs the client library of the module above and is therefore excluded from the
-// tools module: it is built by go build in the root of the repository, with the names
-// of its files.
+// The recorder imports the client library from the main module, so a build constraint excludes it from the tools
+// module. To build it, pass the names of its files to go build in the root of the repository.
 package main
 
 import (
@@ -86,27 +84,27 @@ func run(ctx context.Context) error {
 	return errors.Join(r.w.Flush(), to.Close())
 }
 
-// operation is one operation as its client knows it. Times are nanoseconds since 1970,
-// from a monotonic clock.
+// operation records one operation as its client saw it. Times are in nanoseconds since 1970, and come from a monotonic
+// clock.
 type operation struct {
 	Client string `json:"client"`
 	Number uint64 `json:"number"`
 	Op     string `json:"op"`
 	Call   int64  `json:"call"`
-	Return int64  `json:"return"`           // when the client continued
-	Known  bool   `json:"known"`            // it was executed
-	Read   bool   `json:"read,omitempty"`   // without ordering
-	Gone   bool   `json:"gone,omitempty"`   // but its result is no longer kept
-	Result string `json:"result,omitempty"` // if known
-	Error  string `json:"error,omitempty"`  // if not known
-	Unsent bool   `json:"unsent,omitempty"` // not known, and never will be executed
-	Failed bool   `json:"failed,omitempty"` // not known, although it was not abandoned early
+	Return int64  `json:"return"`           // Return is when the client got an answer or gave up.
+	Known  bool   `json:"known"`            // Known is set if the operation is known to have been executed.
+	Read   bool   `json:"read,omitempty"`   // Read is set if it was answered without being ordered.
+	Gone   bool   `json:"gone,omitempty"`   // Gone is set if it was executed but its result is no longer kept.
+	Result string `json:"result,omitempty"` // Result is valid only if Known is set.
+	Error  string `json:"error,omitempty"`  // Error says why the outcome is not known.
+	Unsent bool   `json:"unsent,omitempty"` // Unsent is set if it was never sent, and so will never be executed.
+	Failed bool   `json:"failed,omitempty"` // Failed is set if it got no answer and was not abandoned on purpose.
 }
 
 // recorder collects the operations of all clients.
 type recorder struct {
 	began time.Time
-	asked atomic.Int64 // operations
+	asked atomic.Int64 // asked counts the operations that have been started.
 
 	mu sync.Mutex
 	w  *bufio.Writer
@@ -115,24 +113,24 @@ type recorder struct {
 func (r *recorder) now() int64 { return r.began.UnixNano() + int64(time.Since(r.began)) }
 
 func (r *recorder) note(op *operation) {
-	b, _ := json.Marshal(op) // cannot fail for these fields
+	b, _ := json.Marshal(op) // Marshalling these fields cannot fail.
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, _ = r.w.Write(append(b, '\n')) // Flush returns the error
+	_, _ = r.w.Write(append(b, '\n')) // Flush will return any error.
 }
 
-// client is one client. It has connections of its own.
+// client is a recording client with its own connections.
 type client struct {
 	r      *recorder
 	c      *pbftclient.Client
 	random *rand.Rand
-	seen   []string // last value seen, by key
+	seen   []string // seen holds the last value that the client saw for each key.
 	count  int
 }
 
 func (r *recorder) client(c *config.Config, index int) (*client, error) {
 	o := pbftclient.FromConfig(c)
-	o.ClientID = fmt.Sprintf("recorder-%d", index) // the same in every run
+	o.ClientID = fmt.Sprintf("recorder-%d", index) // The ID is the same in every run.
 	if *keyFile != "" {
 		var name string
 		var err error
@@ -155,7 +153,7 @@ func (k *client) run(ctx context.Context) {
 		k.learn(key, op)
 		k.r.note(op)
 		if op.Failed {
-			k.r.asked.Store(*ops) // stops all clients
+			k.r.asked.Store(*ops) // This stops all clients.
 		}
 		pause := time.Duration(min(k.random.ExpFloat64(), 10) * float64(*think))
 		select {
@@ -165,8 +163,8 @@ func (k *client) run(ctx context.Context) {
 	}
 }
 
-// draw creates a random operation. Every value is written only once, so that it
-// identifies its origin.
+// draw returns a random operation on the key. Each value is written only once, so a value identifies the operation that
+// wrote it.
 func (k *client) draw(key int) string {
 	k.count++
 	value := fmt.Sprintf("%s.%d.%d", strings.TrimLeft(k.c.ID(), "recorder-admin/"), *seed%1_000_000, k.count)
@@ -229,7 +227,7 @@ func (k *client) order(op *operation) {
 		op.Number = unknown.Number
 	case errors.Is(err, pbftclient.ErrNotSent):
 		op.Unsent = true
-	default: // cannot happen: clients here break no rules
+	default: // This should not happen, because these clients break no rules.
 		giveUp = false
 	}
 	op.Error, op.Failed = err.Error(), !giveUp

@@ -13,15 +13,15 @@ import (
 	"time"
 )
 
-// A Process is a child process. It dies with this program, however that ends.
+// A Process is a child process. It is killed when this program exits, for whatever reason.
 type Process struct {
 	Cmd  *exec.Cmd
 	Done chan struct{} // Done is closed when the process has ended.
 	Err  error         // Err says how it ended, and is valid after Done is closed.
 }
 
-// Start starts cmd with one thread for Go code, because all processes share a few
-// cores, and in a process group of its own, which Ctrl-C does not reach.
+// Start starts cmd with GOMAXPROCS=1, unless cmd.Env overrides it, because all the processes share a few cores. The
+// process gets its own process group, so that Ctrl-C does not reach it.
 func Start(cmd *exec.Cmd) (*Process, error) {
 	cmd.Env = append(append(os.Environ(), "GOMAXPROCS=1"), cmd.Env...)
 	if cmd.SysProcAttr == nil {
@@ -45,7 +45,7 @@ func (p *Process) Signal(s syscall.Signal) error { return p.Cmd.Process.Signal(s
 
 // Kill ends the process, even if it is suspended, and waits for it.
 func (p *Process) Kill() {
-	_ = p.Signal(syscall.SIGKILL) // it may have ended already
+	_ = p.Signal(syscall.SIGKILL) // It may already have exited.
 	<-p.Done
 }
 
@@ -59,7 +59,7 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Wait waits up to limit for the process to end, and then kills it.
+// Wait waits for the process to exit and returns its error. If limit passes or ctx ends first, Wait kills the process.
 func (p *Process) Wait(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("did not end within %v", limit))
 	defer cancel()
@@ -88,7 +88,8 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Poll calls check at the given interval until nothing is missing, for at most limit.
+// Poll calls check at the given interval until it returns an error or an empty string. Any other string describes what
+// is still missing, and becomes part of the error if limit passes or ctx ends.
 func Poll(ctx context.Context, interval, limit time.Duration, check func() (missing string, err error)) error {
 	for end := time.Now().Add(limit); ; {
 		missing, err := check()

@@ -4,11 +4,11 @@
 //
 //	loader FILE KEY
 //
-// It reads one request per line of JSON, and answers each with a line that has its result or
-// an error. It reads its configuration file only once, and never gives up on a request.
+// It reads requests from standard input, one JSON object per line, and answers each with a line that holds the result
+// or an error. It reads its configuration file only once, and never gives up on a request.
 //
-// It needs the client library of the module above, and is therefore excluded from the tools
-// module. The test builds it in the root of the repository, and in that of the release.
+// The loader imports the client library from the main module, so a build constraint excludes it from the tools module.
+// The test builds it twice: against the current source, and against that of the old release.
 package main
 
 import (
