@@ -8,15 +8,15 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// Raw receives a message as its protobuf bytes. Data is a new slice owned by the
-// receiver. With Reuse set, the previous slice is reused if it is large enough.
+// Raw receives a message as undecoded protobuf bytes. Data is a new slice that the receiver owns. If Reuse is set, the
+// previous slice is overwritten instead, provided that it is large enough and no larger than maxReuse.
 type Raw struct {
 	Data  []byte
 	Reuse bool
 }
 
-// maxReuse is the largest slice that is reused, so that a stream does not keep the
-// memory of its largest message for ever.
+// maxReuse is the capacity, in bytes, of the largest slice that is reused. Without a limit, a stream would hold on to
+// the memory of its largest message for ever.
 const maxReuse = 1 << 20
 
 // Segments is a message to send: the concatenation of Parts is its protobuf encoding.
@@ -24,9 +24,9 @@ const maxReuse = 1 << 20
 // share a part.
 type Segments struct{ Parts [][]byte }
 
-// Codec returns the codec of all clients and servers here. It passes *Raw and *Segments
-// through and encodes all else as protobuf, under protobuf's name, so that generated
-// stubs and grpcurl work with the same server.
+// Codec returns the codec that all of this project's clients and servers use. It passes *Raw and *Segments through
+// unchanged and encodes everything else as protobuf. It goes by the name of the protobuf codec, so that generated stubs
+// and grpcurl work with the same server.
 func Codec() encoding.CodecV2 {
 	return codec{encoding.GetCodecV2(proto.Name)}
 }

@@ -1,7 +1,13 @@
-// Package wire contains what both ends of a stream share: a codec that bypasses
-// protobuf's reflection for hot messages, hand-written encoders and decoders for the
-// session messages of proto/, the gRPC options of all clients and servers, and strict
-// JSON.
+// Package wire contains what the two ends of a connection have in common: message encodings and gRPC settings. It
+// neither signs nor verifies anything; package crypto defines the bytes that are signed.
 //
-// It does not sign or verify; signed bytes are defined in package crypto.
+// The files are:
+//   - session.go declares the messages of a session stream as plain structs.
+//   - request.go, response.go and read.go encode and decode those messages by hand, compatibly with proto/.
+//   - codec.go is the gRPC codec that lets such messages bypass protobuf's reflection.
+//   - options.go and gzip.go hold the gRPC options of all clients and servers.
+//   - json.go and json_*.go implement the strict JSON of the public port.
+//   - dump.go formats the entries of a dump.
+//
+// This package is an implementation detail, not a supported API.
 package wire

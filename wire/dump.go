@@ -10,9 +10,9 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// AppendDumpEntry appends [[client, number], data], formatted as by Python's json
-// module; a dump is a list of these. Client ids that are not numbers become strings,
-// and data that is not UTF-8 becomes {"base64": "…"}.
+// AppendDumpEntry appends [[client, number], data] to b, formatted as Python's json module would format it. A dump is a
+// list of such entries. A client id that is not a number becomes a string, and data that is not UTF-8 becomes
+// {"base64": "…"}.
 func AppendDumpEntry(b []byte, client string, number uint64, op []byte) []byte {
 	b = append(b, "[["...)
 	if IsNumber(client) {
@@ -48,8 +48,7 @@ func appendASCII(b []byte, s string) []byte {
 	return b
 }
 
-// IsNumber reports whether a client id is a number that JSON can represent, in
-// canonical form.
+// IsNumber reports whether a client id is a decimal number in canonical form that JSON can represent exactly.
 func IsNumber(id string) bool {
 	x, err := strconv.ParseUint(id, 10, 64)
 	return err == nil && x <= request.MaxNumber && strconv.FormatUint(x, 10) == id

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// refuseGzip makes a server refuse compressed messages. Replicas never send any, but gRPC would
-// unpack those of a stranger, because the public port registers gzip for the whole process.
+// refuseGzip makes a server refuse compressed messages. Replicas never send any, but gRPC would still decompress an
+// unknown caller's messages, because the public port registers gzip for the whole process.
 func refuseGzip() grpc.ServerOption {
 	return grpc.RPCDecompressor(noGzip{}) //nolint:staticcheck // its successor cannot be set for one server
 }

@@ -24,8 +24,10 @@ var _ runtime.Marshaler = Marshaler{}
 
 // FieldError reports an invalid field of a JSON body.
 type FieldError struct {
-	Field       string // such as proposal.id[1]; empty for the whole body
-	Description string // what is wrong with it and what is allowed
+	// Field is the path of the field, such as proposal.id[1]. It is empty if the error concerns the whole body.
+	Field string
+	// Description says what is wrong with the field and what is allowed.
+	Description string
 }
 
 // Error returns the path and the description.
@@ -36,19 +38,18 @@ func (e *FieldError) Error() string {
 	return e.Field + ": " + e.Description
 }
 
-// Body is a request body that keeps its decoding error. The generated handlers keep
-// only the text of that error; a caller that passes a *Body gets the field from it as
-// well.
+// Body is a request body that remembers its decoding error. The generated handlers keep only the text of that error, so
+// a caller that also needs the name of the field passes a *Body.
 type Body struct {
 	io.ReadCloser
-	Err *FieldError // nil: valid, or not decoded yet
+	// Err is nil if the body is valid or has not been decoded yet.
+	Err *FieldError
 }
 
 // ContentType implements runtime.Marshaler.
 func (Marshaler) ContentType(any) string { return "application/json" }
 
-// Marshal implements runtime.Marshaler. It includes fields without presence even if
-// they are zero.
+// Marshal implements runtime.Marshaler. Fields that do not track presence are written even if they are zero.
 func (Marshaler) Marshal(v any) ([]byte, error) {
 	if m, ok := v.(proto.Message); ok {
 		w := jsonWriter{}

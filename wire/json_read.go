@@ -17,9 +17,8 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 )
 
-// jsonReader decodes one JSON object into a message. It follows the message's
-// descriptor and stops at the first token that does not match, so the input cannot
-// cause deeper recursion: no message contains itself.
+// jsonReader decodes one JSON object into a message. It follows the message's descriptor and stops at the first token
+// that does not match. Since no message contains itself, the input cannot cause deep recursion.
 type jsonReader struct {
 	src []byte
 	dec *json.Decoder
@@ -28,7 +27,7 @@ type jsonReader struct {
 func newJSONReader(src []byte) *jsonReader {
 	src = bytes.TrimPrefix(src, byteOrderMark)
 	r := &jsonReader{src: src, dec: json.NewDecoder(bytes.NewReader(src))}
-	r.dec.UseNumber() // keeps the spelling of numbers
+	r.dec.UseNumber() // This preserves each number as it was written.
 	return r
 }
 
@@ -65,7 +64,7 @@ func (r *jsonReader) token(path string) (json.Token, error) {
 		return nil, refuse(path, "malformed JSON behind byte %d", start)
 	}
 	if _, ok := t.(string); ok {
-		// The decoder would replace invalid Unicode by U+FFFD.
+		// The decoder silently replaces invalid Unicode with U+FFFD, so check the raw bytes.
 		if raw := r.src[start:r.dec.InputOffset()]; !utf8.Valid(raw) {
 			return nil, refuse(path, "invalid UTF-8")
 		} else if loneSurrogate(raw) {
@@ -87,7 +86,7 @@ func loneSurrogate(raw []byte) bool {
 		first := escaped(raw)
 		switch {
 		case !utf16.IsSurrogate(first):
-			raw = raw[2:] // after the \u; its digits cannot start another escape
+			raw = raw[2:] // Skip the escape's first two bytes; hex digits cannot start another escape.
 		case utf16.DecodeRune(first, escaped(raw[6:])) == utf8.RuneError:
 			return true
 		default:
@@ -122,7 +121,7 @@ func (r *jsonReader) message(path string, t json.Token, m protoreflect.Message) 
 		if t == json.Delim('}') {
 			return nil
 		}
-		name := t.(string) // the decoder only returns strings as keys
+		name := t.(string) // The decoder returns only strings as keys.
 		fd := fieldNamed(m.Descriptor().Fields(), name)
 		at := join(path, clip(plainName(name)))
 		if fd == nil {
@@ -147,7 +146,7 @@ func fieldNamed(fds protoreflect.FieldDescriptors, name string) protoreflect.Fie
 	return fds.ByJSONName(name)
 }
 
-// alone refuses a second member of a oneof.
+// alone returns an error if fd belongs to a oneof that already has a member set.
 func alone(path string, fd protoreflect.FieldDescriptor, m protoreflect.Message) error {
 	one := fd.ContainingOneof()
 	if one == nil {
@@ -159,7 +158,7 @@ func alone(path string, fd protoreflect.FieldDescriptor, m protoreflect.Message)
 	return nil
 }
 
-// field decodes the value of fd into m. Null means an absent field.
+// field decodes the value of fd into m. A JSON null means that the field is absent.
 func (r *jsonReader) field(path string, fd protoreflect.FieldDescriptor, m protoreflect.Message) error {
 	t, err := r.token(path)
 	if err != nil || t == nil {
@@ -199,8 +198,8 @@ func (r *jsonReader) field(path string, fd protoreflect.FieldDescriptor, m proto
 	}
 }
 
-// maxElements returns the limit of a list. An element of two bytes may take a hundred in memory, so
-// a limit on the size of the input is not enough.
+// maxElements returns the maximum length of the list fd. An element that takes two bytes in JSON may take a hundred in
+// memory, so limiting the size of the input is not enough.
 func maxElements(fd protoreflect.FieldDescriptor) int {
 	switch {
 	case fd.FullName() == "pbft.v1.Receipt.signatures":
@@ -208,11 +207,11 @@ func maxElements(fd protoreflect.FieldDescriptor) int {
 	case fd.Message() == nil:
 		return MaxItems
 	}
-	return 1 << 20 // A page of the history has the longest list, and no replica reads one.
+	return 1 << 20 // The longest list is a page of the history, which replicas never decode.
 }
 
-// value decodes one value of fd from t, and for objects from the tokens after it. blank
-// is a new value of its type.
+// value decodes one value of fd from t and, if the value is an object, from the tokens that follow. blank is a new,
+// empty value of the field's type.
 func (r *jsonReader) value(
 	path string, t json.Token, fd protoreflect.FieldDescriptor, blank protoreflect.Value,
 ) (protoreflect.Value, error) {
@@ -226,7 +225,7 @@ func (r *jsonReader) value(
 	return v, nil
 }
 
-// plainName quotes the name of a field unless it is ordinary text, because errors repeat it.
+// plainName returns a field name that is safe to repeat in an error. It quotes a name that has special characters.
 func plainName(name string) string {
 	if quoted := strconv.Quote(name); quoted[1:len(quoted)-1] != name {
 		return quoted
@@ -241,7 +240,7 @@ func join(path, name string) string {
 	return path + "." + name
 }
 
-// names lists fields or the values of an enum for an error.
+// names lists the names of a message's fields or an enum's values, for use in an error.
 func names[D protoreflect.Descriptor](all interface {
 	Len() int
 	Get(i int) D
@@ -253,7 +252,7 @@ func names[D protoreflect.Descriptor](all interface {
 	return cmp.Or(strings.Join(list, ", "), "none")
 }
 
-// describe describes a token for an error.
+// describe returns a description of a token for use in an error.
 func describe(t json.Token) string {
 	switch t := t.(type) {
 	case nil:
@@ -273,7 +272,7 @@ func describe(t json.Token) string {
 	return "a value"
 }
 
-// clip shortens input that an error quotes.
+// clip shortens a piece of input that is quoted in an error.
 func clip(s string) string {
 	const most = 64
 	if len(s) <= most {

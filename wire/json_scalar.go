@@ -13,7 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// scalar converts t to the type of a field, or returns what is wrong.
+// scalar converts t to the type of the field fd. If it cannot, wrong describes the problem.
 func scalar(t json.Token, fd protoreflect.FieldDescriptor) (v protoreflect.Value, wrong string) {
 	switch fd.Kind() {
 	case protoreflect.BoolKind:
@@ -53,15 +53,16 @@ func numeral(t json.Token) string {
 		return t.String()
 	case string:
 		const digits = "0123456789"
-		if t != "" && strings.ContainsAny(t[:1], "-"+digits) && strings.ContainsAny(t[len(t)-1:], digits) && json.Valid([]byte(t)) {
+		if t != "" && strings.ContainsAny(t[:1], "-"+digits) && strings.ContainsAny(t[len(t)-1:], digits) &&
+			json.Valid([]byte(t)) {
 			return t
 		}
 	}
 	return ""
 }
 
-// unsigned parses an integer. It accepts 1.0 and 1e3, because some programs only have
-// floating-point numbers.
+// unsigned parses an unsigned integer of the given size. It accepts forms such as 1.0 and 1e3, because some programs
+// have only floating-point numbers.
 func unsigned(t json.Token, bits int) (uint64, string) {
 	n := numeral(t)
 	if v, err := strconv.ParseUint(n, 10, bits); err == nil {
@@ -85,13 +86,13 @@ func signed(t json.Token) (int64, string) {
 	return 0, fmt.Sprintf("%s, need a whole number from %d to %d", describe(t), int64(math.MinInt64), int64(math.MaxInt64))
 }
 
-// wholeFloat parses a number with a zero fraction or an exponent, if it is an integer
-// that a float64 holds exactly.
+// wholeFloat parses a number that has a fraction or an exponent. It reports whether the value is an integer that a
+// float64 holds exactly.
 func wholeFloat(n string) (float64, bool) {
 	f, err := strconv.ParseFloat(n, 64)
 	mantissa, exponent, _ := strings.Cut(strings.ToLower(n), "e")
 	_, fraction, _ := strings.Cut(mantissa, ".")
-	shift, _ := strconv.Atoi(exponent) // 0 if there is none
+	shift, _ := strconv.Atoi(exponent) // The shift is 0 if there is no exponent.
 	return f, err == nil && len(strings.TrimRight(fraction, "0")) <= shift && math.Abs(f) <= request.MaxNumber
 }
 
@@ -102,8 +103,7 @@ func float(t json.Token) (float64, string) {
 	return 0, fmt.Sprintf("%s, need a number from %g to %g", describe(t), -math.MaxFloat64, math.MaxFloat64)
 }
 
-// base64Bytes accepts the standard and the URL alphabet, with or without padding and
-// line breaks.
+// base64Bytes decodes base64 in either the standard or the URL alphabet. Padding and line breaks are optional.
 func base64Bytes(t json.Token) (protoreflect.Value, string) {
 	s, ok := t.(string)
 	if !ok {
@@ -113,7 +113,7 @@ func base64Bytes(t json.Token) (protoreflect.Value, string) {
 	if strings.ContainsAny(s, "-_") {
 		encoding = base64.RawURLEncoding
 	}
-	// The decoder ignores line breaks, also when it checks the padding.
+	// The decoder ignores line breaks, even when it checks the padding.
 	if strings.Contains(s, "=") {
 		encoding = encoding.WithPadding(base64.StdPadding)
 	}
@@ -124,7 +124,7 @@ func base64Bytes(t json.Token) (protoreflect.Value, string) {
 	return protoreflect.ValueOfBytes(b), ""
 }
 
-// enumValue accepts a name or a number.
+// enumValue decodes an enum value, given by name or by number.
 func enumValue(t json.Token, ed protoreflect.EnumDescriptor) (protoreflect.Value, string) {
 	var d protoreflect.EnumValueDescriptor
 	switch t := t.(type) {

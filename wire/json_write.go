@@ -15,7 +15,7 @@ import (
 // jsonWriter builds the JSON of one message.
 type jsonWriter struct {
 	b   []byte
-	err error // the first one
+	err error // err is the first error that occurred, or nil.
 }
 
 func (w *jsonWriter) add(parts ...string) {
@@ -84,8 +84,8 @@ func (w *jsonWriter) float(fd protoreflect.FieldDescriptor, f float64) {
 	w.b = AppendFloat(w.b, f)
 }
 
-// AppendFloat appends a finite number to JSON. It uses plain digits wherever JavaScript does, so
-// that timestamps stay readable.
+// AppendFloat appends a finite number to b in JSON syntax. It avoids an exponent wherever JavaScript does, so that
+// timestamps stay readable.
 func AppendFloat(b []byte, f float64) []byte {
 	format := byte('f')
 	if a := math.Abs(f); a != 0 && (a < 1e-6 || a >= 1e21) {
@@ -100,11 +100,12 @@ func (w *jsonWriter) fail(format string, args ...any) {
 	}
 }
 
-// appendQuoted appends s as JSON that is readable in a terminal: without escapes for HTML.
+// appendQuoted appends s as a JSON string. It does not escape HTML characters, so that the string stays readable in a
+// terminal.
 func appendQuoted(b []byte, s string) []byte {
 	var quoted bytes.Buffer
 	enc := json.NewEncoder(&quoted)
 	enc.SetEscapeHTML(false)
-	_ = enc.Encode(s) // cannot fail
+	_ = enc.Encode(s) // Encoding a string cannot fail.
 	return append(b, bytes.TrimSuffix(quoted.Bytes(), []byte{'\n'})...)
 }

@@ -11,11 +11,10 @@ import (
 	"github.com/pbft-go/pbft/internal/testhook"
 )
 
-// Settings of every connection.
+// These settings apply to every connection.
 const (
-	// pingAfter is how long a connection may be idle before it is pinged, and
-	// pingTimeout how long the answer may take. Their sum is the time after which a
-	// dead peer is noticed. gRPC clients allow no less than ten seconds.
+	// pingAfter is how long a connection may be idle before it is pinged, and pingTimeout is how long the answer may take.
+	// A dead peer is therefore noticed after their sum. gRPC clients do not allow a pingAfter of less than ten seconds.
 	pingAfter   = 10 * time.Second
 	pingTimeout = 5 * time.Second
 
@@ -38,32 +37,34 @@ const (
 	reconnectMost  = 2 * time.Second
 )
 
-// link has the settings for both ends of one kind of connection.
+// link holds the settings for both ends of one kind of connection.
 type link struct {
-	// Flow-control windows in bytes. They are static: gRPC's default, a dynamic
-	// estimate, sends a ping per read and costs a third of the throughput.
-	// streamWindow limits what the dialing side sends, and replyWindow what it receives.
+	// These are the flow-control windows, in bytes. streamWindow limits what the dialling side sends on a stream, and
+	// replyWindow limits what it receives. The windows are static because gRPC's default, a dynamic estimate, sends a ping
+	// for each read and costs a third of the throughput.
 	streamWindow, replyWindow, connWindow int32
 
-	bufferSize int // of gRPC's read buffer, and of its write buffer
+	bufferSize int // bufferSize is the size of each of gRPC's read and write buffers, in bytes.
 
-	maxStreams   uint32 // per connection
-	waitForReady bool   // calls wait for a connection instead of failing
-	proxy        bool   // use the proxy from the environment
+	maxStreams   uint32 // maxStreams limits the concurrent streams on one connection.
+	waitForReady bool   // waitForReady makes calls wait for a connection instead of failing.
+	proxy        bool   // proxy enables the proxy that the environment specifies.
 }
 
 // clientLink is the connection between a client and a replica. The stream window is
 // smaller than the connection's, so that one call cannot block the others.
 //
-// A stream carries one window per round trip. Requests need no more than streamWindow, since
-// client_pending_bytes admits 4 MiB by default, and a write takes two and a half round trips.
-// Results and backups have no such limit, and a client has few streams to buffer.
+// A stream carries one window per round trip. Requests need no more than streamWindow, since client_pending_bytes
+// admits 4 MiB by default and a write takes two and a half round trips. Results and backups have no such limit, so
+// replyWindow is larger. A client can afford that because it has few streams to buffer.
 var clientLink = link{
 	streamWindow: 2 << 20,
 	replyWindow:  8 << 20,
 	connWindow:   16 << 20,
-	bufferSize:   32 << 10, // there may be thousands of connections
-	maxStreams:   256,      // unary calls in flight, each with up to a window of memory; sessions share one stream
+	// The buffers are small because there may be thousands of connections.
+	bufferSize: 32 << 10,
+	// This limits the unary calls in flight, each of which may hold a window of memory. Sessions share one stream.
+	maxStreams:   256,
 	waitForReady: false,
 	proxy:        true,
 }
@@ -74,8 +75,10 @@ var peerLink = link{
 	streamWindow: 16 << 20,
 	replyWindow:  16 << 20,
 	connWindow:   16 << 20,
-	bufferSize:   128 << 10, // with 32 KiB, each fragment of a batch needs a system call; more gains nothing
-	maxStreams:   16,        // Connect and Bulk, and those that they replace
+	// With 32 KiB, each fragment of a batch would need its own system call. Larger buffers gain nothing.
+	bufferSize: 128 << 10,
+	// This leaves room for the Connect and Bulk streams, and for the old streams that they replace.
+	maxStreams:   16,
 	waitForReady: true,
 	proxy:        false,
 }
@@ -90,9 +93,8 @@ func ServerOptions(maxMessageBytes int) []grpc.ServerOption {
 // before the zone of an IPv6 address must be escaped.
 func Target(addr string) string { return "passthrough:///" + strings.ReplaceAll(addr, "%", "%25") }
 
-// DialOptions returns the options of a client of the public port. Calls fail at once
-// without a connection, so that the caller can use another replica; pass
-// grpc.WaitForReady(true) to wait.
+// DialOptions returns the options for a client of the public port. If there is no connection, calls fail immediately,
+// so that the caller can try another replica. Pass grpc.WaitForReady(true) to wait instead.
 func DialOptions(maxMessageBytes int) []grpc.DialOption {
 	return clientLink.dial(maxMessageBytes)
 }
@@ -143,7 +145,7 @@ func (l link) dial(maxMessageBytes int) []grpc.DialOption {
 		grpc.WithMaxHeaderListSize(maxHeaderBytes),
 		// Retries would keep every message of a stream in memory.
 		grpc.WithDisableRetry(),
-		// No configuration from DNS records.
+		// Do not take configuration from DNS records.
 		grpc.WithDisableServiceConfig(),
 		// Keep idle connections open: the next call should not have to wait for a new
 		// one.

@@ -6,14 +6,14 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
-// Reads and vouchers have a codec of their own: a client with one stream has some in each message.
+// Reads and vouchers have a hand-written codec, because a client with a single stream has some in every message.
 
 const (
-	fieldReads    = 5 // of SessionRequest and SessionResponse
-	fieldVouchers = 6 // of SessionResponse
+	fieldReads    = 5 // fieldReads is the field number of reads in SessionRequest and SessionResponse.
+	fieldVouchers = 6 // fieldVouchers is the field number of vouchers in SessionResponse.
 )
 
-// maxReusedItems is the longest list whose memory Parse keeps for the next message.
+// maxReusedItems is the capacity of the largest list whose memory Parse keeps for the next message.
 const maxReusedItems = 8
 
 func (q *ReadQuery) append(b []byte) []byte {
@@ -122,7 +122,7 @@ func (v *Voucher) parse(b []byte) error {
 	return f.Err
 }
 
-// copyExactly copies a field of a fixed length, or fails.
+// copyExactly copies a fixed-length field, and records an error in f if its length is wrong.
 func copyExactly(f *protobuf.Fields, name string, to, from []byte) {
 	if len(from) != len(to) {
 		f.Fail("%s of %d bytes, need %d", name, len(from), len(to))
@@ -130,7 +130,8 @@ func copyExactly(f *protobuf.Fields, name string, to, from []byte) {
 	copy(to, from)
 }
 
-// reusable returns the memory of a short list for the next message, without what its items refer to.
+// reusable empties list for reuse by the next message, and clears its items so that they keep nothing alive. It returns
+// nil if the list is too large to keep.
 func reusable[T any](list []T) []T {
 	if cap(list) > maxReusedItems {
 		return nil
@@ -139,7 +140,7 @@ func reusable[T any](list []T) []T {
 	return list[:0]
 }
 
-// parseItems appends the n messages in field num of b to an empty list.
+// parseItems parses the n messages in field num of b, and appends them to list, which must be empty.
 func parseItems[T any](list []T, b []byte, num int, name string, n int, parse func(*T, []byte) error) ([]T, error) {
 	if err := atMost(name, n, MaxItems); err != nil {
 		return nil, err

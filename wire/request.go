@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
-// The groups of a SessionRequest have a codec of their own, because they must be fast.
-// requestOpens describes what is before them, and requestRest what follows, up to the reads.
+// requestOpens describes the fields of a SessionRequest that precede the groups, and requestRest describes those
+// between the groups and the reads. The groups themselves have a hand-written codec, because they must be fast.
 
 func requestOpens(c *protobuf.Coder, m *SessionRequest) {
 	protobuf.Messages(c, 1, "opens", &m.Opens, MaxItems, openFields)
@@ -50,7 +50,7 @@ func outcomeQueryFields(c *protobuf.Coder, q *OutcomeQuery) {
 	c.Fixed64(3, &q.Session)
 }
 
-// Append appends m as a pbft.v1.SessionRequest. KindOperation and NoClientTime are
+// Append appends m to b, encoded as a pbft.v1.SessionRequest. The default values KindOperation and NoClientTime are
 // omitted.
 func (m *SessionRequest) Append(b []byte) []byte {
 	if len(m.Opens) > 0 {
@@ -87,19 +87,20 @@ func appendRequest(b []byte, r *request.Request) []byte {
 	}
 	b = protobuf.AppendBytes(b, 3, r.Op)
 	if r.ClientTime != request.NoClientTime {
-		b = binary.LittleEndian.AppendUint64(append(b, 4<<3|protobuf.Fixed64), r.ClientTime) // also 0
+		// The field tracks presence, so it is written even if it is 0.
+		b = binary.LittleEndian.AppendUint64(append(b, 4<<3|protobuf.Fixed64), r.ClientTime)
 	}
 	return protobuf.End(protobuf.AppendBytes(b, 5, r.ReplyURL), start, 0)
 }
 
-// Parse decodes a pbft.v1.SessionRequest. Byte slices of m alias b. It checks only the
-// limits of this package: an error of request.ParseGroup refuses one group, and not the
-// whole stream. It may reuse the memory of m.Reads.
+// Parse decodes a pbft.v1.SessionRequest into m, whose byte slices then alias b. It may reuse the memory of m.Reads. It
+// checks only this package's limits. Groups are validated later by request.ParseGroup, so that an invalid group is
+// refused on its own instead of ending the whole stream.
 func (m *SessionRequest) Parse(b []byte) error {
 	*m = SessionRequest{Reads: reusable(m.Reads)}
 	n, err := count(b, "groups", "requests", 2, request.MaxGroup)
 	if err == nil && n.others > 0 {
-		other := new(SessionRequest) // so that m can be on the stack
+		other := new(SessionRequest) // Decoding into m would make it escape to the heap.
 		err = cmp.Or(protobuf.Decode(b, other, requestOpens), protobuf.Decode(b, other, requestRest))
 		m.Opens, m.Outcomes, m.Closes = other.Opens, other.Outcomes, other.Closes
 	}
@@ -115,8 +116,8 @@ func (m *SessionRequest) Parse(b []byte) error {
 	return nil
 }
 
-// parse takes the group's requests from the end of slab, which has enough capacity, and
-// returns the extended slab.
+// parse decodes a group. It appends the group's requests to slab, which must have enough capacity, and returns the
+// extended slab.
 func (g *Group) parse(b []byte, slab []request.Request) ([]request.Request, error) {
 	f, start := protobuf.Read(b), len(slab)
 	for f.Next() {
@@ -170,14 +171,16 @@ func parseRequest(r *request.Request, b []byte) error {
 	return f.Err
 }
 
-// counts are the numbers of fields in a session message.
+// counts holds the number of fields of each kind in a session message.
 type counts struct {
-	lists, elements         int // groups or blocks, and what they have together
+	// lists is the number of groups or blocks, and elements is the total number of requests or results in them.
+	lists, elements         int
 	reads, vouchers, others int
 }
 
-// count counts the fields of a session message, and the elements that its groups or blocks have in
-// their field inner. So limits are checked before memory is allocated, and then exactly enough is.
+// count counts the fields of a session message, and the elements in the field inner of its groups or blocks, each of
+// which may have up to most elements. Counting first lets the parser check the limits before it allocates memory, and
+// then allocate exactly enough. list and elements are the names to use in errors.
 func count(b []byte, list, elements string, inner, most int) (n counts, err error) {
 	f := protobuf.Read(b)
 	for f.Next() {
@@ -207,8 +210,8 @@ func count(b []byte, list, elements string, inner, most int) (n counts, err erro
 	return n, cmp.Or(f.Err, atMost(list, n.lists, MaxItems))
 }
 
-// parseList parses the groups or blocks of a session message, which count has counted. One
-// array holds the elements of all.
+// parseList parses the n groups or blocks of a session message, which count has counted. Their elements all share one
+// backing array of length total.
 func parseList[T, E any](
 	b []byte, name string, n, total int, parse func(*T, []byte, []E) ([]E, error),
 ) (list []T, err error) {
@@ -231,7 +234,7 @@ func room[T any](n int) []T {
 	return make([]T, 0, n)
 }
 
-// at adds to an error, if there is one, that it belongs to element i of a list.
+// at prefixes err with the name of a list and the index i. It returns nil if err is nil.
 func at(list string, i int, err error) error {
 	if err == nil {
 		return nil

@@ -11,12 +11,11 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
-// maxIndex is the largest replica index, and number of replicas, that the signed
-// encoding can hold.
+// maxIndex is the largest replica index, and the largest number of replicas, that the signed encoding can hold.
 const maxIndex = math.MaxUint16
 
-// The blocks of a SessionResponse have a codec of their own, because they must be fast.
-// responseInfo describes what is before them, and responseRest what follows, up to the reads.
+// responseInfo describes the field of a SessionResponse that precedes the blocks, and responseRest describes those
+// between the blocks and the reads. The blocks themselves have a hand-written codec, because they must be fast.
 
 func responseInfo(c *protobuf.Coder, m *SessionResponse) {
 	if c.Decoding() && c.Present(1) {
@@ -92,16 +91,16 @@ func refusalFields(c *protobuf.Coder, r *Refusal) {
 	protobuf.Int(c, 3, &r.Last)
 	protobuf.Int32(c, 4, &r.Reason)
 	c.String(5, "message", &r.Message)
-	// Rounded up, because 0 means never.
+	// Round up, because 0 means that the client should not retry.
 	retry := uint32(min((max(r.RetryAfter, 0)+time.Millisecond-1)/time.Millisecond, math.MaxUint32))
 	if protobuf.Int(c, 6, &retry); c.Decoding() {
 		r.RetryAfter = time.Duration(retry) * time.Millisecond
 	}
 }
 
-// Append appends m as a pbft.v1.SessionResponse.
+// Append appends m to b, encoded as a pbft.v1.SessionResponse.
 func (m *SessionResponse) Append(b []byte) []byte {
-	// A Coder gets copies, so that m and its lists can be on the stack.
+	// The Coder is given copies, so that m and its lists do not escape to the heap.
 	if m.Info != nil {
 		b = protobuf.Append(b, &SessionResponse{Info: new(*m.Info)}, responseInfo)
 	}
@@ -109,7 +108,8 @@ func (m *SessionResponse) Append(b []byte) []byte {
 		b = m.Blocks[i].append(b)
 	}
 	if len(m.Singles)+len(m.Refusals) > 0 {
-		b = protobuf.Append(b, &SessionResponse{Singles: slices.Clone(m.Singles), Refusals: slices.Clone(m.Refusals)}, responseRest)
+		b = protobuf.Append(b, &SessionResponse{Singles: slices.Clone(m.Singles),
+			Refusals: slices.Clone(m.Refusals)}, responseRest)
 	}
 	for i := range m.Reads {
 		b = m.Reads[i].append(b)
@@ -145,18 +145,18 @@ func appendResult(b []byte, r *request.Result) []byte {
 	return protobuf.End(append(protobuf.AppendLength(b, 4, len(r.Value)), r.Value...), start, 0)
 }
 
-// Reset empties m. It keeps the memory that Parse may reuse, and nothing of the last message.
+// Reset empties m. It keeps the memory that Parse may reuse, but no references to the previous message.
 func (m *SessionResponse) Reset() {
 	*m = SessionResponse{Reads: reusable(m.Reads), Vouchers: reusable(m.Vouchers)}
 }
 
-// Parse decodes a pbft.v1.SessionResponse. Byte slices of m alias b. It may reuse the memory of
-// m.Reads and m.Vouchers.
+// Parse decodes a pbft.v1.SessionResponse into m, whose byte slices then alias b. It may reuse the memory of m.Reads
+// and m.Vouchers.
 func (m *SessionResponse) Parse(b []byte) error {
 	m.Reset()
 	n, err := count(b, "blocks", "results", 5, math.MaxInt)
 	if err == nil && n.others > 0 {
-		other := new(SessionResponse) // so that m can be on the stack
+		other := new(SessionResponse) // Decoding into m would make it escape to the heap.
 		err = cmp.Or(protobuf.Decode(b, other, responseInfo), protobuf.Decode(b, other, responseRest))
 		m.Info, m.Singles, m.Refusals = other.Info, other.Singles, other.Refusals
 	}
@@ -175,8 +175,8 @@ func (m *SessionResponse) Parse(b []byte) error {
 	return nil
 }
 
-// parse takes the block's results from the end of slab, which has enough capacity, and
-// returns the extended slab.
+// parse decodes a block. It appends the block's results to slab, which must have enough capacity, and returns the
+// extended slab.
 func (k *Block) parse(b []byte, slab []request.Result) ([]request.Result, error) {
 	f, start := protobuf.Read(b), len(slab)
 	var digest []byte
@@ -220,7 +220,7 @@ func parseResult(r *request.Result, b []byte) error {
 			status = int32(f.Num)
 		case 4<<3 | protobuf.Bytes:
 			r.Value = f.Data()
-		case 5<<3 | protobuf.Bytes: // a tombstone, which is rare
+		case 5<<3 | protobuf.Bytes: // Tombstones are rare, so they take the slower, general path.
 			*r = request.Result{}
 			return protobuf.Decode(b, r, resultFields)
 		}

@@ -9,59 +9,62 @@ import (
 	"github.com/pbft-go/pbft/internal/voucher"
 )
 
-// Limits of one session message. Two bytes on the wire may become a hundred in memory,
-// so limiting the size of a message is not enough.
+// These limits apply to each session message. Two bytes on the wire may become a hundred in memory, so limiting the
+// size of a message is not enough.
 const (
-	MaxItems    = 4096    // per list: opens, groups, outcomes, closes, blocks, singles, refusals, reads, vouchers
-	MaxRequests = 1 << 16 // requests of all groups, results of all blocks
+	// MaxItems is the maximum length of each list: opens, groups, outcomes, closes, blocks, singles, refusals, reads and
+	// vouchers.
+	MaxItems = 4096
+	// MaxRequests is the maximum total number of requests in all groups, or of results in all blocks.
+	MaxRequests = 1 << 16
 )
 
-// SessionRequest is a message from client to replica (pbft.v1.SessionRequest). It has
-// everything that was queued.
+// SessionRequest is a message from a client to a replica (pbft.v1.SessionRequest). It carries everything that the
+// client has queued since its previous message.
 type SessionRequest struct {
 	Opens    []Open
 	Groups   []Group
 	Outcomes []OutcomeQuery
-	Closes   []uint32 // handles
+	Closes   []uint32 // Closes lists the handles of the sessions to close.
 	Reads    []ReadQuery
 }
 
-// Open opens a session of one client id on the stream, which then gets its replies.
+// Open opens a session for one client id. The session's replies are then sent on this stream.
 type Open struct {
-	Handle    uint32 // the session's number on this stream, chosen by the client
+	Handle    uint32 // Handle identifies the session on this stream. The client chooses it.
 	Client    string
 	Session   uint64
-	Digests   bool // one digest per batch is enough; false: full results
+	Digests   bool // Digests is set if one digest per batch is enough, instead of the full results.
 	Signature []byte
-	Tickets   []Ticket // of the replicas whose vouchers this one passes on
+	Tickets   []Ticket // Tickets come from the other replicas whose vouchers this replica should pass on.
 }
 
-// Ticket is the ticket that a client has of a replica.
+// Ticket is a ticket that the given replica has issued to the client (docs/protocol.md 4.10).
 type Ticket struct {
 	Replica int
 	Ticket  voucher.Ticket
 }
 
-// Group is a number of requests that a session submits together.
+// Group is a list of requests that a session submits together.
 type Group struct {
 	Handle    uint32
 	Requests  []request.Request
 	Signature []byte
-	Alone     bool // the client sent it to this replica only
-	Retry     bool // sent before, to any replica
+	Alone     bool // Alone is set if the client sent the group to this replica only.
+	Retry     bool // Retry is set if the group has been sent before, to any replica.
 }
 
 // OutcomeQuery asks this replica for one outcome. The answer is a Single.
 type OutcomeQuery struct {
 	Handle  uint32
 	Number  uint64
-	Session uint64 // 0: any
+	Session uint64 // Session is the session to ask about, or 0 for any session.
 }
 
-// SessionResponse is a message from replica to client (pbft.v1.SessionResponse). It has
-// everything that was queued.
+// SessionResponse is a message from a replica to a client (pbft.v1.SessionResponse). It carries everything that the
+// replica has queued since its previous message.
 type SessionResponse struct {
-	Info     *ServerInfo // in the first message, and whenever it changed; otherwise nil
+	Info     *ServerInfo // Info is set in the first message and whenever it has changed, and is nil otherwise.
 	Blocks   []Block
 	Singles  []Single
 	Refusals []Refusal
@@ -69,56 +72,63 @@ type SessionResponse struct {
 	Vouchers []Voucher
 }
 
-// Voucher counts as another replica's Block or ReadAnswer, if its MAC is right.
+// Voucher stands in for another replica's Block or ReadAnswer, provided that its MAC is valid.
 type Voucher struct {
 	Handle  uint32
 	Replica int
-	N, Read uint64 // the batch, or else the id of the read
+	N, Read uint64 // N is the batch of a Block. If it is 0, Read is the id of a read.
 	Epoch   uint64
 	Digest  crypto.Digest
 	MAC     voucher.MAC
 }
 
-// ReadQuery asks this replica for the result of an operation that changes nothing. The answer is a ReadAnswer.
+// ReadQuery asks this replica for the result of a read-only operation. The answer is a ReadAnswer.
 type ReadQuery struct {
 	Handle  uint32
 	ID      uint64
 	Op      []byte
-	Digest  bool // the result's digest is enough
-	Vouched bool // with the vouchers of a quorum
+	Digest  bool // Digest is set if the digest of the result is enough.
+	Vouched bool // Vouched asks the replica to collect vouchers from a quorum and pass them on.
 }
 
 // ReadAnswer answers a ReadQuery.
 type ReadAnswer struct {
 	Handle    uint32
 	ID, Epoch uint64
-	Digest    crypto.Digest // if that was enough
+	Digest    crypto.Digest // Digest replaces Result if the query asked only for a digest.
 	Result    []byte
-	Order     bool // the replica cannot answer: the operation has to be ordered
+	Order     bool // Order is set if the replica cannot answer, so the operation must be ordered.
 }
 
 // ServerInfo describes the replica and its limits.
 type ServerInfo struct {
-	Index, Replicas   int
-	View, Epoch       uint64
-	Cluster           crypto.ClusterID
-	ClientWindow      uint64 // outstanding numbers of a client span less than this
-	MaxGroup          int    // requests
-	MaxGroupBytes     int    // bytes of a group of more than one request
+	Index, Replicas int
+	View, Epoch     uint64
+	Cluster         crypto.ClusterID
+	// ClientWindow limits a client's outstanding request numbers, which must span less than this.
+	ClientWindow uint64
+	// MaxGroup is the maximum number of requests in a group.
+	MaxGroup int
+	// MaxGroupBytes is the maximum size of a group that has more than one request.
+	MaxGroupBytes     int
 	MaxOperationBytes int
-	Normal            bool // takes part in ordering
-	Reads             bool // answers reads without ordering
+	// Normal is set while the replica takes part in ordering.
+	Normal bool
+	// Reads is set if the replica answers reads without ordering them.
+	Reads bool
 
-	Ticket      voucher.Ticket // of this stream; zero: the replica vouches for nothing
-	VoucherKey  voucher.Key
-	ManyClients bool // are connected, so that one stream for each pays
+	// Ticket is the ticket issued for this stream. It is zero if the replica does not give vouchers.
+	Ticket     voucher.Ticket
+	VoucherKey voucher.Key
+	// ManyClients is set when so many clients are connected that it is cheaper for each to use a single stream.
+	ManyClients bool
 }
 
-// Block answers all requests of one session in one batch, in the order of the batch.
+// Block answers all requests of one session in one batch, in batch order.
 type Block struct {
 	Handle  uint32
 	N, View uint64
-	Digest  crypto.Digest // of the canonical list; set if Results is nil
+	Digest  crypto.Digest // Digest is the digest of the canonically encoded results. It is set if Results is nil.
 	Results []request.Result
 }
 
@@ -135,8 +145,8 @@ type Single struct {
 // Refusal reports that this replica did not admit a group.
 type Refusal struct {
 	Handle      uint32
-	First, Last uint64 // smallest and largest number of the group
+	First, Last uint64 // First and Last are the lowest and highest request numbers in the group.
 	Reason      pbftv1.RefusalReason
 	Message     string
-	RetryAfter  time.Duration // whole milliseconds; 0: never
+	RetryAfter  time.Duration // RetryAfter is sent in whole milliseconds. Zero means do not retry.
 }

@@ -20,22 +20,20 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// Certificates do not expire: the key decides, and an expired certificate would only
-// stop the cluster.
+// Certificates never expire. Trust rests on the key alone, and an expired certificate would only stop the cluster.
 var (
 	notBefore = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 	notAfter  = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 )
 
-// Certificate returns the certificate that a replica signs for itself. It has the same bytes at
-// every start, so that clients can store it.
+// Certificate returns a replica's self-signed certificate. Its bytes are the same on every start, so that clients can
+// store it.
 func Certificate(key ed25519.PrivateKey, host string) (tls.Certificate, error) {
 	t := authority(Public(key), host)
 	return issue(t, t, key, key)
 }
 
-// ClientCertificate returns a certificate with a client's key. Its name is only
-// informative.
+// ClientCertificate returns a self-signed certificate for a client's key. The name in it is purely informational.
 func ClientCertificate(key ed25519.PrivateKey, name string) (tls.Certificate, error) {
 	t := template(Public(key))
 	t.Subject.CommonName = name
@@ -45,13 +43,14 @@ func ClientCertificate(key ed25519.PrivateKey, name string) (tls.Certificate, er
 // Public returns the public half of a key.
 func Public(key ed25519.PrivateKey) crypto.PublicKey { return key.Public().(ed25519.PublicKey) }
 
-// template returns what all certificates of a key's holder have in common.
+// template returns the fields that all certificates for the given key have in common.
 func template(key crypto.PublicKey) *x509.Certificate {
 	id := sha256.Sum256(key)
-	id[0] &= 0x7f // a serial number is positive
+	id[0] &= 0x7f // A serial number must be positive.
 	return &x509.Certificate{
-		SerialNumber:          new(big.Int).SetBytes(id[:16]),
-		Subject:               pkix.Name{CommonName: "pbft " + hex.EncodeToString(id[:8])}, // some tools look up certificates by name
+		SerialNumber: new(big.Int).SetBytes(id[:16]),
+		// The name is unique to the key, because some tools look up certificates by name.
+		Subject:               pkix.Name{CommonName: "pbft " + hex.EncodeToString(id[:8])},
 		NotBefore:             notBefore,
 		NotAfter:              notAfter,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
@@ -60,35 +59,37 @@ func template(key crypto.PublicKey) *x509.Certificate {
 	}
 }
 
-// authority returns the template of a certificate that clients store. Python and Node.js accept
-// only a CA certificate in such a file, so it is one. Its name constraints keep a faulty replica
-// from signing for any host but its own.
+// authority returns the template for a certificate that clients store as a trusted root. It is a CA certificate,
+// because Python and Node.js accept nothing else in that role. Its name constraints keep a faulty replica from signing
+// for any host but its own.
 func authority(key crypto.PublicKey, host string) *x509.Certificate {
 	names, ips := namesOf(host)
 	t := template(key)
 	id := sha256.Sum256(key)
-	t.SubjectKeyId = id[:20] // Go's default, which must not change with Go's version
+	t.SubjectKeyId = id[:20] // This is Go's default, spelt out so that a new Go version cannot change it.
 	t.DNSNames, t.IPAddresses = names, ips
 	t.IsCA, t.MaxPathLenZero = true, true
 	t.KeyUsage |= x509.KeyUsageCertSign
 	t.PermittedDNSDomainsCritical = true
 	t.PermittedDNSDomains = names
 	for _, name := range names {
-		t.ExcludedDNSDomains = append(t.ExcludedDNSDomains, "."+name) // a permitted name includes its subdomains
+		// Permitting a name also permits its subdomains, unless they are excluded.
+		t.ExcludedDNSDomains = append(t.ExcludedDNSDomains, "."+name)
 	}
 	if len(names) == 0 {
-		t.PermittedDNSDomains = []string{"invalid"} // no host has this name (RFC 2606)
+		t.PermittedDNSDomains = []string{"invalid"} // No host has this name (RFC 2606).
 	}
 	for _, ip := range ips {
 		t.PermittedIPRanges = append(t.PermittedIPRanges, &net.IPNet{IP: ip, Mask: net.CIDRMask(8*len(ip), 8*len(ip))})
 	}
 	if len(ips) == 0 {
-		t.ExcludedIPRanges = []*net.IPNet{{IP: make(net.IP, 4), Mask: make(net.IPMask, 4)}, {IP: make(net.IP, 16), Mask: make(net.IPMask, 16)}}
+		t.ExcludedIPRanges = []*net.IPNet{{IP: make(net.IP, 4), Mask: make(net.IPMask, 4)},
+			{IP: make(net.IP, 16), Mask: make(net.IPMask, 16)}}
 	}
 	return t
 }
 
-// issue returns the certificate t for key, signed by the holder of parent.
+// issue creates a certificate for key from the template t, signed with parentKey as the holder of parent.
 func issue(t, parent *x509.Certificate, key, parentKey gocrypto.Signer) (tls.Certificate, error) {
 	leaf, err := create(t, parent, key.Public(), parentKey)
 	if err != nil {
@@ -109,16 +110,16 @@ func create(t, parent *x509.Certificate, key gocrypto.PublicKey, parentKey gocry
 	return c, nil
 }
 
-// deterministic signs without randomness, which for ECDSA means RFC 6979. OpenSSL accepts a
-// self-signed certificate only if it equals the stored one in every byte.
+// deterministic is a signer that uses no randomness, which for ECDSA means RFC 6979. This matters because OpenSSL
+// accepts a self-signed certificate only if it is byte-for-byte identical to the stored one.
 type deterministic struct{ gocrypto.Signer }
 
 func (d deterministic) Sign(_ io.Reader, digest []byte, opts gocrypto.SignerOpts) ([]byte, error) {
 	return d.Signer.Sign(nil, digest, opts)
 }
 
-// namesOf returns the names by which clients may call a host of the configuration. The
-// local machine has three.
+// namesOf returns the names and addresses under which clients may dial a configured host. The local machine is always
+// reachable as localhost, 127.0.0.1 and ::1.
 func namesOf(host string) (names []string, ips []net.IP) {
 	ip, err := netip.ParseAddr(host)
 	if host != "localhost" && (err != nil || !ip.IsLoopback()) {
@@ -139,8 +140,8 @@ func PEM(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: certificate, Bytes: der})
 }
 
-// KeyOf returns the key in the other end's certificate. The TLS handshake has proven
-// that it holds the private key.
+// KeyOf returns the key in the certificate that the other end presented. The TLS handshake has proven that the other
+// end holds the private key.
 func KeyOf(shown []*x509.Certificate) (crypto.PublicKey, error) {
 	if len(shown) == 0 {
 		return nil, fmt.Errorf("it shows no certificate")

@@ -1,6 +1,15 @@
-// Package identity manages the keys of replicas and clients: files with private keys,
-// self-signed certificates that carry public keys in TLS, and TLS settings that trust
-// only given keys. Certificate authorities, names and dates are not used.
+// Package identity manages the keys of replicas and clients, and the ways in which they prove them to each other.
+// Replicas and Go clients trust pinned keys only, and ignore certificate authorities, names and dates.
+//
+// The files are:
+//   - keyfile.go reads and writes private key files, and mode_*.go checks their permissions.
+//   - pem.go is a lenient PEM reader.
+//   - certificate.go makes the self-signed certificates that carry public keys in TLS.
+//   - public.go makes and checks the certificates of the public port, which other TLS libraries must accept.
+//   - renewed.go reloads a certificate that the operator provides.
+//   - tls.go provides TLS settings that trust only the given keys.
+//   - throttle.go limits the cost of TLS handshakes.
+//   - token.go implements tokens, for clients that cannot present a certificate.
 package identity
 
 import (
@@ -21,8 +30,7 @@ const (
 	privateKey  = "PRIVATE KEY" // PKCS#8
 	certificate = "CERTIFICATE"
 
-	// maxKeyFile is the size limit of a key file: a key has 119 bytes, and a
-	// certificate some 500 more.
+	// maxKeyFile is the maximum size of a key file, in bytes. A key takes 119 bytes, and a certificate about 500 more.
 	maxKeyFile = 64 << 10
 )
 
@@ -31,10 +39,11 @@ const (
 
 	// restoreIt is the advice for a damaged file. A new key would not help, since the cluster
 	// knows only the old one.
-	restoreIt = "restore the file from its backup; if there is none, the key is lost, and an administrator has to replace it in the cluster"
+	restoreIt = "restore the file from its backup; if there is none, " +
+		"the key is lost, and an administrator has to replace it in the cluster"
 )
 
-// FounderKey is the name of a replica's key file that was made before the replica had an index.
+// FounderKey is the name of a replica's key file if the key was generated before the replica had an index.
 const FounderKey = "replica.pem"
 
 // ReplicaKey returns the usual name of a replica's key file.
@@ -46,7 +55,7 @@ func ReadKey(name string) (ed25519.PrivateKey, error) {
 	return key, err
 }
 
-// readSecret reads a file that no other user can read.
+// readSecret reads a file, and refuses it if other users have access to it.
 func readSecret(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -61,7 +70,8 @@ func readSecret(name string) ([]byte, error) {
 		return nil, fmt.Errorf("key file %s is no file", name)
 	}
 	if problem, safe := exposure(info); problem != "" {
-		return nil, fmt.Errorf("key file %s has mode %04o, %s: chmod %o %s", name, info.Mode().Perm(), problem, safe, cli.Quote(name))
+		return nil, fmt.Errorf("key file %s has mode %04o, %s: chmod %o %s",
+			name, info.Mode().Perm(), problem, safe, cli.Quote(name))
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
 	if err != nil {
@@ -104,19 +114,20 @@ func parseKey(text []byte) (ed25519.PrivateKey, error) {
 	case found != nil:
 		return found, nil
 	case other == "ENCRYPTED "+privateKey:
-		return nil, errors.New("its key needs a passphrase, which nobody types when a replica restarts; without one: openssl pkey -in FILE -out NEWFILE")
+		return nil, errors.New("its key needs a passphrase, which nobody types when a replica restarts; " +
+			"without one: openssl pkey -in FILE -out NEWFILE")
 	case other != "":
 		return nil, fmt.Errorf("holds %q, need %q: %s", other, privateKey, makeOne)
 	}
 	return nil, errors.New("holds no private key in PEM, so it is damaged or the wrong file: " + restoreIt)
 }
 
-// MakeKey writes a new private key to a file that only its owner can read. It fails if
-// the file exists, because a lost key cannot be replaced.
+// MakeKey writes a new private key to a file that only its owner can read. It fails if the file exists, because an
+// overwritten key cannot be recovered.
 func MakeKey(name string) (ed25519.PrivateKey, error) { return MakeClient(name, "") }
 
-// MakeReplicaKey is MakeKey for a replica. Like a client's file, it also has a certificate, so that
-// the operator can show the key to the replica with curl --cert.
+// MakeReplicaKey is like MakeKey, but for a replica. Like a client's file, the file also contains a certificate, so
+// that the operator can present the key to the replica with curl --cert.
 func MakeReplicaKey(name string) (ed25519.PrivateKey, error) { return MakeClient(name, "replica") }
 
 func pemOfKey(key ed25519.PrivateKey) ([]byte, error) {
@@ -127,8 +138,8 @@ func pemOfKey(key ed25519.PrivateKey) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: privateKey, Bytes: der}), nil
 }
 
-// WriteNew creates a file and syncs it, because what is derived from it, such as a
-// public key, may already be in use elsewhere after a power failure.
+// WriteNew writes text to a file that must not exist yet, and syncs it. The file must survive a power failure, because
+// something derived from it, such as a public key, may already be in use elsewhere.
 func WriteNew(name string, text []byte, mode os.FileMode) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
@@ -141,8 +152,8 @@ func WriteNew(name string, text []byte, mode os.FileMode) error {
 	return nil
 }
 
-// MakeClient is MakeKey for a client. The file also has a certificate that contains the
-// client's name, and curl --cert accepts it.
+// MakeClient is like MakeKey, but for a client. Unless name is empty, the file also contains a certificate with that
+// name, so that curl --cert accepts it.
 func MakeClient(file, name string) (ed25519.PrivateKey, error) {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {

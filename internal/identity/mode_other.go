@@ -4,6 +4,5 @@ package identity
 
 import "io/fs"
 
-// exposure cannot check anything here: file modes do not restrict readers on this
-// system.
+// exposure never reports a problem, because file modes do not restrict readers on this system.
 func exposure(fs.FileInfo) (problem string, safe fs.FileMode) { return "", 0 }

@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// exposure returns what other users can do with a key file, or "" if it is private, and the mode
-// to advise instead. A group may read a file that belongs to root: this is how Kubernetes passes
-// a key to a process that does not run as root, which mode 0600 would lock out.
+// exposure describes what other users can do with a key file, and returns the mode to recommend instead. problem is ""
+// if the file is private. A file that belongs to root may be readable by its group: that is how Kubernetes passes a key
+// to a process that does not run as root, and mode 0600 would lock such a process out.
 func exposure(info fs.FileInfo) (problem string, safe fs.FileMode) {
 	mode, safe := info.Mode().Perm(), fs.FileMode(0o600)
 	if owner, ok := info.Sys().(*syscall.Stat_t); ok && owner.Uid == 0 {

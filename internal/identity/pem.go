@@ -17,7 +17,7 @@ import (
 // A Block is the text between a BEGIN line and its END line, as in PEM.
 type Block struct {
 	Type string // Type holds the words after BEGIN.
-	Text string // Text is the content without white space and without the marks of quotation.
+	Text string // Text is the content, without white space or the quoting that mail programs add.
 	Cut  bool   // Cut is set if the END line is missing.
 }
 
@@ -29,14 +29,14 @@ var (
 	// markup matches what mail and chat programs add: HTML tags and entities, and the target of a link.
 	markup = regexp.MustCompile(`<[^<>]*>|&[a-z]+;|&#[0-9]+;`)
 
-	// escapes replaces the line breaks of a text that was kept in a JSON string or a variable.
+	// escapes restores the line breaks of text that was stored in a JSON string or a variable.
 	escapes = strings.NewReplacer(`\r`, "\n", `\n`, "\n")
 )
 
-// Blocks returns the blocks in a file. It is the only reader of PEM, for keys, certificates and
-// descriptions alike. Unlike encoding/pem, it accepts a file as people really save it: in UTF-16,
-// with a byte-order mark, indented, quoted in a mail, or on one line. Being lenient is safe,
-// because what is inside a block has a strict form of its own.
+// Blocks returns the blocks in a file. It is the project's only PEM reader, and is used for keys, certificates and
+// descriptions alike. Unlike encoding/pem, it accepts files the way people actually save them: in UTF-16, with a
+// byte-order mark, indented, quoted in an email, or on one line. This leniency is safe, because the content of a block
+// has a strict format of its own.
 func Blocks(file []byte) []Block {
 	text := escapes.Replace(plainText(file))
 	markers := marker.FindAllStringSubmatchIndex(text, -1)
@@ -57,7 +57,7 @@ func Blocks(file []byte) []Block {
 	return blocks
 }
 
-// plainText undoes the encodings in which a text may have been saved.
+// plainText decodes a file that may have been saved as UTF-16 or as quoted-printable.
 func plainText(file []byte) string {
 	if bytes.IndexByte(file, 0) >= 0 {
 		file = fromUTF16(file)
@@ -70,8 +70,8 @@ func plainText(file []byte) string {
 	return string(file)
 }
 
-// fromUTF16 converts UTF-16 to UTF-8. The file may lack a byte-order mark, so the position of the
-// zero bytes tells the order.
+// fromUTF16 converts UTF-16 to UTF-8. The file may lack a byte-order mark, so the byte order is inferred from the
+// positions of the zero bytes.
 func fromUTF16(file []byte) []byte {
 	var zeros [2]int
 	for i, b := range file {
@@ -80,7 +80,7 @@ func fromUTF16(file []byte) []byte {
 		}
 	}
 	if max(zeros[0], zeros[1]) < len(file)/4 {
-		return file // only a few stray bytes are zero
+		return file // A few stray zero bytes do not make it UTF-16.
 	}
 	high := 0
 	if zeros[1] > zeros[0] {
@@ -107,7 +107,7 @@ func content(text string) string {
 	}, markup.ReplaceAllString(text, "")), "-")
 }
 
-// Bytes decodes the base64 of a block.
+// Bytes decodes the block's content as base64.
 func (b Block) Bytes() ([]byte, error) {
 	if b.Cut {
 		return nil, errors.New("its END line is missing")
@@ -118,7 +118,7 @@ func (b Block) Bytes() ([]byte, error) {
 	return base64.RawStdEncoding.DecodeString(strings.TrimRight(b.Text, "="))
 }
 
-// maxPEM is the size limit of a file with a chain of certificates.
+// maxPEM is the maximum size of a certificate chain file, in bytes.
 const maxPEM = 1 << 20
 
 // readPEM returns the blocks of a file in the strict form that crypto/tls needs.

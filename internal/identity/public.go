@@ -19,14 +19,15 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// Certificates are the certificates of a replica's public port. All of them follow from its key and
-// its host. There are three, because no single one is accepted by all TLS libraries.
+// Certificates holds the certificates of a replica's public port. All of them are derived from its key and its host.
+// There are three, because no single certificate is accepted by all TLS libraries.
 type Certificates struct {
-	// own is the self-signed certificate of the replica's key. Its chain also has that of ecdsa, so
-	// that one handshake delivers both.
+	// own is the self-signed certificate for the replica's key. Its chain also includes the ecdsa certificate, so that one
+	// handshake delivers both.
 	own tls.Certificate
 
-	// server has the same key and is issued by own. rustls refuses a CA certificate from a server.
+	// server has the same key and is issued by own. It exists because rustls refuses a server that presents a CA
+	// certificate.
 	server tls.Certificate
 
 	// ecdsa is for clients without Ed25519, such as BoringSSL. It is self-signed and stored beside own
@@ -68,7 +69,7 @@ func NewCertificates(key ed25519.PrivateKey, host string) (*Certificates, error)
 
 // deriveECDSA derives a P-256 key from a replica's key, so that there is no second secret to keep.
 func deriveECDSA(key ed25519.PrivateKey) (*ecdsa.PrivateKey, error) {
-	const size, attempts = 32, 8 // one scalar in 2^32 is out of range
+	const size, attempts = 32, 8 // Only one scalar in 2^32 is out of range.
 	scalars, err := hkdf.Key(sha256.New, key.Seed(), nil, "pbft1/ecdsa", size*attempts)
 	if err != nil {
 		return nil, fmt.Errorf("deriving the ECDSA key: %w", err)
@@ -81,12 +82,12 @@ func deriveECDSA(key ed25519.PrivateKey) (*ecdsa.PrivateKey, error) {
 	return nil, errors.New("deriving the ECDSA key: no scalar is in range")
 }
 
-// tagECDSA is the tag of a replica's signature of its ECDSA key.
+// tagECDSA is the tag under which a replica signs its ECDSA key.
 const tagECDSA crypto.Tag = "pbft1/ecdsa\x00"
 
-// ecdsaAuthority returns the template of the ECDSA certificate. endorsement is the replica's signature
-// of the ECDSA key, by which anybody can tell whose it is. It serves as the key's identifier, a field
-// that all libraries treat as opaque.
+// ecdsaAuthority returns the template for the ECDSA certificate. endorsement is the replica's signature over the ECDSA
+// key, which lets anybody verify whose key it is. It is stored as the subject key identifier, a field that all
+// libraries treat as opaque.
 func ecdsaAuthority(key crypto.PublicKey, host string, endorsement []byte) *x509.Certificate {
 	t := authority(key, host)
 	t.Subject.CommonName += " ecdsa"
@@ -100,7 +101,7 @@ func (c *Certificates) Key() crypto.PublicKey { return c.own.Leaf.PublicKey.(ed2
 // Stored returns the certificates that clients store in cluster.crt.
 func (c *Certificates) Stored() Stored { return Stored{c.own.Leaf, c.ecdsa.Leaf} }
 
-// For returns the certificate that a client can use.
+// For returns the certificate that suits the client that sent h.
 func (c *Certificates) For(h *tls.ClientHelloInfo) *tls.Certificate {
 	switch {
 	case !slices.Contains(h.SignatureSchemes, tls.Ed25519):
@@ -111,9 +112,9 @@ func (c *Certificates) For(h *tls.ClientHelloInfo) *tls.Certificate {
 	return &c.server
 }
 
-// Or chooses between the replica's own certificates and another one that its operator provides. A
-// client gets the other one under the names that it is valid for, since no handshake tells which roots
-// a client trusts, and also under those that the replica's own are not valid for.
+// Or chooses between the replica's own certificates and another one that its operator provides. A handshake does not
+// reveal which roots the client trusts, so the choice depends on the name that the client dialled. The client gets the
+// other certificate if that one is valid for the name, or if the replica's own are not.
 func (c *Certificates) Or(other *tls.Certificate, h *tls.ClientHelloInfo) *tls.Certificate {
 	if h.ServerName != ServerName && (!covers(c.server.Leaf, h) || c.prefers(other.Leaf, h)) {
 		return other
@@ -157,13 +158,13 @@ func (s Stored) PEM() (text []byte) {
 	return text
 }
 
-// ErrSubdomains is the error for a certificate as earlier releases made it. It is what it should be,
-// except that its holder can also sign for the subdomains of its host.
+// ErrSubdomains is returned for a certificate made by an earlier release. Such a certificate is correct, except that
+// its holder can also sign for the subdomains of its host.
 var ErrSubdomains = errors.New("its certificate is of an earlier release, and also covers the subdomains of its host")
 
-// Check returns nil if s is exactly what a correct replica with that key and host makes. Whoever
-// stores a certificate trusts its holder for all that it permits, and TLS libraries differ in how
-// they read unusual ones, so no deviation is accepted.
+// Check returns nil if s is exactly what a correct replica with the given key and host would produce. No deviation is
+// accepted, because storing a certificate means trusting its holder with everything that it permits, and TLS libraries
+// differ in how they interpret unusual certificates.
 func (s Stored) Check(key crypto.PublicKey, host string) error {
 	if len(s) != 1 && len(s) != 2 {
 		return fmt.Errorf("it has %d certificates instead of 2", len(s))
@@ -199,8 +200,8 @@ func (s Stored) Check(key crypto.PublicKey, host string) error {
 	return nil
 }
 
-// matches reports whether c is self-signed and was made from the template t. anyKey is a key of the
-// same type as that of c, with which matches makes a certificate to compare.
+// matches reports whether c is self-signed and was made from the template t. anyKey must be of the same type as c's
+// key; it is used only to sign a certificate for comparison.
 func matches(c, t *x509.Certificate, anyKey gocrypto.Signer) bool {
 	want, err := create(t, t, c.PublicKey, anyKey)
 	return err == nil && bytes.Equal(c.RawTBSCertificate, want.RawTBSCertificate) && c.CheckSignatureFrom(c) == nil

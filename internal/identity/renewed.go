@@ -8,22 +8,23 @@ import (
 	"time"
 )
 
-// lookEvery is the interval at which the files are read, while there are connections.
+// lookEvery is the minimum interval between reads of the files. They are read only when Get is called.
 const lookEvery = time.Second
 
-// Renewed is a certificate that another program renews, such as one for browsers.
+// Renewed is a certificate whose files another program renews, such as a certificate for browsers. It is safe for
+// concurrent use.
 type Renewed struct {
-	files  [2]string // certificate and key
+	files  [2]string // files holds the paths of the certificate and its key.
 	failed func(error)
 
 	mu      sync.Mutex
 	current *tls.Certificate
 	looked  time.Time
-	busy    bool // the files are being read, which may block on the disk
+	busy    bool // busy is set while the files are being read, which may block on the disk.
 }
 
-// NewRenewed loads a certificate and its key, both in PEM. failed is called for later
-// versions that are invalid: the last valid one stays in use.
+// NewRenewed loads a certificate and its key from PEM files. If a later version of the files is invalid, failed is
+// called and the last valid version stays in use.
 func NewRenewed(certificate, key string, failed func(error)) (*Renewed, error) {
 	r := &Renewed{files: [2]string{certificate, key}, failed: failed, looked: time.Now()}
 	var err error
@@ -41,7 +42,7 @@ func (r *Renewed) read() (*tls.Certificate, error) {
 		return nil, fmt.Errorf("key of the certificate: %w", err)
 	}
 	c, err := tls.X509KeyPair(chain, key)
-	if err == nil && c.Leaf == nil { // GODEBUG can turn it off
+	if err == nil && c.Leaf == nil { // A GODEBUG setting can stop X509KeyPair from filling in Leaf.
 		c.Leaf, err = x509.ParseCertificate(c.Certificate[0])
 	}
 	if err != nil {
@@ -50,8 +51,8 @@ func (r *Renewed) read() (*tls.Certificate, error) {
 	return &c, nil
 }
 
-// Get returns the current certificate. One caller reads the files; others do not wait
-// for it.
+// Get returns the current certificate. When it is time to reread the files, one caller does so, and the others get the
+// previous certificate without waiting.
 func (r *Renewed) Get() *tls.Certificate {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,11 +13,11 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Throttle bounds concurrent TLS handshakes: each costs half a millisecond, and anyone
-// who can reach a port can request one. Half of the cores stay free for other work.
+// Throttle limits the number of concurrent TLS handshakes, so that half of the cores stay free for other work. Each
+// handshake costs half a millisecond, and anyone who can reach a port can request one.
 type Throttle struct {
 	places  chan struct{}
-	sources *sources // nil: no limit per address
+	sources *sources // sources is nil if there is no limit per address.
 }
 
 // NewThrottle returns a Throttle for one port.
@@ -25,14 +25,14 @@ func NewThrottle() Throttle {
 	return Throttle{places: make(chan struct{}, cores())}
 }
 
-// BySource also limits the rate of handshakes per source address. It must not be used
-// between replicas: an attacker who shares a replica's address could lock it out.
+// BySource returns a Throttle that also limits the rate of handshakes per source address. It must not be used between
+// replicas, because an attacker who shares a replica's address could lock that replica out.
 func (t Throttle) BySource() Throttle {
 	t.sources = &sources{of: make(map[netip.Prefix]*rate.Limiter)}
 	return t
 }
 
-// Config returns c with the limit. It may only be used for connections from Conn.
+// Config returns a copy of c that applies the limit. The copy may be used only with connections returned by Conn.
 func (t Throttle) Config(c *tls.Config) *tls.Config {
 	choose := c.GetConfigForClient
 	c = c.Clone()
@@ -45,16 +45,16 @@ func (t Throttle) Config(c *tls.Config) *tls.Config {
 	return c
 }
 
-// Conn is a connection whose handshake is limited. It holds a slot from the end of the
-// client's first message, where it may have to wait, to the start of the answer.
+// Conn is a connection whose handshake is throttled. Once the client's first message has arrived, it waits for a slot,
+// which it holds until the server starts to answer.
 type Conn struct {
 	net.Conn
 	throttle Throttle
-	holds    bool // or has held a slot
+	holds    bool // holds is set once the connection has taken a slot, and stays set after End.
 	once     sync.Once
 }
 
-// Conn wraps c.
+// Conn wraps c so that its handshake is throttled.
 func (t Throttle) Conn(c net.Conn) *Conn { return &Conn{Conn: c, throttle: t} }
 
 func (c *Conn) begin(ctx context.Context) error {
@@ -85,18 +85,17 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// sources is a rate limiter for TLS handshakes per source address, with a token bucket
-// each.
+// sources limits the rate of TLS handshakes with one token bucket for each source address.
 type sources struct {
 	mu sync.Mutex
 	of map[netip.Prefix]*rate.Limiter
 }
 
 const (
-	perCore    = 50  // handshakes per second for each core that performs them
-	atOnce     = 100 // burst
+	perCore    = 50  // perCore is a source's rate of handshakes per second, for each core that performs them.
+	atOnce     = 100 // atOnce is the size of a source's burst.
 	maxSources = 4096
-	maxWait    = 5 * time.Second // as long as a client has to speak
+	maxWait    = 5 * time.Second // maxWait equals the time that a new connection has to send its first bytes.
 )
 
 // wait waits for a token. If that would take too long, it fails at once, so that
@@ -115,14 +114,14 @@ func (s *sources) wait(ctx context.Context, from net.Addr) error {
 func sourceOf(a net.Addr) netip.Prefix {
 	at, err := netip.ParseAddrPort(a.String())
 	if err != nil {
-		return netip.Prefix{} // connections without an IP address share one bucket
+		return netip.Prefix{} // Connections without an IP address share one bucket.
 	}
 	ip := at.Addr().Unmap()
 	bits := ip.BitLen()
 	if ip.Is6() {
 		bits = 64
 	}
-	p, _ := ip.Prefix(bits) // bits is in range
+	p, _ := ip.Prefix(bits) // This cannot fail, because bits is in range.
 	return p
 }
 
@@ -131,7 +130,9 @@ func (s *sources) limiter(source netip.Prefix) *rate.Limiter {
 	defer s.mu.Unlock()
 	l := s.of[source]
 	if l == nil {
-		if len(s.of) >= maxSources { // so many hosts, each within its limit, cannot be told from real clients
+		// Start afresh when the table is full. This many hosts, each within its limit, cannot be distinguished from real
+		// clients anyway.
+		if len(s.of) >= maxSources {
 			clear(s.of)
 		}
 		l = rate.NewLimiter(rate.Limit(perCore*cores()), atOnce)

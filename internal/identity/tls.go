@@ -11,10 +11,9 @@ import (
 // of one that an operator configured for browsers.
 const ServerName = "pbft"
 
-// Config returns TLS settings that accept the other end if check accepts its key.
-// Names, dates and chains are ignored. Session tickets are disabled, because a resumed
-// session would not notice that a key was removed. Records have their full size from the
-// start: each costs a system call, and half a message is of no use to its reader.
+// Config returns TLS settings that accept the other end if check accepts its key. Names, dates and chains are ignored.
+// Session tickets are disabled, because a resumed session would not notice that a key has been removed. Dynamic record
+// sizing is disabled too: each record costs a system call, and half a message is of no use to its reader.
 func Config(check func(crypto.PublicKey) error) *tls.Config {
 	return &tls.Config{
 		MinVersion:                  tls.VersionTLS13,
@@ -36,7 +35,9 @@ func Config(check func(crypto.PublicKey) error) *tls.Config {
 func Pinned(key crypto.PublicKey) *tls.Config {
 	return Config(func(shown crypto.PublicKey) error {
 		if !shown.Equal(key) {
-			return fmt.Errorf("it has the key %s, the configuration names %s: the addresses are mixed up, its key was changed, or somebody stands between", crypto.FormatPublicKey(shown), crypto.FormatPublicKey(key))
+			return fmt.Errorf("it has the key %s, the configuration names %s: "+
+				"the addresses are mixed up, its key was changed, or somebody stands between",
+				crypto.FormatPublicKey(shown), crypto.FormatPublicKey(key))
 		}
 		return nil
 	})

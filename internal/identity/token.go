@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// TokenPrefix begins every token. It tells ours from those that are meant for a proxy.
+	// TokenPrefix begins every token. It distinguishes our tokens from those that are meant for a proxy.
 	TokenPrefix = "pbft1."
 
-	// MaxTokenLife is the longest time for which a token may be made.
+	// MaxTokenLife is the longest lifetime that a token may have.
 	MaxTokenLife = time.Hour
 
-	// tokenSkew is how far the clock of a token's maker may be ahead of the replica's.
+	// tokenSkew is how far the clock of a token's issuer may be ahead of the replica's clock.
 	tokenSkew = 5 * time.Minute
 
 	tagToken crypto.Tag = "pbft1/token\x00"
@@ -29,8 +29,8 @@ const (
 	tokenSize   = tokenSigned + ed25519.SignatureSize
 )
 
-// A Token proves a client's key to one replica for a short time, for clients that cannot show an
-// Ed25519 certificate in TLS. It names that replica's key, so a faulty replica cannot use it at others.
+// A Token proves a client's key to one replica for a short time. It is for clients that cannot present an Ed25519
+// certificate in TLS. It names the replica's key, so a faulty replica cannot replay it to the others.
 type Token struct {
 	Client  crypto.PublicKey
 	Replica crypto.PublicKey
@@ -59,7 +59,7 @@ func ParseToken(text string) (*Token, error) {
 		return nil, errors.New("the token must be in base64url, which has - and _ in place of + and /")
 	}
 	const k = ed25519.PublicKeySize
-	seconds := min(binary.BigEndian.Uint64(b[2*k:]), math.MaxInt64/2) // keeps time.Unix from overflowing
+	seconds := min(binary.BigEndian.Uint64(b[2*k:]), math.MaxInt64/2) // The cap keeps time.Unix from overflowing.
 	return &Token{Client: b[:k:k], Replica: b[k : 2*k : 2*k], Expires: time.Unix(int64(seconds), 0), raw: b}, nil
 }
 

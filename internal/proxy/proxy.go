@@ -31,13 +31,13 @@ import (
 )
 
 const (
-	// maxOrders bounds the requests in progress.
+	// maxOrders is the maximum number of groups and reads in progress.
 	maxOrders = 8192
-	// orderTimeout bounds a request. Callers give up before.
+	// orderTimeout is how long the proxy keeps trying a request. Callers give up sooner.
 	orderTimeout = 2 * time.Minute
 	// stopTimeout bounds a graceful stop.
 	stopTimeout = 5 * time.Second
-	// connectTime is how long after the start requests wait for the connections to the replicas.
+	// connectTime is the period after start-up during which requests wait for the replicas to be connected.
 	connectTime = 10 * time.Second
 	// keyInterval is the time between two checks that the cluster still accepts the proxy's key.
 	keyInterval = 5 * time.Second
@@ -45,9 +45,12 @@ const (
 
 // Options configure a proxy.
 type Options struct {
-	Client  *pbftclient.Client // with the key
-	Name    string             // the name of the key's client: client id 7 becomes NAME/7 in the cluster
-	Config  *config.Config     // of the cluster
+	// Client is the client of the cluster, which holds the proxy's key.
+	Client *pbftclient.Client
+	// Name is the name to which the key was granted. A caller's client id 7 becomes NAME/7 in the cluster.
+	Name string
+	// Config is the cluster's configuration.
+	Config  *config.Config
 	Version string
 	Logger  *slog.Logger
 
@@ -61,7 +64,8 @@ type Options struct {
 func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	d := &proxy{o: o, ctx: ctx, began: time.Now(), places: make(chan struct{}, maxOrders)}
 	var err error
-	if d.server, err = gateway.New(gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}, d); err != nil {
+	if d.server, err = gateway.New(gateway.Options{Config: alone(o.Config, ln.Addr()),
+		Logger: o.Logger, Version: o.Version}, d); err != nil {
 		return err
 	}
 	watching, stopWatching := context.WithCancel(ctx)
@@ -84,7 +88,7 @@ func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	return err
 }
 
-// alone returns the configuration of a cluster that consists of the proxy.
+// alone returns the configuration of a cluster whose only replica is the proxy.
 func alone(c *config.Config, addr net.Addr) *config.Config {
 	one := *c
 	one.ClientAuth, one.Admins = config.NoAuth, nil
@@ -112,8 +116,8 @@ type proxy struct {
 	refusal atomic.Pointer[pbftclient.RefusedError] // refusal is set while the cluster refuses the proxy's key.
 }
 
-// watchKey keeps d.refusal current until ctx ends. It asks the cluster itself, because a load balancer sends no
-// requests to a proxy that is not ready, and those would never show that the key was granted again.
+// watchKey keeps d.refusal current until ctx ends. It polls the cluster instead of relying on callers' requests: a load
+// balancer sends none to a proxy that is not ready, so the proxy would never learn that its key was granted again.
 func (d *proxy) watchKey(ctx context.Context) {
 	for {
 		err := d.checkKey(ctx)
@@ -141,8 +145,8 @@ func (d *proxy) checkKey(ctx context.Context) error {
 	return err
 }
 
-// borrow returns the session of a caller's client id in the cluster. Callers may name any number of
-// ids, so a session lasts only while it is in use. The error is a gRPC status.
+// borrow returns the cluster session for a caller's client id. Callers may use any number of ids, so a session lasts
+// only while it is in use. The error is a gRPC status.
 func (d *proxy) borrow(client string) (s *pbftclient.Session, release func(), err error) {
 	id := d.o.Name + "/" + client
 	if err := request.CheckClient(id); err != nil {
@@ -155,7 +159,7 @@ func (d *proxy) borrow(client string) (s *pbftclient.Session, release func(), er
 	return s, release, nil
 }
 
-// explain turns a refusal by the cluster into a gRPC status with its cause. Other errors are unchanged.
+// explain converts a refusal by the cluster to a gRPC status that gives the reason. It returns other errors unchanged.
 func explain(err error) error {
 	refused, ok := errors.AsType[*pbftclient.RefusedError](err)
 	if !ok {
@@ -175,7 +179,8 @@ func (d *proxy) Info() wire.ServerInfo {
 	c := d.o.Config
 	return wire.ServerInfo{
 		Replicas: 1, Cluster: c.ClusterID, ClientWindow: uint64(c.ClientWindow),
-		MaxGroup: request.MaxGroup, MaxGroupBytes: request.MaxGroupBytes, MaxOperationBytes: c.MaxOperationBytes(), Normal: true, Reads: true,
+		MaxGroup: request.MaxGroup, MaxGroupBytes: request.MaxGroupBytes,
+		MaxOperationBytes: c.MaxOperationBytes(), Normal: true, Reads: true,
 		View: d.view.Load(),
 	}
 }
@@ -196,7 +201,8 @@ func (d *proxy) connected() error {
 	return nil
 }
 
-// Accepts implements gateway.Backend. Callers do not wait for an answer that cannot come.
+// Accepts implements gateway.Backend. It fails while fewer than f+1 replicas are connected, except just after start-up,
+// so that callers do not wait for an answer that cannot come.
 func (d *proxy) Accepts() error {
 	if time.Since(d.began) < connectTime || d.o.Client.Connected() >= protocol.WeakQuorum(d.o.Client.Members()) {
 		return nil
@@ -209,8 +215,8 @@ func (d *proxy) Submit(request.GroupView, consensus.Source, func(consensus.Reaso
 	return consensus.NotSupported
 }
 
-// Forward submits each request of a group separately. It calls decided when the first one has
-// ended, with the cluster's refusal or nil.
+// Forward submits each request of a group separately. As soon as one of them has finished, it calls decided with the
+// cluster's refusal, or with nil.
 func (d *proxy) Forward(g request.GroupView, decided func(refusal error)) consensus.Reason {
 	select {
 	case d.places <- struct{}{}:
@@ -254,7 +260,7 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 		d.executed(got.N)
 		d.view.Store(got.View)
 	case errors.Is(err, pbftclient.ErrNumberReused):
-		used, _ := s.Outcome(ctx, r.Number) // under any session: only the batch is needed
+		used, _ := s.Outcome(ctx, r.Number) // The session does not matter, since only the batch number is needed.
 		result = request.Result{N: used.N, Number: r.Number, Status: request.StatusRejected}
 	case errors.Is(err, pbftclient.ErrExpired):
 		result = request.Result{Number: r.Number, Status: request.StatusExpired}
@@ -264,7 +270,7 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	case errors.Is(err, pbftclient.ErrNotSent):
 		return status.Error(codes.Unavailable, err.Error())
 	default:
-		return nil // the outcome is unknown, and the caller gets a timeout
+		return nil // The outcome is unknown, so the caller is left to time out.
 	}
 	d.server.DeliverReply(&message.Reply{View: got.View, Client: string(g.Client), Session: g.Session, Result: result})
 	if len(r.ReplyURL) > 0 && result.Status == request.StatusOK {
@@ -289,7 +295,8 @@ func (d *proxy) RelayAll(request.GroupView) {}
 // FetchReplies implements gateway.Backend. The gateway asks a proxy for outcomes through Lookup.
 func (d *proxy) FetchReplies(string, uint64, uint64) {}
 
-func (d *proxy) Lookup(ctx context.Context, client string, session, number uint64) (view, real uint64, r request.Result, err error) {
+func (d *proxy) Lookup(ctx context.Context, client string,
+	session, number uint64) (view, real uint64, r request.Result, err error) {
 	s, release, err := d.borrow(client)
 	if err != nil {
 		return 0, 0, r, err
@@ -311,7 +318,8 @@ func (d *proxy) Lookup(ctx context.Context, client string, session, number uint6
 	}, nil
 }
 
-// Configuration implements gateway.Backend. Clients of a proxy need not follow the cluster: the proxy does.
+// Configuration implements gateway.Backend. Clients of a proxy need not follow configuration changes, because the proxy
+// does that for them.
 func (d *proxy) Configuration(context.Context) (*pbftv1.GetConfigurationResponse, error) {
 	return nil, d.Unserved("the configuration")
 }
@@ -326,7 +334,8 @@ func (d *proxy) AnswerReads(_ int, ops [][]byte, answer func(i int, epoch uint64
 			continue
 		}
 		d.orders.Go(func() {
-			r, ok, _ := d.o.Client.TryRead(d.ctx, op) // if it is ordered, the caller gets the error
+			// If the read fails, the caller has it ordered instead, and sees any error then.
+			r, ok, _ := d.o.Client.TryRead(d.ctx, op)
 			answer(i, 0, r.Value, ok)
 			<-d.places
 		})
@@ -348,7 +357,7 @@ func (d *proxy) ClientInfo(ctx context.Context, client string) (low, next, last 
 	return next - min(next, uint64(d.o.Config.ClientWindow)), next, d.lastExecuted.Load(), explain(err)
 }
 
-// Unserved returns the error for something that only a replica can provide. No retry helps.
+// Unserved returns the error for something that only a replica can provide. Retrying does not help.
 func (d *proxy) Unserved(what string) error {
 	return status.Errorf(codes.Unimplemented, "this is a proxy (pbft serve), which does not serve %s: ask a replica, "+
 		"or use the pbft command; there, client 7 of this proxy is %q", what, d.o.Name+"/7")
@@ -362,7 +371,7 @@ func (d *proxy) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLo
 	out, err := d.o.Log(ctx, from, limit)
 	for _, e := range out.GetEntries() {
 		for _, r := range e.GetRequests() {
-			if id, own := strings.CutPrefix(r.GetClient(), d.o.Name+"/"); own { // restores the caller's client id
+			if id, own := strings.CutPrefix(r.GetClient(), d.o.Name+"/"); own { // Restore the caller's own client id.
 				r.Client = id
 			}
 		}
@@ -382,7 +391,7 @@ func (d *proxy) ReadBackup(context.Context, uint64, func([]byte) error) error {
 	return d.Unserved("backups")
 }
 
-// Complain implements gateway.Backend. Complaints that arrive while one is under way count as that one.
+// Complain implements gateway.Backend. Complaints that arrive while one is being passed on are merged into it.
 func (d *proxy) Complain() {
 	if d.complaining.CompareAndSwap(false, true) {
 		d.orders.Go(func() {

@@ -1,6 +1,7 @@
-// Package descriptor provides the protobuf descriptors of the API with their comments,
-// which the generated Go code lacks. Through gRPC reflection, grpcurl describe shows
-// them.
+// Package descriptor provides the API's protobuf descriptors together with their comments, which the generated Go code
+// lacks. They are served through gRPC reflection, so that "grpcurl describe" shows the comments.
+//
+// This package is an implementation detail, not a supported API.
 package descriptor
 
 import (
@@ -15,17 +16,17 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// Set is the FileDescriptorSet of proto/ with source info, without imports. `make
-// generate` writes it.
+// Set is the encoded FileDescriptorSet of proto/. It includes source info but not the imported files. It is written by
+// `make generate`.
 //
 //go:embed pbft.binpb
 var Set []byte
 
-// Resolver returns the descriptors of Set. Others, such as the well-known types and the
-// health service, come from the program's own registry.
+// Resolver returns a resolver for the descriptors in Set. All other descriptors, such as those of the well-known types
+// and the health service, come from the program's global registry.
 func Resolver() (protodesc.Resolver, error) { return resolver() }
 
-// resolver is built once, because that takes longer than the rest of a replica's start.
+// resolver builds the resolver only once, because doing so takes longer than the rest of a replica's start-up.
 var resolver = sync.OnceValues(newResolver)
 
 func newResolver() (protodesc.Resolver, error) {

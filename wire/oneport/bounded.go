@@ -5,13 +5,13 @@ import (
 	"net"
 )
 
-// maxHandshake bounds what a client may send during its handshake. TLS would accept 256 KiB of
-// certificates from anybody, parse them, and keep them for as long as the connection lasts.
+// maxHandshake is the number of bytes that a client may send during its handshake. Without this limit, crypto/tls would
+// accept 256 KiB of certificates from anybody, parse them, and keep them for as long as the connection lasts.
 const maxHandshake = 32 << 10
 
 var errLongHandshake = fmt.Errorf("the TLS handshake is longer than %d bytes", maxHandshake)
 
-// boundHandshake returns secure with a limit of maxHandshake.
+// boundHandshake wraps secure so that the handshake can read at most maxHandshake bytes.
 func boundHandshake(secure func(net.Conn) (net.Conn, error)) func(net.Conn) (net.Conn, error) {
 	return func(raw net.Conn) (net.Conn, error) {
 		b := &bounded{Conn: raw, left: maxHandshake}
@@ -21,7 +21,7 @@ func boundHandshake(secure func(net.Conn) (net.Conn, error)) func(net.Conn) (net
 	}
 }
 
-// bounded is a connection that yields a limited number of bytes until its limit is lifted.
+// bounded is a connection from which only a limited number of bytes can be read until the limit is lifted.
 type bounded struct {
 	net.Conn
 	left   int

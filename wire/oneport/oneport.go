@@ -1,6 +1,7 @@
-// Package oneport serves gRPC and HTTP/1.1 on one listener, in plaintext or with TLS.
-// It looks at the first bytes of a connection, so that gRPC can use its own transport,
-// which takes a third of the CPU time of gRPC over net/http.
+// Package oneport serves gRPC and HTTP/1.1 on one listener, in plaintext or with TLS. It classifies each connection by
+// its first bytes. This lets gRPC use its own transport, which takes a third of the CPU time of gRPC over net/http.
+//
+// This package is an implementation detail, not a supported API.
 package oneport
 
 import (
@@ -14,34 +15,37 @@ import (
 	"time"
 )
 
-// Defaults of Options.
+// These are the default values of Options.
 const (
-	DefaultTimeout   = 5 * time.Second // clients send at once
-	DefaultMax       = 1024            // a few MiB at most
-	DefaultMaxSource = 64              // enough for a proxy's burst of new connections
-	DefaultMaxOpen   = 8192            // some 20 KiB each while idle
+	DefaultTimeout   = 5 * time.Second // Clients send as soon as they have connected.
+	DefaultMax       = 1024            // This many pending connections take a few MiB at most.
+	DefaultMaxSource = 64              // This is enough for a proxy's burst of new connections.
+	DefaultMaxOpen   = 8192            // An idle connection takes about 20 KiB.
 )
 
-// Options limit the connections. The first three limits are for pending connections:
-// those that have not sent enough to be classified, and those that wait for Accept.
-// Zero values select the defaults.
+// Options configure a Mux. The first three limits apply to pending connections: those that have not yet sent enough to
+// be classified, and those that are waiting for Accept. Zero values select the defaults.
 //
-// Above a limit, a connection is closed in favour of the new one, so that idle connections
-// cannot lock others out: the one that has been idle longest, from the address with the most.
+// When a limit is reached, an existing connection is closed to make room for the new one, so that idle connections
+// cannot lock others out. The victim is the longest-idle connection of the address that has the most connections.
 type Options struct {
-	Timeout   time.Duration // until the first bytes
-	Max       int           // pending, in all
-	MaxSource int           // pending, per source: an IPv4 address or an IPv6 /64
-	MaxOpen   int           // accepted and still open
+	// Timeout is how long a new connection has to complete its handshake, if any, and send its first bytes.
+	Timeout time.Duration
+	// Max is the maximum number of pending connections.
+	Max int
+	// MaxSource is the maximum number of pending connections from one IPv4 address or IPv6 /64 network.
+	MaxSource int
+	// MaxOpen is the maximum number of accepted connections that are still open.
+	MaxOpen int
 
-	// Secure, if not nil, performs the TLS handshake on a new connection, which has a
-	// deadline and yields at most 32 KiB until then. Plaintext is refused.
+	// Secure, if not nil, performs the TLS handshake on a new connection, and plaintext is then refused. During the
+	// handshake the connection has a deadline, and at most 32 KiB can be read from it.
 	Secure func(net.Conn) (net.Conn, error)
 
-	// Owner, if not nil, returns whose a secured connection is, and how many that owner
-	// may have open. Above that number, another connection of the same owner is closed.
-	// Anonymous connections, with an empty name, are closed first in favour of others.
-	// Accepted connections have a method SetOwner(name string, most int) that changes their owner.
+	// Owner, if not nil, returns the owner of a new connection and how many connections that owner may have open. Beyond
+	// that number, another connection of the same owner is closed. Anonymous connections, whose owner has the empty name,
+	// are the first to be closed to make room for others. The owner of an accepted connection can be changed with its
+	// method SetOwner(name string, most int).
 	Owner func(net.Conn) (name string, most int)
 
 	// AcceptFailed, if not nil, is called for temporary errors of the listener, such as
@@ -49,7 +53,7 @@ type Options struct {
 	AcceptFailed func(error)
 }
 
-// Mux splits one listener in two.
+// Mux splits one listener into two: one for gRPC and one for HTTP/1.1.
 type Mux struct {
 	// GRPC and HTTP are the listeners for grpc.Server.Serve and http.Server.Serve.
 	// Closing one does not affect the other, so each server can stop gracefully.
@@ -60,11 +64,11 @@ type Mux struct {
 	grpc, http *half
 	waiting    waiting
 	open       open
-	closed     context.Context // cancelled when the Mux closes
+	closed     context.Context // closed is cancelled when the Mux closes.
 	close      func() error
 }
 
-// New splits ln, which it then owns. Serve does the work.
+// New returns a Mux that takes ownership of ln. No connections are accepted until Serve is called.
 func New(ln net.Listener, o Options) *Mux {
 	o.Timeout = cmp.Or(max(o.Timeout, 0), DefaultTimeout)
 	o.Max = cmp.Or(max(o.Max, 0), DefaultMax)
@@ -91,14 +95,14 @@ func New(ln net.Listener, o Options) *Mux {
 	return m
 }
 
-// Exponential backoff after failed attempts to accept.
+// These are the bounds of the exponential backoff after Accept has failed.
 const (
 	pauseFirst = 5 * time.Millisecond
 	pauseMost  = time.Second
 )
 
-// Serve accepts connections until Close, and then returns nil, or until the listener is
-// closed elsewhere. It returns when no connection is pending any more.
+// Serve accepts connections until the listener is closed. It returns nil if Close closed it, and the listener's error
+// otherwise. It does not return while any connection is still pending.
 func (m *Mux) Serve() error {
 	var sorters sync.WaitGroup
 	defer sorters.Wait()
@@ -136,7 +140,7 @@ func (m *Mux) Serve() error {
 // Close stops accepting and closes pending connections. Accepted ones stay open.
 func (m *Mux) Close() error { return m.close() }
 
-// sort passes raw to the listener of its protocol.
+// sort classifies raw and hands it to the listener for its protocol.
 func (m *Mux) sort(raw net.Conn, e *entry) {
 	defer m.waiting.remove(e)
 	c, to, err := m.classify(raw, e)
@@ -184,11 +188,11 @@ func (m *Mux) classify(raw net.Conn, e *entry) (*conn, *half, error) {
 	return &conn{Conn: &again{c, first}, raw: raw, source: e.source, open: &m.open}, to, nil
 }
 
-// half is the listener of one protocol.
+// half is the listener for one of the two protocols.
 type half struct {
 	mux    *Mux
 	conns  chan net.Conn
-	closed context.Context // cancelled when the half or the Mux closes
+	closed context.Context // closed is cancelled when this listener or the Mux closes.
 	cancel func()
 }
 

@@ -14,25 +14,27 @@ import (
 // the process's file descriptors.
 type open struct {
 	max   int
-	clock atomic.Uint64 // advances with each read
+	clock atomic.Uint64 // clock is a logical clock that advances with each read.
 
-	mu     sync.Mutex
-	conns  map[*conn]struct{}
-	owners map[string]int // connections per owner; "" for anonymous ones, and for all if there are no owners
+	mu    sync.Mutex
+	conns map[*conn]struct{}
+	// owners counts the connections of each owner. Anonymous connections count under "", as do all connections if
+	// Options.Owner is nil.
+	owners map[string]int
 }
 
 // conn is a classified connection. It records its last activity.
 type conn struct {
 	net.Conn
-	raw    net.Conn // below TLS, if any
+	raw    net.Conn // raw is the underlying connection, beneath any TLS.
 	source netip.Prefix
-	owner  string // empty: anonymous; guarded by open.mu once the connection is added
+	owner  string // owner is empty if anonymous. Once the connection is added, open.mu guards it.
 	open   *open
-	heard  atomic.Uint64 // clock value of the last read
+	heard  atomic.Uint64 // heard is the value of open.clock at the last read.
 }
 
-// add adds c, whose owner may have most connections. Above a limit, it closes another
-// one: among those of the owner that must give way, the one that has been idle longest.
+// add starts tracking c, whose owner may have up to most connections. If that would exceed a limit, add closes an idle
+// connection of the owner that must give way. That may be c itself.
 func (o *open) add(c *conn, most int) {
 	c.heard.Store(o.clock.Add(1))
 	o.mu.Lock()
@@ -46,7 +48,7 @@ func (o *open) addAndUnlock(c *conn, most int) {
 		silent = o.silent(c.owner)
 	case len(o.conns) < o.max:
 	case c.owner == "" && o.owners[""] == 0:
-		silent = c // the only one that an anonymous connection can replace is itself
+		silent = c // An anonymous connection may not displace one that has an owner.
 	default:
 		silent = o.silent(o.busiest())
 	}
@@ -59,12 +61,14 @@ func (o *open) addAndUnlock(c *conn, most int) {
 	}
 	o.mu.Unlock()
 	if silent != nil {
-		silent.raw.Close() // its server notices and cleans up; closing TLS would first send an alert, and could block
+		// The connection's server notices and cleans up. Closing the TLS layer instead would first send an alert, which could
+		// block.
+		silent.raw.Close()
 	}
 }
 
-// busiest returns the owner that must give way: anonymous connections, or else the
-// owner with the most.
+// busiest returns the owner that must give way: the anonymous owner if it has any connections, and otherwise the owner
+// with the most.
 func (o *open) busiest() (owner string) {
 	if o.owners[""] > 0 {
 		return ""
@@ -77,8 +81,7 @@ func (o *open) busiest() (owner string) {
 	return owner
 }
 
-// silent returns the connection of an owner that has been idle longest, among those from the
-// address that has the most.
+// silent picks the connection that owner must give up: the longest-idle one from the address where it has the most.
 func (o *open) silent(owner string) *conn {
 	c, _ := crowd.Choose(maps.Keys(o.conns), func(c *conn) crowd.Claim[netip.Prefix] {
 		if c.owner != owner {
@@ -89,8 +92,7 @@ func (o *open) silent(owner string) *conn {
 	return c
 }
 
-// SetOwner gives an accepted connection to another owner, who may have most connections. See
-// Options.Owner.
+// SetOwner transfers an accepted connection to another owner, who may have up to most connections. See Options.Owner.
 func (c *conn) SetOwner(name string, most int) {
 	o := c.open
 	o.mu.Lock()
@@ -103,7 +105,7 @@ func (c *conn) SetOwner(name string, most int) {
 	o.addAndUnlock(c, most)
 }
 
-// forget removes a connection.
+// forget stops tracking c. The caller holds o.mu.
 func (o *open) forget(c *conn) {
 	if _, ok := o.conns[c]; !ok {
 		return

@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// handshake is the first byte of TLS (RFC 8446, section 5.1). HTTP and gRPC never start
-// with it.
+// handshake is the first byte of a TLS connection (RFC 8446, section 5.1). HTTP and gRPC never start with it.
 const handshake = 0x16
 
 const tellsTLS = "this port speaks TLS"
 
-// useHTTPS answers plaintext HTTP on a TLS port.
-const useHTTPS = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n" + tellsTLS + ": use https\n"
+// useHTTPS is the response to a plaintext HTTP request on a TLS port.
+const useHTTPS = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n" +
+	tellsTLS + ": use https\n"
 
 var errPlaintext = errors.New("plaintext on a port of TLS")
 
@@ -48,7 +48,7 @@ func (m *Mux) secure(raw net.Conn, e *entry) (net.Conn, error) {
 	return nil, errPlaintext
 }
 
-// handshaking tells its entry whom the handshake waits for.
+// handshaking is a connection that records in its entry whether the handshake is waiting for the client or the server.
 type handshaking struct {
 	net.Conn
 	entry    *entry
@@ -72,8 +72,8 @@ func (c *handshaking) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// refuseHTTP2 speaks HTTP/2 (RFC 9113) up to the first call and fails that one, so that
-// a gRPC client shows the text.
+// refuseHTTP2 speaks HTTP/2 (RFC 9113) until the client's first call, and returns a frame that makes that call fail.
+// Only then does a gRPC client show the explanation to its user.
 func refuseHTTP2(raw net.Conn) (answer []byte, err error) {
 	const settings, headers, goAway = 4, 1, 7
 	if _, err := raw.Write([]byte{0, 0, 0, settings, 0, 0, 0, 0, 0}); err != nil {
@@ -92,14 +92,14 @@ func refuseHTTP2(raw net.Conn) (answer []byte, err error) {
 		}
 	}
 	const allStreams, inadequateSecurity = "\x7f\xff\xff\xff", "\x00\x00\x00\x0c"
-	return append([]byte{0, 0, 8 + byte(len(tellsTLS)), goAway, 0, 0, 0, 0, 0}, allStreams+inadequateSecurity+tellsTLS...), nil
+	return append([]byte{0, 0, 8 + byte(len(tellsTLS)), goAway, 0, 0, 0, 0, 0},
+		allStreams+inadequateSecurity+tellsTLS...), nil
 }
 
-// maxPlaintext is how much of a plaintext request is read before the connection is
-// closed.
+// maxPlaintext is the number of bytes of a plaintext request that are drained before the connection is closed.
 const maxPlaintext = 1 << 20
 
-// PeerCertificates returns the certificates of the other end.
+// PeerCertificates returns the certificates that the client presented, or nil if the connection does not use TLS.
 func (c *conn) PeerCertificates() []*x509.Certificate {
 	if secure, ok := c.Conn.(*again).Conn.(*tls.Conn); ok {
 		return secure.ConnectionState().PeerCertificates
@@ -107,7 +107,7 @@ func (c *conn) PeerCertificates() []*x509.Certificate {
 	return nil
 }
 
-// again replays the bytes that were read to classify a connection.
+// again is a connection that first replays the bytes that were read in order to classify it.
 type again struct {
 	net.Conn
 	first []byte

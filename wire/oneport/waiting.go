@@ -22,19 +22,22 @@ type waiting struct {
 }
 
 type entry struct {
-	conn    net.Conn
-	source  netip.Prefix
-	settled bool        // classified, waits only for Accept
-	served  atomic.Bool // its handshake waits for this side, or was answered
+	conn   net.Conn
+	source netip.Prefix
+	// settled is set once the connection has been classified and is only waiting for Accept.
+	settled bool
+	// served is set while the handshake is waiting for the server, and stays set once the server has answered.
+	served atomic.Bool
 
-	answered atomic.Pointer[time.Time] // when this side first answered its handshake, or nil
+	// answered is when the server first answered the handshake, or nil if it has not yet.
+	answered atomic.Pointer[time.Time]
 }
 
-// stallTime is how long an answered handshake is safe from other connections of its source. After
-// that, its client is probably holding the place on purpose.
+// stallTime is how long an answered handshake is protected from being displaced by other connections from its source.
+// After that, its client is probably holding on to the slot on purpose.
 const stallTime = time.Second
 
-// stalled reports whether the connection waits for a client that should have sent more by now.
+// stalled reports whether the connection is waiting for a client that should have sent more by now.
 func (e *entry) stalled() bool {
 	at := e.answered.Load()
 	return !e.served.Load() || at != nil && time.Since(*at) > stallTime
@@ -44,8 +47,8 @@ func newWaiting(most, mostSource int) waiting {
 	return waiting{max: most, maxSource: mostSource, sources: make(map[netip.Prefix]int)}
 }
 
-// add adds c. Above a limit, it closes the oldest unclassified connection of the
-// busiest source. It returns nil if there is none, or after close.
+// add starts tracking c. If that would exceed a limit, it closes the oldest unclassified connection of the busiest
+// source. It returns nil if no connection can be closed, or if close has been called.
 func (w *waiting) add(c net.Conn) *entry {
 	e := &entry{conn: c, source: crowd.Source(c.RemoteAddr())}
 	w.mu.Lock()
@@ -58,9 +61,9 @@ func (w *waiting) add(c net.Conn) *entry {
 	return e
 }
 
-// makeRoom reports whether source may have one more connection, after closing another
-// one if necessary. A source does not displace its own handshakes: when they wait for their turn,
-// each would be closed before it comes, and none of its clients would ever connect.
+// makeRoom reports whether source may have one more connection, closing another one if necessary. A source at its limit
+// displaces only those of its connections that have stalled. Otherwise handshakes that are queued for their turn would
+// each be closed before it came, and none of the source's clients would ever connect.
 func (w *waiting) makeRoom(source netip.Prefix) bool {
 	sourceFull := w.sources[source] >= w.maxSource
 	if !sourceFull && len(w.order) < w.max {
@@ -83,8 +86,8 @@ func (w *waiting) makeRoom(source netip.Prefix) bool {
 	return true
 }
 
-// settle marks e as classified, so that it is no longer closed in favour of others. It
-// returns false if it was closed already.
+// settle marks e as classified, so that it is no longer closed to make room for others. It returns false if that has
+// already happened.
 func (w *waiting) settle(e *entry) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
