@@ -76,6 +76,10 @@ type Resolution struct {
 
 	// Unchanging lists the replicas that run a release which cannot change its members.
 	Unchanging []int
+
+	// Refused reports whether at least f+1 voters have refused the client's key. If they are no quorum, the
+	// error is not ErrDenied, because they may just not have executed its grant yet.
+	Refused bool
 }
 
 // Resolve finds the current epoch, starting from c. It always returns a Resolution. The error is
@@ -90,6 +94,9 @@ func (r Resolver) Resolve(ctx context.Context, c *Cluster) (Resolution, error) {
 		_ = l.Close() // nothing is left to send
 	}
 	found := Resolution{Cluster: s.cluster}
+	if errors.Is(err, ErrUnconfirmed) || errors.Is(err, ErrDenied) {
+		found.Refused = s.cluster.Voters().Vouch(s.where((*report).denied))
+	}
 	for _, src := range s.current {
 		found.Responses = append(found.Responses, src.last.response)
 		if src.last.unchanging() {

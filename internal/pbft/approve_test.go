@@ -29,5 +29,9 @@ func TestAdministratorsAreToldWhatACommandDidNotDo(t *testing.T) {
 		b.wants(t, exitOK, "begins", "approve", change)
 		b.wants(t, exitApplication, "since (change max_clients from 10000 to 20000)", "approve", rival)
 		c.wants(t, exitOK, "updated", "approve", change, "--write")
+
+		r.StopReplica(2)
+		r.StopReplica(3)
+		r.newActor(t, "stranger").wants(t, exitRefused, "the cluster refuses this key", "approve", change)
 	})
 }

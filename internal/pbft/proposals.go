@@ -3,7 +3,6 @@ package pbft
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -99,7 +98,7 @@ func (c *cluster) agenda(ctx context.Context, enacted bool) (a *agenda, err erro
 	if err == nil {
 		err = c.needQuorum()
 	}
-	if errors.Is(err, membership.ErrDenied) {
+	if err != nil && c.found.Refused {
 		return nil, coded{err, exitRefused}
 	}
 	if err != nil {

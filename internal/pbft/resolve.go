@@ -99,6 +99,9 @@ func (c *cluster) needQuorum() error {
 	if errors.Is(err, membership.ErrDenied) {
 		return err
 	}
+	if c.found.Refused {
+		return fmt.Errorf("%w\nthe cluster refuses this key; if it was granted just now, try again", err)
+	}
 	return fmt.Errorf("%w\nstart more replicas; if all of them have moved since the configuration file was written, get a current file", err)
 }
 
