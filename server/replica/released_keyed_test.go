@@ -30,44 +30,62 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// keyedReceipts names the receipts in keyed.tgz, with the results that the release gave.
-var keyedReceipts = []struct{ name, result string }{
-	{"add-replica", "epoch 1 begins after batch 20"},
-	{"remove-replica", "epoch 3 begins after batch 60"},
-	{"grant", "granted"},
-	{"put-colour", "OK"},
-	{"refused-revoke", `ERROR nothing is granted to "nobody"`},
-	{"refused-client-window", "ERROR client_window is 1024 and cannot change, since the state depends on it"},
-	{"refused-interval", `ERROR agreed values: ckpt_interval: is "0", allowed is a whole number from 1 to 4096`},
-	{"refused-put", "ERROR put needs a value: put K V"},
+// A keyedSample is an archive with the files of a cluster with keys. testdata/released/README.md
+// describes each one.
+type keyedSample struct {
+	archive    string
+	checkpoint uint64 // checkpoint is the stable checkpoint, which follows all requests with receipts.
+	receipts   []sampleReceipt
 }
 
-const (
-	// keyedCheckpoint is the stable checkpoint in keyed.tgz. It follows all requests with receipts.
-	keyedCheckpoint = 68
+// A sampleReceipt names a receipt in an archive, and the result that it proves.
+type sampleReceipt struct{ name, result string }
 
-	// The replica that was added began with the state after batch 20.
-	newcomer, newcomerJoinedAfter = 4, 20
-)
+// In each sample, the replica with index newcomer was added later. It began with the state after
+// batch newcomerJoinedAfter, or after a later one that precedes all receipts.
+const newcomer, newcomerJoinedAfter = 4, 20
 
-// TestAReleasedClusterWithKeysGoesOn starts the cluster that testdata/released/README.md
-// describes. Its replicas replay a grant and several refusals, and must arrive at the state
-// that the release certified.
+// keyedCheckpoint is the stable checkpoint in keyed.tgz.
+const keyedCheckpoint = 68
+
+// The replicas replay a grant and several refusals, and must arrive at the state that the release
+// certified.
 func TestAReleasedClusterWithKeysGoesOn(t *testing.T) {
 	t.Parallel()
-	testport.Simulate(t, testKeyedCluster)
+	sample := keyedSample{archive: "keyed.tgz", checkpoint: keyedCheckpoint, receipts: []sampleReceipt{
+		{"add-replica", "epoch 1 begins after batch 20"},
+		{"remove-replica", "epoch 3 begins after batch 60"},
+		{"grant", "granted"},
+		{"put-colour", "OK"},
+		{"refused-revoke", `ERROR nothing is granted to "nobody"`},
+		{"refused-client-window", "ERROR client_window is 1024 and cannot change, since the state depends on it"},
+		{"refused-interval", `ERROR agreed values: ckpt_interval: is "0", allowed is a whole number from 1 to 4096`},
+		{"refused-put", "ERROR put needs a value: put K V"},
+	}}
+	testport.Simulate(t, func(t *testing.T) { testKeyedCluster(t, sample) })
 }
 
-func testKeyedCluster(t *testing.T) {
-	c := unpackKeyedCluster(t)
-	c.verifyBackup()
+// The replicas replay proposals, approvals and a withdrawal under version 1 of the rules. One of
+// them was stopped in order, and starts from its record of effects instead.
+func TestAClusterOfRulesVersion1GoesOn(t *testing.T) {
+	t.Parallel()
+	sample := keyedSample{archive: "version1.tgz", checkpoint: 92, receipts: []sampleReceipt{
+		{"put-colour", "OK"},
+		{"refused-put", "ERROR put needs a value: put K V"},
+	}}
+	testport.Simulate(t, func(t *testing.T) { testKeyedCluster(t, sample) })
+}
+
+func testKeyedCluster(t *testing.T, sample keyedSample) {
+	c := unpackKeyedCluster(t, sample.archive)
+	c.verifyBackup(sample.checkpoint)
 	var receipts []*pbftv1.Receipt
-	for _, r := range keyedReceipts {
+	for _, r := range sample.receipts {
 		receipts = append(receipts, c.verifyReceipt(r.name, r.result))
 	}
 
 	c.start()
-	c.awaitCheckpoint(keyedCheckpoint)
+	c.awaitCheckpoint(sample.checkpoint)
 	c.checkAnswers(receipts)
 	c.submit(4, "cas colour green blue", "OK")
 
@@ -75,11 +93,12 @@ func testKeyedCluster(t *testing.T) {
 	c.start()
 	c.submit(5, "get colour", "blue")
 	c.submit(6, "get city", "Basel")
-	c.awaitCheckpoint(keyedCheckpoint + uint64(c.current.CheckpointInterval))
+	c.submit(7, "put city Bern", "OK")
+	c.awaitCheckpoint(sample.checkpoint + uint64(c.current.CheckpointInterval))
 	c.checkAnswers(receipts)
 }
 
-// keyedCluster is the cluster in keyed.tgz. The test speaks plain gRPC to it, because
+// keyedCluster is the cluster in a keyedSample. The test speaks plain gRPC to it, because
 // pbftclient would follow the addresses in the replicated settings.
 type keyedCluster struct {
 	t            *testing.T
@@ -91,8 +110,8 @@ type keyedCluster struct {
 	stop func() // stops the replicas that start has started
 }
 
-func unpackKeyedCluster(t *testing.T) *keyedCluster {
-	data := unpack(t, filepath.Join("testdata", "released", "keyed.tgz"))
+func unpackKeyedCluster(t *testing.T, archive string) *keyedCluster {
+	data := unpack(t, filepath.Join("testdata", "released", archive))
 	c := &keyedCluster{t: t, dir: filepath.Dir(data), members: []int{1, 2, 3, 4}}
 	c.current = c.load("current.yaml")
 	for range c.current.Nodes {
@@ -224,7 +243,7 @@ func (c *keyedCluster) checkAnswers(receipts []*pbftv1.Receipt) {
 	}
 }
 
-// submit orders an operation as alice, whose grant is in the replayed part of the log.
+// submit orders an operation of alice, whose grant is in the replayed part of the log.
 func (c *keyedCluster) submit(number uint64, op, want string) {
 	c.t.Helper()
 	id := c.current.ClusterID
@@ -243,8 +262,8 @@ func (c *keyedCluster) submit(number uint64, op, want string) {
 	})
 }
 
-// verifyBackup reads the backup to its end, which verifies it against the replicas' signatures.
-func (c *keyedCluster) verifyBackup() {
+// verifyBackup reads the backup to its end, which proves it by the replicas' signatures.
+func (c *keyedCluster) verifyBackup(checkpoint uint64) {
 	f, err := os.Open(filepath.Join(c.dir, "backup.pbft"))
 	c.must(err)
 	defer func() { _ = f.Close() }()
@@ -252,8 +271,8 @@ func (c *keyedCluster) verifyBackup() {
 	for err == nil {
 		_, err = r.Next()
 	}
-	if !errors.Is(err, io.EOF) || r.Header.State.N != keyedCheckpoint {
-		c.t.Fatalf("the backup is not the state after batch %d: %v", keyedCheckpoint, err)
+	if !errors.Is(err, io.EOF) || r.Header.State.N != checkpoint {
+		c.t.Fatalf("the backup is not the state after batch %d: %v", checkpoint, err)
 	}
 }
 

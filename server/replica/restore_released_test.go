@@ -14,7 +14,7 @@ import (
 // TestAReleasedBackupIsRestored restores a backup in format 1, of a cluster with a removed replica.
 func TestAReleasedBackupIsRestored(t *testing.T) {
 	t.Parallel()
-	c := unpackKeyedCluster(t)
+	c := unpackKeyedCluster(t, "keyed.tgz")
 	f, err := os.Open(filepath.Join(c.dir, "backup.pbft"))
 	c.must(err)
 	defer func() { _ = f.Close() }()
