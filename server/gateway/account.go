@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// An account is what one client holds on all its connections together. Most limits let a client
-// have as much as it leaves free, so that it cannot take everything by opening more streams.
+// An account tracks the resources that one client holds across all of its connections, so that it cannot get around a
+// limit by opening more streams. Most limits let a client use only as much as it leaves free for others.
 type account struct {
 	calls   atomic.Int64 // calls counts open gRPC calls.
 	handles atomic.Int64 // handles counts the sessions on its streams.
@@ -14,7 +14,7 @@ type account struct {
 	replies atomic.Int64 // replies is the size of the replies that are queued for it, in bytes.
 }
 
-// accounts holds an account for each name that has called. The grants bound their number.
+// accounts holds an account for each client name that has made a call. Their number is bounded by the grants.
 type accounts struct{ byName sync.Map }
 
 // of returns the account of a caller. Callers without a name cannot be told apart, so each of

@@ -14,7 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// api has the methods of all services.
+// api implements the methods of all services except the handover service.
 type api struct {
 	pbftv1.UnimplementedCompatServiceServer
 	pbftv1.UnimplementedClientServiceServer
@@ -26,14 +26,15 @@ type api struct {
 	pbftv1.UnimplementedReceiptServiceServer
 	pbftv1.UnimplementedReadServiceServer
 	*Server
-	json bool // for JSON callers
+	json bool // json is set on the instance that serves JSON callers.
 }
 
-// Submit orders one request and waits until f+1 replicas agree on its outcome. After
-// INVALID_ARGUMENT, PERMISSION_DENIED (reply host), RESOURCE_EXHAUSTED and UNAVAILABLE
-// (both with RetryInfo) and ALREADY_EXISTS (number used by another request), the
-// request was not executed. After OUT_OF_RANGE (number closed) it may have been
-// executed; after DEADLINE_EXCEEDED (outcome unknown) it may also be executed later.
+// Submit orders one request and waits until f+1 replicas agree on its outcome. The code of an error says what became of
+// the request:
+//   - It was not executed after INVALID_ARGUMENT, PERMISSION_DENIED (the reply host is not allowed), ALREADY_EXISTS
+//     (another request used the number), RESOURCE_EXHAUSTED or UNAVAILABLE. The last two carry RetryInfo.
+//   - It may have been executed after OUT_OF_RANGE (the number is closed).
+//   - It may have been executed, or may still be, after DEADLINE_EXCEEDED (the outcome is unknown).
 func (a api) Submit(ctx context.Context, in *pbftv1.SubmitRequest) (*pbftv1.SubmitResponse, error) {
 	o, err := a.newOrder(ctx, in, fieldNames{"number", "op", "reply_url", "client_time"})
 	if err != nil {
@@ -66,7 +67,8 @@ func outcomeOf(r *request.Result) ([]byte, *pbftv1.Tombstone) {
 }
 
 // GetClientInfo returns a client's window as this replica sees it.
-func (a api) GetClientInfo(ctx context.Context, in *pbftv1.GetClientInfoRequest) (*pbftv1.GetClientInfoResponse, error) {
+func (a api) GetClientInfo(ctx context.Context,
+	in *pbftv1.GetClientInfoRequest) (*pbftv1.GetClientInfoResponse, error) {
 	if err := a.maySee(ctx, in.GetClient()); err != nil {
 		return nil, err
 	}
@@ -110,9 +112,10 @@ type prover interface {
 	Proofs(after uint64) (proofs [][]byte, more bool)
 }
 
-// GetConfiguration returns the configuration of the present epoch, the next one, and the proofs
-// that the caller asks for.
-func (a api) GetConfiguration(ctx context.Context, in *pbftv1.GetConfigurationRequest) (*pbftv1.GetConfigurationResponse, error) {
+// GetConfiguration returns the configurations of the current epoch and the next one, and any proofs that the caller
+// asks for.
+func (a api) GetConfiguration(ctx context.Context,
+	in *pbftv1.GetConfigurationRequest) (*pbftv1.GetConfigurationResponse, error) {
 	if err := a.mayFollow(ctx); err != nil {
 		return nil, err
 	}
@@ -123,15 +126,17 @@ func (a api) GetConfiguration(ctx context.Context, in *pbftv1.GetConfigurationRe
 	return out, err
 }
 
-// Limits of the admin service. The proto file documents them.
+// These are the limits of the admin service. The proto file documents them.
 const (
 	defaultLogLimit = 16
 	maxLogLimit     = 256
-	maxLogBytes     = 3 << 20 // of a response: gRPC clients accept 4 MiB by default
-	defaultDump     = 1 << 20
-	maxDump         = 4 << 20
-	maxGrants       = 1000
-	maxDumpBytes    = maxDump - 1<<10 // of the entries, so that the whole response fits into maxDump
+	// maxLogBytes bounds a ListLog response, because gRPC clients accept only 4 MiB by default.
+	maxLogBytes = 3 << 20
+	defaultDump = 1 << 20
+	maxDump     = 4 << 20
+	maxGrants   = 1000
+	// maxDumpBytes bounds the entries of a dump, so that the whole response fits into maxDump bytes.
+	maxDumpBytes = maxDump - 1<<10
 )
 
 // GetStatus returns the replica's status.
@@ -154,7 +159,7 @@ func (a api) ListLog(ctx context.Context, in *pbftv1.ListLogRequest) (*pbftv1.Li
 	if err != nil {
 		return nil, err
 	}
-	// Cut the response at maxLogBytes: the caller continues after its last entry.
+	// Truncate the response at maxLogBytes. The caller continues after the last entry that it gets.
 	size := 0
 	for i, e := range out.GetEntries() {
 		if size += proto.Size(e); size > maxLogBytes && i > 0 {
@@ -200,8 +205,8 @@ func (a api) ListGrants(ctx context.Context, in *pbftv1.ListGrantsRequest) (*pbf
 	return a.withManagers(ctx, out)
 }
 
-// mayList returns the limit of a list, which is v, or usual if v is 0. It returns an error
-// unless the caller may read.
+// mayList checks that the caller has the right to read, and returns the limit to apply to a list. That is v, which must
+// not exceed most, or usual if v is 0.
 func (a api) mayList(ctx context.Context, field string, v uint32, usual, most int) (int, error) {
 	if err := a.mayRead(ctx); err != nil {
 		return 0, err
@@ -226,10 +231,13 @@ func answer[T any](ctx context.Context, ask func(context.Context) (*T, error)) (
 	return out, nil
 }
 
-// Order orders one request. Its errors and their HTTP status: INVALID_ARGUMENT 400,
-// PERMISSION_DENIED 403 (reply host), ALREADY_EXISTS 409 (number used by another
-// request), OUT_OF_RANGE 410 (number closed), RESOURCE_EXHAUSTED 429 and UNAVAILABLE
-// 503 (both with Retry-After), DEADLINE_EXCEEDED 504 (outcome unknown).
+// Order orders one request. Its errors map to HTTP statuses as follows:
+//   - INVALID_ARGUMENT is 400.
+//   - PERMISSION_DENIED (the reply host is not allowed) is 403.
+//   - ALREADY_EXISTS (another request used the number) is 409.
+//   - OUT_OF_RANGE (the number is closed) is 410.
+//   - RESOURCE_EXHAUSTED is 429 and UNAVAILABLE is 503, both with Retry-After.
+//   - DEADLINE_EXCEEDED (the outcome is unknown) is 504.
 func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderResponse, error) {
 	o, err := a.order(ctx, in)
 	if err != nil {
@@ -246,7 +254,7 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 		Id: in.GetId(), Status: got.result.Status.String(),
 		Seq: proto.Uint64(got.result.N), View: proto.Uint64(a.backend.Info().View),
 	}
-	if !got.result.Tombstone { // otherwise the result is no longer kept
+	if !got.result.Tombstone { // A tombstone means that the result is no longer kept.
 		var other []byte
 		if out.Result, other = textOrBytes(got.result.Value); other != nil {
 			out.ResultBase64 = proto.String(base64.StdEncoding.EncodeToString(other))
@@ -294,8 +302,9 @@ func (a api) order(ctx context.Context, in *pbftv1.OrderRequest) (*order, error)
 	}, fieldNames{"id[1]", "data", "client_url", "timestamp"})
 }
 
-// RequestViewChange counts a complaint about the primary.
-func (a api) RequestViewChange(ctx context.Context, in *pbftv1.RequestViewChangeRequest) (*pbftv1.RequestViewChangeResponse, error) {
+// RequestViewChange passes a client's complaint about the primary on to the core.
+func (a api) RequestViewChange(ctx context.Context,
+	in *pbftv1.RequestViewChangeRequest) (*pbftv1.RequestViewChangeResponse, error) {
 	const action = "view change"
 	if in.GetAction() != action {
 		return nil, invalid("action", "is %q, allowed is %q", in.GetAction(), action)

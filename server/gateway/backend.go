@@ -19,13 +19,12 @@ import (
 // Backend is what the gateway needs from its replica. All methods are safe for
 // concurrent use.
 type Backend interface {
-	// Info returns the replica's position and limits. It is cheap.
+	// Info returns the replica's view, epoch and limits. It is cheap.
 	Info() wire.ServerInfo
 	// Ready returns nil while the replica orders requests, and the reason otherwise.
 	Ready() error
-	// Accepts returns nil while calls may wait here for their outcome. Unlike Ready, it
-	// stays nil during a short view change and during faults that the other replicas
-	// tolerate.
+	// Accepts returns nil if it is worthwhile for calls to wait for their outcome at this replica. Unlike Ready, it keeps
+	// returning nil during a short view change and during faults that the other replicas tolerate.
 	Accepts() error
 
 	// Submit queues a group whose encoding ParseGroup has checked. If it returns OK,
@@ -33,7 +32,7 @@ type Backend interface {
 	// loop and must not block. If the inbox is full, Submit returns another reason and
 	// admitted is not called.
 	Submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason
-	// RelayAll sends a group to every replica, and each starts its timer for it.
+	// RelayAll sends a group to every replica, so that each one starts its timer for the group.
 	RelayAll(g request.GroupView)
 	// FetchReplies asks every replica, including this one, for the outcome of a
 	// request. Session 0 means any session. Replies arrive through Server.DeliverReply.
@@ -41,18 +40,21 @@ type Backend interface {
 
 	// Lookup returns this replica's own answer to FetchReplies. realSession is the
 	// session under which the request was executed.
-	Lookup(ctx context.Context, client string, session, number uint64) (view, realSession uint64, r request.Result, err error)
-	// AnswerReads calls answer once for each of ops, which change nothing, with this replica's own result in an
-	// epoch. ok is false if it has to be ordered. asker is the replica whose clients wait. AnswerReads keeps ops,
-	// and does not wait; answer must neither wait nor keep the result.
+	Lookup(ctx context.Context, client string,
+		session, number uint64) (view, realSession uint64, r request.Result, err error)
+	// AnswerReads evaluates read-only operations without ordering them. It calls answer once for each of ops, with this
+	// replica's own result and its epoch, or with ok false if the operation must be ordered instead. asker is the replica
+	// whose clients are waiting. AnswerReads retains ops and does not block. answer must neither block nor retain the
+	// result.
 	AnswerReads(asker int, ops [][]byte, answer func(i int, epoch uint64, result []byte, ok bool))
 	// ClientInfo returns the lowest open number of a client, its highest executed
 	// number plus one, and the last executed sequence number.
 	ClientInfo(ctx context.Context, client string) (low, next, lastExecuted uint64, err error)
-	// Receipt returns the receipt of a request with this replica's signature, nil unless it was executed.
+	// Receipt returns the receipt for a request, signed by this replica. The receipt is nil unless the request was
+	// executed.
 	Receipt(ctx context.Context, client string, number uint64) (*pbftv1.Receipt, request.Result, error)
 
-	// Configuration returns the configuration of the present epoch, and the next one.
+	// Configuration returns the configurations of the current epoch and the next one.
 	Configuration(ctx context.Context) (*pbftv1.GetConfigurationResponse, error)
 
 	// Status, Log and Dump answer the admin service.
@@ -60,10 +62,10 @@ type Backend interface {
 	Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error)
 	Dump(ctx context.Context, from uint64, limitBytes int) (*pbftv1.DumpResponse, error)
 
-	// PrepareBackup asks for the checkpoint at n, or the next one, and says how far the replica is.
+	// PrepareBackup requests a checkpoint at sequence number n, or the next one, and reports the replica's progress.
 	PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBackupResponse, error)
-	// ReadBackup passes the backup of a stable checkpoint at n or above to send, part by part.
-	// A part is valid until send returns.
+	// ReadBackup passes the backup of a stable checkpoint at or above n to send, one part at a time. A part is valid only
+	// until send returns.
 	ReadBackup(ctx context.Context, n uint64, send func(part []byte) error) error
 
 	// Complain reports to the core that a client asks for a view change.
@@ -73,25 +75,24 @@ type Backend interface {
 // Options configure a Server.
 type Options struct {
 	Config  *config.Config
-	Index   int          // of this replica
-	Logger  *slog.Logger // nil: discarded
-	Version string       // of the program, reported by /healthz
+	Index   int          // Index is the index of this replica.
+	Logger  *slog.Logger // Logger may be nil, which discards the log.
+	Version string       // Version is the program's version, which /healthz reports.
 
-	// Key is this replica's key. If it is nil, the port serves plaintext. Otherwise it
-	// serves TLS. The given certificate, if any, is for browsers, and for
-	// clients that call the replica by another name than its host.
+	// Key is this replica's key. The port serves TLS if it is set, and plaintext if it is nil. Certificate and
+	// CertificateKey optionally name the PEM files of another certificate, for browsers and for clients that dial the
+	// replica under a name other than its host.
 	Key                         ed25519.PrivateKey
 	Certificate, CertificateKey string
 
-	// Auth holds the access rights of clients; nil if clients have no keys.
+	// Auth holds the access rights of clients. It is nil if clients have no keys.
 	Auth *auth.Auth
 
-	// Send queues a message for Receive of another replica's gateway, and reports whether there is a link for it.
-	// It does not block. nil: there are no other replicas to ask.
+	// Send queues a message for the Receive or ReceiveReads method of another replica's gateway, and reports whether there
+	// is a link to that replica. It must not block. It is nil if there are no other replicas to ask.
 	Send func(to int, m message.Message) bool
 
-	// Together is the number of replicas in this process, which share its file
-	// descriptors; 0 means one.
+	// Together is the number of replicas in this process, which share its file descriptors. Zero means one.
 	Together int
 
 	// Metrics are the replica's own metrics for /metrics, or nil. They must be safe for

@@ -9,14 +9,15 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// backupFormats is implemented by a Backend that can write more than the first format of a backup.
+// backupFormats is implemented by a Backend that can write backups in formats newer than the first.
 type backupFormats interface {
-	// ReadBackupAs is like ReadBackup, for a caller that reads the formats up to the given one.
+	// ReadBackupAs is like ReadBackup, for a caller that understands all formats up to the given one.
 	ReadBackupAs(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error
 }
 
-// PrepareBackup asks for a checkpoint with everything that clients were answered so far.
-func (a api) PrepareBackup(ctx context.Context, in *pbftv1.PrepareBackupRequest) (*pbftv1.PrepareBackupResponse, error) {
+// PrepareBackup requests a checkpoint that includes every request that has been answered so far.
+func (a api) PrepareBackup(ctx context.Context,
+	in *pbftv1.PrepareBackupRequest) (*pbftv1.PrepareBackupResponse, error) {
 	if err := a.mayRead(ctx); err != nil {
 		return nil, err
 	}
@@ -25,8 +26,8 @@ func (a api) PrepareBackup(ctx context.Context, in *pbftv1.PrepareBackupRequest)
 	})
 }
 
-// ReadBackup sends the state of a stable checkpoint. Flow control holds it back: the replica reads
-// the next part of the state when the client has taken the last one.
+// ReadBackup streams the state of a stable checkpoint. Flow control sets the pace: the replica reads the next part of
+// the state only as the client consumes the earlier ones.
 func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error {
 	if err := a.mayRead(out.Context()); err != nil {
 		return err

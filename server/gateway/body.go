@@ -9,14 +9,16 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// readBody reads a body of at most limit bytes and adds it to l, or responds with an error.
+// readBody reads a body of at most limit bytes, decompresses it if necessary, and counts it in l. On failure it
+// responds with an error and returns false.
 func readBody(w http.ResponseWriter, r *http.Request, l *load, limit int) ([]byte, bool) {
 	encoding := strings.ToLower(r.Header.Get("Content-Encoding"))
 	packed := encoding == "gzip" || encoding == "x-gzip"
 	if !packed && encoding != "" && encoding != "identity" {
 		w.Header().Set("Accept-Encoding", "gzip")
 		refuse(w, http.StatusUnsupportedMediaType,
-			status.Newf(codes.InvalidArgument, "Content-Encoding is %q, allowed are gzip and none", clip(encoding, maxErrorText)))
+			status.Newf(codes.InvalidArgument, "Content-Encoding is %q, allowed are gzip and none",
+				clip(encoding, maxErrorText)))
 		return nil, false
 	}
 	data, err := []byte(nil), errTooLarge
@@ -43,7 +45,7 @@ func readBody(w http.ResponseWriter, r *http.Request, l *load, limit int) ([]byt
 	return nil, false
 }
 
-// maxKept bounds the receive buffers that session streams reuse. Above it, they are not reused.
+// maxKept bounds the total size of the receive buffers that session streams keep for reuse, in bytes.
 const maxKept = 256 << 20
 
 // keep returns b if the stream may reuse it for its next message, or nil.

@@ -16,8 +16,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Where clients have keys, a connection proves a key by its TLS certificate, or a call by a token. That
-// key decides what the caller may read. Requests carry signatures of their own.
+// If clients have keys, a caller proves its key either for a whole connection, with a TLS certificate, or for one call,
+// with a token. That key determines what the caller may read. Submitted requests carry their own signatures.
 
 // keyShown returns the key that the other end of a connection has proven, or nil.
 func keyShown(c net.Conn) crypto.PublicKey {
@@ -27,7 +27,7 @@ func keyShown(c net.Conn) crypto.PublicKey {
 	}
 	key, err := identity.KeyOf(shown.PeerCertificates())
 	if err != nil {
-		return nil // it has the rights of an anonymous client
+		return nil // The caller is treated as anonymous.
 	}
 	return key
 }
@@ -64,10 +64,10 @@ func callerOf(ctx context.Context) crypto.PublicKey {
 	return nil
 }
 
-// anyRight is satisfied by each of the rights.
+// anyRight, when passed to may, accepts a caller that has any right at all.
 const anyRight = request.RightSubmit | request.RightRead | request.RightAdmin
 
-// A principal is who makes a call, and what it may do at this moment.
+// A principal identifies a caller and its rights at one moment.
 type principal struct {
 	key      crypto.PublicKey // key is nil if the caller has proven none.
 	name     string           // name is empty for strangers, and for everyone if clients have no keys.
@@ -75,21 +75,23 @@ type principal struct {
 	operator bool // operator reports whether key is this replica's own.
 }
 
-// stranger reports whether the caller has no key, or one that means nothing here.
+// stranger reports whether the caller has no key, or a key that has no rights here and is not the replica's own.
 func (c principal) stranger() bool { return c.rights == 0 && !c.operator }
 
-// caller returns who makes a call. Rights change, so the result must not be kept.
+// caller returns the principal that is making a call. Rights change, so the result must not be cached.
 func (s *Server) caller(ctx context.Context) principal { return s.holderOf(callerOf(ctx)) }
 
-// holderOf returns the caller that has proven key, which may be nil.
+// holderOf returns the principal for a proven key, which may be nil.
 func (s *Server) holderOf(key crypto.PublicKey) principal {
 	if s.auth == nil {
 		return principal{rights: anyRight}
 	}
 	c := principal{key: key, operator: s.isOwnKey(key)}
 	c.name, c.rights = s.auth.Rights(key)
-	if c.name == "" && c.rights != 0 { // The key is an administrator's, from the configuration.
-		c.name = request.AdminID(request.Key(key)) // Its limits are its own, so it cannot crowd out the others.
+	// A key with rights but no name is an administrator's, from the configuration. Each administrator gets a name,
+	// and so separate limits, so that one cannot crowd out the others.
+	if c.name == "" && c.rights != 0 {
+		c.name = request.AdminID(request.Key(key))
 	}
 	return c
 }
@@ -97,9 +99,9 @@ func (s *Server) holderOf(key crypto.PublicKey) principal {
 // mayRead returns nil if the caller has the right to read.
 func (s *Server) mayRead(ctx context.Context) error { return s.may(ctx, request.RightRead) }
 
-// mayFollow returns nil if the caller may read the configuration and its proofs. Every replica has both anyway,
-// and its operator needs them to keep a configuration file current. In all other respects, the key of another
-// replica is that of a stranger.
+// mayFollow returns nil if the caller may read the configuration and its proofs. Besides known clients, that includes
+// the key of any replica: every replica has this data anyway, and its operator needs it to keep a configuration file
+// current. In all other respects, another replica's key is treated as a stranger's.
 func (s *Server) mayFollow(ctx context.Context) error {
 	return s.recheckCaller(ctx, func() error {
 		if s.isReplica(s.caller(ctx)) {
@@ -123,13 +125,14 @@ func (s *Server) may(ctx context.Context, right request.Rights) error {
 	return s.recheckCaller(ctx, func() error { return s.mayNow(ctx, right) })
 }
 
-// mayNow is like may, but goes by the state that the replica has, which may lag.
+// mayNow is like may, but uses the replica's current state, which may lag, without catching up first.
 func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
 	switch c := s.caller(ctx); {
 	case c.rights&right != 0:
 		return nil
 	case c.key == nil:
-		return status.Errorf(codes.Unauthenticated, "this is for clients with the right %s: show a key, as in: curl --cert FILE, or a token from \"pbft token\"", right)
+		return status.Errorf(codes.Unauthenticated, "this is for clients with the right %s: "+
+			"show a key, as in: curl --cert FILE, or a token from \"pbft token\"", right)
 	case c.rights == 0 && s.isReplica(c):
 		return status.Errorf(codes.Unauthenticated, "this needs a client's key with the right %s; a replica's key "+
 			"reads only the configuration, and the status and metrics of that replica", right)
@@ -142,8 +145,8 @@ func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
 	}
 }
 
-// maySee returns nil if a client id is valid and the caller may see its outcomes: its own,
-// or with the right to read anybody's.
+// maySee returns nil if a client id is valid and the caller may see its outcomes. A caller may see its own outcomes,
+// and needs the right to read for anybody else's.
 func (s *Server) maySee(ctx context.Context, client string) error {
 	if err := request.CheckClient(client); err != nil {
 		return invalid("client", "%v", err)
@@ -151,7 +154,7 @@ func (s *Server) maySee(ctx context.Context, client string) error {
 	return s.recheckCaller(ctx, func() error { return s.maySeeNow(ctx, client) })
 }
 
-// maySeeNow is like maySee for a valid client id, but goes by the state that the replica has.
+// maySeeNow is like maySee, but assumes that the client id is valid and does not catch up first.
 func (s *Server) maySeeNow(ctx context.Context, client string) error {
 	if s.auth == nil {
 		return nil
@@ -167,7 +170,8 @@ func (s *Server) maySeeNow(ctx context.Context, client string) error {
 	return s.mayNow(ctx, request.RightRead)
 }
 
-// owner returns whose a connection is and how many that client may have, where clients have keys.
+// owner returns the function for oneport.Options.Owner, or nil if clients have no keys. all is the port's limit on open
+// connections.
 func (s *Server) owner(all int) func(net.Conn) (string, int) {
 	if s.auth == nil {
 		return nil
@@ -175,8 +179,8 @@ func (s *Server) owner(all int) func(net.Conn) (string, int) {
 	return func(c net.Conn) (string, int) { return s.connQuota(s.holderOf(keyShown(c)), all) }
 }
 
-// connQuota returns the name under which a caller's connections count, and how many of all
-// connections it may have. Strangers share the empty name.
+// connQuota returns the name under which a caller's connections are counted, and how many it may have out of the port's
+// total, all. Strangers share the empty name.
 func (s *Server) connQuota(c principal, all int) (name string, most int) {
 	share := max(all/4, 1)
 	switch {
@@ -190,9 +194,9 @@ func (s *Server) connQuota(c principal, all int) (name string, most int) {
 }
 
 const (
-	// connsPerID is the number of connections per client id: a stream, and calls beside it.
+	// connsPerID is the number of connections allowed per client id: enough for a stream and for other calls.
 	connsPerID = 4
-	// maxStrangerConns bounds the connections of all strangers. Each takes some 60 KiB.
+	// maxStrangerConns bounds the connections of all strangers together. Each takes about 60 KiB.
 	maxStrangerConns = 1024
 	// operatorConns bounds the connections with the replica's own key. They count under
 	// operatorName, which no client can have.
@@ -200,8 +204,8 @@ const (
 	operatorName  = "/operator"
 )
 
-// claimConn makes an accepted connection count for a caller. A connection is first assigned by its
-// TLS certificate, but its key may be granted or revoked later, or be proven by a call.
+// claimConn attributes an accepted connection to a caller. A connection is first attributed by its TLS certificate, but
+// that key may be granted or revoked later, or a call may prove a key with a token.
 func (s *Server) claimConn(conn net.Conn, c principal) {
 	if owned, ok := conn.(interface{ SetOwner(string, int) }); ok && s.auth != nil {
 		owned.SetOwner(s.connQuota(c, s.maxOpen))

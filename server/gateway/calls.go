@@ -22,10 +22,11 @@ import (
 )
 
 const (
-	// maxSmallMessage bounds the requests that carry no operation.
+	// maxSmallMessage is the size limit for requests that carry no operation, in bytes.
 	maxSmallMessage = 16 << 10
 
-	// A client may have callsPerID open gRPC calls for each of its client ids, within these bounds.
+	// A client may have callsPerID open gRPC calls for each of its client ids. The total is clamped to the range from
+	// minClientCalls to maxClientCalls.
 	callsPerID     = 256
 	minClientCalls = 1024
 	maxClientCalls = maxCalls / 2
@@ -39,16 +40,16 @@ type policy struct {
 	members  bool           // members also admits the keys of all replicas.
 	unsigned bool           // unsigned admits nobody if clients have keys.
 	right    request.Rights // right, if set, is needed to begin the call.
-	large    bool           // large admits requests of the size of a batch.
+	large    bool           // large admits requests that are as large as a batch.
 }
 
 // policies holds the methods that do not have the zero policy.
 var policies = map[string]policy{
-	// The request's own signature decides.
+	// The request's own signature determines whether it is allowed.
 	pbftv1.ClientService_Submit_FullMethodName: {open: true, large: true},
-	// A client may be ahead of this replica with its grant, or need to hear that it has none.
+	// This replica may not have executed the client's grant yet, or the client may need to be told it has none.
 	pbftv1.ClientService_Session_FullMethodName: {open: true, large: true},
-	// The refusals of these name the client id, and the command that grants it.
+	// These handlers give better refusals, which name the client id and the command that grants it.
 	pbftv1.ClientService_GetClientInfo_FullMethodName: {open: true},
 	pbftv1.ClientService_GetOutcome_FullMethodName:    {open: true},
 	pbftv1.ReceiptService_GetReceipt_FullMethodName:   {open: true},
@@ -97,7 +98,7 @@ type call struct {
 	s       *Server
 	conn    *recvConn
 	account *account
-	load    *load // load is the message that is being handled.
+	load    *load // load accounts for the message that is being handled.
 	limit   int   // limit is the size limit of a message, in bytes.
 }
 
@@ -115,14 +116,15 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 		return nil, nil, err
 	}
 	if who.stranger() {
-		// Compressing a response costs far more than asking for it. This fails only once headers are sent.
+		// Compressing a response costs us far more than requesting it costs a stranger. The error can be ignored, because it
+		// occurs only once headers have been sent.
 		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	}
 	c := &call{s: s, conn: conn, account: s.accounts.of(who), limit: maxSmallMessage}
 	if p.large {
 		c.limit = s.maxMessage
 	}
-	// An eviction ends only this call: others on the same connection may be signed.
+	// Eviction from the lobby ends only this call, because other calls on the same connection may be signed.
 	ctx, cancel := context.WithCancel(ctx)
 	c.load = s.newLoad(who, conn.source, cancel)
 	ids, _ := s.auth.Full(who.name)
@@ -176,15 +178,15 @@ func (c *call) decode(recv func(any) error, m any) error {
 	return nil
 }
 
-// checkOrderID refuses an encoded OrderRequest whose id is far too long. It is the only list in a
-// large unary request, and would take eight times as much memory once it is parsed.
+// checkOrderID refuses an encoded OrderRequest whose id is far too long. The id is the only list in any large unary
+// request, and parsing it could take eight times its size in memory.
 func checkOrderID(message []byte) error {
 	const idField, mostBytes = 1, 256
 	size := 0
 	for len(message) > 0 {
 		number, _, n := protowire.ConsumeField(message)
 		if n < 0 {
-			return nil // Unmarshal reports it.
+			return nil // Unmarshal will report the error.
 		}
 		if number == idField {
 			size += n
@@ -251,8 +253,8 @@ type guardedStream struct {
 
 func (g *guardedStream) Context() context.Context { return g.ctx }
 
-// RecvMsg reads a protobuf message, or a *wire.Raw. The latter stays in the call's load until the
-// receiver releases it.
+// RecvMsg reads the next message into a protobuf message or a *wire.Raw. A raw message counts in the call's load until
+// the receiver releases it.
 func (g *guardedStream) RecvMsg(m any) error {
 	if raw, ok := m.(*wire.Raw); ok {
 		return g.call.receive(g.ServerStream.RecvMsg, raw)

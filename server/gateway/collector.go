@@ -12,18 +12,17 @@ import (
 )
 
 const (
-	// maxWaiters bounds the callers that wait for an outcome.
+	// maxWaiters bounds the number of callers that are waiting for an outcome.
 	maxWaiters = 65536
-	// maxSameWaiters bounds the callers that wait for the same request.
+	// maxSameWaiters bounds the number of callers that are waiting for the same request.
 	maxSameWaiters = 256
-	// maxWaitingValues bounds the bytes of results that are held until f+1 replicas
-	// have answered. Above it only digests are kept, and the answer is a tombstone.
-	// Each replica has an equal share of its own, so one replica cannot use up the
-	// others' space.
+	// maxWaitingValues bounds the bytes of results that are held until f+1 replicas have answered. Beyond it, only digests
+	// are kept, and the answer is a tombstone. Each replica is guaranteed an equal share even then, so that one replica
+	// cannot use up the others' space.
 	maxWaitingValues = 64 << 20
 )
 
-// collector counts the replies of distinct replicas for waiting callers.
+// collector counts the replies of distinct replicas on behalf of waiting callers. It is safe for concurrent use.
 type collector struct {
 	cluster  crypto.ClusterID
 	replicas int
@@ -32,12 +31,12 @@ type collector struct {
 	mu      sync.Mutex
 	waiters map[waitKey][]*waiter
 	count   int
-	values  int   // bytes held in votes
-	held    []int // the same per replica
+	values  int   // values is the total size of the results held in votes, in bytes.
+	held    []int // held breaks values down by replica.
 }
 
-// waitKey identifies the request that a caller waits for. It has no session, because a
-// query may accept any.
+// waitKey identifies the request that a caller is waiting for. It omits the session, because a query may accept any
+// session.
 type waitKey struct {
 	client string
 	number uint64
@@ -46,9 +45,9 @@ type waitKey struct {
 // waiter is one caller. All fields except done are guarded by the collector's mutex.
 type waiter struct {
 	key     waitKey
-	session uint64 // 0: any
-	query   bool   // NOT_EXECUTED is an answer too
-	votes   []vote // at most one per replica
+	session uint64 // session is the session that replies must have, or 0 for any.
+	query   bool   // query is set if NOT_EXECUTED counts as an answer.
+	votes   []vote // votes holds at most one vote per replica.
 	done    chan agreement
 }
 
@@ -60,7 +59,7 @@ type vote struct {
 	result  request.Result
 }
 
-// agreement is an outcome that f+1 replicas reported, so at least one correct one.
+// agreement is an outcome that at least f+1 replicas have reported, and hence at least one correct replica.
 type agreement struct {
 	session  uint64
 	result   request.Result
@@ -68,11 +67,12 @@ type agreement struct {
 }
 
 func newCollector(c crypto.ClusterID, replicas, voters int) *collector {
-	return &collector{cluster: c, replicas: replicas, voters: voters, waiters: map[waitKey][]*waiter{}, held: make([]int, replicas)}
+	return &collector{cluster: c, replicas: replicas, voters: voters,
+		waiters: map[waitKey][]*waiter{}, held: make([]int, replicas)}
 }
 
-// resize is called when an epoch with other replicas begins. Those with the same index may be other ones,
-// so all votes are dropped: callers ask again.
+// resize adapts the collector to a new epoch. An index may now denote a different replica, so all votes are dropped.
+// The waiting callers will ask again.
 func (c *collector) resize(replicas, voters int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,8 +84,8 @@ func (c *collector) resize(replicas, voters int) {
 	c.replicas, c.voters, c.values, c.held = replicas, voters, 0, make([]int, replicas)
 }
 
-// wait registers a caller, or returns false if too many wait. The caller receives from
-// done at most once, and must call leave.
+// wait registers a caller, or returns false if too many are waiting. The caller receives from done at most once, and
+// must call leave.
 func (c *collector) wait(client string, session, number uint64, query bool) (*waiter, bool) {
 	w := &waiter{key: waitKey{client, number}, session: session, query: query, done: make(chan agreement, 1)}
 	c.mu.Lock()
@@ -122,7 +122,7 @@ func (c *collector) remove(w *waiter) {
 	c.waiters[w.key] = slices.Delete(all, i, i+1)
 }
 
-// waiting returns the number of callers.
+// waiting returns the number of waiting callers.
 func (c *collector) waiting() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -139,7 +139,7 @@ func (c *collector) deliver(m *message.Reply) {
 	wanted := len(c.waiters[key]) > 0
 	c.mu.Unlock()
 	if !wanted {
-		return // the usual case: f+1 other replicas were faster
+		return // This is the usual case: f+1 other replicas were faster.
 	}
 	v := vote{replica: m.Replica, session: m.Session, outcome: request.OutcomeOf(c.cluster, &m.Result), result: m.Result}
 	c.mu.Lock()
@@ -147,7 +147,7 @@ func (c *collector) deliver(m *message.Reply) {
 	if int(m.Replica) >= c.replicas {
 		return
 	}
-	// Iterate backwards: remove moves those behind an answered caller.
+	// Iterate backwards, because removing an answered caller shifts the ones after it.
 	all := c.waiters[key]
 	for i := len(all) - 1; i >= 0; i-- {
 		w := all[i]
@@ -155,10 +155,10 @@ func (c *collector) deliver(m *message.Reply) {
 			continue
 		}
 		if v.outcome.Status == request.StatusNotExecuted && !w.query {
-			continue // the request may still be in progress
+			continue // The request may still be in progress.
 		}
 		if v.outcome.Status == request.StatusRejected && w.session == 0 {
-			continue // answers a request under some session, which another caller sent
+			continue // This rejects some other caller's request, and is not the number's outcome.
 		}
 		c.cast(w, v)
 		if a, ok := c.agreed(w, &v); ok {
@@ -168,7 +168,7 @@ func (c *collector) deliver(m *message.Reply) {
 	}
 }
 
-// cast replaces the previous vote of v's replica by v.
+// cast records v, replacing any previous vote of the same replica.
 func (c *collector) cast(w *waiter, v vote) {
 	i := slices.IndexFunc(w.votes, func(o vote) bool { return o.replica == v.replica })
 	if i < 0 {
@@ -209,8 +209,8 @@ func (c *collector) hold(v *vote, sign int) {
 
 func (v *vote) equal(o *vote) bool { return v.session == o.session && v.outcome == o.outcome }
 
-// agreed reports whether f+1 replicas sent the same outcome as v. Results with equal
-// digests are equal, so any copy will do. NOT_EXECUTED takes a quorum, because correct replicas may lag.
+// agreed reports whether f+1 replicas have sent the same outcome as v. Results with equal digests are equal, so any
+// copy will do. NOT_EXECUTED needs a full quorum, because correct replicas may lag.
 func (c *collector) agreed(w *waiter, v *vote) (agreement, bool) {
 	a := agreement{session: v.session}
 	for i := range w.votes {

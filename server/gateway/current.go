@@ -17,28 +17,29 @@ import (
 // refusal for lack of rights is final, so the replica first makes sure that its state is current.
 
 const (
-	// maxRechecks bounds the refusals that wait for the replica to catch up. Further ones get UNAVAILABLE.
+	// maxRechecks bounds the number of refusals that are waiting for the replica to catch up. Further callers get
+	// UNAVAILABLE.
 	maxRechecks = 256
 
-	// maxWaitingQueries bounds the queries of one stream that wait for that in the background.
-	// Further ones hold up the stream.
+	// maxWaitingQueries bounds the number of one stream's queries that wait in the background for the replica to catch up.
+	// Further queries block the stream.
 	maxWaitingQueries = 16
 
-	// maxPeerRounds is how often per second callers without rights can make the replica ask its peers.
+	// maxPeerRounds is how many times per second callers without rights can make the replica query its peers.
 	maxPeerRounds = 50
 
-	// peerRoundTimeout bounds the wait for their answers.
+	// peerRoundTimeout bounds the wait for the peers' answers.
 	peerRoundTimeout = time.Second
 )
 
 // A catcher is a Backend whose state can lag behind that of the cluster.
 type catcher interface {
-	// CatchUp waits until the state has every batch that the replica has prepared so far.
+	// CatchUp waits until the replica has executed every batch that it has prepared so far.
 	CatchUp(context.Context) error
 }
 
-// recheck returns the result of a check of rights. Before it lets the check fail, it catches up with
-// the cluster and repeats it. If it cannot catch up, it returns UNAVAILABLE.
+// recheck runs a check of rights and returns its result. If the check fails, recheck catches up with the cluster and
+// runs it again. If it cannot catch up, it returns UNAVAILABLE.
 func (s *Server) recheck(ctx context.Context, check func() error) error {
 	err := check()
 	if err == nil {
@@ -50,7 +51,8 @@ func (s *Server) recheck(ctx context.Context, check func() error) error {
 	return check()
 }
 
-// recheckCaller is recheck for the rights of the caller's key. No grant helps a caller without one.
+// recheckCaller is like recheck for the rights of the caller's key. It does not catch up for a caller without a key,
+// whom no grant could help.
 func (s *Server) recheckCaller(ctx context.Context, check func() error) error {
 	if callerOf(ctx) == nil {
 		return check()
@@ -58,8 +60,8 @@ func (s *Server) recheckCaller(ctx context.Context, check func() error) error {
 	return s.recheck(ctx, check)
 }
 
-// catchUp waits until the rights are current. A caller that believes this replica alone needs
-// askPeers, because the messages about the latest batches may still be on their way here.
+// catchUp waits until the replica's record of rights is current. Set askPeers if the caller relies on this replica's
+// answer alone, because the messages about the latest batches may still be on their way here.
 func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 	backend, ok := s.backend.(catcher)
 	if !ok {
@@ -71,7 +73,7 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 			"%d callers without rights are waiting at this replica: try again", maxRechecks)
 	}
 	if askPeers && s.backend.Accepts() == nil && s.peerRounds.Allow() {
-		// Any question will do. Each peer answers it after it has sent its votes for what it has executed.
+		// Any query will do. A peer answers only after it has sent its votes for the batches that it has executed.
 		round, cancel := context.WithTimeout(ctx, peerRoundTimeout)
 		_, _ = s.outcome(round, request.AdminClient, 0, rand.N[uint64](request.MaxNumber))
 		cancel()
@@ -83,8 +85,8 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 	return nil
 }
 
-// authorize is recheck for a stream, whose client compares the refusals of a quorum. It catches up
-// at most once per message, and returns the reason to give for its error.
+// authorize is like recheck for a stream, whose client compares the refusals of a quorum. It catches up at most once
+// per message. If it returns an error, it also returns the refusal reason to send.
 func (t *stream) authorize(check func() error) (pbftv1.RefusalReason, error) {
 	const denied = pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
 	ctx := t.g.Context()
@@ -100,13 +102,13 @@ func (t *stream) authorize(check func() error) (pbftv1.RefusalReason, error) {
 	return denied, check()
 }
 
-// answerLater reports whether it has begun to answer a query in the background. It does so if the
-// replica must catch up first, which would hold up the stream's requests for a round of agreement.
+// answerLater starts answering a query in the background if the replica must catch up first, and reports whether it
+// did. Answering such a query inline would hold up the stream's requests for a round of agreement.
 func (t *stream) answerLater(ctx context.Context, q wire.OutcomeQuery, client string) bool {
 	if _, lags := t.s.backend.(catcher); !lags || q.Session != 0 {
 		return false
 	}
-	const someSession = 1 // Under a given session, a lookup never waits.
+	const someSession = 1 // A lookup under a specific session never waits.
 	_, _, r, err := t.s.backend.Lookup(ctx, client, someSession, q.Number)
 	if err != nil || r.Status != request.StatusNotExecuted {
 		return false
@@ -126,15 +128,15 @@ func (t *stream) answerLater(ctx context.Context, q wire.OutcomeQuery, client st
 	return true
 }
 
-// refresh lets a list include the changes that were answered before. A replica that cannot catch up
-// still shows what it has.
+// refresh catches up with the cluster, so that a list includes every change that has already been confirmed. A replica
+// that cannot catch up still shows what it has.
 func (s *Server) refresh(ctx context.Context) {
 	if backend, ok := s.backend.(catcher); ok {
 		_ = backend.CatchUp(ctx)
 	}
 }
 
-// checkSigner is checkSigned for a single call, with a status as its error.
+// checkSigner is like checkSigned for a single call. It catches up before refusing, and its error is a gRPC status.
 func (s *Server) checkSigner(ctx context.Context, g *request.GroupView) (known uint64, err error) {
 	err = s.recheck(ctx, func() (err error) {
 		if known, err = s.checkSigned(ctx, g); err != nil {

@@ -63,17 +63,17 @@ func later(code codes.Code, d time.Duration, format string, args ...any) error {
 	return withDetails(code, fmt.Sprintf(format, args...), &errdetails.RetryInfo{RetryDelay: durationpb.New(d)})
 }
 
-// coreRefusal describes why the core refused a request: unary and JSON callers get the
-// code, session streams the reason.
+// coreRefusal describes why the core refused a request. Unary and JSON callers get the code, and session streams get
+// the reason.
 type coreRefusal struct {
 	code   codes.Code
 	reason pbftv1.RefusalReason
 	text   string
-	retry  time.Duration // 0: do not retry
+	retry  time.Duration // retry is how long to wait before retrying. Zero means do not retry.
 }
 
-// aBatch is about the duration of a batch. A client whose window is full here may be
-// ahead of this replica only: it continues as soon as f+1 others have answered.
+// aBatch is roughly the time that a batch takes. It is the retry delay for a client whose window is full. Such a client
+// may merely be ahead of this replica, because it moves on as soon as f+1 others have answered.
 const aBatch = 10 * time.Millisecond
 
 // refusalFor translates the core's reason. Reasons that only concern messages of peers
@@ -85,13 +85,15 @@ func (s *Server) refusalFor(r consensus.Reason) coreRefusal {
 			"the replica does not take part at present", time.Second}
 	case consensus.WindowExceeded:
 		return coreRefusal{codes.ResourceExhausted, pbftv1.RefusalReason_REFUSAL_REASON_WINDOW,
-			fmt.Sprintf("the client's outstanding numbers must span less than %d: wait for the oldest", s.config().ClientWindow), aBatch}
+			fmt.Sprintf("the client's outstanding numbers must span less than %d: wait for the oldest",
+				s.config().ClientWindow), aBatch}
 	case consensus.ClientQuota:
 		return coreRefusal{codes.ResourceExhausted, pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA,
 			"the client has too many requests or bytes waiting (client_window, client_pending_bytes): wait for some", aBatch}
 	case consensus.Overloaded, consensus.PeerQuota:
 		return coreRefusal{codes.ResourceExhausted, pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED,
-			"more requests are waiting than the cluster can order in good time, or than max_pending and max_pending_bytes allow: try again later",
+			"more requests are waiting than the cluster can order in good time, " +
+				"or than max_pending and max_pending_bytes allow: try again later",
 			s.overloadPause()}
 	case consensus.BadSignature:
 		return coreRefusal{codes.Unauthenticated, pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED,
@@ -126,7 +128,7 @@ func (d coreRefusal) err() error {
 	return status.Error(d.code, d.text)
 }
 
-// errNotReady reports why the replica does not order requests now.
+// errNotReady returns the error that explains why the replica is not ordering requests.
 func errNotReady(why error) error {
 	if errors.As(why, new(lastingError)) {
 		return status.Errorf(codes.Unavailable, "the replica does not order requests any more, ask another one: %v", why)
@@ -134,8 +136,8 @@ func errNotReady(why error) error {
 	return later(codes.Unavailable, time.Second, "the replica cannot order requests now: %v", why)
 }
 
-// errUnavailable reports that the backend could not answer a query. A backend that knows better
-// returns a gRPC status, which is passed on.
+// errUnavailable returns the error for a query that the backend could not answer. If the backend returned a gRPC status
+// of its own, that status is passed on.
 func errUnavailable(ctx context.Context, err error) error {
 	_, isStatus := err.(interface{ GRPCStatus() *status.Status }) //nolint:errorlint // a wrapped status is another server's
 	switch {
@@ -149,8 +151,8 @@ func errUnavailable(ctx context.Context, err error) error {
 	return later(codes.Unavailable, time.Second, "the replica cannot answer now: %v", err)
 }
 
-// errUnknown reports that the outcome of a request is unknown. Its code is never
-// UNAVAILABLE, which would mean that the request was not ordered.
+// errUnknown returns the error for a request whose outcome is unknown. Its code is never UNAVAILABLE, which would mean
+// that the request was not ordered.
 func errUnknown(cause error, client string, number uint64) error {
 	code, what := codes.DeadlineExceeded, "the deadline passed"
 	switch {
@@ -159,7 +161,8 @@ func errUnknown(cause error, client string, number uint64) error {
 	case errors.Is(cause, context.Canceled):
 		code, what = codes.Canceled, "the caller went away"
 	}
-	return status.Errorf(code, "request %d of client %q: %s, the outcome is unknown: ask GetOutcome (GET /v1/clients/CLIENT/outcomes/NUMBER) or send the same request again", number, client, what)
+	return status.Errorf(code, "request %d of client %q: %s, the outcome is unknown: "+
+		"ask GetOutcome (GET /v1/clients/CLIENT/outcomes/NUMBER) or send the same request again", number, client, what)
 }
 
 var errStopping = errors.New("the replica is stopping")
@@ -182,16 +185,16 @@ type errorBody struct {
 func writeError(w http.ResponseWriter, err error) {
 	s := status.Convert(err)
 	httpCode := runtime.HTTPStatusFromCode(s.Code())
-	if s.Code() == codes.OutOfRange { // a closed number: no retry can succeed
+	if s.Code() == codes.OutOfRange { // The number is closed, so no retry can succeed.
 		httpCode = http.StatusGone
 	}
 	refuse(w, httpCode, s)
 }
 
-// refuse responds with an error and this HTTP status.
+// refuse responds with an error and the given HTTP status.
 func refuse(w http.ResponseWriter, httpCode int, s *status.Status) {
 	for _, d := range s.Details() {
-		if info, ok := d.(*errdetails.RetryInfo); ok { // made by later
+		if info, ok := d.(*errdetails.RetryInfo); ok { // The function later adds this detail.
 			seconds := math.Ceil(info.GetRetryDelay().AsDuration().Seconds())
 			w.Header().Set("Retry-After", strconv.Itoa(int(seconds)))
 		}
@@ -199,7 +202,7 @@ func refuse(w http.ResponseWriter, httpCode int, s *status.Status) {
 	body := errorBody{Code: rpccode.Code(s.Code()).String(), Message: s.Message()}
 	for _, d := range s.Proto().GetDetails() {
 		j, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(d)
-		if err == nil { // details of unknown type are left out
+		if err == nil { // Details of unknown types are left out.
 			body.Details = append(body.Details, j)
 		}
 	}
@@ -207,7 +210,7 @@ func refuse(w http.ResponseWriter, httpCode int, s *status.Status) {
 }
 
 func writeJSON(w http.ResponseWriter, code int, v any) {
-	b, _ := json.Marshal(v) // cannot fail for this package's own types
+	b, _ := json.Marshal(v) // This cannot fail for this package's own types.
 	writeBody(w, code, append(b, '\n'))
 }
 
@@ -217,5 +220,5 @@ func writeBody(w http.ResponseWriter, code int, b []byte) {
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(len(b)))
 	w.WriteHeader(code)
-	_, _ = w.Write(b) // the client may have disconnected
+	_, _ = w.Write(b) // The client may have disconnected.
 }

@@ -1,18 +1,18 @@
 package gateway
 
 const (
-	prefaceSize   = 24 // RFC 9113, section 3.4
-	messagePrefix = 5  // of gRPC: a compression flag and the length
+	prefaceSize   = 24 // prefaceSize is the size of the HTTP/2 client preface (RFC 9113, section 3.4).
+	messagePrefix = 5  // messagePrefix is the size of the compression flag and length before a gRPC message.
 )
 
 // frames finds DATA frames in one direction of an HTTP/2 connection (RFC 9113, section 4.1).
 type frames struct {
 	header [9]byte
-	have   int // bytes of the next header
-	skip   int // bytes until then
+	have   int // have is the number of bytes of the next header that have been seen.
+	skip   int // skip is the number of bytes before the next header begins.
 }
 
-// find counts the DATA frames that begin in p, and their payload.
+// find returns the number of non-empty DATA frames whose header ends in p, and the total size of their payloads.
 func (f *frames) find(p []byte) (data, size int) {
 	for len(p) > f.skip {
 		n := copy(f.header[f.have:], p[f.skip:])

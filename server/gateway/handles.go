@@ -17,14 +17,14 @@ import (
 type handle struct {
 	key     sessionKey
 	digests bool
-	tickets []wire.Ticket // at most one per member
-	vouched *subscription // or nil
-	closed  bool          // the caller had no right to use this client id when last checked
-	counted bool          // it was closed when a known client opened it, and has been ever since
+	tickets []wire.Ticket // tickets holds at most one ticket per member.
+	vouched *subscription // vouched is the session's subscription to vouchers, or nil.
+	closed  bool          // closed is set if the caller had no right to the client id when last checked.
+	counted bool          // counted is set while a known client's closed handle holds a sessions.reserve slot.
 }
 
-// open opens a session on the stream. If it fails, the client gets a refusal, and later
-// one for each group of that session. An error ends the stream.
+// open opens a session on the stream. If the session cannot be opened, the client gets a refusal, and later another for
+// each group of that session. If open returns an error, the stream ends.
 func (t *stream) open(in *wire.Open) error {
 	key, closed := sessionKey{in.Client, in.Session}, t.mayListen(in.Client) != nil
 	if !closed {
@@ -46,7 +46,7 @@ func (t *stream) open(in *wire.Open) error {
 	case !isNew && closed:
 		return nil // The key was just revoked. The session stays as it is for its last replies.
 	case isNew && t.stranger && len(t.handles) >= maxStrangerHandles:
-		// A refusal would not do: the client would not open the session again after its grant.
+		// A refusal is not enough, because the client would not reopen the session once it has its grant.
 		return status.Errorf(codes.Unauthenticated, "a stream without a known key may open at most %d sessions: %v",
 			maxStrangerHandles, t.mayListen(in.Client))
 	case isNew && len(t.handles) >= maxHandles:
@@ -54,12 +54,14 @@ func (t *stream) open(in *wire.Open) error {
 		text = fmt.Sprintf("%d sessions are open on this stream, the most allowed: close some", maxHandles)
 	case isNew && t.account.handles.Load() >= maxClientHandles:
 		reason = pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA
-		text = fmt.Sprintf("%d sessions are open with this key at this replica, the most allowed: close some", maxClientHandles)
+		text = fmt.Sprintf("%d sessions are open with this key at this replica, the most allowed: close some",
+			maxClientHandles)
 	case t.add(in.Handle, &handle{key: key, digests: in.Digests, tickets: t.s.ofMembers(in.Tickets), closed: closed}):
 		return nil
 	default:
 		reason = pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED
-		text = fmt.Sprintf("too many sessions are open at this replica, the most allowed is %d: try another replica", maxSessions)
+		text = fmt.Sprintf("too many sessions are open at this replica, the most allowed is %d: try another replica",
+			maxSessions)
 	}
 	t.out.addRefusal(wire.Refusal{Handle: in.Handle, Reason: reason, Message: "open: " + text})
 	return nil
@@ -87,7 +89,8 @@ func (t *stream) add(number uint32, h *handle) bool {
 // listen subscribes the stream to a session's replies.
 func (t *stream) listen(number uint32, h *handle) bool {
 	vouched := t.s.subscriptions.open(h.key, t.out, number, h.tickets)
-	if !t.s.sessions.open(h.key, subscriber{out: t.out, handle: number, digests: h.digests, vouched: vouched}, int(t.account.handles.Load())) {
+	if !t.s.sessions.open(h.key, subscriber{out: t.out, handle: number, digests: h.digests, vouched: vouched},
+		int(t.account.handles.Load())) {
 		t.s.subscriptions.close(vouched)
 		return false
 	}
@@ -95,10 +98,11 @@ func (t *stream) listen(number uint32, h *handle) bool {
 	return true
 }
 
-// ofMembers returns the first ticket of each other member.
+// ofMembers filters tickets, keeping the first one for each member other than this replica.
 func (s *Server) ofMembers(tickets []wire.Ticket) (valid []wire.Ticket) {
 	for _, member := range *s.members.Load() {
-		if i := slices.IndexFunc(tickets, func(t wire.Ticket) bool { return t.Replica == member }); i >= 0 && member != s.index {
+		if i := slices.IndexFunc(tickets, func(t wire.Ticket) bool { return t.Replica == member }); i >= 0 &&
+			member != s.index {
 			valid = append(valid, tickets[i])
 		}
 	}
@@ -133,8 +137,8 @@ func (t *stream) reopen(number uint32) error {
 	return nil
 }
 
-// mayAsk returns nil if the caller may ask for the outcomes of a handle's client: its own, or with
-// the right to read anybody's.
+// mayAsk returns nil if the caller may ask for the outcomes of a handle's client. A caller may ask for its own
+// outcomes, and needs the right to read for anybody else's.
 func (t *stream) mayAsk(number uint32, h *handle) error {
 	if h.closed && t.mayListen(h.key.client) == nil {
 		return t.reopen(number)

@@ -12,9 +12,10 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// handoverPause is the mean time between two handovers that administrators can cause in a cluster. Each replica
-// obeys them once in n such pauses, so they can move the lead to any replica at once, but cannot keep the
-// cluster busy with view changes. A replica's own key has no limit: its holder could stop the replica anyway.
+// handoverPause is the minimum average time between the handovers that administrators can cause in a cluster. Each of
+// the n replicas obeys them once in n such pauses. Administrators can therefore make any replica the primary without
+// delay, but cannot keep the cluster busy with view changes. A replica's own key is not limited, because its holder
+// could stop the replica anyway.
 const handoverPause = 15 * time.Second
 
 // leader is implemented by a Backend that can give up its view.
@@ -34,7 +35,7 @@ type handoverService struct {
 
 	mu       sync.Mutex
 	lastAt   time.Time // lastAt is when an administrator last had this replica hand over.
-	lastView uint64    // lastView is the view that it gave up then.
+	lastView uint64    // lastView is the view that the replica gave up at that time.
 }
 
 // leader returns the backend if the caller may ask it to hand over.
@@ -49,8 +50,8 @@ func (h *handoverService) leader(ctx context.Context) (leader, error) {
 	return l, nil
 }
 
-// mayAsk returns nil if the caller has this replica's key, or one that is listed under admins. The right admin
-// is not enough: its holders only look after clients, and could use up the administrators' allowance.
+// mayAsk returns nil if the caller has this replica's key, or one that is listed under admins. The "admin" right is not
+// enough: its holders only look after clients, and could use up the administrators' allowance.
 func (h *handoverService) mayAsk(ctx context.Context) error {
 	c := h.s.caller(ctx)
 	switch {
@@ -63,7 +64,7 @@ func (h *handoverService) mayAsk(ctx context.Context) error {
 		"the key of client %q is not listed under admins, and no right that can be granted allows a handover", c.name)
 }
 
-// GetPrimary tells which replica leads.
+// GetPrimary returns the current view and its primary.
 func (h *handoverService) GetPrimary(
 	ctx context.Context, _ *pbftv1.GetPrimaryRequest,
 ) (*pbftv1.GetPrimaryResponse, error) {
@@ -103,7 +104,7 @@ func (h *handoverService) HandOver(ctx context.Context, in *pbftv1.HandOverReque
 	})
 }
 
-// admit limits the rate of administrators' handovers. A call that is repeated for the same view is free.
+// admit limits the rate of handovers that administrators request. Repeating a call for the same view is free.
 func (h *handoverService) admit(view uint64) error {
 	pause := time.Duration(h.s.config().Present()) * handoverPause
 	h.mu.Lock()

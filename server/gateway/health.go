@@ -3,7 +3,7 @@ package gateway
 import (
 	"time"
 
-	_ "google.golang.org/grpc/encoding/gzip" // accepts and sends compressed messages
+	_ "google.golang.org/grpc/encoding/gzip" // registers gzip for requests and responses
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
 	reflectionv1 "google.golang.org/grpc/reflection/grpc_reflection_v1"
@@ -43,7 +43,8 @@ func (s *Server) setReady(ready bool) {
 	if ready {
 		state = healthv1.HealthCheckResponse_SERVING
 	}
-	for _, name := range []string{"", pbftv1.ClientService_ServiceDesc.ServiceName, pbftv1.CompatService_ServiceDesc.ServiceName} {
+	for _, name := range []string{"", pbftv1.ClientService_ServiceDesc.ServiceName,
+		pbftv1.CompatService_ServiceDesc.ServiceName} {
 		s.health.SetServingStatus(name, state)
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// hosts is a set of names and addresses, each as hostKey spells it.
+// hosts is a set of host names and addresses, each normalised by hostKey.
 type hosts map[string]bool
 
-// newHosts returns localhost, the hosts of clients in the configuration, and more.
+// newHosts returns a set that contains localhost, the hosts of the configured clients, and the names in more.
 func newHosts(c *config.Config, more []string) hosts {
 	h := hosts{"localhost": true}
 	for _, e := range c.Clients {
@@ -35,8 +35,8 @@ func hostKey(host string) string {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return a.Unmap().String()
 	}
-	// Only ASCII is folded. Unicode's lower case of some letters, such as İ, is an ASCII letter,
-	// although a name with them leads to another host.
+	// Fold only ASCII letters. Unicode lower-cases some other letters, such as İ, to ASCII, even though a name that
+	// contains them resolves to a different host.
 	key := []byte(host)
 	for i, c := range key {
 		if 'A' <= c && c <= 'Z' {
@@ -46,8 +46,8 @@ func hostKey(host string) string {
 	return string(key)
 }
 
-// allows reports whether this replica may POST replies to a host, given without port. Clients
-// cannot make it call arbitrary hosts (SSRF), but loopback is always allowed.
+// allows reports whether this replica may POST replies to a host, which is given without a port. The list keeps clients
+// from making the replica call arbitrary hosts (SSRF). Loopback addresses are always allowed.
 func (h hosts) allows(host string) bool {
 	key := hostKey(host)
 	a, err := netip.ParseAddr(key)
@@ -71,13 +71,14 @@ func (h hosts) parse(field, raw string) (*url.URL, error) {
 	case u.Hostname() == "":
 		return nil, invalid(field, "%q has no host, give one like http://localhost:20001/reply", raw)
 	case !h.allows(u.Hostname()):
-		text := fmt.Sprintf("host %q is not allowed; allowed are loopback, the hosts under clients and those under allow_reply_hosts in the configuration of the replicas", u.Hostname())
+		text := fmt.Sprintf("host %q is not allowed; allowed are loopback, the hosts under clients "+
+			"and those under allow_reply_hosts in the configuration of the replicas", u.Hostname())
 		return nil, violation(codes.PermissionDenied, field, text)
 	}
 	return u, nil
 }
 
-// refuseOtherSites responds with an error, and returns true, if a page of another site sent r.
+// refuseOtherSites responds with an error and returns true if r was sent by a web page from another site.
 func (s *Server) refuseOtherSites(w http.ResponseWriter, r *http.Request) bool {
 	err := s.checkSite(r)
 	if err != nil {
@@ -96,15 +97,18 @@ func (s *Server) checkSite(r *http.Request) error {
 		return nil
 	}
 	host := hostKey(strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), "."))
-	if _, err := netip.ParseAddr(host); err != nil && !(*s.ownHosts.Load())[host] { // an IP address cannot be rebound
-		return fmt.Errorf("header Host is %q, allowed for browsers are IP addresses, localhost, the hosts of the configuration file, and those under public_hosts in it", clip(r.Host, maxErrorText/4))
+	// An IP address cannot be rebound, so only names need to be on the list.
+	if _, err := netip.ParseAddr(host); err != nil && !(*s.ownHosts.Load())[host] {
+		return fmt.Errorf("header Host is %q, allowed for browsers are IP addresses, localhost, "+
+			"the hosts of the configuration file, and those under public_hosts in it", clip(r.Host, maxErrorText/4))
 	}
-	// The standard check lets every GET pass. But a GET makes the replica work, and is served with
-	// the rights of the user's key or proxy.
+	// The standard check lets every GET through. But even a GET causes work, and is served with the rights of the user's
+	// key or proxy, so check it as if it were a POST.
 	asPost := *r
 	asPost.Method = http.MethodPost
 	if new(http.CrossOriginProtection).Check(&asPost) != nil {
-		return fmt.Errorf("header Origin is %q and Sec-Fetch-Site %q, but Host is %q: requests from pages of other sites are not allowed",
+		return fmt.Errorf("header Origin is %q and Sec-Fetch-Site %q, but Host is %q: "+
+			"requests from pages of other sites are not allowed",
 			clip(r.Header.Get("Origin"), maxErrorText/4), clip(r.Header.Get("Sec-Fetch-Site"), maxErrorText/4), r.Host)
 	}
 	return nil

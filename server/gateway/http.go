@@ -27,7 +27,8 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// Timeouts of an HTTP connection. A response may take as long as a caller may wait.
+// These are the limits of an HTTP connection. The timeout for a response covers the longest time that a caller may
+// wait.
 const (
 	headerTimeout  = 5 * time.Second
 	requestTimeout = 30 * time.Second
@@ -36,19 +37,19 @@ const (
 	maxHeader      = 16 << 10
 )
 
-// route is what one path serves: a method of a service, or plain HTTP.
+// route describes what is served at one path: either a service method or a plain HTTP handler.
 type route struct {
 	method string
-	rpc    string            // the gRPC method whose policy applies to a POST
-	plain  http.HandlerFunc  // nil: a call of a service
-	legacy bool              // any Content-Type and any query are accepted
-	params map[string]uint64 // in path and query, with their largest value, or anyText
+	rpc    string            // rpc is the gRPC method whose policy applies to a POST.
+	plain  http.HandlerFunc  // plain is the handler, or nil if the route calls a service method.
+	legacy bool              // legacy is set if any Content-Type and any query are accepted.
+	params map[string]uint64 // params maps each path or query parameter to its maximum, or to anyText.
 }
 
 // anyText marks a parameter that is not a number.
 const anyText = 0
 
-// httpHandler serves JSON. It checks HTTP itself, and leaves calls to the generated code.
+// httpHandler serves the JSON API. It validates the HTTP request itself, and leaves the call to the generated code.
 type httpHandler struct {
 	s      *Server
 	calls  *runtime.ServeMux
@@ -60,8 +61,9 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 	plain := func(f http.HandlerFunc) route { return route{method: http.MethodGet, plain: f} }
 	calls, err := s.newCalls()
 	return &httpHandler{s: s, calls: calls, routes: map[string]route{
-		"/request":             {method: http.MethodPost, rpc: pbftv1.CompatService_Order_FullMethodName, legacy: true},
-		"/view_change_request": {method: http.MethodPost, rpc: pbftv1.CompatService_RequestViewChange_FullMethodName, legacy: true},
+		"/request": {method: http.MethodPost, rpc: pbftv1.CompatService_Order_FullMethodName, legacy: true},
+		"/view_change_request": {method: http.MethodPost, rpc: pbftv1.CompatService_RequestViewChange_FullMethodName,
+			legacy: true},
 		"/v1/submit":           {method: http.MethodPost, rpc: pbftv1.ClientService_Submit_FullMethodName},
 		"/v1/read":             {method: http.MethodPost, rpc: pbftv1.ReadService_Read_FullMethodName},
 		"/v1/configuration":    get(nil),
@@ -82,19 +84,22 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 	}}, err
 }
 
-// newCalls translates JSON requests to calls of the services, by the HTTP rules of the proto files.
+// newCalls returns the mux that translates JSON requests into service calls, following the HTTP rules in the proto
+// files.
 func (s *Server) newCalls() (*runtime.ServeMux, error) {
 	mux := runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, lines{}),
-		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }), // none is used
-		runtime.WithUnescapingMode(runtime.UnescapingModeAllExceptReserved),                 // a client id may contain %2F
+		// The services use no headers, so none are passed on.
+		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),
+		// A client id may contain %2F.
+		runtime.WithUnescapingMode(runtime.UnescapingModeAllExceptReserved),
 		runtime.WithDisablePathLengthFallback(),
 		runtime.WithDisableHTTPMethodOverride(),
 		runtime.WithDisableChunkedEncoding(),
 		runtime.WithWriteContentLength(),
 		runtime.WithErrorHandler(writeCallError),
 	)
-	ctx, a := context.Background(), api{Server: s, json: true} // the registration does not use ctx
+	ctx, a := context.Background(), api{Server: s, json: true} // Registration does not use ctx.
 	return mux, errors.Join(
 		pbftv1.RegisterCompatServiceHandlerServer(ctx, mux, a),
 		pbftv1.RegisterClientServiceHandlerServer(ctx, mux, a),
@@ -116,12 +121,12 @@ func (l lines) Marshal(v any) ([]byte, error) {
 	return append(b, '\n'), err
 }
 
-// find returns the route of a path, and the parameters in the path. The generated code splits the
-// escaped path, which it returns in one spelling: a client id may contain slashes, as %2F.
+// find returns the route for a URL and the parameters in its path. It also returns the path with canonical escaping,
+// for the generated code to split. The path must stay escaped, because a client id may contain slashes as %2F.
 func (h *httpHandler) find(u *url.URL) (rt route, ok bool, params url.Values, escaped string) {
 	parts := strings.Split(u.EscapedPath(), "/")
 	for i := range parts {
-		parts[i], _ = url.PathUnescape(parts[i]) // net/url has checked it
+		parts[i], _ = url.PathUnescape(parts[i]) // net/url has already validated the escapes.
 		escaped += "/" + url.PathEscape(parts[i])
 	}
 	params = url.Values{}
@@ -130,7 +135,8 @@ func (h *httpHandler) find(u *url.URL) (rt route, ok bool, params url.Values, es
 		parts[3] = "{client}"
 		if len(parts) == 6 {
 			params.Set("number", parts[5])
-			if x, err := strconv.ParseUint(parts[5], 10, 64); err == nil { // the generated code would read 010 as octal
+			// Remove leading zeros, because the generated code would read 010 as octal.
+			if x, err := strconv.ParseUint(parts[5], 10, 64); err == nil {
 				escaped = escaped[:strings.LastIndexByte(escaped, '/')+1] + strconv.FormatUint(x, 10)
 			}
 			parts[5] = "{number}"
@@ -151,10 +157,12 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	rt, ok, params, escaped := h.find(r.URL)
 	if !ok {
-		writeError(w, status.Errorf(codes.NotFound, "nothing at %q; GET /openapi.json lists the paths", clip(r.URL.Path, maxErrorText)))
+		writeError(w, status.Errorf(codes.NotFound, "nothing at %q; GET /openapi.json lists the paths",
+			clip(r.URL.Path, maxErrorText)))
 		return
 	}
-	if r.Method != rt.method && (r.Method != http.MethodHead || rt.method != http.MethodGet) { // net/http omits the body for HEAD
+	// HEAD is allowed wherever GET is, and net/http omits the body.
+	if r.Method != rt.method && (r.Method != http.MethodHead || rt.method != http.MethodGet) {
 		wrongMethod(w, r, rt.method)
 		return
 	}
@@ -179,7 +187,7 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	u := *r.URL
 	u.RawPath = escaped
-	call := r.WithContext(r.Context()) // a copy: net/http still uses the original
+	call := r.WithContext(r.Context()) // Modify a copy, because net/http still uses the original.
 	call.URL, call.Method = &u, rt.method
 	h.serveCall(w, call, &rt)
 }
@@ -204,7 +212,7 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 	defer cancel()
 	l := h.s.newLoad(who, crowd.Source(conn.RemoteAddr()), func() {
 		cancel()
-		_ = conn.SetReadDeadline(time.Now()) // It fails only if the connection is closed already.
+		_ = conn.SetReadDeadline(time.Now()) // This fails only if the connection is already closed.
 	})
 	defer l.release()
 	r = r.WithContext(withLoad(ctx, l))
@@ -223,19 +231,21 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 func (h *httpHandler) admitBody(w http.ResponseWriter, r *http.Request, rt *route, p policy, l *load) ([]byte, bool) {
 	if ct := r.Header.Get("Content-Type"); !rt.legacy && !isJSON(ct) {
 		refuse(w, http.StatusUnsupportedMediaType, status.Newf(codes.InvalidArgument,
-			"Content-Type is %q, allowed are application/json, text/plain, the type of forms, which curl sends, and none", clip(ct, maxErrorText)))
+			"Content-Type is %q, allowed are application/json, text/plain, the type of forms, which curl sends, and none",
+			clip(ct, maxErrorText)))
 		return nil, false
 	}
 	limit := maxSmallMessage
 	if p.large {
-		limit = 2 * h.s.config().MaxBatchBytes // The largest operation fits as base64, or with every second byte escaped.
+		// This fits the largest operation in base64, or with every second byte escaped.
+		limit = 2 * h.s.config().MaxBatchBytes
 	}
 	return readBody(w, r, l, limit)
 }
 
-// quiet hides write errors. It also counts a large response, which stays in memory for as long as
-// the client does not read it. If there is no room, a query is refused; the result of a request
-// that was executed is sent anyway.
+// quiet is a ResponseWriter that hides write errors. It also counts a large response in the load, because the response
+// stays in memory until the client has read it. If there is no room, a query is refused, but the result of an executed
+// request is sent anyway.
 type quiet struct {
 	http.ResponseWriter
 	load  *load
@@ -254,9 +264,10 @@ func (q *quiet) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// writeCallError responds with a call's error. The generated code keeps only the text of a decoding
-// error; the body also knows the field.
-func writeCallError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
+// writeCallError responds with a call's error. The generated code keeps only the text of a decoding error, so the field
+// is taken from the wire.Body.
+func writeCallError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler,
+	w http.ResponseWriter, r *http.Request, err error) {
 	if b, ok := r.Body.(*wire.Body); ok && b.Err != nil {
 		err = status.Error(codes.InvalidArgument, b.Err.Error())
 		if b.Err.Field != "" {
@@ -301,7 +312,7 @@ func wrongMethod(w http.ResponseWriter, r *http.Request, method string) {
 	}
 	w.Header().Set("Allow", allowed)
 	if r.Method == http.MethodOptions {
-		// No CORS headers: pages of other sites may not call this service.
+		// Send no CORS headers, because pages from other sites must not call this service.
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}

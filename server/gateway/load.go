@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// maxBodies bounds the bytes of all requests of known clients that are being read or handled.
-	// A client may use at most as much as it leaves free; further requests are refused.
+	// maxBodies bounds the total size of known clients' requests that are being read or handled, in bytes. A client may
+	// use at most as much as it leaves free; further requests are refused.
 	maxBodies = 256 << 20
-	// minLobby bounds the same for strangers, unless max_batch_bytes needs more. Above it, the
-	// oldest request from the address that holds the most is ended.
+	// minLobby is the corresponding bound for strangers, unless max_batch_bytes requires more. When it is exceeded, the
+	// oldest request from the address that holds the most bytes is evicted.
 	minLobby = 16 << 20
-	// smallBody is the size up to which a stranger's request is not counted. The limits on
-	// connections and calls bound those, and so large uploads cannot shut them out.
+	// smallBody is the size up to which a stranger's request is not counted, so that large uploads cannot shut out small
+	// requests. The limits on connections and calls bound the memory of the small ones.
 	smallBody = 16 << 10
 )
 
@@ -31,7 +31,7 @@ var (
 		"too many large requests without a known key are in progress at this replica: try again, or show a key")
 )
 
-// A load is the memory that one request holds. It belongs to the goroutine that serves the request.
+// A load accounts for the memory that one request holds. It belongs to the goroutine that serves the request.
 type load struct {
 	s       *Server
 	account *account // account is nil for a stranger.
@@ -78,7 +78,7 @@ func (l *load) release() int {
 	return int(n)
 }
 
-// lobbyBytes returns how much the requests of strangers may hold: room for several of the largest.
+// lobbyBytes returns how many bytes strangers' requests may hold. It leaves room for several of the largest size.
 func (s *Server) lobbyBytes() int64 { return max(minLobby, 4*int64(s.maxMessage)) }
 
 type loadKey struct{}
@@ -102,15 +102,15 @@ func (s *Server) signedBy(ctx context.Context, signer principal) error {
 	return l.add(0)
 }
 
-// moveTo counts the load under an account from now on. The next call of add checks its limit.
+// moveTo transfers the load to an account. The account's limit is checked by the next call of add.
 func (l *load) moveTo(a *account) {
 	n := l.release()
 	l.account = a
 	_ = l.add(n)
 }
 
-// The lobby holds the large requests of strangers. Anybody may send one, because only its end shows
-// whether it carries a valid signature.
+// A lobby tracks the large requests of strangers. Anybody may send one, because its signature cannot be checked until
+// all of it has arrived.
 type lobby struct {
 	mu       sync.Mutex
 	loads    map[*load]struct{}

@@ -16,9 +16,9 @@ import (
 // maxScrapes bounds concurrent scrapes: each one queries the replica's event loop.
 const maxScrapes = 4
 
-// newMetrics returns the handler of GET /metrics: metrics of the port, the replica
-// (unless nil), Go and the process. Each server has its own registry, because several
-// replicas may share a process.
+// newMetrics returns the handler for GET /metrics. It serves the metrics of the port, the Go runtime and the process,
+// and those of the replica unless ofReplica is nil. Each server has its own registry, because several replicas may
+// share a process.
 func (s *Server) newMetrics(ofReplica prometheus.Collector) (http.Handler, error) {
 	r := prometheus.NewRegistry()
 	all := []prometheus.Collector{
@@ -82,7 +82,8 @@ func (p portFigures) Collect(to chan<- prometheus.Metric) {
 	gauge("pbft_client_streams", "Open client streams.", streams)
 	gauge("pbft_waiting_callers", "Unary and JSON callers waiting for f+1 equal replies.", s.Waiting())
 	gauge("pbft_request_body_bytes", "Bytes of request bodies being handled.", int(s.bodies.Load()+s.lobby.size()))
-	put(prometheus.CounterValue, "pbft_cross_site_refused_total", "HTTP requests refused because another site's page sent them.",
+	put(prometheus.CounterValue, "pbft_cross_site_refused_total",
+		"HTTP requests refused because another site's page sent them.",
 		float64(s.crossSite.Load()), nil)
 }
 

@@ -14,14 +14,14 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Executing a request closes all numbers of its client that are client_window or more
-// below its own. A number near the maximum would close nearly all of them for good.
+// Executing a request closes all of its client's numbers that are at least client_window below its own. A number near
+// the maximum would therefore close nearly all of them for good.
 const (
-	// leapsEnd is half the range of numbers. Below it, a client may use any number:
-	// with microseconds since 1970 it gets there in 2112.
+	// leapsEnd is the middle of the range of numbers. Below it, a client may use any number. A client that numbers its
+	// requests with microseconds since 1970 reaches it in the year 2112.
 	leapsEnd = (request.MaxNumber + 1) / 2
-	// maxLeap is how far above its next number a client may go beyond leapsEnd: more
-	// than any replica's lag and any client's requests in flight.
+	// maxLeap is how far a client may skip ahead of its next number once it is beyond leapsEnd. It exceeds any replica's
+	// lag and any client's requests in flight.
 	maxLeap = 1 << 20
 )
 
@@ -35,21 +35,24 @@ func (s *Server) checkLeap(ctx context.Context, client string, number uint64) er
 		return errUnavailable(ctx, err)
 	}
 	if most := max(next+maxLeap, leapsEnd) - 1; number > most {
-		return invalid("number", "%d would close all numbers below it and leave client %q too few: allowed are up to %d now, its next one is %d", number, client, most, next)
+		return invalid("number", "%d would close all numbers below it and leave client %q too few: "+
+			"allowed are up to %d now, its next one is %d", number, client, most, next)
 	}
 	return nil
 }
 
-// outcomeError returns nil for an executed request.
+// outcomeError returns the error that explains why a request was not executed, or nil if it was.
 func (s *Server) outcomeError(ctx context.Context, r *request.Result, client string) error {
 	switch r.Status {
 	case request.StatusOK:
 		return nil
 	case request.StatusRejected:
-		return status.Errorf(codes.AlreadyExists, "request %d of client %q was not executed: the number was used before by another request, executed at sequence number %d: %s",
+		return status.Errorf(codes.AlreadyExists, "request %d of client %q was not executed: "+
+			"the number was used before by another request, executed at sequence number %d: %s",
 			r.Number, client, r.N, s.freeNumbers(ctx, client, r.Number))
 	default: // StatusExpired
-		return status.Errorf(codes.OutOfRange, "request %d of client %q may have been executed before, and was not now: the number lies below the client's window: %s",
+		return status.Errorf(codes.OutOfRange, "request %d of client %q may have been executed before, and was not now: "+
+			"the number lies below the client's window: %s",
 			r.Number, client, s.freeNumbers(ctx, client, r.Number))
 	}
 }
@@ -58,7 +61,7 @@ func (s *Server) outcomeError(ctx context.Context, r *request.Result, client str
 func (s *Server) freeNumbers(ctx context.Context, client string, used uint64) string {
 	low, next, _, err := s.backend.ClientInfo(ctx, client)
 	switch {
-	case err != nil || next <= used: // this replica lags
+	case err != nil || next <= used: // This replica is lagging.
 		return "GetClientInfo (GET /v1/clients/CLIENT) tells the next number"
 	case next > request.MaxNumber:
 		return fmt.Sprintf("free are only those from %d on that were never used, then use another client id", low)
@@ -66,16 +69,19 @@ func (s *Server) freeNumbers(ctx context.Context, client string, used uint64) st
 	return fmt.Sprintf("free are %d and above, and those from %d on that were never used", next, low)
 }
 
-// A number returns its stored outcome under the session that used it, and is refused
-// under any other. Callers of single requests choose their numbers, and may reuse one
-// by mistake. So the session of such a request is derived from both the caller's
-// session and the operation, one half each.
+// A used number returns its stored outcome under the session that used it, and is refused under any other. Callers that
+// submit single requests choose their own numbers, and may reuse one by mistake. To detect that, half of such a
+// request's session id is derived from the caller's session, and half from the operation.
+//
+// Session ids have 64 bits, but many JSON parsers keep only 53 bits of precision, and some refuse larger numbers. JSON
+// responses therefore show the low 53 bits of a session id, and both JSON and gRPC callers may use those bits to name
+// the session.
 
 // Session ids have 64 bits, but many JSON parsers keep only the first 53, and some
 // refuse larger numbers. So JSON shows the low 53 bits of a session, and both JSON and
 // gRPC callers may use them to name it.
 
-// short returns the low 53 bits.
+// short returns the low 53 bits of a session id.
 func short(session uint64) uint64 { return session & request.MaxNumber }
 
 // shown returns a session id as the caller sees it.
@@ -86,20 +92,21 @@ func (a api) shown(session uint64) uint64 {
 	return session
 }
 
-// sessionOfCall returns the session under which a request is ordered. named is the
-// caller's session or 0, ofOp the one derived from the operation.
+// sessionOfCall returns the session under which a single request is ordered. named is the caller's session or 0, and
+// ofOp is the session derived from the operation.
 func sessionOfCall(named, ofOp uint64) uint64 {
-	if named == 0 || named == ofOp || named == short(ofOp) { // the caller repeats the session of an earlier response
+	// The caller has named no session, or repeats the one from an earlier response.
+	if named == 0 || named == ofOp || named == short(ofOp) {
 		return ofOp
 	}
 	return half(named) | ofOp&math.MaxUint32
 }
 
-// half returns the half that depends on the caller's session only.
+// half returns the upper half of a derived session id, which depends only on the caller's session.
 func half(named uint64) uint64 { return (named ^ named<<32) &^ math.MaxUint32 }
 
-// isUnder reports whether a request ordered under session real belongs to the session
-// that a caller names, whether it came by a single call or by a stream.
+// isUnder reports whether a request that was ordered under the session real belongs to the session that a caller names.
+// The request may have arrived in a single call or on a stream.
 func isUnder(real, named uint64) bool {
 	return named == 0 || real == named || short(real) == named || real&^math.MaxUint32 == half(named)
 }
@@ -116,7 +123,8 @@ func (s *Server) outcome(ctx context.Context, client string, named, number uint6
 
 // anyOutcome returns the outcome of a number under any session.
 func (s *Server) anyOutcome(ctx context.Context, client string, number uint64) (agreement, error) {
-	if _, ok := s.backend.(standIn); ok { // Its answer is confirmed already, and its error has the cause.
+	// A stand-in's answer is already confirmed, and its error carries the cause.
+	if _, ok := s.backend.(standIn); ok {
 		_, session, r, err := s.backend.Lookup(ctx, client, 0, number)
 		if err != nil {
 			return agreement{}, errUnavailable(ctx, err)
@@ -127,10 +135,9 @@ func (s *Server) anyOutcome(ctx context.Context, client string, number uint64) (
 	return s.collect(ctx, waitKey{client, number}, 0, func() error { ask(); return nil }, ask)
 }
 
-// asOnStream handles a retry by single call of a request that was first sent on a
-// session stream, which uses its session unchanged, so that the retry was refused as a
-// reused number. If the operation is the same, it returns the stored outcome, otherwise
-// refused.
+// asOnStream handles a single call that was refused for reusing a number, but may be the retry of a request that was
+// first sent on a session stream. A stream uses its session id unchanged, so the two sessions differ. asOnStream
+// returns the stored outcome if the operation is the same, and the error refused otherwise.
 func (s *Server) asOnStream(ctx context.Context, o *order, refused error) (agreement, error) {
 	ctx, cancel := withWait(ctx)
 	defer cancel()
@@ -158,11 +165,14 @@ func (s *Server) asOnStream(ctx context.Context, o *order, refused error) (agree
 			return agreement{}, refused
 		}
 	}
-	return agreement{}, status.Errorf(codes.OutOfRange, "request %d of client %q may have been executed: the number was used at sequence number %d, and this replica does not hold the operation any more: GetOutcome (GET /v1/clients/CLIENT/outcomes/NUMBER) tells its result", o.number, o.client, a.result.N)
+	return agreement{}, status.Errorf(codes.OutOfRange, "request %d of client %q may have been executed: "+
+		"the number was used at sequence number %d, and this replica does not hold the operation any more: "+
+		"GetOutcome (GET /v1/clients/CLIENT/outcomes/NUMBER) tells its result",
+		o.number, o.client, a.result.N)
 }
 
-// wasFormer reports whether a session is that of a request in a cluster from whose backup this one
-// was made: it depends on the cluster's id.
+// wasFormer reports whether session is the one that o would have had in an earlier cluster, from whose backup this one
+// was created. A derived session id depends on the cluster's id.
 func (s *Server) wasFormer(o *order, session uint64) bool {
 	return slices.ContainsFunc(s.config().FormerIDs, func(id crypto.ClusterID) bool {
 		return session == sessionOfCall(o.named, request.SessionOfData(id, o.op))

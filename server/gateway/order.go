@@ -16,8 +16,7 @@ import (
 )
 
 const (
-	// defaultWait is how long a call without a deadline waits for f+1 replies: longer
-	// than a view change takes.
+	// defaultWait is how long a call without a deadline waits for f+1 replies. It is longer than a view change takes.
 	defaultWait = 10 * time.Second
 	// maxWait bounds the deadlines that callers set.
 	maxWait = 60 * time.Second
@@ -30,14 +29,14 @@ const minOverloadPause = 200 * time.Millisecond
 
 // measuredBackend is a Backend that measures the cluster.
 type measuredBackend interface {
-	// RetryAfter returns when its queue will have room again.
+	// RetryAfter returns how long it will take until the backend's queue has room again.
 	RetryAfter() time.Duration
 	// RoundTrip returns the time in which a quorum can answer, or 0 if it is unknown.
 	RoundTrip() time.Duration
 }
 
-// firstRetry returns how long a caller's request may take before all replicas are asked. At a backup
-// it needs two and a half round trips even if nothing is lost.
+// firstRetry returns how long a caller's request may take before all replicas are asked. A request that enters at a
+// backup needs two and a half round trips even if nothing is lost.
 func (s *Server) firstRetry() time.Duration {
 	if b, ok := s.backend.(measuredBackend); ok {
 		return max(s.config().ClientRetry, 4*b.RoundTrip())
@@ -57,13 +56,13 @@ func (s *Server) overloadPause() time.Duration {
 type order struct {
 	group  request.GroupView
 	client string
-	named  uint64 // the caller's session, or 0
+	named  uint64 // named is the session that the caller named, or 0.
 	number uint64
 	op     []byte
-	known  uint64 // batch up to which the client's rights are known
+	known  uint64 // known is the last batch that the check of the client's rights reflects.
 }
 
-// fieldNames are what an API calls the fields of a request, for errors.
+// fieldNames holds the names that an API uses for the fields of a request, for use in errors.
 type fieldNames struct{ number, op, replyURL, clientTime string }
 
 // newOrder validates a request and encodes its group. The group's origin is this replica,
@@ -121,7 +120,7 @@ func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r requ
 		return r, invalid("signature", "%d bytes, allowed are none or %d", n, crypto.SignatureSize)
 	}
 	if t := in.GetClientTime(); in.ClientTime != nil {
-		if math.IsNaN(t) || math.IsInf(t, 0) { // the reply could not repeat it
+		if math.IsNaN(t) || math.IsInf(t, 0) { // A JSON reply could not echo such a value.
 			return r, invalid(names.clientTime, "%v is no number that JSON can say", t)
 		}
 		r.ClientTime = math.Float64bits(t)
@@ -143,7 +142,8 @@ func checkKind(field string, k pbftv1.RequestKind) error {
 	switch k {
 	case pbftv1.RequestKind_REQUEST_KIND_UNSPECIFIED, pbftv1.RequestKind_REQUEST_KIND_OPERATION:
 		return nil
-	case pbftv1.RequestKind_REQUEST_KIND_READ, pbftv1.RequestKind_REQUEST_KIND_CONFIG, pbftv1.RequestKind_REQUEST_KIND_REJOIN:
+	case pbftv1.RequestKind_REQUEST_KIND_READ, pbftv1.RequestKind_REQUEST_KIND_CONFIG,
+		pbftv1.RequestKind_REQUEST_KIND_REJOIN:
 		return violation(codes.Unimplemented, field, k.String()+" is not served yet, allowed is REQUEST_KIND_OPERATION")
 	}
 	return invalid(field, "%d is unknown, allowed is REQUEST_KIND_OPERATION", int32(k))
@@ -197,16 +197,17 @@ func (s *Server) submit(ctx context.Context, o *order) (agreement, error) {
 	return a, err
 }
 
-// collect calls begin, and waits for f+1 equal outcomes of a request. Session 0 is for queries: any
-// session will do, and NOT_EXECUTED is an answer too. It calls ask after firstRetry, and again
-// with exponential backoff.
-func (s *Server) collect(ctx context.Context, key waitKey, session uint64, begin func() error, ask func()) (agreement, error) {
+// collect calls begin and then waits for f+1 matching outcomes of a request. If they have not arrived after firstRetry,
+// it calls ask, and repeats that with exponential backoff. Session 0 denotes a query, for which any session matches and
+// NOT_EXECUTED counts as an answer.
+func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
+	begin func() error, ask func()) (agreement, error) {
 	w, ok := s.collector.wait(key.client, session, key.number, session == 0)
 	if !ok {
 		return agreement{}, later(codes.ResourceExhausted, time.Second,
 			"too many callers wait for outcomes: %d in all and %d for one request are allowed", maxWaiters, maxSameWaiters)
 	}
-	defer s.collector.leave(w) // registered before begin, or a fast reply could be missed
+	defer s.collector.leave(w) // The waiter is registered before begin, so that no fast reply is missed.
 	if err := begin(); err != nil {
 		return agreement{}, err
 	}

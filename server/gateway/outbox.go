@@ -12,44 +12,41 @@ import (
 )
 
 const (
-	// outboxBytes bounds the replies that are queued for one stream. If a client does
-	// not read for so long, its stream is closed; it opens another one and asks for
-	// what it missed.
+	// outboxBytes bounds the size of the replies that are queued for one stream. If a client falls this far behind, its
+	// stream is closed. It then opens another one and asks for what it missed.
 	outboxBytes = 32 << 20
-	// maxOutboxes bounds the queued replies of all streams. One client may use at most
-	// as much as is still free: with k slow readers each gets 1/(k+1), and so does
-	// everybody else.
+	// maxOutboxes bounds the size of the queued replies of all streams. A client may use at most as much as it leaves
+	// free, so k slow readers get 1/(k+1) each, which leaves the same amount for everybody else.
 	maxOutboxes = 256 << 20
 	// strangerOutboxBytes and maxStrangerOutboxes are the same limits for strangers, who get
 	// nothing but refusals.
 	strangerOutboxBytes = 64 << 10
 	maxStrangerOutboxes = 16 << 20
-	// responseBytes is the size at which a response is complete: below the default
-	// limit of gRPC clients, 4 MiB, unless a single block is larger.
+	// responseBytes is the size at which a response is considered full. It keeps responses below the default limit of gRPC
+	// clients, 4 MiB, unless a single block is larger.
 	responseBytes = 1 << 20
-	// maxRefusalText bounds the message of a refusal.
+	// maxRefusalText bounds the length of a refusal's message, in bytes.
 	maxRefusalText = 512
 )
 
-// outbox is the send queue of one session stream. Any goroutine may add; only the
-// stream's sender takes. Items are encoded when they are added, so the queue keeps no
-// other memory alive and knows its size on the wire.
+// outbox is the send queue of one session stream. Any goroutine may add items, but only the stream's sender takes them.
+// Items are encoded as they are added, so the queue keeps no other memory alive and knows its size on the wire.
 type outbox struct {
-	wake chan struct{} // signals a new item, or the end of the stream
-	over chan struct{} // closed when the stream must end
+	wake chan struct{} // wake signals that there is something to send, or that the stream has ended.
+	over chan struct{} // over is closed when the stream must end.
 
-	ticket voucher.Ticket // of the stream, for each info
+	ticket voucher.Ticket // ticket and key were issued for this stream, and are sent with each ServerInfo.
 	key    voucher.Key
 
-	pass atomic.Pointer[pass] // nil unless the stream belongs to a client with a key
+	pass atomic.Pointer[pass] // pass is nil unless the stream belongs to a known client with a key.
 
 	mu      sync.Mutex
 	quota   outboxQuota
-	info    *wire.ServerInfo // the newest one, or nil
+	info    *wire.ServerInfo // info is the latest ServerInfo that is waiting to be sent, or nil.
 	waiting []response
-	usual   int   // size of the previous response
-	bytes   int   // queued, or taken and not yet sent
-	err     error // the reason why the stream must end
+	usual   int   // usual is the size of the previous response, which is the capacity for the next.
+	bytes   int   // bytes counts what is queued, or taken but not yet sent.
+	err     error // err is the reason why the stream must end, or nil.
 }
 
 // response is a partly built SessionResponse.
@@ -86,7 +83,7 @@ func (o *outbox) addInfo(info *wire.ServerInfo) {
 	defer o.mu.Unlock()
 	own := *info
 	own.Ticket, own.VoucherKey = o.ticket, o.key
-	o.info = &own // replaces an older one that is still queued
+	o.info = &own // This replaces any older one that is still queued.
 	o.signal()
 }
 
@@ -120,7 +117,8 @@ func (o *outbox) addRead(a wire.ReadAnswer, vouchers ...wire.Voucher) {
 	if !o.pass.Load().valid() { // The result may stem from a batch after the revocation.
 		a, vouchers = wire.ReadAnswer{Handle: a.Handle, ID: a.ID, Order: true}, nil
 	}
-	o.add(readSize+len(a.Result)+len(vouchers)*voucherSize, &wire.SessionResponse{Reads: []wire.ReadAnswer{a}, Vouchers: vouchers})
+	o.add(readSize+len(a.Result)+len(vouchers)*voucherSize,
+		&wire.SessionResponse{Reads: []wire.ReadAnswer{a}, Vouchers: vouchers})
 }
 
 func (o *outbox) addRefusal(r wire.Refusal) {
@@ -134,8 +132,8 @@ func (o *outbox) add(size int, item *wire.SessionResponse) {
 	o.signal()
 }
 
-// queue encodes one item of at most size bytes with the given number of results. It waits
-// for the next signal. If the queue is full, the stream ends.
+// queue encodes one item, which takes at most size bytes and contains the given number of results. It does not wake the
+// sender, so the item is sent after the next signal. If the queue is full, the stream ends.
 func (o *outbox) queue(size, results int, item *wire.SessionResponse) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -145,10 +143,11 @@ func (o *outbox) queue(size, results int, item *wire.SessionResponse) {
 	q := &o.quota
 	onOtherStreams := int(q.client.Load()) - o.bytes
 	if most := min(q.mostEach, q.most-int(q.all.Load())-onOtherStreams); o.bytes+size > most {
-		o.end(status.Errorf(codes.ResourceExhausted, "more than %d bytes of replies wait because the client does not read: open another stream and ask again", max(most, 0)))
+		o.end(status.Errorf(codes.ResourceExhausted, "more than %d bytes of replies wait "+
+			"because the client does not read: open another stream and ask again", max(most, 0)))
 		return
 	}
-	items := max(1, len(item.Vouchers)) // a read has several
+	items := max(1, len(item.Vouchers)) // The answer to a read may carry several vouchers.
 	r := o.room(size, items, results)
 	before := len(r.data)
 	r.data = item.Append(r.data)
@@ -247,7 +246,7 @@ func (o *outbox) release(message [][]byte) {
 	}
 }
 
-// These sizes are upper bounds of those on the wire.
+// These constants and the functions below are upper bounds on the encoded sizes of items, in bytes.
 
 const (
 	readSize    = 96

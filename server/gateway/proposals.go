@@ -17,12 +17,13 @@ type registrar interface {
 	// only if enacted is set.
 	Proposals(ctx context.Context, enacted bool) ([]request.Proposal, error)
 
-	// Managers returns, for each name, the holder of the right admin who manages it, or "".
+	// Managers returns, for each name, the holder of the "admin" right who manages it, or "" if there is none.
 	Managers(ctx context.Context, names []string) ([]string, error)
 }
 
 // ListProposals lists the proposals that this replica knows.
-func (a api) ListProposals(ctx context.Context, in *pbftv1.ListProposalsRequest) (*pbftv1.ListProposalsResponse, error) {
+func (a api) ListProposals(ctx context.Context,
+	in *pbftv1.ListProposalsRequest) (*pbftv1.ListProposalsResponse, error) {
 	if err := a.mayRead(ctx); err != nil {
 		return nil, err
 	}
@@ -52,7 +53,7 @@ func proposalOf(p *request.Proposal) *pbftv1.AdminProposal {
 	return x
 }
 
-// withManagers adds to a page of grants who manages each name.
+// withManagers fills in the manager of each name in a page of grants.
 func (a api) withManagers(ctx context.Context, page *pbftv1.ListGrantsResponse) (*pbftv1.ListGrantsResponse, error) {
 	backend, ok := a.backend.(registrar)
 	if !ok || a.config().AdminQuorum <= 1 {

@@ -15,7 +15,8 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// So many reads may wait for other replicas, with results of so many bytes. Others are ordered.
+// These constants bound the number of reads that are waiting for other replicas, and the total size of their results in
+// bytes. Further reads must be ordered.
 const (
 	maxQuorumReads = 8192
 	maxReadResults = 64 << 20
@@ -29,49 +30,51 @@ const (
 	maxReadTimeout = 5 * time.Second
 )
 
-// A read asks the peers that answered first the last time. It asks the others too if these differ or are late.
+// A read first asks the peers that were fastest last time. It also asks the others if those disagree or are late.
 const (
-	// readHedge is the interval at which late reads are looked for, and how much longer than the
-	// distance explains a read may take before it counts as late.
+	// readHedge is the interval between checks for late reads. It is also the slack: a read is late once it has taken this
+	// much longer than the round trip accounts for.
 	readHedge = 25 * time.Millisecond
-	// One of so many reads asks all peers, to find the fastest. It is random, so that no liar can be fast only then.
+	// On average, one in readsPerProbe reads asks all peers, in order to find the fastest. Probes are chosen at random, so
+	// that a faulty replica cannot be fast only when it is probed.
 	readsPerProbe = 64
 )
 
-// quorumReads asks other replicas for callers that talk to this one only, and waits for a quorum of equal answers
-// (docs/protocol.md section 10). Sets of peers have a bit for each.
+// quorumReads serves reads for callers that talk to this replica only. It asks the other replicas on their behalf and
+// waits for a quorum of matching answers (docs/protocol.md section 10). Sets of peers are bitmasks, indexed by replica.
 type quorumReads struct {
 	s     *Server
-	probe func() bool   // see readsPerProbe
-	began chan struct{} // wakes watch
+	probe func() bool   // probe reports whether the next read should ask all peers; see readsPerProbe.
+	began chan struct{} // began wakes watch when a read begins.
 
 	mu      sync.Mutex
 	byID    map[uint64]*quorumRead
-	last    uint64 // id
-	bytes   int    // of results
-	fastest uint64 // the peers of the last quorum for which all were asked
+	last    uint64 // last is the id of the latest read.
+	bytes   int    // bytes is the total size of the results that the reads in byID hold.
+	fastest uint64 // fastest is the set of peers that formed the quorum when all were last asked.
 
 	// roundTrip is how long enough peers take to answer, if measured is set.
 	roundTrip time.Duration
 	measured  bool
 }
 
-// quorumRead is one of them.
+// quorumRead is one read that is waiting for a quorum.
 type quorumRead struct {
-	query   message.Read // without a ticket
+	query   message.Read // query is the message for the peers, except for each peer's ticket.
 	tickets []wire.Ticket
-	members *[]int // of the epoch in which it began
+	members *[]int // members lists the voters of the epoch in which the read began.
 	began   time.Time
-	asked   uint64                       // peers
-	open    uint64                       // those of them that may still answer
-	answers int                          // of peers, whether they agree or not
-	probes  bool                         // all peers were asked from the start
-	done    func(r *quorumRead, ok bool) // must not block; without ok the read has to be ordered
+	asked   uint64 // asked is the set of peers that have been asked.
+	open    uint64 // open is the set of asked peers that may still answer.
+	answers int    // answers counts the peers' answers, whether or not they agree.
+	probes  bool   // probes is set if all peers were asked from the start.
+	// done is called once when the read ends, and must not block. If ok is false, the read must be ordered.
+	done func(r *quorumRead, ok bool)
 
-	epoch    uint64 // of this replica's answer
+	epoch    uint64 // epoch is the epoch of this replica's answer.
 	result   []byte
-	digest   crypto.Digest  // of result; zero: it has not answered yet
-	vouchers []wire.Voucher // once it has answered, only those that agree with it
+	digest   crypto.Digest  // digest is the digest of result. It is zero until this replica has answered.
+	vouchers []wire.Voucher // vouchers holds the peers' answers. Once digest is set, it keeps only matches.
 }
 
 const allPeers = math.MaxUint64
@@ -80,13 +83,14 @@ func newQuorumReads(s *Server) *quorumReads {
 	return &quorumReads{
 		s: s, byID: map[uint64]*quorumRead{}, began: make(chan struct{}, 1),
 		probe: func() bool { return rand.N(readsPerProbe) == 0 },
-		last:  rand.Uint64(), // an answer to an earlier process must not be taken for a fresh one
+		last:  rand.Uint64(), // An answer meant for an earlier process must not be mistaken for a fresh one.
 	}
 }
 
-// begin asks this replica and members with a ticket. It keeps op and tickets.
+// begin starts a read by asking this replica and the members that have an entry in tickets. It retains op and tickets.
 func (q *quorumReads) begin(op []byte, nonce uint64, tickets []wire.Ticket, done func(*quorumRead, bool)) {
-	r := &quorumRead{query: message.Read{Nonce: nonce, Op: op}, tickets: tickets, members: q.s.members.Load(), began: time.Now(), done: done}
+	r := &quorumRead{query: message.Read{Nonce: nonce, Op: op}, tickets: tickets,
+		members: q.s.members.Load(), began: time.Now(), done: done}
 	r.vouchers = make([]wire.Voucher, 0, r.needs())
 	if !q.admit(r) {
 		done(r, false)
@@ -110,10 +114,10 @@ func (q *quorumReads) begin(op []byte, nonce uint64, tickets []wire.Ticket, done
 // needs returns how many peers must agree with this replica.
 func (r *quorumRead) needs() int { return protocol.Quorum(len(*r.members)) - 1 }
 
-// possible reports whether the peers that were asked can still be enough.
+// possible reports whether the peers that have been asked can still complete a quorum.
 func (r *quorumRead) possible() bool { return len(r.vouchers)+bits.OnesCount64(r.open) >= r.needs() }
 
-// admit asks the first peers, if there is room for the read.
+// admit registers a read and asks the first peers. It returns false if there is no room for the read.
 func (q *quorumReads) admit(r *quorumRead) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -133,7 +137,7 @@ func (q *quorumReads) admit(r *quorumRead) bool {
 	return true
 }
 
-// ask asks those of the peers that were not asked yet.
+// ask sends the query to those of the given peers that have not been asked yet.
 func (q *quorumReads) ask(r *quorumRead, peers uint64) {
 	for _, t := range r.tickets {
 		if (peers&^r.asked)&(1<<t.Replica) == 0 || t.Replica == q.s.index || !slices.Contains(*r.members, t.Replica) {
@@ -166,8 +170,8 @@ func (q *quorumReads) take(from int, m *message.Voucher) {
 	}
 }
 
-// measure learns the round trip from a read that enough peers have just answered. Only a read that
-// asked all of them can raise it: otherwise one slow peer could put off the hedge further each time.
+// measure updates the round-trip estimate from a read that enough peers have just answered. Only a read that asked all
+// peers can raise the estimate. Otherwise, one slow peer could delay the hedge a little more each time.
 func (q *quorumReads) measure(r *quorumRead) {
 	switch took := time.Since(r.began); {
 	case !q.measured, took < q.roundTrip:
@@ -177,9 +181,10 @@ func (q *quorumReads) measure(r *quorumRead) {
 	}
 }
 
-// decide ends a read once a quorum agrees with this replica, or cannot any more.
+// decide ends a read once a quorum agrees with this replica, or once that has become impossible.
 func (q *quorumReads) decide(r *quorumRead) {
-	r.vouchers = slices.DeleteFunc(r.vouchers, func(v wire.Voucher) bool { return v.Epoch != r.epoch || v.Digest != r.digest })
+	r.vouchers = slices.DeleteFunc(r.vouchers,
+		func(v wire.Voucher) bool { return v.Epoch != r.epoch || v.Digest != r.digest })
 	if !r.possible() {
 		q.ask(r, allPeers)
 	}
@@ -222,8 +227,8 @@ func (q *quorumReads) watch() {
 	}
 }
 
-// expire asks all peers for the reads that are late, and ends those that have waited too long. It reports
-// whether any are left.
+// expire extends the reads that are late to all peers, and ends those that have waited too long. It reports whether any
+// reads are left.
 func (q *quorumReads) expire(now time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -235,7 +240,7 @@ func (q *quorumReads) expire(now time.Time) bool {
 		switch age := now.Sub(r.began); {
 		case age > timeout:
 			if r.answers < r.needs() {
-				q.measured = false // the peers may be further away than they were
+				q.measured = false // The peers may be further away than they used to be.
 			}
 			q.end(r, false)
 		case age >= readHedge+q.roundTrip*3/2:

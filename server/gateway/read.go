@@ -15,13 +15,13 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// read answers a client that compares the answers of a quorum. It does not wait.
+// read answers a read from a client that compares the answers of a quorum itself. It does not block.
 func (t *stream) read(q *wire.ReadQuery) {
 	out := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true}
 	h := t.handles[q.Handle]
-	// The right is checked for each read: no execution follows that would notice that it was revoked.
+	// Check the right for each read, because no later execution would notice that it has been revoked.
 	if h == nil || t.mayListen(h.key.client) != nil || t.s.checkOp("op", len(q.Op)) != nil {
-		t.out.addRead(out) // if it is ordered, it is refused with the reason
+		t.out.addRead(out) // When the client submits it for ordering, the refusal gives the reason.
 		return
 	}
 	if q.Vouched {
@@ -51,7 +51,8 @@ func (t *stream) read(q *wire.ReadQuery) {
 	})
 }
 
-// Read answers a caller who trusts this replica. If it has to order the operation, it does so in its own name.
+// Read answers a caller that trusts this replica. If the operation has to be ordered, the replica orders it under a
+// client id of its own, which is possible only if clients have no keys.
 func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResponse, error) {
 	if err := a.may(ctx, request.RightSubmit); err != nil {
 		return nil, err
@@ -72,11 +73,13 @@ func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 			return nil, errUnavailable(ctx, err)
 		}
 	}
-	return nil, status.Error(codes.FailedPrecondition, "no quorum gives the same answer without ordering, and this replica "+
+	return nil, status.Error(codes.FailedPrecondition, "no quorum gives the same answer without ordering, "+
+		"and this replica "+
 		"cannot order in a client's name: sign and submit the operation, or read through pbft serve")
 }
 
-// readAttempts is how often a read is tried that cannot be ordered. It may have met a write.
+// readAttempts is how many times a read is tried if it cannot be ordered. An attempt can fail merely because it raced
+// with a write.
 const readAttempts = 8
 
 var (
@@ -117,7 +120,7 @@ func (s *Server) orderRead(ctx context.Context, op []byte) (*pbftv1.ReadResponse
 	if err != nil {
 		return nil, errUnavailable(ctx, err)
 	}
-	// Under a session of its own, it is never answered with the stored result of an earlier read.
+	// A fresh session ensures that the read is never answered with the stored result of an earlier one.
 	in := &pbftv1.SubmitRequest{Client: client, Session: rand.Uint64() | 1, Number: s.nextRead(free), Op: op}
 	o, err := s.newOrder(ctx, in, fieldNames{number: "number", op: "op"})
 	if err != nil {
@@ -128,13 +131,14 @@ func (s *Server) orderRead(ctx context.Context, op []byte) (*pbftv1.ReadResponse
 		return nil, err
 	}
 	if got.result.Tombstone {
-		return nil, status.Errorf(codes.Unavailable, "the result of %d bytes is not kept any more: read again", got.result.Size)
+		return nil, status.Errorf(codes.Unavailable, "the result of %d bytes is not kept any more: read again",
+			got.result.Size)
 	}
 	return &pbftv1.ReadResponse{Result: got.result.Value}, nil
 }
 
-// nextRead returns the number of the next read that this replica orders, from free on. Numbers have no gaps,
-// which would close those of reads in flight.
+// nextRead returns the request number for the next read that this replica orders. It is at least free. The numbers are
+// otherwise consecutive, because a gap could close the numbers of reads that are still in flight.
 func (s *Server) nextRead(free uint64) uint64 {
 	for {
 		last := s.lastRead.Load()

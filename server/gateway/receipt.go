@@ -11,11 +11,11 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// maxReceipts is how many receipts a replica signs per second. Each reads a batch from disk, maybe, and
-// holds up the execution of others meanwhile.
+// maxReceipts is the number of receipts that a replica signs per second. Each one may have to read a batch from disk,
+// which holds up execution.
 const maxReceipts = 100
 
-// GetReceipt signs what became of an executed request.
+// GetReceipt returns this replica's signed statement of an executed request's outcome.
 func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbftv1.GetReceiptResponse, error) {
 	if err := checkNumber("number", in.GetNumber()); err != nil {
 		return nil, err
@@ -27,19 +27,22 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 		return nil, err
 	}
 	if !a.config().Keyed() {
-		return nil, status.Error(codes.FailedPrecondition, "the replicas have no keys, so their signatures prove nothing: see nodes[].key in the configuration")
+		return nil, status.Error(codes.FailedPrecondition, "the replicas have no keys, so their signatures prove nothing: "+
+			"see nodes[].key in the configuration")
 	}
 	ctx, cancel := withWait(ctx)
 	defer cancel()
 	if !a.receipts.take(ctx, turnOwner(ctx, in.GetClient())) {
-		return nil, later(codes.ResourceExhausted, time.Second/maxReceipts, "this replica signs %d receipts per second", maxReceipts)
+		return nil, later(codes.ResourceExhausted, time.Second/maxReceipts,
+			"this replica signs %d receipts per second", maxReceipts)
 	}
 	r, result, err := a.backend.Receipt(ctx, in.GetClient(), in.GetNumber())
 	switch {
 	case err != nil:
 		return nil, errUnavailable(ctx, err)
 	case result.Status == request.StatusNotExecuted:
-		return nil, status.Errorf(codes.NotFound, "request %d of client %q was not executed so far", in.GetNumber(), in.GetClient())
+		return nil, status.Errorf(codes.NotFound, "request %d of client %q was not executed so far",
+			in.GetNumber(), in.GetClient())
 	case result.Status != request.StatusOK:
 		return nil, a.outcomeError(ctx, &result, in.GetClient())
 	}

@@ -17,29 +17,28 @@ import (
 	"github.com/pbft-go/pbft/internal/crowd"
 )
 
-// gRPC buffers received data until a call reads it, and sent data until the client reads it. Every
-// call on every connection may have one unfinished message and the data after it. Above a limit, a
-// connection of the client that holds the most is closed. Strangers have smaller limits of their
-// own, and are told apart by their addresses, so they can close no connection of a known client.
+// gRPC buffers received data until a call reads it, and sent data until the client reads it. Every call on every
+// connection may hold one unfinished message and the data that follows it. When one of the limits below is exceeded, a
+// connection of the client that holds the most is closed. Strangers have smaller limits of their own and are identified
+// by their addresses, so they cannot cause a known client's connection to be closed.
 const (
 	// maxRecvBytes bounds the received data of all connections. The connection with the oldest
 	// unread data is closed first; connections that keep sending complete messages stay open.
 	maxRecvBytes = 128 << 20
 	// maxUnsentBytes bounds the responses that gRPC holds for clients that do not read.
 	maxUnsentBytes = 256 << 20
-	// recvTimeout is the least time that a message may take to arrive.
+	// recvTimeout is how long a message may take to arrive. It is checked periodically, so it can be exceeded.
 	recvTimeout = time.Minute
-	// smallRecvBytes is how much a connection may leave unread for ever: too little to
-	// matter, even on all connections. Unread data of a call that ended early counts
-	// until its connection has no open call.
+	// smallRecvBytes is how much data a connection may leave unread indefinitely. It is too little to matter, even across
+	// all connections. The unread data of a call that ended early stays counted until its connection has no open calls.
 	smallRecvBytes = 16 << 10
 	// frameCost is the memory overhead of a DATA frame, which may hold a single byte.
 	frameCost = 128
-	// frameBytes is the least average size of a message's frames, unless a client
-	// splits it to use up memory.
+	// frameBytes is the smallest average size that a message's frames are assumed to have. They are smaller only if a
+	// client splits the message in order to use up memory.
 	frameBytes = 1 << 10
-	// maxCalls bounds the open gRPC calls of all connections: an idle call takes some 30
-	// KiB. Above the limit, the connection with the most calls is closed.
+	// maxCalls bounds the open gRPC calls of all connections, because even an idle call takes about 30 KiB. Above the
+	// limit, the connection with the most calls is closed.
 	maxCalls = 16384
 	// maxStrangerCalls is maxCalls for strangers. It includes health watches and reflection.
 	maxStrangerCalls = 2048
@@ -48,7 +47,7 @@ const (
 	endedCallCost = 16 << 10
 )
 
-// A resource is something that gRPC holds for connections.
+// A resource is a counter, with a limit, of something that gRPC holds for connections.
 type resource struct {
 	atomic.Int64
 	most int64
@@ -73,8 +72,8 @@ func (u *recvLimit) setLimits(strangerBytes int64) {
 	p.bytes.most, p.unsent.most, p.calls.most = strangerBytes, strangerBytes, maxStrangerCalls
 }
 
-// recvListener is a listener that tracks the unread data of its connections. They must
-// carry plain HTTP/2: TLS is removed before.
+// recvListener is a listener that tracks the unread data of its connections. They must carry plain HTTP/2, so TLS must
+// already have been terminated.
 type recvListener struct {
 	net.Listener
 	s *Server
@@ -106,8 +105,8 @@ func (u *recvLimit) poolOf(owner principal) *pool {
 	return &u.pool
 }
 
-// claim makes a connection count for the caller of one of its calls. A connection may carry calls
-// with and without a key, so it falls back to the strangers only if its owner has become one.
+// claim attributes a connection to the caller of one of its calls. A connection may carry calls both with and without a
+// key, so it goes back to the strangers' pool only if its owner has become a stranger.
 func (s *Server) claim(c *recvConn, who principal) {
 	c.mu.Lock()
 	same := who.stranger() == c.owner.stranger() && who.name == c.owner.name
@@ -122,7 +121,7 @@ func (s *Server) claim(c *recvConn, who principal) {
 	s.claimConn(c.Conn, who)
 }
 
-// A party is who answers for a connection: a client, or the address of a stranger.
+// A party is who is held responsible for a connection: a known client, or the address of a stranger.
 type party struct {
 	name   string
 	source netip.Prefix
@@ -161,25 +160,28 @@ func (u *recvLimit) enforce(p *pool, r *resource, share func(*recvConn) (weight,
 type recvConn struct {
 	net.Conn
 	all    *recvLimit
-	key    crypto.PublicKey // the client's key, or nil
+	key    crypto.PublicKey // key is the key in the client's certificate, or nil.
 	tokens tokens
 	source netip.Prefix
-	timer  *time.Timer // guarded by all.mu
-	frames frames      // used by Read only
-	sent   frames      // used by Write only
+	timer  *time.Timer // timer calls expire. It is guarded by all.mu.
+	frames frames      // frames parses the incoming data. Only Read uses it.
+	sent   frames      // sent parses the outgoing data. Only Write uses it.
 
-	mu     sync.Mutex
-	owner  principal
-	pool   *pool
-	unsent int       // bytes of messages that are queued; briefly negative if they are written at once
-	ended  int       // endedCallCost for each call of a stranger that ended while unsent was positive
-	held   int       // unread bytes, and frameCost for each frame
-	data   int       // unread frames
-	since  time.Time // when the oldest unread data arrived, or later
-	first  int       // held at that time
-	taken  int       // read since then
-	calls  int       // open
-	gone   bool
+	mu    sync.Mutex
+	owner principal
+	pool  *pool
+	// unsent is the size of the messages that were queued, less the data that was written, in bytes. It is briefly
+	// negative if a message is written before it is counted.
+	unsent int
+	// ended adds up endedCallCost for each call of a stranger that ended while unsent was positive.
+	ended int
+	held  int       // held is the number of unread bytes, plus frameCost for each frame.
+	data  int       // data is the number of unread DATA frames.
+	since time.Time // since is when the oldest unread data arrived, or a later time.
+	first int       // first is the value that held had at the time since.
+	taken int       // taken is how much of held has been read since then.
+	calls int       // calls is the number of open calls.
+	gone  bool
 }
 
 func (c *recvConn) Read(p []byte) (int, error) {
@@ -248,7 +250,7 @@ func (c *recvConn) messageTaken(size int) {
 	size = min(size+messagePrefix+data*frameCost, c.held)
 	c.taken += size
 	c.release(data, size)
-	if c.taken >= c.first { // everything held at c.since has been read
+	if c.taken >= c.first { // Everything that was held at c.since has been read.
 		c.mark()
 	}
 }
@@ -261,8 +263,8 @@ func (c *recvConn) release(data, n int) {
 
 func (c *recvConn) mark() { c.since, c.first, c.taken = time.Now(), c.held, 0 }
 
-// age returns the age of the unread data in nanoseconds, 0 if it is at most smallRecvBytes.
-// The caller holds c.mu.
+// age returns the age of the unread data in nanoseconds, or 0 if at most smallRecvBytes are unread. The caller holds
+// c.mu.
 func (c *recvConn) age() int64 {
 	if c.held <= smallRecvBytes {
 		return 0
@@ -312,7 +314,7 @@ func (c *recvConn) count(sign int64) {
 	c.pool.calls.Add(sign * int64(c.calls))
 }
 
-// RemoteAddr implements net.Conn. connOf finds the connection through it.
+// RemoteAddr implements net.Conn. The address refers back to c, which is how connOf finds the connection.
 func (c *recvConn) RemoteAddr() net.Addr { return recvAddr{c.Conn.RemoteAddr(), c} }
 
 type recvAddr struct {
@@ -355,11 +357,11 @@ func (c *recvConn) callEnded() {
 		c.pool.unsent.Add(endedCallCost)
 	}
 	if c.calls--; c.calls == 0 {
-		c.release(c.data, c.held) // no call will read it
+		c.release(c.data, c.held) // No call is left to read the data.
 	}
 }
 
-// sendStats is a stats.Handler that reports each message that a call has queued to its connection.
+// sendStats is a stats.Handler that adds each message that a call queues to the unsent bytes of its connection.
 type sendStats struct{}
 
 func (sendStats) HandleRPC(ctx context.Context, s stats.RPCStats) {

@@ -16,8 +16,8 @@ import (
 // up to the batch that took them away can still be sent.
 const revokeGrace = time.Second
 
-// A pass holds the rights with which a session stream was admitted. If its key loses any of them,
-// the stream hears nothing of later batches and ends. The client may then open a new one, with
+// A pass holds the rights with which a session stream was admitted. If its key loses any of them other than the right
+// to read, the stream receives nothing from later batches, and ends. The client may then open a new stream with
 // whatever rights it has left.
 type pass struct {
 	s     *Server
@@ -60,7 +60,7 @@ func (p *pass) valid() bool {
 		return false
 	}
 	now := p.s.holderOf(p.who.key)
-	lost := p.who.rights &^ now.rights &^ request.RightRead // That right is checked for each query instead.
+	lost := p.who.rights &^ now.rights &^ request.RightRead // The right to read is checked for each query instead.
 	if now.name == p.who.name && lost == 0 {
 		return true
 	}
@@ -71,7 +71,7 @@ func (p *pass) valid() bool {
 	return false
 }
 
-// covers reports whether the stream may learn what batch n has computed.
+// covers reports whether the stream may receive the results of batch n.
 func (p *pass) covers(n uint64) bool { return p.valid() || n < p.until.Load() }
 
 // revoked returns the status with which the stream ends.

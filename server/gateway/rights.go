@@ -9,8 +9,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// checkSigned checks everything about a group where clients have keys, except the
-// signature itself. It returns the batch up to which the client's rights are known.
+// checkSigned validates a group if clients have keys. It checks everything except the signature itself. known is the
+// last batch that the check of the client's rights reflects.
 func (s *Server) checkSigned(ctx context.Context, g *request.GroupView) (known uint64, err error) {
 	if s.auth == nil {
 		return 0, nil
@@ -36,14 +36,15 @@ func tooManyIDs(id string, most int) error {
 	if request.NameOf(id) == request.AdminClient {
 		remedy = "use one of those again, or grant the program a name of its own (pbft grant)"
 	}
-	return fmt.Errorf("client id %q is one too many: %q may have %d, and has used them; %s", id, request.OwnerOf(id), most, remedy)
+	return fmt.Errorf("client id %q is one too many: %q may have %d, and has used them; %s",
+		id, request.OwnerOf(id), most, remedy)
 }
 
-// Checking a bad signature costs as much as an honest request. So the error response is
-// delayed, which limits how many a client can send.
+// Checking a bad signature costs as much as checking an honest request. The error response is therefore delayed, which
+// limits how many bad signatures a client can send.
 const (
 	answerLate = 50 * time.Millisecond
-	maxLate    = 16 // concurrent delays; further responses wait for a free slot
+	maxLate    = 16 // maxLate bounds the concurrent delays. Further responses wait for a free slot.
 )
 
 // verify returns nil if every group has a valid signature of the key that it names.

@@ -45,7 +45,7 @@ func (s *Server) secure() (func(net.Conn) (net.Conn, error), error) {
 		MinVersion:                  tls.VersionTLS13,
 		GetCertificate:              choose,
 		SessionTicketsDisabled:      true,
-		DynamicRecordSizingDisabled: true, // as in identity.Config
+		DynamicRecordSizingDisabled: true, // See identity.Config for the reason.
 	})})
 	return func(raw net.Conn) (net.Conn, error) {
 		waits := throttle.Conn(raw)
@@ -60,7 +60,7 @@ func (s *Server) secure() (func(net.Conn) (net.Conn, error), error) {
 	}, nil
 }
 
-// setKey makes the certificates with which the replica proves its key.
+// setKey creates and installs the certificates with which the replica proves its key.
 func (s *Server) setKey(key ed25519.PrivateKey, host string) error {
 	own, err := identity.NewCertificates(key, host)
 	if err == nil {
@@ -74,7 +74,8 @@ func (s *Server) negotiate(common *tls.Config) func(*tls.ClientHelloInfo) (*tls.
 	return func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		c := common.Clone()
 		c.NextProtos = protocolsFor(h)
-		// A client without Ed25519 could not show its key, and a browser would prompt its user for one.
+		// Request a certificate only from clients that support Ed25519. The others could not present their key anyway, and a
+		// browser would prompt its user for one.
 		if s.auth != nil && slices.Contains(h.SignatureSchemes, tls.Ed25519) {
 			c.ClientAuth = tls.RequestClientCert
 		}
@@ -82,9 +83,9 @@ func (s *Server) negotiate(common *tls.Config) func(*tls.ClientHelloInfo) (*tls.
 	}
 }
 
-// protocolsFor returns the application protocols in the order of preference for a client. The port
-// serves gRPC over HTTP/2 and JSON over HTTP/1.1, and curl and browsers offer both protocols when
-// they want JSON. So HTTP/2 is preferred only for a client that shows a sign of gRPC.
+// protocolsFor returns the application protocols to offer a client, in order of preference. The port serves gRPC over
+// HTTP/2 and JSON over HTTP/1.1, but curl and browsers offer both protocols when they want JSON. HTTP/2 is therefore
+// preferred only if the client looks like a gRPC client.
 func protocolsFor(h *tls.ClientHelloInfo) []string {
 	if slices.Contains(h.SupportedProtos, "grpc-exp") || h.ServerName == identity.ServerName {
 		return []string{"h2", "http/1.1"}

@@ -26,67 +26,96 @@ import (
 	"github.com/pbft-go/pbft/wire/oneport"
 )
 
-// messageBytes is the size limit of received gRPC messages, unless max_batch_bytes
-// needs more. It is gRPC's default; clients put many groups into one message.
+// messageBytes is the size limit for received gRPC messages, unless max_batch_bytes requires more. It equals gRPC's
+// default. Clients put many groups into one message.
 const messageBytes = 4 << 20
 
 // maxPendingPerSource bounds the connections from one address that have not begun a request yet. It
 // leaves room for the burst of handshakes that identity.Throttle allows.
 const maxPendingPerSource = 128
 
-// Server is a replica's public port.
+// Server is a replica's public port. It owns the listener and its connections, the gRPC and HTTP servers, the session
+// streams with their reply queues, the callers that are waiting for outcomes, and the webhook queues. It holds no
+// replicated state: it gets that from its Backend, and a client that misses a reply asks again.
+//
+// Each gRPC call and HTTP request runs on its own goroutine. A session stream adds a reader and a sender, and each
+// webhook in flight has a worker. Serve also runs two watchers, one for changes in the replica's state and one for late
+// reads.
+//
+// The exported methods may be called from any goroutine, but Serve at most once, and calls of Reconfigure must not
+// overlap. The replica's event loop, executor and peer readers call DeliverBlock, DeliverReply, PostReply, Receive,
+// ReceiveReads, Linked, Changed and RightsChanged. None of these ever waits for a client or a peer.
+//
+// There is no lock for the Server as a whole. Its own fields are atomic, or are set before the first connection is
+// accepted. Each part has a mutex for its own state:
+//   - sessions.mu guards the open streams and the sessions to which they are subscribed.
+//   - outbox.mu guards one stream's queue of replies.
+//   - collector.mu guards the waiting callers and the replies counted for them.
+//   - subscriptions.mu, quorumReads.mu and vouching.mu guard the vouchers that are being collected or issued.
+//   - recvLimit.mu guards the set of gRPC connections, and recvConn.mu the counters of one connection.
+//   - lobby.mu guards strangers' large requests, passes.mu the streams' passes, and poster.mu the webhook queues.
+//
+// Locks nest in these orders: sessions.mu, subscriptions.mu, outbox.mu; quorumReads.mu, outbox.mu; and recvLimit.mu,
+// recvConn.mu. Backend.Info and Options.Send are called with locks held, so they must not call back into the Server.
+//
+// The following invariants hold:
+//   - A call is admitted before its request is read, and the request counts against a limit while it is handled.
+//   - Every queue is bounded. When one is full, the call is refused, the stream is closed or a webhook is dropped.
+//   - A unary or JSON caller is given a request's outcome only once f+1 replicas agree on it. A session stream carries
+//     this replica's own replies, and its client does the comparing.
+//   - If a key loses the right to submit, its streams receive no results of later batches (see RightsChanged).
 type Server struct {
-	rechecks   atomic.Int32  // rechecks is the number of refusals that wait in catchUp.
+	rechecks   atomic.Int32  // rechecks is the number of refusals that are waiting in catchUp.
 	peerRounds *rate.Limiter // peerRounds limits how often catchUp asks the peers.
 
 	o       Options
-	present atomic.Pointer[config.Config] // what Reconfigure was called with last
+	present atomic.Pointer[config.Config] // present is the current configuration. Reconfigure replaces it.
 	backend Backend
 	log     *slog.Logger
 	index   int
 	cluster crypto.ClusterID
 
-	auth      *auth.Auth                            // nil: clients have no keys
-	handshake func(net.Conn) (net.Conn, error)      // of TLS; nil: the port speaks plaintext
-	own       atomic.Pointer[identity.Certificates] // with the replica's key
-	late      chan struct{}                         // one token per delayed error response
-	receipts  *turns                                // of signed ones
-	lastRead  atomic.Uint64                         // see nextRead
+	auth      *auth.Auth                            // auth is nil if clients have no keys.
+	handshake func(net.Conn) (net.Conn, error)      // handshake performs the TLS handshake. It is nil for plaintext.
+	own       atomic.Pointer[identity.Certificates] // own holds the replica's certificates, or nil for plaintext.
+	late      chan struct{}                         // late holds one token for each delayed error response.
+	receipts  *turns                                // receipts limits the rate at which receipts are signed.
+	lastRead  atomic.Uint64                         // lastRead is the request number that nextRead last returned.
 
-	maxMessage int // that grpc receives
-	maxOpen    int // connections
+	maxMessage int // maxMessage is the size limit for received gRPC messages, in bytes.
+	maxOpen    int // maxOpen is the limit on open connections. Serve sets it.
 	grpc       guardedServer
 	http       *http.Server
 	health     *health.Server
 
-	hosts     hosts                 // of reply URLs
-	ownHosts  atomic.Pointer[hosts] // by which browsers know the replicas, beside IP addresses
+	hosts     hosts                 // hosts lists the hosts that reply URLs may name.
+	ownHosts  atomic.Pointer[hosts] // ownHosts lists the names under which browsers may call the replicas.
 	poster    *poster
 	collector *collector
 	sessions  *sessions
 
-	members       atomic.Pointer[[]int] // the replicas that vote
-	vouching      *vouching             // for the clients of other replicas
-	subscriptions *subscriptions        // to their vouchers, for the clients of this one
+	members       atomic.Pointer[[]int] // members holds the indexes of the replicas that vote.
+	vouching      *vouching             // vouching issues vouchers for the clients of other replicas.
+	subscriptions *subscriptions        // subscriptions collects vouchers for this replica's clients.
 	reads         *quorumReads
 
 	accounts        accounts
 	passes          passes
 	lobby           lobby
-	unpacking       *rate.Limiter // bytes that are unpacked for strangers
-	strangerReplies atomic.Int64  // queued replies of strangers' streams
+	unpacking       *rate.Limiter // unpacking limits the bytes per second that are decompressed for strangers.
+	strangerReplies atomic.Int64  // strangerReplies is the size of the replies queued for strangers, in bytes.
 
 	metrics          http.Handler
-	scrapes          atomic.Int32   // in progress
-	bodies           atomic.Int64   // bytes of request bodies held
-	replies          atomic.Int64   // queued replies of all session streams
-	kept             atomic.Int64   // receive buffers that session streams reuse
-	recvLimit        recvLimit      // received gRPC data that no call has read
-	crossSite        atomic.Uint64  // cross-site requests refused
-	handshakesDone   atomic.Uint64  // TLS handshakes completed
-	handshakesFailed atomic.Uint64  // TLS handshakes failed
-	changed          chan struct{}  // the replica's view or readiness may have changed
-	streams          sync.WaitGroup // readers and senders of session streams
+	scrapes          atomic.Int32   // scrapes is the number of scrapes in progress.
+	bodies           atomic.Int64   // bodies is the size of known clients' requests in progress, in bytes.
+	replies          atomic.Int64   // replies is the size of the replies queued for known clients, in bytes.
+	kept             atomic.Int64   // kept is the size of the receive buffers that streams reuse, in bytes.
+	recvLimit        recvLimit      // recvLimit bounds the buffers and calls that gRPC holds for connections.
+	crossSite        atomic.Uint64  // crossSite counts the cross-site requests that were refused.
+	handshakesDone   atomic.Uint64  // handshakesDone counts the TLS handshakes that succeeded.
+	handshakesFailed atomic.Uint64  // handshakesFailed counts the TLS handshakes that failed.
+	changed          chan struct{}  // changed signals that the replica's view or readiness may have changed.
+	streams          sync.WaitGroup // streams tracks the goroutines that streaming calls start.
 	stopping         chan struct{}
 	stopOnce         sync.Once
 }
@@ -138,7 +167,7 @@ func New(o Options, b Backend) (*Server, error) {
 	return s, nil
 }
 
-// config returns the present configuration.
+// config returns the current configuration.
 func (s *Server) config() *config.Config { return s.present.Load() }
 
 func (s *Server) setConfig(c *config.Config) {
@@ -152,8 +181,8 @@ func (s *Server) setConfig(c *config.Config) {
 	s.ownHosts.Store(&own)
 }
 
-// Reconfigure takes the configuration of an epoch that began, the replicas that vote in it, and
-// this replica's key. Connections stay, and so do calls that wait.
+// Reconfigure switches to a new epoch, given its configuration, the replicas that vote in it, and this replica's key.
+// Connections stay open, and waiting calls keep waiting.
 func (s *Server) Reconfigure(c *config.Config, members []int, key ed25519.PrivateKey) error {
 	s.setConfig(c)
 	s.collector.resize(len(c.Nodes), len(members))
@@ -164,11 +193,12 @@ func (s *Server) Reconfigure(c *config.Config, members []int, key ed25519.Privat
 	return s.setKey(key, c.Nodes[s.index].Host)
 }
 
-// MaxOperationBytes returns the size of the largest operation on a stream. An epoch may raise max_batch_bytes,
-// but not the limit of a running gRPC server.
+// MaxOperationBytes returns the size of the largest operation that a stream accepts. This can be less than the
+// configuration allows, because a new epoch may raise max_batch_bytes but cannot raise the message limit of a running
+// gRPC server.
 func (s *Server) MaxOperationBytes() int { return min(s.config().MaxOperationBytes(), s.maxMessage/2) }
 
-// newGRPC registers the services.
+// newGRPC creates the gRPC server and registers the services.
 func (s *Server) newGRPC() error {
 	s.maxMessage = max(messageBytes, 2*s.config().MaxBatchBytes)
 	s.unpacking = rate.NewLimiter(strangerUnpackRate, s.maxMessage)
@@ -179,7 +209,7 @@ func (s *Server) newGRPC() error {
 		grpc.StatsHandler(sendStats{}),
 		grpc.RPCDecompressor(leavePacked{})) //nolint:staticcheck // its successor would affect the whole process
 	if s.o.Key != nil {
-		options = append(options, grpc.ReadBufferSize(0)) // TLS has a buffer of its own
+		options = append(options, grpc.ReadBufferSize(0)) // TLS has a buffer of its own.
 	}
 	s.grpc = guardedServer{grpc.NewServer(options...), s}
 	pbftv1.RegisterCompatServiceServer(s.grpc, api{Server: s})
@@ -195,9 +225,8 @@ func (s *Server) newGRPC() error {
 	return s.registerGeneric()
 }
 
-// Serve serves ln, which it closes, until Stop is called; then it returns nil. If the
-// listener fails, it returns the error, and Stop must still be called. Serve must be
-// called at most once.
+// Serve accepts connections on ln until Stop is called, and then closes ln and returns nil. If the listener fails,
+// Serve returns the error, and Stop must still be called. Serve must be called at most once.
 func (s *Server) Serve(ln net.Listener) error {
 	open, silent := maxConns(openFiles(), max(s.o.Together, 1))
 	s.maxOpen = open
@@ -220,10 +249,10 @@ func (s *Server) Serve(ln net.Listener) error {
 	case <-s.stopping:
 	}
 	s.beginStop()
-	_ = mux.Close() // the first error is the one to report
+	_ = mux.Close() // The first error is the one to report.
 	wg.Wait()
 	if errors.Is(err, http.ErrServerClosed) || errors.Is(err, grpc.ErrServerStopped) {
-		return nil // Stop was called before Serve had started
+		return nil // Stop was called before Serve had started.
 	}
 	return err
 }

@@ -14,10 +14,9 @@ import (
 const (
 	// maxHandles bounds the sessions that are open on one stream.
 	maxHandles = 65536
-	// maxClientHandles bounds the sessions on all streams of one client: a full stream, and the
-	// one that replaces it.
+	// maxClientHandles bounds the sessions on all streams of one client. It allows for a full stream and its replacement.
 	maxClientHandles = 2 * maxHandles
-	// maxStrangerHandles bounds the sessions on a stranger's stream. It ends above that.
+	// maxStrangerHandles bounds the sessions on a stranger's stream. Exceeding it ends the stream.
 	maxStrangerHandles = 64
 	// maxSessions bounds the sessions on all streams. One client may have at most as
 	// many as are still free.
@@ -38,17 +37,17 @@ type sessionKey struct {
 type subscriber struct {
 	out     *outbox
 	handle  uint32
-	digests bool          // large results may be replaced by one digest per batch
-	vouched *subscription // nil: the client hears the other replicas itself
+	digests bool          // digests is set if large results may be replaced by one digest per batch.
+	vouched *subscription // vouched is nil if the client listens to the other replicas itself.
 }
 
 // sessions maps sessions to the streams that receive their replies.
 type sessions struct {
 	mu      sync.RWMutex
-	byKey   map[sessionKey][]subscriber // oldest first
+	byKey   map[sessionKey][]subscriber // byKey lists the subscribers of each session, oldest first.
 	streams map[*outbox]struct{}
-	count   int // subscribers
-	closed  int // handles without the right to subscribe
+	count   int // count is the total number of subscribers.
+	closed  int // closed counts the handles that lack the right to subscribe.
 }
 
 // join adds a stream and sends it the replica's state. It reads that state under the
@@ -62,15 +61,15 @@ func (s *sessions) join(o *outbox, info func() wire.ServerInfo) {
 	o.addInfo(&now)
 }
 
-// quit removes a stream without subscriptions.
+// quit removes a stream, which must have no subscriptions left.
 func (s *sessions) quit(o *outbox) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.streams, o)
 }
 
-// reserve counts a handle that is not subscribed, for a client that has so many sessions already.
-// It returns false if too many sessions are open.
+// reserve counts a handle that is not subscribed. has is the number of sessions that its client already has. reserve
+// returns false if too many sessions are open.
 func (s *sessions) reserve(has int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,16 +87,15 @@ func (s *sessions) unreserve() {
 	s.closed--
 }
 
-// open subscribes a stream, whose client has so many sessions already, to a session, or
-// changes its subscription. It returns false if too many sessions are open. If the
-// session has too many streams, the oldest is unsubscribed, because the newest is
-// surely alive.
+// open subscribes a stream to a session, or updates its subscription. has is the number of sessions that the stream's
+// client already has. open returns false if too many sessions are open. If the session has too many streams, the oldest
+// is unsubscribed, because the newest is certain to be alive.
 func (s *sessions) open(key sessionKey, sub subscriber, has int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	subs := s.byKey[key]
 	if i := find(subs, sub.out, sub.handle); i >= 0 {
-		subs[i] = sub // replaced in place, so no reply is lost
+		subs[i] = sub // Replacing it in place ensures that no reply is lost.
 		return true
 	}
 	if len(subs) >= maxSubscribers {
@@ -123,7 +121,7 @@ func (s *sessions) close(key sessionKey, o *outbox, number uint32) {
 	subs := s.byKey[key]
 	i := find(subs, o, number)
 	if i < 0 {
-		return // replaced by newer streams
+		return // Newer streams have displaced this one.
 	}
 	s.count--
 	if len(subs) == 1 {
@@ -183,11 +181,11 @@ func (s *Server) DeliverBlock(n, view uint64, b *execution.Block) {
 }
 
 const (
-	// smallBlock is the size up to which results are sent in full even if a digest
-	// would suffice. It costs little, and the client need not wait for the one replica
-	// from which it requested full results, which may be the slowest.
+	// smallBlock is the size in bytes up to which results are sent in full even if a digest would suffice. This costs
+	// little, and saves the client from waiting for the one replica from which it requested full results, which may be the
+	// slowest.
 	smallBlock  = 512
-	resultBytes = 24 // of a result, without its value
+	resultBytes = 24 // resultBytes is the size of a result without its value.
 )
 
 func isSmall(results []request.Result) bool {

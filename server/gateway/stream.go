@@ -20,33 +20,33 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// stream serves one call of Session. A reader goroutine owns the handles, and a sender
-// goroutine sends the outbox. The reader never waits for the sender: if a client does
-// not read, its outbox overflows, which ends the call and its sender.
+// stream serves one call of Session. A reader goroutine owns the handles and the other mutable fields, and a sender
+// goroutine drains the outbox. The reader never waits for the sender: if a client does not read, its outbox overflows,
+// which ends the call and its sender.
 type stream struct {
 	s       *Server
 	g       grpc.ServerStream
 	out     *outbox
 	handles map[uint32]*handle
-	kept    int     // size of the receive buffer that is reused
-	offers  []offer // of the current message
+	kept    int     // kept is the size of the receive buffer that is kept for reuse, in bytes.
+	offers  []offer // offers holds the valid groups of the current message.
 
-	// caughtUp is set once authorize has waited during the current message, and lag is the result.
+	// caughtUp is set once authorize has called catchUp for the current message, and lag is that call's error.
 	caughtUp bool
 	lag      error
 	waiting  chan struct{} // waiting holds a token for each query in answerLater.
 
-	key      crypto.PublicKey // key is the one that the caller has proven, or nil.
-	stranger bool             // stranger reports whether the key has had no rights so far.
+	key      crypto.PublicKey // key is the key that the caller has proven, or nil.
+	stranger bool             // stranger is set until the key is found to have rights.
 	account  *account
-	load     *load // load is the message that is being handled.
+	load     *load // load accounts for the message that is being handled.
 }
 
 // offer is a group that is ready to be submitted to the core.
 type offer struct {
 	view    request.GroupView
 	source  consensus.Source
-	refusal wire.Refusal // to send if the core refuses the group
+	refusal wire.Refusal // refusal is sent if the core refuses the group.
 }
 
 // Session serves one stream, which carries any number of sessions.
@@ -89,7 +89,7 @@ func (s *Server) newStream(g grpc.ServerStream) *stream {
 	return t
 }
 
-// recognise gives a stranger's stream the limits of its client, if its key has rights now.
+// recognise upgrades a stranger's stream to the limits of its client, if its key now has rights.
 func (t *stream) recognise() {
 	if !t.stranger {
 		return
@@ -108,7 +108,7 @@ func (t *stream) recognise() {
 	}
 }
 
-// send sends the outbox until the stream ends, and returns the reason.
+// send sends the messages in the outbox until the stream ends, and returns the reason why it ended.
 func (t *stream) send() error {
 	for {
 		<-t.out.wake
@@ -128,7 +128,7 @@ func (t *stream) send() error {
 // receive handles the client's messages until the stream ends, and returns the status to
 // end it with.
 func (t *stream) receive() error {
-	raw := wire.Raw{Reuse: true} // reuses its buffer: whatever is kept of a message must be copied
+	raw := wire.Raw{Reuse: true} // The buffer is reused, so anything that outlives a message must be copied.
 	var in wire.SessionRequest
 	defer func() { t.keep(nil) }()
 	defer t.load.release()
@@ -137,11 +137,11 @@ func (t *stream) receive() error {
 			raw.Data = nil
 		}
 		if raw.Data = t.keep(raw.Data); raw.Data == nil {
-			in = wire.SessionRequest{} // it refers to the old buffer
+			in = wire.SessionRequest{} // Drop the references to the old buffer.
 		}
 		err := t.g.RecvMsg(&raw)
 		if errors.Is(err, io.EOF) {
-			// The client sends no more, but may still wait for replies.
+			// The client has finished sending, but may still be waiting for replies.
 			<-t.g.Context().Done()
 			return status.FromContextError(t.g.Context().Err()).Err()
 		}
@@ -157,7 +157,7 @@ func (t *stream) receive() error {
 	}
 }
 
-// itemCost is roughly the memory that an item or a request takes while its message is handled.
+// itemCost is the approximate memory, in bytes, that an item or a request takes while its message is handled.
 const itemCost = 128
 
 // handle parses a message into in, and does what it asks for.
@@ -196,7 +196,7 @@ func (t *stream) handle(in *wire.SessionRequest, message []byte) error {
 	return nil
 }
 
-// maxKeptOffers is the largest list of offers that a stream reuses.
+// maxKeptOffers is the capacity of the largest list of offers that a stream reuses.
 const maxKeptOffers = 64
 
 // submit passes the groups of a message to the core. An invalid signature ends the
@@ -227,8 +227,8 @@ func (t *stream) submit(groups []wire.Group) error {
 	return nil
 }
 
-// check validates a group and adds it to the offers, or sends a refusal. The group's
-// origin is 0, so every replica replies on the client's stream to it.
+// check validates a group and adds it to the offers, or sends a refusal. The group's origin is 0, so each replica
+// replies on its own stream from the client.
 func (t *stream) check(in *wire.Group) {
 	refusal := wire.Refusal{Handle: in.Handle, Reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID}
 	if n := len(in.Requests); n > 0 {
@@ -285,7 +285,7 @@ func (t *stream) offer(o *offer) {
 	}
 	d := t.s.refusalFor(r)
 	if err := t.s.backend.Accepts(); err != nil && r == consensus.NotReady {
-		d.text = err.Error() // it is more specific
+		d.text = err.Error() // The backend's explanation is more specific.
 	}
 	refuse(d)
 }
@@ -296,12 +296,14 @@ func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 	if h == nil {
 		return request.GroupView{}, fmt.Errorf("handle %d is not open: open a session under it first", in.Handle)
 	}
-	signed := t.s.auth != nil // then checkSigned applies the rules for kinds and client ids
+	signed := t.s.auth != nil // If so, checkSigned applies the rules for kinds and client ids.
 	if !signed && len(in.Signature) > crypto.SignatureSize {
-		return request.GroupView{}, fmt.Errorf("signature of %d bytes, but clients have no keys in this cluster", len(in.Signature))
+		return request.GroupView{}, fmt.Errorf("signature of %d bytes, but clients have no keys in this cluster",
+			len(in.Signature))
 	}
 	if !signed && message.Reserved(h.key.client) {
-		return request.GroupView{}, fmt.Errorf("client %q is reserved for the cluster's own requests, choose another client id", h.key.client)
+		return request.GroupView{}, fmt.Errorf("client %q is reserved for the cluster's own requests, "+
+			"choose another client id", h.key.client)
 	}
 	size := groupOverhead + len(h.key.client) + len(in.Signature)
 	for i := range in.Requests {
@@ -311,9 +313,10 @@ func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 		}
 		size += requestOverhead + len(r.Op) + len(r.ReplyURL)
 	}
-	if n := len(in.Requests); n > 0 { // numbers are ascending
+	if n := len(in.Requests); n > 0 { // Numbers ascend, so only the last one needs checking.
 		err := t.s.checkLeap(t.g.Context(), h.key.client, in.Requests[n-1].Number)
-		if status.Code(err) == codes.InvalidArgument { // after other errors, the core refuses the group with its own reason
+		// Other errors can be ignored, because the core then refuses the group with a reason of its own.
+		if status.Code(err) == codes.InvalidArgument {
 			return request.GroupView{}, plain(err)
 		}
 	}
@@ -323,8 +326,8 @@ func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 	return request.ParseGroup(g.Append(make([]byte, 0, size)))
 }
 
-// Encoding overhead of a group and of a request, without client, signature, operation
-// and reply URL.
+// These are the sizes, in bytes, of an encoded group and request without their variable parts: the client, signature,
+// operation and reply URL.
 const (
 	groupOverhead   = 4 + 8 + 4 + 4 + 2
 	requestOverhead = 8 + 1 + 4 + 8 + 4
@@ -343,16 +346,18 @@ func (t *stream) checkRequest(r *request.Request, signed bool) error {
 	return err
 }
 
-// plain returns only the message of a status error: a refusal has a code of its own.
+// plain strips the code from a status error, because a refusal has a code of its own.
 func plain(err error) error { return errors.New(status.Convert(err).Message()) }
 
-// lookUp answers one outcome query from this replica's own state. It blocks the
-// stream's reader, which limits the queries per client.
+// lookUp answers one outcome query from this replica's own state. Unless answerLater takes the query, lookUp blocks the
+// stream's reader, which limits the queries that a client can have in progress.
 func (t *stream) lookUp(ctx context.Context, q *wire.OutcomeQuery) error {
-	refusal := wire.Refusal{Handle: q.Handle, First: q.Number, Last: q.Number, Reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID}
+	refusal := wire.Refusal{Handle: q.Handle, First: q.Number, Last: q.Number,
+		Reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID}
 	h := t.handles[q.Handle]
 	if h == nil {
-		refusal.Message = fmt.Sprintf("outcome of number %d: handle %d is not open: open a session under it first", q.Number, q.Handle)
+		refusal.Message = fmt.Sprintf("outcome of number %d: handle %d is not open: open a session under it first",
+			q.Number, q.Handle)
 	} else if reason, err := t.authorize(func() error { return t.mayAsk(q.Handle, h) }); err != nil {
 		refusal.Reason, refusal.Message = reason, err.Error()
 	} else if q.Number > request.MaxNumber {
@@ -374,12 +379,14 @@ func (t *stream) answer(ctx context.Context, q *wire.OutcomeQuery, client string
 		err = t.s.maySeeNow(ctx, client) // The key may have been revoked during the wait.
 	}
 	if err == nil {
-		session = cmp.Or(q.Session, session) // REJECTED refers to the session that asked
-		t.out.addSingle(wire.Single{Handle: q.Handle, View: view, Client: client, Session: session, Replica: t.s.index, Result: detached(r)})
+		session = cmp.Or(q.Session, session) // REJECTED refers to the session that the query named.
+		t.out.addSingle(wire.Single{Handle: q.Handle, View: view, Client: client, Session: session,
+			Replica: t.s.index, Result: detached(r)})
 		return
 	}
 	d := t.s.refusalFor(consensus.NotReady)
-	if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument { // from a standIn
+	// These codes come from a standIn, or from the check of rights above.
+	if code := status.Code(err); code == codes.Unauthenticated || code == codes.InvalidArgument {
 		d, err = forwardedRefusal(err), plain(err)
 	}
 	t.out.addRefusal(wire.Refusal{

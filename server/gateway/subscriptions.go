@@ -10,50 +10,52 @@ import (
 )
 
 const (
-	// manyClients is the number of streams from which one stream per client costs less than one to each replica.
+	// manyClients is the number of streams at which it becomes cheaper for each client to use a single stream than one to
+	// every replica.
 	manyClients = 16
-	// maxSubscriptions bounds the sessions for which one replica collects vouchers. Further ones get none, so
+	// maxSubscriptions bounds the sessions for which one replica collects vouchers. Further sessions get no vouchers, so
 	// their clients connect to all replicas.
 	maxSubscriptions = 16384
-	// maxAhead bounds the vouchers of a peer between two of this replica's own blocks of a session. More are
-	// dropped: their batches may never come.
+	// maxAhead bounds the vouchers that one peer may send for a session between two of this replica's own blocks. Further
+	// vouchers are dropped, because their batches may never be executed.
 	maxAhead = 64
 )
 
-// subscriptions collects the other replicas' vouchers for clients that are connected to this one only
-// (docs/protocol.md 4.10). Blocks and vouchers wait in the client's outbox until they are enough for an
-// answer, so that the client is woken once. Only the client can tell whether a voucher is right.
+// subscriptions collects the other replicas' vouchers for clients that are connected to this replica only
+// (docs/protocol.md 4.10). Blocks and vouchers wait in the client's outbox until there are enough for an answer, so
+// that the client is woken only once. Only the client can tell whether a voucher is valid.
 type subscriptions struct {
 	s *Server
 
 	mu   sync.Mutex
 	byID map[uint64]*subscription
-	last uint64 // id
+	last uint64 // last is the id of the latest subscription.
 }
 
-// subscription is one session of a client with tickets.
+// subscription is the state of one session whose client has provided tickets.
 type subscription struct {
 	id       uint64
 	key      sessionKey
 	out      *outbox
 	handle   uint32
 	peers    []peerProgress
-	own      uint64 // the batch of this replica's last block
-	answered uint64 // up to this batch the client has what it needs
+	own      uint64 // own is the batch of this replica's latest block for the session.
+	answered uint64 // answered is the batch up to which the client has everything that it needs.
 }
 
-// peerProgress is how far a peer has vouched for a session.
+// peerProgress records how far a peer has vouched for a session.
 type peerProgress struct {
 	ticket wire.Ticket
 	n      uint64
-	ahead  int // see maxAhead
+	ahead  int // ahead counts the peer's vouchers since this replica's latest block; see maxAhead.
 }
 
 func newSubscriptions(s *Server) *subscriptions {
 	return &subscriptions{s: s, byID: map[uint64]*subscription{}}
 }
 
-// open subscribes to the vouchers for a session. It returns nil if it gets none.
+// open subscribes to the peers' vouchers for a session. It returns nil if there are no tickets, or if there are too
+// many subscriptions.
 func (u *subscriptions) open(key sessionKey, out *outbox, handle uint32, tickets []wire.Ticket) *subscription {
 	if len(tickets) == 0 {
 		return nil
@@ -77,7 +79,7 @@ func (u *subscriptions) send(x *subscription, t wire.Ticket) {
 	u.s.send(t.Replica, &message.Subscribe{ID: x.id, Client: x.key.client, Session: x.key.session, Ticket: t.Ticket})
 }
 
-// close ends a subscription, which may be nil, and sends the client what waits for vouchers.
+// close ends a subscription, which may be nil, and sends the client any blocks that were waiting for vouchers.
 func (u *subscriptions) close(x *subscription) {
 	if x == nil {
 		return
@@ -109,7 +111,7 @@ func (x *subscription) peer(index int) *peerProgress {
 	return nil
 }
 
-// block takes this replica's own results. Large ones do not wait.
+// block queues this replica's own results. Large results are sent at once, without waiting for vouchers.
 func (u *subscriptions) block(x *subscription, b wire.Block) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -124,13 +126,13 @@ func (u *subscriptions) block(x *subscription, b wire.Block) {
 	u.tryAnswer(x, b.N)
 }
 
-// take takes a peer's voucher.
+// take queues a peer's voucher for the client.
 func (u *subscriptions) take(from int, m *message.Voucher) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	x := u.byID[m.ID]
 	if x == nil || m.N <= x.answered {
-		return // the usual case: f others were faster
+		return // This is the usual case: f other peers were faster.
 	}
 	p := x.peer(from)
 	if p == nil || p.ahead >= maxAhead {

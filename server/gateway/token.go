@@ -15,19 +15,19 @@ import (
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
-// A stranger can make tokens that only the signature check refuses, and valid ones for keys without
-// rights. One connection may cause futileBurst such checks, and then one every futileEvery. The limit
-// is not shared between connections, so that a stranger cannot use up the checks of others.
+// A stranger can forge tokens that fail only the signature check, and can make valid ones for keys without rights. One
+// connection may cause futileBurst such futile checks, and then one every futileEvery. The limit is per connection, so
+// that a stranger cannot use up the allowance of others.
 const (
 	futileBurst = 4
 	futileEvery = time.Second
 )
 
-// tokens holds what one connection has shown in its Authorization headers.
+// tokens holds the state of the token checks on one connection.
 type tokens struct {
 	mu     sync.Mutex
 	valid  string        // valid is the last token whose signature was verified.
-	futile *rate.Limiter // futile is nil until a check has led to no rights.
+	futile *rate.Limiter // futile limits the futile checks. It is nil until the first one.
 }
 
 type tokensKey struct{}
@@ -37,8 +37,8 @@ func withTokens(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(withCaller(ctx, c), tokensKey{}, &tokens{})
 }
 
-// withToken returns the context of a call whose caller has proven a key by a token. Authorization
-// headers without one of our tokens are ignored, because they may be meant for a proxy.
+// withToken checks the token in a call's Authorization headers, and returns a context that records the key that it
+// proves. Headers without one of our tokens are ignored, because they may be meant for a proxy.
 func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens) (context.Context, error) {
 	if s.auth == nil {
 		return ctx, nil
@@ -62,7 +62,7 @@ func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens)
 	return ctx, nil
 }
 
-// checkToken returns the key that a token proves. The signature comes last, as the only expensive check.
+// checkToken returns the key that a token proves. It checks the signature last, since only that check is expensive.
 func (s *Server) checkToken(text string, shown *tokens) (crypto.PublicKey, error) {
 	t, err := identity.ParseToken(text)
 	if err == nil {

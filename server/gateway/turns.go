@@ -42,8 +42,8 @@ func (t *turns) take(ctx context.Context, caller string) bool {
 	return err == nil
 }
 
-// turnOwner tells callers apart by their keys, or else by their hosts. If it knows neither, it
-// returns the client id that they ask about.
+// turnOwner returns the name under which a caller takes turns: its key, or else its host. If neither is known, it
+// returns the client id that the caller is asking about.
 func turnOwner(ctx context.Context, client string) string {
 	if key := callerOf(ctx); key != nil {
 		return string(key)

@@ -30,8 +30,8 @@ var (
 
 var gzipReaders = sync.Pool{New: func() any { return new(gzip.Reader) }}
 
-// unpack decompresses a request, and adds the result to its load. It returns errTooLarge above
-// limit bytes, and otherwise only gRPC statuses.
+// unpack decompresses a request and counts the result in the load. It returns errTooLarge if the result exceeds limit
+// bytes. All other errors are gRPC statuses.
 func (l *load) unpack(packed []byte, limit int) ([]byte, error) {
 	z := gzipReaders.Get().(*gzip.Reader)
 	source := bytes.NewReader(packed)
@@ -74,13 +74,14 @@ type metered struct {
 
 func (m metered) Read(p []byte) (int, error) {
 	n, err := m.r.Read(p)
-	if full := m.load.add(n); full != nil { // This also explains a read that an eviction interrupted.
+	// Check the load first, because it has the better error for a read that an eviction interrupted.
+	if full := m.load.add(n); full != nil {
 		return n, full
 	}
 	return n, err
 }
 
-// rationed takes whatever it reads beyond its free bytes from the allowance of all strangers.
+// rationed is a reader that charges everything beyond its free bytes to the allowance that all strangers share.
 type rationed struct {
 	r    io.Reader
 	s    *Server
@@ -97,8 +98,8 @@ func (r *rationed) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// leavePacked is a grpc.Decompressor that does nothing. gRPC would unpack a message without regard
-// to who sent it, so receive does that instead. It recognises a packed message by gzipMagic.
+// leavePacked is a grpc.Decompressor that leaves messages compressed. gRPC would decompress a message regardless of who
+// sent it, so call.receive does that instead. It recognises a compressed message by gzipMagic.
 type leavePacked struct{}
 
 // gzipMagic begins every gzip stream (RFC 1952). No protobuf message begins with it, because the

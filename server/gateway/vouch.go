@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Receive takes a subscription or a voucher of another replica's gateway. It does not block.
+// Receive handles a subscription or a voucher from another replica's gateway. It does not block.
 func (s *Server) Receive(from int, m message.Message) {
 	switch m := m.(type) {
 	case *message.Subscribe:
@@ -26,15 +26,15 @@ func (s *Server) Receive(from int, m message.Message) {
 	}
 }
 
-// ReceiveReads takes the reads of one frame of another replica. It keeps them, and does not block.
+// ReceiveReads handles the reads in one frame from another replica. It retains them, and does not block.
 func (s *Server) ReceiveReads(from int, reads []*message.Read) {
 	for some := range slices.Chunk(reads, crypto.HashesAtOnce) {
 		s.vouching.read(from, some)
 	}
 }
 
-// Linked reports a new link to a replica, before its first message. Subscriptions begin anew in both directions,
-// since either side may have restarted.
+// Linked must be called when a link to a peer is established, before the link's first message is delivered.
+// Subscriptions start afresh in both directions, since either side may have restarted.
 func (s *Server) Linked(peer int) {
 	s.vouching.forget(peer)
 	s.subscriptions.renew(peer)
@@ -48,11 +48,11 @@ type vouching struct {
 	issuer *voucher.Issuer
 
 	mu     sync.Mutex
-	routes map[sessionKey][]clientRoute // at most one per peer, so that a block costs few MACs
-	count  [protocol.MaxReplicas]int    // routes by peer; above maxSubscriptions they are ignored
+	routes map[sessionKey][]clientRoute // routes has at most one route per session and peer, to bound the MACs.
+	count  [protocol.MaxReplicas]int    // count is each peer's number of routes, at most maxSubscriptions.
 }
 
-// clientRoute is the way to a client: through a peer that subscribed to its session.
+// clientRoute says how vouchers reach a client: through the peer that has subscribed to its session.
 type clientRoute struct {
 	peer int
 	id   uint64
@@ -109,7 +109,7 @@ func (v *vouching) block(n uint64, b *execution.Block) {
 	}
 }
 
-// read vouches for the results of reads, once it has all of them: their MACs cost less together.
+// read vouches for the results of reads. It waits until it has all of them, because MACs are cheaper in a batch.
 func (v *vouching) read(peer int, reads []*message.Read) {
 	ops, out := make([][]byte, len(reads)), make([]message.Voucher, len(reads))
 	for i, m := range reads {
@@ -126,7 +126,7 @@ func (v *vouching) read(peer int, reads []*message.Read) {
 	})
 }
 
-// sendReads sends vouchers. Those that have a result, and a client with a ticket, get a MAC.
+// sendReads sends the vouchers for reads. A voucher gets a MAC if there is a result and the client has a ticket.
 func (v *vouching) sendReads(peer int, reads []*message.Read, out []message.Voucher) {
 	var batch voucher.Batch
 	for i, m := range reads {

@@ -21,14 +21,19 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// Limits of webhooks, the POSTs to reply URLs. A slow or dead host only blocks its own
-// workers and its own queue.
+// These limits apply to webhooks, the POSTs to reply URLs. A slow or dead host blocks only its own workers and its own
+// queue.
 const (
-	maxPosts      = 256      // concurrent POSTs
-	maxHostPosts  = 4        // of these per host and port: small programs accept few connections at once
-	maxHostQueued = 1024     // queued POSTs per host and port
-	maxPostBytes  = 64 << 20 // of all queued POSTs
-	maxAnswer     = 64 << 10 // bytes of a response that are read so that the connection can be reused
+	// maxPosts bounds the number of concurrent POSTs.
+	maxPosts = 256
+	// maxHostPosts bounds the concurrent POSTs to one host and port. Small programs accept few connections at once.
+	maxHostPosts = 4
+	// maxHostQueued bounds the number of queued POSTs for one host and port.
+	maxHostQueued = 1024
+	// maxPostBytes bounds the total size of all queued POSTs.
+	maxPostBytes = 64 << 20
+	// maxAnswer is how many bytes of a response are drained so that the connection can be reused.
+	maxAnswer = 64 << 10
 )
 
 // poster sends webhooks, each at most once and without a delivery guarantee: a client
@@ -36,15 +41,15 @@ const (
 type poster struct {
 	client *http.Client
 	log    *slog.Logger
-	ctx    context.Context // cancelled by stop
+	ctx    context.Context // ctx is cancelled by stop.
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
 	mu     sync.Mutex
-	hosts  map[string]*postHost // with queued or running POSTs
-	ready  []*postHost          // with queued POSTs and a free worker, each once, in turn
+	hosts  map[string]*postHost // hosts holds the hosts that have queued or running POSTs.
+	ready  []*postHost          // ready is the round-robin queue of hosts that could start another POST.
 	active int
-	bytes  int // queued
+	bytes  int // bytes is the total size of the queued bodies.
 
 	sent, failed, dropped uint64
 }
@@ -52,10 +57,10 @@ type poster struct {
 // postHost is the queue of one host and port.
 type postHost struct {
 	name   string
-	queue  []post // oldest first
+	queue  []post // queue holds the waiting POSTs, oldest first.
 	bytes  int
 	active int
-	listed bool // in ready
+	listed bool // listed is set while the host is in poster.ready.
 }
 
 type post struct {
@@ -73,7 +78,7 @@ func newPoster(timeout time.Duration, log *slog.Logger) *poster {
 			// A redirect could lead to a host that is not allowed.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 			Transport: &http.Transport{
-				Proxy:                  nil, // a proxy would bypass the allow-list
+				Proxy:                  nil, // A proxy would bypass the allow-list.
 				DialContext:            (&net.Dialer{Timeout: timeout}).DialContext,
 				TLSHandshakeTimeout:    timeout,
 				MaxIdleConns:           maxPosts,
@@ -156,7 +161,7 @@ func (p *poster) list(h *postHost) {
 	}
 }
 
-// dispatch starts workers, in turn for each host.
+// dispatch starts as many workers as it may, taking the ready hosts in turn.
 func (p *poster) dispatch() {
 	for p.active < maxPosts && len(p.ready) > 0 {
 		h := p.ready[0]
@@ -164,7 +169,7 @@ func (p *poster) dispatch() {
 		p.ready = p.ready[1:]
 		h.listed = false
 		if len(h.queue) == 0 {
-			p.forget(h) // its queue was dropped in the meantime
+			p.forget(h) // Its queue was dropped in the meantime.
 			continue
 		}
 		x := p.pop(h)
@@ -227,8 +232,7 @@ func (p *poster) deliver(x post) error {
 	return nil
 }
 
-// counts returns the POSTs that were answered, that failed, and that were dropped from
-// a full queue.
+// counts returns the numbers of POSTs that succeeded, that failed, and that were dropped from a queue.
 func (p *poster) counts() (sent, failed, dropped uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -255,9 +259,9 @@ type Posting struct {
 	View       uint64
 	Client     string
 	Number     uint64
-	N          uint64 // sequence number of the execution
+	N          uint64 // N is the sequence number of the batch that executed the request.
 	URL        []byte
-	ClientTime uint64 // IEEE 754 bits, request.NoClientTime if the request had none
+	ClientTime uint64 // ClientTime holds IEEE 754 bits, or request.NoClientTime if the request had none.
 	Op         []byte
 	Result     request.Result
 }
@@ -268,7 +272,7 @@ type Posting struct {
 func (s *Server) PostReply(p Posting) {
 	u, err := s.hosts.parse("", string(p.URL))
 	if err != nil {
-		return // admitted by a replica with another allow-list, or by a faulty one
+		return // A replica with a different allow-list admitted the request, or a faulty one did.
 	}
 	x := post{url: u, body: p.body(s.index)}
 	if name := request.NameOf(p.Client); s.auth != nil && name != request.AdminClient {
@@ -278,8 +282,8 @@ func (s *Server) PostReply(p Posting) {
 	s.poster.add(x)
 }
 
-// postBody has the fields of the original API in their order, with the request echoed as it was
-// sent, then newer fields.
+// postBody is the JSON body of a webhook. The fields of the original API come first, in their original order and with
+// the request echoed as it was sent. Newer fields follow.
 type postBody struct {
 	Index    int    `json:"index"`
 	View     uint64 `json:"view"`
@@ -297,7 +301,7 @@ type postBody struct {
 	ResultBase64 []byte  `json:"result_base64,omitempty"`
 }
 
-// body returns the JSON that replica index sends.
+// body returns the JSON that the replica with the given index sends.
 func (p *Posting) body(index int) []byte {
 	x := postBody{Index: index, View: p.View, Type: "reply", N: p.N, Status: p.Result.Status.String()}
 	x.Proposal.ID = [2]any{p.Client, p.Number}
@@ -315,11 +319,11 @@ func (p *Posting) body(index int) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(x) // cannot fail for these types
+	_ = e.Encode(x) // This cannot fail for these types.
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
 
-// textOrBytes returns v as text, or unchanged for base64 if it is no UTF-8.
+// textOrBytes returns v as a string if it is valid UTF-8. Otherwise it returns v unchanged, to be sent as base64.
 func textOrBytes(v []byte) (*string, []byte) {
 	if !utf8.Valid(v) {
 		return nil, v
