@@ -7,13 +7,13 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// Value is a name and a value that all replicas must agree on.
+// Value is a named setting that all replicas must agree on.
 type Value struct{ Name, Value string }
 
-// Agreed returns the values that determine which messages a replica accepts and what it
-// executes. They must be equal at all replicas; timeouts, quotas and addresses may
-// differ. A value that a later release adds is left out while it has the old behaviour, so that the
-// data directories and digests of earlier ones stay valid.
+// Agreed returns the values that determine which messages a replica accepts and what it executes. They must be the
+// same on all replicas, whereas timeouts, quotas and addresses may differ. A value that was introduced by a later
+// release is omitted as long as it selects the old behaviour, so that the data directories and digests of earlier
+// releases remain valid.
 func (c *Config) Agreed() []Value { return valuesOf(c.settings().Agreed()) }
 
 // Digest returns the digest of Agreed.
@@ -43,9 +43,9 @@ func clusterIDOf(nodes []Node) crypto.ClusterID {
 // Derived reports whether the cluster id is the one derived from Nodes.
 func (c *Config) Derived() bool { return c.ClusterID == clusterIDOf(c.Nodes) }
 
-// Offline returns a configuration with the values that replicas must agree on, by name, as a data
-// directory stores them, or an epoch's settings. Local values are placeholders, and so are addresses
-// that are not there. Like ParseShared, it applies the frozen rules and not those of the file.
+// Offline builds a configuration from the agreed values, given by name as they are stored in a data directory or in
+// an epoch's settings. Local values and any missing addresses are filled with placeholders. Like ParseShared, it
+// validates the values by the frozen rules of execution, not by the rules for configuration files.
 func Offline(id crypto.ClusterID, agreed map[string]string) (*Config, error) {
 	s, err := rules.ReadValues(id, agreed)
 	if err != nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// maxViewChangeBytes is the size limit of a view change.
+// maxViewChangeBytes is the maximum size of a view-change message.
 const maxViewChangeBytes = mib
 
-// check validates combinations of values. Each value on its own is in range.
+// check validates combinations of values. It assumes that each individual value is in range.
 func (p *parser) check() {
 	p.checkCount()
 	p.checkPorts()
@@ -82,10 +82,10 @@ func (p *parser) checkPorts() {
 	}
 }
 
-// checkViewChange makes sure that the largest view change is below the limit. Per
-// number in the window it has at most one entry of P and n*M+1 of Q, and besides them
-// the fixed fields and a certificate of at most n votes. The sizes hold for the
-// canonical encoding and for protobuf.
+// checkViewChange ensures that the largest possible view-change message fits within maxViewChangeBytes. For each
+// sequence number in the window, the message has at most one entry in P and n*M+1 entries in Q. It also has some
+// fixed fields and a certificate of at most n votes. The sizes assumed here are upper bounds for both the canonical
+// encoding and protobuf.
 func (p *parser) checkViewChange() {
 	const entry, vote, fixed = 64, 192, 256
 	c, n := p.config, len(p.config.Nodes)
@@ -124,8 +124,8 @@ func (p *parser) checkBytes() {
 	}
 }
 
-// checkPending makes sure that the largest group and the largest request fit into the
-// queue: a backup admits one n-th of it.
+// checkPending ensures that the largest group and the largest request fit into the queue of pending requests, of
+// which each backup may fill only one n-th.
 func (p *parser) checkPending() {
 	c, n := p.config, len(p.config.Nodes)
 	if least := n * request.MaxGroup; c.MaxPending < least {
@@ -143,8 +143,8 @@ func (p *parser) checkPending() {
 	}
 }
 
-// lowerPipeline reserves one checkpoint interval of the window, during which the next
-// checkpoint becomes stable.
+// lowerPipeline chooses the default depth, and lowers the pipeline and the depth if necessary. It keeps one
+// checkpoint interval of the window in reserve, to give the next checkpoint time to become stable.
 func (p *parser) lowerPipeline() {
 	c := p.config
 	c.FixedDepth = p.lines["depth"] != 0
@@ -161,7 +161,7 @@ func (p *parser) lowerPipeline() {
 	}
 }
 
-// failKey reports an error for a key with its current value.
+// failKey reports a problem with a key, quoting its current value.
 func (p *parser) failKey(name, format string, args ...any) {
 	for _, k := range keysOf(p.config) {
 		if k.name != name {

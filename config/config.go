@@ -1,7 +1,12 @@
-// Package config reads pbft.yaml. It sets defaults, validates values and their
-// combinations, and reports errors with file, line, key and value.
+// Package config reads the configuration file, pbft.yaml. It applies defaults, validates the values and their
+// combinations, and reports each problem with its file, line, key and value.
 //
-// Replicas, clients and programs that embed a replica read the same file.
+// Replicas, clients and programs that embed a replica all read the same file, with [Load] or [Parse].
+// docs/configuration.md describes every key.
+//
+// Some values must be the same on all replicas; [Config.Agreed] lists them. Together with the replicas' addresses,
+// they make up the shared values ([Config.Shared]), which an administrator can change while the cluster runs. All
+// other values are local to one replica or client.
 package config
 
 import (
@@ -15,42 +20,56 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 )
 
-// MaxNodes is the largest number of replicas.
+// MaxNodes is the maximum number of replicas.
 const MaxNodes = protocol.MaxReplicas
 
-// peerPortOffset is the difference between a node's peer port and its port, if the file
-// does not set the former.
+// peerPortOffset is added to a node's port to get its default peer port.
 const peerPortOffset = 100
 
-// requestOverhead is an upper bound for the size of a batch with one request, without
-// its operation.
+// requestOverhead is an upper bound on the size, in bytes, of a batch with a single request, not counting the
+// operation itself.
 const requestOverhead = 4 << 10
 
-// Config is a validated configuration from Load or Parse. Changes to it are not
-// validated again.
+// Config is a validated configuration, as returned by Load or Parse. Later changes to its fields are not validated. A
+// Config may be shared between goroutines as long as none of them modifies it.
 type Config struct {
-	Nodes     []Node     // the replicas, by index
-	Clients   []Endpoint // where the command line client listens for replies, by its index
+	// Nodes lists the replicas by index, including those that have been removed.
+	Nodes []Node
+	// Clients lists, by client index, the addresses on which the command-line client listens for replies.
+	Clients []Endpoint
+	// ClusterID identifies the cluster. If the file does not set it, it is derived from the addresses in Nodes.
 	ClusterID crypto.ClusterID
-	FormerIDs []crypto.ClusterID // of the clusters from whose backup this one was made, the last one first
+	// FormerIDs holds the ids of the clusters from whose backups this one descends, most recent first.
+	FormerIDs []crypto.ClusterID
 
-	StateMachine string   // "log", "kv", or the name of an embedding program's application
-	ClientAuth   string   // NoAuth or Signature
-	Admins       []string // public keys of the administrators, who grant rights, with Signature
-	Epoch        uint64   // incremented when a value changes that all replicas must agree on
-	Sealed       []string // votes for the initial state of the epoch, as printed by "pbftd seal"
-	ClusterState string   // NewCluster or Existing
-	Durability   string   // "disk" or "memory"
-	DataDir      string   // replica i uses its subdirectory i
-	Listen       string   // host name or IP address that a replica listens on; empty: its host
-	HistoryKeep  int      // bytes of executed batches kept on disk; All: every one
+	// StateMachine names the application: "log", "kv", or one that an embedding program provides.
+	StateMachine string
+	// ClientAuth is NoAuth or Signature.
+	ClientAuth string
+	// Admins holds the public keys of the administrators, who grant rights to clients. It requires Signature.
+	Admins []string
+	// Epoch is the epoch that begins with this file. It is incremented when the cluster is stopped and sealed in order
+	// to change an agreed value.
+	Epoch uint64
+	// Sealed holds the votes for the initial state of the epoch, as printed by "pbftd seal".
+	Sealed []string
+	// ClusterState is NewCluster or Existing.
+	ClusterState string
+	// Durability is Disk or Memory.
+	Durability string
+	// DataDir is the data directory. Replica i uses the subdirectory named i.
+	DataDir string
+	// Listen is the host name or IP address that a replica listens on. If it is empty, the replica's Host is used.
+	Listen string
+	// HistoryKeep is the number of bytes of executed batches to keep on disk, or All.
+	HistoryKeep int
 
-	// Joining holds the keys of the replicas that had been added, but had no vote yet, when the file
-	// was written. Files of earlier releases do not name them.
+	// Joining holds the keys of the replicas that had been added but could not vote yet when the file was written. Files
+	// written by earlier releases do not list them.
 	Joining []string
 
-	// RulesVersion and AppVersion are the agreed versions of the service's execution rules and of
-	// the application's. A cluster that has never raised them has version 0.
+	// RulesVersion and AppVersion are the agreed versions of the service's execution rules and of the application's
+	// rules. Both are 0 in a cluster that has never raised them.
 	RulesVersion uint64
 	AppVersion   uint64
 
@@ -58,39 +77,71 @@ type Config struct {
 	// Zero means 1. A larger value needs version 1 of the rules.
 	AdminQuorum int
 
-	LossPercent                float64 // share of messages between replicas that is dropped for tests, 0 to 100
-	RetryTimesBeforeViewChange int     // failed attempts before a client complains about the primary
-	SyncInterval               time.Duration
-	NetworkTimeout             time.Duration // of one HTTP call
-	ViewChangeTimeout          time.Duration
-	ClientRetry                time.Duration // time until a client asks every replica
-	MaxDrift                   time.Duration // largest accepted difference between a proposal's time and the local clock
+	// LossPercent is the percentage of messages between replicas to drop, from 0 to 100. It is meant for testing.
+	LossPercent float64
+	// RetryTimesBeforeViewChange is the number of failed attempts after which a client complains about the primary.
+	RetryTimesBeforeViewChange int
+	// SyncInterval is the time between two status messages from an idle replica.
+	SyncInterval time.Duration
+	// NetworkTimeout is the timeout of a single HTTP call.
+	NetworkTimeout time.Duration
+	// ViewChangeTimeout is how long replicas wait without progress before they replace the primary.
+	ViewChangeTimeout time.Duration
+	// ClientRetry is the minimum time that a client waits for an answer before it sends the request to every replica.
+	ClientRetry time.Duration
+	// MaxDrift is the largest accepted difference between a proposal's timestamp and the local clock.
+	MaxDrift time.Duration
 
-	CheckpointInterval int  // K, in batches
-	WindowCheckpoints  int  // L/K
-	Pipeline           int  // own batches in flight, at most L-K
-	Depth              int  // own batches in flight above which only full ones are proposed
-	FixedDepth         bool // the file sets Depth; otherwise a primary exceeds it where the replicas are far apart
-	MaxBatch           int  // requests per batch
-	MaxBatchBytes      int  // bytes per batch
-	WindowBytes        int  // bytes of the batches of one view above the stable checkpoint
+	// CheckpointInterval is the number of batches between checkpoints, called K in docs/protocol.md.
+	CheckpointInterval int
+	// WindowCheckpoints is the size of the window L, measured in checkpoint intervals.
+	WindowCheckpoints int
+	// Pipeline is the maximum number of batches that a primary may have in flight. It is at most L-K.
+	Pipeline int
+	// Depth limits partial batches: once this many batches are in flight, the primary proposes only full ones.
+	Depth int
+	// FixedDepth is true if the file sets Depth. Otherwise the primary may exceed Depth when the replicas are far apart.
+	FixedDepth bool
+	// MaxBatch is the maximum number of requests in a batch.
+	MaxBatch int
+	// MaxBatchBytes is the maximum size of a batch, in bytes.
+	MaxBatchBytes int
+	// WindowBytes is the maximum total size, in bytes, of one view's batches above the stable checkpoint.
+	WindowBytes int
 
-	ClientWindow       int // W, numbers of a client that may be in flight; a multiple of 64
-	ReplyBytes         int // bytes of results kept per client for retries
-	MaxCachedResult    int // size of the largest result that is kept there
-	MaxClients         int // clients remembered; above it, the one that was idle longest is forgotten
-	MaxStateBytes      int // bytes of the application's keys and values; additions above it are refused
-	MaxPending         int // requests that are waiting to be ordered
-	MaxPendingBytes    int // their bytes
-	ClientPendingBytes int // their bytes per client
-	ResultCache        int // bytes of results that this replica caches
-	HistoryBytes       int // bytes of executed batches kept in memory
-	StatusBudget       int // bytes sent to repair one peer per sync interval
+	// ClientWindow is the number of requests that one client may have in flight, called W in docs/protocol.md. It is a
+	// multiple of 64.
+	ClientWindow int
+	// ReplyBytes is the number of bytes of results that are kept for each client, in case it retries.
+	ReplyBytes int
+	// MaxCachedResult is the size, in bytes, of the largest result that is kept for retries.
+	MaxCachedResult int
+	// MaxClients is the number of clients that the cluster remembers. Beyond that, it forgets the client that has been
+	// idle the longest.
+	MaxClients int
+	// MaxStateBytes is the maximum total size of the application's keys and values. Writes that would exceed it are
+	// refused.
+	MaxStateBytes int
+	// MaxPending is the maximum number of requests that may be waiting to be ordered.
+	MaxPending int
+	// MaxPendingBytes is the maximum total size of the waiting requests.
+	MaxPendingBytes int
+	// ClientPendingBytes is the maximum total size of one client's waiting requests.
+	ClientPendingBytes int
+	// ResultCache is the size, in bytes, of this replica's cache of recent results.
+	ResultCache int
+	// HistoryBytes is the number of bytes of executed batches to keep in memory.
+	HistoryBytes int
+	// StatusBudget is the number of bytes that may be retransmitted to one peer in each SyncInterval.
+	StatusBudget int
 
-	AllowReplyHosts []string // allowed hosts of reply URLs, beside loopback and those of Clients
-	PublicHosts     []string // names by which browsers know the replicas, beside those in this file
+	// AllowReplyHosts lists the hosts that reply URLs may name, in addition to loopback and the hosts in Clients.
+	AllowReplyHosts []string
+	// PublicHosts lists the names by which browsers may reach the replicas, in addition to the hosts in the file.
+	PublicHosts []string
 
-	Notes []string // adjusted values, for the log
+	// Notes describes the values that were adjusted during validation. It is meant for the log.
+	Notes []string
 }
 
 // Values of ClientAuth.
@@ -104,35 +155,40 @@ func (c *Config) Signed() bool { return c.ClientAuth == Signature }
 
 // Values of ClusterState.
 const (
-	NewCluster = "new"      // replicas without data begin it, if none of them has any
-	Existing   = "existing" // a replica without data waits for the state of the others
+	NewCluster = "new"      // replicas without data start a new cluster, provided that none of them has any
+	Existing   = "existing" // a replica without data waits to receive the state from the others
 )
 
 // Values of Durability.
 const (
 	Disk   = "disk"   // a replica resumes after a restart
-	Memory = "memory" // a replica loses its votes in a restart
+	Memory = "memory" // a replica loses its votes when it restarts
 )
 
-// diskDepth is the default of Depth with Durability Disk: while one batch waits for a
-// sync, another one is executed.
+// diskDepth is the default Depth when Durability is Disk. It lets one batch be executed while another waits for the
+// disk to sync.
 const diskDepth = 2
 
-// All is the HistoryKeep that deletes nothing.
+// All is the value of HistoryKeep that keeps the entire history.
 const All = -1
 
 // ReplicaDir returns the data directory of replica i as written in the file; LocateData
 // returns its full path.
 func (c *Config) ReplicaDir(i int) string { return filepath.Join(c.DataDir, strconv.Itoa(i)) }
 
-// Node is one replica.
+// Node describes one replica.
 type Node struct {
-	Host     string `yaml:"host,omitempty"`      // name or IP address to dial, and to listen on unless Config.Listen is set
-	Port     int    `yaml:"port,omitempty"`      // for clients: gRPC and JSON
-	PeerPort int    `yaml:"peer_port,omitempty"` // for the other replicas
-	Key      string `yaml:"key,omitempty"`       // public key as written by crypto.FormatPublicKey; empty if the replicas have none
+	// Host is the name or IP address to dial. The replica also listens on it, unless Config.Listen is set.
+	Host string `yaml:"host,omitempty"`
+	// Port is the port on which the replica serves clients, over both gRPC and JSON.
+	Port int `yaml:"port,omitempty"`
+	// PeerPort is the port on which it serves the other replicas.
+	PeerPort int `yaml:"peer_port,omitempty"`
+	// Key is the replica's public key in the format of crypto.FormatPublicKey, or empty if the replicas have no keys.
+	Key string `yaml:"key,omitempty"`
 
-	Removed bool `yaml:"removed,omitempty"` // there is none with this index any more; all else is empty
+	// Removed is true if the replica with this index has been removed. All other fields are then empty.
+	Removed bool `yaml:"removed,omitempty"`
 }
 
 // Addr returns the address for clients.
@@ -162,5 +218,5 @@ func (c *Config) F() int { return protocol.MaxFaulty(c.Present()) }
 // Window returns L, the distance between the low and the high watermark in batches.
 func (c *Config) Window() int { return c.CheckpointInterval * c.WindowCheckpoints }
 
-// MaxOperationBytes returns the size limit of an operation.
+// MaxOperationBytes returns the maximum size of an operation, in bytes.
 func (c *Config) MaxOperationBytes() int { return c.MaxBatchBytes - requestOverhead }

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// sample is the file of the original program.
+// sample is the configuration file of the original program.
 const sample = `nodes:
     - host: localhost
       port: 30000
@@ -41,7 +41,7 @@ misc:
     network_timeout: 5
 `
 
-// nodesOnly makes the shortest file for n replicas.
+// nodesOnly returns the shortest valid file for n replicas.
 func nodesOnly(n int) string {
 	b := strings.Builder{}
 	b.WriteString("nodes:\n")
@@ -80,7 +80,7 @@ func TestSampleOfTheProofOfConceptLoads(t *testing.T) {
 	}
 }
 
-// The cluster id and the digest are on the wire: other values are incompatible.
+// The cluster id and the digest are sent over the wire, so changing either would break compatibility.
 func TestClusterIDAndDigestAreGolden(t *testing.T) {
 	c := parse(t, sample)
 	if got, want := hex.EncodeToString(c.ClusterID[:]), "3ad18a30c01e276a3a779a1a68647b24f89adb29d85df6dd7030aa9e3492be94"; got != want {
@@ -167,7 +167,7 @@ func TestPrintedConfigurationReadsBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := parse(t, string(out))
-		c.Notes = nil // said once is enough
+		c.Notes = nil // The printed values are already adjusted, so parsing them produces no notes.
 		if !reflect.DeepEqual(c, d) {
 			t.Errorf("%s\ngives %+v\nwas   %+v", out, d, c)
 		}

@@ -12,11 +12,11 @@ import (
 // variable matches a shell variable.
 var variable = regexp.MustCompile(`\$\w|\$\{|%\w+%`)
 
-// LocateData returns the data directory of replica i as a full path, so that error
-// messages are clear about a relative path in an unexpected working directory.
+// LocateData returns the data directory of replica i as an absolute path. Error messages that quote it therefore make
+// it obvious when a relative path was resolved against an unexpected working directory.
 func (c *Config) LocateData(i int) (string, error) {
 	dir := c.DataDir
-	if _, err := os.Stat(dir); err != nil { // unless a directory has exactly this name
+	if _, err := os.Stat(dir); err != nil { // If a directory has exactly this name, take the name literally.
 		if dir, err = expand(dir); err != nil {
 			return "", fmt.Errorf("data_dir: is %q, %w", c.DataDir, err)
 		}
@@ -28,8 +28,8 @@ func (c *Config) LocateData(i int) (string, error) {
 	return filepath.Join(dir, strconv.Itoa(i)), nil
 }
 
-// expand replaces ~ by the home directory, and refuses what looks like an unexpanded
-// variable.
+// expand replaces a leading ~ with the home directory. It rejects a path that seems to contain an unexpanded
+// variable, or that begins or ends with an odd character.
 func expand(dir string) (string, error) {
 	const instead = "write the full path, or create the directory first if it is really named so"
 	if dir == "~" || strings.HasPrefix(dir, "~/") {

@@ -41,7 +41,7 @@ func TestADataDirectoryIsAFullPath(t *testing.T) {
 	}
 }
 
-// Data in a directory with this literal name is found.
+// If a directory with the literal name exists, the name is not expanded or rejected.
 func TestADirectoryThatIsReallyNamedSoIsUsed(t *testing.T) {
 	here := t.TempDir()
 	t.Setenv("HOME", t.TempDir())

@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// keyed is a file of four replicas with keys, change by change.
+// keyed returns a file for four replicas, using key to get the key of each.
 func keyed(key func(i int) string) []byte {
 	var b strings.Builder
 	b.WriteString("cluster_id: 00000000000000000000000000000000000000000000000000000000000000ff\nnodes:\n")

@@ -7,8 +7,9 @@ import (
 	"slices"
 )
 
-// A file marks each replica without a vote by a comment that names its key. A setting would be plainer,
-// but earlier releases refuse unknown ones, and must be able to start a new replica from such a file.
+// joiningMark matches the comment that marks a replica as not yet voting, and captures the replica's key. A setting
+// would be more straightforward than a comment, but earlier releases reject unknown settings, and they must be able
+// to start a new replica from such a file.
 var joiningMark = regexp.MustCompile(`(?m)^[ \t]*# no vote yet: (\S+)[ \t\r]*(\n|\z)`)
 
 // readJoining sets Joining from the marks in the text of a file.
@@ -24,8 +25,8 @@ func (c *Config) readJoining(text []byte) {
 	}
 }
 
-// MarkJoining returns the text of a configuration file with a comment for each replica in c.Joining,
-// in place of any such comments that it had.
+// MarkJoining returns the text of a configuration file with a comment for each replica in c.Joining. Any such
+// comments that the text already had are removed.
 func (c *Config) MarkJoining(text []byte) []byte {
 	text = joiningMark.ReplaceAll(text, nil)
 	if len(c.Joining) > 0 && !bytes.HasSuffix(text, []byte("\n")) {

@@ -8,14 +8,14 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// key is a key of the file with a single value. The same table is used to read,
-// validate and print the configuration, and for the digest.
+// key describes a single-valued key of the file. One table of keys is used to read, validate, compare and print
+// configurations.
 type key struct {
-	name     string // "a.b" is b in the mapping a
-	standard string // the default
-	agreed   bool   // all replicas must agree on the value
+	name     string // "a.b" stands for the key b in the mapping a
+	standard string // the default value
+	agreed   bool   // whether all replicas must agree on the value
 	kind     kind
-	note     string // description, for the printed configuration
+	note     string // the description shown in the printed configuration
 }
 
 // kind reads and prints one field of a Config.
@@ -33,15 +33,15 @@ const (
 	tib = 1 << 40
 )
 
-// minBatchBytes makes sure that the largest group fits into a batch, because groups are
-// never split.
+// minBatchBytes is the lowest allowed limit on the size of a batch. The largest group must fit into a batch, because
+// groups are never split.
 const minBatchBytes = request.MaxGroupBytes + requestOverhead
 
 // MaxTimeout is the upper limit of the view change timeout's exponential backoff
 // (T_max).
 const MaxTimeout = time.Minute
 
-// keysOf returns the keys with the fields of c.
+// keysOf returns the table of keys, bound to the fields of c.
 func keysOf(c *Config) []key {
 	const yes, no = true, false
 	const short = 10 * time.Millisecond
@@ -91,13 +91,13 @@ func keysOf(c *Config) []key {
 func defaults() *Config {
 	c := &Config{}
 	for _, k := range keysOf(c) {
-		_ = k.kind.read(scalar{k.standard, k.standard}) // tests read them all
+		_ = k.kind.read(scalar{k.standard, k.standard}) // The tests check that every default is valid.
 	}
 	return c
 }
 
-// Keys of the file with several values or a derived one, and keys that errors about
-// others mention.
+// The names of keys that hold several values or a derived one, and of keys that are mentioned in errors about other
+// keys.
 const (
 	keyNodes       = "nodes"
 	keyClients     = "clients"

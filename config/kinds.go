@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// integer is an integer, a multiple of step.
+// integer is an integer between low and high that is a multiple of step.
 type integer struct {
 	low, high, step int64
 	field           *int
@@ -30,7 +30,7 @@ func (k integer) read(v scalar) error {
 
 func (k integer) text() string { return strconv.Itoa(*k.field) }
 
-// inDigits adds advice for a number in an unsupported notation, such as 010 or 1,000.
+// inDigits returns a hint to append to the error if v is a number in an unsupported notation, such as 010 or 1,000.
 func (v scalar) inDigits(err error) string {
 	if err == nil || v.text == "" || v.text[0] < '0' || v.text[0] > '9' {
 		return ""
@@ -107,7 +107,7 @@ func (k seconds) text() string {
 	return strconv.FormatFloat(k.field.Seconds(), 'f', -1, 64)
 }
 
-// word is a text without a unit.
+// word is a plain string. The string-valued kinds embed it.
 type word struct{ field *string }
 
 func (w word) text() string { return *w.field }
@@ -128,10 +128,10 @@ func (k choice) read(v scalar) error {
 	return fmt.Errorf("allowed is %s", strings.Join(k.allowed, " or "))
 }
 
-// name is a word that the program interprets.
+// name is an identifier, such as the name of an application.
 type name struct{ word }
 
-// maxName is the size limit of a name in bytes.
+// maxName is the maximum length of a name, in bytes.
 const maxName = 64
 
 func (k name) read(v scalar) error {

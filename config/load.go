@@ -13,7 +13,7 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// maxFile is the size limit of the file: 64 replicas need a hundredth.
+// maxFile is the maximum size of the file, in bytes. A file with 64 replicas needs about one percent of it.
 const maxFile = 1 << 20
 
 // Load reads and validates a configuration file.
@@ -30,9 +30,8 @@ func Load(path string) (*Config, error) {
 	return Parse(path, data)
 }
 
-// Parse validates the content of a configuration file; name is used in errors. The
-// error lists all problems, one per line, with file, line, key, value and what is
-// allowed.
+// Parse parses and validates the contents of a configuration file. The name is used in errors. The error lists the
+// problems one per line, each with the file, line, key, value and what is allowed.
 func Parse(name string, data []byte) (*Config, error) {
 	p := &parser{file: name, lines: map[string]int{}, config: defaults()}
 	root := p.document(data)
@@ -40,7 +39,7 @@ func Parse(name string, data []byte) (*Config, error) {
 		return nil, p.problems()
 	}
 	p.root(root)
-	if len(p.errs) == 0 { // combinations of invalid values would only cause confusing errors
+	if len(p.errs) == 0 { // Checking combinations of invalid values would only produce confusing errors.
 		p.check()
 	}
 	if len(p.errs) > 0 {
@@ -53,16 +52,16 @@ func Parse(name string, data []byte) (*Config, error) {
 // parser turns one file into a validated configuration.
 type parser struct {
 	file   string
-	text   []byte         // text is the file's content in UTF-8.
-	lines  map[string]int // of the keys in the file
+	text   []byte         // the file's contents, converted to UTF-8
+	lines  map[string]int // the line number of each key in the file, by its full name
 	config *Config
 	errs   []error
-	more   int // number of problems that are not in errs
+	more   int // the number of further problems that did not fit into errs
 
-	damaged bool // the file has bytes that are not text
+	damaged bool // whether the file contains invalid UTF-8
 }
 
-// maxProblems bounds the problems that are reported at once.
+// maxProblems is the maximum number of problems that are reported at once.
 const maxProblems = 20
 
 func (p *parser) problems() error {
@@ -114,7 +113,7 @@ func (p *parser) document(data []byte) *yaml.Node {
 			return nil
 		}
 		switch {
-		case len(doc.Content) != 1 || isNothing(doc.Content[0]): // nothing before or after a ---
+		case len(doc.Content) != 1 || isNothing(doc.Content[0]): // Ignore an empty document before or after "---".
 		case root != nil:
 			p.fail(doc.Line, "", "a second document, allowed is one")
 			return nil
@@ -130,7 +129,7 @@ var yamlError = regexp.MustCompile(`(?s)^yaml: (?:line (\d+): )?(.*)$`)
 func (p *parser) syntax(text []byte, err error) {
 	line, problem := 0, err.Error()
 	if m := yamlError.FindStringSubmatch(problem); m != nil {
-		line, _ = strconv.Atoi(m[1]) // 0 if the library gives none
+		line, _ = strconv.Atoi(m[1]) // The line is 0 if the library does not report one.
 		problem = m[2]
 	}
 	if at, cause := blame(text, line); at > 0 {
@@ -142,6 +141,5 @@ func (p *parser) syntax(text []byte, err error) {
 //go:embed local.yaml
 var local []byte
 
-// Local returns the configuration of a cluster on this machine, for users who have none
-// yet.
+// Local returns the text of a configuration file for a cluster on this machine, for users who do not have one yet.
 func Local() []byte { return local }

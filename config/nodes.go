@@ -19,11 +19,11 @@ const (
 	maxPort   = 65535
 	maxEpoch  = 1_000_000_000
 	maxAdmins = 64
-	// adminIDs is how many clients of max_clients are reserved for administrators.
+	// adminIDs is the number of client ids, out of max_clients, that are reserved for administrators.
 	adminIDs = 1024
 )
 
-// node reads an entry of nodes.
+// node returns the reader for one entry of the list "nodes".
 func (p *parser) node(to *Node) reader {
 	return func(path string, n *yaml.Node) {
 		removed := field{"removed", p.value(yes(&to.Removed))}
@@ -43,7 +43,7 @@ func (p *parser) node(to *Node) reader {
 
 func (p *parser) client(to *Endpoint) reader { return p.entry(&to.Host, &to.Port) }
 
-// entry reads a mapping that needs a host and a port, and may have more.
+// entry returns the reader for a mapping that must have a host and a port, and may have the fields in more.
 func (p *parser) entry(toHost *string, toPort *int, more ...field) reader {
 	return func(path string, n *yaml.Node) {
 		p.mapping(path, n, append(more, field{"host", p.host(toHost)}, field{"port", p.value(port(toPort))}))
@@ -78,8 +78,8 @@ func (p *parser) host(to *string) reader {
 	}
 }
 
-// parseHost normalises a host name or IP address, so that equal hosts have equal texts.
-// ip is invalid for a name.
+// parseHost normalises a host name or IP address, so that equal hosts compare equal as strings. If s is a name, ip is
+// the zero Addr.
 func parseHost(s string) (host string, ip netip.Addr, ok bool) {
 	if ip, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		ip = ip.Unmap()
@@ -92,12 +92,13 @@ func parseHost(s string) (host string, ip netip.Addr, ok bool) {
 // hostName matches what resolvers accept: labels of letters, digits, '-' and '_'.
 var hostName = regexp.MustCompile(`^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?(\.|$))+$`)
 
-// isHostName refuses a name without letters: it is a malformed IP address.
+// isHostName reports whether s is a valid host name. A name made up only of digits and dots is rejected, because it
+// is a malformed IP address.
 func isHostName(s string) bool {
 	return len(s) <= 253 && hostName.MatchString(s) && !strings.HasSuffix(s, ".") && strings.Trim(s, "0123456789.") != ""
 }
 
-// yes reads a mark, which is left out where it does not hold.
+// yes reads a flag that can only be true. To turn the flag off, the key is omitted.
 func yes(to *bool) func(scalar) error {
 	return func(v scalar) error {
 		if !strings.EqualFold(v.text, "true") && !strings.EqualFold(v.text, "yes") {
@@ -141,7 +142,7 @@ func (p *parser) epoch(v scalar) error {
 
 func clusterID(to *crypto.ClusterID) func(scalar) error {
 	return func(v scalar) error {
-		// Use the text whatever its type is: an id may look like a number.
+		// Use the text regardless of its YAML type, because an id may look like a number.
 		id, err := hex.DecodeString(v.text)
 		if err != nil || len(id) != len(crypto.ClusterID{}) || slices.Max(id) == 0 {
 			return fmt.Errorf("allowed are %d hexadecimal digits, not all zero", 2*len(crypto.ClusterID{}))
@@ -151,9 +152,10 @@ func clusterID(to *crypto.ClusterID) func(scalar) error {
 	}
 }
 
-// CheckAddresses refuses replicas outside this machine unless insecure is set. Without
-// keys, anyone who knows the file can act as any replica; with keys, anyone can still
-// send requests and read data. Only loopback addresses keep others out.
+// CheckAddresses returns an error if a replica has a non-loopback address, unless clients must sign their requests or
+// insecure is set. If the replicas have no keys, anyone who knows the file can act as any of them. If only the
+// replicas have keys, anyone can still send requests and read data. In both cases, only loopback addresses keep
+// others out.
 func (c *Config) CheckAddresses(insecure bool) error {
 	if insecure || c.Signed() {
 		return nil

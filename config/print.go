@@ -13,7 +13,7 @@ import (
 )
 
 // YAML returns the effective configuration, including defaults and derived values.
-// Parsing it results in the same configuration.
+// Parsing the result yields the same configuration.
 func (c *Config) YAML() ([]byte, error) {
 	root := &yaml.Node{Kind: yaml.MappingNode}
 	digest := c.Digest()
@@ -42,7 +42,7 @@ func (c *Config) YAML() ([]byte, error) {
 	misc := &yaml.Node{Kind: yaml.MappingNode}
 	for _, k := range keysOf(c) {
 		if k.name == "depth" && !c.FixedDepth {
-			continue // writing it would fix it
+			continue // Writing the key would set FixedDepth when the file is read back.
 		}
 		v := plain(k.kind.text())
 		switch k.kind.(type) {
@@ -73,7 +73,7 @@ func (c *Config) YAML() ([]byte, error) {
 	return c.MarkJoining(out.Bytes()), enc.Close()
 }
 
-// list returns a list with one line per item.
+// list returns a YAML list with one line per item.
 func list[T any](items []T) *yaml.Node {
 	n := &yaml.Node{}
 	_ = n.Encode(items) // strings and numbers can always be encoded
@@ -83,8 +83,7 @@ func list[T any](items []T) *yaml.Node {
 	return n
 }
 
-// plain returns a value without quotes; str quotes one that YAML would otherwise
-// interpret.
+// plain returns an unquoted scalar. str returns one that is quoted if YAML would otherwise not read it as a string.
 func plain(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Value: s} }
 func str(s string) *yaml.Node   { return &yaml.Node{Kind: yaml.ScalarNode, Value: s, Tag: "!!str"} }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// withAdmins returns the file of a cluster with keys. Equal numbers stand for equal administrators.
+// withAdmins returns the file for a cluster with keys. Each number in admins selects an administrator's key.
 func withAdmins(admins ...int) string {
 	key := func(i int) string {
 		return crypto.FormatPublicKey(crypto.DevelopmentSigner(crypto.ClusterID{1}, i).Public())

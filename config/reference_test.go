@@ -22,9 +22,8 @@ const (
 // referenceRow matches a row of a table of keys; the last cell is the key's meaning.
 var referenceRow = regexp.MustCompile("(?m)^\\| `([^`]+)` \\|.*\\| (.*) \\|$")
 
-// TestTheReferenceHasEveryKey compares the table of docs/configuration.md with keys. The
-// meaning of a key begins with its note; the sentences after that are the document's, and
-// -update keeps them.
+// TestTheReferenceHasEveryKey compares the table in docs/configuration.md with the table of keys. Each key's
+// description must begin with its note. Any further sentences are written by hand, and -update preserves them.
 func TestTheReferenceHasEveryKey(t *testing.T) {
 	text, err := os.ReadFile(referenceName)
 	if err != nil {
@@ -61,7 +60,7 @@ func TestTheReferenceHasEveryKey(t *testing.T) {
 	}
 }
 
-// referenceTable returns the table for the defaults c. Explanations come from the old table.
+// referenceTable returns the table for the defaults in c, keeping the hand-written sentences of the old table.
 func referenceTable(c *Config, old string) string {
 	explained := map[string]string{}
 	for _, row := range referenceRow.FindAllStringSubmatch(old, -1) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// four are four good nodes in lines 1 to 5; what follows starts in line 6.
+// four lists four valid nodes on lines 1 to 5, so any text appended to it starts on line 6.
 var four = nodesOnly(4)
 
 func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {

@@ -7,9 +7,8 @@ import (
 	"testing"
 )
 
-// TestTheFirstReleasesKeysMeanTheSame: testdata/released.yaml is the effective
-// configuration that commit 9ab5057 printed for its sample, with every key. It must
-// still be valid and mean the same.
+// testdata/released.yaml is the effective configuration, with every key, that the first release printed for its
+// sample file. It must still be valid and mean the same.
 func TestTheFirstReleasesKeysMeanTheSame(t *testing.T) {
 	old, err := os.ReadFile("testdata/released.yaml")
 	if err != nil {

@@ -12,11 +12,11 @@ import (
 // scalar is a value as written in the file, whether quoted or not. Numbers are not
 // parsed by the YAML library, which reads 010 as 8.
 type scalar struct {
-	text string // without surrounding spaces
+	text string // the value with surrounding spaces removed
 	raw  string
 }
 
-// errKind means that the value has another type; the caller knows the expected one.
+// errKind reports that a value is not of the expected type. The caller knows the type, and words the message.
 var errKind = errors.New("another kind of value")
 
 // decimal parses an integer in plain decimal digits.
@@ -36,8 +36,8 @@ func isDecimal(s string) bool {
 	return s != "" && (s == "0" || s[0] != '0')
 }
 
-// units are the units of sizes in lower case: powers of 1000 and 1024, and Kubernetes'
-// short forms of the latter.
+// units maps the lower-case name of each unit of size to its number of bytes. It has the powers of 1000 and of 1024,
+// and the short forms that Kubernetes uses for the latter.
 var units = map[string]float64{
 	"b": 1, "byte": 1, "bytes": 1,
 	"kib": kib, "mib": mib, "gib": gib, "tib": 1024 * gib, "ki": kib, "mi": mib, "gi": gib, "ti": 1024 * gib,
@@ -76,8 +76,7 @@ func (v scalar) float() (float64, error) {
 	return strconv.ParseFloat(v.text, 64)
 }
 
-// timeUnits replaces common spellings of units by Go's. A longer word must precede its
-// prefixes.
+// timeUnits replaces common spellings of units with those that Go accepts. A word must be listed before its prefixes.
 var timeUnits = strings.NewReplacer(" ", "",
 	"milliseconds", "ms", "millisecond", "ms", "msec", "ms",
 	"seconds", "s", "second", "s", "secs", "s", "sec", "s",

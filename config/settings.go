@@ -7,10 +7,10 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// The values that replicas share are replicated state, so package rules defines their
-// canonical form and decides which of them are valid. This file converts between its
-// settings and a Config. It validates nothing: what the rules have accepted must never fail
-// here, however strict the checks of the file become.
+// The values that replicas share are replicated state, so package rules defines their canonical form and decides
+// which of them are valid. This file converts between rules.Settings and Config. It does no validation, because
+// settings that the rules have accepted must never fail here, however strict the checks on the configuration file
+// become.
 
 // settings returns the shared values of c.
 func (c *Config) settings() *rules.Settings {
@@ -38,7 +38,7 @@ func (c *Config) settings() *rules.Settings {
 	return s
 }
 
-// adopt replaces the shared values of c, except for Epoch, which stays that of the file.
+// adopt replaces the shared values of c with those of s, except for Epoch, which keeps its value from the file.
 func (c *Config) adopt(s *rules.Settings) {
 	c.Nodes = make([]Node, len(s.Nodes))
 	for i, n := range s.Nodes {

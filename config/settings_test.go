@@ -19,8 +19,8 @@ func TestEveryAgreedKeyIsASetting(t *testing.T) {
 	}
 }
 
-// TestTheRulesAcceptWhatAFileMayContain fails if a range of the file is widened without a new
-// version of the rules. A cluster could start with such a file, but not change its members.
+// TestTheRulesAcceptWhatAFileMayContain fails if the range of a key is widened without a new version of the rules. A
+// cluster could start from such a file, but could never change its members.
 func TestTheRulesAcceptWhatAFileMayContain(t *testing.T) {
 	for _, k := range keysOf(&Config{}) {
 		var bounds []int64
@@ -34,7 +34,7 @@ func TestTheRulesAcceptWhatAFileMayContain(t *testing.T) {
 			line := k.name + ": " + strconv.FormatInt(bound, 10)
 			c, err := Parse("f", []byte("nodes: [{host: localhost, port: 1}]\n"+line))
 			if err != nil {
-				continue // The bound does not go together with the other defaults.
+				continue // The bound conflicts with the defaults of other keys.
 			}
 			if _, err := rules.Read(c.ClusterID, EncodeValues(c.Shared())); err != nil {
 				t.Errorf("%s: %v", line, err)

@@ -10,14 +10,14 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// The members of a cluster, their addresses, and the values that its replicas agree on change while it
-// runs, by a request that they order. What else is in the configuration file holds for one replica or
-// client.
+// The shared values are a cluster's members, their addresses, and the values that the replicas agree on. They can be
+// changed while the cluster runs, by an ordered request. Everything else in the configuration file applies to a
+// single replica or client.
 
-// Shared returns the values that such a request changes: those of Agreed, and the replicas' addresses.
+// Shared returns the values that an administrator's change applies to: those of Agreed, and the replicas' addresses.
 func (c *Config) Shared() []Value { return append(c.Agreed(), valuesOf(c.settings().Addresses())...) }
 
-// EncodeValues encodes shared values, for a request and for the state.
+// EncodeValues encodes shared values in the form that is used in requests and in the replicated state.
 func EncodeValues(values []Value) []byte {
 	b := crypto.AppendU32(nil, uint32(len(values)))
 	for _, v := range values {
@@ -26,7 +26,7 @@ func EncodeValues(values []Value) []byte {
 	return b
 }
 
-// DecodeValues decodes what EncodeValues encoded.
+// DecodeValues is the inverse of EncodeValues.
 func DecodeValues(b []byte) (values []Value, err error) {
 	r := crypto.NewReader(b)
 	for n := r.U32(); n > 0 && r.Err() == nil; n-- {
@@ -38,9 +38,9 @@ func DecodeValues(b []byte) (values []Value, err error) {
 	return values, nil
 }
 
-// ParseShared validates encoded values, without those of one replica or client. It applies the frozen
-// rules by which replicas execute a change, not those of the file. Settings that a cluster has accepted
-// therefore stay valid even if a later release would refuse them in a file.
+// ParseShared decodes and validates shared values, and returns a configuration whose local values are placeholders.
+// It applies the frozen rules by which replicas execute a change, not the rules for configuration files. Settings
+// that a cluster has accepted therefore remain valid even if a later release would reject them in a file.
 func ParseShared(id crypto.ClusterID, settings []byte) (*Config, error) {
 	s, err := rules.Read(id, settings)
 	if err != nil {
@@ -49,8 +49,8 @@ func ParseShared(id crypto.ClusterID, settings []byte) (*Config, error) {
 	return configOf(id, s), nil
 }
 
-// WithShared returns the configuration with other shared values, encoded. Limits of this replica that are
-// too low for them are raised.
+// WithShared returns a copy of c in which the shared values are replaced by the encoded settings. Local limits are
+// adjusted where they do not fit the new values.
 func (c *Config) WithShared(settings []byte) (*Config, error) {
 	s, err := rules.Read(c.ClusterID, settings)
 	if err != nil {
@@ -68,7 +68,7 @@ func (c *Config) WithShared(settings []byte) (*Config, error) {
 	return &next, nil
 }
 
-// Present returns how many replicas there are, without removed ones.
+// Present returns the number of replicas, not counting those that have been removed.
 func (c *Config) Present() (n int) {
 	for i := range c.Nodes {
 		if !c.Nodes[i].Removed {
@@ -78,8 +78,8 @@ func (c *Config) Present() (n int) {
 	return n
 }
 
-// Differs returns the shared values in which the file differs from encoded ones, without the number of
-// replicas.
+// Differs returns the names of the keys whose shared values in c differ from the encoded settings. Any difference
+// between the replicas is reported as "nodes". If the settings are invalid, the only element is the error message.
 func (c *Config) Differs(settings []byte) (names []string) {
 	other, err := ParseShared(c.ClusterID, settings)
 	if err != nil {
@@ -100,8 +100,8 @@ func (c *Config) Differs(settings []byte) (names []string) {
 	return names
 }
 
-// SetAgreed sets a value that all replicas agree on, by its name in the file. It refuses to lower
-// a version, and raises RulesVersion if the value needs newer rules.
+// SetAgreed sets an agreed value, given the name of its key in the file. It refuses to lower a version, and it raises
+// RulesVersion if the value requires newer rules.
 func (c *Config) SetAgreed(name, value string) error {
 	if name == keyAdmins {
 		return c.setAdmins(value)
@@ -126,7 +126,7 @@ func (c *Config) SetAgreed(name, value string) error {
 	return fmt.Errorf("%q is no value that all replicas agree on, which are %s", name, strings.Join(names, ", "))
 }
 
-// setAdmins reads public keys with commas between them, in brackets or not.
+// setAdmins sets Admins from a comma-separated list of public keys, which may be enclosed in brackets.
 func (c *Config) setAdmins(list string) error {
 	var admins []string
 	for i, line := range strings.Split(strings.Trim(list, "[] "), ",") {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// keyedNodes are nodes with keys, the administrator of a cluster, and more lines.
+// keyedNodes returns a configuration with n replicas that have keys, one administrator, and the lines in extra.
 func keyedNodes(t *testing.T, n int, extra string) *Config {
 	t.Helper()
 	var b strings.Builder
@@ -46,7 +46,7 @@ func TestSharedValuesReplaceThoseOfAFile(t *testing.T) {
 	if again := got.Differs(settings); len(again) > 0 {
 		t.Errorf("the result differs from itself in %s", again)
 	}
-	// The new configuration is a file of its own, too.
+	// The new configuration is also valid as a file.
 	text, err := got.YAML()
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func set(all []Value, name, value string) []Value {
 	return all
 }
 
-// TestAllReplicasRefuseSettingsWithTheSameWords: they are the result of an ordered request.
+// A refusal of settings is the result of an ordered request, so its text must be the same on all replicas.
 func TestAllReplicasRefuseSettingsWithTheSameWords(t *testing.T) {
 	c, err := Parse("test", []byte("nodes: [{host: localhost, port: 30000}]"))
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// yamlVersion matches the directive of a YAML 1 version that is newer than the
-// library's. All of them agree on what this file may contain.
+// yamlVersion matches a %YAML directive for any version 1.x. The library rejects versions newer than its own, but
+// they all agree on what this file may contain, so decode turns the directive into a comment.
 var yamlVersion = regexp.MustCompile(`\A((?:[ \t]*(?:#[^\n]*)?\r?\n)*)%(YAML[ \t]+1\.\d+)`)
 
 // decode converts a file to UTF-8, according to its byte-order mark. Invalid bytes
@@ -71,8 +71,8 @@ func oddIn(text string) string {
 	return ""
 }
 
-// blame looks for common mistakes in the line where the YAML parser failed, and then
-// around it, because the parser may notice late.
+// blame looks for a common mistake that explains a YAML syntax error, and returns its line, or 0 if it finds none. It
+// checks the line where the parser failed and then the lines around it, because the parser may notice a mistake late.
 func blame(text []byte, line int) (at int, problem string) {
 	lines := strings.Split(string(text), "\n")
 	if line < 1 || line > len(lines) {

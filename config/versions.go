@@ -21,7 +21,7 @@ func (k version) read(v scalar) error {
 
 func (k version) text() string { return strconv.FormatUint(*k.field, 10) }
 
-// raise is read for a running cluster, whose versions never fall.
+// raise is like read, but refuses to lower the version, because a running cluster's versions never decrease.
 func (k version) raise(v scalar) error {
 	var n uint64
 	if err := (version{&n}).read(v); err != nil {
@@ -34,7 +34,7 @@ func (k version) raise(v scalar) error {
 	return nil
 }
 
-// versions returns the agreed versions, with that of the rules as high as the other values need it.
+// versions returns the agreed versions, with the version of the rules raised to what the other values require.
 func (c *Config) versions() rules.Versions {
 	v := rules.Versions{Rules: c.RulesVersion, App: c.AppVersion}
 	if c.needsVersion1() != "" {

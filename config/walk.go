@@ -13,7 +13,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// reader reads the value of a key; path is the key's full name.
+// A reader reads the value of a key. path is the key's full name.
 type reader func(path string, v *yaml.Node)
 
 // field is an allowed key of a mapping.
@@ -54,7 +54,7 @@ func (p *parser) root(n *yaml.Node) {
 // mapping reads a mapping with the given fields, each at most once.
 func (p *parser) mapping(path string, n *yaml.Node, fields []field) {
 	if path == keyMisc && isNothing(n) {
-		return // all its keys are commented out
+		return // All of its keys are commented out.
 	}
 	if n.Kind != yaml.MappingNode {
 		p.refuse(path, n, "must hold keys: %s", fieldNames(fields))
@@ -83,11 +83,11 @@ func (p *parser) mapping(path string, n *yaml.Node, fields []field) {
 	}
 }
 
-// items returns the reader of a list. item returns the one of an item.
+// items returns the reader for a list. item returns the reader for one of its elements.
 func items[T any](p *parser, to *[]T, item func(*T) reader) reader {
 	return func(path string, n *yaml.Node) {
 		if path != keyNodes && isNothing(n) {
-			return // all its items are commented out
+			return // All of its items are commented out.
 		}
 		if n.Kind != yaml.SequenceNode {
 			p.refuse(path, n, "must be a list")
@@ -103,7 +103,7 @@ func items[T any](p *parser, to *[]T, item func(*T) reader) reader {
 	}
 }
 
-// value returns the reader of a single value.
+// value returns the reader for a single value.
 func (p *parser) value(read func(scalar) error) reader {
 	return func(path string, n *yaml.Node) {
 		v, ok := p.scalar(path, n)
@@ -142,7 +142,7 @@ func isNothing(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortT
 func (p *parser) refuse(path string, n *yaml.Node, format string, args ...any) {
 	problem := fmt.Sprintf(format, args...)
 	if odd := oddIn(firstText(n)); odd != "" {
-		problem = "which holds " + odd // the rest would only hide it
+		problem = "which holds " + odd // The odd character is the cause, and the original message would distract from it.
 	}
 	p.fail(n.Line, path, "is %s, %s", describe(n), problem)
 }
@@ -155,10 +155,10 @@ func firstText(n *yaml.Node) string {
 	return n.Value
 }
 
-// maxShown bounds the part of a value that an error quotes.
+// maxShown is the maximum number of bytes of a value that an error quotes.
 const maxShown = 80
 
-// describe describes a value for an error.
+// describe returns a value as it should appear in an error message.
 func describe(n *yaml.Node) string {
 	switch {
 	case n.Kind == yaml.MappingNode:
