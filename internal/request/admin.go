@@ -9,16 +9,16 @@ import (
 // A Key is a public key in a form that can be compared.
 type Key = [ed25519.PublicKeySize]byte
 
-// fingerprintSize is the number of bytes of a key that appear in its holder's client ids. Finding
-// a second key with the same 80 bits is out of reach.
+// fingerprintSize is the number of bytes of a key that appear in its holder's client ids. Finding a second key with
+// the same 80 bits is infeasible.
 const fingerprintSize = 10
 
 // AdminID returns the client id that belongs to the key of an administrator, or of a holder of
 // RightAdmin. The ids that begin with it and a slash belong to that key as well.
 func AdminID(key Key) string { return AdminClient + "/" + hex.EncodeToString(key[:fingerprintSize]) }
 
-// OwnerOf returns the part of a client id that says whose it is. That is the result of AdminID for
-// the ids that belong to one administrator, and the name for all others.
+// OwnerOf returns the part of a client id that identifies its owner. For an id that belongs to a single
+// administrator, this is that administrator's AdminID. For any other id, it is the name.
 func OwnerOf(id string) string {
 	name := NameOf(id)
 	if name != AdminClient || id == name {
@@ -31,19 +31,19 @@ func OwnerOf(id string) string {
 	return id[:len(name)+1+len(fingerprint)]
 }
 
-// AdminRules say which client ids of the name admin a key may use. Execution and admission share
-// them, so that they cannot disagree.
+// AdminRules determine which client ids under the name "admin" a key may use. Execution and admission share them, so
+// that the two cannot disagree.
 type AdminRules struct {
-	Version uint64 // Version is the version of the rules in the last epoch that is ordered.
-	Quorum  int    // Quorum is the admin_quorum of that epoch.
+	Version uint64 // the version of the rules in the most recently ordered epoch
+	Quorum  int    // the admin_quorum of that epoch
 }
 
 // Separate reports whether every key has its own quota of client ids, instead of sharing one.
 func (r AdminRules) Separate() bool { return r.Quorum > 1 }
 
-// Allow reports whether a key with RightAdmin may use a client id of the name admin.
+// Allow reports whether a key with RightAdmin may use the given client id under the name "admin".
 //
-// The id "admin" itself stays open to all such keys, because older programs know no other.
+// The id "admin" itself remains open to all such keys, because it is the only one that older programs use.
 func (r AdminRules) Allow(key Key, id string) bool {
 	switch owner := OwnerOf(id); {
 	case r.Version == 0 || id == AdminClient:
@@ -55,18 +55,18 @@ func (r AdminRules) Allow(key Key, id string) bool {
 	}
 }
 
-// A Quota says how many client ids somebody may have, and how many of them are in use.
+// A Quota holds the maximum number of client ids that an owner may have, and the number in use.
 type Quota struct{ Most, Used int }
 
 // Administration is what admission must know about the administrators.
 type Administration struct {
 	AdminRules
-	Admins []Key            // Admins are the administrators of the present epoch.
-	Quotas map[string]Quota // Quotas has an entry for the AdminID of each key, if ids are separate.
+	Admins []Key            // the administrators of the current epoch
+	Quotas map[string]Quota // each key's quota by its AdminID, if quotas are separate
 }
 
-// OnlyGrants reports whether a group consists of grants and revocations, which is all that a
-// holder of RightAdmin may submit under the name admin.
+// OnlyGrants reports whether a group consists solely of grants and revocations. That is all that a holder of
+// RightAdmin may submit under the name "admin".
 func (g *GroupView) OnlyGrants() bool {
 	return !g.hasOp(func(kind Kind, code byte) bool { return kind != KindConfig || code != opGrant && code != opRevoke })
 }
@@ -78,7 +78,7 @@ func (g *GroupView) HasVote() bool {
 	})
 }
 
-// hasOp reports whether the kind and the first byte of some request satisfy a condition.
+// hasOp reports whether any request in the group matches, given its kind and the first byte of its operation.
 func (g *GroupView) hasOp(matches func(kind Kind, code byte) bool) bool {
 	var r Request
 	for cur := g.Cursor(); cur.Next(&r); {

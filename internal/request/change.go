@@ -6,20 +6,23 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// MaxSettings is the size limit of the settings of an epoch in bytes.
+// MaxSettings is the maximum size of an epoch's encoded settings, in bytes.
 const MaxSettings = 32 << 10
 
-// Change is an administrator's request for an epoch with other members or agreed values
-// (docs/protocol.md section 12).
+// Change is an administrator's request for a new epoch with different members or agreed values (docs/protocol.md
+// section 12).
 type Change struct {
-	From     crypto.Digest // of the settings that it changes: of two administrators at once, one is refused
-	Settings []byte        // all of the next ones, as package config encodes them
+	// From is the digest of the settings that the change is based on. If two administrators make changes concurrently,
+	// the second is refused because its digest is out of date.
+	From crypto.Digest
+	// Settings holds the complete new settings, as encoded by package config.
+	Settings []byte
 }
 
-// AppendOp appends the operation of KindConfig.
+// AppendOp appends the change to b, encoded as an operation of KindConfig.
 //
-// Settings that name a version get an operation code of their own. Releases without versions treat it as
-// invalid in a batch, so they never execute such a change differently, and none is in their logs.
+// Settings that name a version use a separate operation code. Releases that predate versions treat a batch with that
+// code as invalid, so they never execute such a change differently, and their logs never contain one.
 func (c *Change) AppendOp(b []byte) []byte {
 	code := byte(opChange)
 	if namesVersion(c.Settings) {
@@ -39,21 +42,21 @@ func namesVersion(settings []byte) bool {
 	return false
 }
 
-// ConfigOp is an operation of KindConfig: a change, a vote, or else a grant.
+// ConfigOp is a decoded operation of KindConfig. It is a grant or a revocation unless Change or Vote is set.
 type ConfigOp struct {
 	Grant  Grant
 	Change *Change
 	Vote   *Vote
 
-	// Versioned says that the change has the operation code that version 1 of the rules introduced.
+	// Versioned is true if the change uses the operation code that was introduced by version 1 of the rules.
 	Versioned bool
 }
 
-// ParseConfigOp decodes an operation of KindConfig. Whether settings are valid is decided when they
-// are executed.
+// ParseConfigOp decodes an operation of KindConfig. It does not validate the settings of a change, which happens when
+// the change is executed.
 //
-// Its errors never become results, because a batch with such an operation is invalid. What it accepts
-// must not change, though: a replica has to execute every operation in an old log.
+// Its errors never become results, because a batch that contains a malformed operation is invalid. Even so, the set
+// of operations that it accepts must not change, because a replica has to execute every operation in an old log.
 func ParseConfigOp(op []byte) (x ConfigOp, err error) {
 	if len(op) > 0 && (op[0] == opApprove || op[0] == opWithdraw) {
 		x.Vote, err = parseVote(op)

@@ -1,4 +1,16 @@
-// Package request defines what clients submit and get back: requests in groups, results in
-// blocks, and grants of rights. Clients and replicas hash and sign these encodings, which are
-// those of package crypto.
+// Package request defines what clients submit and what they get back: groups of requests, blocks of results, and
+// administrative operations. Clients and replicas hash and sign these values in the canonical encoding of package
+// crypto (docs/encoding.md). The package is an implementation detail, not a supported API.
+//
+// # Files
+//
+//	group.go      requests, and the groups in which they are submitted
+//	signature.go  signing and verifying groups
+//	result.go     results, and the digests of reply blocks
+//	receipt.go    signed statements that a request was executed
+//	grant.go      rights, and the operations that grant and revoke them
+//	change.go     changes to the members and settings
+//	proposal.go   proposals, and votes on them
+//	admin.go      the client ids of administrators
+//	rejoin.go     a replica's request to vote again
 package request

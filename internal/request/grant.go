@@ -55,23 +55,23 @@ func ParseRights(list string) (r Rights, err error) {
 	return r, nil
 }
 
-// AdminClient is the client name of requests that change grants. MemberClient is
-// reserved for the replicas.
+// AdminClient is the client name under which administrative requests are submitted. MemberClient is reserved for the
+// replicas.
 const (
 	AdminClient  = "admin"
 	MemberClient = "member"
 )
 
-// MaxIDs is the largest number of client ids per name.
+// MaxIDs is the maximum number of client ids per name.
 const MaxIDs = 1 << 16
 
-// Grant gives the holder of a key rights under a name: for the client id equal to the
-// name, and for those that start with it and a slash.
+// Grant gives rights to the holder of a key, under a name. The rights apply to the client id that equals the name,
+// and to all ids that start with the name followed by a slash.
 type Grant struct {
 	Name   string
 	Key    [ed25519.PublicKeySize]byte
-	Rights Rights // 0: revoked
-	IDs    uint32 // number of client ids, including the name itself
+	Rights Rights // zero if the grant is revoked
+	IDs    uint32 // the maximum number of client ids, including the name itself
 }
 
 // NameOf returns the name that a client id belongs to.
@@ -84,7 +84,7 @@ func NameOf[T ~string | ~[]byte](id T) T {
 	return id
 }
 
-// First byte of the operations of KindConfig.
+// The operation codes. Every operation of KindConfig begins with one of these bytes.
 const (
 	opGrant  = 1
 	opRevoke = 2
@@ -105,8 +105,8 @@ func (g *Grant) AppendOp(b []byte) []byte {
 	return crypto.AppendU32(append(b, byte(g.Rights)), g.IDs)
 }
 
-// ParseGrant decodes and validates an operation of KindConfig. What it accepts must not change; see
-// ParseConfigOp.
+// ParseGrant decodes and validates a grant or a revocation. The set of operations that it accepts must not change;
+// see ParseConfigOp.
 func ParseGrant(op []byte) (g Grant, err error) {
 	r := crypto.NewReader(op)
 	kind := r.U8()
@@ -140,18 +140,18 @@ func ParseGrant(op []byte) (g Grant, err error) {
 	return g, nil
 }
 
-// grantBytes is the size of what Append appends.
+// grantBytes is the number of bytes that Grant.Append appends.
 const grantBytes = ed25519.PublicKeySize + 1 + 4
 
-// Append appends key, rights and ids, as stored in the state.
+// Append appends the grant's key, rights and number of ids, as they are stored in the state.
 func (g *Grant) Append(b []byte) []byte {
 	return crypto.AppendU32(append(append(b, g.Key[:]...), byte(g.Rights)), g.IDs)
 }
 
 var errGrant = errors.New("grant: not one that was granted")
 
-// ReadGrant decodes what Append encoded. It validates it, because the state may come
-// from a faulty replica.
+// ReadGrant decodes the output of Grant.Append. It also validates the grant, because the state may come from a faulty
+// replica.
 func ReadGrant(name string, b []byte) (g Grant, err error) {
 	if len(b) != grantBytes {
 		return g, errGrant

@@ -19,34 +19,41 @@ const (
 	KindRejoin    Kind = 4
 )
 
-// Limits that are fixed by the protocol's version.
+// These limits are fixed by the version of the protocol.
 const (
-	MaxClientName = 64             // bytes of a client id
-	MaxNumber     = 1<<53 - 1      // largest request number: exact as a JSON number
-	MaxReplyURL   = 2048           // bytes of a reply URL
-	MaxGroup      = 256            // requests in a group
-	MaxGroupBytes = 256 << 10      // bytes of a group of more than one request
-	NoClientTime  = 0x7ff8<<48 | 1 // client_time of a request without one: a NaN that JSON cannot represent
+	// MaxClientName is the maximum length of a client id, in bytes.
+	MaxClientName = 64
+	// MaxNumber is the largest request number. JSON can represent all numbers up to it exactly.
+	MaxNumber = 1<<53 - 1
+	// MaxReplyURL is the maximum length of a reply URL, in bytes.
+	MaxReplyURL = 2048
+	// MaxGroup is the maximum number of requests in a group.
+	MaxGroup = 256
+	// MaxGroupBytes is the maximum size of a group that has more than one request.
+	MaxGroupBytes = 256 << 10
+	// NoClientTime is the ClientTime of a request that has none. It is a NaN, which JSON cannot represent.
+	NoClientTime = 0x7ff8<<48 | 1
 )
 
-// Request is one request of a client.
+// Request is a single request from a client.
 type Request struct {
 	Number     uint64
 	Kind       Kind
 	Op         []byte
-	ClientTime uint64 // IEEE 754 bits, opaque; NoClientTime if there is none
+	ClientTime uint64 // the bits of a float64 that replicas treat as opaque, or NoClientTime
 	ReplyURL   []byte
 }
 
-// Group is a bundle of requests that a session submits together: the unit of admission,
-// signature and relay. Each request has an identity of its own and is executed
-// separately.
+// Group is a bundle of requests that a session submits together. Groups are admitted, signed and relayed as a unit,
+// but each request has its own identity and is executed separately.
 type Group struct {
-	Client    string
-	Session   uint64
-	Requests  []Request
-	Signature []byte // empty, SignatureSize or GroupSignatureSize bytes, depending on client_auth
-	Origin    uint16 // replica that admitted it, plus one; 0: none; not signed
+	Client   string
+	Session  uint64
+	Requests []Request
+	// Signature is empty, or has SignatureSize or GroupSignatureSize bytes, depending on client_auth.
+	Signature []byte
+	// Origin is the index of the replica that admitted the group, plus one, or 0 if there is none. It is not signed.
+	Origin uint16
 }
 
 // AppendSigned appends the bytes that the client signs: all except the signature and
@@ -76,10 +83,10 @@ func (g *Group) Append(b []byte) []byte {
 
 // GroupView reads an encoded group in place.
 type GroupView struct {
-	Raw       []byte // all of it
+	Raw       []byte // the entire encoded group
 	Client    []byte
 	Session   uint64
-	Count     int // requests
+	Count     int // the number of requests
 	Signature []byte
 	Origin    uint16
 
@@ -129,8 +136,8 @@ func ParseGroup(b []byte) (GroupView, error) {
 func checkRequests(b, client []byte, count int) (rest []byte, err error) {
 	last := uint64(0)
 	for i := range count {
-		_, afterOp, _ := cutBytes(b, 8+1)        // behind number and kind
-		url, next, whole := cutBytes(afterOp, 8) // behind the client's time
+		_, afterOp, _ := cutBytes(b, 8+1)        // The operation follows the number and the kind.
+		url, next, whole := cutBytes(afterOp, 8) // The URL follows the client's time.
 		if !whole {
 			return nil, fmt.Errorf("group of client %q: request %d: %w: only %d bytes are left", client, i, crypto.ErrShort, len(b))
 		}
@@ -152,8 +159,8 @@ func checkRequests(b, client []byte, count int) (rest []byte, err error) {
 	return b, nil
 }
 
-// cutBytes returns the byte string at an offset of b, and what follows it. Unlike crypto.Reader it is inlined:
-// every replica does this twice for each request.
+// cutBytes returns the length-prefixed byte string at the given offset in b, and the bytes that follow it. Unlike
+// crypto.Reader it can be inlined, which matters because every replica calls it twice for each request.
 func cutBytes(b []byte, at int) (v, rest []byte, ok bool) {
 	if len(b) >= at+4 {
 		if n, b := binary.BigEndian.Uint32(b[at:]), b[at+4:]; uint64(n) <= uint64(len(b)) {
@@ -174,7 +181,7 @@ func CheckClient(id string) error {
 	return nil
 }
 
-// Rebase returns g for a copy b of its raw bytes.
+// Rebase returns a view like g that refers to b, which must be a copy of g.Raw.
 func (g *GroupView) Rebase(b []byte) GroupView {
 	v := GroupView{Raw: b, Session: g.Session, Count: g.Count, Origin: g.Origin}
 	end := len(b) - 2 - 4 - len(g.Signature)
@@ -189,10 +196,10 @@ func (g *GroupView) Signed() []byte {
 	return g.Raw[:len(g.Raw)-2-4-len(g.Signature)]
 }
 
-// FirstNumber returns the smallest number of the group.
+// FirstNumber returns the lowest request number in the group.
 func (g *GroupView) FirstNumber() uint64 { return binary.BigEndian.Uint64(g.requests) }
 
-// Cursor returns a cursor before the first request.
+// Cursor returns a cursor positioned before the first request.
 func (g *GroupView) Cursor() Cursor { return Cursor{b: g.requests} }
 
 // Cursor iterates over the requests of a group without allocating.
@@ -217,8 +224,7 @@ func (c *Cursor) Next(r *Request) bool {
 	return true
 }
 
-// WithOrigin returns the encoding of g with another origin. It copies only if the
-// origin differs.
+// WithOrigin returns the encoding of g with the given origin. It makes a copy only if the origin differs.
 func (g *GroupView) WithOrigin(origin uint16) []byte {
 	if g.Origin == origin {
 		return g.Raw

@@ -12,9 +12,9 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// randomGroup makes a valid group, often with extreme values.
 var testCluster = crypto.ClusterID{1, 2, 3}
 
+// randomGroup returns a valid group, often with extreme values.
 func randomGroup(seed uint64) Group {
 	rnd := rand.New(rand.NewPCG(seed, 2))
 	some := func(n int) []byte {
@@ -42,7 +42,7 @@ func randomGroup(seed uint64) Group {
 	return g
 }
 
-// ungroup is the group that a view shows.
+// ungroup converts a view back into a Group.
 func ungroup(v GroupView) Group {
 	g := Group{Client: string(v.Client), Session: v.Session, Signature: v.Signature, Origin: v.Origin}
 	c := v.Cursor()
@@ -99,7 +99,7 @@ func TestTrailingBytesOfAGroupAreRefused(t *testing.T) {
 	}
 }
 
-// valid is a group that each of the tests below spoils.
+// valid returns a valid group, which the tests below then corrupt.
 func valid() Group {
 	return Group{
 		Client: "alice", Session: 1,
@@ -122,7 +122,7 @@ func TestGroupLimits(t *testing.T) {
 	overhead := len(g.Append(nil))
 	for name, c := range map[string]struct {
 		spoil func(*Group)
-		want  string // empty: allowed
+		want  string // the expected error, or "" if the group is valid
 	}{
 		"nothing wrong":         {func(*Group) {}, ""},
 		"longest client":        {func(g *Group) { g.Client = strings.Repeat("c", 64) }, ""},
@@ -162,7 +162,7 @@ func TestGroupLimits(t *testing.T) {
 func TestGroupLengthsThatLieAreRefused(t *testing.T) {
 	g := valid()
 	raw := g.Append(nil)
-	// The lengths of client, first operation and first reply_url, and the count.
+	// These are the offsets of the client's length, the count, and the lengths of the first operation and reply_url.
 	for _, at := range []int{0, 4 + 5 + 8, 4 + 5 + 8 + 4 + 9, 4 + 5 + 8 + 4 + 9 + 5 + 8} {
 		for _, length := range []uint32{3, 1 << 20, 1<<31 - 1, 1 << 31, 1<<32 - 1} {
 			spoiled := bytes.Clone(raw)

@@ -9,10 +9,10 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// A ProposalID identifies a proposal by its content, so an approval cannot be applied to anything
-// but what the administrator has seen. It must not be abbreviated: an author who found two
-// proposals with the same id could have one approved, and a faulty primary could order those
-// approvals for the other. With half as many bytes, that would take only 2^64 attempts.
+// A ProposalID identifies a proposal by its content, so an approval applies only to what the administrator has seen.
+// It must not be abbreviated: an author who found two proposals with the same id could get one approved, and a faulty
+// primary could then apply those approvals to the other. With half as many bytes, finding such a pair would take only
+// 2^64 attempts.
 type ProposalID [sha256.Size]byte
 
 // String returns the id as 64 hexadecimal digits.
@@ -50,14 +50,14 @@ func (s ProposalState) String() string {
 // A Proposal is a grant, a revocation or a change, together with the administrators who have
 // approved it.
 type Proposal struct {
-	Serial uint64 // Serial counts the proposals of a cluster from 1, so that no id occurs twice.
+	Serial uint64 // numbers a cluster's proposals from 1, so that no id occurs twice
 	Author Key
-	Op     []byte // Op is an operation of KindConfig. It is never modified.
+	Op     []byte // an operation of KindConfig; never modified
 
 	State     ProposalState
-	Approvals []Key // Approvals begins with Author.
-	CreatedUS int64 // CreatedUS is the agreed time at which the proposal was made.
-	EnactedUS int64 // EnactedUS is the agreed time at which it took effect, or 0.
+	Approvals []Key // the administrators who have approved, starting with Author
+	CreatedUS int64 // the agreed time at which the proposal was made, in microseconds
+	EnactedUS int64 // the agreed time at which it took effect, or 0 if it has not
 }
 
 // ID computes the id of the proposal. It does not depend on the cluster's id, so that it stays the
@@ -67,7 +67,7 @@ func (p *Proposal) ID() ProposalID {
 	return sha256.Sum256(crypto.AppendBytes(append(b, p.Author[:]...), p.Op))
 }
 
-// Append appends the proposal as the state stores it.
+// Append appends the proposal in the encoding that is stored in the state.
 func (p *Proposal) Append(b []byte) []byte {
 	b = crypto.AppendBytes(append(crypto.AppendU64(b, p.Serial), p.Author[:]...), p.Op)
 	b = crypto.AppendU32(append(b, byte(p.State)), uint32(len(p.Approvals)))
@@ -82,7 +82,7 @@ func (p *Proposal) Size() int {
 	return 8 + len(p.Author) + 4 + len(p.Op) + 1 + 4 + len(p.Approvals)*len(p.Author) + 8 + 8
 }
 
-// ReadProposal decodes what Append encoded. Op aliases the reader's bytes.
+// ReadProposal decodes the output of Proposal.Append. Op aliases the reader's bytes.
 func ReadProposal(r *crypto.Reader) (p Proposal) {
 	p.Serial, p.Author, p.Op, p.State = r.U64(), r.Digest(), r.Bytes(), ProposalState(r.U8())
 	for n := r.U32(); n > 0 && r.Err() == nil; n-- {
@@ -98,7 +98,7 @@ type Vote struct {
 	Withdraw bool
 }
 
-// AppendOp appends the operation of KindConfig.
+// AppendOp appends the vote to b, encoded as an operation of KindConfig.
 func (v *Vote) AppendOp(b []byte) []byte {
 	code := byte(opApprove)
 	if v.Withdraw {

@@ -9,16 +9,16 @@ import (
 	"github.com/pbft-go/pbft/internal/agree"
 )
 
-// Receipt says that a request was executed, and with which result. Replicas sign it on demand. The signatures
-// of f+1 of them prove it to anybody who knows their keys (docs/protocol.md section 11).
+// Receipt states that a request was executed, and with what result. Replicas sign receipts on demand. The signatures
+// of f+1 replicas prove the statement to anyone who knows their keys (docs/protocol.md section 11).
 type Receipt struct {
-	Epoch  uint64 // in which it was signed
+	Epoch  uint64 // the epoch in which the receipt was signed
 	Client string
 	Number uint64
 	Kind   Kind
 	Op     []byte
-	N      uint64        // sequence number of the batch that executed it
-	Result crypto.Digest // see ClusterID.ValueDigest
+	N      uint64        // the sequence number of the batch that executed the request
+	Result crypto.Digest // the digest of the result; see ClusterID.ValueDigest
 }
 
 // ReceiptSignature is the signature of one replica.
@@ -44,8 +44,8 @@ func (r *Receipt) Sign(s crypto.Signer, c crypto.ClusterID) [crypto.SignatureSiz
 	return s.Sign(c, crypto.TagReply, r.Append(nil, c))
 }
 
-// Verify returns the replicas whose signatures are valid, in order. There must be f+1 of them. keys are those of
-// all replicas by index, nil for removed ones.
+// Verify returns the replicas whose signatures are valid, in ascending order, and an error if there are fewer than
+// f+1 of them. keys holds the keys of all replicas by index, with nil for those that have been removed.
 func (r *Receipt) Verify(c crypto.ClusterID, keys []crypto.PublicKey, list []ReceiptSignature) (signers []int, err error) {
 	signed := r.Append(nil, c)
 	var valid agree.Set
@@ -67,7 +67,7 @@ func (r *Receipt) Verify(c crypto.ClusterID, keys []crypto.PublicKey, list []Rec
 	return signers, nil
 }
 
-// KeyHolders returns the replicas that have a key, as if all of them voted.
+// KeyHolders returns the replicas that have a key, treating all of them as voters.
 func KeyHolders(keys []crypto.PublicKey) agree.Voters {
 	var holders []int
 	for i, key := range keys {

@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// TestNoBitOfAReceiptCanChange: two of four replicas sign it, which is just enough.
+// Two of four replicas sign the receipt, which is just enough.
 func TestNoBitOfAReceiptCanChange(t *testing.T) {
 	cluster := crypto.ClusterID{1}
 	var keys []crypto.PublicKey

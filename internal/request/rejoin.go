@@ -6,17 +6,17 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// Rejoin is the request of a replica that is new, or lost its votes: it asks for its next incarnation,
-// which may vote from the next epoch on. It travels as a group of its own under the name member/INDEX, signed with
-// the replica's key as clients sign theirs. The client table has no entry for it, since it cannot be
-// executed twice: each incarnation is asked for once.
+// Rejoin is the request by which a replica that is new, or has lost its votes, asks for its next incarnation. That
+// incarnation may vote from the next epoch on. The request travels in its own group under the client id member/INDEX,
+// and is signed with the replica's key in the same way as a client's group. It needs no entry in the client table:
+// each incarnation can be granted only once, so the request cannot take effect twice.
 type Rejoin struct {
 	Replica     int
-	Incarnation uint32 // one more than the present one, which is 0 for a new member
+	Incarnation uint32 // one more than the current incarnation, which is 0 for a new member
 	Nonce       uint64 // see message.Incarnation
 }
 
-// Group returns the group, with a signature of GroupSignatureSize bytes.
+// Group returns the group that carries the request. sign must return a signature of GroupSignatureSize bytes.
 func (r *Rejoin) Group(sign func(signed []byte) []byte) (GroupView, error) {
 	g := Group{
 		Client: MemberClient + "/" + strconv.Itoa(r.Replica), Session: r.Nonce,
@@ -26,7 +26,7 @@ func (r *Rejoin) Group(sign func(signed []byte) []byte) (GroupView, error) {
 	return ParseGroup(g.Append(nil))
 }
 
-// Rejoin returns the request if the group is one.
+// Rejoin reports whether the group is a request to rejoin, and if so returns the request.
 func (g *GroupView) Rejoin() (r Rejoin, ok bool) {
 	const prefix = len(MemberClient) + 1
 	if len(g.Client) <= prefix || string(g.Client[:prefix]) != MemberClient+"/" || g.Count != 1 || len(g.Signature) != GroupSignatureSize {

@@ -12,13 +12,13 @@ type Status uint8
 
 // Values of Status, numbered as on the wire.
 const (
-	StatusOK          Status = 1 // executed
-	StatusExpired     Status = 2 // below the client's window: the number is closed
+	StatusOK          Status = 1 // the request was executed
+	StatusExpired     Status = 2 // the number is below the client's window, and can no longer be used
 	StatusRejected    Status = 3 // the number was used by another request
-	StatusNotExecuted Status = 4 // not executed so far; only in answers to queries
+	StatusNotExecuted Status = 4 // the request has not been executed yet; used only in answers to queries
 )
 
-// String returns the status as JSON and logs show it.
+// String returns the status as it appears in JSON and in logs.
 func (s Status) String() string {
 	names := [...]string{"UNKNOWN", "OK", "EXPIRED", "REJECTED", "NOT_EXECUTED"}
 	if int(s) >= len(names) {
@@ -27,16 +27,16 @@ func (s Status) String() string {
 	return names[s]
 }
 
-// Result is the outcome of one request. If only the digest of the result is left,
-// Tombstone is set, with Digest and Size instead of Value.
+// Result is the outcome of one request. If only the digest of the value has been retained, Tombstone is true, and
+// Digest and Size are set instead of Value.
 type Result struct {
-	N         uint64 // sequence number of the batch; 0 if expired
+	N         uint64 // the sequence number of the batch, or 0 if the request has expired
 	Number    uint64
 	Status    Status
 	Tombstone bool
 	Value     []byte
-	Digest    crypto.Digest // of the value; set only with Tombstone
-	Size      uint64        // of the value; set only with Tombstone
+	Digest    crypto.Digest // the digest of the value; set only in a tombstone
+	Size      uint64        // the size of the value in bytes; set only in a tombstone
 }
 
 // AppendResult appends one entry of a reply block's canonical list.
@@ -54,20 +54,19 @@ func AppendResult(b []byte, session uint64, r *Result) []byte {
 	return crypto.AppendBytes(b, r.Value)
 }
 
-// BlockDigest returns the digest of a reply block: of the canonical list of all
-// outcomes of one (client, session) in one batch, in the order of the batch.
+// BlockDigest returns the digest of a reply block. list is the canonical encoding of all outcomes for one client and
+// session in one batch, in batch order.
 func BlockDigest(c crypto.ClusterID, list []byte) crypto.Digest { return c.Hash(crypto.TagBlock, list) }
 
-// BlockHasher computes BlockDigest without building the list. The zero value is ready
-// for Reset.
+// BlockHasher computes BlockDigest without building the list. Call Reset before each block, including the first.
 type BlockHasher struct {
 	h     hash.Hash
-	small []byte // buffered end of the list
+	small []byte // the end of the list, which has not been hashed yet
 	sum   crypto.Digest
 }
 
-// directValue is the size from which a value is hashed in place. Smaller ones are
-// buffered, because a call costs as much as some hundred bytes.
+// directValue is the size, in bytes, at or above which a value is hashed in place. Smaller values are buffered,
+// because a call to the hash costs as much as copying a few hundred bytes.
 const directValue = 512
 
 // Reset starts a block.
@@ -115,12 +114,12 @@ func ResultLeaf(c crypto.ClusterID, client []byte, session uint64, block crypto.
 	return c.Hash(crypto.TagResult, b, block[:])
 }
 
-// Outcome is what must be equal in the replies of f+1 replicas.
+// Outcome is the part of a result on which the replies of f+1 replicas must agree.
 type Outcome struct {
 	N      uint64
 	Status Status
-	Digest crypto.Digest // of the value
-	Size   uint64        // of the value
+	Digest crypto.Digest // the digest of the value
+	Size   uint64        // the size of the value, in bytes
 }
 
 // OutcomeOf returns the Outcome of a result.

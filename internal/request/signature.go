@@ -8,10 +8,9 @@ import (
 	"github.com/pbft-go/pbft/internal/zip215"
 )
 
-// GroupSignatureSize is the size of a group's signature where clients have keys: the
-// public key, then an Ed25519 signature of the rest of the group. As the key is
-// included, validity depends only on the group's bytes, and not on the order in which
-// replicas learn of clients.
+// GroupSignatureSize is the size of a group's signature in a cluster whose clients have keys. It consists of the
+// public key, followed by an Ed25519 signature over the group's signed bytes. Because the key is included, validity
+// depends only on the group's bytes, and not on the order in which replicas learn about clients.
 const GroupSignatureSize = ed25519.PublicKeySize + crypto.SignatureSize
 
 // SignGroup signs the output of Group.AppendSigned.
@@ -22,7 +21,7 @@ func SignGroup(s crypto.Signer, c crypto.ClusterID, signed []byte) (sig [GroupSi
 	return sig
 }
 
-// Signer returns the client key that the group names.
+// Signer returns the public key in the group's signature, or nil if there is none. It does not verify the signature.
 func (g *GroupView) Signer() crypto.PublicKey {
 	if len(g.Signature) != GroupSignatureSize {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// signedGroup is a group of client i, signed with its key.
+// signedGroup returns a group from client i, signed with its key.
 func signedGroup(t testing.TB, i int, op string) GroupView {
 	t.Helper()
 	g := Group{Client: fmt.Sprint("c", i), Session: 7, Requests: []Request{{Number: uint64(i), Kind: KindOperation, Op: []byte(op), ClientTime: NoClientTime}}}
@@ -47,8 +47,7 @@ func TestSignedGroupsVerifyAloneAndTogether(t *testing.T) {
 	}
 }
 
-// TestABadSignatureIsFoundAmongGoodOnes: every change of a signed group, and every
-// part of it that is another's.
+// Verification must fail if any part of a signed group is altered, or is swapped with that of another group.
 func TestABadSignatureIsFoundAmongGoodOnes(t *testing.T) {
 	change := func(f func(g *Group)) GroupView {
 		good := signedGroup(t, 5, "op")

@@ -17,46 +17,47 @@ func CountAdmins(admins []string) int {
 	return len(slices.Compact(slices.Sorted(slices.Values(admins))))
 }
 
-// The limits on proposals in version 1. Each administrator has them to itself.
+// The limits on proposals in version 1. They apply to each administrator separately.
 const (
 	// ProposalLifetime is how long a proposal can be approved, in agreed time.
 	ProposalLifetime = 7 * 24 * time.Hour
 
-	// ProposalMemory is how long a proposal that has not taken effect is listed, at most.
+	// ProposalMemory is the longest time for which a proposal that has not taken effect is remembered.
 	ProposalMemory = 30 * 24 * time.Hour
 
-	// MaxProposals and MaxProposalBytes bound the proposals of one author that have not taken effect.
-	// Those that are no longer open make room for new ones.
+	// MaxProposals and MaxProposalBytes limit the number and total size of one author's proposals that have not taken
+	// effect. Proposals that are no longer open are dropped to make room for new ones.
 	MaxProposals     = 32
 	MaxProposalBytes = 64 * kib
 )
 
 const (
-	// MaxRecordBytes bounds the record of the proposals that have taken effect. The oldest are dropped.
+	// MaxRecordBytes limits the size of the record of proposals that have taken effect. The oldest are dropped first.
 	MaxRecordBytes = mib
 
-	// MaxManagedNames bounds the names that holders of the right admin manage together, so that the
-	// list of them always fits into one piece of a state transfer.
+	// MaxManagedNames limits the total number of names managed by holders of the admin right, so that the list of names
+	// always fits into one piece of a state transfer.
 	MaxManagedNames = 1 << 18
 
-	// HolderIDs is the number of client ids under which a holder of the right admin sends its grants.
+	// HolderIDs is the number of client ids that a holder of the admin right may use to send its grants.
 	HolderIDs = 2
 )
 
-// AdminIDsEach returns how many client ids each of n administrators may have while admin_quorum is
-// above 1. It is constant for up to 7 of them, so that removing one needs no room in the client table.
+// AdminIDsEach returns how many client ids each of n administrators may have while admin_quorum is above 1. The
+// number is the same for up to 7 administrators, so that removing one of them does not require more room in the
+// client table.
 func AdminIDsEach(n int) int { return min(128, (adminIDs-maxAdmins)/max(n, 1)) }
 
-// WaitingFor reports whether a result is that of a proposal which needs more approvals, and returns
-// the id and the numbers in it.
+// WaitingFor reports whether result says that a proposal needs more approvals. If so, it returns the proposal's id
+// and the numbers of approvals that it has and needs.
 func WaitingFor(result string) (id string, approvals, needed int, ok bool) {
 	_, err := fmt.Sscanf(result, refused.With(string(Waiting)), &id, &approvals, &needed)
 	return id, approvals, needed, err == nil
 }
 
-// Canonical returns valid settings of version 1 with their values in canonical order, and any other
-// settings as they are. Clients compute the digest of an epoch from the values in the order in which
-// they find them, so a change that merely shuffled them would lock all clients out.
+// Canonical puts the values of valid version 1 settings into canonical order, and returns any other settings
+// unchanged. Clients compute the digest of an epoch from the values in the order in which they appear, so a change
+// that merely shuffled them would lock out all clients.
 func Canonical(settings []byte) []byte {
 	values, err := decode(settings)
 	if err != nil || !hasVersions(values) {

@@ -11,8 +11,7 @@ import (
 // The functions in this file stand in for those of packages strings and strconv, whose
 // results change when a release of Go moves to a new version of Unicode.
 
-// A runeSet lists ranges of characters in ascending order, each as its first character and
-// the one after its last.
+// A runeSet lists ranges of characters in ascending order. Each range is half-open, and is given by its two bounds.
 type runeSet []rune
 
 func (s runeSet) has(r rune) bool {
@@ -24,8 +23,8 @@ func isSpace(r rune) bool { return whiteSpace.has(r) }
 
 func trimSpace(s string) string { return strings.TrimFunc(s, isSpace) }
 
-// toLower converts the letters whose lower case is in ASCII. Callers refuse all other
-// letters, whichever case they have.
+// toLower lower-cases only the letters whose lower-case form is in ASCII. Callers reject all other letters,
+// regardless of case.
 func toLower(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
@@ -40,8 +39,8 @@ func toLower(s string) string {
 	}, s)
 }
 
-// equalFold is strings.EqualFold for a word in lower-case ASCII. Folding differs from
-// toLower in two letters: it takes the long s for an s, but not the dotted I for an i.
+// equalFold is like strings.EqualFold, for a word in lower-case ASCII. Case folding differs from toLower for two
+// letters: it treats the long s as an s, and it does not treat the dotted I as an i.
 func equalFold(s, word string) bool {
 	return !strings.Contains(s, "\u0130") && toLower(strings.ReplaceAll(s, "\u017f", "s")) == word
 }

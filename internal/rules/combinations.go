@@ -2,7 +2,7 @@ package rules
 
 import "slices"
 
-// checkCombinations checks that values go together, once each is valid on its own.
+// checkCombinations checks that the values are consistent with each other. Each must already be valid on its own.
 func (v *validator) checkCombinations() {
 	v.checkCount()
 	v.checkPorts()
@@ -15,7 +15,7 @@ func (v *validator) checkCombinations() {
 	v.checkBytes()
 }
 
-// failField records a problem of a field, together with the field's value.
+// failField records a problem with a field, quoting the field's value.
 func (v *validator) failField(name, problem string) {
 	for _, f := range v.settings.fields() {
 		if f.name != name {
@@ -77,7 +77,7 @@ func (v *validator) checkKeys() {
 	}
 }
 
-// checkClients makes sure that there is an administrator exactly if clients need keys.
+// checkClients ensures that there is an administrator if and only if clients need keys.
 func (v *validator) checkClients() {
 	s := v.settings
 	switch {
@@ -93,8 +93,8 @@ func (v *validator) checkClients() {
 	}
 }
 
-// checkViewChange makes sure that the largest view change fits into 1 MiB. The default
-// interval is lowered instead of being refused.
+// checkViewChange ensures that the largest view-change message fits into 1 MiB. If the checkpoint interval was not
+// given, its default is lowered rather than refused.
 func (v *validator) checkViewChange() {
 	s, n := v.settings, len(v.settings.Nodes)
 	most := longestWindow(n)

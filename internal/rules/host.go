@@ -10,7 +10,7 @@ import (
 // hostName matches labels of letters, digits, '-' and '_'.
 var hostName = regexp.MustCompile(`^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?(\.|$))+$`)
 
-// host returns the parser of a host name or an IP address, which stores the canonical form.
+// host returns a parser for a host name or an IP address. The parser stores the canonical form in to.
 func host(to *string) func(text string) error {
 	return func(text string) error {
 		if ip, ok := parseIP(strings.Trim(text, "[]")); ok {
@@ -21,7 +21,7 @@ func host(to *string) func(text string) error {
 			return nil
 		}
 		name := strings.TrimSuffix(toLower(text), ".")
-		numeric := strings.Trim(name, "0123456789.") == "" // It is a malformed IP address.
+		numeric := strings.Trim(name, "0123456789.") == "" // Such a name is a malformed IP address.
 		if len(name) > 253 || !hostName.MatchString(name) || strings.HasSuffix(name, ".") || numeric {
 			return badHost.Err()
 		}

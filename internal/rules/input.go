@@ -11,16 +11,15 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// The release that defined these rules validated settings by writing them as a YAML file
-// with sorted keys and loading that file. The order of the problems, and the way in which
-// they show a value, follow from that.
+// The release that defined version 0 validated settings by writing them to a YAML file with sorted keys and then
+// loading that file. This explains the order in which problems are reported, and the way they quote values.
 
 // input holds the values to be validated, arranged as in that file.
 type input struct {
 	cluster crypto.ClusterID
 	admins  []*scalar
-	nodes   []map[string]*scalar // by key; nil for a replica that was removed
-	fields  map[string]*scalar   // the fields that are present, and the epoch
+	nodes   []map[string]*scalar // each replica's values by key, or nil if it was removed
+	fields  map[string]*scalar   // the fields that were given, and the epoch
 }
 
 // newInput selects the values that apply to n replicas. It leaves the others to checkCanonical.
@@ -43,7 +42,7 @@ func newInput(cluster crypto.ClusterID, values map[string]string, n int) *input 
 	}
 	for i := range n {
 		key := values[nodeName(i, "key")]
-		if keyed && key == "" { // Where replicas have keys, one without a key was removed.
+		if keyed && key == "" { // If replicas have keys, one without a key has been removed.
 			continue
 		}
 		in.nodes[i] = map[string]*scalar{
@@ -60,9 +59,9 @@ func newInput(cluster crypto.ClusterID, values map[string]string, n int) *input 
 
 // A scalar is one value of the input.
 type scalar struct {
-	given string // the value as it stands in the settings
+	given string // the value as it appears in the settings
 	value string // the value as YAML reads it back
-	bare  bool   // YAML does not take it for a string, so problems show it without quotes
+	bare  bool   // whether YAML reads it as a non-string, which problems show without quotes
 }
 
 func newScalar(given string) *scalar {
@@ -88,7 +87,7 @@ func binaryText(s string) string {
 	return lines.String()
 }
 
-// describe returns the value as a problem shows it.
+// describe returns the value as it appears in the description of a problem.
 func (s *scalar) describe() string {
 	const maxShown = 80
 	text := s.value

@@ -27,7 +27,7 @@ func KeyBytes(text string) crypto.PublicKey {
 	return bytes.TrimPrefix(der, []byte(spkiPrefix))
 }
 
-// publicKey returns the parser of an Ed25519 public key, which stores the canonical form.
+// publicKey returns a parser for an Ed25519 public key. The parser stores the canonical form in to.
 func publicKey(to *string) func(text string) error {
 	return func(text string) error {
 		line := strings.Join(strings.FieldsFunc(pemFrame.Replace(text), isSpace), "")
@@ -51,7 +51,7 @@ func publicKey(to *string) func(text string) error {
 	}
 }
 
-// checkPoint refuses a key that is not on the curve, has a second encoding, or has small order.
+// checkPoint refuses a key that is not on the curve, is not canonically encoded, or has small order.
 func checkPoint(key []byte) error {
 	p, err := new(edwards25519.Point).SetBytes(key)
 	switch {
@@ -65,8 +65,8 @@ func checkPoint(key []byte) error {
 	return nil
 }
 
-// algorithms names the kinds of keys that crypto/x509 knows in Go 1.26, by object identifier.
-// The kinds that later releases learn must still count as no key.
+// algorithms names the kinds of keys that crypto/x509 supports in Go 1.26, by object identifier. Any kind that a
+// later release adds must still be reported as not being a key.
 var algorithms = map[string]Text{
 	"1.2.840.113549.1.1.1": rsaKey,
 	"1.2.840.10045.2.1":    ecdsaKey,

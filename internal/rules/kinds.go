@@ -9,7 +9,7 @@ import (
 
 // A kind reads and prints one field of Settings.
 type kind interface {
-	// read sets the field, or says what is allowed.
+	// read sets the field, or returns an error that says what is allowed.
 	read(text string) error
 	// text returns the field in canonical form.
 	text() string
@@ -29,7 +29,7 @@ func (k integer) read(text string) error {
 	return k.readOr(text, allowed)
 }
 
-// readOr sets the field, or returns the error that says what is allowed.
+// readOr sets the field. If text is invalid, it returns allowed, which should describe the valid values.
 func (k integer) readOr(text string, allowed error) error {
 	n, err := strconv.ParseInt(text, 10, 64)
 	plain := err == nil && isDecimal(strings.TrimPrefix(text, "-"))
@@ -45,7 +45,7 @@ func (k integer) readOr(text string, allowed error) error {
 
 func (k integer) text() string { return strconv.Itoa(*k.field) }
 
-// inRange returns the parser of a port or an epoch.
+// inRange returns a parser for an integer between low and high, such as a port or an epoch.
 func inRange(low, high int64, to *int) func(text string) error {
 	return func(text string) error { return integer{low, high, 1, to}.readOr(text, badRange.Err(low, high)) }
 }
@@ -81,8 +81,8 @@ var units = map[string]float64{
 	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
 }
 
-// parseSize returns a number of bytes. For a malformed size it returns 0, which no field
-// allows, unless the mistake has a text of its own.
+// parseSize parses a number of bytes. It returns an error only for the mistakes that have their own text. For any
+// other malformed size it returns 0, which no field allows.
 func parseSize(text string) (int64, error) {
 	unit := strings.TrimLeft(text, "0123456789.")
 	number := strings.TrimSuffix(text, unit)
@@ -137,7 +137,7 @@ func (k identifier) read(text string) error {
 
 func (k identifier) text() string { return *k.field }
 
-// authentication is a value of ClientAuth, in any case.
+// authentication is a value of ClientAuth. It is case-insensitive.
 type authentication struct{ field *string }
 
 func (k authentication) read(text string) error {

@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// TestTheYAMLLibraryIsTheReleasedOne guards the refusals that multiline.go takes from it.
+// TestTheYAMLLibraryIsTheReleasedOne pins the version of the library, on which the refusals in multiline.go depend.
 func TestTheYAMLLibraryIsTheReleasedOne(t *testing.T) {
 	mentions := regexp.MustCompile(`gopkg\.in/yaml\.v3.*`).FindAllString(readFile(t, "../../go.mod"), -1)
 	if len(mentions) != 1 || mentions[0] != "gopkg.in/yaml.v3 v3.0.1" {
@@ -18,7 +18,7 @@ func TestTheYAMLLibraryIsTheReleasedOne(t *testing.T) {
 	}
 }
 
-// TestTheTablesAreThoseOfUnicode15 can compare them only as long as Go has the same version.
+// TestTheTablesAreThoseOfUnicode15 compares the tables with Go's, as long as Go uses the same version of Unicode.
 func TestTheTablesAreThoseOfUnicode15(t *testing.T) {
 	if unicode.Version != "15.0.0" {
 		t.Skipf("this release of Go has Unicode %s", unicode.Version)
@@ -35,8 +35,8 @@ func TestTheTablesAreThoseOfUnicode15(t *testing.T) {
 	}
 }
 
-// TestTheLimitsAreThoseOfTheProtocol fails if a limit changes that the settings describe.
-// Such a change needs a new version of the rules.
+// TestTheLimitsAreThoseOfTheProtocol fails if one of the protocol's limits that appear in the settings changes. Such
+// a change needs a new version of the rules.
 func TestTheLimitsAreThoseOfTheProtocol(t *testing.T) {
 	frozen := [...]int{maxReplicas, freshDigests, maxGroup, maxGroupBytes}
 	current := [...]int{protocol.MaxReplicas, protocol.M, request.MaxGroup, request.MaxGroupBytes}

@@ -11,23 +11,21 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// This file is the only one that needs a YAML library, and only for settings that are refused
-// in any case.
+// This is the only file that needs a YAML library, and it needs it only for settings that will be refused anyway.
 //
-// yaml.v3 reads back what it wrote, with one exception: a value that has several lines and
-// begins with white space. It writes such a value with the wrong indentation, and then reads
-// back a part of it, or parses the rest as YAML and fails with a message of its own. Whatever
-// it reads, the value is not in canonical form. But the words of the refusal depend on the
-// whole of the library's scanner, so these settings still take the way through the library.
-// The library is archived, and a test insists on its last version.
+// yaml.v3 reads back what it wrote, with one exception: a multi-line value that begins with white space. It writes
+// such a value with the wrong indentation, and then either reads back only part of it, or parses the rest as YAML and
+// fails with its own message. Whatever it reads, the value is not in canonical form. But the wording of the refusal
+// depends on every detail of the library's scanner, so these settings are still passed through the library. The
+// library is archived, and a test pins its final version.
 
-// misread reports whether yaml.v3 may read back something else than it wrote for s.
+// misread reports whether yaml.v3 might read s back differently from how it wrote it.
 func (s *scalar) misread() bool {
 	first, _ := utf8.DecodeRuneInString(s.value)
 	return isSpace(first) && strings.Contains(s.value, "\n")
 }
 
-// rereadMultiline replaces the values by what yaml.v3 reads back, if that may differ.
+// rereadMultiline replaces the values with what yaml.v3 reads back, if any of them might differ.
 func (in *input) rereadMultiline() error {
 	misread := false
 	in.visit(&document{}, func(s *scalar, _ yaml.Node) { misread = misread || s.misread() })
@@ -80,8 +78,8 @@ func itemAt[T any](list []T, i int) (item T) {
 	return item
 }
 
-// file returns the content of the file. It includes three limits of a single replica, because
-// their lines can affect where the parser fails.
+// file returns the contents of the YAML file. It includes three local limits, because their lines can affect where
+// the parser fails.
 func (in *input) file() map[string]any {
 	file := map[string]any{
 		"cluster_id":    hex.EncodeToString(in.cluster[:]),
@@ -127,8 +125,8 @@ func syntaxError(text string, err error) error {
 	return errors.New(lineNumbers.ReplaceAllString(notYAML.With(problem), "$1"))
 }
 
-// suspects returns the lines in which to look for a mistake: the failing one, the one after
-// it, and then the earlier ones backwards. If the failing line is unknown, it returns all.
+// suspects returns the lines in which to look for a mistake: the failing line, the one after it, and then the earlier
+// ones in reverse order. If the failing line is unknown, it returns all lines.
 func suspects(lines []string, failing int) []string {
 	if failing < 1 || failing > len(lines) {
 		return lines

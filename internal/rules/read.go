@@ -45,7 +45,7 @@ func ReadChange(fixed Fixed, settings []byte) (*Settings, error) {
 	return s, nil
 }
 
-// Read decodes and validates settings, whatever the cluster's current ones are.
+// Read decodes and validates settings, without regard to the cluster's current ones.
 func Read(cluster crypto.ClusterID, settings []byte) (*Settings, error) {
 	values, err := decode(settings)
 	if err != nil {
@@ -57,8 +57,8 @@ func Read(cluster crypto.ClusterID, settings []byte) (*Settings, error) {
 // ReadValues validates settings that are given by name. Addresses may be missing, as they
 // are in a data directory, and are then replaced by placeholders.
 //
-// Settings for rules that are newer than this program are accepted as long as they use nothing
-// new, so that clients keep working. Whoever executes batches must call [Versions.Check].
+// Settings that name a newer version of the rules than this program implements are accepted as long as they use no
+// new features, so that clients keep working. A caller that executes batches must call [Versions.Check].
 func ReadValues(cluster crypto.ClusterID, values map[string]string) (*Settings, error) {
 	if !hasVersions(values) {
 		return readVersion0(cluster, values)

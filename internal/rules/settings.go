@@ -21,7 +21,7 @@ const (
 	maxAdmins     = 64
 	maxPort       = 65535
 	maxEpoch      = 1_000_000_000
-	adminIDs      = 1024 // the client ids that are reserved for administrators
+	adminIDs      = 1024 // the number of client ids reserved for administrators
 	freshDigests  = 2
 	maxGroup      = 256
 	maxGroupBytes = 256 * kib
@@ -42,7 +42,7 @@ type Settings struct {
 	Epoch  uint64
 
 	Versions    Versions
-	AdminQuorum int // AdminQuorum is 0 if the settings do not name it, which means 1.
+	AdminQuorum int // 0 if the settings omit it, which is equivalent to 1
 
 	StateMachine       string
 	ClientAuth         string
@@ -70,8 +70,8 @@ type Node struct {
 // A Value is one named setting.
 type Value struct{ Name, Value string }
 
-// defaults returns the values that stand in for missing ones. Settings with a missing value
-// are always refused, but the defaults determine for which reason.
+// defaults returns the values that stand in for missing ones. Settings with a missing value are always refused, but
+// the defaults determine which reason is given.
 func defaults() *Settings {
 	return &Settings{
 		StateMachine: "log", ClientAuth: noAuth, CheckpointInterval: 128, WindowCheckpoints: 4,
@@ -80,7 +80,7 @@ func defaults() *Settings {
 	}
 }
 
-// A field is a setting that all settings have exactly once.
+// A field is a setting that must appear exactly once in any valid settings.
 type field struct {
 	name string
 	kind
@@ -126,7 +126,7 @@ func (s *Settings) Agreed() []Value {
 	return values
 }
 
-// protocolLimits returns the values that the digest covers although nobody can change them.
+// protocolLimits returns the protocol's constants that the digest covers, even though they cannot be changed.
 func protocolLimits() []Value {
 	return []Value{
 		{"fresh_digests", strconv.Itoa(freshDigests)},

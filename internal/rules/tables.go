@@ -1,6 +1,6 @@
 package rules
 
-// These tables are those of Unicode 15.0.0, as Go 1.26 has them. They must not be updated.
+// These tables reflect Unicode 15.0.0, as shipped with Go 1.26. They must not be updated.
 
 // whiteSpace holds the characters with the property White_Space.
 var whiteSpace = runeSet{

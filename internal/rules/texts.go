@@ -1,7 +1,7 @@
 package rules
 
-// This file has every text that version 0 puts into the replicated state. None of
-// them may be reworded; the package documentation says why.
+// This file holds every text that version 0 puts into the replicated state. None of them may be reworded; the package
+// documentation explains why.
 
 // The results of administrative requests.
 const (
@@ -18,7 +18,7 @@ const (
 	TooManyIDs     Text = "%d client ids for %q are too many: all names together may have %d (max_clients), %d are left"
 )
 
-// The reasons for refusing a change that does not fit the state of the cluster.
+// The reasons for refusing a change that conflicts with the state of the cluster.
 const (
 	ChangedMeanwhile  Text = "the configuration has changed meanwhile: look at it, and ask again"
 	CannotChange      Text = "this cluster cannot change its configuration"
@@ -54,7 +54,7 @@ const (
 	shortened    Text = "%s..."
 )
 
-// The problems of a single value.
+// Problems with a single value.
 const (
 	badNumber      Text = "allowed is a whole number from %d to %d"
 	badMultiple    Text = "allowed is a multiple of %d from %d to %d"
@@ -70,7 +70,7 @@ const (
 	zeroClusterID  Text = "allowed are 64 hexadecimal digits, not all zero"
 )
 
-// The problems of a public key.
+// Problems with a public key.
 const (
 	privateKey      Text = "is a private key, which must not leave its file: put the public key here, and make a new key, since this one has been seen"
 	sshKey          Text = "a key of SSH, need the line between BEGIN and END of a PEM file"
@@ -86,7 +86,8 @@ const (
 	keyOfSmallOrder Text = "a key of small order, for which anybody can sign: make a new one"
 )
 
-// The characters that are reported in place of the problem of the value that contains them.
+// Descriptions of odd characters. If an invalid value contains one, it is reported instead of the value's own
+// problem.
 const (
 	holdsOddity     Text = "which holds %s"
 	oddControl      Text = "a control character (U+%04X): delete it"
@@ -99,7 +100,7 @@ const (
 	oddFullWidth    Text = "the full-width character %c (U+%04X): write %c"
 )
 
-// The problems of values that do not go together.
+// Problems with combinations of values.
 const (
 	noFaultTolerated Text = "%d replicas tolerate no faulty one, and any that stops would stop them all: n replicas tolerate (n-1)/3, so use 1 to try things out, or 4 to %d"
 	portTwice        Text = "is %d, but %s is port %d on %s too: every port of a host may be used once"
@@ -113,7 +114,7 @@ const (
 	windowTooSmall   Text = "leaves %d bytes for each batch of two checkpoint intervals of %d batches, needs %s: allowed are %s and more"
 )
 
-// The problems of a value with several lines that YAML cannot read back; see multiline.go.
+// Problems with a multi-line value that YAML cannot read back; see multiline.go.
 const (
 	notYAML        Text = "agreed values: no valid YAML: %s"
 	markdownFence  Text = "``` begins and ends code in Markdown and is no YAML: delete these lines"

@@ -1,9 +1,9 @@
 package rules
 
-// This file has the texts of version 1. Like those of version 0, they must never be reworded.
+// This file holds the texts of version 1. Like those of version 0, they must never be reworded.
 
-// In returns the wording that a version of the rules has for a text of version 0. The
-// arguments are the same in all versions.
+// In returns the wording of t, a text of version 0, in the given version of the rules. A text takes the same
+// arguments in all versions.
 func (t Text) In(version uint64) Text {
 	if reworded, ok := version1[t]; ok && version >= 1 {
 		return reworded
@@ -37,7 +37,7 @@ const (
 	Malformed        Text = "the settings are not a well-formed list of distinct names and their values"
 )
 
-// The problems of a single value.
+// Problems with a single value.
 const (
 	missingSetting Text = "the setting %s is missing"
 	unknownSetting Text = "the setting %q is unknown to version 1 of the rules"
@@ -52,7 +52,7 @@ const (
 	aHost            Text = "a lower-case host name or a canonical IP address that others can dial, with at most an interface name as its zone"
 )
 
-// The problems of values that do not go together.
+// Problems with combinations of values.
 const (
 	tooFewReplicas       Text = "a cluster needs at least 4 replicas to tolerate a fault, got %d"
 	sharedPort           Text = "%s and %s both use port %d on %s"
@@ -66,8 +66,8 @@ const (
 	batchesExceed        Text = "window_bytes must be at least %s to hold two checkpoint intervals of full batches, got %s: raise it, or lower ckpt_interval or max_batch_bytes"
 )
 
-// The results of proposals. Waiting is worded as a refusal, so that programs which know nothing of
-// proposals do not take it for a success.
+// The results of proposals. Waiting is returned as a refusal, so that programs that do not know about proposals do
+// not mistake it for success.
 const (
 	Waiting   Text = "proposal %s has not taken effect yet: it has %d of the %d approvals that it needs"
 	Withdrawn Text = "withdrawn"
@@ -82,7 +82,7 @@ const (
 	TooManyProposals Text = "an administrator may have %d open proposals with %d bytes in all, and this one would make it %d with %d bytes: withdraw one first"
 )
 
-// The reasons for refusing a holder of the right admin while admin_quorum is above 1.
+// The reasons for refusing a request from a holder of the admin right while admin_quorum is above 1.
 const (
 	NotManaged    Text = "the name %q was not granted by %q, so only the administrators can change it"
 	NameProposed  Text = "an open proposal concerns the name %q or its key: choose another one, or wait until the proposal is decided"

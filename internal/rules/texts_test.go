@@ -17,7 +17,7 @@ const (
 	vectorFiles = "../../server/replica/testdata/results/*.txt"
 	encodingDoc = "../../docs/encoding.md"
 
-	// The application kv keeps its texts, because it is written as a user's application is.
+	// The kv application defines its own texts, because it is written the way a user's application would be.
 	kvSource = "../../server/statemachine/kv/kv.go"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// maxProblems is the number of problems that one refusal lists. Further ones are counted.
+// maxProblems is the maximum number of problems that one refusal lists. Any others are only counted.
 const maxProblems = 20
 
 // A validator turns an input into settings, and collects its problems.
@@ -89,8 +89,8 @@ func (v *validator) fail(name, problem string) {
 	v.problems = append(v.problems, problemLine.With(name, problem))
 }
 
-// lineNumbers matches what was removed from the problems of the YAML file. No text has a
-// line number any more, but the removal also applies to the values that the problems show.
+// lineNumbers matches the line numbers that the original release stripped from the problems it found in the YAML
+// file. No text contains a line number any more, but the stripping also affects the values that problems quote.
 var lineNumbers = regexp.MustCompile(`(agreed values):\d+| in line \d+`)
 
 // err returns the problems as one error with a line for each, or nil if there are none.

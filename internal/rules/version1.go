@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// Version 1 accepts the same settings as version 0, with four differences: they name the
-// versions, they may name admin_quorum, a change must contain every address, and an IPv6 zone must
-// look like the name of an interface. Settings are written by programs, so it expects the
-// canonical form at once and reports only the first problem.
+// Version 1 accepts the same settings as version 0, with four differences: the settings include the versions, they
+// may include admin_quorum, a change must contain every address, and an IPv6 zone must look like the name of an
+// interface. Because settings are written by programs, version 1 accepts only the canonical form and reports only the
+// first problem.
 
 var zoneName = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,32}$`)
 
@@ -20,11 +20,11 @@ var zoneName = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,32}$`)
 // network interface.
 func ValidZone(zone string) bool { return zoneName.MatchString(zone) }
 
-// A strictReader takes values from a map until it meets a problem.
+// A strictReader takes values from a map, and remembers the first problem that it encounters.
 type strictReader struct {
-	rest         map[string]string // rest holds the values that have not been taken yet.
-	placeholders bool              // placeholders says whether addresses may be missing.
-	err          error             // err is the first problem.
+	rest         map[string]string // the values that have not been taken yet
+	placeholders bool              // whether missing addresses are replaced by placeholders
+	err          error             // the first problem
 }
 
 // readVersion1 validates settings that name a version of the rules, even an unknown one.
@@ -92,7 +92,7 @@ func (r *strictReader) number(name string, high int64) (n int) {
 	return n
 }
 
-// key takes a public key. The problem does not show the value, which may be a private key.
+// key takes a public key. The error does not quote the value, which may be a private key.
 func (r *strictReader) key(name string) (key string) {
 	text := r.rest[name]
 	delete(r.rest, name)
@@ -102,7 +102,7 @@ func (r *strictReader) key(name string) (key string) {
 	return key
 }
 
-// nodes takes the keys and addresses. Where replicas have keys, one without a key was removed.
+// nodes takes the keys and addresses. If replicas have keys, one without a key has been removed.
 func (r *strictReader) nodes(nodes []Node) {
 	keyed := false
 	for i := range nodes {
@@ -154,7 +154,7 @@ func requirementOf(k kind) string {
 	}
 }
 
-// shorten bounds the part of a value that a refusal repeats.
+// shorten truncates a value that a refusal quotes.
 func shorten(text string) string {
 	const maxShown = 80
 	if len(text) > maxShown {
@@ -196,8 +196,8 @@ func (s *Settings) checkNodes() error {
 	return nil
 }
 
-// checkAdmins makes sure that there is an administrator exactly if clients need keys, and that
-// there are enough of them to approve a change.
+// checkAdmins ensures that there is an administrator if and only if clients need keys, and that there are enough
+// administrators to approve a change.
 func (s *Settings) checkAdmins() error {
 	switch {
 	case s.AdminQuorum > max(CountAdmins(s.Admins), 1):

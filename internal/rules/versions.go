@@ -20,7 +20,7 @@ const (
 	AppVersionName   = "app_version"
 )
 
-// Versions are the agreed versions of the service's rules and of the application's.
+// Versions holds the agreed versions of the service's rules and of the application's rules.
 type Versions struct{ Rules, App uint64 }
 
 // Values returns the versions as settings. A version of 0 is left out, so that the digests
@@ -35,8 +35,8 @@ func (v Versions) Values() (values []Value) {
 	return values
 }
 
-// NewerValues returns the settings that releases without versions do not know, in canonical form
-// and order. They precede all others. An adminQuorum of 1 is left out, like a version of 0.
+// NewerValues returns the settings that were introduced together with or after versions, in canonical form and order.
+// They precede all other settings. An adminQuorum of 1 is omitted, as is a version of 0.
 func NewerValues(v Versions, adminQuorum int) []Value {
 	if adminQuorum <= 1 {
 		return v.Values()
@@ -75,8 +75,8 @@ func (v Versions) Check(maxApp uint64) error {
 	return nil
 }
 
-// KeepNewer adds the cluster's versions and its admin_quorum to the settings of a change that names
-// no version, as those of older clients do. It returns malformed settings as they are.
+// KeepNewer adds the cluster's versions and its admin_quorum to the settings of a change that does not name a
+// version, such as one from an older client. It returns malformed settings unchanged.
 func KeepNewer(settings []byte, v Versions, adminQuorum int) []byte {
 	values, err := decode(settings)
 	if err != nil || hasVersions(values) {
