@@ -1,7 +1,9 @@
-// Package auth holds the access rights of clients, as of the last batch that this
-// replica executed, and verifies client signatures. Execution makes the final decision,
-// on the same state at every replica: a request refused here costs no batch, and one
-// admitted by mistake does no harm.
+// Package auth tracks the access rights of clients as of the last batch that this replica executed, and verifies
+// client signatures. It is an implementation detail of the server, not a supported API.
+//
+// The checks on rights serve to refuse a request early, before it takes up room in a batch. Execution makes the final
+// decision, based on the same state on every replica, so a request that is admitted here by mistake does no harm.
+// [Auth.Admits] describes the one exception.
 package auth
 
 import (
@@ -18,30 +20,41 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// key is a public key as a map key.
+// key is a public key in a form that can be used as a map key.
 type key = [ed25519.PublicKeySize]byte
 
-// Auth is safe for concurrent use. A nil Auth belongs to a cluster whose clients have
-// no keys: everybody has all rights.
+// Auth decides which keys may use which client ids, and caches the signatures that it has verified.
+//
+// It holds a copy of the grants in the replicated state. The replica calls Change and Release as it executes batches,
+// Replace when it has loaded or fetched a whole state, and SetAdministration when the administrators may have
+// changed. The copy can lag behind the cluster, so Admits and Speaks also return the batch on which they based their
+// decision.
+//
+// An Auth is safe for concurrent use. mu guards the rights, and the signature cache has its own lock. Neither lock is
+// held while signatures are verified.
+//
+// A nil *Auth stands for a cluster whose clients have no keys, in which everyone has all rights. Only Full, Admits,
+// Speaks, Grants, Verify and Signatures may be called on it.
 type Auth struct {
 	cluster  crypto.ClusterID
-	adminIDs int // client ids of all administrators, unless each has its own
+	adminIDs int // the number of client ids that the administrators share, unless each has its own quota
 
+	// mu guards the fields from admins to adminQuotas.
 	mu     sync.RWMutex
-	admins map[key]bool             // from the configuration
-	grants map[string]request.Grant // by name
-	names  map[key]string
-	ids    map[string]int // client ids used by each name
-	known  uint64         // the last batch that is reflected in the maps
+	admins map[key]bool             // the administrators listed in the configuration
+	grants map[string]request.Grant // the current and the revoked grants, by name
+	names  map[key]string           // the name that each key holds; revoked grants have no entry
+	ids    map[string]int           // the number of client ids that each name uses
+	known  uint64                   // the last batch that is reflected in the maps
 
 	adminRules  request.AdminRules
-	adminQuotas map[string]request.Quota // by request.AdminID, where each administrator has its own ids
+	adminQuotas map[string]request.Quota // each administrator's quota by request.AdminID, if they are separate
 
 	verified verified
 }
 
-// New returns the rights of a new cluster: only its administrators have any, and together
-// they may use adminIDs client ids.
+// New returns the Auth for a new cluster, in which only the administrators have rights. Together they may use
+// adminIDs client ids.
 func New(c crypto.ClusterID, admins []crypto.PublicKey, adminIDs int) *Auth {
 	a := &Auth{adminIDs: adminIDs, cluster: c, admins: make(map[key]bool), grants: make(map[string]request.Grant), names: make(map[key]string), ids: make(map[string]int)}
 	for _, k := range admins {
@@ -50,8 +63,8 @@ func New(c crypto.ClusterID, admins []crypto.PublicKey, adminIDs int) *Auth {
 	return a
 }
 
-// Replace sets all grants, and the number of client ids that each name has used, to
-// those of the state after batch n.
+// Replace replaces all grants, and the number of client ids that each name uses, with those of the state after batch
+// n. It takes ownership of ids.
 func (a *Auth) Replace(n uint64, all []request.Grant, ids map[string]int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -61,7 +74,7 @@ func (a *Auth) Replace(n uint64, all []request.Grant, ids map[string]int) {
 	a.take(n, all)
 }
 
-// SetAdmins replaces the administrators of the configuration.
+// SetAdmins replaces the administrators that are listed in the configuration.
 func (a *Auth) SetAdmins(admins []key) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -79,7 +92,8 @@ func (a *Auth) SetAdministration(x request.Administration) {
 	a.adminRules, a.adminQuotas = x.AdminRules, x.Quotas
 }
 
-// Change applies the grants of batch n, and the names that used a new client id in it.
+// Change applies the grants and revocations of batch n. come lists a name once for each new client id that it used in
+// that batch.
 func (a *Auth) Change(n uint64, changes []request.Grant, come []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -89,7 +103,7 @@ func (a *Auth) Change(n uint64, changes []request.Grant, come []string) {
 	a.take(n, changes)
 }
 
-// Release counts one client id less for each of the names, because a batch has evicted it.
+// Release records that a batch has evicted one client id for each element of names.
 func (a *Auth) Release(names []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -101,8 +115,8 @@ func (a *Auth) Release(names []string) {
 	}
 }
 
-// Full reports whether the name of a client id has used up its client ids, and how many
-// it may have. If so, the client cannot use a new one.
+// Full returns the maximum number of client ids that the owner of id may have, and reports whether it has used them
+// all. If so, it cannot start using a new one.
 func (a *Auth) Full(id string) (most int, full bool) {
 	if a == nil {
 		return 0, false
@@ -120,6 +134,7 @@ func (a *Auth) Full(id string) (most int, full bool) {
 	return most, a.ids[name] >= most
 }
 
+// take applies changed grants, and records that the maps reflect batch n. The caller must hold a.mu.
 func (a *Auth) take(n uint64, changes []request.Grant) {
 	a.known = n
 	for _, g := range changes {
@@ -131,8 +146,8 @@ func (a *Auth) take(n uint64, changes []request.Grant) {
 	}
 }
 
-// Rights returns the rights of a key and the name that it belongs to, which is empty
-// for administrators from the configuration.
+// Rights returns the name that a key is granted to, and the key's rights. The name is empty for an administrator
+// listed in the configuration, and for an unknown key.
 func (a *Auth) Rights(k crypto.PublicKey) (name string, r request.Rights) {
 	if len(k) != len(key{}) {
 		return "", 0
@@ -149,8 +164,8 @@ func (a *Auth) Rights(k crypto.PublicKey) (name string, r request.Rights) {
 // Admits returns nil if the signer of a group may submit it. It does not verify the signature.
 // known is the last batch that the decision reflects.
 //
-// Version 0 of the rules executes whatever a holder of the right admin submits, and cannot be changed,
-// so under that version this is the only check that limits such a key to grants and revocations.
+// Version 0 of the rules executes whatever a holder of the admin right submits, and it cannot be changed. Under that
+// version, this is therefore the only check that restricts such a key to grants and revocations.
 func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 	known, err = a.Speaks(g.Signer(), string(g.Client))
 	if a == nil || err != nil || string(request.NameOf(g.Client)) != request.AdminClient {
@@ -161,7 +176,8 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 	switch signer := key(g.Signer()); {
 	case !a.admins[signer] && !g.OnlyGrants():
 		return known, fmt.Errorf("the right admin allows %q to grant and revoke, and nothing else: this request needs a key that is listed under admins", a.names[signer])
-	case a.adminRules.Version == 0 && g.HasVote(): // A replica of an earlier release would ban the one that relays it.
+	// A replica of an earlier release would ban any replica that relayed a vote.
+	case a.adminRules.Version == 0 && g.HasVote():
 		return known, errors.New("there are no proposals in this cluster, because its rules_version is 0")
 	}
 	return known, nil
@@ -199,7 +215,7 @@ func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
 	return a.known, fmt.Errorf("client %q is not known here: an administrator lets it in by: pbft grant %s %s", id, name, crypto.FormatPublicKey(k))
 }
 
-// speaksAsAdmin is Speaks for a client id of the name admin. The caller holds the mutex.
+// speaksAsAdmin implements Speaks for a client id under the name "admin". The caller must hold a.mu.
 func (a *Auth) speaksAsAdmin(k key, id string) error {
 	switch {
 	case !a.admins[k] && a.grants[a.names[k]].Rights&request.RightAdmin == 0:
@@ -210,8 +226,8 @@ func (a *Auth) speaksAsAdmin(k key, id string) error {
 	return nil
 }
 
-// Grants returns at most limit current and former grants, sorted by name, starting
-// after the given one.
+// Grants returns up to limit grants, including revoked ones, whose names sort after the given name. They are sorted
+// by name.
 func (a *Auth) Grants(after string, limit int) (list []request.Grant) {
 	if a == nil {
 		return nil
@@ -232,18 +248,18 @@ func (a *Auth) Grants(after string, limit int) (list []request.Grant) {
 	return list
 }
 
-// maxVerified bounds the cache of valid signatures. A signature that came from its
-// client, or in a relay, usually comes again in a batch. An entry takes 32 bytes, in
-// two generations.
+// maxVerified is the maximum number of entries in each of the two generations of the signature cache. An entry takes
+// 32 bytes. The cache pays off because a signature that arrives from a client or in a relay usually arrives again in
+// a batch.
 const maxVerified = 1 << 16
 
-// verified is a cache of valid signatures in two generations; the older one is dropped
-// as a whole.
+// verified is a cache of valid signatures. It has two generations: when the newer one is full, the older one is
+// dropped as a whole.
 type verified struct {
-	mu          sync.Mutex
+	mu          sync.Mutex // guards now and before
 	now, before map[crypto.Digest]struct{}
 
-	// Number of signatures, by outcome.
+	// These count the signatures that were verified, the cache hits, and the calls that found an invalid signature.
 	valid, known, invalid atomic.Uint64
 }
 
@@ -268,8 +284,8 @@ func (v *verified) add(digests []crypto.Digest) {
 	}
 }
 
-// Verify returns nil if every group has a valid signature of the key that it names,
-// whoever owns that key. Valid signatures are cached.
+// Verify returns nil if every group is validly signed by the key that it names, regardless of who owns that key.
+// Valid signatures are cached.
 func (a *Auth) Verify(groups []request.GroupView) error {
 	if a == nil || len(groups) == 0 {
 		return nil
@@ -277,7 +293,7 @@ func (a *Auth) Verify(groups []request.GroupView) error {
 	fresh := make([]request.GroupView, 0, len(groups))
 	digests := make([]crypto.Digest, 0, len(groups))
 	for i := range groups {
-		// The digest covers the signature, but not the origin: that is unsigned, and may change on the way.
+		// The digest covers the signature but not the origin, which is unsigned and may change in transit.
 		d := crypto.Digest(sha256.Sum256(groups[i].Raw[:len(groups[i].Raw)-2]))
 		if a.verified.has(d) {
 			a.verified.known.Add(1)
@@ -296,7 +312,8 @@ func (a *Auth) Verify(groups []request.GroupView) error {
 	return nil
 }
 
-// Signatures returns how many signatures Verify was given, by outcome.
+// Signatures returns the number of signatures that Verify found valid, the number that it found in its cache, and the
+// number of calls that failed on an invalid one.
 func (a *Auth) Signatures() (valid, known, invalid uint64) {
 	if a == nil {
 		return 0, 0, 0

@@ -27,7 +27,7 @@ func TestOnlyTheHolderOfANameSpeaksAsIt(t *testing.T) {
 	}, nil)
 	for _, test := range []struct {
 		key        int
-		id, refuse string // empty: may
+		id, refuse string // refuse is the expected error, or "" if the key may use the id
 	}{
 		{1, "alice", ""}, {1, "alice/1", ""}, {0, "admin", ""}, {0, "admin/2", ""}, {3, "admin", ""},
 		{1, "alicex", "is not yours: your key is granted to \"alice\""},
@@ -120,7 +120,7 @@ func TestASignatureIsVerifiedOnce(t *testing.T) {
 	}
 	bad := signedGroup(1, "c")
 	bad.Signature[50] ^= 1
-	for range 2 { // what is invalid stays so
+	for range 2 { // The second round checks that an invalid signature is not cached.
 		if a.Verify([]request.GroupView{first, bad}) == nil {
 			t.Error("a bad signature is taken")
 		}
@@ -152,7 +152,7 @@ func TestTheRightAdminAdmitsOnlyGrantsAndRevocations(t *testing.T) {
 	for i, test := range []struct {
 		key     int
 		version uint64
-		second  request.Request // second follows a revocation in the same group.
+		second  request.Request // follows a revocation in the same group
 		want    bool
 	}{
 		{1, 0, config(revoke), true},
@@ -160,7 +160,7 @@ func TestTheRightAdminAdmitsOnlyGrantsAndRevocations(t *testing.T) {
 		{1, 0, request.Request{Kind: request.KindOperation, Op: revoke}, false},
 		{1, 1, vote, false},
 		{0, 0, change, true},
-		{0, 0, vote, false}, // Replicas of earlier releases take it for an invalid request.
+		{0, 0, vote, false}, // Replicas of earlier releases treat a vote as an invalid request.
 		{0, 1, vote, true},
 	} {
 		a.SetAdministration(request.Administration{

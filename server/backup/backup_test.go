@@ -40,12 +40,12 @@ func parse(t testing.TB, keys []crypto.Signer, extra string) *config.Config {
 	return c
 }
 
-// file is the backup of a small state, certified by three replicas of c.
+// file returns a backup of a small state, certified by three replicas of c.
 func file(t testing.TB, c *config.Config, signers []crypto.Signer) []byte {
 	return fileIn(t, c, signers, nil)
 }
 
-// fileIn is the same in an epoch that began while the cluster ran.
+// fileIn is like file, but for a state in an epoch that began while the cluster was running.
 func fileIn(t testing.TB, c *config.Config, signers []crypto.Signer, epoch *message.Epoch) []byte {
 	t.Helper()
 	e, err := execution.New(execution.Config{Params: message.Params{
@@ -138,8 +138,8 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 	}
 }
 
-// places returns the offsets at which to damage the backup b. The default sample has the magic,
-// the head and the checksum of each record, and its first, last and every 29th byte of data.
+// places returns the offsets at which to damage the backup b. By default they cover the magic and, for each record,
+// its head, its checksum, and the first, the last and every 29th byte of its data.
 func places(b []byte) (list []int) {
 	for i := range startSize {
 		list = append(list, i)
@@ -187,7 +187,7 @@ func TestAShortFileIsNoticed(t *testing.T) {
 	}
 }
 
-// rewrite writes a backup anew with correct checksums, as somebody does who means to deceive.
+// rewrite edits a backup and writes it out with correct checksums, as a forger would.
 func rewrite(t testing.TB, b []byte, c *config.Config, edit func(h *Header, list []execution.Piece) []execution.Piece) []byte {
 	t.Helper()
 	list, err := read(b, c)
@@ -270,7 +270,7 @@ func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 	}
 }
 
-// resum corrects the checksums of all records, so that more is read than the first one.
+// resum corrects the checksums of all records, so that the reader gets past the first altered one.
 func resum(b []byte) []byte {
 	b = bytes.Clone(b)
 	for at := startSize; at+recordHead <= len(b); {
@@ -284,7 +284,7 @@ func resum(b []byte) []byte {
 	return b
 }
 
-// TestTheFirstFormatIsStillRead: whoever has only a backup left needs no old program.
+// Someone who has nothing left but an old backup must not need an old program to read it.
 func TestTheFirstFormatIsStillRead(t *testing.T) {
 	b, err := os.ReadFile("testdata/version1.pbft")
 	if err != nil {
@@ -311,7 +311,7 @@ func TestAStateOfALaterEpochIsProven(t *testing.T) {
 	}
 }
 
-// FuzzReader: whatever is in a file, it is refused without a panic, or it is the certified state.
+// FuzzReader checks that any file is either refused without a panic or yields the certified state.
 func FuzzReader(f *testing.F) {
 	c := parse(f, nil, "")
 	b := file(f, c, nil)

@@ -1,9 +1,10 @@
-// Package backup reads and writes backups. A backup holds the state of a checkpoint, the
-// signatures of the quorum that certified it, and the proofs of how the cluster's keys have
-// changed until then. docs/backup.md describes the format.
+// Package backup reads and writes backup files. It is an implementation detail, not a supported API.
 //
-// A replica writes it, and whoever reads it verifies it (Reader): the client that fetches it, and
-// the program that makes a new cluster of it.
+// A backup holds the state at a checkpoint, the signatures of the quorum that certified it, and proofs of how the
+// cluster's keys had changed up to that point. docs/backup.md describes the format.
+//
+// A replica writes a backup with [AppendHeader], [AppendPiece] and [AppendEnd]. It is read with a [Reader], which
+// always verifies it. Both the client that fetches a backup and the program that restores a cluster from it use one.
 package backup
 
 import (
@@ -17,7 +18,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A file begins with magic, which is followed by the version of its format in two bytes.
+// A file begins with magic, followed by the two-byte version of its format.
 const (
 	magic     = "pbft backup\n"
 	startSize = len(magic) + 2
@@ -26,33 +27,33 @@ const (
 // latestFormat is the newest version of the format.
 const latestFormat = 2
 
-// LatestFormat returns the newest version of the format. All earlier ones can be read and written
-// as well.
+// LatestFormat returns the newest version of the format. All earlier versions can also be read and written.
 func LatestFormat() uint32 { return latestFormat }
 
-// The kinds of records. Those between have pieces of the state, and the number of their component.
+// The kinds of the first and the last record. The records between them hold pieces of the state, and the kind of each
+// is the number of the piece's component.
 const (
 	kindHeader = 0
 	kindEnd    = 255
 )
 
 const (
-	recordHead = 1 + 4 + 4 // kind, index, size
-	recordSum  = 4
-	// maxHeader and maxPiece bound the data of records.
+	recordHead = 1 + 4 + 4 // the size of a record's kind, index and length
+	recordSum  = 4         // the size of its checksum
+	// maxHeader and maxPiece limit the size of a record's data, in bytes.
 	maxHeader = 1<<20 + trust.MaxChainBytes
 	maxPiece  = 1 << 27
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Header says what the file has, and proves it.
+// Header describes the state in a backup, and carries the evidence that the cluster certified it.
 type Header struct {
 	Cluster     crypto.ClusterID
-	Agreed      []config.Value // what the replicas agreed on, with their keys
+	Agreed      []config.Value // the agreed values, including the replicas' keys
 	State       message.State
-	Epoch       *message.Epoch      // of State, nil: it began with the configuration
-	Certificate message.Certificate // of State
+	Epoch       *message.Epoch      // the epoch of State, or nil if it began with the configuration file
+	Certificate message.Certificate // the certificate for State
 
 	// Format is the version of the file format; 0 means 1. Version 1 lacks the fields below.
 	Format uint32
@@ -64,13 +65,13 @@ type Header struct {
 	// has followed them.
 	Chain trust.Chain
 
-	// Reached is the last batch that a replica reported as ordered when a backup of an older
-	// state was taken, or 0. No signature covers it.
+	// Reached is the last batch that a replica reported as ordered, if the backup had to be taken of an older state.
+	// Otherwise it is 0. No signature covers it.
 	Reached uint64
 }
 
-// appendRecord appends a record. Its checksum finds damage, and names the place; who changes a
-// file on purpose can correct it, and is found out by the digests.
+// appendRecord appends a record. The checksum detects and locates accidental damage. Someone who alters the file
+// deliberately can fix the checksum, but is then caught by the digests.
 func appendRecord(b []byte, kind message.Component, index uint32, data []byte) []byte {
 	at := len(b)
 	b = crypto.AppendU32(append(b, byte(kind)), index)
@@ -78,7 +79,7 @@ func appendRecord(b []byte, kind message.Component, index uint32, data []byte) [
 	return crypto.AppendU32(b, crc32.Checksum(b[at:], castagnoli))
 }
 
-// AppendHeader appends what a file begins with.
+// AppendHeader appends the start of a file: the magic, the format version and the header record.
 func AppendHeader(b []byte, h *Header) []byte {
 	data := h.State.Append(append([]byte(nil), h.Cluster[:]...))
 	data = crypto.AppendU32(data, uint32(len(h.Agreed)))
@@ -100,7 +101,7 @@ func AppendHeader(b []byte, h *Header) []byte {
 	return appendRecord(b, kindHeader, 0, data)
 }
 
-// newest returns the end of a chain, as much of it as fits into a header.
+// newest returns the longest suffix of a chain that fits into a header.
 func newest(c trust.Chain) trust.Chain {
 	size := 0
 	for i, m := range slices.Backward(c) {
@@ -116,7 +117,7 @@ func AppendPiece(b []byte, p *execution.Piece) []byte {
 	return appendRecord(b, p.Component, p.Index, p.Data)
 }
 
-// AppendEnd appends what a complete file ends with.
+// AppendEnd appends the record that marks the end of a complete file.
 func AppendEnd(b []byte) []byte { return appendRecord(b, kindEnd, 0, nil) }
 
 // readHeader decodes the data of the first record.

@@ -16,7 +16,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A Proof says what had to be trusted to accept a header.
+// A Proof describes what had to be trusted in order to accept a header.
 type Proof struct {
 	// Signers lists the replicas that signed the state, by their index at that time.
 	Signers []int
@@ -31,12 +31,12 @@ type Proof struct {
 	// have been replaced or removed.
 	Retired []int
 
-	// Partial is true if the trusted configuration has other keys than the signers' epoch, and
-	// no chain leads from the one to the other. The state then rests on the Known signers alone.
+	// Partial is true if the keys in the trusted configuration differ from those of the signers' epoch, and no chain of
+	// proofs connects the two. The state then rests on the Known signers alone.
 	Partial bool
 
-	// Unlisted holds the backup's administrators whom the trusted configuration lacks, unless the
-	// backup shows that configuration to be older. They may have been removed after the backup.
+	// Unlisted holds the backup's administrators who are missing from the trusted configuration, and so may have been
+	// removed since the backup was taken. It is empty if the backup shows that the configuration is older.
 	Unlisted []string
 }
 
@@ -44,14 +44,14 @@ type Proof struct {
 // configuration of that cluster. The state must have the signatures of a quorum of its own
 // epoch, and one of the following must hold:
 //
-//   - The keys of that epoch are those of the configuration, or the header's chain leads from
-//     the configuration's keys to them, and a quorum of them have signed.
-//   - More than f of the signers have keys that are in the configuration. One of them is correct
-//     then, and a correct replica signs only its true state. This is all that a configuration
-//     can prove if it is newer than the backup.
+//   - The keys of that epoch are those of the configuration, or the header's chain leads to them from the
+//     configuration's keys; and a quorum of those keys have signed.
+//   - More than f of the signers have keys that are in the configuration. At least one of them is then correct, and a
+//     correct replica signs only its true state. This is the most that a configuration can prove if it is newer than
+//     the backup.
 //
-// The chain is never followed backwards, because a configuration with current keys would then
-// trust retired ones. Without keys nothing is proved, since anybody can sign for any replica.
+// The chain is never followed backwards, because a configuration with current keys would then trust retired ones. If
+// the replicas have no keys, nothing is proved, since anyone can sign for any replica.
 func (h *Header) Verify(trusted *config.Config) (*Proof, error) {
 	if !trusted.Derived() && h.Cluster != trusted.ClusterID {
 		return nil, fmt.Errorf("it is of cluster %s, the configuration is that of cluster %s: use a configuration file of the cluster that was backed up",
@@ -62,7 +62,8 @@ func (h *Header) Verify(trusted *config.Config) (*Proof, error) {
 		return nil, err
 	}
 	file := *trusted
-	file.ClusterID, file.Epoch = h.Cluster, 0 // a file from after a seal may still have the keys from before it
+	// Ignore the epoch, because a file written after a seal may still have the keys from before it.
+	file.ClusterID, file.Epoch = h.Cluster, 0
 	cluster, err := membership.FromFile(&file)
 	if err != nil {
 		return nil, err
@@ -92,11 +93,11 @@ func (h *Header) Verify(trusted *config.Config) (*Proof, error) {
 	return p, nil
 }
 
-// minVoters is the least number of voters that a change can leave.
+// minVoters is the minimum number of voters that must remain after a change.
 const minVoters = 4
 
-// checkCertificate checks that the header is consistent in itself, which anybody can achieve with
-// keys of their own. It returns the keys of the state's epoch.
+// checkCertificate checks that the header is internally consistent, which anyone can achieve by using their own keys.
+// It returns the keys of the state's epoch.
 func (h *Header) checkCertificate() ([]crypto.PublicKey, error) {
 	agreed := config.DigestOf(h.Cluster, h.Agreed)
 	if e := h.Epoch; e.ConfigDigest(h.Cluster, agreed) != h.State.ConfigDigest || e != nil && e.Config != agreed {
@@ -171,8 +172,7 @@ func (h *Header) retired(trusted *config.Config) (replicas []int) {
 	return replicas
 }
 
-// passedThrough reports whether the cluster had the values of a configuration, at the time of the
-// state or before it.
+// passedThrough reports whether the cluster had the agreed values of c at or before the time of the state.
 func (h *Header) passedThrough(c *config.Config) bool {
 	digest := config.DigestOf(h.Cluster, c.Agreed())
 	return digest == config.DigestOf(h.Cluster, h.Agreed) || slices.ContainsFunc(h.Chain, func(m *message.EpochStart) bool {

@@ -13,7 +13,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// signersOf returns four keys that depend on a seed.
+// signersOf returns four keys derived from seed.
 func signersOf(seed byte) (keys []crypto.Signer) {
 	for i := range 4 {
 		keys = append(keys, crypto.DevelopmentSigner(crypto.ClusterID{seed}, i))
@@ -26,7 +26,7 @@ func TestANewerFileNeedsTheKeysOfMoreThanFSigners(t *testing.T) {
 	b := file(t, parse(t, old, ""), old) // replicas 0, 1 and 2 have signed
 	for _, test := range []struct {
 		rotated []int
-		known   int // 0 means that the backup is refused.
+		known   int // 0 if the backup must be refused
 	}{{[]int{3}, 3}, {[]int{0}, 2}, {[]int{0, 3}, 2}, {[]int{0, 1}, 0}, {[]int{0, 1, 2, 3}, 0}} {
 		keys := slices.Clone(old)
 		for _, i := range test.rotated {
@@ -108,8 +108,8 @@ func TestTheSecondFormatIsStillRead(t *testing.T) {
 	}
 }
 
-// TestAnOrderedChangeCounts relies on the sample being the last state of its epoch. It names the
-// next one, in which the first administrator is removed.
+// TestAnOrderedChangeCounts relies on the sample being the last state of its epoch. That state names the next epoch,
+// in which the first administrator is removed.
 func TestAnOrderedChangeCounts(t *testing.T) {
 	b, first, last := sample(t)
 	r, err := NewReader(bytes.NewReader(b), first)

@@ -17,18 +17,19 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Reader reads a backup, and verifies it meanwhile. What it returned is proven once Next returned io.EOF.
+// Reader reads a backup and verifies it as it goes. The header is verified when the Reader is created, but the pieces
+// must not be trusted until Next has returned io.EOF. A Reader is not safe for concurrent use.
 type Reader struct {
 	Header *Header
-	Proof  *Proof // Proof says why Header is trusted.
+	Proof  *Proof // explains why Header is trusted
 
 	in     *bufio.Reader
-	at     int64 // offset of the last record
-	size   int64 // of what was read
+	at     int64 // the offset of the most recent record
+	size   int64 // the number of bytes read so far
 	record bytes.Buffer
 	check  *execution.PieceChecker
 
-	keys, clients uint64 // keys and clients count what the pieces so far have held.
+	keys, clients uint64 // the numbers of keys and clients in the pieces read so far
 }
 
 // IsFile reports whether name is a regular file that begins like a backup. Commands that expect
@@ -47,8 +48,8 @@ func IsFile(name string) bool {
 	return err == nil && string(start) == magic
 }
 
-// NewReader reads the header, and verifies it by a configuration of the cluster whose state it
-// must be. Header.Verify says how old or new that configuration may be.
+// NewReader reads the header, and verifies it against a trusted configuration of the cluster that was backed up.
+// Header.Verify describes how old or new that configuration may be.
 func NewReader(in io.Reader, trusted *config.Config) (*Reader, error) {
 	return NewReaderFunc(in, func(h *Header) (*Proof, error) { return h.Verify(trusted) })
 }
@@ -81,7 +82,7 @@ func NewReaderFunc(in io.Reader, verify func(*Header) (*Proof, error)) (*Reader,
 	if r.Proof, err = verify(r.Header); err != nil {
 		return nil, err
 	}
-	window, err := strconv.Atoi(r.Header.Setting("client_window")) // on which the client table depends
+	window, err := strconv.Atoi(r.Header.Setting("client_window")) // The client table's layout depends on it.
 	if err != nil {
 		return nil, r.fail(err)
 	}
@@ -89,8 +90,8 @@ func NewReaderFunc(in io.Reader, verify func(*Header) (*Proof, error)) (*Reader,
 	return r, err
 }
 
-// Next returns the next piece of the state, which is valid until the next call. At the end it
-// returns io.EOF, if all of the state was there, and as certified.
+// Next returns the next piece of the state, which remains valid until the next call. At the end of the file, it
+// returns io.EOF if the state is complete and matches its certificate.
 func (r *Reader) Next() (*execution.Piece, error) {
 	r.record.Reset()
 	kind, index, data, err := r.next()
@@ -125,15 +126,15 @@ func (r *Reader) Next() (*execution.Piece, error) {
 	return p, nil
 }
 
-// Raw returns what NewReader or the last call of Next read, as it stands in the file.
+// Raw returns the bytes of the file that were read by NewReader or by the most recent call to Next.
 func (r *Reader) Raw() []byte { return r.record.Bytes() }
 
-// Size returns how many bytes were read so far.
+// Size returns the number of bytes read so far.
 func (r *Reader) Size() int64 { return r.size }
 
-// DamageError says that a backup is not what was written, or is none of a certified state.
+// DamageError reports that a backup has been altered or damaged, or does not hold the certified state.
 type DamageError struct {
-	At    int64 // offset of the record
+	At    int64 // the offset in the file at which the problem was found
 	cause error
 }
 
@@ -142,11 +143,11 @@ func (d *DamageError) Error() string { return fmt.Sprintf("at byte %d: %v", d.At
 // Unwrap returns the cause.
 func (d *DamageError) Unwrap() error { return d.cause }
 
-// fail names the place of an error.
+// fail wraps err in a DamageError for the current offset.
 func (r *Reader) fail(err error) error { return &DamageError{r.at, err} }
 
-// next appends the next record to r.record. The buffer grows with what is there, not with what
-// the record says of its size.
+// next reads the next record and appends it to r.record. The buffer grows with the data that is actually read, so a
+// record that claims to be huge cannot force a large allocation.
 func (r *Reader) next() (kind message.Component, index uint32, data []byte, err error) {
 	r.at = r.size
 	begin := r.record.Len()

@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// Describe says in one line what was read.
+// Describe returns a one-line summary of what has been read.
 func (r *Reader) Describe() string {
 	h := r.Header
 	return fmt.Sprintf("the state after batch %d, %s, in %d bytes; %d replicas signed it", h.State.N, h.when(), r.size, len(h.Certificate.Votes))
 }
 
-// DescribeContents says how many keys and clients were read.
+// DescribeContents returns a phrase that gives the numbers of keys and clients read.
 func (r *Reader) DescribeContents() string {
 	return count(r.keys, "key", "keys") + " of the application and " + count(r.clients, "client id", "client ids")
 }
 
-// when says when the last batch of the state was ordered.
+// when returns a phrase that gives the time of the state's last batch.
 func (h *Header) when() string {
 	if h.State.LastTimeUS <= 0 {
 		return "before any request"
@@ -26,7 +26,7 @@ func (h *Header) when() string {
 	return "of " + time.UnixMicro(h.State.LastTimeUS).UTC().Format(time.RFC3339)
 }
 
-// DescribeSettings lists the administrators, limits and versions of Latest, one on each line.
+// DescribeSettings lists the administrators, limits and versions in Latest, one per line.
 func (h *Header) DescribeSettings() string {
 	var b strings.Builder
 	line := func(name, value string) { fmt.Fprintf(&b, "  %-19s %s\n", name, value) }
@@ -45,8 +45,8 @@ func (h *Header) DescribeSettings() string {
 	return b.String()
 }
 
-// printable quotes text that could disturb a terminal. Anybody can make a backup of a cluster
-// without keys.
+// printable quotes s if it contains characters that could disturb a terminal. The text cannot be trusted, because
+// anyone can forge a backup of a cluster that has no keys.
 func printable(s string) string {
 	if quoted := strconv.Quote(s); quoted[1:len(quoted)-1] != s {
 		return quoted
@@ -54,7 +54,7 @@ func printable(s string) string {
 	return s
 }
 
-// DescribeTrust says why the state is believed. file is the name of the trusted configuration.
+// DescribeTrust explains why the state is trusted. file is the name of the trusted configuration.
 func (r *Reader) DescribeTrust(file string) string {
 	p := r.Proof
 	switch {
@@ -66,8 +66,8 @@ func (r *Reader) DescribeTrust(file string) string {
 	return fmt.Sprintf("the keys in %s, which has those of %d of the %d signers", file, p.Known, len(p.Signers))
 }
 
-// Warnings returns what somebody who relies on the backup should know about the keys that were
-// trusted, and about what the backup lacks. file is the name of the trusted configuration.
+// Warnings returns what someone who relies on the backup should know about the keys that were trusted, and about what
+// the backup lacks. file is the name of the trusted configuration.
 func (r *Reader) Warnings(file string) []string {
 	list := append(r.Proof.Warnings(file), r.Header.Warnings()...)
 	for _, key := range r.Proof.Unlisted {
@@ -90,7 +90,7 @@ func (p *Proof) Warnings(file string) []string {
 	return nil
 }
 
-// Warnings returns what the backup is known to lack.
+// Warnings describes anything that the backup is known to lack.
 func (h *Header) Warnings() (list []string) {
 	if h.Reached > h.State.N {
 		list = append(list, fmt.Sprintf("the backup lacks at least %s that the cluster had already ordered (up to batch %d), and any requests that were answered there. While a replica still has its data, \"pbftd seal\" can recover the cluster without this loss: see docs/recovery.md",

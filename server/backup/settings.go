@@ -8,19 +8,19 @@ import (
 	"github.com/pbft-go/pbft/config"
 )
 
-// Setting returns what the replicas agreed on under a name, in the epoch of the state.
+// Setting returns the agreed value with the given name in the state's epoch, or "" if there is none.
 func (h *Header) Setting(name string) string { return valueOf(h.Agreed, name) }
 
-// Latest returns the agreed values with which a cluster continues from the state. If a change was
-// ordered in the state but had not begun, these are the changed values: the administrator already
-// has the answer, and the change would have taken effect whatever happened next.
+// Latest returns the agreed values with which a cluster continues from the state. If the state includes a change that
+// was ordered but had not yet taken effect, these are the changed values: the administrator has already been told
+// that the change succeeded, and nothing could have stopped it from taking effect.
 func (h *Header) Latest() []config.Value {
 	if h.Next == nil || h.Next.Settings == nil {
 		return h.Agreed
 	}
 	values, err := config.DecodeValues(h.Next.Settings)
 	if err != nil {
-		return nil // cannot happen in a verified header, because a quorum has executed these settings
+		return nil // This cannot happen in a verified header, because a quorum has executed these settings.
 	}
 	return slices.DeleteFunc(values, func(v config.Value) bool { return strings.HasPrefix(v.Name, "nodes[") && !isKey(v.Name) })
 }
@@ -28,12 +28,12 @@ func (h *Header) Latest() []config.Value {
 // Admins returns the keys of the administrators in Latest.
 func (h *Header) Admins() []string { return valuesWith(h.Latest(), isAdmin) }
 
-// Withdrawn reports whether the backup shows that a key was an administrator's, and no longer is.
+// Withdrawn reports whether the backup shows that key once belonged to an administrator but no longer does.
 func (h *Header) Withdrawn(key string) bool {
 	former := valuesWith(h.Agreed, isAdmin)
 	for _, m := range h.Chain {
 		for _, settings := range [][]byte{m.File, m.Epoch.Settings} {
-			values, _ := config.DecodeValues(settings) // a proof need not have either of them
+			values, _ := config.DecodeValues(settings) // Either may be missing from a proof.
 			former = append(former, valuesWith(values, isAdmin)...)
 		}
 	}
