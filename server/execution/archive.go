@@ -13,28 +13,31 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// The history on disk has older batches than the one in memory, up to the last of the saved state.
+// This file reads and encodes the history on disk. It reaches further back than the history in memory, and ends with
+// the last batch of the saved state.
 
-// BodyLog is the write-ahead log, as far as it has the bodies of batches: the history on disk
-// refers to them, instead of having them once more.
+// BodyLog gives access to the batch bodies in the write-ahead log. The history on disk refers to them instead of
+// storing a second copy.
 type BodyLog interface {
-	// Find returns where the body with a digest is, if the log can keep it at little cost.
-	// It keeps the segment from then on.
+	// Find returns the location of the body with digest d, if the log can retain it cheaply. The log retains that
+	// segment from then on.
 	Find(d crypto.Digest) (segment uint64, offset int64, ok bool)
+	// Read fills body with the bytes at the given location.
 	Read(segment uint64, offset int64, body []byte) error
-	// Keep says which segments must be kept, and that nobody looks for batches up to n any more.
+	// Keep sets the segments that the log must retain, and promises that Find will not be called again for batches up to
+	// n.
 	Keep(segments []uint64, n uint64)
 }
 
-// These say what follows the header of an entry on disk.
+// These values say what follows the header of an entry on disk.
 const (
-	outcomesNone  = 0 // nothing: the null batch
-	outcomesAllOK = 1 // nothing: all requests were executed
+	outcomesNone  = 0 // nothing, because the entry is the null batch
+	outcomesAllOK = 1 // nothing, because all requests were executed
 	outcomesEach  = 2 // the outcome of each request
-	inLog         = 4 // a flag: segment and offset of the body come first
+	inLog         = 4 // a flag, set if the segment and offset of the body come first
 )
 
-// outcomeOf is the outcome of a request: its status, and whether its batch executed it.
+// outcomeOf encodes the outcome of a request: its status, and whether this batch executed it.
 func outcomeOf(status request.Status, executed bool) byte {
 	if executed {
 		return byte(status)<<1 | 1
@@ -44,7 +47,7 @@ func outcomeOf(status request.Status, executed bool) byte {
 
 var executedOK = outcomeOf(request.StatusOK, true)
 
-// logPlace is the place of a body in the write-ahead log; segment 0: it is not there.
+// logPlace is the location of a body in the write-ahead log. A segment of 0 means that the body is not in the log.
 type logPlace struct {
 	segment uint64
 	offset  int64
@@ -87,10 +90,9 @@ var (
 	errStop    = errors.New("execution: stop")    // ends a scan
 )
 
-// scan calls f for the batches on disk in [from, to), in order, until f returns false. With
-// bodies, each batch is verified; else an entry has neither body nor outcomes. Batches that
-// cannot be read back are reported and left out, because no state needs old batches. Refill gets
-// them from other replicas.
+// scan calls f for each batch on disk in [from, to), in order, until f returns false. If bodies is set, it reads and
+// verifies each body; otherwise the entries have neither bodies nor outcomes. Batches that cannot be read back are
+// reported and skipped, because the state does not depend on old batches. Refill fetches them from other replicas.
 func (s *saver) scan(from, to uint64, bodies bool, f func(x *LogEntry) bool) error {
 	err := s.db.Scan(keyOf(nil, tableHistory, from), keyOf(nil, tableHistory, to), func(key, value []byte) error {
 		x, outcomes, err := parseEntry(key, value)
@@ -115,7 +117,7 @@ func (s *saver) scan(from, to uint64, bodies bool, f func(x *LogEntry) bool) err
 	return err
 }
 
-// parseEntry decodes an entry of the history on disk. Its outcomes alias value; nil: the null batch.
+// parseEntry decodes an entry of the history on disk. outcomes aliases value, and is nil for the null batch.
 func parseEntry(key, value []byte) (x *LogEntry, outcomes []byte, err error) {
 	k, r := crypto.NewReader(key[1:]), crypto.NewReader(value)
 	n := k.U64()
@@ -156,7 +158,7 @@ func (s *saver) readBody(x *LogEntry) ([]byte, error) {
 	return nil, damagedHistory("batch %d has no body", n)
 }
 
-// addBody reads the body of an entry, verifies it, and adds it with the outcomes.
+// addBody reads and verifies the body of an entry, and attaches it and the outcomes to the entry.
 func (s *saver) addBody(x *LogEntry, outcomes []byte) error {
 	body, err := s.readBody(x)
 	if err != nil {
@@ -165,7 +167,7 @@ func (s *saver) addBody(x *LogEntry, outcomes []byte) error {
 	return s.verifyBody(x, outcomes, body)
 }
 
-// verifyBody adds body and outcomes to an entry, if the body is that of its batch.
+// verifyBody checks that body matches the entry's digest, and attaches it and the outcomes to the entry.
 func (s *saver) verifyBody(x *LogEntry, outcomes, body []byte) (err error) {
 	n, place := x.Header.N, ""
 	if p := x.place; p.segment != 0 {
@@ -199,8 +201,8 @@ func (s *saver) keepLogSegments() {
 	s.e.cfg.Bodies.Keep(s.spilledSegments(numbers), s.disk.state.N)
 }
 
-// CopyBodies copies the bodies that only the log has into the history on disk, because the log
-// is about to be deleted. No save may be in progress.
+// CopyBodies copies the bodies that exist only in the log into the history on disk, so that the log can be deleted.
+// It must not be called while a save is in progress.
 func (e *Engine) CopyBodies() error {
 	s := e.saver
 	for from := uint64(0); len(s.disk.segments) > 0; {

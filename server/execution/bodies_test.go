@@ -10,14 +10,14 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
-// bodyLog is a log with a body in each place, ten places in a segment.
+// bodyLog is a fake BodyLog that stores ten bodies in each segment.
 type bodyLog struct {
 	bodies [][]byte
 	of     map[crypto.Digest]int
 	kept   []uint64
 	saved  uint64
-	gone   error    // of reading
-	lost   []uint64 // segments whose files are missing
+	gone   error    // if not nil, the error that Read returns
+	lost   []uint64 // the segments whose files are missing
 }
 
 func (l *bodyLog) add(x *consensus.Exec) {
@@ -46,7 +46,7 @@ func (l *bodyLog) Read(segment uint64, offset int64, body []byte) error {
 
 func (l *bodyLog) Keep(segments []uint64, n uint64) { l.kept, l.saved = slices.Clone(segments), n }
 
-// TestBodiesThatTheLogHasAreWrittenOnce: the history on disk has the others, and reads both.
+// The history on disk stores only the bodies that the log does not have, and can read both kinds.
 func TestBodiesThatTheLogHasAreWrittenOnce(t *testing.T) {
 	log := &bodyLog{}
 	h, w := quietHost(t, func(c *Config) { c.Bodies, c.HistoryKeep, c.HistoryBytes = log, 60_000, 1 })
@@ -95,7 +95,7 @@ func TestBodiesThatTheLogHasAreWrittenOnce(t *testing.T) {
 	}
 }
 
-// TestABodyThatTheLogLostCostsOnlyItsBatch: nothing rests on the history.
+// Losing a body does no other harm, because nothing depends on the history.
 func TestABodyThatTheLogLostCostsOnlyItsBatch(t *testing.T) {
 	log, lost := &bodyLog{}, 0
 	h, _ := quietHost(t, func(c *Config) {

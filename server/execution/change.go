@@ -13,9 +13,10 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// How an administrator's request changes the members and the agreed values from the next epoch on.
+// This file executes an administrator's request to change the members or the agreed values. A change takes effect
+// when the next epoch begins.
 
-// SettingsDigest identifies the settings of the last epoch that is ordered. A change names it.
+// SettingsDigest returns the digest of the settings of the most recently ordered epoch. A change must cite it.
 func (e *Engine) SettingsDigest() crypto.Digest {
 	latest := e.epochs.latest()
 	if latest == nil || latest.Settings == nil {
@@ -24,11 +25,11 @@ func (e *Engine) SettingsDigest() crypto.Digest {
 	return e.cfg.Cluster.ValueDigest(latest.Settings)
 }
 
-// LatestEpoch returns the last epoch that is ordered, or nil if it began with the configuration file.
+// LatestEpoch returns the most recently ordered epoch, or nil if that epoch began with the configuration file.
 func (e *Engine) LatestEpoch() *message.Epoch { return e.epochs.latest() }
 
-// change orders an epoch with other settings. It returns the administrator's result, which is
-// replicated state: its text and the order of the checks are frozen (see package rules).
+// change orders an epoch with new settings, and returns the result for the administrator. The result is replicated
+// state, so its text and the order of the checks are frozen (see package rules).
 func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec, out *Output) (result string, err error) {
 	next, err := e.planChange(op, x)
 	if err != nil {
@@ -37,7 +38,8 @@ func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec, out *Output) (r
 	before := e.Administration()
 	e.epochs.next = next
 	if now := e.Administration(); now.AdminRules != before.AdminRules || !maps.Equal(now.Quotas, before.Quotas) {
-		out.Executed.Revoked = append(out.Executed.Revoked, request.AdminClient) // Some of their ids are no longer allowed.
+		// Some of the administrators' client ids may no longer be allowed.
+		out.Executed.Revoked = append(out.Executed.Revoked, request.AdminClient)
 	}
 	return rules.EpochBegins.With(next.Number, next.Boundary), nil
 }
@@ -45,8 +47,8 @@ func (e *Engine) change(op *request.ConfigOp, x *consensus.Exec, out *Output) (r
 // planChange returns the epoch that a change would order, or the reason for refusing it.
 func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.Epoch, error) {
 	old, next := e.nextEpoch(x)
-	// The rules in force decide, not those that the change asks for, so that a replica which does not
-	// know the latter still gets the same result. Only version 0 cannot, since it has no versions.
+	// The change is judged by the rules in force, not by those that it asks for, so that a replica that does not know
+	// the new rules still gets the same result. The exception is version 0, which has no notion of versions.
 	version := e.cfg.RulesVersion
 	if op.Versioned || old.RulesVersion > 0 {
 		version = max(version, 1)
@@ -67,8 +69,8 @@ func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.E
 	if err != nil {
 		return nil, err
 	}
-	// New members have no vote until they ask for it, and removed ones lose theirs. Another key is that
-	// of the same disk, or else its replica joins anew.
+	// New members cannot vote until they ask to, and removed members lose their vote. A replica whose key changes keeps
+	// its incarnation: either it still has the same disk, or it will ask to rejoin.
 	replicas := make([]message.Incarnation, p.N)
 	copy(replicas, next.Replicas)
 	for i, key := range p.Keys {
@@ -80,8 +82,8 @@ func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.E
 	return next, nil
 }
 
-// readChange validates the settings that an administrator asks for. It returns the settings that the
-// next epoch would have, and the values that follow from them.
+// readChange validates the settings that an administrator asks for. It returns the settings that the next epoch would
+// have, and the parameters derived from them.
 func (e *Engine) readChange(version uint64, asked []byte, old *message.Params) (settings []byte, p message.Params, err error) {
 	if version == 0 {
 		if err = rules.RefuseVersions(e.cfg.Cluster, asked); err == nil {
@@ -99,11 +101,11 @@ func (e *Engine) readChange(version uint64, asked []byte, old *message.Params) (
 	return rules.Canonical(settings), p, err
 }
 
-// checkStep makes the checks that version 1 of the rules added.
+// checkStep performs the checks that were added in version 1 of the rules.
 //
-// A quorum of the present epoch certifies its last state. If several of those replicas could leave at
-// once, they and one faulty replica might be the only ones to have that state, and their retired keys
-// could certify a different one. The count therefore includes the changes that are already ordered.
+// A quorum of the current epoch certifies that epoch's last state. If several of those replicas could leave at once,
+// they and one faulty replica might be the only ones to have that state, and their retired keys could certify a
+// different one. The count of retiring replicas therefore includes changes that have already been ordered.
 func (e *Engine) checkStep(old, p *message.Params, next *message.Epoch) error {
 	retired := 0
 	for _, i := range e.cfg.Members(e.epochs.now) {
@@ -122,8 +124,9 @@ func (e *Engine) checkStep(old, p *message.Params, next *message.Epoch) error {
 	return nil
 }
 
-// checkChange refuses what would stop the cluster, or what the state does not allow. It may move the end
-// of the present epoch, unless that is known already.
+// checkChange refuses a change that would stop the cluster or that conflicts with the state. It may postpone
+// next.Boundary to suit the new checkpoint interval, unless the boundary has already been fixed by an earlier
+// request.
 func (e *Engine) checkChange(version uint64, old, p *message.Params, next *message.Epoch) error {
 	votes := 0
 	for i := range next.Replicas {
@@ -134,7 +137,7 @@ func (e *Engine) checkChange(version uint64, old, p *message.Params, next *messa
 	clients := max(len(e.clients.byName), e.clients.grants.reserved+e.clients.reservedForAdmins(p, 0))
 	indexes := e.cfg.N
 	if version > 0 {
-		indexes = old.N // A replica that is only about to be added has its index too.
+		indexes = old.N // A replica that is still waiting to be added already has its index.
 	}
 	switch {
 	case e.cfg.N == 1 || votes < 4:
@@ -154,13 +157,14 @@ func (e *Engine) checkChange(version uint64, old, p *message.Params, next *messa
 	case e.epochs.next != nil:
 		return rules.BoundaryFixed.In(version).Err(next.Boundary, p.Interval)
 	}
-	for next.Boundary%p.Interval != 0 { // the next epoch begins with a checkpoint of its own
+	// The boundary must be a checkpoint under both the old interval and the new one.
+	for next.Boundary%p.Interval != 0 {
 		next.Boundary += e.cfg.Interval
 	}
 	return nil
 }
 
-// adoptParams takes the agreed values of the present epoch.
+// adoptParams switches the engine to the agreed values of the current epoch.
 func (e *Engine) adoptParams() {
 	if now := e.epochs.now; now != nil {
 		p := e.paramsOf(now)
@@ -173,8 +177,9 @@ func (e *Engine) adoptParams() {
 // Admins returns the keys of the administrators for the next batch.
 func (e *Engine) Admins() [][32]byte { return e.cfg.Admins }
 
-// mostClients bounds the clients of a state that is loaded or fetched. Where administrators can raise max_clients, the
-// state may be of an epoch whose value this engine does not know yet.
+// mostClients returns the maximum number of clients in a state that is loaded or fetched. If the cluster has
+// administrators, they can raise max_clients, so the state may come from an epoch whose limit this engine does not
+// know yet.
 func (c *Config) mostClients() int {
 	if c.Limits.Signed {
 		return protocol.MaxClients
@@ -182,8 +187,8 @@ func (c *Config) mostClients() int {
 	return c.MaxClients
 }
 
-// grantableIDs returns the room that the client table has for a grant. The ids must fit into the next
-// epoch, too.
+// grantableIDs returns the limits that the client table imposes on grant g. The granted ids must fit in both the
+// current epoch and the next one.
 func (e *Engine) grantableIDs(g *request.Grant) idLimit {
 	latest, newHolders := e.latestParams(), 0
 	if g.Rights&request.RightAdmin != 0 && !e.clients.grants.holders[g.Key] {

@@ -12,8 +12,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// memberConfig is that of four replicas and an administrator. Settings are the replicas' keys as digits, 0
-// for one that is removed, then a space, the interval between checkpoints, and the most clients.
+// memberConfig configures four replicas and an administrator. It uses a toy format for settings: one digit for each
+// replica's key, with 0 for a removed replica, then a space, and then one digit each for the checkpoint interval and
+// the limit on clients.
 func memberConfig(c *Config) {
 	signedConfig(c)
 	epochConfig(c)
@@ -60,7 +61,7 @@ func TestSection12_AChangeThatWouldStopTheClusterIsRefused(t *testing.T) {
 		"1234 49, smaller batches": "can only rise",
 		"nothing":                  "no settings",
 		"1230 49":                  "3 replicas with a vote would be left",
-		"12305 49":                 "3 replicas with a vote would be left", // a new one has no vote yet
+		"12305 49":                 "3 replicas with a vote would be left", // A new replica cannot vote yet.
 		"123 49":                   "3 replicas with a vote would be left",
 	} {
 		if got, next := a.change(a.SettingsDigest(), settings); !strings.HasPrefix(got, "ERROR ") || !strings.Contains(got, want) || next != nil {
@@ -93,8 +94,7 @@ func TestSection12_AnAddedReplicaVotesWhenItHasAsked(t *testing.T) {
 	}
 }
 
-// TestSection12_AnEpochBeginsWithACheckpointOfItsInterval: its first state is one, for the old interval and
-// for the new one.
+// The first state of an epoch must be a checkpoint under both the old interval and the new one.
 func TestSection12_AnEpochBeginsWithACheckpointOfItsInterval(t *testing.T) {
 	a := &authority{lab: newLab(t, &echo{}, memberConfig)}
 	got, next := a.change(a.SettingsDigest(), "1234 79")
@@ -109,7 +109,8 @@ func TestSection12_AnEpochBeginsWithACheckpointOfItsInterval(t *testing.T) {
 	}
 }
 
-// TestSection12_NobodyAwaitsWhatAFormerAdministratorSent: the next primary would refuse it, and lose its view.
+// Replicas must stop waiting for a former administrator's requests. Otherwise the next primary, which refuses to
+// order them, would be replaced.
 func TestSection12_NobodyAwaitsWhatAFormerAdministratorSent(t *testing.T) {
 	for settings, want := range map[string]string{"1234 49": "", "1234 49, another admin": request.AdminClient} {
 		a := &authority{lab: newLab(t, &echo{}, memberConfig)}
@@ -120,7 +121,7 @@ func TestSection12_NobodyAwaitsWhatAFormerAdministratorSent(t *testing.T) {
 	}
 }
 
-// TestSection12_AStateAboveTheLimitsOfTheFileIsLoadedAndFetched: the file stays as it was when limits rise.
+// When limits are raised, the configuration file keeps its old values.
 func TestSection12_AStateAboveTheLimitsOfTheFileIsLoadedAndFetched(t *testing.T) {
 	cfg := labConfig()
 	memberConfig(&cfg)
@@ -131,7 +132,7 @@ func TestSection12_AStateAboveTheLimitsOfTheFileIsLoadedAndFetched(t *testing.T)
 		if n == 1 {
 			c := request.Change{From: h.SettingsDigest(), Settings: []byte("1234 49")}
 			groups = append(groups, signedBy(t, 0, "admin", request.KindConfig, 1, c.AppendOp(nil)))
-		} else if n > 12 { // the boundary
+		} else if n > 12 { // The new epoch begins after batch 12.
 			groups = append(groups, signedBy(t, 0, fmt.Sprint("admin/", n), request.KindOperation, 1, []byte("put k v")))
 		}
 		b := message.NewBatch(cfg.Cluster, message.Header{N: n}, groups)

@@ -9,43 +9,43 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// clientState is the replicated state of one client, with its window of W numbers: all numbers
-// below low are closed, and the pages have the outcomes of the executed ones in [low, low+W).
+// clientState is the replicated state of one client. It covers a window of W request numbers: all numbers below low
+// are closed, and the pages hold the outcomes of the executed numbers in [low, low+W).
 type clientState struct {
 	name  string
 	low   uint64
-	lastN uint64 // sequence number of the last execution
+	lastN uint64 // the last batch that executed one of the client's requests
 	pages pageRing
-	grant *request.Grant // that the name has, or had; never changed, only replaced
-	leaf  crypto.Digest
+	grant *request.Grant // the name's grant, possibly revoked, or nil; replaced but never modified
+	leaf  crypto.Digest  // the digest of the fields above, as last computed
 }
 
-// client is the entry of one client.
+// client is an entry of the client table: a client's replicated state, plus local bookkeeping.
 type client struct {
 	clientState
-	w        uint64   // W
+	w        uint64   // the size of the window, W
 	high     uint64   // one more than the highest executed number
-	bytes    int      // of results kept
-	keptFrom uint64   // no page below this one keeps a result
-	bits     []uint64 // bit x mod W for each executed number x of the window: the pages' sets in one place
+	bytes    int      // the total size of the results that are kept
+	keptFrom uint64   // the index of a page below which no results are kept
+	bits     []uint64 // has bit x mod W set for each executed number x in the window, mirroring the pages
 
-	leafIndex int          // in the tree
-	unhashed  *clientState // its own or a copy, whose leaf the digest in progress needs; or nil
-	clean     bool         // leaf is up to date
-	changed   bool         // it is in clientTable.changed
-	saved     bool         // the disk has it as it is, or the save in progress has it
+	leafIndex int          // the index of the client's leaf in clientTable.tree
+	unhashed  *clientState // the state, current or copied, that the digest in progress has yet to hash, or nil
+	clean     bool         // whether leaf is up to date
+	changed   bool         // whether the client is in clientTable.changed
+	saved     bool         // whether the current state is on disk or in the save in progress
 
-	id     uint64 // on disk, 0: none
-	onDisk uint64 // low as the disk has it, plus one; 0: the disk does not have it
+	id     uint64 // the client's id on disk, or 0 if it has none yet
+	onDisk uint64 // the value of low on disk, plus one; 0 if the client is not on disk
 
-	version  uint64 // the last one that has a copy of it
-	age      uint64 // lastN as ageHeap knows it
-	reported uint64 // the last batch whose output has its window
+	version  uint64 // the table's version when the client was last copied or was created
+	age      uint64 // the value of lastN by which ageHeap orders the client; may be out of date
+	reported uint64 // the last batch whose output included the client's window
 	evicted  bool
-	granted  bool // its name has a grant, or had one
+	granted  bool // whether the client's name has or had a grant
 }
 
-// appendHead appends what begins a client's digest, its piece, and its value on disk.
+// appendHead appends the fields that begin a client's digest, its piece in a transfer, and its value on disk.
 func (c *clientState) appendHead(b []byte) []byte {
 	b = crypto.AppendString(b, c.name)
 	return crypto.AppendU64(crypto.AppendU64(b, c.low), c.lastN)
@@ -56,15 +56,15 @@ func newClient(name string, w uint64) *client {
 	return &client{clientState: state, w: w, bits: make([]uint64, w/pageSize)}
 }
 
-// writablePage returns the page of number x, which is in the window, for a change. The
-// ring may have an older page in its place: that one is below the window.
+// writablePage returns the page for number x, ready to be modified. x must be in the window. If the page's slot in
+// the ring holds an older page, that page is below the window and is reused.
 func (c *client) writablePage(x uint64) *page {
 	index := x / pageSize
 	p := &c.pages[index%uint64(len(c.pages))]
 	switch {
 	case *p == nil:
 		*p = &page{version: c.version}
-	case (*p).version != c.version: // a copy of the client has it, and must stay as it is
+	case (*p).version != c.version: // A copy of the client shares the page, so it must not be modified.
 		q := **p
 		q.version, q.shared, q.bufShared = c.version, uint8(len(q.replies)), true
 		*p = &q
@@ -73,7 +73,7 @@ func (c *client) writablePage(x uint64) *page {
 	return *p
 }
 
-// bitsOf returns the word of bits for a page.
+// bitsOf returns the word of c.bits for the page with the given index.
 func (c *client) bitsOf(index uint64) *uint64 { return &c.bits[index%uint64(len(c.bits))] }
 
 func (c *client) executed(x uint64) bool {
@@ -83,8 +83,8 @@ func (c *client) executed(x uint64) bool {
 // reply returns the outcome of an executed number.
 func (c *client) reply(x uint64) *reply { return c.pages.find(x / pageSize).reply(x % pageSize) }
 
-// admit applies rules 1 to 3 to number x under session: it reports whether x is to be
-// executed, at n, and writes its outcome to r, which must be zero.
+// admit applies rules 1 to 3 of docs/protocol.md section 4.7 to request number x in the given session. It reports
+// whether x should be executed in batch n, and writes the outcome to r, which must be zero.
 func (c *client) admit(x, session, n uint64, r *request.Result) (run bool) {
 	switch {
 	case x < c.low:
@@ -100,7 +100,7 @@ func (c *client) admit(x, session, n uint64, r *request.Result) (run bool) {
 	return true
 }
 
-// outcome returns the outcome of executed number x for a request under session. It copies the value.
+// outcome returns the outcome of executed number x, as seen by a request in the given session. It copies the value.
 func (c *client) outcome(x, session uint64) request.Result {
 	s := c.reply(x)
 	if s.session != session {
@@ -125,7 +125,7 @@ func (c *client) slide(low uint64) {
 			c.bytes -= c.writablePage(i * pageSize).removeBelow(below)
 		}
 		gone := uint64(1)<<below - 1
-		if i == c.low/pageSize { // the lower bits of this word belong to the last page
+		if i == c.low/pageSize { // The lower bits of this word belong to the window's last page.
 			gone &^= 1<<(c.low%pageSize) - 1
 		}
 		*c.bitsOf(i) &^= gone
@@ -133,21 +133,21 @@ func (c *client) slide(low uint64) {
 	c.low = low
 }
 
-// addReply adds the outcome of x, which is in the window, to its page and to bits.
+// addReply records the outcome of x in its page and in c.bits. x must be in the window.
 func (c *client) addReply(x uint64, r reply) {
 	c.writablePage(x).mark(x%pageSize, r)
 	*c.bitsOf(x / pageSize) |= 1 << (x % pageSize)
 	c.high = max(c.high, x+1)
 }
 
-// markExecuted notes that x is executed at n before its result is known, so that a
-// repetition in the same batch is not executed. index is that of the request in the batch.
+// markExecuted records that batch n executes x, before the result is known, so that a duplicate in the same batch is
+// not executed again. index is the request's position in the batch.
 func (c *client) markExecuted(x, n, session uint64, status request.Status, index int) {
 	c.addReply(x, reply{n: n, session: session, status: status, at: uint32(index)})
 	c.lastN, c.clean, c.saved = n, false, false
 }
 
-// lowestKept returns page and place of the lowest number whose result is kept. There is one.
+// lowestKept returns the page and the position in it of the lowest number whose result is kept. There must be one.
 func (c *client) lowestKept() (p *page, i uint64) {
 	for c.keptFrom = max(c.keptFrom, c.low/pageSize); ; c.keptFrom++ {
 		if p := c.pages.find(c.keptFrom); p != nil && p.kept != 0 {

@@ -11,36 +11,36 @@ import (
 	"github.com/pbft-go/pbft/server/execution/merkle"
 )
 
-// clientTable makes execution exactly-once: for each client it has the executed numbers
-// and their results. It is replicated state: equal at all replicas, part of the
-// checkpoint, and changed by execution alone.
+// clientTable makes execution exactly-once by holding, for each client, the request numbers that have been executed
+// and their results. It is replicated state: it is the same on all replicas, is part of every checkpoint, and is
+// changed only by execution.
 type clientTable struct {
 	cfg       *Config
 	byName    map[string]*client
-	sorted    []*client // by id, without those in added; never changed, only replaced
-	added     []*client // since sorted was made
-	byAge     ageHeap   // for eviction
-	lastFound *client
-	cache     resultCache // gets the results that become tombstones
-	grants    grants      // where clients have keys
+	sorted    []*client   // the clients sorted by id, except those in added; replaced but never modified
+	added     []*client   // the clients added since sorted was built
+	byAge     ageHeap     // the clients in order of eviction
+	lastFound *client     // caches the last result of find
+	cache     resultCache // receives the results that are replaced by tombstones
+	grants    grants      // used only if clients have keys
 	forgotten forgotten
 
-	// The digest in progress is of the clients as they were when it began.
+	// These fields track the digest in progress, which covers the clients as they were when it began.
 	tree     *merkle.Tree
-	hashed   []*client // whose leaves the tree has, by id
-	unhashed []*client // whose leaves are missing
-	changed  []*client // since the digest began
+	hashed   []*client // the clients that have leaves in the tree, sorted by id
+	unhashed []*client // the clients whose leaves have yet to be computed
+	changed  []*client // the clients that have changed since the digest began
 
 	pages       pageHasher
 	scratch     []byte
-	pageDigests []crypto.Digest // scratch
+	pageDigests []crypto.Digest // scratch space for hashClient
 
-	versions []*clientVersion // oldest first; copies go into the last one
-	version  uint64           // number of the last one
+	versions []*clientVersion // oldest first; copies of clients go into the last one
+	version  uint64           // the number of the last version
 
-	evicted    []string // in the batch that is being executed
-	nextID     uint64   // id on disk of the next client that gets one
-	evictedIDs []uint64 // ids on disk of the clients evicted since the last save
+	evicted    []string // the clients evicted by the batch being executed
+	nextID     uint64   // the last on-disk id that was assigned
+	evictedIDs []uint64 // the on-disk ids of the clients evicted since the last save
 }
 
 func newClientTable(c *Config) *clientTable {
@@ -56,9 +56,11 @@ func (t *clientTable) find(name []byte) *client {
 	return t.lastFound
 }
 
-// open finds or makes the entry of a client that executes at n. If the table is full, it
-// evicts the client with the smallest (last execution, id): this follows from replicated
-// data alone, so all replicas evict the same one. known is what find returned before.
+// open returns the entry of a client that has a request in batch n, creating it if necessary, ready to be modified.
+// known is the result of an earlier call to find, or nil.
+//
+// If the table is full, open evicts the client with the oldest last execution, breaking ties by id. That choice
+// depends only on replicated data, so all replicas evict the same client.
 func (t *clientTable) open(name []byte, known *client, n uint64) *client {
 	c := known
 	if c == nil || c.evicted {
@@ -79,7 +81,7 @@ func (t *clientTable) add(name string, n uint64) *client {
 	c.lastN, c.age, c.version = n, n, t.version
 	t.byName[name] = c
 	if t.added = append(t.added, c); len(t.added) > t.cfg.MaxClients {
-		t.sortedClients() // removes those that are evicted
+		t.sortedClients() // This drops the evicted clients, which keeps added from growing without bound.
 	}
 	if t.cfg.Limits.Signed {
 		t.grants.add(c)
@@ -88,10 +90,10 @@ func (t *clientTable) add(name string, n uint64) *client {
 	return c
 }
 
-// sortedClients returns all clients by id. Only checkpoints need them: a list that is
-// always sorted would move half of its entries with each client that is added or evicted.
+// sortedClients returns all clients, sorted by id. It sorts lazily, because the list is needed mainly for
+// checkpoints, and keeping it sorted would move half of its entries whenever a client is added or evicted.
 func (t *clientTable) sortedClients() []*client {
-	if len(t.added) == 0 { // and none is evicted: that happens only where one is added
+	if len(t.added) == 0 { // None can have been evicted either, because only adding a client evicts one.
 		return t.sorted
 	}
 	slices.SortFunc(t.added, byID)
@@ -108,8 +110,8 @@ func (t *clientTable) sortedClients() []*client {
 func byID(a, b *client) int { return strings.Compare(a.name, b.name) }
 
 func (t *clientTable) evict() {
-	// Ages only grow, so an outdated one puts its client too far to the front: the first
-	// client whose age is up to date is the smallest.
+	// Ages are updated lazily. They only grow, so an outdated age can only place a client too close to the front. The
+	// first client at the front whose age is up to date is therefore the oldest.
 	c := t.byAge[0]
 	for ; c.age != c.lastN; c = t.byAge[0] {
 		c.age = c.lastN
@@ -127,9 +129,8 @@ func (t *clientTable) evict() {
 	c.evicted, t.lastFound = true, nil
 }
 
-// ageHeap orders clients by the last execution that it knows of, then by id. Those with
-// a grant come last, because what they signed could be executed again if they were evicted
-// (see clientTable.mayEvict).
+// ageHeap orders clients by their age field, and then by id. Clients with a grant come last, because the requests
+// that they signed could be executed again if they were evicted (see clientTable.mayEvict).
 type ageHeap []*client
 
 func (h ageHeap) Len() int { return len(h) }
@@ -141,10 +142,10 @@ func (h ageHeap) Less(i, j int) bool {
 }
 func (h ageHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
 
-// Push and Pop implement heap.Interface.
+// Push implements heap.Interface.
 func (h *ageHeap) Push(x any) { *h = append(*h, x.(*client)) }
 
-// Pop removes the last one.
+// Pop implements heap.Interface.
 func (h *ageHeap) Pop() any {
 	last := len(*h) - 1
 	c := (*h)[last]
@@ -153,9 +154,9 @@ func (h *ageHeap) Pop() any {
 	return c
 }
 
-// storeResult stores the result of executed number x (rule 4), unless a later request of the
-// batch moved the window past it. Results that are too large, and those of the lowest numbers
-// beyond ReplyBytes, become tombstones.
+// storeResult stores the result of executed number x (rule 4 of docs/protocol.md section 4.7), unless a later request
+// in the batch has moved the window past it. A result that is too large becomes a tombstone. So do the results of the
+// lowest numbers, while the client's total exceeds ReplyBytes.
 func (t *clientTable) storeResult(c *client, x uint64, value []byte) {
 	if x < c.low {
 		return
@@ -175,7 +176,7 @@ func (t *clientTable) storeResult(c *client, x uint64, value []byte) {
 	}
 }
 
-// storeTombstone replaces a result by its digest. The cache gets the result.
+// storeTombstone replaces a result with its digest, and moves the result to the cache.
 func (t *clientTable) storeTombstone(c *client, p *page, i uint64, value []byte) {
 	r := p.reply(i)
 	t.cache.add(c.name, p.index*pageSize+i, r.session, r.n, value)
@@ -184,7 +185,7 @@ func (t *clientTable) storeTombstone(c *client, p *page, i uint64, value []byte)
 
 func (t *clientTable) windows() []consensus.Window { return t.windowsOf(t.sortedClients(), nil) }
 
-// windowsOf returns the windows of clients, and the names of evicted ones.
+// windowsOf returns the windows of the given clients, preceded by an entry marked Gone for each name in evicted.
 func (t *clientTable) windowsOf(clients []*client, evicted []string) (out []consensus.Window) {
 	out = slices.Grow(out, len(evicted)+len(clients))
 	for _, name := range evicted {
@@ -200,7 +201,8 @@ func (t *clientTable) windowsOf(clients []*client, evicted []string) (out []cons
 	return out
 }
 
-// replace replaces all clients by those of a verified state, which are hashed, and drops all versions.
+// replace replaces all clients with those of a verified state, and drops all versions. The new clients must already
+// be hashed.
 func (t *clientTable) replace(clients []*client) {
 	*t = clientTable{
 		cfg: t.cfg, cache: t.cache, forgotten: t.forgotten,
@@ -218,14 +220,14 @@ func (t *clientTable) replace(clients []*client) {
 	heap.Init(&t.byAge)
 }
 
-// clientSave is one client of a save: to write, or to delete if it is evicted.
+// clientSave is a client that a save must write, or delete if it has been evicted.
 type clientSave struct {
 	id     uint64
-	client *client // nil: evicted
+	client *client // nil if the client has been evicted
 }
 
-// takeUnsaved returns the clients that changed since it was called before, and the evicted
-// ones, by id on disk; with all it returns every client. Only it gives clients such ids.
+// takeUnsaved returns the clients that have changed or been evicted since the last call, sorted by on-disk id. If all
+// is set, it returns every current client instead. It is the only function that assigns on-disk ids.
 func (t *clientTable) takeUnsaved(all bool) (list []clientSave) {
 	for _, c := range t.sortedClients() {
 		if c.saved && !all {

@@ -11,7 +11,7 @@ func TestANumberUsedUpByAnotherKindEntersTheRoot(t *testing.T) {
 	var a, b *Output
 	for i, k := range []request.Kind{request.KindOperation, request.KindRead} {
 		g := request.Group{Client: "a", Session: 1, Requests: []request.Request{{Number: uint64(i), Kind: k, Op: []byte("x")}}}
-		a = often.exec(view(t, &g)) // its page was digested before
+		a = often.exec(view(t, &g)) // The second time, the client's page has already been digested once.
 		x := once.next(view(t, &g))
 		x.Checkpoint = i == 1
 		b = once.Execute(x)

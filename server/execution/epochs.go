@@ -12,17 +12,18 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Which incarnation of each replica may vote is replicated state: an ordered request to rejoin
-// changes it from the next epoch on, and one of an administrator the members and the agreed values
-// (docs/protocol.md section 12). Epochs are immutable: the core and the checkpoints share them.
+// The replicated state records the members, the agreed values, and which incarnation of each replica may vote. A
+// request to rejoin changes an incarnation, and an administrator's request changes the members or the agreed values.
+// Both take effect when the next epoch begins (docs/protocol.md section 12). Epochs are immutable, because the
+// consensus core and the checkpoints share them.
 
-// epochs are the present epoch and the next one.
+// epochs holds the current epoch and the next one.
 type epochs struct {
-	now  *message.Epoch // nil: it began with the configuration
-	next *message.Epoch // nil: none is ordered
+	now  *message.Epoch // nil if the current epoch began with the configuration file
+	next *message.Epoch // nil if no further epoch has been ordered
 }
 
-// endAt moves on to the next epoch if batch n is the last one of the present epoch.
+// endAt moves on to the next epoch if batch n is the last of the current one, and reports whether it did.
 func (s *epochs) endAt(n uint64) (ended bool) {
 	if s.next == nil || n < s.next.Boundary {
 		return false
@@ -31,7 +32,7 @@ func (s *epochs) endAt(n uint64) (ended bool) {
 	return true
 }
 
-// latest returns the last epoch that is ordered.
+// latest returns the most recently ordered epoch.
 func (s *epochs) latest() *message.Epoch {
 	if s.next != nil {
 		return s.next
@@ -39,7 +40,7 @@ func (s *epochs) latest() *message.Epoch {
 	return s.now
 }
 
-// number returns the number of the present epoch.
+// number returns the number of the current epoch.
 func (s *epochs) number(c *Config) uint64 {
 	if s.now != nil {
 		return s.now.Number
@@ -47,7 +48,7 @@ func (s *epochs) number(c *Config) uint64 {
 	return c.Epoch
 }
 
-// isPlain reports whether no replica has rejoined since the epoch of the configuration began.
+// isPlain reports whether the epoch of the configuration file is still current and no other has been ordered.
 func (s *epochs) isPlain() bool { return s.now == nil && s.next == nil }
 
 // describe adds the digests of the epochs to the description of a state.
@@ -58,7 +59,7 @@ func (s *epochs) describe(to *message.State, c *Config) {
 	}
 }
 
-// append encodes the epochs for a transfer, and for the disk.
+// append encodes the epochs for a state transfer or for the disk.
 func (s *epochs) append(b []byte) []byte {
 	return message.AppendEpoch(message.AppendEpoch(b, s.now), s.next)
 }
@@ -70,7 +71,7 @@ func readEpochs(r *crypto.Reader) (s epochs, err error) {
 	return s, err
 }
 
-// parseEpochs decodes the epochs of a state, and verifies them by its description.
+// parseEpochs decodes the epochs in piece, and verifies them against the digests in the state's description.
 func parseEpochs(c *Config, of *message.State, piece []byte) (epochs, error) {
 	r := crypto.NewReader(piece)
 	s, err := readEpochs(&r)
@@ -82,7 +83,7 @@ func parseEpochs(c *Config, of *message.State, piece []byte) (epochs, error) {
 	}
 	got := message.State{}
 	s.describe(&got, c)
-	if s.now == nil { // a new member has another configuration file than the cluster began with
+	if s.now == nil { // A new member's configuration file differs from the one that the cluster began with.
 		got.ConfigDigest = of.ConfigDigest
 	}
 	if got.Epoch != of.Epoch || got.ConfigDigest != of.ConfigDigest || got.NextConfigDigest != of.NextConfigDigest {
@@ -96,8 +97,9 @@ func (e *Engine) needsEpochs(s *message.State) bool {
 	return s != nil && (s.ConfigDigest != e.cfg.ConfigDigest || !s.NextConfigDigest.IsZero())
 }
 
-// rejoin orders the next incarnation of a replica, if its request is valid, the next one in turn, and
-// not too soon: each epoch costs all replicas some hundred batches.
+// rejoin orders the next incarnation of a replica, provided that the request is validly signed, asks for the next
+// incarnation in sequence, and does not come too soon. The rate is limited because each epoch costs all replicas a
+// few hundred batches.
 func (e *Engine) rejoin(r request.Rejoin, g *request.GroupView, x *consensus.Exec) {
 	p, next := e.nextEpoch(x)
 	if r.Nonce == 0 || r.Replica >= len(next.Replicas) || r.Replica >= len(p.Keys) || p.Keys[r.Replica] == nil || !e.checkRejoin(r.Replica, p.Keys[r.Replica], g) {
@@ -122,8 +124,9 @@ func (e *Engine) checkRejoin(replica int, key crypto.PublicKey, g *request.Group
 	return g.SignedBy(e.cfg.Cluster, key)
 }
 
-// nextEpoch returns what the next epoch is so far, for a change, and the values that replicas agree on in
-// it. If none is ordered, it begins after the batch.
+// nextEpoch returns the agreed values of the next epoch as ordered so far, and a copy of that epoch for the caller to
+// modify. If none has been ordered, it returns a new one, which begins one window after the first checkpoint at or
+// after batch x.
 func (e *Engine) nextEpoch(x *consensus.Exec) (message.Params, *message.Epoch) {
 	if old := e.epochs.next; old != nil {
 		next := *old
@@ -151,7 +154,7 @@ func (e *Engine) paramsOf(x *message.Epoch) message.Params {
 	}
 	p, err := e.cfg.Settle(x.Settings)
 	if v := rules.VersionsOf(x.Settings); err != nil && v.Rules > rules.Latest {
-		// The settings use something that this program does not know. CheckVersions keeps it from executing.
+		// The settings use a feature that this program does not know. CheckVersions stops it from executing that epoch.
 		p, err = e.cfg.Params, nil
 		p.RulesVersion, p.AppVersion, p.ConfigDigest = v.Rules, v.App, x.Config
 	}
@@ -161,13 +164,14 @@ func (e *Engine) paramsOf(x *message.Epoch) message.Params {
 	return p
 }
 
-// LeaveEpochs makes the state one of an epoch that begins with a configuration file.
+// LeaveEpochs discards the epochs in the state, and puts the state into the given epoch, which begins with the
+// configuration file that has the given digest.
 func (e *Engine) LeaveEpochs(epoch uint64, config crypto.Digest) {
 	e.epochs, e.cfg.Epoch, e.cfg.ConfigDigest = epochs{}, epoch, config
 }
 
-// takeRejoins executes the requests to rejoin in a batch. It returns the indexes of their groups, which
-// nothing else executes.
+// takeRejoins executes the requests to rejoin in a batch. It returns the indexes of their groups, which the rest of
+// execution must skip.
 func (e *Engine) takeRejoins(x *consensus.Exec) (taken []int) {
 	for i := range x.Batch.Groups {
 		if r, ok := x.Batch.Groups[i].Rejoin(); ok {
@@ -178,12 +182,13 @@ func (e *Engine) takeRejoins(x *consensus.Exec) (taken []int) {
 	return taken
 }
 
-// endEpoch begins the next epoch after batch n if that is the boundary. The state there is saved once
-// it is certified, so that a restart seldom has to replay batches under earlier settings and versions.
+// endEpoch begins the next epoch if batch n is its boundary. The state at the boundary is saved as soon as it is
+// certified, so that a restart rarely has to replay batches under earlier settings and versions.
 func (e *Engine) endEpoch(n uint64) {
 	if e.epochs.endAt(n) {
 		before := e.cfg.Admins
-		if e.adoptParams(); !slices.Equal(before, e.cfg.Admins) { // nobody would order what a former one sent
+		// No primary would order a former administrator's pending requests, so the replicas must stop waiting for them.
+		if e.adoptParams(); !slices.Equal(before, e.cfg.Admins) {
 			e.out.Executed.Revoked = append(e.out.Executed.Revoked, request.AdminClient)
 		}
 		e.SaveSoon()

@@ -11,7 +11,8 @@ import (
 
 const testPause = 1000 // microseconds between two incarnations of a replica
 
-// epochConfig has a checkpoint every 4 batches, and a window of 8. Replica i signs with i in the last byte.
+// epochConfig sets a checkpoint interval of 4 and a window of 8. A fake signature by replica i has i as its last
+// byte.
 func epochConfig(c *Config) {
 	for i := range byte(4) {
 		c.Keys = append(c.Keys, crypto.PublicKey{i})
@@ -96,9 +97,9 @@ func TestSection12_OtherRequestsToRejoinChangeNothing(t *testing.T) {
 	}
 }
 
-// TestSection12_EpochsTravelWithTheState, to the disk and to other replicas.
+// The epochs must survive both being saved to disk and being transferred to another replica.
 func TestSection12_EpochsTravelWithTheState(t *testing.T) {
-	for _, at := range []int{12, 16, 20} { // before, at and behind the boundary
+	for _, at := range []int{12, 16, 20} { // before, at and after the boundary
 		r := newRing(t, 0, 0, puts)
 		cfg := labConfig()
 		epochConfig(&cfg)

@@ -14,33 +14,34 @@ import (
 // Output is the result of a batch. All of it but Executed and State is valid until the next batch.
 type Output struct {
 	Executed consensus.Executed
-	Blocks   []Block         // one per (client, session), in order of first appearance
-	Grants   []request.Grant // that were made or revoked
-	NewIDs   []string        // names, each as often as it used a new client id
-	GoneIDs  []string        // names, each as often as one of its client ids was evicted
-	State    *message.State  // of a checkpoint whose digest is complete now, or nil
+	Blocks   []Block         // one for each client and session, in order of first appearance
+	Grants   []request.Grant // the grants that were made or revoked
+	NewIDs   []string        // the name of each client id that was used for the first time
+	GoneIDs  []string        // the name of each client id that was evicted
+	State    *message.State  // the checkpoint that has just become ready to vote for, or nil
 }
 
-// Block has the outcomes of one (client, session) in one batch.
+// Block holds the outcomes for one client and session in one batch.
 type Block struct {
 	Client  string
 	Session uint64
 	Results []request.Result // in batch order
 	Digest  crypto.Digest
-	Singles []Single // by rising Result
+	Singles []Single // in ascending order of Result
 }
 
-// Single is a reply that does not go to the session's streams alone.
+// Single describes a reply that must also be delivered outside the session's streams: to the replica that admitted
+// the request, or to a reply URL.
 type Single struct {
-	Result     int    // in Results
-	Origin     uint16 // replica that admitted the request, plus one; 0: none
-	URL, Op    []byte // alias the batch
+	Result     int    // the index in Block.Results
+	Origin     uint16 // the replica that admitted the request, plus one; 0 if there is none
+	URL, Op    []byte // the request's reply URL and operation, which alias the batch
 	ClientTime uint64
-	Executed   bool // by this batch, not before
+	Executed   bool // whether this batch executed the operation, rather than an earlier one
 }
 
-// Execute executes one batch, the one after the last. A checkpoint that the batch asks for is
-// digested beside later batches, or by Advance.
+// Execute executes the next batch, whose sequence number must be one more than that of the last. If the batch ends
+// with a checkpoint, the checkpoint is digested incrementally, during later calls to Execute or Advance.
 func (e *Engine) Execute(x *consensus.Exec) *Output {
 	if x.N != e.lastN+1 {
 		panic(fmt.Sprintf("execution: batch %d after %d (a bug: please report it)", x.N, e.lastN))
@@ -91,34 +92,34 @@ func (e *Engine) appendHistory(x *consensus.Exec, blocks []Block) {
 	e.frontier.Append(e.cfg.Cluster, e.cfg.Cluster.Hash(crypto.TagLeaf, b))
 }
 
-// batchRun is the batch that is being executed. Each batch uses the memory of the one before.
+// batchRun holds the working memory for the batch being executed. It is reused from one batch to the next.
 type batchRun struct {
-	clients  []*client // whose requests it has, each once
+	clients  []*client // the distinct clients that have requests in the batch
 	requests []batchRequest
 	batch    statemachine.Batch
 	state    appState
 	results  statemachine.Results
-	outcomes []request.Result // of all requests, block by block
-	blocks   map[blockKey]int // index in Output.Blocks
-	counts   []int            // requests by block
-	groups   []batchGroup     // by group of the batch
+	outcomes []request.Result // the outcomes of all requests, arranged block by block
+	blocks   map[blockKey]int // the index of each block in Output.Blocks
+	counts   []int            // the number of requests in each block
+	groups   []batchGroup     // one element for each group of the batch
 	hasher   request.BlockHasher
 }
 
 // batchRequest is one request of the batch.
 type batchRequest struct {
-	client    *client
-	result    *request.Result   // its outcome, in a block
-	operation bool              // the application executes it
-	config    *request.ConfigOp // of an administrator, or nil
-	signer    *publicKey        // of config
-	original  int               // index of the same request earlier in the batch, -1: none
+	client    *client           // nil if the request's group is skipped
+	result    *request.Result   // the request's outcome, which is part of a block
+	operation bool              // whether the application executes the request
+	config    *request.ConfigOp // the administrative operation to execute, or nil
+	signer    *publicKey        // the key that signed config
+	original  int               // the index of an earlier copy of the request in this batch, or -1
 }
 
 // batchGroup is one group of the batch.
 type batchGroup struct {
-	block  int     // in Output.Blocks; -1: it is skipped
-	client *client // nil: it is new
+	block  int     // the index in Output.Blocks, or -1 if the group is skipped
+	client *client // nil if the client is not in the table yet
 }
 
 type blockKey struct {
@@ -133,19 +134,21 @@ func (r *batchRun) reset() {
 	r.results.Reset()
 }
 
-// emptied returns a list without its elements, which its memory does not retain.
+// emptied returns list truncated to length zero. It clears the elements, so that they can be garbage collected.
 func emptied[T any](list []T) []T {
 	clear(list)
 	return list[:0]
 }
 
-// extend adds an element to a list that has room, to be filled in place. It is zero, since the list was emptied.
+// extend appends an element to a list that has spare capacity, and returns it to be filled in. The element is zero,
+// provided that the list was last truncated by emptied.
 func extend[T any](list *[]T) *T {
 	*list = (*list)[:len(*list)+1]
 	return &(*list)[len(*list)-1]
 }
 
-// takeFirst removes the first element of a list, whose memory does not retain it.
+// takeFirst removes and returns the first element of a list. It clears the slot, so that the element can be garbage
+// collected.
 func takeFirst[T any](list *[]T) T {
 	x := (*list)[0]
 	clear((*list)[:1])
@@ -154,12 +157,13 @@ func takeFirst[T any](list *[]T) T {
 }
 
 func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
-	if err := e.CheckVersions(); err != nil { // Hosts do not enter such an epoch.
+	if err := e.CheckVersions(); err != nil { // The host must not enter an epoch that it does not support.
 		panic(fmt.Sprintf("execution: batch %d must not be executed: %v", x.N, err))
 	}
 	out.Executed.Skipped = e.takeRejoins(x)
 	if e.cfg.Limits.Signed {
-		out.Executed.Skipped = e.authorizeBatch(x.Batch) // among them those to rejoin, which are no client's
+		// This also skips the requests to rejoin, because no grant covers them.
+		out.Executed.Skipped = e.authorizeBatch(x.Batch)
 	}
 	e.makeBlocks(x.Batch, out)
 	e.admitRequests(x.Batch, x.N, out)
@@ -181,7 +185,7 @@ func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
 	e.clients.evicted = emptied(e.clients.evicted)
 }
 
-// makeBlocks makes an empty block with enough room for each (client, session) of the batch.
+// makeBlocks creates an empty block with enough capacity for each client and session in the batch.
 func (e *Engine) makeBlocks(b *message.Batch, out *Output) {
 	r := &e.run
 	for i := range b.Groups {
@@ -196,7 +200,7 @@ func (e *Engine) makeBlocks(b *message.Batch, out *Output) {
 			at = len(out.Blocks)
 			var name string
 			if c != nil {
-				name = c.name // no copy
+				name = c.name // Reuse the string to avoid an allocation.
 			} else {
 				name = string(g.Client)
 			}
@@ -217,11 +221,11 @@ func (e *Engine) makeBlocks(b *message.Batch, out *Output) {
 	r.requests = slices.Grow(r.requests, count)
 }
 
-// admitRequests decides for each request, in order, whether it is executed. It marks the
-// number at once, so that a repetition in the same batch is not.
+// admitRequests decides, for each request in order, whether to execute it. It marks the request's number as executed
+// straight away, so that a duplicate later in the same batch is not executed again.
 //
-// A repetition has the outcome that is stored when its turn comes. If the original is in the
-// same batch, it has the whole result, even if the table keeps only a tombstone.
+// A duplicate gets the outcome that is stored when its turn comes. If the original is in the same batch, the
+// duplicate gets the full result, even if the table keeps only a tombstone.
 func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 	r := &e.run
 	var req request.Request
@@ -249,10 +253,10 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 			case fresh && req.Kind == request.KindConfig && e.cfg.Limits.Signed:
 				op, err := request.ParseConfigOp(req.Op)
 				if err != nil {
-					panic(fmt.Sprintf("execution: %v (a bug: please report it)", err)) // it was checked with the batch
+					panic(fmt.Sprintf("execution: %v (a bug: please report it)", err)) // It was validated with the batch.
 				}
 				k.config, k.signer = &op, (*publicKey)(g.Signer())
-			case fresh: // nothing of this kind is served: the number is used up
+			case fresh: // Requests of this kind are not served, but the number is used up.
 				result.Status = request.StatusRejected
 			case result.Status == request.StatusOK && result.N == n:
 				k.original = int(c.reply(req.Number).at)
@@ -283,7 +287,7 @@ func (e *Engine) applyOperations(x *consensus.Exec) {
 	}
 }
 
-// storeResults puts the results into the client table and the blocks.
+// storeResults executes the administrative operations, and stores all results in the client table and the blocks.
 func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 	r := &e.run
 	entry.outcomes = make([]byte, len(r.requests))
@@ -291,7 +295,7 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 	for i := range r.requests {
 		k := &r.requests[i]
 		switch {
-		case k.client == nil: // skipped
+		case k.client == nil: // The request's group was skipped.
 			entry.outcomes[i] = outcomeOf(request.StatusRejected, false)
 			continue
 		case k.operation:

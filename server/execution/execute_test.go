@@ -12,8 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// One test per rule of docs/protocol.md that execution holds, named after its
-// section.
+// There is one test for each rule of docs/protocol.md that execution enforces, named after the rule's section.
 
 func TestSection4_5_StrictlyByNumber(t *testing.T) {
 	for _, n := range []uint64{0, 2, 3} {
@@ -113,7 +112,7 @@ func TestSection4_7_Rule2_AnotherSessionIsRejectedWithTheSameN(t *testing.T) {
 
 func TestSection4_7_Rule2_RepetitionsInsideABatchGetItsResult(t *testing.T) {
 	l := newLab(t, &echo{}, nil)
-	long := text(101) // becomes a tombstone in the table
+	long := text(101) // long enough to become a tombstone in the table
 	g := group(t, "a", 7, op{1, "one"}, op{2, long})
 	out := l.exec(g, group(t, "b", 7, ops(1)...), g, g)
 	got := out.Blocks[0]
@@ -175,7 +174,7 @@ func TestSection4_7_Rule3_AJumpIsAllowed(t *testing.T) {
 func TestSection4_7_Rule4_InAnyOrderWithinTheWindow(t *testing.T) {
 	l := newLab(t, &echo{}, nil)
 	for i := range uint64(128) {
-		x := i * 77 % 128 // each once
+		x := i * 77 % 128 // visits each number once
 		wantOutcome(t, l.one("a", 7, x, fmt.Sprint(x)), request.StatusOK, i+1, fmt.Sprint(x))
 	}
 	for x := range uint64(128) {
@@ -189,7 +188,7 @@ func TestSection4_7_Rule4_InAnyOrderWithinTheWindow(t *testing.T) {
 func TestSection4_7_ResultsAboveMaxCachedResultAreTombstones(t *testing.T) {
 	l := newLab(t, &echo{}, func(c *Config) { c.ResultCache = 0 })
 	wantOutcome(t, l.one("a", 7, 1, text(100)), request.StatusOK, 1, text(100))
-	wantOutcome(t, l.one("a", 7, 2, text(101)), request.StatusOK, 2, text(101)) // the first answer is whole
+	wantOutcome(t, l.one("a", 7, 2, text(101)), request.StatusOK, 2, text(101)) // The first answer has the full result.
 	wantOutcome(t, l.one("a", 7, 1, text(100)), request.StatusOK, 1, text(100))
 	wantTombstone(t, l.cfg.Cluster, l.one("a", 7, 2, text(101)), 2, text(101))
 	r, _ := l.Lookup("a", 7, 2)
@@ -200,9 +199,9 @@ func TestSection4_7_LowestNumbersBecomeTombstonesFirst(t *testing.T) {
 	l := newLab(t, &echo{}, func(c *Config) { c.ResultCache, c.ReplyBytes = 0, 250 })
 	l.one("a", 7, 70, text(100))
 	l.one("a", 7, 2, text(100))
-	l.one("a", 7, 9, "")        // empty: nothing to bury
-	l.one("a", 7, 30, text(51)) // 251 bytes: 2 goes
-	l.one("b", 7, 1, text(100)) // another client's bytes
+	l.one("a", 7, 9, "")        // An empty result never becomes a tombstone.
+	l.one("a", 7, 30, text(51)) // The total reaches 251 bytes, so 2 becomes a tombstone.
+	l.one("b", 7, 1, text(100)) // Another client's bytes do not count.
 	tombs := func(want ...uint64) {
 		t.Helper()
 		for x, size := range map[uint64]int{70: 100, 2: 100, 9: 0, 30: 51} {
@@ -213,12 +212,12 @@ func TestSection4_7_LowestNumbersBecomeTombstonesFirst(t *testing.T) {
 		}
 	}
 	tombs(2)
-	l.one("a", 7, 1, text(100)) // the newcomer itself is the lowest
+	l.one("a", 7, 1, text(100)) // The new result has the lowest number, so it becomes the tombstone.
 	tombs(2)
 	if r, _ := l.Lookup("a", 7, 1); !r.Tombstone {
 		t.Error("1 is kept above its client's bytes")
 	}
-	l.one("a", 7, 100, text(100)) // 30 goes, 70 stays
+	l.one("a", 7, 100, text(100)) // 30 becomes a tombstone, and 70 is kept.
 	tombs(2, 30)
 	if got := l.clients.byName["a"].bytes; got != 200 {
 		t.Errorf("%d bytes counted, want 200", got)
@@ -236,8 +235,8 @@ func TestSection4_7_SmallestLastExecutionThenIDIsEvicted(t *testing.T) {
 		return names
 	}
 	l.exec(group(t, "z", 1, ops(1)...), group(t, "m", 1, ops(1)...), group(t, "b", 1, ops(1)...))
-	l.exec(group(t, "b", 1, ops(2)...)) // b is younger now
-	l.exec(group(t, "m", 1, ops(1)...)) // a repetition is no execution
+	l.exec(group(t, "b", 1, ops(2)...)) // b is now the most recent.
+	l.exec(group(t, "m", 1, ops(1)...)) // A duplicate does not count as an execution.
 	if got := gone(l.exec(group(t, "n1", 1, ops(1)...))); !slices.Equal(got, []string{"m"}) {
 		t.Fatalf("evicted %q, want m before z", got)
 	}
@@ -254,7 +253,7 @@ func TestSection4_7_SmallestLastExecutionThenIDIsEvicted(t *testing.T) {
 func TestSection4_7_AnEvictedClientStartsAnew(t *testing.T) {
 	l := newLab(t, &echo{}, func(c *Config) { c.MaxClients = 1 })
 	a, b := group(t, "a", 1, op{1, "x"}), group(t, "b", 1, op{1, "y"})
-	out := l.exec(a, b, a) // evicted and back in one batch
+	out := l.exec(a, b, a) // a is evicted and returns within one batch.
 	wantOutcome(t, out.Blocks[0].Results[1], request.StatusOK, 1, "x")
 	var got []string
 	for _, w := range out.Executed.Windows {
@@ -353,7 +352,7 @@ func TestOriginChangesNoStateButTheHistory(t *testing.T) {
 			t.Fatal(err)
 		}
 		roots[i] = *l.exec(v).State
-		roots[i].HistoryRoot = crypto.Digest{} // the origin is in the batch digest
+		roots[i].HistoryRoot = crypto.Digest{} // The batch digest covers the origin, so the histories differ.
 	}
 	if roots[0] != roots[1] {
 		t.Fatalf("got %+v and %+v", roots[0], roots[1])

@@ -9,40 +9,41 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// If clients have keys, their rights are replicated state: ordered requests change them, and
-// they decide which groups of a batch are executed. A grant is in the entry of its name in the
-// client table, and so in its digest.
+// If clients have keys, their rights are replicated state. Ordered requests change the rights, and the rights
+// determine which groups of a batch are executed. A grant is stored in the client table, in the entry for its name,
+// so the table's digest covers it.
 
-// AdminIDs is how many client ids administrators may use together while admin_quorum is 1. At least
-// that many entries of the client table are always reserved for them.
+// AdminIDs is the number of client ids that the administrators share while admin_quorum is 1. At least that many
+// entries of the client table are always reserved for them.
 const AdminIDs = 1024
 
 type publicKey = request.Key
 
-// grants is an index of the client table by key and by name.
+// grants indexes the client table by key and by name. It can always be rebuilt from the table.
 type grants struct {
-	owners   map[publicKey]*client // by the key of their grant
-	holders  map[publicKey]bool    // the keys that were granted the right admin
-	ids      map[string]int        // how many entries each name has
-	reserved int                   // how many entries all granted names together may have
-	newIDs   []string              // names that got an entry in the batch that is being executed
-	stale    bool                  // that batch has evicted an entry of a granted name
+	owners   map[publicKey]*client // the entry that holds each key's grant
+	holders  map[publicKey]bool    // the keys that have been granted the admin right
+	ids      map[string]int        // the number of entries that each name has
+	reserved int                   // the total number of entries reserved for granted names
+	newIDs   []string              // the name of each entry that the current batch has added
+	stale    bool                  // whether the current batch has evicted an entry of a granted name
 
 	register   register
-	managedIDs map[string]int // by holder, how many entries the names that it manages may have
+	managedIDs map[string]int // for each holder, the number of entries reserved for the names that it manages
 
-	settledFor *message.Epoch // the next epoch, as latestParams last saw it
-	settled    message.Params // its values
+	// These fields cache the result of latestParams.
+	settledFor *message.Epoch // the next epoch, as of the last call
+	settled    message.Params // the agreed values of that epoch
 }
 
 func (a *grants) add(c *client) {
 	name := request.NameOf(c.name)
 	a.ids[name]++
 	a.newIDs = append(a.newIDs, name)
-	c.granted = true // else its group would have been skipped
+	c.granted = true // Otherwise its group would have been skipped.
 }
 
-// replace builds the index for a new table.
+// replace rebuilds the index from the entries of a table.
 func (a *grants) replace(table []*client) {
 	*a = grants{
 		owners: make(map[publicKey]*client), holders: make(map[publicKey]bool),
@@ -75,17 +76,18 @@ func (a *grants) replace(table []*client) {
 
 // mayEvict reports whether a full table evicts an entry to make room for another.
 //
-// The entries of granted names normally all fit, but a seal or a restore can lower max_clients. Version 0
-// evicts them then. Later versions let the table grow up to what was reserved, because they would
-// otherwise lose grants, proposals, and the numbers that keep signed requests from being executed again.
+// The entries of granted names normally all fit, but a seal or a restore can lower max_clients. In that case version
+// 0 evicts them. Later versions let the table grow to the size that was reserved, because they would otherwise lose
+// grants, proposals, and the request numbers that keep signed requests from being executed again.
 func (t *clientTable) mayEvict() bool {
 	return !t.byAge[0].granted || t.cfg.RulesVersion == 0 && t.grants.register.serial == 0
 }
 
 // uncountEvicted removes the entries that a batch has evicted from the index, and returns their names.
 //
-// A replica that restarts builds the index from the table, so after each batch it must be what that would
-// give. Within the batch the entries still count, as they did in the releases whose logs are replayed.
+// A replica that restarts rebuilds the index from the table, so after each batch the index must match what a rebuild
+// would produce. Until the batch ends, the evicted entries still count, as they did in earlier releases, whose logs
+// may be replayed.
 func (t *clientTable) uncountEvicted() (names []string) {
 	a := &t.grants
 	for _, id := range t.evicted {
@@ -95,7 +97,8 @@ func (t *clientTable) uncountEvicted() (names []string) {
 		if a.ids[name] == 0 {
 			delete(a.ids, name)
 		}
-		a.stale = a.stale || t.grantOf(name).IDs > 0 // The batch has granted the name since, and reserved too much.
+		// If the batch granted the name after the eviction, it has reserved too many entries.
+		a.stale = a.stale || t.grantOf(name).IDs > 0
 	}
 	if a.stale {
 		newIDs := a.newIDs
@@ -106,7 +109,7 @@ func (t *clientTable) uncountEvicted() (names []string) {
 	return names
 }
 
-// index makes the key of an entry's grant known, unless the grant is revoked.
+// index adds the key of an entry's grant to the index, unless the grant has been revoked.
 func (a *grants) index(c *client) {
 	if c.grant.Rights != 0 {
 		a.owners[c.grant.Key] = c
@@ -116,8 +119,9 @@ func (a *grants) index(c *client) {
 	}
 }
 
-// reservation returns how many entries a name may have. Those that it has stay, or requests that
-// were executed under them could be executed again. It returns 0 for the zero Grant.
+// reservation returns the number of entries reserved for a grant's name, or 0 for the zero Grant. It is never less
+// than the number that the name already has, because if those entries were evicted, their requests could be executed
+// again.
 func (a *grants) reservation(g *request.Grant) int {
 	if g.IDs == 0 {
 		return 0
@@ -125,7 +129,7 @@ func (a *grants) reservation(g *request.Grant) int {
 	return max(int(g.IDs), a.ids[g.Name])
 }
 
-// grantOf returns the grant that a name has or had, or the zero Grant.
+// grantOf returns a name's grant, even if it has been revoked, or the zero Grant if the name never had one.
 func (t *clientTable) grantOf(name string) request.Grant {
 	if c := t.byName[name]; c != nil && c.grant != nil {
 		return *c.grant
@@ -144,8 +148,8 @@ func (e *Engine) authorize(g *request.GroupView) bool {
 	return !unknown && c.grant.Rights&request.RightSubmit != 0
 }
 
-// takeID reports whether an authorized group may begin to use its client id. added is the number of ids of
-// the same name that the batch has begun to use so far.
+// takeID reports whether an authorised group may start using a new client id. added is the number of new ids that the
+// batch has already started using under the same name.
 func (e *Engine) takeID(g *request.GroupView, name string, added int) bool {
 	if name == request.AdminClient {
 		return e.takeAdminID(g, added)
@@ -153,12 +157,12 @@ func (e *Engine) takeID(g *request.GroupView, name string, added int) bool {
 	return e.clients.grants.ids[name]+added < int(e.clients.grantOf(name).IDs)
 }
 
-// authorizeBatch returns the indexes of the groups to skip: those that their signers may not
-// submit, by the state before the batch, and those that would give a name one id too many.
-// Nothing of them is executed or answered, and no number is used up.
+// authorizeBatch returns the indexes of the groups to skip: those that their signers may not submit, judging by the
+// state before the batch, and those that would give a name too many ids. A skipped group is neither executed nor
+// answered, and does not use up its request numbers.
 func (e *Engine) authorizeBatch(b *message.Batch) (skipped []int) {
-	added := map[string]int{}  // new ids of the batch, by name
-	known := map[string]bool{} // the same, by id
+	added := map[string]int{}  // the number of new ids in the batch, by name
+	known := map[string]bool{} // the set of those ids
 	for i := range b.Groups {
 		g := &b.Groups[i]
 		ok := e.authorize(g)
@@ -176,13 +180,13 @@ func (e *Engine) authorizeBatch(b *message.Batch) (skipped []int) {
 	return skipped
 }
 
-// An idLimit says how many entries the client table may have, and how many of them are reserved for the
-// name admin.
+// An idLimit holds the maximum number of entries in the client table, and the number of them that are reserved for
+// the name "admin".
 type idLimit struct{ most, admins int }
 
-// checkGrant returns the number of further entries that a grant or a revocation would reserve, or the
-// reason for refusing it. That is replicated state: its text and the order of the checks are frozen (see
-// package rules).
+// checkGrant returns the number of additional entries that a grant or a revocation would reserve, or the reason for
+// refusing it. The refusal is replicated state, so its text and the order of the checks are frozen (see package
+// rules).
 func (t *clientTable) checkGrant(g request.Grant, limit idLimit) (more int, err error) {
 	old, version := t.grantOf(g.Name), t.cfg.RulesVersion
 	switch owner := t.grants.owners[g.Key]; {
@@ -196,7 +200,7 @@ func (t *clientTable) checkGrant(g request.Grant, limit idLimit) (more int, err 
 	before := t.grants.reservation(&old)
 	more = t.grants.reservation(&g) - before
 	if t.byName[g.Name] == nil && t.grants.ids[g.Name] >= int(g.IDs) {
-		more++ // the name has ids name/… from before the keys, and now an entry of its own
+		more++ // The name has ids of the form name/… from before clients had keys, and now needs its own entry too.
 	}
 	if left := limit.most - limit.admins - t.grants.reserved; more > left {
 		return 0, rules.TooManyIDs.In(version).Err(g.IDs, g.Name, limit.most, left+before)
@@ -204,14 +208,14 @@ func (t *clientTable) checkGrant(g request.Grant, limit idLimit) (more int, err 
 	return more, nil
 }
 
-// takesFromManager reports whether it means something to revoke a name that has no rights. It does if a
-// holder manages the name, who could otherwise escape a revocation by revoking the name for a moment.
+// takesFromManager reports whether revoking a name that has no rights still has an effect. It does if a holder
+// manages the name, because the holder could otherwise dodge a revocation by briefly revoking the name itself.
 func (t *clientTable) takesFromManager(name string) bool {
 	return t.cfg.AdminQuorum > 1 && t.grants.register.managers[name] != "" && t.grantOf(name).IDs > 0
 }
 
-// changeGrant makes or revokes a grant from the batch after n on, and returns the client's result. manager
-// is the holder who manages the name from now on, or "".
+// changeGrant makes or revokes a grant with effect from batch n+1, and returns the result for the client. manager is
+// the holder who will manage the name from now on, or "" if there is none.
 func (t *clientTable) changeGrant(g request.Grant, manager string, n uint64, limit idLimit, out *Output) (string, error) {
 	more, err := t.checkGrant(g, limit)
 	if err != nil {
@@ -225,7 +229,8 @@ func (t *clientTable) changeGrant(g request.Grant, manager string, n uint64, lim
 	t.grants.reserved += more
 	t.grants.setManager(g.Name, manager, before, before+more)
 	if (c == nil || c.grant == nil) && t.grants.ids[g.Name] > 0 {
-		for _, x := range t.byAge { // no entry of the name from before the cluster had keys is evicted
+		// The name has entries from before clients had keys. Protect them from eviction.
+		for _, x := range t.byAge {
 			x.granted = x.granted || request.NameOf(x.name) == g.Name
 		}
 		heap.Init(&t.byAge)
@@ -240,7 +245,8 @@ func (t *clientTable) changeGrant(g request.Grant, manager string, n uint64, lim
 	out.Grants = append(out.Grants, g)
 	if old.Rights != 0 && (old.Key != g.Key || old.Rights&^g.Rights != 0) {
 		out.Executed.Revoked = append(out.Executed.Revoked, g.Name)
-		if old.Rights&request.RightAdmin != 0 { // Otherwise a holder could keep dropping the administrators' requests.
+		// Only if the name had the admin right: otherwise a holder could keep getting the administrators' requests dropped.
+		if old.Rights&request.RightAdmin != 0 {
 			out.Executed.Revoked = append(out.Executed.Revoked, request.AdminClient)
 		}
 	}
@@ -253,7 +259,7 @@ func (t *clientTable) changeGrant(g request.Grant, manager string, n uint64, lim
 // IDs returns how many client ids each name has used.
 func (e *Engine) IDs() map[string]int { return maps.Clone(e.clients.grants.ids) }
 
-// Grants returns all grants, revoked ones too.
+// Grants returns all grants, including revoked ones.
 func (e *Engine) Grants() (all []request.Grant) {
 	for _, c := range e.clients.sortedClients() {
 		if c.grant != nil {

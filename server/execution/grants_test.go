@@ -11,14 +11,14 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// keyOfClient is the key of client i; 0 is the administrator of the configuration.
+// keyOfClient returns the key of client i. Client 0 is the administrator listed in the configuration.
 func keyOfClient(i int) (k publicKey) {
 	copy(k[:], crypto.DevelopmentSigner(crypto.ClusterID{1}, i).Public())
 	return k
 }
 
-// signedBy gives a group the key of client i. Its signature is not looked at here: who
-// received the batch has verified it.
+// signedBy returns a group that names the key of client i. The signature itself is not valid, but execution does not
+// check it, because a replica verifies signatures when it receives a batch.
 func signedBy(t testing.TB, i int, client string, kind request.Kind, number uint64, op []byte) request.GroupView {
 	t.Helper()
 	key := keyOfClient(i)
@@ -32,7 +32,7 @@ func signedConfig(c *Config) {
 	c.Limits.Signed, c.Admins, c.MaxClients = true, []publicKey{keyOfClient(0)}, 84+AdminIDs
 }
 
-// authority orders grants.
+// authority is a lab with helpers for ordering grants.
 type authority struct {
 	*lab
 	number uint64
@@ -52,7 +52,7 @@ func grantFor(name string, i int, r request.Rights, ids uint32) request.Grant {
 	return request.Grant{Name: name, Key: keyOfClient(i), Rights: r, IDs: ids}
 }
 
-// order executes one operation and reports whether it counted.
+// order submits one operation and reports whether it was executed.
 func (a *authority) order(by int, client string) bool {
 	a.t.Helper()
 	a.number++
@@ -68,12 +68,12 @@ func TestAClientDoesWhatIsGrantedToIt(t *testing.T) {
 	submit := request.RightSubmit
 	for _, step := range []struct {
 		by   int
-		ask  request.Grant // or, without a name:
-		as   string        // order under this id
+		ask  request.Grant // the grant to ask for, unless its name is empty
+		as   string        // otherwise, the client id under which to submit an operation
 		want string
 	}{
 		{by: 1, as: "alice", want: "skipped"},
-		{by: 1, ask: grantFor("alice", 1, submit, 2), want: "skipped"}, // nobody may let himself in
+		{by: 1, ask: grantFor("alice", 1, submit, 2), want: "skipped"}, // Clients cannot grant themselves rights.
 		{by: 0, ask: grantFor("alice", 1, submit, 2), want: "granted"},
 		{by: 1, as: "alice", want: "counts"},
 		{by: 1, as: "alice/1", want: "counts"},
@@ -83,11 +83,11 @@ func TestAClientDoesWhatIsGrantedToIt(t *testing.T) {
 		{by: 0, as: "alice", want: "skipped"},
 		{by: 0, ask: grantFor("bob", 1, submit, 1), want: `ERROR the key belongs to "alice": revoke that name, or make another key`},
 		{by: 0, ask: grantFor("bob", 2, request.RightRead, 1), want: "granted"},
-		{by: 2, as: "bob", want: "skipped"}, // may read only
+		{by: 2, as: "bob", want: "skipped"}, // bob may only read.
 		{by: 2, ask: grantFor("eve", 3, submit, 1), want: "skipped"},
 		{by: 0, ask: grantFor("bob", 2, request.RightAdmin, 1), want: "granted"},
 		{by: 2, ask: grantFor("eve", 3, submit, 1), want: "granted"},
-		{by: 0, ask: grantFor("alice", 4, submit, 2), want: "granted"}, // another key
+		{by: 0, ask: grantFor("alice", 4, submit, 2), want: "granted"}, // a new key for the same name
 		{by: 1, as: "alice", want: "skipped"},
 		{by: 4, as: "alice", want: "counts"},
 		{by: 0, ask: request.Grant{Name: "alice"}, want: "revoked"},
@@ -108,7 +108,7 @@ func TestAClientDoesWhatIsGrantedToIt(t *testing.T) {
 	}
 }
 
-// TestARevokedRequestIsNeverExecutedAgain: a faulty replica has kept what Alice signed.
+// A faulty replica has kept a request that Alice signed, and replays it.
 func TestARevokedRequestIsNeverExecutedAgain(t *testing.T) {
 	a := &authority{lab: newLab(t, &echo{}, signedConfig)}
 	grant := grantFor("alice", 1, request.RightSubmit, 2)
@@ -123,7 +123,7 @@ func TestARevokedRequestIsNeverExecutedAgain(t *testing.T) {
 	}
 }
 
-// TestAGrantHoldsFromTheNextBatchOn: all replicas judge a batch by the state before it.
+// All replicas authorise a batch by the state before it.
 func TestAGrantHoldsFromTheNextBatchOn(t *testing.T) {
 	a := &authority{lab: newLab(t, &echo{}, signedConfig)}
 	grant := grantFor("alice", 1, request.RightSubmit, 1)
@@ -145,10 +145,10 @@ func TestAGrantHoldsFromTheNextBatchOn(t *testing.T) {
 	}
 }
 
-// TestTwoIDsTooManyInOneBatch: what a batch brings counts with it.
+// The new ids in a batch count towards the limit for later groups in the same batch.
 func TestTwoIDsTooManyInOneBatch(t *testing.T) {
 	a := &authority{lab: newLab(t, &echo{}, signedConfig)}
-	a.ask(0, grantFor("alice", 1, request.RightSubmit, 3)) // the name itself is one
+	a.ask(0, grantFor("alice", 1, request.RightSubmit, 3)) // The name itself counts as one id.
 	var groups []request.GroupView
 	for _, id := range []string{"alice/1", "alice/1", "alice/2", "alice/3", "alice/1", "alice/4", "alice"} {
 		groups = append(groups, signedBy(t, 1, id, request.KindOperation, uint64(len(groups)), []byte("x")))
@@ -162,7 +162,7 @@ func TestSkippedGroupsLeaveNoTrace(t *testing.T) {
 	a := &authority{lab: newLab(t, &echo{}, signedConfig)}
 	a.ask(0, grantFor("alice", 1, request.RightSubmit, 3))
 	before := a.exec().State.ClientsRoot
-	for _, by := range []int{2, 0} { // a faulty replica puts Alice's name over another key
+	for _, by := range []int{2, 0} { // A faulty replica submits Alice's name with another key.
 		if a.order(by, "alice") {
 			t.Error("it counts")
 		}
@@ -172,8 +172,7 @@ func TestSkippedGroupsLeaveNoTrace(t *testing.T) {
 	}
 }
 
-// TestGrantsTravelAndSurvive: the piece of a client, and its record on disk, hold what
-// is granted to it.
+// A client's grant must be included both in its piece for a transfer and in its record on disk.
 func TestGrantsTravelAndSurvive(t *testing.T) {
 	cfg := persistConfig()
 	signedConfig(&cfg)
@@ -206,7 +205,7 @@ func TestGrantsTravelAndSurvive(t *testing.T) {
 			}
 		}
 	}
-	for range 3 { // until a later state is saved
+	for range 3 { // Keep going until a later state has been saved.
 		h.settle()
 		run()
 	}
@@ -218,9 +217,8 @@ func TestGrantsTravelAndSurvive(t *testing.T) {
 
 }
 
-// TestClientsOfBeforeTheKeysMakeRoom: a cluster got keys while its table was full. Whom
-// no grant names goes, the longest quiet first; who has a grant stays with all that it
-// did, however quiet it was.
+// A cluster switches to keys while its client table is full. Clients without a grant are evicted, starting with the
+// one that has been idle the longest. A client with a grant keeps all of its entries, however long it has been idle.
 func TestClientsOfBeforeTheKeysMakeRoom(t *testing.T) {
 	const room = 4
 	cfg := Config{Params: message.Params{ClientWindow: 64, MaxClients: AdminIDs + room}}
@@ -238,7 +236,7 @@ func TestClientsOfBeforeTheKeysMakeRoom(t *testing.T) {
 		}
 	}
 	grant(1, "old-0000")
-	for i := range room - 2 { // the two entries of old-0000 have their places
+	for i := range room - 2 { // old-0000 already takes up two entries.
 		grant(2+i, fmt.Sprintf("new-%d", i))
 	}
 	if result := resultOf(x.changeGrant(grantFor("more", 9, request.RightSubmit, 1), "", 5000, idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); !strings.Contains(result, "max_clients") {

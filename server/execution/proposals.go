@@ -11,13 +11,13 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
-// Under version 1 of the rules, whatever an administrator asks for is a proposal. It takes effect as
-// soon as admin_quorum administrators have approved it, of whom its author is the first
+// Under version 1 of the rules, every grant or change that an administrator asks for is a proposal. It takes effect
+// as soon as admin_quorum administrators have approved it, with its author counting as the first
 // (docs/administrators.md). All results are replicated state; see package rules.
 //
-// The administrators and the quorum are those of the last epoch that is ordered, even if it has not
-// begun. Otherwise an administrator whom a change removes, or deprives of the power to act alone, could
-// undo that change before the epoch ends.
+// The administrators and the quorum are those of the most recently ordered epoch, even if it has not begun yet.
+// Otherwise an administrator whom a change removes, or deprives of the power to act alone, could undo that change
+// before the current epoch ends.
 
 // administer executes an operation of KindConfig that signer has signed, and returns its result.
 func (e *Engine) administer(op *request.ConfigOp, signer publicKey, x *consensus.Exec, out *Output) string {
@@ -64,9 +64,10 @@ func (e *Engine) rehearse(op *request.ConfigOp, x *consensus.Exec) ([]byte, erro
 	return (&request.Change{From: op.Change.From, Settings: next.Settings}).AppendOp(nil), nil
 }
 
-// propose makes a proposal, unless its author has the same one open already.
+// propose creates a proposal and approves it on behalf of its author. If the author already has an identical proposal
+// open, that one is used instead.
 //
-// It never joins the equal proposal of another author, who could then withdraw it at the last moment.
+// It never reuses an identical proposal by another author, who could then withdraw it at the last moment.
 func (e *Engine) propose(op *request.ConfigOp, author publicKey, x *consensus.Exec, out *Output) (string, error) {
 	encoded, err := e.rehearse(op, x)
 	if err != nil {
@@ -112,7 +113,7 @@ func (e *Engine) vote(v *request.Vote, admin publicKey, x *consensus.Exec, out *
 
 // approve adds an approval to an open proposal, and enacts it if that completes the quorum.
 //
-// If the cluster cannot carry the proposal out at this moment, it stays open without the approval. An
+// If the proposal cannot be carried out at this moment, it stays open and the approval is not recorded. An
 // administrator therefore cannot destroy a proposal by approving it at a bad time.
 func (e *Engine) approve(p *proposal, admin publicKey, x *consensus.Exec, out *Output) (string, error) {
 	r, approvals := &e.clients.grants.register, p.Approvals
@@ -153,8 +154,8 @@ func (r *register) findOpen(id request.ProposalID) (*proposal, error) {
 	return r.proposals[i], nil
 }
 
-// makeRoom checks that a new proposal fits into its author's quota, and drops as many of the author's
-// closed proposals as it must, oldest first.
+// makeRoom checks that a new proposal fits within its author's quota. It drops as many of the author's closed
+// proposals as necessary, oldest first.
 func (r *register) makeRoom(next *proposal) error {
 	usage := func(counts func(*proposal) bool) (n, size int, fits bool) {
 		n, size = 1, len(next.Op)
@@ -198,7 +199,7 @@ func (r *register) moveToRecord(done *proposal) {
 	}
 }
 
-// A basis is what the open proposals depend on, apart from the grants. A rejoin changes none of it.
+// A basis holds everything that open proposals depend on, apart from the grants. A rejoin affects none of it.
 type basis struct {
 	nowUS    int64
 	settings crypto.Digest
@@ -224,9 +225,9 @@ func (b *basis) judge(p *proposal) (request.ProposalState, []publicKey) {
 	return p.State, p.Approvals
 }
 
-// review brings the proposals up to date. It runs before each request of an administrator, because time
-// passes and because sealing or restoring a cluster changes its settings. It runs again after each
-// change, so that a later change back revives nothing.
+// review brings the states of the proposals up to date. It runs before each request from an administrator, because
+// time passes and because sealing or restoring a cluster changes its settings. It runs again after each proposal
+// takes effect, so that reverting a change later does not revive the proposals that it voided.
 func (r *register) review(b *basis) {
 	before := len(r.proposals)
 	r.proposals = slices.DeleteFunc(r.proposals, func(p *proposal) bool {
@@ -240,8 +241,8 @@ func (r *register) review(b *basis) {
 	}
 }
 
-// Proposals returns the proposals as of the last batch, sorted by serial. Those that have taken effect are
-// only included if enacted is set. Later batches do not change the result, and the caller must not either.
+// Proposals returns the proposals as of the last batch, sorted by serial number. Those that have taken effect are
+// included only if enacted is set. Later batches do not modify the result, and neither may the caller.
 func (e *Engine) Proposals(enacted bool) (all []request.Proposal) {
 	r, b := &e.clients.grants.register, e.basis(e.lastTimeUS)
 	list := r.proposals

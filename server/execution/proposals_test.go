@@ -12,8 +12,8 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// The golden vectors in server/replica/testdata/results/proposals.txt pin the decisions on proposals. These
-// tests are about what the state must be able to bear.
+// The golden vectors in server/replica/testdata/results/proposals.txt pin the decisions on proposals. The tests in
+// this file check that the state can cope with them.
 
 // withQuorum makes clients 0 to 2 the administrators, two of whom must approve.
 func withQuorum(c *Config) {
@@ -60,7 +60,7 @@ func TestTheRegisterSurvivesACrashAndTravelsInPieces(t *testing.T) {
 		return h.execute(timing.next(groups...))
 	}}
 	c.approve(1, c.grant(0, grantFor("desk", 5, request.RightAdmin, 10)))
-	for i := range 2 * pageSize { // The register's entry goes around its ring of pages.
+	for i := range 2 * pageSize { // The register's entry wraps around its ring of pages.
 		c.grant(5, request.Grant{Name: "shop"})
 		c.ask(2, (&request.Vote{Proposal: lastOpen(h.Engine), Withdraw: true}).AppendOp(nil))
 		c.grant(2, grantFor(fmt.Sprint("n", i), 9, request.RightRead, 1))
@@ -81,7 +81,7 @@ func TestTheRegisterSurvivesACrashAndTravelsInPieces(t *testing.T) {
 		t.Errorf("the register travels as %+v with %d bytes, and has %d", r, got.bytes, stored.bytes)
 	}
 
-	for range 3 { // until a later state is saved
+	for range 3 { // Keep going until a later state has been saved.
 		h.settle()
 		c.run()
 	}
@@ -164,7 +164,7 @@ func TestTheRecordDropsItsOldestEntries(t *testing.T) {
 	}
 }
 
-// Such a proposal would outlive the epoch, and approvers would not be shown the replica that it leaves out.
+// Such a proposal would outlive the epoch, and its approvers would not be shown the replica that it omits.
 func TestAProposalCannotLeaveOutAReplicaThatIsBeingAdded(t *testing.T) {
 	l := newLab(t, &echo{}, func(c *Config) {
 		c.RulesVersion = 1

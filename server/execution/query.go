@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// CheckpointState returns the state at n if that is a checkpoint that is kept: the last
-// stable one, one above it, or one that a peer fetches. Else it returns nil.
+// CheckpointState returns the state of the checkpoint at n, or nil if that checkpoint is not retained. The engine
+// retains the last stable checkpoint, all later ones, and any that a peer is fetching.
 func (e *Engine) CheckpointState(n uint64) *message.State {
 	if c := e.checkpointAt(n); c != nil {
 		return c.state
@@ -17,19 +17,20 @@ func (e *Engine) CheckpointState(n uint64) *message.State {
 	return nil
 }
 
-// LastExecuted returns the number of the last batch.
+// LastExecuted returns the sequence number of the last batch executed.
 func (e *Engine) LastExecuted() uint64 { return e.lastN }
 
 // Clients returns the number of clients in the client table.
 func (e *Engine) Clients() int { return len(e.clients.byName) }
 
-// StateBytes returns the size of the application's keys and values. MaxStateBytes bounds it.
+// StateBytes returns the total size of the application's keys and values, which is limited by MaxStateBytes.
 func (e *Engine) StateBytes() int { return e.store.Size() }
 
-// ExecutedRequests returns how many operations were executed, without duplicates.
+// ExecutedRequests returns the number of operations executed, not counting duplicates.
 func (e *Engine) ExecutedRequests() uint64 { return e.executed }
 
-// ClientInfo returns a client's lowest open number, and one more than its highest executed one.
+// ClientInfo returns the lowest request number that is still open for a client, and one more than the highest number
+// that has been executed. Both are 0 for an unknown client.
 func (e *Engine) ClientInfo(name string) (low, next uint64) {
 	if c := e.clients.byName[name]; c != nil {
 		return c.low, c.high
@@ -37,11 +38,12 @@ func (e *Engine) ClientInfo(name string) (low, next uint64) {
 	return 0, 0
 }
 
-// Lookup returns the outcome of one request as this replica knows it; session 0 is any. realSession
-// is the session under which the number was executed. Later batches do not change the result.
+// Lookup returns the outcome of a request, as far as this replica knows it. A session of 0 matches any session.
+// realSession is the session in which the number was executed. Later batches do not modify the result.
 //
-// Under any session, the outcome for a client that the table may have forgotten is StatusExpired. Under
-// a given session it is StatusNotExecuted, because the caller waits for a request that can still be executed.
+// If the table has no outcome and may have forgotten the client, the status depends on the session. For session 0 it
+// is StatusExpired. For a specific session it is StatusNotExecuted, because the caller is waiting for a request that
+// can still be executed.
 func (e *Engine) Lookup(name string, session, number uint64) (r request.Result, realSession uint64) {
 	c := e.clients.byName[name]
 	switch open := c == nil || number >= c.low && !c.executed(number); {
@@ -58,7 +60,7 @@ func (e *Engine) Lookup(name string, session, number uint64) (r request.Result, 
 	}
 	r = c.outcome(number, session)
 	if r.Tombstone {
-		// The cached result may be wrong if this replica's state was wrong, and was replaced.
+		// Check the digest, because the cached result may date from a wrong state that has since been replaced.
 		if v, ok := e.clients.cache.find(name, number, session, r.N); ok && e.cfg.Cluster.ValueDigest(v) == r.Digest {
 			r.Tombstone, r.Value, r.Digest, r.Size = false, v, crypto.Digest{}, 0
 		}
@@ -66,8 +68,8 @@ func (e *Engine) Lookup(name string, session, number uint64) (r request.Result, 
 	return r, realSession
 }
 
-// resultCache keeps the newest of the results that are tombstones in the client table, for
-// clients that ask late. It is local: its content changes no digest.
+// resultCache holds the most recent of the results that the client table has replaced with tombstones, for clients
+// that ask late. It is local to the replica, and its contents affect no digest.
 type resultCache struct {
 	limit, bytes int
 	results      map[resultKey]*recentResult
@@ -86,9 +88,9 @@ type recentResult struct {
 	value   []byte
 }
 
-const resultOverhead = 200 // bytes of an entry beside its value
+const resultOverhead = 200 // the bytes that a cache entry takes in addition to its value
 
-// add adds a copy of value, and removes the oldest results if there is no room.
+// add caches a copy of value, evicting the oldest results to make room.
 func (r *resultCache) add(client string, number, session, n uint64, value []byte) {
 	if len(value)+resultOverhead > r.limit {
 		return
@@ -106,7 +108,7 @@ func (r *resultCache) add(client string, number, session, n uint64, value []byte
 	}
 }
 
-// find returns the result of a number that was executed at n. The caller must not change it.
+// find returns the result of a request that was executed in batch n. The caller must not modify it.
 func (r *resultCache) find(client string, number, session, n uint64) ([]byte, bool) {
 	e := r.results[resultKey{client, number}]
 	if e == nil || e.session != session || e.n != n {

@@ -6,8 +6,9 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Receipt returns what a replica can sign about an executed request, and its result; nothing but the result if it
-// was not executed. The operation is that of the batch, since somebody may send another one under the same number.
+// Receipt returns the result of a request and, if the request was executed, a receipt for the replica to sign. The
+// operation in the receipt is taken from the batch that executed it, because someone could have submitted a different
+// one under the same number.
 func (e *Engine) Receipt(client string, number uint64) (r request.Receipt, result request.Result, err error) {
 	result, _ = e.Lookup(client, 0, number)
 	if result.Status != request.StatusOK {

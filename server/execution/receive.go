@@ -8,18 +8,18 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Installed is a state of other replicas that replaced this replica's own.
+// Installed describes a fetched state that has replaced this replica's own.
 type Installed struct {
 	State   *message.State
-	Windows []consensus.Window // of all clients
-	Next    *message.Epoch     // that was ordered; nil: none
+	Windows []consensus.Window // the windows of all clients
+	Next    *message.Epoch     // the next epoch, or nil if none has been ordered
 
-	// Overtaken is set if the batches came first, so that the replica has kept its own state.
+	// Overtaken is set if the replica caught up by executing batches first, and so has kept its own state.
 	Overtaken bool
 }
 
-// Receive takes a part of a state that is being fetched. Once the state is complete, it replaces
-// this replica's own, and Receive returns it: batches up to it must not be executed any more.
+// Receive handles a source's answer during a state transfer. It returns nil until the state is complete. The state
+// then replaces this replica's own, and the caller must not execute any more batches up to its sequence number.
 func (e *Engine) Receive(from message.ReplicaID, m message.Message, post Post) *Installed {
 	t := e.transfer
 	if t == nil || int(from) >= len(t.sources) || t.sources[from].absent {
@@ -52,7 +52,7 @@ func (e *Engine) Receive(from message.ReplicaID, m message.Message, post Post) *
 	return nil
 }
 
-// complete removes a want that is here. With its last want a request ends.
+// complete records that a want has been received. A request ends when its last want is complete.
 func (t *transfer) complete(w want) {
 	f := t.waiting[w]
 	delete(t.waiting, w)
@@ -68,13 +68,13 @@ func (t *transfer) complete(w want) {
 	}
 }
 
-// isAskedOf reports whether a request for w to the replica is in flight.
+// isAskedOf reports whether a request for w to the given replica is in flight.
 func (t *transfer) isAskedOf(w want, from int) bool {
 	f := t.waiting[w]
 	return f != nil && f.to == from
 }
 
-// onPiece takes a part of a piece. A piece is verified when it is complete.
+// onPiece handles one fragment of a piece, and verifies the piece once it is complete.
 func (t *transfer) onPiece(from int, m *message.Piece) {
 	w := want{m.Component, 0, m.Index}
 	if m.N != t.e.Transferring() || !t.isAskedOf(w, from) {
@@ -83,7 +83,7 @@ func (t *transfer) onPiece(from int, m *message.Piece) {
 	f, have := t.waiting[w], t.partial[w].data
 	switch {
 	case m.Offset != uint64(len(have)) || m.Difference && !f.differences:
-		return // repeated, or a part before it was lost
+		return // The fragment is a duplicate, or an earlier one was lost.
 	case m.Size > maxPiece || m.Difference && m.Size > fragment || t.sources[from].bytes+len(m.Data) > maxParts ||
 		m.Offset > m.Size || uint64(len(m.Data)) != min(fragment, m.Size-m.Offset):
 		t.ban(from, errors.New("a piece with an impossible size"))
@@ -105,15 +105,17 @@ func (t *transfer) onPiece(from int, m *message.Piece) {
 		return
 	}
 	if f.left > 0 && f.bytes >= answerBytes {
-		t.endFetch(f) // the source sends no more in one answer
+		t.endFetch(f) // The source sends no more than this in one answer.
 	}
 }
 
-// Progress is how far a transfer has come.
+// Progress describes how far a transfer has got.
 type Progress struct {
-	Pieces, Done int    // that differ from this replica's state, and those that are here; 0: not known yet
-	Bytes        uint64 // received
-	Ticks        uint64 // since it began
+	// Pieces is the number of pieces that differ from this replica's state, or 0 if that is not yet known. Done is the
+	// number of them that have been received.
+	Pieces, Done int
+	Bytes        uint64 // the number of bytes received
+	Ticks        uint64 // the time since the transfer began
 }
 
 // Progress returns the progress of the transfer, or nil if there is none.
@@ -129,5 +131,5 @@ func (e *Engine) Progress() *Progress {
 	return p
 }
 
-// Received returns how many bytes of other replicas' states were fetched.
+// Received returns the total number of bytes received by state transfers.
 func (e *Engine) Received() uint64 { return e.received }

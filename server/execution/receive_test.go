@@ -13,8 +13,8 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// TestSection9_APieceHasOneForm: what is verified of a client is what is kept of
-// it. A number that stood there twice counted twice against ReplyBytes.
+// What is stored for a client must be exactly what was verified. If a piece could list a number twice, that number
+// would count twice against ReplyBytes.
 func TestSection9_APieceHasOneForm(t *testing.T) {
 	for faulty := range 3 {
 		r := newRing(t, 20, 5, puts)
@@ -47,8 +47,8 @@ func TestSection9_APieceHasOneForm(t *testing.T) {
 	}
 }
 
-// firstTwice is a client's piece whose first number is there twice, at first
-// with another result.
+// firstTwice returns a client's piece in which the first number appears twice, the first time with a different
+// result.
 func firstTwice(piece []byte) []byte {
 	r := crypto.NewReader(piece)
 	b := crypto.AppendBytes(nil, r.Bytes())
@@ -61,15 +61,14 @@ func firstTwice(piece []byte) []byte {
 	return append(b, piece[len(piece)-r.Len():]...)
 }
 
-// TestSection9_WhoSendsTheClientsDigestsIsHeldToThem: the tree over clients has no
-// fixed height, so that inner nodes pass for leaves. Who sends pieces that do not
-// fit to these is not faulty.
+// The tree over the clients has no fixed height, so a faulty source can pass off inner nodes as leaves. Another
+// source whose pieces do not match those digests must not be blamed.
 func TestSection9_WhoSendsTheClientsDigestsIsHeldToThem(t *testing.T) {
 	for faulty := range 3 {
 		r := newRing(t, 20, 5, puts)
 		r.lie = func(from int, m message.Message) message.Message {
 			if _, ok := m.(*message.Manifest); ok && from == (faulty+1)%3 {
-				return nil // the faulty one is one of the two that answer first
+				return nil // This makes the faulty source one of the two that answer first.
 			}
 			if d, ok := m.(*message.Nodes); ok && from == faulty && d.Component == message.Clients {
 				left, right := slices.Clone(d.Digests[:4]), slices.Clone(d.Digests[4:])
@@ -79,7 +78,7 @@ func TestSection9_WhoSendsTheClientsDigestsIsHeldToThem(t *testing.T) {
 		}
 		e := r.engines[3]
 		e.Install(r.certificate(20), four)
-		e.transfer.lastSource = (faulty + 3) % 4 // it is asked first
+		e.transfer.lastSource = (faulty + 3) % 4 // The faulty source is asked first.
 		r.run(2000)
 		if r.done == nil || len(e.sourceErrors) != 1 {
 			t.Fatalf("installed %+v; %v", r.done, errors.Join(e.sourceErrors...))
@@ -88,8 +87,8 @@ func TestSection9_WhoSendsTheClientsDigestsIsHeldToThem(t *testing.T) {
 	}
 }
 
-// TestSection9_WhoDidNotHaveTheStateYetIsAskedAgain: after a restart of all, the
-// others execute their logs first, and one of them stays away.
+// After the whole cluster restarts, the sources have to replay their logs before they have the state, and one of them
+// stays down.
 func TestSection9_WhoDidNotHaveTheStateYetIsAskedAgain(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	early := map[int]bool{}
@@ -111,7 +110,7 @@ func TestSection9_WhoDidNotHaveTheStateYetIsAskedAgain(t *testing.T) {
 	r.same(21, puts)
 }
 
-// TestSection9_OneAloneMovesNoTarget: whatever states a faulty replica says it has instead.
+// A single faulty replica cannot change the target of a transfer, whatever states it claims to have instead.
 func TestSection9_OneAloneMovesNoTarget(t *testing.T) {
 	for faulty := range 3 {
 		r := newRing(t, 20, 0, puts)
@@ -138,8 +137,8 @@ func TestSection9_OneAloneMovesNoTarget(t *testing.T) {
 	}
 }
 
-// TestSection9_APieceComesInFullParts: a faulty replica could else let one come byte by byte
-// for hours, each of them in time.
+// Fragments must be of full size. Otherwise a faulty replica could send a piece byte by byte for hours, with each
+// byte arriving in time.
 func TestSection9_APieceComesInFullParts(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	e := r.engines[3]
@@ -163,7 +162,7 @@ func TestSection9_APieceComesInFullParts(t *testing.T) {
 	r.same(21, puts)
 }
 
-// TestSection9_WhatALiarKeepsHalfIsNotCountedAgainstOthers.
+// The incomplete pieces of a faulty source must not count against the limit of other sources.
 func TestSection9_WhatALiarKeepsHalfIsNotCountedAgainstOthers(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	e := r.engines[3]
@@ -175,7 +174,7 @@ func TestSection9_WhatALiarKeepsHalfIsNotCountedAgainstOthers(t *testing.T) {
 		}
 		if w := (want{q.Component, 0, q.Indexes[0]}); !held && e.transfer.isAskedOf(w, 0) {
 			held = true
-			e.transfer.keepPart(w, 0, make([]byte, maxPiece-1)) // as if it had come
+			e.transfer.keepPart(w, 0, make([]byte, maxPiece-1)) // Pretend that this part has arrived.
 			return nil
 		}
 		return m
@@ -188,9 +187,9 @@ func TestSection9_WhatALiarKeepsHalfIsNotCountedAgainstOthers(t *testing.T) {
 	r.same(21, puts)
 }
 
-// TestSection9_TheFullestBucketTravels: a client that aims all its keys at one
-// bucket must not keep others from fetching the state. Filling a bucket to its limit takes
-// a gigabyte of memory, so by default the bucket is only large enough to need several answers.
+// A client that aims all of its keys at one bucket must not prevent replicas from fetching the state. Filling a
+// bucket to its limit takes a gigabyte of memory, so by default the bucket is only large enough to need several
+// answers.
 func TestSection9_TheFullestBucketTravels(t *testing.T) {
 	size, least := longtest.Pick(256<<10, 7<<20), longtest.Pick(2*answerBytes, merkle.MaxBucket*7/8)
 	var list []labOp
@@ -205,7 +204,7 @@ func TestSection9_TheFullestBucketTravels(t *testing.T) {
 	}
 }
 
-// wrong is an application that answers what the others do not.
+// wrong is an application whose results differ from those of the other replicas.
 type wrong struct{ putter }
 
 func (w wrong) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
@@ -216,8 +215,7 @@ func (w wrong) Apply(b *statemachine.Batch, st statemachine.State, r *statemachi
 	}
 }
 
-// TestSection6_3_AnInstalledStateEndsWrongAnswers: those that are kept beside the
-// client table, too.
+// Installing a state must put an end to wrong answers, including those in the result cache.
 func TestSection6_3_AnInstalledStateEndsWrongAnswers(t *testing.T) {
 	r := newRing(t, 4, 0, puts)
 	cfg := labConfig()
@@ -249,8 +247,7 @@ func TestSection6_3_AnInstalledStateEndsWrongAnswers(t *testing.T) {
 	}
 }
 
-// TestSection9_ATransferEndsThatNobodyNeedsOrServes: the log was faster, and the
-// others went on.
+// The replica catches up from the log before the transfer completes, and the sources move on.
 func TestSection9_ATransferEndsThatNobodyNeedsOrServes(t *testing.T) {
 	r := newRing(t, 20, 0, puts)
 	e := r.engines[3]
@@ -271,8 +268,7 @@ func TestSection9_ATransferEndsThatNobodyNeedsOrServes(t *testing.T) {
 	}
 }
 
-// TestSection9_AStateComesOverASlowNetwork: with a round trip above the time that an
-// answer has at first.
+// The round trip takes longer than the initial timeout of a request.
 func TestSection9_AStateComesOverASlowNetwork(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	r.delay = 3 * answerTicks

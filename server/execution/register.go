@@ -13,25 +13,25 @@ import (
 // The register holds what version 1 of the rules remembers about administrators: their proposals, the
 // record of those that took effect, the client ids that each has used, and who manages which name.
 //
-// It is stored in the client table, as the only result of an entry of its own. Checkpoints, saves,
-// state transfers and backups therefore carry it like any other result, and the programs of earlier
-// releases can still verify a backup that contains it.
+// It is stored in the client table, as the only result of a dedicated entry. Checkpoints, saves, state transfers and
+// backups therefore carry it like any other result, and earlier releases can still verify a backup that contains it.
 
-// registerID is the name of that entry. It is not valid UTF-8, so no client can use it or ask for its
-// result. It belongs to the name admin, whose entries are never evicted.
+// registerID is the client id of the register's entry. It is not valid UTF-8, so no client can use it or ask for its
+// result. It belongs to the name "admin", whose entries are never evicted.
 const registerID = request.AdminClient + "/\xff"
 
+// register is the decoded form of the register.
 type register struct {
-	serial    uint64            // serial is that of the last proposal.
-	proposals []*proposal       // proposals holds those that have not taken effect, oldest first.
-	record    []*proposal       // record holds those that have, in the order in which they did.
-	usedIDs   map[string]int    // usedIDs counts the client ids below each request.AdminID, while ids are separate.
-	managers  map[string]string // managers maps a name to the holder of the right admin who granted it.
+	serial    uint64            // the serial number of the most recent proposal
+	proposals []*proposal       // the proposals that have not taken effect, oldest first
+	record    []*proposal       // the proposals that have taken effect, in the order in which they did
+	usedIDs   map[string]int    // the number of client ids under each request.AdminID, while quotas are separate
+	managers  map[string]string // for each managed name, the holder of the admin right who granted it
 
-	changed bool // changed reports whether the client table has an older version.
+	changed bool // whether the copy in the client table is out of date
 }
 
-// A proposal is a request.Proposal with the values that follow from it.
+// A proposal is a request.Proposal together with its id and its decoded operation.
 type proposal struct {
 	request.Proposal
 	id request.ProposalID
@@ -40,7 +40,7 @@ type proposal struct {
 
 func newProposal(p request.Proposal) *proposal {
 	op, err := request.ParseConfigOp(p.Op)
-	if err != nil { // It was checked with its batch, or certified with a state.
+	if err != nil { // It was validated with its batch, or certified as part of a state.
 		panic(fmt.Sprintf("execution: proposal %d: %v (a bug: please report it)", p.Serial, err))
 	}
 	return &proposal{p, p.ID(), op}
@@ -94,8 +94,8 @@ func loadRegister(c *client) register {
 	return r
 }
 
-// saveRegister puts the register into the client table if batch n has changed it. Each version gets the
-// next number and closes the one before, because a state transfer assumes that results never change.
+// saveRegister writes the register to the client table if batch n has changed it. Each version is stored under the
+// next request number and closes the previous one, because state transfer assumes that results never change.
 func (t *clientTable) saveRegister(n uint64) {
 	r := &t.grants.register
 	if !r.changed {
@@ -110,8 +110,8 @@ func (t *clientTable) saveRegister(n uint64) {
 	c.bytes += len(value)
 }
 
-// hasRegister reports whether the client table has room for the register. It can only lack that while
-// admin_quorum is 1, if the administrators have used up their client ids. Nothing is recorded then.
+// hasRegister reports whether the client table has room for the register. It lacks room only if admin_quorum is 1 and
+// the administrators have used up their client ids. In that case, proposals take effect without being recorded.
 func (t *clientTable) hasRegister(r request.AdminRules) bool {
 	return r.Separate() || t.byName[registerID] != nil || t.grants.ids[request.AdminClient] < AdminIDs
 }

@@ -19,7 +19,7 @@ func TestRecentKeepsTheNewerOfTwoResultsUnderOneNumber(t *testing.T) {
 func TestRecentAnswersForOneExecutionOnly(t *testing.T) {
 	r := resultCache{limit: resultOverhead + 10, results: map[resultKey]*recentResult{}}
 	r.add("a", 1, 7, 10, []byte("small"))
-	r.add("a", 1, 7, 20, []byte("larger than all the room")) // not kept; the older one is another result
+	r.add("a", 1, 7, 20, []byte("larger than all the room")) // This is too large to cache, and must not be confused with the older result.
 	for _, c := range []struct {
 		client             string
 		number, session, n uint64

@@ -8,42 +8,43 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Before a transfer fetches a state, it asks all sources for the one of the newest
-// certificate. Under load that may be gone everywhere by then; each source answers with the
-// state that it offers, and keeps that. If f+1 offer the same state, a correct replica had
-// it, so it needs no certificate (docs/protocol.md section 9).
+// Before a transfer fetches anything, it asks all sources for the state of the newest certificate. Under load, that
+// state may already be gone everywhere. Each source then answers with the state that it offers instead, and retains
+// it. If f+1 sources offer the same state, at least one correct replica has reached it, so it needs no certificate
+// (docs/protocol.md section 9).
 
-// search looks for a state that sources have.
+// search tracks the search for a state that the sources can supply.
 type search struct {
-	cert    *message.Certificate // the newest one known; see mayExceed
-	since   uint64               // tick at which the search began
-	roundAt uint64               // tick of the last round of queries, plus one; 0: none
-	rounds  uint                 // so far
+	cert    *message.Certificate // the newest known certificate; see also mayExceed
+	since   uint64               // the tick at which the search began
+	roundAt uint64               // the tick of the last round of queries, plus one; 0 before the first
+	rounds  uint                 // the number of rounds so far
 }
 
-// offer is the state that a source has.
+// offer describes the state that a source offers.
 type offer struct {
-	state       *message.State // nil: not known yet
-	certified   bool           // by a certificate
-	differences bool           // see message.Manifest
-	askedAt     uint64         // tick of a query without an answer, plus one; 0: none
-	retries     uint           // queries that were not answered in time
+	state       *message.State // nil if the source has not answered yet
+	certified   bool           // whether a certificate proves the state
+	differences bool           // whether the source can send differences; see message.Manifest
+	askedAt     uint64         // the tick of the unanswered query, plus one; 0 if there is none
+	retries     uint           // the number of queries that have timed out
 }
 
 const (
-	// roundTicks is the time from the first round of queries to the second, if the
-	// answers do not agree. It doubles with each round, up to maxRoundDoublings times.
+	// roundTicks is the basic interval between rounds of queries while the answers disagree. The interval doubles with
+	// each round, up to maxRoundDoublings times.
 	roundTicks        = 10
 	maxRoundDoublings = 3
-	// preferSharedTicks is how long a transfer waits for a state that f+1 sources have,
-	// before it takes a certified one that fewer have.
+	// preferSharedTicks is how long a transfer waits for a state that f+1 sources have, before it settles for a
+	// certified state that fewer have.
 	preferSharedTicks = 200
 )
 
 // has reports whether the source has the state.
 func (o *offer) has(s *message.State) bool { return s != nil && o.state != nil && *o.state == *s }
 
-// askForOffers asks the sources that are not known to have the state, or all if none is chosen.
+// askForOffers queries the sources that are not known to have the chosen state, or all sources if no state has been
+// chosen yet.
 func (t *transfer) askForOffers(post Post) {
 	q := &message.FetchManifest{N: t.cert.N(), Digest: t.cert.Votes[0].Digest}
 	wait := uint64(roundTicks) << min(t.rounds, maxRoundDoublings)
@@ -71,7 +72,7 @@ func (t *transfer) askForOffers(post Post) {
 	}
 }
 
-// onManifest takes the state that a source offers.
+// onManifest handles a source's offer.
 func (t *transfer) onManifest(from int, m *message.Manifest) {
 	s, src := &m.State, &t.sources[from]
 	if src.askedAt != 0 {
@@ -88,15 +89,16 @@ func (t *transfer) onManifest(from int, m *message.Manifest) {
 	}
 	withdrawn := src.has(t.state)
 	src.state, src.certified, src.differences = s, certified, m.Differences
-	if withdrawn { // else a faulty source could turn the others from one state to the next for ever
+	if withdrawn { // Ban the source, or a faulty one could keep switching the transfer between states for ever.
 		src.banned = true
 		t.reassign(from)
 	}
 	t.chooseState()
 }
 
-// chooseState starts to fetch the newest state that f+1 sources share. After a while it takes a
-// certified one that fewer have, or a shared one above the certificate; it leaves that for a shared one, but never a shared one for another.
+// chooseState starts fetching the newest state that f+1 sources share. After preferSharedTicks, it also accepts a
+// certified state that fewer sources have, or a shared state that is newer than the certificate. It abandons an
+// unshared state in favour of a shared one, but never abandons a shared state for another.
 func (t *transfer) chooseState() {
 	if t.state != nil && t.shared {
 		return
@@ -130,9 +132,9 @@ func (t *transfer) chooseState() {
 
 // canContinueFrom reports whether this replica could execute the batches that follow a state.
 //
-// A replica without a state may have a newer configuration file than the one that the cluster began
-// with, and the states from before the first change do not carry their settings. So unless a state
-// was made under this very file, it must not be older than the epoch that the certificate leads to.
+// A replica that has no state may have a newer configuration file than the one that the cluster began with, and
+// states from before the first change do not carry their settings. So unless a state was produced under this very
+// file, it must not be older than the epoch that the certificate leads to.
 func (t *transfer) canContinueFrom(s *message.State) bool {
 	e, v := t.e, &t.cert.Votes[0]
 	switch {
@@ -145,9 +147,9 @@ func (t *transfer) canContinueFrom(s *message.State) bool {
 	}
 }
 
-// mayExceed reports whether a state above the certificate will do. At the end of an epoch, replicas of earlier
-// releases save their state before they vote for it. If all restart then, nobody has the certified state any more,
-// and the votes for the later one may need this replica's.
+// mayExceed reports whether a state that is newer than the certificate is acceptable. At the end of an epoch,
+// replicas of earlier releases save their state before they vote for it. If they all restart at that point, none of
+// them has the certified state any more, and certifying the later state may require this replica's vote.
 func (t *transfer) mayExceed(s *message.State) bool {
 	return t.e.saver != nil && t.e.tick-t.since >= preferSharedTicks &&
 		s.Epoch == t.cert.Votes[0].Epoch && s.N <= t.cert.N()+t.e.cfg.Window
@@ -162,9 +164,9 @@ func (t *transfer) countSources(state *message.State) (count int) {
 	return count
 }
 
-// members returns how many replicas vote.
+// members returns the number of voting replicas.
 func (t *transfer) members() int {
-	n := 1 // a learner does not, but then one more has to agree at most
+	n := 1 // Count this replica. If it is only a learner, at worst one more source has to agree.
 	for i := range t.sources {
 		if !t.sources[i].absent {
 			n++
@@ -173,8 +175,8 @@ func (t *transfer) members() int {
 	return n
 }
 
-// abandonState ends the fetch of a state that no source serves any more, and looks for
-// another one. The staged state stays.
+// abandonState gives up on a state that no source serves any more, and starts a new search. The staged pieces are
+// kept.
 func (t *transfer) abandonState() {
 	t.download = download{}
 	t.search = search{cert: t.cert, since: t.e.tick}
@@ -184,9 +186,10 @@ func (t *transfer) abandonState() {
 	}
 }
 
-// retrySources lets banned and late sources be asked again, from time to time, while no state is
-// found. All at once, or one that never answers would keep out another that has the state by now.
-// Banned ones too: a correct replica has the state, so the fault may have been the network's.
+// retrySources recovers a transfer that has run out of usable sources. While no state is chosen, it periodically
+// gives the banned and late sources another chance. It readmits them all at once, because otherwise a source that
+// never answers could keep out another that now has the state. Banned sources are included because some correct
+// replica has the state, so the fault may have been the network's.
 func (t *transfer) retrySources() {
 	stuck := t.state != nil && len(t.fetches) == 0
 	for i := range t.sources {
@@ -196,13 +199,13 @@ func (t *transfer) retrySources() {
 		t.abandonState()
 	}
 	if t.state != nil && len(t.fetches) == 0 && t.needsLeafSource() && !t.usable(t.leafSource) {
-		t.restart() // as when it is no member any more
+		t.restart() // This happens, for example, when the source of the leaves is no longer a member.
 	}
 	if t.state != nil || t.e.tick < t.retryAt {
 		return
 	}
 	if slices.ContainsFunc(t.sources, func(s source) bool { return s.late >= maxLate }) {
-		t.doublings = min(t.doublings+1, maxDoublings) // the network may be as slow as that
+		t.doublings = min(t.doublings+1, maxDoublings) // The network may really be this slow.
 	}
 	t.retryAt = t.e.tick + answerTicks
 	for i := range t.sources {

@@ -10,9 +10,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// busy lets the first three engines of a ring go on under load: in each tick so many
-// batches, each with a checkpoint, and the last one knows the newest certificate. Some
-// are a batch or two late.
+// busy keeps the first three engines of a ring under load. On each tick they execute the given number of batches,
+// each with a checkpoint, although some engines lag by a batch or two. The last engine is given the newest
+// certificate.
 func busy(r *ring, batches int) {
 	next := [3]int{21, 21, 21}
 	r.meanwhile = func(tick uint64) {
@@ -31,9 +31,8 @@ func busy(r *ring, batches int) {
 	}
 }
 
-// TestSection9_ACheckpointNeedNotLiveUntilItIsAskedFor: under load that of the newest
-// certificate is gone at all sources before a query arrives. One transfer does all
-// the same.
+// Under load, the checkpoint of the newest certificate is gone from all sources before a query for it arrives. A
+// single transfer must still be enough.
 func TestSection9_ACheckpointNeedNotLiveUntilItIsAskedFor(t *testing.T) {
 	for _, delay := range []uint64{1, 5, 20} {
 		t.Run(fmt.Sprint(delay, " ticks"), func(t *testing.T) {
@@ -62,8 +61,7 @@ func TestSection9_ACheckpointNeedNotLiveUntilItIsAskedFor(t *testing.T) {
 	}
 }
 
-// TestSection9_NobodyTurnsATransferFromOneStateToTheNext: two correct sources keep
-// different states, and a faulty replica says that it has the one, then the other.
+// Two correct sources retain different states, and a faulty replica claims to have first one and then the other.
 func TestSection9_NobodyTurnsATransferFromOneStateToTheNext(t *testing.T) {
 	r := newRing(t, 20, 0, puts)
 	states := []message.State{*r.engines[0].CheckpointState(20)}
@@ -75,7 +73,7 @@ func TestSection9_NobodyTurnsATransferFromOneStateToTheNext(t *testing.T) {
 	}
 	states = append(states, *r.engines[0].CheckpointState(40))
 	cert := r.certificate(40)
-	for _, i := range []int{0, 1} { // 0 has the state at 20 only, 1 that at 40 only
+	for _, i := range []int{0, 1} { // Engine 0 keeps only the state at 20, and engine 1 only the state at 40.
 		e := r.engines[i]
 		e.checkpoints = e.checkpoints[i : i+1]
 	}
@@ -98,7 +96,7 @@ func TestSection9_NobodyTurnsATransferFromOneStateToTheNext(t *testing.T) {
 	}
 }
 
-// TestSection9_OneSourceDoesForACertifiedState: the others may have lost theirs.
+// One source is enough for a certified state, because the others may have lost theirs.
 func TestSection9_OneSourceDoesForACertifiedState(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	r.lie = silent(0, 2)
@@ -110,7 +108,7 @@ func TestSection9_OneSourceDoesForACertifiedState(t *testing.T) {
 	r.same(21, puts)
 }
 
-// TestSection9_FLiarsNameNoState: what no certificate proves needs f+1 sources.
+// A state that no certificate proves must be offered by f+1 sources.
 func TestSection9_FLiarsNameNoState(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	e := r.engines[3]
@@ -129,8 +127,8 @@ func TestSection9_FLiarsNameNoState(t *testing.T) {
 	}
 }
 
-// TestSection6_5_NobodyKeepsACheckpointForEver: a peer that asks for one without end has
-// it for some time from when it is old, and takes nothing of the time of others.
+// A peer that keeps asking for a checkpoint retains it only for a limited time after it is superseded, and does not
+// shorten the time available to other peers.
 func TestSection6_5_NobodyKeepsACheckpointForEver(t *testing.T) {
 	e := newRing(t, 20, 0, puts).engines[0]
 	nobody := func(message.ReplicaID, message.Message) {}
@@ -144,7 +142,7 @@ func TestSection6_5_NobodyKeepsACheckpointForEver(t *testing.T) {
 			e.Tick(tick, nobody)
 		}
 	}
-	wait(1, 2*maxLeaseTicks) // nothing is newer
+	wait(1, 2*maxLeaseTicks) // The limit does not apply while there is no newer checkpoint.
 	for n := 21; n <= 80; n++ {
 		x := ringExec(n, n%20 == 0)
 		x.Stable = uint64(n-1) / 20 * 20
@@ -161,7 +159,7 @@ func TestSection6_5_NobodyKeepsACheckpointForEver(t *testing.T) {
 	}
 }
 
-// TestSection9_TheSourceOfTheDigestsMayLeaveTheCluster: it is not asked any more, so it never counts as late.
+// A source that has left the cluster is no longer asked, so it never times out. The transfer must move on regardless.
 func TestSection9_TheSourceOfTheDigestsMayLeaveTheCluster(t *testing.T) {
 	r := newRing(t, 8, 0, puts)
 	e, members := r.engines[3], []int{0, 1, 2, 3}
@@ -178,7 +176,8 @@ func TestSection9_TheSourceOfTheDigestsMayLeaveTheCluster(t *testing.T) {
 	}
 }
 
-// TestSection9_FalseDigestsOfClientsAreFoundLast, when no digest is missing any more. The state is not complete then.
+// False digests of clients are detected only after all digests have arrived. The state must not count as complete at
+// that point.
 func TestSection9_FalseDigestsOfClientsAreFoundLast(t *testing.T) {
 	r, lied := newRing(t, 8, 0, puts), false
 	r.lie = func(_ int, m message.Message) message.Message {

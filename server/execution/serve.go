@@ -9,35 +9,35 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A lagging replica fetches a state that the others certified (docs/protocol.md section 9).
-// This file has the side that serves it; transfer.go fetches.
+// A lagging replica fetches a state that the others have certified (docs/protocol.md section 9). This file implements
+// the serving side; transfer.go implements the fetching side.
 
 const (
-	// fragment is the largest part of a piece in one message.
+	// fragment is the maximum number of bytes of a piece that one message carries.
 	fragment = message.MaxFragment
-	// answerBytes bounds the pieces in answer to one request. The peer asks again for the
-	// rest, so that no request is amplified by more.
+	// answerBytes limits the bytes of pieces sent in answer to one request, which bounds how much a request is
+	// amplified. The peer asks again for the rest.
 	answerBytes = 1 << 20
-	// pieceOverhead is what a piece counts beside its bytes.
+	// pieceOverhead is charged against answerBytes for each message, in addition to its data.
 	pieceOverhead = 64
-	// clientChunk is how many clients' leaves answer for one index.
+	// clientChunk is the number of client leaves that are sent for one requested index.
 	clientChunk = 4096
 
-	// leaseTicks is how long an old checkpoint stays after the last request for it.
-	// maxLeaseTicks bounds that from when a newer one is stable, or a peer that asks for
-	// ever would keep it for ever. A tick is 10 ms.
+	// leaseTicks is how long an old checkpoint is retained after the last request for it. maxLeaseTicks limits how long
+	// it is retained once a newer one is stable, because a peer could otherwise keep it for ever by asking for it again
+	// and again. A tick is 10 ms.
 	leaseTicks    = 1000
 	maxLeaseTicks = 60_000
 
-	// offerUS is how long, by agreed time, an offer is at least the same while peers look
-	// for states: longer than replicas are apart in execution.
+	// offerUS is how long, in microseconds of agreed time, a replica keeps offering the same checkpoint to peers that
+	// are searching for a state. It is longer than the usual lag in execution between replicas.
 	offerUS = 500_000
 )
 
 // Post sends a message to a replica.
 type Post func(to message.ReplicaID, m message.Message)
 
-// Serve answers a peer that fetches state.
+// Serve answers a request from a peer that is fetching a state.
 func (e *Engine) Serve(from message.ReplicaID, m message.Message, post Post) {
 	switch m := m.(type) {
 	case *message.FetchManifest:
@@ -53,10 +53,11 @@ func (e *Engine) Serve(from message.ReplicaID, m message.Message, post Post) {
 	}
 }
 
-// serveManifest sends the state of the checkpoint at n, or an offer if that is gone. A checkpoint
-// may live for some milliseconds only, and then each replica would offer another one. So it is the
-// newest stable one that is the first of its half second: that follows from agreed time, and so
-// all replicas offer the same.
+// serveManifest sends the manifest of the checkpoint at n, or offers another checkpoint if that one is gone.
+//
+// Under load, a checkpoint may live for only a few milliseconds, so if each replica offered its latest, they would
+// all offer different ones. The offer is therefore the newest stable checkpoint that was the first in its period of
+// offerUS. That depends only on agreed time, so all replicas offer the same one.
 func (e *Engine) serveManifest(from message.ReplicaID, n uint64, post Post) {
 	e.searchedAt = e.tick + 1
 	c := cmp.Or(e.checkpointAt(n), e.offer)
@@ -69,7 +70,7 @@ func (e *Engine) serveManifest(from message.ReplicaID, n uint64, post Post) {
 	}
 }
 
-// checkpointAt returns the checkpoint at n if it is kept, or nil.
+// checkpointAt returns the checkpoint at n, or nil if it is not retained.
 func (e *Engine) checkpointAt(n uint64) *checkpoint {
 	for _, list := range [][]*checkpoint{e.checkpoints, e.leased} {
 		for _, c := range list {
@@ -81,14 +82,14 @@ func (e *Engine) checkpointAt(n uint64) *checkpoint {
 	return nil
 }
 
-// lease is the last request of a peer.
+// lease records a peer's most recent request.
 type lease struct {
-	n    uint64 // checkpoint
-	tick uint64
+	n    uint64 // the checkpoint that it asked for
+	tick uint64 // when it asked
 }
 
-// leaseCheckpoint returns the checkpoint at n, and keeps it for a while. If it is gone, the
-// peer is told which one there is.
+// leaseCheckpoint returns the checkpoint at n, and retains it for a while. If the checkpoint is gone, it offers the
+// peer another one and returns nil.
 func (e *Engine) leaseCheckpoint(from message.ReplicaID, n uint64, post Post) *checkpoint {
 	c := e.checkpointAt(n)
 	if c == nil {
@@ -106,8 +107,8 @@ func (e *Engine) renewLease(from message.ReplicaID, c *checkpoint) {
 	e.leases[from] = lease{c.state.N, e.tick}
 }
 
-// isLeased reports whether a peer fetches a checkpoint that is older than the stable one, or may
-// begin to. Offers are kept only while peers search: each may cost a copy of the state.
+// isLeased reports whether a peer is fetching, or may be about to fetch, a checkpoint that is older than the stable
+// one. The offer is retained only while peers are searching, because it may cost a full copy of the state.
 func (e *Engine) isLeased(c *checkpoint) bool {
 	if c == e.offer && e.searchedAt != 0 && e.tick-(e.searchedAt-1) < leaseTicks {
 		return true
@@ -117,7 +118,7 @@ func (e *Engine) isLeased(c *checkpoint) bool {
 	})
 }
 
-// expireLeases releases the old checkpoints that no peer fetches any more.
+// expireLeases releases the old checkpoints that no peer is fetching any more.
 func (e *Engine) expireLeases() {
 	e.leased = slices.DeleteFunc(e.leased, func(c *checkpoint) bool {
 		if e.isLeased(c) {
@@ -131,7 +132,7 @@ func (e *Engine) expireLeases() {
 	})
 }
 
-// serveNodes sends digests: of the children of inner nodes, or of a chunk of clients.
+// serveNodes sends the digests of the children of the requested inner nodes, or the leaves of a chunk of clients.
 func (e *Engine) serveNodes(from message.ReplicaID, c *checkpoint, m *message.FetchNodes, post Post) {
 	out := &message.Nodes{N: m.N, Component: m.Component, Level: m.Level, First: m.Indexes[0]}
 	switch m.Component {
@@ -155,8 +156,8 @@ func (e *Engine) serveNodes(from message.ReplicaID, c *checkpoint, m *message.Fe
 	post(from, out)
 }
 
-// appendChildren appends the digests below a node of the application's tree. It returns nil if there
-// is no such node.
+// appendChildren appends the digests of the children of a node in the application's tree. It returns nil if there is
+// no such node.
 func (e *Engine) appendChildren(list []crypto.Digest, c *checkpoint, level uint32, i int) []crypto.Digest {
 	first := i * merkle.Fanout
 	switch {
@@ -174,8 +175,8 @@ func (e *Engine) appendChildren(list []crypto.Digest, c *checkpoint, level uint3
 	return append(list, c.nodes[first:first+merkle.Fanout]...)
 }
 
-// servePieces sends pieces in fragments, up to the bytes of one answer. Where the peer has a part of
-// one, it sends the difference.
+// servePieces sends the requested pieces in fragments, until it has sent answerBytes. If the peer already has part of
+// a piece, it sends only the difference.
 func (e *Engine) servePieces(from message.ReplicaID, c *checkpoint, m *message.FetchPieces, post Post) {
 	sent, offset, prints := 0, m.Offset, m.Prints
 	for _, i := range m.Indexes {
@@ -206,14 +207,14 @@ func (e *Engine) servePieces(from message.ReplicaID, c *checkpoint, m *message.F
 	}
 }
 
-// cachedPiece is the last piece that took more than one answer: the peer asks for the next
-// part at once, and to make a part costs as much as to make the whole.
+// cachedPiece holds the last piece that was too large for one answer. The peer will ask for the next part straight
+// away, and building a part costs as much as building the whole piece.
 type cachedPiece struct {
-	n         uint64 // checkpoint
+	n         uint64 // the checkpoint that the piece belongs to
 	component message.Component
 	index     uint32
 	data      []byte
-	tick      uint64 // of the last request
+	tick      uint64 // the tick of the last request for it
 }
 
 // piece returns a piece of a checkpoint, or nil if there is none with this index.

@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestACheckpointThatIsBeingFetchedCostsACopyOfTheState, however long it takes, and
-// however often the state changes meanwhile.
+// A checkpoint that is being fetched costs at most one copy of the state, however long the transfer takes and however
+// often the state changes in the meantime.
 func TestACheckpointThatIsBeingFetchedCostsACopyOfTheState(t *testing.T) {
 	r := newRing(t, 20, 0, puts)
 	e := r.engines[0]
@@ -40,8 +40,7 @@ func TestACheckpointThatIsBeingFetchedCostsACopyOfTheState(t *testing.T) {
 	}
 }
 
-// TestSection6_5_EachPeerKeepsTheCheckpointThatItFetches: one at a time, and not
-// that of another one.
+// Each peer retains one checkpoint at a time, and does not affect the one that another peer is fetching.
 func TestSection6_5_EachPeerKeepsTheCheckpointThatItFetches(t *testing.T) {
 	r := newRing(t, 20, 0, puts)
 	e := r.engines[0]
@@ -77,8 +76,7 @@ func TestSection6_5_EachPeerKeepsTheCheckpointThatItFetches(t *testing.T) {
 	want("nobody fetches any more")
 }
 
-// TestSection9_DigestsAreMadeOncePerCheckpoint: who asks for them again and again
-// does not keep batches waiting.
+// A peer that asks for the digests again and again must not delay the execution of batches.
 func TestSection9_DigestsAreMadeOncePerCheckpoint(t *testing.T) {
 	e := newRing(t, 20, 0, puts).engines[0]
 	q := &message.FetchNodes{N: 20, Component: message.Application}
@@ -91,7 +89,7 @@ func TestSection9_DigestsAreMadeOncePerCheckpoint(t *testing.T) {
 	}
 	ask()
 	first = last
-	if allocs := testing.AllocsPerRun(5, ask); allocs > 20 { // reading a bucket costs one
+	if allocs := testing.AllocsPerRun(5, ask); allocs > 20 { // Reading a bucket would cost one allocation.
 		t.Errorf("%v allocations", allocs)
 	}
 	if !slices.Equal(first.Digests, last.Digests) {

@@ -9,101 +9,112 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// transfer fetches the state of other replicas, piece by piece, and verifies each piece
-// before it keeps it. A certificate proves the state's digest, or f+1 sources do that have
-// the same state (search.go); its roots prove the leaves, and a leaf proves its piece. What
-// this replica's own state has already is not fetched. A source that sends something wrong
-// is banned, and one that is often late is left out for a while.
+// transfer fetches a state from other replicas, called sources. It fetches piece by piece, and verifies each piece
+// before keeping it.
+//
+// The state's digest is proved by a certificate, or by f+1 sources that have the same state (see search.go). The
+// state's roots then prove the leaves, and each leaf proves its piece. Anything that this replica's own state already
+// contains is not fetched. A source that sends wrong data is banned, and one that is repeatedly late is skipped for a
+// while.
 type transfer struct {
 	e *Engine
 	search
 
-	sources    []source // by replica
-	lastSource int      // the one that was asked last
-	leafSource int      // the one that all digests come from
-	retryAt    uint64   // tick from which banned and late sources are asked again
-	doublings  uint     // of answerTicks, as the network may be slow
+	sources    []source // indexed by replica
+	lastSource int      // the source that nextUsable considered last
+	leafSource int      // the source that supplies all digests, and the clients
+	retryAt    uint64   // the tick at which banned and late sources get another chance
+	doublings  uint     // how many times the timeout has been doubled, in case the network is slow
 
-	began    uint64 // tick
-	received uint64 // bytes
+	began    uint64 // the tick at which the transfer began
+	received uint64 // the number of bytes received
 	pace     pace
-	own      *checkpoint // this replica's state as it was when the transfer began; nil: not yet
-	lastN    uint64      // at the last call of digestOwn
-	busy     int         // such calls after new batches
+	own      *checkpoint // this replica's state when the transfer began, or nil until digestOwn has set it
+	lastN    uint64      // the engine's lastN at the last call to digestOwn
+	busy     int         // the number of calls to digestOwn that have seen new batches
 	scratch  merkle.Bucket
 	download
 	staged *staged
 }
 
-// download is the state that is being fetched.
+// download tracks the fetching of one particular state.
 type download struct {
-	state  *message.State // nil: none is found yet
-	shared bool           // f+1 sources have it
+	state  *message.State // nil if no state has been chosen yet
+	shared bool           // whether f+1 sources have the state
 
-	todo    []want // to ask for, last first
-	waiting map[want]*fetch
-	fetches []*fetch
-	partial map[want]part
-	whole   map[want]bool // without a difference: it did not fit
+	todo    []want          // a stack of the wants that have yet to be requested
+	waiting map[want]*fetch // the request in flight for each want
+	fetches []*fetch        // the requests in flight, oldest first
+	partial map[want]part   // the pieces that have arrived only in part
+	whole   map[want]bool   // the wants to fetch whole, because their difference failed verification
 
 	treeDigests
 	frontier crypto.Frontier
 	epochs   epochs
-	pieces   int // that differ; 0: not known yet
+	pieces   int // the number of pieces that differ from the local state, or 0 if not yet known
 }
 
-// source is a replica that may be asked.
+// source holds what a transfer knows about one replica.
 type source struct {
-	absent  bool // it is this replica, or no member that votes
-	banned  bool // it sent something wrong, or withdrew its offer
-	late    int  // answers in a row that were late
-	lateAt  uint64
-	delay   uint64 // ticks that it has been seen to need for an answer; see patience
-	excused uint64 // lateAt when one of its answers last came after all
-	fetches int    // in flight
-	bytes   int    // of its incomplete pieces
-	misfits int    // weighted: see misfit
+	absent  bool   // whether it is this replica, or is not a voting member
+	banned  bool   // whether it has sent wrong data or withdrawn its offer
+	late    int    // the number of consecutive timeouts
+	lateAt  uint64 // the tick of the last timeout
+	delay   uint64 // how many ticks it has been seen to take to answer; see patience
+	excused uint64 // the value of lateAt when an answer last arrived after its timeout
+	fetches int    // the number of requests to it that are in flight
+	bytes   int    // the total size of its incomplete pieces
+	misfits int    // a weighted count of its differences that failed verification; see misfit
 	offer
 }
 
-// want is one thing to fetch.
+// want identifies one item to fetch: a piece, or the digests of a node's children.
 type want struct {
 	component message.Component
-	level     uint32 // of the nodes whose children's digests it is; 0: a piece
+	level     uint32 // the level of the node, or 0 for a piece
 	index     uint32
 }
 
 // fetch is a request in flight.
 type fetch struct {
 	to          int
-	at          uint64 // tick at which it was sent, or at which its source was last busy with an earlier one
-	wants       []want // in the order of the request
-	left        int    // of them
-	bytes       int    // received
-	differences bool   // are welcome
+	at          uint64 // the tick at which it was sent, or at which the source last answered an earlier request
+	wants       []want // in the order in which they were requested
+	left        int    // the number of wants still outstanding
+	bytes       int    // the number of bytes received
+	differences bool   // whether the source may answer with differences
 }
 
-// part is the beginning of a piece, all of it from one source.
+// part is the beginning of a piece. All of it comes from one source.
 type part struct {
 	from int
 	data []byte
 }
 
 const (
-	maxFetches       = 8                           // in flight
-	fetchesPerSource = 4                           // in flight
-	wholeClients     = 16                          // that are asked for at once; each may be 100 KiB
-	answerTicks      = 100                         // that an answer may take at first, beside the time for its bytes
-	maxDoublings     = 6                           // of answerTicks: over a minute
-	maxLate          = 3                           // late answers in a row, then a source is left out
-	maxPiece         = merkle.MaxBucket            // bytes; a client has less
-	maxParts         = fetchesPerSource * maxPiece // bytes of a source's incomplete pieces: an answer has at most one
-	maxSourceErrors  = 64                          // that SourceErrors did not return yet
+	// maxFetches is the maximum number of requests in flight.
+	maxFetches = 8
+	// fetchesPerSource is the maximum number of requests in flight to one source.
+	fetchesPerSource = 4
+	// wholeClients is the maximum number of whole clients in one request. Each may take 100 KiB.
+	wholeClients = 16
+	// answerTicks is the initial timeout of a request, not counting the time allowed for the answer's bytes.
+	answerTicks = 100
+	// maxDoublings is how many times answerTicks may be doubled, which takes it to over a minute.
+	maxDoublings = 6
+	// maxLate is the number of consecutive timeouts after which a source is skipped.
+	maxLate = 3
+	// maxPiece is the maximum size of a piece, in bytes. A client's piece is always smaller.
+	maxPiece = merkle.MaxBucket
+	// maxParts limits the total size of a source's incomplete pieces. Each answer leaves at most one piece incomplete.
+	maxParts = fetchesPerSource * maxPiece
+	// maxSourceErrors is the maximum number of errors that are held for SourceErrors.
+	maxSourceErrors = 64
 )
 
-// Install begins to fetch the state that a certificate proves, or an older one that more
-// sources have, from the replicas that vote, which are given by rising index. If a transfer is in
-// progress, the certificate only tells it what there is by now.
+// Install starts fetching the state that certificate c proves, or an older one that more sources have. members lists
+// the voting replicas in ascending order. If a transfer is already in progress, Install only gives it the newer
+// certificate and members.
 func (e *Engine) Install(c *message.Certificate, members []int) {
 	if t := e.transfer; t != nil {
 		t.cert = c
@@ -121,7 +132,7 @@ func (e *Engine) Install(c *message.Certificate, members []int) {
 	e.transfer.setSources(members)
 }
 
-// setSources says whom to ask. The members may change while a state is fetched.
+// setSources sets the replicas to ask. The members may change during a transfer.
 func (t *transfer) setSources(members []int) {
 	n := max(members[len(members)-1], int(t.e.cfg.Self)) + 1
 	t.sources = append(t.sources, make([]source, max(n-len(t.sources), 0))...)
@@ -130,13 +141,13 @@ func (t *transfer) setSources(members []int) {
 	}
 }
 
-// SourceErrors returns what was wrong with the messages of sources since the last call.
+// SourceErrors returns the problems found in the sources' messages since the last call.
 func (e *Engine) SourceErrors() (errs []error) {
 	errs, e.sourceErrors = e.sourceErrors, nil
 	return errs
 }
 
-// Transferring returns the checkpoint whose state is being fetched, 0: none.
+// Transferring returns the sequence number of the checkpoint being fetched, or 0 if no transfer is in progress.
 func (e *Engine) Transferring() uint64 {
 	switch t := e.transfer; {
 	case t == nil:
@@ -148,7 +159,8 @@ func (e *Engine) Transferring() uint64 {
 	}
 }
 
-// Tick advances the time: late requests are repeated, and checkpoints that no peer fetches released.
+// Tick advances the engine's clock. It releases the checkpoints that no peer is fetching any more, and drives the
+// transfer in progress, which includes repeating requests that have timed out.
 func (e *Engine) Tick(tick uint64, post Post) {
 	e.tick = max(e.tick, tick)
 	e.expireLeases()
@@ -157,7 +169,7 @@ func (e *Engine) Tick(tick uint64, post Post) {
 	}
 	if t := e.transfer; t != nil {
 		if e.reached() >= t.cert.N() {
-			t.end() // the batches came first
+			t.end() // The replica has caught up by executing batches.
 			return
 		}
 		t.digestOwn()
@@ -170,7 +182,7 @@ func (e *Engine) Tick(tick uint64, post Post) {
 	}
 }
 
-// start starts to fetch a state. The staged one stays: most of it is usually the same.
+// start begins fetching state s. Pieces that are already staged are kept, because most are usually still valid.
 func (t *transfer) start(s *message.State, shared bool) {
 	for i := range t.sources {
 		t.sources[i].fetches, t.sources[i].bytes = 0, 0
@@ -193,7 +205,7 @@ func (t *transfer) start(s *message.State, shared bool) {
 	}
 }
 
-// restart starts again with another source of the same state, or else looks for another state.
+// restart starts over with another source of the same state. If there is none, it looks for another state.
 func (t *transfer) restart() {
 	t.start(t.state, t.shared)
 	if !t.usable(t.leafSource) {
@@ -207,8 +219,8 @@ func (t *transfer) usable(i int) bool {
 	return !s.banned && !s.absent && s.late < maxLate && s.fetches < fetchesPerSource && s.has(t.state)
 }
 
-// nextUsable returns the next usable source, round robin: one that sends differences, if that is
-// preferred and there is one.
+// nextUsable returns the next usable source in round-robin order. If differences is set, it prefers a source that
+// sends differences.
 func (t *transfer) nextUsable(differences bool) (source int, ok bool) {
 	for i := range 2 * len(t.sources) {
 		t.lastSource = (t.lastSource + 1) % len(t.sources)
@@ -222,8 +234,8 @@ func (t *transfer) nextUsable(differences bool) (source int, ok bool) {
 // pickSource returns a source for a want.
 func (t *transfer) pickSource(w want) (int, bool) {
 	if w.level != 0 || w.component == message.Clients {
-		// The tree over the clients has no fixed height, so that inner nodes pass for its leaves:
-		// if no piece fits them, their sender is to blame.
+		// The tree over the clients has no fixed height, so a faulty source could pass off inner nodes as leaves. Fetching
+		// the clients from the source of the leaves ensures that the right source is blamed if they do not match.
 		return t.leafSource, t.usable(t.leafSource)
 	}
 	if p, ok := t.partial[w]; ok && t.usable(p.from) {
@@ -243,7 +255,7 @@ func (t *transfer) sendFetches(post Post) {
 	}
 }
 
-// nextFetch makes a request: for as many wants of one kind, by rising index, as one may hold.
+// nextFetch builds a request for as many wants of the same kind as fit into it, in ascending order of index.
 func (t *transfer) nextFetch(to int) message.Message {
 	first := t.todo[len(t.todo)-1]
 	q := t.newQuery(first, to)
@@ -266,7 +278,7 @@ func (t *transfer) nextFetch(to int) message.Message {
 	return q.message(uint64(len(t.partial[first].data)))
 }
 
-// endFetch ends a request: its wants that are not complete are asked for again.
+// endFetch ends a request, and puts its incomplete wants back on the stack to be requested again.
 func (t *transfer) endFetch(f *fetch) {
 	t.sources[f.to].fetches--
 	if i := slices.Index(t.fetches, f); i >= 0 {
@@ -280,7 +292,7 @@ func (t *transfer) endFetch(f *fetch) {
 	}
 }
 
-// expireFetches ends the requests whose answers are late.
+// expireFetches ends the requests that have timed out.
 func (t *transfer) expireFetches() {
 	for i := 0; i < len(t.fetches); {
 		f := t.fetches[i]
@@ -300,7 +312,7 @@ func (t *transfer) expireFetches() {
 	}
 }
 
-// ban leaves out a source that sent something wrong, and asks others instead.
+// ban excludes a source that has sent wrong data, and reassigns its work.
 func (t *transfer) ban(source int, why error) {
 	t.sources[source].banned = true
 	if len(t.e.sourceErrors) == maxSourceErrors {
@@ -310,7 +322,7 @@ func (t *transfer) ban(source int, why error) {
 	t.reassign(source)
 }
 
-// reassign asks other sources for what one was asked for.
+// reassign ends all requests to a source, so that their wants are requested from others.
 func (t *transfer) reassign(from int) {
 	for _, f := range slices.Clone(t.fetches) {
 		if f.to == from {
@@ -322,7 +334,7 @@ func (t *transfer) reassign(from int) {
 	}
 }
 
-// needsLeafSource reports whether something is missing that only the source of the leaves gives.
+// needsLeafSource reports whether anything is missing that only leafSource may supply.
 func (t *transfer) needsLeafSource() bool {
 	return t.digestsLeft > 0 || slices.Contains(t.staged.clients, nil)
 }

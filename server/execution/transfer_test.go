@@ -13,24 +13,24 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// ring lets engines send each other messages, in order, in one goroutine.
+// ring is a test network that delivers messages between engines in order, on one goroutine.
 type ring struct {
 	t         *testing.T
 	engines   []*Engine
 	queue     []parcel
-	lie       func(from int, m message.Message) message.Message // nil: the truth; returning nil: loss
+	lie       func(from int, m message.Message) message.Message // if not nil, rewrites a message, or returns nil to drop it
 	done      *Installed
-	sent      map[string]int // messages by type
+	sent      map[string]int // the number of messages sent, by type
 	bytes     int
 	tick      uint64
-	delay     uint64            // ticks that a message takes
-	meanwhile func(tick uint64) // what the others do, or nil
+	delay     uint64            // the latency of a message, in ticks
+	meanwhile func(tick uint64) // if not nil, is called on each tick to let the sources make progress
 }
 
 type parcel struct {
 	from, to int
 	m        message.Message
-	at       uint64 // tick
+	at       uint64 // the tick at which it arrives
 }
 
 func (r *ring) post(from int) Post {
@@ -49,7 +49,7 @@ func (r *ring) post(from int) Post {
 	}
 }
 
-// run delivers until the state is installed, or so many ticks have passed.
+// run delivers messages until the state is installed or the given number of ticks has passed.
 func (r *ring) run(ticks int) { r.runFrom(0, ticks) }
 
 func (r *ring) runFrom(first uint64, ticks int) {
@@ -60,7 +60,7 @@ func (r *ring) runFrom(first uint64, ticks int) {
 		}
 		for _, e := range r.engines {
 			e.Tick(tick, r.post(int(e.cfg.Self)))
-			e.finishCheckpoint() // that of its own state, if it fetches one
+			e.finishCheckpoint() // A fetching engine needs the digest of its own state.
 		}
 		for len(r.queue) > 0 && r.queue[0].at <= tick && r.done == nil {
 			p := r.queue[0]
@@ -75,8 +75,8 @@ func (r *ring) runFrom(first uint64, ticks int) {
 	}
 }
 
-// newRing makes four engines, of which all but the last execute what fill
-// gives, up to a checkpoint at at, and then after more batches.
+// newRing creates four engines. All but the last execute the batches that fill returns: up to a checkpoint at batch
+// number at, and then the given number of further batches.
 func newRing(t *testing.T, at, more int, fill func(n int) *message.Batch) *ring {
 	r := &ring{t: t, sent: map[string]int{}}
 	for i := range 4 {
@@ -109,14 +109,14 @@ func (r *ring) certificate(n uint64) *message.Certificate {
 	return c
 }
 
-// replay executes at the last engine what the log has up to n.
+// replay makes the last engine execute the batches up to n.
 func (r *ring) replay(n int) {
 	for e := r.engines[3]; e.lastN < uint64(n); {
 		e.Execute(ringExec(int(e.lastN)+1, false))
 	}
 }
 
-// silent loses what these engines send.
+// silent returns a lie function that drops all messages from the given engines.
 func silent(engines ...int) func(from int, m message.Message) message.Message {
 	return func(from int, m message.Message) message.Message {
 		if slices.Contains(engines, from) {
@@ -126,7 +126,7 @@ func silent(engines ...int) func(from int, m message.Message) message.Message {
 	}
 }
 
-// same demands that the last engine continues exactly like the first.
+// same checks that the last engine continues exactly as the first does.
 func (r *ring) same(from int, fill func(n int) *message.Batch) {
 	r.t.Helper()
 	a, b := r.engines[0], r.engines[3]
@@ -144,7 +144,7 @@ func (r *ring) same(from int, fill func(n int) *message.Batch) {
 	if *x != *y {
 		r.t.Fatalf("after the transfer\n%+v\nwant\n%+v", *y, *x)
 	}
-	if got := snapshotRoot(b, y.N); got != y.AppRoot { // the digests of what was fetched are not made again
+	if got := snapshotRoot(b, y.N); got != y.AppRoot { // The engine does not rehash fetched buckets, so check them here.
 		r.t.Fatalf("the state hashes to %s, its root is %s", got, y.AppRoot)
 	}
 }
@@ -153,7 +153,7 @@ func (r *ring) same(from int, fill func(n int) *message.Batch) {
 // nothing modifies a batch.
 var putsMade = map[int]*message.Batch{}
 
-// puts fills many keys, some long values, several clients, and leaves gaps.
+// puts returns batch n of a workload with many keys, some long values, several clients, and gaps in their numbers.
 func puts(n int) *message.Batch {
 	if b := putsMade[n]; b != nil {
 		return b
@@ -213,9 +213,8 @@ func TestSection9_OneThatHasMuchOfTheStateFetchesTheRest(t *testing.T) {
 	}
 }
 
-// TestSection6_5_TheStableStateIsKeptHoweverFarOneGoesOn: a lagging one needs
-// the last stable state, and the others may have executed the whole window above
-// it without his vote. (Found by the simulator, seed 858.)
+// A lagging replica needs the last stable state, even though the others may have executed the whole window above it
+// without that replica's vote.
 func TestSection6_5_TheStableStateIsKeptHoweverFarOneGoesOn(t *testing.T) {
 	r := newRing(t, 20, 0, puts)
 	for n := 21; n <= 100; n++ {
@@ -238,7 +237,7 @@ func TestSection9_ACheckpointThatIsBeingFetchedIsKept(t *testing.T) {
 	slow := 0
 	r.lie = func(from int, m message.Message) message.Message {
 		if _, ok := m.(*message.FetchPieces); ok && slow < 3 {
-			slow++ // while the query travels, the others go on to the next checkpoints
+			slow++ // While the query is in transit, the others move on to later checkpoints.
 			for n := 20*slow + 1; n <= 20*slow+20; n++ {
 				b := puts(n)
 				for _, e := range r.engines[:3] {
@@ -267,7 +266,7 @@ func TestSection9_ACheckpointThatIsBeingFetchedIsKept(t *testing.T) {
 	}
 }
 
-// TestSection9_LiarsAreLeftOut: B31, one source of three lies.
+// One of the three sources lies (behaviour B31 in docs/simulator.md).
 func TestSection9_LiarsAreLeftOut(t *testing.T) {
 	lies := map[string]func(m message.Message) message.Message{
 		"another manifest": func(m message.Message) message.Message {
@@ -352,7 +351,7 @@ func TestSection9_LiarsAreLeftOut(t *testing.T) {
 		},
 	}
 	for name, lie := range lies {
-		// By default only replica 0 tells each lie: it is the source that is asked for the digests.
+		// By default only replica 0 tells each lie, because it is the source that is asked for the digests.
 		for faulty := range longtest.Pick(1, 3) {
 			t.Run(fmt.Sprint(name, " by ", faulty), func(t *testing.T) {
 				r := newRing(t, 20, 5, puts)
@@ -399,8 +398,8 @@ func TestSection9_ANewerTargetIsTakenWhenTheOldOneIsGone(t *testing.T) {
 	r.same(81, puts)
 }
 
-// TestSection9_AClientThatExecutesBetweenTwoTargetsIsInstalledAsTheSecondHasIt: the replica need not fetch
-// the client for the first target. Then it executes the client's last request itself, and takes a newer target.
+// The replica does not need to fetch the client for its first target. It then executes the client's last request
+// itself, and switches to a newer target.
 func TestSection9_AClientThatExecutesBetweenTwoTargetsIsInstalledAsTheSecondHasIt(t *testing.T) {
 	fill := func(n int) *message.Batch {
 		if n == 1 || n == 21 {
@@ -430,7 +429,7 @@ func TestSection9_AClientThatExecutesBetweenTwoTargetsIsInstalledAsTheSecondHasI
 	}
 	for _, source := range r.engines[:3] {
 		execute(source, 81)
-		source.Tick(10+leaseTicks+1, nil) // the first target is gone
+		source.Tick(10+leaseTicks+1, nil) // The first target is now gone.
 	}
 	r.lie = nil
 	e.Install(r.certificate(80), four)
@@ -441,8 +440,8 @@ func TestSection9_AClientThatExecutesBetweenTwoTargetsIsInstalledAsTheSecondHasI
 	r.same(81, fill)
 }
 
-// TestSection9_OneTransferDoes: whatever became stable meanwhile, the log brings the
-// rest, and the core asks again if it does not.
+// A single transfer is enough, even if newer checkpoints become stable in the meantime. The log supplies the
+// remaining batches, and if it cannot, the core asks for another transfer.
 func TestSection9_OneTransferDoes(t *testing.T) {
 	r := newRing(t, 20, 0, puts)
 	old := r.certificate(20)
