@@ -10,6 +10,9 @@ import (
 // scalarBits is the length of a scalar, plus one bit for the carry out of its last signed digit.
 const scalarBits = 253 + 1
 
+// maxRows is the number of rows in a table with the narrowest window.
+const maxRows = (scalarBits + keyWindow - 1) / keyWindow
+
 // A table holds the multiples of one point P that multiply it by any scalar without doublings. A scalar is
 // written in base 2^window with signed digits, and row i holds [d * 2^(window*i)]P for each positive digit d.
 type table struct {
@@ -97,7 +100,11 @@ func invertAll(all []field.Element) {
 func (t *table) addMultiple(p *point, s *edwards25519.Scalar) {
 	var bits [32 + 2]byte // The padding lets the last digit be read like the others.
 	copy(bits[:], s.Bytes())
-	base, carry := 1<<t.window, 0
+	// The table is rarely in the CPU's cache. Copying all terms first lets the loads overlap, whereas each
+	// addition would wait for its own.
+	var terms [maxRows]multiple
+	var negative [maxRows]bool
+	count, base, carry := 0, 1<<t.window, 0
 	for i, row := range t.rows {
 		at := i * t.window
 		digit := int(binary.LittleEndian.Uint16(bits[at/8:])>>(at%8))&(base-1) + carry
@@ -105,12 +112,13 @@ func (t *table) addMultiple(p *point, s *edwards25519.Scalar) {
 		if digit > base/2 {
 			digit, carry = digit-base, 1
 		}
-		switch {
-		case digit > 0:
-			p.add(&row[digit-1], false)
-		case digit < 0:
-			p.add(&row[-digit-1], true)
+		if digit != 0 {
+			terms[count], negative[count] = row[max(digit, -digit)-1], digit < 0
+			count++
 		}
+	}
+	for i := range count {
+		p.add(&terms[i], negative[i])
 	}
 }
 
