@@ -144,8 +144,8 @@ func announce(log *slog.Logger, cfg *config.Config) {
 			"their ports must not be reachable by strangers")
 	}
 	if cfg.Durability == config.Memory {
-		log.Warn("durability is memory: a replica that restarts has lost its promises and only follows; "+
-			"if more than f restart, the cluster stops, and if all do, everything is gone", "f", cfg.F())
+		log.Warn("durability is memory: a replica that restarts has lost its promises and must rejoin; "+
+			"if more than f restart at once, the cluster stops, and if all do, everything is gone", "f", cfg.F())
 	}
 }
 

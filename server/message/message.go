@@ -122,7 +122,10 @@ const (
 
 // String returns the name of the status as it appears in logs.
 func (s ReplicaStatus) String() string {
-	return [...]string{"unknown", "starting", "normal", "changing", "learner", "halted"}[min(int(s), 5)%6]
+	if s < Starting || s > Halted {
+		return "unknown"
+	}
+	return [...]string{"starting", "normal", "changing", "learner", "halted"}[s-Starting]
 }
 
 // StatusSpan is how many sequence numbers above LastCommitted a Status describes.

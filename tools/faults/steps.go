@@ -148,8 +148,11 @@ func damageLog(ctx context.Context, c *cluster, i int) error {
 // latest log segment.
 func middleOfLog(dir string) (name string, at int64, err error) {
 	all, err := filepath.Glob(filepath.Join(dir, "log", "*.log"))
-	if err != nil || len(all) == 0 {
-		return "", 0, fmt.Errorf("no log in %s: %w", dir, err)
+	if err != nil {
+		return "", 0, err
+	}
+	if len(all) == 0 {
+		return "", 0, fmt.Errorf("no log in %s", dir)
 	}
 	name = slices.Max(all)
 	b, err := os.ReadFile(name)
