@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// fullGroup is a frame with one full group of 64-byte operations.
+// fullGroup returns a message with one full group of 64-byte operations.
 func fullGroup() *SessionRequest {
 	g := Group{Handle: 3, Requests: make([]request.Request, request.MaxGroup)}
 	for i := range g.Requests {
@@ -20,7 +20,7 @@ func fullGroup() *SessionRequest {
 	return &SessionRequest{Groups: []Group{g}}
 }
 
-// fullBlock answers fullGroup with results of 8 bytes.
+// fullBlock returns the response to fullGroup, with 8-byte results.
 func fullBlock() *SessionResponse {
 	k := Block{Handle: 3, N: 1 << 20, View: 1, Results: make([]request.Result, request.MaxGroup)}
 	for i := range k.Results {
@@ -29,7 +29,7 @@ func fullBlock() *SessionResponse {
 	return &SessionResponse{Blocks: []Block{k}}
 }
 
-// perRequest reports a benchmark's time by request of a full group.
+// perRequest reports a benchmark's time per request of a full group.
 func perRequest(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/request.MaxGroup, "ns/request")
 }

@@ -43,7 +43,7 @@ func TestRawIsOneFreshSlice(t *testing.T) {
 		t.Fatal(err)
 	}
 	in.Free()
-	clear(received) // the pool's next user
+	clear(received) // Simulate the pool's next user overwriting the buffer.
 	if string(m.Data) != "abcdefgh" {
 		t.Errorf("%q", m.Data)
 	}
@@ -77,7 +77,7 @@ func TestCodecRefusesWhatItCannotTake(t *testing.T) {
 	}
 }
 
-// sessions echoes the handle of every group as a refusal, by hand.
+// sessions is a service that echoes the handle of every group as a refusal, using the hand-written codec.
 type sessions struct {
 	pbftv1.UnimplementedClientServiceServer
 }
@@ -106,7 +106,7 @@ func (sessions) Session(stream grpc.BidiStreamingServer[pbftv1.SessionRequest, p
 	}
 }
 
-// serve runs a server with the public port's options and gives its address.
+// serve runs a server with the given options and returns its address.
 func serve(t testing.TB, options []grpc.ServerOption) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -156,7 +156,7 @@ func TestGeneratedStubsSpeakWithHandWrittenEnds(t *testing.T) {
 		return m
 	}
 
-	stub := open(t, t.Context(), connect(t, addr)) // gRPC's own options and codec
+	stub := open(t, t.Context(), connect(t, addr)) // The stub uses gRPC's default options and codec.
 	if err := stub.Send(request()); err != nil {
 		t.Fatal(err)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// This file ties the structs written by hand to the generated ones: what one
-// means in terms of the other, and which generated messages are within bounds.
+// This file relates the hand-written structs to the generated ones. It converts the former to the latter, and decides
+// which generated messages are within the limits.
 
 func requestPB(m *SessionRequest) *pbftv1.SessionRequest {
 	pb := &pbftv1.SessionRequest{Closes: m.Closes}
@@ -123,8 +123,7 @@ func tombstonePB(r request.Result) *pbftv1.Tombstone {
 	return &pbftv1.Tombstone{Digest: append([]byte(nil), r.Digest[:]...), Size: r.Size}
 }
 
-// normalRequest replaces in pb what is said in two ways by the one that
-// requestPB uses.
+// normalRequest normalises pb. Wherever a value has two representations, it picks the one that requestPB uses.
 func normalRequest(pb *pbftv1.SessionRequest) {
 	dropUnknown(pb.ProtoReflect())
 	for _, o := range pb.GetOpens() {
@@ -144,8 +143,8 @@ func normalRequest(pb *pbftv1.SessionRequest) {
 	}
 }
 
-// normalResponse is normalRequest for responses. It also drops the signature
-// of replies, which sessions do not ask for.
+// normalResponse is like normalRequest, for responses. It also drops the signatures of replies, which sessions do not
+// ask for.
 func normalResponse(pb *pbftv1.SessionResponse) {
 	dropUnknown(pb.ProtoReflect())
 	if pb.GetInfo() != nil && len(pb.GetInfo().GetClusterId()) == 0 {
@@ -193,7 +192,7 @@ func dropUnknown(m protoreflect.Message) {
 	})
 }
 
-// checker collects the first bound that is broken.
+// checker records the first limit that is violated.
 type checker struct{ err error }
 
 func (c *checker) most(what string, n, most int) {
@@ -208,7 +207,7 @@ func (c *checker) want(ok bool, what string) {
 	}
 }
 
-// requestBounds is the bound that pb breaks, nil if it keeps all.
+// requestBounds returns an error for the first limit that pb violates, or nil.
 func requestBounds(pb *pbftv1.SessionRequest) error {
 	var c checker
 	c.most("opens", len(pb.GetOpens()), 4096)
@@ -235,7 +234,7 @@ func requestBounds(pb *pbftv1.SessionRequest) error {
 	return c.err
 }
 
-// responseBounds is requestBounds for responses.
+// responseBounds is like requestBounds, for responses.
 func responseBounds(pb *pbftv1.SessionResponse) error {
 	var c checker
 	c.most("blocks", len(pb.GetBlocks()), 4096)

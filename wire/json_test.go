@@ -66,7 +66,7 @@ func TestJSONIsReadAsWritten(t *testing.T) {
 	}
 }
 
-// What other programs write for the same message.
+// Other programs write the same message in different ways, and all of them must be accepted.
 func TestJSONIsReadInEverySpelling(t *testing.T) {
 	submit := &pbftv1.SubmitRequest{
 		Client: "c", Session: 1 << 60, Number: 7, Kind: pbftv1.RequestKind_REQUEST_KIND_OPERATION,
@@ -303,8 +303,8 @@ func TestJSONTakesMessagesOnly(t *testing.T) {
 	}
 }
 
-// The marshaler knows neither maps nor the special JSON of well-known types, and no
-// message that contains itself, because then a body could nest objects without a bound.
+// The marshaler supports neither maps nor the special JSON forms of well-known types. No message may contain itself
+// either, because a body could then nest objects without limit.
 func TestMessagesUseWhatJSONKnows(t *testing.T) {
 	var nests func(md protoreflect.MessageDescriptor, within ...protoreflect.FullName)
 	nests = func(md protoreflect.MessageDescriptor, within ...protoreflect.FullName) {
@@ -347,8 +347,8 @@ func TestMessagesUseWhatJSONKnows(t *testing.T) {
 	}
 }
 
-// What is accepted means the same to protobuf's own mapping, unless that refuses
-// it (a byte-order mark, base64 in lines), and comes back the same.
+// FuzzJSON checks that any accepted input survives a round trip, and means the same to protojson. The comparison is
+// skipped for input that protojson refuses, such as a byte-order mark or base64 with line breaks.
 func FuzzJSON(f *testing.F) {
 	for _, body := range []string{
 		`{"id":[1,2],"client_url":"http://localhost:1/reply","timestamp":1700000000.5,"data":"x"}`,

@@ -39,10 +39,10 @@ func (c *tap) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// flow is what an HTTP/2 endpoint said about flow control.
+// flow records what an HTTP/2 endpoint has announced about flow control.
 type flow struct {
-	pings                    int    // that ask for an answer
-	streamWindow, connWindow uint32 // 0: not said
+	pings                    int    // pings counts the pings, but not their acknowledgements.
+	streamWindow, connWindow uint32 // The windows are 0 if they were not announced.
 	maxStreams               uint32
 }
 
@@ -83,8 +83,8 @@ func flowOf(b []byte) (f flow) {
 	return f
 }
 
-// exchange sends messages of 32 KiB both ways over one connection and gives
-// what the dialing and the serving end said about flow control.
+// exchange sends 32 KiB messages in both directions over one connection, and returns what the dialling end and the
+// serving end announced about flow control.
 func exchange(t *testing.T, server []grpc.ServerOption, dial []grpc.DialOption) (dialing, serving flow) {
 	t.Helper()
 	taps := make(chan *tap, 1)
@@ -148,7 +148,7 @@ func TestEveryOptionSetHasStaticWindows(t *testing.T) {
 	}
 }
 
-// Were gRPC to stop pinging, the test above would show nothing.
+// This is a control: if gRPC stopped pinging by default, the test above would prove nothing.
 func TestGRPCsOwnOptionsPing(t *testing.T) {
 	dialing, serving := exchange(t, []grpc.ServerOption{grpc.ForceServerCodecV2(Codec())}, nil)
 	if dialing.pings == 0 || serving.pings == 0 {
@@ -180,7 +180,7 @@ func TestMessagesAboveTheLimitAreRefused(t *testing.T) {
 }
 
 func TestClientCallsFailAtOnceWithoutAConnection(t *testing.T) {
-	cc := connect(t, testport.Addr(testport.Reserve(t)), DialOptions(1<<20)...) // nobody listens there
+	cc := connect(t, testport.Addr(testport.Reserve(t)), DialOptions(1<<20)...) // Nobody listens on this port.
 	_, err := pbftv1.NewClientServiceClient(cc).GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{})
 	if got := status.Code(err); got != codes.Unavailable {
 		t.Errorf("%v, want %v", err, codes.Unavailable)
@@ -209,13 +209,13 @@ func TestPeerCallsWaitForTheConnection(t *testing.T) {
 		_, err := pbftv1.NewClientServiceClient(cc).GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{})
 		answered <- err
 	}()
-	<-refused // a first attempt has failed
+	<-refused // Wait until the first attempt has failed.
 	s := grpc.NewServer(PeerServerOptions(1 << 20)...)
 	pbftv1.RegisterClientServiceServer(s, sessions{})
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(ln) }()
 	close(ready)
-	if got := status.Code(<-answered); got != codes.Unimplemented { // what sessions says
+	if got := status.Code(<-answered); got != codes.Unimplemented { // The sessions service lacks this method.
 		t.Errorf("code %v, want %v", got, codes.Unimplemented)
 	}
 	s.Stop()

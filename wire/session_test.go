@@ -16,7 +16,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// checkRequest holds the parsing of b against the generated code, both ways.
+// checkRequest checks that parsing b, and encoding the result again, agree with the generated code.
 func checkRequest(t *testing.T, b []byte) {
 	t.Helper()
 	var m SessionRequest
@@ -40,7 +40,7 @@ func checkRequest(t *testing.T, b []byte) {
 	sameMessage(t, "appended", again, pb)
 }
 
-// checkResponse is checkRequest for responses.
+// checkResponse is like checkRequest, for responses.
 func checkResponse(t *testing.T, b []byte) {
 	t.Helper()
 	var m SessionResponse
@@ -64,8 +64,8 @@ func checkResponse(t *testing.T, b []byte) {
 	sameMessage(t, "appended", again, pb)
 }
 
-// sameMessage compares the bytes, too: to proto.Equal one NaN is as good as
-// another.
+// sameMessage fails the test unless the messages are equal. It also compares their encodings, because proto.Equal
+// treats all NaNs as equal.
 func sameMessage(t *testing.T, what string, got, want proto.Message) {
 	t.Helper()
 	if !proto.Equal(got, want) || !bytes.Equal(encode(t, got), encode(t, want)) {
@@ -82,7 +82,7 @@ func encode(t testing.TB, m proto.Message) []byte {
 	return b
 }
 
-// A source makes values that are zero, small and as large as can be.
+// A source generates random values that range from zero to the largest possible.
 type source struct{ *rand.Rand }
 
 func newSource(seed uint64) source { return source{rand.New(rand.NewPCG(seed, 1))} }
@@ -222,8 +222,8 @@ func TestSessionResponseIsProtobuf(t *testing.T) {
 	}
 }
 
-// oddities are encodings that no encoder makes, but protobuf allows or
-// forbids. In each, x stands for any one message.
+// oddities returns encodings that no encoder produces. Protobuf allows some of them and forbids others. x is any valid
+// message, to which some of them are appended.
 func oddities(x []byte) [][]byte {
 	field := func(num protowire.Number, payload []byte) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(nil, num, protowire.BytesType), payload)
@@ -234,8 +234,8 @@ func oddities(x []byte) [][]byte {
 		append(bytes.Clone(x), field(15, []byte("unknown"))...),
 		append(bytes.Clone(x), field(1<<28, nil)...),
 		append(bytes.Clone(x), 0x7b, 0x08, 0x01, 0x7c), // unknown group
-		append(bytes.Clone(x), 0x7b, 0x08, 0x01, 0x74), // ended by another
-		append(bytes.Clone(x), 0x7c),                   // ended without a start
+		append(bytes.Clone(x), 0x7b, 0x08, 0x01, 0x74), // group with the wrong end tag
+		append(bytes.Clone(x), 0x7c),                   // end tag without a group
 		append(bytes.Clone(x), 0x7d, 1, 2, 3, 4),       // unknown fixed32
 		append(bytes.Clone(x), 0x00, 0x00),             // field number 0
 		append(bytes.Clone(x), 0x0e),                   // wire type 6
@@ -250,7 +250,7 @@ func oddities(x []byte) [][]byte {
 		field(1, []byte{0x08, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01}), // 64 bits in a uint32
 		field(1, []byte{0x08, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x02}), // 65 bits
 		field(1, []byte{0x08, 1, 0x08, 2}),
-		field(1, []byte{0x12, 1, 0xff}), // string that is no UTF-8
+		field(1, []byte{0x12, 1, 0xff}), // string that is not UTF-8
 		field(1, []byte{0x20, 3}),
 		field(1, []byte{0x20, 3, 0x20, 2}),
 		field(1, []byte{0x2a, 1, 0xff}),
@@ -375,7 +375,8 @@ func TestFullSessionMessagesFit(t *testing.T) {
 }
 
 func TestSessionErrorsNameTheField(t *testing.T) {
-	at := func(path ...protowire.Number) []byte { // an invalid string at the end of path
+	// at returns a message with an invalid string in the nested field that path leads to.
+	at := func(path ...protowire.Number) []byte {
 		b := []byte{0xff}
 		for i := len(path) - 1; i >= 0; i-- {
 			b = protowire.AppendBytes(protowire.AppendTag(nil, path[i], protowire.BytesType), b)
@@ -436,7 +437,7 @@ func TestRetryAfterIsRoundedUp(t *testing.T) {
 	}
 }
 
-// The hand-written ends copy these numbers from one to the other.
+// The hand-written codecs convert between these enums by copying the number, so the numbers must match.
 func TestNumbersOnTheWireAreThoseOfCrypto(t *testing.T) {
 	for kind, want := range map[request.Kind]pbftv1.RequestKind{
 		request.KindOperation: pbftv1.RequestKind_REQUEST_KIND_OPERATION,

@@ -43,12 +43,12 @@ func TestKeyFilesThatOthersCanReadAreRefused(t *testing.T) {
 	ofRoot := os.Geteuid() == 0
 	for _, test := range []struct {
 		mode fs.FileMode
-		want string // of the error; empty: taken
+		want string // want is part of the error, or empty if the file is accepted.
 	}{
 		{0o600, ""}, {0o400, ""},
 		{0o644, "has mode 0644, others can read it: chmod 600"}, {0o601, "others"},
 		{0o660, map[bool]string{true: "its group can write or execute it: chmod 640", false: "its group can read it: chmod 600"}[ofRoot]},
-		{0o640, map[bool]string{true: "", false: "its group"}[ofRoot]}, // as Kubernetes mounts a Secret
+		{0o640, map[bool]string{true: "", false: "its group"}[ofRoot]}, // Kubernetes mounts Secrets like this.
 	} {
 		if err := os.Chmod(name, test.mode); err != nil {
 			t.Fatal(err)
@@ -60,7 +60,7 @@ func TestKeyFilesThatOthersCanReadAreRefused(t *testing.T) {
 	}
 }
 
-// Made by openssl: genpkey of ed25519, of rsa, and with a passphrase.
+// These are keys in the forms that openssl writes: Ed25519, X25519, one marked as encrypted, and a public key.
 const (
 	opensslKey = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y\n-----END PRIVATE KEY-----\n"
 	x25519Key  = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VuBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y\n-----END PRIVATE KEY-----\n"
@@ -96,7 +96,7 @@ func TestKeyFilesAreReadAsToolsAndEditorsWriteThem(t *testing.T) {
 	}
 }
 
-// inUTF16 encodes a text as PowerShell's > does.
+// inUTF16 encodes text as UTF-16, as redirection with > does in PowerShell.
 func inUTF16(text string) string {
 	var b []byte
 	for _, r := range text {
@@ -149,7 +149,7 @@ func TestACertificateIsForItsHostAlone(t *testing.T) {
 	}
 }
 
-// vouch lets the owner of a certificate sign one for another host.
+// vouch signs a certificate for another host with the given certificate's key, and returns the result of verifying it.
 func vouch(t *testing.T, key ed25519.PrivateKey, by tls.Certificate, roots *x509.CertPool, host string) error {
 	t.Helper()
 	other := newKey(t, 9)
@@ -170,7 +170,7 @@ func vouch(t *testing.T, key ed25519.PrivateKey, by tls.Certificate, roots *x509
 	return err
 }
 
-// handshake lets a server with a certificate meet a client.
+// handshake performs a TLS handshake between a server and a client with the given settings.
 func handshake(t *testing.T, server, client *tls.Config) error {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -219,7 +219,7 @@ func TestAPinnedKeyIsAllThatCounts(t *testing.T) {
 	}
 }
 
-// A reader gets one record at a time, and a writer makes a system call for each.
+// Record sizes matter because a reader gets one record at a time, and a writer makes a system call for each.
 func TestTheFirstMessageIsNotCutIntoSmallRecords(t *testing.T) {
 	key := newKey(t, 1)
 	own, err := Certificate(key, "a.example")
@@ -277,7 +277,7 @@ func TestARenewedCertificateIsReadAgain(t *testing.T) {
 		if !bytes.Equal(r.Get().Certificate[0], first) {
 			t.Error("files are looked at for every connection")
 		}
-		time.Sleep(lookEvery) // of the bubble's clock
+		time.Sleep(lookEvery) // This advances synctest's fake clock.
 		if !bytes.Equal(r.Get().Certificate[0], second) || len(failures) > 0 {
 			t.Errorf("the new certificate is not in use: %v", failures)
 		}
@@ -294,8 +294,8 @@ func TestARenewedCertificateIsReadAgain(t *testing.T) {
 	})
 }
 
-// TestOneAddressMakesFewConnectionsPerSecond: others are not affected. A handshake that
-// would have to wait too long is refused at once.
+// TestOneAddressMakesFewConnectionsPerSecond also checks that other addresses are not affected, and that a handshake
+// that would have to wait too long is refused at once.
 func TestOneAddressMakesFewConnectionsPerSecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewThrottle().BySource().sources
@@ -335,7 +335,7 @@ func TestOneAddressMakesFewConnectionsPerSecond(t *testing.T) {
 	})
 }
 
-// FuzzKeyFile: a file with a key is as good as the key alone.
+// FuzzKeyFile checks that the key in any accepted file is as good as that key on its own.
 func FuzzKeyFile(f *testing.F) {
 	text, err := pemOfKey(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
 	if err != nil {

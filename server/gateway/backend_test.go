@@ -28,9 +28,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fake is a cluster of four in one goroutine: it orders every request at once,
-// and all replicas agree unless a test says otherwise. The result of a request
-// is its sequence number and its operation.
+// fake is a Backend that simulates a cluster of four replicas in one goroutine. It orders every request at once, and
+// all replicas agree unless a test says otherwise. The result of a request is its sequence number and its operation.
 type fake struct {
 	server *Server
 	tasks  chan func()
@@ -41,12 +40,12 @@ type fake struct {
 	ready   error
 	next    uint64
 	table   map[waitKey]executed
-	low     uint64                                        // numbers below are closed
-	admit   func(request.GroupView) consensus.Reason      // nil: all
-	replies func(m message.Reply, to func(message.Reply)) // nil: all four replicas say so
-	full    bool                                          // the inbox takes nothing
-	stuck   bool                                          // admits, orders nothing
-	forgets bool                                          // the log does not hold what was executed
+	low     uint64                                        // low is the lowest number that is still open.
+	admit   func(request.GroupView) consensus.Reason      // admit decides on each group. Nil admits all.
+	replies func(m message.Reply, to func(message.Reply)) // replies sends a reply. If nil, all four replicas do.
+	full    bool                                          // full makes the inbox refuse every group.
+	stuck   bool                                          // stuck admits groups but never orders them.
+	forgets bool                                          // forgets leaves executed requests out of the log.
 	sources []consensus.Source
 	relayed int
 	asked   int
@@ -76,7 +75,7 @@ func newFake(c *config.Config) *fake {
 	return f
 }
 
-// locked changes what the fake does, or looks at what it did.
+// locked calls change with the fake's mutex held, so that it can configure or inspect the fake.
 func (f *fake) locked(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -298,22 +297,22 @@ misc:
   network_timeout: 5
 `
 
-// port is a server on a socket of its own.
+// port is a Server with a fake backend, listening on its own socket.
 type port struct {
 	*fake
 	addr   string
 	client *http.Client
 }
 
-// start serves a fake cluster's replica 2 until the test ends.
+// start serves replica 2 of a fake cluster until the test ends.
 func start(t *testing.T, change ...func(*config.Config)) *port {
 	t.Helper()
 	c, err := config.Parse("sample", []byte(sample))
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.ClientRetry = time.Minute    // no test shall ask again by accident
-	c.NetworkTimeout = time.Minute // nor give up on posting a reply
+	c.ClientRetry = time.Minute    // No test should retry by accident.
+	c.NetworkTimeout = time.Minute // No test should time out while posting a reply.
 	for _, f := range change {
 		f(c)
 	}
@@ -357,7 +356,7 @@ func (p *port) dial(t *testing.T, options ...grpc.DialOption) *grpc.ClientConn {
 	return c
 }
 
-// answer is what came back over HTTP.
+// answered is an HTTP response.
 type answered struct {
 	status int
 	header http.Header
@@ -375,7 +374,7 @@ func (a answered) field(t *testing.T, name string) any {
 	return m[name]
 }
 
-// send makes one HTTP request. header holds names and values in turn.
+// send makes one HTTP request. header holds alternating names and values.
 func (p *port) send(t *testing.T, method, path string, body io.Reader, header ...string) answered {
 	t.Helper()
 	a, err := p.try(method, path, body, header...)

@@ -12,7 +12,7 @@ import (
 
 var testCluster = crypto.ClusterID{1}
 
-// say is replica's reply to client a's request 7 under session 5.
+// say returns the given replica's reply to request 7 of client "a" under session 5.
 func say(replica message.ReplicaID, s request.Status, value string) *message.Reply {
 	r := request.Result{N: 3, Number: 7, Status: s, Value: []byte(value)}
 	if s == request.StatusExpired || s == request.StatusNotExecuted {
@@ -43,7 +43,7 @@ func TestCollector(t *testing.T) {
 		session uint64
 		query   bool
 		in      []*message.Reply
-		want    string // "": no agreement
+		want    string // want is "" if there is no agreement.
 	}{
 		{"two of four", 5, false, []*message.Reply{say(0, ok, "x"), say(3, ok, "x")}, "5 OK x [0 3]"},
 		{"one twice", 5, false, []*message.Reply{say(0, ok, "x"), say(0, ok, "x")}, ""},
@@ -118,7 +118,7 @@ func TestCollectorCopiesWhatItKeeps(t *testing.T) {
 	w, _ := k.wait("a", 5, 7, false)
 	m := say(0, request.StatusOK, "x")
 	k.deliver(m)
-	m.Result.Value[0] = 'y' // the frame is used again
+	m.Result.Value[0] = 'y' // The transport reuses the frame's memory.
 	k.deliver(say(1, request.StatusOK, "x"))
 	if a := <-w.done; string(a.result.Value) != "x" {
 		t.Errorf("value %q", a.result.Value)

@@ -81,7 +81,7 @@ func TestHealthFollowsReadiness(t *testing.T) {
 	p.server.Changed()
 	until(healthv1.HealthCheckResponse_NOT_SERVING)
 	p.locked(func() { p.ready = nil })
-	until(healthv1.HealthCheckResponse_SERVING) // also without a call of Changed
+	until(healthv1.HealthCheckResponse_SERVING) // The change is noticed even without a call of Changed.
 }
 
 func TestAdminLimits(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Version v1alpha has the same messages under another name.
+// The v1alpha reflection service has the same messages as v1, under a different name.
 func TestOldToolsFindTheServices(t *testing.T) {
 	p := start(t)
 	desc := grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
@@ -54,7 +54,7 @@ func TestHealthOfOneService(t *testing.T) {
 	until(healthv1.HealthCheckResponse_NOT_SERVING)
 	for name, want := range map[string]healthv1.HealthCheckResponse_ServingStatus{
 		"pbft.v1.CompatService": healthv1.HealthCheckResponse_NOT_SERVING,
-		"pbft.v1.AdminService":  healthv1.HealthCheckResponse_SERVING, // reports why the others are not ready
+		"pbft.v1.AdminService":  healthv1.HealthCheckResponse_SERVING, // It can say why the others are not ready.
 	} {
 		if out, err := c.Check(t.Context(), &healthv1.HealthCheckRequest{Service: name}); err != nil || out.GetStatus() != want {
 			t.Errorf("%s: %v, %v", name, out, err)

@@ -40,7 +40,7 @@ func TestOrderTakesJSONWhateverTheContentType(t *testing.T) {
 
 func TestResultThatIsNoTextComesInBase64(t *testing.T) {
 	p := start(t)
-	// The escape is valid JSON. Only the operation in the result is shortened.
+	// Cutting off the result's last byte splits the "é", so the result is no longer valid UTF-8.
 	p.locked(func() { p.replies = cutResults })
 	a := p.curl(t, "/request", `{"id":[1,1],"data":"é"}`)
 	if got := a.field(t, "result_base64"); got != "MTrD" || a.field(t, "result") != nil {
@@ -92,7 +92,7 @@ func TestBadRequestsAreRefusedByNameAndTheServerLives(t *testing.T) {
 		name, body string
 		status     int
 		code       string
-		want       []string // in the message
+		want       []string // want lists strings that the message must contain.
 	}{
 		{"empty", ``, 400, "INVALID_ARGUMENT", []string{"empty"}},
 		{"blank", " \n", 400, "INVALID_ARGUMENT", []string{"empty"}},
@@ -180,7 +180,7 @@ func TestBodiesOverTheLimitAreRefused(t *testing.T) {
 	big := strings.Repeat("a", 2<<20+1)
 	for name, body := range map[string]io.Reader{
 		"with length": strings.NewReader(big),
-		"chunked":     io.MultiReader(strings.NewReader(big)), // of unknown length
+		"chunked":     io.MultiReader(strings.NewReader(big)), // MultiReader hides the length.
 	} {
 		// The server may hang up while the body is still being written.
 		a, err := p.try("POST", "/request", body)
@@ -203,7 +203,7 @@ func TestBodiesOverTheLimitAreRefused(t *testing.T) {
 	}
 }
 
-// A body over the limit that stops there shows the answer for certain.
+// The client stops sending once it is over the limit, so it is certain to see the response.
 func TestLargeBodyIsAnsweredBeforeItIsRead(t *testing.T) {
 	p := start(t)
 	for name, request := range map[string]string{
@@ -314,7 +314,7 @@ func TestPagesOfOtherSitesAreRefused(t *testing.T) {
 		{403, []string{"Origin", "http://localhost:1"}},
 		{403, []string{"Sec-Fetch-Site", "cross-site"}},
 		{403, []string{"Sec-Fetch-Site", "same-site", "Origin", "http://localhost:1"}},
-		{200, []string{"Sec-Fetch-Site", "same-origin", "Origin", "https://behind.a.proxy"}}, // which names this address in Host
+		{200, []string{"Sec-Fetch-Site", "same-origin", "Origin", "https://behind.a.proxy"}}, // The proxy sets Host to our address.
 	} {
 		if got := order(i, c.header...); got != c.want {
 			t.Errorf("%q: %d, want %d", c.header, got, c.want)
@@ -463,7 +463,7 @@ func TestGarbageOnTheSocketHurtsNobody(t *testing.T) {
 	}
 }
 
-// TestEveryPathOfOpenAPIIsServed: the description is made from the proto files, the routes are not.
+// TestEveryPathOfOpenAPIIsServed checks the hand-written routes against the description generated from the proto files.
 func TestEveryPathOfOpenAPIIsServed(t *testing.T) {
 	p := start(t)
 	var api struct{ Paths map[string]map[string]any }

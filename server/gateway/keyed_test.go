@@ -20,10 +20,10 @@ import (
 	"github.com/pbft-go/pbft/server/auth"
 )
 
-// A guardedPort is a port with TLS whose clients have keys. Its HTTP client shows none.
+// A guardedPort is a port with TLS whose clients have keys. Its HTTP client presents no key.
 type guardedPort struct {
 	*port
-	batch uint64 // batch is the last one that changed a grant.
+	batch uint64 // batch is the last batch that changed a grant.
 }
 
 func startGuarded(t *testing.T) *guardedPort {
@@ -66,7 +66,7 @@ func publicKeyOf(person string) crypto.PublicKey {
 	return crypto.PublicKey(keyOf(person)[ed25519.SeedSize:])
 }
 
-// tlsAs returns the TLS configuration of a person, which has no key if the name is empty.
+// tlsAs returns the TLS configuration of a person. If the name is empty, the configuration has no key.
 func tlsAs(t *testing.T, person string) *tls.Config {
 	c := identity.Pinned(publicKeyOf("replica"))
 	if person != "" {
@@ -90,7 +90,7 @@ func (p *guardedPort) dialAs(t *testing.T, person string, options ...grpc.DialOp
 	return c
 }
 
-// grant executes a batch that gives a name to a person's key, or revokes it if there are no rights.
+// grant simulates a batch that grants a name to a person's key, or revokes the name if rights is zero.
 func (p *guardedPort) grant(name, person string, rights request.Rights) {
 	p.batch += 10
 	g := request.Grant{Name: name, Key: [ed25519.PublicKeySize]byte(publicKeyOf(person)), Rights: rights, IDs: 4}

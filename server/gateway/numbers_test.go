@@ -36,7 +36,7 @@ func TestNoRequestUsesUpItsClientsNumbers(t *testing.T) {
 		{request.MaxNumber, 400},
 		{half, 400},
 		{half - 1, 200},
-		{half, 200}, // step by step, clients go on
+		{half, 200}, // A client may go past the middle one step at a time.
 		{request.MaxNumber, 400},
 		{half + 1<<20 + 1, 400},
 		{half + 1<<20, 200},

@@ -23,7 +23,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// cutResults lets all replicas drop a result's last byte.
+// cutResults makes all replicas drop the last byte of a result.
 func cutResults(m message.Reply, to func(message.Reply)) {
 	m.Result.Value = m.Result.Value[:len(m.Result.Value)-1]
 	for i := range 4 {
@@ -32,7 +32,7 @@ func cutResults(m message.Reply, to func(message.Reply)) {
 	}
 }
 
-// only lets the given replicas reply.
+// only returns a function for fake.replies under which only the given replicas reply.
 func only(replicas ...message.ReplicaID) func(message.Reply, func(message.Reply)) {
 	return func(m message.Reply, to func(message.Reply)) {
 		for _, i := range replicas {
@@ -180,7 +180,7 @@ func TestALiarDoesNotDecide(t *testing.T) {
 			lie := m
 			lie.Replica, lie.Result.Value = 0, []byte("lie")
 			to(lie)
-			lie.Replica, lie.Session = 9, m.Session // no such replica
+			lie.Replica, lie.Session = 9, m.Session // There is no such replica.
 			to(lie)
 			only(1, 3)(m, to)
 		}

@@ -46,7 +46,7 @@ func TestOutboxIsCutIntoMessages(t *testing.T) {
 	}
 }
 
-// parsed is a message of the outbox as a client sees it.
+// parsed returns a message from the outbox as a client sees it.
 func parsed(t *testing.T, parts [][]byte) *wire.SessionResponse {
 	t.Helper()
 	var r wire.SessionResponse

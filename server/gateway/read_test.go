@@ -38,8 +38,8 @@ func TestJSONReads(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		p := start(t)
 		for op, want := range map[string]string{ //maporder: each for itself
-			"eA==":     `{"result":"cmVhZCB4"}`,     // read x
-			"d3JpdGU=": `{"result":"MTp3cml0ZQ=="}`, // it is ordered as batch 1
+			"eA==":     `{"result":"cmVhZCB4"}`,     // The result is "read x".
+			"d3JpdGU=": `{"result":"MTp3cml0ZQ=="}`, // The operation is ordered as batch 1.
 		} {
 			a := p.send(t, "POST", "/v1/read", strings.NewReader(`{"op":"`+op+`"}`))
 			if a.status != 200 || strings.TrimSpace(a.body) != want {

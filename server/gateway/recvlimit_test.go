@@ -16,7 +16,7 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// dribbler begins messages by hand and never ends them.
+// dribbler is a raw HTTP/2 client that begins messages and never finishes them.
 type dribbler struct {
 	t *testing.T
 	net.Conn
@@ -41,8 +41,8 @@ func (p *port) dribbler(t *testing.T) *dribbler {
 	return d
 }
 
-// begin announces a message of 1 MiB in a call of its own, sends so many bytes of
-// it, and returns once the server has read them. With a negative size it sends only the headers.
+// begin starts a new call, announces a message of 1 MiB, and sends size bytes of it. It returns once the server has
+// read them. If size is negative, it sends only the headers.
 func (d *dribbler) begin(method string, size int) {
 	d.t.Helper()
 	var block bytes.Buffer
@@ -118,7 +118,7 @@ func TestWhoLeavesMessagesUnfinishedForLongestMakesWay(t *testing.T) {
 	defer p.server.recvLimit.bytes.Add(-others)
 	second.begin(pbftv1.ClientService_Session_FullMethodName, 100<<10)
 	first.closed()
-	second.begin(pbftv1.ClientService_Session_FullMethodName, 100<<10) // stays
+	second.begin(pbftv1.ClientService_Session_FullMethodName, 100<<10) // The second connection stays open.
 	honest.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Groups: []wire.Group{group(1, 5)}})
 	honest.block()
 }
@@ -149,7 +149,7 @@ func TestCallsThatEndedAreNotCounted(t *testing.T) {
 		}
 	}
 	conn.Close()
-	for p.server.recvLimit.calls.Load() > 0 { // each is counted down by a goroutine of its own
+	for p.server.recvLimit.calls.Load() > 0 { // Each call is uncounted asynchronously.
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -159,7 +159,7 @@ func TestMessageMustArriveInTime(t *testing.T) {
 	honest, slow := p.session(t), p.dribbler(t)
 	slow.begin(pbftv1.ClientService_Session_FullMethodName, 100<<10)
 	for c := range p.openConns() {
-		c.expire() // too early
+		c.expire() // It is too early for this to close the connection.
 		c.mu.Lock()
 		c.since = c.since.Add(-recvTimeout)
 		c.mu.Unlock()

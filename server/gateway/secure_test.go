@@ -22,8 +22,7 @@ import (
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
-// startSecure is the port of a replica with a key, and with another certificate for
-// others.example.
+// startSecure starts the port of a replica that has a key, and a second certificate for others.example.
 func startSecure(t *testing.T) (addr string, key ed25519.PrivateKey, own, other *x509.CertPool) {
 	t.Helper()
 	dir := t.TempDir()

@@ -21,7 +21,7 @@ func TestOnlyTheSameOperationGetsTheStoredOutcome(t *testing.T) {
 		if err != nil || session != 0 && first.GetSession() != session {
 			t.Fatalf("session %d: %v, %v", session, first, err)
 		}
-		// As it was sent, and with the session that the answer names.
+		// Retry with the original session, and with the session that the response names.
 		for _, again := range []uint64{session, first.GetSession()} {
 			in.Session = again
 			if out, err := c.Submit(t.Context(), in); err != nil || string(out.GetResult()) != "1:pay 5" || out.GetN() != 1 {
@@ -65,7 +65,7 @@ func TestACallRepeatsWhatItsProgramSentOnAStream(t *testing.T) {
 		Opens:  []wire.Open{{Handle: 1, Client: "shop", Session: 77}},
 		Groups: []wire.Group{{Handle: 1, Requests: []request.Request{{Number: 1, Kind: request.KindOperation, Op: []byte("pay 5"), ClientTime: request.NoClientTime}}}},
 	})
-	s.receive() // it is executed
+	s.receive() // Wait until the request has been executed.
 	c := pbftv1.NewClientServiceClient(p.dial(t))
 	in := &pbftv1.SubmitRequest{Client: "shop", Number: 1, Op: []byte("pay 5")}
 	for _, in.Session = range []uint64{0, 77} {

@@ -37,7 +37,7 @@ func (p *guardedPort) sessionAs(t *testing.T, person string) *caller {
 	return c
 }
 
-// sync waits until the stream has handled all that was sent, and returns its error if it has ended.
+// sync waits until the stream has handled everything that was sent, and returns its error if it has ended.
 func (c *caller) sync() error {
 	c.in.Reads = nil
 	m := wire.SessionRequest{Reads: []wire.ReadQuery{{Handle: 1 << 30, ID: 1}}}
@@ -131,7 +131,7 @@ func TestTheKeyIsCheckedBeforeTheRequestIsRead(t *testing.T) {
 			t.Errorf("%s: %d %s", path, got.status, got.body)
 		}
 	}
-	// These calls never send a message, so they are answered only if nobody waits for one.
+	// These calls never send a message, so they get a response only if the server does not wait for one.
 	conn := p.dialAs(t, "eve")
 	for service, info := range p.server.grpc.GetServiceInfo() {
 		for _, m := range info.Methods {
@@ -247,7 +247,7 @@ func TestResponsesThatNobodyReadsAreBounded(t *testing.T) {
 	}
 	p.server.recvLimit.unsent.Add(maxUnsentBytes - 1<<10)
 	deaf.begin(pbftv1.BackupService_ReadBackup_FullMethodName, -1)
-	if err := deaf.WriteData(1, true, []byte{0, 0, 0, 0, 2, 1 << 3, 1}); err != nil { // n: 1
+	if err := deaf.WriteData(1, true, []byte{0, 0, 0, 0, 2, 1 << 3, 1}); err != nil { // The message sets n to 1.
 		t.Fatal(err)
 	}
 	deaf.closed()

@@ -15,11 +15,11 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// caller is a client's end of a session stream, by the hot codec.
+// caller is the client's end of a session stream. It uses the hand-written codec.
 type caller struct {
 	t *testing.T
 	grpc.ClientStream
-	in     wire.SessionResponse // what was received and not looked at yet
+	in     wire.SessionResponse // in holds what has been received but not yet consumed.
 	cancel context.CancelFunc
 }
 
@@ -175,7 +175,7 @@ func TestRepliesGoToEveryStreamOfTheSession(t *testing.T) {
 	a, b := p.session(t), p.session(t)
 	open := wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 9}}}
 	b.send(open)
-	b.single() // it is open there
+	b.single() // The answer shows that the session is open on b.
 	open.Groups = []wire.Group{group(1, 1)}
 	a.send(open)
 	if x, y := a.block(), b.block(); x.N != y.N {
@@ -216,9 +216,9 @@ func TestOwnRepliesReachTheSession(t *testing.T) {
 	p := start(t)
 	c := p.session(t)
 	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 1}}})
-	c.single() // it is open
+	c.single() // The answer shows that the session is open.
 	m := message.Reply{View: 3, Client: "a", Session: 11, Replica: 1, Result: request.Result{N: 9, Number: 4, Status: request.StatusOK, Value: []byte("x")}}
-	p.server.DeliverReply(&m) // another replica's: its stream is elsewhere
+	p.server.DeliverReply(&m) // Another replica's reply is not sent on this replica's streams.
 	m.Replica = 2
 	p.server.DeliverReply(&m)
 	if s := c.single(); s.Replica != 2 || s.View != 3 || s.Result.N != 9 || string(s.Result.Value) != "x" {

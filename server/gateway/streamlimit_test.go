@@ -98,7 +98,8 @@ func TestStreamWhoseClientDoesNotReadIsClosed(t *testing.T) {
 	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 1}}})
 	c.single()
 	big := make([]byte, 4<<20)
-	for range 1 + outboxBytes/len(big) + 16<<20/len(big) { // the outbox, and what the connection takes
+	// Send more than the outbox and the connection's window can hold together.
+	for range 1 + outboxBytes/len(big) + 16<<20/len(big) {
 		p.server.DeliverReply(&message.Reply{Client: "a", Session: 11, Replica: 2, Result: request.Result{N: 1, Number: 1, Status: request.StatusOK, Value: big}})
 	}
 	var err error
@@ -119,7 +120,7 @@ func TestStreamWhoseClientNeverReadsHoldsNothing(t *testing.T) {
 	for range 1 + outboxBytes/len(big) + 16<<20/len(big) {
 		p.server.DeliverReply(&message.Reply{Client: "a", Session: 11, Replica: 2, Result: request.Result{N: 1, Number: 1, Status: request.StatusOK, Value: big}})
 	}
-	p.server.streams.Wait() // the client reads no more, and stays connected
+	p.server.streams.Wait() // The client has stopped reading, but stays connected.
 	if streams, open := p.server.sessions.size(); streams != 0 || open != 0 || p.server.replies.Load() != 0 {
 		t.Errorf("%d streams, %d sessions, %d bytes left", streams, open, p.server.replies.Load())
 	}
@@ -145,7 +146,7 @@ func TestStreamThatEndsLeavesNothingBehind(t *testing.T) {
 	if err := c.tryReceive(); status.Code(err) != codes.Canceled {
 		t.Fatalf("got %v", err)
 	}
-	if err := p.server.Stop(t.Context()); err != nil { // waits for the readers
+	if err := p.server.Stop(t.Context()); err != nil { // Stop waits for the readers.
 		t.Fatal(err)
 	}
 	if streams, open := p.server.sessions.size(); streams != 0 || open != 0 {

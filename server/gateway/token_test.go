@@ -39,7 +39,7 @@ type keyedPort struct {
 	grpc   *grpc.ClientConn
 }
 
-// startKeyed starts a keyedPort at which alice has the given key. Its clients show no certificate.
+// startKeyed starts a keyedPort at which alice has the given key. Its clients present no certificate.
 func startKeyed(t *testing.T, c *config.Config, alice ed25519.PrivateKey) *keyedPort {
 	t.Helper()
 	f := newFake(c)
@@ -160,7 +160,7 @@ func TestATokenOpensASession(t *testing.T) {
 		if _, err := stream.Recv(); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * time.Minute) // the stream outlives its token
+		time.Sleep(2 * time.Minute) // The stream outlives its token.
 		err = stream.Send(&pbftv1.SessionRequest{
 			Opens:    []*pbftv1.Open{{Handle: 1, Client: "alice", Session: 1}},
 			Outcomes: []*pbftv1.OutcomeQuery{{Handle: 1, Number: 5}},

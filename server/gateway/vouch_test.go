@@ -15,7 +15,8 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// withPeers returns the gateway of replica 2 of four, which does not serve, and what it sends to the others.
+// withPeers returns the gateway of replica 2 of four, without starting it, and the list of messages that it sends to
+// the other replicas.
 func withPeers(t *testing.T) (*Server, *[]message.Message) {
 	c, err := config.Parse("sample", []byte(sample))
 	if err != nil {
@@ -73,7 +74,7 @@ func TestVouchersForBatchesThatNeverComeAreBounded(t *testing.T) {
 	}
 }
 
-// The reads of a frame are more than one query of the executor takes. Some must be ordered, some have no ticket.
+// The frame has more reads than fit into one query of the executor. Some must be ordered, and some have no ticket.
 func TestEachReadOfAFrameGetsItsOwnVoucher(t *testing.T) {
 	s, sent := withPeers(t)
 	var reads []*message.Read
@@ -102,7 +103,7 @@ func TestSubscriptionsOfAPeerAreBoundedAndEndWithItsLink(t *testing.T) {
 		s.Receive(0, &message.Subscribe{ID: uint64(i), Client: fmt.Sprint(i / 2), Ticket: [16]byte{1}})
 	}
 	s.Receive(1, &message.Subscribe{ID: 7, Client: "0", Ticket: [16]byte{1}})
-	s.Receive(1, &message.Subscribe{ID: 6, Client: "0"}) // the end of an earlier one
+	s.Receive(1, &message.Subscribe{ID: 6, Client: "0"}) // This ends an earlier subscription, and must not affect the new one.
 	if s.DeliverBlock(1, 0, &execution.Block{Client: "0"}); len(*sent) != 2 || len(s.vouching.routes) != maxSubscriptions {
 		t.Errorf("%d vouchers for two peers, %d sessions", len(*sent), len(s.vouching.routes))
 	}

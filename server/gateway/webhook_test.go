@@ -47,12 +47,12 @@ func TestReplyIsPostedWithTheRequestAsItWasSent(t *testing.T) {
 	if got := <-l.bodies; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-	// A retransmission has a new timestamp, and is answered with that.
+	// A retransmission has a new timestamp, which its reply echoes.
 	p.curl(t, "/request", strings.Replace(body, "1795545436.8101048", "1800000000", 1))
 	if got := <-l.bodies; got != strings.Replace(want, "1795545436.8101048", "1800000000", 1) {
 		t.Errorf("again: %s", got)
 	}
-	// Without timestamp there is none.
+	// If the request has no timestamp, neither does the reply.
 	p.curl(t, "/request", fmt.Sprintf(`{"id":[1,8],"client_url":"%s/reply","data":""}`, l.URL))
 	want = fmt.Sprintf(`/reply {"index":2,"view":4,"proposal":{"id":[1,8],"client_url":"%s/reply","data":""},"type":"reply","seq":3,"status":"OK","result":"3:"}`, l.URL)
 	if got := <-l.bodies; got != want {
@@ -100,7 +100,7 @@ func TestHostsThatAreNotAllowedAreNotCalled(t *testing.T) {
 	}
 }
 
-// sink is a poster whose deliveries end when the test says so.
+// newSink returns a poster that stops when the test ends, and a function that makes a post for a host.
 func newSink(t *testing.T) (*poster, func(host string, n int) post) {
 	t.Helper()
 	p := newPoster(time.Minute, slog.New(slog.DiscardHandler))
@@ -115,7 +115,7 @@ func newSink(t *testing.T) (*poster, func(host string, n int) post) {
 }
 
 func TestSilentHostHoldsUpNobodyElse(t *testing.T) {
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts by its backlog, says nothing
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // The kernel accepts connections, but nobody answers.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -169,7 +169,7 @@ func TestFullQueueDropsTheOldest(t *testing.T) {
 
 func TestAllQueuesTogetherAreBounded(t *testing.T) {
 	p, mk := newSink(t)
-	p.active = maxPosts // no worker is free
+	p.active = maxPosts // No worker is free.
 	large := func(host string) post {
 		x := mk(host, 1)
 		x.body = make([]byte, 1<<20)
@@ -236,7 +236,7 @@ func TestStopCutsDeliveriesOff(t *testing.T) {
 	entered := make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		close(entered)
-		_, _ = io.Copy(io.Discard, r.Body) // lets the server notice that the client has disconnected
+		_, _ = io.Copy(io.Discard, r.Body) // This lets the server notice that the client has disconnected.
 		<-r.Context().Done()
 	}))
 	defer s.Close()

@@ -9,13 +9,13 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
-	_ "google.golang.org/protobuf/types/known/timestamppb" // stands for what a program links
+	_ "google.golang.org/protobuf/types/known/timestamppb" // an example of a file that a program links in
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/wire/descriptor"
 )
 
-// files are those of proto/, whose services reflection describes.
+// files lists the files in proto/ whose services reflection describes.
 var files = []string{
 	pbftv1.File_pbft_v1_access_proto.Path(),
 	pbftv1.File_pbft_v1_admin_proto.Path(),
@@ -77,7 +77,7 @@ func TestTheSetSaysWhatTheGeneratedCodeSays(t *testing.T) {
 	}
 }
 
-// bare is a file's descriptor without its comments.
+// bare returns a file's descriptor without its comments.
 func bare(file protoreflect.FileDescriptor) *descriptorpb.FileDescriptorProto {
 	fd := protodesc.ToFileDescriptorProto(file)
 	fd.SourceCodeInfo = nil

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// TestAHandshakeThatWaitsForItsTurnKeepsItsPlace: a later connection of the same source is refused instead.
+// TestAHandshakeThatWaitsForItsTurnKeepsItsPlace checks that a later connection from the same source is refused instead
+// of displacing the handshake.
 func TestAHandshakeThatWaitsForItsTurnKeepsItsPlace(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

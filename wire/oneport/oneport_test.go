@@ -24,7 +24,7 @@ import (
 	"github.com/pbft-go/pbft/internal/crowd"
 )
 
-// patience bounds what should happen at once: a test that needs it has failed.
+// patience is the timeout for things that should happen at once. Only a failing test waits this long.
 const patience = time.Minute
 
 // start serves gRPC health and an HTTP greeting on one port.
@@ -41,7 +41,7 @@ func start(t *testing.T, o Options) *Mux {
 	accepting := make(chan struct{})
 	ln := observedListener{m.GRPC, sync.OnceFunc(func() { close(accepting) })}
 	servers.Go(func() { ended(t, gs.Serve(ln)) })
-	<-accepting // Serve fails if a short test stops the server first
+	<-accepting // Serve would fail if a short test stopped the server first.
 	servers.Go(func() { ended(t, hs.Serve(m.HTTP)) })
 	t.Cleanup(func() {
 		gs.Stop()
@@ -74,7 +74,7 @@ func serve(t *testing.T, m *Mux) {
 	})
 }
 
-// ended reports an error that is not the end of a server.
+// ended fails the test if err is anything other than the normal end of a server.
 func ended(t *testing.T, err error) {
 	t.Helper()
 	if err != nil && !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
@@ -118,7 +118,7 @@ func isTimeout(err error) bool {
 	return errors.As(err, &ne) && ne.Timeout()
 }
 
-// get asks for / over c.
+// get requests / over c.
 func get(t *testing.T, c net.Conn) string {
 	t.Helper()
 	if _, err := io.WriteString(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
@@ -149,7 +149,7 @@ func TestBothProtocolsOnOnePort(t *testing.T) {
 	if err != nil || answer.GetStatus() != healthpb.HealthCheckResponse_SERVING {
 		t.Errorf("health: %v, %v", answer, err)
 	}
-	for _, method := range []string{"GET", "POST", "PUT", "PATCH"} { // as far as P with PRI
+	for _, method := range []string{"GET", "POST", "PUT", "PATCH"} { // Some of these share a first letter with PRI.
 		req, err := http.NewRequestWithContext(ctx, method, "http://"+m.HTTP.Addr().String(), strings.NewReader("{}"))
 		if err != nil {
 			t.Fatal(err)
@@ -187,7 +187,7 @@ func TestSilentConnectionIsClosed(t *testing.T) {
 	m := start(t, Options{Timeout: time.Millisecond})
 	wantClosed(t, dial(t, m))
 	c := dial(t, m)
-	if _, err := io.WriteString(c, "PR"); err == nil { // undecided to the end
+	if _, err := io.WriteString(c, "PR"); err == nil { // This is too short to be classified.
 		wantClosed(t, c)
 	}
 }
@@ -205,7 +205,7 @@ func TestTimeoutEndsWithTheFirstBytes(t *testing.T) {
 	}
 	defer accepted.Close()
 	got := make([]byte, 3)
-	if _, err := io.ReadFull(accepted, got[:2]); err != nil { // less than was peeked at
+	if _, err := io.ReadFull(accepted, got[:2]); err != nil { // Read less than the Mux has peeked at.
 		t.Fatal(err)
 	}
 	if _, err := io.ReadFull(accepted, got[2:]); err != nil || string(got) != "GET" {
@@ -238,7 +238,7 @@ func TestOldestSilentConnectionMakesWay(t *testing.T) {
 			if got := get(t, second); got != "GET by HTTP/1.1" {
 				t.Errorf("second: %q", got)
 			}
-			fourth := dial(t, m) // no connection is pending any more
+			fourth := dial(t, m) // No connection is pending any more.
 			if got := get(t, fourth); got != "GET by HTTP/1.1" {
 				t.Errorf("after the flood: %q", got)
 			}
@@ -340,7 +340,7 @@ func TestClosingOneHalfLeavesTheOther(t *testing.T) {
 	}
 }
 
-// flaky fails to accept a few times.
+// flaky is a listener whose Accept fails a few times before it succeeds.
 type flaky struct {
 	net.Listener
 	failures int

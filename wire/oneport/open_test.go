@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestStrangersMakeWay: a client with too many connections loses its own, and anonymous
-// ones never replace others.
+// TestStrangersMakeWay checks that a client with too many connections loses one of its own, and that an anonymous
+// connection never displaces one that has an owner.
 func TestStrangersMakeWay(t *testing.T) {
 	o := open{max: 4, conns: map[*conn]struct{}{}, owners: map[string]int{}}
 	closed := make(map[string]bool)
@@ -21,15 +21,15 @@ func TestStrangersMakeWay(t *testing.T) {
 	}
 	for _, step := range []struct{ come, closes string }{
 		{"alice1", ""}, {"bob1", ""}, {"stranger1", ""}, {"stranger2", ""},
-		{"stranger3", "stranger1"}, {"stranger4", "stranger2"}, // they have two places
+		{"stranger3", "stranger1"}, {"stranger4", "stranger2"}, // Only two slots are left for strangers.
 		{"alice2", "stranger3"}, {"bob2", "stranger4"},
-		{"alice3", "alice1"},       // her own oldest
-		{"stranger5", "stranger5"}, // an anonymous connection replaces no others
+		{"alice3", "alice1"},       // Alice loses her own oldest connection.
+		{"stranger5", "stranger5"}, // An anonymous connection cannot displace an owned one.
 		{"carol1", "alice2"}, {"stranger6", "stranger6"},
 	} {
 		clear(closed)
 		add(step.come)
-		if step.come == "carol1" { // alice and bob have two each
+		if step.come == "carol1" { // Alice and Bob have two each, so either may lose one.
 			if len(closed) != 1 || closed["carol1"] {
 				t.Errorf("%s closes %v", step.come, closed)
 			}

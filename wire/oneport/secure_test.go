@@ -86,7 +86,7 @@ func TestAHandshakeMustComeInTime(t *testing.T) {
 		return s, s.Handshake()
 	}})
 	serve(t, m)
-	for _, part := range []string{"", "\x16", "\x16\x03\x01\x02\x00\x01"} { // as far as half a ClientHello
+	for _, part := range []string{"", "\x16", "\x16\x03\x01\x02\x00\x01"} { // The longest is half a ClientHello.
 		c := dial(t, m)
 		if _, err := io.WriteString(c, part); err != nil {
 			t.Fatal(err)
