@@ -97,7 +97,8 @@ func (sessions) Session(stream grpc.BidiStreamingServer[pbftv1.SessionRequest, p
 		}
 		var out Segments // one part per refusal
 		for i := range in.Groups {
-			r := SessionResponse{Refusals: []Refusal{{Handle: in.Groups[i].Handle, Message: string(in.Groups[i].Requests[0].Op)}}}
+			r := SessionResponse{Refusals: []Refusal{{Handle: in.Groups[i].Handle,
+				Message: string(in.Groups[i].Requests[0].Op)}}}
 			out.Parts = append(out.Parts, r.Append(nil))
 		}
 		if err := stream.SendMsg(&out); err != nil {
@@ -136,7 +137,8 @@ func connect(t testing.TB, addr string, options ...grpc.DialOption) *grpc.Client
 	return cc
 }
 
-func open(t testing.TB, ctx context.Context, cc *grpc.ClientConn) grpc.BidiStreamingClient[pbftv1.SessionRequest, pbftv1.SessionResponse] {
+func open(t testing.TB, ctx context.Context, cc *grpc.ClientConn) grpc.BidiStreamingClient[pbftv1.SessionRequest,
+	pbftv1.SessionResponse] {
 	t.Helper()
 	stream, err := pbftv1.NewClientServiceClient(cc).Session(ctx)
 	if err != nil {

@@ -48,7 +48,8 @@ func requestPB(m *SessionRequest) *pbftv1.SessionRequest {
 		pb.Outcomes = append(pb.Outcomes, &pbftv1.OutcomeQuery{Handle: q.Handle, Number: q.Number, Session: q.Session})
 	}
 	for _, q := range m.Reads {
-		pb.Reads = append(pb.Reads, &pbftv1.ReadQuery{Handle: q.Handle, Id: q.ID, Op: q.Op, Digest: q.Digest, Vouched: q.Vouched})
+		pb.Reads = append(pb.Reads,
+			&pbftv1.ReadQuery{Handle: q.Handle, Id: q.ID, Op: q.Op, Digest: q.Digest, Vouched: q.Vouched})
 	}
 	return pb
 }

@@ -40,7 +40,8 @@ func TestJSONIsReadAsWritten(t *testing.T) {
 		{`{}`, &pbftv1.OrderRequest{}},
 		{
 			`{"client":"c","session":9223372036854775808,"kind":"REQUEST_KIND_READ","op":"+/8=","signature":""}`,
-			&pbftv1.SubmitRequest{Client: "c", Session: 1 << 63, Kind: pbftv1.RequestKind_REQUEST_KIND_READ, Op: []byte{0xfb, 0xff}},
+			&pbftv1.SubmitRequest{Client: "c", Session: 1 << 63, Kind: pbftv1.RequestKind_REQUEST_KIND_READ,
+				Op: []byte{0xfb, 0xff}},
 		},
 		{
 			`{"type":"reply","proposal":{"id":[1,7]},"index":4294967295}`,
@@ -72,7 +73,8 @@ func TestJSONIsReadInEverySpelling(t *testing.T) {
 		Client: "c", Session: 1 << 60, Number: 7, Kind: pbftv1.RequestKind_REQUEST_KIND_OPERATION,
 		Op: []byte{0xfb, 0xff}, ClientTime: new(1.5), ReplyUrl: "http://localhost:1/",
 	}
-	for _, o := range []protojson.MarshalOptions{{}, {EmitUnpopulated: true}, {UseEnumNumbers: true}, {UseProtoNames: true, Multiline: true}} {
+	for _, o := range []protojson.MarshalOptions{{}, {EmitUnpopulated: true}, {UseEnumNumbers: true},
+		{UseProtoNames: true, Multiline: true}} {
 		for _, want := range []proto.Message{submit, &pbftv1.SubmitRequest{}} {
 			b, err := o.Marshal(want)
 			if err != nil {
@@ -109,7 +111,8 @@ func TestJSONIsReadInEverySpelling(t *testing.T) {
 
 func TestJSONReplacesTheMessage(t *testing.T) {
 	m := &pbftv1.OrderRequest{Id: []uint64{1}, Data: new("old")}
-	if err := (Marshaler{}).Unmarshal([]byte(`{"id":[2]}`), m); err != nil || !proto.Equal(m, &pbftv1.OrderRequest{Id: []uint64{2}}) {
+	if err := (Marshaler{}).Unmarshal([]byte(`{"id":[2]}`), m); err != nil ||
+		!proto.Equal(m, &pbftv1.OrderRequest{Id: []uint64{2}}) {
 		t.Errorf("%v, %v", m, err)
 	}
 }
@@ -147,7 +150,8 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 		{order, "\xff\xfe{\x00}\x00", "body: in UTF-16 or UTF-32, need UTF-8"},
 		{order, "\x00{\x00}", "body: in UTF-16 or UTF-32, need UTF-8"},
 		{order, "\x1f\x8b\x08\x00", "body: compressed by gzip, need the header Content-Encoding: gzip with it"},
-		{order, "%7B%22id%22%3A1%7D", "body: percent-encoded as in a form, need it as it is: curl --data, not --data-urlencode"},
+		{order, "%7B%22id%22%3A1%7D",
+			"body: percent-encoded as in a form, need it as it is: curl --data, not --data-urlencode"},
 		{order, `{id:[1]}`, "body: malformed JSON behind byte 1"},
 		{order, `{"id":[1,]}`, "id[1]: malformed JSON behind byte 8"},
 		{order, `{"data":"x",}`, "body: malformed JSON behind byte 11"},
@@ -158,7 +162,8 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 		{order, `{"idd":1}`, "idd: unknown field, allowed are id, client_url, timestamp, data"},
 		{order, `{"a\nb":1}`, `"a\nb": unknown field, allowed are id, client_url, timestamp, data`},
 		{order, `{"":1}`, "body: unknown field, allowed are id, client_url, timestamp, data"},
-		{order, `{"` + strings.Repeat("k", 100) + `":1}`, strings.Repeat("k", 64) + "…: unknown field, allowed are id, client_url, timestamp, data"},
+		{order, `{"` + strings.Repeat("k", 100) + `":1}`,
+			strings.Repeat("k", 64) + "…: unknown field, allowed are id, client_url, timestamp, data"},
 		{order, `{"data":"a","id":[],"data":"b"}`, "data: given twice"},
 		{order, `{"id":[1],"id":[2]}`, "id: given twice"},
 		{order, "{\"\xff\":1}", "body: invalid UTF-8"},
@@ -184,11 +189,15 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 		{order, `{"id":[[1]]}`, "id[0]: a list, " + u64},
 		{order, `{"id":[01]}`, "id[1]: malformed JSON behind byte 8"},
 		{reply, `{"index":4294967296}`, "index: number 4294967296, need a whole number from 0 to 4294967295"},
-		{header, `{"wall_us":9223372036854775808}`, "wall_us: number 9223372036854775808, need a whole number from -9223372036854775808 to 9223372036854775807"},
+		{header, `{"wall_us":9223372036854775808}`,
+			"wall_us: number 9223372036854775808, need a whole number from -9223372036854775808 to 9223372036854775807"},
 		{order, `{"timestamp":NaN}`, "timestamp: malformed JSON behind byte 12"},
-		{order, `{"timestamp":"NaN"}`, `timestamp: string "NaN", need a number from -1.7976931348623157e+308 to 1.7976931348623157e+308`},
-		{order, `{"timestamp":"Infinity"}`, `timestamp: string "Infinity", need a number from -1.7976931348623157e+308 to 1.7976931348623157e+308`},
-		{order, `{"timestamp":1e999}`, `timestamp: number 1e999, need a number from -1.7976931348623157e+308 to 1.7976931348623157e+308`},
+		{order, `{"timestamp":"NaN"}`,
+			`timestamp: string "NaN", need a number from -1.7976931348623157e+308 to 1.7976931348623157e+308`},
+		{order, `{"timestamp":"Infinity"}`,
+			`timestamp: string "Infinity", need a number from -1.7976931348623157e+308 to 1.7976931348623157e+308`},
+		{order, `{"timestamp":1e999}`,
+			`timestamp: number 1e999, need a number from -1.7976931348623157e+308 to 1.7976931348623157e+308`},
 		// text, bytes, enums
 		{order, `{"data":7}`, "data: number 7, need a string"},
 		{order, "{\"data\":\"\xff\"}", "data: invalid UTF-8"},
@@ -201,8 +210,10 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 		{submit, `{"op":"+_8="}`, `op: string "+_8=", need base64`},
 		{submit, `{"op":7}`, `op: number 7, need base64 in a string`},
 		{submit, `{"op":"` + strings.Repeat("!", 100) + `"}`, `op: string "` + strings.Repeat("!", 63) + `…, need base64`},
-		{submit, `{"kind":"READ"}`, `kind: string "READ", need one of REQUEST_KIND_UNSPECIFIED, REQUEST_KIND_OPERATION, REQUEST_KIND_READ, REQUEST_KIND_CONFIG, REQUEST_KIND_REJOIN`},
-		{submit, `{"kind":9}`, `kind: number 9, need one of REQUEST_KIND_UNSPECIFIED, REQUEST_KIND_OPERATION, REQUEST_KIND_READ, REQUEST_KIND_CONFIG, REQUEST_KIND_REJOIN`},
+		{submit, `{"kind":"READ"}`,
+			`kind: string "READ", need one of REQUEST_KIND_UNSPECIFIED, REQUEST_KIND_OPERATION, REQUEST_KIND_READ, REQUEST_KIND_CONFIG, REQUEST_KIND_REJOIN`},
+		{submit, `{"kind":9}`,
+			`kind: number 9, need one of REQUEST_KIND_UNSPECIFIED, REQUEST_KIND_OPERATION, REQUEST_KIND_READ, REQUEST_KIND_CONFIG, REQUEST_KIND_REJOIN`},
 	} {
 		err := decode(c.body, messages[c.message]())
 		if err == nil || err.Error() != c.want {
@@ -261,12 +272,14 @@ func TestJSONIsWrittenWithNumbersAndProtoNames(t *testing.T) {
 	}{
 		{&pbftv1.OrderResponse{Id: []uint64{1, math.MaxUint64}, Status: "ACCEPTED", Index: new(uint32(0))},
 			`{"id":[1,18446744073709551615],"status":"ACCEPTED","index":0}`},
-		{&pbftv1.ReplyRequest{View: 1, Proposal: &pbftv1.Proposal{ClientUrl: new("http://x/?a=1&b=<2>"), Timestamp: new(1700000000.5)}},
+		{&pbftv1.ReplyRequest{View: 1,
+			Proposal: &pbftv1.Proposal{ClientUrl: new("http://x/?a=1&b=<2>"), Timestamp: new(1700000000.5)}},
 			`{"index":0,"view":1,"proposal":{"id":[],"client_url":"http://x/?a=1&b=<2>","timestamp":1700000000.5},"type":"","seq":0,"status":""}`},
 		{&pbftv1.Result{Status: 2, Outcome: &pbftv1.Result_Result{Result: []byte{0xfb, 0xff}}},
 			`{"n":0,"number":0,"status":"REPLY_STATUS_EXPIRED","result":"+/8="}`},
 		{&pbftv1.Result{Status: 77}, `{"n":0,"number":0,"status":77}`},
-		{&pbftv1.Header{WallUs: math.MinInt64}, `{"epoch":0,"n":0,"wall_us":-9223372036854775808,"count":0,"bytes":0,"groups_root":""}`},
+		{&pbftv1.Header{WallUs: math.MinInt64},
+			`{"epoch":0,"n":0,"wall_us":-9223372036854775808,"count":0,"bytes":0,"groups_root":""}`},
 		{&pbftv1.Proposal{Data: new("\"\\\n\x00ü😀\u2028")}, `{"id":[],"data":"\"\\\n\u0000ü😀\u2028"}`},
 		{&pbftv1.Proposal{Timestamp: new(9007199254740991.0)}, `{"id":[],"timestamp":9007199254740991}`},
 		{&pbftv1.Proposal{Timestamp: new(1e21)}, `{"id":[],"timestamp":1e+21}`},
@@ -329,7 +342,8 @@ func TestMessagesUseWhatJSONKnows(t *testing.T) {
 					protoreflect.BoolKind, protoreflect.StringKind, protoreflect.BytesKind, protoreflect.EnumKind, protoreflect.DoubleKind,
 					protoreflect.Uint32Kind, protoreflect.Int64Kind, protoreflect.Uint64Kind, protoreflect.Fixed64Kind, protoreflect.MessageKind,
 				}
-				if !slices.Contains(known, fd.Kind()) || fd.IsMap() || fd.Message() != nil && fd.Message().ParentFile().Package() != "pbft.v1" {
+				if !slices.Contains(known, fd.Kind()) || fd.IsMap() ||
+					fd.Message() != nil && fd.Message().ParentFile().Package() != "pbft.v1" {
 					t.Errorf("%s: the JSON marshaler has no form for it", fd.FullName())
 				}
 			}

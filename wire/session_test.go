@@ -263,7 +263,8 @@ func oddities(x []byte) [][]byte {
 		field(2, field(5, append([]byte{0x18, 1, 0x22, 1, 9}, field(5, field(1, make([]byte, 32)))...))),
 		field(2, field(5, append(append([]byte{0x18, 1}, field(5, field(1, make([]byte, 32)))...), 0x2a, 2, 0x10, 5))),
 		field(2, field(5, append(append([]byte{0x18, 1}, field(5, field(1, make([]byte, 32)))...), 0x22, 1, 9))),
-		field(2, field(5, append(append([]byte{0x18, 1}, field(5, field(1, make([]byte, 32)))...), 0x22, 0, 0x2a, 2, 0x10, 5))),
+		field(2,
+			field(5, append(append([]byte{0x18, 1}, field(5, field(1, make([]byte, 32)))...), 0x22, 0, 0x2a, 2, 0x10, 5))),
 		field(2, field(5, []byte{0x18, 5})),
 		field(2, field(5, nil)),
 		field(3, []byte{0x08, 1}),
@@ -323,10 +324,14 @@ func TestSessionMessagesAreBounded(t *testing.T) {
 		response SessionResponse
 		want     string
 	}{
-		"opens":    {request: SessionRequest{Opens: make([]Open, 4097)}, want: "session request: opens: 4097, the most allowed is 4096"},
-		"groups":   {request: SessionRequest{Groups: make([]Group, 4097)}, want: "session request: groups: 4097, the most allowed is 4096"},
-		"outcomes": {request: SessionRequest{Outcomes: make([]OutcomeQuery, 4097)}, want: "session request: outcomes: 4097, the most allowed is 4096"},
-		"closes":   {request: SessionRequest{Closes: make([]uint32, 4097)}, want: "session request: closes: 4097, the most allowed is 4096"},
+		"opens": {request: SessionRequest{Opens: make([]Open, 4097)},
+			want: "session request: opens: 4097, the most allowed is 4096"},
+		"groups": {request: SessionRequest{Groups: make([]Group, 4097)},
+			want: "session request: groups: 4097, the most allowed is 4096"},
+		"outcomes": {request: SessionRequest{Outcomes: make([]OutcomeQuery, 4097)},
+			want: "session request: outcomes: 4097, the most allowed is 4096"},
+		"closes": {request: SessionRequest{Closes: make([]uint32, 4097)},
+			want: "session request: closes: 4097, the most allowed is 4096"},
 		"requests": {
 			request: SessionRequest{Groups: []Group{full, {Requests: make([]request.Request, 257)}}},
 			want:    "session request: groups[1]: requests: 257, the most allowed is 256",
@@ -335,14 +340,18 @@ func TestSessionMessagesAreBounded(t *testing.T) {
 			request: SessionRequest{Groups: append(repeat(full, 256), Group{Requests: make([]request.Request, 1)})},
 			want:    "session request: requests of all groups: 65537, the most allowed is 65536",
 		},
-		"blocks":   {response: SessionResponse{Blocks: make([]Block, 4097)}, want: "session response: blocks: 4097, the most allowed is 4096"},
-		"singles":  {response: SessionResponse{Singles: make([]Single, 4097)}, want: "session response: singles: 4097, the most allowed is 4096"},
-		"refusals": {response: SessionResponse{Refusals: make([]Refusal, 4097)}, want: "session response: refusals: 4097, the most allowed is 4096"},
+		"blocks": {response: SessionResponse{Blocks: make([]Block, 4097)},
+			want: "session response: blocks: 4097, the most allowed is 4096"},
+		"singles": {response: SessionResponse{Singles: make([]Single, 4097)},
+			want: "session response: singles: 4097, the most allowed is 4096"},
+		"refusals": {response: SessionResponse{Refusals: make([]Refusal, 4097)},
+			want: "session response: refusals: 4097, the most allowed is 4096"},
 		"results in all": {
 			response: SessionResponse{Blocks: []Block{{Results: make([]request.Result, 65537)}}},
 			want:     "session response: results of all blocks: 65537, the most allowed is 65536",
 		},
-		"index": {response: SessionResponse{Info: &ServerInfo{Index: 65536}}, want: "session response: info: index 65536, allowed are 0 to 65535"},
+		"index": {response: SessionResponse{Info: &ServerInfo{Index: 65536}},
+			want: "session response: info: index 65536, allowed are 0 to 65535"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := new(SessionRequest).Parse(c.request.Append(nil))
@@ -367,7 +376,8 @@ func repeat[T any](v T, n int) []T {
 func TestFullSessionMessagesFit(t *testing.T) {
 	request := SessionRequest{
 		Opens: make([]Open, MaxItems), Outcomes: make([]OutcomeQuery, MaxItems), Closes: make([]uint32, MaxItems),
-		Groups: append(repeat(Group{Requests: make([]request.Request, request.MaxGroup)}, 256), make([]Group, MaxItems-256)...),
+		Groups: append(repeat(Group{Requests: make([]request.Request, request.MaxGroup)}, 256),
+			make([]Group, MaxItems-256)...),
 	}
 	if err := new(SessionRequest).Parse(request.Append(nil)); err != nil {
 		t.Error(err)
@@ -394,13 +404,14 @@ func TestSessionErrorsNameTheField(t *testing.T) {
 		}
 	}
 	for want, b := range map[string][]byte{
-		"session response: refusals[0]: message is no valid UTF-8":                              at(4, 5),
-		"session response: singles[0]: reply is missing":                                        {0x1a, 0},
-		"session response: singles[0]: reply: client is no valid UTF-8":                         at(3, 2, 3),
-		"session response: blocks[0]: digest of 1 bytes, allowed are 0 or 32":                   at(2, 4),
-		"session response: blocks[0]: results[0]: status 0, allowed are 1 to 4":                 at(2, 5, 4),
-		"session response: info: cluster_id of 1 bytes, need 32":                                at(1, 5),
-		"session response: singles[0]: reply: tombstone: digest of 0 bytes, need 32":            {0x1a, 6, 0x12, 4, 0x30, 1, 0x4a, 0},
+		"session response: refusals[0]: message is no valid UTF-8":              at(4, 5),
+		"session response: singles[0]: reply is missing":                        {0x1a, 0},
+		"session response: singles[0]: reply: client is no valid UTF-8":         at(3, 2, 3),
+		"session response: blocks[0]: digest of 1 bytes, allowed are 0 or 32":   at(2, 4),
+		"session response: blocks[0]: results[0]: status 0, allowed are 1 to 4": at(2, 5, 4),
+		"session response: info: cluster_id of 1 bytes, need 32":                at(1, 5),
+		"session response: singles[0]: reply: tombstone: digest of 0 bytes, need 32": {0x1a, 6, 0x12, 4, 0x30,
+			1, 0x4a, 0},
 		"session response: blocks[0]: malformed protobuf 2 bytes before the end of the message": {0x12, 2, 0x0a, 9},
 	} {
 		if err := new(SessionResponse).Parse(b); err == nil || err.Error() != want {

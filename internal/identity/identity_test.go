@@ -47,7 +47,8 @@ func TestKeyFilesThatOthersCanReadAreRefused(t *testing.T) {
 	}{
 		{0o600, ""}, {0o400, ""},
 		{0o644, "has mode 0644, others can read it: chmod 600"}, {0o601, "others"},
-		{0o660, map[bool]string{true: "its group can write or execute it: chmod 640", false: "its group can read it: chmod 600"}[ofRoot]},
+		{0o660, map[bool]string{true: "its group can write or execute it: chmod 640",
+			false: "its group can read it: chmod 600"}[ofRoot]},
 		{0o640, map[bool]string{true: "", false: "its group"}[ofRoot]}, // Kubernetes mounts Secrets like this.
 	} {
 		if err := os.Chmod(name, test.mode); err != nil {
@@ -70,7 +71,8 @@ const (
 
 func TestKeyFilesAreReadAsToolsAndEditorsWriteThem(t *testing.T) {
 	for name, text := range map[string]string{
-		"openssl": opensslKey, "Windows": "\ufeff" + strings.ReplaceAll(opensslKey, "\n", "\r\n"), "with notes": "key of replica 2\n" + opensslKey + publicKey,
+		"openssl": opensslKey, "Windows": "\ufeff" + strings.ReplaceAll(opensslKey, "\n",
+			"\r\n"), "with notes": "key of replica 2\n" + opensslKey + publicKey,
 		"UTF-16": inUTF16("\ufeff" + opensslKey), "UTF-16 without a mark": inUTF16(opensslKey),
 		"indented":    "  " + strings.ReplaceAll(opensslKey, "\n", "\n  "),
 		"on one line": strings.ReplaceAll(opensslKey, "\n", " "),
@@ -209,7 +211,8 @@ func TestAPinnedKeyIsAllThatCounts(t *testing.T) {
 	if err := handshake(t, config, Pinned(public(server))); err != nil {
 		t.Error(err)
 	}
-	if err := handshake(t, config, Pinned(public(other))); err == nil || !strings.Contains(err.Error(), "it has the key "+crypto.FormatPublicKey(public(server))) {
+	if err := handshake(t, config, Pinned(public(other))); err == nil ||
+		!strings.Contains(err.Error(), "it has the key "+crypto.FormatPublicKey(public(server))) {
 		t.Errorf("another key: %v", err)
 	}
 	stolen := c
@@ -326,7 +329,8 @@ func TestOneAddressMakesFewConnectionsPerSecond(t *testing.T) {
 			}
 		}
 		wg.Wait()
-		if most := int32(perCore * cores() * int(maxWait/time.Second)); done.Load() > most+1 || done.Load() < most/2 || time.Since(began) > maxWait {
+		if most := int32(perCore * cores() * int(maxWait/time.Second)); done.Load() > most+1 || done.Load() < most/2 ||
+			time.Since(began) > maxWait {
 			t.Errorf("%d done and %d refused in %v, want at most %d", done.Load(), refused.Load(), time.Since(began), most)
 		}
 		if a, b := sourceOf(from("fd00::1")), sourceOf(from("fd00::2:1")); a != b {

@@ -127,7 +127,8 @@ func (f *fake) order(g request.GroupView) {
 	f.next++
 	for c := g.Cursor(); c.Next(&r); {
 		old, seen := f.table[waitKey{client, r.Number}]
-		res := request.Result{N: f.next, Number: r.Number, Status: request.StatusOK, Value: fmt.Appendf(nil, "%d:%s", f.next, r.Op)}
+		res := request.Result{N: f.next, Number: r.Number, Status: request.StatusOK,
+			Value: fmt.Appendf(nil, "%d:%s", f.next, r.Op)}
 		switch {
 		case r.Number < f.low:
 			res = request.Result{Number: r.Number, Status: request.StatusExpired}
@@ -139,7 +140,8 @@ func (f *fake) order(g request.GroupView) {
 			f.table[waitKey{client, r.Number}] = executed{g.Session, res, bytes.Clone(r.Op)}
 		}
 		b.Results = append(b.Results, res)
-		b.Singles = append(b.Singles, execution.Single{Origin: g.Origin, URL: r.ReplyURL, Op: r.Op, ClientTime: r.ClientTime, Executed: true})
+		b.Singles = append(b.Singles,
+			execution.Single{Origin: g.Origin, URL: r.ReplyURL, Op: r.Op, ClientTime: r.ClientTime, Executed: true})
 	}
 	n, view := f.next, f.info.View
 	f.mu.Unlock()
@@ -206,7 +208,8 @@ func (f *fake) RelayAll(g request.GroupView) {
 	f.tasks <- func() { f.order(g) }
 }
 
-func (f *fake) Lookup(_ context.Context, client string, session, number uint64) (uint64, uint64, request.Result, error) {
+func (f *fake) Lookup(_ context.Context, client string, session, number uint64) (uint64, uint64, request.Result,
+	error) {
 	real, r := f.look(client, session, number)
 	return f.Info().View, real, r, nil
 }
@@ -249,10 +252,12 @@ func (f *fake) Log(_ context.Context, from uint64, limit int) (*pbftv1.ListLogRe
 	defer f.mu.Unlock()
 	out := &pbftv1.ListLogResponse{First: 1}
 	for i := range limit {
-		e := &pbftv1.LogEntry{Header: &pbftv1.Header{N: from + uint64(i)}, Requests: []*pbftv1.LoggedRequest{{Op: make([]byte, 64<<10)}}}
+		e := &pbftv1.LogEntry{Header: &pbftv1.Header{N: from + uint64(i)},
+			Requests: []*pbftv1.LoggedRequest{{Op: make([]byte, 64<<10)}}}
 		for k, x := range f.table {
 			if x.result.N == e.GetHeader().GetN() && !f.forgets {
-				e.Requests = append(e.Requests, &pbftv1.LoggedRequest{Client: k.client, Session: x.session, Number: k.number, Op: x.op, Executed: true})
+				e.Requests = append(e.Requests,
+					&pbftv1.LoggedRequest{Client: k.client, Session: x.session, Number: k.number, Op: x.op, Executed: true})
 			}
 		}
 		out.Entries = append(out.Entries, e)

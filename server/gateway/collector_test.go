@@ -55,12 +55,15 @@ func TestCollector(t *testing.T) {
 		{"no such replica", 5, false, []*message.Reply{say(0, ok, "x"), say(4, ok, "x")}, ""},
 		{"no such status", 5, false, []*message.Reply{say(0, ok, "x"), unknown}, ""},
 		{"rejected", 5, false, []*message.Reply{say(0, rejected, ""), say(1, rejected, "")}, "5 REJECTED  [0 1]"},
-		{"any session, beside a refused request", 0, true, []*message.Reply{say(0, rejected, ""), say(1, rejected, ""), say(1, ok, "x"), say(0, ok, "x")}, "5 OK x [1 0]"},
+		{"any session, beside a refused request", 0, true,
+			[]*message.Reply{say(0, rejected, ""), say(1, rejected, ""), say(1, ok, "x"), say(0, ok, "x")}, "5 OK x [1 0]"},
 		{"not executed is no answer yet", 5, false, []*message.Reply{say(0, missing, ""), say(1, missing, "")}, ""},
 		{"two that have not executed it may lag", 5, true, []*message.Reply{say(0, missing, ""), say(1, missing, "")}, ""},
-		{"a quorum answers a query", 5, true, []*message.Reply{say(0, missing, ""), say(1, missing, ""), say(2, missing, "")}, "5 NOT_EXECUTED  [0 1 2]"},
+		{"a quorum answers a query", 5, true, []*message.Reply{say(0, missing, ""), say(1, missing, ""), say(2, missing, "")},
+			"5 NOT_EXECUTED  [0 1 2]"},
 		{"tombstone with another size", 5, false, []*message.Reply{tombstone(0, "x"), larger}, ""},
-		{"newer word replaces", 5, true, []*message.Reply{say(0, missing, ""), say(0, ok, "x"), say(1, missing, ""), say(2, ok, "x")}, "5 OK x [0 2]"},
+		{"newer word replaces", 5, true,
+			[]*message.Reply{say(0, missing, ""), say(0, ok, "x"), say(1, missing, ""), say(2, ok, "x")}, "5 OK x [0 2]"},
 		{"value beats tombstone", 5, false, []*message.Reply{tombstone(0, "x"), say(1, ok, "x")}, "5 OK x [0 1]"},
 		{"tombstone behind value", 5, false, []*message.Reply{say(1, ok, "x"), tombstone(0, "x")}, "5 OK x [1 0]"},
 		{"tombstones alone", 5, false, []*message.Reply{tombstone(0, "x"), tombstone(1, "x")}, "5 OK tombstone of 1 [0 1]"},
@@ -132,7 +135,8 @@ func TestCollectorKeepsDigestsOnlyWhereTooMuchIsHeld(t *testing.T) {
 	w, _ := k.wait("a", 5, 7, false)
 	k.deliver(say(0, request.StatusOK, "x"))
 	k.deliver(say(1, request.StatusOK, "x"))
-	if a := <-w.done; !a.result.Tombstone || a.result.Size != 1 || a.result.Digest != testCluster.ValueDigest([]byte("x")) {
+	if a := <-w.done; !a.result.Tombstone || a.result.Size != 1 ||
+		a.result.Digest != testCluster.ValueDigest([]byte("x")) {
 		t.Errorf("%+v", a.result)
 	}
 }

@@ -37,7 +37,8 @@ func TestReflectionListsServicesWithComments(t *testing.T) {
 	for _, x := range list.GetListServicesResponse().GetService() {
 		names = append(names, x.GetName())
 	}
-	want := []string{"grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection", "pbft.v1.AccessService", "pbft.v1.AdminService", "pbft.v1.BackupService", "pbft.v1.ClientService", "pbft.v1.CompatService", "pbft.v1.ConfigurationService", "pbft.v1.HandoverService", "pbft.v1.ProposalService", "pbft.v1.ReadService", "pbft.v1.ReceiptService"}
+	want := []string{"grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection",
+		"grpc.reflection.v1alpha.ServerReflection", "pbft.v1.AccessService", "pbft.v1.AdminService", "pbft.v1.BackupService", "pbft.v1.ClientService", "pbft.v1.CompatService", "pbft.v1.ConfigurationService", "pbft.v1.HandoverService", "pbft.v1.ProposalService", "pbft.v1.ReadService", "pbft.v1.ReceiptService"}
 	if slices.Sort(names); !slices.Equal(names, want) {
 		t.Errorf("services %q, want %q", names, want)
 	}
@@ -95,17 +96,20 @@ func TestAdminLimits(t *testing.T) {
 	if err != nil || len(l.GetEntries()) != defaultLogLimit || l.GetEntries()[0].GetHeader().GetN() != 5 {
 		t.Errorf("log has %d entries, %v", len(l.GetEntries()), err)
 	}
-	if _, err := c.Dump(t.Context(), &pbftv1.DumpRequest{LimitBytes: maxDump + 1}); status.Code(err) != codes.InvalidArgument {
+	if _, err := c.Dump(t.Context(),
+		&pbftv1.DumpRequest{LimitBytes: maxDump + 1}); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("got %v", err)
 	}
-	if _, err := c.ListLog(t.Context(), &pbftv1.ListLogRequest{Limit: maxLogLimit + 1}); status.Code(err) != codes.InvalidArgument {
+	if _, err := c.ListLog(t.Context(),
+		&pbftv1.ListLogRequest{Limit: maxLogLimit + 1}); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("got %v", err)
 	}
 	s, err := c.GetStatus(t.Context(), &pbftv1.GetStatusRequest{})
 	if err != nil || s.GetIndex() != 2 {
 		t.Errorf("status %v, %v", s, err)
 	}
-	if !slices.IsSortedFunc(s.GetCounters(), func(a, b *pbftv1.Counter) int { return strings.Compare(a.GetName(), b.GetName()) }) {
+	if !slices.IsSortedFunc(s.GetCounters(),
+		func(a, b *pbftv1.Counter) int { return strings.Compare(a.GetName(), b.GetName()) }) {
 		t.Errorf("counters are not sorted: %v", s.GetCounters())
 	}
 }

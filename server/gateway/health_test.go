@@ -56,7 +56,8 @@ func TestHealthOfOneService(t *testing.T) {
 		"pbft.v1.CompatService": healthv1.HealthCheckResponse_NOT_SERVING,
 		"pbft.v1.AdminService":  healthv1.HealthCheckResponse_SERVING, // It can say why the others are not ready.
 	} {
-		if out, err := c.Check(t.Context(), &healthv1.HealthCheckRequest{Service: name}); err != nil || out.GetStatus() != want {
+		if out, err := c.Check(t.Context(), &healthv1.HealthCheckRequest{Service: name}); err != nil ||
+			out.GetStatus() != want {
 			t.Errorf("%s: %v, %v", name, out, err)
 		}
 	}

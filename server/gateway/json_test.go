@@ -30,11 +30,13 @@ func TestSessionSurvivesReadersThatKnowFloatingPointOnly(t *testing.T) {
 		if o.field(t, "status") != "REPLY_STATUS_OK" || fmt.Sprint(o.field(t, "session")) != session {
 			t.Errorf("outcome: %s", o.body)
 		}
-		again := p.send(t, "POST", "/v1/submit", strings.NewReader(fmt.Sprintf(`{"client":"js","session":"%s","number":"%d","op":"eA=="}`, session, n)))
+		again := p.send(t, "POST", "/v1/submit",
+			strings.NewReader(fmt.Sprintf(`{"client":"js","session":"%s","number":"%d","op":"eA=="}`, session, n)))
 		if again.status != 200 || again.field(t, "result") != a.field(t, "result") {
 			t.Errorf("sent again: %d %s", again.status, again.body)
 		}
-		out, err := pbftv1.NewClientServiceClient(p.dial(t)).GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{Client: "js", Number: uint64(n), Session: uint64(read.Session)})
+		out, err := pbftv1.NewClientServiceClient(p.dial(t)).GetOutcome(t.Context(),
+			&pbftv1.GetOutcomeRequest{Client: "js", Number: uint64(n), Session: uint64(read.Session)})
 		if err != nil || out.GetStatus() != pbftv1.ReplyStatus_REPLY_STATUS_OK {
 			t.Errorf("over gRPC: %v, %v", out, err)
 		}
@@ -126,7 +128,8 @@ func TestPagesWhoseNameLeadsHereAreRefused(t *testing.T) {
 	} {
 		page := []string{"Origin", "http://" + c.host, "Sec-Fetch-Site", "same-origin"}
 		a := ask("POST", "/request", c.host, page...)
-		if a.status != c.want || c.want == 403 && (!strings.Contains(a.body, c.host) || !strings.Contains(a.body, "public_hosts")) {
+		if a.status != c.want ||
+			c.want == 403 && (!strings.Contains(a.body, c.host) || !strings.Contains(a.body, "public_hosts")) {
 			t.Errorf("%s orders: %d %s", c.host, a.status, a.body)
 		}
 		if a := ask("POST", "/request", c.host); a.status != 200 {
@@ -150,14 +153,16 @@ func TestPagesWhoseNameLeadsHereAreRefused(t *testing.T) {
 
 func TestSubmitTakesProtobufsOwnJSON(t *testing.T) {
 	p := start(t)
-	in := &pbftv1.SubmitRequest{Client: "c", Session: 1 << 60, Number: 7, Kind: pbftv1.RequestKind_REQUEST_KIND_OPERATION, Op: []byte("x"), ReplyUrl: "http://localhost:1/"}
+	in := &pbftv1.SubmitRequest{Client: "c", Session: 1 << 60, Number: 7, Kind: pbftv1.RequestKind_REQUEST_KIND_OPERATION,
+		Op: []byte("x"), ReplyUrl: "http://localhost:1/"}
 	for i, o := range []protojson.MarshalOptions{{}, {EmitUnpopulated: true}, {UseEnumNumbers: true}} {
 		in.Number = uint64(i)
 		b, err := o.Marshal(in)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if a := p.curl(t, "/v1/submit", string(b)); a.status != 200 || fmt.Sprint(a.field(t, "session")) != fmt.Sprint(in.GetSession()) {
+		if a := p.curl(t, "/v1/submit", string(b)); a.status != 200 ||
+			fmt.Sprint(a.field(t, "session")) != fmt.Sprint(in.GetSession()) {
 			t.Errorf("%s: %d %s", b, a.status, a.body)
 		}
 	}

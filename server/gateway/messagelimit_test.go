@@ -28,11 +28,13 @@ func TestCompressedCalls(t *testing.T) {
 		t.Errorf("%d bytes of messages are still counted", n)
 	}
 	p.server.bodies.Store(maxBodies)
-	if _, err := c.Submit(t.Context(), &pbftv1.SubmitRequest{Client: "z", Number: 9}, zip); status.Code(err) != codes.ResourceExhausted {
+	if _, err := c.Submit(t.Context(), &pbftv1.SubmitRequest{Client: "z", Number: 9},
+		zip); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("beyond the bound: %v", err)
 	}
 	p.server.bodies.Store(0)
-	w, err := healthv1.NewHealthClient(cc).Watch(t.Context(), &healthv1.HealthCheckRequest{Service: strings.Repeat("x", maxSmallMessage)}, zip)
+	w, err := healthv1.NewHealthClient(cc).Watch(t.Context(),
+		&healthv1.HealthCheckRequest{Service: strings.Repeat("x", maxSmallMessage)}, zip)
 	if err != nil {
 		t.Fatal(err)
 	}

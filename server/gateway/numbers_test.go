@@ -19,7 +19,8 @@ func TestARefusedNumberSaysWhichOnesAreFree(t *testing.T) {
 			7: "was not executed",
 		} {
 			a := p.curl(t, "/request", fmt.Sprintf(`{"id":[900,%d],%s"data":"y"}`, number, url))
-			if !strings.Contains(a.body, want) || !strings.Contains(a.body, "free are 8 and above, and those from 5 on that were never used") {
+			if !strings.Contains(a.body, want) ||
+				!strings.Contains(a.body, "free are 8 and above, and those from 5 on that were never used") {
 				t.Errorf("number %d: %d %s", number, a.status, a.body)
 			}
 		}
@@ -52,8 +53,9 @@ func TestNoStreamUsesUpItsClientsNumbers(t *testing.T) {
 	p := start(t)
 	s := p.session(t)
 	s.send(wire.SessionRequest{
-		Opens:  []wire.Open{{Handle: 1, Client: "shop", Session: 77}},
-		Groups: []wire.Group{{Handle: 1, Requests: []request.Request{{Number: request.MaxNumber, Kind: request.KindOperation, ClientTime: request.NoClientTime}}}},
+		Opens: []wire.Open{{Handle: 1, Client: "shop", Session: 77}},
+		Groups: []wire.Group{{Handle: 1, Requests: []request.Request{{Number: request.MaxNumber, Kind: request.KindOperation,
+			ClientTime: request.NoClientTime}}}},
 	})
 	s.receive()
 	if len(s.in.Refusals) != 1 || !strings.Contains(s.in.Refusals[0].Message, "allowed are up to 4503599627370495") {

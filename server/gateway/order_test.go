@@ -111,7 +111,8 @@ func TestRefusalsByTheCore(t *testing.T) {
 		p.locked(func() { p.admit = func(request.GroupView) consensus.Reason { return c.reason } })
 		for _, url := range []string{"", `"client_url":"http://localhost/",`} {
 			a := p.curl(t, "/request", `{"id":[1,7],`+url+`"data":"x"}`)
-			if a.status != c.status || a.field(t, "code") != c.code || a.header.Get("Retry-After") != c.retry || !strings.Contains(a.body, c.want) {
+			if a.status != c.status || a.field(t, "code") != c.code || a.header.Get("Retry-After") != c.retry ||
+				!strings.Contains(a.body, c.want) {
 				t.Errorf("%v: %d, Retry-After %q, %s", c.reason, a.status, a.header.Get("Retry-After"), a.body)
 			}
 			if hint := strings.Contains(a.body, "google.rpc.RetryInfo"); hint != (c.retry != "") {
@@ -137,7 +138,8 @@ func TestWithoutAQuorumNothingIsOrdered(t *testing.T) {
 	p.locked(func() { p.ready = errors.New("replica 2 reaches 2 of 4 replicas") })
 	for _, url := range []string{"", `"client_url":"http://localhost/",`} {
 		a := p.curl(t, "/request", `{"id":[1,7],`+url+`"data":"x"}`)
-		if a.status != 503 || a.field(t, "code") != "UNAVAILABLE" || a.header.Get("Retry-After") == "" || !strings.Contains(a.body, "2 of 4") {
+		if a.status != 503 || a.field(t, "code") != "UNAVAILABLE" || a.header.Get("Retry-After") == "" ||
+			!strings.Contains(a.body, "2 of 4") {
 			t.Errorf("%d %s", a.status, a.body)
 		}
 	}
@@ -285,13 +287,16 @@ func TestSubmitRefusesBadFields(t *testing.T) {
 		{"client", codes.InvalidArgument, "reserved", &pbftv1.SubmitRequest{Client: "admin"}},
 		{"client", codes.InvalidArgument, "reserved", &pbftv1.SubmitRequest{Client: "member/2"}},
 		{"number", codes.InvalidArgument, "9007199254740992", &pbftv1.SubmitRequest{Client: "c", Number: 1 << 53}},
-		{"kind", codes.Unimplemented, "REQUEST_KIND_READ", &pbftv1.SubmitRequest{Client: "c", Kind: pbftv1.RequestKind_REQUEST_KIND_READ}},
+		{"kind", codes.Unimplemented, "REQUEST_KIND_READ",
+			&pbftv1.SubmitRequest{Client: "c", Kind: pbftv1.RequestKind_REQUEST_KIND_READ}},
 		{"kind", codes.InvalidArgument, "77", &pbftv1.SubmitRequest{Client: "c", Kind: 77}},
 		{"op", codes.InvalidArgument, "1044481", &pbftv1.SubmitRequest{Client: "c", Op: make([]byte, 1044481)}},
 		{"signature", codes.InvalidArgument, "63 bytes", &pbftv1.SubmitRequest{Client: "c", Signature: make([]byte, 63)}},
-		{"client_time", codes.InvalidArgument, "NaN", &pbftv1.SubmitRequest{Client: "c", ClientTime: proto.Float64(math.NaN())}},
+		{"client_time", codes.InvalidArgument, "NaN",
+			&pbftv1.SubmitRequest{Client: "c", ClientTime: proto.Float64(math.NaN())}},
 		{"reply_url", codes.InvalidArgument, "ftp", &pbftv1.SubmitRequest{Client: "c", ReplyUrl: "ftp://localhost"}},
-		{"reply_url", codes.PermissionDenied, "example.com", &pbftv1.SubmitRequest{Client: "c", ReplyUrl: "http://example.com"}},
+		{"reply_url", codes.PermissionDenied, "example.com",
+			&pbftv1.SubmitRequest{Client: "c", ReplyUrl: "http://example.com"}},
 	} {
 		_, err := c.Submit(t.Context(), x.in)
 		s := status.Convert(err)
@@ -304,7 +309,8 @@ func TestSubmitRefusesBadFields(t *testing.T) {
 			t.Errorf("%s: details %v", x.field, s.Details())
 		}
 	}
-	if _, err := c.Submit(t.Context(), &pbftv1.SubmitRequest{Client: "c", Number: 1, Signature: make([]byte, 64)}); err != nil {
+	if _, err := c.Submit(t.Context(),
+		&pbftv1.SubmitRequest{Client: "c", Number: 1, Signature: make([]byte, 64)}); err != nil {
 		t.Errorf("a signature of 64 bytes: %v", err)
 	}
 }

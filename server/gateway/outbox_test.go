@@ -19,9 +19,11 @@ import (
 func TestOutboxIsCutIntoMessages(t *testing.T) {
 	o := newOutbox(new(atomic.Int64))
 	for i := range 3 {
-		o.addBlock(wire.Block{N: uint64(i), Results: []request.Result{{Status: request.StatusOK, Value: make([]byte, responseBytes*2/3)}}})
+		o.addBlock(wire.Block{N: uint64(i),
+			Results: []request.Result{{Status: request.StatusOK, Value: make([]byte, responseBytes*2/3)}}})
 	}
-	o.addBlock(wire.Block{N: 3, Results: []request.Result{{Status: request.StatusOK, Value: make([]byte, 2*responseBytes)}}})
+	o.addBlock(wire.Block{N: 3,
+		Results: []request.Result{{Status: request.StatusOK, Value: make([]byte, 2*responseBytes)}}})
 	for range wire.MaxItems + 1 {
 		o.addRefusal(wire.Refusal{Message: "no"})
 	}
@@ -59,10 +61,14 @@ func parsed(t *testing.T, parts [][]byte) *wire.SessionResponse {
 func TestAnItemTakesWhatItsSizeSaysAtMost(t *testing.T) {
 	for _, n := range []int{0, 1, 100, 10_000} {
 		value := make([]byte, n)
-		result := request.Result{N: math.MaxUint64, Number: request.MaxNumber, Status: request.StatusNotExecuted, Value: value}
-		block := wire.Block{Handle: math.MaxUint32, N: math.MaxUint64, View: math.MaxUint64, Digest: crypto.Digest{1}, Results: []request.Result{result, {Tombstone: true, Size: math.MaxUint64}}}
-		single := wire.Single{Handle: math.MaxUint32, View: math.MaxUint64, Client: strings.Repeat("c", 64), Session: math.MaxUint64, Replica: math.MaxUint16, Result: result}
-		refusal := wire.Refusal{Handle: math.MaxUint32, First: math.MaxUint64, Last: math.MaxUint64, Reason: 9, Message: string(value), RetryAfter: time.Hour}
+		result := request.Result{N: math.MaxUint64, Number: request.MaxNumber, Status: request.StatusNotExecuted,
+			Value: value}
+		block := wire.Block{Handle: math.MaxUint32, N: math.MaxUint64, View: math.MaxUint64, Digest: crypto.Digest{1},
+			Results: []request.Result{result, {Tombstone: true, Size: math.MaxUint64}}}
+		single := wire.Single{Handle: math.MaxUint32, View: math.MaxUint64, Client: strings.Repeat("c", 64),
+			Session: math.MaxUint64, Replica: math.MaxUint16, Result: result}
+		refusal := wire.Refusal{Handle: math.MaxUint32, First: math.MaxUint64, Last: math.MaxUint64, Reason: 9,
+			Message: string(value), RetryAfter: time.Hour}
 		for _, x := range []struct {
 			name string
 			size int

@@ -13,7 +13,8 @@ func TestReadsOnAStream(t *testing.T) {
 	c := p.session(t)
 	c.send(wire.SessionRequest{
 		Opens: []wire.Open{{Handle: 3, Client: "alice", Session: 1}},
-		Reads: []wire.ReadQuery{{Handle: 3, ID: 7, Op: []byte("x")}, {Handle: 3, ID: 8, Op: []byte("x"), Digest: true}, {Handle: 3, ID: 9, Op: []byte("write")}, {Handle: 4, ID: 10, Op: []byte("x")}},
+		Reads: []wire.ReadQuery{{Handle: 3, ID: 7, Op: []byte("x")}, {Handle: 3, ID: 8, Op: []byte("x"), Digest: true},
+			{Handle: 3, ID: 9, Op: []byte("write")}, {Handle: 4, ID: 10, Op: []byte("x")}},
 	})
 	got := map[uint64]wire.ReadAnswer{}
 	for len(got) < 4 {

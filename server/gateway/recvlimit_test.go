@@ -48,7 +48,8 @@ func (d *dribbler) begin(method string, size int) {
 	var block bytes.Buffer
 	e := hpack.NewEncoder(&block)
 	for _, f := range [][2]string{
-		{":method", "POST"}, {":scheme", "http"}, {":path", method}, {":authority", "x"}, {"content-type", "application/grpc"},
+		{":method", "POST"}, {":scheme", "http"}, {":path", method}, {":authority", "x"}, {"content-type",
+			"application/grpc"},
 	} {
 		if err := e.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]}); err != nil {
 			d.t.Fatal(err)
@@ -56,7 +57,8 @@ func (d *dribbler) begin(method string, size int) {
 	}
 	id := 2*d.calls + 1
 	d.calls++
-	if err := d.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block.Bytes(), EndHeaders: true}); err != nil {
+	if err := d.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block.Bytes(),
+		EndHeaders: true}); err != nil {
 		d.t.Fatal(err)
 	}
 	var rest []byte
@@ -119,7 +121,8 @@ func TestWhoLeavesMessagesUnfinishedForLongestMakesWay(t *testing.T) {
 	second.begin(pbftv1.ClientService_Session_FullMethodName, 100<<10)
 	first.closed()
 	second.begin(pbftv1.ClientService_Session_FullMethodName, 100<<10) // The second connection stays open.
-	honest.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Groups: []wire.Group{group(1, 5)}})
+	honest.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
+		Groups: []wire.Group{group(1, 5)}})
 	honest.block()
 }
 
@@ -135,7 +138,8 @@ func TestWhoHasTheMostCallsMakesWay(t *testing.T) {
 	another := p.session(t)
 	idle.closed()
 	for i, c := range []*caller{honest, another} {
-		c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Groups: []wire.Group{group(1, uint64(i))}})
+		c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
+			Groups: []wire.Group{group(1, uint64(i))}})
 		c.block()
 	}
 }
@@ -144,7 +148,8 @@ func TestCallsThatEndedAreNotCounted(t *testing.T) {
 	p := start(t)
 	conn := p.dial(t, wire.DialOptions(64<<20)...)
 	for i := range uint64(10) {
-		if _, err := pbftv1.NewClientServiceClient(conn).Submit(t.Context(), &pbftv1.SubmitRequest{Client: "b", Number: i}); err != nil {
+		if _, err := pbftv1.NewClientServiceClient(conn).Submit(t.Context(),
+			&pbftv1.SubmitRequest{Client: "b", Number: i}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -166,7 +171,8 @@ func TestMessageMustArriveInTime(t *testing.T) {
 		c.expire()
 	}
 	slow.closed()
-	honest.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Groups: []wire.Group{group(1, 5)}})
+	honest.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
+		Groups: []wire.Group{group(1, 5)}})
 	honest.block()
 }
 

@@ -35,7 +35,8 @@ func TestAStreamHearsNothingAfterTheBatchThatReplacedItsKey(t *testing.T) {
 		err = s.tryReceive()
 	}
 	wantCode(t, err, codes.Unauthenticated, "has lost rights")
-	if in := s.in; len(in.Blocks) != 1 || in.Blocks[0].N != replaced || len(in.Singles) != 1 || in.Singles[0].Result.N != replaced {
+	if in := s.in; len(in.Blocks) != 1 || in.Blocks[0].N != replaced || len(in.Singles) != 1 ||
+		in.Singles[0].Result.N != replaced {
 		t.Errorf("got %+v, want only the replies of batch %d", in, replaced)
 	}
 }

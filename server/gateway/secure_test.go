@@ -48,7 +48,8 @@ func startSecure(t *testing.T) (addr string, key ed25519.PrivateKey, own, other 
 	}
 	f := newFake(c)
 	s, err := New(Options{
-		Config: c, Index: 2, Key: key, Certificate: filepath.Join(dir, "tls.crt"), CertificateKey: filepath.Join(dir, "tls.key"),
+		Config: c, Index: 2, Key: key, Certificate: filepath.Join(dir, "tls.crt"), CertificateKey: filepath.Join(dir,
+			"tls.key"),
 	}, f)
 	if err != nil {
 		t.Fatal(err)
@@ -90,14 +91,16 @@ func TestAKeyedReplicaServesHTTPSAndGRPCOnOnePort(t *testing.T) {
 		b, err := io.ReadAll(r.Body)
 		return string(b), err
 	}
-	if body, err := get(&tls.Config{RootCAs: other, ServerName: "others.example"}); err != nil || !strings.Contains(body, "alive") {
+	if body, err := get(&tls.Config{RootCAs: other, ServerName: "others.example"}); err != nil ||
+		!strings.Contains(body, "alive") {
 		t.Errorf("by the other certificate: %q, %v", body, err)
 	}
 	public := key.Public().(ed25519.PublicKey)
 	if body, err := get(identity.Pinned(public)); err != nil || !strings.Contains(body, "alive") {
 		t.Errorf("by the replica's key: %q, %v", body, err)
 	}
-	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(credentials.NewTLS(identity.Pinned(public))))
+	conn, err := grpc.NewClient("passthrough:///"+addr,
+		grpc.WithTransportCredentials(credentials.NewTLS(identity.Pinned(public))))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +115,8 @@ func TestACertificateNeedsAKeyedReplica(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := New(Options{Config: c, Certificate: "tls.crt", CertificateKey: "tls.key"}, nil); err == nil || !strings.Contains(err.Error(), "speaks no TLS, since the configuration has no keys") {
+	if _, err := New(Options{Config: c, Certificate: "tls.crt", CertificateKey: "tls.key"}, nil); err == nil ||
+		!strings.Contains(err.Error(), "speaks no TLS, since the configuration has no keys") {
 		t.Errorf("%v", err)
 	}
 }

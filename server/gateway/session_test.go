@@ -29,7 +29,8 @@ func TestOnlyTheSameOperationGetsTheStoredOutcome(t *testing.T) {
 			}
 		}
 		in.Session, in.Op = session, []byte("pay 700")
-		if out, err := c.Submit(t.Context(), in); status.Code(err) != codes.AlreadyExists || !strings.Contains(err.Error(), "free are 2 and above") {
+		if out, err := c.Submit(t.Context(), in); status.Code(err) != codes.AlreadyExists ||
+			!strings.Contains(err.Error(), "free are 2 and above") {
 			t.Errorf("session %d: another operation under the number: %v, %v", session, out, err)
 		}
 		p.locked(func() {
@@ -43,7 +44,8 @@ func TestOnlyTheSameOperationGetsTheStoredOutcome(t *testing.T) {
 func TestOutcomesAreFoundUnderTheSessionThatACallNamed(t *testing.T) {
 	p := start(t)
 	c := pbftv1.NewClientServiceClient(p.dial(t))
-	if _, err := c.Submit(t.Context(), &pbftv1.SubmitRequest{Client: "shop", Session: 5, Number: 1, Op: []byte("pay 5")}); err != nil {
+	if _, err := c.Submit(t.Context(),
+		&pbftv1.SubmitRequest{Client: "shop", Session: 5, Number: 1, Op: []byte("pay 5")}); err != nil {
 		t.Fatal(err)
 	}
 	for session, want := range map[uint64]pbftv1.ReplyStatus{
@@ -62,8 +64,9 @@ func TestACallRepeatsWhatItsProgramSentOnAStream(t *testing.T) {
 	p := start(t)
 	s := p.session(t)
 	s.send(wire.SessionRequest{
-		Opens:  []wire.Open{{Handle: 1, Client: "shop", Session: 77}},
-		Groups: []wire.Group{{Handle: 1, Requests: []request.Request{{Number: 1, Kind: request.KindOperation, Op: []byte("pay 5"), ClientTime: request.NoClientTime}}}},
+		Opens: []wire.Open{{Handle: 1, Client: "shop", Session: 77}},
+		Groups: []wire.Group{{Handle: 1, Requests: []request.Request{{Number: 1, Kind: request.KindOperation,
+			Op: []byte("pay 5"), ClientTime: request.NoClientTime}}}},
 	})
 	s.receive() // Wait until the request has been executed.
 	c := pbftv1.NewClientServiceClient(p.dial(t))
@@ -82,7 +85,8 @@ func TestACallRepeatsWhatItsProgramSentOnAStream(t *testing.T) {
 		t.Errorf("another operation: %v", err)
 	}
 	p.locked(func() { p.forgets = true })
-	if _, err := c.Submit(t.Context(), in); status.Code(err) != codes.OutOfRange || !strings.Contains(err.Error(), "may have been executed") {
+	if _, err := c.Submit(t.Context(), in); status.Code(err) != codes.OutOfRange ||
+		!strings.Contains(err.Error(), "may have been executed") {
 		t.Errorf("nobody knows the operation any more: %v", err)
 	}
 }

@@ -168,10 +168,12 @@ func TestStrangersShareAnAllowanceForUnpacking(t *testing.T) {
 		t.Errorf("JSON: %d %s", got.status, got.body)
 	}
 
-	if _, err := pbftv1.NewClientServiceClient(p.dialAs(t, "alice")).Submit(t.Context(), p.signed("alice", 2, zeros), zip); err != nil {
+	if _, err := pbftv1.NewClientServiceClient(p.dialAs(t, "alice")).Submit(t.Context(), p.signed("alice", 2, zeros),
+		zip); err != nil {
 		t.Errorf("with a key: %v", err)
 	}
-	if got := p.curl(t, "/v1/submit", packed(t, asJSON(p.signed("alice", 3, []byte("small")))), "Content-Encoding", "gzip"); got.status != http.StatusOK {
+	if got := p.curl(t, "/v1/submit", packed(t, asJSON(p.signed("alice", 3, []byte("small")))), "Content-Encoding",
+		"gzip"); got.status != http.StatusOK {
 		t.Errorf("a small request: %d %s", got.status, got.body)
 	}
 }

@@ -173,7 +173,8 @@ func TestSessionGroupsHaveNoOrigin(t *testing.T) {
 func TestRepliesGoToEveryStreamOfTheSession(t *testing.T) {
 	p := start(t)
 	a, b := p.session(t), p.session(t)
-	open := wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 9}}}
+	open := wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
+		Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 9}}}
 	b.send(open)
 	b.single() // The answer shows that the session is open on b.
 	open.Groups = []wire.Group{group(1, 1)}
@@ -186,7 +187,8 @@ func TestRepliesGoToEveryStreamOfTheSession(t *testing.T) {
 func TestOutcomeQueries(t *testing.T) {
 	p := start(t)
 	c := p.session(t)
-	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Groups: []wire.Group{group(1, 5)}})
+	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
+		Groups: []wire.Group{group(1, 5)}})
 	c.block()
 	for _, x := range []struct {
 		query   wire.OutcomeQuery
@@ -200,7 +202,8 @@ func TestOutcomeQueries(t *testing.T) {
 	} {
 		c.send(wire.SessionRequest{Outcomes: []wire.OutcomeQuery{x.query}})
 		s := c.single()
-		if s.Result.Status != x.status || s.Session != x.session || s.Replica != 2 || s.Client != "a" || s.Result.Number != x.query.Number {
+		if s.Result.Status != x.status || s.Session != x.session || s.Replica != 2 || s.Client != "a" ||
+			s.Result.Number != x.query.Number {
 			t.Errorf("%+v: %+v", x.query, s)
 		}
 	}
@@ -215,9 +218,11 @@ func TestOutcomeQueries(t *testing.T) {
 func TestOwnRepliesReachTheSession(t *testing.T) {
 	p := start(t)
 	c := p.session(t)
-	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 1}}})
+	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
+		Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 1}}})
 	c.single() // The answer shows that the session is open.
-	m := message.Reply{View: 3, Client: "a", Session: 11, Replica: 1, Result: request.Result{N: 9, Number: 4, Status: request.StatusOK, Value: []byte("x")}}
+	m := message.Reply{View: 3, Client: "a", Session: 11, Replica: 1,
+		Result: request.Result{N: 9, Number: 4, Status: request.StatusOK, Value: []byte("x")}}
 	p.server.DeliverReply(&m) // Another replica's reply is not sent on this replica's streams.
 	m.Replica = 2
 	p.server.DeliverReply(&m)
@@ -247,18 +252,25 @@ func TestSessionRefusals(t *testing.T) {
 		{"reserved client", wire.SessionRequest{Groups: []wire.Group{group(2, 7)}}, 7, 7, `"admin"`},
 		{"no request", wire.SessionRequest{Groups: []wire.Group{{Handle: 1}}}, 0, 0, "0 requests"},
 		{"numbers fall", wire.SessionRequest{Groups: []wire.Group{group(1, 8, 7)}}, 8, 7, "number 7 behind 8"},
-		{"number too large", wire.SessionRequest{Groups: []wire.Group{group(1, 1<<53)}}, 1 << 53, 1 << 53, "9007199254740992"},
-		{"read", wire.SessionRequest{Groups: []wire.Group{with(func(r *request.Request) { r.Kind = request.KindRead })}}, 7, 7, "REQUEST_KIND_READ"},
-		{"large operation", wire.SessionRequest{Groups: []wire.Group{with(func(r *request.Request) { r.Op = make([]byte, 1044481) })}}, 7, 7, "1044481"},
-		{"foreign URL", wire.SessionRequest{Groups: []wire.Group{with(func(r *request.Request) { r.ReplyURL = []byte("http://example.com") })}}, 7, 7, "example.com"},
-		{"signature", wire.SessionRequest{Groups: []wire.Group{{Handle: 1, Requests: group(1, 7).Requests, Signature: make([]byte, 5)}}}, 7, 7, "5 bytes"},
+		{"number too large", wire.SessionRequest{Groups: []wire.Group{group(1, 1<<53)}}, 1 << 53, 1 << 53,
+			"9007199254740992"},
+		{"read", wire.SessionRequest{Groups: []wire.Group{with(func(r *request.Request) { r.Kind = request.KindRead })}}, 7,
+			7, "REQUEST_KIND_READ"},
+		{"large operation",
+			wire.SessionRequest{Groups: []wire.Group{with(func(r *request.Request) { r.Op = make([]byte, 1044481) })}}, 7, 7, "1044481"},
+		{"foreign URL",
+			wire.SessionRequest{Groups: []wire.Group{with(func(r *request.Request) { r.ReplyURL = []byte("http://example.com") })}}, 7, 7, "example.com"},
+		{"signature", wire.SessionRequest{Groups: []wire.Group{{Handle: 1, Requests: group(1, 7).Requests,
+			Signature: make([]byte, 5)}}}, 7, 7, "5 bytes"},
 		{"open without client", wire.SessionRequest{Opens: []wire.Open{{Handle: 3, Session: 1}}}, 0, 0, "0 bytes"},
 		{"open without session", wire.SessionRequest{Opens: []wire.Open{{Handle: 3, Client: "x"}}}, 0, 0, "session is 0"},
-		{"open with odd signature", wire.SessionRequest{Opens: []wire.Open{{Handle: 3, Client: "x", Session: 1, Signature: []byte("s")}}}, 0, 0, "1 bytes"},
+		{"open with odd signature", wire.SessionRequest{Opens: []wire.Open{{Handle: 3, Client: "x", Session: 1,
+			Signature: []byte("s")}}}, 0, 0, "1 bytes"},
 	} {
 		c.send(x.in)
 		r := c.refusal()
-		if r.Reason != invalid || r.First != x.first || r.Last != x.last || !strings.Contains(r.Message, x.want) || r.RetryAfter != 0 {
+		if r.Reason != invalid || r.First != x.first || r.Last != x.last || !strings.Contains(r.Message, x.want) ||
+			r.RetryAfter != 0 {
 			t.Errorf("%s: %+v", x.name, r)
 		}
 	}
@@ -283,7 +295,8 @@ func TestSessionHearsTheCoresReasons(t *testing.T) {
 		p.locked(func() { p.admit = func(request.GroupView) consensus.Reason { return reason } })
 		c.send(wire.SessionRequest{Groups: []wire.Group{group(1, 7, 9)}})
 		r := c.refusal()
-		hint := want != pbftv1.RefusalReason_REFUSAL_REASON_INVALID && want != pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
+		hint := want != pbftv1.RefusalReason_REFUSAL_REASON_INVALID &&
+			want != pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
 		if r.Reason != want || r.First != 7 || r.Last != 9 || (r.RetryAfter > 0) != hint {
 			t.Errorf("%v: %+v", reason, r)
 		}
@@ -298,7 +311,8 @@ func TestSessionHearsTheCoresReasons(t *testing.T) {
 func TestClosedHandleGetsNothing(t *testing.T) {
 	p := start(t)
 	c := p.session(t)
-	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}, {Handle: 2, Client: "a", Session: 12}}})
+	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11},
+		{Handle: 2, Client: "a", Session: 12}}})
 	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 2, Client: "b", Session: 13}}, Closes: []uint32{1, 99}})
 	c.send(wire.SessionRequest{Groups: []wire.Group{group(1, 1), group(2, 1)}})
 	if r := c.refusal(); r.Handle != 1 {

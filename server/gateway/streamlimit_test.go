@@ -16,7 +16,8 @@ import (
 func TestSessionIsOpenOnFewStreams(t *testing.T) {
 	p := start(t)
 	oldest := p.session(t)
-	open := wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 1}}}
+	open := wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
+		Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 1}}}
 	oldest.send(open)
 	oldest.single()
 	for range maxSubscribers {
@@ -48,7 +49,8 @@ func TestStreamWithManySessionsLeavesRoomForOthers(t *testing.T) {
 	if r := greedy.refusal(); r.Handle != 3 || r.Reason != pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED {
 		t.Errorf("refusal %+v", r)
 	}
-	modest.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "b", Session: 1}}, Groups: []wire.Group{group(1, 5)}})
+	modest.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "b", Session: 1}},
+		Groups: []wire.Group{group(1, 5)}})
 	modest.block()
 }
 
@@ -95,12 +97,14 @@ func TestOversizedMessageIsRefused(t *testing.T) {
 func TestStreamWhoseClientDoesNotReadIsClosed(t *testing.T) {
 	p := start(t)
 	c := p.session(t)
-	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 1}}})
+	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
+		Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 1}}})
 	c.single()
 	big := make([]byte, 4<<20)
 	// Send more than the outbox and the connection's window can hold together.
 	for range 1 + outboxBytes/len(big) + 16<<20/len(big) {
-		p.server.DeliverReply(&message.Reply{Client: "a", Session: 11, Replica: 2, Result: request.Result{N: 1, Number: 1, Status: request.StatusOK, Value: big}})
+		p.server.DeliverReply(&message.Reply{Client: "a", Session: 11, Replica: 2,
+			Result: request.Result{N: 1, Number: 1, Status: request.StatusOK, Value: big}})
 	}
 	var err error
 	for err == nil {
@@ -114,11 +118,13 @@ func TestStreamWhoseClientDoesNotReadIsClosed(t *testing.T) {
 func TestStreamWhoseClientNeverReadsHoldsNothing(t *testing.T) {
 	p := start(t)
 	c := p.session(t)
-	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 1}}})
+	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
+		Outcomes: []wire.OutcomeQuery{{Handle: 1, Number: 1}}})
 	c.single()
 	big := make([]byte, 4<<20)
 	for range 1 + outboxBytes/len(big) + 16<<20/len(big) {
-		p.server.DeliverReply(&message.Reply{Client: "a", Session: 11, Replica: 2, Result: request.Result{N: 1, Number: 1, Status: request.StatusOK, Value: big}})
+		p.server.DeliverReply(&message.Reply{Client: "a", Session: 11, Replica: 2,
+			Result: request.Result{N: 1, Number: 1, Status: request.StatusOK, Value: big}})
 	}
 	p.server.streams.Wait() // The client has stopped reading, but stays connected.
 	if streams, open := p.server.sessions.size(); streams != 0 || open != 0 || p.server.replies.Load() != 0 {
@@ -140,7 +146,8 @@ func TestStopEndsStreams(t *testing.T) {
 func TestStreamThatEndsLeavesNothingBehind(t *testing.T) {
 	p := start(t)
 	c := p.session(t)
-	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Groups: []wire.Group{group(1, 1)}})
+	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
+		Groups: []wire.Group{group(1, 1)}})
 	c.block()
 	c.cancel()
 	if err := c.tryReceive(); status.Code(err) != codes.Canceled {
@@ -157,7 +164,8 @@ func TestStreamThatEndsLeavesNothingBehind(t *testing.T) {
 func TestHalfClosedStreamStillGetsReplies(t *testing.T) {
 	p := start(t)
 	c := p.session(t)
-	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}}, Groups: []wire.Group{group(1, 1)}})
+	c.send(wire.SessionRequest{Opens: []wire.Open{{Handle: 1, Client: "a", Session: 11}},
+		Groups: []wire.Group{group(1, 1)}})
 	if err := c.CloseSend(); err != nil {
 		t.Fatal(err)
 	}
@@ -173,8 +181,9 @@ func TestSessionByGeneratedStub(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = s.Send(&pbftv1.SessionRequest{
-		Opens:  []*pbftv1.Open{{Handle: 4, Client: "a", Session: 11}},
-		Groups: []*pbftv1.Group{{Handle: 4, Requests: []*pbftv1.Request{{Number: 1, Op: []byte("x")}, {Number: 2, Op: []byte("y")}}}},
+		Opens: []*pbftv1.Open{{Handle: 4, Client: "a", Session: 11}},
+		Groups: []*pbftv1.Group{{Handle: 4,
+			Requests: []*pbftv1.Request{{Number: 1, Op: []byte("x")}, {Number: 2, Op: []byte("y")}}}},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -38,7 +38,8 @@ func withPeers(t *testing.T) (*Server, *[]message.Message) {
 	return s, &sent
 }
 
-var tickets = []wire.Ticket{{Replica: 0, Ticket: [16]byte{1}}, {Replica: 1, Ticket: [16]byte{2}}, {Replica: 3, Ticket: [16]byte{3}}}
+var tickets = []wire.Ticket{{Replica: 0, Ticket: [16]byte{1}}, {Replica: 1, Ticket: [16]byte{2}},
+	{Replica: 3, Ticket: [16]byte{3}}}
 
 func TestAClientIsWokenOnceForABlockAndItsVouchers(t *testing.T) {
 	s, _ := withPeers(t)
@@ -48,7 +49,8 @@ func TestAClientIsWokenOnceForABlockAndItsVouchers(t *testing.T) {
 		from  int
 		n     uint64
 		wakes bool
-	}{{2, 1, false}, {0, 1, true}, {1, 1, false}, {3, 2, false}, {2, 2, true}, {2, 3, false}, {9, 3, false}, {1, 3, true}} {
+	}{{2, 1, false}, {0, 1, true}, {1, 1, false}, {3, 2, false}, {2, 2, true}, {2, 3, false}, {9, 3, false}, {1, 3,
+		true}} {
 		if step.from == s.index {
 			s.subscriptions.block(x, wire.Block{N: step.n})
 		} else {
@@ -103,14 +105,16 @@ func TestSubscriptionsOfAPeerAreBoundedAndEndWithItsLink(t *testing.T) {
 		s.Receive(0, &message.Subscribe{ID: uint64(i), Client: fmt.Sprint(i / 2), Ticket: [16]byte{1}})
 	}
 	s.Receive(1, &message.Subscribe{ID: 7, Client: "0", Ticket: [16]byte{1}})
-	s.Receive(1, &message.Subscribe{ID: 6, Client: "0"}) // This ends an earlier subscription, and must not affect the new one.
+	s.Receive(1,
+		&message.Subscribe{ID: 6, Client: "0"}) // This ends an earlier subscription, and must not affect the new one.
 	if s.DeliverBlock(1, 0, &execution.Block{Client: "0"}); len(*sent) != 2 || len(s.vouching.routes) != maxSubscriptions {
 		t.Errorf("%d vouchers for two peers, %d sessions", len(*sent), len(s.vouching.routes))
 	}
 	s.subscriptions.open(sessionKey{"alice", 1}, newOutbox(&s.replies), 0, tickets)
 	*sent = nil
 	if s.Linked(0); len(s.vouching.routes) != 1 || len(*sent) != 1 {
-		t.Errorf("after a new link: %d sessions, %d subscriptions sent again, want one each", len(s.vouching.routes), len(*sent))
+		t.Errorf("after a new link: %d sessions, %d subscriptions sent again, want one each", len(s.vouching.routes),
+			len(*sent))
 	}
 }
 

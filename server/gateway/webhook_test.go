@@ -61,19 +61,22 @@ func TestReplyIsPostedWithTheRequestAsItWasSent(t *testing.T) {
 }
 
 func TestPostingAsJSON(t *testing.T) {
-	base := Posting{View: 1, Client: "12", Number: 3, N: 9, URL: []byte("http://localhost/"), ClientTime: request.NoClientTime,
-		Op: []byte("op"), Result: request.Result{Status: request.StatusOK, Value: []byte("r")}}
+	base := Posting{View: 1, Client: "12", Number: 3, N: 9, URL: []byte("http://localhost/"),
+		ClientTime: request.NoClientTime,
+		Op:         []byte("op"), Result: request.Result{Status: request.StatusOK, Value: []byte("r")}}
 	for _, c := range []struct {
 		name   string
 		change func(*Posting)
 		want   string
 	}{
-		{"plain", func(*Posting) {}, `{"index":2,"view":1,"proposal":{"id":[12,3],"client_url":"http://localhost/","data":"op"},"type":"reply","seq":9,"status":"OK","result":"r"}`},
+		{"plain", func(*Posting) {},
+			`{"index":2,"view":1,"proposal":{"id":[12,3],"client_url":"http://localhost/","data":"op"},"type":"reply","seq":9,"status":"OK","result":"r"}`},
 		{"client that is no number", func(p *Posting) { p.Client = `al"ice` }, `"id":["al\"ice",3]`},
 		{"client with zeros", func(p *Posting) { p.Client = "007" }, `"id":["007",3]`},
 		{"client beyond 2^53", func(p *Posting) { p.Client = "9007199254740992" }, `"id":["9007199254740992",3]`},
 		{"operation that is no text", func(p *Posting) { p.Op = []byte{0xff} }, `"data_base64":"/w=="},`},
-		{"result that is no text", func(p *Posting) { p.Result.Value = []byte{0xff} }, `"status":"OK","result_base64":"/w=="}`},
+		{"result that is no text", func(p *Posting) { p.Result.Value = []byte{0xff} },
+			`"status":"OK","result_base64":"/w=="}`},
 		{"no result", func(p *Posting) { p.Result.Tombstone = true }, `"status":"OK"}`},
 		{"rejected", func(p *Posting) { p.Result.Status = request.StatusRejected }, `"status":"REJECTED"}`},
 		{"round time", func(p *Posting) { p.ClientTime = math.Float64bits(1.7e9) }, `"timestamp":1700000000,`},
@@ -133,7 +136,8 @@ func TestSilentHostHoldsUpNobodyElse(t *testing.T) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if h := p.hosts[postKey(make(silent.Addr().String(), 0).url)]; h.active != maxHostPosts || len(h.queue) != 100-maxHostPosts {
+	if h := p.hosts[postKey(make(silent.Addr().String(), 0).url)]; h.active != maxHostPosts ||
+		len(h.queue) != 100-maxHostPosts {
 		t.Errorf("silent host: %d under way, %d waiting", h.active, len(h.queue))
 	}
 }
@@ -228,7 +232,8 @@ func TestHostsAreForgottenWhenIdle(t *testing.T) {
 	p.wg.Wait()
 	sent, failed, dropped := p.counts()
 	if len(p.hosts) != 0 || p.bytes != 0 || p.active != 0 || sent != 50 || failed+dropped != 0 {
-		t.Errorf("hosts %v, %d bytes, %d active, %d sent, %d failed, %d dropped", p.hosts, p.bytes, p.active, sent, failed, dropped)
+		t.Errorf("hosts %v, %d bytes, %d active, %d sent, %d failed, %d dropped", p.hosts, p.bytes, p.active, sent, failed,
+			dropped)
 	}
 }
 

@@ -26,12 +26,14 @@ func startTLS(t *testing.T) (*Mux, *tls.Config) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	form := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), DNSNames: []string{"a.example"}}
+	form := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour),
+		DNSNames: []string{"a.example"}}
 	der, err := x509.CreateCertificate(rand.Reader, form, form, key.Public(), key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	config := &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}, NextProtos: []string{"http/1.1", "h2"}}
+	config := &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
+		NextProtos: []string{"http/1.1", "h2"}}
 	m := start(t, Options{Secure: func(c net.Conn) (net.Conn, error) {
 		s := tls.Server(c, config)
 		return s, s.Handshake()
@@ -50,7 +52,8 @@ func TestBothProtocolsOverTLSOnOnePort(t *testing.T) {
 	if got := get(t, tls.Client(dial(t, m), config)); got != "GET by HTTP/1.1" {
 		t.Errorf("HTTP: %q", got)
 	}
-	conn, err := grpc.NewClient("passthrough:///"+m.GRPC.Addr().String(), grpc.WithTransportCredentials(credentials.NewTLS(config)))
+	conn, err := grpc.NewClient("passthrough:///"+m.GRPC.Addr().String(),
+		grpc.WithTransportCredentials(credentials.NewTLS(config)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,19 +66,23 @@ func TestBothProtocolsOverTLSOnOnePort(t *testing.T) {
 func TestPlaintextIsToldToUseTLS(t *testing.T) {
 	m, _ := startTLS(t)
 	c := dial(t, m)
-	if _, err := io.WriteString(c, "POST /request HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n"+strings.Repeat("x", 100000)); err != nil {
+	if _, err := io.WriteString(c,
+		"POST /request HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n"+strings.Repeat("x", 100000)); err != nil {
 		t.Fatal(err)
 	}
 	answer, err := io.ReadAll(c)
-	if err != nil || !strings.HasPrefix(string(answer), "HTTP/1.1 400 ") || !strings.HasSuffix(string(answer), "this port speaks TLS: use https\n") {
+	if err != nil || !strings.HasPrefix(string(answer), "HTTP/1.1 400 ") ||
+		!strings.HasSuffix(string(answer), "this port speaks TLS: use https\n") {
 		t.Errorf("HTTP: %q, %v", answer, err)
 	}
-	conn, err := grpc.NewClient("passthrough:///"+m.GRPC.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+m.GRPC.Addr().String(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{}); err == nil || !strings.Contains(err.Error(), "this port speaks TLS") {
+	if _, err := healthpb.NewHealthClient(conn).Check(t.Context(), &healthpb.HealthCheckRequest{}); err == nil ||
+		!strings.Contains(err.Error(), "this port speaks TLS") {
 		t.Errorf("gRPC: %v", err)
 	}
 }
