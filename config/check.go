@@ -39,7 +39,8 @@ func (p *parser) checkCount() {
 	case n == 0:
 		p.fail(line, keyNodes, "is an empty list, needs 1 replica to try things out, or 4 to %d", MaxNodes)
 	case n == 2 || n == 3:
-		p.fail(line, keyNodes, "%d replicas tolerate no faulty one, and any that stops would stop them all: n replicas tolerate (n-1)/3, so use 1 to try things out, or 4 to %d", n, MaxNodes)
+		p.fail(line, keyNodes, "%d replicas tolerate no faulty one, and any that stops would stop them all: "+
+			"n replicas tolerate (n-1)/3, so use 1 to try things out, or 4 to %d", n, MaxNodes)
 	case len(p.config.Nodes) > MaxNodes:
 		p.fail(line, keyNodes, "%d replicas, the most allowed is %d", len(p.config.Nodes), MaxNodes)
 	}
@@ -64,7 +65,8 @@ func (p *parser) checkPorts() {
 		u := use{entry + "." + key, line}
 		addr := net.JoinHostPort(host, strconv.Itoa(port))
 		if first, ok := taken[addr]; ok {
-			p.fail(u.line, u.key, "is %d, but %s in line %d is port %d on %s too: every port of a host may be used once", port, first.key, first.line, port, host)
+			p.fail(u.line, u.key, "is %d, but %s in line %d is port %d on %s too: every port of a host may be used once",
+				port, first.key, first.line, port, host)
 			return
 		}
 		taken[addr] = u
@@ -95,11 +97,13 @@ func (p *parser) checkViewChange() {
 	}
 	interval := most / c.WindowCheckpoints
 	if p.lines["ckpt_interval"] > 0 {
-		p.failKey("ckpt_interval", "makes a window of %d batches with window_checkpoints, %d: a view change among %d replicas describes at most %d, so the most allowed is %d",
+		p.failKey("ckpt_interval", "makes a window of %d batches with window_checkpoints, %d: "+
+			"a view change among %d replicas describes at most %d, so the most allowed is %d",
 			c.Window(), c.WindowCheckpoints, n, most, interval)
 		return
 	}
-	p.note("ckpt_interval is %d by default, not %d: a view change among %d replicas describes a window of at most %d batches",
+	p.note("ckpt_interval is %d by default, not %d: "+
+		"a view change among %d replicas describes a window of at most %d batches",
 		interval, c.CheckpointInterval, n, most)
 	c.CheckpointInterval = interval
 }
@@ -113,7 +117,8 @@ func (p *parser) checkBytes() {
 	}
 	most := c.WindowBytes / (2 * c.CheckpointInterval)
 	if most < minBatchBytes {
-		p.failKey("window_bytes", "leaves %d bytes for each batch of two checkpoint intervals of %d batches, needs %s: allowed are %s and more",
+		p.failKey("window_bytes", "leaves %d bytes for each batch of two checkpoint intervals of %d batches, needs %s: "+
+			"allowed are %s and more",
 			most, c.CheckpointInterval, bytesText(minBatchBytes), bytesText(2*int64(c.CheckpointInterval)*minBatchBytes))
 		return
 	}
@@ -129,11 +134,13 @@ func (p *parser) checkBytes() {
 func (p *parser) checkPending() {
 	c, n := p.config, len(p.config.Nodes)
 	if least := n * request.MaxGroup; c.MaxPending < least {
-		p.failKey("max_pending", "must be at least %d: each of %d replicas needs room for a group of %d", least, n, request.MaxGroup)
+		p.failKey("max_pending", "must be at least %d: each of %d replicas needs room for a group of %d",
+			least, n, request.MaxGroup)
 	}
 	batch := bytesText(int64(c.MaxBatchBytes))
 	if least := int64(n) * int64(c.MaxBatchBytes); int64(c.MaxPendingBytes) < least {
-		p.failKey("max_pending_bytes", "must be at least %s: each of %d replicas needs room for max_batch_bytes, %s", bytesText(least), n, batch)
+		p.failKey("max_pending_bytes", "must be at least %s: each of %d replicas needs room for max_batch_bytes, %s",
+			bytesText(least), n, batch)
 	}
 	if c.ClientPendingBytes < c.MaxBatchBytes {
 		p.failKey("client_pending_bytes", "must be at least max_batch_bytes, %s", batch)
@@ -152,7 +159,8 @@ func (p *parser) lowerPipeline() {
 		c.Depth = diskDepth
 	}
 	if most := c.Window() - c.CheckpointInterval; c.Pipeline > most {
-		p.note("pipeline lowered from %d to %d: the window of %d batches less one checkpoint interval", c.Pipeline, most, c.Window())
+		p.note("pipeline lowered from %d to %d: the window of %d batches less one checkpoint interval",
+			c.Pipeline, most, c.Window())
 		c.Pipeline = most
 	}
 	if c.Depth > c.Pipeline {
@@ -184,9 +192,11 @@ func (p *parser) checkClients() {
 	c := p.config
 	switch {
 	case !c.Signed() && len(c.Admins) > 0:
-		p.fail(p.lines[keyAdmins], keyAdmins, "has no meaning while client_auth is %s: write client_auth: %s", c.ClientAuth, Signature)
+		p.fail(p.lines[keyAdmins], keyAdmins, "has no meaning while client_auth is %s: write client_auth: %s",
+			c.ClientAuth, Signature)
 	case !c.Signed() && c.AdminQuorum > 1:
-		p.failKey(rules.AdminQuorumName, "but there are no administrators while client_auth is %s: write client_auth: %s", c.ClientAuth, Signature)
+		p.failKey(rules.AdminQuorumName, "but there are no administrators while client_auth is %s: write client_auth: %s",
+			c.ClientAuth, Signature)
 	case !c.Signed():
 	case !c.Keyed():
 		p.failKey("client_auth", "which needs replicas with keys: give every one under %s its key", keyNodes)
@@ -195,9 +205,11 @@ func (p *parser) checkClients() {
 	case len(c.Admins) > maxAdmins:
 		p.fail(p.lines[keyAdmins], keyAdmins, "%d keys, the most allowed are %d", len(c.Admins), maxAdmins)
 	case c.AdminQuorum > rules.CountAdmins(c.Admins):
-		p.failKey(rules.AdminQuorumName, "but must be at most the number of distinct keys under %s, which is %d", keyAdmins, rules.CountAdmins(c.Admins))
+		p.failKey(rules.AdminQuorumName, "but must be at most the number of distinct keys under %s, which is %d",
+			keyAdmins, rules.CountAdmins(c.Admins))
 	case c.MaxClients <= adminIDs:
-		p.failKey("max_clients", "must be at least %d with client_auth: %s, since %d are kept for %s", adminIDs+1, Signature, adminIDs, keyAdmins)
+		p.failKey("max_clients", "must be at least %d with client_auth: %s, since %d are kept for %s",
+			adminIDs+1, Signature, adminIDs, keyAdmins)
 	}
 }
 
@@ -210,7 +222,8 @@ func (p *parser) checkKeys() {
 		switch {
 		case node.Key == "":
 		case twice:
-			p.fail(p.lines[at], at, "is that of %s in line %d too: every replica needs a key of its own", keyOfNode(first), p.lines[keyOfNode(first)])
+			p.fail(p.lines[at], at, "is that of %s in line %d too: every replica needs a key of its own",
+				keyOfNode(first), p.lines[keyOfNode(first)])
 		default:
 			owner[node.Key] = i
 		}

@@ -83,7 +83,8 @@ func TestSampleOfTheProofOfConceptLoads(t *testing.T) {
 // The cluster id and the digest are sent over the wire, so changing either would break compatibility.
 func TestClusterIDAndDigestAreGolden(t *testing.T) {
 	c := parse(t, sample)
-	if got, want := hex.EncodeToString(c.ClusterID[:]), "3ad18a30c01e276a3a779a1a68647b24f89adb29d85df6dd7030aa9e3492be94"; got != want {
+	if got, want := hex.EncodeToString(c.ClusterID[:]),
+		"3ad18a30c01e276a3a779a1a68647b24f89adb29d85df6dd7030aa9e3492be94"; got != want {
 		t.Errorf("cluster id %s, want %s", got, want)
 	}
 	if got, want := c.Digest().Hex(), "91a88d64a0226ee378103eb220a466544258018404103467d590693f9de7abfc"; got != want {
@@ -140,7 +141,8 @@ cluster_id: 1234567890123456789012345678901234567890123456789012345678901234
 `)
 	if c.LossPercent != 12.5 || c.SyncInterval != 250*time.Millisecond || c.NetworkTimeout != 10*time.Second ||
 		c.MaxPendingBytes != 1<<30 || c.HistoryBytes != 1<<20+1 || c.StateMachine != "true" ||
-		!reflect.DeepEqual(c.AllowReplyHosts, []string{"example.com", "::1"}) || !slices.Equal(c.PublicHosts, []string{"pbft.example"}) || c.ClusterID[0] != 0x12 {
+		!reflect.DeepEqual(c.AllowReplyHosts, []string{"example.com", "::1"}) ||
+		!slices.Equal(c.PublicHosts, []string{"pbft.example"}) || c.ClusterID[0] != 0x12 {
 		t.Errorf("%+v", c)
 	}
 }
@@ -151,7 +153,8 @@ func TestBatchesAreLoweredToFitTheWindow(t *testing.T) {
 		t.Errorf("max_batch_bytes %d", c.MaxBatchBytes)
 	}
 	want := []string{
-		"max_batch_bytes lowered from 1048576 to 409600: window_bytes, 104857600, must hold two checkpoint intervals of 128 batches",
+		"max_batch_bytes lowered from 1048576 to 409600: window_bytes, 104857600, " +
+			"must hold two checkpoint intervals of 128 batches",
 		"depth lowered from 40 to 32, the pipeline",
 	}
 	if !reflect.DeepEqual(c.Notes, want) {
@@ -160,7 +163,11 @@ func TestBatchesAreLoweredToFitTheWindow(t *testing.T) {
 }
 
 func TestPrintedConfigurationReadsBack(t *testing.T) {
-	for _, text := range []string{sample, nodesOnly(1), nodesOnly(64), nodesOnly(4) + "state_machine: 'null'\nloss%: 0.125\nmax_drift: 0.0625\nallow_reply_hosts: ['null', 'fe80::1']\npublic_hosts: [a.example]\n"} {
+	for _, text := range []string{
+		sample, nodesOnly(1), nodesOnly(64),
+		nodesOnly(4) + "state_machine: 'null'\nloss%: 0.125\nmax_drift: 0.0625\n" +
+			"allow_reply_hosts: ['null', 'fe80::1']\npublic_hosts: [a.example]\n",
+	} {
 		c := parse(t, text)
 		out, err := c.YAML()
 		if err != nil {
@@ -219,7 +226,8 @@ func TestClusterIDFollowsTheNodesUnlessGiven(t *testing.T) {
 func TestAddressesOutsideTheMachineNeedInsecure(t *testing.T) {
 	for host, loopback := range map[string]bool{
 		"localhost": true, "127.0.0.1": true, "127.8.9.10": true, "'::1'": true, "'::ffff:127.0.0.1'": true,
-		"10.0.0.1": false, "example.com": false, "localhost.example.com": false, "'fe80::1'": false, "127.0.0.1.example.com": false,
+		"10.0.0.1": false, "example.com": false, "localhost.example.com": false, "'fe80::1'": false,
+		"127.0.0.1.example.com": false,
 	} {
 		c := parse(t, nodesOnly(3)+"- {host: "+host+", port: 40000}\n")
 		err := c.CheckAddresses(false)
@@ -237,7 +245,8 @@ func TestAddressesOutsideTheMachineNeedInsecure(t *testing.T) {
 
 func TestListeningOutsideTheMachineNeedsInsecure(t *testing.T) {
 	c := parse(t, nodesOnly(4)+"listen: 0.0.0.0\n")
-	if err := c.CheckAddresses(false); err == nil || !strings.Contains(err.Error(), `listen: is "0.0.0.0", allowed is loopback`) {
+	if err := c.CheckAddresses(false); err == nil ||
+		!strings.Contains(err.Error(), `listen: is "0.0.0.0", allowed is loopback`) {
 		t.Errorf("error %v", err)
 	}
 	if err := c.CheckAddresses(true); err != nil {
@@ -266,7 +275,8 @@ func TestLoadNamesTheFileItCannotRead(t *testing.T) {
 }
 
 func TestOfflineIsTheConfigurationThatWroteADirectory(t *testing.T) {
-	c, err := Parse("f", []byte("nodes: [{host: a.example, port: 1}]\nckpt_interval: 7\nmax_batch_bytes: 3 MiB\nstatus_budget: 4 MiB\nstate_machine: kv\n"))
+	c, err := Parse("f", []byte("nodes: [{host: a.example, port: 1}]\nckpt_interval: 7\n"+
+		"max_batch_bytes: 3 MiB\nstatus_budget: 4 MiB\nstate_machine: kv\n"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -74,8 +74,10 @@ func TestKeysThatAreNoIdentityAreRefused(t *testing.T) {
 		name, key, want string
 	}{
 		{"none", "", `keyed:9: nodes[2].key: is missing: either all replicas have a key, or none`},
-		{"another's", testKey(0), `keyed:11: nodes[2].key: is that of nodes[0].key in line 5 too: every replica needs a key of its own`},
-		{"X25519", "MCowBQYDK2VuAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=", "an X25519 key, need an Ed25519 public key"},
+		{"another's", testKey(0),
+			`keyed:11: nodes[2].key: is that of nodes[0].key in line 5 too: every replica needs a key of its own`},
+		{"X25519", "MCowBQYDK2VuAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=",
+			"an X25519 key, need an Ed25519 public key"},
 		{"small order", "MCowBQYDK2VwAyEAAQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", "of small order"},
 		{"private", private, "keyed:11: nodes[2].key: is a private key"},
 	} {
@@ -119,7 +121,8 @@ func TestSignedClientsNeedSomebodyWhoLetsThemIn(t *testing.T) {
 		t.Errorf("the configuration of a data directory is another one: %v", err)
 	}
 	for _, test := range []struct{ text, want string }{
-		{base + "client_auth: signature\n", "client_auth: is signature, which needs somebody who lets clients in: put a public key under admins"},
+		{base + "client_auth: signature\n", "client_auth: is signature, which needs somebody who lets clients in: " +
+			"put a public key under admins"},
 		{base + admins, "admins: has no meaning while client_auth is none: write client_auth: signature"},
 		{base + "client_auth: signature\nmax_clients: 1024\n" + admins, "max_clients: is 1024, must be at least 1025"},
 	} {

@@ -97,7 +97,8 @@ type seconds struct {
 func (k seconds) read(v scalar) error {
 	d, err := v.duration()
 	if err != nil || d < k.low || d > k.high {
-		return fmt.Errorf("allowed are %v to %v seconds: a number of them, or one with a unit as in 500 ms, 2 s or 1 min", k.low.Seconds(), k.high.Seconds())
+		return fmt.Errorf("allowed are %v to %v seconds: a number of them, or one with a unit as in 500 ms, 2 s or 1 min",
+			k.low.Seconds(), k.high.Seconds())
 	}
 	*k.field = d
 	return nil

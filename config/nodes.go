@@ -31,11 +31,13 @@ func (p *parser) node(to *Node) reader {
 			p.mapping(path, n, []field{removed})
 			return
 		}
-		p.entry(&to.Host, &to.Port, field{"peer_port", p.value(port(&to.PeerPort))}, field{"key", p.value(publicKey(&to.Key))})(path, n)
+		p.entry(&to.Host, &to.Port, field{"peer_port", p.value(port(&to.PeerPort))},
+			field{"key", p.value(publicKey(&to.Key))})(path, n)
 		if to.Port > 0 && p.lines[path+".peer_port"] == 0 {
 			to.PeerPort = to.Port + peerPortOffset
 			if to.PeerPort > maxPort {
-				p.fail(n.Line, path+".peer_port", "would be port+%d = %d, allowed are 1 to %d: set it", peerPortOffset, to.PeerPort, maxPort)
+				p.fail(n.Line, path+".peer_port", "would be port+%d = %d, allowed are 1 to %d: set it",
+					peerPortOffset, to.PeerPort, maxPort)
 			}
 		}
 	}
@@ -160,15 +162,18 @@ func (c *Config) CheckAddresses(insecure bool) error {
 	if insecure || c.Signed() {
 		return nil
 	}
-	why := "replicas have no keys in this configuration, so anyone who reaches them could pose as one (\"pbftd init\" makes a cluster with keys)"
+	why := "replicas have no keys in this configuration, so anyone who reaches them could pose as one " +
+		"(\"pbftd init\" makes a cluster with keys)"
 	if c.Keyed() {
-		why = "clients have no keys in this configuration, so anyone who reaches a replica could order and read everything (client_auth: signature)"
+		why = "clients have no keys in this configuration, so anyone who reaches a replica could order and read " +
+			"everything (client_auth: signature)"
 	}
 	check := func(key, host string) error {
 		if IsLoopback(host) {
 			return nil
 		}
-		return fmt.Errorf("%s: is %q, allowed is loopback (localhost, 127.0.0.0/8, ::1): %s; --insecure allows it in a network that you trust", key, host, why)
+		return fmt.Errorf("%s: is %q, allowed is loopback (localhost, 127.0.0.0/8, ::1): %s; "+
+			"--insecure allows it in a network that you trust", key, host, why)
 	}
 	for i, n := range c.Nodes {
 		if n.Removed {

@@ -17,7 +17,8 @@ import (
 func (c *Config) YAML() ([]byte, error) {
 	root := &yaml.Node{Kind: yaml.MappingNode}
 	digest := c.Digest()
-	root.HeadComment = fmt.Sprintf("replicas: %d, of which %d may be faulty\nconfig_digest: %s", c.Present(), c.F(), digest.Hex())
+	root.HeadComment = fmt.Sprintf("replicas: %d, of which %d may be faulty\nconfig_digest: %s",
+		c.Present(), c.F(), digest.Hex())
 	add(root, keyClusterID, str(hex.EncodeToString(c.ClusterID[:])))
 	if len(c.FormerIDs) > 0 {
 		former := make([]string, len(c.FormerIDs))

@@ -29,7 +29,8 @@ func withAdmins(admins ...int) string {
 func TestAnAdminQuorumOf1IsLeftOut(t *testing.T) {
 	absent, one := parse(t, withAdmins(0, 1)), parse(t, withAdmins(0, 1)+"admin_quorum: 1\n")
 	text, err := one.YAML()
-	if err != nil || one.Digest() != absent.Digest() || one.RulesVersion != 0 || bytes.Contains(text, []byte("admin_quorum")) {
+	if err != nil || one.Digest() != absent.Digest() || one.RulesVersion != 0 ||
+		bytes.Contains(text, []byte("admin_quorum")) {
 		t.Errorf("admin_quorum 1 shows in the digest, the version or the file: %v\n%s", err, text)
 	}
 }

@@ -42,14 +42,16 @@ func TestTheReferenceHasEveryKey(t *testing.T) {
 			t.Fatal(err)
 		}
 	default:
-		t.Errorf("%s differs from the keys of this package: run go test ./config -update\ngot:\n%s\nwant:\n%s", referenceName, table, want)
+		t.Errorf("%s differs from the keys of this package: run go test ./config -update\ngot:\n%s\nwant:\n%s",
+			referenceName, table, want)
 	}
 
 	others := map[string]bool{}
 	for _, row := range referenceRow.FindAllStringSubmatch(head+tail, -1) {
 		others[row[1]] = true
 	}
-	for _, name := range []string{keyNodes, keyClients, keyClusterID, keyFormerIDs, keyReplyHosts, keyPublicHosts, keyAdmins, keyEpoch, keySealed} {
+	for _, name := range []string{keyNodes, keyClients, keyClusterID, keyFormerIDs, keyReplyHosts, keyPublicHosts,
+		keyAdmins, keyEpoch, keySealed} {
 		if !others[name] {
 			t.Errorf("%s lacks %s", referenceName, name)
 		}
@@ -75,7 +77,8 @@ func referenceTable(c *Config, old string) string {
 		if k.agreed {
 			agreed = "yes"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s%s |\n", k.name, k.kind.text(), allowedText(k.kind), agreed, k.note, explained[k.name])
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s%s |\n",
+			k.name, k.kind.text(), allowedText(k.kind), agreed, k.note, explained[k.name])
 	}
 	return b.String()
 }

@@ -25,7 +25,8 @@ func TestSharedValuesReplaceThoseOfAFile(t *testing.T) {
 	file := keyedNodes(t, 4, "max_pending: 1024\n")
 	next := *file
 	next.Nodes = append([]Node{{Removed: true}}, file.Nodes[1:]...)
-	next.Nodes = append(next.Nodes, Node{Host: "new", Port: 31000, PeerPort: 31100, Key: testKey(9)}, Node{Host: "newer", Port: 31000, PeerPort: 31100, Key: testKey(10)})
+	next.Nodes = append(next.Nodes, Node{Host: "new", Port: 31000, PeerPort: 31100, Key: testKey(9)},
+		Node{Host: "newer", Port: 31000, PeerPort: 31100, Key: testKey(10)})
 	if err := next.SetAgreed("max_clients", " 20000 "); err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +38,8 @@ func TestSharedValuesReplaceThoseOfAFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.MaxClients != 20000 || got.Present() != 5 || !got.Nodes[0].Removed || got.Nodes[4] != next.Nodes[4] || got.MaxPending != 6*256 {
+	if got.MaxClients != 20000 || got.Present() != 5 || !got.Nodes[0].Removed || got.Nodes[4] != next.Nodes[4] ||
+		got.MaxPending != 6*256 {
 		t.Errorf("%+v", got)
 	}
 	if got.ClusterID != file.ClusterID || file.MaxClients == 20000 || file.Nodes[0].Removed {
@@ -68,17 +70,20 @@ func TestSharedValuesThatNoClusterCanHaveAreRefused(t *testing.T) {
 		"ckpt_interval":             func(all []Value) []Value { return set(all, "ckpt_interval", "0") },
 		"nodes[1].port":             func(all []Value) []Value { return set(all, "nodes[1].port", "70000") },
 	} {
-		if _, err := file.WithShared(EncodeValues(change(file.Shared()))); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := file.WithShared(EncodeValues(change(file.Shared()))); err == nil ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
 	if _, err := DecodeValues([]byte{0xff, 0xff, 0xff, 0xff}); err == nil {
 		t.Error("four billion values are read from four bytes")
 	}
-	if err := file.SetAgreed("log_level", "debug"); err == nil || !strings.Contains(err.Error(), "no value that all replicas agree on") {
+	if err := file.SetAgreed("log_level", "debug"); err == nil ||
+		!strings.Contains(err.Error(), "no value that all replicas agree on") {
 		t.Error(err)
 	}
-	if err := file.SetAgreed("max_clients", "many"); err == nil || !strings.Contains(err.Error(), `max_clients is "many"`) {
+	if err := file.SetAgreed("max_clients", "many"); err == nil ||
+		!strings.Contains(err.Error(), `max_clients is "many"`) {
 		t.Error(err)
 	}
 }

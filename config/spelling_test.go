@@ -74,20 +74,28 @@ func TestAFileMeansTheSameHoweverItIsSaved(t *testing.T) {
 
 func TestACharacterThatIsHardToSeeIsNamedWithItsPlace(t *testing.T) {
 	for _, tt := range []struct{ name, text, want string }{
-		{"tab", "nodes:\n  - host: a\n\t  port: 1\n", "f:3: no valid YAML: column 1 is a tab: YAML is indented by spaces only"},
-		{"no-break space for indentation", "nodes:\n  - host: a\n\u00a0\u00a0  port: 1\n", `f:3: the key "\u00a0\u00a0  port" holds a no-break space (U+00A0): write a plain one`},
-		{"no-break space behind a key", "nodes:\n- host: a\n  port:\u00a01\n", "f:3: no valid YAML: column 8 is a no-break space (U+00A0)"},
+		{"tab", "nodes:\n  - host: a\n\t  port: 1\n",
+			"f:3: no valid YAML: column 1 is a tab: YAML is indented by spaces only"},
+		{"no-break space for indentation", "nodes:\n  - host: a\n\u00a0\u00a0  port: 1\n",
+			`f:3: the key "\u00a0\u00a0  port" holds a no-break space (U+00A0): write a plain one`},
+		{"no-break space behind a key", "nodes:\n- host: a\n  port:\u00a01\n",
+			"f:3: no valid YAML: column 8 is a no-break space (U+00A0)"},
 		{"zero-width space", "\u200bnodes:\n", `f:1: the key "\u200bnodes" holds an invisible character (U+200B): delete it`},
-		{"curly quotes", four + "durability: “disk”\n", "f:6: durability: is \"“disk”\", which holds the typographic quote “ (U+201C): write \" or '"},
+		{"curly quotes", four + "durability: “disk”\n",
+			"f:6: durability: is \"“disk”\", which holds the typographic quote “ (U+201C): write \" or '"},
 		{"curly quotes around a key", four + "‘depth’: 1\n", `f:6: the key "‘depth’" holds the typographic quote ‘ (U+2018)`},
 		{"dash", "nodes:\n– host: a\n  port: 1\n", "– (U+2013): write -"},
-		{"full-width colon", four + "depth： 1\n", "f:6: no valid YAML: column 6 is the full-width character ： (U+FF1A): write :"},
-		{"full-width letters", four + "listen: ａ\n", "f:6: listen: is \"ａ\", which holds the full-width character ａ (U+FF41): write a"},
+		{"full-width colon", four + "depth： 1\n", "f:6: no valid YAML: " +
+			"column 6 is the full-width character ： (U+FF1A): write :"},
+		{"full-width letters", four + "listen: ａ\n",
+			"f:6: listen: is \"ａ\", which holds the full-width character ａ (U+FF41): write a"},
 		{"control character", four + "\x1a", "f:6: no valid YAML: column 1 is a control character (U+001A): delete it"},
 		{"Markdown", "```yaml\n" + four + "```\n", "f:1: no valid YAML: ``` begins and ends code in Markdown"},
 		{"Markdown at the end", four + "```\n", "f:6: no valid YAML: ``` begins and ends code in Markdown"},
-		{"UTF-16 without a mark", "n\x00o\x00d\x00e\x00s\x00", "f: byte 2 is zero, as in UTF-16 without a byte-order mark: save the file as UTF-8"},
-		{"another encoding", four + "data_dir: caf\xe9\n", `f:6: data_dir: is "caf�", which holds a character that is not in UTF-8: save the file as UTF-8`},
+		{"UTF-16 without a mark", "n\x00o\x00d\x00e\x00s\x00",
+			"f: byte 2 is zero, as in UTF-16 without a byte-order mark: save the file as UTF-8"},
+		{"another encoding", four + "data_dir: caf\xe9\n",
+			`f:6: data_dir: is "caf�", which holds a character that is not in UTF-8: save the file as UTF-8`},
 	} {
 		if _, err := Parse("f", []byte(tt.text)); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got\n%v\nwant\n%s", tt.name, err, tt.want)

@@ -58,7 +58,8 @@ func (c *Config) needsVersion1() string {
 func (p *parser) checkVersions() {
 	c := p.config
 	if needed := c.versions().Rules; c.RulesVersion < needed {
-		p.note("%s is raised from %d to %d, because %s needs it", rules.RulesVersionName, c.RulesVersion, needed, c.needsVersion1())
+		p.note("%s is raised from %d to %d, because %s needs it",
+			rules.RulesVersionName, c.RulesVersion, needed, c.needsVersion1())
 		c.RulesVersion = needed
 	}
 }

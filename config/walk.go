@@ -32,7 +32,9 @@ func (p *parser) root(n *yaml.Node) {
 		{keyReplyHosts, items(p, &c.AllowReplyHosts, p.host)},
 		{keyPublicHosts, items(p, &c.PublicHosts, p.host)},
 		{keyAdmins, items(p, &c.Admins, func(to *string) reader { return p.value(publicKey(to)) })},
-		{keySealed, items(p, &c.Sealed, func(to *string) reader { return p.value(func(v scalar) error { *to = v.text; return nil }) })},
+		{keySealed, items(p, &c.Sealed, func(to *string) reader {
+			return p.value(func(v scalar) error { *to = v.text; return nil })
+		})},
 		{keyEpoch, p.value(p.epoch)},
 		{keyClusterID, p.value(clusterID(&c.ClusterID))},
 		{keyFormerIDs, items(p, &c.FormerIDs, func(to *crypto.ClusterID) reader { return p.value(clusterID(to)) })},

@@ -75,7 +75,8 @@ func ParseConfigOp(op []byte) (x ConfigOp, err error) {
 		return x, fmt.Errorf("change of the configuration: settings of %d bytes, allowed are 1 to %d", n, MaxSettings)
 	}
 	if x.Versioned = op[0] == opVersionedChange; x.Versioned && !namesVersion(x.Change.Settings) {
-		return x, fmt.Errorf("change of the configuration: operation %d requires settings with a rules_version", opVersionedChange)
+		return x, fmt.Errorf("change of the configuration: operation %d requires settings with a rules_version",
+			opVersionedChange)
 	}
 	return x, nil
 }

@@ -35,7 +35,8 @@ func TestAChangeThatNamesAVersionHasItsOwnOperationCode(t *testing.T) {
 	}{{"rules_version", "1", opVersionedChange}, {"state_machine", "rules_version", opChange}} {
 		c := Change{Settings: crypto.AppendString(crypto.AppendString(crypto.AppendU32(nil, 1), test.name), test.value)}
 		op := c.AppendOp(nil)
-		if got, err := ParseConfigOp(op); err != nil || op[0] != test.code || got.Versioned != (test.code == opVersionedChange) {
+		if got, err := ParseConfigOp(op); err != nil || op[0] != test.code ||
+			got.Versioned != (test.code == opVersionedChange) {
 			t.Errorf("%s: the code is %d, and it is read as %+v, %v", test.name, op[0], got, err)
 		}
 	}

@@ -124,7 +124,8 @@ func ParseGrant(op []byte) (g Grant, err error) {
 	case CheckClient(g.Name) != nil:
 		return g, fmt.Errorf("grant: %w", CheckClient(g.Name))
 	case strings.Contains(g.Name, "/"):
-		return g, fmt.Errorf("grant: name %q has a slash: it may use every client id that begins with its name and a slash", g.Name)
+		return g, fmt.Errorf("grant: name %q has a slash: it may use every client id that begins with its name and a slash",
+			g.Name)
 	case g.Name == AdminClient || g.Name == MemberClient:
 		return g, fmt.Errorf("grant: name %q is the cluster's own, choose another one", g.Name)
 	case kind == opRevoke:
@@ -160,7 +161,8 @@ func ReadGrant(name string, b []byte) (g Grant, err error) {
 	g.Name = name
 	g.Key = r.Digest()
 	g.Rights, g.IDs = Rights(r.U8()), r.U32()
-	if g.Rights&^allRights != 0 || g.IDs < 1 || g.IDs > MaxIDs || g.Rights != 0 && bytes.Equal(g.Key[:], make([]byte, len(g.Key))) {
+	if g.Rights&^allRights != 0 || g.IDs < 1 || g.IDs > MaxIDs ||
+		g.Rights != 0 && bytes.Equal(g.Key[:], make([]byte, len(g.Key))) {
 		return g, errGrant
 	}
 	return g, nil

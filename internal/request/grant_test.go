@@ -61,7 +61,8 @@ func TestRightsAreWrittenAsTheyAreRead(t *testing.T) {
 			t.Errorf("%s: %s, %v", r, got, err)
 		}
 	}
-	if _, err := ParseRights("submit,write"); err == nil || !strings.Contains(err.Error(), `"write" is unknown, allowed are submit, read, admin`) {
+	if _, err := ParseRights("submit,write"); err == nil ||
+		!strings.Contains(err.Error(), `"write" is unknown, allowed are submit, read, admin`) {
 		t.Error(err)
 	}
 }

@@ -124,10 +124,12 @@ func ParseGroup(b []byte) (GroupView, error) {
 		return g, fmt.Errorf("group of client %q: %w", g.Client, err)
 	}
 	if n := len(g.Signature); n != 0 && n != crypto.SignatureSize && n != GroupSignatureSize {
-		return g, fmt.Errorf("group of client %q: signature of %d bytes, allowed are 0, %d and %d", g.Client, n, crypto.SignatureSize, GroupSignatureSize)
+		return g, fmt.Errorf("group of client %q: signature of %d bytes, allowed are 0, %d and %d",
+			g.Client, n, crypto.SignatureSize, GroupSignatureSize)
 	}
 	if g.Count > 1 && len(b) > MaxGroupBytes {
-		return g, fmt.Errorf("group of client %q: %d bytes in %d requests, allowed are %d", g.Client, len(b), count, MaxGroupBytes)
+		return g, fmt.Errorf("group of client %q: %d bytes in %d requests, allowed are %d",
+			g.Client, len(b), count, MaxGroupBytes)
 	}
 	return g, nil
 }
@@ -139,7 +141,8 @@ func checkRequests(b, client []byte, count int) (rest []byte, err error) {
 		_, afterOp, _ := cutBytes(b, 8+1)        // The operation follows the number and the kind.
 		url, next, whole := cutBytes(afterOp, 8) // The URL follows the client's time.
 		if !whole {
-			return nil, fmt.Errorf("group of client %q: request %d: %w: only %d bytes are left", client, i, crypto.ErrShort, len(b))
+			return nil, fmt.Errorf("group of client %q: request %d: %w: only %d bytes are left",
+				client, i, crypto.ErrShort, len(b))
 		}
 		number, kind := binary.BigEndian.Uint64(b), Kind(b[8])
 		switch {
@@ -150,7 +153,8 @@ func checkRequests(b, client []byte, count int) (rest []byte, err error) {
 		case kind < KindOperation || kind > KindRejoin:
 			return nil, fmt.Errorf("group of client %q: request %d has unknown kind %d", client, number, kind)
 		case len(url) > MaxReplyURL:
-			return nil, fmt.Errorf("group of client %q: reply_url of %d bytes, the most allowed is %d", client, len(url), MaxReplyURL)
+			return nil, fmt.Errorf("group of client %q: reply_url of %d bytes, the most allowed is %d",
+				client, len(url), MaxReplyURL)
 		case len(url) > 0 && !utf8.Valid(url):
 			return nil, fmt.Errorf("group of client %q: reply_url of request %d is no valid UTF-8", client, number)
 		}

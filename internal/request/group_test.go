@@ -36,7 +36,8 @@ func randomGroup(seed uint64) Group {
 	for range 1 + rnd.IntN(6) {
 		number += 1 + rnd.Uint64N(1<<48)
 		g.Requests = append(g.Requests, Request{
-			Number: number, Kind: Kind(1 + rnd.IntN(4)), Op: some(100), ClientTime: rnd.Uint64(), ReplyURL: hex.AppendEncode(nil, some(20)),
+			Number: number, Kind: Kind(1 + rnd.IntN(4)), Op: some(100), ClientTime: rnd.Uint64(),
+			ReplyURL: hex.AppendEncode(nil, some(20)),
 		})
 	}
 	return g
@@ -124,29 +125,46 @@ func TestGroupLimits(t *testing.T) {
 		spoil func(*Group)
 		want  string // the expected error, or "" if the group is valid
 	}{
-		"nothing wrong":         {func(*Group) {}, ""},
-		"longest client":        {func(g *Group) { g.Client = strings.Repeat("c", 64) }, ""},
-		"client too long":       {func(g *Group) { g.Client = strings.Repeat("c", 65) }, "client id of 65 bytes, allowed are 1 to 64"},
-		"no client":             {func(g *Group) { g.Client = "" }, "client id of 0 bytes, allowed are 1 to 64"},
-		"client not UTF-8":      {func(g *Group) { g.Client = "a\xff" }, `client id "a\xff" is no valid UTF-8`},
-		"most requests":         {func(g *Group) { g.Requests = many(256) }, ""},
-		"too many requests":     {func(g *Group) { g.Requests = many(257) }, `group of client "alice": 257 requests, allowed are 1 to 256`},
-		"no request":            {func(g *Group) { g.Requests = nil }, `group of client "alice": 0 requests, allowed are 1 to 256`},
-		"largest number":        {func(g *Group) { g.Requests[1].Number = 1<<53 - 1 }, ""},
-		"number too large":      {func(g *Group) { g.Requests[1].Number = 1 << 53 }, `group of client "alice": number 9007199254740992, the largest allowed is 9007199254740991`},
-		"number twice":          {func(g *Group) { g.Requests[1].Number = 1 }, `group of client "alice": number 1 behind 1, numbers must increase`},
-		"numbers fall":          {func(g *Group) { g.Requests[1].Number = 0 }, `group of client "alice": number 0 behind 1, numbers must increase`},
-		"kind 0":                {func(g *Group) { g.Requests[0].Kind = 0 }, `group of client "alice": request 1 has unknown kind 0`},
-		"kind 5":                {func(g *Group) { g.Requests[0].Kind = 5 }, `group of client "alice": request 1 has unknown kind 5`},
-		"longest reply_url":     {func(g *Group) { g.Requests[0].ReplyURL = make([]byte, 2048) }, ""},
-		"reply_url too long":    {func(g *Group) { g.Requests[0].ReplyURL = make([]byte, 2049) }, `group of client "alice": reply_url of 2049 bytes, the most allowed is 2048`},
-		"signature":             {func(g *Group) { g.Signature = make([]byte, 64) }, ""},
-		"signature too short":   {func(g *Group) { g.Signature = make([]byte, 63) }, `group of client "alice": signature of 63 bytes, allowed are 0, 64 and 96`},
-		"signature too long":    {func(g *Group) { g.Signature = make([]byte, 65) }, `group of client "alice": signature of 65 bytes, allowed are 0, 64 and 96`},
-		"most bytes":            {func(g *Group) { g.Requests[1].Op = make([]byte, MaxGroupBytes-overhead) }, ""},
-		"too many bytes":        {func(g *Group) { g.Requests[1].Op = make([]byte, MaxGroupBytes-overhead+1) }, `group of client "alice": 262145 bytes in 2 requests, allowed are 262144`},
-		"many bytes in one":     {func(g *Group) { g.Requests = g.Requests[:1]; g.Requests[0].Op = make([]byte, 2*MaxGroupBytes) }, ""},
-		"largest other numbers": {func(g *Group) { g.Session, g.Origin, g.Requests[0].ClientTime = 1<<64-1, 1<<16-1, 1<<64-1 }, ""},
+		"nothing wrong":  {func(*Group) {}, ""},
+		"longest client": {func(g *Group) { g.Client = strings.Repeat("c", 64) }, ""},
+		"client too long": {func(g *Group) { g.Client = strings.Repeat("c", 65) },
+			"client id of 65 bytes, allowed are 1 to 64"},
+		"no client":        {func(g *Group) { g.Client = "" }, "client id of 0 bytes, allowed are 1 to 64"},
+		"client not UTF-8": {func(g *Group) { g.Client = "a\xff" }, `client id "a\xff" is no valid UTF-8`},
+		"most requests":    {func(g *Group) { g.Requests = many(256) }, ""},
+		"too many requests": {func(g *Group) { g.Requests = many(257) },
+			`group of client "alice": 257 requests, allowed are 1 to 256`},
+		"no request": {func(g *Group) { g.Requests = nil },
+			`group of client "alice": 0 requests, allowed are 1 to 256`},
+		"largest number": {func(g *Group) { g.Requests[1].Number = 1<<53 - 1 }, ""},
+		"number too large": {func(g *Group) { g.Requests[1].Number = 1 << 53 },
+			`group of client "alice": number 9007199254740992, the largest allowed is 9007199254740991`},
+		"number twice": {func(g *Group) { g.Requests[1].Number = 1 },
+			`group of client "alice": number 1 behind 1, numbers must increase`},
+		"numbers fall": {func(g *Group) { g.Requests[1].Number = 0 },
+			`group of client "alice": number 0 behind 1, numbers must increase`},
+		"kind 0": {func(g *Group) { g.Requests[0].Kind = 0 },
+			`group of client "alice": request 1 has unknown kind 0`},
+		"kind 5": {func(g *Group) { g.Requests[0].Kind = 5 },
+			`group of client "alice": request 1 has unknown kind 5`},
+		"longest reply_url": {func(g *Group) { g.Requests[0].ReplyURL = make([]byte, 2048) }, ""},
+		"reply_url too long": {func(g *Group) { g.Requests[0].ReplyURL = make([]byte, 2049) },
+			`group of client "alice": reply_url of 2049 bytes, the most allowed is 2048`},
+		"signature": {func(g *Group) { g.Signature = make([]byte, 64) }, ""},
+		"signature too short": {func(g *Group) { g.Signature = make([]byte, 63) },
+			`group of client "alice": signature of 63 bytes, allowed are 0, 64 and 96`},
+		"signature too long": {func(g *Group) { g.Signature = make([]byte, 65) },
+			`group of client "alice": signature of 65 bytes, allowed are 0, 64 and 96`},
+		"most bytes": {func(g *Group) { g.Requests[1].Op = make([]byte, MaxGroupBytes-overhead) }, ""},
+		"too many bytes": {func(g *Group) { g.Requests[1].Op = make([]byte, MaxGroupBytes-overhead+1) },
+			`group of client "alice": 262145 bytes in 2 requests, allowed are 262144`},
+		"many bytes in one": {func(g *Group) {
+			g.Requests = g.Requests[:1]
+			g.Requests[0].Op = make([]byte, 2*MaxGroupBytes)
+		}, ""},
+		"largest other numbers": {func(g *Group) {
+			g.Session, g.Origin, g.Requests[0].ClientTime = 1<<64-1, 1<<16-1, 1<<64-1
+		}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := valid()
@@ -205,7 +223,8 @@ func TestRebasedGroupLivesInTheCopy(t *testing.T) {
 		moved := v.Rebase(clone)
 		clear(raw)
 		back := ungroup(moved)
-		if !bytes.Equal(back.Append(nil), clone) || !bytes.Equal(moved.Signed(), g.AppendSigned(nil)) || moved.Count != v.Count {
+		if !bytes.Equal(back.Append(nil), clone) || !bytes.Equal(moved.Signed(), g.AppendSigned(nil)) ||
+			moved.Count != v.Count {
 			t.Errorf("seed %d: the view does not live in the copy", seed)
 		}
 	}

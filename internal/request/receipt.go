@@ -46,7 +46,9 @@ func (r *Receipt) Sign(s crypto.Signer, c crypto.ClusterID) [crypto.SignatureSiz
 
 // Verify returns the replicas whose signatures are valid, in ascending order, and an error if there are fewer than
 // f+1 of them. keys holds the keys of all replicas by index, with nil for those that have been removed.
-func (r *Receipt) Verify(c crypto.ClusterID, keys []crypto.PublicKey, list []ReceiptSignature) (signers []int, err error) {
+func (r *Receipt) Verify(
+	c crypto.ClusterID, keys []crypto.PublicKey, list []ReceiptSignature,
+) (signers []int, err error) {
 	signed := r.Append(nil, c)
 	var valid agree.Set
 	var errs []error
@@ -61,7 +63,8 @@ func (r *Receipt) Verify(c crypto.ClusterID, keys []crypto.PublicKey, list []Rec
 	}
 	signers = slices.Collect(valid.All())
 	if all := KeyHolders(keys); !all.Vouch(valid) {
-		errs = append(errs, fmt.Errorf("%d valid signatures of different replicas, %d are needed", len(signers), all.Witnesses()))
+		errs = append(errs, fmt.Errorf("%d valid signatures of different replicas, %d are needed",
+			len(signers), all.Witnesses()))
 		return signers, errors.Join(errs...)
 	}
 	return signers, nil

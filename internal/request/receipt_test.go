@@ -14,7 +14,8 @@ func TestNoBitOfAReceiptCanChange(t *testing.T) {
 	for i := range 4 {
 		keys = append(keys, crypto.DevelopmentSigner(cluster, i).Public())
 	}
-	r := Receipt{Epoch: 3, Client: "alice", Number: 17, Kind: KindOperation, Op: []byte("pay 5"), N: 400, Result: cluster.ValueDigest([]byte("OK"))}
+	r := Receipt{Epoch: 3, Client: "alice", Number: 17, Kind: KindOperation, Op: []byte("pay 5"), N: 400,
+		Result: cluster.ValueDigest([]byte("OK"))}
 	var list []ReceiptSignature
 	for _, i := range []int{1, 3} {
 		sig := r.Sign(crypto.DevelopmentSigner(cluster, i), cluster)

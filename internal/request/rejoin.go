@@ -29,7 +29,8 @@ func (r *Rejoin) Group(sign func(signed []byte) []byte) (GroupView, error) {
 // Rejoin reports whether the group is a request to rejoin, and if so returns the request.
 func (g *GroupView) Rejoin() (r Rejoin, ok bool) {
 	const prefix = len(MemberClient) + 1
-	if len(g.Client) <= prefix || string(g.Client[:prefix]) != MemberClient+"/" || g.Count != 1 || len(g.Signature) != GroupSignatureSize {
+	if len(g.Client) <= prefix || string(g.Client[:prefix]) != MemberClient+"/" || g.Count != 1 ||
+		len(g.Signature) != GroupSignatureSize {
 		return r, false
 	}
 	i, err := strconv.ParseUint(string(g.Client[prefix:]), 10, 16)

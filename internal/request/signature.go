@@ -50,7 +50,8 @@ func VerifyGroups(c crypto.ClusterID, groups []GroupView) error {
 	}
 	g := &groups[invalid]
 	if g.Signer() == nil {
-		return fmt.Errorf("group of client %q: signature of %d bytes, need %d", g.Client, len(g.Signature), GroupSignatureSize)
+		return fmt.Errorf("group of client %q: signature of %d bytes, need %d",
+			g.Client, len(g.Signature), GroupSignatureSize)
 	}
 	return fmt.Errorf("group of client %q, numbers from %d: its signature does not verify", g.Client, g.FirstNumber())
 }

@@ -11,7 +11,8 @@ import (
 // signedGroup returns a group from client i, signed with its key.
 func signedGroup(t testing.TB, i int, op string) GroupView {
 	t.Helper()
-	g := Group{Client: fmt.Sprint("c", i), Session: 7, Requests: []Request{{Number: uint64(i), Kind: KindOperation, Op: []byte(op), ClientTime: NoClientTime}}}
+	g := Group{Client: fmt.Sprint("c", i), Session: 7,
+		Requests: []Request{{Number: uint64(i), Kind: KindOperation, Op: []byte(op), ClientTime: NoClientTime}}}
 	sig := SignGroup(crypto.DevelopmentSigner(testCluster, i), testCluster, g.AppendSigned(nil))
 	g.Signature = sig[:]
 	return view(t, &g)

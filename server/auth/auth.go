@@ -56,7 +56,10 @@ type Auth struct {
 // New returns the Auth for a new cluster, in which only the administrators have rights. Together they may use
 // adminIDs client ids.
 func New(c crypto.ClusterID, admins []crypto.PublicKey, adminIDs int) *Auth {
-	a := &Auth{adminIDs: adminIDs, cluster: c, admins: make(map[key]bool), grants: make(map[string]request.Grant), names: make(map[key]string), ids: make(map[string]int)}
+	a := &Auth{
+		adminIDs: adminIDs, cluster: c, admins: make(map[key]bool), grants: make(map[string]request.Grant),
+		names: make(map[key]string), ids: make(map[string]int),
+	}
 	for _, k := range admins {
 		a.admins[key(k)] = true
 	}
@@ -175,7 +178,8 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 	defer a.mu.RUnlock()
 	switch signer := key(g.Signer()); {
 	case !a.admins[signer] && !g.OnlyGrants():
-		return known, fmt.Errorf("the right admin allows %q to grant and revoke, and nothing else: this request needs a key that is listed under admins", a.names[signer])
+		return known, fmt.Errorf("the right admin allows %q to grant and revoke, and nothing else: "+
+			"this request needs a key that is listed under admins", a.names[signer])
 	// A replica of an earlier release would ban any replica that relayed a vote.
 	case a.adminRules.Version == 0 && g.HasVote():
 		return known, errors.New("there are no proposals in this cluster, because its rules_version is 0")
@@ -205,14 +209,16 @@ func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
 	case holds && own == name:
 		return a.known, fmt.Errorf("client %q may not order: its rights are %s", id, g.Rights)
 	case holds:
-		return a.known, fmt.Errorf("client %q is not yours: your key is granted to %q, and the client ids that begin with it and a slash", id, own)
+		return a.known, fmt.Errorf("client %q is not yours: your key is granted to %q, "+
+			"and the client ids that begin with it and a slash", id, own)
 	case g.Rights != 0:
 		return a.known, fmt.Errorf("client %q has another key than %s", id, crypto.FormatPublicKey(k))
 	case granted:
 		return a.known, fmt.Errorf("client %q was revoked, so its key is not known here any more: "+
 			"an administrator can let it in again by: pbft grant %s %s", id, name, crypto.FormatPublicKey(k))
 	}
-	return a.known, fmt.Errorf("client %q is not known here: an administrator lets it in by: pbft grant %s %s", id, name, crypto.FormatPublicKey(k))
+	return a.known, fmt.Errorf("client %q is not known here: an administrator lets it in by: pbft grant %s %s",
+		id, name, crypto.FormatPublicKey(k))
 }
 
 // speaksAsAdmin implements Speaks for a client id under the name "admin". The caller must hold a.mu.
@@ -221,7 +227,8 @@ func (a *Auth) speaksAsAdmin(k key, id string) error {
 	case !a.admins[k] && a.grants[a.names[k]].Rights&request.RightAdmin == 0:
 		return fmt.Errorf("client %q is for administrators, and the key %s is of none", id, crypto.FormatPublicKey(k[:]))
 	case !a.adminRules.Allow(k, id):
-		return fmt.Errorf("client %q is not yours: each administrator has its own client ids, and yours are %q and those that begin with it and a slash", id, request.AdminID(k))
+		return fmt.Errorf("client %q is not yours: each administrator has its own client ids, "+
+			"and yours are %q and those that begin with it and a slash", id, request.AdminID(k))
 	}
 	return nil
 }
@@ -242,7 +249,9 @@ func (a *Auth) Grants(after string, limit int) (list []request.Grant) {
 		if full {
 			list = list[:limit-1]
 		}
-		i, _ := slices.BinarySearchFunc(list, name, func(g request.Grant, name string) int { return strings.Compare(g.Name, name) })
+		i, _ := slices.BinarySearchFunc(list, name, func(g request.Grant, name string) int {
+			return strings.Compare(g.Name, name)
+		})
 		list = slices.Insert(list, i, g)
 	}
 	return list

@@ -23,7 +23,8 @@ func grantTo(name string, i int, r request.Rights) request.Grant {
 func TestOnlyTheHolderOfANameSpeaksAsIt(t *testing.T) {
 	a := New(cluster, []crypto.PublicKey{signer(0).Public()}, 16)
 	a.Change(5, []request.Grant{
-		grantTo("alice", 1, request.RightSubmit|request.RightRead), grantTo("bob", 2, request.RightRead), grantTo("carol", 3, request.RightAdmin),
+		grantTo("alice", 1, request.RightSubmit|request.RightRead), grantTo("bob", 2, request.RightRead),
+		grantTo("carol", 3, request.RightAdmin),
 	}, nil)
 	for _, test := range []struct {
 		key        int

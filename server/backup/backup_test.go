@@ -57,7 +57,8 @@ func fileIn(t testing.TB, c *config.Config, signers []crypto.Signer, epoch *mess
 	}
 	var groups []request.GroupView
 	for i, op := range []string{"put colour green", "put long " + strings.Repeat("v", 300), "get colour"} {
-		g := request.Group{Client: string(rune('a' + i)), Session: 7, Requests: []request.Request{{Number: 5, Kind: request.KindOperation, Op: []byte(op)}}}
+		g := request.Group{Client: string(rune('a' + i)), Session: 7,
+			Requests: []request.Request{{Number: 5, Kind: request.KindOperation, Op: []byte(op)}}}
 		v, err := request.ParseGroup(g.Append(nil))
 		if err != nil {
 			t.Fatal(err)
@@ -75,7 +76,8 @@ func fileIn(t testing.TB, c *config.Config, signers []crypto.Signer, epoch *mess
 		h.State.Epoch, h.State.ConfigDigest = epoch.Number, epoch.ConfigDigest(c.ClusterID, c.Digest())
 	}
 	for i := range 3 {
-		m := message.Checkpoint{Epoch: h.State.Epoch, Replica: message.ReplicaID(i), Incarnation: epoch.Incarnation(i).Number, N: 1, Digest: message.CheckpointDigest(c.ClusterID, &h.State)}
+		m := message.Checkpoint{Epoch: h.State.Epoch, Replica: message.ReplicaID(i), Incarnation: epoch.Incarnation(i).Number,
+			N: 1, Digest: message.CheckpointDigest(c.ClusterID, &h.State)}
 		signer := crypto.DevelopmentSigner(c.ClusterID, i)
 		if signers != nil {
 			signer = signers[i]
@@ -133,7 +135,8 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 	if !bytes.Equal(copied, b) {
 		t.Error("the records read one by one are not the file")
 	}
-	if got, want := r.Describe(), fmt.Sprintf("the state after batch 1, of 2023-11-14T22:13:20Z, in %d bytes; 3 replicas signed it", len(b)); got != want {
+	if got, want := r.Describe(), fmt.Sprintf("the state after batch 1, of 2023-11-14T22:13:20Z, in %d bytes; "+
+		"3 replicas signed it", len(b)); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }
@@ -188,7 +191,9 @@ func TestAShortFileIsNoticed(t *testing.T) {
 }
 
 // rewrite edits a backup and writes it out with correct checksums, as a forger would.
-func rewrite(t testing.TB, b []byte, c *config.Config, edit func(h *Header, list []execution.Piece) []execution.Piece) []byte {
+func rewrite(
+	t testing.TB, b []byte, c *config.Config, edit func(h *Header, list []execution.Piece) []execution.Piece,
+) []byte {
 	t.Helper()
 	list, err := read(b, c)
 	if err != nil {
@@ -209,7 +214,8 @@ func rewrite(t testing.TB, b []byte, c *config.Config, edit func(h *Header, list
 func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 	var keys, others []crypto.Signer
 	for i := range 4 {
-		keys, others = append(keys, crypto.DevelopmentSigner(crypto.ClusterID{7}, i)), append(others, crypto.DevelopmentSigner(crypto.ClusterID{8}, i))
+		keys, others = append(keys, crypto.DevelopmentSigner(crypto.ClusterID{7}, i)),
+			append(others, crypto.DevelopmentSigner(crypto.ClusterID{8}, i))
 	}
 	c := parse(t, keys, "")
 	b := file(t, c, keys)
@@ -221,15 +227,33 @@ func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 		want string
 		edit func(h *Header, list []execution.Piece) []execution.Piece
 	}{
-		"a value":  {"keys and values hash to", func(_ *Header, l []execution.Piece) []execution.Piece { l[0].Data[len(l[0].Data)-1]++; return l }},
-		"no keys":  {"keys and values hash to", func(_ *Header, l []execution.Piece) []execution.Piece { return l[2:] }},
-		"a key":    {"keys and values hash to", func(_ *Header, l []execution.Piece) []execution.Piece { return append(l[:1], l[2:]...) }},
-		"a client": {"clients hash to", func(_ *Header, l []execution.Piece) []execution.Piece { return append(l[:4], l[5]) }},
-		"an order": {"not in order", func(_ *Header, l []execution.Piece) []execution.Piece { l[0], l[1] = l[1], l[0]; return l }},
-		"twice":    {"not in order", func(_ *Header, l []execution.Piece) []execution.Piece { l[1] = l[0]; return l }},
-		"history":  {"the history's frontier is missing", func(_ *Header, l []execution.Piece) []execution.Piece { return l[:5] }},
-		"a number": {"it has no signatures of its state", func(h *Header, l []execution.Piece) []execution.Piece { h.State.N++; return l }},
-		"a root":   {"it has no signatures of its state", func(h *Header, l []execution.Piece) []execution.Piece { h.State.AppRoot[0]++; return l }},
+		"a value": {"keys and values hash to", func(_ *Header, l []execution.Piece) []execution.Piece {
+			l[0].Data[len(l[0].Data)-1]++
+			return l
+		}},
+		"no keys": {"keys and values hash to", func(_ *Header, l []execution.Piece) []execution.Piece { return l[2:] }},
+		"a key": {"keys and values hash to", func(_ *Header, l []execution.Piece) []execution.Piece {
+			return append(l[:1], l[2:]...)
+		}},
+		"a client": {"clients hash to", func(_ *Header, l []execution.Piece) []execution.Piece {
+			return append(l[:4], l[5])
+		}},
+		"an order": {"not in order", func(_ *Header, l []execution.Piece) []execution.Piece {
+			l[0], l[1] = l[1], l[0]
+			return l
+		}},
+		"twice": {"not in order", func(_ *Header, l []execution.Piece) []execution.Piece { l[1] = l[0]; return l }},
+		"history": {"the history's frontier is missing", func(_ *Header, l []execution.Piece) []execution.Piece {
+			return l[:5]
+		}},
+		"a number": {"it has no signatures of its state", func(h *Header, l []execution.Piece) []execution.Piece {
+			h.State.N++
+			return l
+		}},
+		"a root": {"it has no signatures of its state", func(h *Header, l []execution.Piece) []execution.Piece {
+			h.State.AppRoot[0]++
+			return l
+		}},
 		"a setting": {"its settings are not those of its state", func(h *Header, l []execution.Piece) []execution.Piece {
 			h.Agreed[0].Name = "x"
 			h.Agreed = append(h.Agreed, config.Value{Name: "replicas", Value: "4"})
@@ -257,9 +281,10 @@ func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 		trusted *config.Config
 		want    string
 	}{
-		"other keys":      {parse(t, others, ""), "has the keys of 0 of the replicas that signed it, and 2 are needed"},
-		"no keys":         {parse(t, nil, ""), "has the keys of 0 of the replicas that signed it, and 2 are needed"},
-		"another cluster": {parse(t, keys, "cluster_id: "+strings.Repeat("ab", 32)), "the configuration is that of cluster abab"},
+		"other keys": {parse(t, others, ""), "has the keys of 0 of the replicas that signed it, and 2 are needed"},
+		"no keys":    {parse(t, nil, ""), "has the keys of 0 of the replicas that signed it, and 2 are needed"},
+		"another cluster": {parse(t, keys, "cluster_id: "+strings.Repeat("ab", 32)),
+			"the configuration is that of cluster abab"},
 	} {
 		if _, err := read(b, test.trusted); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: %v, want %q", name, err, test.want)
@@ -297,7 +322,8 @@ func TestTheFirstFormatIsStillRead(t *testing.T) {
 
 func TestAStateOfALaterEpochIsProven(t *testing.T) {
 	c := parse(t, nil, "")
-	e := &message.Epoch{Number: 3, Boundary: 1, Config: c.Digest(), Replicas: []message.Incarnation{{Number: 1}, {Number: 2, Nonce: 7}, {Number: 1}, {Number: 4, Nonce: 8}}}
+	e := &message.Epoch{Number: 3, Boundary: 1, Config: c.Digest(),
+		Replicas: []message.Incarnation{{Number: 1}, {Number: 2, Nonce: 7}, {Number: 1}, {Number: 4, Nonce: 8}}}
 	b := fileIn(t, c, nil, e)
 	if _, err := read(b, c); err != nil {
 		t.Error(err)

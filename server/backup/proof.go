@@ -54,7 +54,8 @@ type Proof struct {
 // the replicas have no keys, nothing is proved, since anyone can sign for any replica.
 func (h *Header) Verify(trusted *config.Config) (*Proof, error) {
 	if !trusted.Derived() && h.Cluster != trusted.ClusterID {
-		return nil, fmt.Errorf("it is of cluster %s, the configuration is that of cluster %s: use a configuration file of the cluster that was backed up",
+		return nil, fmt.Errorf("it is of cluster %s, the configuration is that of cluster %s: "+
+			"use a configuration file of the cluster that was backed up",
 			crypto.Digest(h.Cluster).Hex(), crypto.Digest(trusted.ClusterID).Hex())
 	}
 	keys, err := h.checkCertificate()
@@ -106,7 +107,8 @@ func (h *Header) checkCertificate() ([]crypto.PublicKey, error) {
 	if h.Format >= 2 && h.Next.ConfigDigest(h.Cluster, crypto.Digest{}) != h.State.NextConfigDigest {
 		return nil, errors.New("its next epoch is not the one that its state names")
 	}
-	if votes := h.Certificate.Votes; len(votes) == 0 || votes[0].N != h.State.N || votes[0].Digest != message.CheckpointDigest(h.Cluster, &h.State) {
+	if votes := h.Certificate.Votes; len(votes) == 0 || votes[0].N != h.State.N ||
+		votes[0].Digest != message.CheckpointDigest(h.Cluster, &h.State) {
 		return nil, errors.New("it has no signatures of its state")
 	}
 	keys, err := h.keys()
@@ -129,7 +131,8 @@ func (h *Header) checkCertificate() ([]crypto.PublicKey, error) {
 func (h *Header) keys() ([]crypto.PublicKey, error) {
 	n, err := strconv.Atoi(h.Setting("replicas"))
 	if err != nil || n < 1 || n > config.MaxNodes {
-		return nil, fmt.Errorf("its number of replicas must be between 1 and %d, got %q", config.MaxNodes, h.Setting("replicas"))
+		return nil, fmt.Errorf("its number of replicas must be between 1 and %d, got %q",
+			config.MaxNodes, h.Setting("replicas"))
 	}
 	keys, keyed := make([]crypto.PublicKey, n), h.keyed()
 	for i := range keys {
@@ -175,23 +178,27 @@ func (h *Header) retired(trusted *config.Config) (replicas []int) {
 // passedThrough reports whether the cluster had the agreed values of c at or before the time of the state.
 func (h *Header) passedThrough(c *config.Config) bool {
 	digest := config.DigestOf(h.Cluster, c.Agreed())
-	return digest == config.DigestOf(h.Cluster, h.Agreed) || slices.ContainsFunc(h.Chain, func(m *message.EpochStart) bool {
-		return m.State.ConfigDigest == digest || m.Before != nil && m.Before.Config == digest
-	})
+	return digest == config.DigestOf(h.Cluster, h.Agreed) ||
+		slices.ContainsFunc(h.Chain, func(m *message.EpochStart) bool {
+			return m.State.ConfigDigest == digest || m.Before != nil && m.Before.Config == digest
+		})
 }
 
 // errUntrusted explains which configuration would prove the state.
 func (h *Header) errUntrusted(known, needed int) error {
 	if !h.keyed() {
-		return errors.New("it is of a cluster without keys, so the keys in the configuration cannot prove it: use the configuration file that the cluster had then")
+		return errors.New("it is of a cluster without keys, so the keys in the configuration cannot prove it: " +
+			"use the configuration file that the cluster had then")
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "the configuration has the keys of %d of the replicas that signed it, and %d are needed. Use the configuration file of the time of the backup (epoch %d, %s)",
+	fmt.Fprintf(&b, "the configuration has the keys of %d of the replicas that signed it, and %d are needed. "+
+		"Use the configuration file of the time of the backup (epoch %d, %s)",
 		known, needed, h.State.Epoch, h.when())
 	if len(h.Chain) > 0 && h.Chain.Complete() {
 		b.WriteString(", or any earlier one since the cluster was created or last sealed")
 	}
-	b.WriteString(". If there is no such file left, ask the operators of the replicas to confirm the following keys, which are only what the backup claims, and put them into a copy of your file:")
+	b.WriteString(". If there is no such file left, ask the operators of the replicas to confirm the following keys, " +
+		"which are only what the backup claims, and put them into a copy of your file:")
 	for _, v := range h.Agreed {
 		if key, err := crypto.ParsePublicKey(v.Value); err == nil && isKey(v.Name) {
 			fmt.Fprintf(&b, "\n  %s: %s", printable(v.Name), crypto.FormatPublicKey(key))

@@ -41,7 +41,8 @@ func TestANewerFileNeedsTheKeysOfMoreThanFSigners(t *testing.T) {
 		case err != nil:
 			t.Errorf("new keys for %v: %v", test.rotated, err)
 		case !r.Proof.Partial || r.Proof.Known != test.known || len(r.Warnings("file")) != 1:
-			t.Errorf("new keys for %v: got %+v, want a partial proof by %d keys, and a warning", test.rotated, r.Proof, test.known)
+			t.Errorf("new keys for %v: got %+v, want a partial proof by %d keys, and a warning",
+				test.rotated, r.Proof, test.known)
 		}
 	}
 }
@@ -63,7 +64,8 @@ func TestOneTrustedKeyCannotSignForSeveralReplicas(t *testing.T) {
 func TestAnEpochWithTooFewVotersIsRefused(t *testing.T) {
 	keys := signersOf(7)
 	c := parse(t, keys, "")
-	e := &message.Epoch{Number: 3, Config: c.Digest(), Replicas: []message.Incarnation{{Number: 1}, {Number: 1}, {Number: 1}, {}}}
+	e := &message.Epoch{Number: 3, Config: c.Digest(),
+		Replicas: []message.Incarnation{{Number: 1}, {Number: 1}, {Number: 1}, {}}}
 	if _, err := read(fileIn(t, c, keys, e), c); err == nil || !strings.Contains(err.Error(), "at least 4 voters, got 3") {
 		t.Errorf("got %v, want an error about the voters", err)
 	}

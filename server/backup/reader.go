@@ -66,7 +66,8 @@ func NewReaderFunc(in io.Reader, verify func(*Header) (*Proof, error)) (*Reader,
 	}
 	format := uint32(binary.BigEndian.Uint16(version))
 	if format < 1 || format > latestFormat {
-		return nil, fmt.Errorf("it has format %d, and this program reads formats 1 to %d: use the release that wrote it", format, latestFormat)
+		return nil, fmt.Errorf("it has format %d, and this program reads formats 1 to %d: use the release that wrote it",
+			format, latestFormat)
 	}
 	r.size = int64(startSize)
 	kind, _, data, err := r.next()
@@ -170,7 +171,8 @@ func (r *Reader) next() (kind message.Component, index uint32, data []byte, err 
 		most = maxHeader
 	}
 	if kind > message.History && kind != kindEnd || size > most {
-		return 0, 0, nil, r.fail(fmt.Errorf("no record is of kind %d and has %d bytes: it was changed or damaged", kind, size))
+		return 0, 0, nil, r.fail(fmt.Errorf("no record is of kind %d and has %d bytes: it was changed or damaged",
+			kind, size))
 	}
 	if err := read(int64(size) + recordSum); err != nil {
 		return 0, 0, nil, r.fail(err)

@@ -10,7 +10,8 @@ import (
 // Describe returns a one-line summary of what has been read.
 func (r *Reader) Describe() string {
 	h := r.Header
-	return fmt.Sprintf("the state after batch %d, %s, in %d bytes; %d replicas signed it", h.State.N, h.when(), r.size, len(h.Certificate.Votes))
+	return fmt.Sprintf("the state after batch %d, %s, in %d bytes; %d replicas signed it",
+		h.State.N, h.when(), r.size, len(h.Certificate.Votes))
 }
 
 // DescribeContents returns a phrase that gives the numbers of keys and clients read.
@@ -61,7 +62,8 @@ func (r *Reader) DescribeTrust(file string) string {
 	case !r.Header.keyed():
 		return "nothing: the replicas had no keys, so anybody could have made this backup"
 	case p.Followed > 0:
-		return fmt.Sprintf("the keys in %s, which lead by %s to the keys of %s", file, count(uint64(p.Followed), "proof", "proofs"), replicas(p.Signers))
+		return fmt.Sprintf("the keys in %s, which lead by %s to the keys of %s",
+			file, count(uint64(p.Followed), "proof", "proofs"), replicas(p.Signers))
 	}
 	return fmt.Sprintf("the keys in %s, which has those of %d of the %d signers", file, p.Known, len(p.Signers))
 }
@@ -71,7 +73,8 @@ func (r *Reader) DescribeTrust(file string) string {
 func (r *Reader) Warnings(file string) []string {
 	list := append(r.Proof.Warnings(file), r.Header.Warnings()...)
 	for _, key := range r.Proof.Unlisted {
-		list = append(list, fmt.Sprintf("the backup has the administrator %s, and %s does not. If that key was removed after the backup, remove it from the restored cluster again, with \"pbft member set admins=…\"",
+		list = append(list, fmt.Sprintf("the backup has the administrator %s, and %s does not. If that key was removed "+
+			"after the backup, remove it from the restored cluster again, with \"pbft member set admins=…\"",
 			printable(key), file))
 	}
 	return list
@@ -81,10 +84,14 @@ func (r *Reader) Warnings(file string) []string {
 func (p *Proof) Warnings(file string) []string {
 	switch {
 	case len(p.Retired) > 0:
-		return []string{fmt.Sprintf("%s is older than the backup, so the proof trusts keys that have since been retired (%s). Whoever has obtained enough retired keys can forge a backup that this file accepts; prefer a current file, as \"pbft member list --file\" prints it",
+		return []string{fmt.Sprintf("%s is older than the backup, so the proof trusts keys that have since been retired "+
+			"(%s). Whoever has obtained enough retired keys can forge a backup that this file accepts; "+
+			"prefer a current file, as \"pbft member list --file\" prints it",
 			file, replicas(p.Retired))}
 	case p.Partial:
-		return []string{fmt.Sprintf("%s has other replicas or keys than the cluster had at the time of the backup. The proof rests on the %d signers whose keys it has, which is enough unless all of them are faulty. Changes that were made after the backup are not in it",
+		return []string{fmt.Sprintf("%s has other replicas or keys than the cluster had at the time of the backup. "+
+			"The proof rests on the %d signers whose keys it has, which is enough unless all of them are faulty. "+
+			"Changes that were made after the backup are not in it",
 			file, p.Known)}
 	}
 	return nil
@@ -93,11 +100,15 @@ func (p *Proof) Warnings(file string) []string {
 // Warnings describes anything that the backup is known to lack.
 func (h *Header) Warnings() (list []string) {
 	if h.Reached > h.State.N {
-		list = append(list, fmt.Sprintf("the backup lacks at least %s that the cluster had already ordered (up to batch %d), and any requests that were answered there. While a replica still has its data, \"pbftd seal\" can recover the cluster without this loss: see docs/recovery.md",
+		list = append(list, fmt.Sprintf("the backup lacks at least %s that the cluster had already ordered "+
+			"(up to batch %d), and any requests that were answered there. While a replica still has its data, "+
+			"\"pbftd seal\" can recover the cluster without this loss: see docs/recovery.md",
 			count(h.Reached-h.State.N, "batch", "batches"), h.Reached))
 	}
 	if h.Format < 2 && !h.State.NextConfigDigest.IsZero() {
-		list = append(list, "a new epoch had been ordered but had not begun, and format 1 does not record it. If it changed administrators or limits, the backup lacks that change: check them, and repeat it with \"pbft member set\"")
+		list = append(list, "a new epoch had been ordered but had not begun, and format 1 does not record it. "+
+			"If it changed administrators or limits, the backup lacks that change: "+
+			"check them, and repeat it with \"pbft member set\"")
 	}
 	return list
 }

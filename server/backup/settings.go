@@ -22,7 +22,9 @@ func (h *Header) Latest() []config.Value {
 	if err != nil {
 		return nil // This cannot happen in a verified header, because a quorum has executed these settings.
 	}
-	return slices.DeleteFunc(values, func(v config.Value) bool { return strings.HasPrefix(v.Name, "nodes[") && !isKey(v.Name) })
+	return slices.DeleteFunc(values, func(v config.Value) bool {
+		return strings.HasPrefix(v.Name, "nodes[") && !isKey(v.Name)
+	})
 }
 
 // Admins returns the keys of the administrators in Latest.
@@ -44,7 +46,8 @@ func (h *Header) Withdrawn(key string) bool {
 // given all agreed values. It leaves out replicas, administrators, the epoch and constants.
 func Limits(agreed []config.Value) []config.Value {
 	return slices.DeleteFunc(slices.Clone(agreed), func(v config.Value) bool {
-		return isKey(v.Name) || isAdmin(v.Name) || slices.Contains([]string{"replicas", "epoch", "fresh_digests", "max_group", "max_group_bytes"}, v.Name)
+		return isKey(v.Name) || isAdmin(v.Name) ||
+			slices.Contains([]string{"replicas", "epoch", "fresh_digests", "max_group", "max_group_bytes"}, v.Name)
 	})
 }
 

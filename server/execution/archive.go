@@ -128,7 +128,8 @@ func parseEntry(key, value []byte) (x *LogEntry, outcomes []byte, err error) {
 	}
 	rest := value[len(value)-r.Len():]
 	switch {
-	case k.Done() != nil || r.Err() != nil || x.Header.N != n || kind > outcomesEach || kind != outcomesEach && len(rest) > 0:
+	case k.Done() != nil || r.Err() != nil || x.Header.N != n || kind > outcomesEach ||
+		kind != outcomesEach && len(rest) > 0:
 		return &LogEntry{}, nil, damagedHistory("batch %d is not one", n)
 	case kind == outcomesNone:
 		return x, nil, nil
@@ -178,7 +179,8 @@ func (s *saver) verifyBody(x *LogEntry, outcomes, body []byte) (err error) {
 		return damagedHistory("batch %d%s: %w", n, place, err)
 	}
 	if x.batch.Digest != x.Digest {
-		return damagedHistory("batch %d%s hashes to %s, it was executed as %s", n, place, x.batch.Digest.Hex(), x.Digest.Hex())
+		return damagedHistory("batch %d%s hashes to %s, it was executed as %s",
+			n, place, x.batch.Digest.Hex(), x.Digest.Hex())
 	}
 	if x.outcomes = bytes.Clone(outcomes); len(outcomes) == 0 {
 		x.outcomes = bytes.Repeat([]byte{executedOK}, int(x.Header.Count))

@@ -73,7 +73,8 @@ func TestBodiesThatTheLogHasAreWrittenOnce(t *testing.T) {
 		w.StateStore, h.saver.db = h.db, w
 		d := h.Dump(1, 1<<20)
 		if want := h.HistoryFirst(); d.Begin != want || d.End != h.SavedN()+1 || len(d.Entries) != int(d.End-d.Begin) {
-			t.Fatalf("batches %d to %d, %d requests; the history begins at %d and ends at %d", d.Begin, d.End, len(d.Entries), want, h.SavedN())
+			t.Fatalf("batches %d to %d, %d requests; the history begins at %d and ends at %d",
+				d.Begin, d.End, len(d.Entries), want, h.SavedN())
 		}
 	}
 	whole()

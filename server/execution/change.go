@@ -84,7 +84,9 @@ func (e *Engine) planChange(op *request.ConfigOp, x *consensus.Exec) (*message.E
 
 // readChange validates the settings that an administrator asks for. It returns the settings that the next epoch would
 // have, and the parameters derived from them.
-func (e *Engine) readChange(version uint64, asked []byte, old *message.Params) (settings []byte, p message.Params, err error) {
+func (e *Engine) readChange(
+	version uint64, asked []byte, old *message.Params,
+) (settings []byte, p message.Params, err error) {
 	if version == 0 {
 		if err = rules.RefuseVersions(e.cfg.Cluster, asked); err == nil {
 			p, err = e.cfg.Settle(asked)

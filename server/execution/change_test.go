@@ -64,11 +64,13 @@ func TestSection12_AChangeThatWouldStopTheClusterIsRefused(t *testing.T) {
 		"12305 49":                 "3 replicas with a vote would be left", // A new replica cannot vote yet.
 		"123 49":                   "3 replicas with a vote would be left",
 	} {
-		if got, next := a.change(a.SettingsDigest(), settings); !strings.HasPrefix(got, "ERROR ") || !strings.Contains(got, want) || next != nil {
+		if got, next := a.change(a.SettingsDigest(), settings); !strings.HasPrefix(got, "ERROR ") ||
+			!strings.Contains(got, want) || next != nil {
 			t.Errorf("%q: %s, want %q", settings, got, want)
 		}
 	}
-	if got, next := a.change(crypto.Digest{1}, "12345 49"); !strings.Contains(got, "has changed meanwhile") || next != nil {
+	if got, next := a.change(crypto.Digest{1}, "12345 49"); !strings.Contains(got, "has changed meanwhile") ||
+		next != nil {
 		t.Errorf("a change of other settings: %s", got)
 	}
 }
@@ -76,7 +78,8 @@ func TestSection12_AChangeThatWouldStopTheClusterIsRefused(t *testing.T) {
 func TestSection12_AnAddedReplicaVotesWhenItHasAsked(t *testing.T) {
 	a := &authority{lab: newLab(t, &echo{}, memberConfig)}
 	got, next := a.change(a.SettingsDigest(), "12345 49")
-	if next == nil || next.Replicas[4].Number != 0 || next.Replicas[3].Number != 1 || !strings.HasPrefix(got, "epoch 1 begins after batch ") {
+	if next == nil || next.Replicas[4].Number != 0 || next.Replicas[3].Number != 1 ||
+		!strings.HasPrefix(got, "epoch 1 begins after batch ") {
 		t.Fatalf("%s: %+v", got, next)
 	}
 	a.runTo(next.Boundary + 1)
@@ -85,7 +88,8 @@ func TestSection12_AnAddedReplicaVotesWhenItHasAsked(t *testing.T) {
 	}
 	a.cfg.CheckRejoin = func(int, crypto.PublicKey, *request.GroupView) bool { return true }
 	out := a.runTo(a.lastN+1, rejoinOf(t, 4, 4, 1, 77))
-	if joined := out.Executed.Next; joined == nil || joined.Number != 2 || joined.Replicas[4].Number != 1 || string(joined.Settings) != "12345 49" {
+	if joined := out.Executed.Next; joined == nil || joined.Number != 2 || joined.Replicas[4].Number != 1 ||
+		string(joined.Settings) != "12345 49" {
 		t.Fatalf("%+v", joined)
 	}
 	a.runTo(out.Executed.Next.Boundary + 1)
@@ -101,10 +105,12 @@ func TestSection12_AnEpochBeginsWithACheckpointOfItsInterval(t *testing.T) {
 	if next == nil || next.Boundary%4 != 0 || next.Boundary%7 != 0 {
 		t.Fatalf("%s: %+v", got, next)
 	}
-	if got, again := a.change(a.SettingsDigest(), "1234 59"); !strings.Contains(got, "ask again when it has begun") || again.Boundary != next.Boundary {
+	if got, again := a.change(a.SettingsDigest(), "1234 59"); !strings.Contains(got, "ask again when it has begun") ||
+		again.Boundary != next.Boundary {
 		t.Errorf("another interval meanwhile: %s", got)
 	}
-	if got, again := a.change(a.SettingsDigest(), "1234 78"); again == nil || again.Number != 1 || string(again.Settings) != "1234 78" {
+	if got, again := a.change(a.SettingsDigest(), "1234 78"); again == nil || again.Number != 1 ||
+		string(again.Settings) != "1234 78" {
 		t.Errorf("another limit meanwhile: %s: %+v", got, again)
 	}
 }

@@ -102,7 +102,8 @@ func (e *Engine) needsEpochs(s *message.State) bool {
 // few hundred batches.
 func (e *Engine) rejoin(r request.Rejoin, g *request.GroupView, x *consensus.Exec) {
 	p, next := e.nextEpoch(x)
-	if r.Nonce == 0 || r.Replica >= len(next.Replicas) || r.Replica >= len(p.Keys) || p.Keys[r.Replica] == nil || !e.checkRejoin(r.Replica, p.Keys[r.Replica], g) {
+	if r.Nonce == 0 || r.Replica >= len(next.Replicas) || r.Replica >= len(p.Keys) || p.Keys[r.Replica] == nil ||
+		!e.checkRejoin(r.Replica, p.Keys[r.Replica], g) {
 		return
 	}
 	old := &next.Replicas[r.Replica]

@@ -52,20 +52,23 @@ func TestSection12_AReplicaRejoinsBehindTheNextCheckpointAndAWindow(t *testing.T
 	l.runTo(5)
 	out := l.runTo(6, rejoinOf(t, 2, 2, 2, 77), group(t, "a", 1, op{1, "x"}))
 	next := out.Executed.Next
-	if next == nil || next.Number != 1 || next.Boundary != 8+8 || next.Replicas[2] != (message.Incarnation{Number: 2, Nonce: 77, BeganUS: l.timeUS}) || next.Replicas[1].Number != 1 {
+	if next == nil || next.Number != 1 || next.Boundary != 8+8 ||
+		next.Replicas[2] != (message.Incarnation{Number: 2, Nonce: 77, BeganUS: l.timeUS}) || next.Replicas[1].Number != 1 {
 		t.Fatalf("%+v", next)
 	}
 	if len(out.Executed.Skipped) != 1 || len(out.Blocks) != 1 || l.Clients() != 1 {
 		t.Errorf("the request is one of a client: %+v", out)
 	}
-	if out = l.runTo(12); out.State.Epoch != 0 || out.State.NextConfigDigest != next.ConfigDigest(l.cfg.Cluster, l.cfg.ConfigDigest) {
+	if out = l.runTo(12); out.State.Epoch != 0 ||
+		out.State.NextConfigDigest != next.ConfigDigest(l.cfg.Cluster, l.cfg.ConfigDigest) {
 		t.Errorf("the checkpoint does not name the next epoch: %+v", out.State)
 	}
 	if out = l.runTo(16); out.State.Epoch != 0 || out.State.NextConfigDigest.IsZero() {
 		t.Errorf("the boundary belongs to the epoch before: %+v", out.State)
 	}
 	out = l.runTo(20)
-	if out.State.Epoch != 1 || out.State.ConfigDigest != next.ConfigDigest(l.cfg.Cluster, l.cfg.ConfigDigest) || !out.State.NextConfigDigest.IsZero() || out.Executed.Next != nil {
+	if out.State.Epoch != 1 || out.State.ConfigDigest != next.ConfigDigest(l.cfg.Cluster, l.cfg.ConfigDigest) ||
+		!out.State.NextConfigDigest.IsZero() || out.Executed.Next != nil {
 		t.Errorf("%+v", out.State)
 	}
 }

@@ -38,14 +38,16 @@ func TestSection4_5_TheApplicationGetsTheBatchWithoutDuplicates(t *testing.T) {
 	app := &echo{}
 	l := newLab(t, app, nil)
 	l.exec(group(t, "a", 7, op{1, "one"}))
-	x := l.next(group(t, "a", 7, op{1, "one"}, op{2, "two"}), group(t, "b", 8, op{1, "uno"}), group(t, "a", 7, op{2, "two"}))
+	x := l.next(group(t, "a", 7, op{1, "one"}, op{2, "two"}), group(t, "b", 8, op{1, "uno"}),
+		group(t, "a", 7, op{2, "two"}))
 	l.Execute(x)
 	b := app.batches[len(app.batches)-1]
 	var got []string
 	for _, o := range b.Ops {
 		got = append(got, fmt.Sprint(o.Client, o.Number, string(o.Data)))
 	}
-	if want := []string{"a2two", "b1uno"}; !slices.Equal(got, want) || b.N != 2 || b.TimeUS != x.TimeUS || b.Seed != x.Digest {
+	if want := []string{"a2two", "b1uno"}; !slices.Equal(got, want) || b.N != 2 || b.TimeUS != x.TimeUS ||
+		b.Seed != x.Digest {
 		t.Fatalf("got %q at n %d, time %d, want %q, %d", got, b.N, b.TimeUS, want, x.TimeUS)
 	}
 	l.exec(group(t, "a", 7, op{1, "one"}))
@@ -145,7 +147,9 @@ func TestSection4_7_Rule3_TheWindowSlidesAndForgets(t *testing.T) {
 	l := newLab(t, &echo{}, nil)
 	l.exec(group(t, "a", 7, ops(0, 1, 63, 64, 127)...))
 	l.one("a", 7, 128, "x") // low is 1
-	want := map[uint64]request.Status{0: request.StatusExpired, 1: request.StatusOK, 2: request.StatusNotExecuted, 63: request.StatusOK, 127: request.StatusOK, 128: request.StatusOK, 129: request.StatusNotExecuted, 1<<64 - 1: request.StatusNotExecuted}
+	want := map[uint64]request.Status{0: request.StatusExpired, 1: request.StatusOK, 2: request.StatusNotExecuted,
+		63: request.StatusOK, 127: request.StatusOK, 128: request.StatusOK, 129: request.StatusNotExecuted,
+		1<<64 - 1: request.StatusNotExecuted}
 	check := func() {
 		t.Helper()
 		for x, status := range want {
@@ -156,7 +160,8 @@ func TestSection4_7_Rule3_TheWindowSlidesAndForgets(t *testing.T) {
 	}
 	check()
 	l.one("a", 7, 191, "x") // low is 64
-	want[1], want[63], want[64], want[191] = request.StatusExpired, request.StatusExpired, request.StatusOK, request.StatusOK
+	want[1], want[63], want[64], want[191] = request.StatusExpired, request.StatusExpired,
+		request.StatusOK, request.StatusOK
 	want[2] = request.StatusExpired
 	check()
 }
@@ -240,7 +245,8 @@ func TestSection4_7_SmallestLastExecutionThenIDIsEvicted(t *testing.T) {
 	if got := gone(l.exec(group(t, "n1", 1, ops(1)...))); !slices.Equal(got, []string{"m"}) {
 		t.Fatalf("evicted %q, want m before z", got)
 	}
-	if got := gone(l.exec(group(t, "n2", 1, ops(1)...), group(t, "n3", 1, ops(1)...))); !slices.Equal(got, []string{"z", "b"}) {
+	if got := gone(l.exec(group(t, "n2", 1, ops(1)...),
+		group(t, "n3", 1, ops(1)...))); !slices.Equal(got, []string{"z", "b"}) {
 		t.Fatalf("evicted %q, want z, b", got)
 	}
 	if l.Clients() != 3 {
@@ -290,7 +296,8 @@ func TestSection4_9_TheEmptyBatchLeavesTime(t *testing.T) {
 	before := l.exec(group(t, "a", 1, ops(1)...)).State
 	x := l.next()
 	out := l.Execute(x)
-	if s := out.State; s.LastTimeUS != before.LastTimeUS || s.HistoryRoot == before.HistoryRoot || len(out.Blocks) != 0 || len(app.batches) != 1 {
+	if s := out.State; s.LastTimeUS != before.LastTimeUS || s.HistoryRoot == before.HistoryRoot || len(out.Blocks) != 0 ||
+		len(app.batches) != 1 {
 		t.Fatalf("got %+v after %+v", s, before)
 	}
 }
@@ -334,7 +341,8 @@ func TestSection3_5_SinglesGoElsewhereThanToTheStreams(t *testing.T) {
 	if len(singles) != 2 {
 		t.Fatalf("%+v, want one of each group", singles)
 	}
-	if x := singles[0]; x.Result != 0 || x.Origin != 3 || string(x.URL) != url || string(x.Op) != "x" || x.ClientTime != 9 || !x.Executed {
+	if x := singles[0]; x.Result != 0 || x.Origin != 3 || string(x.URL) != url || string(x.Op) != "x" ||
+		x.ClientTime != 9 || !x.Executed {
 		t.Fatalf("got %+v", x)
 	}
 	if x := singles[1]; x.Result != 2 || x.Origin != 0 || string(x.URL) != url || x.Executed {

@@ -216,7 +216,9 @@ func (t *clientTable) takesFromManager(name string) bool {
 
 // changeGrant makes or revokes a grant with effect from batch n+1, and returns the result for the client. manager is
 // the holder who will manage the name from now on, or "" if there is none.
-func (t *clientTable) changeGrant(g request.Grant, manager string, n uint64, limit idLimit, out *Output) (string, error) {
+func (t *clientTable) changeGrant(
+	g request.Grant, manager string, n uint64, limit idLimit, out *Output,
+) (string, error) {
 	more, err := t.checkGrant(g, limit)
 	if err != nil {
 		return "", err

@@ -81,7 +81,8 @@ func TestAClientDoesWhatIsGrantedToIt(t *testing.T) {
 		{by: 1, as: "alice/1", want: "counts"},
 		{by: 2, as: "alice", want: "skipped"},
 		{by: 0, as: "alice", want: "skipped"},
-		{by: 0, ask: grantFor("bob", 1, submit, 1), want: `ERROR the key belongs to "alice": revoke that name, or make another key`},
+		{by: 0, ask: grantFor("bob", 1, submit, 1),
+			want: `ERROR the key belongs to "alice": revoke that name, or make another key`},
 		{by: 0, ask: grantFor("bob", 2, request.RightRead, 1), want: "granted"},
 		{by: 2, as: "bob", want: "skipped"}, // bob may only read.
 		{by: 2, ask: grantFor("eve", 3, submit, 1), want: "skipped"},
@@ -93,7 +94,8 @@ func TestAClientDoesWhatIsGrantedToIt(t *testing.T) {
 		{by: 0, ask: request.Grant{Name: "alice"}, want: "revoked"},
 		{by: 4, as: "alice", want: "skipped"},
 		{by: 0, ask: request.Grant{Name: "alice"}, want: `ERROR nothing is granted to "alice"`},
-		{by: 0, ask: grantFor("dave", 1, submit, 81), want: "ERROR 81 client ids for \"dave\" are too many: all names together may have 1108 (max_clients), 80 are left"},
+		{by: 0, ask: grantFor("dave", 1, submit, 81),
+			want: "ERROR 81 client ids for \"dave\" are too many: all names together may have 1108 (max_clients), 80 are left"},
 		{by: 0, ask: grantFor("dave", 1, submit, 80), want: "granted"},
 	} {
 		var got string
@@ -200,7 +202,8 @@ func TestGrantsTravelAndSurvive(t *testing.T) {
 		}
 		if c.grant != nil {
 			m.grant = &request.Grant{Name: c.name, Key: keyOfClient(3), Rights: request.RightSubmit, IDs: 9}
-			if _, err := h.clients.parseClientPiece(leaf, clientPiece(&m)); err == nil || !strings.Contains(err.Error(), "certified") {
+			if _, err := h.clients.parseClientPiece(leaf, clientPiece(&m)); err == nil ||
+				!strings.Contains(err.Error(), "certified") {
 				t.Errorf("a faulty replica changes the key of %q on its way: %v", c.name, err)
 			}
 		}
@@ -231,7 +234,8 @@ func TestClientsOfBeforeTheKeysMakeRoom(t *testing.T) {
 	x.replace(old.sortedClients())
 	grant := func(i int, name string) {
 		t.Helper()
-		if result := resultOf(x.changeGrant(grantFor(name, i, request.RightSubmit, 1), "", 5000, idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); result != "granted" {
+		if result := resultOf(x.changeGrant(grantFor(name, i, request.RightSubmit, 1), "", 5000,
+			idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); result != "granted" {
 			t.Fatalf("%s: %s", name, result)
 		}
 	}
@@ -239,7 +243,8 @@ func TestClientsOfBeforeTheKeysMakeRoom(t *testing.T) {
 	for i := range room - 2 { // old-0000 already takes up two entries.
 		grant(2+i, fmt.Sprintf("new-%d", i))
 	}
-	if result := resultOf(x.changeGrant(grantFor("more", 9, request.RightSubmit, 1), "", 5000, idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); !strings.Contains(result, "max_clients") {
+	if result := resultOf(x.changeGrant(grantFor("more", 9, request.RightSubmit, 1), "", 5000,
+		idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); !strings.Contains(result, "max_clients") {
 		t.Errorf("a name too many: %s", result)
 	}
 	for i := range AdminIDs {

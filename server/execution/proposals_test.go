@@ -116,7 +116,8 @@ func TestNoAdministratorCanTakeTheClientIDsOfAnother(t *testing.T) {
 	for _, by := range []int{2, 1, 0} {
 		var groups []request.GroupView
 		for i := range 2 * each {
-			groups = append(groups, signedBy(t, by, fmt.Sprint(request.AdminID(keyOfClient(by)), "/", i), request.KindOperation, 1, nil))
+			groups = append(groups, signedBy(t, by, fmt.Sprint(request.AdminID(keyOfClient(by)), "/", i),
+				request.KindOperation, 1, nil))
 		}
 		if got := len(l.exec(groups...).Blocks); got != each-1 {
 			t.Errorf("administrator %d gets %d client ids beside its first one, want %d", by, got, each-1)

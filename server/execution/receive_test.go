@@ -72,7 +72,8 @@ func TestSection9_WhoSendsTheClientsDigestsIsHeldToThem(t *testing.T) {
 			}
 			if d, ok := m.(*message.Nodes); ok && from == faulty && d.Component == message.Clients {
 				left, right := slices.Clone(d.Digests[:4]), slices.Clone(d.Digests[4:])
-				return &message.Nodes{N: d.N, Component: d.Component, Level: d.Level, First: d.First, Digests: []crypto.Digest{testCluster.MerkleRoot(left), testCluster.MerkleRoot(right)}}
+				return &message.Nodes{N: d.N, Component: d.Component, Level: d.Level, First: d.First,
+					Digests: []crypto.Digest{testCluster.MerkleRoot(left), testCluster.MerkleRoot(right)}}
 			}
 			return m
 		}
@@ -126,7 +127,8 @@ func TestSection9_OneAloneMovesNoTarget(t *testing.T) {
 		r.lie = func(from int, m message.Message) message.Message {
 			if _, ok := m.(*message.FetchManifest); !ok && from != faulty && said < 10_000 {
 				said++
-				r.queue = append(r.queue, parcel{from: faulty, to: 3, m: &message.Manifest{State: message.State{N: uint64(20 + said%2*20 + said%3)}}})
+				r.queue = append(r.queue, parcel{from: faulty, to: 3,
+					m: &message.Manifest{State: message.State{N: uint64(20 + said%2*20 + said%3)}}})
 			}
 			return m
 		}
@@ -145,11 +147,13 @@ func TestSection9_APieceComesInFullParts(t *testing.T) {
 	sent, most := uint64(0), uint64(1<<18)
 	r.lie = func(_ int, m message.Message) message.Message {
 		q, ok := m.(*message.FetchPieces)
-		if !ok || q.Component != message.Application || !e.transfer.isAskedOf(want{q.Component, 0, q.Indexes[0]}, 0) || sent >= most {
+		if !ok || q.Component != message.Application || !e.transfer.isAskedOf(want{q.Component, 0, q.Indexes[0]}, 0) ||
+			sent >= most {
 			return m
 		}
 		for range answerBytes / pieceOverhead {
-			r.queue = append(r.queue, parcel{to: 3, m: &message.Piece{N: q.N, Component: q.Component, Index: q.Indexes[0], Offset: sent, Size: maxPiece, Data: []byte{1}}})
+			r.queue = append(r.queue, parcel{to: 3, m: &message.Piece{N: q.N, Component: q.Component, Index: q.Indexes[0],
+				Offset: sent, Size: maxPiece, Data: []byte{1}}})
 			sent++
 		}
 		return nil
@@ -199,7 +203,8 @@ func TestSection9_TheFullestBucketTravels(t *testing.T) {
 	r := newRing(t, 1, 0, func(n int) *message.Batch { return labBatch(n, list) })
 	r.engines[3].Install(r.certificate(1), four)
 	r.run(20 * answerTicks)
-	if e := r.engines[3]; r.done == nil || len(e.sourceErrors) > 0 || e.store.Size() < least || e.store.Size() > merkle.MaxBucket {
+	if e := r.engines[3]; r.done == nil || len(e.sourceErrors) > 0 || e.store.Size() < least ||
+		e.store.Size() > merkle.MaxBucket {
 		t.Fatalf("installed %v, %d bytes, %v", r.done != nil, e.store.Size(), errors.Join(e.sourceErrors...))
 	}
 }

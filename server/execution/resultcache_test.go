@@ -19,7 +19,8 @@ func TestRecentKeepsTheNewerOfTwoResultsUnderOneNumber(t *testing.T) {
 func TestRecentAnswersForOneExecutionOnly(t *testing.T) {
 	r := resultCache{limit: resultOverhead + 10, results: map[resultKey]*recentResult{}}
 	r.add("a", 1, 7, 10, []byte("small"))
-	r.add("a", 1, 7, 20, []byte("larger than all the room")) // This is too large to cache, and must not be confused with the older result.
+	// This result is too large to cache, and must not be confused with the older one.
+	r.add("a", 1, 7, 20, []byte("larger than all the room"))
 	for _, c := range []struct {
 		client             string
 		number, session, n uint64

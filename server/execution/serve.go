@@ -199,7 +199,9 @@ func (e *Engine) servePieces(from message.ReplicaID, c *checkpoint, m *message.F
 				return
 			}
 			part := data[offset:min(offset+fragment, uint64(len(data)))]
-			post(from, &message.Piece{N: m.N, Component: m.Component, Index: i, Offset: offset, Size: uint64(len(data)), Data: part})
+			post(from, &message.Piece{
+				N: m.N, Component: m.Component, Index: i, Offset: offset, Size: uint64(len(data)), Data: part,
+			})
 			sent += len(part) + pieceOverhead
 			offset += uint64(len(part))
 		}

@@ -26,7 +26,8 @@ func TestACheckpointThatIsBeingFetchedCostsACopyOfTheState(t *testing.T) {
 	for _, p := range e.clients.versions {
 		pages += len(p.copies)
 	}
-	if buckets := 900; held.Buckets > 3*buckets || pages > (merkle.MaxIdle+3)*len(e.clients.sortedClients()) || held.Values > 3*buckets {
+	if buckets := 900; held.Buckets > 3*buckets || pages > (merkle.MaxIdle+3)*len(e.clients.sortedClients()) ||
+		held.Values > 3*buckets {
 		t.Errorf("held: %+v of %d buckets, %d clients of %d", held, buckets, pages, len(e.clients.sortedClients()))
 	}
 	if got := snapshotRoot(e, 20); got != want.AppRoot {

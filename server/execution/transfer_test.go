@@ -18,7 +18,7 @@ type ring struct {
 	t         *testing.T
 	engines   []*Engine
 	queue     []parcel
-	lie       func(from int, m message.Message) message.Message // if not nil, rewrites a message, or returns nil to drop it
+	lie       func(from int, m message.Message) message.Message // optional; returning nil drops the message
 	done      *Installed
 	sent      map[string]int // the number of messages sent, by type
 	bytes     int
