@@ -13,16 +13,16 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 )
 
-// helloTimeout is how long a stream may take to send its hello.
+// helloTimeout is how long the other end of a new stream has to send its hello.
 const helloTimeout = 5 * time.Second
 
-// service accepts streams of peers with larger indexes.
+// service implements PeerService. It accepts streams from the peers whose index is larger than this replica's.
 type service struct {
 	pbftv1.UnimplementedPeerServiceServer
 	t *Transport
 }
 
-// Connect serves a peer's Connect stream, and with it the link.
+// Connect serves a peer's Connect stream. It creates the link, and returns when the link closes.
 func (s *service) Connect(call grpc.BidiStreamingServer[pbftv1.ConnectRequest, pbftv1.ConnectResponse]) error {
 	t, remote := s.t, remoteAddr(call.Context())
 	e := t.epoch.Load()
@@ -38,7 +38,7 @@ func (s *service) Connect(call grpc.BidiStreamingServer[pbftv1.ConnectRequest, p
 	t.conns.linked(remote, true)
 	defer t.conns.linked(remote, false)
 	l.start(call, func(s stream) error { return p.sayHello(s, e) })
-	<-l.closed // returning would end the streams
+	<-l.closed // Returning earlier would end the stream.
 	return l.cause()
 }
 
@@ -52,7 +52,8 @@ func (s *service) Bulk(call grpc.BidiStreamingServer[pbftv1.BulkRequest, pbftv1.
 	}
 	l := p.held()
 	if l == nil || l.epoch != e || l.remote != remote || !l.claimBulk() {
-		err := status.Errorf(codes.FailedPrecondition, "replica %d needs Connect first, then one Bulk on the same connection", p.index)
+		err := status.Errorf(codes.FailedPrecondition, "replica %d needs Connect first, then one Bulk on the same connection",
+			p.index)
 		t.turnedAway(remote, p, err)
 		return err
 	}
@@ -65,7 +66,7 @@ func (s *service) Bulk(call grpc.BidiStreamingServer[pbftv1.BulkRequest, pbftv1.
 	return l.cause()
 }
 
-// greet reads a caller's hello and identifies the peer.
+// greet reads a caller's hello and identifies the peer. If the caller is refused, greet logs why.
 func (t *Transport) greet(s stream, e *epoch) (*peer, error) {
 	p, err := t.identify(s, e)
 	if err != nil {
@@ -75,6 +76,8 @@ func (t *Transport) greet(s stream, e *epoch) (*peer, error) {
 	return p, nil
 }
 
+// identify reads and checks a caller's hello. It returns the peer even with an error if the caller's identity was
+// established before a check failed.
 func (t *Transport) identify(s stream, e *epoch) (*peer, error) {
 	h, err := t.awaitHello(s)
 	if err != nil {
@@ -91,7 +94,8 @@ func (t *Transport) identify(s stream, e *epoch) (*peer, error) {
 		return nil, err
 	}
 	if wait := p.banned(); wait > 0 {
-		return p, status.Errorf(codes.ResourceExhausted, "replica %d sent too much that is invalid: come back in %s", p.index, wait.Round(time.Millisecond))
+		return p, status.Errorf(codes.ResourceExhausted, "replica %d sent too much that is invalid: come back in %s",
+			p.index, wait.Round(time.Millisecond))
 	}
 	if err = t.checkEpoch(e, h, p.index); err == nil {
 		err = t.checkConfig(e, h, p.index)
@@ -105,7 +109,8 @@ func (t *Transport) identify(s stream, e *epoch) (*peer, error) {
 	return p, nil
 }
 
-// awaitHello reads a caller's first frame. The read ends with the call.
+// awaitHello reads a caller's first frame, and gives up after helloTimeout. The goroutine that reads it then exits when
+// the gRPC call ends.
 func (t *Transport) awaitHello(s stream) (*pbftv1.Hello, error) {
 	var h *pbftv1.Hello
 	var err error
@@ -124,7 +129,8 @@ func (t *Transport) awaitHello(s stream) (*pbftv1.Hello, error) {
 	}
 }
 
-// turnedAway logs a refused caller, and records it for the peer that it claimed to be.
+// turnedAway logs that a caller was refused, and records err as the last error of p. p is nil if the caller was not
+// identified.
 func (t *Transport) turnedAway(remote string, p *peer, err error) {
 	t.conns.known(remote)
 	if p == nil {
@@ -135,10 +141,11 @@ func (t *Transport) turnedAway(remote string, p *peer, err error) {
 	p.links.say(t.log, levelOf(err), "link of a peer refused", "peer", int(p.index), "remote", remote, "err", err)
 }
 
-// refuseClients answers calls of other services with an error.
+// refuseClients answers calls to unknown services with an error that names the port for clients.
 func (t *Transport) refuseClients(_ any, call grpc.ServerStream) error {
 	method, _ := grpc.MethodFromServerStream(call)
-	err := status.Errorf(codes.Unimplemented, "%s is not served here: this port is for replicas, clients use port %d", method, t.o.Config.Nodes[t.o.Index].Port)
+	err := status.Errorf(codes.Unimplemented, "%s is not served here: this port is for replicas, clients use port %d",
+		method, t.o.Config.Nodes[t.o.Index].Port)
 	t.turnedAway(remoteAddr(call.Context()), nil, err)
 	return err
 }

@@ -10,11 +10,13 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// benchFrames are what a busy backup and a busy primary send.
+// benchFrames returns the contents of frames typical of a busy backup and a busy primary.
 func benchFrames() map[string][]message.Message {
 	var votes []message.Message
 	for n := range uint64(16) {
-		votes = append(votes, &message.Prepare{View: 1, N: n, Digest: digestOf("d")}, &message.Commit{View: 1, N: n, Digest: digestOf("d")})
+		votes = append(votes, &message.Prepare{View: 1, N: n, Digest: digestOf("d")}, &message.Commit{
+			View: 1, N: n, Digest: digestOf("d"),
+		})
 	}
 	return map[string][]message.Message{
 		"1 vote":   votes[:1],
@@ -55,8 +57,8 @@ func BenchmarkDecode(b *testing.B) {
 	}
 }
 
-// BenchmarkDecodeGenerated is what BenchmarkDecode would be without the code
-// by hand, its checks not included.
+// BenchmarkDecodeGenerated is the baseline for BenchmarkDecode. It uses the generated decoder, and performs none of the
+// checks of the hand-written one.
 func BenchmarkDecodeGenerated(b *testing.B) {
 	for name, msgs := range benchFrames() {
 		b.Run(name, func(b *testing.B) {

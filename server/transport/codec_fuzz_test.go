@@ -10,15 +10,17 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// FuzzHotMessages holds the encoder against the generated code, which must
-// read what was written, and writes as many bytes.
+// FuzzHotMessages compares the hand-written encoder with the generated code, which must decode the same messages and
+// encode them to the same number of bytes.
 func FuzzHotMessages(f *testing.F) {
 	f.Add(uint64(1), uint64(2), int64(3), uint32(4), uint32(5), []byte("digest"), []byte("body"))
 	f.Add(uint64(1<<63), uint64(1<<63), int64(-1), ^uint32(0), ^uint32(0), []byte{}, bytes.Repeat([]byte("x"), shareFrom))
 	f.Add(uint64(0), uint64(0), int64(0), uint32(0), uint32(0), []byte{}, []byte{0})
 	f.Fuzz(func(t *testing.T, view, n uint64, wall int64, count, size uint32, digest, body []byte) {
-		body = append(body, 0) // no batch has an empty body
-		batch := &message.Batch{Header: message.Header{Epoch: view, N: n, WallUS: wall, Count: count, Bytes: size}, Body: body}
+		body = append(body, 0) // A batch never has an empty body.
+		batch := &message.Batch{
+			Header: message.Header{Epoch: view, N: n, WallUS: wall, Count: count, Bytes: size}, Body: body,
+		}
 		copy(batch.Header.GroupsRoot[:], digest)
 		p := &message.Prepare{View: view, N: n}
 		copy(p.Digest[:], digest)
@@ -39,7 +41,7 @@ func FuzzHotMessages(f *testing.F) {
 	})
 }
 
-// FuzzHello gives a first frame, which comes from a stranger, to its checks.
+// FuzzHello runs the checks of a hello on an arbitrary first frame, such as a stranger might send.
 func FuzzHello(f *testing.F) {
 	f.Add(frameWith(helloOf(f, 1)))
 	f.Add(frameWith(&pbftv1.Hello{}))

@@ -20,7 +20,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// frameOf is what a link sends for messages.
+// frameOf returns the frame that a link would send for the messages.
 func frameOf(epoch uint64, msgs ...message.Message) []byte {
 	return bytes.Join(partsOf(epoch, nil, msgs...), nil)
 }
@@ -34,7 +34,7 @@ func partsOf(epoch uint64, urgent []byte, msgs ...message.Message) [][]byte {
 	return encodeFrame(epoch, urgent, entries)
 }
 
-// testDecoder also returns what it refuses.
+// testDecoder returns a decoder, and the list in which it records the errors of refused messages.
 func testDecoder() (*decoder, *[]error) {
 	var refused []error
 	return &decoder{
@@ -122,8 +122,7 @@ func TestFramesOfGeneratedCodeAreUnderstood(t *testing.T) {
 	}
 }
 
-// Fields may come in any order, and unknown ones are skipped: a later version
-// adds some.
+// Unknown fields are skipped wherever they appear, because a later version may add some.
 func TestUnusualEncodingsAreUnderstood(t *testing.T) {
 	vote := &message.Prepare{View: 3, N: 7, Digest: digestOf("a")}
 	inner := frameOf(0, vote)[2:] // without the frame's tag and length
@@ -134,11 +133,11 @@ func TestUnusualEncodingsAreUnderstood(t *testing.T) {
 		b := bytes.Join(parts, nil)
 		return append([]byte{1<<3 | 2, byte(len(b))}, b...)
 	}
-	inMessage := func(fields ...[]byte) []byte { // of a frame, holding these fields
+	inMessage := func(fields ...[]byte) []byte { // wraps the fields as one message of a frame
 		b := bytes.Join(fields, nil)
 		return append([]byte{3<<3 | 2, byte(len(b))}, b...)
 	}
-	field := inner[2:] // of the PeerMessage
+	field := inner[2:] // the contents of the PeerMessage
 	for name, b := range map[string][]byte{
 		"unknown fields of the frame": inFrame(unknown, epoch, unknown, inner, unknown),
 		"unknown fields outside":      append(bytes.Clone(unknown), inFrame(epoch, inner)...),
@@ -165,7 +164,7 @@ func TestPingAndPongAreNoMessages(t *testing.T) {
 	}
 }
 
-// A body above shareFrom is sent from where it lies.
+// A body of at least shareFrom bytes is sent without being copied.
 func TestLargeBodiesAreNotCopied(t *testing.T) {
 	batch := testBatch(1, strings.Repeat("x", shareFrom))
 	shared := 0
@@ -179,7 +178,7 @@ func TestLargeBodiesAreNotCopied(t *testing.T) {
 	}
 }
 
-// Bodies are kept for long, so a small one must not keep the frame it came in.
+// Bodies are retained for a long time, so a small one must not keep the frame that it arrived in alive.
 func TestSmallBodyDoesNotKeepALargeFrame(t *testing.T) {
 	small, large := testBatch(1, "x"), testBatch(2, strings.Repeat("x", 1<<16))
 	frame := frameOf(testEpoch, &message.PrePrepare{Batch: small}, &message.PrePrepare{Batch: large})
@@ -195,8 +194,8 @@ func TestSmallBodyDoesNotKeepALargeFrame(t *testing.T) {
 	}
 }
 
-// The size that an outbox counts is never below what goes out, or a frame
-// would outgrow what the receiver takes.
+// The size that an outbox counts for a message must never be less than its size on the wire. Otherwise a frame could
+// exceed the receiver's limit.
 func TestSizesAreUpperBounds(t *testing.T) {
 	for _, m := range append(everyMessage(), largestMessages()...) {
 		_, size := encode(m)
@@ -214,7 +213,9 @@ func largestMessages() []message.Message {
 	committed := &message.Committed{}
 	fetch := &message.FetchBody{}
 	for i := range protocol.MaxReplicas {
-		c.Votes = append(c.Votes, message.Checkpoint{Epoch: top, N: top, Boundary: top, Replica: 63, Incarnation: math.MaxUint32})
+		c.Votes = append(c.Votes, message.Checkpoint{
+			Epoch: top, N: top, Boundary: top, Replica: 63, Incarnation: math.MaxUint32,
+		})
 		vc.P = append(vc.P, message.PQ{N: top, View: top})
 		nv.ViewChanges = append(nv.ViewChanges, message.ViewChangeRef{Replica: message.ReplicaID(i)})
 		committed.Entries = append(committed.Entries, message.NDigest{N: top})
@@ -232,7 +233,8 @@ func largestMessages() []message.Message {
 	client := strings.Repeat("c", request.MaxClientName)
 	return []message.Message{
 		&message.Prepare{View: top, N: top}, &message.Commit{View: top, N: top}, &message.PrePrepare{View: top, Batch: batch},
-		&message.Body{Batch: batch}, &c.Votes[0], &message.StableCertificate{Certificate: c}, vc, nv, committed, fetch, status,
+		&message.Body{Batch: batch}, &c.Votes[0], &message.StableCertificate{Certificate: c}, vc, nv, committed, fetch,
+		status,
 		&message.FetchReply{Client: client, Number: top, Session: top},
 		&message.Subscribe{ID: top, Client: client, Session: top}, &message.Voucher{ID: top, N: top, Epoch: top},
 		&message.Pace{
@@ -243,8 +245,13 @@ func largestMessages() []message.Message {
 		&message.Reply{View: top, Client: client, Session: top, Replica: 63, Result: request.Result{
 			N: top, Number: top, Status: request.StatusOK, Tombstone: true, Size: top,
 		}},
-		&message.FetchViewChange{View: top, Ref: message.ViewChangeRef{Replica: 63}}, &message.FetchCommitted{From: top, To: top},
-		&message.FetchManifest{N: top}, &message.Manifest{State: message.State{Epoch: top, N: top, HistorySize: top, LastTimeUS: -1, NextConfigDigest: crypto.Digest{1}}, Differences: true},
+		&message.FetchViewChange{View: top, Ref: message.ViewChangeRef{Replica: 63}}, &message.FetchCommitted{
+			From: top, To: top,
+		},
+		&message.FetchManifest{N: top}, &message.Manifest{
+			State:       message.State{Epoch: top, N: top, HistorySize: top, LastTimeUS: -1, NextConfigDigest: crypto.Digest{1}},
+			Differences: true,
+		},
 		&message.FetchNodes{
 			N: top, Component: 3, Level: math.MaxUint32, Indexes: slices.Repeat([]uint32{math.MaxUint32}, message.MaxIndexes),
 			Prints: make([]byte, 2*message.MaxNodes),
@@ -257,6 +264,9 @@ func largestMessages() []message.Message {
 			N: top, Component: 3, Indexes: slices.Repeat([]uint32{math.MaxUint32}, message.MaxIndexes), Offset: top,
 			Prints: make([]byte, message.MaxPrints), Since: top,
 		},
-		&message.Piece{N: top, Component: 3, Index: math.MaxUint32, Offset: top, Size: top, Data: make([]byte, message.MaxFragment), Difference: true},
+		&message.Piece{
+			N: top, Component: 3, Index: math.MaxUint32, Offset: top, Size: top, Data: make([]byte, message.MaxFragment),
+			Difference: true,
+		},
 	}
 }

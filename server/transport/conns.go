@@ -17,26 +17,25 @@ import (
 )
 
 const (
-	// connsPerPeer is the number of accepted connections per peer, and strangerConns
-	// the number of others.
+	// The peer port keeps at most connsPerPeer connections open for each replica, plus strangerConns more.
 	connsPerPeer  = 4
 	strangerConns = 64
-	// introduceTimeout is how long a connection may exist without a link.
+	// introduceTimeout is how long a connection may stay open without a link.
 	introduceTimeout = 10 * time.Second
-	// maxIntroduction is how many bytes are read from a connection before its first link: a
-	// hello on each of some streams. The flow-control windows would allow far more.
+	// maxIntroduction is the number of bytes that may be read from a connection before its first link is established. It
+	// leaves room for a hello on each of several streams. The flow-control windows alone would allow far more.
 	maxIntroduction = 6 * maxHello
 )
 
-// conns tracks the connections of the peer port. Anyone who can reach the port may open
-// some, but only those with a link stay open.
+// conns tracks the connections to the peer port. Anyone who can reach the port can open a connection, but only those
+// that carry a link stay open.
 type conns struct {
 	t     *Transport
-	limit int
+	limit int // maximum number of open connections
 
 	mu       sync.Mutex
-	open     map[string]*conn // by remote address
-	arrivals int64
+	open     map[string]*conn // keyed by remote address
+	arrivals int64            // number of connections admitted so far
 }
 
 // listener limits and tracks the connections that the peer port accepts.
@@ -57,7 +56,8 @@ func (l *listener) Accept() (net.Conn, error) {
 			return w, nil
 		}
 		t := l.conns.t
-		t.strangers.say(t.log, slog.LevelWarn, "too many connections on the peer port", "remote", c.RemoteAddr().String(), "limit", l.conns.limit)
+		t.strangers.say(t.log, slog.LevelWarn, "too many connections on the peer port",
+			"remote", c.RemoteAddr().String(), "limit", l.conns.limit)
 		c.Close()
 	}
 }
@@ -67,26 +67,26 @@ type conn struct {
 	net.Conn
 	conns *conns
 	timer *time.Timer // closes the connection unless it has a link
-	heard int         // bytes read before it had a link; used by Read only
+	heard int         // bytes read before the first link; only Read uses it
 
-	// introduced stays set when the link ends: frames still in flight must not close the
-	// connection before the peer has the reason.
+	// introduced is set once the connection has carried a link. It stays set when the link ends, so that frames still in
+	// flight cannot get the connection closed before the peer has read why the link ended.
 	introduced atomic.Bool
 
-	// Guarded by conns.mu.
-	links   int  // two while one follows the other
-	known   bool // it was logged, or had a link
+	// The remaining fields are guarded by conns.mu.
+	links   int  // number of links; briefly two while one link replaces another
+	known   bool // the connection was already logged or has had a link, so Close need not log it
 	source  netip.Prefix
-	arrival int64            // its position among all accepted connections
-	member  crypto.PublicKey // the key of a member that it has proven, or nil
+	arrival int64            // position in the order in which connections were accepted
+	member  crypto.PublicKey // the member's key that the caller authenticated with, or nil
 }
 
 func (s *conns) init(t *Transport, replicas int) {
 	s.t, s.limit, s.open = t, connsPerPeer*min(replicas, protocol.MaxReplicas)+strangerConns, make(map[string]*conn)
 }
 
-// add tracks a new connection. At the limit it closes another one that has no link, so that
-// strangers cannot keep a replica out by holding all places. It returns nil if all have links.
+// add starts tracking a new connection. If the limit has been reached, it closes a connection that has no link, so that
+// strangers cannot lock a replica out by occupying every slot. It returns nil if every connection has a link.
 func (s *conns) add(c net.Conn) *conn {
 	w := &conn{Conn: c, conns: s, source: crowd.Source(c.RemoteAddr())}
 	s.mu.Lock()
@@ -104,19 +104,20 @@ func (s *conns) add(c net.Conn) *conn {
 	s.open[c.RemoteAddr().String()] = w
 	s.mu.Unlock()
 	if victim != nil {
-		_ = victim.Close() // Nothing is left to do if that fails.
+		_ = victim.Close() // Nothing more can be done if this fails.
 	}
 	return w
 }
 
-// A holder is who answers for a connection: the member whose key it has proven, or else its address.
+// A holder is the party that a connection is charged to: the member whose key it authenticated with, or otherwise its
+// source address.
 type holder struct {
 	key    string
 	source netip.Prefix
 }
 
-// claim ranks a connection for closing: the oldest first, and those of members last. The caller
-// holds conns.mu.
+// claim ranks a connection for eviction. A connection with a link is never evicted, and those of members weigh less
+// than those of strangers. A holder loses its oldest connection first. The caller must hold conns.mu.
 func (c *conn) claim() crowd.Claim[holder] {
 	switch {
 	case c.links > 0:
@@ -127,7 +128,7 @@ func (c *conn) claim() crowd.Claim[holder] {
 	return crowd.Claim[holder]{Party: holder{source: c.source}, Weight: connsPerPeer + 1, Rank: -c.arrival}
 }
 
-// proved records that the connection from remote has proven the key of a member.
+// proved records that the connection from remote has authenticated with a member's key.
 func (s *conns) proved(remote string, key crypto.PublicKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,7 +137,7 @@ func (s *conns) proved(remote string, key crypto.PublicKey) {
 	}
 }
 
-// linked records that a link on the connection from remote begins, or ends.
+// linked records that a link on the connection from remote has begun (yes is true) or ended.
 func (s *conns) linked(remote string, yes bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -151,7 +152,7 @@ func (s *conns) linked(remote string, yes bool) {
 	}
 }
 
-// known records that the connection from remote was logged.
+// known marks the connection from remote as accounted for, so that Close does not log a warning about it.
 func (s *conns) known(remote string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,7 +161,7 @@ func (s *conns) known(remote string) {
 	}
 }
 
-// expire closes a connection that had no link for too long.
+// expire closes the connection unless it has a link. It runs when c.timer fires.
 func (c *conn) expire() {
 	c.conns.mu.Lock()
 	linked := c.links > 0
@@ -195,7 +196,8 @@ func (c *conn) Close() error {
 	}
 	s.mu.Unlock()
 	if open && !known && s.t.ctx.Err() == nil {
-		s.t.strangers.say(s.t.log, slog.LevelWarn, "connection on the peer port closed: no replica introduced itself", "remote", remote)
+		s.t.strangers.say(s.t.log, slog.LevelWarn, "connection on the peer port closed: no replica introduced itself",
+			"remote", remote)
 	}
 	if err := c.Conn.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		return err

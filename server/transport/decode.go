@@ -16,12 +16,11 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
-// slabSize is the number of votes per allocation. A retained vote keeps its slab in
-// memory.
+// slabSize is the number of votes that are allocated together. Retaining one vote keeps its whole slab in memory.
 const slabSize = 32
 
-// decoder decodes the frames of one stream and makes all checks that need no state. It
-// is not safe for concurrent use.
+// decoder decodes the frames of one stream and performs every check that does not depend on the state of the consensus
+// core. It is not safe for concurrent use.
 type decoder struct {
 	from     message.ReplicaID
 	cluster  crypto.ClusterID
@@ -29,14 +28,14 @@ type decoder struct {
 	verifier *message.Verifier
 	pinged   func(nonce uint64)
 	ponged   func(nonce uint64)
-	relays   *atomic.Int64 // see peer.relaysPaused
+	relays   *atomic.Int64 // points to peer.relaysPaused
 	auth     *auth.Auth
 	// refuse is called for each message that fails a check. If it returns an error, the
 	// stream ends.
 	refuse func(error) error
 
-	received int               // size of the current frame
-	prepares []message.Prepare // unused part of a slab
+	received int               // size of the current frame, in bytes
+	prepares []message.Prepare // unused remainder of the current slab
 	commits  []message.Commit
 }
 
@@ -50,8 +49,8 @@ func newDecoder(l *link) *decoder {
 	}
 }
 
-// frame decodes one received frame. A body that makes up most of b aliases b. An error
-// ends the stream, because messages after a malformed frame may be missing or out of
+// frame decodes one received frame. If a batch's body makes up at least half of b, it aliases b rather than being
+// copied. An error ends the stream, because the messages that follow a malformed frame could be incomplete or out of
 // order.
 func (d *decoder) frame(b []byte) ([]message.Message, error) {
 	d.received = len(b)
@@ -94,9 +93,9 @@ func (d *decoder) frame(b []byte) ([]message.Message, error) {
 	return msgs, nil
 }
 
-// invalidProposal returns what the core gets in place of a refused message: a
-// pre-prepare without a batch, so that it knows about the invalid proposal, and nothing
-// for other messages.
+// invalidProposal returns what the core receives in place of a refused message. For a pre-prepare, that is a
+// pre-prepare without a batch, from which the core learns that the proposal was invalid. For any other message it is
+// nil.
 func invalidProposal(m message.Message) message.Message {
 	if p, ok := m.(*message.PrePrepare); ok {
 		return &message.PrePrepare{View: p.View}
@@ -104,7 +103,7 @@ func invalidProposal(m message.Message) message.Message {
 	return nil
 }
 
-// broken counts a malformed frame.
+// broken counts a malformed frame against the peer, and returns the error that ends the stream.
 func (d *decoder) broken(err error) error {
 	if ban := d.refuse(err); ban != nil {
 		return ban
@@ -112,8 +111,8 @@ func (d *decoder) broken(err error) error {
 	return status.Errorf(codes.InvalidArgument, "%v", err)
 }
 
-// outerFrame extracts the frame from the stream's message. Protobuf would merge
-// repeated ones; a correct peer never sends them.
+// outerFrame extracts the frame from a message of the stream. It rejects a message with several frames, which protobuf
+// would merge and which a correct peer never sends.
 func outerFrame(b []byte) (frame []byte, err error) {
 	found := 0
 	f := protobuf.Read(b)
@@ -129,7 +128,8 @@ func outerFrame(b []byte) (frame []byte, err error) {
 	return frame, f.Err
 }
 
-// message decodes one PeerMessage. It returns nil for pings and pongs.
+// message decodes one PeerMessage. It returns nil for pings and pongs, and for relays while the peer's relays are
+// paused.
 func (d *decoder) message(b []byte) (message.Message, error) {
 	kind, v, err := kindOf(b)
 	if err != nil {
@@ -159,7 +159,7 @@ func (d *decoder) message(b []byte) (message.Message, error) {
 		m := &d.commits[0]
 		d.commits = d.commits[1:]
 		return m, vote(v, &m.View, &m.N, &m.Digest)
-	case kindVoucher: // it keeps nothing of v
+	case kindVoucher: // A voucher retains no reference to v, so v need not be cloned.
 		m := new(message.Voucher)
 		return m, protobuf.Decode(v, m, voucher)
 	case kindPing, kindPong:
@@ -179,9 +179,10 @@ func (d *decoder) message(b []byte) (message.Message, error) {
 	return m, d.check(m)
 }
 
-// kindOf finds the oneof field of a PeerMessage. Repeated ones, of which protobuf would
-// take the last, are refused. Unknown fields beside it are allowed for later versions;
-// an unknown field alone is a message that is not supported.
+// kindOf returns the number and the contents of the field that is set in a PeerMessage's oneof. It rejects a message
+// with more than one such field, where protobuf would keep the last. Unknown fields next to a known one are ignored, so
+// that later versions can add some. If there are only unknown fields, kindOf returns one of them, and the caller
+// refuses the message as unsupported.
 func kindOf(b []byte) (kind int, v []byte, err error) {
 	f := protobuf.Read(b)
 	for f.Next() {
@@ -263,12 +264,13 @@ func (d *decoder) batch(b []byte, num batchFields) (view uint64, _ *message.Batc
 		return view, nil, err
 	}
 	if 2*len(body) < d.received {
-		// Bodies are retained for long: a small one must not keep a large frame in
-		// memory.
+		// Bodies are retained for a long time, so a small one must not keep a large frame in memory.
 		body = bytes.Clone(body)
 	}
 	limits := d.limits
-	if num == bodyFields && h.Epoch < d.verifier.Epoch { // it was executed, perhaps by other rules: its digest is enough
+	// A body from an earlier epoch has already been executed, possibly under different limits. Its digest is enough to
+	// authenticate it.
+	if num == bodyFields && h.Epoch < d.verifier.Epoch {
 		limits.Past, limits.Signed, limits.MaxBatch = true, false, math.MaxInt
 	}
 	batch, err := message.ParseBatch(d.cluster, limits, h, body)
@@ -281,8 +283,8 @@ func (d *decoder) batch(b []byte, num batchFields) (view uint64, _ *message.Batc
 	return view, batch, nil
 }
 
-// check verifies the signatures of a message, and what else depends on this replica or on
-// the sender.
+// check verifies the signatures in a message, and performs the other checks that depend on this replica or on the
+// sender.
 func (d *decoder) check(m message.Message) error {
 	var err error
 	switch m := m.(type) {
@@ -297,7 +299,7 @@ func (d *decoder) check(m message.Message) error {
 	case *message.Relay:
 		return d.relay(m)
 	case *message.Reply:
-		if m.Replica != d.from { // replies have no signature
+		if m.Replica != d.from { // Replies are not signed, so only the link authenticates them.
 			return reject(WrongSender, "reply of replica %d from replica %d", m.Replica, d.from)
 		}
 	}
@@ -307,15 +309,16 @@ func (d *decoder) check(m message.Message) error {
 	return nil
 }
 
-// relay parses and checks a group that another replica forwards. It checks the client's
-// rights first, because that is cheaper than the signature. A peer that disagrees is not
-// faulty: it may have executed more batches, or fewer.
+// relay parses and checks a group that another replica has forwarded. It checks the client's rights first, because that
+// is cheaper than verifying the signature. A peer that relays a group without the necessary rights is not considered
+// faulty, since it may have executed more or fewer batches than this replica.
 func (d *decoder) relay(m *message.Relay) error {
 	g, err := request.ParseGroup(m.Group.Raw)
 	if err == nil {
 		err = message.CheckGroup(&g, d.limits.Signed)
 	}
-	if r, ok := g.Rejoin(); ok && err == nil { // no client has rights to it
+	// A request to rejoin is authorised by the replica's own key, not by a client's rights.
+	if r, ok := g.Rejoin(); ok && err == nil {
 		if r.Replica >= len(d.verifier.Members) || !g.SignedBy(d.cluster, d.verifier.Members[r.Replica].Key) {
 			return reject(BadGroup, "relay: replica %d did not sign its request to rejoin", r.Replica)
 		}
@@ -325,7 +328,8 @@ func (d *decoder) relay(m *message.Relay) error {
 	if err == nil {
 		known, may := d.auth.Admits(&g)
 		if may != nil {
-			return reject(NotAllowed, "relay for client %q, which has no such right as far as this replica has executed", g.Client)
+			return reject(NotAllowed, "relay for client %q, which has no such right as far as this replica has executed",
+				g.Client)
 		}
 		m.Group, m.Known = g, known
 		err = d.auth.Verify([]request.GroupView{g})

@@ -9,20 +9,20 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A replica that was removed or got a new key may not know that yet when all others are already in
-// the next epoch. They let it connect only to send it their hello, which carries the proof.
+// A replica that was removed or given a new key may still be unaware of it after all the others have entered the next
+// epoch. They let it connect only in order to send it their hello, which carries the proof.
 
 // Departed describes a replica that was removed, or a key that a replica no longer has.
 type Departed struct {
 	Index int
-	Addr  string // Addr is the address of its peer port. It is not used: a departed replica asks for the proofs itself.
+	Addr  string // Addr is the address of its peer port. It is unused: a departed replica asks for the proofs itself.
 	Key   crypto.PublicKey
 }
 
 // hasDeparted reports whether a key belongs to a departed replica, and returns that replica's index.
 func (t *Transport) hasDeparted(key crypto.PublicKey) (index int, ok bool) {
 	if t.ownerOf(key) < len(t.peers) {
-		return 0, false // the keeper may be ahead of the links
+		return 0, false // The key is a member's in this transport, although the keeper may already know a later epoch.
 	}
 	for i := range t.o.Departed {
 		if d := &t.o.Departed[i]; key.Equal(d.Key) {
@@ -32,7 +32,8 @@ func (t *Transport) hasDeparted(key crypto.PublicKey) (index int, ok bool) {
 	return t.o.Cluster.Cluster().FormerIndex(crypto.FormatPublicKey(key))
 }
 
-// refuseDeparted tells a departed caller about the present epoch, and refuses it. It returns nil for others.
+// refuseDeparted sends a departed caller the hello of the current epoch, and returns the error with which to refuse it.
+// It returns nil for any other caller.
 func (t *Transport) refuseDeparted(s stream, e *epoch, h *pbftv1.Hello) error {
 	key, err := callerKey(s.Context())
 	if err != nil {
@@ -43,17 +44,18 @@ func (t *Transport) refuseDeparted(s stream, e *epoch, h *pbftv1.Hello) error {
 		return nil
 	}
 	_ = sayHello(s, e, i)
-	return status.Errorf(codes.Unavailable, "replica %d was removed or got a new key in epoch %d or earlier", i, number(e.start))
+	return status.Errorf(codes.Unavailable, "replica %d was removed or got a new key in epoch %d or earlier",
+		i, number(e.start))
 }
 
-// Leave ends all links of a replica that has no part in an epoch, because it was removed, replaced or
-// moved. The replica keeps offering the proof: it may be the only one that has it, and without it the
-// others may not be a quorum of the old epoch.
+// Leave closes all links when this replica has no part in the epoch that start begins, because it was removed, replaced
+// or moved. The transport keeps offering the proof to its peers: this replica may be the only one that has it, and
+// without this replica the others may not form a quorum of the old epoch.
 func (t *Transport) Leave(start *message.EpochStart) error {
 	t.leaving.Store(true)
 	return t.SetEpoch(start)
 }
 
-// HandedOver reports whether f+1 voters know the epoch that was passed to Leave. One of them is
-// correct, and tells the others.
+// HandedOver reports whether f+1 voters know about the epoch that was passed to Leave. At least one of them is correct,
+// and will inform the others.
 func (t *Transport) HandedOver() bool { return t.o.Cluster.Spread(number(t.epoch.Load().start)) }

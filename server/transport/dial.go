@@ -19,13 +19,14 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
+// The pause between attempts to dial a peer starts at redialFirst and doubles up to redialMost.
 const (
 	redialFirst = 50 * time.Millisecond
 	redialMost  = 2 * time.Second
 )
 
-// redial keeps the link to a peer with a smaller index up until Stop, with exponential
-// backoff. A link that lasted for a while resets the backoff, and so does a new epoch.
+// redial maintains the link to a peer with a smaller index until Stop is called, retrying with exponential backoff. The
+// backoff is reset by a link that lasts longer than redialMost, and by a new epoch.
 func (p *peer) redial() {
 	defer p.hangUp()
 	pause := redialFirst
@@ -41,12 +42,12 @@ func (p *peer) redial() {
 		} else if p.t.ctx.Err() == nil {
 			p.failed(err)
 			p.links.say(p.t.log, levelOf(err), "no link to peer", "peer", int(p.index), "addr", p.addr(), "err", err)
-			if p.conn == nil || p.conn.GetState() != connectivity.Ready { // the peer is not at this address
+			if p.conn == nil || p.conn.GetState() != connectivity.Ready { // Try the peer's next address.
 				p.route.Add(1)
 			}
 		}
-		// The connection outlives an epoch. Otherwise clients would have to wait until all pairs of
-		// replicas had repeated their handshakes.
+		// Keep the connection across a change of epoch. Otherwise clients would have to wait until every pair of replicas had
+		// repeated its handshake.
 		wait := pause/2 + rand.N(pause/2)
 		switch {
 		case p.t.epoch.Load() != e:
@@ -64,7 +65,7 @@ func (p *peer) redial() {
 	}
 }
 
-// levelOf returns a lower log level for a peer that is down than for one that refuses.
+// levelOf returns the log level for the error of a link: Info if the peer is unavailable, and Warn otherwise.
 func levelOf(err error) slog.Level {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
@@ -75,17 +76,18 @@ func levelOf(err error) slog.Level {
 
 func (p *peer) hangUp() {
 	if p.conn != nil {
-		_ = p.conn.Close() // no stream is open, so nothing can be lost
+		_ = p.conn.Close() // No stream is open, so nothing can be lost.
 		p.conn = nil
 	}
 }
 
-// dial makes one attempt: connection, Connect, Bulk, each with its hellos. On success
-// the link is in use when dial returns.
+// dial makes one attempt to establish a link. It connects if necessary, then opens the Connect and Bulk streams and
+// exchanges hellos on each. On success, the link is already in use when dial returns.
 func (p *peer) dial(e *epoch) (*link, error) {
 	if p.conn == nil || p.conn.GetState() != connectivity.Ready {
 		p.hangUp()
-		conn, err := grpc.NewClient(wire.Target(p.addr()), append(slices.Clip(p.t.dial), grpc.WithTransportCredentials(shortQueue{p.channel}))...)
+		conn, err := grpc.NewClient(wire.Target(p.addr()),
+			append(slices.Clip(p.t.dial), grpc.WithTransportCredentials(shortQueue{p.channel}))...)
 		if err != nil {
 			return nil, fmt.Errorf("dialling %s: %w", p.addr(), err)
 		}
@@ -99,19 +101,19 @@ func (p *peer) dial(e *epoch) (*link, error) {
 		err = status.Errorf(codes.DeadlineExceeded, "%s does not say hello within %s", p.addr(), helloTimeout)
 	}
 	if err == nil {
-		err = p.hold(ctx, l) // immediate, because no other dial is running
+		err = p.hold(ctx, l) // This does not block, because no other dial is in progress.
 	}
 	if err != nil {
 		err = p.explain(err)
 		l.abandon(err)
 		return nil, err
 	}
-	l.start(connect, func(stream) error { return nil }) // the hellos were exchanged already
+	l.start(connect, func(stream) error { return nil }) // The hellos have already been exchanged.
 	l.run(bulk, l.bulk)
 	return l, nil
 }
 
-// open opens both streams. It fails at once if nobody listens: redial does the waiting.
+// open opens both streams. It fails immediately if nothing is listening, and leaves the waiting to redial.
 func (p *peer) open(ctx context.Context, e *epoch, client pbftv1.PeerServiceClient) (connect, bulk stream, err error) {
 	if connect, err = client.Connect(ctx, grpc.WaitForReady(false)); err != nil {
 		return nil, nil, err
@@ -127,8 +129,7 @@ func (p *peer) open(ctx context.Context, e *epoch, client pbftv1.PeerServiceClie
 
 // introduce sends the hello on a dialled stream and checks the answer.
 func (p *peer) introduce(s stream, e *epoch) error {
-	// After io.EOF, which means that the other end closed the stream, reading returns
-	// the reason.
+	// io.EOF means that the other end has closed the stream. In that case the read below returns the reason.
 	if err := p.sayHello(s, e); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}

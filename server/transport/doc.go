@@ -1,17 +1,26 @@
-// Package transport connects a replica with its peers.
+// Package transport connects a replica to its peers.
 //
-// The replica with the larger index dials the other one and opens two streams on one
-// connection: Connect for the protocol, and Bulk for bodies, so that a large answer
-// does not delay votes. The first frame in each direction of each stream is a Hello,
-// which must be valid before anything else is read.
+// Of each pair of replicas, the one with the larger index dials the other and opens two streams on one connection.
+// Connect carries votes and other small messages. Bulk carries bodies, state and large proposals, so that they do not
+// delay votes. Together the two streams form a link, which belongs to one epoch. The first frame in each direction of
+// each stream is a Hello, which must be valid before anything else is read.
 //
-// Outgoing messages are queued in a bounded outbox per peer. A sender encodes
-// everything queued as one frame of proto/pbft/v1/peer.proto. Each stream has a reader
-// that decodes frames, checks every field and all signatures, including nested ones,
-// and passes the messages to the Handler. Invalid messages are dropped and counted per
-// peer and reason. A peer that sends many is disconnected, and accepted again with
-// exponential backoff.
+// Each stream has a bounded outbox and a sender, which encodes the queued messages as frames of
+// proto/pbft/v1/peer.proto. Each stream also has a reader, which decodes frames, checks every field and every
+// signature, including nested ones, and passes the messages to the [Handler]. Invalid messages are dropped and counted
+// by peer and reason. A peer that sends many of them is disconnected and banned for a period that doubles each time.
 //
-// This package does not retransmit. Messages that are lost with a connection, in a full
-// outbox or by the simulated loss are repaired by the protocol's Status.
+// This package does not retransmit. The protocol's Status messages make up for anything that is lost to a broken
+// connection, a full outbox or simulated loss.
+//
+// The files are organised as follows:
+//   - transport.go, peer.go, link.go: the main types.
+//   - dial.go, accept.go, hello.go, mismatch.go: establishing a link, and comparing configurations.
+//   - secure.go, conns.go: TLS, and the limits on connections to the peer port.
+//   - epoch.go, proofs.go, departed.go: changes of epoch, and the exchange of their proofs.
+//   - route.go, outbox.go, socket*.go: the choice of stream, and the send queues.
+//   - encode.go, decode.go, messages.go, state.go, size.go: the wire format and its size limits.
+//   - verified.go, reason.go, limiter.go: the signature cache, the reasons for refusals, and log rate limits.
+//
+// This package is an implementation detail of the replica, not a supported API.
 package transport

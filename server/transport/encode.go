@@ -10,13 +10,13 @@ import (
 
 // Field numbers of proto/pbft/v1/peer.proto.
 const (
-	fieldOuterFrame = 1 // of ConnectRequest, ConnectResponse, BulkRequest and BulkResponse
+	fieldOuterFrame = 1 // the frame in ConnectRequest, ConnectResponse, BulkRequest and BulkResponse
 
 	fieldFrameEpoch    = 1
 	fieldFrameHello    = 2
 	fieldFrameMessages = 3
 
-	// Of PeerMessage. kinds has the others.
+	// These are fields of PeerMessage. The remaining ones are listed in kinds.
 	kindPrePrepare = 1
 	kindPrepare    = 2
 	kindCommit     = 3
@@ -31,17 +31,17 @@ const (
 )
 
 const (
-	// frameRoom is reserved before the messages for the frame's own fields: two tags,
-	// two lengths and the epoch.
+	// frameRoom is the number of bytes reserved in front of the messages for the frame's own fields: two tags, two lengths
+	// and the epoch.
 	frameRoom = 2 + 2*5 + 10
-	// shareFrom is the size from which a body is sent as a segment of its own; smaller
-	// ones are cheaper to copy.
+	// shareFrom is the size, in bytes, of the smallest body that is sent as a separate segment. Smaller bodies are cheaper
+	// to copy.
 	shareFrom = 1024
 )
 
-// encode encodes a message before it is queued, and returns an upper bound for its size.
-// Votes, reads, vouchers and batches stay as they are: encoding them with their frame needs no
-// memory of their own.
+// encode prepares a message for queuing, and returns an upper bound on its encoded size in bytes. Votes, reads,
+// vouchers and batches are returned unchanged, because they can be encoded straight into the frame without an
+// allocation of their own. Any other message is encoded now.
 func encode(m message.Message) (_ message.Message, size int) {
 	switch m := m.(type) {
 	case *message.Prepare, *message.Commit, *message.Voucher:
@@ -59,7 +59,7 @@ func encode(m message.Message) (_ message.Message, size int) {
 	return &encoded{m, b}, max(sizeFew, len(b))
 }
 
-// encoded is a message with its field of the frame.
+// encoded is a message together with its encoding as a field of a frame.
 type encoded struct {
 	message.Message
 	field []byte
@@ -73,12 +73,12 @@ func original(m message.Message) message.Message {
 	return m
 }
 
-// encoder builds one frame: small messages in one buffer, and large bodies by reference
-// in between.
+// encoder builds one frame. It copies small messages into a single buffer, and records where large bodies belong
+// instead of copying them.
 type encoder struct {
 	buf  []byte
 	cuts []cut
-	size int // of all messages
+	size int // total size of the messages in bytes, including the bodies in cuts
 }
 
 // cut is a body that is inserted before buf[at].
@@ -104,7 +104,7 @@ func encodeFrame(epoch uint64, urgent []byte, entries []entry) [][]byte {
 	return e.parts(epoch)
 }
 
-// sharedBody returns the body that is sent as a segment of its own, or nil.
+// sharedBody returns the body of m if it is sent as a separate segment, and nil otherwise.
 func sharedBody(m message.Message) []byte {
 	var body []byte
 	switch m := m.(type) {
@@ -147,7 +147,7 @@ func (e *encoder) add(m message.Message) {
 	}
 }
 
-// parts finishes the frame.
+// parts writes the frame's own fields into the reserved room, and returns the segments of the frame.
 func (e *encoder) parts(epoch uint64) [][]byte {
 	var scratch [frameRoom]byte
 	fields := protobuf.AppendVarint(scratch[:0], fieldFrameEpoch, epoch)
@@ -167,15 +167,16 @@ func (e *encoder) parts(epoch uint64) [][]byte {
 	return parts
 }
 
-// beginMessage starts a message: the frame's field and the field in PeerMessage.
+// beginMessage opens the two fields that enclose a message: the entry in the frame's list, and the field of
+// PeerMessage.
 func beginMessage(b []byte, kind int) (_ []byte, outer, inner int) {
 	b, outer = protobuf.Begin(b, fieldFrameMessages)
 	b, inner = protobuf.Begin(b, kind)
 	return b, outer, inner
 }
 
-// endMessage completes what beginMessage started. Its last bytes, as many as absent, are a
-// segment of their own.
+// endMessage closes the fields that beginMessage opened. absent is the number of bytes at the end of the message that
+// are not in b, because they follow as a separate segment.
 func endMessage(b []byte, outer, inner, absent int) []byte {
 	return protobuf.End(protobuf.End(b, inner, absent), outer, absent)
 }
@@ -187,16 +188,16 @@ func appendVote(b []byte, kind int, view, n uint64, d *crypto.Digest) []byte {
 	b = protobuf.AppendVarint(b, 1, view)
 	b = protobuf.AppendVarint(b, 2, n)
 	b = protobuf.AppendBytes(b, 3, d[:])
-	b[start+1], b[start+3] = byte(len(b)-start-2), byte(len(b)-start-4) // one byte each, as a vote is short
+	b[start+1], b[start+3] = byte(len(b)-start-2), byte(len(b)-start-4) // A vote is short, so each length is one byte.
 	return b
 }
 
-// batchFields are the numbers of the fields of a PrePrepare or a Body.
+// batchFields holds the field numbers of a PrePrepare or a Body.
 type batchFields struct{ view, header, body int }
 
 var (
 	prePrepareFields = batchFields{view: 1, header: 2, body: 3}
-	bodyFields       = batchFields{view: 0, header: 1, body: 2} // has no view
+	bodyFields       = batchFields{view: 0, header: 1, body: 2} // A Body has no view.
 )
 
 // appendBatch appends a PrePrepare or a Body, whose last field is the body. A large

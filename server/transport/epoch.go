@@ -14,11 +14,12 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A link belongs to one epoch: replicas in different epochs have no link. When they try to connect, the
-// one that is behind gets the proof that a later epoch began, and follows. So no message of one
-// epoch is ever taken for one of another.
+// A link belongs to one epoch, and replicas in different epochs cannot establish one. When they try, the replica that
+// is behind receives the proof that a later epoch has begun, and follows. A message from one epoch can therefore never
+// be mistaken for a message from another.
 //
-// The hello has only the latest proof. If that is not enough, the two exchange the proofs before it (proofs.go).
+// A hello carries only the latest proof. If that is not enough, the two replicas exchange the earlier proofs as well
+// (see proofs.go).
 
 // An epoch holds what the links of one epoch share. It is never modified.
 type epoch struct {
@@ -47,7 +48,8 @@ func (t *Transport) newEpoch(start *message.EpochStart) (*epoch, error) {
 		if err != nil {
 			return nil, err
 		}
-		if e.verifier, err = t.o.Verifier.EpochStart(start); err != nil && !errors.Is(err, message.ErrStrangers) { // this replica trusts it already
+		// ErrStrangers is no obstacle here, because this replica already trusts the proof.
+		if e.verifier, err = t.o.Verifier.EpochStart(start); err != nil && !errors.Is(err, message.ErrStrangers) {
 			return nil, err
 		}
 	}
@@ -91,19 +93,19 @@ func (t *Transport) SetEpoch(start *message.EpochStart) error {
 	return nil
 }
 
-// sealedEpoch returns the epoch of the configuration file that a peer's data began with.
+// sealedEpoch returns the epoch of the configuration file that a peer's data was started from, according to its hello.
 func sealedEpoch(h *pbftv1.Hello) uint64 {
 	for _, v := range h.GetValues() {
 		if v.GetName() == "epoch" {
-			epoch, _ := strconv.ParseUint(v.GetValue(), 10, 64) // checkConfig refuses a peer with any other text
+			epoch, _ := strconv.ParseUint(v.GetValue(), 10, 64) // checkConfig refuses a peer that sends anything but a number.
 			return epoch
 		}
 	}
 	return 0
 }
 
-// checkEpoch compares the epoch in a peer's hello with that of the link. If the peer's is a later one,
-// this replica follows.
+// checkEpoch compares the epoch in a peer's hello with the link's epoch, and returns an error if they differ. If the
+// peer proves a later epoch, checkEpoch also notifies the handler, so that this replica follows.
 func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID) error {
 	var proofs trust.Chain
 	if b := h.GetEpochStart(); len(b) > 0 {
@@ -114,27 +116,34 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 	}
 	theirs := proofs.Latest()
 	t.peers[from].epoch.Store(number(theirs))
-	if sealed := sealedEpoch(h); sealed != t.o.Config.Epoch && number(theirs) != number(e.start) { // otherwise checkConfig reports it
-		return status.Errorf(codes.FailedPrecondition, "the data of replica %d begins with epoch %d, and that of replica %d with epoch %d: "+
-			"the cluster was sealed, and the one with the lower epoch needs the new configuration file and its data_dir", from, sealed, t.self, t.o.Config.Epoch)
+	// If only the sealed epochs differ, checkConfig reports that.
+	if sealed := sealedEpoch(h); sealed != t.o.Config.Epoch && number(theirs) != number(e.start) {
+		return status.Errorf(codes.FailedPrecondition,
+			"the data of replica %d begins with epoch %d, and that of replica %d with epoch %d: "+
+				"the cluster was sealed, and the one with the lower epoch needs the new configuration file and its data_dir",
+			from, sealed, t.self, t.o.Config.Epoch)
 	}
 	t.hear(t.o.Verifier.Members[from].Key, number(theirs), proofs)
 	switch own := number(e.start); {
 	case t.leaving.Load():
 		return status.Errorf(codes.Unavailable, "replica %d has left the cluster", t.self)
 	case number(theirs) > t.o.Cluster.Cluster().Epoch() && e.start == nil && t.o.Config.ClusterState == config.Existing:
-		// This is how every replica begins that joins a running cluster, so it deserves no warning.
+		// Every replica that joins a running cluster starts out this way, so use a code that is not logged as a warning.
 		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d is still fetching the proofs "+
 			"of the epochs before", from, number(theirs), t.self)
 	case number(theirs) > t.o.Cluster.Cluster().Epoch():
-		return status.Errorf(codes.PermissionDenied, "replica %d claims to be in epoch %d, which replica %d cannot verify from epoch %d without the proofs in between", from, number(theirs), t.self, own)
+		return status.Errorf(codes.PermissionDenied, "replica %d claims to be in epoch %d, "+
+			"which replica %d cannot verify from epoch %d without the proofs in between", from, number(theirs), t.self, own)
 	case number(theirs) > own:
-		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d follows from epoch %d", from, theirs.Number(), t.self, own)
+		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d follows from epoch %d",
+			from, theirs.Number(), t.self, own)
 	case number(theirs) < own:
-		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and this one is in epoch %d: it must follow, which needs a release that supports epochs", from, number(theirs), own)
+		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and this one is in epoch %d: it must follow, "+
+			"which needs a release that supports epochs", from, number(theirs), own)
 	}
 	if want := e.verifier.Members[from].Incarnation; h.GetIncarnation() != want {
-		return status.Errorf(codes.PermissionDenied, "incarnation of replica %d is %d, configured is %d", from, h.GetIncarnation(), want)
+		return status.Errorf(codes.PermissionDenied, "incarnation of replica %d is %d, configured is %d",
+			from, h.GetIncarnation(), want)
 	}
 	return nil
 }

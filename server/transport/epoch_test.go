@@ -23,20 +23,21 @@ func nextEpoch() *message.EpochStart {
 			Epoch: testEpoch, Replica: message.ReplicaID(i), Incarnation: message.FirstIncarnation,
 			N: 128, Boundary: 128, Digest: message.CheckpointDigest(testCluster, &m.State),
 		}
-		vote.Signature = crypto.DevelopmentSigner(testCluster, i).Sign(testCluster, crypto.TagCheckpoint, vote.AppendSigned(nil))
+		vote.Signature = crypto.DevelopmentSigner(testCluster, i).Sign(testCluster, crypto.TagCheckpoint,
+			vote.AppendSigned(nil))
 		m.Certificate.Votes = append(m.Certificate.Votes, vote)
 	}
 	return m
 }
 
-// TestAReplicaThatLeavesHandsItsProofOver: without its last vote, the others could not end their epoch.
+// A replica that leaves must pass its proof on, because without its last vote the others could not end their epoch.
 func TestAReplicaThatLeavesHandsItsProofOver(t *testing.T) {
 	nodes := cluster(t, 3, func(_ *Options, n *node) { n.epochs = make(chan *message.EpochStart, 1) })
 	leaving := nodes[1]
 	if err := leaving.Leave(nextEpoch()); err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range []*node{nodes[0], nodes[2]} { // one is dialled, the other one dials
+	for _, n := range []*node{nodes[0], nodes[2]} { // The leaving replica dials one, and is dialled by the other.
 		proof := <-n.epochs
 		if leaving.HandedOver() {
 			t.Fatal("handed over before f+1 replicas have followed")

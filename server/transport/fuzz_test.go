@@ -11,10 +11,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// No bytes make the decoder panic. The votes in a frame are those that the
-// generated code reads, less the ones refused. A frame that is taken whole
-// means what the generated code reads, and what was accepted is accepted again
-// after encoding.
+// FuzzDecodeFrame checks that no input makes the decoder panic, and that it finds the same votes as the generated code,
+// apart from those that it refuses. If nothing in a frame is refused, the frame must have the same meaning as it has
+// for the generated code. Accepted messages must be accepted again after re-encoding.
 func FuzzDecodeFrame(f *testing.F) {
 	for _, m := range everyMessage() {
 		f.Add(frameOf(testEpoch, m))
@@ -44,14 +43,14 @@ func FuzzDecodeFrame(f *testing.F) {
 			}
 		}
 		msgs = delivered(msgs)
-		if again := decodeAll(t, frameOf(testEpoch, msgs...)); len(again) != len(msgs) || !reflect.DeepEqual(votesOf(again), got) {
+		if again := decodeAll(t, frameOf(testEpoch, msgs...)); len(again) != len(msgs) ||
+			!reflect.DeepEqual(votesOf(again), got) {
 			t.Errorf("%x: %d messages, after encoding %d", b, len(msgs), len(again))
 		}
 	})
 }
 
-// rewritten is a frame as the generated code reads and writes it, unknown
-// fields left out.
+// rewritten decodes and re-encodes a frame with the generated code, dropping unknown fields.
 func rewritten(t *testing.T, b []byte) []byte {
 	var w pbftv1.ConnectRequest
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, &w); err != nil {
@@ -100,7 +99,7 @@ func votesOfGenerated(frame *pbftv1.PeerFrame) (votes []anyVote) {
 	return votes
 }
 
-// contains reports whether some is all with entries left out.
+// contains reports whether some is a subsequence of all.
 func contains(all, some []anyVote) bool {
 	for _, v := range all {
 		if len(some) > 0 && some[0] == v {

@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// The messages as their generated types: what the descriptions are compared with.
+// This file converts messages to their generated types, which the tests compare with the package's own codec.
 
 // toWire converts a message to its generated type. Proposals, bodies and votes have a
 // hand-written encoder and are not handled here.
@@ -22,7 +22,9 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 	case *message.Status:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Status{Status: statusToWire(m)}}
 	case *message.Relay:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Relay{Relay: &pbftv1.Relay{Group: m.Group.Raw, Watch: m.Watch, Answer: m.Answer}}}
+		return &pbftv1.PeerMessage{
+			Message: &pbftv1.PeerMessage_Relay{Relay: &pbftv1.Relay{Group: m.Group.Raw, Watch: m.Watch, Answer: m.Answer}},
+		}
 	case *message.Reply:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Reply{Reply: replyToWire(m)}}
 	case *message.FetchBody:
@@ -32,9 +34,13 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 		}
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchBody{FetchBody: f}}
 	case *message.FetchViewChange:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchViewChange{FetchViewChange: &pbftv1.FetchViewChange{Ref: refToWire(&m.Ref), View: m.View}}}
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchViewChange{
+			FetchViewChange: &pbftv1.FetchViewChange{Ref: refToWire(&m.Ref), View: m.View},
+		}}
 	case *message.FetchCommitted:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchCommitted{FetchCommitted: &pbftv1.FetchCommitted{From: m.From, To: m.To}}}
+		return &pbftv1.PeerMessage{
+			Message: &pbftv1.PeerMessage_FetchCommitted{FetchCommitted: &pbftv1.FetchCommitted{From: m.From, To: m.To}},
+		}
 	case *message.Committed:
 		c := &pbftv1.Committed{}
 		for i := range m.Entries {
@@ -42,22 +48,32 @@ func toWire(m message.Message) *pbftv1.PeerMessage {
 		}
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Committed{Committed: c}}
 	case *message.FetchCertificate:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchCertificate{FetchCertificate: &pbftv1.FetchCertificate{Epoch: m.Epoch}}}
+		return &pbftv1.PeerMessage{
+			Message: &pbftv1.PeerMessage_FetchCertificate{FetchCertificate: &pbftv1.FetchCertificate{Epoch: m.Epoch}},
+		}
 	case *message.StableCertificate:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Certificate{Certificate: certificateToWire(&m.Certificate)}}
 	case *message.Subscribe:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Subscribe{Subscribe: &pbftv1.Subscribe{Id: m.ID, Client: m.Client, Session: m.Session, Ticket: m.Ticket[:]}}}
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Subscribe{
+			Subscribe: &pbftv1.Subscribe{Id: m.ID, Client: m.Client, Session: m.Session, Ticket: m.Ticket[:]},
+		}}
 	case *message.Read:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Read{Read: &pbftv1.PeerRead{Id: m.ID, Nonce: m.Nonce, Op: m.Op, Ticket: m.Ticket[:]}}}
+		return &pbftv1.PeerMessage{
+			Message: &pbftv1.PeerMessage_Read{Read: &pbftv1.PeerRead{Id: m.ID, Nonce: m.Nonce, Op: m.Op, Ticket: m.Ticket[:]}},
+		}
 	case *message.Voucher:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Voucher{Voucher: &pbftv1.PeerVoucher{Id: m.ID, N: m.N, Epoch: m.Epoch, Digest: m.Digest[:], Mac: m.MAC[:]}}}
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Voucher{
+			Voucher: &pbftv1.PeerVoucher{Id: m.ID, N: m.N, Epoch: m.Epoch, Digest: m.Digest[:], Mac: m.MAC[:]},
+		}}
 	case *message.Pace:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Pace{Pace: &pbftv1.Pace{
 			View: m.View, Slow: m.Slow, Reach: m.Reach, Ask: m.Ask, Trial: m.Trial,
 			Echo: m.Echo, Proposed: m.Proposed, Padding: m.Padding,
 		}}}
 	case *message.FetchReply:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchReply{FetchReply: &pbftv1.FetchReply{Client: m.Client, Number: m.Number, Session: m.Session}}}
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchReply{
+			FetchReply: &pbftv1.FetchReply{Client: m.Client, Number: m.Number, Session: m.Session},
+		}}
 	}
 	if w := stateToWire(m); w != nil {
 		return w
@@ -138,11 +154,13 @@ func replyToWire(m *message.Reply) *pbftv1.Reply {
 	return w
 }
 
-// stateToWire converts them to their generated types. It returns nil for others.
+// stateToWire converts a state transfer message to its generated type. It returns nil for any other message.
 func stateToWire(m message.Message) *pbftv1.PeerMessage {
 	switch m := m.(type) {
 	case *message.FetchManifest:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchManifest{FetchManifest: &pbftv1.FetchManifest{N: m.N, Digest: m.Digest[:]}}}
+		return &pbftv1.PeerMessage{
+			Message: &pbftv1.PeerMessage_FetchManifest{FetchManifest: &pbftv1.FetchManifest{N: m.N, Digest: m.Digest[:]}},
+		}
 	case *message.Manifest:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Manifest{Manifest: manifestToWire(m)}}
 	case *message.FetchNodes:
@@ -150,18 +168,22 @@ func stateToWire(m message.Message) *pbftv1.PeerMessage {
 			N: m.N, Component: pbftv1.Component(m.Component), Level: m.Level, Indexes: m.Indexes, Prints: m.Prints,
 		}}}
 	case *message.Nodes:
-		w := &pbftv1.Nodes{N: m.N, Component: pbftv1.Component(m.Component), Level: m.Level, First: m.First, Same: m.Same, Indexes: m.Indexes}
+		w := &pbftv1.Nodes{
+			N: m.N, Component: pbftv1.Component(m.Component), Level: m.Level, First: m.First, Same: m.Same, Indexes: m.Indexes,
+		}
 		for i := range m.Digests {
 			w.Digests = append(w.Digests, m.Digests[i][:])
 		}
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Nodes{Nodes: w}}
 	case *message.FetchPieces:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchPieces{FetchPieces: &pbftv1.FetchPieces{
-			N: m.N, Component: pbftv1.Component(m.Component), Indexes: m.Indexes, Offset: m.Offset, Prints: m.Prints, Since: m.Since,
+			N: m.N, Component: pbftv1.Component(m.Component), Indexes: m.Indexes, Offset: m.Offset, Prints: m.Prints,
+			Since: m.Since,
 		}}}
 	case *message.Piece:
 		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Piece{Piece: &pbftv1.Piece{
-			N: m.N, Component: pbftv1.Component(m.Component), Index: m.Index, Offset: m.Offset, Size: m.Size, Data: m.Data, Difference: m.Difference,
+			N: m.N, Component: pbftv1.Component(m.Component), Index: m.Index, Offset: m.Offset, Size: m.Size, Data: m.Data,
+			Difference: m.Difference,
 		}}}
 	}
 	return nil

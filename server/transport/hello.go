@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxHello bounds the first frame in bytes, because its sender is not authenticated
-	// yet. The proof of an epoch takes up to 80 KiB of it, most of that for the settings before and after.
+	// maxHello is the maximum size of the first frame, in bytes. It is small because the sender has not been identified
+	// yet. The proof of an epoch takes up to 80 KiB, mostly for the old and new settings.
 	maxHello = 96 << 10
 	// maxNamed bounds how many differing configuration values are reported.
 	maxNamed = 16
@@ -35,8 +35,8 @@ func newHello(o *Options, to int) *pbftv1.Hello {
 	return h
 }
 
-// helloFrame encodes a frame with a hello. It is the same for all four messages that
-// hold a frame.
+// helloFrame encodes a frame that holds a hello. The encoding is the same for the requests and responses of both
+// streams.
 func helloFrame(h *pbftv1.Hello) ([]byte, error) {
 	b, err := proto.Marshal(&pbftv1.ConnectRequest{Frame: &pbftv1.PeerFrame{Hello: h}})
 	if err == nil && len(b) > maxHello {
@@ -48,7 +48,7 @@ func helloFrame(h *pbftv1.Hello) ([]byte, error) {
 	return b, nil
 }
 
-// sayHello sends this replica's hello of an epoch to the peer.
+// sayHello sends the peer this replica's hello for epoch e.
 func (p *peer) sayHello(s stream, e *epoch) error { return sayHello(s, e, int(p.index)) }
 
 func sayHello(s stream, e *epoch, to int) error {
@@ -84,16 +84,20 @@ func (t *Transport) checkIdentity(h *pbftv1.Hello) error {
 	members := t.o.Verifier.Members
 	switch i := h.GetIndex(); {
 	case h.GetVersion() != message.Version:
-		return status.Errorf(codes.FailedPrecondition, "version is %d, this replica speaks %d", h.GetVersion(), message.Version)
+		return status.Errorf(codes.FailedPrecondition, "version is %d, this replica speaks %d",
+			h.GetVersion(), message.Version)
 	case !bytes.Equal(h.GetClusterId(), t.o.Config.ClusterID[:]):
-		return status.Errorf(codes.PermissionDenied, "replica %d has cluster_id %.64x, but replica %d has %s: cluster_id or the node lists differ",
+		return status.Errorf(codes.PermissionDenied,
+			"replica %d has cluster_id %.64x, but replica %d has %s: cluster_id or the node lists differ",
 			i, h.GetClusterId(), t.self, crypto.Digest(t.o.Config.ClusterID).Hex())
 	case h.GetTo() != uint32(t.self):
-		return status.Errorf(codes.PermissionDenied, "to is %d, this is replica %d: host or peer_port of the two are mixed up", h.GetTo(), t.self)
+		return status.Errorf(codes.PermissionDenied,
+			"to is %d, this is replica %d: host or peer_port of the two are mixed up", h.GetTo(), t.self)
 	case i < uint32(len(members)) && i != uint32(t.self) && t.peers[i] == nil:
 		return status.Errorf(codes.PermissionDenied, "replica %d was removed from the cluster: stop it", i)
 	case i >= uint32(len(members)) || i == uint32(t.self):
-		return status.Errorf(codes.PermissionDenied, "index is %d, peers of replica %d have the others below %d", i, t.self, len(members))
+		return status.Errorf(codes.PermissionDenied, "index is %d, peers of replica %d have the others below %d",
+			i, t.self, len(members))
 	}
 	return nil
 }
@@ -104,7 +108,8 @@ func (t *Transport) checkCaller(h *pbftv1.Hello) (*peer, error) {
 		return nil, err
 	}
 	if h.GetIndex() < uint32(t.self) {
-		return nil, status.Errorf(codes.PermissionDenied, "index is %d, this is replica %d: the larger index dials", h.GetIndex(), t.self)
+		return nil, status.Errorf(codes.PermissionDenied, "index is %d, this is replica %d: the larger index dials",
+			h.GetIndex(), t.self)
 	}
 	return t.peers[h.GetIndex()], nil
 }
@@ -115,7 +120,8 @@ func (t *Transport) checkAnswer(e *epoch, h *pbftv1.Hello, want message.ReplicaI
 		return err
 	}
 	if h.GetIndex() != uint32(want) {
-		return status.Errorf(codes.PermissionDenied, "index is %d where replica %d should answer: host or peer_port of the two are mixed up", h.GetIndex(), want)
+		return status.Errorf(codes.PermissionDenied,
+			"index is %d where replica %d should answer: host or peer_port of the two are mixed up", h.GetIndex(), want)
 	}
 	if err := t.checkEpoch(e, h, want); err != nil {
 		return err
@@ -123,10 +129,11 @@ func (t *Transport) checkAnswer(e *epoch, h *pbftv1.Hello, want message.ReplicaI
 	return t.checkConfig(e, h, want)
 }
 
-// checkConfig compares the values that must be equal at all replicas.
+// checkConfig checks that the peer agrees on the configuration values that must be equal on all replicas.
 func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaID) error {
 	if len(h.GetConfigDigest()) != len(t.digest) {
-		return status.Errorf(codes.InvalidArgument, "config_digest of %d bytes, need %d", len(h.GetConfigDigest()), len(t.digest))
+		return status.Errorf(codes.InvalidArgument, "config_digest of %d bytes, need %d",
+			len(h.GetConfigDigest()), len(t.digest))
 	}
 	d := crypto.Digest(h.GetConfigDigest())
 	if d == t.digest {
@@ -138,5 +145,6 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 	if e.votes(from) {
 		t.mismatch.differs(from, d, differing, e.weak)
 	}
-	return status.Errorf(codes.FailedPrecondition, "config_digest of replica %d is %s, that of replica %d is %s: %v", from, d, t.self, t.digest, differing)
+	return status.Errorf(codes.FailedPrecondition, "config_digest of replica %d is %s, that of replica %d is %s: %v",
+		from, d, t.self, t.digest, differing)
 }

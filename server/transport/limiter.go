@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	logBurst = 5               // lines of one kind at once
-	logEvery = 5 * time.Second // then one line per interval
+	logBurst = 5               // lines of one kind that may be logged in a burst
+	logEvery = 5 * time.Second // interval between lines once the burst is used up
 )
 
 // limiter is a token bucket for one kind of log line. The zero value is ready to use.
 type limiter struct {
 	mu     sync.Mutex
-	full   time.Time // when the bucket is full again
+	full   time.Time // time at which the bucket will be full again
 	hidden int       // lines suppressed since the last one
 }
 

@@ -15,8 +15,7 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// pingTimeout is how long a link has to answer a ping when another connection claims
-// its identity.
+// pingTimeout is how long a link has to answer a ping when another connection claims to be the same peer.
 const pingTimeout = time.Second
 
 // stream is one end of a Connect or Bulk stream, which carries encoded frames.
@@ -33,12 +32,15 @@ type link struct {
 	p      *peer
 	epoch  *epoch
 	remote string // address of the other end
-	cancel func() // ends the streams of a dialled link; nil for an accepted one, whose streams end with their calls
+	// cancel ends the streams of a dialled link. It is nil for an accepted link, whose streams end when their handlers
+	// return.
+	cancel func()
 	pongs  chan uint64
 	closed chan struct{} // closed when the link starts to close
 	ended  chan struct{} // closed when all its goroutines have ended
 
-	mu      sync.Mutex // guards the following fields, and closing of closed
+	mu sync.Mutex // guards the fields below, and the closing of the closed channel
+	// err is the reason why the link was closed, or nil while it is open.
 	err     error
 	started bool
 	hasBulk bool
@@ -71,14 +73,14 @@ func (l *link) cause() error {
 	return l.err
 }
 
-// start puts a link into use after it holds its peer's identity. An accepted link must
-// still send its hello.
+// start puts a link into use. The link must already be its peer's holder (see peer.hold). start calls hello before
+// anything else is sent, because an accepted link has yet to send its hello.
 func (l *link) start(connect stream, hello func(stream) error) {
 	p := l.p
 	p.links.say(p.t.log, slog.LevelInfo, "link to peer is up", "peer", int(p.index), "remote", l.remote)
-	p.link.Store(l) // first, because the handler may send messages from Connected
+	p.link.Store(l) // This comes first, because the handler may send messages from Connected.
 	if p.t.epoch.Load() != l.epoch {
-		l.close(errNewEpoch) // SetEpoch may have come too early to see it
+		l.close(errNewEpoch) // SetEpoch may have run before this link became the holder, and missed it.
 	}
 	p.t.h.Connected(p.index, true)
 	l.mu.Lock()
@@ -91,7 +93,8 @@ func (l *link) start(connect stream, hello func(stream) error) {
 	p.t.wg.Go(l.finish)
 }
 
-// finish waits until the link has ended, and releases its identity.
+// finish waits for the link to close and for its senders and readers to exit. It then notifies the handler and releases
+// the peer, so that another link can hold it.
 func (l *link) finish() {
 	<-l.closed
 	p := l.p
@@ -102,7 +105,8 @@ func (l *link) finish() {
 	l.wg.Wait()
 	p.failed(l.cause())
 	p.t.h.Connected(p.index, false)
-	p.links.say(p.t.log, slog.LevelInfo, "link to peer is down", "peer", int(p.index), "remote", l.remote, "err", l.cause())
+	p.links.say(p.t.log, slog.LevelInfo, "link to peer is down",
+		"peer", int(p.index), "remote", l.remote, "err", l.cause())
 	p.release(l)
 	close(l.ended)
 }
@@ -115,7 +119,7 @@ func (l *link) abandon(why error) {
 	close(l.ended)
 }
 
-// claimBulk reserves the place of the Bulk stream. It succeeds once.
+// claimBulk reserves the link for a Bulk stream. It succeeds at most once, and only while the link is in use.
 func (l *link) claimBulk() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -142,7 +146,7 @@ func (l *link) run(s stream, out *outbox) {
 	l.wg.Go(func() { l.close(l.read(s)) })
 }
 
-// write sends everything queued as frames until the link is closed.
+// write sends the queued messages as frames until the link is closed.
 func (l *link) write(s stream, out *outbox) error {
 	var buf []entry
 	for {
@@ -182,8 +186,9 @@ func (l *link) read(s stream) error {
 	}
 }
 
-// broken explains why a stream ended. A frame above the size limit counts against the
-// peer; on a dialled link, the same code may be the peer's own error.
+// broken converts the error with which a stream ended into the reason for closing the link. On an accepted link,
+// ResourceExhausted means that a frame exceeded the size limit, which counts against the peer. On a dialled link it
+// does not count, because the peer may have returned that code itself.
 func (l *link) broken(err error) error {
 	switch {
 	case errors.Is(err, io.EOF):
@@ -203,7 +208,7 @@ func (l *link) pinged(nonce uint64) { l.connect.putUrgent(appendNonce(nil, kindP
 func (l *link) ponged(nonce uint64) {
 	select {
 	case l.pongs <- nonce:
-	default: // unsolicited or repeated
+	default: // The pong is unsolicited or a duplicate.
 	}
 }
 
@@ -212,7 +217,7 @@ func (l *link) ponged(nonce uint64) {
 func (l *link) answers() bool {
 	nonce := rand.Uint64()
 	select {
-	case <-l.pongs: // of an earlier ping, or unsolicited
+	case <-l.pongs: // Discard a stale or unsolicited pong.
 	default:
 	}
 	l.connect.putUrgent(appendNonce(nil, kindPing, nonce))

@@ -12,16 +12,17 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
-// kind is one kind of message.
+// kind describes one kind of message.
 type kind struct {
-	most int // bytes; 0: maxMessage
+	most int // maximum encoded size in bytes; 0 means maxMessage
 
-	// For messages that are not performance-critical; nil for others.
+	// blank returns an empty message, and describe encodes or decodes one. Both are nil for the kinds that have a
+	// hand-written codec.
 	blank    func() message.Message
 	describe func(*protobuf.Coder, message.Message)
 }
 
-// kinds are the messages by their field in PeerMessage. The size limits are checked before
+// kinds lists the kinds of message, indexed by their field number in PeerMessage. The size limits are checked before
 // decoding, so that a few bytes cannot cause large allocations.
 var kinds = [...]kind{
 	kindPrePrepare: {},
@@ -55,7 +56,7 @@ var kinds = [...]kind{
 	kindPace:       described(sizeFew+message.MaxPadding, pace),
 }
 
-// kindOfType are the fields in PeerMessage of the described messages.
+// kindOfType maps the type of each message that has a description to its field number in PeerMessage.
 var kindOfType = make(map[reflect.Type]int)
 
 func init() {
@@ -77,7 +78,8 @@ func described[T any, M interface {
 	}
 }
 
-// The descriptions follow proto/pbft/v1. They check every length and range.
+// Each of the functions below describes one message of proto/pbft/v1, for both encoding and decoding. They check every
+// length and range.
 
 func header(c *protobuf.Coder, h *message.Header) {
 	protobuf.Int(c, 1, &h.Epoch)
@@ -125,7 +127,8 @@ func viewChange(c *protobuf.Coder, m *message.ViewChange) {
 	protobuf.Int(c, 4, &m.NewView)
 	protobuf.Int(c, 5, &m.H)
 	protobuf.Message(c, 6, "certificate", &m.Certificate, certificate)
-	// The message's size limits P and Q; their number depends on the replica's configuration.
+	// P and Q are bounded here only by the size of the message, because the number of entries allowed depends on the
+	// replica's configuration.
 	protobuf.Messages(c, 7, "p", &m.P, math.MaxInt, pq)
 	protobuf.Messages(c, 8, "q", &m.Q, math.MaxInt, pq)
 	c.Array(9, "signature", m.Signature[:])
@@ -184,7 +187,7 @@ func pace(c *protobuf.Coder, m *message.Pace) {
 	c.Limit("padding", len(m.Padding), message.MaxPadding)
 }
 
-// relay describes the group as bytes: decoder.relay parses them.
+// relay treats the group as opaque bytes, which decoder.relay parses later.
 func relay(c *protobuf.Coder, m *message.Relay) {
 	c.Bytes(1, &m.Group.Raw)
 	c.Bool(2, &m.Watch)
@@ -210,7 +213,7 @@ func reply(c *protobuf.Coder, m *message.Reply) {
 	protobuf.Range(c, 6, "reply: status", &r.Status, request.StatusOK, request.StatusNotExecuted)
 	replica(c, 7, &m.Replica)
 	protobuf.OneOf(c, 8, &r.Value, 9, "tombstone", r, &r.Tombstone, wire.TombstoneFields)
-	var signature []byte // a later version may use it
+	var signature []byte // The signature is ignored, but a later version may use it.
 	c.Bytes(10, &signature)
 	c.Check(len(signature) == 0 || len(signature) == crypto.SignatureSize,
 		"reply: signature of %d bytes, allowed are 0 or %d", len(signature), crypto.SignatureSize)

@@ -73,8 +73,7 @@ func testNewView() *message.NewView {
 	return m
 }
 
-// everyMessage holds each kind, most of them with every field set and with
-// none.
+// everyMessage returns messages of every kind. Many kinds appear both with all fields set and with few or none.
 func everyMessage() []message.Message {
 	small, large := testBatch(5, "put k v"), testBatch(1<<40, strings.Repeat("x", 2*shareFrom))
 	checkpoint := testCheckpoint(1)
@@ -130,8 +129,12 @@ func everyMessage() []message.Message {
 		&message.Nodes{N: 128, Component: message.Clients, First: 4095, Digests: []crypto.Digest{digestOf("a"), {}}},
 		&message.Nodes{N: 128, Component: message.Application, Level: 3, First: 5, Same: []byte{7}, Indexes: []uint32{5, 9}},
 		&message.FetchPieces{N: 128, Component: message.History, Indexes: []uint32{7}, Offset: 1 << 40},
-		&message.FetchPieces{N: 128, Component: message.Clients, Indexes: []uint32{7}, Prints: []byte{0, 1, 2}, Since: 1 << 50},
-		&message.Piece{N: 128, Component: message.Application, Index: 1<<32 - 1, Offset: 1 << 40, Size: 1 << 50, Data: []byte("piece")},
+		&message.FetchPieces{
+			N: 128, Component: message.Clients, Indexes: []uint32{7}, Prints: []byte{0, 1, 2}, Since: 1 << 50,
+		},
+		&message.Piece{
+			N: 128, Component: message.Application, Index: 1<<32 - 1, Offset: 1 << 40, Size: 1 << 50, Data: []byte("piece"),
+		},
 		&message.Piece{N: 128, Component: message.Application, Data: []byte("piece"), Difference: true},
 	}
 }
@@ -145,21 +148,31 @@ func wholeFrame(epoch uint64, msgs ...message.Message) *pbftv1.ConnectRequest {
 	return &pbftv1.ConnectRequest{Frame: f}
 }
 
-// generatedForm is toWire with the kinds that are encoded by hand.
+// generatedForm is like toWire, but also handles the kinds that have a hand-written encoder.
 func generatedForm(m message.Message) *pbftv1.PeerMessage {
 	header := func(b *message.Batch) *pbftv1.Header {
 		h := &b.Header
-		return &pbftv1.Header{Epoch: h.Epoch, N: h.N, WallUs: h.WallUS, Count: h.Count, Bytes: h.Bytes, GroupsRoot: h.GroupsRoot[:]}
+		return &pbftv1.Header{
+			Epoch: h.Epoch, N: h.N, WallUs: h.WallUS, Count: h.Count, Bytes: h.Bytes, GroupsRoot: h.GroupsRoot[:],
+		}
 	}
 	switch m := m.(type) {
 	case *message.PrePrepare:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_PrePrepare{PrePrepare: &pbftv1.PrePrepare{View: m.View, Header: header(m.Batch), Body: m.Batch.Body}}}
+		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_PrePrepare{
+			PrePrepare: &pbftv1.PrePrepare{View: m.View, Header: header(m.Batch), Body: m.Batch.Body},
+		}}
 	case *message.Body:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Body{Body: &pbftv1.Body{Header: header(m.Batch), Body: m.Batch.Body}}}
+		return &pbftv1.PeerMessage{
+			Message: &pbftv1.PeerMessage_Body{Body: &pbftv1.Body{Header: header(m.Batch), Body: m.Batch.Body}},
+		}
 	case *message.Prepare:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Prepare{Prepare: &pbftv1.Prepare{View: m.View, N: m.N, Digest: m.Digest[:]}}}
+		return &pbftv1.PeerMessage{
+			Message: &pbftv1.PeerMessage_Prepare{Prepare: &pbftv1.Prepare{View: m.View, N: m.N, Digest: m.Digest[:]}},
+		}
 	case *message.Commit:
-		return &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_Commit{Commit: &pbftv1.Commit{View: m.View, N: m.N, Digest: m.Digest[:]}}}
+		return &pbftv1.PeerMessage{
+			Message: &pbftv1.PeerMessage_Commit{Commit: &pbftv1.Commit{View: m.View, N: m.N, Digest: m.Digest[:]}},
+		}
 	default:
 		return toWire(m)
 	}

@@ -10,14 +10,15 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// mismatch tracks peers that report another configuration. One of them may be faulty,
-// but not f+1 that report the same.
+// mismatch tracks the peers that report a configuration different from this replica's. A single such peer may be
+// faulty, but if f+1 report the same configuration, at least one of them is correct.
 type mismatch struct {
 	tell func(crypto.Digest, []string)
 
 	mu      sync.Mutex
-	digests map[message.ReplicaID]crypto.Digest // latest digest of each peer
-	told    bool
+	digests map[message.ReplicaID]crypto.Digest // the latest digest of each peer that disagrees
+	// told is set once tell has been called, which happens at most once.
+	told bool
 }
 
 func (m *mismatch) agrees(from message.ReplicaID) {

@@ -31,7 +31,7 @@ type received struct {
 	msgs []message.Message
 }
 
-// node is a transport with a handler that records.
+// node is a transport with a handler that records its calls.
 type node struct {
 	*Transport
 	addr   string
@@ -39,9 +39,9 @@ type node struct {
 	frames chan received
 	ups    chan message.ReplicaID // links that came up
 	downs  chan message.ReplicaID
-	gate   chan struct{} // not nil: Receive waits until it is closed
+	gate   chan struct{} // if not nil, Receive blocks until it is closed
 	served chan error
-	epochs chan *message.EpochStart // that peers proved; may be nil
+	epochs chan *message.EpochStart // receives the epochs that peers have proven; may be nil
 }
 
 func (n *node) Receive(from message.ReplicaID, _ uint64, msgs []message.Message, _ int) {
@@ -66,7 +66,8 @@ func (n *node) Connected(peer message.ReplicaID, up bool) {
 	}
 }
 
-// next is the next message of a peer; of others none may come before it.
+// next returns the next message, and fails the test unless it comes from the given peer. pending holds the rest of the
+// current frame between calls.
 func (n *node) next(t *testing.T, pending *[]message.Message, from message.ReplicaID) message.Message {
 	t.Helper()
 	for len(*pending) == 0 {
@@ -85,7 +86,7 @@ func (n *node) next(t *testing.T, pending *[]message.Message, from message.Repli
 type logBuffer struct {
 	mu   sync.Mutex
 	b    bytes.Buffer
-	more chan struct{} // closed by the next line
+	more chan struct{} // closed when the next line is written
 }
 
 func (l *logBuffer) Write(p []byte) (int, error) {
@@ -98,7 +99,7 @@ func (l *logBuffer) Write(p []byte) (int, error) {
 	return l.b.Write(p)
 }
 
-// await waits until the log holds a text.
+// await waits until the log contains text.
 func (l *logBuffer) await(t *testing.T, what, text string) {
 	t.Helper()
 	late := time.After(time.Minute)
@@ -126,7 +127,7 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// testConfig is that of four replicas, with extra lines of YAML.
+// testConfig returns a configuration of four replicas, with extra appended to its YAML.
 func testConfig(t testing.TB, extra string) *config.Config {
 	t.Helper()
 	var b strings.Builder
@@ -141,7 +142,7 @@ func testConfig(t testing.TB, extra string) *config.Config {
 	return c
 }
 
-// addrsOf opens n listeners.
+// addrsOf opens n listeners, and returns them with their addresses.
 func addrsOf(t testing.TB, n int) (lns []net.Listener, addrs []string) {
 	for range n {
 		ln := testport.Listen(t)
@@ -150,7 +151,7 @@ func addrsOf(t testing.TB, n int) (lns []net.Listener, addrs []string) {
 	return lns, addrs
 }
 
-// serve runs the transport of replica i. Options may be changed before.
+// serve runs the transport of replica i, after applying the functions in change to its options.
 func serve(t testing.TB, i int, ln net.Listener, addrs []string, change ...func(*Options, *node)) *node {
 	t.Helper()
 	n := &node{
@@ -174,7 +175,7 @@ func serve(t testing.TB, i int, ln net.Listener, addrs []string, change ...func(
 	return n
 }
 
-// close stops a node, once.
+// close stops a node. Further calls do nothing.
 func (n *node) close(t testing.TB) {
 	if n.served == nil {
 		return
@@ -203,7 +204,7 @@ func cluster(t testing.TB, n int, change ...func(*Options, *node)) []*node {
 	return nodes
 }
 
-// stranger speaks to a peer port by hand.
+// stranger is a raw connection to a peer port, on which a test sends frames of its choice.
 type stranger struct {
 	t      *testing.T
 	conn   *grpc.ClientConn
@@ -247,7 +248,7 @@ func (s *stranger) send(call stream, frame []byte) {
 	}
 }
 
-// connect opens a stream under an identity that is accepted.
+// connect opens a stream with a hello that must be accepted, and reads the hello in response.
 func (s *stranger) connect(bulk bool, h *pbftv1.Hello) stream {
 	s.t.Helper()
 	call := s.open(bulk, frameWith(h))
@@ -257,7 +258,7 @@ func (s *stranger) connect(bulk bool, h *pbftv1.Hello) stream {
 	return call
 }
 
-// end reads a stream to its end.
+// end reads a stream until it ends, and returns the error that ended it.
 func end(call stream) error {
 	for {
 		if err := call.RecvMsg(&wire.Raw{}); err != nil {
@@ -266,7 +267,7 @@ func end(call stream) error {
 	}
 }
 
-// helloOf is what replica from says to replica 0.
+// helloOf returns the hello that the given replica sends to replica 0.
 func helloOf(t testing.TB, from int) *pbftv1.Hello {
 	return newHello(&Options{Config: testConfig(t, ""), Index: from}, 0)
 }

@@ -7,32 +7,32 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// class is a class of messages with a queue limit of its own, so that no class
-// displaces another.
+// class is a class of messages. Each class has its own queue and limit, so that one class cannot crowd out another.
 type class uint8
 
 const (
 	control   class = iota // votes and gossip
 	proposals              // PrePrepare
-	bodies                 // Body and state, on the Bulk stream
-	vouchers               // and what asks for them
-	relays                 // Relay and Reply, which carry what clients send and get
+	bodies                 // Body, state transfer and padded Pace messages, which use the Bulk stream
+	vouchers               // Voucher, and the Subscribe and Read messages that ask for vouchers
+	relays                 // Relay and Reply, which carry the requests and results of clients
 	numClasses
 )
 
-// maxQueued bounds the queue of each class and peer, in bytes. A full queue drops and
-// counts its oldest messages: Status repairs the loss, and newer messages are more
-// likely to be useful.
-var maxQueued = [numClasses]int{control: 8 << 20, proposals: 64 << 20, bodies: 64 << 20, vouchers: 8 << 20, relays: 16 << 20}
+// maxQueued is the maximum size of each class's queue in an outbox, in bytes. A full queue drops its oldest messages
+// and counts them: Status messages repair the loss, and newer messages are more likely to be useful.
+var maxQueued = [numClasses]int{
+	control: 8 << 20, proposals: 64 << 20, bodies: 64 << 20, vouchers: 8 << 20, relays: 16 << 20,
+}
 
 const (
-	// maxFrame is the largest size of a frame with several messages.
+	// maxFrame is the maximum size, in bytes, of a frame that holds more than one message.
 	maxFrame = 4 << 20
-	// maxBulkFrame is the same on the Bulk stream. The receiver sees nothing of a frame before its
-	// end, and takes a long silence for a loss.
+	// maxBulkFrame is the corresponding limit for the Bulk stream. It is small because the receiver sees nothing of a
+	// frame until all of it has arrived, and interprets a long silence as a loss.
 	maxBulkFrame = 64 << 10
-	// maxUrgent bounds the queued pings and pongs, in bytes. More are dropped: a peer
-	// has one ping in flight at a time.
+	// maxUrgent is the maximum total size of the queued pings and pongs, in bytes. Any more are dropped, since a correct
+	// peer has only one ping in flight at a time.
 	maxUrgent = 1 << 10
 )
 
@@ -61,39 +61,40 @@ type entry struct {
 	size int
 }
 
-// outbox is the send queue of one stream. put never blocks; a single goroutine takes.
+// outbox is the send queue of one stream. Any goroutine may call put, which never blocks. Only the stream's sender
+// calls take.
 type outbox struct {
 	bell    chan struct{}  // signals a new message
-	dropped *atomic.Uint64 // of the peer, on all its links
-	shared  bool           // the classes take turns, instead of keeping their order
+	dropped *atomic.Uint64 // counts the messages dropped on all of the peer's links
+	shared  bool           // if set, the classes take turns instead of being sent in order of arrival
 
 	mu     sync.Mutex
 	seq    uint64
-	turn   class // that was taken last, if they take turns
+	turn   class // the class that was served last, if shared is set
 	queues [numClasses]fifo
-	urgent []byte // pings and pongs, encoded
+	urgent []byte // encoded pings and pongs
 }
 
 func newOutbox(dropped *atomic.Uint64) *outbox {
 	return &outbox{bell: make(chan struct{}, 1), dropped: dropped}
 }
 
-// newBulkOutbox returns the outbox of a Bulk stream, where a state transfer must not hold up the
-// proposals, nor the other way round.
+// newBulkOutbox returns an outbox for a Bulk stream. Its classes take turns, so that a state transfer cannot hold up
+// proposals, or vice versa.
 func newBulkOutbox(dropped *atomic.Uint64) *outbox {
 	o := newOutbox(dropped)
 	o.shared = true
 	return o
 }
 
-// hasRoom reports whether a class would stay within limit bytes with a message of this size.
+// hasRoom reports whether the queue of class c would stay within limit bytes if a message of the given size were added.
 func (o *outbox) hasRoom(c class, size, limit int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.queues[c].bytes+size <= limit
 }
 
-// dropOldest drops the oldest messages of a class for as long as they are obsolete.
+// dropOldest drops messages from the front of a class's queue until it reaches one that is not obsolete.
 func (o *outbox) dropOldest(c class, obsolete func(message.Message) bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -105,7 +106,7 @@ func (o *outbox) dropOldest(c class, obsolete func(message.Message) bool) {
 // put queues a message.
 func (o *outbox) put(m message.Message, size int) { o.putAs(classOf(m), m, size) }
 
-// putAs queues a message with those of a class.
+// putAs queues a message in class c, regardless of its type.
 func (o *outbox) putAs(c class, m message.Message, size int) {
 	o.mu.Lock()
 	o.seq++
@@ -136,8 +137,8 @@ func (o *outbox) ring() {
 	}
 }
 
-// take moves queued messages, up to one frame, into buf, in the order in which they
-// were queued. Urgent fields are returned separately: they are sent first.
+// take removes up to one frame's worth of messages and returns them in buf. They come in the order in which they were
+// queued, unless the classes take turns. Pings and pongs are returned separately, because they are sent first.
 func (o *outbox) take(buf []entry) (urgent []byte, taken []entry) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -158,7 +159,7 @@ func (o *outbox) take(buf []entry) (urgent []byte, taken []entry) {
 	}
 }
 
-// takeTurn appends one frame of the next class that has messages.
+// takeTurn appends up to one frame's worth of messages from the next class that has any. The caller must hold o.mu.
 func (o *outbox) takeTurn(taken []entry) []entry {
 	for range numClasses {
 		o.turn = (o.turn + 1) % numClasses

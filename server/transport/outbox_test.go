@@ -93,7 +93,7 @@ func TestOutboxReusesItsMemory(t *testing.T) {
 	o := newOutbox(new(atomic.Uint64))
 	m := &message.Prepare{}
 	var buf []entry
-	o.put(m, 1) // one always waits: the queue is never empty
+	o.put(m, 1) // Keep one message queued, so that the queue is never empty.
 	n := testing.AllocsPerRun(10_000, func() {
 		o.put(m, maxFrame)
 		_, buf = o.take(buf)
@@ -130,7 +130,7 @@ func TestLogLinesAreLimited(t *testing.T) {
 func TestLinkThatDoesNotAnswerAPingIsFoundOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(&peer{}, "", nil, nil)
-		l.ponged(1) // made up
+		l.ponged(1) // an unsolicited pong
 		if l.answers() {
 			t.Error("nobody answered")
 		}

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// A peer that sends more than maxInvalid messages that only a faulty peer sends,
-	// within invalidWindow, is banned with exponential backoff. After penaltyMemory
-	// without such messages, the backoff starts again.
+	// A peer is banned if, within invalidWindow, it sends more than maxInvalid messages that no correct peer would send.
+	// The first ban lasts penaltyFirst, and each further one twice as long, up to penaltyMost. The duration is reset once
+	// penaltyMemory has passed since the end of the last ban.
 	maxInvalid    = 100
 	invalidWindow = 10 * time.Second
 	penaltyFirst  = time.Second
@@ -39,39 +39,46 @@ type PeerState struct {
 	Address     string
 	Connected   bool
 	Dropped     uint64            // messages dropped because the outbox was full or they were too large
-	QueuedBytes int               // in both outboxes
+	QueuedBytes int               // total size of the messages in both outboxes
 	Rejected    uint64            // messages that failed a check
-	Reasons     map[Reason]uint64 // the same, by reason
-	LastError   string            // why the last link was refused or broke, or a message was rejected
+	Reasons     map[Reason]uint64 // Rejected, broken down by reason
+	LastError   string            // the most recent reason for a refused or broken link, or a rejected message
 }
 
-// peer is another replica and the link to it, if any.
+// peer represents another replica, and holds the link to it if there is one.
 type peer struct {
-	t       *Transport
-	index   message.ReplicaID
-	addrs   []string                         // addrs are dialled in turn until one gives a link.
-	route   atomic.Uint32                    // route is the position in addrs of the one in use.
-	channel credentials.TransportCredentials // to dial it
-	conn    *grpc.ClientConn                 // of redial; may be nil
+	t     *Transport
+	index message.ReplicaID
+	// addrs are the peer's addresses, which are dialled in turn until one yields a link.
+	addrs []string
+	// route is the index of the address in use, modulo len(addrs).
+	route atomic.Uint32
+	// channel holds the credentials for dialling the peer.
+	channel credentials.TransportCredentials
+	// conn is the dialled connection, or nil. Only the redial goroutine uses it.
+	conn *grpc.ClientConn
 
-	link    atomic.Pointer[link] // the link that messages are sent on
-	epoch   atomic.Uint64        // in its last hello
-	vouches atomic.Bool          // likewise
+	link    atomic.Pointer[link] // the link on which messages are sent, or nil
+	epoch   atomic.Uint64        // the epoch in the peer's latest hello
+	vouches atomic.Bool          // whether the peer's latest valid hello announced support for vouchers
 	dropped atomic.Uint64
-	work    *rate.Limiter // signatures that this replica verifies for the peer
+	work    *rate.Limiter // limits the rate at which the peer's signatures are verified
 
-	relaysPaused atomic.Int64 // until when its relays are dropped unread, in nanoseconds since 1970
+	// relaysPaused is the time, in Unix nanoseconds, until which the peer's relays are dropped unread.
+	relaysPaused atomic.Int64
 
+	// mu guards the fields from holder to lastError.
 	mu        sync.Mutex
-	holder    *link // holds the peer's identity until it has ended completely
-	deciding  bool  // a ping decides whether holder is replaced
+	holder    *link // the only link that may speak for the peer; kept until it has ended completely
+	deciding  bool  // a ping is under way to decide whether holder is replaced
 	rejected  map[Reason]uint64
-	invalid   int // since windowAt
+	invalid   int // number of messages since windowAt that count towards a ban
 	windowAt  time.Time
 	penalty   time.Duration
 	bannedTil time.Time
 	lastError string
 
+	// links and refusals limit the log lines about links and about refused messages.
 	links, refusals limiter
 }
 
@@ -119,8 +126,8 @@ func (p *peer) send(m message.Message, size int) {
 	l.put(m, size)
 }
 
-// hold gives the peer's identity to a new link. If another link holds it and answers a
-// ping in time, hold fails; otherwise it closes that link and waits until it has ended.
+// hold makes l the peer's holder. If there already is a holder and it answers a ping in time, hold fails. Otherwise
+// hold closes the old link and waits for it to end.
 func (p *peer) hold(ctx context.Context, l *link) error {
 	p.mu.Lock()
 	old := p.holder
@@ -131,7 +138,8 @@ func (p *peer) hold(ctx context.Context, l *link) error {
 	}
 	if p.deciding {
 		p.mu.Unlock()
-		return status.Errorf(codes.Unavailable, "replica %d has a connection from %s, and another one is being decided on", p.index, old.remote)
+		return status.Errorf(codes.Unavailable, "replica %d has a connection from %s, and another one is being decided on",
+			p.index, old.remote)
 	}
 	p.deciding = true
 	p.mu.Unlock()
@@ -148,9 +156,11 @@ func (p *peer) hold(ctx context.Context, l *link) error {
 
 func (p *peer) displace(ctx context.Context, old *link) error {
 	if old.answers() {
-		return status.Errorf(codes.AlreadyExists, "replica %d is connected from %s already, and that connection lives", p.index, old.remote)
+		return status.Errorf(codes.AlreadyExists, "replica %d is connected from %s already, and that connection lives",
+			p.index, old.remote)
 	}
-	old.close(status.Errorf(codes.Aborted, "the connection from %s did not answer a ping: another one takes its place", old.remote))
+	old.close(status.Errorf(codes.Aborted, "the connection from %s did not answer a ping: another one takes its place",
+		old.remote))
 	select {
 	case <-old.ended:
 		return nil
@@ -161,7 +171,7 @@ func (p *peer) displace(ctx context.Context, old *link) error {
 	}
 }
 
-// release frees the identity of a link that has ended.
+// release clears the peer's holder if that is l, which must have ended.
 func (p *peer) release(l *link) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -170,7 +180,7 @@ func (p *peer) release(l *link) {
 	}
 }
 
-// held returns the link that holds the identity, or nil.
+// held returns the peer's holder, or nil.
 func (p *peer) held() *link {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -189,15 +199,18 @@ func (p *peer) disconnect(why error) {
 func (p *peer) refuse(err error) error {
 	reason := reasonOf(err)
 	ban := p.count(reason, err.Error(), time.Now())
-	p.refusals.say(p.t.log, slog.LevelWarn, "message of a peer refused", "peer", int(p.index), "reason", reason.String(), "err", err)
+	p.refusals.say(p.t.log, slog.LevelWarn, "message of a peer refused",
+		"peer", int(p.index), "reason", reason.String(), "err", err)
 	if ban == 0 {
 		return nil
 	}
 	p.t.log.Warn("peer is kept out: it sent too much that is invalid", "peer", int(p.index), "for", ban)
-	return status.Errorf(codes.ResourceExhausted, "replica %d sent too much that is invalid, last: %v: come back in %s", p.index, err, ban)
+	return status.Errorf(codes.ResourceExhausted, "replica %d sent too much that is invalid, last: %v: come back in %s",
+		p.index, err, ban)
 }
 
-// count counts a refused message and returns how long the peer is banned for it.
+// count records a refused message. It returns the duration of the ban that the message triggers, or zero if there is
+// none.
 func (p *peer) count(reason Reason, text string, now time.Time) (ban time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

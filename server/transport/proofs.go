@@ -21,11 +21,10 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// Two replicas cannot make a link if one of them has missed a change of keys or addresses, and
-// a hello carries only the latest proof. So a replica that lacks a link also calls that peer's
-// ProofService from time to time, and the two bring each other up to date. Neither end pins the
-// other's key for this call. Proofs carry their own signatures, and a key only matters when its
-// holder is counted as a witness.
+// Two replicas cannot establish a link if one of them has missed a change of keys or addresses, and a hello carries
+// only the latest proof. A replica that has no link to a peer therefore also calls the peer's ProofService from time to
+// time, and the two bring each other up to date. Neither end pins the other's key for this call: proofs carry their own
+// signatures, and a key matters only when its holder is counted as a witness.
 
 // proofServerName is the TLS server name by which a caller asks for the ProofService. Under
 // this name the handshake admits any key. Links are still checked against the configured keys.
@@ -35,26 +34,33 @@ const (
 	// exchangeFirst is how long a link may be missing before proofs are exchanged. The links
 	// of a new epoch usually come up sooner.
 	exchangeFirst = 250 * time.Millisecond
-	// exchangeTimeout bounds one exchange. The peer closes a connection without a link soon after.
+	// exchangeTimeout limits the duration of one exchange. A longer one would be pointless, because the peer closes a
+	// connection that has had no link for this long.
 	exchangeTimeout = introduceTimeout
 )
 
-// errGap is the error for proofs that this replica could not follow to their end.
+// errGap means that a peer sent proofs that this replica could not verify all the way to the latest one.
 var errGap = errors.New("its proofs cannot be verified")
 
-// gapWarning tells the operator what to do if nobody has the proofs that this replica lacks. Earlier
-// releases kept only the latest one. A faulty peer can cause the warning too, so it asks for a check first.
-const gapWarning = "a peer's proofs of later epochs cannot be verified. If \"pbft status\" confirms that this replica stays behind, " +
-	"start it with the file that \"pbft member list --file\" prints; if that does not help, also move its data directory away, so that it rejoins"
+// gapWarning tells the operator what to do if no peer has the proofs that this replica lacks, which can happen because
+// earlier releases kept only the latest one. A faulty peer can also trigger the warning, so it asks the operator to
+// check first.
+const gapWarning = "a peer's proofs of later epochs cannot be verified. " +
+	"If \"pbft status\" confirms that this replica stays behind, " +
+	"start it with the file that \"pbft member list --file\" prints; if that does not help, " +
+	"also move its data directory away, so that it rejoins"
 
-// proofService serves callers on the peer port.
+// proofService implements ProofService on the peer port.
 type proofService struct {
 	pbftv1.UnimplementedProofServiceServer
 	t *Transport
 }
 
-// ExchangeProofs takes the caller's proofs, and returns those that it asks for.
-func (s *proofService) ExchangeProofs(ctx context.Context, in *pbftv1.ExchangeProofsRequest) (*pbftv1.ExchangeProofsResponse, error) {
+// ExchangeProofs accepts the caller's proofs and, if the caller is a current or former replica, returns the proofs that
+// it asks for.
+func (s *proofService) ExchangeProofs(
+	ctx context.Context, in *pbftv1.ExchangeProofsRequest,
+) (*pbftv1.ExchangeProofsResponse, error) {
 	key, err := callerKey(ctx)
 	if err != nil {
 		return nil, status.Errorf(codes.Unauthenticated, "proofs are exchanged only between replicas with keys: %v", err)
@@ -73,21 +79,21 @@ func (s *proofService) ExchangeProofs(ctx context.Context, in *pbftv1.ExchangePr
 	return out, nil
 }
 
-// hear passes a peer's proofs to the keeper, and tells the handler if a later epoch is proven.
+// hear passes a peer's proofs to the keeper, and notifies the handler if they prove a later epoch.
 func (t *Transport) hear(from crypto.PublicKey, epoch uint64, proofs trust.Chain) {
 	t.o.Cluster.Hear(from, epoch, proofs)
 	t.followKeeper()
 }
 
-// followKeeper tells the handler if the keeper knows a later epoch than that of the links.
+// followKeeper notifies the handler if the keeper knows of an epoch later than the transport's.
 func (t *Transport) followKeeper() {
 	if latest := t.o.Cluster.Cluster().Chain().Latest(); number(latest) > number(t.epoch.Load().start) {
 		t.h.EpochBegan(latest)
 	}
 }
 
-// exchangeWith exchanges proofs with the replica at an index until Stop, whenever there is no
-// link to it. If this replica's chain has gaps, it first asks for the whole chain.
+// exchangeWith exchanges proofs with the given replica whenever there is no link to it, until Stop is called. If this
+// replica's chain has gaps, it starts by asking for the whole chain.
 func (t *Transport) exchangeWith(index int) {
 	wantAll := !t.o.Cluster.Cluster().Chain().Complete()
 	for pause := exchangeFirst; ; {
@@ -103,11 +109,11 @@ func (t *Transport) exchangeWith(index int) {
 		pause = min(2*pause, redialMost)
 		for _, addr := range t.o.contacts(index) {
 			err := t.exchange(addr, wantAll)
-			if err == nil || status.Code(err) == codes.Unimplemented { // an earlier release has no chain
+			if err == nil || status.Code(err) == codes.Unimplemented { // Earlier releases do not keep a chain.
 				wantAll = false
 			}
 			switch {
-			case errors.Is(err, errGap) && pause == redialMost: // before that, more witnesses may still come
+			case errors.Is(err, errGap) && pause == redialMost: // Warn late, since more witnesses may yet answer.
 				t.gaps.say(t.log, slog.LevelWarn, gapWarning, "peer", index, "addr", addr, "epoch", t.o.Cluster.Cluster().Epoch())
 			case err != nil && t.ctx.Err() == nil:
 				t.log.Debug("no exchange of proofs", "peer", index, "addr", addr, "err", err)
@@ -116,7 +122,7 @@ func (t *Transport) exchangeWith(index int) {
 	}
 }
 
-// contacts returns the addresses at which to exchange proofs with the replica at an index.
+// contacts returns the addresses at which to exchange proofs with replica i.
 func (o *Options) contacts(i int) (addrs []string) {
 	if o.Addrs != nil && i < len(o.Addrs) {
 		return o.peerAddrs(i)
@@ -136,7 +142,8 @@ func (t *Transport) linked(index int) bool {
 func (t *Transport) exchange(addr string, wantAll bool) error {
 	anyKey := identity.Config(func(crypto.PublicKey) error { return nil })
 	anyKey.ServerName, anyKey.Certificates = proofServerName, []tls.Certificate{t.own}
-	conn, err := grpc.NewClient(wire.Target(addr), append(slices.Clip(t.dial), grpc.WithTransportCredentials(credentials.NewTLS(anyKey)))...)
+	conn, err := grpc.NewClient(wire.Target(addr),
+		append(slices.Clip(t.dial), grpc.WithTransportCredentials(credentials.NewTLS(anyKey)))...)
 	if err != nil {
 		return err
 	}
@@ -177,11 +184,13 @@ type proofExchange struct {
 	client   pbftv1.ProofServiceClient
 	ownEpoch uint64
 
-	key       crypto.PublicKey // key is the one that the other end has proven.
-	peerEpoch uint64           // peerEpoch is the latest epoch that it claimed to know.
+	key       crypto.PublicKey // key is the key that the other end authenticated with.
+	peerEpoch uint64           // peerEpoch is the latest epoch that the other end claimed to know.
 }
 
-func (x *proofExchange) call(ctx context.Context, after uint64, deliver [][]byte) (*pbftv1.ExchangeProofsResponse, error) {
+func (x *proofExchange) call(
+	ctx context.Context, after uint64, deliver [][]byte,
+) (*pbftv1.ExchangeProofsResponse, error) {
 	var p grpcpeer.Peer
 	in := &pbftv1.ExchangeProofsRequest{After: after, Epoch: x.ownEpoch, Proofs: deliver}
 	out, err := x.client.ExchangeProofs(ctx, in, grpc.Peer(&p), grpc.WaitForReady(false))
@@ -192,7 +201,7 @@ func (x *proofExchange) call(ctx context.Context, after uint64, deliver [][]byte
 	if err != nil {
 		return nil, err
 	}
-	if x.key != nil && !x.key.Equal(key) { // gRPC may have connected again between two calls
+	if x.key != nil && !x.key.Equal(key) { // gRPC may have reconnected between two calls.
 		return nil, errors.New("the key at the other end changed during the exchange")
 	}
 	x.key, x.peerEpoch = key, out.GetEpoch()

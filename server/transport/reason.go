@@ -7,20 +7,20 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
-// Reason is why a peer's message was refused.
+// Reason says why a peer's message was refused.
 type Reason uint8
 
 // Values of Reason.
 const (
-	Malformed    Reason = iota // not protobuf, or a field out of range
-	TooLarge                   // larger than its type allows, or too many entries
-	BadBatch                   // header and body of a batch disagree, or a group in it is invalid
+	Malformed    Reason = iota // the message is not valid protobuf, or a field is out of range
+	TooLarge                   // the message is larger than its kind allows, or has too many entries
+	BadBatch                   // a batch's header and body disagree, or one of its groups is invalid
 	BadGroup                   // a relayed group is invalid
-	BadSignature               // a signature, perhaps a nested one, is invalid
-	WrongSender                // names another sender than the peer
-	WrongEpoch                 // belongs to another epoch
-	NotSupported               // not supported by this version
-	NotAllowed                 // a relayed group whose client has no right to it, as far as this replica knows
+	BadSignature               // a signature, possibly a nested one, is invalid
+	WrongSender                // the message names a sender other than the peer
+	WrongEpoch                 // the frame belongs to another epoch
+	NotSupported               // this version does not support the message's kind
+	NotAllowed                 // as far as this replica knows, the client has no right to submit a relayed group
 	numReasons
 )
 
@@ -29,7 +29,7 @@ var reasonNames = [numReasons]string{
 	"wrong_sender", "wrong_epoch", "not_supported", "not_allowed",
 }
 
-// String returns the reason as metrics and logs show it.
+// String returns the name under which the reason appears in metrics and logs.
 func (r Reason) String() string {
 	if r >= numReasons {
 		return "unknown"
@@ -37,11 +37,11 @@ func (r Reason) String() string {
 	return reasonNames[r]
 }
 
-// faulty reports whether only a faulty peer sends such a message. A correct peer may be
-// in another epoch, run a newer version, or have executed other grants.
+// faulty reports whether a refusal for this reason shows that the peer is faulty. A correct peer may be in another
+// epoch, run a newer version, or have executed more or fewer grants.
 func (r Reason) faulty() bool { return r != WrongEpoch && r != NotSupported && r != NotAllowed }
 
-// rejection is the error of a message that was refused.
+// rejection is the error for a refused message.
 type rejection struct {
 	reason Reason
 	err    error
@@ -49,8 +49,8 @@ type rejection struct {
 
 func (r *rejection) Error() string { return r.err.Error() }
 
-// reasonOf returns why err refused a message. Errors of decoding mean that it is malformed,
-// or that a list is too long.
+// reasonOf classifies the error for a refused message. A decoding error counts as TooLarge if a limit was exceeded, and
+// as Malformed otherwise.
 func reasonOf(err error) Reason {
 	var r *rejection
 	var limit *protobuf.LimitError

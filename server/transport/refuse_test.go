@@ -17,14 +17,14 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
-// frameOfFields is a frame whose one PeerMessage has these bytes.
+// frameOfFields returns a frame that holds one PeerMessage with the given encoding.
 func frameOfFields(peerMessage []byte) []byte {
 	inner := protowire.AppendVarint(protowire.AppendTag(nil, fieldFrameEpoch, protowire.VarintType), testEpoch)
 	inner = protowire.AppendBytes(protowire.AppendTag(inner, fieldFrameMessages, protowire.BytesType), peerMessage)
 	return protowire.AppendBytes(protowire.AppendTag(nil, fieldOuterFrame, protowire.BytesType), inner)
 }
 
-// frameOfGenerated is a frame of one message that message's types cannot hold.
+// frameOfGenerated returns a frame that holds w. It is for messages that the types of package message cannot represent.
 func frameOfGenerated(t *testing.T, w *pbftv1.PeerMessage) []byte {
 	t.Helper()
 	b, err := proto.Marshal(w)
@@ -34,7 +34,7 @@ func frameOfGenerated(t *testing.T, w *pbftv1.PeerMessage) []byte {
 	return frameOfFields(b)
 }
 
-// changed is the generated form of m after a change.
+// changed applies change to the generated form of m, and returns the result as a frame.
 func changed[W any](t *testing.T, m message.Message, change func(W)) []byte {
 	t.Helper()
 	w := proto.CloneOf(generatedForm(m))
@@ -44,7 +44,7 @@ func changed[W any](t *testing.T, m message.Message, change func(W)) []byte {
 	return frameOfGenerated(t, w)
 }
 
-// delivered removes the notices of invalid proposals.
+// delivered returns msgs without the placeholders for invalid proposals.
 func delivered(msgs []message.Message) (out []message.Message) {
 	for _, m := range msgs {
 		if p, ok := m.(*message.PrePrepare); !ok || p.Batch != nil {
@@ -54,8 +54,8 @@ func delivered(msgs []message.Message) (out []message.Message) {
 	return out
 }
 
-// refusal returns the error for a frame with one bad message. That message is not
-// delivered, and the stream continues.
+// refusal decodes a frame with one bad message, and returns the reason why the message was refused. It checks that the
+// message is not delivered and that the stream continues.
 func refusal(t *testing.T, frame []byte) *rejection {
 	t.Helper()
 	d, refused := testDecoder()
@@ -74,36 +74,51 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 	for want, frame := range map[string][]byte{
 		"malformed: vote: digest of 31 bytes": changed(t, &message.Prepare{}, func(w *pbftv1.Prepare) { w.Digest = short }),
 		"malformed: vote: digest of 0 bytes":  changed(t, &message.Commit{}, func(w *pbftv1.Commit) { w.Digest = nil }),
-		"malformed: batch with 0 headers":     changed(t, &message.PrePrepare{Batch: batch}, func(w *pbftv1.PrePrepare) { w.Header = nil }),
+		"malformed: batch with 0 headers": changed(t, &message.PrePrepare{Batch: batch}, func(w *pbftv1.PrePrepare) {
+			w.Header = nil
+		}),
 		"malformed: header: groups_root of 31 bytes": changed(t, &message.Body{Batch: batch}, func(w *pbftv1.Body) {
 			w.Header.GroupsRoot = short
 		}),
-		"bad_batch: batch 5: 2 requests, header says 3": changed(t, &message.PrePrepare{Batch: batch}, func(w *pbftv1.PrePrepare) {
-			w.Header.Count++
+		"bad_batch: batch 5: 2 requests, header says 3": changed(t, &message.PrePrepare{Batch: batch},
+			func(w *pbftv1.PrePrepare) {
+				w.Header.Count++
+			}),
+		"bad_batch: batch 5: header says": changed(t, &message.Body{Batch: batch}, func(w *pbftv1.Body) {
+			w.Body = w.GetBody()[1:]
 		}),
-		"bad_batch: batch 5: header says": changed(t, &message.Body{Batch: batch}, func(w *pbftv1.Body) { w.Body = w.GetBody()[1:] }),
 		"bad_batch: batch 5: groups hash to": changed(t, &message.PrePrepare{Batch: batch}, func(w *pbftv1.PrePrepare) {
 			w.Header.GroupsRoot = make([]byte, 32)
 		}),
-		"bad_group: relay: group": changed(t, &message.Relay{Group: testGroup("c", "")}, func(w *pbftv1.Relay) { w.Group = w.GetGroup()[1:] }),
+		"bad_group: relay: group": changed(t, &message.Relay{Group: testGroup("c", "")}, func(w *pbftv1.Relay) {
+			w.Group = w.GetGroup()[1:]
+		}),
 		"bad_group: relay: client \"admin\"": changed(t, &message.Relay{Group: testGroup("c", "")}, func(w *pbftv1.Relay) {
 			g := testGroup("admin", "")
 			w.Group = g.Raw
 		}),
-		"malformed: digest of 31 bytes":       changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Digest = short }),
-		"malformed: signature of 31 bytes":    changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Signature = short }),
-		"malformed: replica 64":               changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Replica = 64 }),
-		"bad_signature: checkpoint 129":       changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.N++ }),
-		"bad_signature: certificate 128: 2 v": changed(t, &message.StableCertificate{Certificate: testCertificate()}, func(w *pbftv1.Certificate) { w.Votes = w.GetVotes()[1:] }),
-		"bad_signature: certificate: checkp": changed(t, &message.StableCertificate{Certificate: testCertificate()}, func(w *pbftv1.Certificate) {
-			w.Votes[2].Signature[5] ^= 1
+		"malformed: digest of 31 bytes":    changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Digest = short }),
+		"malformed: signature of 31 bytes": changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Signature = short }),
+		"malformed: replica 64":            changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Replica = 64 }),
+		"bad_signature: checkpoint 129":    changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.N++ }),
+		"bad_signature: certificate 128: 2 v": changed(t, &message.StableCertificate{Certificate: testCertificate()},
+			func(w *pbftv1.Certificate) { w.Votes = w.GetVotes()[1:] }),
+		"bad_signature: certificate: checkp": changed(t, &message.StableCertificate{Certificate: testCertificate()},
+			func(w *pbftv1.Certificate) {
+				w.Votes[2].Signature[5] ^= 1
+			}),
+		"bad_signature: view change to 7": changed(t, testViewChange(), func(w *pbftv1.ViewChange) {
+			w.NewView++
 		}),
-		"bad_signature: view change to 7":                 changed(t, testViewChange(), func(w *pbftv1.ViewChange) { w.NewView++ }),
-		"bad_signature: new view 7":                       changed(t, testNewView(), func(w *pbftv1.NewView) { w.View++ }),
-		"malformed: status 0, allowed are 1 to 5":         changed(t, status, func(w *pbftv1.Status) { w.Status = 0 }),
-		"malformed: status 6, allowed are 1 to 5":         changed(t, status, func(w *pbftv1.Status) { w.Status = 6 }),
-		"too_large: accepted: 65, the most allowed is 64": changed(t, status, func(w *pbftv1.Status) { w.Accepted = make([]uint64, 65) }),
-		"malformed: highest_vote: digest of 0 bytes":      changed(t, status, func(w *pbftv1.Status) { w.HighestVote = &pbftv1.PQEntry{N: 1} }),
+		"bad_signature: new view 7":               changed(t, testNewView(), func(w *pbftv1.NewView) { w.View++ }),
+		"malformed: status 0, allowed are 1 to 5": changed(t, status, func(w *pbftv1.Status) { w.Status = 0 }),
+		"malformed: status 6, allowed are 1 to 5": changed(t, status, func(w *pbftv1.Status) { w.Status = 6 }),
+		"too_large: accepted: 65, the most allowed is 64": changed(t, status, func(w *pbftv1.Status) {
+			w.Accepted = make([]uint64, 65)
+		}),
+		"malformed: highest_vote: digest of 0 bytes": changed(t, status, func(w *pbftv1.Status) {
+			w.HighestVote = &pbftv1.PQEntry{N: 1}
+		}),
 		"too_large: digests: 65, the most allowed is 64": changed(t, &message.FetchBody{}, func(w *pbftv1.FetchBody) {
 			for range message.MaxFetch + 1 {
 				w.Digests = append(w.Digests, make([]byte, 32))
@@ -126,25 +141,43 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 				w.ViewChanges[i] = &pbftv1.ViewChangeRef{}
 			}
 		}),
-		"malformed: fetch of committed batches from 6 to 5":  changed(t, &message.FetchCommitted{To: 5}, func(w *pbftv1.FetchCommitted) { w.From = 6 }),
-		"malformed: client id of 0 bytes":                    frameOf(testEpoch, &message.FetchReply{Number: 1}),
-		"malformed: client id of 65 bytes":                   frameOf(testEpoch, &message.FetchReply{Client: strings.Repeat("c", 65)}),
-		"malformed: number 9007199254740992 of client \"c\"": frameOf(testEpoch, &message.FetchReply{Client: "c", Number: 1 << 53}),
-		"malformed: reply: status 5, allowed are 1 to 4":     frameOf(testEpoch, &message.Reply{Client: "c", Replica: 3, Result: request.Result{Status: 5}}),
-		"malformed: reply: signature of 31 bytes": changed(t, &message.Reply{Client: "c", Replica: 3, Result: request.Result{Status: 1}}, func(w *pbftv1.Reply) {
-			w.Signature = short
+		"malformed: fetch of committed batches from 6 to 5": changed(t, &message.FetchCommitted{To: 5},
+			func(w *pbftv1.FetchCommitted) { w.From = 6 }),
+		"malformed: client id of 0 bytes": frameOf(testEpoch, &message.FetchReply{Number: 1}),
+		"malformed: client id of 65 bytes": frameOf(testEpoch, &message.FetchReply{
+			Client: strings.Repeat("c", 65),
 		}),
-		"wrong_sender: reply of replica 2 from replica 3": frameOf(testEpoch, &message.Reply{Client: "c", Replica: 2, Result: request.Result{Status: 1}}),
-		"malformed: client is no valid UTF-8":             frameOfFields(field(17, field(1, []byte("\xff")))),
-		"malformed: message without a kind":               frameOfFields(nil),
-		"malformed: kinds 2 and 3 in one message":         frameOfFields(append(field(kindPrepare, nil), field(kindCommit, nil)...)),
-		"malformed: malformed protobuf":                   frameOfFields([]byte{2<<3 | 2, 9}),
-		"malformed: batch with 2 headers":                 frameOfFields(field(kindBody, append(field(1, nil), field(1, nil)...))),
-		"malformed: digest of 1 bytes":                    frameOfGenerated(t, &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchManifest{FetchManifest: &pbftv1.FetchManifest{Digest: []byte{1}}}}),
-		"malformed: component 0":                          frameOfGenerated(t, &pbftv1.PeerMessage{Message: &pbftv1.PeerMessage_FetchPieces{FetchPieces: &pbftv1.FetchPieces{N: 1}}}),
-		"malformed: no indexes":                           frameOf(testEpoch, &message.FetchPieces{N: 1, Component: message.Clients}),
-		"not_supported: messages of kind 30":              frameOfFields(field(30, nil)),
-		"wrong_epoch: frame of epoch 6, ours is 7":        frameOf(testEpoch-1, &message.Prepare{}, &message.Prepare{}),
+		"malformed: number 9007199254740992 of client \"c\"": frameOf(testEpoch, &message.FetchReply{
+			Client: "c", Number: 1 << 53,
+		}),
+		"malformed: reply: status 5, allowed are 1 to 4": frameOf(testEpoch, &message.Reply{
+			Client: "c", Replica: 3, Result: request.Result{Status: 5},
+		}),
+		"malformed: reply: signature of 31 bytes": changed(t,
+			&message.Reply{Client: "c", Replica: 3, Result: request.Result{Status: 1}}, func(w *pbftv1.Reply) {
+				w.Signature = short
+			}),
+		"wrong_sender: reply of replica 2 from replica 3": frameOf(testEpoch, &message.Reply{
+			Client: "c", Replica: 2, Result: request.Result{Status: 1},
+		}),
+		"malformed: client is no valid UTF-8": frameOfFields(field(17, field(1, []byte("\xff")))),
+		"malformed: message without a kind":   frameOfFields(nil),
+		"malformed: kinds 2 and 3 in one message": frameOfFields(append(field(kindPrepare, nil),
+			field(kindCommit, nil)...)),
+		"malformed: malformed protobuf": frameOfFields([]byte{2<<3 | 2, 9}),
+		"malformed: batch with 2 headers": frameOfFields(field(kindBody,
+			append(field(1, nil), field(1, nil)...))),
+		"malformed: digest of 1 bytes": frameOfGenerated(t, &pbftv1.PeerMessage{
+			Message: &pbftv1.PeerMessage_FetchManifest{FetchManifest: &pbftv1.FetchManifest{Digest: []byte{1}}},
+		}),
+		"malformed: component 0": frameOfGenerated(t, &pbftv1.PeerMessage{
+			Message: &pbftv1.PeerMessage_FetchPieces{FetchPieces: &pbftv1.FetchPieces{N: 1}},
+		}),
+		"malformed: no indexes": frameOf(testEpoch, &message.FetchPieces{
+			N: 1, Component: message.Clients,
+		}),
+		"not_supported: messages of kind 30":       frameOfFields(field(30, nil)),
+		"wrong_epoch: frame of epoch 6, ours is 7": frameOf(testEpoch-1, &message.Prepare{}, &message.Prepare{}),
 	} {
 		r := refusal(t, frame)
 		if got := fmt.Sprintf("%s: %v", r.reason, r.err); !strings.HasPrefix(got, want) {
@@ -153,7 +186,7 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 	}
 }
 
-// field is a bytes field.
+// field encodes a length-delimited field.
 func field(num protowire.Number, v []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(nil, num, protowire.BytesType), v)
 }
@@ -164,7 +197,8 @@ func TestMessagesAboveTheSizeOfTheirKindAreRefused(t *testing.T) {
 		kind++
 		limit := maxSize(kind, testLimits)
 		frame := frameOfFields(field(protowire.Number(kind), make([]byte, limit+1)))
-		if r := refusal(t, frame); r.reason != TooLarge || !strings.Contains(r.err.Error(), fmt.Sprintf("the most allowed is %d", limit)) {
+		if r := refusal(t, frame); r.reason != TooLarge ||
+			!strings.Contains(r.err.Error(), fmt.Sprintf("the most allowed is %d", limit)) {
 			t.Errorf("kind %d: %v: %v", kind, r.reason, r.err)
 		}
 	}
@@ -218,12 +252,13 @@ func TestBrokenFramesEndTheStream(t *testing.T) {
 	}
 }
 
-// A peer that is disconnected for what it sent is not read to the frame's end.
+// Once a refusal disconnects the peer, the rest of its frame is not read.
 func TestFrameIsLeftWhenThePeerIsDisconnected(t *testing.T) {
 	d, _ := testDecoder()
 	stop, calls := errors.New("stop"), 0
 	d.refuse = func(error) error { calls++; return stop }
-	if _, err := d.frame(frameOf(testEpoch, &message.FetchReply{}, &message.FetchReply{})); !errors.Is(err, stop) || calls != 1 {
+	if _, err := d.frame(frameOf(testEpoch, &message.FetchReply{}, &message.FetchReply{})); !errors.Is(err, stop) ||
+		calls != 1 {
 		t.Errorf("error %v after %d refusals", err, calls)
 	}
 }
@@ -239,7 +274,9 @@ func TestEveryReasonHasAName(t *testing.T) {
 }
 
 func TestTheCoreHearsThatAProposalWasInvalid(t *testing.T) {
-	frame := changed(t, &message.PrePrepare{View: 3, Batch: testBatch(5, "x")}, func(w *pbftv1.PrePrepare) { w.Header.Count++ })
+	frame := changed(t, &message.PrePrepare{View: 3, Batch: testBatch(5, "x")}, func(w *pbftv1.PrePrepare) {
+		w.Header.Count++
+	})
 	d, refused := testDecoder()
 	msgs, err := d.frame(frame)
 	if err != nil || len(*refused) != 1 || len(msgs) != 1 {
@@ -250,7 +287,7 @@ func TestTheCoreHearsThatAProposalWasInvalid(t *testing.T) {
 	}
 }
 
-// Six bytes are a status, which takes forty times as much in memory.
+// A Status can take as little as six bytes on the wire, but forty times as much in memory.
 func TestFrameOfMoreMessagesThanAnybodySendsIsRefused(t *testing.T) {
 	status := &message.Status{Status: message.Normal}
 	for _, c := range []struct{ messages, taken int }{{maxMessages, maxMessages}, {maxMessages + 1, 0}} {

@@ -6,16 +6,16 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Votes and view changes never wait behind bulk data. A link has two streams, and gRPC interleaves
-// them in pieces of 16 KiB, so it is enough to keep large messages off the Connect stream. Receivers
-// of all releases take every message on either stream.
+// Votes and view changes must never wait behind bulk data. gRPC interleaves the two streams of a link in chunks of 16
+// KiB, so it is enough to keep large messages off the Connect stream. Every release accepts any message on either
+// stream.
 
 const (
-	// maxInline is how many bytes of one class may wait among the votes. Small proposals and relays
-	// stay there, because a frame of their own would cost more than it saves.
+	// maxInline is the number of bytes of proposals, and likewise of relays, that may be queued on the Connect stream
+	// along with the votes. Small ones stay there, because a separate frame would cost more than it saves.
 	maxInline = 16 << 10
-	// bulkRun is how many proposals follow a large one onto the Bulk stream. They keep their order
-	// that way, and a backup takes a gap between them for a loss.
+	// bulkRun is the number of proposals that follow a large one onto the Bulk stream. This keeps them in order, which
+	// matters because a backup interprets a gap between proposals as a loss.
 	bulkRun = 64
 )
 
@@ -26,7 +26,7 @@ type router struct {
 
 	mu      sync.Mutex
 	run     int   // run is the number of proposals that must still take the Bulk stream.
-	newView entry // newView is the last new view, until it has been sent on the Bulk stream too.
+	newView entry // newView is the latest NewView message, until it has also been queued on the Bulk stream.
 }
 
 // put queues the output of encode.
@@ -61,14 +61,16 @@ func (r *router) putProposal(m message.Message, size int) {
 		r.connect.put(m, size)
 		return
 	}
-	if v := r.newView; v.msg != nil { // a proposal that overtook its new view would be rejected
+	// The peer would reject a proposal that overtook its NewView, so repeat the NewView on this stream.
+	if v := r.newView; v.msg != nil {
 		r.bulk.putAs(proposals, v.msg, v.size)
 		r.newView = entry{}
 	}
 	r.bulk.put(m, size)
 }
 
-// note learns from this replica's own messages which proposals are of use to the peer.
+// note inspects an outgoing control message. It remembers a NewView for putProposal, and drops the queued proposals
+// that a Status makes obsolete.
 func (r *router) note(m message.Message, size int) {
 	switch x := original(m).(type) {
 	case *message.NewView:
@@ -76,8 +78,8 @@ func (r *router) note(m message.Message, size int) {
 		defer r.mu.Unlock()
 		r.newView = entry{msg: m, size: size}
 	case *message.Status:
-		// This Status overtakes them, and leads the peer to a view or a checkpoint at which it
-		// rejects them. A peer with a slow link would otherwise receive nothing else.
+		// This Status will overtake the queued proposals, and lead the peer to a view or checkpoint at which it rejects the
+		// older ones. If they were kept, a peer on a slow link might receive nothing but obsolete proposals.
 		r.bulk.dropOldest(proposals, func(queued message.Message) bool {
 			if p, ok := queued.(*message.PrePrepare); ok {
 				return p.View < x.View || p.Batch.Header.N <= x.H

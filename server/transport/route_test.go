@@ -38,9 +38,9 @@ func TestVotesDoNotWaitBehindBulkData(t *testing.T) {
 	r := newRouter()
 	r.put(proposalAt(0, 1), 100)
 	r.put(&message.Relay{}, maxInline)
-	r.put(&message.Relay{}, 100) // the small ones add up
+	r.put(&message.Relay{}, 100) // Small relays add up, so this one exceeds maxInline.
 	r.put(proposalAt(0, 2), maxBulkFrame)
-	r.put(proposalAt(0, 3), 100) // it keeps its place
+	r.put(proposalAt(0, 3), 100) // This one is small, but must stay behind the previous proposal.
 	r.put(&message.Piece{}, maxBulkFrame)
 	r.put(&message.Piece{}, maxBulkFrame)
 	r.put(&message.Commit{}, 100)

@@ -23,8 +23,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// secure creates the credentials of the peer port and of each dialled link: mutual TLS
-// with the keys of the configuration, or none if it has no keys.
+// secure creates the credentials for the peer port and for each dialled link. They use mutual TLS with the configured
+// keys, or plaintext if the configuration has no keys.
 func (t *Transport) secure() error {
 	t.accepts = insecure.NewCredentials()
 	if !t.o.Config.Keyed() {
@@ -66,7 +66,8 @@ func (t *Transport) admitKey(key crypto.PublicKey) error {
 	case len(t.peers):
 		return fmt.Errorf("its key %s is of no replica in this one's configuration", crypto.FormatPublicKey(key))
 	case t.o.Index:
-		return errors.New("it has the key of this replica: two processes run as the same one, or a copy of the key file is where another one belongs")
+		return errors.New("it has the key of this replica: two processes run as the same one, " +
+			"or a copy of the key file is where another one belongs")
 	}
 	return nil
 }
@@ -82,8 +83,7 @@ func (t *Transport) ownerOf(key crypto.PublicKey) int {
 	return len(t.o.Verifier.Members)
 }
 
-// checkChannel checks that a caller has proven the key of the replica that it claims to
-// be.
+// checkChannel checks that a caller has authenticated with the key of the replica that it claims to be.
 func (t *Transport) checkChannel(ctx context.Context, i message.ReplicaID) error {
 	if !t.o.Config.Keyed() {
 		return nil
@@ -92,7 +92,7 @@ func (t *Transport) checkChannel(ctx context.Context, i message.ReplicaID) error
 	if err != nil {
 		return status.Errorf(codes.Unauthenticated, "replica %d: %v", i, err)
 	}
-	if err := t.admitKey(key); err != nil { // under proofServerName the handshake admits anybody
+	if err := t.admitKey(key); err != nil { // Under proofServerName, the handshake admits any key.
 		return status.Errorf(codes.PermissionDenied, "replica %d: %v", i, err)
 	}
 	if owner := t.ownerOf(key); owner != int(i) {
@@ -101,7 +101,7 @@ func (t *Transport) checkChannel(ctx context.Context, i message.ReplicaID) error
 	return nil
 }
 
-// callerKey returns the key that a caller has proven.
+// callerKey returns the key that the other end of a call authenticated with.
 func callerKey(ctx context.Context) (crypto.PublicKey, error) {
 	var shown credentials.TLSInfo
 	if p, ok := grpcpeer.FromContext(ctx); ok {
@@ -110,7 +110,8 @@ func callerKey(ctx context.Context) (crypto.PublicKey, error) {
 	return identity.KeyOf(shown.State.PeerCertificates)
 }
 
-// channel is TLS on the peer port that logs whom it refuses, which gRPC does not.
+// channel wraps the TLS credentials of the peer port. It throttles handshakes and logs the callers that it refuses,
+// which gRPC does not do.
 type channel struct {
 	credentials.TransportCredentials
 	t        *Transport
@@ -125,7 +126,8 @@ func (c *channel) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	waits.End()
 	if open.done.Store(true); err != nil {
 		c.t.turnedAway(raw.RemoteAddr().String(), nil, fmt.Errorf("TLS: %w", err))
-		if !errors.As(err, new(tls.RecordHeaderError)) && !errors.Is(err, os.ErrDeadlineExceeded) { // these callers are sent no reason
+		// A caller that does not speak TLS, or that timed out, is not sent an alert, so there is nothing to wait for.
+		if !errors.As(err, new(tls.RecordHeaderError)) && !errors.Is(err, os.ErrDeadlineExceeded) {
 			linger(raw)
 		}
 		_ = raw.Close()
@@ -138,7 +140,8 @@ func (c *channel) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	return conn, info, nil
 }
 
-// handshaking is a connection that a failed handshake does not close.
+// handshaking is a connection that ignores Close until done is set, so that a failed handshake leaves it open for
+// linger.
 type handshaking struct {
 	net.Conn
 	done atomic.Bool
@@ -158,29 +161,31 @@ const (
 	lingerBytes = 4 << 10
 )
 
-// linger gives a refused caller time to read the reason and close its end. In TLS 1.3 the caller writes
-// before it reads the reason, so on a closed connection it would only learn that its write failed.
+// linger gives a refused caller time to read the alert and close its end. In TLS 1.3 the caller writes before it reads
+// the alert, so if the connection were already closed, it would learn only that its write had failed.
 func linger(c net.Conn) {
 	if c.SetReadDeadline(time.Now().Add(lingerTime)) == nil {
-		_, _ = io.CopyN(io.Discard, c, lingerBytes) // the connection is closed next, whatever the result
+		_, _ = io.CopyN(io.Discard, c, lingerBytes) // The connection is about to be closed, whatever the result.
 	}
 }
 
-// explain adds what an operator can do about a failed TLS handshake. The refusing end
-// only reports that it refused.
+// explain turns the error from a failed TLS handshake into one that an operator can act on, since the refusing end
+// reports only that it refused. Other errors are returned unchanged.
 func (p *peer) explain(err error) error {
 	text := status.Convert(err).Message()
 	switch {
 	case !p.t.o.Config.Keyed():
 		return err
 	case strings.Contains(text, "remote error: tls: "):
-		return status.Errorf(codes.PermissionDenied, "replica %d refuses the key of this replica, %s: its configuration has another one for replica %d, or none",
+		return status.Errorf(codes.PermissionDenied,
+			"replica %d refuses the key of this replica, %s: its configuration has another one for replica %d, or none",
 			p.index, p.t.o.Config.Nodes[p.t.o.Index].Key, p.t.o.Index)
 	case strings.Contains(text, "first record does not look like a TLS handshake"):
 		return status.Errorf(codes.PermissionDenied, "replica %d speaks no TLS: its configuration has no keys", p.index)
 	case strings.Contains(text, "authentication handshake failed: "):
 		_, why, _ := strings.Cut(text, "authentication handshake failed: ")
-		return status.Errorf(codes.PermissionDenied, "who answers as replica %d is refused: %s", p.index, strings.TrimSuffix(why, "\""))
+		return status.Errorf(codes.PermissionDenied, "who answers as replica %d is refused: %s",
+			p.index, strings.TrimSuffix(why, "\""))
 	}
 	return err
 }

@@ -25,14 +25,14 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// keyOf returns the key of replica i; those from 4 on belong to no replica.
+// keyOf returns the private key of replica i. Keys with an index of 4 or more do not belong to any replica.
 func keyOf(i int) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(bytes.Repeat([]byte{byte(i + 1)}, ed25519.SeedSize))
 }
 
 func publicOf(i int) crypto.PublicKey { return keyOf(i).Public().(ed25519.PublicKey) }
 
-// keyed gives a replica its key, and the keys of all.
+// keyed gives a replica its private key, and the public keys of all replicas.
 func keyed(o *Options, _ *node) {
 	o.Key = keyOf(o.Index)
 	o.Verifier = testVerifier()
@@ -51,7 +51,7 @@ func TestReplicasWithKeysTalkOverTLS(t *testing.T) {
 	}
 }
 
-// certificateOf is that of replica i.
+// certificateOf returns the certificate of replica i.
 func certificateOf(t *testing.T, i int) tls.Certificate {
 	t.Helper()
 	c, err := identity.Certificate(keyOf(i), "localhost")
@@ -75,8 +75,8 @@ func ecdsaCertificate(t *testing.T) tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-// TestNobodyElseGetsPastTheHandshake: each case is refused with its reason in the
-// replica's log, and before anything after the handshake is read.
+// Each of these callers must be refused before anything beyond the handshake is read, and the replica must log the
+// reason.
 func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 	n := alone(t, keyed)
 	stolen := certificateOf(t, 1)
@@ -86,11 +86,13 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 		shown      []tls.Certificate
 		version    uint16
 	}{
-		{"an unknown key", "its key " + crypto.FormatPublicKey(publicOf(5)) + " is of no replica", []tls.Certificate{certificateOf(t, 5)}, 0},
+		{"an unknown key", "its key " + crypto.FormatPublicKey(publicOf(5)) + " is of no replica",
+			[]tls.Certificate{certificateOf(t, 5)}, 0},
 		{"no certificate", "client didn't provide a certificate", nil, 0},
 		{"a key of another kind", "its key is an ECDSA one, need Ed25519", []tls.Certificate{ecdsaCertificate(t)}, 0},
 		{"a certificate without its key", "invalid signature by the client certificate", []tls.Certificate{stolen}, 0},
-		{"an old version", "client offered only unsupported versions", []tls.Certificate{certificateOf(t, 1)}, tls.VersionTLS12},
+		{"an old version", "client offered only unsupported versions",
+			[]tls.Certificate{certificateOf(t, 1)}, tls.VersionTLS12},
 		{"the replica's own key", "it has the key of this replica", []tls.Certificate{certificateOf(t, 0)}, 0},
 	} {
 		c, err := tls.Dial("tcp", n.addr, &tls.Config{
@@ -102,7 +104,7 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 				return &test.shown[0], nil
 			},
 		})
-		if err == nil { // in TLS 1.3 the client learns of it after its part of the handshake
+		if err == nil { // In TLS 1.3, the client learns of a refusal only after completing its side of the handshake.
 			if _, err = c.Read(make([]byte, 1)); err == nil {
 				t.Errorf("%s: served", test.name)
 			}
@@ -110,7 +112,7 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 		}
 		n.log.await(t, test.name, test.want)
 		n.strangers.mu.Lock()
-		n.strangers.full = time.Time{} // or it would leave lines out
+		n.strangers.full = time.Time{} // Refill the bucket, so that no log lines are suppressed.
 		n.strangers.mu.Unlock()
 	}
 	plain := dialStranger(t, n.addr)
@@ -127,7 +129,8 @@ func TestAReplicaCannotSpeakAsAnother(t *testing.T) {
 	n := alone(t, keyed)
 	channel := identity.Pinned(publicOf(0))
 	channel.Certificates = []tls.Certificate{certificateOf(t, 1)}
-	conn, err := grpc.NewClient("passthrough:///"+n.addr, append(wire.PeerDialOptions(64<<20), grpc.WithTransportCredentials(credentials.NewTLS(channel)))...)
+	conn, err := grpc.NewClient("passthrough:///"+n.addr,
+		append(wire.PeerDialOptions(64<<20), grpc.WithTransportCredentials(credentials.NewTLS(channel)))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,15 +151,14 @@ func TestAReplicaCannotSpeakAsAnother(t *testing.T) {
 	}
 }
 
-// TestARefusedReplicaIsToldWhy: both ends log the cause, because operators usually see
-// only one log.
+// Both ends log the cause of a refusal, because an operator usually sees only one of the logs.
 func TestARefusedReplicaIsToldWhy(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		plain := func(*Options, *node) {}
 		for _, test := range []struct {
 			name           string
 			accept, dial   func(*Options, *node)
-			accepts, dials string // in the logs of replicas 0 and 1
+			accepts, dials string // text expected in the logs of replicas 0 and 1
 		}{
 			{"another key", keyed, func(o *Options, n *node) {
 				keyed(o, n)
@@ -180,7 +182,7 @@ func TestARefusedReplicaIsToldWhy(t *testing.T) {
 	})
 }
 
-// TestASlowCallerLearnsWhyItIsRefused: its first writes come after the refusal.
+// The caller must receive the alert even if it does not write anything until after it has been refused.
 func TestASlowCallerLearnsWhyItIsRefused(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		lns, addrs := addrsOf(t, 1)
@@ -198,7 +200,7 @@ func TestASlowCallerLearnsWhyItIsRefused(t *testing.T) {
 		}
 		a.log.await(t, "the refusal", "is of no replica in this one's configuration")
 		time.Sleep(lingerTime / 2)
-		for i := 0; i < 3 && err == nil; i++ { // the first one to a closed connection succeeds
+		for i := 0; i < 3 && err == nil; i++ { // The first write to a closed connection succeeds, so write several times.
 			_, err = c.Write([]byte("preface"))
 		}
 		if err == nil {

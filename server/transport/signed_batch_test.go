@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// signedGroups are groups of one client, each with its signature.
+// signedGroups returns n signed groups from one client.
 func signedGroups(t *testing.T, n int) (groups []request.GroupView) {
 	t.Helper()
 	signer := crypto.NewSigner(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
@@ -30,15 +30,14 @@ func signedGroups(t *testing.T, n int) (groups []request.GroupView) {
 	return groups
 }
 
-// TestAProposalWithOneBadSignatureIsInvalid: the core gets the pre-prepare without its
-// batch, and leaves the view. The same happens for more signatures than backups can
-// verify in time.
+// If one signature in a proposal is invalid, the core receives the pre-prepare without its batch, which makes it leave
+// the view. The same applies to a proposal with more signatures than the backups can verify in time.
 func TestAProposalWithOneBadSignatureIsInvalid(t *testing.T) {
 	groups := signedGroups(t, message.MaxSignedGroups+1)
 	full := groups[:message.MaxSignedGroups]
 	forged := append([]request.GroupView(nil), full...)
 	raw := append([]byte(nil), forged[700].Raw...)
-	raw[len(raw)-10] ^= 1 // within the signature, which the origin follows
+	raw[len(raw)-10] ^= 1 // Corrupt the signature, which comes just before the origin.
 	var err error
 	if forged[700], err = request.ParseGroup(raw); err != nil {
 		t.Fatal(err)
@@ -55,7 +54,9 @@ func TestAProposalWithOneBadSignatureIsInvalid(t *testing.T) {
 		d, refused := testDecoder()
 		d.limits.MaxBatch, d.limits.MaxBatchBytes = len(groups), 1<<20
 		d.limits.Signed, d.auth = true, auth.New(testCluster, nil, 1)
-		m := &message.PrePrepare{View: 1, Batch: message.NewBatch(testCluster, message.Header{Epoch: testEpoch, N: 5}, test.groups)}
+		m := &message.PrePrepare{
+			View: 1, Batch: message.NewBatch(testCluster, message.Header{Epoch: testEpoch, N: 5}, test.groups),
+		}
 		msgs, err := d.frame(frameOf(testEpoch, m))
 		if err != nil || len(msgs) != 1 {
 			t.Fatalf("%s: %d messages, %v", test.name, len(msgs), err)
@@ -67,10 +68,12 @@ func TestAProposalWithOneBadSignatureIsInvalid(t *testing.T) {
 	}
 }
 
-// TestABodyOfAnEarlierEpochNeedsNoSignatures: clients may have had no keys then. It is for the history,
-// and its digest proves it. A proposal is never of another epoch.
+// Clients may not have had keys in an earlier epoch. A body from such an epoch is needed only for the history, and its
+// digest authenticates it. Proposals get no such exemption, because they always belong to the current epoch.
 func TestABodyOfAnEarlierEpochNeedsNoSignatures(t *testing.T) {
-	g := request.Group{Client: "alice", Session: 1, Requests: []request.Request{{Kind: request.KindOperation, Op: []byte("x"), ClientTime: request.NoClientTime}}}
+	g := request.Group{Client: "alice", Session: 1, Requests: []request.Request{
+		{Kind: request.KindOperation, Op: []byte("x"), ClientTime: request.NoClientTime},
+	}}
 	view, err := request.ParseGroup(g.Append(nil))
 	if err != nil {
 		t.Fatal(err)

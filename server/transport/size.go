@@ -7,7 +7,7 @@ const (
 	sizeFew        = 160     // a message with only scalars, a digest and a client id
 	sizeCheckpoint = 192     // a signed vote
 	sizeDigest     = 34      // a digest in a list
-	sizeViewChange = 1 << 20 // limit of a view change
+	sizeViewChange = 1 << 20 // an entire view change
 	sizeIndex      = 5       // an index of a node or a piece
 )
 
@@ -16,8 +16,9 @@ func maxMessage(lim message.Limits) int {
 	return sizeFew + max(lim.MaxBatchBytes, sizeViewChange) + 4<<10
 }
 
-// maxMessages is the largest number of messages in a frame by the senders' count: a
-// message may take far more memory than bytes on the wire.
+// maxMessages is the maximum number of messages in a frame. A correct sender cannot exceed it, because it counts every
+// message as at least sizeFew bytes. The limit is needed because a message can take far more space in memory than on
+// the wire.
 const maxMessages = maxFrame / sizeFew
 
 // maxReceived is the size of the largest frame; gRPC refuses larger ones.

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitUnsent applies maxUnsent to a TCP connection. Errors are ignored: without the limit the link
-// works all the same, and votes only wait longer when it is full.
+// limitUnsent applies maxUnsent to a TCP connection. It ignores errors, because the link still works without the limit:
+// votes merely wait longer when it is saturated.
 func limitUnsent(c net.Conn) {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {

@@ -5,7 +5,7 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
-// The messages of state transfer.
+// This file describes the messages of state transfer, in the same way as messages.go does the others.
 
 func fetchManifest(c *protobuf.Coder, m *message.FetchManifest) {
 	protobuf.Int(c, 1, &m.N)

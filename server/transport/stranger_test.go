@@ -36,13 +36,18 @@ func TestStrangersAreRefusedByValue(t *testing.T) {
 		code   codes.Code
 		want   string
 	}{
-		"version":            {func(h *pbftv1.Hello) { h.Version = 2 }, codes.FailedPrecondition, "version is 2, this replica speaks 1"},
-		"cluster":            {func(h *pbftv1.Hello) { h.ClusterId = []byte{0xab} }, codes.PermissionDenied, "has cluster_id ab, but replica 0 has 010203"},
-		"receiver":           {func(h *pbftv1.Hello) { h.To = 2 }, codes.PermissionDenied, "to is 2, this is replica 0"},
-		"index out of range": {func(h *pbftv1.Hello) { h.Index = 4 }, codes.PermissionDenied, "index is 4, peers of replica 0 have the others below 4"},
-		"index of itself":    {func(h *pbftv1.Hello) { h.Index = 0 }, codes.PermissionDenied, "index is 0"},
-		"incarnation":        {func(h *pbftv1.Hello) { h.Incarnation = 9 }, codes.PermissionDenied, "incarnation of replica 1 is 9, configured is 0"},
-		"length of digest":   {func(h *pbftv1.Hello) { h.ConfigDigest = []byte{1} }, codes.InvalidArgument, "config_digest of 1 bytes"},
+		"version": {func(h *pbftv1.Hello) { h.Version = 2 }, codes.FailedPrecondition,
+			"version is 2, this replica speaks 1"},
+		"cluster": {func(h *pbftv1.Hello) { h.ClusterId = []byte{0xab} }, codes.PermissionDenied,
+			"has cluster_id ab, but replica 0 has 010203"},
+		"receiver": {func(h *pbftv1.Hello) { h.To = 2 }, codes.PermissionDenied, "to is 2, this is replica 0"},
+		"index out of range": {func(h *pbftv1.Hello) { h.Index = 4 }, codes.PermissionDenied,
+			"index is 4, peers of replica 0 have the others below 4"},
+		"index of itself": {func(h *pbftv1.Hello) { h.Index = 0 }, codes.PermissionDenied, "index is 0"},
+		"incarnation": {func(h *pbftv1.Hello) { h.Incarnation = 9 }, codes.PermissionDenied,
+			"incarnation of replica 1 is 9, configured is 0"},
+		"length of digest": {func(h *pbftv1.Hello) { h.ConfigDigest = []byte{1} }, codes.InvalidArgument,
+			"config_digest of 1 bytes"},
 		"configuration": {func(h *pbftv1.Hello) {
 			h.ConfigDigest = make([]byte, 32)
 			h.Values[0].Value = "7"
@@ -60,7 +65,8 @@ func TestStrangersAreRefusedByValue(t *testing.T) {
 	if len(n.ups) > 0 || len(n.frames) > 0 {
 		t.Error("a stranger got a link")
 	}
-	if log := n.log.String(); !strings.Contains(log, "stranger on the peer port refused") || !strings.Contains(log, "remote=127.0.0.1:") {
+	if log := n.log.String(); !strings.Contains(log, "stranger on the peer port refused") ||
+		!strings.Contains(log, "remote=127.0.0.1:") {
 		t.Errorf("log: %s", log)
 	}
 }
@@ -163,9 +169,10 @@ func TestPingIsAnsweredBeforeEverythingElse(t *testing.T) {
 	s := dialStranger(t, n.addr)
 	call := s.connect(false, helloOf(t, 1))
 	<-n.ups
-	ping, err := proto.Marshal(&pbftv1.ConnectRequest{Frame: &pbftv1.PeerFrame{Epoch: testEpoch, Messages: []*pbftv1.PeerMessage{
-		{Message: &pbftv1.PeerMessage_Ping{Ping: &pbftv1.Ping{Nonce: 5}}},
-	}}})
+	ping, err := proto.Marshal(&pbftv1.ConnectRequest{Frame: &pbftv1.PeerFrame{Epoch: testEpoch,
+		Messages: []*pbftv1.PeerMessage{
+			{Message: &pbftv1.PeerMessage_Ping{Ping: &pbftv1.Ping{Nonce: 5}}},
+		}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,7 +225,9 @@ func TestReplyOfAnotherReplicaEndsTheLink(t *testing.T) {
 	n := alone(t)
 	s := dialStranger(t, n.addr)
 	call := s.connect(false, helloOf(t, 1))
-	s.send(call, frameOf(testEpoch, &message.Reply{Client: "c", Replica: 2, Result: request.Result{Status: request.StatusOK}}))
+	s.send(call, frameOf(testEpoch, &message.Reply{
+		Client: "c", Replica: 2, Result: request.Result{Status: request.StatusOK},
+	}))
 	wantStatus(t, end(call), codes.ResourceExhausted, "reply of replica 2 from replica 1")
 }
 
@@ -229,24 +238,25 @@ func TestPeerThatSendsTooMuchInvalidIsKeptOut(t *testing.T) {
 		call := s.connect(false, helloOf(t, 1))
 		<-n.ups
 		s.send(call, frameOf(testEpoch, &message.Prepare{N: 1}))
-		bad := frameOf(testEpoch, &message.FetchReply{}) // of no client
+		bad := frameOf(testEpoch, &message.FetchReply{}) // invalid, because it names no client
 		for range maxInvalid + 1 {
 			s.send(call, bad)
 		}
 		wantStatus(t, end(call), codes.ResourceExhausted, "come back in 1s")
 		<-n.downs
 		wantStatus(t, end(s.open(false, frameWith(helloOf(t, 1)))), codes.ResourceExhausted, "come back in")
-		if p := n.Peers()[0]; p.Rejected != maxInvalid+1 || p.Reasons[Malformed] != maxInvalid+1 || !strings.Contains(p.LastError, "come back") {
+		if p := n.Peers()[0]; p.Rejected != maxInvalid+1 || p.Reasons[Malformed] != maxInvalid+1 ||
+			!strings.Contains(p.LastError, "come back") {
 			t.Errorf("state: %+v", p)
 		}
-		s.connect(false, helloOf(t, 2)) // others come in
+		s.connect(false, helloOf(t, 2)) // Other peers are still admitted.
 		if peer := <-n.ups; peer != 2 {
 			t.Errorf("replica %d came in", peer)
 		}
 	})
 }
 
-// The ban doubles each time, and is forgotten in the end.
+// The duration of a ban doubles each time, and is eventually reset.
 func TestPenaltyGrowsAndIsForgotten(t *testing.T) {
 	p := &peer{rejected: make(map[Reason]uint64)}
 	now := time.Unix(1_700_000_000, 0)
@@ -267,13 +277,13 @@ func TestPenaltyGrowsAndIsForgotten(t *testing.T) {
 	if ban := fill(); ban != penaltyFirst {
 		t.Errorf("kept out for %v after long", ban)
 	}
-	for i := range 3 * maxInvalid { // seldom enough
+	for i := range 3 * maxInvalid { // These are too infrequent to cause a ban.
 		now = now.Add(invalidWindow/maxInvalid + time.Millisecond)
 		if ban := p.count(BadSignature, "", now); ban != 0 {
 			t.Fatalf("kept out at message %d", i)
 		}
 	}
-	for range 3 * maxInvalid { // no fault
+	for range 3 * maxInvalid { // These reasons do not indicate a faulty peer.
 		if ban := p.count(NotSupported, "", now) + p.count(WrongEpoch, "", now); ban != 0 {
 			t.Fatal("kept out for what is no fault")
 		}

@@ -25,19 +25,20 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// Handler receives messages of peers.
+// Handler receives the messages and events of a Transport. Its methods may be called concurrently.
 type Handler interface {
-	// Receive is called by the reader of a stream, in the order of the stream; Connect
-	// and Bulk have a reader each. If it blocks, only that stream is affected, through
-	// back-pressure; it must not block for ever after Stop. bytes is the size of the
-	// frame. The handler owns the messages; a body that makes up most of its frame
-	// aliases it. They belong to the epoch that the link was made for.
+	// Receive delivers the messages of one frame. epoch is the epoch of the link that carried them, and bytes is the size
+	// of the frame. The handler takes ownership of the messages. A body that makes up most of its frame aliases the
+	// frame's buffer.
+	//
+	// Connect and Bulk each have their own reader, which calls Receive in the order of its stream. If Receive blocks, it
+	// applies back-pressure to that stream only. It must not block indefinitely once Stop has been called.
 	Receive(from message.ReplicaID, epoch uint64, msgs []message.Message, bytes int)
-	// Connected reports that the link to a peer came up, before any of its messages is
-	// received, or that it closed, after all of them were.
+	// Connected reports that the link to a peer has come up or gone down. It is called before the link's first message is
+	// delivered, and again after its last.
 	Connected(peer message.ReplicaID, up bool)
-	// EpochBegan reports that a peer proved a later epoch than that of this replica, which should
-	// follow and call SetEpoch. It must not block, and may be called often.
+	// EpochBegan reports that a peer has proven a later epoch than this replica's. The replica should follow, and then
+	// call SetEpoch. EpochBegan must not block, and may be called repeatedly.
 	EpochBegan(m *message.EpochStart)
 }
 
@@ -45,40 +46,58 @@ type Handler interface {
 type Options struct {
 	Config   *config.Config
 	Index    int
-	Verifier *message.Verifier   // for the epoch of Config
-	Epoch    *message.EpochStart // the present epoch, if it began later; or nil
+	Verifier *message.Verifier   // verifies signatures in the epoch of Config
+	Epoch    *message.EpochStart // proof of the current epoch, or nil if that is the epoch of Config
 	Limits   message.Limits
 	Logger   *slog.Logger
-	Addrs    []string           // of the replicas' peer ports, by index; nil: from Cluster
-	Key      ed25519.PrivateKey // of this replica, if Config has keys
-	Auth     *auth.Auth         // access rights of clients; nil if they have no keys
+	Addrs    []string           // addresses of the replicas' peer ports, by index; nil means those in Cluster
+	Key      ed25519.PrivateKey // this replica's private key, if Config has keys
+	Auth     *auth.Auth         // the clients' access rights; nil if clients have no keys
 	Departed []Departed         // former replicas, in addition to those that Cluster knows
-	Seed     uint64             // for the simulated loss; 0: random
+	Seed     uint64             // seed for simulated message loss; 0 means a random seed
 
 	// Cluster holds the replica's chain of proofs, and outlives the transport. If it is nil,
 	// the transport starts a chain of its own from Config and Epoch.
 	Cluster *membership.Keeper
 
-	// ConfigMismatch is called when f+1 peers report the same other configuration
-	// digest, so that at least one correct replica runs with other values. differing
-	// lists those that the last of these peers reported. It must not block.
+	// ConfigMismatch, if not nil, is called once f+1 peers report the same configuration digest and it differs from this
+	// replica's, which means that at least one correct replica runs with different values. differing lists the differences
+	// from the last of these peers. ConfigMismatch is called at most once, and must not block.
 	ConfigMismatch func(digest crypto.Digest, differing []string)
 }
 
-// Transport holds this replica's links to all peers.
+// A Transport owns this replica's links to its peers, and the gRPC server on the peer port. The set of peers is fixed
+// when it is created. Its methods are safe for concurrent use, but Serve and Start must each be called only once.
+//
+// Each link has a sender and a reader for each of its two streams, and one goroutine that cleans up when it closes. In
+// addition, there is one goroutine for each peer that this replica dials and, in a cluster with administrators, one for
+// each replica with which it may exchange proofs. Stop waits for all of them.
+//
+// There is no global lock. Send and Broadcast find a peer's link through an atomic pointer, and then briefly lock its
+// router and outbox, so they never wait for the network. peer.mu guards which link holds a peer, and the peer's
+// refusals and ban. link.mu guards a link's life cycle. conns, mismatch, verified and the limiters each have their own
+// lock. None of these locks is held while the Handler is called.
+//
+// The following invariants hold:
+//   - A peer has at most one link. A new link starts only after the old one has ended and the Handler has been told so.
+//   - A link belongs to one epoch, which both ends confirmed in their hellos. SetEpoch closes the links of the previous
+//     epoch.
+//   - Messages of one class arrive in the order in which they were queued on a stream, but any of them may be lost.
+//     There is no order between the two streams.
+//   - Every send queue is bounded, so a slow peer can neither block this replica nor exhaust its memory.
 type Transport struct {
 	o       Options
 	h       Handler
 	log     *slog.Logger
 	self    message.ReplicaID
-	peers   []*peer       // by index; nil for this replica and removed ones
-	digest  crypto.Digest // of the configuration
+	peers   []*peer       // indexed by replica; nil for this replica and for removed ones
+	digest  crypto.Digest // digest of the configuration
 	epoch   atomic.Pointer[epoch]
-	leaving atomic.Bool // see Leave
+	leaving atomic.Bool // set by Leave
 	server  *grpc.Server
 	dial    []grpc.DialOption
-	accepts credentials.TransportCredentials // for the peer port
-	own     tls.Certificate                  // if there are keys
+	accepts credentials.TransportCredentials // credentials of the peer port
+	own     tls.Certificate                  // this replica's certificate, if the cluster has keys
 
 	ctx    context.Context // cancelled by Stop
 	cancel context.CancelFunc
@@ -87,14 +106,15 @@ type Transport struct {
 	lossMu sync.Mutex
 	loss   *rand.Rand
 
-	conns     conns
-	mismatch  mismatch
+	conns    conns
+	mismatch mismatch
+	// strangers limits the log lines about callers that were not identified.
 	strangers limiter
 	gaps      limiter // gaps limits the warnings about proofs that cannot be verified.
 	verified  verified
 }
 
-// New creates a transport. Serve and Start start it.
+// New creates a transport. It does nothing until Serve and Start are called.
 func New(o Options, h Handler) (*Transport, error) {
 	n := len(o.Config.Nodes)
 	if o.Index < 0 || o.Index >= n || n != len(o.Verifier.Members) {
@@ -138,7 +158,8 @@ func New(o Options, h Handler) (*Transport, error) {
 	t.dial = wire.PeerDialOptions(maxReceived(o.Limits))
 	serve := wire.PeerServerOptions(maxReceived(o.Limits))
 	if o.Config.Keyed() {
-		t.dial, serve = append(t.dial, grpc.WithWriteBufferSize(tlsWriteBuffer)), append(serve, grpc.WriteBufferSize(tlsWriteBuffer))
+		t.dial, serve = append(t.dial, grpc.WithWriteBufferSize(tlsWriteBuffer)),
+			append(serve, grpc.WriteBufferSize(tlsWriteBuffer))
 	}
 	t.server = grpc.NewServer(append(serve,
 		grpc.Creds(t.accepts), grpc.WaitForHandlers(true), grpc.UnknownServiceHandler(t.refuseClients))...)
@@ -158,7 +179,7 @@ func (o *Options) peerAddrs(i int) (addrs []string) {
 	return addrs
 }
 
-// Serve accepts connections of peers with larger indexes until Stop. It closes ln.
+// Serve accepts connections from the peers with larger indexes until Stop is called. It closes ln.
 func (t *Transport) Serve(ln net.Listener) error {
 	err := t.server.Serve(&listener{Listener: ln, conns: &t.conns})
 	if errors.Is(err, grpc.ErrServerStopped) {
@@ -176,7 +197,7 @@ func (t *Transport) Start() {
 	}
 	t.followKeeper()
 	if !t.o.Config.Signed() {
-		return // without administrators the keys never change, so a hello has all that a peer needs
+		return // Without administrators the keys never change, so a hello carries everything that a peer needs.
 	}
 	for i := range t.o.Cluster.Cluster().Indexes() {
 		if i != t.o.Index {
@@ -197,9 +218,9 @@ func (t *Transport) Stop() {
 	t.wg.Wait()
 }
 
-// Send queues messages for one peer. It never blocks. Messages are dropped if there is
-// no link, and the oldest ones if the queue is full: Status repairs the loss. The
-// messages must not be modified afterwards.
+// Send queues messages for one peer, and never blocks. If there is no link, the messages are dropped. If the queue is
+// full, its oldest messages are dropped. Status messages repair either loss. The caller must not modify the messages
+// afterwards.
 func (t *Transport) Send(to message.ReplicaID, msgs ...message.Message) {
 	if int(to) >= len(t.peers) {
 		return
@@ -209,8 +230,8 @@ func (t *Transport) Send(to message.ReplicaID, msgs ...message.Message) {
 	}
 }
 
-// Vouches reports whether there is a link to a peer that understands Subscribe, Read and Voucher. An earlier
-// release would take them for a fault.
+// Vouches reports whether there is a link to the peer and the peer understands Subscribe, Read and Voucher messages. An
+// earlier release would treat them as a sign of a faulty sender.
 func (t *Transport) Vouches(peer int) bool {
 	if peer >= len(t.peers) || t.peers[peer] == nil {
 		return false
@@ -221,7 +242,7 @@ func (t *Transport) Vouches(peer int) bool {
 // Broadcast queues a message for every peer.
 func (t *Transport) Broadcast(m message.Message) { t.send(m, t.peers...) }
 
-// send encodes a message once for all of these peers that have a link.
+// send queues a message for each of the given peers that has a link, encoding it at most once.
 func (t *Transport) send(m message.Message, to ...*peer) {
 	var ready message.Message
 	var size int
@@ -236,7 +257,7 @@ func (t *Transport) send(m message.Message, to ...*peer) {
 	}
 }
 
-// PauseRelays drops the relays of a peer unread for a while.
+// PauseRelays causes a peer's relays to be dropped unread for the duration d.
 func (t *Transport) PauseRelays(peer message.ReplicaID, d time.Duration) {
 	if int(peer) < len(t.peers) && t.peers[peer] != nil {
 		t.peers[peer].relaysPaused.Store(time.Now().Add(d).UnixNano())
@@ -254,7 +275,7 @@ func (t *Transport) loses() bool {
 	return t.loss.Float64()*100 < percent
 }
 
-// Peers returns the state of all links, by index, without this replica.
+// Peers returns the state of the link to each peer, in order of index. It omits this replica and removed ones.
 func (t *Transport) Peers() (out []PeerState) {
 	for _, p := range t.peers {
 		if p != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// everyMessageOf is everyMessage with the replies of one replica, which no other
-// replica may send.
+// everyMessageOf is like everyMessage, but the replies name the given replica, since a replica may send only its own
+// replies.
 func everyMessageOf(from int) []message.Message {
 	all := everyMessage()
 	for _, m := range all {
@@ -38,7 +38,7 @@ func TestFourReplicasExchangeEveryMessage(t *testing.T) {
 		}
 	}
 	for i, n := range nodes {
-		// Order holds within a stream: bodies have their own.
+		// Order is preserved only within a stream, and bodies use a separate one.
 		got, gotBodies := make([][]message.Message, 4), make([][]message.Message, 4)
 		for missing := 3 * len(everyMessage()); missing > 0; {
 			r := <-n.frames
@@ -116,7 +116,7 @@ func TestLinkComesBackAfterEitherSideRestarts(t *testing.T) {
 func TestSendWithoutLinkDropsTheMessage(t *testing.T) {
 	lns, addrs := addrsOf(t, 1)
 	n := serve(t, 0, lns[0], append(addrs, "", "", ""))
-	for to := range message.ReplicaID(10) { // itself and unknown ones, too
+	for to := range message.ReplicaID(10) { // This includes the replica itself and unknown indexes.
 		n.Send(to, &message.Prepare{})
 	}
 	if p := n.Peers()[0]; p.Connected || p.QueuedBytes != 0 {
@@ -157,7 +157,7 @@ func TestPeerThatDoesNotReadFillsABoundedQueue(t *testing.T) {
 		}
 	})
 	batch := testBatch(1, strings.Repeat("x", 1<<20-1024))
-	const count = 200 // MiB, far above what queue, windows and frames hold
+	const count = 200 // batches of 1 MiB, far more than the queue, the flow-control windows and the frames can hold
 	for range count {
 		nodes[0].Send(1, &message.PrePrepare{Batch: batch})
 	}
@@ -170,7 +170,7 @@ func TestPeerThatDoesNotReadFillsABoundedQueue(t *testing.T) {
 	close(gate)
 	var pending []message.Message
 	votes := 0
-	for range count - nodes[0].Peers()[0].Dropped + 1 { // all that was not dropped arrives
+	for range count - nodes[0].Peers()[0].Dropped + 1 { // Everything that was not dropped must arrive.
 		m := nodes[1].next(t, &pending, 0)
 		if _, ok := m.(*message.PrePrepare); ok {
 			continue
@@ -199,8 +199,8 @@ func TestMessageTooLargeToSendIsDroppedAndCounted(t *testing.T) {
 	}
 }
 
-// One faulty replica must not stop another one; f+1 that agree cannot all be faulty.
-// Both ends of a link learn that they differ, so it does not matter which one dials.
+// A single faulty replica must not be able to stop another, but f+1 that agree cannot all be faulty. Both ends of a
+// link learn of a mismatch, so it does not matter which of them dials.
 func TestConfigMismatchIsReportedOnceEnoughPeersAgree(t *testing.T) {
 	for name, odd := range map[string]int{"the one that dials": 3, "the one that is dialled": 0} {
 		t.Run(name, func(t *testing.T) {

@@ -12,20 +12,18 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Verifying a signature costs as much as reading hundreds of votes, and a certificate
-// has a quorum of them. So valid signatures are cached, in whatever message they come
-// again, and new ones are rate-limited per peer: one that sends more than a correct
-// peer ever needs to is read more slowly.
+// Verifying one signature costs as much as reading hundreds of votes, and a certificate holds a quorum of signatures.
+// Valid signatures are therefore cached, whichever message they reappear in, and new ones are rate-limited per peer. A
+// peer that sends more of them than a correct peer ever needs to is read more slowly.
 const (
-	// maxVerified is the number of cached signatures per peer: the votes of a few
-	// checkpoints and a view change of every replica. A peer replaces only its own
-	// oldest ones.
+	// maxVerified is the number of signatures cached per peer, which is enough for every replica's view change and its
+	// votes for a few checkpoints. A peer can evict only its own entries, oldest first.
 	maxVerified = 512
-	// workBurst is the size of a peer's token bucket: it may forward the view changes
-	// of all replicas, each with its own certificate.
+	// workBurst is the size of a peer's token bucket, in signatures. It allows the peer to forward the view changes of all
+	// replicas, each with a different certificate.
 	workBurst = protocol.MaxReplicas * (protocol.MaxReplicas + 1)
-	// workPerSecond is its refill rate, in addition to one vote per checkpoint, where
-	// batchesPerSecond is more than can be ordered.
+	// The bucket is refilled at workPerSecond signatures per second, plus one for each checkpoint that a cluster would
+	// take at batchesPerSecond, which is more than any cluster can order.
 	workPerSecond    = 64
 	batchesPerSecond = 20_000
 )
@@ -34,7 +32,7 @@ const (
 type verified struct {
 	mu    sync.Mutex
 	known map[crypto.Digest]struct{}
-	rings []ring // by the peer that sent them
+	rings []ring // indexed by the peer that sent the signatures
 }
 
 // ring holds the latest maxVerified digests of one peer.
@@ -59,7 +57,7 @@ func (v *verified) add(from message.ReplicaID, d crypto.Digest) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if _, ok := v.known[d]; ok {
-		return // another peer has added it in the meantime
+		return // Another reader has added it in the meantime.
 	}
 	v.known[d] = struct{}{}
 	r := &v.rings[from]
@@ -72,9 +70,8 @@ func (v *verified) add(from message.ReplicaID, d crypto.Digest) {
 	r.next = (r.next + 1) % maxVerified
 }
 
-// signatureDigest covers everything that the result depends on, except the cluster,
-// which never changes. All parts but the last have a fixed length or are preceded by
-// their length.
+// signatureDigest returns the cache key for a signature. It covers everything that verification depends on except the
+// cluster, which never changes. The input is unambiguous, because it begins with the lengths of all parts but the last.
 func signatureDigest(key crypto.PublicKey, tag crypto.Tag, signed, sig []byte) (d crypto.Digest) {
 	var buf [512]byte
 	b := append(buf[:0], byte(len(key)), byte(len(sig)), byte(len(tag)))
@@ -100,7 +97,7 @@ func (l *link) verify(key crypto.PublicKey, c crypto.ClusterID, tag crypto.Tag, 
 	return nil
 }
 
-// rest sleeps, or returns early if the link is closed.
+// rest sleeps for d, or until the link is closed.
 func (l *link) rest(d time.Duration) {
 	if d <= 0 {
 		return

@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// verifyingLink is a link to replica 3 without another end.
+// verifyingLink returns a link to replica 3 that is not connected to anything.
 func verifyingLink(t testing.TB) *link {
 	tr, err := New(Options{Config: testConfig(t, ""), Verifier: testVerifier(), Limits: testLimits}, nil)
 	if err != nil {
@@ -20,10 +20,10 @@ func verifyingLink(t testing.TB) *link {
 	return newLink(tr.peers[3], "", tr.epoch.Load(), nil)
 }
 
-// paid is how many signatures f makes this replica verify.
+// paid returns the number of signatures that are verified while f runs.
 func (l *link) paid(f func()) int {
 	w := l.p.work
-	w.SetLimit(0) // the bucket is not refilled in the meantime
+	w.SetLimit(0) // Stop the bucket from refilling.
 	before := w.Tokens()
 	f()
 	return int(before - w.Tokens())
@@ -32,7 +32,8 @@ func (l *link) paid(f func()) int {
 func TestWhatWasVerifiedIsNotVerifiedAgain(t *testing.T) {
 	l := verifyingLink(t)
 	d := newDecoder(l)
-	vote, certificate, change := testCheckpoint(0), &message.StableCertificate{Certificate: testCertificate()}, testViewChange()
+	vote, certificate, change := testCheckpoint(0), &message.StableCertificate{Certificate: testCertificate()},
+		testViewChange()
 	for _, c := range []struct {
 		name string
 		m    message.Message
@@ -67,7 +68,7 @@ func TestAVerifiedSignatureVouchesForNoOtherBytes(t *testing.T) {
 	if err := verify(key, crypto.TagCheckpoint, signed, sig[:]); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // what failed is not remembered as good
+	for range 2 { // The second round checks that a failure is not cached as a success.
 		for i := range signed {
 			if other := bytes.Clone(signed); verify(key, crypto.TagCheckpoint, flip(other, i), sig[:]) == nil {
 				t.Errorf("byte %d of what is signed may change", i)
@@ -84,7 +85,8 @@ func TestAVerifiedSignatureVouchesForNoOtherBytes(t *testing.T) {
 		if verify(key, crypto.TagViewChange, signed, sig[:]) == nil {
 			t.Error("it may be another kind of message")
 		}
-		if verify(key, crypto.TagCheckpoint, signed[1:], sig[:]) == nil || verify(key, crypto.TagCheckpoint, signed, sig[1:]) == nil {
+		if verify(key, crypto.TagCheckpoint, signed[1:], sig[:]) == nil ||
+			verify(key, crypto.TagCheckpoint, signed, sig[1:]) == nil {
 			t.Error("a byte may be missing")
 		}
 	}
@@ -113,7 +115,7 @@ func TestAPeerMakesForgottenOnlyWhatItBrought(t *testing.T) {
 
 func TestViewChangesOfAllReplicasPassAtOnce(t *testing.T) {
 	w, now := newWork(128), time.Now()
-	for range protocol.MaxReplicas { // view changes, none of whose votes is known
+	for range protocol.MaxReplicas { // Each view change has a certificate with no cached votes.
 		for range protocol.MaxReplicas + 1 {
 			if wait := w.ReserveN(now, 1).DelayFrom(now); wait > 0 {
 				t.Fatalf("a signature waits for %s", wait)
@@ -135,14 +137,16 @@ func TestAPeerThatMakesTooMuchWorkIsReadMoreSlowly(t *testing.T) {
 	}
 	l := verifyingLink(t)
 	l.close(errStopping)
-	l.rest(time.Hour) // a closed link waits for nothing
+	l.rest(time.Hour) // This returns at once, because the link is closed.
 }
 
-// BenchmarkSigned is what a message costs that is new, and one that came before.
+// BenchmarkSigned measures the cost of decoding a signed message, both when it is new and when its signatures are
+// cached.
 func BenchmarkSigned(b *testing.B) {
 	vote := testCheckpoint(0)
 	for name, m := range map[string]message.Message{
-		"vote": &vote, "certificate": &message.StableCertificate{Certificate: testCertificate()}, "view change": testViewChange(),
+		"vote": &vote, "certificate": &message.StableCertificate{Certificate: testCertificate()},
+		"view change": testViewChange(),
 	} {
 		frame := frameOf(testEpoch, m)
 		run := func(b *testing.B, d *decoder) {
