@@ -11,19 +11,19 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// The authority grants and revokes the rights of clients, where clients have keys. It orders
-// one change after the other, and sends each to every replica until it is executed: first a
-// grant for every client, then revocations and new grants while requests are in flight, until
-// the faults end.
+// When clients have keys, an authority grants and revokes their rights. It submits one operation at a time,
+// and keeps sending it to every replica until it is executed. It starts with a grant for every client. It
+// then revokes and restores rights while requests are in flight, and changes the configuration, until the
+// faults end.
 
 type authority struct {
 	w       *world
-	queue   [][]byte // operations
-	number  uint64   // of the first one in the queue
-	changes int      // of the configuration that were ordered
-	removed bool     // a replica was removed
-	revoked bool     // the puppet's rights are revoked, or will be
-	board   *board   // nil: one administrator acts alone
+	queue   [][]byte // queue holds the operations that are still to be executed.
+	number  uint64   // number is the request number of the first operation in the queue.
+	changes int      // changes is the number of configuration changes queued so far.
+	removed bool     // removed means that the removal of a replica has been queued.
+	revoked bool     // revoked means that the revocation of the puppet's rights has been queued.
+	board   *board   // board is nil if a single administrator acts alone.
 }
 
 func (a *authority) start() {
@@ -44,7 +44,7 @@ func (a *authority) grant(all ...request.Grant) {
 	}
 }
 
-// grantTo returns the grant that clients need here.
+// grantTo returns a grant that lets the named client submit requests.
 func (w *world) grantTo(name string) request.Grant {
 	return request.Grant{Name: name, Key: w.keys.public(name), Rights: request.RightSubmit, IDs: 1}
 }
@@ -70,7 +70,7 @@ func (a *authority) sendNext() {
 	}
 	if len(a.queue) == 0 && w.now >= w.plan.End/2 && !a.revoked {
 		a.revoked = true
-		a.grant(request.Grant{Name: puppet}) // for good, so that its waiting requests belong to nobody
+		a.grant(request.Grant{Name: puppet}) // never restored, so that its pending requests have no owner
 	}
 	if len(a.queue) == 0 && a.changes < w.plan.Members.Changes && w.now < w.plan.End {
 		if c := a.nextChange(); c != nil {
@@ -96,7 +96,8 @@ func (a *authority) sendNext() {
 	}
 }
 
-// consultBoard passes the first operation to the board. That takes two rounds, so it runs twice as often.
+// consultBoard passes the first queued operation to the board. A board needs two rounds for each operation,
+// so the next call is scheduled after half the usual time.
 func (a *authority) consultBoard() {
 	w := a.w
 	w.after(w.plan.Retry/2, a.sendNext)
@@ -108,7 +109,7 @@ func (a *authority) consultBoard() {
 	}
 }
 
-// loadRights takes the rights of all clients from the engine's state.
+// loadRights loads the rights of all clients from the engine's state.
 func (h *host) loadRights() {
 	if h.w.plan.Limits.Signed {
 		h.auth.SetAdministration(h.engine.Administration())
@@ -116,7 +117,7 @@ func (h *host) loadRights() {
 	}
 }
 
-// newAuth returns rights that nobody has, or nil if clients have no keys.
+// newAuth returns an Auth in which nobody has any rights yet, or nil if clients have no keys.
 func (w *world) newAuth() *auth.Auth {
 	if !w.plan.Limits.Signed {
 		return nil
@@ -124,8 +125,8 @@ func (w *world) newAuth() *auth.Auth {
 	return auth.New(clusterID, nil, execution.AdminIDs) // loadRights adds the administrators.
 }
 
-// admitRelay returns the relay that the core gets, or nil if the client lacks the right, as
-// far as this replica knows.
+// admitRelay returns the relay to pass to the core, or nil if, as far as this replica knows, the client may
+// not submit.
 func (h *host) admitRelay(m *message.Relay) *message.Relay {
 	own := *m // the other receivers share m
 	if _, ok := m.Group.Rejoin(); ok {
@@ -158,7 +159,7 @@ func newRights(w *world) rights {
 	}
 }
 
-// allows reports whether a group's signer may order for the client that the group names.
+// allows reports whether a group's signer may submit requests for the client that the group names.
 func (r *rights) allows(g *request.GroupView) bool {
 	if !r.signed {
 		return true

@@ -9,8 +9,8 @@ import (
 )
 
 // In some plans the authority is a board of four administrators, three of whom must approve each request.
-// Three are honest and take turns in proposing. The fourth is a rogue, who tries to take over the clients
-// and the cluster, and to hinder the others. One honest administrator even approves its proposals.
+// Three are honest and take turns proposing. The fourth is a rogue, who tries to take over the clients and
+// the cluster, and to obstruct the others. One honest administrator even approves the rogue's proposals.
 
 const (
 	boardStream = 73 // boardStream is the random stream of the board.
@@ -52,7 +52,7 @@ type board struct {
 	w       *world
 	rnd     *rand.Rand
 	numbers map[string]uint64 // numbers holds the last request number of each client id.
-	turn    int               // turn counts the requests that are finished.
+	turn    int               // turn is the number of finished requests.
 
 	proposal  *adminCall   // proposal is the current request, or nil.
 	approvals []*adminCall // approvals is nil until the proposal's id is known.
@@ -72,7 +72,8 @@ func newBoard(w *world) *board {
 
 func (b *board) idOf(admin string) string { return request.AdminID(b.w.keys.public(admin)) }
 
-// call signs a request under a client id. It records it as issued unless that id is another administrator's.
+// call signs a request under a client id. The request is recorded as issued, unless the id belongs to another
+// administrator.
 func (b *board) call(admin, client string, op []byte) *adminCall {
 	c := &adminCall{key: requestKey{client, b.numbers[client] + 1}}
 	if client == b.idOf(admin) || client == request.AdminClient {
@@ -92,7 +93,8 @@ func (b *board) vote(admin string, v request.Vote) *adminCall {
 // answered reports whether a call has been executed.
 func (b *board) answered(c *adminCall) bool { return b.w.check.history.answers[c.key] != nil }
 
-// waitingFor returns the proposal that a call has made or approved, if that needs more approvals.
+// waitingFor returns the proposal that a call made or approved, if the proposal needed more approvals at that
+// point.
 func (b *board) waitingFor(c *adminCall) (id request.ProposalID, ok bool) {
 	if c == nil || !b.answered(c) {
 		return id, false
@@ -115,7 +117,8 @@ func (b *board) send(c *adminCall) {
 	}
 }
 
-// finished reports whether the current request has taken effect or was refused, and then forgets it.
+// finished reports whether the current request has taken effect or been refused. If so, it moves on to the
+// next turn.
 func (b *board) finished() bool {
 	if b.proposal == nil || !b.answered(b.proposal) {
 		return false
@@ -130,14 +133,17 @@ func (b *board) finished() bool {
 	return true
 }
 
-// pursue takes the next step towards carrying out an operation, which must be the same until finished says so.
+// pursue takes the next step towards carrying out op. The caller must pass the same op until finished returns true.
 func (b *board) pursue(op []byte) {
 	honest := func(i int) string { return boardMembers[(b.turn+i)%boardQuorum] }
 	if b.proposal == nil {
 		b.proposal = b.call(honest(0), b.idOf(honest(0)), op)
 	}
 	if id, waiting := b.waitingFor(b.proposal); waiting && b.approvals == nil {
-		b.approvals = []*adminCall{b.vote(honest(1), request.Vote{Proposal: id}), b.vote(honest(2), request.Vote{Proposal: id})}
+		b.approvals = []*adminCall{
+			b.vote(honest(1), request.Vote{Proposal: id}),
+			b.vote(honest(2), request.Vote{Proposal: id}),
+		}
 	}
 	b.send(b.proposal)
 	for _, c := range b.approvals {
@@ -145,7 +151,7 @@ func (b *board) pursue(op []byte) {
 	}
 }
 
-// misbehave sends the rogue's next request. change returns a change of the present settings, or nil.
+// misbehave sends the rogue's next request. change must return a change to the current settings, or nil.
 func (b *board) misbehave(change func() *request.Change) {
 	w := b.w
 	own, hasOwn := b.waitingFor(b.mischief)

@@ -10,43 +10,49 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Violation is an invariant of docs/protocol.md that a run broke.
+// Violation describes how a run broke one of the rules in docs/simulator.md.
 type Violation struct {
-	Invariant string // I1 to I27, L1 to L7
+	Invariant string // Invariant is the rule's number: I1 to I28, or L1 to L11.
 	Text      string
-	At        int64 // microseconds since the start
+	At        int64 // At is the time of the violation, in microseconds since the start.
 }
 
 func (v Violation) String() string { return fmt.Sprintf("%s at %s: %s", v.Invariant, us(v.At), v.Text) }
 
-// checker compares the behaviour of correct replicas and clients with the invariants. It
-// relies only on what they send, persist and execute.
+// checker tests the behaviour of correct replicas and clients against the invariants. It keeps its own
+// account of what they send, persist and execute, and judges them mainly by that account instead of by their
+// internal state. Hosts and clients call it synchronously as things happen.
 type checker struct {
 	w          *world
 	ignore     []string
 	violations []Violation
 
-	faulty   uint64             // replicas that lie or lost data, one bit each
-	votes    map[uint64]votesAt // of correct replicas, by number
+	faulty   uint64             // faulty has a bit for each replica that lies or has lost data.
+	votes    map[uint64]votesAt // votes holds the votes of correct replicas, by sequence number.
 	replicas []replicaState
 
 	history         history
-	committed       map[uint64]crypto.Digest // by number
-	states          map[uint64]crypto.Digest // digests of states, by number
-	certifiedStates map[uint64]crypto.Digest // their digests in certificates, by number
+	committed       map[uint64]crypto.Digest // committed holds the committed batches' digests, by sequence number.
+	states          map[uint64]crypto.Digest // states holds the digests of correct replicas' states, likewise.
+	certifiedStates map[uint64]crypto.Digest // certifiedStates holds the digests seen in certificates, likewise.
 
-	boundaries   []uint64                       // the last number of each epoch, as far as somebody executed it
-	newViews     map[*message.NewView]*decision // decisions that the checker derived itself
-	answeredUpTo uint64                         // the highest position in the history that a client has an answer from
-	maxClock     int64                          // the highest time of a correct clock
-	iterations   int
+	// boundaries holds the last sequence number of each epoch whose end some replica has ordered.
+	boundaries []uint64
+	// newViews caches the decision that the checker derived for each new view. It is nil for an invalid new view.
+	newViews map[*message.NewView]*decision
+	// answeredUpTo is the highest position in the history from which a client has accepted an answer.
+	answeredUpTo uint64
+	// maxClock is the latest time that a correct replica's clock has shown, in microseconds since 1970.
+	maxClock   int64
+	iterations int
 }
 
 func newChecker(w *world, ignore []string) *checker {
 	k := &checker{
 		w: w, ignore: ignore, votes: map[uint64]votesAt{}, replicas: make([]replicaState, w.plan.slots()),
 		history: newHistory(w), newViews: map[*message.NewView]*decision{},
-		committed: map[uint64]crypto.Digest{}, states: map[uint64]crypto.Digest{}, certifiedStates: map[uint64]crypto.Digest{},
+		committed: map[uint64]crypto.Digest{}, states: map[uint64]crypto.Digest{},
+		certifiedStates: map[uint64]crypto.Digest{},
 	}
 	for _, l := range w.plan.Liars {
 		k.faulty |= 1 << l.Replica
@@ -54,7 +60,7 @@ func newChecker(w *world, ignore []string) *checker {
 	return k
 }
 
-// maxViolations ends a run, because most later violations are consequences.
+// maxViolations is the number of violations after which a run ends. Later ones mostly follow from the first.
 const maxViolations = 4
 
 // fail records a violation.
@@ -71,26 +77,42 @@ func (k *checker) fail(invariant, format string, args ...any) {
 	}
 }
 
-// replicaState is what the checker knows about one replica. It covers all starts of a replica
-// with a disk.
+// replicaState is what the checker knows about one replica. If the replica has a disk, this knowledge carries
+// over its restarts.
 type replicaState struct {
 	durableState
-	epoch, boundary uint64                      // the present one, and the last number of the one before
-	sentViewChange  uint64                      // the highest view for which it sent a view change
-	currentView     uint64                      // at the end of the last iteration
-	nonce           uint64                      // of the incarnation that it rejoined as last
-	status          message.Status              // that it sent last
-	executed        uint64                      // the last number
-	complete        bool                        // it executed all batches itself
-	notDurable      []recordBatch               // records that are not durable yet
-	proposed        map[[2]uint64]crypto.Digest // by view and number
-	newViews        map[uint64]*message.NewView // by view, from its records; an iteration may have several
-	sawVotesOf      uint64                      // replicas whose votes it received, one bit each
-	voteSeenBy      uint64                      // when it lost its data: correct replicas that remembered a vote of it
-	certified       uint64                      // number of the newest certificate
-	released        uint64                      // the number up to which its log is deleted
-	barred          bool                        // it must not vote, and no earlier vote is left to be sent
-	barredAtStart   bool                        // likewise, since its last start
+	// epoch is the replica's current epoch, and boundary is the last sequence number of the previous one.
+	epoch, boundary uint64
+	// sentViewChange is the highest view for which the replica has sent a view change.
+	sentViewChange uint64
+	// currentView is the replica's view at the end of its last iteration.
+	currentView uint64
+	// nonce identifies the incarnation as which the replica last rejoined.
+	nonce uint64
+	// status is the last Status that the replica sent.
+	status message.Status
+	// executed is the sequence number of the last batch that the replica executed.
+	executed uint64
+	// complete means that the replica executed every batch itself, and skipped none by installing a state.
+	complete bool
+	// notDurable holds the records that the replica has written but that are not durable yet.
+	notDurable []recordBatch
+	// proposed holds the digests that the replica proposed, by view and sequence number.
+	proposed map[[2]uint64]crypto.Digest
+	// newViews holds the new views that the replica recorded, by view. One iteration can record several.
+	newViews map[uint64]*message.NewView
+	// sawVotesOf has a bit for each peer from which the replica has received a vote.
+	sawVotesOf uint64
+	// voteSeenBy has a bit for each correct peer that remembered a vote from the replica when it lost its data.
+	voteSeenBy uint64
+	// certified is the sequence number of the replica's newest certificate.
+	certified uint64
+	// released is the sequence number up to which the replica's log has been deleted.
+	released uint64
+	// barred means that the replica must not vote, and has no earlier vote still waiting to be sent.
+	barred bool
+	// barredAtStart means that the replica was already barred when it last started.
+	barredAtStart bool
 }
 
 // recordBatch is a batch of records that is not durable yet.
@@ -123,7 +145,7 @@ func (k *checker) lost(h *host) {
 // correct reports whether a replica counts as correct in quorums.
 func (k *checker) correct(replica int) bool { return k.faulty&(1<<replica) == 0 }
 
-// refused is called when a message is invalid: a correct replica sends none.
+// refused is called when a replica receives an invalid message, which a correct replica never sends (I26).
 func (k *checker) refused(h *host, from int, err error) {
 	k.w.cover.add("invalid messages refused")
 	if k.w.hosts[from].liar == nil {
@@ -131,7 +153,7 @@ func (k *checker) refused(h *host, from int, err error) {
 	}
 }
 
-// stateRejected is called when a replica refuses a part of a state: a liar must have sent it.
+// stateRejected is called when a replica rejects a piece of a state. Only a liar can have sent such a piece (I26).
 func (k *checker) stateRejected(h *host, err error) {
 	k.w.cover.add("states refused")
 	if h.liar == nil && len(k.w.plan.Liars) == 0 {
@@ -147,8 +169,8 @@ func (k *checker) halted(h *host, why string) {
 	}
 }
 
-// checkUnchanged checks that nobody changed a message after it was sent (I26): all receivers
-// share it.
+// checkUnchanged checks that no message was modified after it was sent (I26). This matters because all
+// receivers share one copy.
 func (k *checker) checkUnchanged() {
 	v := k.w.verifier
 	changed := 0
@@ -170,7 +192,7 @@ func (k *checker) checkUnchanged() {
 	}
 }
 
-// afterIteration checks that a replica's view never falls (I14), and at times the core's own
+// afterIteration checks that a replica's view never decreases (I14), and periodically checks the core's own
 // invariants (I15).
 func (k *checker) afterIteration(h *host) {
 	if h.liar != nil {

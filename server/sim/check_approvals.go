@@ -10,12 +10,12 @@ import (
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// approvals is the model of a board's proposals. It takes from the engine only the ids, and whether a request
-// was refused. It counts the signers itself.
+// approvals models a board's proposals. It relies on the engine only for the ids of proposals and for whether
+// a request was refused, and counts the signers itself.
 type approvals struct {
-	requests  []adminRequest // requests holds those of the batch that is being checked.
+	requests  []adminRequest // requests holds the administrators' requests in the batch being checked.
 	proposals map[request.ProposalID]*modelProposal
-	settings  []byte // settings are those of the last change that had enough approvals.
+	settings  []byte // settings holds the settings of the last change that had enough approvals.
 }
 
 // An adminRequest is a request of KindConfig that a batch executes.
@@ -60,7 +60,8 @@ func (k *checker) checkApprovals(x *consensus.Exec, out *execution.Output) {
 	}
 }
 
-// countApproval applies a request to the model. It returns the proposal that rightly takes effect by it, or nil.
+// countApproval applies a request to the model. It returns the proposal that should take effect as a result,
+// or nil.
 func (k *checker) countApproval(x *consensus.Exec, req adminRequest) *modelProposal {
 	all, result := k.history.rights.proposals, k.history.answers[req.key].value
 	op, _ := request.ParseConfigOp(req.op) // The batch is valid.
@@ -73,7 +74,8 @@ func (k *checker) countApproval(x *consensus.Exec, req adminRequest) *modelPropo
 	}
 	p := all[id]
 	switch {
-	case refused && op.Vote != nil && !op.Vote.Withdraw && p != nil && p.author != k.w.keys.public(rogue) && p.op.Change == nil:
+	case refused && op.Vote != nil && !op.Vote.Withdraw && p != nil &&
+		p.author != k.w.keys.public(rogue) && p.op.Change == nil:
 		k.fail("I28", "batch %d refuses the approval of an honest administrator's grant: %s", x.N, result)
 		return nil
 	case refused:
@@ -87,7 +89,8 @@ func (k *checker) countApproval(x *consensus.Exec, req adminRequest) *modelPropo
 	}
 	p.signers[req.signer] = true
 	if waiting != (len(p.signers) < boardQuorum) {
-		k.fail("I28", "batch %d answers %q to proposal %s, which %d administrators have approved", x.N, result, id, len(p.signers))
+		k.fail("I28", "batch %d answers %q to proposal %s, which %d administrators have approved",
+			x.N, result, id, len(p.signers))
 		return nil
 	}
 	if waiting {

@@ -10,21 +10,31 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// The checker keeps the durable records of each replica: whatever a replica sends must have
-// its record, and a restart must bring all records back.
+// The checker tracks the durable records of each replica. Every vote that a replica sends must have a durable
+// record, and a restart must bring all such records back.
 
-// durableState is the state that the durable records of a replica have.
+// durableState summarises a replica's durable records. R4 to R9 refer to section 5.1 of docs/protocol.md.
 type durableState struct {
-	records     map[recordKey]crypto.Digest
-	bodies      map[crypto.Digest]bool // also those that are not durable yet
-	seen        uint64                 // R8: replicas whose votes it received, one bit each
-	stable      uint64                 // R7: the highest number
-	view        uint64                 // R5: the highest view
-	viewChange  uint64                 // R4: the highest view
-	mustNotVote bool                   // R8: it lost votes, or entered the epoch without any and has not joined since
-	lostVotes   bool                   // R8: it has recorded a loss, and has not rejoined since
-	saved       uint64                 // R9: the number of the saved state
-	epoch       *message.EpochStart    // R8: nil: the first one
+	records map[recordKey]crypto.Digest
+	// bodies is the set of batches whose bodies have been written, including writes that are not durable yet.
+	bodies map[crypto.Digest]bool
+	// seen has a bit for each peer from which the replica has recorded a vote (R8).
+	seen uint64
+	// stable is the sequence number of the latest stable checkpoint (R7).
+	stable uint64
+	// view is the highest view that the replica has entered (R5).
+	view uint64
+	// viewChange is the highest view that the replica has asked for (R4) or entered.
+	viewChange uint64
+	// mustNotVote means that the replica lost votes, or entered the epoch without the right to vote and has not
+	// joined since (R8).
+	mustNotVote bool
+	// lostVotes means that the replica has recorded a loss of votes, and has not rejoined since (R8).
+	lostVotes bool
+	// saved is the sequence number of the saved state (R9).
+	saved uint64
+	// epoch is the proof of the recorded epoch, or nil in the first epoch (R8).
+	epoch       *message.EpochStart
 	epochRecord consensus.Record
 }
 
@@ -32,7 +42,7 @@ func newDurableState() durableState {
 	return durableState{records: map[recordKey]crypto.Digest{}, bodies: map[crypto.Digest]bool{}}
 }
 
-// beginEpoch forgets the votes of the epoch before.
+// beginEpoch applies the record of a new epoch, and forgets the views of the previous one.
 func (l *durableState) beginEpoch(r *consensus.Record) {
 	l.epochRecord, l.epoch = *r, r.Msg.(*message.EpochStart)
 	l.view, l.viewChange, l.mustNotVote, l.lostVotes = 0, 0, !r.Selected, l.lostVotes && !r.Selected
@@ -52,7 +62,7 @@ type recordKey struct {
 	view, n uint64
 }
 
-// add adds a record.
+// add updates the state with a record that has become durable.
 func (l *durableState) add(r *consensus.Record) {
 	key, d := recordKey{r.Kind, r.View, r.N}, r.Digest
 	switch r.Kind {
@@ -108,7 +118,7 @@ func (k *checker) restored(h *host, c *contents) {
 	for i := range c.records {
 		k.addRecord(h, &c.records[i])
 	}
-	if m := s.durableState.epoch; numberOf(m) > s.epoch { // power failed before the replica entered it
+	if m := s.durableState.epoch; numberOf(m) > s.epoch { // power failed before the replica entered this epoch
 		before.beginEpoch(&s.epochRecord)
 		s.enterEpoch(m)
 		k.rejoined(h, m)
@@ -116,7 +126,8 @@ func (k *checker) restored(h *host, c *contents) {
 	if started && h.correct() {
 		k.w.cover.add("restarts from the disk")
 		k.checkRestored(h, &before)
-		maps.Copy(s.records, before.records) // the log drops old ones, and keeps some within a new view's record
+		// The log drops old records, and keeps some only inside the record of a new view.
+		maps.Copy(s.records, before.records)
 	}
 	k.restoredViewChange(h, c.records)
 	s.executed, s.certified = c.loaded.N, s.stable
@@ -129,8 +140,8 @@ func (k *checker) restored(h *host, c *contents) {
 	s.sawVotesOf, s.barred, s.barredAtStart = s.seen, s.mustNotVote, s.mustNotVote
 }
 
-// checkRestarts ends a run by restoring every correct replica from its disk, as after a power failure
-// (I17). Otherwise a log that its replica refuses would be found only if a reboot happened to follow.
+// checkRestarts ends a run by restoring every correct replica from its disk, as if power had failed (I17).
+// Otherwise a log that cannot be restored would be noticed only if the plan happened to reboot its replica.
 func (k *checker) checkRestarts() {
 	for _, h := range k.w.hosts {
 		if len(k.violations) == 0 && h.disk != nil && h.core != nil && h.liar == nil && !h.lostPart && !h.disk.corrupted {
@@ -173,6 +184,7 @@ func (k *checker) checkRestored(h *host, before *durableState) {
 			h.id, s.stable, s.view, s.viewChange, before.stable, before.view, viewChange)
 		return
 	}
+	// Each record is checked independently, and the first failure is enough, so the order does not matter.
 	for r, d := range before.records { //maporder: each is looked at by itself, and one says it all
 		switch r.kind {
 		case consensus.RecAccept, consensus.RecPrepared, consensus.RecCommitted, consensus.RecCheckpoint:
@@ -190,8 +202,8 @@ func (k *checker) checkRestored(h *host, before *durableState) {
 	}
 }
 
-// restoredViewChange records a restored view change as sent: a new view of this replica may
-// name it before any other replica receives it.
+// restoredViewChange treats a restored view change as sent, because this replica's new view may refer to it
+// before any other replica receives it.
 func (k *checker) restoredViewChange(h *host, records []consensus.Record) {
 	s := &k.replicas[h.id]
 	for i := range records {
@@ -210,8 +222,8 @@ func (k *checker) restoredViewChange(h *host, records []consensus.Record) {
 // saved records that a state is durable.
 func (k *checker) saved(h *host, n uint64) { k.replicas[h.id].saved = n }
 
-// checkRestorable checks that a replica that votes for a checkpoint can restore its state
-// from the disk (I16): it has the state, or an older one and all batches in between.
+// checkRestorable checks that a replica that votes for a checkpoint can restore that state from its disk
+// (I16). The disk must hold either the state itself, or an older state and all batches since.
 func (k *checker) checkRestorable(h *host, n uint64) {
 	s := &k.replicas[h.id]
 	if h.disk == nil || s.saved >= n {
@@ -231,13 +243,14 @@ func (k *checker) checkRestorable(h *host, n uint64) {
 	}
 }
 
-// checkViewChange checks the first view change for a view (I9): it must have everything that
-// its sender durably prepared or accepted above its h in lower views.
+// checkViewChange checks a replica's first view change for a view (I9). It must list everything above h that
+// the sender durably prepared or accepted in lower views.
 func (k *checker) checkViewChange(h *host, m *message.ViewChange) {
 	s := &k.replicas[h.id]
 	if m.NewView <= s.sentViewChange || !k.correct(h.id) {
 		return
 	}
+	// Each record is checked independently, and the first failure is enough, so the order does not matter.
 	for r, d := range s.records { //maporder: each is looked at by itself, and one says it all
 		named := r.n <= m.H || r.view >= m.NewView
 		switch r.kind {
@@ -260,8 +273,8 @@ func (k *checker) checkViewChange(h *host, m *message.ViewChange) {
 	}
 }
 
-// checkPrepared checks that no crash of all replicas can lose an executed batch (I16): a
-// quorum must have a durable record that it is prepared. Faulty replicas count as having one.
+// checkPrepared checks that an executed batch would survive a crash of all replicas (I16): a quorum must have
+// durably recorded it as prepared. Faulty replicas count as having such a record.
 func (k *checker) checkPrepared(h *host, x *consensus.Exec) {
 	if k.w.plan.Exceeds() {
 		return

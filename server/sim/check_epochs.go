@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// enterEpoch forgets what a replica promised in the epoch before: it does not count any more.
+// enterEpoch forgets what a replica promised in the previous epoch, since those promises no longer bind it.
 func (s *replicaState) enterEpoch(m *message.EpochStart) {
 	s.epoch, s.boundary = m.Number(), m.State.N
 	s.sentViewChange, s.currentView = 0, 0
@@ -16,8 +16,9 @@ func (s *replicaState) enterEpoch(m *message.EpochStart) {
 	s.proposed, s.newViews = map[[2]uint64]crypto.Digest{}, map[uint64]*message.NewView{}
 }
 
-// beganEpoch checks a new epoch (I21): it follows the last one, and nobody voted above the boundary. A
-// replica that lost its votes counts as correct again if it rejoined.
+// beganEpoch checks an epoch that a replica enters (I21): it must be later than the replica's previous epoch,
+// and begin with the same state everywhere. A replica that lost its votes counts as correct again if it
+// rejoins with this epoch.
 func (k *checker) beganEpoch(h *host, m *message.EpochStart) {
 	k.w.cover.add("epochs entered")
 	if h.liar != nil {
@@ -37,8 +38,8 @@ func (k *checker) beganEpoch(h *host, m *message.EpochStart) {
 	k.rejoined(h, m)
 }
 
-// rejoined counts a replica as correct again if it rejoined with an epoch. What it forgot was about numbers
-// up to the boundary.
+// rejoined counts a replica as correct again if it rejoined with the epoch that m begins. Whatever it forgot
+// concerned only sequence numbers up to the boundary.
 func (k *checker) rejoined(h *host, m *message.EpochStart) {
 	s, nonce := &k.replicas[h.id], m.Epoch.Incarnation(h.id).Nonce
 	if nonce == s.nonce || h.liar != nil || h.core.Info().Status == message.Learner {
@@ -61,8 +62,8 @@ func (k *checker) rejoined(h *host, m *message.EpochStart) {
 	}
 }
 
-// joined checks that a replica takes itself for new only in its first incarnation, and only if it
-// has not signed the proof of its epoch (I20). checkVote checks what its peers have seen.
+// joined checks that a replica considers itself new only in its first incarnation, and only if it has not
+// signed the proof of its epoch (I20). The votes that its peers have seen are checked by checkVote.
 func (k *checker) joined(h *host) {
 	s := &k.replicas[h.id]
 	m := s.durableState.epoch
@@ -72,7 +73,8 @@ func (k *checker) joined(h *host) {
 	k.w.cover.add("replicas joined after the first epoch")
 	signed := slices.ContainsFunc(m.Certificate.Votes, func(v message.Checkpoint) bool { return int(v.Replica) == h.id })
 	if x := m.Epoch.Incarnation(h.id); signed || x.Nonce != 0 || s.lostVotes {
-		k.fail("I20", "replica %d takes itself for new in epoch %d: it signed the proof %t, recorded a loss %t, and has the nonce %d",
+		k.fail("I20",
+			"replica %d takes itself for new in epoch %d: it signed the proof %t, recorded a loss %t, and has the nonce %d",
 			h.id, m.Number(), signed, s.lostVotes, x.Nonce)
 	}
 	s.barred, s.barredAtStart = s.barred && s.mustNotVote, s.barredAtStart && s.mustNotVote
@@ -101,6 +103,7 @@ func (k *checker) ordered(h *host, next *message.Epoch) {
 		return
 	}
 	k.boundaries = append(k.boundaries, next.Boundary)
+	// The first vote above the boundary is enough to fail, so the order does not matter.
 	for n, votes := range k.votes { //maporder: one says it all
 		if n > next.Boundary && len(votes) > 0 {
 			k.fail("I21", "there are votes at %d, and epoch %d ends at %d", n, next.Number-1, next.Boundary)
@@ -113,6 +116,7 @@ func (k *checker) ordered(h *host, next *message.Epoch) {
 func (k *checker) checkEpoch(h *host, n uint64, m message.Message) {
 	s := &k.replicas[h.id]
 	if n <= s.boundary || s.epoch < uint64(len(k.boundaries)) && n > k.boundaries[s.epoch] {
-		k.fail("I21", "replica %d is in epoch %d, which began after %d, and sends: %s", h.id, s.epoch, s.boundary, describe(m))
+		k.fail("I21", "replica %d is in epoch %d, which began after %d, and sends: %s",
+			h.id, s.epoch, s.boundary, describe(m))
 	}
 }

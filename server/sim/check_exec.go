@@ -10,8 +10,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// executed checks a batch that a replica executed, also a learner: it must be the next one,
-// with the same results as everywhere.
+// executed checks a batch that a replica or learner has executed. It must be the next batch in order, and
+// have the same results as on every other replica.
 func (k *checker) executed(h *host, x *consensus.Exec, out *execution.Output) {
 	if h.liar != nil {
 		return
@@ -93,7 +93,7 @@ func digestsOf(blocks []execution.Block) (s string) {
 	return s
 }
 
-// checkTime checks that the agreed time rises, and is not ahead of all correct clocks (I19).
+// checkTime checks that the agreed time increases, and is not too far ahead of all correct clocks (I19).
 func (k *checker) checkTime(h *host, x *consensus.Exec) {
 	last := k.history.lastUS
 	if x.Batch == nil || x.Batch.Header.Count == 0 {
@@ -114,7 +114,7 @@ func (k *checker) checkTime(h *host, x *consensus.Exec) {
 
 // compareResults compares the engine's answers with those of the model (I3, I18).
 func (k *checker) compareResults(h *host, x *consensus.Exec, out *execution.Output, want []modelResult) {
-	compared := make([]int, len(out.Blocks)) // results of each block
+	compared := make([]int, len(out.Blocks)) // the number of results compared so far, by block
 	for _, m := range want {
 		b := slices.IndexFunc(out.Blocks, func(b execution.Block) bool {
 			return b.Client == m.client && b.Session == m.session
@@ -128,7 +128,7 @@ func (k *checker) compareResults(h *host, x *consensus.Exec, out *execution.Outp
 	}
 }
 
-// same reports whether an engine's result is the model's.
+// same reports whether an engine's result matches the model's.
 func (m *modelResult) same(r *request.Result) bool {
 	if r.Number != m.number || r.Status != m.status {
 		return false
@@ -159,7 +159,7 @@ func (k *checker) installed(h *host, st *message.State) {
 	}
 }
 
-// checkPieces hashes the state of a checkpoint anew, if the replica has it.
+// checkPieces rehashes the state of checkpoint n, if the replica has it, and compares the result with its digest.
 func (h *host) checkPieces(n uint64) error {
 	r := h.engine.Read(n)
 	if r == nil {
@@ -185,12 +185,13 @@ func (k *checker) issued(c *client, r *operation, session uint64) {
 	k.history.issued[requestKey{c.name, r.number}] = issuedRequest{string(r.op), session}
 }
 
-// answered checks an outcome that a client accepted from so many replicas, or from a gateway.
+// answered checks an outcome that a client has accepted. If gateway is negative, senders is the number of
+// replicas that sent the outcome. Otherwise gateway is the replica that collected the replies for the client.
 func (k *checker) answered(c *client, r *operation, res *request.Result, senders, gateway int) {
 	k.w.trace.line(k.w, "client %d: #%d is %s at n%d", c.index, r.number, res.Status, res.N)
 	if gateway >= 0 && k.w.hosts[gateway].liar != nil {
 		k.w.cover.add("answers of lying gateways")
-		return // whose callers trust it alone
+		return // a caller has no choice but to trust its gateway
 	}
 	if gateway < 0 && senders <= k.w.plan.maxF() {
 		k.fail("I22", "client %d accepts the answer of %d replicas to #%d", c.index, senders, r.number)
@@ -209,7 +210,7 @@ func (k *checker) answered(c *client, r *operation, res *request.Result, senders
 		k.fail("I18", "client %d accepts the result %q of #%d at %d, the history has %q at %d",
 			c.index, res.Value, r.number, res.N, o.value, o.n)
 	}
-	// It comes after all requests that were answered before it was issued, of any client.
+	// The request must be ordered after every request, from any client, that was answered before it was issued.
 	if o.position <= r.after {
 		k.fail("I18", "client %d: #%d at batch %d was issued after an answer of batch %d",
 			c.index, r.number, o.n, r.after>>20)

@@ -4,17 +4,19 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// receiptEvery is how many answers have one whose receipt is checked: a replica may read it from disk.
+// receiptEvery is the sampling interval for receipts. Only one answer in this many is checked, because a
+// replica may have to read the receipt from disk.
 const receiptEvery = 8
 
-// checkReceipts checks that each correct replica that knows an accepted answer would sign the same receipt, with
-// the operation of the client and its result (I23). So f+1 equal ones can only be right.
+// checkReceipts checks that every correct replica that knows an accepted answer would sign the same receipt,
+// containing the client's operation and its result (I23). It follows that f+1 equal receipts are correct.
 func (k *checker) checkReceipts(c *client, r *operation, o *outcome) {
 	if r.number%receiptEvery != 0 {
 		return
 	}
 	want := request.Receipt{
-		Client: c.name, Number: r.number, Kind: request.KindOperation, Op: r.op, N: o.n, Result: clusterID.ValueDigest(o.value),
+		Client: c.name, Number: r.number, Kind: request.KindOperation, Op: r.op, N: o.n,
+		Result: clusterID.ValueDigest(o.value),
 	}
 	for _, h := range k.w.hosts {
 		if h.liar != nil || h.down || h.engine == nil || h.engine.LastExecuted() < o.n {
@@ -22,7 +24,7 @@ func (k *checker) checkReceipts(c *client, r *operation, o *outcome) {
 		}
 		got, result, err := h.engine.Receipt(c.name, r.number)
 		if err != nil || result.Status != request.StatusOK {
-			continue // it knows the outcome no more, or lost the batch
+			continue // the replica no longer has the outcome or the batch
 		}
 		k.w.cover.add("receipts")
 		want.Epoch = got.Epoch

@@ -2,18 +2,18 @@ package sim
 
 import "github.com/pbft-go/pbft/server/message"
 
-// strain checks the rules of progress on thin links, L10 and L11.
+// strain checks the progress rules for low-bandwidth links, L10 and L11.
 type strain struct {
 	w *world
 
-	answered int64 // answered is the size of all operations that were answered.
-	slowest  int64 // slowest is the longest time that the light client has waited.
+	answered int64 // answered is the total size of the answered operations, in bytes.
+	slowest  int64 // slowest is the longest time that the light client has waited, in microseconds.
 }
 
 const (
-	// leastGoodput is the share of what the links can carry that must be answered, in percent.
+	// leastGoodput is the percentage of the links' capacity that must go to answered requests.
 	leastGoodput = 60
-	// mostTraffic is how much a replica may receive to catch up, in percent of what it has missed.
+	// mostTraffic is how much a replica may receive while catching up, as a percentage of what it missed.
 	mostTraffic = 150
 )
 
@@ -46,8 +46,8 @@ func (s *strain) noteAnswer(c *client, r *operation) {
 	}
 }
 
-// measureOverload checks L10: an overloaded cluster keeps its primary, answers most of what its
-// links can carry, and lets a client with one small request wait for less than two timeouts.
+// measureOverload checks L10: an overloaded cluster keeps its primary, uses most of its bandwidth for
+// requests that it answers, and answers a client with one small request within two timeouts.
 func (s *strain) measureOverload() {
 	w, p := s.w, s.w.plan
 	before, began := s.answered, w.now
@@ -72,13 +72,14 @@ func (s *strain) measureOverload() {
 	})
 }
 
-// measureCatchUp checks L11: a replica that catches up receives little more than it has missed, and
-// takes at most three times as long as its link needs for that, plus two timeouts.
+// measureCatchUp checks L11: a replica that catches up receives little more data than it missed, and takes at
+// most three times as long as its link needs to carry that data, plus two timeouts.
 func (s *strain) measureCatchUp() {
 	w, p := s.w, s.w.plan
 	late, link := w.hosts[p.N-1], &w.net.down[p.N-1]
 	before, missed, last := link.passed, s.answered, uint64(len(w.check.history.entries))
-	limit := missed*mostTraffic/100 + message.MaxNodes*32 // the first digests of a state do not depend on its size
+	// A state transfer begins with digests whose size does not depend on the size of the state.
+	limit := missed*mostTraffic/100 + message.MaxNodes*32
 	deadline := w.now + 3*missed*1_000_000/p.Net.Rate + 2*int64(p.Timeout)*tick
 	var doneAt int64
 	var check func()

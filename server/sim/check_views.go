@@ -48,8 +48,8 @@ func (k *checker) checkDecision(h *host, nv *message.NewView) *decision {
 	}
 	d := decide(k.w.planOf(nv.Epoch), set)
 	if d.ok && d.digest() != nv.DecisionDigest {
-		// The first version did not ask whether a replica has no room left. Replicas accept such
-		// a new view (section 7.3).
+		// The first version of the rule ignored whether a replica had reached its limit of accepted digests.
+		// Replicas still accept a new view that was decided that way (section 7.3).
 		d = decideBy(k.w.planOf(nv.Epoch), set, math.MaxInt)
 		k.w.cover.add("new views by the first version's rule")
 	}
@@ -69,8 +69,8 @@ func (k *checker) checkDecision(h *host, nv *message.NewView) *decision {
 	return d
 }
 
-// checkPreserved checks that a new view chooses again what a quorum may have committed in a
-// lower view, unless it is below the stable checkpoint (I9).
+// checkPreserved checks that a new view chooses every batch that may have been committed in a lower view,
+// unless the stable checkpoint covers it (I9).
 func (k *checker) checkPreserved(h *host, nv *message.NewView, d *decision) {
 	for n := d.h + 1; n <= d.h+k.w.planOf(nv.Epoch).Window; n++ {
 		var x choice
@@ -86,8 +86,8 @@ func (k *checker) checkPreserved(h *host, nv *message.NewView, d *decision) {
 	}
 }
 
-// certified checks that a certificate has the state of correct replicas (I11), and that
-// certificates rise (I14).
+// certified checks that a certificate matches the state of correct replicas (I11), and that a replica's
+// certificates have increasing sequence numbers (I14).
 func (k *checker) certified(h *host, n uint64, c *message.Certificate) {
 	s := &k.replicas[h.id]
 	if n != c.N() {
@@ -128,7 +128,7 @@ func (k *checker) checkAgreement(h *host, n uint64, d crypto.Digest, does string
 	}
 }
 
-// firstAt returns the first digest that was seen at n, which is d if there was none.
+// firstAt returns the first digest seen at n. If there is none yet, it records and returns d.
 func firstAt(seen map[uint64]crypto.Digest, n uint64, d crypto.Digest) crypto.Digest {
 	if _, ok := seen[n]; !ok {
 		seen[n] = d

@@ -9,13 +9,15 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// votesAt are the votes of correct replicas at one number, with an entry per view and digest.
+// votesAt holds the votes of correct replicas at one sequence number, with an entry for each view and digest.
 type votesAt []voteCount
 
 type voteCount struct {
-	view                       uint64
-	digest                     crypto.Digest
-	prepared, commits, durable uint64 // replicas, one bit each; durable: with a durable record that it is prepared
+	view   uint64
+	digest crypto.Digest
+	// prepared, commits and durable have a bit for each replica that has sent a Prepare, sent a Commit, or
+	// durably recorded the batch as prepared, respectively.
+	prepared, commits, durable uint64
 }
 
 // sent checks a message before the first of its receivers gets it.
@@ -25,7 +27,7 @@ func (k *checker) sent(h *host, m message.Message) {
 	}
 	s := &k.replicas[h.id]
 	if s.isOver(m) {
-		return // a repetition, in the iteration in which the epoch ended
+		return // a retransmission from the iteration in which the epoch ended
 	}
 	switch m := m.(type) {
 	case *message.PrePrepare:
@@ -42,8 +44,10 @@ func (k *checker) sent(h *host, m message.Message) {
 		k.checkRestorable(h, m.N)
 		k.checkState(h, m.N, m.Digest)
 	case *message.ViewChange:
-		_, _ = k.w.open(m, m.Epoch)                   // a new view may name it before any replica receives it
-		if m.NewView > h.core.View() || !h.lostPart { // otherwise it is sent again, because a new view names it
+		// A new view may refer to the view change before any replica receives it.
+		_, _ = k.w.open(m, m.Epoch)
+		// A replica that lost records may resend an old view change because a new view refers to it.
+		if m.NewView > h.core.View() || !h.lostPart {
 			k.checkDurable(h, m, recordKey{kind: consensus.RecViewChange, view: m.NewView}, crypto.Digest{})
 		}
 		k.checkViewChange(h, m)
@@ -51,8 +55,9 @@ func (k *checker) sent(h *host, m message.Message) {
 	case *message.NewView:
 		k.checkDurable(h, m, recordKey{kind: consensus.RecNewView, view: m.View}, m.DecisionDigest)
 	case *message.Committed:
+		// A replica that has only just been barred may still have its executor answer an earlier query.
 		if !s.barred || s.barredAtStart {
-			k.checkVote(h, m) // otherwise the executor may still answer an earlier query
+			k.checkVote(h, m)
 		}
 		for _, e := range m.Entries {
 			k.checkAgreement(h, e.N, e.Digest, "states")
@@ -62,14 +67,14 @@ func (k *checker) sent(h *host, m message.Message) {
 	}
 }
 
-// crossedEpoch reports whether m states what an earlier epoch committed. Its sender may wait for the first state of
-// the present one: it has kept its vote then, or it would be a learner.
+// crossedEpoch reports whether m is a Committed message about an earlier epoch. Its sender may be waiting for
+// the first state of the current epoch. Such a sender still has the right to vote, or it would be a learner.
 func (k *checker) crossedEpoch(h *host, m message.Message) bool {
 	c, ok := m.(*message.Committed)
 	return ok && k.w.epochOf(c.Entries[len(c.Entries)-1].N) < k.replicas[h.id].epoch
 }
 
-// relayed reports whether the sender of a message only passes on another replica's vote.
+// relayed reports whether the sender of a message is merely forwarding another replica's vote.
 func relayed(from int, m message.Message) bool {
 	switch m := m.(type) {
 	case *message.Checkpoint:
@@ -82,10 +87,9 @@ func relayed(from int, m message.Message) bool {
 	return false
 }
 
-// checkVote checks that a replica that lost its data sends no vote (I20). Without data it
-// cannot know whether it voted before, so it asks the others: it may vote if a quorum, itself
-// included, saw no vote of it. A replica with a record that it lost a part must not vote
-// either.
+// checkVote checks that a replica that lost its data sends no vote (I20). A replica without data cannot know
+// whether it has voted before, so it asks its peers, and may vote only if a quorum, including itself, has
+// never seen it vote. A replica that has recorded a partial loss must not vote either.
 func (k *checker) checkVote(h *host, m message.Message) {
 	s := &k.replicas[h.id]
 	if s.barred && !s.isJoining(m) {
@@ -110,8 +114,9 @@ func (k *checker) checkVote(h *host, m message.Message) {
 	}
 }
 
-// isJoining reports whether m is a statement of a replica that has just found that it is new. Unlike a
-// vote, it need not wait for the record of that, which checker.joined checks once it is durable.
+// isJoining reports whether m is a Committed message from a replica that has just found out that it is new.
+// Unlike a vote, this message need not wait for the record of joining, which checker.joined checks once it is
+// durable.
 func (s *replicaState) isJoining(m message.Message) bool {
 	_, states := m.(*message.Committed)
 	return states && !s.lostVotes && slices.ContainsFunc(s.notDurable, func(b recordBatch) bool {
@@ -119,8 +124,8 @@ func (s *replicaState) isJoining(m message.Message) bool {
 	})
 }
 
-// checkDurable checks that a replica may vote, and that the record of a vote is durable before
-// the vote is sent (I7). A replica that lost a part may repeat votes whose records it lost.
+// checkDurable checks that a replica may vote, and that the vote's record is durable before the vote is sent
+// (I7). A replica that lost part of its data may repeat votes whose records it lost.
 func (k *checker) checkDurable(h *host, m message.Message, key recordKey, d crypto.Digest) {
 	k.checkVote(h, m)
 	if got, ok := k.replicas[h.id].records[key]; !h.lostPart && (!ok || got != d) {
@@ -200,7 +205,7 @@ func (k *checker) onPrepare(h *host, m *message.Prepare) {
 	k.checkEpoch(h, m.N, m)
 	e := k.votesFor(m.N, m.View, m.Digest)
 	if e.prepared&(1<<h.id) != 0 {
-		return // a repetition
+		return // a retransmission
 	}
 	e.prepared |= 1 << h.id
 	for _, o := range k.votes[m.N] {
@@ -225,7 +230,7 @@ func (k *checker) onCommit(h *host, m *message.Commit) {
 	k.checkEpoch(h, m.N, m)
 	e := k.votesFor(m.N, m.View, m.Digest)
 	if e.commits&(1<<h.id) != 0 {
-		return // a repetition
+		return // a retransmission
 	}
 	e.commits |= 1 << h.id
 	for _, o := range k.votes[m.N] {
@@ -249,15 +254,14 @@ func (k *checker) votesFor(n, view uint64, d crypto.Digest) *voteCount {
 	return &k.votes[n][i]
 }
 
-// mayBeCommitted reports whether enough correct replicas are prepared for a quorum to have
-// committed.
+// mayBeCommitted reports whether so many correct replicas have sent Commits that, together with the faulty
+// ones, they could form a quorum.
 func (k *checker) mayBeCommitted(n uint64, e *voteCount) bool {
 	epoch := k.w.epochOf(n)
 	return bits.OnesCount64(e.commits&^k.faulty) >= k.w.quorum(epoch)-k.w.tolerated(epoch)
 }
 
-// checkStatus checks that nothing in a replica's status falls (I14), and that its h is
-// durable (I7).
+// checkStatus checks that no number in a replica's status decreases (I14), and that its h is durable (I7).
 func (k *checker) checkStatus(h *host, m *message.Status) {
 	s := &k.replicas[h.id]
 	o := &s.status

@@ -9,39 +9,39 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
-// client is a correct client. It has several requests outstanding and accepts what f+1
-// replicas answer. It sends late requests to all replicas, and complains if they stay late.
+// client is a correct client. It keeps several requests outstanding, and accepts an answer once f+1 replicas
+// agree on it. It sends overdue requests to all replicas, and complains if they remain unanswered.
 type client struct {
 	w     *world
 	index int
-	node  int // in the network
+	node  int // node is the client's node number in the network.
 	name  string
 	plan  ClientPlan
 
 	session     uint64
 	next        uint64
-	outstanding []*operation // by number
-	remaining   int          // requests to issue
+	outstanding []*operation // outstanding is sorted by request number.
+	remaining   int          // remaining is the number of requests still to be issued.
 	answered    int
-	gateway     int // the replica for calls
+	gateway     int // gateway is the replica that receives the client's calls.
 
-	lastValue string // that it read last, for cas
+	lastValue string // lastValue is the last short result, which the next cas operation expects.
 
-	views  []uint64         // claimed by each replica
-	view   uint64           // the highest one that f+1 replicas claim
-	blocks map[uint64]tally // of the client's outcomes, by batch
+	views  []uint64         // views holds the highest view that each replica has reported.
+	view   uint64           // view is the highest view that f+1 replicas claim to have reached.
+	blocks map[uint64]tally // blocks tallies the blocks of results received, by sequence number.
 }
 
 // operation is an outstanding request.
 type operation struct {
 	number   uint64
-	group    request.GroupView // with which it was sent
-	after    uint64            // the highest position in the history that was answered when it was issued
+	group    request.GroupView // group is the group in which the request was first sent.
+	after    uint64            // after is the value of checker.answeredUpTo when the request was issued.
 	op       []byte
 	issuedAt int64
-	retryAt  int64 // when to send it to all replicas
+	retryAt  int64 // retryAt is when to send the request to all replicas.
 	backoff  int64
-	resendAt int64 // when to send it to the primary again, after a refusal; 0: never
+	resendAt int64 // resendAt is when to resend a refused request to the primary, or zero.
 	tries    int
 	refusals int
 	replies  tally
@@ -70,7 +70,7 @@ func (c *client) idle() bool {
 	return c.remaining == 0 && len(c.outstanding) == 0 || c.plan.Mode == ModeFlood
 }
 
-// issueLoop issues a group at random times.
+// issueLoop issues a group, and schedules itself to run again after a random pause.
 func (c *client) issueLoop() {
 	if c.plan.Mode == ModeFlood {
 		if c.w.now >= c.w.plan.End {
@@ -83,7 +83,7 @@ func (c *client) issueLoop() {
 	c.w.after(1+c.w.rnd.Int64N(2*c.plan.Pause), c.issueLoop)
 }
 
-// issue issues a group, as far as the windows allow.
+// issue sends a group of new requests, if the windows have room for any.
 func (c *client) issue() {
 	k := min(1+c.w.rnd.IntN(c.plan.Group), c.remaining, c.plan.Window-len(c.outstanding))
 	if len(c.outstanding) > 0 {
@@ -138,7 +138,7 @@ func (c *client) call(g request.GroupView) {
 	c.w.net.carry(c.node, to, headerBytes+len(raw), false, func() { c.w.hosts[to].call(v, c.plan.Mode == ModePosted) })
 }
 
-// retryLate sends late requests again, and complains if they were sent several times.
+// retryLate resends overdue requests, and complains if one of them has been retried several times.
 func (c *client) retryLate() {
 	c.w.after(c.w.plan.Retry/4, c.retryLate)
 	if len(c.outstanding) == 0 || c.plan.Mode == ModeFlood {
@@ -179,7 +179,7 @@ func (c *client) retryLate() {
 // resend sends a request again, alone or with its group.
 func (c *client) resend(r *operation, to int, src consensus.Source) {
 	if src.Retry && c.w.net.isBlocked(c.node, to) {
-		return // as in the first releases of the Go client, which have no other limit
+		return // flow control is the only limit on retries, as in the first releases of the Go client
 	}
 	g := r.group
 	if g.Count > 1 && c.w.rnd.IntN(2) == 0 {
@@ -199,7 +199,7 @@ func (c *client) complain() {
 	}
 }
 
-// flood issues plan.Requests requests, whatever became of earlier ones.
+// flood issues plan.Requests requests, regardless of what became of earlier ones.
 func (c *client) flood() {
 	for k := c.plan.Requests; k > 0; k -= c.plan.Group {
 		g := request.Group{Client: c.name, Session: c.session}
@@ -213,7 +213,7 @@ func (c *client) flood() {
 	}
 }
 
-// find returns the outstanding request with a number, or nil.
+// find returns the outstanding request with the given number, or nil.
 func (c *client) find(number uint64) *operation {
 	if i := slices.IndexFunc(c.outstanding, func(r *operation) bool { return r.number == number }); i >= 0 {
 		return c.outstanding[i]
@@ -221,8 +221,8 @@ func (c *client) find(number uint64) *operation {
 	return nil
 }
 
-// operation returns a random operation. Every value is written only once, so that a result
-// identifies its origin.
+// operation returns a random operation. Every value is written only once, so a result identifies the write
+// that produced it.
 func (c *client) operation() []byte {
 	r := c.w.rnd
 	if c.w.plan.Application == "log" {

@@ -9,16 +9,17 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
-// tally has the last reply of each replica to one question.
+// tally holds each replica's latest reply about one request or block.
 type tally []reply
 
 type reply struct {
 	from    int
-	outcome request.Outcome // of a block: only its digest
+	outcome request.Outcome // outcome has only its Digest set in a reply about a block.
 	results []request.Result
 }
 
-// add replaces the reply of a replica. It also returns the replies that are equal to it.
+// add records r, replacing any earlier reply from the same replica. It returns the updated tally and all
+// replies with the same outcome, including r.
 func (t tally) add(r reply) (_ tally, equal []reply) {
 	t = append(slices.DeleteFunc(t, func(o reply) bool { return o.from == r.from }), r)
 	for _, o := range t {
@@ -29,15 +30,15 @@ func (t tally) add(r reply) (_ tally, equal []reply) {
 	return t, equal
 }
 
-// addResult adds a replica's reply about one request. It also returns how many replicas sent
-// an equal one, and the result, without its value only if none of them sent that.
+// addResult records a replica's reply about one request. It returns the updated tally, the number of replicas
+// that sent the same outcome, and the result. The result is a tombstone only if none of them sent the value.
 func (t tally) addResult(from int, r request.Result) (_ tally, senders int, result *request.Result) {
 	t, equal := t.add(reply{from, request.OutcomeOf(clusterID, &r), []request.Result{r}})
 	complete := slices.IndexFunc(equal, func(o reply) bool { return !o.results[0].Tombstone })
 	return t, len(equal), &equal[max(complete, 0)].results[0]
 }
 
-// receive handles an answer of a replica.
+// receive handles an answer from a replica.
 func (c *client) receive(from int, a *Answer) {
 	c.updateView(from, a.View)
 	switch {
@@ -73,7 +74,7 @@ func (c *client) refused(a *Answer) {
 	}
 }
 
-// onBlock accepts a block when f+1 replicas sent its digest and one of them its results.
+// onBlock accepts a block once f+1 replicas have sent its digest, and one of them has sent matching results.
 func (c *client) onBlock(from int, a *Answer) {
 	if c.plan.Mode != ModeStream && c.plan.Mode != ModeFlood || a.Session != c.session {
 		return
@@ -99,7 +100,7 @@ func blockDigest(session uint64, results []request.Result) crypto.Digest {
 	return h.Sum()
 }
 
-// onSingle accepts an outcome that f+1 replicas sent.
+// onSingle accepts the outcome of one request once f+1 replicas have sent it.
 func (c *client) onSingle(from int, a *Answer) {
 	r := c.find(a.Results[0].Number)
 	if r == nil || a.Session != r.group.Session || a.Results[0].Status == request.StatusNotExecuted {
@@ -112,8 +113,7 @@ func (c *client) onSingle(from int, a *Answer) {
 	}
 }
 
-// accept ends a request with an outcome that so many replicas sent, or that a gateway
-// collected.
+// accept completes a request. senders and gateway say where the outcome came from; see checker.answered.
 func (c *client) accept(res *request.Result, session uint64, senders, gateway int) {
 	r := c.find(res.Number)
 	if r == nil || session != r.group.Session {

@@ -8,29 +8,29 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Collusion is what all liars of a run share: what any of them received, and their keys.
+// Collusion is the state that all liars of a run share: everything that any of them has received, and their keys.
 type Collusion struct {
 	Liars    []*Liar
-	replicas uint64 // of the liars, one bit each
+	replicas uint64 // replicas has a bit for each liar.
 
-	// What they received from others, oldest first, at most maxMemory of each kind.
+	// These fields hold what the liars have received, oldest first. Each list has at most maxMemory entries.
 	Batches     []*message.Batch    // from proposals and bodies
 	Groups      []request.GroupView // from batches and relays
 	ViewChanges []*message.ViewChange
 	NewViews    []*message.NewView
 	Votes       []Vote
-	Certificate *message.Certificate // the newest, or nil
+	Certificate *message.Certificate // the newest certificate, or nil
 
 	w      *world
 	seen   setOf[message.Message]
-	number uint64 // the puppet's last one
+	number uint64 // number is the last request number that the puppet has used.
 
-	// What behaviours of one kind share.
-	twins             map[slot]*twins                       // equivocating
+	// These fields are shared by all instances of one behaviour.
+	twins             map[slot]*twins                       // used by equivocating
 	versions          map[crypto.Digest]*message.ViewChange // see lie_views.go
-	unproposed        map[uint64]*message.Batch             // inventedVotes, by number
+	unproposed        map[uint64]*message.Batch             // used by inventedVotes, by sequence number
 	unproposedBodies  map[crypto.Digest]*message.Batch
-	victim            string // client, of starving
+	victim            string // the client that starving targets
 	viewChangesForced bool
 }
 
@@ -41,10 +41,10 @@ type Vote struct {
 	Digest  crypto.Digest
 }
 
-// maxMemory is the number of messages of a kind that liars remember.
+// maxMemory is the maximum number of messages of each kind that the liars remember.
 const maxMemory = 512
 
-// puppet is a client that the liars control. It has the rights of other clients.
+// puppet is the name of a client that the liars control. It has the same rights as other clients.
 const puppet = "puppet"
 
 func newCollusion(w *world) *Collusion {
@@ -126,12 +126,12 @@ func (c *Collusion) envelope(replica message.ReplicaID) (epoch uint64, incarnati
 	return 0, message.FirstIncarnation
 }
 
-// Group makes a signed group of the puppet with one new request.
+// Group returns a group with one new request, signed by the puppet.
 func (c *Collusion) Group(op string) request.GroupView {
 	return c.SignGroup(1, newRequest(c.number+1, []byte(op)))
 }
 
-// SignGroup makes a signed group of the puppet and uses up its numbers.
+// SignGroup returns a group signed by the puppet, and marks its request numbers as used.
 func (c *Collusion) SignGroup(session uint64, requests ...request.Request) request.GroupView {
 	if last := requests[len(requests)-1].Number; last < request.MaxNumber {
 		c.number = max(c.number, last)
@@ -139,12 +139,12 @@ func (c *Collusion) SignGroup(session uint64, requests ...request.Request) reque
 	return c.w.keys.signGroup(&request.Group{Client: puppet, Session: session, Requests: requests})
 }
 
-// Batch makes a valid batch at n, proposed at a time in microseconds since 1970.
+// Batch returns a valid batch at sequence number n. wallUS is its timestamp, in microseconds since 1970.
 func (c *Collusion) Batch(n uint64, wallUS int64, groups ...request.GroupView) *message.Batch {
 	return message.NewBatch(clusterID, message.Header{Epoch: c.w.latestEpoch(), N: n, WallUS: wallUS}, groups)
 }
 
-// ViewChangesFor returns the newest view change of each sender for a view, by sender.
+// ViewChangesFor returns each replica's newest view change for a view, sorted by sender.
 func (c *Collusion) ViewChangesFor(view uint64) []*message.ViewChange {
 	set := make([]*message.ViewChange, c.w.plan.slots())
 	for _, m := range c.ViewChanges {
@@ -155,8 +155,8 @@ func (c *Collusion) ViewChangesFor(view uint64) []*message.ViewChange {
 	return slices.DeleteFunc(set, func(m *message.ViewChange) bool { return m == nil })
 }
 
-// ViewChange makes a signed view change of a liar that claims nothing but the newest
-// certificate that the liars know.
+// ViewChange returns a view change, signed by a liar, that contains nothing but the newest certificate known
+// to the liars.
 func (c *Collusion) ViewChange(replica int, view uint64) *message.ViewChange {
 	m := &message.ViewChange{Replica: message.ReplicaID(replica), NewView: view}
 	if c.Certificate != nil {
@@ -166,8 +166,8 @@ func (c *Collusion) ViewChange(replica int, view uint64) *message.ViewChange {
 	return m
 }
 
-// NewView makes a signed new view of the view's primary, which must be a liar, from view
-// changes sorted by sender, and any decision.
+// NewView returns a new view signed by the view's primary, which must be a liar. set must be sorted by
+// sender. The decision need not follow from it.
 func (c *Collusion) NewView(view uint64, set []*message.ViewChange, decided crypto.Digest) *message.NewView {
 	primary := message.ReplicaID(c.w.primaryOf(c.w.latestEpoch(), view))
 	m := &message.NewView{Replica: primary, View: view, DecisionDigest: decided}

@@ -22,7 +22,7 @@ func (c Coverage) Add(o Coverage) {
 	}
 }
 
-// String gives one count per line, by name.
+// String lists the counts, one per line, sorted by name.
 func (c Coverage) String() string {
 	var b strings.Builder
 	for _, what := range slices.Sorted(maps.Keys(c)) {
@@ -31,7 +31,7 @@ func (c Coverage) String() string {
 	return b.String()
 }
 
-// records counts how the records of one step came about.
+// records counts which kind of input caused the records of one step.
 func (c Coverage) records(h *host, in *consensus.Input, records []consensus.Record) {
 	if h.liar != nil {
 		return

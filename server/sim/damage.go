@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// loseBodies deletes the body of every third batch from the history on disk, as a damaged file would.
+// loseBodies simulates a damaged file by deleting about a third of the batch bodies from the history on disk.
 func (d *disk) loseBodies() error {
 	var keys [][]byte
 	bodies := execution.Expendable[1]
@@ -30,7 +30,7 @@ func (d *disk) loseBodies() error {
 	return s.Commit()
 }
 
-// refilled counts the batches that came back.
+// refilled counts the lost batches that the replica has recovered.
 func (d *disk) refilled(r execution.Refilled) {
 	if r.Found {
 		d.h.w.cover["batches refilled"] += r.Batches

@@ -10,15 +10,15 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This is a second implementation of the decision procedure of view changes, written from
-// docs/protocol.md section 7.3 and not from the core, for comparison.
+// This file is a second implementation of the decision procedure for view changes, against which the core is
+// checked. It was written from section 7.3 of docs/protocol.md, not from the core's code.
 
 // decision is what a new view starts with.
 type decision struct {
 	h, top uint64
-	state  crypto.Digest // of the checkpoint at h
-	chosen []choice      // from h+1 to top
-	ok     bool          // false: the view changes do not decide
+	state  crypto.Digest // state is the digest of the checkpoint at h.
+	chosen []choice      // chosen holds the batches from h+1 to top.
+	ok     bool          // ok is false if the view changes are not enough to decide.
 }
 
 type choice struct {
@@ -29,7 +29,7 @@ type choice struct {
 // decide derives the decision from view changes for one view.
 func decide(p *Plan, set []*message.ViewChange) *decision { return decideBy(p, set, protocol.M) }
 
-// decideBy derives it with another limit of accepted digests per number.
+// decideBy is like decide, but takes the limit of accepted digests per sequence number as a parameter.
 func decideBy(p *Plan, set []*message.ViewChange, maxAccepted int) *decision {
 	d := &decision{}
 	for _, m := range set {
@@ -55,6 +55,8 @@ func decideBy(p *Plan, set []*message.ViewChange, maxAccepted int) *decision {
 	return d
 }
 
+// decideAt chooses the batch at n. lifts reports whether top must be at least n, and ok whether the view
+// changes are enough to decide.
 func decideAt(set []*message.ViewChange, n uint64, q, weak, maxAccepted int) (x choice, lifts, ok bool) {
 	var candidates []message.PQ
 	none, proposed, full := 0, 0, false

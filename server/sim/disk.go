@@ -22,26 +22,25 @@ import (
 	"github.com/pbft-go/pbft/server/storage/wal"
 )
 
-// disk is what a replica keeps through a power failure: the log and the state database of
-// production, each on a file system in memory that loses what was not synced. persist.go has
-// the duration of writes.
+// disk is the data that survives a power failure: the production log and state database, each on an in-memory
+// file system that loses unsynced data. The timing of writes is simulated in persist.go.
 //
-// The database has goroutines of its own. They have no visible effect: its contents depend
-// only on the saves that were committed, and commits are synchronous.
+// The database runs goroutines of its own, but they do not affect the run: its contents depend only on the
+// committed saves, and commits are synchronous.
 type disk struct {
 	h     *host
-	files *crashfs.Disk // of the log
-	log   *wal.Log      // nil: the power is off
+	files *crashfs.Disk // files holds the log's files.
+	log   *wal.Log      // log is nil while the power is off.
 	state stateFiles
 	db    *state.DB
 
-	proofs trust.Chain // proofs is the file of that name, which is replaced atomically.
+	proofs trust.Chain // proofs stands in for the file of proofs, which is replaced atomically.
 
-	opsLeft   int  // operations on the log's files until power fails; 0: it does not
-	corrupted bool // a record is damaged
-	failed    bool // an operation has failed since the last start
+	opsLeft   int  // opsLeft counts down the log's file operations until power fails. Zero means never.
+	corrupted bool // corrupted means that a record in the log is damaged.
+	failed    bool // failed means that an operation has failed since the last start.
 
-	backup *disk // an older copy of the files, or nil
+	backup *disk // backup is an older copy of the files, or nil.
 
 	logWriter
 }
@@ -57,7 +56,7 @@ func newDisk(h *host) *disk {
 	return d
 }
 
-// clear replaces the disk by an empty one.
+// clear replaces the disk with an empty one.
 func (d *disk) clear() {
 	d.files = crashfs.New()
 	if d.h.liar != nil || d.h.w.plan.losesData(d.h.id) {
@@ -67,10 +66,10 @@ func (d *disk) clear() {
 	d.corrupted, d.proofs = false, nil
 }
 
-// crashed makes copies of the database's files without what was not synced.
+// crashed makes CrashClone drop all unsynced data when it copies the database's files.
 var crashed vfs.CrashCloneCfg
 
-// maxLostWrites is the number of synced writes that a disk can lose.
+// maxLostWrites is the maximum number of synced writes that a disk can lose.
 const maxLostWrites = 16
 
 // contents is what a replica restored from its disk.
@@ -81,7 +80,7 @@ type contents struct {
 	records []consensus.Record
 }
 
-// open restores a replica as the runtime does. Power may fail meanwhile.
+// open restores a replica as package replica does. Power may fail while it does so.
 func (d *disk) open() (c contents, err error) {
 	d.logWriter, d.failed = logWriter{}, false
 	if d.db, err = state.Open(state.Options{FS: d.state.wrap(d), Dir: stateDir, Small: true}); err != nil {
@@ -90,8 +89,8 @@ func (d *disk) open() (c contents, err error) {
 	return d.restore()
 }
 
-// reopen restores a replica from what a power failure leaves of its log. A database that is open
-// stays so: its commits are synchronous, and opening it is expensive.
+// reopen restores a replica from what a power failure would leave of its log. If the database is open, it
+// stays open, because its commits are synchronous and opening it is expensive.
 func (d *disk) reopen() (contents, error) {
 	d.files, d.opsLeft, d.h.diskError = d.files.Crash(crashfs.Power{}), 0, nil
 	if d.db == nil {
@@ -117,13 +116,16 @@ func (d *disk) restore() (c contents, err error) {
 	if h.w.lossy {
 		c.engine.CheckHistory()
 	}
-	from := consensus.Restored{N: c.loaded.N, LastTimeUS: c.loaded.LastTimeUS, Windows: c.loaded.Windows, Next: c.loaded.Next}
+	from := consensus.Restored{
+		N: c.loaded.N, LastTimeUS: c.loaded.LastTimeUS, Windows: c.loaded.Windows, Next: c.loaded.Next,
+	}
 	recovery, err := consensus.NewRecovery(h.config(false), h.w.keys.signer(h.id), from)
 	if err != nil {
 		return c, err
 	}
 	d.log, err = wal.Open(wal.Options{
-		FS: d.files, Dir: logDir, Cluster: clusterID, Limits: p.Limits, SegmentBytes: p.SegmentBytes, ID: [16]byte{1, byte(h.id)},
+		FS: d.files, Dir: logDir, Cluster: clusterID, Limits: p.Limits, SegmentBytes: p.SegmentBytes,
+		ID: [16]byte{1, byte(h.id)},
 	}, func(r *consensus.Record) error {
 		c.records = append(c.records, *r)
 		return recovery.Take(r)
@@ -155,8 +157,8 @@ func (d *disk) beforeOp(op crashfs.Op) error {
 	return nil
 }
 
-// powerFails reduces the disk to what survives. A write in progress, or a save, is cut at a
-// random place.
+// powerFails reduces the disk to what survives a power failure. A write or a save that is in progress is
+// interrupted at a random point.
 func (d *disk) powerFails() {
 	w := d.h.w
 	switch {
@@ -180,7 +182,7 @@ func (d *disk) powerFails() {
 	d.files = d.files.Crash(d.drawCrash())
 }
 
-// drawCrash draws what survives of the writes that were not synced.
+// drawCrash draws which of the unsynced writes survive a power failure.
 func (d *disk) drawCrash() crashfs.Power {
 	r := d.h.w.rnd
 	switch r.IntN(5) {
@@ -194,7 +196,7 @@ func (d *disk) drawCrash() crashfs.Power {
 	return crashfs.Random(r)
 }
 
-// largestWrite is about the size of the largest append.
+// largestWrite is the approximate size of the largest append, in bytes.
 const largestWrite = 8 << 10
 
 // close closes the database, which then no longer writes to its files.
@@ -209,7 +211,7 @@ func (d *disk) close() {
 	d.db = nil
 }
 
-// backUp copies the files as they are.
+// backUp takes a backup of the files in their current state, unless the power is off.
 func (d *disk) backUp() {
 	if d.log == nil {
 		return
@@ -217,7 +219,7 @@ func (d *disk) backUp() {
 	d.backup = &disk{files: d.files.Copy(), proofs: d.proofs, state: stateFiles{fs: d.state.fs.CrashClone(crashed)}}
 }
 
-// restoreBackup replaces the files by the backup. It reports false if there is none.
+// restoreBackup replaces the files with the backup, and reports whether there was one.
 func (d *disk) restoreBackup() bool {
 	b := d.backup
 	if b == nil {
@@ -228,9 +230,9 @@ func (d *disk) restoreBackup() bool {
 	return true
 }
 
-// corrupt damages one byte of a frame. It leaves out the last two: damage there could pass
-// for an incomplete write, and power may have cut one already. It reports false if there are
-// no others.
+// corrupt flips one bit in a random frame of the log. It spares the last two frames, because damage there
+// could be mistaken for an incomplete write, and the power failure may already have cut one of them short. It
+// returns false if the log has no other frames.
 func (d *disk) corrupt() bool {
 	frames := d.frames()
 	if len(frames) < 3 {
@@ -245,7 +247,7 @@ func (d *disk) corrupt() bool {
 	return true
 }
 
-// frame is a place in a file of the log.
+// frame is the location of a frame in the log's files.
 type frame struct {
 	file     string
 	at, size int64
@@ -268,7 +270,7 @@ func (d *disk) frames() (list []frame) {
 		for at := 0; at < len(b) && string(b[at:at+4]) == "pblg"; {
 			counter := binary.BigEndian.Uint64(b[at+24:])
 			if next != 0 && counter != next {
-				break // an older frame, in a file that is used again
+				break // a stale frame in a recycled file
 			}
 			size := header + int(binary.BigEndian.Uint32(b[at+56:]))
 			size = (size + file.Block - 1) / file.Block * file.Block
@@ -284,20 +286,23 @@ func (d *disk) frames() (list []frame) {
 type stateFiles struct {
 	fs *vfs.MemFS
 
-	mu  sync.Mutex
-	cut []*vfs.MemFS // what a power failure leaves of the commit in progress: after it, and at moments during it
+	mu sync.Mutex
+	// cut collects the files as a power failure would leave them during cutCommit: cut[0] after the commit, and
+	// the other entries part-way through it. It is nil at other times, and is guarded by mu.
+	cut []*vfs.MemFS
 }
 
-// wrap returns the file system for the database. Only the operations of a commit can fail,
-// because commits are synchronous: other goroutines would get an error at a random time.
+// wrap returns the file system for the database. It injects errors only into the operations of a commit,
+// because those are synchronous. The database's background goroutines would see an error at an unpredictable
+// time.
 func (s *stateFiles) wrap(d *disk) vfs.FS {
 	fs := s.fs
 	return errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		link := op.Kind == errorfs.OpLink // of the files into the database's directory
+		link := op.Kind == errorfs.OpLink // a commit links its files into the database's directory
 		sync := op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData
-		manifest := sync && strings.HasPrefix(path.Base(op.Path), "MANIFEST") // which names the files
+		manifest := sync && strings.HasPrefix(path.Base(op.Path), "MANIFEST") // the manifest lists the files
 		if link && len(s.cut) == 1 || manifest && len(s.cut) == 2 {
 			s.cut = append(s.cut, fs.CrashClone(crashed))
 		}

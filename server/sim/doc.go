@@ -1,45 +1,61 @@
-// Package sim runs whole clusters from a seed: the core, the event loop, the execution and
-// the storage of production, for 4 to 10 replicas and several clients, on networks, disks and
-// clocks that fail. One goroutine runs a seed, and the result depends on the seed only, so
-// that every failure can be repeated.
+// Package sim simulates whole clusters deterministically. It runs the production consensus core, event loop,
+// execution engine and storage for 4 to 10 replicas and several clients, on networks, disks and clocks that
+// fail. Each run takes place in one goroutine and depends only on its seed, so every failure can be
+// reproduced.
+//
+// This package is an implementation detail of the tests, not a supported API.
 //
 // # What a seed does
 //
-// First, a Plan is drawn from it: the configuration, all durations, what clients ask for,
-// which replicas lie and how, and which faults happen when. At most f replicas lie, stop for
-// good, or lose data. Any number may lose power and restart from their disks, be
-// disconnected, suspended or slow, or have a wrong clock, for a while. At Plan.End all faults
-// end, but liars continue. During the run, a checker compares everything that correct
-// replicas send, persist and execute, and everything that clients accept, with the invariants
-// of docs/simulator.md: I1 to I27. After the faults, every request must be answered, every
-// replica must catch up, and views must stop changing: L1 to L6.
+// A run begins by drawing a Plan from the seed (draw*.go). The plan fixes the configuration, all durations,
+// the clients' workload, which replicas lie and how, and when each fault happens. At most f replicas lie,
+// stop permanently or lose data. Any number of replicas may temporarily lose power, be disconnected,
+// suspended or slow, or have a wrong clock. All faults end at Plan.End, but liars keep lying.
+//
+// Throughout the run, a checker (check*.go) tests the invariants I1 to I28 of docs/simulator.md against
+// everything that correct replicas send, persist and execute, and everything that clients accept. Once the
+// faults have ended, every request must be answered, every replica must catch up, and views must stop
+// changing (L1 to L6, live.go). Some seeds test performance instead: a race checks that only slow primaries
+// are replaced (L8 and L9, race.go), and a strain checks that slow links are used well (L10 and L11,
+// check_strain.go).
 //
 // # Disks
 //
-// In most plans each replica has a disk (disk.go): the log and the database of production, on
-// file systems in memory that lose what was not synced. Power fails between any two effects,
-// or during a write, a save or a start, and comes back after a while (power.go). The checker
-// knows what is durable (check_disk.go): the record of a vote must be durable before the vote
-// is sent, and must still be there after a restart. storage.Queue writes as in production,
-// driven by events instead of its goroutine (persist.go).
+// In most plans each replica has a disk (disk.go), which holds the production log and database on in-memory
+// file systems that lose unsynced data in a crash. Power can fail between any two effects, or during a write,
+// a save or a start, and returns after a while (power.go). The checker tracks what is durable
+// (check_disk.go): the record of a vote must be durable before the vote is sent, and must survive a restart.
+// Records are written by the production storage.Queue, which is driven by events instead of a goroutine
+// (persist.go).
 //
 // # Epochs and keys
 //
-// In some plans an authority changes keys, settings and members (members.go), and replicas start
-// late. Two replicas have a link only if each knows the other's key (links.go). Without a link
-// they exchange the proofs of epochs, and follow them by the rules of package trust (proofs.go).
+// In some plans an authority changes keys, settings and members (members.go), and some replicas start late.
+// Two replicas have a link only if each knows the other's key (links.go). Replicas without a link exchange
+// the proofs of epochs, and follow them by the rules of package trust (proofs.go).
+//
+// # Other files
+//
+//   - run.go, world.go, queue.go: the entry point, and the events of a run
+//   - host.go, loop.go, executor.go, gateway.go: one replica
+//   - network.go, bandwidth.go, faults.go: message delivery and injected faults
+//   - client.go, client_replies.go, reads.go: correct clients
+//   - authority.go, board.go: administrators
+//   - keys.go, verify.go: symbolic signatures and the verification of messages
+//   - history.go, decide.go: the models with which the checker compares the replicas
+//   - liar.go, collusion.go, lie_*.go: Byzantine replicas and clients
 //
 // # How to see what a seed does
 //
 //	go test ./server/sim -run TestSeed -args -seed=17 -trace
 //
-// prints the plan and one line per event. Many seeds, on all processors:
+// prints the plan, followed by one line per event. To run many seeds on all processors, use
 //
 //	go run ./server/sim/explore -for 10m
 //
-// # How to add a behaviour of liars
+// # How to add a Byzantine behaviour
 //
-// A file lie_*.go has a Behaviour, and the table in liar.go names it. It is a layer around the real core of a
-// lying replica, and may change, drop and invent messages in both directions; see Behaviour,
-// Liar and Collusion.
+// Implement Behaviour in one of the lie_*.go files, and add it to the registry in liar.go. A behaviour is a
+// layer around the real core of a lying replica. It can change, drop and invent messages in both directions;
+// see Behaviour, Liar and Collusion.
 package sim

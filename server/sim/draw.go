@@ -20,14 +20,15 @@ const (
 	twinStream
 	readStream
 
-	// These two are chosen so that the plans of the seeds which tests and mutations name have neither feature.
+	// These two values were chosen so that no seed named by a test or a mutation resizes the cluster or starts
+	// replicas late.
 	resizeStream = 38
 	lateStream   = 91
 )
 
 func pick[T any](r *rand.Rand, of ...T) T { return of[r.IntN(len(of))] }
 
-// between draws a number from low to high, both included.
+// between draws a number from low to high, inclusive.
 func between(r *rand.Rand, low, high int64) int64 { return low + r.Int64N(high-low+1) }
 
 // draw draws the plan of a seed.
@@ -46,7 +47,7 @@ func draw(seed uint64) *Plan {
 	drawOutage(r, p)
 	drawReboots(r, p)
 	if p.Application == "kv" {
-		p.StateBytes = pick(r, 0, 0, 80, 500) // six keys, most of them with a few bytes
+		p.StateBytes = pick(r, 0, 0, 80, 500) // there are six keys, and most of their values are a few bytes long
 	}
 	p.Limits.Signed = r.IntN(3) == 0
 	drawLosses(r, p)
@@ -80,8 +81,7 @@ func drawConfig(r *rand.Rand, p *Plan) {
 	p.Fresh = r.IntN(2) == 0
 }
 
-// drawPace draws the durations. Without faults, a batch takes a small part of the first
-// timeout.
+// drawPace draws the durations. In the absence of faults, a batch takes a small fraction of the first timeout.
 func drawPace(r *rand.Rand, p *Plan) {
 	p.Timeout = pick[uint64](r, 20, 30, 50, 100)
 	p.MaxTimeout = p.Timeout * pick[uint64](r, 4, 8, 16)
@@ -107,15 +107,19 @@ func drawPace(r *rand.Rand, p *Plan) {
 
 func drawClocks(r *rand.Rand, p *Plan) {
 	for range p.N {
-		p.Clocks = append(p.Clocks, ClockPlan{OffsetUS: between(r, -p.MaxDrift/4, p.MaxDrift/4), DriftPPM: between(r, -200, 200)})
+		p.Clocks = append(p.Clocks, ClockPlan{
+			OffsetUS: between(r, -p.MaxDrift/4, p.MaxDrift/4), DriftPPM: between(r, -200, 200),
+		})
 	}
 }
 
 func drawClients(r *rand.Rand, p *Plan) {
-	const requests = 110 // of all clients together, at least
+	const requests = 110 // the minimum for all clients together
 	k := 2 + r.IntN(3)
 	for i := range k {
-		c := ClientPlan{Mode: pick(r, ModeStream, ModeStream, ModeStream, ModeUnary, ModePosted), Window: 1 + r.IntN(12), Group: 1}
+		c := ClientPlan{
+			Mode: pick(r, ModeStream, ModeStream, ModeStream, ModeUnary, ModePosted), Window: 1 + r.IntN(12), Group: 1,
+		}
 		if i == 0 {
 			c.Mode = ModeStream
 		}
@@ -150,7 +154,7 @@ func drawLiars(r *rand.Rand, p *Plan) {
 	slices.SortFunc(p.Liars, func(a, b LiarPlan) int { return cmp.Compare(a.Replica, b.Replica) })
 }
 
-// drawTwins draws from a stream of its own, so that all else of a seed stays as it was.
+// drawTwins gives some liars a twin. It uses its own random stream, so that the rest of the plan is unaffected.
 func drawTwins(p *Plan) {
 	r := rand.New(rand.NewPCG(p.Seed, twinStream))
 	for i := range p.Liars {
@@ -164,8 +168,8 @@ func (p *Plan) lies(replica int) bool {
 	return slices.ContainsFunc(p.Liars, func(l LiarPlan) bool { return l.Replica == replica })
 }
 
-// drawDisks gives most clusters disks. Segments of the log are short, and states are saved
-// often, so that a short run has many of both.
+// drawDisks gives disks to most clusters. Log segments are small and states are saved often, so that even a
+// short run has many segments and saves.
 func drawDisks(r *rand.Rand, p *Plan) {
 	p.Durable = r.IntN(4) > 0
 	p.SegmentBytes = pick[int64](r, 16<<10, 32<<10, 64<<10)
@@ -173,10 +177,10 @@ func drawDisks(r *rand.Rand, p *Plan) {
 	p.HistoryKeep = pick[int64](r, -1, 4<<10, 64<<10)
 }
 
-// drawDistance gives some clusters a delay that is longer than the first timeout, and than
-// the difference that clocks may have. The timeout must grow until it covers a round of about
-// three delays. A round trip stays below a second, the time after which a replica that
-// fetches a state asks another one (server/execution/transfer.go).
+// drawDistance gives some clusters a network delay that exceeds both the first timeout and the permitted
+// clock drift. The timeout then has to grow until it covers a round of about three delays. A round trip stays
+// below one second, because that is how long a replica that fetches a state initially waits before it asks
+// another peer (answerTicks in package execution).
 func drawDistance(r *rand.Rand, p *Plan) {
 	const farthest = 420_000
 	first := int64(p.Timeout) * tick

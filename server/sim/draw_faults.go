@@ -5,25 +5,30 @@ import (
 	"slices"
 )
 
-// losesData reports whether a replica stops for good, or loses data.
+// losesData reports whether one of the plan's faults stops a replica permanently or makes it lose data.
 func (p *Plan) losesData(replica int) bool {
-	return slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind.countsAsFaulty() && slices.Contains(f.Nodes, replica) })
+	return slices.ContainsFunc(p.Faults, func(f Fault) bool {
+		return f.Kind.countsAsFaulty() && slices.Contains(f.Nodes, replica)
+	})
 }
 
 // startsLate reports whether a replica is first started after the others.
 func (p *Plan) startsLate(replica int) bool {
-	return slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind == LateStart && slices.Contains(f.Nodes, replica) })
+	return slices.ContainsFunc(p.Faults, func(f Fault) bool {
+		return f.Kind == LateStart && slices.Contains(f.Nodes, replica)
+	})
 }
 
-// drawLosses has replicas lose their data in turn, if one more may be faulty.
+// drawLosses sometimes makes replicas lose their data one at a time, if the cluster can tolerate another
+// faulty replica.
 func drawLosses(r *rand.Rand, p *Plan) {
 	if p.faulty() < p.F() && r.IntN(3) == 0 {
 		p.Losses = LossesPlan{Count: 1 + r.IntN(6), Pause: between(r, 1, p.End/8)}
 	}
 }
 
-// drawFaults draws faults that make replicas faulty, as long as these and the liars are at
-// most f, and a few others. A plan without liars has at least one fault.
+// drawFaults draws faults that make replicas faulty, keeping the total with the liars at most f, and then a
+// few transient faults. A plan without liars gets at least one fault.
 func drawFaults(r *rand.Rand, p *Plan) {
 	left := p.F() - len(p.Liars)
 	for _, id := range r.Perm(p.N) {
@@ -89,8 +94,8 @@ func drawLoss(r *rand.Rand, p *Plan, id int) Fault {
 	return f
 }
 
-// drawReboots draws power failures without a loss of durable data: of one replica, of several
-// in turn, or of all at once.
+// drawReboots draws power failures that lose no durable data. They hit one replica, several in turn, or all
+// at once.
 func drawReboots(r *rand.Rand, p *Plan) {
 	if !p.Durable {
 		return
@@ -131,7 +136,7 @@ func drawReboot(r *rand.Rand, p *Plan, id int, at int64) Fault {
 	return f
 }
 
-// drawKind draws a fault that makes no replica faulty.
+// drawKind draws a kind of fault that does not make a replica count as faulty.
 func drawKind(r *rand.Rand, p *Plan) FaultKind {
 	if p.Durable && r.IntN(4) == 0 {
 		return pick(r, FullDisk, BrokenDisk, SlowDisk)
@@ -139,8 +144,8 @@ func drawKind(r *rand.Rand, p *Plan) FaultKind {
 	return Cut + FaultKind(r.IntN(int(LateStart-Cut)))
 }
 
-// drawOutage disconnects all replicas from each other for longer than clocks may differ, at
-// times for longer than a timeout.
+// drawOutage occasionally disconnects all replicas from each other for longer than the permitted clock drift,
+// and sometimes for longer than a timeout.
 func drawOutage(r *rand.Rand, p *Plan) {
 	if r.IntN(12) > 0 {
 		return

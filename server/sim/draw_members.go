@@ -8,8 +8,8 @@ import (
 // Each function here draws from a random stream of its own, so that the rest of a seed's plan does not
 // depend on it.
 
-// drawResize decides whether the number of faulty replicas that the cluster tolerates changes during
-// the run. It comes before all else, since it sets the number of replicas.
+// drawResize decides whether f changes during the run. It must be drawn first, because it sets the number of
+// replicas.
 func drawResize(p *Plan) {
 	r := rand.New(rand.NewPCG(p.Seed, resizeStream))
 	switch r.IntN(24) {
@@ -37,16 +37,17 @@ func drawMembers(p *Plan) {
 	}
 	for i := range p.Faults {
 		for k, node := range p.Faults[i].Nodes {
-			if node >= p.N { // a client, which has moved behind the new place
+			if node >= p.N { // clients are numbered after the spare replica
 				p.Faults[i].Nodes[k]++
 			}
 		}
 	}
 }
 
-// drawLateStarts has correct replicas start for the first time in the middle of some runs whose first
-// epoch is likely to be over by then. Late replicas are not faulty. So if one more replica may be, it
-// stops for good before they start, and the others cannot do without them.
+// drawLateStarts makes some correct replicas start for the first time in the middle of the run, in plans
+// whose first epoch is likely to be over by then. Late replicas do not count as faulty. If the cluster can
+// tolerate another faulty replica, one therefore stops permanently before they start, so that the others
+// depend on them.
 func drawLateStarts(p *Plan) {
 	r := rand.New(rand.NewPCG(p.Seed, lateStream))
 	if p.Members.Changes == 0 && !p.beginsEpochs() || r.IntN(3) > 0 {

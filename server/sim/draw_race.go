@@ -10,27 +10,27 @@ import (
 // raceStream is the random stream of races.
 const raceStream = 61
 
-// RacePlan makes a run a race: a steady load on a timely network, in which the pace of the first
-// primary is the only thing that can justify a view change.
+// RacePlan turns a run into a race: a steady load on a timely network, where only the speed of the first
+// primary can justify a view change. Times are in microseconds.
 type RacePlan struct {
 	Kind   RaceKind
 	From   int64   // From is the time at which the slowness begins.
-	Amount int64   // Amount is how long the primary delays something, or how many times slower all replicas are.
-	Ramp   int64   // Ramp is the time in which the delay grows to Amount.
-	Lags   []int64 // Lags holds, by replica, how much further away it is than the nearest one.
+	Amount int64   // Amount is the delay, or for SlowDisks and SlowHosts the slowdown factor.
+	Ramp   int64   // Ramp is how long the delay takes to grow to Amount.
+	Lags   []int64 // Lags holds an extra delay for the messages that each replica sends.
 }
 
 // RaceKind says what is slow in a race.
 type RaceKind uint8
 
-// The kinds of races. In those up to LateRequests the primary must be replaced (L8), and in the others it must
-// not be (L9).
+// The kinds of races. The primary must be replaced in those from LatePackets to LateRequests (L8), and must
+// not be replaced in the others (L9).
 const (
 	NoRace        RaceKind = iota
 	LatePackets            // everything that the primary sends is late
 	Stutter                // the primary is stopped most of the time
-	LateProposals          // only its proposals are late
-	LateRequests           // it proposes promptly, but takes up the requests that backups relay late
+	LateProposals          // only the primary's proposals are late
+	LateRequests           // the primary proposes promptly, but is late to handle relayed requests
 	Punctual               // nothing is slow
 	SlowDisks              // all disks are slow
 	SlowHosts              // all replicas and their applications are slow
@@ -47,7 +47,7 @@ func (k RaceKind) String() string {
 
 func (k RaceKind) slowPrimary() bool { return k >= LatePackets && k <= LateRequests }
 
-// drawRace turns some plans into races. In others, it has liars also lie about delays.
+// drawRace turns some plans into races. In the other plans, it makes some liars lie about delays as well.
 func drawRace(p *Plan) {
 	r := rand.New(rand.NewPCG(p.Seed, raceStream))
 	if r.IntN(16) == 0 {
@@ -102,8 +102,8 @@ func planRace(r *rand.Rand, p *Plan, n int, kind RaceKind) {
 	planRaceLiars(r, p)
 }
 
-// planRaceLiars makes as many replicas faulty as the cluster tolerates. The liars among the backups
-// work against a correct primary, and for a slow one.
+// planRaceLiars makes as many replicas faulty as the cluster tolerates. Lying backups try to depose a correct
+// primary, and to protect a slow one.
 func planRaceLiars(r *rand.Rand, p *Plan) {
 	left, lie := p.F(), slanders
 	switch p.Race.Kind {

@@ -6,18 +6,18 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// strainStream is the random stream of bandwidths and strains. It is chosen so that the first
-// seeds, whose plans tests edit, have neither.
+// strainStream is the random stream for bandwidth limits and strains. Its value was chosen so that the first
+// few seeds, whose plans the tests edit, get neither.
 const strainStream = 305
 
-// Strain makes a run a test of how well the replicas use thin links. Such a run has the default
-// configuration, large requests, and no other fault.
+// Strain turns a run into a test of how well the replicas use low-bandwidth links. Such a run has the default
+// configuration, large requests, and no other faults.
 type Strain uint8
 
-// The strains.
+// The kinds of strain.
 const (
 	NoStrain      Strain = iota
-	Overload             // clients want more than the links carry, and send late requests to all (L10)
+	Overload             // clients send more than the links can carry, and retry with all replicas (L10)
 	MissedBatches        // a replica misses batches, and the others still have them (L11)
 	MissedState          // a replica misses batches, and needs the others' state (L11)
 	numStrains
@@ -30,13 +30,14 @@ func (s Strain) String() string {
 // drawStrain turns some plans into strains, and limits the bandwidth of some others.
 func drawStrain(p *Plan) {
 	r := rand.New(rand.NewPCG(p.Seed, strainStream))
-	p.AutoDepth = r.IntN(4) == 0 && (p.distant() || p.Race.Kind != NoRace) // elsewhere round trips are too short to matter
+	// Automatic depth matters only when round trips are long.
+	p.AutoDepth = r.IntN(4) == 0 && (p.distant() || p.Race.Kind != NoRace)
 	switch {
 	case p.Race.Kind != NoRace:
 	case r.IntN(48) == 0:
 		planStrain(r, p, pick(r, 4, 4, 7), pick(r, Overload, Overload, MissedBatches, MissedState))
 	case r.IntN(8) == 0:
-		// A full batch reaches all others in a 16th to a 64th of the first timeout.
+		// A full batch reaches all backups in 1/64 to 1/16 of the first timeout.
 		p.Net.Rate = int64(p.Limits.MaxBatchBytes*p.slots()) * between(r, 16, 64) * 1_000_000 / (int64(p.Timeout) * tick)
 	}
 }
@@ -58,7 +59,8 @@ func planStrain(r *rand.Rand, p *Plan, n int, kind Strain) {
 	size := pick(r, 4<<10, 16<<10, 48<<10)
 	heavy := ClientPlan{Mode: ModeStream, Group: 1, Requests: 1 << 20, OpBytes: size}
 	if kind == Overload {
-		// Each client's window takes longer than its retry interval, and all together up to four timeouts.
+		// One heavy client's window takes longer to drain than its retry interval, and both windows together take
+		// up to four timeouts.
 		heavy.Window, heavy.Pause = int(drain*between(r, 2, 4))/size, 1_000_000*int64(size)/drain/4
 		other := heavy
 		other.Mode = pick(r, ModeStream, ModeUnary)

@@ -9,10 +9,11 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-var durableSeedsFlag = flag.Uint64("durable-seeds", 0, "how many seeds TestDurableRunsAreDeterministic runs, if not its default")
+var durableSeedsFlag = flag.Uint64("durable-seeds", 0,
+	"how many seeds TestDurableRunsAreDeterministic runs, if not its default")
 
-// TestDurableRunsAreDeterministic (I24): the goroutines of the database have no visible
-// effect, so that a run is the same with others in parallel as alone.
+// TestDurableRunsAreDeterministic checks that the database's goroutines have no visible effect (I24): a seed
+// gives the same result whether it runs alone or in parallel with others.
 func TestDurableRunsAreDeterministic(t *testing.T) {
 	edit := func(p *Plan) {
 		p.Durable, p.SaveBytes, p.HistoryKeep = true, 2<<10, 4<<10
@@ -24,7 +25,8 @@ func TestDurableRunsAreDeterministic(t *testing.T) {
 			}
 		}
 	}
-	// In about one seed of five, power fails during a save. Any change to the replica may alter in which.
+	// Power fails during a save in about one seed in five. Any change to the replica can alter which seeds those
+	// are, so search for one.
 	first := uint64(27)
 	for first < 60 && Run(first, Options{Edit: edit}).Coverage["power failed: during a save"] == 0 {
 		first++
@@ -55,7 +57,7 @@ func TestDurableRunsAreDeterministic(t *testing.T) {
 	}
 }
 
-// TestDamagedHistoryIsRefilled while replicas restart, and others lie.
+// TestDamagedHistoryIsRefilled checks that replicas recover lost batch bodies, despite restarts and liars.
 func TestDamagedHistoryIsRefilled(t *testing.T) {
 	t.Parallel()
 	refilled := 0
@@ -81,11 +83,13 @@ func TestDamagedHistoryIsRefilled(t *testing.T) {
 	}
 }
 
-// TestASaveOfFetchedPiecesLeavesTheStateOnDisk: it begins before the save of a newer state, and ends after it.
+// TestASaveOfFetchedPiecesLeavesTheStateOnDisk runs a seed in which a save of fetched pieces begins before
+// the save of a newer state, and ends after it.
 func TestASaveOfFetchedPiecesLeavesTheStateOnDisk(t *testing.T) { judge(t, Run(25188, Options{})) }
 
-// TestAnIdleClusterRemembersWhoVoted: the first votes of a slow replica arrive after the last sync of their batch.
-// Then power fails everywhere, and that replica comes back without its disk. It must not pass as a new one.
+// TestAnIdleClusterRemembersWhoVoted makes the first votes of a slow replica arrive after the last sync for
+// their batch. Then power fails everywhere, and the slow replica comes back without its disk. It must not be
+// taken for a new replica.
 func TestAnIdleClusterRemembersWhoVoted(t *testing.T) {
 	t.Parallel()
 	p := draw(1)

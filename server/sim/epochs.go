@@ -9,7 +9,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// epochs has the epochs that began in a run. Epoch i+1 is at i: the first one needs no proof.
+// epochs holds the proof and the verifier of each epoch that has begun in a run. Epoch i+1 is at index i,
+// because epoch 0 needs no proof.
 type epochs struct {
 	starts    []*message.EpochStart
 	verifiers []*message.Verifier
@@ -22,7 +23,7 @@ func numberOf(m *message.EpochStart) uint64 {
 	return m.Number()
 }
 
-// epochOf returns the epoch that orders number n, as far as it is known.
+// epochOf returns the epoch that sequence number n belongs to, judging by the epochs that have begun so far.
 func (w *world) epochOf(n uint64) (epoch uint64) {
 	for _, m := range w.epochs.starts {
 		if n > m.State.N {
@@ -45,7 +46,8 @@ func (w *world) verifierOf(epoch uint64) *message.Verifier {
 	return nil
 }
 
-// verifyEpoch verifies a proof that an epoch began, by the keys of the epoch that really came before.
+// verifyEpoch verifies the proof of an epoch against the true keys of the previous epoch. It records the
+// epoch if it is new.
 func (w *world) verifyEpoch(m *message.EpochStart) error {
 	by := w.verifierOf(m.State.Epoch)
 	if by == nil {
@@ -58,7 +60,8 @@ func (w *world) verifyEpoch(m *message.EpochStart) error {
 	return err
 }
 
-// BeginEpoch connects the replica with those that are in the same epoch.
+// BeginEpoch checks and stores the proof of the epoch that the replica enters, and reconnects the replica to
+// its peers.
 func (h loopEnv) BeginEpoch(m *message.EpochStart) {
 	if err := h.w.verifyEpoch(m); err != nil {
 		h.w.check.fail("I21", "replica %d enters an epoch without a valid proof: %v", h.id, err)
@@ -71,7 +74,7 @@ func (h loopEnv) BeginEpoch(m *message.EpochStart) {
 	h.reconnect()
 }
 
-// learnEpoch gives the core a proof that the replica has accepted, and checks that it is true (I21).
+// learnEpoch checks that a proof which the replica has accepted is genuine (I21), and passes it to the core.
 func (h *host) learnEpoch(m *message.EpochStart) {
 	if h.down {
 		return
@@ -100,8 +103,8 @@ func (k *keys) rejoinSigned(_ int, key crypto.PublicKey, g *request.GroupView) b
 	return string(g.Signature[len(g.Signature)-len(sig):]) == string(sig[:])
 }
 
-// signedByReplica reports whether a replica signed a request to rejoin with any of its keys. Which of them
-// counts is for execution to decide, at the request's place in the order.
+// signedByReplica reports whether a replica signed a request to rejoin with any of its keys. The engine
+// decides which key is valid when it executes the request.
 func (k *keys) signedByReplica(replica int, g *request.GroupView) bool {
 	for number := byte(1); number <= maxChanges+1; number++ {
 		key := k.numbered(replica, number)

@@ -7,11 +7,12 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestNoFaultyPrimaryIsBackWithEveryEpoch: one liar starves a client as the first primary of the first
-// epoch, and another one rejoins without end. Each epoch must have another first primary.
+// TestNoFaultyPrimaryIsBackWithEveryEpoch has two liars. One is the first primary of the first epoch and
+// starves a client, while the other keeps rejoining to start new epochs. Each epoch must begin with a
+// different primary.
 func TestNoFaultyPrimaryIsBackWithEveryEpoch(t *testing.T) {
 	t.Parallel()
-	// The client calls only a correct replica, so the liar gets its requests by relays alone.
+	// The client calls only a correct replica, so its requests reach the liar only as relays.
 	deaf := &scripted{receive: func(_ *Liar, _ int, m message.Message) bool {
 		relay, ok := m.(*message.Relay)
 		return !ok || string(request.NameOf(relay.Group.Client)) == request.MemberClient

@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// enqueueFunc adds a task of the replica itself.
+// enqueueFunc queues f to run on the executor.
 func (h *host) enqueueFunc(f func()) { h.enqueueTask(driver.Task{Do: f}) }
 
 func (h *host) enqueueTask(t driver.Task) {
@@ -21,7 +21,8 @@ func (h *host) enqueueTask(t driver.Task) {
 	}
 }
 
-// enqueueQuery adds a query of a replica. It holds so many bytes of a request.
+// enqueueQuery queues a query from a replica for the executor. bytes is the size of the request data that the
+// query holds.
 func (h *host) enqueueQuery(from, bytes int, f func()) {
 	if !h.down && h.queue.Ask(from, bytes, f) {
 		h.scheduleStep()
@@ -43,7 +44,7 @@ func (h *host) scheduleStep() {
 // queriesPerStep is the number of queries that take as long as a batch.
 const queriesPerStep = 32
 
-// step executes a batch or answers queries, and continues a checkpoint if there is neither.
+// step executes one batch or answers some queries. If neither is waiting, it continues work on a checkpoint.
 func (h *host) step() {
 	defer h.reportPanic()
 	if h.pauses > 0 {
@@ -72,12 +73,12 @@ func (h *host) step() {
 	h.scheduleStep()
 }
 
-// The rest implements driver.Outlet. Power may fail at each effect.
+// The remaining methods implement driver.Outlet. Power may fail at each effect.
 
-// Input enqueues an input of the executor for the event loop.
+// Input queues an input from the executor for the event loop.
 func (h *host) Input(in consensus.Input) { h.enqueueInput(in) }
 
-// Await tells the event loop what the executor asks for.
+// Await tells the event loop about a query that the executor is about to send.
 func (h *host) Await(q *driver.Query) { h.enqueue(driver.Item{From: driver.FromSelf, Query: q}) }
 
 // View returns the core's view.
@@ -86,7 +87,7 @@ func (h *host) View() uint64 { return h.core.View() }
 // Reply gives the replica's own reply to the callers that wait here.
 func (h *host) Reply(m *message.Reply) { h.deliverReply(h.id, m) }
 
-// Answer sends a client's results in batch n, whose values are valid only during the call.
+// Answer sends a client its results from batch n. It copies the values, which are valid only during the call.
 func (h *host) Answer(n, view uint64, b *execution.Block) {
 	results := slices.Clone(b.Results)
 	for i := range results {
@@ -97,10 +98,12 @@ func (h *host) Answer(n, view uint64, b *execution.Block) {
 
 // Callback posts a result to the client's URL.
 func (h *host) Callback(c *driver.Callback) {
-	h.sendAnswer(&Answer{Client: c.Client, Session: c.Session, View: c.View, Results: []request.Result{c.Result}, Posted: true})
+	h.sendAnswer(&Answer{
+		Client: c.Client, Session: c.Session, View: c.View, Results: []request.Result{c.Result}, Posted: true,
+	})
 }
 
-// Executed checks what a batch did, and changes the rights of clients.
+// Executed checks the outcome of a batch, and applies any changes to the rights of clients.
 func (h *host) Executed(x *consensus.Exec, out *execution.Output) {
 	h.w.check.executed(h, x, out)
 	if len(out.Grants)+len(out.NewIDs)+len(out.Executed.Revoked) > 0 {
@@ -120,5 +123,5 @@ func (h *host) Installed(s *execution.Installed) {
 	h.loadRights()
 }
 
-// StateRejected checks who sent a wrong part of a state.
+// StateRejected checks that only a liar can have sent a rejected piece of a state.
 func (h *host) StateRejected(_ message.ReplicaID, why error) { h.w.check.stateRejected(h, why) }

@@ -39,8 +39,8 @@ func (w *world) scheduleFaults() {
 	})
 }
 
-// loseInTurn has correct replicas lose all their data, so many times, each once the one before votes
-// again.
+// loseInTurn makes a random correct replica lose all its data, left times in a row. Each loss waits until the
+// previous victim votes again.
 func (w *world) loseInTurn(left int) {
 	if left == 0 {
 		return
@@ -60,7 +60,7 @@ func (w *world) loseInTurn(left int) {
 	})
 }
 
-// loseOnceGrown has one more replica lose its data, as soon as all are in an epoch that tolerates it.
+// loseOnceGrown makes one more replica lose its data, as soon as all replicas are in an epoch that tolerates it.
 func (w *world) loseOnceGrown() {
 	small := func(h *host) bool {
 		return h.liar == nil && !h.gone && (h.down || w.tolerated(h.core.Epoch()) <= w.plan.F())
@@ -75,7 +75,7 @@ func (w *world) loseOnceGrown() {
 	}
 }
 
-// awaitRejoin continues once a replica votes again.
+// awaitRejoin resumes loseInTurn once h votes again.
 func (w *world) awaitRejoin(h *host, left int) {
 	w.after(tick, func() {
 		if h.down || !h.correct() || h.core.Info().Status != message.Normal {
@@ -88,7 +88,7 @@ func (w *world) awaitRejoin(h *host, left int) {
 
 func (w *world) beginFault(f *Fault) { w.changeFault(f, +1) }
 
-// changeFault begins a fault (sign 1) or ends it (-1).
+// changeFault begins a fault if sign is 1, and ends it if sign is -1.
 func (w *world) changeFault(f *Fault, sign int) {
 	w.net.changeCuts(sign, f.cuts)
 	for _, i := range f.Nodes {
@@ -160,7 +160,7 @@ func (h *host) endFault(f *Fault) {
 		h.clockError -= f.Amount
 	case Cut, Partition, Mute, Deaf:
 		if h.w.rnd.IntN(2) == 0 {
-			h.reconnect() // as if the connections had broken meanwhile
+			h.reconnect() // as if the connections had broken during the fault
 		}
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// TestL7AFloodLeavesTheOthersTheirShare runs the same cluster without and with a client that
-// offers ten times what the cluster can execute. The other clients, which need less than half
-// of that, must get at least 80 % of their answers.
+// TestL7AFloodLeavesTheOthersTheirShare runs the same cluster with and without a client that offers ten times
+// the cluster's capacity. The other clients need less than half of that capacity. During the flood, they must
+// get at least 80 % as many answers as without it.
 func TestL7AFloodLeavesTheOthersTheirShare(t *testing.T) {
 	t.Parallel()
 	for _, urgent := range []bool{false, true} {
@@ -27,15 +27,16 @@ func TestL7AFloodLeavesTheOthersTheirShare(t *testing.T) {
 					}
 				}
 				if flooded.InTime*10 < quiet.InTime*8 {
-					t.Errorf("seed %d: %d requests were answered without, %d with the flood, view %d\n%s", seed, quiet.InTime, flooded.InTime, flooded.View, flooded.Coverage)
+					t.Errorf("seed %d: %d requests were answered without, %d with the flood, view %d\n%s",
+						seed, quiet.InTime, flooded.InTime, flooded.View, flooded.Coverage)
 				}
 			})
 		}
 	}
 }
 
-// calmPlan makes a plan of four replicas that order some 200 requests per second, in batches
-// of two, and of three clients that send 90.
+// calmPlan sets up four replicas that can order about 200 requests per second, in batches of two, and three
+// clients that together send about 90 per second.
 func calmPlan(p *Plan) {
 	p.Members.Resize, p.Strain = KeepSize, NoStrain
 	p.N, p.Liars, p.Faults, p.Losses, p.Fresh, p.Durable = 4, nil, nil, LossesPlan{}, false, false

@@ -10,20 +10,21 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Answer is what a replica sends to a client: a block with all the client's outcomes in
-// batch N; or, with N 0, a single outcome, on the client's stream or posted to its URL; or
-// the refusal of some requests.
+// Answer is what a replica sends to a client. It is one of the following:
+//   - a block with all the client's outcomes in batch N
+//   - a single outcome, with N zero, sent on the client's stream or posted to its URL
+//   - a refusal of some requests
 type Answer struct {
 	Client  string
 	Session uint64
 	View    uint64
 	N       uint64
-	Digest  crypto.Digest // of a block
+	Digest  crypto.Digest // Digest is set only for a block.
 	Results []request.Result
 	Posted  bool
 	Refused consensus.Reason
-	Numbers []uint64 // refused requests
-	Agreed  bool     // the replica has this outcome from f+1 replicas
+	Numbers []uint64 // Numbers lists the refused requests.
+	Agreed  bool     // Agreed means that the sender collected this outcome from f+1 replicas.
 }
 
 // sendAnswer sends an answer to its client.
@@ -90,8 +91,8 @@ type caller struct {
 	delay           int64
 }
 
-// call handles a call to this replica alone. The replica collects f+1 equal replies for the
-// caller, unless they are posted to the client's URL.
+// call handles a request that a client sends to this replica only. The replica collects f+1 equal replies for
+// the caller, unless the replies are posted to the client's URL.
 func (h *host) call(g request.GroupView, posted bool) {
 	if h.down {
 		return

@@ -9,10 +9,10 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// history is what the cluster executed, with the results of a model of the client table and
-// the application. The first replica that executes a batch adds it.
+// history records what the cluster has executed, together with the results that a model of the client table
+// and the application produces. Each batch is added by the first replica that executes it.
 type history struct {
-	entries []executedBatch // from batch 1 on
+	entries []executedBatch // entries holds batch n at index n-1.
 	issued  map[requestKey]issuedRequest
 	answers map[requestKey]*outcome
 	clients map[string]*modelClient
@@ -21,17 +21,17 @@ type history struct {
 	state   modelState
 	results statemachine.Results
 	window  uint64
-	values  [6][]valueSince // of each key, oldest first
-	total   uint64          // executed operations
+	values  [6][]valueSince // values lists the values that each key has had, oldest first.
+	total   uint64          // total is the number of operations executed.
 	lastUS  int64
 }
 
-// executedBatch is what the first replica had after a batch, for comparison with the others.
+// executedBatch is the outcome of a batch on the first replica that executed it. The other replicas must match it.
 type executedBatch struct {
 	timeUS  int64
-	total   uint64 // executed operations up to here
-	blocks  string // digests of the answers to clients
-	windows string // of the clients
+	total   uint64 // total is the number of operations executed up to and including this batch.
+	blocks  string // blocks lists the digests of the answers to clients.
+	windows string // windows holds the clients' windows, formatted as text.
 }
 
 type requestKey struct {
@@ -47,14 +47,15 @@ type issuedRequest struct {
 
 // outcome is the result of a request.
 type outcome struct {
-	position uint64 // rises in the order of execution
+	position uint64 // position is the sequence number shifted left by 20 bits, plus the index in the batch.
 	n        uint64
 	value    []byte
 	session  uint64
-	free     bool // the model does not know the value: that of the first replica counts
+	free     bool // free means that the model cannot predict the value, and adopts the first one it sees.
 }
 
-// is reports whether a result is this outcome. Only the digest may be left of an old result.
+// is reports whether a result matches this outcome. An old result may be a tombstone, which has only the
+// value's digest and size.
 func (o *outcome) is(r *request.Result) bool {
 	if o.free && !r.Tombstone {
 		o.value, o.free = bytes.Clone(r.Value), false
@@ -71,10 +72,10 @@ type modelClient struct {
 	executed map[uint64]bool
 }
 
-// modelState is the simplest state that an application can have.
+// modelState is a minimal implementation of an application's state.
 type modelState struct {
 	entries map[string][]byte
-	limit   int // bytes; 0: none
+	limit   int // limit is the maximum size in bytes. Zero means no limit.
 }
 
 func (modelState) Prefetch([][]byte) {}
@@ -117,10 +118,11 @@ type modelResult struct {
 	session uint64
 	number  uint64
 	status  request.Status
-	outcome *outcome // nil: expired
+	outcome *outcome // outcome is nil if the request has expired.
 }
 
-// run executes the next batch. problem is the client of the first request that nobody issued.
+// run executes the next batch in the model. If the batch has requests that were never issued, problem names
+// the client of the first one.
 func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 	if x.Batch == nil {
 		return nil, ""
@@ -128,7 +130,7 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 	batch := statemachine.Batch{N: x.N, TimeUS: x.TimeUS, Seed: x.Digest}
 	var ran []*outcome
 	var r request.Request
-	var changes []adminRequest // take effect after this batch
+	var changes []adminRequest // these take effect after the batch
 	for i := range x.Batch.Groups {
 		g := &x.Batch.Groups[i]
 		if _, rejoins := g.Rejoin(); rejoins || !h.rights.allows(g) {
@@ -187,7 +189,7 @@ func (h *history) client(name string) *modelClient {
 	return c
 }
 
-// execute marks a number as executed and moves the window up to it.
+// execute marks request number x as executed, and slides the window forward if x is beyond it.
 func (c *modelClient) execute(x, window uint64) {
 	c.executed[x] = true
 	if x < c.low+window {

@@ -15,81 +15,97 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine/log"
 )
 
-// host runs one replica's core and engine as package replica does, with scheduled events
-// instead of goroutines.
+// host runs one replica's core and engine as package replica does, but with scheduled events instead of
+// goroutines. A host lasts for the whole run. Each start replaces its core, its engine and its process, while
+// its disk survives.
 type host struct {
 	w    *world
 	id   int
-	name string // in traces
-	liar *Liar  // nil: the replica is correct
-	twin bool   // the second copy of a liar
+	name string // name identifies the replica in traces.
+	liar *Liar  // liar is nil unless the replica lies.
+	twin bool   // twin marks the second copy of a liar (B38).
 
-	file    settings // file holds the settings in its configuration file.
-	key     byte     // key is the number of the key that it shows to its peers.
-	leaving bool     // leaving reports that it was removed, and runs only to hand the proof over.
+	file    settings // file holds the settings in the replica's configuration file.
+	key     byte     // key is the number of the key that the replica presents to its peers.
+	leaving bool     // leaving means that the replica was removed, and runs only to hand over the proof.
 
-	boot   int // number of starts; events of an earlier boot are dropped
+	// boot counts the replica's starts. Events scheduled during an earlier boot are dropped.
+	boot   int
 	core   *consensus.Replica
 	engine *execution.Engine
-	auth   *auth.Auth // nil: clients have no keys
+	auth   *auth.Auth // auth is nil if clients have no keys.
 	status message.ReplicaStatus
 
-	disk       *disk // nil: a replica that stops loses everything
-	lostAll    bool  // it lost everything once, and counts as faulty from then on
-	lostPart   bool  // it lost a part of its durable data, likewise
-	down       bool
-	gone       bool // down, and will not start again
-	power      power
-	pauses     int   // faults that suspend it at present
-	slowdown   int64 // factor for the time of everything
-	clockError int64 // microseconds, of a fault
+	// disk is nil if the replica has no disk, and so loses everything when it stops.
+	disk *disk
+	// lostAll means that the replica has lost all its data. It counts as faulty until it rejoins.
+	lostAll bool
+	// lostPart means that the replica has lost part of its durable data. It counts as faulty until it rejoins.
+	lostPart bool
+	down     bool
+	// gone means that the replica is down and will not restart.
+	gone  bool
+	power power
+	// pauses is the number of faults that currently suspend the replica.
+	pauses int
+	// slowdown multiplies the time that everything takes.
+	slowdown int64
+	// clockError is the offset that faults add to the replica's clock, in microseconds.
+	clockError int64
 
-	diskError    error // of all writes, by a fault; with ENOSPC, only of those that need space
-	diskSlowdown int64 // factor for the time of the disk
+	// diskError is the error that a fault injects into writes, or nil. ENOSPC affects only writes that need new space.
+	diskError error
+	// diskSlowdown multiplies the time that disk operations take.
+	diskSlowdown int64
 
 	process
 }
 
-// process is what a host has from one start to the next.
+// process is the part of a host's state that is discarded when the replica restarts.
 type process struct {
 	startedAt int64
 
 	inbox        *driver.Inbox
-	spare        []driver.Item // memory of the previous iteration, for the next one
-	tickQueued   bool          // the inbox has a tick
+	spare        []driver.Item // spare is the previous iteration's buffer, kept for reuse.
+	tickQueued   bool          // tickQueued means that a tick is waiting in the inbox.
 	iterating    bool
-	iterationDue bool // the next iteration is scheduled
+	iterationDue bool // iterationDue means that the next iteration is scheduled.
 	loop         *driver.Loop
-	relaysFrom   []int64 // by peer: the time until which its relays are dropped
-	epochToldAt  []int64 // by peer: when it was told about a later epoch
-	recordsSeen  int     // records of this iteration that were counted
+	relaysFrom   []int64 // relaysFrom holds, for each peer, the time until which its relays are dropped.
+	epochToldAt  []int64 // epochToldAt holds when each peer was last told about a later epoch.
+	recordsSeen  int     // recordsSeen is how many of this iteration's records the coverage has counted.
 
 	exec          *driver.Executor
-	queue         *driver.Queue // of the executor
-	stepDue       bool          // the executor's next step is scheduled
-	lastStateTick uint64        // of the engine
+	queue         *driver.Queue // queue holds the executor's tasks and queries.
+	stepDue       bool          // stepDue means that the executor's next step is scheduled.
+	lastStateTick uint64        // lastStateTick is the last tick that was passed to the executor.
 
 	follower trust.Follower
-	askedAll uint64 // askedAll has a bit for each peer that has answered a call for its whole chain.
+	askedAll uint64 // askedAll has a bit for each peer that has answered a request for its whole chain.
 
-	callers  []*caller // that wait for f+1 replies
+	callers  []*caller // callers holds the calls that are waiting for f+1 replies.
 	readFrom consensus.ReadFloor
 }
 
 func newHost(w *world, id int) *host {
-	return &host{w: w, id: id, name: fmt.Sprint("r", id), file: w.plan.firstSettings(), key: 1, slowdown: 1, diskSlowdown: 1}
+	return &host{
+		w: w, id: id, name: fmt.Sprint("r", id), file: w.plan.firstSettings(), key: 1, slowdown: 1, diskSlowdown: 1,
+	}
 }
 
 // correct reports whether the replica follows the protocol and has all its data.
 func (h *host) correct() bool { return h.liar == nil && !h.lostAll && !h.lostPart }
 
-// start starts the replica from its disk, or without data. A replica without a disk that
-// is fresh asks the others whether it is new.
+// start starts the replica from its disk, or without data if it has no disk. In the latter case, fresh makes
+// it ask its peers whether it is new.
 func (h *host) start(fresh bool) {
 	w := h.w
 	h.boot++
 	h.down, h.leaving = false, false
-	h.process = process{startedAt: w.now, inbox: driver.NewInbox(w.plan.slots()), relaysFrom: make([]int64, w.plan.slots()), epochToldAt: make([]int64, w.plan.slots())}
+	h.process = process{
+		startedAt: w.now, inbox: driver.NewInbox(w.plan.slots()),
+		relaysFrom: make([]int64, w.plan.slots()), epochToldAt: make([]int64, w.plan.slots()),
+	}
 	var loaded *message.State
 	if h.disk == nil {
 		h.startEmpty(fresh)
@@ -103,7 +119,10 @@ func (h *host) start(fresh bool) {
 		loaded = h.startFrom(&c)
 	}
 	h.queue = driver.NewQueue(w.plan.slots(), h.id)
-	h.exec = &driver.Executor{Engine: h.engine, Out: h, Self: h.id, Replicas: w.plan.slots(), Members: h.core.Info().Members, Cluster: clusterID}
+	h.exec = &driver.Executor{
+		Engine: h.engine, Out: h, Self: h.id, Replicas: w.plan.slots(), Members: h.core.Info().Members,
+		Cluster: clusterID,
+	}
 	h.loop = &driver.Loop{Core: h.core, Env: loopEnv{h}, Filter: h.checkInput, Stepped: h.afterStep}
 	h.auth = w.newAuth()
 	h.loadRights()
@@ -128,7 +147,7 @@ func (h *host) start(fresh bool) {
 func (h *host) startEmpty(fresh bool) {
 	var err error
 	if h.core, err = consensus.New(h.config(fresh), h.w.keys.signer(h.id)); err != nil {
-		panic(err) // the plan is wrong
+		panic(err) // the plan is invalid
 	}
 	if h.engine, err = execution.New(h.w.engineConfig(h.id), h.w.plan.application()); err != nil {
 		panic(err)
@@ -136,7 +155,7 @@ func (h *host) startEmpty(fresh bool) {
 	h.w.check.started(h)
 }
 
-// startFrom starts from the contents of the disk, and returns the state that was saved.
+// startFrom starts the replica from the contents of its disk, and returns the saved state.
 func (h *host) startFrom(c *contents) *message.State {
 	h.core, h.engine = c.core, c.engine
 	if h.disk.corrupted && h.liar == nil {
@@ -149,7 +168,7 @@ func (h *host) startFrom(c *contents) *message.State {
 	return c.loaded.State
 }
 
-// later calls f after a delay, unless the replica has stopped meanwhile.
+// later calls f after a delay, unless the replica has stopped or restarted in the meantime.
 func (h *host) later(d int64, f func()) {
 	boot := h.boot
 	h.w.after(d, func() {
@@ -163,7 +182,7 @@ func (h *host) trace(format string, args ...any) {
 	h.w.trace.line(h.w, "%s "+format, append([]any{h.name}, args...)...)
 }
 
-// params returns the values that all replicas share.
+// params returns the parameters that all replicas share.
 func (w *world) params() message.Params {
 	p := w.plan
 	keys := make([]crypto.PublicKey, p.slots())
@@ -173,7 +192,8 @@ func (w *world) params() message.Params {
 	}
 	admins, quorum := w.admins()
 	return message.Params{
-		Cluster: clusterID, N: p.slots(), Keys: keys, Settle: w.settle, Interval: p.Interval, Window: p.Window, Limits: p.Limits,
+		Cluster: clusterID, N: p.slots(), Keys: keys, Settle: w.settle,
+		Interval: p.Interval, Window: p.Window, Limits: p.Limits,
 		WindowBytes: p.WindowBytes, ClientWindow: p.ClientWindow,
 		MaxCachedResult: p.MaxCachedResult, ReplyBytes: p.ReplyBytes,
 		MaxClients: 1000 + execution.AdminIDs, MaxStateBytes: p.StateBytes,
@@ -188,10 +208,12 @@ func (h *host) config(fresh bool) consensus.Config {
 	return consensus.Config{
 		Params: h.w.params(), Self: message.ReplicaID(h.id), Incarnation: message.FirstIncarnation,
 		Pipeline: p.Pipeline, Depth: p.Depth, AutoDepth: p.AutoDepth,
-		MaxPending: p.MaxPending, MaxPendingBytes: p.MaxPending * 256, ClientPendingBytes: max(64<<10, 4*p.Limits.MaxBatchBytes),
-		MaxDriftUS: p.MaxDrift, Timeout: p.Timeout, MaxTimeout: p.MaxTimeout,
+		MaxPending: p.MaxPending, MaxPendingBytes: p.MaxPending * 256,
+		ClientPendingBytes: max(64<<10, 4*p.Limits.MaxBatchBytes),
+		MaxDriftUS:         p.MaxDrift, Timeout: p.Timeout, MaxTimeout: p.MaxTimeout,
 		SyncInterval: p.SyncInterval, RetryFirst: p.RetryFirst, StatusBudget: p.StatusBudget, Fresh: fresh,
-		Nonce: uint64(h.id+1)<<32 | uint64(h.boot), SignGroup: h.w.keys.groupSigner(h.w.keys.replica(h.id)), Reconfigure: h.reconfigure,
+		Nonce:     uint64(h.id+1)<<32 | uint64(h.boot),
+		SignGroup: h.w.keys.groupSigner(h.w.keys.replica(h.id)), Reconfigure: h.reconfigure,
 		Invited: h.id >= p.N, File: p.firstSettings(),
 	}
 }
@@ -218,7 +240,8 @@ func (h *host) runClock() {
 	h.later(tick, h.runClock)
 }
 
-// tick enqueues the time, unless the previous tick still waits.
+// tick passes the current time to the liar, the executor and the core. The core is skipped if its previous
+// tick is still queued.
 func (h *host) tick() {
 	if h.pauses > 0 {
 		return
@@ -240,19 +263,19 @@ func (h *host) tick() {
 	h.enqueueInput(consensus.Input{Kind: consensus.InTick, Tick: h.ticks(), WallUS: h.clock()})
 }
 
-// ticks returns the time since the last start.
+// ticks returns the number of ticks since the last start.
 func (h *host) ticks() uint64 { return uint64(h.w.now-h.startedAt) / tick }
 
-// clock returns the replica's wall clock.
+// clock returns the replica's wall-clock time, in microseconds since 1970.
 func (h *host) clock() int64 {
 	c := ClockPlan{}
-	if all := h.w.plan.Clocks; h.id < len(all) { // else it is a replica that was added
+	if all := h.w.plan.Clocks; h.id < len(all) { // a replica that was added later has an exact clock
 		c = all[h.id]
 	}
 	return epochUS + h.w.now + c.OffsetUS + h.w.now*c.DriftPPM/1_000_000 + h.clockError
 }
 
-// resume continues after a pause.
+// resume lets the replica continue after a pause.
 func (h *host) resume() {
 	if h.down {
 		return
@@ -263,7 +286,7 @@ func (h *host) resume() {
 	h.scheduleStep()
 }
 
-// reconnect reports new connections to both ends of each link of the replica.
+// reconnect reports a new connection to both ends of each of the replica's links.
 func (h *host) reconnect() {
 	for _, o := range h.w.hosts {
 		if o != h && !o.down && !h.w.net.cut(h.id, o.id) {
@@ -273,7 +296,7 @@ func (h *host) reconnect() {
 	}
 }
 
-// receive verifies a message as package transport does: the core gets no invalid one.
+// receive verifies a message as package transport does, so that invalid messages do not reach the core.
 func (h *host) receive(from int, m message.Message) {
 	m, err := h.w.open(m, h.core.Epoch())
 	if err != nil {
@@ -291,7 +314,7 @@ func (h *host) receive(from int, m message.Message) {
 	}
 }
 
-// accept gives a valid message to the event loop, the executor or the callers.
+// accept routes a valid message to the event loop, the executor or the waiting callers.
 func (h *host) accept(from int, m message.Message) {
 	if h.w.trace.out != nil {
 		h.trace("<- %d: %s", from, describe(m))

@@ -11,24 +11,24 @@ import (
 	"github.com/pbft-go/pbft/server/consensus"
 )
 
-// Signatures are symbolic: a hash of the signer's secret and of the message. They are cheap,
-// and cannot be made without the secret. Liars get only the secrets of liars.
+// Signatures are symbolic: each is a hash of the signer's secret and the message. They are cheap to compute,
+// and cannot be made without the secret. Liars are given only their own and each other's secrets.
 
 // secret is the signing key of a replica or a client.
 type secret [40]byte
 
-// keys hands out secrets.
+// keys derives the secrets of replicas and clients from the seed, and signs and verifies with them.
 type keys struct {
 	cluster crypto.ClusterID
 	seed    uint64
 
-	signed bool                // groups name the key that signed them
-	own    map[string][32]byte // public keys, by client
-	owner  map[[32]byte]string // by public key
+	signed bool                // signed means that each group names the key that signed it.
+	own    map[string][32]byte // own maps a client's name to its public key.
+	owner  map[[32]byte]string // owner maps a public key to its client's name.
 }
 
-// public returns the public key of a client. It is a real one, because grants are verified,
-// but nothing is signed with it.
+// public returns the public key of a client. It is a real Ed25519 key, because the keys in grants are
+// validated, but it is never used for signatures.
 func (k *keys) public(client string) [32]byte {
 	return cached(&k.own, client, func() [32]byte {
 		s := k.client(client)
@@ -74,7 +74,7 @@ func (k *keys) signer(i int) consensus.SignFunc {
 // signGroup encodes a group and signs it as its client.
 func (k *keys) signGroup(g *request.Group) request.GroupView { return k.signGroupAs(g, g.Client) }
 
-// signGroupAs encodes a group and signs it with the key of any client.
+// signGroupAs encodes a group and signs it with signer's key, whichever client the group names.
 func (k *keys) signGroupAs(g *request.Group, signer string) request.GroupView {
 	sig := k.sign(k.client(signer), crypto.TagGroup, g.AppendSigned(nil))
 	g.Signature = sig[:]
@@ -89,7 +89,7 @@ func (k *keys) signGroupAs(g *request.Group, signer string) request.GroupView {
 func viewOfGroup(g *request.Group) request.GroupView {
 	v, err := request.ParseGroup(g.Append(nil))
 	if err != nil {
-		panic(err) // the caller made it
+		panic(err) // the simulator built the group itself
 	}
 	return v
 }
@@ -98,8 +98,8 @@ func newRequest(number uint64, op []byte) request.Request {
 	return request.Request{Number: number, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime}
 }
 
-// groupSigned reports whether a group has a valid signature: of the client that it names, or
-// of the key that it names, where groups name one.
+// groupSigned reports whether a group has a valid signature. If groups name their key, the signature must be
+// by that key. Otherwise it must be by the client that the group names.
 func (k *keys) groupSigned(g *request.GroupView) bool {
 	signer, signature := string(g.Client), g.Signature
 	if k.signed {

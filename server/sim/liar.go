@@ -10,21 +10,21 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Behaviour is how a replica lies. The replica runs the real core; a behaviour changes what
-// the core receives and sends. Embed Honest and override methods. Each liar of a run has a
-// value of its own, which may have state; what all liars of a run share is in Collusion.
+// Behaviour is one way in which a replica lies. The replica runs the real core, and the behaviour changes
+// what that core receives and sends. To write one, embed Honest and override some of its methods. Each liar
+// has its own instance, which may keep state. State that all liars share belongs in Collusion.
 //
-// Messages are shared by all receivers: change a copy.
+// Messages are shared by all receivers, so a behaviour must copy a message before changing it.
 type Behaviour interface {
-	// Send is called for each message of the core, once for each receiver. The messages
-	// that it returns are sent instead.
+	// Send is called for each message that the core sends, once per receiver. The messages that it returns are
+	// sent instead.
 	Send(l *Liar, to int, m message.Message) []Outgoing
-	// Receive is called for each message that arrives. The core gets the messages that it
-	// returns instead, as from the same sender.
+	// Receive is called for each message that arrives. The core receives the returned messages instead, as if
+	// from the same sender.
 	Receive(l *Liar, from int, m message.Message) []message.Message
-	// Answer is called for each answer to a client, which gets what it returns instead.
+	// Answer is called for each answer to a client. The client receives the returned answers instead.
 	Answer(l *Liar, a *Answer) []*Answer
-	// Tick is called every 10 ms, before the core's tick, except in a pause that it asked for.
+	// Tick is called every 10 ms, before the core's tick, unless the behaviour has asked for a pause.
 	Tick(l *Liar)
 }
 
@@ -37,15 +37,15 @@ type Outgoing struct {
 // Honest is the Behaviour that changes nothing.
 type Honest struct{}
 
-// Send returns the message.
+// Send returns the message unchanged.
 func (Honest) Send(_ *Liar, to int, m message.Message) []Outgoing { return []Outgoing{{to, m}} }
 
-// Receive returns the message.
+// Receive returns the message unchanged.
 func (Honest) Receive(_ *Liar, _ int, m message.Message) []message.Message {
 	return []message.Message{m}
 }
 
-// Answer returns the answer.
+// Answer returns the answer unchanged.
 func (Honest) Answer(_ *Liar, a *Answer) []*Answer { return []*Answer{a} }
 
 // Tick does nothing.
@@ -56,16 +56,16 @@ type Liar struct {
 	*Collusion
 	Index   int
 	N, F, Q int
-	Rand    *rand.Rand // its own source
+	Rand    *rand.Rand // Rand is the liar's own random stream.
 	Plan    *Plan
 
-	FromTwin bool // in Send: the second copy sends the message
+	FromTwin bool // FromTwin reports, during Behaviour.Send, that the sender is the liar's second copy.
 
 	h          *host
 	behaviours []Behaviour
-	pauses     map[Behaviour]int64 // their ends
-	pauseEnd   int64               // of the behaviour whose Tick runs
-	wasted     setOf[uint64]       // views that it led for nothing
+	pauses     map[Behaviour]int64 // pauses holds the time at which each behaviour's pause ends.
+	pauseEnd   int64               // pauseEnd is the end of the pause that the running Tick has asked for.
+	wasted     setOf[uint64]       // wasted is the set of views that the liar led and deliberately wasted.
 }
 
 func newLiar(w *world, h *host, names []string) *Liar {
@@ -84,7 +84,8 @@ func newLiar(w *world, h *host, names []string) *Liar {
 	return l
 }
 
-// chain applies f of each behaviour to what the previous one returned, beginning with x.
+// chain passes x through the liar's behaviours in order, applying f to each value that the previous behaviour
+// returned.
 func chain[T any](l *Liar, x T, f func(Behaviour, T) []T) []T {
 	out := []T{x}
 	for _, b := range l.behaviours {
@@ -100,7 +101,7 @@ func chain[T any](l *Liar, x T, f func(Behaviour, T) []T) []T {
 func (l *Liar) send(h *host, to int, m message.Message) {
 	if vc, ok := m.(*message.ViewChange); ok && l.own(m) {
 		if l.wasted[vc.NewView-1] {
-			return // it would save the others the timeout
+			return // sending it would spare the others from waiting for the timeout
 		}
 		l.addVersion(vc)
 	}
@@ -131,10 +132,11 @@ func (l *Liar) tick() {
 	}
 }
 
-// pause draws the time until the next Tick of the behaviour that calls it.
+// pause suspends the calling behaviour's Tick for a random time between low and high microseconds.
 func (l *Liar) pause(low, high int64) { l.pauseEnd = l.w.now + between(l.Rand, low, high) }
 
-// Send sends a message unchanged, without the behaviours.
+// Send sends a message directly, bypassing the behaviours. It drops messages to the liar itself and to a
+// replica that was added later.
 func (l *Liar) Send(to int, m message.Message) {
 	if to != l.Index && to >= 0 && to < l.N {
 		l.h.trace("lies to %d: %s", to, describe(m))
@@ -142,7 +144,7 @@ func (l *Liar) Send(to int, m message.Message) {
 	}
 }
 
-// Broadcast sends a message to all others unchanged, without the behaviours.
+// Broadcast calls Send for each of the initial replicas.
 func (l *Liar) Broadcast(m message.Message) {
 	for to := range l.N {
 		l.Send(to, m)
@@ -168,23 +170,24 @@ func (l *Liar) Submit(to int, g request.GroupView, src consensus.Source) {
 	l.w.after(l.w.randomDelay(l.Plan.Net.Delay), func() { l.w.hosts[to].submit(g, src) })
 }
 
-// registered makes the layers of behaviour that belong to a name.
+// registered is an entry in the registry: a name, and a function that creates its behaviours.
 type registered struct {
 	name string
 	make func() layers
 }
 
-type layers []Behaviour // the first one is next to the core
+// layers is a stack of behaviours. The first one is the first to see what the core sends.
+type layers []Behaviour
 
 const (
 	replaysVotes   = "B35 replays votes of earlier epochs"
-	losesData      = "B34 " // what such names begin with
+	losesData      = "B34 " // the common prefix of several names
 	rejoinsForEver = "B37 rejoins without end"
 	isTwice        = "B38 twins"
 )
 
-// registry has all behaviours, by name. A name begins with the number in the table of
-// docs/simulator.md.
+// registry lists the behaviours by name, apart from those in paceRegistry. Each name begins with the
+// behaviour's number in docs/simulator.md.
 var registry = []registered{
 	{"B01 equivocating primary", func() layers { return layers{&equivocating{}} }},
 	{"B02 equivocating primary that votes for both", func() layers { return layers{&equivocating{votes: true}} }},
@@ -254,5 +257,5 @@ var registry = []registered{
 	{"B44 relays requests that it never proposes", func() layers { return layers{&relaying{}} }},
 	{"B45 floods one replica with expensive queries", func() layers { return layers{&expensiveQueries{}} }},
 	{"B46 another client's name with its own key", func() layers { return layers{&impostor{}} }},
-	{isTwice, func() layers { return layers{&twice{}} }}, // the last one: see drawTwins
+	{isTwice, func() layers { return layers{&twice{}} }}, // must be last, because drawLiars leaves it to drawTwins
 }

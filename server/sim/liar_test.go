@@ -19,7 +19,7 @@ func (f *forgetful) Tick(l *Liar) {
 	}
 }
 
-// TestALiarMayRestart: behaviours can do more than change messages.
+// TestALiarMayRestart checks that a behaviour can restart its replica, and is not limited to changing messages.
 func TestALiarMayRestart(t *testing.T) {
 	t.Parallel()
 	for seed := range longtest.Pick[uint64](2, 6) {

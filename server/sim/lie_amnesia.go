@@ -6,21 +6,21 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// amnesia loses data again and again: all of it, what is newer than a backup, or the last
-// records. Replicas without disks lose everything. (B34)
+// amnesia repeatedly loses data: all of it, everything since a backup, or the last few records. A replica
+// without a disk always loses everything. (B34)
 type amnesia struct {
 	Honest
 	kind   FaultKind
-	deaf   bool // it does not learn from the others what it sent before
+	deaf   bool // deaf makes the liar ignore what its peers report about its earlier votes.
 	copied bool
 }
 
-// keepsDisk reports whether a behaviour of the liar needs a disk.
+// keepsDisk reports whether any of the liar's behaviours needs a disk.
 func (l *Liar) keepsDisk() bool {
 	return slices.ContainsFunc(l.behaviours, func(b Behaviour) bool { _, ok := b.(*amnesia); return ok })
 }
 
-// Receive hides from the core what the others received from it.
+// Receive keeps a deaf liar's core from learning which of its votes the peers have seen.
 func (a *amnesia) Receive(_ *Liar, _ int, m message.Message) []message.Message {
 	s, ok := m.(*message.Status)
 	if !ok || !a.deaf {
@@ -40,7 +40,7 @@ func (a *amnesia) Tick(l *Liar) {
 	l.pause(l.timeout()/4, 8*l.timeout())
 	if l.h.disk == nil {
 		l.countLie("B34 restart without data")
-		l.w.after(0, func() { l.h.start(!a.deaf) }) // one that is not deaf asks whether it is new
+		l.w.after(0, func() { l.h.start(!a.deaf) }) // unless it is deaf, it asks whether it is new
 		return
 	}
 	if a.kind == OldBackup && (!a.copied || l.Rand.IntN(3) == 0) {

@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// liesC are behaviours that lose data.
+// liesC lists the behaviours that lose data.
 var liesC = []lieTest{
 	{"B34 data lost, restarts empty", []string{"lie: B34 crash", "liars that became learners"}},
 	{"B34 data lost, claims to be new", []string{"lie: B34 crash", "event: equivocation"}},
@@ -16,9 +16,8 @@ var liesC = []lieTest{
 	{"B34 lost tail, ignores the others", []string{"lie: B34 lost tail"}},
 }
 
-// forgettingLiars makes a plan of n replicas with disks, of which f lose data again and
-// again: those that lead first, or the next ones. All others lose power once, and keep their
-// disks.
+// forgettingLiars sets up n replicas with disks, f of which repeatedly lose data. The liars start at replica
+// 0 or 1, depending on the seed. All other replicas lose power once, but keep their disks.
 func forgettingLiars(p *Plan, n int, name string) {
 	planLiars(p, n, int(p.Seed%2), name)
 	p.Durable = true
@@ -29,11 +28,12 @@ func forgettingLiars(p *Plan, n int, name string) {
 	}
 }
 
-// TestLiarsC runs each of these behaviours with f liars.
+// TestLiarsC runs each behaviour in liesC with f liars.
 func TestLiarsC(t *testing.T) { runLies(t, liesC, 12, forgettingLiars) }
 
-// TestSection5_6_ReplicasThatLostDataRejoin: a replica that lost the end of its log, or has an old
-// copy of its disk, learns that from the others in most cases, and votes again in a later epoch only.
+// TestSection5_6_ReplicasThatLostDataRejoin makes a replica lose the end of its log, or restart from an old
+// copy of its disk. In most cases it must learn of the loss from its peers, and vote again only in a later
+// epoch.
 func TestSection5_6_ReplicasThatLostDataRejoin(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []FaultKind{LostTail, OldBackup} {
@@ -51,7 +51,8 @@ func TestSection5_6_ReplicasThatLostDataRejoin(t *testing.T) {
 				t.Error(r)
 			}
 			total.Add(r.Coverage)
-			if r.Coverage["halts because of a disk error"] == 0 { // its saved state is newer than what is left of the log
+			// A replica halts if its saved state is newer than what is left of its log. Such runs do not count.
+			if r.Coverage["halts because of a disk error"] == 0 {
 				runs++
 			}
 		}
@@ -61,7 +62,7 @@ func TestSection5_6_ReplicasThatLostDataRejoin(t *testing.T) {
 	}
 }
 
-// lossAmount returns how much a replica loses: writes, or microseconds.
+// lossAmount returns how much a replica loses: a number of writes for LostTail, and microseconds otherwise.
 func lossAmount(kind FaultKind, seed uint64) int64 {
 	if kind == LostTail {
 		return 3 + int64(seed)

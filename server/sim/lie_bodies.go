@@ -7,14 +7,14 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// twins are two batches for one number in one view.
+// twins describes a second batch for the same view and sequence number, and who receives it.
 type twins struct {
 	second    *message.Batch
-	receivers uint64 // of the second batch, one bit each
+	receivers uint64 // receivers has a bit for each replica that gets the second batch.
 }
 
-// equivocating proposes one batch to half of the others, and another one at the same number
-// to the rest (B1). With votes, all liars vote for each batch towards those who got it (B2).
+// equivocating proposes one batch to half of the replicas, and a different batch with the same sequence
+// number to the rest (B1). If votes is set, it also votes for whichever batch the receiver got (B2).
 type equivocating struct {
 	Honest
 	votes bool
@@ -53,7 +53,7 @@ func (l *Liar) twinsOf(m *message.PrePrepare) *twins {
 	})
 }
 
-// someCorrect draws k of the replicas that do not lie, one bit each.
+// someCorrect draws k replicas that do not lie, and returns them as a bit set.
 func (l *Liar) someCorrect(k int) (set uint64) {
 	others := l.Correct()
 	for _, i := range l.Rand.Perm(len(others))[:min(k, len(others))] {
@@ -88,18 +88,18 @@ func (f *falseBodies) Send(l *Liar, to int, m message.Message) []Outgoing {
 	case *message.Body:
 		l.countLie("B03 false body in an answer")
 		if f.last != nil && l.Rand.IntN(2) == 0 {
-			return []Outgoing{{to, &message.Body{Batch: f.last}}} // valid, but of another batch
+			return []Outgoing{{to, &message.Body{Batch: f.last}}} // a valid body, but the wrong one
 		}
 		return []Outgoing{{to, &message.Body{Batch: spoil(l, m.Batch)}}}
 	}
 	return []Outgoing{{to, m}}
 }
 
-// spoil makes an invalid batch from a valid one. Receivers read its header and body alone.
+// spoil turns a valid batch into an invalid one. Receivers look only at its header and body.
 func spoil(l *Liar, b *message.Batch) *message.Batch {
 	x := *b
 	switch l.Rand.IntN(7) {
-	case 0: // the same groups in another order, or else with another byte
+	case 0: // reorder the groups, or change a byte if that makes no difference
 		groups := slices.Clone(b.Groups)
 		slices.Reverse(groups)
 		x.Body = l.Batch(b.Header.N, b.Header.WallUS, groups...).Body
@@ -117,7 +117,7 @@ func spoil(l *Liar, b *message.Batch) *message.Batch {
 		x.Header.Bytes++
 	case 5:
 		x.Body = b.Body[:len(b.Body)-1]
-	case 6: // a valid encoding of a wrong epoch
+	case 6: // encode the batch correctly, but with the wrong epoch
 		x.Header.Epoch++
 	}
 	x.Digest = x.Header.Digest(clusterID)
@@ -128,7 +128,7 @@ func spoil(l *Liar, b *message.Batch) *message.Batch {
 // replicas or to none, and serves no bodies. (B4)
 type withheldBodies struct {
 	Honest
-	receivers map[proposal]uint64 // one bit each
+	receivers map[proposal]uint64 // receivers holds the bit set of replicas that get each proposal.
 }
 
 func (w *withheldBodies) Send(l *Liar, to int, m message.Message) []Outgoing {
@@ -148,7 +148,7 @@ func (l *Liar) receiversOfBody() uint64 {
 	switch k := l.Rand.IntN(10); {
 	case k == 0:
 		l.countLie("B04 proposal to nobody")
-		return 0 // not even to liars: their cores would have to vote for it
+		return 0 // not even other liars get it, because their cores would vote for it
 	case k < 4:
 		l.countLie("B04 proposal to one")
 		return l.replicas | l.someCorrect(1)
@@ -159,14 +159,15 @@ func (l *Liar) receiversOfBody() uint64 {
 	return ^uint64(0)
 }
 
-// lessThanQuorum proposes each batch to one correct replica less than a quorum, each time to
-// different ones, and votes towards all, towards those, or not at all. (B5)
+// lessThanQuorum proposes each batch to one correct replica fewer than a quorum, choosing them anew each
+// time. It sends its votes to everyone, only to those replicas, or to nobody. (B5)
 type lessThanQuorum struct {
 	Honest
 	sent map[proposal]partialProposal
 }
 
-type partialProposal struct{ proposed, voted uint64 } // receivers, one bit each
+// partialProposal holds the bit sets of the replicas that get a proposal, and of those that get the votes for it.
+type partialProposal struct{ proposed, voted uint64 }
 
 func (q *lessThanQuorum) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if pp, ok := m.(*message.PrePrepare); ok {

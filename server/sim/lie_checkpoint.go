@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// checkpoint makes a replica's vote for a state. It is signed if the replica is a liar.
+// checkpoint returns a replica's checkpoint vote. The vote is signed only if that replica is a liar.
 func (l *Liar) checkpoint(replica int, n uint64, d crypto.Digest) message.Checkpoint {
 	v := message.Checkpoint{Replica: message.ReplicaID(replica), N: n, Digest: d}
 	if l.Plan.lies(replica) {
@@ -35,12 +35,11 @@ func forgeCertificate(l *Liar, m *message.ViewChange) {
 	m.Q = slices.DeleteFunc(m.Q, outside)
 }
 
-// falseCertificate makes an invalid certificate from a valid one, and returns the number
-// for which to use it.
+// falseCertificate turns a valid certificate into an invalid one, and returns the sequence number to use it for.
 func (l *Liar) falseCertificate(genuine *message.Certificate) (c message.Certificate, n uint64) {
 	c.Votes = slices.Clone(genuine.Votes)
 	kind := l.Rand.IntN(6)
-	if n = c.N(); n == 0 || kind == 0 { // of a state that nobody has; only the liars' votes are signed
+	if n = c.N(); n == 0 || kind == 0 { // a state that nobody has; only the liars' votes are signed
 		n += l.Plan.Interval
 		c.Votes = nil
 		for i := range l.Q {
@@ -64,8 +63,8 @@ func (l *Liar) falseCertificate(genuine *message.Certificate) (c message.Certifi
 	return c, n
 }
 
-// falseCheckpoints sends wrong checkpoint votes: for states that nobody has, before there
-// is a state, at numbers without a checkpoint, and for two states at once. (B30)
+// falseCheckpoints sends false checkpoint votes: for states that nobody has, for states that do not exist
+// yet, at sequence numbers that have no checkpoint, and for two states at once. (B30)
 type falseCheckpoints struct{ Honest }
 
 // Send changes the liar's own votes, in a way that depends on the number.
@@ -82,7 +81,7 @@ func (f *falseCheckpoints) Send(l *Liar, to int, m message.Message) []Outgoing {
 	case way == 1 && to%2 == 0: // another state for half of the others
 		l.countLie("B30 second vote at a checkpoint")
 		return []Outgoing{{to, &wrong}}
-	case way == 2: // both to all, the wrong one first
+	case way == 2: // both votes to everyone, the wrong one first
 		l.countLie("B30 second vote at a checkpoint")
 		return []Outgoing{{to, &wrong}, {to, m}}
 	case way == 3:
@@ -95,7 +94,7 @@ func (f *falseCheckpoints) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return []Outgoing{{to, m}}
 }
 
-// Tick sends a vote where there is no state.
+// Tick votes for a checkpoint at a sequence number that has no state.
 func (f *falseCheckpoints) Tick(l *Liar) {
 	l.pause(1, 2*l.timeout())
 	interval := l.Plan.Interval
@@ -114,14 +113,13 @@ func (f *falseCheckpoints) Tick(l *Liar) {
 	l.Broadcast(&v)
 }
 
-// falseStatements states that batches are committed that are not, together with all other
-// liars. (B32)
+// falseStatements makes all liars claim that batches are committed when they are not. (B32)
 type falseStatements struct{ Honest }
 
-// committed returns what all liars of a run state at a number.
+// committed returns the entry that all liars claim is committed at n.
 func (l *Liar) committed(n uint64) message.NDigest {
 	if n%2 == 0 {
-		return message.NDigest{N: n, Digest: l.w.nullDigest(n)} // which could be executed without a body
+		return message.NDigest{N: n, Digest: l.w.nullDigest(n)} // a null batch could be executed without a body
 	}
 	return message.NDigest{N: n, Digest: l.invented(n)}
 }
@@ -138,7 +136,7 @@ func (*falseStatements) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return []Outgoing{{to, m}}
 }
 
-// Tick makes statements about the next window.
+// Tick claims that the next window of batches is committed.
 func (f *falseStatements) Tick(l *Liar) {
 	recruit(l, func() *falseStatements { return &falseStatements{} })
 	l.pause(tick, l.timeout()/2)

@@ -8,11 +8,10 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// badClient is a client that breaks the rules for clients, at the public ports of all
-// replicas. (B39)
+// badClient acts as a client that breaks the rules, and sends its requests to the replicas' public ports. (B39)
 type badClient struct{ Honest }
 
-// clientLies are what a bad client does, by the name in the coverage.
+// clientLies lists what a bad client can do, each with the name under which the coverage counts it.
 var clientLies = []struct {
 	what string
 	do   func(l *Liar)
@@ -37,7 +36,7 @@ func (b *badClient) Tick(l *Liar) {
 	x.do(l)
 }
 
-// puppetGroup makes a signed group of k requests of the puppet, from a number on.
+// puppetGroup returns a group of k requests signed by the puppet, numbered consecutively from first.
 func (l *Liar) puppetGroup(first uint64, k int, session uint64) request.GroupView {
 	requests := make([]request.Request, k)
 	for i := range requests {
@@ -47,7 +46,7 @@ func (l *Liar) puppetGroup(first uint64, k int, session uint64) request.GroupVie
 	return l.SignGroup(session, requests...)
 }
 
-// source draws the properties that a group has at a replica's port.
+// source draws a random consensus.Source for a submitted group.
 func (l *Liar) source() consensus.Source {
 	x := l.Rand.IntN(8)
 	return consensus.Source{Alone: x&1 != 0, Retry: x&2 != 0, JSON: x&4 != 0}
@@ -60,17 +59,16 @@ func sendToSome(l *Liar) {
 	}
 }
 
-// sendConflict sends each replica another request under one number, in one session or in
-// several.
+// sendConflict sends each replica a different request with the same number, in one session or in several.
 func sendConflict(l *Liar) {
-	first, step := l.number+1, l.Rand.IntN(2) // between two sessions
+	first, step := l.number+1, l.Rand.IntN(2) // step is the difference between consecutive sessions
 	for to := range l.N {
 		l.Submit(to, l.puppetGroup(first, 1+l.Rand.IntN(2), uint64(1+step*to)), l.source())
 	}
 }
 
-// skipNumbers has some replicas hold requests that a window later are too old everywhere,
-// skips numbers within a group, or rarely goes so far that no number is left.
+// skipNumbers leaves requests pending at some replicas, and then jumps about a window ahead so that they
+// expire. Sometimes the jump is within one group, and occasionally it goes to the highest possible number.
 func skipNumbers(l *Liar) {
 	w := uint64(l.Plan.ClientWindow)
 	held, holder := l.puppetGroup(l.number+1, 2, 1), l.Rand.IntN(2*l.N)
@@ -193,8 +191,8 @@ func (f *falseReplies) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return []Outgoing{{to, m}}
 }
 
-// Tick answers a recent request, which may not be executed yet, in all ways in which clients
-// get answers.
+// Tick answers a recent request, which may not have been executed yet, through every channel by which clients
+// receive answers.
 func (f *falseReplies) Tick(l *Liar) {
 	recruit(l, func() *falseReplies { return &falseReplies{} })
 	last := len(l.Groups) - 1

@@ -7,8 +7,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// wasting makes all liars of a run waste the views that they lead, each view in another way.
-// In the views of correct primaries they behave. (B40)
+// wasting makes all liars waste the views that they lead, in a way that varies from view to view. They behave
+// correctly in views with a correct primary. (B40)
 type wasting struct {
 	badNewViews
 	equivocating equivocating
@@ -20,7 +20,7 @@ func (w *wasting) Tick(l *Liar) {
 	recruit(l, func() *wasting { return &wasting{} })
 }
 
-// Send drops or changes what belongs to a view of a liar.
+// Send drops or changes the messages of views that a liar leads.
 func (w *wasting) Send(l *Liar, to int, m message.Message) []Outgoing {
 	view, ok := viewOf(m)
 	leader := l.primary(view)
@@ -58,25 +58,25 @@ func viewOf(m message.Message) (uint64, bool) {
 	return v.View, ok
 }
 
-// filling proposes, in each view that it leads, a batch at every number of the window to
-// one or some correct replicas only, and orders nothing. These victims may accept few other
-// batches at the same numbers, in the views of correct primaries too. (B41)
+// filling orders nothing in the views that it leads. Instead it proposes a batch at every sequence number of
+// the window, but only to one or a few correct replicas. These victims can then accept only a few other
+// batches at the same numbers, even in views with a correct primary. (B41)
 //
-// With far, it proposes one batch at the end of the window to one replica, which then
-// waits for all numbers before it. Otherwise it behaves. (B42)
+// If far is set, it proposes one batch at the end of the window to one replica, which then waits for all
+// earlier numbers. In all other respects it behaves correctly. (B42)
 //
-// With all, all liars of a run do the first, with different victims. (B43)
+// If all is set, every liar of the run does B41, each with different victims. (B43)
 type filling struct {
 	joining
 	far, all bool
 
 	victims   []int
-	mute      bool // it does not vote either
+	mute      bool // mute means that the liar withholds its votes too.
 	view      uint64
-	low       uint64 // watermark for which the proposals were made
+	low       uint64 // low is the low watermark for which the proposals were made.
 	proposals []Outgoing
-	left      int   // how often they are still to be sent
-	next      int64 // when to send them
+	left      int   // left is how many more times to send the proposals.
+	next      int64 // next is when to send them again.
 }
 
 // Tick sends the victims their proposals.
@@ -95,7 +95,7 @@ func (f *filling) Tick(l *Liar) {
 	if f.left == 0 || l.w.now < f.next {
 		return
 	}
-	// More than once: a victim may enter the view later, or a message may be lost.
+	// Send the proposals several times, because a victim may enter the view late or a message may be lost.
 	f.left--
 	f.next = l.w.now + l.timeout()/8
 	for _, o := range f.proposals {
@@ -120,7 +120,7 @@ func (f *filling) choose(l *Liar) {
 	}
 }
 
-// make makes the proposals for the present view or, with far, the present window.
+// make creates the proposals for the current view or, if far is set, for the current window.
 func (f *filling) make(l *Liar, info *consensus.Info) {
 	f.view, f.low, f.left, f.next = info.View, info.LowWatermark, 4, l.w.now
 	f.proposals = nil

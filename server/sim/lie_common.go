@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// This file has what behaviours of several kinds need.
+// This file contains helpers that several behaviours share.
 
 // countLie counts a lie in the coverage of the run.
 func (l *Liar) countLie(what string) { l.w.cover.add("lie: " + what) }
@@ -16,7 +16,7 @@ func (l *Liar) countLie(what string) { l.w.cover.add("lie: " + what) }
 // timeout returns the first timeout of the plan in microseconds.
 func (l *Liar) timeout() int64 { return int64(l.Plan.Timeout) * tick }
 
-// cached returns m[key], which create makes at the first call for the key.
+// cached returns (*m)[key]. If the key is missing, it first calls create and stores the result.
 func cached[K comparable, V any](m *map[K]V, key K, create func() V) V {
 	v, ok := (*m)[key]
 	if !ok {
@@ -44,8 +44,8 @@ func (s *setOf[T]) add(x T) bool {
 	return true
 }
 
-// invented returns a digest that nothing has. All liars of a run invent the same one at a
-// number.
+// invented returns a digest that matches no batch or state. All liars of a run invent the same digest for the
+// same n.
 func (l *Liar) invented(n uint64) crypto.Digest {
 	return clusterID.Hash(crypto.TagOpen, crypto.AppendU64(crypto.AppendU64(nil, l.Plan.Seed), n))
 }
@@ -59,8 +59,8 @@ func recruit[B Behaviour](l *Liar, create func() B) {
 	}
 }
 
-// forceViewChanges asks all replicas to hand over a few times before the faults end, once in
-// a run, so that the liars become primaries.
+// forceViewChanges schedules a few handovers by all replicas before the faults end, so that the liars get to
+// be primary. Only the first call in a run has any effect.
 func (l *Liar) forceViewChanges() {
 	if l.viewChangesForced {
 		return
@@ -77,14 +77,14 @@ func (l *Liar) forceViewChanges() {
 	}
 }
 
-// resigning gives up each view that it leads after a while, as a replica that shuts down,
-// and while a proposal is in flight to some of the others. So view changes find batches that
-// some replicas have prepared, others have only accepted, and others have never seen.
+// resigning gives up each view that it leads after a while, like a replica that shuts down. It does so while
+// a proposal is in flight to only some replicas. The view change then finds batches that some replicas have
+// prepared, some have only accepted, and some have never seen.
 type resigning struct {
 	Honest
-	at        int64 // 0: it does not lead
+	at        int64 // at is the earliest time to resign, or zero if the liar is not the primary.
 	leaving   bool
-	receivers uint64 // of the last proposals, one bit each
+	receivers uint64 // receivers has a bit for each replica that gets the last proposals.
 }
 
 // Tick gives up the liar's own view when its time has come.
@@ -100,8 +100,7 @@ func (r *resigning) Tick(l *Liar) {
 	}
 }
 
-// Send withholds the last proposals from some replicas. The first of them makes the liar
-// resign soon.
+// Send withholds the last proposals from some replicas. The first such proposal schedules the resignation.
 func (r *resigning) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if x, ok := m.(*message.PrePrepare); ok && r.at > 0 && l.w.now >= r.at && x.View == l.view() {
 		if !r.leaving {

@@ -5,7 +5,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// rejoining asks for a new incarnation of the liar again and again, so that epochs never end. (B37)
+// rejoining keeps asking for a new incarnation of the liar, so that new epochs keep beginning. (B37)
 type rejoining struct {
 	Honest
 	count uint64
@@ -34,12 +34,12 @@ func (j *rejoining) Tick(l *Liar) {
 
 // replaying sends votes of earlier epochs, its own and those of others, as if they were new. (B35)
 type replaying struct {
-	rejoining // otherwise there may be no other epoch
+	rejoining // without it, there might never be a second epoch
 	old       []message.Message
 	epochs    []uint64
 }
 
-// maxReplayed is how many messages it remembers.
+// maxReplayed is the maximum number of messages that replaying remembers.
 const maxReplayed = 256
 
 func (p *replaying) Send(l *Liar, to int, m message.Message) []Outgoing {

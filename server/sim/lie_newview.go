@@ -8,14 +8,14 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// badNewViews sends invalid new views: instead of the core's, and without any reason. It
-// sends the latter to all or to one victim. With a victim it stops voting when the faults
-// end, so that the victim's votes are needed. (B27)
+// badNewViews sends invalid new views, both in place of the core's and unprompted. The unprompted ones go to
+// all replicas or to one victim. If there is a victim, the liar stops voting when the faults end, so that the
+// victim's votes are needed. (B27)
 type badNewViews struct {
 	translator
 	made      map[*message.NewView]*message.NewView
 	lastTwist int
-	victim    int // plus one; 0: none
+	victim    int // victim is the victim's index plus one, or zero if there is none.
 }
 
 func (b *badNewViews) Send(l *Liar, to int, m message.Message) []Outgoing {
@@ -28,7 +28,7 @@ func (b *badNewViews) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return []Outgoing{{to, m}}
 }
 
-// twist returns the bad new view for a good one. It uses the twists in turn.
+// twist returns an invalid version of a valid new view. It cycles through the entries of twists.
 func (b *badNewViews) twist(l *Liar, m *message.NewView) *message.NewView {
 	if b.made == nil {
 		b.lastTwist = l.Rand.IntN(len(twists))
@@ -50,8 +50,8 @@ func (b *badNewViews) twist(l *Liar, m *message.NewView) *message.NewView {
 	})
 }
 
-// Tick sends a new view without a reason: for a later view of the liar or of another
-// replica, based on the view changes of the last one.
+// Tick sends an unprompted new view, based on the view changes of the most recent one. It is for a later
+// view, which may belong to the liar or to another replica.
 func (b *badNewViews) Tick(l *Liar) {
 	last := len(l.NewViews) - 1
 	if last < 0 {
@@ -70,7 +70,7 @@ func (b *badNewViews) Tick(l *Liar) {
 	}
 	m.Replica = message.ReplicaID(l.Index)
 	if l.Rand.IntN(4) == 0 {
-		m.View++ // of another primary
+		m.View++ // a view that another replica leads
 	}
 	l.Sign(&m)
 	l.countLie("B27 new view without a reason")
@@ -81,14 +81,13 @@ func (b *badNewViews) Tick(l *Liar) {
 	}
 }
 
-// draft is what a new view says.
+// draft is the content of a new view before it is signed.
 type draft struct {
 	set []*message.ViewChange
 	*decision
 }
 
-// twists are the ways in which a new view can be invalid. change returns false if its way
-// does not apply.
+// twists lists the ways to make a new view invalid. change returns false if it cannot be applied to the draft.
 var twists = []struct {
 	what   string
 	change func(l *Liar, v *draft) bool
@@ -171,10 +170,10 @@ type twoNewViews struct {
 	sent map[*message.NewView]*newViewPair
 }
 
-// newViewPair are two new views for one view. The second is nil until both are sent.
+// newViewPair holds two new views for one view. The second is nil until release has sent them.
 type newViewPair struct {
 	views [2]*message.NewView
-	which uint64 // by receiver, one bit each
+	which uint64 // which has a bit for each replica that gets the second new view.
 }
 
 // Send holds a new view back until more view changes have arrived.
@@ -194,7 +193,7 @@ func (t *twoNewViews) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return []Outgoing{{to, x.views[x.which>>to&1]}}
 }
 
-// release makes the second new view, if possible with another decision, and sends both.
+// release creates the second new view, with a different decision if possible, and sends both.
 func (x *newViewPair) release(l *Liar) {
 	first := x.views[0]
 	x.views[1] = first
@@ -216,9 +215,9 @@ func (x *newViewPair) release(l *Liar) {
 	}
 }
 
-// anotherNewView makes another valid new view from one of the liar, or returns nil. It names
-// other versions of the liars' view changes, and as many view changes as possible that the
-// first one does not name.
+// anotherNewView returns a valid alternative to one of the liar's new views, or nil. The alternative refers
+// to different versions of the liars' view changes, and to as many view changes as possible that m does not
+// use.
 func (l *Liar) anotherNewView(m *message.NewView) *message.NewView {
 	set := l.named(m)
 	own := l.ownIn(set)
@@ -252,8 +251,8 @@ type unservedNewViews struct {
 	made map[*message.NewView]*message.NewView
 }
 
-// Send names a view change in new views that does not exist, or withholds the liar's own
-// view change, which a valid new view names.
+// Send either makes a new view refer to a view change that does not exist, or withholds the liar's own view
+// change, to which a valid new view refers.
 func (u *unservedNewViews) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if l.own(m) {
 		switch x := m.(type) {
@@ -278,8 +277,8 @@ func (u *unservedNewViews) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return []Outgoing{{to, m}}
 }
 
-// withholdsOwn reports whether nobody gets the liar's own view change for a view: in every
-// other view that it leads.
+// withholdsOwn reports whether the liar withholds its own view change for a view. It does so for every second
+// view that it leads.
 func (l *Liar) withholdsOwn(view uint64) bool {
 	return l.primary(view) == l.Index && view/uint64(l.N)%2 == 0
 }

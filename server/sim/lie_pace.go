@@ -13,7 +13,7 @@ const (
 	wildPace = "B50 false probes"
 )
 
-// paceRegistry has the behaviours that drawRace chooses.
+// paceRegistry lists the behaviours that only drawRace chooses.
 var paceRegistry = []registered{
 	{dawdles, func() layers { return layers{&dawdling{}} }},
 	{slanders, func() layers { return layers{&slandering{}} }},
@@ -21,7 +21,7 @@ var paceRegistry = []registered{
 	{wildPace, func() layers { return layers{&falsePace{}} }},
 }
 
-// dawdling is the primary of a race that answers probes at once, and delays either its proposals or the
+// dawdling is the primary in a race. It answers probes immediately, but delays either its proposals or the
 // requests that backups relay. (B51)
 type dawdling struct{ Honest }
 

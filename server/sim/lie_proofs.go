@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// forgedKey is the number of the keys that a forger has made up.
+	// forgedKey is the key number that the forger uses for the keys it makes up.
 	forgedKey = 200
 	// forgedEpoch is the epoch that a forged proof claims to end. No run gets that far.
 	forgedEpoch = 1 << 20
 )
 
-// forgeProofs shows a forged proof to the replicas that still trust retired keys. The forger has the
-// keys of the liars and the retired ones, but one fewer than its victim takes for a quorum. (B47)
+// forgeProofs presents a forged proof to the replicas that still trust retired keys. The forger holds the
+// liars' keys and the retired keys, but uses at most one fewer than the victim's quorum. (B47)
 func (w *world) forgeProofs() {
 	if w.latestEpoch() == 0 {
 		return
@@ -43,8 +43,8 @@ func (w *world) forgeProofs() {
 	}
 }
 
-// forgeProof returns a proof that is consistent in itself, and leads to the given settings. Its signers
-// are the replicas whose keys the forger holds, and others whose keys it has made up.
+// forgeProof returns an internally consistent proof that leads to the given settings. It is signed with the
+// real keys of the replicas in held, and with made-up keys for the others.
 func (w *world) forgeProof(to settings, held []int) *message.EpochStart {
 	from, voters := slices.Clone(to), make([]message.Incarnation, to.replicas())
 	for i := range voters {
@@ -58,11 +58,14 @@ func (w *world) forgeProof(to settings, held []int) *message.EpochStart {
 	const n = 1 << 30
 	m := &message.EpochStart{
 		Before: &message.Epoch{Number: forgedEpoch, Config: clusterID.ValueDigest(from), Replicas: voters, Settings: from},
-		Epoch:  message.Epoch{Number: forgedEpoch + 1, Boundary: n, Config: clusterID.ValueDigest(to), Replicas: voters, Settings: to},
+		Epoch: message.Epoch{
+			Number: forgedEpoch + 1, Boundary: n, Config: clusterID.ValueDigest(to), Replicas: voters, Settings: to,
+		},
 	}
 	m.State = message.State{
 		Epoch: forgedEpoch, N: n,
-		ConfigDigest: m.Before.ConfigDigest(clusterID, crypto.Digest{}), NextConfigDigest: m.Epoch.ConfigDigest(clusterID, crypto.Digest{}),
+		ConfigDigest:     m.Before.ConfigDigest(clusterID, crypto.Digest{}),
+		NextConfigDigest: m.Epoch.ConfigDigest(clusterID, crypto.Digest{}),
 	}
 	for i := range voters {
 		if from[i] == 0 {

@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// proposal identifies a proposal of the core.
+// proposal identifies a proposal by its view and digest.
 type proposal struct {
 	view   uint64
 	digest crypto.Digest
@@ -16,23 +16,22 @@ type proposal struct {
 
 func proposalOf(m *message.PrePrepare) proposal { return proposal{m.View, m.Batch.Digest} }
 
-// slot is a number in a view.
+// slot is a sequence number in a view.
 type slot struct{ view, n uint64 }
 
-// swapping is the base of behaviours that propose other batches than their core, or more.
+// swapping is embedded by behaviours that replace the core's proposals or add to them.
 type swapping struct {
 	Honest
-	others map[proposal]*message.PrePrepare // by proposal of the core; nil: none
-	bodies map[crypto.Digest]*message.Batch // of replacements, which the core does not have
-	moved  setOf[slot]                      // others with a higher number than the core's
-	groups []request.GroupView              // seen in the core's proposals
+	others map[proposal]*message.PrePrepare // others maps each of the core's proposals to its alternative, or nil.
+	bodies map[crypto.Digest]*message.Batch // bodies holds the replacement batches, which the core does not have.
+	moved  setOf[slot]                      // moved holds the slots of alternatives that are ahead of the core.
+	groups []request.GroupView              // groups holds the groups seen in the core's proposals.
 }
 
-// chooser makes another batch for a proposal of the core, or returns nil. It is called once
-// for each.
+// chooser returns an alternative batch for one of the core's proposals, or nil. It is called once per proposal.
 type chooser func(*Liar, *message.PrePrepare) *message.Batch
 
-// other returns the proposal that belongs to one of the core, or nil.
+// other returns the alternative to one of the core's proposals, or nil if there is none.
 func (s *swapping) other(l *Liar, m *message.PrePrepare, choose chooser) *message.PrePrepare {
 	return cached(&s.others, proposalOf(m), func() *message.PrePrepare {
 		s.groups = remember(s.groups, m.Batch.Groups...)
@@ -58,13 +57,13 @@ func (s *swapping) swap(l *Liar, to int, m message.Message, choose chooser) []Ou
 		}
 	case *message.Prepare:
 		if x := s.others[proposal{m.View, m.Digest}]; x != nil && x.Batch.Digest != m.Digest {
-			return bothVotes(to, x) // the core will never be prepared and commit
+			return bothVotes(to, x) // the core never gets prepared, so send the Commit too
 		}
 	}
 	return []Outgoing{{to, m}}
 }
 
-// double adds proposals to the core's, and votes for them.
+// double sends an alternative in addition to each of the core's proposals, and votes for it.
 func (s *swapping) double(l *Liar, to int, m message.Message, choose chooser) []Outgoing {
 	out := []Outgoing{{to, m}}
 	if pp, ok := m.(*message.PrePrepare); ok {
@@ -75,8 +74,8 @@ func (s *swapping) double(l *Liar, to int, m message.Message, choose chooser) []
 	return out
 }
 
-// Receive serves the bodies that the core does not have. It hides votes at the numbers of
-// such proposals, because the core will propose there, too.
+// Receive serves the bodies that the core does not have. It also hides votes for the slots in s.moved,
+// because the core will later propose in those slots too.
 func (s *swapping) Receive(l *Liar, from int, m message.Message) []message.Message {
 	if v, ok := voteIn(m); ok && s.moved[slot{v.View, v.N}] {
 		return nil
@@ -85,7 +84,7 @@ func (s *swapping) Receive(l *Liar, from int, m message.Message) []message.Messa
 	return []message.Message{m}
 }
 
-// serveBodies answers a query for bodies with those that are in a map.
+// serveBodies answers m from the given map, if m is a FetchBody.
 func (l *Liar) serveBodies(from int, m message.Message, bodies map[crypto.Digest]*message.Batch) {
 	if m, ok := m.(*message.FetchBody); ok {
 		for _, d := range m.Digests {
@@ -105,10 +104,11 @@ func bothVotes(to int, m *message.PrePrepare) []Outgoing {
 	}
 }
 
-// gaps skips numbers: from some proposal on, all of the view have higher ones. (B6)
+// gaps skips sequence numbers. Starting at a random proposal, it shifts all proposals of the view to higher
+// numbers. (B6)
 type gaps struct {
 	swapping
-	skipped map[uint64]uint64 // by view
+	skipped map[uint64]uint64 // skipped holds the size of the gap in each view.
 }
 
 func (g *gaps) Send(l *Liar, to int, m message.Message) []Outgoing { return g.swap(l, to, m, g.shift) }
@@ -124,13 +124,13 @@ func (g *gaps) shift(l *Liar, m *message.PrePrepare) *message.Batch {
 	return l.another(m, m.Batch.Header.N+g.skipped[m.View], m.Batch.Groups...)
 }
 
-// another makes a batch at n with the time of a proposal.
+// another returns a batch at n with the same timestamp as the proposal m.
 func (l *Liar) another(m *message.PrePrepare, n uint64, groups ...request.GroupView) *message.Batch {
 	return l.Batch(n, m.Batch.Header.WallUS, groups...)
 }
 
-// outside proposes the core's requests also at a number that no replica may accept, or at the
-// last one that all may. (B7)
+// outside proposes the core's requests a second time, at a sequence number beyond the window or at its very
+// end. (B7)
 type outside struct{ swapping }
 
 func (o *outside) Send(l *Liar, to int, m message.Message) []Outgoing {
@@ -155,12 +155,12 @@ func (o *outside) Send(l *Liar, to int, m message.Message) []Outgoing {
 	})
 }
 
-// reusing proposes the core's requests also at lower numbers, which were proposed before,
-// decided by the new view, or are below the watermark; and after its new views new batches at
-// the numbers that these decide. (B8)
+// reusing proposes the core's requests a second time at lower sequence numbers, which were already proposed,
+// were decided by the new view, or are below the watermark. After each of its own new views, it also proposes
+// new batches at the numbers that the new view decides. (B8)
 type reusing struct {
 	swapping
-	after map[uint64][]*message.PrePrepare // by view
+	after map[uint64][]*message.PrePrepare // after holds the proposals that follow each new view, by view.
 }
 
 func (r *reusing) Send(l *Liar, to int, m message.Message) []Outgoing {
@@ -182,7 +182,7 @@ func (r *reusing) Send(l *Liar, to int, m message.Message) []Outgoing {
 	})
 }
 
-// decided makes batches for some of the numbers that a new view decides.
+// decided returns new proposals for some of the sequence numbers that a new view decides.
 func (l *Liar) decided(m *message.NewView) (list []*message.PrePrepare) {
 	d := decide(l.Plan, l.named(m))
 	for n := d.h + 1; n <= d.top; n++ {
@@ -194,8 +194,8 @@ func (l *Liar) decided(m *message.NewView) (list []*message.PrePrepare) {
 	return list
 }
 
-// wrongTimes proposes times far from its clock, times at the limit of what the others accept,
-// and times before those that it proposed already. (B13)
+// wrongTimes proposes timestamps that are far from its clock, near the limit of what the others accept, or
+// earlier than those it has already proposed. (B13)
 type wrongTimes struct {
 	swapping
 	last int64

@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// groupOf decodes a group, to change it.
+// groupOf decodes a group so that it can be modified.
 func groupOf(v *request.GroupView) request.Group {
 	g := request.Group{Client: string(v.Client), Session: v.Session, Signature: v.Signature, Origin: v.Origin}
 	var r request.Request
@@ -29,7 +29,7 @@ func (s *swapping) someGroup(l *Liar) *request.GroupView {
 	return &known[l.Rand.IntN(len(known))]
 }
 
-// fitting returns the first groups, as many as fit into a batch.
+// fitting returns the longest prefix of groups that fits in a batch.
 func (l *Liar) fitting(groups []request.GroupView) []request.GroupView {
 	count, size := 0, 4
 	for i := range groups {
@@ -45,7 +45,7 @@ func (l *Liar) fitting(groups []request.GroupView) []request.GroupView {
 // falseRequests proposes and relays requests that no client sent in this form. (B9)
 type falseRequests struct {
 	swapping
-	number uint64 // of the puppet's last request here; 0: none
+	number uint64 // number is the puppet's request number that conflict reuses, or zero.
 }
 
 func (f *falseRequests) Send(l *Liar, to int, m message.Message) []Outgoing {
@@ -75,7 +75,7 @@ func (f *falseRequests) propose(l *Liar, m *message.PrePrepare) *message.Batch {
 	return l.another(m, m.Batch.Header.N, groups...)
 }
 
-// forgeGroup makes a group that its client did not sign from a genuine one.
+// forgeGroup alters a genuine group, so that its client's signature is no longer valid.
 func forgeGroup(l *Liar, genuine *request.GroupView) request.GroupView {
 	g := groupOf(genuine)
 	last := &g.Requests[len(g.Requests)-1]
@@ -84,7 +84,7 @@ func forgeGroup(l *Liar, genuine *request.GroupView) request.GroupView {
 		last.Op = []byte("put k2 forged")
 	case 1: // another number
 		last.Number++
-	case 2: // of another client
+	case 2: // another client's name
 		g.Client = fmt.Sprint("c", (int(g.Client[len(g.Client)-1]-'0')+1)%len(l.Plan.Clients))
 	case 3: // other content, signed by the puppet
 		last.Op = []byte("put k3 invented")
@@ -94,7 +94,7 @@ func forgeGroup(l *Liar, genuine *request.GroupView) request.GroupView {
 		g.Signature = other.Signature
 	case 4: // other content, without a signature
 		last.Op, g.Signature = []byte("delete k4"), nil
-	case 5: // of an unknown client
+	case 5: // an unknown client's name
 		g.Client = pick(l.Rand, "nobody", "admin", "member/0")
 	case 6:
 		g.Signature = bytes.Clone(g.Signature)
@@ -103,7 +103,7 @@ func forgeGroup(l *Liar, genuine *request.GroupView) request.GroupView {
 	return viewOfGroup(&g)
 }
 
-// conflict makes two or three requests of the puppet under one number, in one session or in
+// conflict returns up to three different requests from the puppet that share one number, in one session or in
 // several.
 func (f *falseRequests) conflict(l *Liar) (list []request.GroupView) {
 	if f.number == 0 || l.Rand.IntN(2) == 0 {
@@ -117,7 +117,7 @@ func (f *falseRequests) conflict(l *Liar) (list []request.GroupView) {
 	return list
 }
 
-// withOrigin returns a genuine group with another origin, which is not signed.
+// withOrigin returns a genuine group with a different origin. The signature does not cover the origin.
 func withOrigin(l *Liar, v *request.GroupView) request.GroupView {
 	origin := pick(l.Rand, 0, uint16(1+l.Rand.IntN(l.N)), math.MaxUint16)
 	g := v.Rebase(v.WithOrigin(origin))
@@ -150,7 +150,7 @@ func (f *falseRequests) Tick(l *Liar) {
 	}
 }
 
-// repeating proposes and relays requests several times, also executed ones. (B10)
+// repeating proposes and relays requests several times, including ones that have been executed. (B10)
 type repeating struct {
 	swapping
 }
@@ -188,9 +188,9 @@ func (r *repeating) Tick(l *Liar) {
 	}
 }
 
-// impostor proposes requests in the names of other clients, with a valid signature of the
-// puppet. A batch with them is valid; they must not be executed, and must not prevent the
-// execution of the clients' own requests with the same numbers. (B46)
+// impostor proposes requests in the names of other clients, with a valid signature by the puppet. A batch
+// that contains them is valid, but they must not be executed, and must not block the clients' own requests
+// with the same numbers. (B46)
 type impostor struct{ swapping }
 
 func (i *impostor) Send(l *Liar, to int, m message.Message) []Outgoing {

@@ -9,10 +9,10 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// silent sends nothing to some replicas, and changes them at times. (B18)
+// silent sends nothing to a random set of replicas, which it changes from time to time. (B18)
 type silent struct {
 	Honest
-	to uint64 // one bit each
+	to uint64 // to has a bit for each replica that gets nothing.
 }
 
 func (s *silent) Send(_ *Liar, to int, m message.Message) []Outgoing {
@@ -30,7 +30,7 @@ func (s *silent) Tick(l *Liar) {
 	}
 }
 
-// silentPhase drops all messages of one phase, and changes the phase at times. (B19)
+// silentPhase drops all messages of one phase, and picks another phase from time to time. (B19)
 type silentPhase struct {
 	Honest
 	phase string
@@ -74,18 +74,17 @@ func (s *silentPhase) Tick(l *Liar) {
 	l.pause(0, 30*l.timeout()-1)
 }
 
-// slowProposals proposes one batch at a time, each one shortly before the others would
-// suspect it. (B12)
+// slowProposals proposes one batch at a time, each shortly before the backups would start to suspect it. (B12)
 type slowProposals struct {
 	Honest
 	view     uint64
-	interval int64 // between two proposals of the view
+	interval int64 // interval is the time between two proposals in this view.
 	due      map[proposal]int64
-	last     int64 // the latest of them
+	last     int64 // last is the latest time in due.
 	held     setOf[delayed]
 }
 
-// delayed is a proposal to one replica that is held back.
+// delayed identifies a proposal that is being held back, and its receiver.
 type delayed struct {
 	proposal
 	to int
@@ -114,11 +113,11 @@ func (s *slowProposals) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return nil
 }
 
-// starving never proposes, relays or answers the requests of one client, the same one for
-// all liars. Meanwhile it proposes other requests, so that batches are executed. (B11)
+// starving never proposes, relays or answers the requests of one client, which is the same for all liars. It
+// keeps proposing other requests, so that the cluster still executes batches. (B11)
 type starving struct {
 	swapping
-	lastRequest int64 // when the victim last asked for something
+	lastRequest int64 // lastRequest is when the liar last saw a request from the victim.
 }
 
 // victim returns the client to starve.
@@ -173,13 +172,12 @@ func (s *starving) Tick(l *Liar) {
 	}
 }
 
-// relaying starves one client, if possible one that knows a single replica. It relays the
-// client's requests to all other backups, before that replica does, without asking them to
-// watch: they know the request then, and must still start a timer when the replica relays
-// it. (B44)
+// relaying starves one client, preferably one that knows only a single replica. It relays the client's
+// requests to the other backups before that replica does, without asking them to watch. Although the backups
+// then already know a request, they must still start a timer when that replica relays it. (B44)
 type relaying struct {
 	starving
-	relayed setOf[string] // groups, by their bytes
+	relayed setOf[string] // relayed holds the encodings of the groups already relayed.
 }
 
 // Tick chooses the client.

@@ -13,8 +13,8 @@ import (
 // cluster's state, and parts that nobody asked for. (B31)
 type falseState struct{ Honest }
 
-// Send changes parts of only one kind for each state, so that a wrong part does not prevent
-// others from being fetched.
+// Send tampers with only one kind of part for each state. Otherwise an early wrong part would keep the
+// receiver from ever asking for the later kinds.
 func (f *falseState) Send(l *Liar, to int, m message.Message) []Outgoing {
 	var x message.Message
 	var kind, n uint64
@@ -52,7 +52,7 @@ func (l *Liar) falseManifest(m *message.Manifest) *message.Manifest {
 	switch l.Rand.IntN(6) {
 	case 0:
 		s.AppRoot = l.invented(s.N)
-	case 1: // of another configuration
+	case 1: // a different configuration
 		s.ConfigDigest, s.Epoch = l.invented(s.N), 7
 	case 2:
 		s.HistorySize++
@@ -60,7 +60,7 @@ func (l *Liar) falseManifest(m *message.Manifest) *message.Manifest {
 		s.N += l.Plan.Interval
 	case 4:
 		s.N = 0
-	case 5: // as an older version
+	case 5: // like an older release
 		x.Differences = false
 	}
 	return &x
@@ -72,12 +72,13 @@ func (l *Liar) falseNodes(m *message.Nodes) *message.Nodes {
 	switch k := len(x.Digests); {
 	case len(x.Same) > 0 && l.Rand.IntN(2) == 0:
 		l.falseSame(&x)
-	case x.Component == message.Clients && k > 2 && l.Rand.IntN(2) == 0: // their parents, which have the same root
+	// Send the parents of the nodes, which hash to the same root.
+	case x.Component == message.Clients && k > 2 && l.Rand.IntN(2) == 0:
 		x.Digests = x.Digests[:0]
 		for pair := range slices.Chunk(m.Digests, 2) {
 			x.Digests = append(x.Digests, clusterID.MerkleRoot(slices.Clone(pair)))
 		}
-	case k == 0 || l.Rand.IntN(5) == 0: // more than clients may have
+	case k == 0 || l.Rand.IntN(5) == 0: // more digests than the client table can have
 		x.Digests = append(x.Digests, make([]crypto.Digest, message.MaxNodes-k)...)
 	case l.Rand.IntN(4) == 0:
 		x.Digests = x.Digests[:l.Rand.IntN(k)]
@@ -89,18 +90,18 @@ func (l *Liar) falseNodes(m *message.Nodes) *message.Nodes {
 	return &x
 }
 
-// falseSame changes which digests are left out, because the receiver has them.
+// falseSame corrupts the bitmap of the digests that are omitted because the receiver already has them.
 func (l *Liar) falseSame(m *message.Nodes) {
 	k := len(m.Same)
 	m.Same = slices.Clone(m.Same)
 	switch l.Rand.IntN(4) {
 	case 0: // one too many or too few
 		m.Same[l.Rand.IntN(k)] ^= 1 << l.Rand.IntN(8)
-	case 1: // all
+	case 1: // omit all digests
 		m.Same, m.Digests = bytes.Repeat([]byte{0xff}, k), nil
 	case 2:
 		m.Same = m.Same[:l.Rand.IntN(k)]
-	case 3: // of other nodes
+	case 3: // refer to other nodes
 		m.Indexes = make([]uint32, k/2)
 		for i := range m.Indexes {
 			m.Indexes[i] = m.First + l.Rand.Uint32N(4096)
@@ -153,14 +154,14 @@ func (f *falseState) Tick(l *Liar) {
 	}
 }
 
-// endlessState sends a piece that never ends, or few leaves at a time, depending on the
-// seed, and each part shortly before the receiver would ask another replica. (B31)
+// endlessState sends either a piece that never ends or only a few leaves at a time, depending on the seed.
+// Each part arrives shortly before the receiver would ask another replica. (B31)
 type endlessState struct {
 	Honest
-	endless map[int]uint64 // by receiver: the checkpoint of its endless piece
+	endless map[int]uint64 // endless holds the checkpoint of the endless piece for each receiver.
 }
 
-// partTime is just below the time that an answer may take, which is 100 ticks.
+// partTime is just under the 100 ticks for which a replica initially waits for an answer.
 const partTime = 90 * tick
 
 // Send delays pieces and leaves.
@@ -187,13 +188,14 @@ func (e *endlessState) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return []Outgoing{{to, m}}
 }
 
-// The tree over the application's buckets.
+// These constants describe the Merkle tree over the application's buckets.
 const (
-	fanout    = 16 // children of a node
-	leafLevel = 3  // of the nodes whose children are buckets
+	fanout    = 16 // fanout is the number of children of a node.
+	leafLevel = 3  // leafLevel is the level of the nodes whose children are buckets.
 )
 
-// firstNode returns the part of an answer that is about its first node, or nil if there is no other.
+// firstNode returns the part of an answer that concerns its first node. It returns nil unless the answer
+// covers several nodes of the application's tree at leafLevel.
 func firstNode(m *message.Nodes) *message.Nodes {
 	if m.Component != message.Application || m.Level != leafLevel || len(m.Digests) <= fanout && len(m.Same) <= 2 {
 		return nil

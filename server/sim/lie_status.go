@@ -7,7 +7,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// falseStatus claims to lack everything, or to be far ahead, in turn. (B36)
+// falseStatus sends a Status that lacks everything, is far ahead, or is random, and switches between these
+// from time to time. (B36)
 type falseStatus struct {
 	Honest
 	kind int
@@ -18,8 +19,8 @@ func (f *falseStatus) Tick(l *Liar) {
 	l.pause(1, 4*l.timeout())
 }
 
-// Send changes each Status to a correct replica. Two liars would answer each other's at once,
-// for ever.
+// Send falsifies each Status that goes to a correct replica. It spares other liars, because two liars would
+// answer each other's Status immediately and for ever.
 func (f *falseStatus) Send(l *Liar, to int, m message.Message) []Outgoing {
 	s, ok := m.(*message.Status)
 	if !ok || l.Plan.lies(to) {
@@ -31,7 +32,7 @@ func (f *falseStatus) Send(l *Liar, to int, m message.Message) []Outgoing {
 	switch f.kind {
 	case 0:
 		x = message.Status{Status: s.Status, WantStatus: true}
-	case 1: // in the present view, so that votes and proposals are sent again
+	case 1: // stay in the current view, so that votes and proposals are resent
 		x = message.Status{View: s.View, VCView: s.VCView, Status: message.Normal, WantStatus: true, Probe: true}
 		x.H, x.LastExecuted, x.LastCommitted = s.H, s.H, s.H
 	case 2:
@@ -43,13 +44,13 @@ func (f *falseStatus) Send(l *Liar, to int, m message.Message) []Outgoing {
 		x.Status = message.ReplicaStatus(l.Rand.IntN(7))
 		x.H, x.LastExecuted, x.LastCommitted = far, ^far, ^uint64(0)-uint64(l.Rand.IntN(2))
 		x.HasBody, x.Prepared, x.Committed, x.ViewChanges = far, ^far, far<<1, ^far
-		x.Accepted = make([]uint64, l.Rand.IntN(message.StatusSpan+2)) // at times one too many
+		x.Accepted = make([]uint64, l.Rand.IntN(message.StatusSpan+2)) // occasionally one too many
 		x.HighestVote = message.PQ{N: far, View: ^far}
 		x.HighestViewChange = ^uint64(0)
 		what = "random status"
 	}
 	l.countLie("B36 " + what)
-	x.SeenYou = l.Rand.IntN(2) == 0 // which delays new replicas
+	x.SeenYou = l.Rand.IntN(2) == 0 // this delays replicas that ask whether they are new
 	return []Outgoing{{to, &x}}
 }
 
@@ -66,7 +67,7 @@ func (q *queryFlood) Tick(l *Liar) {
 	}
 }
 
-// query returns a random query of those that replicas send, as large as it may be.
+// query returns a query of a random kind, often with sizes at or just beyond the limits.
 func (l *Liar) query() message.Message {
 	info := l.h.core.Info()
 	stable := l.h.core.Certificate()
@@ -118,7 +119,7 @@ func (l *Liar) query() message.Message {
 // component returns one of the three components, or an invalid one.
 func (l *Liar) component() message.Component { return message.Component(l.Rand.IntN(5)) }
 
-// indexes returns some indexes, none, or one too many. Most of them exist.
+// indexes returns a list of indexes that may be empty or one entry too long. Most of the indexes exist.
 func (l *Liar) indexes() []uint32 {
 	list := make([]uint32, pick(l.Rand, 0, 1, 1, 4, 16, 16, 32, message.MaxIndexes+1))
 	first := pick(l.Rand, 0, 0, l.Rand.Uint32N(4096), l.Rand.Uint32())
@@ -128,19 +129,19 @@ func (l *Liar) indexes() []uint32 {
 	return list
 }
 
-// expensiveQueries floods one replica after the other with the queries that cost most to
-// answer: for bodies that nobody has, for all that is committed, for view changes,
-// certificates, and everything that an empty replica lacks. (B45)
+// expensiveQueries floods one replica after another with the queries that are most expensive to answer. It
+// asks for bodies that nobody has, all committed batches, view changes, certificates, and everything that an
+// empty replica would lack. (B45)
 //
-// Computation takes no time in the simulator: the tests of server/consensus measure the cost
-// of a search. Here unbounded answers would delay other messages.
+// Computation takes no time in the simulator, so the cost of a search is measured by the tests of
+// server/consensus instead. What the simulator can show is whether unbounded answers delay other messages.
 type expensiveQueries struct {
 	Honest
 	victim, ticks int
-	next          int64 // time of the next flood
+	next          int64 // next is the time of the next flood.
 }
 
-// floodTicks is how long it floods a replica.
+// floodTicks is the duration of one flood, in ticks.
 const floodTicks = 16
 
 func (q *expensiveQueries) Tick(l *Liar) {

@@ -2,15 +2,15 @@ package sim
 
 import "github.com/pbft-go/pbft/server/message"
 
-// twice is one replica twice: two copies with the same keys, each with a core and a state of its own. Each
-// communicates with one part of the others, and from time to time with another part. (B38)
+// twice runs two copies of one replica, with the same keys but separate cores and states. The other replicas
+// are split between the two copies, and the split changes from time to time. (B38)
 type twice struct {
 	Honest
 	second *host
-	parts  uint64 // replicas that communicate with the second copy, one bit each
+	parts  uint64 // parts has a bit for each replica that talks to the second copy.
 }
 
-// Tick starts the second copy, and divides the others anew.
+// Tick starts the second copy if necessary, and draws a new split.
 func (s *twice) Tick(l *Liar) {
 	if s.second == nil {
 		s.second = newHost(l.w, l.Index)
@@ -33,7 +33,7 @@ func (s *twice) Receive(_ *Liar, from int, m message.Message) []message.Message 
 	return []message.Message{m}
 }
 
-// Send drops what the other copy should say.
+// Send drops a message if its receiver belongs to the other copy.
 func (s *twice) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if l.FromTwin != s.withSecond(to) {
 		return nil

@@ -10,21 +10,21 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// rewriter changes the view changes of its core, for all others or for half of them.
+// rewriter falsifies its core's view changes, for all receivers or, if half is set, for half of them.
 type rewriter struct {
 	Honest
 	what    string
-	change  func(*Liar, *message.ViewChange) // changes a copy
-	invalid bool                             // the others refuse the changed ones
+	change  func(*Liar, *message.ViewChange) // change modifies a copy of the view change.
+	invalid bool                             // invalid means that receivers refuse the result.
 	half    bool
 
 	translator translator
 	forged     map[*message.ViewChange]*message.ViewChange
 	views      map[*message.NewView]*message.NewView
-	receivers  uint64 // of the changed ones, with half, one bit each
+	receivers  uint64 // receivers has a bit for each replica that gets the lie, if half is set.
 }
 
-// Send sends the changed view change, and new views that name it.
+// Send sends the falsified view change, and new views that refer to it.
 func (r *rewriter) Send(l *Liar, to int, m message.Message) []Outgoing {
 	if !l.own(m) {
 		return r.translator.Send(l, to, m)
@@ -47,8 +47,8 @@ func (r *rewriter) Send(l *Liar, to int, m message.Message) []Outgoing {
 	return []Outgoing{{to, m}}
 }
 
-// naming returns a new view that names the changed view change instead of the core's, if
-// the set decides.
+// naming returns a new view that refers to the falsified view change instead of the core's. It returns m if
+// no valid new view can be made that way.
 func (r *rewriter) naming(l *Liar, m *message.NewView) *message.NewView {
 	set := l.named(m)
 	if set == nil || r.invalid {
@@ -63,8 +63,8 @@ func (r *rewriter) naming(l *Liar, m *message.NewView) *message.NewView {
 	return m
 }
 
-// Receive serves the versions of the liar's own view changes. With half, the others must
-// sometimes get the version from each other.
+// Receive serves all versions of the liar's own view changes. If half is set, it ignores some queries, so
+// that the other replicas have to fetch the version from each other.
 func (r *rewriter) Receive(l *Liar, from int, m message.Message) []message.Message {
 	if f, ok := m.(*message.FetchViewChange); ok {
 		if int(f.Ref.Replica) != l.Index {
@@ -77,7 +77,7 @@ func (r *rewriter) Receive(l *Liar, from int, m message.Message) []message.Messa
 	return r.translator.Receive(l, from, m)
 }
 
-// forget removes P (B20), or also Q, or also the checkpoint.
+// forget removes P from a view change (B20), and sometimes Q and the checkpoint as well.
 func forget(l *Liar, m *message.ViewChange) {
 	m.P = nil
 	k := l.Rand.IntN(4)
@@ -104,8 +104,8 @@ func (l *Liar) digestsAt(n uint64) (list []crypto.Digest) {
 	return list
 }
 
-// sorted sorts P or Q of a view change. Of entries with one digest at a number it keeps the
-// one of the highest view.
+// sorted sorts the P or Q of a view change. If several entries have the same sequence number and digest, it
+// keeps the one with the highest view.
 func sorted(set []message.PQ) []message.PQ {
 	slices.SortFunc(set, func(a, b message.PQ) int {
 		return cmp.Or(cmp.Compare(a.N, b.N), bytes.Compare(a.Digest[:], b.Digest[:]), cmp.Compare(b.View, a.View))
@@ -113,8 +113,8 @@ func sorted(set []message.PQ) []message.PQ {
 	return slices.CompactFunc(set, func(a, b message.PQ) bool { return a.N == b.N && a.Digest == b.Digest })
 }
 
-// inventP claims prepared batches of the previous view (B21): invented ones, null batches, or
-// some that were proposed to others.
+// inventP claims to have prepared batches in the previous view (B21). These are invented batches, null
+// batches, or batches that were proposed to other replicas.
 func inventP(l *Liar, m *message.ViewChange) {
 	everywhere, kind := l.Rand.IntN(2) == 0, l.Rand.IntN(4)
 	var p []message.PQ
@@ -135,12 +135,12 @@ func inventP(l *Liar, m *message.ViewChange) {
 	if len(p) > 0 {
 		m.P = p
 	}
-	// Q has a limit for each number.
+	// Drop some entries, because Q has a limit for each sequence number.
 	m.Q = slices.DeleteFunc(m.Q, func(message.PQ) bool { return l.Rand.IntN(2) == 0 })
 	m.Q = sorted(append(m.Q, m.P...))
 }
 
-// overfill fills Q (B22), at times with one entry too many at each number.
+// overfill fills Q up to its limit (B22), and occasionally adds one entry too many at each sequence number.
 func overfill(l *Liar, m *message.ViewChange) {
 	limit := protocol.M*l.N + 1
 	if l.Rand.IntN(8) == 0 {
@@ -152,7 +152,7 @@ func overfill(l *Liar, m *message.ViewChange) {
 // inventQ fills Q up to its limit.
 func inventQ(l *Liar, m *message.ViewChange) { fillQ(l, m, protocol.M*l.N+1) }
 
-// fillQ claims to have accepted so many batches at every number of the window.
+// fillQ claims to have accepted limit batches at every sequence number of the window.
 func fillQ(l *Liar, m *message.ViewChange, limit int) {
 	var q []message.PQ
 	for n := m.H + 1; n <= m.H+l.Plan.Window; n++ {
@@ -177,8 +177,7 @@ func fillQ(l *Liar, m *message.ViewChange, limit int) {
 	m.Q = sorted(q)
 }
 
-// uncover claims a prepared batch that it did not accept (B23), or accepted in a lower view
-// only.
+// uncover claims to have prepared a batch that it never accepted, or accepted only in a lower view (B23).
 func uncover(l *Liar, m *message.ViewChange) {
 	if len(m.P) == 0 {
 		n := m.H + 1 + l.Rand.Uint64N(l.Plan.Window)
@@ -197,7 +196,7 @@ func uncover(l *Liar, m *message.ViewChange) {
 	m.Q = slices.Delete(m.Q, i, i+1)
 }
 
-// forgetOrInvent makes a different view change of either kind.
+// forgetOrInvent applies either forget or inventP, at random.
 func forgetOrInvent(l *Liar, m *message.ViewChange) {
 	if l.Rand.IntN(2) == 0 {
 		inventP(l, m)

@@ -7,8 +7,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Forged view changes: all versions that liars made of one are in Collusion.versions, so
-// that new views may name any of them, and others may fetch it.
+// Collusion.versions holds every version of every view change that the liars have made, so that new views can
+// refer to any of them and other replicas can fetch them.
 
 // addVersion records a view change of a liar.
 func (c *Collusion) addVersion(m *message.ViewChange) { c.versions[m.Digest(clusterID)] = m }
@@ -25,8 +25,8 @@ func (l *Liar) forge(m *message.ViewChange, change func(*Liar, *message.ViewChan
 	return &x
 }
 
-// serveVersion sends a peer the version of a view change that it asks for. It returns what
-// is left for the core.
+// serveVersion answers a peer's query for a version of a liar's view change. It returns any other message
+// unchanged, to be passed to the core.
 func (l *Liar) serveVersion(from int, m message.Message) []message.Message {
 	if f, ok := m.(*message.FetchViewChange); ok {
 		if vc := l.versions[f.Ref.Digest]; vc != nil {
@@ -64,13 +64,13 @@ func (l *Liar) own(m message.Message) bool {
 	return false
 }
 
-// translator translates new views between the core, which knows the view changes that it
-// made, and the others, who know the forged ones. The core could not verify a new view that
-// names a forged one, and would take part in no view any more.
+// translator translates new views between the core, which knows only the view changes that it made, and the
+// other replicas, which know the forged ones. Without it, the core could not verify a new view that refers to
+// a forged view change, and would stop taking part.
 type translator struct {
 	Honest
-	genuine map[uint64]*message.ViewChange        // by view: made by the core
-	theirs  map[*message.NewView]*message.NewView // by what the core got: the original
+	genuine map[uint64]*message.ViewChange        // genuine holds the core's view changes, by view.
+	theirs  map[*message.NewView]*message.NewView // theirs maps a translated new view to its original.
 }
 
 // Send records the view changes that the core made, and returns the original of a new view
@@ -95,8 +95,7 @@ func (t *translator) Receive(l *Liar, from int, m message.Message) []message.Mes
 	return l.serveVersion(from, m)
 }
 
-// toCore returns the new view that the core gets instead of another replica's. It names the
-// genuine view change.
+// toCore translates another replica's new view for the core, so that it refers to the liar's genuine view change.
 func (t *translator) toCore(l *Liar, m *message.NewView) *message.NewView {
 	genuine := t.genuine[m.View]
 	i := slices.IndexFunc(m.ViewChanges, func(r message.ViewChangeRef) bool { return int(r.Replica) == l.Index })
@@ -127,9 +126,9 @@ func (l *Liar) askForView(view uint64) {
 	l.Broadcast(m)
 }
 
-// joining asks for the next view together with any replica that asks for it, and claims to
-// know nothing. One correct replica that suspects its primary is then enough to move all
-// others, and the liar becomes primary again.
+// joining asks for a new view whenever another replica does, with a view change that claims nothing. One
+// correct replica that suspects its primary is then enough to move all the others, and the liar becomes
+// primary again.
 type joining struct {
 	translator
 	asked uint64
@@ -145,8 +144,8 @@ func (j *joining) Receive(l *Liar, from int, m message.Message) []message.Messag
 	return j.translator.Receive(l, from, m)
 }
 
-// abdicating gives up each view that it leads, as soon as a replica asks for it; or all
-// views, also those of others. (B26)
+// abdicating gives up each view that it leads, as soon as any replica asks for that view. If all is set, it
+// gives up the views of other primaries too. (B26)
 type abdicating struct {
 	translator
 	all   bool
@@ -161,7 +160,7 @@ func (a *abdicating) Receive(l *Liar, from int, m message.Message) []message.Mes
 	return a.translator.Receive(l, from, m)
 }
 
-// Tick gives up the present view, but keeps the first one for a while.
+// Tick gives up the current view, except that it keeps view 0 for a while.
 func (a *abdicating) Tick(l *Liar) {
 	l.forceViewChanges()
 	if v := l.view(); v > 0 || l.w.now > 2*l.timeout() {
@@ -183,8 +182,7 @@ func (a *abdicating) giveUp(l *Liar, view uint64) {
 	l.askForView(view + 1)
 }
 
-// farViewChanges asks for views that no cluster reaches, and sometimes for one of the next.
-// (B26)
+// farViewChanges asks for views that no cluster will ever reach, and sometimes for one of the next few views. (B26)
 type farViewChanges struct{ Honest }
 
 func (f *farViewChanges) Tick(l *Liar) {

@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// voteIn returns a Prepare or a Commit as a Vote.
+// voteIn converts a Prepare or a Commit to a Vote. It returns false for any other message.
 func voteIn(m message.Message) (Vote, bool) {
 	switch m := m.(type) {
 	case *message.Prepare:
@@ -26,12 +26,12 @@ func (v Vote) message() message.Message {
 	return &message.Prepare{View: v.View, N: v.N, Digest: v.Digest}
 }
 
-// inventedVotes votes for batches that nobody proposed, instead of its core's votes or in
-// addition. All liars vote for the same ones, and serve their bodies. (B14)
+// inventedVotes votes for batches that nobody proposed, instead of or in addition to its core's votes. All
+// liars vote for the same batches, and serve their bodies. (B14)
 type inventedVotes struct{ Honest }
 
-// unproposed returns what liars vote for at a number: the null batch, a digest that nothing
-// has, or a batch that no correct replica would accept from a primary.
+// unproposed returns the digest that the liars vote for at n. It belongs to the null batch, to no batch at
+// all, or to a batch that no correct replica would accept from a primary.
 func (l *Liar) unproposed(n uint64) crypto.Digest {
 	switch n % 3 {
 	case 0:
@@ -68,8 +68,7 @@ func (inventedVotes) Receive(l *Liar, from int, m message.Message) []message.Mes
 	return []message.Message{m}
 }
 
-// flippingVotes votes several times: for other digests, in other views, and again for what
-// it voted before. (B15)
+// flippingVotes replaces a vote with several: for other digests, in other views, and repeats of the original. (B15)
 type flippingVotes struct{ Honest }
 
 func (flippingVotes) Send(l *Liar, to int, m message.Message) []Outgoing {
@@ -118,18 +117,18 @@ func (farVotes) Send(l *Liar, to int, m message.Message) []Outgoing {
 		v.N, v.View = pick[uint64](l.Rand, math.MaxUint64, l.h.core.Info().LowWatermark+l.Plan.Window), math.MaxUint64
 	case 3:
 		v.Digest = crypto.Digest{}
-		v.View = math.MaxUint64 // which a receiver that stores view+1 could mistake for no vote
+		v.View = math.MaxUint64 // a receiver that stores view+1 could mistake this for no vote
 	}
 	l.countLie("B16 vote for a huge view or number")
 	return append(out, Outgoing{to, v.message()})
 }
 
-// earlyVotes commits without being prepared, and prepares without a proposal, as soon as it
-// knows of one. (B17)
+// earlyVotes sends a Prepare and a Commit as soon as it hears of a batch, without being prepared or even
+// having the proposal. (B17)
 type earlyVotes struct {
 	Honest
 	voted setOf[proposal]
-	mute  bool // it prepares only every other number, and commits all
+	mute  bool // mute makes it prepare only every second batch, while still committing all of them.
 }
 
 // Send adds a Commit to the liar's own proposals, and drops some Prepares.

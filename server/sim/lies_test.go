@@ -6,13 +6,13 @@ import (
 	"testing"
 )
 
-// lieTest is a behaviour with counts of Coverage that must not be 0.
+// lieTest names a behaviour, and the Coverage counts that it must make non-zero.
 type lieTest struct {
 	name   string
 	counts []string
 }
 
-// planLiars makes a plan of n replicas without faults, of which f lie, from a replica on.
+// planLiars sets up n replicas without faults. f consecutive replicas lie, starting at first.
 func planLiars(p *Plan, n, first int, name string) {
 	p.N, p.Liars, p.Faults, p.Losses = n, nil, nil, LossesPlan{}
 	p.Clocks = append(slices.Clone(p.Clocks), make([]ClockPlan, n)...)[:n]
@@ -53,9 +53,9 @@ func (lie lieTest) runs(seeds int) (runs []liarRun) {
 	return runs
 }
 
-// runLies runs each behaviour with f liars, in clusters whose plans edit makes. They must break
-// no invariant, and have the expected effects. The sample of this sweep ends as soon as a
-// behaviour has had all its effects, which usually takes a single run.
+// runLies runs each behaviour with f liars, in plans that edit sets up. The liars must violate no invariant,
+// and have the expected effects. By default, the sweep ends as soon as a behaviour has had all its effects,
+// which usually takes a single run.
 func runLies(t *testing.T, lies []lieTest, seeds int, edit func(p *Plan, n int, name string)) {
 	t.Parallel()
 	for _, lie := range lies {

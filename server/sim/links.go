@@ -6,9 +6,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Links follow the rules of package transport. Two replicas can connect only if each knows the key
-// that the other one shows, and they exchange messages only if they are in the same epoch. Replicas
-// without a link bring each other up to date as proofs.go describes.
+// Links follow the rules of package transport. Two replicas can connect only if each knows the key that the
+// other presents, and they exchange messages only if they are in the same epoch. Replicas without a link
+// bring each other up to date as described in proofs.go.
 
 // settingsIn returns the settings that the replica has in the epoch that began with m.
 func (h *host) settingsIn(m *message.EpochStart) settings {
@@ -18,18 +18,18 @@ func (h *host) settingsIn(m *message.EpochStart) settings {
 	return m.Epoch.Settings
 }
 
-// adoptKey moves on to the replica's key in the epoch that began with m. The key before it is
-// destroyed, so the replica does not return to it even with an old copy of its disk.
+// adoptKey switches to the replica's key for the epoch that began with m. The previous key is destroyed, so
+// the replica never returns to it, even if it restarts from an old copy of its disk.
 func (h *host) adoptKey(m *message.EpochStart) { h.key = max(h.key, h.settingsIn(m)[h.id]) }
 
-// publicKey returns the key that the replica shows to its peers.
+// publicKey returns the key that the replica presents to its peers.
 func (h *host) publicKey() crypto.PublicKey {
 	key := h.w.keys.numbered(h.id, h.key)
 	return key[:]
 }
 
-// canConnect reports whether the replica and a peer, whose epoch began with theirs, know each
-// other's keys.
+// canConnect reports whether the replica and a peer know each other's keys. theirs is the proof of the peer's
+// epoch.
 func (h *host) canConnect(peer *host, theirs *message.EpochStart) bool {
 	return h.settingsIn(h.core.EpochStart())[peer.id] == peer.key && peer.settingsIn(theirs)[h.id] == h.key
 }
@@ -39,9 +39,9 @@ func (h *host) hasLink(peer *host) bool {
 	return !h.down && !peer.down && h.core.Epoch() == peer.core.Epoch() && h.canConnect(peer, peer.core.EpochStart())
 }
 
-// admits reports whether the replica takes a message that a peer sent in the epoch that began with
-// theirs. If the two can connect but are in different epochs, the one that is behind gets the hello
-// of the other.
+// admits reports whether the replica accepts a message from a peer. theirs is the proof of the epoch in which
+// the peer sent it. If the two can connect but are in different epochs, the one that is behind receives the
+// other's hello.
 func (h *host) admits(from int, theirs *message.EpochStart) bool {
 	own, peer := h.core.EpochStart(), h.w.hosts[from]
 	switch {
@@ -58,7 +58,7 @@ func (h *host) admits(from int, theirs *message.EpochStart) bool {
 	return false
 }
 
-// hearHello takes the hello of a peer, which has only the proof of its latest epoch.
+// hearHello handles a peer's hello, which carries only the proof of the peer's latest epoch.
 func (h *host) hearHello(peer *host, m *message.EpochStart) {
 	if !h.down && !peer.withholdsProofs() {
 		h.hear(peer.publicKey(), m.Number(), trust.Chain{m})

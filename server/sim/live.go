@@ -7,31 +7,31 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// liveness checks progress after the faults have ended: first every request is answered (L1),
-// then every replica catches up and votes (L3 to L5), then views stop changing (L2), with requests and
-// without, and requests after that are answered, too (L1). Meanwhile no window stays full
-// (L6). Liars continue.
+// liveness checks that the cluster makes progress once the faults have ended, although liars keep lying. It
+// does so in phases. First every request must be answered (L1). Then every replica must catch up and vote (L3
+// to L5). Finally views must stop changing (L2), both with and without requests, and the later requests must
+// be answered too (L1). During all these phases, no window may stay full (L6).
 type liveness struct {
 	w     *world
 	phase phase
-	since int64 // when the phase began
-	bound int64 // maximum duration of a phase
+	since int64 // since is the time at which the phase began.
+	bound int64 // bound is the maximum duration of a phase, in microseconds.
 
-	view      uint64 // at the beginning of the calm phase
+	view      uint64 // view is the highest view at the start of the calm or quiet phase.
 	attempts  int
-	rested    bool    // the quiet phase is over
-	fullSince []int64 // by replica: since when its window is full; 0: it is not
-	inTime    int     // requests that were answered before the faults ended
+	rested    bool    // rested means that a quiet phase has passed without a view change.
+	fullSince []int64 // fullSince holds when each replica's window became full, or zero if it is not full.
+	inTime    int     // inTime is the number of requests answered before the faults ended.
 }
 
 type phase uint8
 
 const (
-	loaded phase = iota // requests and faults
-	answering
-	catchingUp
-	calm
-	quiet
+	loaded     phase = iota // the faults have not ended yet
+	answering               // waiting for all requests to be answered
+	catchingUp              // waiting for all replicas to catch up
+	calm                    // watching for view changes while clients send a few requests
+	quiet                   // watching for view changes while the cluster is idle
 )
 
 var phaseRules = [...]string{"", "L1", "L3", "L1", "L1"}
@@ -78,7 +78,7 @@ func (l *liveness) check() {
 			l.endCalm()
 		}
 	case quiet:
-		// A replica that still waits for something suspects its primary in this time, even at the
+		// This is long enough for a replica that is still waiting for something to suspect its primary, even at the
 		// longest timeout.
 		if w.now-l.since > int64(w.plan.MaxTimeout+2*w.plan.Timeout)*tick {
 			l.endQuiet()
@@ -153,10 +153,11 @@ func (l *liveness) beginCalm() {
 	}
 }
 
-// minDeliveries is the number of messages that a run must at least deliver.
+// minDeliveries is the minimum number of messages that a run must deliver.
 const minDeliveries = 2000
 
-// endCalm ends the phase with requests. The next one is without requests, unless it is over.
+// endCalm ends a calm phase. It repeats the phase if the view changed or the run is still too short.
+// Otherwise it starts the quiet phase, or ends the run if that phase has already passed.
 func (l *liveness) endCalm() {
 	switch {
 	case !l.viewsRest("with requests") || l.rested && l.w.deliveries < minDeliveries:
@@ -168,7 +169,7 @@ func (l *liveness) endCalm() {
 	}
 }
 
-// endQuiet ends the phase without requests.
+// endQuiet ends a quiet phase, and repeats it if the view changed.
 func (l *liveness) endQuiet() {
 	if l.rested = l.viewsRest("without requests"); l.rested {
 		l.beginCalm()
@@ -178,8 +179,8 @@ func (l *liveness) endQuiet() {
 	l.enter(quiet)
 }
 
-// beginsEpochs reports whether a liar has one epoch follow the other, by requests to rejoin or because it
-// loses its data again and again: then liars lead again and again.
+// beginsEpochs reports whether a liar keeps starting new epochs, either by asking to rejoin or by repeatedly
+// losing its data. In such a run, liars keep becoming primary.
 func (p *Plan) beginsEpochs() bool {
 	return slices.ContainsFunc(p.Liars, func(l LiarPlan) bool {
 		return slices.ContainsFunc(l.Behaviours, func(b string) bool {
@@ -188,8 +189,10 @@ func (p *Plan) beginsEpochs() bool {
 	})
 }
 
-// viewsRest checks that views have not changed in a phase (L2). A view change may have been in
-// progress, or a liar may have given up its view: then the phase is repeated, but not for ever.
+// viewsRest reports whether the view stayed the same during a phase (L2). It is always true if a liar keeps
+// starting new epochs. A change is not a violation at first, because a view change may have been in progress,
+// or a liar may have given up its view. The caller repeats the phase, and the check fails after too many
+// attempts.
 func (l *liveness) viewsRest(when string) bool {
 	if l.highestView() == l.view || l.w.plan.beginsEpochs() {
 		return true

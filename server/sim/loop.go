@@ -31,8 +31,8 @@ func (h *host) enqueueMessage(from int, m message.Message) {
 	h.enqueue(driver.Item{From: from, Epoch: h.core.Epoch(), Work: driver.Work(m), Input: in})
 }
 
-// scheduleIteration schedules the next iteration of the event loop, if there is input and
-// none is scheduled. Without a delay it runs at once.
+// scheduleIteration schedules the next iteration of the event loop, if input is waiting and no iteration is
+// scheduled yet. If the plan has no loop delay, the iteration runs immediately.
 func (h *host) scheduleIteration() {
 	if h.iterationDue || h.iterating || h.down || h.pauses > 0 || h.inbox.Empty() {
 		return
@@ -76,8 +76,7 @@ func (h *host) iterate() {
 	h.scheduleIteration()
 }
 
-// reportPanic turns a panic of the core or the engine into a violation: no
-// input may cause one.
+// reportPanic turns a panic in the core or the engine into a violation, since no input may cause a panic.
 func (h *host) reportPanic() {
 	if v := recover(); v != nil {
 		h.down, h.gone = true, true
@@ -88,8 +87,7 @@ func (h *host) reportPanic() {
 	}
 }
 
-// stack returns the stack of the present panic without addresses, so that reports of one
-// seed are equal.
+// stack returns the stack of the current panic. It omits addresses, so that a seed always yields the same report.
 func stack() string {
 	var out []string
 	for line := range strings.Lines(string(debug.Stack())) {
@@ -128,7 +126,7 @@ func (h *host) afterStep(in *consensus.Input, out *consensus.Effects) {
 // loopEnv implements driver.Env for a host. Power may fail at each effect.
 type loopEnv struct{ *host }
 
-// Persist makes records durable. It reports whether they are already.
+// Persist starts making records durable, and reports whether they already are.
 func (h loopEnv) Persist(k consensus.PersistID, records []consensus.Record) bool {
 	h.recordsSeen = 0
 	h.w.check.persisted(h.host, k, records)
@@ -217,7 +215,7 @@ var eventNames = map[consensus.EventKind]string{
 // Dead reports whether the replica is without power.
 func (h *host) Dead() bool { return h.down }
 
-// Send sends a message to one replica or to all others.
+// Send sends a message to one replica, or to all others if to is consensus.Everyone.
 func (h *host) Send(to int, m message.Message) {
 	checked := false
 	for _, o := range h.w.hosts {

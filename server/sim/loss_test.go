@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// lossCase is a cluster that loses a tenth of the messages between replicas, and has one backup down.
-// So it needs all other replicas for each batch, and each loss must be repaired.
+// lossCase describes a cluster that loses a tenth of the messages between replicas, and has one backup down.
+// Every batch then needs all the remaining replicas, so every loss has to be repaired.
 type lossCase struct {
 	mode    Mode
 	delay   int64
@@ -24,7 +24,9 @@ func (c lossCase) meanLatency(t *testing.T) int64 {
 	p := draw(1)
 	plain(p)
 	p.Net, p.Limits.MaxBatchBytes, p.MaxTimeout = NetPlan{Delay: c.delay, FIFO: true}, 8<<10, p.Timeout
-	p.Clients[0] = ClientPlan{Mode: c.mode, Window: 1, Group: 1, Requests: requests, Pause: 1000, OpBytes: c.opBytes, OneReplica: true}
+	p.Clients[0] = ClientPlan{
+		Mode: c.mode, Window: 1, Group: 1, Requests: requests, Pause: 1000, OpBytes: c.opBytes, OneReplica: true,
+	}
 	p.Faults, p.End = []Fault{{Kind: Stop, Nodes: []int{3}}}, 1<<40
 	w, loss := newWorld(p, &Options{}), rand.New(rand.NewPCG(1, 1))
 	w.net.drop = func(_, _ int, _ message.Message) bool {
@@ -36,10 +38,11 @@ func (c lossCase) meanLatency(t *testing.T) int64 {
 	return w.now / requests
 }
 
-// TestLostMessagesAreRepairedQuickly has a client send one request after the other while a tenth of
-// the messages between replicas are lost. It must not wait longer than with replicas that sent
-// everything again at fixed intervals, without evidence of loss. Their mean latencies are given in
-// microseconds. The margin covers chance, since any change to the protocol alters which messages are lost.
+// TestLostMessagesAreRepairedQuickly has a client send one request after another while a tenth of the
+// messages between replicas are lost. The baseline is the mean latency, in microseconds, of replicas that
+// resent everything at fixed intervals instead of waiting for evidence of loss. The client must not wait
+// longer than that. The margin allows for chance, since any change to the protocol alters which messages are
+// lost.
 func TestLostMessagesAreRepairedQuickly(t *testing.T) {
 	t.Parallel()
 	for _, c := range []lossCase{

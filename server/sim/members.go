@@ -14,18 +14,19 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Members change while a run goes on: the authority (authority.go) gives replicas other keys, changes the
-// checkpoint interval, adds a replica, and removes one. Behind the replicas of the plan is a place for the
-// one that is added.
+// The configuration can change during a run: the authority (authority.go) gives replicas new keys, changes
+// the checkpoint interval, adds a replica, and removes one. The added replica takes a spare slot after the
+// plan's N replicas.
 
-const maxChanges = 6 // of the configuration in a run
+// maxChanges is the maximum number of configuration changes in a run.
+const maxChanges = 6
 
-// MembersPlan says how often the configuration changes, at most.
+// MembersPlan describes how the configuration may change during a run.
 type MembersPlan struct {
-	Changes int // 0: never
-	Spare   bool
+	Changes int  // Changes is the maximum number of changes, and may be zero.
+	Spare   bool // Spare reserves a slot for a replica that may be added.
 	Resize  Resize
-	Board   bool // several administrators must approve each grant and change
+	Board   bool // Board means that several administrators must approve each grant and change.
 }
 
 // Resize says whether a run changes the number of faulty replicas that the cluster tolerates.
@@ -38,8 +39,8 @@ const (
 	Shrink          // seven replicas become six; if two are faulty, one of them is removed
 )
 
-// settings are the settings of an epoch: per replica the number of its key, 0 if it was removed, and then the
-// interval between checkpoints.
+// settings encodes the settings of an epoch. It has one byte for each replica, which is the number of its key
+// or zero if it is not a member, followed by one byte for the checkpoint interval.
 type settings []byte
 
 func (s settings) interval() uint64 { return uint64(s[len(s)-1]) }
@@ -50,7 +51,7 @@ func (s settings) with(i, x int) settings {
 	return s
 }
 
-// slots returns how many replicas there may be at most.
+// slots returns the maximum number of replicas, including the spare one.
 func (p *Plan) slots() int {
 	if p.Members.Spare {
 		return p.N + 1
@@ -58,13 +59,13 @@ func (p *Plan) slots() int {
 	return p.N
 }
 
-// firstSettings are those of the configuration file.
+// firstSettings returns the settings in the initial configuration file.
 func (p *Plan) firstSettings() settings {
 	s := append(settings(bytes.Repeat([]byte{1}, p.N)), make([]byte, p.slots()-p.N)...)
 	return append(s, byte(p.Interval))
 }
 
-// settle returns the values that follow from settings.
+// settle returns the parameters that follow from encoded settings.
 func (w *world) settle(b []byte) (message.Params, error) {
 	s := settings(b)
 	if len(s) < 2 || s.replicas() > w.plan.slots() || s.interval() == 0 {
@@ -88,7 +89,7 @@ func (w *world) settle(b []byte) (message.Params, error) {
 	return params, nil
 }
 
-// numbered returns a key of a replica, which has a new one after each rotation.
+// numbered returns a replica's key with the given number. Numbers start at 1, and increase with each rotation.
 func (k *keys) numbered(replica int, number byte) secret {
 	s := k.replica(replica)
 	binary.BigEndian.PutUint64(s[16:], uint64(number)-1)
@@ -128,10 +129,10 @@ func (w *world) members(epoch uint64) (list []int) {
 
 func (w *world) quorum(epoch uint64) int { return protocol.Quorum(len(w.members(epoch))) }
 
-// tolerated returns f of an epoch.
+// tolerated returns the number of faulty replicas that an epoch tolerates.
 func (w *world) tolerated(epoch uint64) int { return protocol.MaxFaulty(len(w.members(epoch))) }
 
-// countMembers returns how many of some replicas, one bit each, vote in an epoch.
+// countMembers returns how many replicas in the given bit set vote in an epoch.
 func (w *world) countMembers(epoch, replicas uint64) (count int) {
 	for _, i := range w.members(epoch) {
 		count += int(replicas >> i & 1)
@@ -152,7 +153,8 @@ func (w *world) primaryOf(epoch, view uint64) int {
 // latestEpoch returns the last epoch that began.
 func (w *world) latestEpoch() uint64 { return uint64(len(w.epochs.starts)) }
 
-// latest returns the correct replica that has executed most, or nil if all are down, and its latest settings.
+// latest returns the running correct replica that has executed the most, and its latest settings. It returns
+// nil if all correct replicas are down.
 func (a *authority) latest() (h *host, now settings) {
 	for _, o := range a.w.hosts {
 		if o.liar == nil && !o.down && (h == nil || o.engine.LastExecuted() > h.engine.LastExecuted()) {
@@ -168,7 +170,8 @@ func (a *authority) latest() (h *host, now settings) {
 	return h, a.w.plan.firstSettings()
 }
 
-// rogueChange returns a change that gives replica 0 a key that it does not have, or nil.
+// rogueChange returns a change that assigns replica 0 a key that it does not hold, or nil if all correct
+// replicas are down.
 func (a *authority) rogueChange() *request.Change {
 	h, now := a.latest()
 	if h == nil {
@@ -177,7 +180,7 @@ func (a *authority) rogueChange() *request.Change {
 	return &request.Change{From: h.engine.SettingsDigest(), Settings: now.with(0, 200)}
 }
 
-// nextChange returns a change of the present configuration, or nil if none is possible now.
+// nextChange returns a change to the current configuration, or nil if none is possible at the moment.
 func (a *authority) nextChange() *request.Change {
 	w := a.w
 	h, now := a.latest()
@@ -196,7 +199,7 @@ func (a *authority) nextChange() *request.Change {
 	return &request.Change{From: h.engine.SettingsDigest(), Settings: next}
 }
 
-// drawSettings draws the settings that follow those of the latest epoch. They may be the same.
+// drawSettings draws the settings that follow those of the latest epoch. It may return them unchanged.
 func (a *authority) drawSettings(now settings, latest *message.Epoch) settings {
 	w := a.w
 	victim := w.rnd.IntN(w.plan.N)
@@ -214,7 +217,8 @@ func (a *authority) drawSettings(now settings, latest *message.Epoch) settings {
 			next = a.remove(now, victim)
 		}
 	case o.liar != nil || now[victim] == 0:
-	case w.plan.Members.Spare && w.plan.Members.Resize != Grow && !a.removed && latest.Incarnation(last).Number > 0 && w.dispensable(o):
+	case w.plan.Members.Spare && w.plan.Members.Resize != Grow && !a.removed &&
+		latest.Incarnation(last).Number > 0 && w.dispensable(o):
 		next = a.remove(now, victim)
 	default:
 		next = now.with(victim, int(now[victim])+1)
@@ -230,7 +234,7 @@ func (a *authority) remove(now settings, replica int) settings {
 	return now.with(replica, 0)
 }
 
-// mayShrinkBy reports whether the cluster tolerates the faults of the plan without a replica.
+// mayShrinkBy reports whether the cluster would still tolerate the plan's faults if h were removed.
 func (w *world) mayShrinkBy(h *host) bool {
 	p := w.plan
 	if p.lies(h.id) || p.losesData(h.id) {
@@ -239,8 +243,8 @@ func (w *world) mayShrinkBy(h *host) bool {
 	return p.faulty()+min(p.Losses.Count, 1) <= protocol.MaxFaulty(p.N-1) && w.dispensable(h)
 }
 
-// dispensable reports whether a correct replica may be removed: no client knows it alone, and it
-// is none of the f faulty ones.
+// dispensable reports whether a replica is correct and can be removed: no client depends on it alone, and the
+// plan does not make it one of the f faulty replicas.
 func (w *world) dispensable(h *host) bool {
 	for _, c := range w.clients {
 		if c.plan.OneReplica && c.gateway == h.id {
@@ -250,8 +254,8 @@ func (w *world) dispensable(h *host) bool {
 	return h.correct() && !w.plan.losesData(h.id)
 }
 
-// enterMembers is called when a replica enters an epoch. The first one starts a replica that was added, and
-// one that was removed stops.
+// enterMembers applies the membership of an epoch that the replica enters. A replica that was removed stops.
+// If a replica was added, it is started by the first one to enter the epoch.
 func (h *host) enterMembers(m *message.EpochStart) {
 	if m.Epoch.Settings == nil {
 		return
@@ -274,13 +278,14 @@ func (h *host) enterMembers(m *message.EpochStart) {
 	}
 }
 
-// removes reports whether the epoch that began with m, if any, does not have a replica.
+// removes reports whether a replica is absent from the epoch that began with m. m may be nil.
 func removes(m *message.EpochStart, replica int) bool {
 	return m != nil && m.Epoch.Settings != nil && settings(m.Epoch.Settings)[replica] == 0
 }
 
-// stopIfRemoved ends a replica's part for good if the epoch that began with m removes it. It may be the
-// only one with that proof, so it goes on offering it until f+1 members have it (proofs.go).
+// stopIfRemoved stops the replica permanently if the epoch that began with m removes it, and reports whether
+// it did. The replica may hold the only copy of that proof, so it keeps offering it until f+1 members have it
+// (proofs.go).
 func (h *host) stopIfRemoved(m *message.EpochStart) bool {
 	if !removes(m, h.id) {
 		return false
@@ -290,7 +295,7 @@ func (h *host) stopIfRemoved(m *message.EpochStart) bool {
 	return true
 }
 
-// planOf returns the plan with the values of an epoch, for the model of decisions.
+// planOf returns a copy of the plan with an epoch's N and Window, for use by decide.
 func (w *world) planOf(epoch uint64) *Plan {
 	v := w.verifierOf(epoch)
 	p := *w.plan

@@ -2,19 +2,20 @@ package sim
 
 import "github.com/pbft-go/pbft/server/message"
 
-// network delivers messages between nodes: the replicas, and after them the clients.
+// network delivers messages between nodes. Nodes are numbered with the replicas first, followed by the
+// clients. Slices with an entry for each pair of sender and receiver are indexed by the link method.
 type network struct {
 	w           *world
 	nodes       int
-	cuts        []int    // by sender and receiver: the number of faults that cut the link
-	lastArrival []int64  // by sender and receiver: the time of the last arrival
-	lossPercent []int64  // by node: of its messages
-	lag         []int64  // by node: additional delay of what it sends
-	plan        NetPlan  // at present
-	up, down    []shaper // by replica
-	bulkRuns    []int    // by sender and receiver: see routeProposal
+	cuts        []int    // cuts holds the number of faults that currently cut each link.
+	lastArrival []int64  // lastArrival holds the latest arrival time scheduled on each link.
+	lossPercent []int64  // lossPercent holds the extra loss rate of messages to and from each node.
+	lag         []int64  // lag holds the extra delay of the messages that each node sends.
+	plan        NetPlan  // plan is the current behaviour of the links, which changes at Plan.End.
+	up, down    []shaper // up and down limit each replica's outgoing and incoming bandwidth.
+	bulkRuns    []int    // bulkRuns holds the countdown of routeProposal for each link.
 
-	// drop decides whether to lose a message between replicas, for tests; nil: none.
+	// drop, if set by a test, decides whether a message between replicas is lost.
 	drop func(from, to int, m message.Message) bool
 }
 
@@ -30,8 +31,8 @@ func (t *network) link(from, to int) int { return from*t.nodes + to }
 
 func (t *network) cut(from, to int) bool { return t.cuts[t.link(from, to)] > 0 }
 
-// send sends a message between replicas. Connections end with either process: a message that
-// was sent to an earlier boot is lost.
+// send sends a message between replicas. A connection does not survive a restart, so the message is lost if
+// the receiver restarts before it arrives.
 func (t *network) send(from int, to *host, m message.Message) {
 	if t.drop != nil && t.drop(from, to.id, m) {
 		return
@@ -48,8 +49,8 @@ func (t *network) send(from int, to *host, m message.Message) {
 	})
 }
 
-// transmit calls f when a message between any two nodes arrives: not at all if it is lost, and
-// twice if it is duplicated.
+// transmit sends a message between any two nodes, and calls f when it arrives. f is never called if the
+// message is lost, and is called twice if it is duplicated.
 func (t *network) transmit(from, to int, f func()) {
 	w, p := t.w, &t.plan
 	if t.cut(from, to) || w.chance(p.Loss) || w.chance(float64(t.lossPercent[from]+t.lossPercent[to])/100) {
@@ -83,7 +84,7 @@ func (t *network) arrival(from, to int) int64 {
 	return at
 }
 
-// changeCuts adds a cut to links, or removes one.
+// changeCuts adds change, which is 1 or -1, to the number of cuts of each selected link.
 func (t *network) changeCuts(change int, links func(from, to int) bool) {
 	for from := range t.nodes {
 		for to := range t.nodes {

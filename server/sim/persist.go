@@ -9,19 +9,18 @@ import (
 	"github.com/pbft-go/pbft/server/storage/wal"
 )
 
-// logWriter writes to a replica's disk, from one start to the next. A storage.Queue
-// decides which records share an append and what waits for it; the seed decides how long
-// each append takes.
+// logWriter writes to a replica's disk, and is reset at each start. A storage.Queue decides which records
+// share an append and what must wait for it. The seed decides how long each append takes.
 type logWriter struct {
 	queue *storage.Queue
 
-	busy      bool // an append is in progress
-	wanted    bool // another append must follow
-	immediate bool // the present append takes no time
+	busy      bool // busy means that an append is in progress.
+	wanted    bool // wanted means that another append must follow the current one.
+	immediate bool // immediate means that the current append takes no time.
 	durable   consensus.PersistID
 
-	newSegment *wal.Preallocation     // the next segment, while it is created; or nil
-	saving     *execution.PendingSave // the state that is being written, or nil
+	newSegment *wal.Preallocation     // newSegment is the segment that is being created, or nil.
+	saving     *execution.PendingSave // saving is the state that is being written, or nil.
 }
 
 func (d *disk) newQueue(saved uint64, at consensus.Position) {
@@ -37,7 +36,8 @@ func (d *disk) newQueue(saved uint64, at consensus.Position) {
 	})
 }
 
-// persist queues records. It returns the last batch of them that is durable at once.
+// persist queues records. If they become durable immediately, it returns the id of the last durable batch of
+// records. Otherwise it returns zero.
 func (d *disk) persist(k consensus.PersistID, records []consensus.Record) consensus.PersistID {
 	h := d.h
 	urgent := d.queue.Persist(k, records)
@@ -57,7 +57,7 @@ func (d *disk) persist(k consensus.PersistID, records []consensus.Record) consen
 	return d.durable
 }
 
-// scheduleAppend begins an append, now or when the present one has ended.
+// scheduleAppend begins an append now, or as soon as the current one has finished.
 func (d *disk) scheduleAppend() {
 	if d.busy {
 		d.wanted = true
@@ -73,8 +73,8 @@ func (d *disk) latency() int64 {
 	return d.h.w.randomDelay(d.h.w.plan.Disk*d.h.slowdown*slow + (slow-1)*slowDiskDelay)
 }
 
-// slowDiskDelay is the delay in microseconds that a slow disk adds for each multiple of the
-// usual time, so that a disk without latency can be slow, too.
+// slowDiskDelay is the delay, in microseconds, that a slow disk adds for each step of its slowdown factor.
+// Without it, a disk with no latency could not be slowed down.
 const slowDiskDelay = 500
 
 func (d *disk) beginAppend() {
@@ -110,7 +110,7 @@ func (d *disk) finishAppend() {
 	}
 }
 
-// awaitState tells the log that the state at n comes from other replicas.
+// awaitState tells the log that the state at n is being fetched from other replicas.
 func (d *disk) awaitState(n uint64) {
 	d.queue.Fetching(n)
 	d.scheduleAppend()
@@ -129,7 +129,7 @@ func (h *host) Save(p *execution.PendingSave) {
 	h.disk.scheduleAppend()
 }
 
-// beginSave begins to write a state, after the one that is being written.
+// beginSave starts writing a state, once any save in progress has finished.
 func (d *disk) beginSave(p *execution.PendingSave) {
 	if d.saving != nil {
 		d.h.later(d.latency()+1, func() { d.beginSave(p) })

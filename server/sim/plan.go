@@ -9,41 +9,54 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Plan has all random parameters of a run, drawn from the seed before it starts. What happens
-// in the run still depends on the seed, message by message. Times are microseconds of the
-// run's clock unless they are in ticks.
+// Plan holds the parameters of a run, which are drawn from the seed before the run starts. The fate of
+// individual messages is not planned; it is drawn from the seed as the run proceeds. Unless stated otherwise,
+// times are in microseconds of simulated time.
 type Plan struct {
 	Seed uint64
-	N    int // replicas
+	N    int // N is the initial number of replicas.
 
-	// The configuration of all replicas; see consensus.Config and
-	// execution.Config.
-	Interval, Window                               uint64
-	Limits                                         message.Limits
-	WindowBytes, ClientWindow                      int
-	Pipeline, Depth                                int
-	AutoDepth                                      bool
-	MaxPending                                     int
-	Timeout, MaxTimeout, SyncInterval, RetryFirst  uint64 // ticks
-	StatusBudget                                   int
-	MaxDrift                                       int64 // of a proposal's time, beyond the delay of the proposal
+	// The fields of this group configure all replicas; see consensus.Config and execution.Config.
+	Interval, Window                              uint64
+	Limits                                        message.Limits
+	WindowBytes, ClientWindow                     int
+	Pipeline, Depth                               int
+	AutoDepth                                     bool
+	MaxPending                                    int
+	Timeout, MaxTimeout, SyncInterval, RetryFirst uint64 // These are in ticks.
+	StatusBudget                                  int
+	// MaxDrift is how far a proposal's timestamp may differ from a replica's clock, after allowing for the
+	// proposal's delay.
+	MaxDrift                                       int64
 	MaxCachedResult, ReplyBytes, Result, HistoryKB int
-	StateBytes                                     int    // limit of the application; 0: none
-	Application                                    string // kv or log
-	Fresh                                          bool   // replicas without data ask whether they are new
+	// StateBytes limits the size of the application's state. Zero means no limit.
+	StateBytes int
+	// Application is "kv" or "log".
+	Application string
+	// Fresh makes replicas that start without data ask their peers whether they are new.
+	Fresh bool
 
-	Durable      bool // replicas have disks; otherwise a replica that restarts has lost its data
+	// Durable gives the replicas disks. Without a disk, a replica loses all its data when it restarts.
+	Durable bool
+	// SegmentBytes is the size of a log segment.
 	SegmentBytes int64
-	SaveBytes    int   // executed between two saved states
-	HistoryKeep  int64 // bytes of executed bodies on disk; negative: all
+	// SaveBytes is how many bytes are executed between two saves of the state.
+	SaveBytes int
+	// HistoryKeep is how many bytes of executed batches are kept on disk. A negative value keeps all of them.
+	HistoryKeep int64
 
-	Net       NetPlan
-	Disk      int64 // maximum time until a record or a state is durable; 0: at once
-	Exec      int64 // maximum time to execute a batch
-	LoopDelay int64 // maximum time until the event loop's next iteration; 0: each input has its own
+	Net NetPlan
+	// Disk is the maximum time it takes to make a record or a state durable. Zero means no delay.
+	Disk int64
+	// Exec is the maximum time it takes to execute a batch.
+	Exec int64
+	// LoopDelay is the maximum delay before the event loop's next iteration. If it is zero, each input gets an
+	// iteration of its own.
+	LoopDelay int64
 	Clocks    []ClockPlan
 	Clients   []ClientPlan
-	Retry     int64 // time until a client sends a request to all replicas
+	// Retry is how long a client waits for an answer before it sends a request to all replicas.
+	Retry int64
 
 	Liars   []LiarPlan
 	Faults  []Fault
@@ -51,22 +64,26 @@ type Plan struct {
 	Members MembersPlan
 	Race    RacePlan
 	Strain  Strain
-	End     int64 // of all faults; liars continue
+	End     int64 // End is the time at which all faults end. Liars keep lying after it.
 }
 
-// NetPlan is how links behave. Loss, Duplicate and Reorder are shares of messages, and 0
-// after Plan.End.
+// NetPlan describes how links behave. Loss, Duplicate and Reorder are probabilities per message, and drop to
+// zero at Plan.End.
 type NetPlan struct {
-	Delay, Jitter            int64 // a message takes Delay to Delay+Jitter
+	// Delay and Jitter bound the latency: a message takes between Delay and Delay+Jitter microseconds.
+	Delay, Jitter            int64
 	Loss, Duplicate, Reorder float64
-	FIFO                     bool  // messages that are not reordered arrive in order
-	Rate                     int64 // bytes per second of each replica's link, in each direction; 0: no limit
+	// FIFO makes messages arrive in order, except for those that Reorder affects.
+	FIFO bool
+	// Rate is the bandwidth of each replica's link, in bytes per second in each direction. Zero means no limit.
+	Rate int64
 }
 
-// LossesPlan has correct replicas lose all their data in turn, each once the one before votes again.
+// LossesPlan makes correct replicas lose all their data, one at a time. Each loss waits until the previous
+// victim votes again.
 type LossesPlan struct {
-	Count int   // 0: none
-	Pause int64 // between two, on average
+	Count int   // Count is the number of losses, and may be zero.
+	Pause int64 // Pause scales the random delay between two losses, in microseconds.
 }
 
 // ClockPlan is the error of a replica's clock.
@@ -78,29 +95,41 @@ type ClockPlan struct {
 // Mode is how a client communicates with the replicas.
 type Mode uint8
 
-// Modes.
+// The modes of clients.
 const (
-	ModeStream Mode = iota // to the primary, on a stream to each replica; f+1 equal blocks or replies
-	ModeUnary              // a call to one replica, which collects f+1 replies
-	ModePosted             // to one replica; all of them post their replies to the client's URL
-	ModeFlood              // as ModeStream, but more than the cluster can execute
+	// ModeStream keeps a stream to each replica, sends to the primary, and waits for f+1 equal blocks or replies.
+	ModeStream Mode = iota
+	// ModeUnary calls one replica, which collects f+1 replies on the client's behalf.
+	ModeUnary
+	// ModePosted sends to one replica, and all replicas post their replies to the client's URL.
+	ModePosted
+	// ModeFlood is like ModeStream, but sends more than the cluster can execute.
+	ModeFlood
 )
 
 func (m Mode) String() string { return [...]string{"stream", "unary", "posted", "flood"}[m] }
 
-// ClientPlan is what a client does.
+// ClientPlan describes a client's workload.
 type ClientPlan struct {
-	Mode       Mode
-	Window     int   // outstanding requests
-	Urgent     bool  // with ModeFlood: it marks all requests as retries
-	Group      int   // maximum number of requests in a group
-	Requests   int   // before the end of the faults
-	Pause      int64 // between two groups, on average
-	OpBytes    int   // if not 0, each operation stores a value of this size under a new key
-	OneReplica bool  // it knows only one replica, which is correct
+	Mode Mode
+	// Window is the maximum number of outstanding requests.
+	Window int
+	// Urgent makes a ModeFlood client mark all its requests as retries.
+	Urgent bool
+	// Group is the maximum number of requests in a group.
+	Group int
+	// Requests is the number of requests to issue, not counting those that the liveness check adds. With
+	// ModeFlood, it is the size of each burst.
+	Requests int
+	// Pause is the average time between two groups, in microseconds.
+	Pause int64
+	// OpBytes, if not zero, makes each operation store a value of this size under a new key.
+	OpBytes int
+	// OneReplica means that the client knows only one replica, which is correct.
+	OneReplica bool
 }
 
-// LiarPlan is a lying replica and its behaviours.
+// LiarPlan names a lying replica and its behaviours.
 type LiarPlan struct {
 	Replica    int
 	Behaviours []string
@@ -109,29 +138,29 @@ type LiarPlan struct {
 // FaultKind is a kind of fault.
 type FaultKind uint8
 
-// Faults. Those up to OldBackup make their replicas faulty, which count among the f; the others
-// only delay. Those up to SlowDisk, except Crash and Stop, need disks.
+// The kinds of faults. A replica hit by one of the kinds up to OldBackup counts as one of the f faulty
+// replicas; the other kinds only cause delays. The kinds from DamagedLog to SlowDisk require disks.
 const (
 	Crash      FaultKind = iota // Nodes stop between two effects, and restart without data
-	Stop                        // Nodes stop for good
-	DamagedLog                  // Nodes lose power, and a record of their logs is damaged: they must not start again
-	LostTail                    // Nodes lose power, and their last Amount synced writes
+	Stop                        // Nodes stop permanently
+	DamagedLog                  // Nodes lose power and a log record is damaged; they must refuse the log
+	LostTail                    // Nodes lose power, along with their last Amount synced writes
 	OldBackup                   // Nodes lose power, and restart with a backup that is Amount microseconds old
-	Reboot                      // Nodes lose power, and restart; this happens Amount times more, each time soon after the start
-	FullDisk                    // the disks of Nodes are full: replicas that notice it halt, and restart at the end
-	BrokenDisk                  // writes and syncs of Nodes fail, likewise
+	Reboot                      // Nodes lose power and restart, then do so Amount more times in quick succession
+	FullDisk                    // the disks of Nodes fill up; replicas that notice halt until the fault ends
+	BrokenDisk                  // writes and syncs of Nodes fail; replicas that notice halt until the fault ends
 	SlowDisk                    // the disks of Nodes take Amount times as long
 	Cut                         // Nodes are disconnected from all others
 	Mute                        // messages from Nodes are lost
 	Deaf                        // messages to Nodes are lost
 	Partition                   // Nodes are disconnected from the others, but not from each other
 	Pause                       // Nodes are suspended, and their input waits
-	Slow                        // everything takes Nodes Amount times as long
+	Slow                        // Nodes take Amount times as long for everything
 	Burst                       // Amount percent of the messages from and to Nodes are lost
 	Lag                         // messages from Nodes take Amount microseconds longer
 	ClockJump                   // the clocks of Nodes are wrong by Amount microseconds
 	Drain                       // Nodes are asked to hand over, as when they shut down
-	Reconnect                   // the links of Nodes are connected again
+	Reconnect                   // the links of Nodes are re-established
 	Complain                    // a client complains to Nodes for no reason
 	LateStart                   // Nodes are first started at Until
 )
@@ -139,36 +168,42 @@ const (
 func (k FaultKind) String() string {
 	return [...]string{
 		"crash", "stop", "damaged log", "lost tail", "old backup", "reboot", "full disk", "broken disk", "slow disk",
-		"cut", "mute", "deaf", "partition", "pause", "slow", "burst", "lag", "clock jump", "drain", "reconnect", "complain", "late start",
+		"cut", "mute", "deaf", "partition", "pause", "slow", "burst", "lag", "clock jump", "drain",
+		"reconnect", "complain", "late start",
 	}[k]
 }
 
-// countsAsFaulty reports whether the replicas of such a fault count among the f.
+// countsAsFaulty reports whether a replica hit by this kind of fault counts as one of the f faulty replicas.
 func (k FaultKind) countsAsFaulty() bool { return k <= OldBackup }
 
-// Fault is a fault of some nodes: replicas, and after them clients.
+// Fault is a fault that affects some nodes from At to Until. Nodes are numbered with the replicas first,
+// followed by the clients.
 type Fault struct {
 	Kind      FaultKind
 	At, Until int64
 	Nodes     []int
 	Amount    int64
-	Effects   int  // of a power failure: it comes after so many effects
-	DiskOps   int  // of a power failure: it comes during the disk operation with this number, if not before; 0: any
-	InSave    bool // of a power failure: it comes while a state is saved, if not before
+	// Effects, if not zero, delays a power failure until the replica attempts this many effects.
+	Effects int
+	// DiskOps, if not zero, makes power fail during this operation on the log, counting from 1, unless it has
+	// already failed.
+	DiskOps int
+	// InSave makes power fail while a state is being saved, unless it has already failed.
+	InSave bool
 }
 
-// F returns the number of faulty replicas that the cluster tolerates at first.
+// F returns the number of faulty replicas that the cluster initially tolerates.
 func (p *Plan) F() int { return protocol.MaxFaulty(p.N) }
 
-// maxF returns the most faulty replicas that any epoch of the run tolerates. The simulated clients do
-// not follow epochs, so they wait for one reply more than that.
+// maxF returns the largest f of any epoch that the run can reach. The simulated clients do not follow epochs,
+// so they always wait for maxF+1 replies.
 func (p *Plan) maxF() int { return protocol.MaxFaulty(p.slots()) }
 
-// Exceeds reports whether more replicas lie, stop for good or lose data than the cluster
-// tolerates, so that any violation may happen.
+// Exceeds reports whether more replicas lie, stop permanently or lose data than the cluster tolerates. In
+// that case any invariant may be violated.
 func (p *Plan) Exceeds() bool { return p.faulty() > p.F() }
 
-// faulty returns how many replicas are faulty at some time, without those that lose data in turn.
+// faulty returns how many replicas are faulty at some point in the run, not counting the victims of p.Losses.
 func (p *Plan) faulty() int {
 	faulty := len(p.Liars)
 	for _, f := range p.Faults {
@@ -179,7 +214,7 @@ func (p *Plan) faulty() int {
 	return faulty
 }
 
-// String returns the plan in a few lines.
+// String describes the plan in a few lines.
 func (p *Plan) String() string {
 	var b strings.Builder
 	short := *p
@@ -205,5 +240,5 @@ func (f *Fault) String() string {
 	return s
 }
 
-// us formats microseconds.
+// us formats a duration given in microseconds.
 func us(t int64) string { return (time.Duration(t) * time.Microsecond).String() }

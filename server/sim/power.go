@@ -6,17 +6,16 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// power plans when a replica loses power, and what else it loses then.
+// power tracks when a replica is going to lose power, and what data it loses when it does.
 type power struct {
-	outages     int      // faults that keep the replica off
-	effectsLeft int      // until power fails; 0: it does not
-	inSave      bool     // power fails when the next state is saved
-	repeats     int64    // how often power fails again soon after a start
-	losses      []*Fault // that take effect when power fails
+	outages     int      // outages is the number of faults that currently keep the replica off.
+	effectsLeft int      // effectsLeft counts down the effects until power fails. Zero means never.
+	inSave      bool     // inSave makes power fail during the next save of a state.
+	repeats     int64    // repeats is how many more times power fails soon after a start.
+	losses      []*Fault // losses holds the data faults that take effect when power fails.
 }
 
-// cutPower makes power fail as a fault says: after some effects, during an operation of
-// the disk, or at once.
+// cutPower makes power fail as f specifies: after a number of effects, during a disk operation, or immediately.
 func (h *host) cutPower(f *Fault) {
 	h.power.outages++
 	if f.Kind == Reboot {
@@ -27,7 +26,7 @@ func (h *host) cutPower(f *Fault) {
 	}
 	switch {
 	case h.down:
-		if h.disk != nil && h.disk.log != nil { // it has stopped by itself, and left its files open
+		if h.disk != nil && h.disk.log != nil { // the replica stopped by itself and left its files open
 			h.disk.powerFails()
 		}
 		h.applyLosses()
@@ -83,7 +82,8 @@ func (h *host) crash() {
 	h.restartSoon()
 }
 
-// powerOff ends the process. Nothing may run in it afterwards, so it cannot end twice.
+// powerOff ends the replica's process. Nothing may run in the process afterwards, so a second call is a bug
+// and panics.
 func (h *host) powerOff() {
 	if h.down {
 		panic(fmt.Sprintf("sim: replica %d stops a second time", h.id))
@@ -91,7 +91,7 @@ func (h *host) powerOff() {
 	h.down, h.power.effectsLeft, h.power.inSave = true, 0, false
 }
 
-// applyLosses damages the data of a replica without power, as its faults say.
+// applyLosses damages the data of a replica that has lost power, as its pending faults specify.
 func (h *host) applyLosses() {
 	for _, f := range h.power.losses {
 		h.w.cover.add("data fault: " + f.Kind.String())
@@ -106,7 +106,7 @@ func (h *host) applyLosses() {
 			h.loseAll()
 		case DamagedLog:
 			if !h.disk.corrupt() {
-				h.gone = true // there is nothing to damage, but it counts as faulty
+				h.gone = true // there is nothing to damage, but the replica counts as faulty
 			}
 		case LostTail:
 			if lost := h.disk.files.Lose(logDir, int(f.Amount)); lost > 0 {
@@ -121,7 +121,7 @@ func (h *host) applyLosses() {
 	h.power.losses = nil
 }
 
-// loseAll records that the replica has no data any more.
+// loseAll wipes the replica's disk, and records that it has lost all its data.
 func (h *host) loseAll() {
 	if h.disk != nil {
 		h.disk.clear()
@@ -130,7 +130,7 @@ func (h *host) loseAll() {
 	h.w.check.lost(h)
 }
 
-// restartSoon restarts a replica that no fault keeps off.
+// restartSoon restarts the replica after a short delay, unless a fault keeps it off.
 func (h *host) restartSoon() {
 	if h.power.outages > 0 || h.gone {
 		return
@@ -160,7 +160,7 @@ func (h *host) armNextFailure() {
 // stopPowerFailures cancels the planned power failures, at the end of all faults.
 func (h *host) stopPowerFailures() {
 	if len(h.power.losses) > 0 {
-		return // a loss of data counts among the f, and must happen
+		return // a loss of data counts towards f, and must still happen
 	}
 	h.power.repeats, h.power.effectsLeft, h.power.inSave = 0, 0, false
 	if h.disk != nil {
@@ -171,8 +171,8 @@ func (h *host) stopPowerFailures() {
 	}
 }
 
-// failpoint is called before each effect. It reports whether the replica is without power,
-// which may fail here.
+// failpoint is called before each effect, and is where a planned power failure strikes. It reports whether
+// the replica is without power.
 func (h *host) failpoint() bool {
 	if !h.down && h.power.effectsLeft > 0 {
 		if h.power.effectsLeft--; h.power.effectsLeft == 0 {
@@ -183,8 +183,8 @@ func (h *host) failpoint() bool {
 	return h.down
 }
 
-// handleDiskError stops a replica whose disk fails. That is a violation unless a fault
-// caused it; the replica starts again when the fault has ended.
+// handleDiskError stops a replica whose disk has failed. The error is a violation unless a fault caused it,
+// in which case the replica restarts once the fault has ended.
 func (h *host) handleDiskError(err error) {
 	if isPowerLoss(err) {
 		h.crash()
@@ -212,7 +212,8 @@ func (h *host) handleDiskError(err error) {
 	h.restartSoon()
 }
 
-// Halt stops a replica that found a contradiction. Only one that lost data may find one.
+// Halt is called when a replica has found a contradiction. That is acceptable only if the replica has lost
+// part of its data, in which case it stops permanently.
 func (h *host) Halt(why string) {
 	if h.lostPart {
 		h.w.cover.add("halts after a loss of data")

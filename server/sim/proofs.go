@@ -9,11 +9,11 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Each replica follows the chain of proofs with the trust.Follower of production. This file does for
-// it what membership.Keeper, the ProofService of package transport, and a leaving process of package
-// replica do.
+// Each replica follows the chain of proofs with the production trust.Follower. This file stands in for the
+// code that drives the follower in production: membership.Keeper, the ProofService of package transport, and
+// the handover by a removed replica in package replica.
 
-// anchorOf returns whom a replica trusts when it has only a configuration file.
+// anchorOf returns the trust anchor of a replica that has nothing but a configuration file.
 func (w *world) anchorOf(file settings) trust.Anchor {
 	p, err := w.settle(file)
 	if err != nil {
@@ -24,7 +24,8 @@ func (w *world) anchorOf(file settings) trust.Anchor {
 	return a
 }
 
-// loadProofs starts from the replica's file, the proofs on its disk, and the epoch in its log.
+// loadProofs initialises the follower from the replica's configuration file, the proofs on its disk, and the
+// epoch in its log.
 func (h *host) loadProofs() {
 	h.follower = trust.Follower{Anchor: h.w.anchorOf(h.file)}
 	if h.disk != nil && len(h.disk.proofs) > 0 {
@@ -45,7 +46,7 @@ func (h *host) addProof(m *message.EpochStart) {
 	}
 }
 
-// storeProofs writes the chain to the disk if it has gained a proof that changes something.
+// storeProofs writes the chain to the disk if it has gained a proof that changes the settings or the voters.
 func (h *host) storeProofs() {
 	gained := func(m *message.EpochStart) bool { return trust.Changes(m) && !h.disk.proofs.Has(m.Number()) }
 	if h.disk != nil && slices.ContainsFunc(h.follower.Chain, gained) {
@@ -53,7 +54,7 @@ func (h *host) storeProofs() {
 	}
 }
 
-// hear takes proofs from the holder of a key, who claims to know an epoch.
+// hear handles proofs from the holder of a key, along with the latest epoch that the holder claims to know.
 func (h *host) hear(from crypto.PublicKey, epoch uint64, proofs trust.Chain) {
 	h.follower.Hear(from, proofs)
 	h.follower.HearEpoch(from, epoch)
@@ -68,17 +69,17 @@ func (h *host) followProofs() {
 	}
 }
 
-// withholdsProofs reports whether the replica passes no proof on. Liars do not where the members
-// change, so that one correct peer must be enough.
+// withholdsProofs reports whether the replica refuses to pass proofs on. Liars refuse in plans that change
+// the configuration, which checks that one correct peer is enough.
 func (h *host) withholdsProofs() bool { return h.liar != nil && h.w.plan.Members.Changes > 0 }
 
-// servesProofs reports whether the replica's process runs, if only to hand its proof over.
+// servesProofs reports whether the replica's process is running, if only to hand over its proof.
 func (h *host) servesProofs() bool {
 	return h.pauses == 0 && (!h.down || h.leaving && h.power.outages == 0)
 }
 
-// exchangeProofs has every replica call the peers to which it has no link, again and again. Where the
-// members never change, a hello is enough.
+// exchangeProofs periodically makes every replica call the peers to which it has no link. If the
+// configuration never changes, hellos are enough and it does nothing.
 func (w *world) exchangeProofs() {
 	if w.plan.Members.Changes == 0 {
 		return
@@ -146,8 +147,8 @@ func (h *host) callProofs(peer *host, after uint64, deliver trust.Chain, done fu
 	})
 }
 
-// claimedEpoch returns the latest epoch that the replica claims to know. A liar claims all, so that a
-// leaving replica might stop too soon.
+// claimedEpoch returns the latest epoch that the replica claims to know. A liar claims to know every epoch,
+// in the hope that a removed replica stops too soon.
 func (h *host) claimedEpoch() uint64 {
 	if h.liar != nil {
 		return math.MaxUint32
@@ -155,7 +156,7 @@ func (h *host) claimedEpoch() uint64 {
 	return h.follower.Anchor.Epoch
 }
 
-// knowsKey reports whether the replica knows a key as that of a peer, now or in the past.
+// knowsKey reports whether the replica recognises a key as a current or former key of a peer.
 func (h *host) knowsKey(peer int, number byte) bool {
 	has := func(s settings) bool { return s != nil && s[peer] == number }
 	return has(h.file) || slices.ContainsFunc(h.follower.Chain, func(m *message.EpochStart) bool {

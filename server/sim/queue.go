@@ -1,9 +1,9 @@
 package sim
 
-// event is a call of run at a time.
+// event is a function call that is scheduled for a point in simulated time.
 type event struct {
-	at  int64  // microseconds since the start
-	seq uint64 // orders events of the same time
+	at  int64  // at is the time, in microseconds since the start.
+	seq uint64 // seq orders events that have the same time.
 	run func()
 }
 

@@ -1,7 +1,7 @@
 package sim
 
-// leastThroughput is the share of its throughput, in percent, that a cluster must regain after its primary has
-// become slow.
+// leastThroughput is the percentage of its original throughput that a cluster must regain after its primary
+// has become slow.
 const leastThroughput = 70
 
 // startRace schedules the slowness of a race, and the checks of L8 and L9.
@@ -39,8 +39,8 @@ func (w *world) countAnswers(from, until int64, count *int) {
 	w.at(until, func() { add(+1) })
 }
 
-// judgeRace checks that a slow primary was replaced and the throughput came back (L8), and that no other
-// primary was (L9).
+// judgeRace checks that a slow primary was replaced and the throughput recovered (L8), and that no other
+// primary was replaced (L9).
 func (w *world) judgeRace(healthy, regained int) {
 	kind, wanted := w.plan.Race.Kind, uint64(0)
 	if kind.slowPrimary() {
@@ -57,7 +57,7 @@ func (w *world) judgeRace(healthy, regained int) {
 	}
 }
 
-// raceDelay returns how long the slow replica of a race delays something now.
+// raceDelay returns the delay that the slow replica of a race currently adds, in microseconds.
 func (w *world) raceDelay() int64 {
 	race := &w.plan.Race
 	switch since := w.now - race.From; {
@@ -69,7 +69,7 @@ func (w *world) raceDelay() int64 {
 	return race.Amount
 }
 
-// beginSlowness begins the slowness that needs no liar.
+// beginSlowness starts the slowdown of a race, unless it is of a kind that a liar causes.
 func (w *world) beginSlowness() {
 	race := &w.plan.Race
 	all := Fault{Kind: Slow, Amount: race.Amount}
@@ -92,7 +92,7 @@ func (w *world) beginSlowness() {
 	}
 }
 
-// followRaceDelay keeps the lag of a replica at the delay of the race.
+// followRaceDelay keeps a replica's network lag in step with raceDelay.
 func (w *world) followRaceDelay(replica int) {
 	w.net.lag[replica] = w.plan.Race.Lags[replica] + w.raceDelay()
 	if w.now < w.plan.End {
@@ -100,7 +100,7 @@ func (w *world) followRaceDelay(replica int) {
 	}
 }
 
-// stutter stops the first primary again and again, and lets it run for a tenth of a second in between.
+// stutter repeatedly suspends the first primary, and lets it run for a tenth of a second in between.
 func (w *world) stutter() {
 	if w.now >= w.plan.End {
 		return

@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// newRace returns the world of a race. edit may change its plan.
+// newRace returns a world that runs a race. If edit is not nil, it is applied to the plan.
 func newRace(seed uint64, n int, kind RaceKind, edit func(*Plan)) *world {
 	p := draw(1)
 	p.Seed = seed
@@ -46,8 +46,8 @@ func TestAPunctualPrimaryIsNotDeposed(t *testing.T) {
 	runRaces(t, Punctual, SlowDisks, SlowHosts, SlowBackup)
 }
 
-// TestAPrimaryThatGetsWorseSlowlyIsReplaced adds half a millisecond per request. The primary must be replaced before it
-// has doubled the latency.
+// TestAPrimaryThatGetsWorseSlowlyIsReplaced increases the primary's delay by about half a millisecond per
+// request. The primary must be replaced before it has doubled the latency.
 func TestAPrimaryThatGetsWorseSlowlyIsReplaced(t *testing.T) {
 	t.Parallel()
 	w := newRace(0, 4, LatePackets, func(p *Plan) {
@@ -58,7 +58,8 @@ func TestAPrimaryThatGetsWorseSlowlyIsReplaced(t *testing.T) {
 	wantNoViolation(t, w)
 }
 
-// TestLiarsCannotKeepASlowPrimary has a backup lie although the slow primary is the one fault that is tolerated.
+// TestLiarsCannotKeepASlowPrimary makes a backup lie, even though the slow primary already uses up the one
+// fault that the cluster tolerates.
 func TestLiarsCannotKeepASlowPrimary(t *testing.T) {
 	t.Parallel()
 	w := newRace(0, 4, LatePackets, func(p *Plan) {
@@ -90,8 +91,8 @@ func TestAPrimaryAtADistantSiteIsNotDeposed(t *testing.T) {
 	}
 }
 
-// TestALiarCannotTakeTheLeadAndKeepIt has a liar ask to rejoin all the time, so that an epoch begins with it as the
-// primary again and again. It then proposes promptly, so nothing but its rejoining speaks against it.
+// TestALiarCannotTakeTheLeadAndKeepIt has a liar keep asking to rejoin, so that epochs repeatedly begin with
+// it as the primary. It then proposes promptly, so its rejoining is the only evidence against it.
 func TestALiarCannotTakeTheLeadAndKeepIt(t *testing.T) {
 	t.Parallel()
 	const liar = 3
@@ -140,7 +141,7 @@ func TestThePrimaryThatIsNotReplacedCostsLittle(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		send  func(l *Liar, to int, m message.Message) message.Message
-		least int // percent of the throughput
+		least int // the minimum percentage of the original throughput
 	}{
 		{"late by the allowance", late, 70},
 		{"leaves a backup out and does not vote", partial, 58},

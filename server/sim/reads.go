@@ -10,16 +10,16 @@ import (
 	"github.com/pbft-go/pbft/server/driver"
 )
 
-// reader is a client that reads keys without ordering, one after the other. It draws from a stream of its
-// own, so that all else of a seed stays as it was.
+// reader is a client that reads one key after another without ordering. It uses its own random stream, so
+// that the rest of the run is unaffected.
 type reader struct {
 	w    *world
-	rnd  *rand.Rand // nil: its messages take no time
-	node int        // whose links it shares
+	rnd  *rand.Rand // rnd draws message delays. If it is nil, messages take no time.
+	node int        // node is the client whose links the reader shares.
 
-	id      int    // of the present read
-	key     string // that it reads
-	after   uint64 // as of an operation
+	id      int    // id identifies the current read.
+	key     string // key is the key being read.
+	after   uint64 // after is the value of checker.answeredUpTo when the read began.
 	answers []readAnswer
 	done    bool
 }
@@ -31,12 +31,13 @@ type readAnswer struct {
 	value string
 }
 
-// readers is how many there are.
+// readers is the number of readers in a run.
 const readers = 2
 
-// hasReaders reports whether the application answers reads.
+// hasReaders reports whether the run has readers, which need the kv application.
 func (p *Plan) hasReaders() bool {
-	large := slices.ContainsFunc(p.Clients, func(c ClientPlan) bool { return c.OpBytes > 0 }) // their keys are not tracked
+	// The model does not track the keys of clients that write large values.
+	large := slices.ContainsFunc(p.Clients, func(c ClientPlan) bool { return c.OpBytes > 0 })
 	return p.Application == "kv" && !large
 }
 
@@ -51,12 +52,15 @@ func (w *world) startReaders() {
 		return
 	}
 	for i := range readers {
-		r := &reader{w: w, rnd: rand.New(rand.NewPCG(w.plan.Seed, readStream+uint64(i)<<8)), node: w.plan.slots() + i%len(w.plan.Clients)}
+		r := &reader{
+			w: w, rnd: rand.New(rand.NewPCG(w.plan.Seed, readStream+uint64(i)<<8)),
+			node: w.plan.slots() + i%len(w.plan.Clients),
+		}
 		w.after(r.delay(), r.issue)
 	}
 }
 
-// delay draws the time of a message. Some take much longer than others.
+// delay draws the latency of a message. Some messages take much longer than others.
 func (r *reader) delay() int64 {
 	if r.rnd == nil {
 		return 0
@@ -69,7 +73,7 @@ func (r *reader) delay() int64 {
 	return 1 + d
 }
 
-// issue begins the next read, and gives up the present one.
+// issue abandons the current read and begins the next one.
 func (r *reader) issue() {
 	r.id++
 	r.key, r.after, r.answers, r.done = fmt.Sprintf("k%d", r.rnd.IntN(6)), r.w.check.answeredUpTo, nil, false
@@ -80,7 +84,8 @@ func (r *reader) issue() {
 	r.w.after(4*r.delay()+4*r.w.plan.Exec, r.issue)
 }
 
-// readAtOnce reads the key of a put in the moment of its answer, when the fewest replicas have executed it.
+// readAtOnce reads the key of a put as soon as the put is answered, which is when the fewest replicas have
+// executed it.
 func (w *world) readAtOnce(c *client, op []byte) {
 	words := strings.Fields(string(op))
 	if !w.plan.hasReaders() || words[0] != "put" {
@@ -114,7 +119,7 @@ func (h *host) read(r *reader, id int, op []byte) {
 	}})
 }
 
-// readStale is the answer of a liar: that of the correct replica which is the furthest behind. (B33)
+// readStale answers a read for a liar, using the state of the correct replica that is furthest behind (B33).
 func (h *host) readStale(op []byte, answer func(uint64, string)) {
 	var last *host
 	for _, o := range h.w.hosts {
@@ -130,10 +135,10 @@ func (h *host) readStale(op []byte, answer func(uint64, string)) {
 	}
 }
 
-// ReadFrom keeps the state that reads need from now on.
+// ReadFrom records the floor that later reads must wait for.
 func (h loopEnv) ReadFrom(p consensus.ReadFloor) { h.readFrom = p }
 
-// receive accepts what a quorum of one epoch answers alike.
+// receive records an answer, and accepts its value once a quorum of one epoch agrees on it.
 func (r *reader) receive(id int, a readAnswer) {
 	if id != r.id || r.done {
 		return
@@ -157,7 +162,7 @@ func (r *reader) receive(id int, a readAnswer) {
 	}
 }
 
-// valueSince is a key's value from a batch on.
+// valueSince is the value that a key has had since batch n.
 type valueSince struct {
 	n     uint64
 	value string
@@ -165,7 +170,7 @@ type valueSince struct {
 
 const notFound = "NOT_FOUND"
 
-// firstValues returns what the keys have before the first batch.
+// firstValues returns the values of the keys before the first batch.
 func firstValues() (values [6][]valueSince) {
 	for i := range values {
 		values[i] = []valueSince{{0, notFound}}
@@ -187,8 +192,9 @@ func (h *history) noteValues(n uint64) {
 	}
 }
 
-// read checks an accepted read (I18): its value held at some time after all that was answered before the
-// read began. The earliest such time restricts later reads the least.
+// read checks an accepted read (I18). The key must have had the value at some point after every request that
+// was answered before the read began. The read is placed at the earliest such point, since that constrains
+// later reads the least.
 func (k *checker) read(key, value string, after uint64) {
 	k.w.cover.add("reads without ordering")
 	all := k.history.values[key[1]-'0']
@@ -200,5 +206,6 @@ func (k *checker) read(key, value string, after uint64) {
 		k.answeredUpTo = max(k.answeredUpTo, at<<20|(1<<20-1))
 		return
 	}
-	k.fail("I18", "a read of %s gives %q, which it had at no time after batch %d: %v", key, value, after>>20, all[max(0, len(all)-8):])
+	k.fail("I18", "a read of %s gives %q, which it had at no time after batch %d: %v",
+		key, value, after>>20, all[max(0, len(all)-8):])
 }

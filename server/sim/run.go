@@ -9,14 +9,15 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Options are options of a run.
+// Options configures a run.
 type Options struct {
-	Trace io.Writer   // gets one line per event; may be nil
-	Edit  func(*Plan) // changes the plan, for tests; may be nil
+	Trace io.Writer   // Trace, if not nil, receives one line per event.
+	Edit  func(*Plan) // Edit, if not nil, changes the plan before the run starts.
 
-	LoseBodies bool // replicas that restart find a third of their history damaged
+	// LoseBodies makes each replica lose a third of the batch bodies in its history whenever it restarts.
+	LoseBodies bool
 
-	// Ignore suppresses violations whose text contains one of these, to find others.
+	// Ignore suppresses violations whose text contains one of these strings, so that other violations can be found.
 	Ignore []string
 }
 
@@ -25,24 +26,24 @@ type Report struct {
 	Seed       uint64
 	Plan       *Plan
 	Violations []Violation
-	Deliveries int    // messages between replicas
-	Requests   int    // answered ones of correct clients
-	InTime     int    // those before Plan.End
-	Faults     int    // of the plan, with liars
-	Batches    int    // executed
-	View       uint64 // highest of a correct replica
-	Ticks      uint64 // duration
+	Deliveries int    // Deliveries is the number of messages delivered between replicas.
+	Requests   int    // Requests is the number of correct clients' requests that were answered.
+	InTime     int    // InTime is how many of those were answered before Plan.End.
+	Faults     int    // Faults is the number of faults and liars in the plan.
+	Batches    int    // Batches is the number of batches executed.
+	View       uint64 // View is the highest view of a correct replica at the end.
+	Ticks      uint64 // Ticks is the duration of the run.
 	Coverage   Coverage
 }
 
-// Run runs a seed until its end or the first violations, in the goroutine that calls it. The
-// result depends on the seed only.
+// Run simulates a seed in the calling goroutine, until the run ends or has violated a few invariants. The
+// result depends only on the seed and the options.
 func Run(seed uint64, o Options) *Report {
 	p := draw(seed)
 	if o.Edit != nil {
 		o.Edit(p)
 	} else {
-		drawRace(p) // it would not survive an edit
+		drawRace(p) // an edit would break the conditions of a race
 	}
 	return newWorld(p, &o).runAndReport(seed)
 }
@@ -72,7 +73,7 @@ func (w *world) runAndReport(seed uint64) *Report {
 	return r
 }
 
-// countDataLoss counts what became of the replicas that lost data.
+// countDataLoss records in the coverage what became of the replicas that lost part of their data.
 func (w *world) countDataLoss() {
 	for _, h := range w.hosts {
 		switch {
@@ -104,7 +105,7 @@ func Differs(seed uint64, o Options) bool {
 	return TraceHash(seed, o) != first
 }
 
-// String returns a summary on one line, and the violations below.
+// String returns a one-line summary, followed by the plan and the violations if there are any.
 func (r *Report) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d: ", r.Seed)

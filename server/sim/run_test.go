@@ -10,8 +10,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestMoreThanFLiarsAreDetected runs four replicas with two liars, one too many: the plan
-// must say so, and violations must be found.
+// TestMoreThanFLiarsAreDetected runs four replicas with two liars, which is one too many. The plan must
+// report that it exceeds f, and the checker must find violations.
 func TestMoreThanFLiarsAreDetected(t *testing.T) {
 	t.Parallel()
 	var found []string
@@ -37,13 +37,13 @@ func TestMoreThanFLiarsAreDetected(t *testing.T) {
 	}
 }
 
-// TestLivenessChecksFindViolations breaks each rule of progress.
+// TestLivenessChecksFindViolations breaks the progress rules L1, L3 and L6, and expects each to be reported.
 func TestLivenessChecksFindViolations(t *testing.T) {
 	t.Parallel()
 	cases := []struct {
 		want string
 		edit func(p *Plan)
-		lie  Behaviour // of replicas 2 and 3
+		lie  Behaviour // the behaviour of replicas 2 and 3, or nil
 	}{
 		{"L1", func(p *Plan) { p.Faults = []Fault{{Kind: Stop, At: 1_000_000, Nodes: []int{1, 2}}} }, nil},
 		{"L3", func(p *Plan) { p.Faults = []Fault{{Kind: Cut, At: 1_000_000, Until: 1 << 60, Nodes: []int{1}}} }, nil},

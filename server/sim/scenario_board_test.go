@@ -2,8 +2,9 @@ package sim
 
 import "testing"
 
-// TestARogueAdministratorChangesNothingAndHindersNobody has three administrators let clients in and give a
-// replica another key, while the fourth keeps proposing otherwise. A replica misses part of that.
+// TestARogueAdministratorChangesNothingAndHindersNobody has three administrators admit clients and give a
+// replica a new key, while the fourth keeps making hostile proposals. One replica is down for part of that
+// time.
 func TestARogueAdministratorChangesNothingAndHindersNobody(t *testing.T) {
 	t.Parallel()
 	w := changing(func(p *Plan) {
@@ -11,5 +12,6 @@ func TestARogueAdministratorChangesNothingAndHindersNobody(t *testing.T) {
 		p.Faults = []Fault{{Kind: Reboot, Nodes: []int{3}, At: oneSecond / 2, Until: 2 * oneSecond}}
 	}, newKey(1))
 	wantNoViolation(t, w)
-	wantCovered(t, w, "grants approved by a board", "changes approved by a board", "rogue proposals that lack one approval")
+	wantCovered(t, w,
+		"grants approved by a board", "changes approved by a board", "rogue proposals that lack one approval")
 }

@@ -5,10 +5,12 @@ import (
 	"testing"
 )
 
-var clientSeedsFlag = flag.Uint64("client-seeds", 4, "the maximum number of seeds that TestManyClientsUnderFaultsAndLiars runs")
+var clientSeedsFlag = flag.Uint64("client-seeds", 4,
+	"the maximum number of seeds that TestManyClientsUnderFaultsAndLiars runs")
 
-// TestManyClientsUnderFaultsAndLiars: drawn plans have at most four clients, and a primary keeps a place in its
-// pipeline free only from 16 on. The clients end one after the other, so it waits for some that never come back.
+// TestManyClientsUnderFaultsAndLiars covers the primary's rule of keeping a pipeline slot free. That rule
+// applies only to 16 or more clients, while random plans have at most four. The clients finish one after
+// another, so the primary waits for some that never come back.
 func TestManyClientsUnderFaultsAndLiars(t *testing.T) {
 	t.Parallel()
 	total := Coverage{}

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// fillingWorld returns a world of n replicas of which the first f lie as filling does, all
-// with the same victims. Messages of the victims are late, so that new views are made without
-// their view changes where that is possible.
+// fillingWorld returns a world of n replicas, of which the first f have the filling behaviour and share the
+// same victims. The victims' messages are delayed, so that new views leave out their view changes whenever
+// possible.
 func fillingWorld(n int, far bool, victims ...int) *world {
 	p := draw(1)
 	plain(p)
@@ -19,7 +19,7 @@ func fillingWorld(n int, far bool, victims ...int) *world {
 		p.Liars = append(p.Liars, LiarPlan{Replica: i})
 	}
 	w := newWorld(p, &Options{})
-	w.liars.viewChangesForced = true // do not force any
+	w.liars.viewChangesForced = true // pretend that it has happened, so that none are forced
 	for _, l := range w.liars.Liars {
 		l.behaviours = []Behaviour{&filling{far: far, mute: !far, victims: victims}}
 	}
@@ -29,9 +29,9 @@ func fillingWorld(n int, far bool, victims ...int) *world {
 	return w
 }
 
-// TestFilledReplicasStopNoCorrectPrimary has two liars of seven lead the first two views, and
-// leave some of the others without room for a fresh batch at any number of the window. The
-// first correct primary must order requests all the same.
+// TestFilledReplicasStopNoCorrectPrimary has two liars among seven replicas lead the first two views. They
+// leave some of the others with no room for a fresh batch at any sequence number of the window. The first
+// correct primary must still be able to order requests.
 func TestFilledReplicasStopNoCorrectPrimary(t *testing.T) {
 	t.Parallel()
 	for k := range 6 {
@@ -50,9 +50,9 @@ func TestFilledReplicasStopNoCorrectPrimary(t *testing.T) {
 	}
 }
 
-// TestNobodyAwaitsWhatAnotherViewProposed: a liar gives one replica a batch at the end of the
-// window, and joins replicas that suspect a primary. The victim must not suspect all later
-// primaries of an idle cluster.
+// TestNobodyAwaitsWhatAnotherViewProposed has a liar send one replica a batch at the end of the window, and
+// then support any replica that suspects a primary. The victim must not go on to suspect every later primary
+// of the idle cluster.
 func TestNobodyAwaitsWhatAnotherViewProposed(t *testing.T) {
 	t.Parallel()
 	w := fillingWorld(4, true, 2)
@@ -65,14 +65,17 @@ func TestNobodyAwaitsWhatAnotherViewProposed(t *testing.T) {
 	}
 }
 
-// TestARequestThatAPrimaryPassedOnIsWatched: the client knows one replica, and the primary
-// relays the requests to the others before that replica asks them to watch.
+// TestARequestThatAPrimaryPassedOnIsWatched has a client that knows only one replica. The lying primary
+// relays its requests to the other backups before that replica asks them to watch. They must still notice
+// that the client is being starved.
 func TestARequestThatAPrimaryPassedOnIsWatched(t *testing.T) {
 	t.Parallel()
 	p := draw(1)
 	plain(p)
 	p.Timeout, p.MaxTimeout, p.SyncInterval, p.Retry = 50, 400, 25, 250_000
-	p.Clients = append(p.Clients, ClientPlan{Mode: ModeUnary, Window: 1, Group: 1, Requests: 5, Pause: 50_000, OneReplica: true})
+	p.Clients = append(p.Clients, ClientPlan{
+		Mode: ModeUnary, Window: 1, Group: 1, Requests: 5, Pause: 50_000, OneReplica: true,
+	})
 	p.Liars = []LiarPlan{{Replica: 0, Behaviours: []string{"B44 relays requests that it never proposes"}}}
 	w := newWorld(p, &Options{})
 	w.run()
@@ -84,8 +87,8 @@ func TestARequestThatAPrimaryPassedOnIsWatched(t *testing.T) {
 	}
 }
 
-// TestAFarNetworkOrdersBatches: messages take longer than the first timeout, and longer than
-// clocks may differ.
+// TestAFarNetworkOrdersBatches checks that the cluster makes progress when the network delay exceeds both the
+// first timeout and the permitted clock drift.
 func TestAFarNetworkOrdersBatches(t *testing.T) {
 	t.Parallel()
 	p := draw(1)

@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestALaggingReplicaCatchesUpInOneTransfer disconnects a replica until it needs the others'
-// state, and reconnects it under load. Checkpoints are replaced faster than a query travels.
+// TestALaggingReplicaCatchesUpInOneTransfer disconnects a replica until it needs a state transfer, and
+// reconnects it under load. New checkpoints appear faster than a query crosses the network.
 func TestALaggingReplicaCatchesUpInOneTransfer(t *testing.T) {
 	t.Parallel()
 	p := planLagging()
@@ -26,16 +26,18 @@ func TestALaggingReplicaCatchesUpInOneTransfer(t *testing.T) {
 		t.Error(w.check.violations)
 	}
 	if w.cover["states transferred"] != 1 || own+p.Window < others {
-		t.Errorf("after 5 s: executed %d of %d, %d states transferred\n%s", own, others, w.cover["states transferred"], w.cover)
+		t.Errorf("after 5 s: executed %d of %d, %d states transferred\n%s",
+			own, others, w.cover["states transferred"], w.cover)
 	}
 }
 
-// TestALaggingReplicaTakesNothingWrong although a value is changed in the first bucket that it gets.
+// TestALaggingReplicaTakesNothingWrong corrupts a value in the first bucket that a lagging replica receives.
+// The replica must not install the wrong value.
 func TestALaggingReplicaTakesNothingWrong(t *testing.T) {
 	t.Parallel()
 	p := planLagging()
 	p.Clients[0].Requests, p.End = 3500, 7_000_000
-	w, changed := newWorld(p, &Options{Ignore: []string{"refuses a part"}}), 0 // its sender is the liar
+	w, changed := newWorld(p, &Options{Ignore: []string{"refuses a part"}}), 0 // the test itself plays the liar
 	w.net.drop = func(_, _ int, m message.Message) bool {
 		if x, ok := m.(*message.Piece); ok && x.Component == message.Application && len(x.Data) > 0 && changed == 0 {
 			x.Data = slices.Clone(x.Data)
@@ -53,7 +55,7 @@ func TestALaggingReplicaTakesNothingWrong(t *testing.T) {
 	}
 }
 
-// planLagging is the plan of a replica that needs the others' state.
+// planLagging returns a plan in which one replica falls so far behind that it needs a state transfer.
 func planLagging() *Plan {
 	p := draw(1)
 	plain(p)

@@ -8,7 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-var memberSeedsFlag = flag.Uint64("member-seeds", 8, "the maximum number of seeds that TestReplicasAreAddedAndRemovedUnderFaults runs")
+var memberSeedsFlag = flag.Uint64("member-seeds", 8,
+	"the maximum number of seeds that TestReplicasAreAddedAndRemovedUnderFaults runs")
 
 // TestReplicasAreAddedAndRemovedUnderFaults runs the seeds whose plans have enough changes for both.
 func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
@@ -32,10 +33,11 @@ func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
 	}
 }
 
-// TestAForgottenViewChangeIsVoid is why a replica that lost its disk waits for an epoch, and not just for a high
-// checkpoint. Replica 3 asks for view 1, forgets that with its disk, and votes again. Then replica 2 is cut off,
-// and the others go on. At last replica 1 turns faulty, and leads view 1 with three view changes that know nothing
-// of the last batches: that of 2, a false one of its own, and the forgotten one.
+// TestAForgottenViewChangeIsVoid shows why a replica that lost its disk must wait for a new epoch, and not
+// just for a later checkpoint. Replica 3 asks for view 1, loses its disk and with it the memory of having
+// asked, and votes again. Then replica 2 is cut off while the others continue. Finally replica 1 turns
+// faulty, and starts view 1 from three view changes that know nothing of the latest batches: replica 2's, a
+// false one of its own, and the one that replica 3 forgot.
 func TestAForgottenViewChangeIsVoid(t *testing.T) {
 	t.Parallel()
 	const second = 1_000_000
@@ -45,7 +47,7 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 	p.Clients[0].Requests, p.Clients[0].Pause = 600, 20_000
 	p.Liars = []LiarPlan{{Replica: 1}}
 	p.Faults = []Fault{{Kind: Crash, Nodes: []int{3}, At: 2 * second, Until: 2*second + tick}}
-	w := newWorld(p, &Options{Ignore: []string{"I20", "I6"}}) // these would only say that it votes
+	w := newWorld(p, &Options{Ignore: []string{"I20", "I6"}}) // these would only report that replica 3 votes
 	var forgotten, lagging *message.ViewChange
 	w.net.drop = func(from, to int, m message.Message) bool {
 		_, gossip := m.(*message.Status)
@@ -90,8 +92,9 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 	}
 }
 
-// TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt: it claims a certificate, which the replica awaits, and asks to
-// rejoin. If that replica became a learner, the liar's silence would stop the cluster.
+// TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt has a liar claim a certificate, which a new replica
+// then waits for, and ask to rejoin. If the new replica became a learner, the liar could stop the cluster by
+// falling silent.
 func TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt(t *testing.T) {
 	t.Parallel()
 	judge(t, Run(10901, Options{Edit: func(p *Plan) {
@@ -99,8 +102,8 @@ func TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt(t *testing.T) {
 	}}))
 }
 
-// TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain: it crashes with the epoch that removes it on its
-// disk, before it enters it.
+// TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain crashes a replica after it has written the
+// epoch that removes it to disk, but before it has entered that epoch.
 func TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) { // not every run gets as far as a removal
@@ -124,7 +127,7 @@ func TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain(t *testing.T)
 func crashBeforeRemoval(w *world) (crashes *int) {
 	crashes = new(int)
 	var arm func()
-	arm = func() { // each start makes another loop
+	arm = func() { // each start creates a new loop, so install the filter at every tick
 		for _, h := range w.hosts {
 			if h.loop == nil || h.disk == nil {
 				continue
@@ -145,7 +148,7 @@ func crashBeforeRemoval(w *world) (crashes *int) {
 	return crashes
 }
 
-// TestARemovedReplicaDoesNotStartAgain: it has the epoch that removes it on its disk, and power comes back.
+// TestARemovedReplicaDoesNotStartAgain restores power to a replica whose disk holds the epoch that removes it.
 func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) { // not every run gets as far as a removal
@@ -174,8 +177,8 @@ func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
 	t.Error("no replica was removed")
 }
 
-// TestAQueryMayBeAnsweredInTheNextEpoch: a voter takes a query for committed batches. Before its executor answers,
-// it enters an epoch whose first state it lacks.
+// TestAQueryMayBeAnsweredInTheNextEpoch has a voter accept a query for committed batches. Before its executor
+// answers, the voter enters an epoch whose first state it does not have.
 func TestAQueryMayBeAnsweredInTheNextEpoch(t *testing.T) {
 	t.Parallel()
 	w := changing(func(p *Plan) {

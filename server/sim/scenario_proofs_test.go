@@ -20,8 +20,8 @@ func removal(replica int) step {
 
 func newInterval(now settings) settings { return now.with(len(now)-1, 4) }
 
-// changing returns a calm world of four seconds. After half a second its authority begins to make the
-// given changes, each in an epoch of its own.
+// changing returns a fault-free world whose Plan.End is at four seconds. After half a second, its authority
+// starts making the given changes, each in an epoch of its own.
 func changing(edit func(*Plan), steps ...step) *world {
 	p := draw(1)
 	plain(p)
@@ -41,7 +41,7 @@ func changing(edit func(*Plan), steps ...step) *world {
 	return w
 }
 
-// wantCovered fails a test whose run never got to the events that it is about.
+// wantCovered fails the test unless all the given events happened in the run.
 func wantCovered(t *testing.T, w *world, events ...string) {
 	t.Helper()
 	for _, event := range events {
@@ -51,9 +51,9 @@ func wantCovered(t *testing.T, w *world, events ...string) {
 	}
 }
 
-// TestAReplicaThatMissedTwoKeysFollowsOnlyTheChain has replica 3 down while two others get new keys.
-// The fourth one lies, and then falls silent, so the cluster needs replica 3. When that returns, it
-// has no link to a correct replica, and f+1 keys that it trusts show it a forged proof.
+// TestAReplicaThatMissedTwoKeysFollowsOnlyTheChain keeps replica 3 down while two others get new keys. The
+// remaining replica lies and then falls silent, so the cluster needs replica 3. When replica 3 returns, it
+// has no link to a correct replica, and is shown a forged proof under f+1 keys that it still trusts.
 func TestAReplicaThatMissedTwoKeysFollowsOnlyTheChain(t *testing.T) {
 	t.Parallel()
 	w := changing(func(p *Plan) {
@@ -65,8 +65,9 @@ func TestAReplicaThatMissedTwoKeysFollowsOnlyTheChain(t *testing.T) {
 	wantCovered(t, w, "lie: B47 proof by retired keys", "proofs fetched")
 }
 
-// TestTheOnlyReplicaWithAProofHandsItOver loses the last votes of a liar and of replica 4, except that
-// replica 4 gets them. So only that one can prove the next epoch, in which it has another key, or no part.
+// TestTheOnlyReplicaWithAProofHandsItOver drops the epoch's last votes from a liar and from replica 4, except
+// for those sent to replica 4. Only replica 4 can then prove the next epoch, in which it has a new key or is
+// no longer a member.
 func TestTheOnlyReplicaWithAProofHandsItOver(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]step{"new key": newKey(4), "removal": removal(4)} {
@@ -83,7 +84,8 @@ func TestTheOnlyReplicaWithAProofHandsItOver(t *testing.T) {
 	}
 }
 
-// TestAReplicaThatStartsInALaterEpochVotes stops another replica for good before the late one starts.
+// TestAReplicaThatStartsInALaterEpochVotes stops another replica permanently before the late one starts, so
+// that the cluster needs the late replica's votes.
 func TestAReplicaThatStartsInALaterEpochVotes(t *testing.T) {
 	t.Parallel()
 	w := changing(func(p *Plan) {
@@ -96,8 +98,8 @@ func TestAReplicaThatStartsInALaterEpochVotes(t *testing.T) {
 	wantCovered(t, w, "replicas joined after the first epoch")
 }
 
-// TestAReplicaThatVotedInAnEarlierEpochIsNotNew has replica 3 lose its disk in the first epoch, and
-// return in the second. It has not signed the proof, so only the memory of its peers tells.
+// TestAReplicaThatVotedInAnEarlierEpochIsNotNew has replica 3 lose its disk in the first epoch, and return in
+// the second. It has not signed the proof, so only its peers' memory shows that it is not new.
 func TestAReplicaThatVotedInAnEarlierEpochIsNotNew(t *testing.T) {
 	t.Parallel()
 	lost := Fault{Kind: Crash, Nodes: []int{3}, At: oneSecond / 4, Until: 3 * oneSecond}
@@ -113,7 +115,8 @@ func TestAReplicaThatVotedInAnEarlierEpochIsNotNew(t *testing.T) {
 	}
 }
 
-// TestALogThatDoesNotRestoreIsFoundWithoutAReboot checks the check at the end of a run.
+// TestALogThatDoesNotRestoreIsFoundWithoutAReboot checks that checkRestarts finds an invalid log at the end
+// of a run.
 func TestALogThatDoesNotRestoreIsFoundWithoutAReboot(t *testing.T) {
 	t.Parallel()
 	w := changing(func(p *Plan) { p.End = oneSecond })

@@ -5,15 +5,16 @@ import (
 	"testing"
 )
 
-var standbySeedsFlag = flag.Uint64("standby-seeds", 6, "the maximum number of seeds that TestStandbysUnderFaultsAndLiars runs")
+var standbySeedsFlag = flag.Uint64("standby-seeds", 6,
+	"the maximum number of seeds that TestStandbysUnderFaultsAndLiars runs")
 
-// quick makes a plan in which several small batches fit into a tick.
+// quick speeds up a plan so that several small batches fit into one tick.
 func quick(p *Plan, requests int) {
 	p.Net.Delay, p.Net.Jitter, p.Disk, p.Exec, p.LoopDelay = 200, 100, 100, 50, 0
 	p.Clients[0] = ClientPlan{Mode: ModeStream, Window: 1, Group: 1, Requests: requests, Pause: 200}
 }
 
-// hastenFaults moves the faults to the start of the run, while clients that hardly pause still have requests.
+// hastenFaults moves the faults towards the start of the run, so that they hit before fast clients have finished.
 func hastenFaults(p *Plan) {
 	for i := range p.Faults {
 		if f := &p.Faults[i]; f.Kind != OldBackup {
@@ -22,7 +23,7 @@ func hastenFaults(p *Plan) {
 	}
 }
 
-// TestStandbysUnderFaultsAndLiars: few drawn plans are quick enough for standbys.
+// TestStandbysUnderFaultsAndLiars speeds up random plans, because few of them are fast enough to use standbys.
 func TestStandbysUnderFaultsAndLiars(t *testing.T) {
 	t.Parallel()
 	total := Coverage{}
@@ -43,7 +44,8 @@ func TestStandbysUnderFaultsAndLiars(t *testing.T) {
 	}
 }
 
-// TestAStandbyTakesOverFromAReplicaOfTheQuorum, be that dead or slow: the pace stays.
+// TestAStandbyTakesOverFromAReplicaOfTheQuorum stops or slows a replica of the quorum. The cluster must keep
+// most of its throughput.
 func TestAStandbyTakesOverFromAReplicaOfTheQuorum(t *testing.T) {
 	t.Parallel()
 	run := func(faults ...Fault) (answered, deferring int) {
@@ -61,7 +63,10 @@ func TestAStandbyTakesOverFromAReplicaOfTheQuorum(t *testing.T) {
 	if deferring < healthy {
 		t.Errorf("%d requests, and %d iterations with standbys", healthy, deferring)
 	}
-	for _, f := range []Fault{{Kind: Stop, Nodes: []int{1}}, {Kind: Lag, Nodes: []int{2}, Amount: 3000, Until: 1_000_000}} {
+	for _, f := range []Fault{
+		{Kind: Stop, Nodes: []int{1}},
+		{Kind: Lag, Nodes: []int{2}, Amount: 3000, Until: 1_000_000},
+	} {
 		if answered, _ := run(f); answered < healthy*3/4 {
 			t.Errorf("%s: %d requests in a second, and %d without the fault", &f, answered, healthy)
 		}

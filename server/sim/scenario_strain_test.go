@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// strainLog passes the lines of a trace that hold a strain's figures to the log of a test.
+// strainLog copies the trace lines with a strain's measurements to the test's log.
 type strainLog struct{ t *testing.T }
 
 func (l strainLog) Write(line []byte) (int, error) {
@@ -19,7 +19,7 @@ func (l strainLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// runStrains runs a sample of the strains of one kind, from the given seed on.
+// runStrains runs a sample of the strains of one kind, starting at the given seed.
 func runStrains(t *testing.T, kind Strain, first uint64, covered ...string) {
 	t.Helper()
 	for seed := first; seed < first+longtest.Pick[uint64](1, 12); seed++ {

@@ -6,9 +6,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestFPlusOneViewChangesMoveEverybody stops the primary of four replicas. Only two of the
-// others receive requests, so the third one never waits for anything: it must ask for the
-// next view because f+1 others do.
+// TestFPlusOneViewChangesMoveEverybody stops the primary of four replicas. Only two of the backups receive
+// requests, so the third never times out. It must still ask for the next view, because f+1 others do.
 func TestFPlusOneViewChangesMoveEverybody(t *testing.T) {
 	t.Parallel()
 	p := draw(1)
@@ -30,9 +29,9 @@ func TestFPlusOneViewChangesMoveEverybody(t *testing.T) {
 	}
 }
 
-// TestNoStaleReadWhileCommitsAreLost: replica 0 and a liar answer writes that the two others have only prepared.
-// With the liar, those two would be a quorum for the old value, also in the next view, which begins without
-// anything prepared.
+// TestNoStaleReadWhileCommitsAreLost has replica 0 and a liar answer writes that the other two replicas have
+// only prepared. Together with the liar, those two could form a quorum for the old value. That is also true
+// in the next view, which begins with nothing prepared.
 func TestNoStaleReadWhileCommitsAreLost(t *testing.T) {
 	t.Parallel()
 	p := draw(1)

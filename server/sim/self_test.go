@@ -11,15 +11,15 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// These tests give each check something wrong: it must report exactly that.
+// These tests feed each check something wrong, and expect it to report exactly that violation.
 
-// lab is a world in which no event happens.
+// lab is a world whose events never run. Tests call its checker directly.
 type lab struct {
 	*world
 	k *checker
 }
 
-// plain makes a plan of four replicas and one client without faults.
+// plain sets up four replicas, one client and no faults.
 func plain(p *Plan) {
 	calmPlan(p)
 	p.Application, p.Limits.Signed, p.Members = "kv", false, MembersPlan{}
@@ -45,8 +45,8 @@ func (l *lab) lose(i int, fresh bool) *host {
 // durable adds a durable record of a replica.
 func (l *lab) durable(i int, r consensus.Record) { l.k.addRecord(l.hosts[i], &r) }
 
-// exec returns a batch of the client's operations, which it issued and all replicas have
-// prepared.
+// exec returns a batch of the client's operations. It records them as issued, and the batch as prepared by
+// all replicas.
 func (l *lab) exec(n uint64, ops ...string) *consensus.Exec {
 	c := l.clients[0]
 	g := request.Group{Client: c.name, Session: c.session}
@@ -63,7 +63,7 @@ func (l *lab) exec(n uint64, ops ...string) *consensus.Exec {
 	return &consensus.Exec{N: n, TimeUS: epochUS + int64(n), Digest: b.Digest, Batch: b}
 }
 
-// run lets a replica execute a batch. edit may change the output.
+// run makes replica i execute a batch. If edit is not nil, it changes the output before the checker sees it.
 func (l *lab) run(i int, x *consensus.Exec, edit func(*execution.Output)) {
 	out := l.hosts[i].engine.Execute(x)
 	if edit != nil {
@@ -133,7 +133,9 @@ func TestEveryCheckFindsItsViolation(t *testing.T) {
 			l.k.onPrepare(l.hosts[0], &message.Prepare{View: 1, N: 1, Digest: d})
 		}},
 		{"I7", "a prepare whose record is not durable", func(l *lab) {
-			l.k.persisted(l.hosts[0], 1, []consensus.Record{{Kind: consensus.RecAccept, N: 1, Digest: clusterID.NullDigest(0, 1)}})
+			l.k.persisted(l.hosts[0], 1, []consensus.Record{
+				{Kind: consensus.RecAccept, N: 1, Digest: clusterID.NullDigest(0, 1)},
+			})
 			l.k.sent(l.hosts[0], &message.Prepare{N: 1, Digest: clusterID.NullDigest(0, 1)})
 		}},
 		{"I7", "a low watermark whose proof is not durable", func(l *lab) { l.k.sent(l.hosts[0], &message.Status{H: 8}) }},
@@ -285,7 +287,7 @@ func TestEveryCheckFindsItsViolation(t *testing.T) {
 		}},
 		{"I18", "a stale read", func(l *lab) {
 			l.run(0, l.exec(1, "put k0 a"), nil)
-			l.k.read("k0", notFound, 0) // it began before the answer
+			l.k.read("k0", notFound, 0) // fine: this read began before the put was answered
 			l.k.read("k0", notFound, 1<<20)
 		}},
 		{"I23", "a receipt for another operation", func(l *lab) {

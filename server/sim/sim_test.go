@@ -23,7 +23,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400) // a run allocates much and holds little
+	debug.SetGCPercent(400) // a run allocates a lot, but retains little
 	m.Run()
 }
 
@@ -34,7 +34,7 @@ func options() (o Options) {
 	return o
 }
 
-// TestSeed runs the seed of -seed, to repeat a failure.
+// TestSeed runs the seed given by -seed, to reproduce a failure.
 func TestSeed(t *testing.T) {
 	if *seedFlag < 0 {
 		t.Skip("runs the seed that -seed names")
@@ -50,8 +50,8 @@ func TestSeed(t *testing.T) {
 	}
 }
 
-// TestSeeds runs many seeds, until one breaks an invariant. Every 32nd is run twice more, and
-// must give the same trace (I24).
+// TestSeeds runs many seeds, and stops early if one violates an invariant. Every 32nd seed is run twice more,
+// and must produce the same trace both times (I24).
 func TestSeeds(t *testing.T) {
 	if *seedFlag >= 0 {
 		t.Skip("-seed is for TestSeed")
@@ -86,11 +86,11 @@ func TestSeeds(t *testing.T) {
 	t.Logf("%d seeds:\n%s", seeds, total)
 }
 
-// sampleIsComplete reports whether a sweep over seeds may end early. By default it ends once it
-// has reached the events that it is about; under make long it runs all its seeds.
+// sampleIsComplete reports whether a sweep over seeds may end early. By default, a sweep ends once the events
+// that it tests have occurred. Under "make long" it runs all its seeds.
 func sampleIsComplete(reached bool) bool { return reached && !longtest.Enabled() }
 
-// judge fails a test for a violation, and for a run that tests too little.
+// judge fails the test if a run had a violation, or did too little to be meaningful.
 func judge(t *testing.T, r *Report) {
 	t.Helper()
 	switch {

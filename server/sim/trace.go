@@ -19,7 +19,7 @@ func (t *tracer) line(w *world, format string, args ...any) {
 	}
 }
 
-// describe describes any message; consensus.Describe knows those of the core.
+// describe describes any message, including those that consensus.Describe does not know.
 func describe(m message.Message) string {
 	switch m := m.(type) {
 	case *message.Reply:

@@ -18,41 +18,46 @@ type verifier struct {
 	limits  message.Limits
 	known   func(client []byte) bool
 	checked map[checkedKey]verdict
-	batches map[*message.Batch]*message.Batch // decoded again; nil: invalid
+	batches map[*message.Batch]*message.Batch // batches caches the re-decoded batches; an invalid one maps to nil.
 	changes map[crypto.Digest]*message.ViewChange
 }
 
-// checkedKey is a message in an epoch, which decides whose signatures are valid.
+// checkedKey identifies a verification. It includes the epoch, which determines whose signatures are valid.
 type checkedKey struct {
 	m     message.Message
 	epoch uint64
 }
 
 type verdict struct {
-	m   message.Message // what the core gets
-	err error           // why the message was refused
+	m   message.Message // m is the message to pass to the core, or nil.
+	err error           // err says why the message was refused.
 }
 
 func newVerifier(p *Plan, params *message.Params, k *keys, known func([]byte) bool) *verifier {
-	v := &verifier{keys: k, slots: p.slots(), limits: p.Limits, known: known, changes: map[crypto.Digest]*message.ViewChange{}}
+	v := &verifier{
+		keys: k, slots: p.slots(), limits: p.Limits, known: known, changes: map[crypto.Digest]*message.ViewChange{},
+	}
 	v.Verifier = *message.NewVerifier(params)
 	v.Check = k.check
 	return v
 }
 
-// open returns what the core of a receiver in an epoch gets of m, or nil, and what is wrong with m.
+// open verifies m for a receiver in the given epoch. It returns the message to pass to the core, or nil, and
+// an error if m is invalid. For a proposal with an invalid batch, it returns both a message and an error.
 func (w *world) open(m message.Message, epoch uint64) (message.Message, error) {
-	d := cached(&w.verifier.checked, checkedKey{m, epoch}, func() verdict { return w.verifier.check(m, w.verifierOf(epoch)) })
+	d := cached(&w.verifier.checked, checkedKey{m, epoch}, func() verdict {
+		return w.verifier.check(m, w.verifierOf(epoch))
+	})
 	return d.m, d.err
 }
 
-// check verifies a message, and its signatures by those of an epoch.
+// check verifies a message, using the given epoch's verifier for its signatures.
 func (v *verifier) check(m message.Message, signatures *message.Verifier) verdict {
 	var err error
 	switch x := m.(type) {
 	case *message.PrePrepare:
 		b, err := v.batch(x.Batch)
-		return verdict{&message.PrePrepare{View: x.View, Batch: b}, err} // the core also gets it without a batch
+		return verdict{&message.PrePrepare{View: x.View, Batch: b}, err} // if the batch is invalid, the core gets a nil one
 	case *message.Body:
 		body := &message.Body{}
 		body.Batch, err = v.batch(x.Batch)
@@ -99,8 +104,7 @@ func checkSize(size, low, high int) error {
 	return nil
 }
 
-// batch decodes a batch again from its header and body: a liar may have set the other fields
-// to anything.
+// batch decodes a batch afresh from its header and body, because a liar may have set the other fields to anything.
 func (v *verifier) batch(b *message.Batch) (*message.Batch, error) {
 	if b == nil {
 		return nil, errors.New("no batch")

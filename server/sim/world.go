@@ -12,18 +12,32 @@ import (
 // clusterID is the id of every simulated cluster.
 var clusterID = crypto.ClusterID{'s', 'i', 'm'}
 
-// epochUS is the wall clock at the start of a run.
+// epochUS is the wall-clock time at the start of a run, in microseconds since 1970.
 const epochUS = 1_700_000_000_000_000
 
-// world is one run: replicas, clients, the network between them, and a queue of events. One
-// goroutine runs it, and all random numbers come from the seed.
+// world is the state of one run. It owns the replicas, the clients, the network between them, the checkers,
+// and a queue of future events.
+//
+// Everything that happens is an event: a function scheduled with at or after. run takes the earliest event
+// from the queue, advances the clock to its time and calls it. Events with the same time run in the order in
+// which they were scheduled. The clock stands still during an event, so work takes only as long as the delays
+// drawn for it.
+//
+// A world and everything it owns belong to the goroutine that calls run, and need no locks. The one exception
+// is stateFiles, which the database's own goroutines also use. Worlds share no mutable state, so several can
+// run in parallel.
+//
+// A run must depend only on its seed (I24). All random numbers therefore come from generators derived from
+// the seed, nothing depends on the real clock, and the order of map iteration must not affect the outcome. An
+// extra draw from rnd changes all later draws, and with them what the seeds named by tests and mutations do.
+// For that reason, many features have a random stream of their own.
 type world struct {
 	plan  *Plan
-	lossy bool // Options.LoseBodies
+	lossy bool // lossy is a copy of Options.LoseBodies.
 	rnd   *rand.Rand
-	now   int64
+	now   int64 // now is the simulated time, in microseconds since the start.
 	queue queue
-	count uint64 // of all events
+	count uint64 // count is the number of events scheduled so far.
 	done  bool
 
 	keys         *keys
@@ -42,7 +56,7 @@ type world struct {
 
 	deliveries int
 
-	// nextSettings, if a test sets it, chooses the authority's changes. It returns now for none.
+	// nextSettings, if set by a test, chooses the authority's next change. It returns now to change nothing.
 	nextSettings func(now settings) settings
 }
 
@@ -85,16 +99,16 @@ func (w *world) isClient(client []byte) bool {
 	return w.clientByName[string(client)] != nil || string(client) == puppet || w.plan.Limits.Signed
 }
 
-// at calls f at a time.
+// at schedules f to run at time t, or at the current time if t is in the past.
 func (w *world) at(t int64, f func()) {
 	w.count++
 	heap.Push(&w.queue, &event{max(t, w.now), w.count, f})
 }
 
-// after calls f after a delay.
+// after schedules f to run d microseconds from now.
 func (w *world) after(d int64, f func()) { w.at(w.now+d, f) }
 
-// randomDelay draws a duration of at most d; short ones are more likely.
+// randomDelay draws a duration of at most d. Short durations are more likely than long ones.
 func (w *world) randomDelay(d int64) int64 {
 	if d <= 0 {
 		return 0
@@ -106,7 +120,7 @@ func (w *world) randomDelay(d int64) int64 {
 // chance returns true with probability p.
 func (w *world) chance(p float64) bool { return p > 0 && w.rnd.Float64() < p }
 
-// run runs until liveness ends it, or until a violation.
+// run processes events until the liveness check ends the run, or too many invariants have been violated.
 func (w *world) run() {
 	defer w.close()
 	for _, h := range w.hosts {
@@ -143,7 +157,7 @@ func (w *world) run() {
 	w.check.checkRestarts()
 }
 
-// close ends the goroutines of databases.
+// close closes the replicas' databases, which stops their goroutines.
 func (w *world) close() {
 	for _, h := range w.hosts {
 		if h.disk != nil {
@@ -152,10 +166,12 @@ func (w *world) close() {
 	}
 }
 
-// maxDeliveries is more than any run needs that makes progress.
+// maxDeliveries is the number of messages after which a run is considered stuck. No run that makes progress
+// needs that many.
 const maxDeliveries = 4_000_000
 
-// deliver gives a message to its receiver.
+// deliver hands a message to its receiver. epoch is the proof of the epoch in which it was sent, or nil for
+// the first epoch.
 func (w *world) deliver(from int, to *host, epoch *message.EpochStart, m message.Message) {
 	if w.deliveries++; w.deliveries == maxDeliveries {
 		w.check.fail("L1", "no end after %d messages%s", maxDeliveries, w.describe())
@@ -173,7 +189,7 @@ func (w *world) describe() (s string) {
 			continue
 		}
 		i := h.core.Info()
-		i.Peers = nil // the others say it themselves
+		i.Peers = nil // the peers are described on their own lines
 		s += fmt.Sprintf("\n  replica %d: lies=%t down=%t pauses=%d %+v", h.id, h.liar != nil, h.down, h.pauses, i)
 	}
 	for _, c := range w.clients {

@@ -1,12 +1,12 @@
-// Command explore runs the simulator with many seeds on all processors, up to a number of
-// seeds, for some time, or until a run breaks an invariant:
+// Command explore runs the simulator with many seeds on all processors. It stops after a given number of
+// seeds, after a given time, or when a run violates an invariant:
 //
 //	go run ./server/sim/explore -seeds 20000
 //	go run ./server/sim/explore -for 10m -first 1000000
 //	go run ./server/sim/explore -seeds 20000 -reads
 //
-// It shows its progress, and then what happened in all runs. After a violation it prints the
-// command that repeats the run, and exits with 1.
+// It shows its progress while it runs, and the combined coverage of all runs at the end. After a violation,
+// it prints the command that replays the run and exits with status 1.
 package main
 
 import (
@@ -36,7 +36,7 @@ var (
 
 func main() {
 	flag.Parse()
-	debug.SetGCPercent(400) // a run allocates much and holds little
+	debug.SetGCPercent(400) // a run allocates a lot, but retains little
 	if *seeds == 0 && *limit == 0 {
 		*seeds = 10_000
 	}
@@ -76,7 +76,7 @@ func main() {
 
 type result struct {
 	*sim.Report
-	differs bool // from a second run
+	differs bool // differs means that two further runs of the seed had different traces.
 }
 
 // explore runs the seeds on several workers until stop is set, and sends the results.
@@ -108,7 +108,8 @@ func explore(stop *atomic.Bool) <-chan result {
 	return results
 }
 
-// chooseSeeds returns a function that hands each seed to one worker, until there have been count. Zero is no limit.
+// chooseSeeds returns a function that hands out each seed once, starting at from, until it has returned count
+// seeds. A count of zero means no limit. The function is safe for concurrent use.
 func chooseSeeds(from, count uint64, onlyReads bool) func() (seed uint64, ok bool) {
 	var mu sync.Mutex
 	var chosen uint64

@@ -26,7 +26,7 @@ import "os"
 var activeMutation = os.Getenv(%q)
 `
 
-// buildSimulator compiles the simulator's tests into dir, with all the given mutations in them.
+// buildSimulator builds the simulator's test binary in dir, with all the given mutations compiled in.
 func buildSimulator(dir string, all []mutation) (simulator, error) {
 	sources, err := mutatedSources(all)
 	if err != nil {
@@ -100,7 +100,8 @@ func mutatedSources(all []mutation) (map[string]string, error) {
 	sources := make(map[string]string)
 	for name, f := range files {
 		sources[name] = f.render()
-		sources[filepath.Join(filepath.Dir(name), "mutation_selector.go")] = fmt.Sprintf(selectorSource, f.syntax.Name, mutationVariable)
+		sources[filepath.Join(filepath.Dir(name), "mutation_selector.go")] =
+			fmt.Sprintf(selectorSource, f.syntax.Name, mutationVariable)
 	}
 	return sources, nil
 }
@@ -111,8 +112,8 @@ type sourceFile struct {
 	fset   *token.FileSet
 	syntax *ast.File
 
-	// branches holds the statements to insert at the start of each mutated function, by the
-	// position that follows the opening brace. Each runs one mutated body and returns.
+	// branches holds the statements to insert at the start of each mutated function, keyed by the position after
+	// its opening brace. Each statement runs one mutated body and returns.
 	branches map[token.Pos]string
 }
 

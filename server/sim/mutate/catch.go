@@ -11,10 +11,10 @@ import (
 // with none if id is empty. It returns the output, and whether the tests passed.
 type simulator func(id string, args ...string) (output string, passed bool)
 
-// A capture says how a mutation was caught.
+// A capture describes how a mutation was caught.
 type capture struct {
-	by       string // the name of an invariant, or "an assertion"
-	scenario string // the test that caught it, or empty if a seed did
+	by       string // by is the name of an invariant, or "an assertion".
+	scenario string // scenario is the test that caught the mutation, or empty if a seed did.
 	seed     uint64
 }
 
@@ -29,7 +29,7 @@ var (
 	// violationLine matches a sim.Violation, and captures the invariant and the text.
 	violationLine = regexp.MustCompile(`\b([IL]\d+) at \d[\d.hmµ]*s: (.*)`)
 
-	// assertionText matches what the assertions of the core and of execution panic with.
+	// assertionText matches the panic message of a failed assertion in the core or in package execution.
 	assertionText = regexp.MustCompile(`\(a bug: please report it`)
 
 	// failedSeed matches the summary of a sim.Report with violations, and captures the seed.
@@ -39,9 +39,9 @@ var (
 // firstViolation returns the invariant that the output of a run reports as broken first, or
 // "an assertion". It returns false if the run failed in any other way.
 //
-// The simulator reports every panic of a replica as a violation. A panic that does not come
-// from an assertion, such as an index out of range, only shows that the mutation is broken
-// code, and so do the violations that follow from the replica's absence.
+// The simulator reports every panic in a replica as a violation. A panic that does not come from an
+// assertion, such as an index out of range, shows only that the mutated code is broken. The same is true of
+// the violations that follow once that replica is gone.
 func firstViolation(output string) (by string, ok bool) {
 	found := violationLine.FindStringSubmatch(output)
 	switch {

@@ -72,7 +72,8 @@ func TestOneBinaryRunsEachMutationAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	binary := filepath.Join(t.TempDir(), "example")
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-overlay", overlay, "-o", binary).CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-buildvcs=false", "-overlay", overlay,
+		"-o", binary).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	for id, want := range map[string]string{"": "quorum 3\n", "a": "quorum 2\n", "b": "all 4\n"} {
@@ -110,7 +111,9 @@ func TestOnlyInvariantsAndAssertionsCatchAMutation(t *testing.T) {
 	for _, c := range []struct{ name, output, want string }{
 		{"a safety invariant", report(3, "I8", "two digests", 250*time.Microsecond), "I8"},
 		{"a rule of progress", report(3, "L1", "no answer", 61500*time.Millisecond), "L1"},
-		{"an assertion", report(3, "I26", "replica 1 panics: consensus: no slot (a bug: please report it with the log)", 0), "an assertion"},
+		{"an assertion",
+			report(3, "I26", "replica 1 panics: consensus: no slot (a bug: please report it with the log)", 0),
+			"an assertion"},
 		{"a crash of a replica", crash, ""},
 		{"what follows from a crash", crash + "\n" + report(3, "L1", "no answer", time.Minute), ""},
 		{"a crash of the simulator", "panic: runtime error: invalid memory address\nexit status 2", ""},
@@ -140,7 +143,9 @@ func TestSeedsAreSearchedOnlyIfTheRecordedOneMisses(t *testing.T) {
 	searches := 0
 	fake := func(id string, args ...string) (string, bool) {
 		var first, count uint64 = 0, 1
-		_, _ = fmt.Sscan(strings.Join(slices.DeleteFunc(slices.Clone(args[3:]), func(s string) bool { return s == "-seeds" }), " "), &first, &count)
+		_, _ = fmt.Sscan(strings.Join(
+			slices.DeleteFunc(slices.Clone(args[3:]), func(s string) bool { return s == "-seeds" }), " ",
+		), &first, &count)
 		if args[1] == "^TestSeeds$" {
 			searches++
 		}
