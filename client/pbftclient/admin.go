@@ -13,7 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Rights are what a client may do: a set of RightSubmit, RightRead and RightAdmin.
+// Rights is the set of things that a client may do: any combination of [RightSubmit], [RightRead] and [RightAdmin].
 type Rights = request.Rights
 
 // The rights that can be granted.
@@ -31,31 +31,33 @@ const (
 //	IDs    uint32   // the number of client ids, from 1 to 65536, including the name itself
 type Grant = request.Grant
 
-// A Change replaces the members of a cluster and the values that they agree on. Client.PlanChange
-// makes one. It has these fields:
+// A Change replaces the members of a cluster and the values that they agree on. [Client.PlanChange] creates
+// one. It has these fields:
 //
 //	From     crypto.Digest // the digest of the settings that it replaces
 //	Settings []byte        // the new settings, which config.ParseShared decodes
 type Change = request.Change
 
-// Grant gives the holder of a key rights under a name, or revokes them, from the next batch on. The
-// client's key must be listed under admins, or have the right admin.
+// Grant gives the holder of a key rights under a name, or revokes them, starting with the next batch. The
+// client's own key must be listed under admins in the configuration, or have [RightAdmin].
 //
-// Unless the grant has taken effect, the result begins with ERROR and the reason. If it is waiting for
-// other administrators, Result.Waiting returns the id of its proposal.
+// A nil error only means that the request was executed. If the grant has not taken effect, the result's Value
+// begins with "ERROR", followed by the reason. If it is waiting for the approval of other administrators,
+// [Result.Waiting] returns the id of its proposal.
 func (c *Client) Grant(ctx context.Context, g Grant) (Result, error) {
 	return c.submitAsAdmin(ctx, g.AppendOp(nil), request.KindConfig)
 }
 
-// Reconfigure changes the members of the cluster, their addresses and keys, and what the replicas agree
-// on, from the next epoch on. The client's key must be listed under admins. The result is like that of Grant.
+// Reconfigure changes the cluster's members, their addresses and keys, or the values that they agree on,
+// starting with the next epoch. The client's key must be listed under admins in the configuration. The result
+// has the same form as that of [Client.Grant].
 func (c *Client) Reconfigure(ctx context.Context, change Change) (Result, error) {
 	return c.submitAsAdmin(ctx, change.AppendOp(nil), request.KindConfig)
 }
 
-// PlanChange returns the change that turns the cluster's latest configuration into what edit makes of
-// it. Only the shared values of that configuration mean anything. The cluster refuses the change if
-// somebody else makes another one first.
+// PlanChange fetches the cluster's latest configuration, lets edit modify it, and returns the corresponding
+// change for [Client.Reconfigure]. Only the values that all replicas share are meaningful in that
+// configuration. The cluster refuses the change if somebody else makes another one first.
 //
 // Unlike "pbft member", PlanChange does not check that enough replicas are running and support the change.
 func (c *Client) PlanChange(ctx context.Context, edit func(next *config.Config) error) (Change, error) {
@@ -80,9 +82,9 @@ func (c *Client) PlanChange(ctx context.Context, edit func(next *config.Config) 
 	return Change{From: latest.Digest, Settings: settings}, nil
 }
 
-// AdminID returns the client id of an administrator whose key this client has. That is "admin" while
-// admin_quorum is 1. Above 1, it is an id that belongs to this key alone, as do the ids that begin with it
-// and a slash.
+// AdminID returns the client id under which this client's key acts as an administrator. While admin_quorum is
+// 1, the id is "admin". With a higher admin_quorum, it is an id that belongs to this key alone, as do all ids
+// that begin with it and a slash.
 func (c *Client) AdminID(ctx context.Context) (string, error) {
 	if err := c.awaitTerms(ctx); err != nil {
 		return "", err
@@ -90,14 +92,14 @@ func (c *Client) AdminID(ctx context.Context) (string, error) {
 	return c.adminID(), nil
 }
 
-// noteAdmins takes from a confirmed resolution whether each administrator has its own client ids.
+// noteAdmins records, from a confirmed resolution, whether each administrator has client ids of its own.
 func (c *Client) noteAdmins(found membership.Resolution) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.confirm.severalAdmins = found.SeveralAdmins()
 }
 
-// adminID is AdminID as far as the client knows the cluster.
+// adminID is like AdminID, but uses what the client already knows instead of waiting for the cluster.
 func (c *Client) adminID() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,8 +109,8 @@ func (c *Client) adminID() string {
 	return request.AdminID(request.Key(c.o.Key.Public().(ed25519.PublicKey)))
 }
 
-// SubmitAsAdmin orders an operation of the application under AdminID. Like Session.SubmitShared, it may be
-// called by several programs at the same time.
+// SubmitAsAdmin orders an application operation under the client id that [Client.AdminID] returns. Like
+// [Session.SubmitShared], it may be called by several programs at the same time.
 func (c *Client) SubmitAsAdmin(ctx context.Context, op []byte) (Result, error) {
 	return c.submitAsAdmin(ctx, op, request.KindOperation)
 }
@@ -129,7 +131,7 @@ func (c *Client) submitAsAdmin(ctx context.Context, op []byte, kind request.Kind
 	return r, err
 }
 
-// adminNumber returns the client id for an administrator's next request, and a free number of it.
+// adminNumber returns the client id and a free number for an administrator's next request.
 func (c *Client) adminNumber(freeNumber func(id string) (uint64, error)) (id string, number uint64, err error) {
 	// A new client learns which id is the right one while it asks for the number. Guessing saves a round trip.
 	id = c.adminID()
@@ -138,8 +140,8 @@ func (c *Client) adminNumber(freeNumber func(id string) (uint64, error)) (id str
 		id = right
 		number, err = freeNumber(id)
 	}
-	// Under version 0 of the rules, another administrator and a faulty replica may have used up the numbers of this
-	// id. The spare one is derived from the private key, so nobody could have done the same to it.
+	// Under version 0 of the rules, another administrator and a faulty replica may have used up this id's numbers.
+	// The spare id is derived from the private key, so nobody else can have predicted it and done the same.
 	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Reason == "INVALID" && id != request.AdminClient {
 		secret := sha256.Sum256(append(crypto.AppendString(nil, "pbft spare client id"), c.o.Key.Seed()...))
 		id = fmt.Sprintf("%s/%x", id, secret[:8])

@@ -10,21 +10,21 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// A read that has to be ordered needs a request number. If it took one under its caller's client id,
-// it would use up or close numbers that the caller has yet to choose. So it is ordered under another
-// id, unless the caller has left all numbers of the session to this package.
+// A read that has to be ordered needs a request number. If it took one under its caller's client id, it could
+// use up a number that the caller chooses later, or make that number expire. It is therefore ordered under
+// another id, unless the caller lets this package choose all of the session's numbers.
 
 const (
-	// readsSuffix follows the name of a key in the client id of its ordered reads.
+	// readsSuffix is appended to a key's name to form the client id of its ordered reads.
 	readsSuffix = "/~reads"
 
-	// leastFromClock is below every number that this package takes from the clock, which counts
-	// microseconds. It is above a caller's own counters, and its times in seconds or milliseconds.
+	// leastFromClock separates the numbers that this package takes from the clock, which are in microseconds, from
+	// those that a caller is likely to choose: counters, and times in seconds or milliseconds.
 	leastFromClock = 1 << 49
 )
 
-// setReadsAside begins to order the reads among calls under another client id, if the session's
-// numbers may be the caller's own. It returns the other calls.
+// setReadsAside starts ordering the reads among calls under another client id, if the caller may be choosing
+// the session's numbers. It returns the calls that are left for the session itself.
 func (s *Session) setReadsAside(ctx context.Context, calls []*Call) []*Call {
 	isRead := func(call *Call) bool { return call.Read }
 	if !slices.ContainsFunc(calls, isRead) {
@@ -41,7 +41,7 @@ func (s *Session) setReadsAside(ctx context.Context, calls []*Call) []*Call {
 		if call.Read {
 			c.wg.Go(func() {
 				r, err := s.orderAside(ctx, call.Op)
-				r.Number = 0 // it is none of the caller's
+				r.Number = 0 // the number belongs to another client id
 				call.Result, call.Err = r, err
 				call.Done(call)
 			})
@@ -72,7 +72,8 @@ func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
 	if errors.Is(err, ErrClosed) {
 		return Result{}, errUnsent
 	}
-	// The name has no id to spare. Numbers that come from the clock are nobody's choice.
+	// The name has no client id to spare. The caller's own id will do if its numbers come from the clock, because
+	// the caller is then not choosing them.
 	c.mu.Lock()
 	chosen := s.chosen
 	c.mu.Unlock()
@@ -83,7 +84,7 @@ func (s *Session) orderAside(ctx context.Context, op []byte) (Result, error) {
 		"if the name has no id left, an administrator can grant it more with --ids: %w", owner+readsSuffix, err)
 }
 
-// readSession returns the session for ordered reads where clients have no keys.
+// readSession returns the session in which a client without a key orders its reads. It has a random client id.
 func (c *Client) readSession() *Session {
 	c.mu.Lock()
 	defer c.mu.Unlock()

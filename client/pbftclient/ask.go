@@ -12,10 +12,11 @@ import (
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
-// askTimeout bounds one unary call to one replica, not counting the distance.
+// askTimeout is the timeout for a unary call to one replica, before the allowance for distance is added.
 const askTimeout = 5 * time.Second
 
-// A panel is the voters of one epoch, together with the means to ask them by unary calls.
+// A panel is a snapshot of the voters of one epoch and the connections to them. It is used for unary calls,
+// without holding the client's mutex.
 type panel struct {
 	c       *Client
 	voters  agree.Voters
@@ -38,7 +39,8 @@ func (c *Client) panel() (*panel, error) {
 	return p, nil
 }
 
-// asking turns a unary call into a question for package agree. The call ends when the client is closed.
+// asking adapts a unary call to the signature that package agree expects. The call is cancelled when the
+// panel's timeout expires or the client is closed.
 func asking[T any](
 	p *panel, call func(context.Context, grpc.ClientConnInterface) (T, error),
 ) func(context.Context, int) (T, error) {

@@ -6,9 +6,9 @@ import "time"
 // A few such requests are enough to start the backups' timers, and a new primary gets the rest directly.
 
 const (
-	// retryBytes is the size of the requests that may go to all replicas per Client.patience. It
-	// halves down to minRetryBytes while nothing is answered, and grows up to maxRetryBytes while
-	// only such requests are.
+	// retryBytes is the number of bytes of requests that may be sent to all replicas in each period of
+	// Client.patience. The allowance halves, down to minRetryBytes, while nothing is answered. It grows, up to
+	// maxRetryBytes, while only requests that were sent to all replicas are answered.
 	retryBytes    = 64 << 10
 	minRetryBytes = 8 << 10
 	maxRetryBytes = 4 << 20
@@ -17,10 +17,10 @@ const (
 // A budget limits the bytes of the requests that are sent to all replicas.
 type budget struct {
 	since   int64 // since is when the current period began.
-	grant   int   // grant is the number of bytes that the period has added.
-	left    int   // left is negative after a request that was larger than the rest of the budget.
+	grant   int   // grant is the allowance for the current period, in bytes.
+	left    int   // left is the remaining allowance. A large request can make it negative.
 	used    bool  // used is set once a request has been sent in this period.
-	rescued int   // rescued is the size of the answered requests that had been sent to all.
+	rescued int   // rescued counts the bytes that were answered in this period after being sent to all.
 }
 
 // renewBudget begins a new period if the current one is over.
@@ -39,8 +39,9 @@ func (c *Client) renewBudget(now int64) {
 	*b = budget{since: now, grant: grant, left: min(b.left, 0) + grant}
 }
 
-// allows reports whether another request may be sent. One that is known to be lost may always be
-// the first of a period, so that no debt keeps the backups from noticing a faulty primary.
+// allows reports whether another request may be sent to all replicas. The first request of a period is always
+// allowed if it is known to be lost, so that an overdrawn budget cannot keep the backups from noticing a faulty
+// primary.
 func (b *budget) allows(lost bool) bool { return b.left > 0 || lost && !b.used }
 
 func (b *budget) spend(size int) { b.left, b.used = max(b.left-size, -maxRetryBytes), true }

@@ -7,58 +7,74 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Call is one operation. The caller sets the first fields, and may reuse the Call after
-// Done was called.
+// A Call is an operation that is passed to [Session.Start]. The caller sets Op and Done, and optionally Tag and
+// Read; the client sets the other fields. A Call may be reused once Done has been called.
 type Call struct {
-	Op   []byte      // must not change until Done is called
-	Done func(*Call) // called once, when the call ends; must not block
-	Tag  any         // for the caller's own use
-	Read bool        // the operation changes nothing, as for Session.Read
+	Op   []byte      // Op is the operation. It must not be modified until Done is called.
+	Done func(*Call) // Done is called exactly once, when the call ends. It must not block.
+	Tag  any         // Tag is for the caller's own use.
+	Read bool        // Read marks an operation that does not change the state; see Session.Read.
 
-	Number uint64 // of the request, set by Start
-	Result Result // set if Err is nil
-	Err    error  // as returned by Session.Submit
+	Number uint64 // Number is the number that Start assigned to the request.
+	Result Result // Result is valid if Err is nil.
+	Err    error  // Err is nil or one of the errors that Session.Submit returns.
 }
 
-// Result is the outcome of an operation that was executed.
+// A Result is the outcome of an operation that was executed.
 type Result struct {
-	Number uint64 // of the request
-	N      uint64 // sequence number of the batch that executed it
-	View   uint64 // current view, as far as the client knows
-	// Value is the application's result. It shares memory with other results: clone it
-	// to keep it for long.
+	// Number is the number of the request. It is 0 for a read that did not use one of the session's numbers.
+	Number uint64
+
+	// N is the sequence number of the batch that executed the request. It is 0 for a read that was not ordered.
+	N uint64
+
+	// View is the cluster's current view, as far as the client knows.
+	View uint64
+
+	// Value is the application's result. It shares its memory with other results, so clone it if you keep it for a
+	// long time.
 	Value []byte
-	// Gone means that only the result's digest is left, which f+1 replicas confirmed:
-	// it was too large or too old. Value is empty then.
-	Gone   bool
-	Digest crypto.Digest // of the result; set if Gone
-	Size   uint64        // of the result in bytes; set if Gone
+
+	// Gone is set if the replicas no longer store the result because it was too large or too old. Value is then
+	// empty, and f+1 replicas have confirmed Digest instead.
+	Gone bool
+
+	Digest crypto.Digest // Digest is the digest of the result. It is set only if Gone is.
+	Size   uint64        // Size is the size of the result in bytes. It is set only if Gone is.
 }
 
-// resultOf converts r for callers. The client's mutex must be held.
+// resultOf converts a replica's result to the exported type. The client's mutex must be held.
 func (c *Client) resultOf(r *request.Result) Result {
-	return Result{Number: r.Number, N: r.N, View: c.view, Value: r.Value, Gone: r.Tombstone, Digest: r.Digest, Size: r.Size}
+	return Result{
+		Number: r.Number, N: r.N, View: c.view, Value: r.Value, Gone: r.Tombstone, Digest: r.Digest, Size: r.Size,
+	}
 }
 
-// Submit orders an operation and waits for its result. It is idempotent per request:
-// the client retries, and the operation is executed at most once. Errors are ErrNotSent,
-// *UnknownError, ErrExpired, ErrNumberReused and *RefusedError. After Close, the first two
-// also match ErrClosed.
+// Submit orders an operation and waits for its result. The client retries the request as often as necessary,
+// and the operation is executed at most once. Each call of Submit is a new request; use [Session.SubmitNumber]
+// to repeat an earlier one.
+//
+// A non-nil error matches [ErrNotSent], [ErrExpired] or [ErrNumberReused], or is an [*UnknownError] or a
+// [*RefusedError]. If the call ends because the client is closed, the error also matches [ErrClosed].
 func (s *Session) Submit(ctx context.Context, op []byte) (Result, error) {
 	return s.wait(ctx, op, nil)
 }
 
-// Go orders an operation without waiting for its result. done is called once and must
-// not block. Go itself blocks as Start does.
+// Go orders an operation without waiting for its result. It calls done exactly once, with the values that
+// [Session.Submit] would return; done must not block. Go itself blocks in the same cases as [Session.Start].
 func (s *Session) Go(ctx context.Context, op []byte, done func(Result, error)) {
 	s.Start(ctx, &Call{Op: op, Done: func(call *Call) { done(call.Result, call.Err) }})
 }
 
-// Start orders operations without waiting for their results, in order and with
-// consecutive numbers. Each call ends with its Done, on a goroutine of the client or on
-// this one. Start blocks while the client's window is full, until f+1 replicas are
-// connected, and before a session's first request until they report the free numbers.
-// So Done must not call Start. The end of ctx is noticed within 25 ms.
+// Start orders operations without waiting for their results. It numbers the calls consecutively, in the order
+// given. When a call ends, its Done function runs either on one of the client's goroutines or on the goroutine
+// that called Start.
+//
+// Start blocks until f+1 replicas are connected, and while the session's window of outstanding requests is
+// full. Before a session's first request, it also waits for the replicas to report which numbers are free. For
+// this reason, Done must not call Start.
+//
+// If ctx ends, the client notices within 25 ms and ends the calls.
 func (s *Session) Start(ctx context.Context, calls ...*Call) {
 	if ctx.Done() != nil {
 		s.c.watchContexts()
@@ -66,14 +82,14 @@ func (s *Session) Start(ctx context.Context, calls ...*Call) {
 	finished(s.start(ctx, nil, calls))
 }
 
-// waiter waits for a call.
+// A waiter is a Call whose Done function signals a channel, so that a caller can block on it.
 type waiter struct {
 	Call
 	done chan struct{}
 }
 
-// newWaiter returns a waiter from the client's pool. The pool is not shared between clients,
-// because a channel that was made in a bubble of testing/synctest must stay in it.
+// newWaiter returns a waiter from the client's pool. Each client has its own pool, because a channel that was
+// created in a testing/synctest bubble must not be used outside it.
 func (c *Client) newWaiter() *waiter {
 	if w, ok := c.waiters.Get().(*waiter); ok {
 		return w
@@ -83,6 +99,7 @@ func (c *Client) newWaiter() *waiter {
 	return w
 }
 
+// wait orders op and waits for its result. If number is nil, the request gets the session's next number.
 func (s *Session) wait(ctx context.Context, op []byte, number *uint64) (Result, error) {
 	w := s.c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, false, Result{}, nil
@@ -90,12 +107,13 @@ func (s *Session) wait(ctx context.Context, op []byte, number *uint64) (Result, 
 	return s.await(ctx, w)
 }
 
+// await waits until w's call or ctx ends, and then returns w to the pool.
 func (s *Session) await(ctx context.Context, w *waiter) (Result, error) {
 	select {
 	case <-w.done:
 	case <-ctx.Done():
 		finished(s.abandon(&w.Call, ctx.Err()))
-		<-w.done // called by abandon, or by a reply that was faster
+		<-w.done // signalled by abandon, or by a reply that arrived first
 	}
 	r, err := w.Result, w.Err
 	w.Op, w.Result, w.Err = nil, Result{}, nil
@@ -103,7 +121,7 @@ func (s *Session) await(ctx context.Context, w *waiter) (Result, error) {
 	return r, err
 }
 
-// finished calls Done for each call, without the client's mutex.
+// finished calls Done for each call. The client's mutex must not be held.
 func finished(calls []*Call) {
 	for _, call := range calls {
 		call.Done(call)

@@ -19,26 +19,53 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Options describe a cluster and this client.
+// Options describe the cluster and the client's own identity. [FromConfig] fills in the description of the cluster.
 type Options struct {
-	Replicas  []string           // addresses of the public ports, by index; empty: the replica was removed
-	Keys      []string           // public keys of the replicas, by index, as in the configuration; nil: they have none
-	ClusterID *crypto.ClusterID  // nil: taken from the replicas, once f+1 agree
-	FormerIDs []crypto.ClusterID // of clusters from whose backup this one was made: SubmitNumber knows their requests
-	Key       ed25519.PrivateKey // of this client, if the cluster requires signatures; ReadKey reads it from a file
-	Signed    bool               // the cluster requires signatures, so Key must be set
-	ClientID  string             // of the default session; empty: random. With a Key, a name that was granted to it, or one that starts with that name and a slash
-	Retry     time.Duration      // least time without an answer until a request is sent to all replicas; distance and load stretch it; 0: 1 s
-	Logger    *slog.Logger       // nil: discarded
-	Streams   Streams            // to how many replicas it stays connected; 0: it decides by the load and the distance
+	// Replicas lists the addresses of the replicas' public ports, by index. An empty address stands for a replica
+	// that was removed.
+	Replicas []string
+
+	// Keys lists the replicas' public keys by index, as they are written in the configuration file. It is nil if
+	// the replicas have no keys.
+	Keys []string
+
+	// ClusterID is the id of the cluster. If it is nil, the client adopts the id that f+1 replicas report.
+	ClusterID *crypto.ClusterID
+
+	// FormerIDs lists the ids of the clusters from whose backups this cluster was restored. SubmitNumber uses them
+	// to recognise requests that were executed before the restore.
+	FormerIDs []crypto.ClusterID
+
+	// Key is the client's private key. It is needed if the cluster requires signatures. ReadKey reads one from a file.
+	Key ed25519.PrivateKey
+
+	// Signed says that the cluster requires signatures, so that New fails if Key is nil.
+	Signed bool
+
+	// ClientID is the client id of the default session. If it is empty, a random id is used. If Key is set,
+	// ClientID must be a name that was granted to the key, or begin with such a name and a slash.
+	ClientID string
+
+	// Retry is the minimum time that the client waits for an answer before it sends a request to all replicas. The
+	// client waits longer if the cluster is distant or busy. Zero means one second.
+	Retry time.Duration
+
+	// Logger receives the client's log messages. If it is nil, they are discarded.
+	Logger *slog.Logger
+
+	// Streams determines how many replicas the client stays connected to. The default, AutoStreams, decides by
+	// load and distance.
+	Streams Streams
 
 	// Pool lets the commands of this module share their connections with the client. Other programs leave it nil.
 	Pool *membership.Pool
 }
 
-// FromConfig takes the replicas, the cluster id and the retry interval from a
-// configuration. A cluster id that is derived from the addresses is left out: the
-// cluster may be older than they are, so its replicas report it.
+// FromConfig returns the options for the cluster that a configuration describes. If the cluster requires
+// signatures, the caller must still set Key and ClientID.
+//
+// If the configuration derives the cluster id from the replicas' addresses, ClusterID is left nil. The
+// addresses may have changed since the cluster was created, so the client asks the replicas for the id instead.
 func FromConfig(c *config.Config) Options {
 	o := Options{Retry: c.ClientRetry, Signed: c.Signed(), FormerIDs: c.FormerIDs}
 	if !c.Derived() {
@@ -58,58 +85,98 @@ func FromConfig(c *config.Config) Options {
 	return o
 }
 
-// Client is a connection to a cluster. It is safe for concurrent use.
+// A Client is a connection to a cluster. It owns the streams to the replicas, the sessions that share those
+// streams, and the goroutines that serve them. It must be created with [New], and released with [Client.Close].
+//
+// A Client and its sessions are safe for concurrent use by multiple goroutines. The callbacks of [Session.Go]
+// and [Session.Start] usually run on the client's own goroutines, so they must not block or call Close.
+//
+// Methods such as [Client.Submit] and [Client.Read] use the default session, whose client id is
+// [Options.ClientID]. [Client.Session] opens sessions for other ids.
+//
+// As long as at most f replicas are faulty, a Client guarantees the following:
+//
+//   - It returns the result of an ordered operation only once f+1 voting replicas have confirmed it, and the
+//     result of a read that was not ordered only once a quorum has.
+//   - A request keeps its number however often it is sent, so retries do not execute it twice, unless the
+//     cluster has forgotten the client id in between (see [ErrExpired]).
+//   - Every call ends exactly once: when it is answered or refused, when its context ends, or when the client
+//     is closed.
+//   - A client with a key follows changes of the cluster's members. It counts the replies on a new stream only
+//     after a quorum has confirmed the current members.
 type Client struct {
+	// Goroutines. Each conn has a reader (conn.run), which also reconnects, and a sender (conn.send). The retry
+	// loop (watch) checks the outstanding calls for timeouts and ended contexts, and follow confirms the cluster's
+	// members. Callers queue their requests and wake a sender. Close cancels ctx and waits for wg.
+	//
+	// Locks. mu guards the mutable state of the Client, its sessions and its conns. An unexported method that
+	// touches this state either locks mu itself or expects its caller to hold it. mu is not held during network
+	// I/O, while groups are signed or blocks are hashed, or while Call.Done runs: functions collect the calls that
+	// they end in a slice named ended, which is passed to finished after unlocking. The only other lock in this
+	// package is conn.sending, which is acquired before mu.
+	//
+	// Invariants. No request is sent until settled is set. A session's outstanding numbers fit into terms.window
+	// when they are added. conns never shrinks, has no nil entries, and connects only to voters. Until Close,
+	// outstanding and questions are the totals of Session.out.count and len(Session.queries) over all sessions.
+	//
+	// Throughout this package, a point in time of type int64 is a reading of Client.now.
+	//
+	// Files. A request passes through call.go, session.go, send.go, receive.go and tally.go. When and where to
+	// send it again is decided in retry.go, loss.go, budget.go, throttle.go and detour.go. The streams are managed
+	// in conn.go and streams.go, and the members are tracked in confirm.go and follow.go. Reads are in read.go,
+	// and outcome queries in query.go.
+
 	o        Options
 	log      *slog.Logger
-	began    time.Time
-	spread   uint64 // random; determines which replica sends full results first
+	began    time.Time // the origin of the client's clock
+	spread   uint64    // a random offset that spreads different clients over the replicas
 	ctx      context.Context
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
-	first    *Session
-	stirred  chan struct{}
-	lookNow  chan struct{} // see lookSoon
-	contexts atomic.Bool   // Start has had a context that can end
-	waited   atomic.Bool   // see awaitReplicas
-	asking   chan struct{} // one token per query for a client's numbers
-	waiters  sync.Pool     // holds the waiters of calls that have ended
+	first    *Session      // the default session
+	stirred  chan struct{} // starts the retry loop; see stir
+	lookNow  chan struct{} // cuts the retry loop's wait short; see lookSoon
+	contexts atomic.Bool   // set once Start has been called with a context that can end
+	waited   atomic.Bool   // set once reads no longer wait for the first connections; see awaitReplicas
+	asking   chan struct{} // a semaphore that limits the concurrent calls of nextNumber
+	waiters  sync.Pool     // idle *waiter values
 
-	mu          sync.Mutex          // guards the fields below, and those of sessions and conns
-	conns       []*conn             // by index
-	members     []int               // the replicas that vote, as far as known
-	voters      agree.Voters        // the same, for counting their answers
-	n           int                 // their number
-	outdated    bool                // see noticeOutdated
-	epoch       uint64              // whose configuration the client has
-	known       *membership.Cluster // what the four fields above are taken from
+	// mu guards the fields below, and the mutable fields of all sessions and conns.
+	mu          sync.Mutex
+	conns       []*conn             // the connections, by replica index
+	members     []int               // the indexes of the replicas that vote
+	voters      agree.Voters        // the same replicas as members, for counting answers
+	n           int                 // len(members)
+	outdated    bool                // set if the members have changed and the client cannot follow
+	epoch       uint64              // the latest epoch that the client knows
+	known       *membership.Cluster // the source of members, voters, n and epoch
 	confirm     confirmation
 	closed      bool
-	arrived     chan struct{} // closed when another replica is connected, or the client has learned about the cluster
-	settled     bool          // f+1 replicas agree on terms, and cluster is set
+	arrived     chan struct{} // closed and replaced when a replica connects or the client learns about the cluster
+	settled     bool          // set once f+1 replicas agree on terms and cluster
 	terms       terms
 	cluster     crypto.ClusterID
-	view        uint64
-	sessions    []*Session // by handle
-	reader      *Session   // see readSession
-	byID        map[string]*Session
-	singles     map[uint32]*Session    // by handle; for requests whose callers chose their numbers
-	singleOf    map[singleKey]*Session // the same by client and session
-	single      uint32                 // latest handle
-	waiting     []*Session             // with queued requests
-	clock       int64                  // cached time, for requests that are placed together
-	oldest      int64                  // when the oldest call in flight began, as of the last look
-	gaveUp      int64                  // when a caller first gave up on a request that was sent, since the last answer; 0: none did
-	longWait    bool                   // the next look is longLookInterval after the last
-	outstanding int                    // requests
-	questions   int                    // queries
-	reads       map[uint64]*reading    // by id
+	view        uint64                 // the highest view that f+1 replicas have reported
+	sessions    []*Session             // the permanent sessions, by handle
+	reader      *Session               // the session for ordered reads, or nil; see readSession
+	byID        map[string]*Session    // the permanent sessions, by client id
+	singles     map[uint32]*Session    // the temporary sessions, by handle; see single.go
+	singleOf    map[singleKey]*Session // the temporary sessions, by client id and session number
+	single      uint32                 // the handle of the latest temporary session
+	waiting     []*Session             // the sessions that have queued requests
+	clock       int64                  // a cached reading of now, shared by requests that are handled together
+	oldest      int64                  // when the oldest call in flight began, as of the last check
+	gaveUp      int64                  // when a caller first abandoned a sent request since the last answer, or 0
+	longWait    bool                   // set while the retry loop waits for longLookInterval
+	outstanding int                    // the number of outstanding requests in all sessions
+	questions   int                    // the number of pending outcome queries in all sessions
+	reads       map[uint64]*reading    // the pending reads, by id
 	streams     streams
 	pace        pacing
 }
 
-// New creates a client. It returns at once and connects in the background, with
-// retries.
+// New creates a client. It returns immediately and connects in the background, retrying until the client is
+// closed, so it does not fail if the cluster is unreachable.
 func New(o Options) (*Client, error) {
 	drawn := o.ClientID == ""
 	if err := o.check(); err != nil {
@@ -154,7 +221,7 @@ func (o *Options) check() error {
 	n := len(o.Replicas)
 	index := make(map[string]int, n)
 	for i, addr := range o.Replicas {
-		if addr == "" { // it was removed
+		if addr == "" { // the replica was removed
 			continue
 		}
 		if first, twice := index[addr]; twice {
@@ -177,7 +244,8 @@ func (o *Options) check() error {
 	case o.Streams < AutoStreams || o.Streams > AllStreams:
 		return fmt.Errorf("pbftclient: Options.Streams is %d, allowed are AutoStreams, OneStream and AllStreams", o.Streams)
 	case o.Signed && o.Key == nil:
-		return errors.New("pbftclient: clients sign their requests in this cluster: set Options.Key, and ClientID to a name that was granted to it")
+		return errors.New("pbftclient: clients sign their requests in this cluster: " +
+			"set Options.Key, and ClientID to a name that was granted to it")
 	case o.Key != nil && o.Keys == nil:
 		return errors.New("pbftclient: a client's key needs those of the replicas: set Options.Keys")
 	case o.Key != nil && o.ClientID == "":
@@ -198,7 +266,7 @@ func (o *Options) check() error {
 	return nil
 }
 
-// keyOf returns the public key of a replica, or nothing if the replicas have none.
+// keyOf returns the public key of replica i, or "" if the replicas have no keys.
 func (o *Options) keyOf(i int) string {
 	if o.Keys == nil {
 		return ""
@@ -216,9 +284,11 @@ func random() uint64 {
 // now returns the client's monotonic clock in nanoseconds.
 func (c *Client) now() int64 { return int64(time.Since(c.began)) }
 
-// Close ends all running calls and closes all connections. The error of each call matches ErrClosed.
-// It is an *UnknownError with the request's number if the request was sent, and otherwise also
-// matches ErrNotSent.
+// Close ends all pending calls, closes all connections and waits for the client's goroutines to exit. It always
+// returns nil.
+//
+// The error of each pending call matches [ErrClosed]. If the request was already sent, the error is an
+// [*UnknownError] with the request's number. Otherwise it also matches [ErrNotSent].
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true
@@ -241,13 +311,12 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// Submit orders an operation in the default session. See Session.Submit.
+// Submit orders an operation in the default session and waits for its result. See [Session.Submit].
 func (c *Client) Submit(ctx context.Context, op []byte) (Result, error) {
 	return c.first.Submit(ctx, op)
 }
 
-// Go orders an operation in the default session without waiting for its
-// result. See Session.Go.
+// Go orders an operation in the default session without waiting for its result. See [Session.Go].
 func (c *Client) Go(ctx context.Context, op []byte, done func(Result, error)) {
 	c.first.Go(ctx, op, done)
 }
@@ -255,8 +324,8 @@ func (c *Client) Go(ctx context.Context, op []byte, done func(Result, error)) {
 // ID returns the client id of the default session.
 func (c *Client) ID() string { return c.first.id }
 
-// Connected returns the number of replicas with an open stream, or that answer through another
-// one: see Streams.
+// Connected returns the number of replicas that the client is connected to. This includes replicas that answer
+// through the primary's stream; see [Streams].
 func (c *Client) Connected() (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -268,8 +337,8 @@ func (c *Client) Connected() (n int) {
 	return n
 }
 
-// Session returns the session of a client id, and opens it if necessary. All sessions
-// of a Client share its streams.
+// Session returns the session for a client id, opening it if necessary. The session stays open until the client
+// is closed, and a Client can have at most 65,536 of them. See [Client.Borrow] for temporary sessions.
 func (c *Client) Session(id string) (*Session, error) {
 	if err := request.CheckClient(id); err != nil {
 		return nil, fmt.Errorf("pbftclient: %w", err)
@@ -280,7 +349,8 @@ func (c *Client) Session(id string) (*Session, error) {
 		return nil, ErrClosed
 	}
 	if len(c.sessions) >= maxSessions && c.byID[id] == nil {
-		return nil, fmt.Errorf("pbftclient: client %q: %d sessions are open, the most allowed: make another Client", id, maxSessions)
+		return nil, fmt.Errorf("pbftclient: client %q: %d sessions are open, the most allowed: make another Client",
+			id, maxSessions)
 	}
 	return c.session(id), nil
 }
@@ -288,6 +358,7 @@ func (c *Client) Session(id string) (*Session, error) {
 // maxSessions is the number of sessions that replicas allow per stream.
 const maxSessions = 65536
 
+// session returns the permanent session for a client id, creating it if necessary.
 func (c *Client) session(id string) *Session {
 	if s := c.byID[id]; s != nil {
 		return s
@@ -299,14 +370,14 @@ func (c *Client) session(id string) *Session {
 	return s
 }
 
-// clusterID returns the cluster id. It is known once something was sent.
+// clusterID returns the cluster id, which is known by the time the first request is sent. It locks c.mu.
 func (c *Client) clusterID() crypto.ClusterID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cluster
 }
 
-// open opens a session on all streams.
+// open opens a session on every stream that is up.
 func (c *Client) open(s *Session) {
 	for _, k := range c.conns {
 		if k.up {
@@ -315,7 +386,7 @@ func (c *Client) open(s *Session) {
 	}
 }
 
-// each calls f for all sessions.
+// each calls f for every session, permanent or temporary.
 func (c *Client) each(f func(*Session)) {
 	for _, s := range c.sessions {
 		f(s)
@@ -325,7 +396,7 @@ func (c *Client) each(f func(*Session)) {
 	}
 }
 
-// at returns a session by its handle, or nil.
+// at returns the session with the given handle, or nil if there is none.
 func (c *Client) at(handle uint32) *Session {
 	if int(handle) < len(c.sessions) {
 		return c.sessions[handle]

@@ -14,17 +14,18 @@ import (
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
-// Equal replies from f+1 replicas prove a result only if those replicas are still members. So where
-// members can change, a new stream is held back until a quorum has confirmed the client's epoch.
-// The first confirmation runs while the first streams open. A stream that stays open needs no
-// further one, because a correct replica announces every later epoch on it.
+// Matching replies from f+1 replicas prove a result only if those replicas are still members. If the members
+// can change, the client therefore holds each new stream back until a quorum has confirmed the client's epoch.
+// One attempt to get that confirmation is called a round, and the first round runs while the first streams are
+// opening. A stream that stays open needs no further confirmation, because a correct replica announces every
+// later epoch on it.
 
 const (
 	// confirmGrace is how long the client waits for the other replicas once a quorum has answered.
 	confirmGrace = 20 * time.Millisecond
 
-	// maxRecheck bounds the pause between two rounds that leave something open, such as a
-	// replica's claim of an epoch that nobody proves.
+	// maxRecheck is the longest pause before an inconclusive round is repeated, for example while a replica claims
+	// an epoch for which nobody has a proof.
 	maxRecheck = 10 * time.Second
 )
 
@@ -45,7 +46,7 @@ type confirmation struct {
 	refusedIn uint64
 }
 
-// membersCanChange reports whether the cluster can change its members, which takes clients with keys.
+// membersCanChange reports whether the cluster's members can change, which is only possible if clients have keys.
 func (c *Client) membersCanChange() bool { return c.o.Key != nil }
 
 // confirmations returns the number of confirmations so far.
@@ -55,7 +56,7 @@ func (c *Client) confirmations() uint64 {
 	return c.confirm.confirmed
 }
 
-// confirmSoon makes the client check whether it needs another round.
+// confirmSoon wakes follow, which checks whether another round is needed.
 func (c *Client) confirmSoon() {
 	select {
 	case c.confirm.wake <- struct{}{}:
@@ -68,21 +69,23 @@ func (c *Client) ahead() agree.Set {
 	return c.voters.Where(func(i int) bool { return c.conns[i].info != nil && c.conns[i].info.Epoch > c.epoch })
 }
 
-// noticeOutdated keeps a client that cannot follow changes from believing any replica once f+1 voters
-// say that a later epoch has other members. Its list may include replicas without a vote.
+// noticeOutdated stops a client that cannot follow changes from believing any replica, once f+1 voters report a
+// later epoch with a different number of members. The client's own list may include replicas that have no vote.
 func (c *Client) noticeOutdated() {
 	others := c.voters.Where(func(i int) bool { return c.conns[i].info != nil && c.conns[i].info.Replicas != c.n })
 	c.outdated = !c.membersCanChange() && c.voters.Vouch(others&c.ahead())
 }
 
-// noticeEpoch starts a round if a replica claims a later epoch. One claim is enough, since the
-// replica can prove it, but faulty replicas alone cannot cut a pause short.
+// noticeEpoch starts a round if a replica claims a later epoch. One claim is enough, since the replica can be
+// asked for the proof. Cutting short the pause between two rounds takes f+1 claims, so that faulty replicas
+// cannot do it alone.
 func (c *Client) noticeEpoch() {
 	if ahead := c.ahead(); c.voters.Vouch(ahead) || ahead != 0 && !c.confirm.resting {
 		c.confirmSoon()
 	}
 }
 
+// holdsStreams reports whether any stream is waiting for a confirmation.
 func (c *Client) holdsStreams() bool {
 	return slices.ContainsFunc(c.conns, func(k *conn) bool { return k.unconfirmed })
 }
@@ -103,7 +106,7 @@ func (c *Client) follow() {
 		if needed {
 			grace := confirmGrace
 			if !urgent {
-				grace = min(pause, patience) // the replica that is ahead may be a slow one
+				grace = min(pause, patience) // the replica that claims a later epoch may be slow to answer
 			}
 			err := c.resolve(known, grace)
 			settled, stop := c.conclude(err, known, urgent)
@@ -125,7 +128,7 @@ func (c *Client) follow() {
 	}
 }
 
-// resolve asks the replicas until they confirm an epoch or refuse the client.
+// resolve runs one round: it asks the replicas until they confirm an epoch or refuse the client.
 func (c *Client) resolve(known *membership.Cluster, grace time.Duration) error {
 	found, err := membership.Resolver{
 		Dialer: c.dialer(), Grace: grace, Patient: true,
@@ -154,8 +157,9 @@ func (c *Client) resolve(known *membership.Cluster, grace time.Duration) error {
 	return err
 }
 
-// explainDenial returns a *RefusedError for a key without rights. Asked about the client id,
-// the replicas can also tell a name that was never granted from one that has another key.
+// explainDenial returns a *RefusedError for a key that has no rights. It asks the replicas about the client id
+// to get a more precise message, which distinguishes a name that was never granted from one that belongs to
+// another key.
 func (c *Client) explainDenial(denial error) error {
 	c.mu.Lock()
 	patience := c.patience()
@@ -169,8 +173,9 @@ func (c *Client) explainDenial(denial error) error {
 	return &RefusedError{Reason: "UNAUTHENTICATED", Message: denial.Error()}
 }
 
-// conclude applies the result of a round that began with before. It reports whether nothing is
-// left open, and whether the client has stopped following for good.
+// conclude applies the result of a round. before is what the client knew when the round began, and urgent says
+// whether a call or a stream was waiting for it. conclude reports whether the round has settled everything, and
+// whether the client must stop following the cluster for good.
 func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (settled, stop bool) {
 	var ended []*Call
 	defer func() { finished(ended) }()
@@ -193,11 +198,12 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 		c.useAllStreams("the cluster has two histories")
 		for _, k := range c.conns {
 			if k.up {
-				k.cancel() // the next stream is never confirmed
+				k.cancel() // follow stops, so the next stream is never confirmed
 			}
 		}
 	case x.refusal == nil:
-		// A call that began during this round may have followed a grant, so it gets another one.
+		// The key may have been granted its rights after this round began but before a call did, so run one more
+		// round before failing any call.
 		x.refusal, x.refusedIn, x.wanted = err, x.rounds, true
 		c.each((*Session).moved)
 		c.confirmSoon()
@@ -210,7 +216,7 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 	return settled, stop
 }
 
-// admitStreams lets the streams take part that were held back.
+// admitStreams admits the streams that were held back for a confirmation.
 func (c *Client) admitStreams() {
 	for _, k := range c.conns {
 		if !k.unconfirmed {
@@ -224,9 +230,9 @@ func (c *Client) admitStreams() {
 	}
 }
 
-// refuseAll records why the client cannot work, and ends the queries and the requests that were
-// not sent. The others may have been executed. They end only if the replicas refuse the client's
-// key, because no answer can come then.
+// refuseAll records why the client cannot work, and fails all queries and all requests that have not been sent.
+// A request that has been sent may have been executed. It is ended only if the replicas refuse the client's
+// key, because no answer can arrive in that case.
 func (c *Client) refuseAll(err error) (ended []*Call) {
 	c.confirm.refusal, c.confirm.refusedIn = err, c.confirm.rounds
 	refusal, shutOut := errors.AsType[*RefusedError](err)
@@ -249,9 +255,9 @@ func (c *Client) refuseAll(err error) (ended []*Call) {
 	return ended
 }
 
-// checkRefusal returns the error for a call of a client that the replicas have refused. It asks
-// them again first, because the key may have been granted since. It releases the client's mutex
-// while it waits, and returns nil if ctx ends or the client is closed.
+// checkRefusal returns the error with which a new call must fail if the last round failed, and otherwise nil.
+// It waits for a new round first, because the key may have been granted its rights in the meantime. It releases
+// the client's mutex while it waits, and returns nil if ctx ends or the client is closed.
 func (c *Client) checkRefusal(ctx context.Context) error {
 	x := &c.confirm
 	for round := x.rounds; x.refusal != nil; {

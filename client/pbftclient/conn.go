@@ -22,66 +22,72 @@ import (
 )
 
 const (
+	// The pause before a failed stream is reopened doubles from redialFirst to redialMost.
 	redialFirst = 50 * time.Millisecond
-	redialMost  = 2 * time.Second
-	// maxMessage bounds a message from a replica: twice what it queues for a slow
-	// client.
+
+	redialMost = 2 * time.Second
+
+	// maxMessage is the size limit for a message from a replica, in bytes. It is twice the amount that a replica
+	// queues for a slow client.
 	maxMessage = 64 << 20
-	// maxAsks bounds the queued queries per replica. The rest is sent later.
+
+	// maxAsks is the maximum number of outcome queries that are queued for one replica. Further queries are
+	// dropped, and repeated later.
 	maxAsks = 1 << 16
 )
 
-// conn is the stream to one replica. It has two goroutines: a reader, which also opens
-// the stream, and a sender.
+// A conn is the connection to one replica, and outlives the individual streams on it. It has two goroutines:
+// the reader (run), which also opens each stream, and the sender (send), which lives as long as one stream. If
+// the replica gets a new key or loses its vote, Client.replace puts another conn in its place.
 type conn struct {
 	c     *Client
 	index int
-	key   string           // its public key, if it has one
-	grpc  *membership.Link // nil: the replica was removed
-	wake  chan struct{}
-	ctx   context.Context //nolint:containedctx // of its goroutines; cancelled when another conn takes its place
+	key   string           // the replica's public key, or "" if it has none
+	grpc  *membership.Link // nil if the replica was removed or has no vote
+	wake  chan struct{}    // wakes the sender
+	ctx   context.Context  //nolint:containedctx // it ends the goroutines when the conn is replaced
 	end   context.CancelFunc
 
-	// Guarded by the client's mutex.
-	up     bool
-	normal bool             // takes part in ordering
-	behind bool             // has not read the last retransmissions yet
-	err    error            // why it is down
-	addr   string           // the first of its addresses
-	info   *wire.ServerInfo // the last one
-	cancel context.CancelFunc
-	view   uint64
-	terms  terms // zero before the replica's first message
-	held   int   // bytes of results that are not confirmed by other replicas yet
-	opens  []*Session
-	closes []uint32 // handles of closed sessions
-	asks   []wire.OutcomeQuery
-	resend []outstanding
-	reads  []wire.ReadQuery
+	// These fields are guarded by the client's mutex.
+	up     bool                // set while the stream is open and in use
+	normal bool                // set if the replica reports that it takes part in ordering
+	behind bool                // set if the stream is down, or earlier retransmissions are still queued
+	err    error               // the reason why the stream is down
+	addr   string              // the replica's first address, for messages
+	info   *wire.ServerInfo    // the replica's latest description of itself
+	cancel context.CancelFunc  // ends the current stream
+	view   uint64              // the highest view that the replica has reported
+	terms  terms               // the limits that the replica reports; zero before its first message
+	held   int                 // the size of the replica's results that await confirmation, in bytes
+	opens  []*Session          // queued sessions to open
+	closes []uint32            // queued handles of sessions to close
+	asks   []wire.OutcomeQuery // queued outcome queries
+	resend []outstanding       // queued retransmissions
+	reads  []wire.ReadQuery    // queued reads
 
-	wasUp      bool  // it has had a stream before
-	reopenedAt int64 // when the present stream followed another one; replies may have been lost before
+	wasUp      bool  // set once any stream has been up
+	reopenedAt int64 // when the current stream replaced an earlier one, or 0; replies may have been lost until then
 
-	unconfirmed bool  // the stream is open, but is not up until the client's epoch is confirmed
-	rejected    error // why the client ended the stream after the confirmation
+	unconfirmed bool  // set while an open stream waits for the client's epoch to be confirmed
+	rejected    error // the reason why the client ended the stream after that confirmation
 
 	trips     roundTrips
-	slowUntil int64 // it is asked last for reads until then
+	slowUntil int64 // until this time, the replica is the last choice for reads
 
-	voucherKey voucher.Key   // of the last ticket that was passed on; zero: none
-	suspended  bool          // the client uses vouchers instead of a stream
-	dismissed  bool          // the present stream ends for that reason
+	voucherKey voucher.Key   // the key of the last ticket that was given to the primary, or zero
+	suspended  bool          // set while the client relies on the replica's vouchers instead of a stream
+	dismissed  bool          // set while the current stream is ending because it was suspended
 	resume     chan struct{} // closed when the client needs a stream again
 
-	// Guarded by sending, which the sender holds, or a caller in its place.
+	// sending guards out and frame. It is held by the sender, or by a caller that sends in its place (trySend).
 	sending sync.Mutex
-	out     grpc.ClientStream // nil: there is no sender
+	out     grpc.ClientStream // nil while no sender is running
 	frame   frame
 
-	// Used by the reader only.
+	// These buffers are used only by the reader.
 	raw     wire.Raw
 	in      wire.SessionResponse
-	owners  []*Session // sessions of the blocks of one message
+	owners  []*Session // the session of each block in the current message
 	hasher  request.BlockHasher
 	digests []blockDigest
 	ended   []*Call
@@ -117,19 +123,20 @@ func (c *Client) dialer() membership.Dialer {
 	return membership.Dialer{Key: c.o.Key, Name: request.NameOf(c.o.ClientID), Options: options, Pool: c.o.Pool}
 }
 
-// connected reports whether the replica has a stream, or answers through that of another one.
+// connected reports whether the replica has an open stream, or answers through the primary's stream.
 func (k *conn) connected() bool { return k.up || k.suspended || k.unconfirmed }
 
-// absent reports whether the replica was removed from the cluster.
+// absent reports whether the conn is only a placeholder, as it is for a replica that was removed or has no vote.
 func (k *conn) absent() bool { return k.grpc == nil }
 
-// start begins to connect.
+// start starts the reader, which connects to the replica.
 func (k *conn) start() {
 	if !k.absent() {
 		k.c.wg.Go(k.run)
 	}
 }
 
+// wakeUp wakes the sender. It never blocks.
 func (k *conn) wakeUp() {
 	select {
 	case k.wake <- struct{}{}:
@@ -137,7 +144,7 @@ func (k *conn) wakeUp() {
 	}
 }
 
-// run reconnects until the client is closed, or another conn takes the place.
+// run opens one stream after another, until the client is closed or the conn is replaced.
 func (k *conn) run() {
 	defer func() { _ = k.grpc.Close() }() // the error does not matter
 	pause := redialFirst
@@ -161,8 +168,8 @@ func (k *conn) run() {
 	}
 }
 
-// backOff waits before the next stream. While the replica cannot be reached, gRPC dials by itself, and its
-// success ends the wait.
+// backOff pauses before the next stream is opened. While the replica is unreachable, gRPC keeps redialling on
+// its own, and the pause ends as soon as it succeeds.
 func (k *conn) backOff(pause time.Duration) {
 	ctx, cancel := context.WithTimeout(k.ctx, pause)
 	defer cancel()
@@ -178,11 +185,12 @@ func (k *conn) stream() error {
 	ctx, cancel := context.WithCancel(k.ctx)
 	defer cancel()
 	confirmations := k.c.confirmations()
-	g, err := pbftv1.NewClientServiceClient(k.grpc).Session(ctx, grpc.MaxCallRecvMsgSize(maxMessage)) // a shared link may allow less
+	// The size limit is repeated here because a shared link may have been dialled with a lower one.
+	g, err := pbftv1.NewClientServiceClient(k.grpc).Session(ctx, grpc.MaxCallRecvMsgSize(maxMessage))
 	if err != nil {
 		return err
 	}
-	opened := time.Now() // the handshakes are over
+	opened := time.Now() // the handshakes are complete, so the first message takes one round trip
 	in, err := k.read(g)
 	if err != nil {
 		return err
@@ -196,7 +204,7 @@ func (k *conn) stream() error {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		_ = k.send(ctx, g) // its error is the reader's, or a cancellation
+		_ = k.send(ctx, g) // the reader sees the same error, unless the stream was cancelled
 	}()
 	for err == nil {
 		if in, err = k.read(g); err == nil {
@@ -208,9 +216,10 @@ func (k *conn) stream() error {
 	return err
 }
 
-// read returns the next message. The next call overwrites it and its lists of reads and vouchers, but no results.
+// read returns the next message. The next call overwrites the message and its lists of reads and vouchers, but
+// the results in it remain valid.
 func (k *conn) read(g grpc.ClientStream) (*wire.SessionResponse, error) {
-	k.raw = wire.Raw{} // an idle stream keeps no message alive
+	k.raw = wire.Raw{} // an idle stream must not keep the previous message in memory
 	k.in.Reset()
 	if err := g.RecvMsg(&k.raw); err != nil {
 		return nil, err
@@ -218,8 +227,9 @@ func (k *conn) read(g grpc.ClientStream) (*wire.SessionResponse, error) {
 	return &k.in, k.in.Parse(k.raw.Data)
 }
 
-// begin handles the first message of a stream. It holds the stream back unless the client's epoch
-// has been confirmed since the stream was opened, when there had been so many confirmations.
+// begin handles the first message of a stream. If the members can change, it holds the stream back unless the
+// client's epoch has been confirmed since the stream was opened. confirmations is the number of confirmations
+// that had completed before then, and trip is the time that the message took to arrive.
 func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmations uint64, trip time.Duration) error {
 	c := k.c
 	c.mu.Lock()
@@ -228,7 +238,7 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmat
 		return errReplaced
 	}
 	k.cancel = cancel
-	defer k.measured(trip) // once the replica counts as connected
+	defer k.measured(trip) // deferred, because only connected replicas count towards the client's round trip
 	if !c.membersCanChange() || c.confirm.confirmed > confirmations && c.confirm.refusal == nil {
 		return k.admit(info)
 	}
@@ -237,9 +247,9 @@ func (k *conn) begin(info *wire.ServerInfo, cancel context.CancelFunc, confirmat
 	return nil
 }
 
-// admit marks the stream as up and opens the sessions on it. Replies may have been
-// missed, so it queries the replica for the outcomes of the outstanding requests, and
-// sends it those that all replicas were meant to have.
+// admit marks the stream as up and opens all sessions on it. The client may have missed replies, so admit asks
+// the replica for the outcomes of the outstanding requests. It also sends the replica the requests that were
+// meant for all replicas.
 func (k *conn) admit(info *wire.ServerInfo) error {
 	c := k.c
 	if !c.settled {
@@ -266,7 +276,7 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 			switch {
 			case r.sent && r.sentToAll():
 				k.resend = append(k.resend, outstanding{s, r.number})
-			case r.inFlight > 0 && r.to == k.index: // it was on the stream before this one
+			case r.inFlight > 0 && r.to == k.index: // the request was sent on this replica's previous stream
 				r.lost = false
 				s.requeue(r)
 			}
@@ -277,8 +287,9 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 	return nil
 }
 
-// down marks the stream as failed. If the replica sent full results, another one takes
-// over. If the client has suspended the stream, down returns when to open the next one.
+// down records that the stream has ended. If the replica was sending full results, another one takes over. If
+// the client suspended the stream on purpose, down returns a channel that is closed when a stream is needed
+// again.
 func (k *conn) down(err error) (resume <-chan struct{}) {
 	if _, ok := status.FromError(err); ok {
 		err = errors.New(membership.Describe(err))
@@ -316,8 +327,8 @@ func (k *conn) down(err error) (resume <-chan struct{}) {
 	return nil
 }
 
-// open queues the opening of a session: the session's source sends full results, the
-// others one digest per batch.
+// open queues the message that opens a session on this stream. The message asks for full results if this
+// replica is the session's source, and otherwise for one digest per batch.
 func (k *conn) open(s *Session) {
 	if !s.opening[k.index] {
 		s.opening[k.index] = true
@@ -326,7 +337,7 @@ func (k *conn) open(s *Session) {
 	k.wakeUp()
 }
 
-// ask queues a query for an outcome.
+// ask queues an outcome query. It drops the query if the stream is down or the queue is full.
 func (k *conn) ask(q wire.OutcomeQuery) {
 	if k.up && len(k.asks) < maxAsks {
 		k.asks = append(k.asks, q)

@@ -11,37 +11,42 @@ import (
 // (docs/protocol.md 8.2). No request is sent twice for this.
 
 const (
-	// Requests are suspiciously slow if they take this much longer than three round trips.
+	// Requests are suspiciously slow if they take longer than three round trips plus detourSlack.
 	detourSlack = 150 * time.Millisecond
-	// A client with more than this in flight may be waiting for its own requests.
+
+	// A client with more requests or bytes in flight than this may be causing the delay itself.
 	detourRequests = 256
 	detourBytes    = 128 << 10
 
 	// directSpan is how long requests must be slow before a detour begins.
 	directSpan = 2 * time.Second
-	// detourSpan is the length of a detour. It gives the backups time to judge the primary.
+
+	// detourSpan is the normal length of a detour. It gives the backups time to judge the primary.
 	detourSpan = 10 * time.Second
-	// maxDetour bounds a detour that is faster, after which the client tries the primary again.
+
+	// maxDetour is the length of a detour that turns out to be faster. After it, the client tries the primary again.
 	maxDetour = time.Minute
+
 	// The pause after a detour that did not help doubles from firstDetourPause to lastDetourPause.
 	firstDetourPause = 30 * time.Second
 	lastDetourPause  = 10 * time.Minute
-	// witnessShare is the share of the clients that take a detour where there are many: a few are enough
-	// to expose the primary, and the cause is more likely to be their load.
+
+	// If the cluster has many clients, a client starts a detour with a chance of only one in witnessShare. A few
+	// detours are enough to expose the primary, and the delay is more likely to be caused by the clients' load.
 	witnessShare = 16
 )
 
-// detour is guarded by the client's mutex.
+// detour is the state of the current or the next detour. It is guarded by the client's mutex.
 type detour struct {
-	via       *conn         // via gets new requests instead of the primary, unless it is nil.
+	via       *conn         // via is the backup that gets new requests, or nil if there is no detour.
 	since     int64         // since is when the detour began, or when requests became slow.
-	direct    time.Duration // direct is the moving mean of the latency through the primary.
-	indirect  time.Duration // indirect is the same through via.
-	pause     time.Duration
-	notBefore int64
+	direct    time.Duration // direct is the moving average of the latency through the primary.
+	indirect  time.Duration // indirect is the moving average of the latency through via.
+	pause     time.Duration // pause is the current backoff after detours that did not help.
+	notBefore int64         // notBefore is the earliest time at which the next detour may begin.
 }
 
-// meanWith returns a moving mean with one more sample.
+// meanWith returns a moving average, updated with one more sample. A mean of 0 stands for no samples.
 func meanWith(mean, sample time.Duration) time.Duration {
 	if mean == 0 {
 		return sample
@@ -49,7 +54,7 @@ func meanWith(mean, sample time.Duration) time.Duration {
 	return mean + (sample-mean)/4
 }
 
-// weighDetour learns from an answered request, and begins or ends a detour.
+// weighDetour records the latency of an answered request, and begins or ends a detour if that is called for.
 func (c *Client) weighDetour(r *slot, now int64) {
 	d, took := &c.pace.detour, time.Duration(now-r.sentAt)
 	switch {

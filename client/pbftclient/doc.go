@@ -1,25 +1,42 @@
-// Package pbftclient is a client for a cluster of PBFT replicas. It accepts a result
-// once f+1 replicas have confirmed it, so it need not trust any single one.
+// Package pbftclient is a client for a cluster of PBFT replicas. It accepts a result only once f+1 replicas
+// have confirmed it, where f is the number of faulty replicas that the cluster tolerates, so it does not have
+// to trust any single replica.
 //
-// A Client has a stream to every replica. Its sessions, one per client id, share the
-// streams, and any number of requests may be in flight; waiting requests are sent in
-// groups. A request goes to the primary, and to all replicas if no reply arrives in
-// time. One replica sends full results, the others a digest per batch. If that replica
-// is slow or fails, another one takes over. Where many programs have few requests in flight
-// each, a Client keeps one stream only, on which the others vouch for the results: see Streams.
+// Create a [Client] with [New], usually with the options that [FromConfig] takes from the cluster's
+// configuration file. [Client.Submit] and [Client.Read] are all that most programs need. A program that uses
+// several client ids opens a [Session] for each, and one that keeps very many requests in flight uses
+// [Session.Start].
 //
-// Submit is all that most programs need; Start is for those with very many requests. An
-// operation is executed at most once. If the context ends first, the error tells
-// whether the operation was sent: ErrNotSent, or *UnknownError, whose outcome
-// Session.Outcome returns later. The client itself never gives up on a request that was
-// sent.
+// # Outcomes
 //
-// Only one program at a time should use a client id. Numbers start from the clock and
-// rise: a program that takes over a client id closes the numbers of its predecessor
-// (ErrExpired). A Client without a client id uses a random one. Programs that share a
-// client id use SubmitShared. Programs that choose numbers themselves, so that they can
-// retry after a crash, use SubmitNumber.
+// The client retries a request until it is answered or its context ends, and the operation is executed at most
+// once. If the context ends first, the error says whether the request was sent. [ErrNotSent] means that the
+// operation will never be executed. An [*UnknownError] means that it may have been, and [Session.Outcome] can
+// find out later.
 //
-// If replicas have keys, the Client trusts only those in the configuration. If clients
-// have keys as well, it needs one of its own: see Options.Key.
+// # Client ids and request numbers
+//
+// A request is identified by a client id and a number. A Client that is not given a client id uses a random
+// one. Submit takes a session's first number from the clock and counts upwards, so only one program at a time
+// should use a client id: a program that takes over an id causes its predecessor's numbers to expire
+// ([ErrExpired]).
+//
+// Programs that share a client id use [Session.SubmitShared]. Programs that choose their own numbers, so that
+// they can retry after a crash, use [Session.SubmitNumber].
+//
+// # Keys
+//
+// If the replicas have keys, the Client trusts only the keys in [Options.Keys], and those that the cluster
+// proves to have succeeded them. If the cluster also requires clients to sign their requests, the Client needs
+// a key of its own; see [Options.Key].
+//
+// # Connections
+//
+// A Client starts with a stream to every replica. All of its sessions share these streams, and requests that
+// are waiting at the same time are sent together. A request goes to the primary first, and to all replicas if
+// the primary appears to have lost it. One replica sends the full results, and the others send one digest per
+// batch. If that replica is slow or fails, another one takes over.
+//
+// When a cluster has many clients with few requests in flight each, a Client keeps only its stream to the
+// primary, and the other replicas vouch for the results through that stream; see [Streams].
 package pbftclient

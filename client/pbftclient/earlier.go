@@ -17,9 +17,9 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// earlier handles a request whose number was used under another session: if the
-// operation was the same, it returns the stored result. This happens after Submit chose
-// the number and its program crashed before the reply.
+// earlier handles a request whose number was already used under another session. If that was for the same
+// operation, it returns the stored result. This happens when Submit chose the number, and the program crashed
+// before the reply arrived.
 func (s *Session) earlier(ctx context.Context, number uint64, op []byte) (Result, error) {
 	o, err := s.Outcome(ctx, number)
 	if refusal, ok := errors.AsType[*RefusedError](err); ok {
@@ -35,11 +35,13 @@ func (s *Session) earlier(ctx context.Context, number uint64, op []byte) (Result
 	}
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
-	return Result{Number: number, N: o.N, View: s.c.view, Value: o.Value, Gone: o.Gone, Digest: o.Digest, Size: o.Size}, nil
+	return Result{
+		Number: number, N: o.N, View: s.c.view, Value: o.Value, Gone: o.Gone, Digest: o.Digest, Size: o.Size,
+	}, nil
 }
 
-// wasFormer reports whether a session is that of an operation in a cluster from whose backup this
-// one was made: it depends on the cluster's id.
+// wasFormer reports whether session is the session number that op had in one of the clusters from which this
+// one was restored. Derived session numbers depend on the cluster id.
 func (c *Client) wasFormer(session uint64, op []byte) bool {
 	return slices.ContainsFunc(c.o.FormerIDs, func(id crypto.ClusterID) bool {
 		return session == request.SessionOfData(id, op)
@@ -79,8 +81,8 @@ func (s *Session) checkOperation(ctx context.Context, number, n uint64, op []byt
 	}
 }
 
-// fetchOperation asks one replica which operation batch n executed under a number. A client without
-// the right to read the log may still have the receipts of its own requests.
+// fetchOperation asks one replica which operation batch n executed under a number. If the client has no right
+// to read the log, it falls back on the receipt, which a client may always request for its own requests.
 func (s *Session) fetchOperation(ctx context.Context, g grpc.ClientConnInterface, number, n uint64) ([]byte, error) {
 	log, err := pbftv1.NewAdminServiceClient(g).ListLog(ctx, &pbftv1.ListLogRequest{From: n, Limit: 1})
 	if denied(err) {

@@ -7,35 +7,42 @@ import (
 )
 
 var (
-	// ErrClosed means that the client was closed before the outcome was known. The error of a
-	// request also matches ErrNotSent, or is an *UnknownError.
+	// ErrClosed means that the client was closed before the outcome was known. When a request fails for this
+	// reason, its error either also matches ErrNotSent or is an *UnknownError.
 	ErrClosed = errors.New("pbftclient: the client is closed")
-	// ErrNotSent means that the context ended, or the client was closed, before the operation was
-	// sent: it was not executed and never will be.
+
+	// ErrNotSent means that the call ended before the operation was sent, usually because the context ended or the
+	// client was closed. The operation was not executed and never will be.
 	ErrNotSent = errors.New("pbftclient: nothing was sent")
+
 	// ErrOutcomeUnknown matches every *UnknownError.
 	ErrOutcomeUnknown = errors.New("pbftclient: outcome unknown")
-	// ErrExpired means that the replicas no longer know the outcome of a number, so the operation
-	// may have been executed. If the number is below the client's window, it will not be from now
-	// on. Session.Outcome also returns ErrExpired for a client that the cluster may have forgotten
-	// (max_clients). Sending such a request again can execute it twice.
-	ErrExpired = errors.New("pbftclient: number expired, the operation may have been executed: the number lies below the client's window, or the cluster has forgotten the client")
-	// ErrNotExecuted means that there is no receipt, because the request was not executed so far.
+
+	// ErrExpired means that the replicas no longer know the outcome of a request, so the operation may have been
+	// executed. If the request's number is below the client's window, it cannot be executed in future.
+	// Session.Outcome also returns ErrExpired if the cluster may have forgotten the client (see max_clients in the
+	// configuration). In that case, sending the request again can execute it twice.
+	ErrExpired = errors.New("pbftclient: number expired, the operation may have been executed: " +
+		"the number lies below the client's window, or the cluster has forgotten the client")
+
+	// ErrNotExecuted means that there is no receipt because the request has not been executed so far.
 	ErrNotExecuted = errors.New("was not executed so far")
-	// ErrNumberReused means that the number was used before for another operation. This
-	// request was not executed.
+
+	// ErrNumberReused means that the request's number was already used for another operation. The request was not
+	// executed.
 	ErrNumberReused = errors.New("pbftclient: number was used by another request")
 
-	// errUnsent is the error of a request that a closed client has not sent.
+	// errUnsent is the error for a request that had not been sent when the client was closed.
 	errUnsent = fmt.Errorf("%w: %w", ErrClosed, ErrNotSent)
 )
 
-// UnknownError means that the context ended, the client was closed or its key lost its rights
-// before f+1 replicas agreed. The operation may have been executed, or may be later. Its number stays used.
+// An UnknownError means that a call ended before f+1 replicas agreed on its outcome, because the context ended,
+// the client was closed or its key lost its rights. The operation may have been executed, or may still be, and
+// its number remains in use. Pass the number to [Session.Outcome] to find out what happened.
 type UnknownError struct {
-	Client string
-	Number uint64
-	Cause  error // the context's error, ErrClosed, or the loss of rights
+	Client string // Client is the request's client id.
+	Number uint64 // Number is the request's number.
+	Cause  error  // Cause is the context's error, ErrClosed, or an error that describes the loss of rights.
 	state  string
 }
 
@@ -45,18 +52,23 @@ func (e *UnknownError) Error() string {
 		ErrOutcomeUnknown, e.Cause, e.Number, e.Client, e.state)
 }
 
-// Is implements the interface of errors.Is, for ErrOutcomeUnknown.
+// Is reports whether target is [ErrOutcomeUnknown].
 func (e *UnknownError) Is(target error) bool { return target == ErrOutcomeUnknown }
 
 // Unwrap returns the cause.
 func (e *UnknownError) Unwrap() error { return e.Cause }
 
-// RefusedError means that a quorum of the replicas, or this package, refused the request because
-// it breaks a rule. This call has not executed it, and a retry does not help. If the key gets the
-// missing right later, a faulty replica that has kept the request can still have it executed.
+// A RefusedError means that the request breaks a rule, and was refused by a quorum of the replicas or by this
+// package. This call did not execute the operation, and retrying will not help. However, if the key is later
+// granted a right that it lacked, a faulty replica that kept the request can still have it executed.
 type RefusedError struct {
-	Reason     string // such as INVALID, see the protocol's RefusalReason
-	Message    string // what was wrong, with the value and what is allowed
+	// Reason is "INVALID" or "UNAUTHENTICATED", after the values of the protocol's RefusalReason.
+	Reason string
+
+	// Message explains what was wrong with the request.
+	Message string
+
+	// RetryAfter is always zero, because the client handles temporary refusals itself.
 	RetryAfter time.Duration
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
-// The members of a cluster, their addresses and their keys change while it runs. confirm.go finds
-// out about such changes, and this file moves the client's streams along with them.
+// A cluster's members, and their addresses and keys, can change while it runs. confirm.go detects such changes,
+// and this file updates the client's connections to match.
 
 var errReplaced = errors.New("another replica has taken this one's place")
 
@@ -41,8 +41,8 @@ func (o *Options) cluster() (*membership.Cluster, error) {
 	return first.WithoutID(), nil
 }
 
-// endpoint returns how to reach a replica. It has no address unless the replica votes: f of the
-// voters may be faulty, and any of the others.
+// endpoint returns how to reach replica i. The endpoint has no address unless the replica votes: at most f
+// voters are faulty, but there is no such bound for the other replicas.
 func (c *Client) endpoint(i int) membership.Endpoint {
 	if !slices.Contains(c.members, i) {
 		return membership.Endpoint{Index: i}
@@ -56,12 +56,12 @@ func (c *Client) know(known *membership.Cluster) {
 	c.n, c.voters = len(c.members), known.Voters()
 }
 
-// adopt moves the client to the members of a later state of the cluster.
+// adopt switches the client to a later state of the cluster, and updates its connections to match.
 func (c *Client) adopt(known *membership.Cluster) {
 	if known.Epoch() != c.epoch {
 		c.log.Info("the cluster has a new configuration", "epoch", known.Epoch(), "replicas", len(known.Anchor().Voters))
 		c.useAllStreams("an epoch begins")
-		if c.streams.hold > firstHold { // changes come in series, and each would have it connect again
+		if c.streams.hold > firstHold { // changes often come in series, and each one would force the client to reconnect
 			c.streams.hold = max(c.streams.hold, longHold)
 			c.streams.since = c.now()
 		}
@@ -83,7 +83,7 @@ func (c *Client) adopt(known *membership.Cluster) {
 	for _, k := range c.conns {
 		if k.up && k.info != nil {
 			if err := c.introduce(k, k.info); err != nil {
-				k.cancel() // it reconnects and gets the reason
+				k.cancel() // the next stream fails with an error that explains why
 			}
 		}
 	}
@@ -91,12 +91,12 @@ func (c *Client) adopt(known *membership.Cluster) {
 	c.announce()
 }
 
-// replace connects to a replica with another key, or disconnects from one that has lost its vote.
-// What the one before said does not count any more.
+// replace installs a new conn for a replica that has a new key, or has gained or lost its vote. Everything that
+// the previous conn received is discarded.
 func (c *Client) replace(e membership.Endpoint) {
 	i, old := e.Index, c.conns[e.Index]
 	k, err := newConn(c, e)
-	if err != nil { // the old key must go nevertheless
+	if err != nil { // the old key must be dropped even so
 		c.log.Warn("no stream to replica", "replica", i, "err", err)
 		k = &conn{c: c, index: i, end: func() {}, err: err}
 	}

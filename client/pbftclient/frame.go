@@ -6,23 +6,24 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// frame is a message under construction. Its slices are reused for the next one.
+// A frame is a message under construction. Its slices are reused for the next message.
 type frame struct {
 	terms    *terms
 	out      wire.SessionRequest
-	requests []request.Request // of all groups
-	owners   []*Session        // of each group
-	signed   []byte            // buffer of sign
+	requests []request.Request // the requests of all groups, in order
+	owners   []*Session        // the session of each group
+	signed   []byte            // a scratch buffer for sign
 	cluster  crypto.ClusterID
-	size     int // approximate size of the message in bytes
+	size     int // the approximate size of the message, in bytes
 
-	now          int64 // the client's clock
-	to           int   // the receiving replica
-	alone, retry bool  // flags of the following groups
+	now          int64 // when the message is being built
+	to           int   // the index of the receiving replica
+	alone, retry bool  // the flags for the groups that are added next
 
-	// The last group, if it can take more requests.
-	last  *Session // its session; nil: none
-	bytes int      // encoded size
+	// last is the session of the last group, or nil if that group takes no more requests. bytes is the encoded
+	// size of that group.
+	last  *Session
+	bytes int
 }
 
 func (f *frame) reset(t *terms) {
@@ -37,7 +38,7 @@ func (f *frame) reset(t *terms) {
 	}
 }
 
-// begin sets the flags of the following groups.
+// begin closes the last group, and sets the flags for the groups that follow.
 func (f *frame) begin(alone, retry bool) {
 	f.alone, f.retry, f.last = alone, retry, nil
 }
@@ -63,7 +64,7 @@ func (f *frame) add(s *Session, r *slot) bool {
 		Number: r.number, Kind: s.kind, Op: r.call.Op, ClientTime: request.NoClientTime,
 	})
 	g := f.group()
-	g.Requests = f.requests[n-len(g.Requests):] // they may have moved
+	g.Requests = f.requests[n-len(g.Requests):] // append may have reallocated f.requests
 	f.bytes += need
 	f.size += need
 	return true

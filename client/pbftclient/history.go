@@ -14,7 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
-// An Executed is a request in the cluster's history.
+// An Executed is a request in the cluster's history, as yielded by [Client.History].
 type Executed struct {
 	N      uint64 // N is the sequence number of the batch that executed it.
 	Client string
@@ -22,7 +22,8 @@ type Executed struct {
 	Op     []byte
 }
 
-// A GapError says that a range of batches was executed, but that too few replicas still hold it.
+// A GapError reports that the batches from First to Last, inclusive, were executed, but that too few replicas
+// still hold them.
 type GapError struct{ First, Last uint64 }
 
 // Error implements error.
@@ -30,9 +31,11 @@ func (e *GapError) Error() string {
 	return fmt.Sprintf("pbftclient: batches %d to %d are missing", e.First, e.Last)
 }
 
-// History yields the operations that were executed from batch from on, in order, each confirmed by
-// f+1 replicas. A key needs the right read. The sequence continues after a *GapError, and ends after
-// any other error. If it ends without one, it has reached every request that was answered before it began.
+// History returns an iterator over the executed operations, in order, starting at the batch with sequence
+// number from. Each operation is confirmed by f+1 replicas. If the client has a key, it needs [RightRead].
+//
+// The iteration continues after a [*GapError], and ends after any other error. If it ends without such an
+// error, it has reached every request that was answered before it began.
 func (c *Client) History(ctx context.Context, from uint64) iter.Seq2[Executed, error] {
 	return func(yield func(Executed, error) bool) {
 		errStopped := errors.New("the caller has left the loop")

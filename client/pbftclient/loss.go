@@ -6,12 +6,13 @@ import "time"
 // copy adds to the load that delays it. This file decides when a request counts as lost.
 
 const (
-	// maxStretch bounds how far slow answers stretch a timeout, as a multiple of Client.patience.
-	// A faulty primary can therefore gain only so much by answering ever more slowly.
+	// maxStretch limits how far slow answers can extend a timeout, as a multiple of Client.patience. This bounds
+	// the time that a faulty primary can gain by answering more and more slowly.
 	maxStretch = 4
 
-	// maxAge is the age, as a multiple of Client.patience, at which a request goes to all replicas
-	// whatever else happens. It exposes a primary that refuses for ever, or answers drop by drop.
+	// maxAge is the age, as a multiple of Client.patience, at which a request is sent to all replicas even without
+	// evidence of loss. It exposes a primary that keeps refusing the request, or only lets a trickle of answers
+	// through.
 	maxAge = 8
 )
 
@@ -22,33 +23,35 @@ type pacing struct {
 
 	sends      uint64 // sends counts the requests that were sent to a single replica.
 	answeredAt int64  // answeredAt is when the last request was answered.
-	servedAt   int64  // servedAt is the same for a request that was not sent to all replicas.
+	servedAt   int64  // servedAt is like answeredAt, but ignores requests that were sent to all replicas.
 
 	// clientWait and sessionWait are the longest recent times for which a request has waited while
 	// the client, or the request's session, got no answer at all.
 	clientWait, sessionWait peak
 
-	view, epoch uint64 // The waits were measured under the primary of this view and epoch,
-	primaryAt   int64  // which the client has known since this time.
+	// view and epoch identify the primary under which the waits were measured. primaryAt is when the client
+	// noticed that primary.
+	view, epoch uint64
+	primaryAt   int64
 
 	budget   budget
 	throttle throttle
 	detour   detour
-	lost     []outstanding // lost is a buffer of Client.look.
+	lost     []outstanding // lost is a scratch buffer for Client.look.
 }
 
 // progress is what one session has observed. It is guarded by the client's mutex.
 type progress struct {
-	answeredAt int64
+	answeredAt int64  // answeredAt is when the session's last request was answered.
 	overtaker  uint64 // overtaker is the highest slot.serial that was answered without a retry.
 	placed     bool   // placed is set once the session has chosen its source by distance.
 	requeued   bool   // requeued is set if the session's queue may be out of order.
 }
 
-// A peak is the largest sample of the current period and of the one before.
+// A peak tracks the largest sample of the current period and of the previous one.
 type peak struct {
 	current, previous time.Duration
-	since             int64
+	since             int64 // since is when the current period began.
 }
 
 // advance forgets the samples that are more than two periods old.
@@ -78,15 +81,15 @@ func (c *Client) refreshWaits(now int64) {
 	p.sessionWait.advance(now, period)
 }
 
-// observe learns from a request that ends with err. Only answers that f+1 replicas agree on count
-// as progress.
+// observe updates the client's measurements when a request ends with err. Only answers that f+1 replicas agree
+// on count as progress.
 func (s *Session) observe(r *slot, err error) {
 	c, p, now := s.c, &s.c.pace, s.c.clock
 	size := c.landed(r)
 	if !r.sent || err != nil && r.ctx.Err() != nil {
 		return
 	}
-	if s.progress.answeredAt != now { // the other requests of the same batch have waited no longer
+	if s.progress.answeredAt != now { // one sample per batch is enough
 		c.refreshWaits(now)
 		// A wait is counted from the last transmission. Otherwise a primary that orders only what
 		// the backups relay would stretch the timeout with each request.
@@ -105,15 +108,17 @@ func (s *Session) observe(r *slot, err error) {
 	p.throttle.served(size)
 }
 
-// timeouts are the limits for one look at the outstanding requests, in nanoseconds.
+// timeouts holds the limits for one check of the outstanding requests, in nanoseconds.
 type timeouts struct {
+	// now is the time of the check. client and session are how long the whole client, or one session, may go
+	// without an answer.
 	now, patience, client, session int64
 
-	// quietSince is when the client last had a reason to believe that the cluster works for it.
+	// quietSince is when the client last got an answer, or when the throttle's pause ends, whichever is later.
 	quietSince int64
 
-	// ignored is set if callers have given up, and nothing was answered for a timeout since. Calls
-	// with short deadlines end before they are due, but the backups must hear of them nevertheless.
+	// ignored is set if a caller has given up, and nothing has been answered for a whole timeout since. Calls with
+	// short deadlines end before they are due for a retry, but the backups must still get to see one of them.
 	ignored bool
 }
 
@@ -139,7 +144,7 @@ func (s *Session) isLost(r *slot, t *timeouts) bool {
 	case r.queued:
 		return false
 	case r.serial < s.progress.overtaker:
-		return t.now-r.sentAt >= t.patience // a primary orders the requests of a session as they come
+		return t.now-r.sentAt >= t.patience // a correct primary orders a session's requests as they arrive
 	}
 	return t.now-max(r.sentAt, s.progress.answeredAt) >= t.session
 }

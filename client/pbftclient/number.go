@@ -15,21 +15,24 @@ import (
 )
 
 const (
-	// maxAsking bounds the concurrent queries for clients' numbers.
+	// maxAsking is the maximum number of concurrent queries for a client id's next number.
 	maxAsking = 64
-	// minSpread is the number of free numbers among which a program first chooses at
-	// random, so that concurrent programs seldom pick the same.
+
+	// minSpread is the number of free numbers from which a program first picks one at random, so that concurrent
+	// programs rarely pick the same one.
 	minSpread = 16
-	// maxDoubts is how often the query is repeated because one replica is far ahead.
+
+	// maxDoubts is the maximum number of times that a query is repeated because one replica is far ahead.
 	maxDoubts = 2
-	// firstSpan is the period, in microseconds, in which programs that use a new client
-	// id start at about the same number: an hour. Numbers start from the clock, so that
-	// none is reused after the replicas have forgotten the client.
+
+	// firstSpan is the unit to which the first number of a new client id is rounded down, in microseconds (about
+	// an hour), so that programs that share the id start at about the same number. The first number comes from the
+	// clock, so that no number is reused after the replicas have forgotten the client.
 	firstSpan = 1 << 32
 )
 
-// begin waits until the session has its first number, because others may have used its
-// client id.
+// begin waits until the session's first number has been chosen, or ctx ends. Choosing it involves the replicas,
+// because other programs may have used the client id before.
 func (s *Session) begin(ctx context.Context) {
 	s.begun.Do(func() {
 		s.c.mu.Lock()
@@ -49,9 +52,9 @@ func (s *Session) begin(ctx context.Context) {
 	}
 }
 
-// takeOver chooses the first number of a session. It comes from the clock, unless a
-// program with a higher number has closed it: then it is above all numbers that may be
-// in flight. If the replicas do not answer in time, the clock decides.
+// takeOver chooses the first number of a session. The number comes from the clock, unless another program has
+// already used a higher one. In that case takeOver skips all numbers that the other program may still have in
+// flight. If the replicas do not answer in time, the number from the clock stays.
 func (s *Session) takeOver() {
 	ctx, cancel := s.c.withPatience()
 	defer cancel()
@@ -66,11 +69,11 @@ func (s *Session) takeOver() {
 	}
 }
 
-// NextNumber returns the highest number that any program used under the session's
-// client id, plus one; 0 if there is none.
+// NextNumber returns one more than the highest request number that any program has used under the session's
+// client id, or 0 if the replicas do not know the id. It needs answers from a quorum.
 func (s *Session) NextNumber(ctx context.Context) (uint64, error) { return s.c.nextNumber(ctx, s.id) }
 
-// freeNumber chooses one of the next spread numbers of a client.
+// freeNumber picks one of a client id's next unused numbers at random. spread is how many numbers it picks from.
 func (c *Client) freeNumber(ctx context.Context, id string, spread uint64) (uint64, error) {
 	next, err := c.nextNumber(ctx, id)
 	if err != nil {
@@ -80,7 +83,8 @@ func (c *Client) freeNumber(ctx context.Context, id string, spread uint64) (uint
 		next = uint64(time.Now().UnixMicro()) / firstSpan * firstSpan
 	}
 	c.mu.Lock()
-	spread = max(1, min(spread, c.terms.window/8)) // a larger step would close numbers that others have in flight
+	// A larger step could move the window past numbers that other programs have in flight.
+	spread = max(1, min(spread, c.terms.window/8))
 	c.mu.Unlock()
 	next += rand.N(spread)
 	if next > request.MaxNumber {
@@ -89,11 +93,11 @@ func (c *Client) freeNumber(ctx context.Context, id string, spread uint64) (uint
 	return next, nil
 }
 
-// nextNumber returns the highest number that a client has used, plus one, or 0 if the
-// replicas do not know the client. A quorum of the replicas must answer. It takes the
-// f+1st highest answer, so faulty replicas cannot raise it. If a higher answer would
-// close that number, its replica is faulty or the others lag, which a few more queries
-// show.
+// nextNumber returns one more than the highest number that a client id has used, or 0 if the replicas do not
+// know the id. It waits for a quorum, and takes the highest number that f+1 replicas have reached, so faulty
+// replicas cannot raise it. If one answer is so much higher that this number may already have expired, then
+// either that replica is faulty or the others are lagging. nextNumber asks again a few times to let them catch
+// up.
 func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
 	select {
 	case c.asking <- struct{}{}:
@@ -126,8 +130,8 @@ func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
 	}
 }
 
-// awaitTerms waits until a client whose members can change has confirmed them for the first time,
-// and knows the cluster's limits.
+// awaitTerms waits until the client has confirmed the cluster's members for the first time and knows its
+// limits. It returns immediately if the members cannot change.
 func (c *Client) awaitTerms(ctx context.Context) error {
 	c.mu.Lock()
 	var err error
@@ -149,18 +153,20 @@ func (c *Client) awaitTerms(ctx context.Context) error {
 	return c.notAsked(ctx)
 }
 
-// closes reports whether a client whose next number is high can no longer use next, or
-// a number chosen from there.
+// closes reports whether high is so far above next that next, or a number picked near it, may have expired if
+// high is the client id's true next number.
 func (c *Client) closes(high, next uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return high-next > c.terms.window/2
 }
 
+// notAsked returns the error for a call whose context ended while it was waiting for a free number.
 func (c *Client) notAsked(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return fmt.Errorf("%w: %w before enough replicas told a free number (%s)", ErrNotSent, ctx.Err(), c.stateFor(c.quorum()))
+	return fmt.Errorf("%w: %w before enough replicas told a free number (%s)",
+		ErrNotSent, ctx.Err(), c.stateFor(c.quorum()))
 }
 
 // askNext asks the voters once for a client's next number, and returns as soon as a quorum has answered.
@@ -180,7 +186,7 @@ func (c *Client) askNext(ctx context.Context, id string) (*agree.Tally[uint64], 
 		} else if denied(a.Err) {
 			denials.Add(a.Replica, membership.Describe(a.Err))
 		}
-		// Fewer than a quorum may just not have executed the key's grant yet.
+		// A refusal takes a quorum, because some replicas may not have executed the key's grant yet.
 		if p.voters.Decide(denials.Heard()) {
 			return nil, p.voters, &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, p.voters)}
 		}

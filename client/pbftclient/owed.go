@@ -6,17 +6,17 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// A query ends once enough replicas have answered, so the answers of the others may arrive during the
-// next query for that number. NOT_EXECUTED may be out of date by then. Answers do not name their query,
-// so the session matches them with its questions in order.
+// A query ends once enough replicas have answered, so the remaining answers may arrive during the next query
+// for the same number, by which time a NOT_EXECUTED may be out of date. An answer does not say which query it
+// belongs to, so the session matches answers to its questions in the order in which it asked them.
 
-// maxOwed bounds the unanswered questions that a session remembers. It forgets the oldest first.
+// maxOwed is the maximum number of unanswered questions that a session remembers. It forgets the oldest first.
 const maxOwed = 1024
 
 // An owedAnswer is a question for the outcome of a number that one stream has not answered yet.
 type owedAnswer struct {
 	k      *conn
-	stream int64 // stream is k.reopenedAt, which tells one stream of k from the next.
+	stream int64 // stream is the value of k.reopenedAt, which distinguishes k's successive streams.
 	number uint64
 	serial uint64
 }
@@ -41,8 +41,8 @@ func (s *Session) askOutcome(k *conn, number uint64) {
 	k.ask(wire.OutcomeQuery{Handle: s.handle, Number: number})
 }
 
-// settle removes the oldest question that an answer can belong to, and returns its serial. If there is
-// none, the answer counts as recent.
+// settle removes the oldest question that an answer can belong to, and returns that question's serial. If there
+// is no such question, it returns the next serial, so that the answer counts as up to date.
 func (o *owedAnswers) settle(k *conn, number uint64) uint64 {
 	i := slices.IndexFunc(o.list, func(a owedAnswer) bool {
 		return a.k == k && a.stream == k.reopenedAt && a.number == number

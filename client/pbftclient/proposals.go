@@ -23,7 +23,7 @@ import (
 // hexadecimal digits.
 type ProposalID = request.ProposalID
 
-// ParseProposalID parses the id of a proposal, as its String method and "pbft proposals" print it.
+// ParseProposalID parses a proposal id in the form that its String method and "pbft proposals" print.
 func ParseProposalID(text string) (ProposalID, error) { return request.ParseProposalID(text) }
 
 // A ProposalState says what has become of a proposal. Its String method returns one word.
@@ -35,7 +35,7 @@ const (
 	ProposalEnacted   ProposalState = request.ProposalEnacted   // It has taken effect.
 	ProposalWithdrawn ProposalState = request.ProposalWithdrawn // Its author has withdrawn it.
 	ProposalExpired   ProposalState = request.ProposalExpired   // It did not get enough approvals in time.
-	ProposalVoid      ProposalState = request.ProposalVoid      // What it was based on has changed.
+	ProposalVoid      ProposalState = request.ProposalVoid      // Something that it depended on has changed.
 )
 
 // A Proposal is a grant, a revocation or a change that an administrator has asked for. It takes effect
@@ -48,21 +48,22 @@ type Proposal struct {
 	// State is the state as of the cluster's last request. An open proposal may have expired since.
 	State ProposalState
 
-	Author    string   // Author is a public key, as the configuration writes it.
+	Author    string   // Author is the public key of the proposing administrator, as written in the configuration.
 	Approvals []string // Approvals holds the keys that have approved the proposal, beginning with Author.
 
 	Created, Expires time.Time
 	Enacted          time.Time // Enacted is zero unless the proposal has taken effect.
 }
 
-// Waiting describes a proposal that needs more approvals.
+// Waiting describes a proposal that needs more approvals. It has Approvals of them so far, and takes effect
+// once it has Needed.
 type Waiting struct {
 	ID                ProposalID
 	Approvals, Needed int
 }
 
-// Waiting reports whether the result of Grant, Reconfigure or Approve says that a proposal is open, and
-// waiting for more approvals.
+// Waiting reports whether a result of [Client.Grant], [Client.Reconfigure] or [Client.Approve] says that the
+// proposal is waiting for more approvals. If so, it also returns the details.
 func (r Result) Waiting() (w Waiting, ok bool) {
 	id, approvals, needed, ok := rules.WaitingFor(string(r.Value))
 	parsed, err := request.ParseProposalID(id)
@@ -72,32 +73,34 @@ func (r Result) Waiting() (w Waiting, ok bool) {
 	return Waiting{parsed, approvals, needed}, true
 }
 
-// Approve approves a proposal. The client's key must be listed under admins. If this approval is the
-// last one that is needed, the result is that of the grant or the change. Otherwise it begins with
-// ERROR, and Result.Waiting tells an approval that was counted from one that was refused.
+// Approve approves a proposal. The client's key must be listed under admins in the configuration. If this is
+// the last approval that is needed, the result is that of the grant or the change. Otherwise the result's Value
+// begins with "ERROR", and [Result.Waiting] distinguishes an approval that was counted from one that was
+// refused.
 func (c *Client) Approve(ctx context.Context, id ProposalID) (Result, error) {
 	return c.submitAsAdmin(ctx, (&request.Vote{Proposal: id}).AppendOp(nil), request.KindConfig)
 }
 
-// Withdraw withdraws a proposal that was made with this client's key. If that fails, the result begins
-// with ERROR and the reason.
+// Withdraw withdraws a proposal that was made with this client's key. If the cluster refuses, the result's
+// Value begins with "ERROR", followed by the reason.
 func (c *Client) Withdraw(ctx context.Context, id ProposalID) (Result, error) {
 	return c.submitAsAdmin(ctx, (&request.Vote{Proposal: id, Withdraw: true}).AppendOp(nil), request.KindConfig)
 }
 
 const (
-	// maxListing bounds a replica's list of proposals. The quotas of 64 administrators stay below it.
+	// maxListing is the size limit for a replica's list of proposals, in bytes. It is enough for 64 administrators
+	// who all use up their quotas.
 	maxListing = 16 << 20
 
-	// listingRounds is how often the replicas are asked while they differ on a proposal.
+	// listingRounds is the maximum number of times that the replicas are asked while they disagree about a proposal.
 	listingRounds = 4
 )
 
-// Proposals returns the proposals that f+1 replicas report alike, oldest first. With enacted, it includes
-// the record of those that have taken effect. It needs the right read.
+// Proposals returns the proposals on which f+1 replicas agree, oldest first. If enacted is true, the list
+// includes the record of the proposals that have taken effect. The client's key needs [RightRead].
 //
-// Each proposal is confirmed by itself, so an administrator who keeps making and withdrawing proposals
-// cannot keep the replicas from agreeing on the others.
+// Each proposal is confirmed separately, so an administrator who keeps making and withdrawing proposals cannot
+// prevent the replicas from agreeing on the others.
 func (c *Client) Proposals(ctx context.Context, enacted bool) ([]Proposal, error) {
 	if err := c.awaitTerms(ctx); err != nil {
 		return nil, err
@@ -124,8 +127,8 @@ func (c *Client) Proposals(ctx context.Context, enacted bool) ([]Proposal, error
 	}
 }
 
-// askProposals asks all voters once. It does not wait for the slowest ones if a quorum has answered alike,
-// and only briefly if a quorum has answered at all.
+// askProposals asks all voters once. It returns as soon as a quorum has given identical answers. If a quorum
+// has answered but disagrees, it waits up to Options.Retry for the remaining voters.
 func askProposals(ctx context.Context, p *panel, enacted bool) (*listing, error) {
 	ask := asking(p, func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListProposalsResponse, error) {
 		in := &pbftv1.ListProposalsRequest{Enacted: enacted}
@@ -184,7 +187,7 @@ func newListing() *listing {
 func (l *listing) add(replica int, all []*pbftv1.AdminProposal) {
 	l.heard = l.heard.With(replica)
 	for _, x := range all {
-		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(x) // It has just been unmarshaled.
+		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(x) // cannot fail: x was just unmarshalled
 		v := l.versions[string(b)]
 		if v == nil {
 			v = &version{proposal: x}
@@ -203,8 +206,8 @@ func (l *listing) unanimous() bool {
 	return true
 }
 
-// confirmed returns the proposals that f+1 voters report alike. It also reports whether f+1 voters deny each
-// of the others, so that a single replica can neither invent a proposal nor hide one.
+// confirmed returns the proposals on which f+1 voters agree. complete reports whether every other proposal is
+// absent from the lists of f+1 voters. A single replica can therefore neither invent a proposal nor hide one.
 func (l *listing) confirmed(voters agree.Voters) (all []*pbftv1.AdminProposal, complete bool) {
 	bySerial := make(map[uint64]*pbftv1.AdminProposal)
 	for _, v := range l.versions {
@@ -223,7 +226,7 @@ func (l *listing) confirmed(voters agree.Voters) (all []*pbftv1.AdminProposal, c
 	return all, complete
 }
 
-// isLater reports whether a is a later version of a proposal than b. Each was true at some time.
+// isLater reports whether a is a later version of a proposal than b. Both versions must have been confirmed.
 func isLater(a, b *pbftv1.AdminProposal) bool {
 	return cmp.Or(cmp.Compare(a.GetState(), b.GetState()), cmp.Compare(len(a.GetApprovals()), len(b.GetApprovals()))) > 0
 }
@@ -233,13 +236,15 @@ func decodeProposals(confirmed []*pbftv1.AdminProposal) ([]Proposal, error) {
 	for i, x := range confirmed {
 		var err error
 		if all[i], err = decodeProposal(x); err != nil {
-			return nil, fmt.Errorf("pbftclient: this program does not understand proposal %q, and may need an upgrade: %w", x.GetId(), err)
+			return nil, fmt.Errorf("pbftclient: this program does not understand proposal %q, and may need an upgrade: %w",
+				x.GetId(), err)
 		}
 	}
 	return all, nil
 }
 
-// decodeProposal computes the id from the content, so that an approval of it covers what the caller sees.
+// decodeProposal converts a proposal to the exported type. It computes the id from the content instead of
+// trusting the replicas' id, so that approving the id approves exactly what the caller sees.
 func decodeProposal(x *pbftv1.AdminProposal) (Proposal, error) {
 	author, err := crypto.ParsePublicKey(x.GetAuthor())
 	if err != nil {

@@ -9,26 +9,31 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// Outcome is the outcome of a number according to f+1 replicas.
+// An Outcome says what became of a request, as confirmed by at least f+1 replicas.
 type Outcome struct {
-	Executed bool   // certain if true; otherwise see Status
-	Status   string // OK; EXPIRED: may have been executed; NOT_EXECUTED: not so far, but may be later if it was sent
-	Session  uint64 // of the program that submitted it; set if Executed, like the rest
-	N        uint64 // sequence number of the batch that executed it
-	Value    []byte // the application's result
-	Gone     bool   // the result is no longer kept
+	// Executed is set if the request was definitely executed. The fields after Status are valid only in that case.
+	Executed bool
 
-	Digest crypto.Digest // of the result; set if Gone
-	Size   uint64        // of the result in bytes; set if Gone
+	// Status is "OK" if the request was executed, and "EXPIRED" if it may have been. "NOT_EXECUTED" means that it
+	// has not been executed so far, but still may be if it was sent.
+	Status string
+
+	Session uint64 // Session is the session number under which the request was submitted.
+	N       uint64 // N is the sequence number of the batch that executed the request.
+	Value   []byte // Value is the application's result.
+	Gone    bool   // Gone is set if the replicas no longer store the result, in which case Value is empty.
+
+	Digest crypto.Digest // Digest is the digest of the result. It is set only if Gone is.
+	Size   uint64        // Size is the size of the result in bytes. It is set only if Gone is.
 }
 
-// query is a query for the outcome of a number, under any session.
+// A query is a pending call of Session.Outcome. It accepts an outcome under any session.
 type query struct {
 	number uint64
 	first  uint64 // first is the serial of its first question; see owedAnswers.
 	votes  votes
-	due    int64 // when it is sent again
-	done   chan struct{}
+	due    int64         // due is when the query is next sent.
+	done   chan struct{} // done is closed once answer and err are final.
 	answer Outcome
 	err    error
 }
@@ -38,14 +43,16 @@ func (q *query) fail(err error) {
 	close(q.done)
 }
 
-// Outcome returns the outcome of a number of this client, whichever program used it. It
-// orders nothing. A key with the right read may ask in the session of any client id.
+// Outcome reports what became of the request with the given number under the session's client id, whichever
+// program sent it. It does not order anything. A key with [RightRead] may ask in the session of any client id.
 //
-// f+1 replicas confirm an execution, and a quorum confirms NOT_EXECUTED. That does not exclude
-// that a request in flight is executed later: to settle it, call SubmitNumber with the same
-// operation. Errors are ErrExpired if the request may have been executed and nobody knows any
-// more, ErrClosed, *RefusedError for a number out of range or a key without rights, and
-// *UnknownError.
+// An execution is confirmed by f+1 replicas, and NOT_EXECUTED by a quorum. A request that is still in flight
+// may be executed after Outcome has reported NOT_EXECUTED. To settle the matter, call [Session.SubmitNumber]
+// with the same number and operation.
+//
+// Outcome returns [ErrExpired] if the request may have been executed but the replicas no longer know, and a
+// [*RefusedError] if the number is out of range or the key lacks the necessary rights. If ctx ends or the
+// client is closed first, it returns an [*UnknownError], which in the latter case matches [ErrClosed].
 func (s *Session) Outcome(ctx context.Context, number uint64) (Outcome, error) {
 	if number > request.MaxNumber {
 		return Outcome{}, invalid("number %d, the largest allowed is %d", number, uint64(request.MaxNumber))
@@ -85,7 +92,7 @@ func (s *Session) forget(q *query) {
 	}
 }
 
-// lookAtQueries sends queries again that were not answered in time.
+// lookAtQueries sends the queries that are new, or that were not answered in time.
 func (s *Session) lookAtQueries(now int64) {
 	if !s.c.settled {
 		return
@@ -103,11 +110,11 @@ func (s *Session) lookAtQueries(now int64) {
 // answerQueries counts a replica's answer.
 func (s *Session) answerQueries(k *conn, x *wire.Single) {
 	if x.Result.Status == request.StatusRejected {
-		return // answers a request under some session; a query accepts any
+		return // this answers a request under a particular session, not a query
 	}
 	unexecuted := x.Result.Status == request.StatusNotExecuted
 	if unexecuted && x.Session != 0 {
-		return // answers a query for a request in flight, for which the replica does not catch up first
+		return // this answers askAll or retry, for which the replica does not catch up first
 	}
 	c, serial, outdated := s.c, s.owed.settle(k, x.Result.Number), false
 	for _, q := range slices.Clone(s.queries) {
@@ -126,14 +133,17 @@ func (s *Session) answerQueries(k *conn, x *wire.Single) {
 		if !c.voters.Vouch(equal) || unexecuted && !c.voters.Decide(equal) {
 			continue
 		}
-		q.answer = Outcome{Executed: r.Status == request.StatusOK, Status: r.Status.String(), Session: session, N: r.N, Value: r.Value, Gone: r.Tombstone, Digest: r.Digest, Size: r.Size}
+		q.answer = Outcome{
+			Executed: r.Status == request.StatusOK, Status: r.Status.String(), Session: session, N: r.N,
+			Value: r.Value, Gone: r.Tombstone, Digest: r.Digest, Size: r.Size,
+		}
 		if r.Status == request.StatusExpired {
 			q.err = ErrExpired
 		}
 		close(q.done)
 		s.forget(q)
 	}
-	if outdated { // The replica may have dropped the earlier question, so that this was its last answer.
+	if outdated { // the replica may have dropped the earlier question, in which case no other answer will come
 		s.askOutcome(k, x.Result.Number)
 	}
 }

@@ -13,37 +13,40 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// Operations that change nothing are answered without ordering, if a quorum gives the same answer. That is one
-// message delay and no sync. Otherwise they are ordered (docs/protocol.md section 10).
+// An operation that does not change the state is answered without being ordered if a quorum gives the same
+// answer. That takes one round trip and no disk sync. Otherwise the operation is ordered (docs/protocol.md
+// section 10).
 
 const (
-	// readHedge is how much longer than the distance explains a replica may take, before those that
-	// were left out are asked too.
+	// readHedge is how long a read waits, beyond the time that the distance explains, before it also asks the
+	// replicas that it left out.
 	readHedge = 50 * time.Millisecond
-	// slowFor is how long a late replica is asked last, as a multiple of Client.hedgeAfter.
+
+	// slowFor is how long a replica remains the last choice for reads after it was late, as a multiple of
+	// Client.hedgeAfter.
 	slowFor = 20
 )
 
-// hedgeAfter returns how long a read waits for the nearest quorum alone.
+// hedgeAfter returns how long a read waits for the nearest quorum before it asks the other replicas.
 func (c *Client) hedgeAfter() time.Duration { return readHedge + c.roundTrip()*3/2 }
 
-// reading is a read that waits for answers.
+// A reading is a read that is waiting for answers.
 type reading struct {
-	id      uint64 // random: see voucher.Key.Read
-	epoch   uint64 // whose members are asked
-	through *conn  // asks the others, or nil
+	id      uint64 // a random nonce; see voucher.Key.Read
+	epoch   uint64 // the epoch whose members were asked
+	through *conn  // the replica that asks the others on the client's behalf, or nil
 	s       *Session
 	call    *Call
-	ctx     context.Context //nolint:containedctx // of the call
+	ctx     context.Context //nolint:containedctx // the read outlives the function that starts it
 	op      []byte
-	asked   uint64 // bitmap of replicas
+	asked   uint64 // a bitmap of the replicas that were asked
 	answers []readAnswer
 	begun   int64
-	hedged  bool // all replicas were asked
-	only    bool // it is not ordered if they do not agree
+	hedged  bool // set once all available replicas have been asked
+	only    bool // set if the read must not fall back on ordering; see Session.TryRead
 }
 
-// readings has those that were answered, emptied.
+// readings is a pool of empty *reading values.
 var readings = sync.Pool{New: func() any { return new(reading) }}
 
 func (r *reading) release() {
@@ -52,17 +55,21 @@ func (r *reading) release() {
 	readings.Put(r)
 }
 
+// A readAnswer is one replica's answer to a read.
 type readAnswer struct {
 	replica int
 	digest  crypto.Digest
 	result  []byte
-	full    bool // has the result
-	order   bool // the replica cannot answer
+	full    bool // set if the answer includes the result, and not just its digest
+	order   bool // set if the replica cannot answer without ordering
 }
 
-// Read returns the result of an operation that changes nothing, such as get. It is as recent as that of Submit:
-// it has everything that any client was answered before. If the replicas cannot agree on it without ordering,
-// the operation is ordered, and Result.N is its batch. Errors are those of Submit.
+// Read returns the result of an operation that does not change the state, such as a get. It is linearizable,
+// like [Session.Submit]: the result reflects every operation that was answered, to any client, before Read was
+// called.
+//
+// Read normally does not order the operation. If no quorum of replicas gives the same answer, it falls back on
+// ordering, and Result.N is then the batch that executed the operation. Read returns the same errors as Submit.
 func (s *Session) Read(ctx context.Context, op []byte) (Result, error) {
 	w := s.c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
@@ -70,11 +77,12 @@ func (s *Session) Read(ctx context.Context, op []byte) (Result, error) {
 	return s.await(ctx, w)
 }
 
-// errOrder ends a read that would have to be ordered.
+// errOrder ends a call of TryRead whose operation would have to be ordered.
 var errOrder = errors.New("pbftclient: the replicas do not agree without ordering")
 
-// TryRead is Read that orders nothing: ok is false if the operation has to be ordered. Several programs may use
-// the client id.
+// TryRead is like [Session.Read], but never orders the operation. If the operation would have to be ordered,
+// TryRead returns false and a nil error. It uses no request number, so several programs may call it with the
+// same client id.
 func (s *Session) TryRead(ctx context.Context, op []byte) (r Result, ok bool, err error) {
 	c := s.c
 	c.awaitReplicas(ctx)
@@ -94,21 +102,22 @@ func (s *Session) TryRead(ctx context.Context, op []byte) (r Result, ok bool, er
 	return r, err == nil, err
 }
 
-// TryRead reads in the default session. See Session.TryRead.
+// TryRead reads in the default session without ordering the operation. See [Session.TryRead].
 func (c *Client) TryRead(ctx context.Context, op []byte) (r Result, ok bool, err error) {
 	return c.first.TryRead(ctx, op)
 }
 
-// Read reads in the default session. See Session.Read.
+// Read reads in the default session. See [Session.Read].
 func (c *Client) Read(ctx context.Context, op []byte) (Result, error) { return c.first.Read(ctx, op) }
 
-// awaitReplicas waits until a new client is connected to a quorum, since it would have to order its first read
-// otherwise. Once enough replicas for ordering are connected, it waits only so long for the others.
+// awaitReplicas waits until a new client is connected to a quorum, because it would otherwise have to order its
+// first read. Once enough replicas for ordering are connected, it waits at most Client.patience for the others.
 func (c *Client) awaitReplicas(ctx context.Context) {
 	for !c.waited.Load() {
 		c.mu.Lock()
 		arrived := c.arrived
-		ready := c.settled && !c.voters.Vouch(c.ahead()) && c.upMembers() >= c.quorum() || c.confirm.refusal != nil || c.streams.phase != direct || c.closed
+		ready := c.settled && !c.voters.Vouch(c.ahead()) && c.upMembers() >= c.quorum() ||
+			c.confirm.refusal != nil || c.streams.phase != direct || c.closed
 		var late <-chan time.Time
 		if c.settled {
 			late = time.After(time.Duration(c.pace.reachedAt-c.now()) + c.patience())
@@ -138,17 +147,20 @@ func (c *Client) announce() {
 	c.arrived = make(chan struct{})
 }
 
-// quorum returns how many equal answers a read needs.
+// quorum returns the size of a quorum, which is the number of matching answers that a read needs.
 func (c *Client) quorum() int { return protocol.Quorum(c.n) }
 
-// tryRead asks the nearest quorum of replicas that were not late lately. It reports false if too few can answer.
+// tryRead starts a read, preferring the nearest replicas that have not been late recently. It returns false if
+// the read cannot be started, for example because too few replicas are available. If only is set, the read does
+// not fall back on ordering.
 func (s *Session) tryRead(ctx context.Context, call *Call, only bool) bool {
 	c := s.c
 	if !c.settled || c.closed || len(call.Op) > c.terms.operation {
 		return false
 	}
 	r := readings.Get().(*reading)
-	r.id, r.epoch, r.s, r.call, r.ctx, r.op, r.begun, r.only = random(), c.epoch, s, call, ctx, bytes.Clone(call.Op), c.clock, only
+	r.id, r.epoch, r.s, r.call, r.ctx, r.op, r.begun, r.only =
+		random(), c.epoch, s, call, ctx, bytes.Clone(call.Op), c.clock, only
 	call.Result, call.Err, call.Number = Result{}, nil, 0
 	if !c.askThrough(r) && !c.askReplicas(r, c.quorum()) {
 		return false
@@ -157,7 +169,8 @@ func (s *Session) tryRead(ctx context.Context, call *Call, only bool) bool {
 	return true
 }
 
-// askThrough asks the replica that passes vouchers on, if there is one.
+// askThrough sends a read to the replica that forwards vouchers. It returns false if there is no such replica,
+// or if it does not answer reads.
 func (c *Client) askThrough(r *reading) bool {
 	k := c.streams.through
 	if k == nil || !k.up || !k.info.Reads {
@@ -171,8 +184,9 @@ func (c *Client) askThrough(r *reading) bool {
 	return true
 }
 
-// askReplicas asks so many more replicas. It reports false, and asks nobody, if there are fewer. The first one
-// sends the result, the others its digest.
+// askReplicas sends a read to count more replicas. If fewer are available, it asks none of them and returns
+// false. The first replica is asked for the result and the others for its digest, but a hedged read asks all
+// for the result.
 func (c *Client) askReplicas(r *reading, count int) bool {
 	var list []*conn
 	for rank := 0; rank <= slowRank && len(list) < count; rank++ {
@@ -194,7 +208,7 @@ func (c *Client) askReplicas(r *reading, count int) bool {
 	return true
 }
 
-// Replicas are asked in the order of their ranks. Within a rank, clients spread over them.
+// Replicas are asked in order of rank. Within a rank, different clients start at different replicas.
 const (
 	nearRank = iota
 	farRank
@@ -211,7 +225,7 @@ func (k *conn) rank() int {
 	return nearRank
 }
 
-// askOthers asks the replicas that were left out, as far as they can answer.
+// askOthers sends a read to all available replicas that have not been asked yet.
 func (c *Client) askOthers(r *reading) {
 	r.hedged = true
 	for c.askReplicas(r, 1) {
@@ -239,7 +253,7 @@ func (c *Client) onRead(k *conn, x *wire.ReadAnswer, ended []*Call) []*Call {
 		defer r.release()
 		r.call.Result = Result{View: c.view, Value: full.result}
 		return append(ended, r.call)
-	case r.through == k: // its own answer comes after the vouchers
+	case r.through == k: // this replica sends its own answer last, so no more vouchers will arrive
 		if !x.Order {
 			c.useAllStreams("a read lacks vouchers")
 		}
@@ -265,7 +279,8 @@ func (r *reading) answered(replica int) bool {
 	return false
 }
 
-// agreed returns the size of the largest set of equal answers, and one of them with the result.
+// agreed returns the size of the largest set of matching answers. It also returns an answer from that set that
+// includes the result, or nil if there is none.
 func (r *reading) agreed() (most int, full *readAnswer) {
 	for i := range r.answers {
 		a, equal, with := &r.answers[i], 0, (*readAnswer)(nil)
@@ -284,7 +299,7 @@ func (r *reading) agreed() (most int, full *readAnswer) {
 	return most, full
 }
 
-// unanswered returns how many replicas were asked, and may still answer.
+// unanswered returns the number of replicas that were asked and may still answer.
 func (c *Client) unanswered(r *reading) (count int) {
 	for _, i := range c.members {
 		if r.asked&(1<<i) != 0 && c.conns[i].up && !r.answered(i) {
@@ -294,7 +309,8 @@ func (c *Client) unanswered(r *reading) (count int) {
 	return count
 }
 
-// order has the operation ordered. That may have to wait for the window.
+// order falls back on ordering a read, or ends it if it came from TryRead. Ordering happens on a new goroutine,
+// because it may have to wait for room in the window.
 func (c *Client) order(r *reading, ended []*Call) []*Call {
 	delete(c.reads, r.id)
 	if r.only {
@@ -305,7 +321,8 @@ func (c *Client) order(r *reading, ended []*Call) []*Call {
 	return ended
 }
 
-// lookAtReads ends reads whose context has ended, and asks more replicas or orders those that take too long.
+// lookAtReads ends the reads whose context has ended. If a read is taking too long, it first asks more
+// replicas, and later has the operation ordered.
 func (c *Client) lookAtReads(now int64, ended []*Call) []*Call {
 	for _, r := range c.reads {
 		age := time.Duration(now - r.begun)
@@ -325,7 +342,7 @@ func (c *Client) lookAtReads(now int64, ended []*Call) []*Call {
 	return ended
 }
 
-// markSlow has the replicas asked last that have not answered a read.
+// markSlow makes the replicas that have not answered a read the last choice for future reads.
 func (c *Client) markSlow(r *reading, now int64) {
 	for _, i := range c.members {
 		if r.asked&(1<<i) != 0 && !r.answered(i) {
@@ -334,7 +351,8 @@ func (c *Client) markSlow(r *reading, now int64) {
 	}
 }
 
-// giveUpRead ends a read whose context has ended. The next one may be as short, so it avoids whoever was silent.
+// giveUpRead ends a read whose context has ended. The next read's deadline may be just as short, so the
+// replicas that did not answer are marked as slow.
 func (c *Client) giveUpRead(r *reading, cause error) *Call {
 	delete(c.reads, r.id)
 	if !r.hedged {
@@ -345,7 +363,7 @@ func (c *Client) giveUpRead(r *reading, cause error) *Call {
 	return r.call
 }
 
-// abandonRead ends a read whose caller waits no longer.
+// abandonRead ends a read whose caller has stopped waiting. It returns nil if call is not a pending read.
 func (c *Client) abandonRead(call *Call, cause error) []*Call {
 	for _, r := range c.reads {
 		if r.call == call {

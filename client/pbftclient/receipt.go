@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// receiptPause is the time between two rounds of questions for a receipt.
+	// receiptPause is the pause between two attempts to collect a receipt.
 	receiptPause = 100 * time.Millisecond
 
 	// receiptGrace is how long to wait for further signatures once there are enough. With more of
@@ -28,10 +28,14 @@ const (
 	receiptGrace = 500 * time.Millisecond
 )
 
-// Receipt returns a proof that a request of this client was executed, signed by at least f+1 voters.
-// VerifyReceipt checks it without the cluster. The replicas need keys, and sign only as long as they
-// know the request's outcome and hold its batch. A key with the right read may have the receipts of
-// any client. Errors are ErrNotExecuted and those of Outcome.
+// Receipt returns proof that the request with the given number was executed, signed by at least f+1 voters.
+// [VerifyReceipt] checks the proof without contacting the cluster.
+//
+// Receipts require replicas with keys, and a replica signs one only while it still knows the request's outcome
+// and holds its batch. A key with [RightRead] may request the receipts of any client id.
+//
+// Receipt returns an error that matches [ErrNotExecuted] if the request has not been executed, and can also
+// return the errors of [Session.Outcome].
 func (s *Session) Receipt(ctx context.Context, number uint64) (*pbftv1.Receipt, error) {
 	if s.c.o.Keys == nil {
 		return nil, invalid("a receipt needs replicas with keys: set Options.Keys")
@@ -88,7 +92,7 @@ func (s *Session) collectReceipt(ctx context.Context, p *panel, number uint64) (
 	}
 	type statement struct {
 		signed crypto.Digest
-		size   uint64 // size is that of the result, which no signature covers.
+		size   uint64 // size is the size of the result, which the signature does not cover.
 	}
 	var tally agree.Tally[statement]
 	var signers agree.Set
@@ -137,7 +141,9 @@ func mergeReceipts(receipts map[int]*pbftv1.Receipt, signers agree.Set) (merged 
 }
 
 // checkSignature checks that a receipt has the signature of one replica, and no other.
-func checkSignature(cluster crypto.ClusterID, replica int, key crypto.PublicKey, x *pbftv1.Receipt) (signedReceipt, error) {
+func checkSignature(
+	cluster crypto.ClusterID, replica int, key crypto.PublicKey, x *pbftv1.Receipt,
+) (signedReceipt, error) {
 	r, err := receiptOf(cluster, x)
 	if err != nil {
 		return signedReceipt{}, err
@@ -151,12 +157,12 @@ func checkSignature(cluster crypto.ClusterID, replica int, key crypto.PublicKey,
 	return signedReceipt{x, cluster.ValueDigest(signed)}, err
 }
 
-// VerifyReceipt checks a receipt by the keys in a configuration, without the cluster, and returns the
-// replicas that signed it. At least one of them is correct, provided that no more than f of those keys
-// are in the wrong hands. The size in a tombstone is not signed.
+// VerifyReceipt checks a receipt against the keys in a configuration, without contacting the cluster, and
+// returns the indexes of the replicas that signed it. At least one of those replicas is correct, provided that
+// no more than f of the keys are in the wrong hands. The signatures do not cover the size in a tombstone.
 //
-// The signers must include f+1 replicas that are not in cfg.Joining, because all of those may be faulty
-// beside f voters.
+// The signers must include f+1 replicas that are not listed in cfg.Joining, because any number of joining
+// replicas may be faulty in addition to f voters.
 func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err error) {
 	if !cfg.Keyed() {
 		return nil, errors.New("the configuration has no keys of replicas, by which receipts are verified")
@@ -190,7 +196,7 @@ func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err er
 	return signers, nil
 }
 
-// receiptOf returns what was signed.
+// receiptOf converts a receipt to the form that the replicas sign.
 func receiptOf(cluster crypto.ClusterID, x *pbftv1.Receipt) (*request.Receipt, error) {
 	if !bytes.Equal(x.GetClusterId(), cluster[:]) {
 		return nil, fmt.Errorf("it is of cluster %.64x, the configuration describes %x", x.GetClusterId(), cluster[:])

@@ -6,16 +6,16 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// receive handles a message. Its error ends the stream.
+// receive handles a message from the replica. An error ends the stream.
 func (k *conn) receive(in *wire.SessionResponse) error {
-	k.digest(in) // without the mutex, because it is most of the work
+	k.digest(in) // hashing is most of the work, so it happens outside the mutex
 	ended, err := k.count(in)
 	finished(ended)
 	clear(ended)
 	return err
 }
 
-// count handles a message with the mutex held, and returns the calls that it completes.
+// count locks the client's mutex, counts the replies in a message, and returns the calls that they complete.
 func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 	c := k.c
 	c.mu.Lock()
@@ -36,7 +36,7 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 		return nil, nil
 	}
 	if !c.settled {
-		return nil, nil // nothing was sent to any replica yet
+		return nil, nil // no request has been sent yet
 	}
 	c.clock = c.now()
 	ended := k.ended[:0]
@@ -70,7 +70,7 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 	return ended, nil
 }
 
-// digest hashes the results of every block.
+// digest hashes the results of every block in a message, and stores the digests in k.digests.
 func (k *conn) digest(in *wire.SessionResponse) {
 	k.owners, k.digests = k.owners[:0], k.digests[:0]
 	k.c.mu.Lock()
@@ -95,5 +95,5 @@ func (k *conn) digest(in *wire.SessionResponse) {
 	}
 }
 
-// resultBytes is the approximate memory overhead of a result.
+// resultBytes is the approximate memory overhead of a result, in bytes.
 const resultBytes = 128

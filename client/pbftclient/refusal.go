@@ -12,32 +12,33 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// A *RefusedError promises that a request was not executed. f+1 refusals do not prove that, because the
-// correct replica among them may not have executed the client's grant yet, so it takes a quorum. A
-// key can also lose its rights after its request was executed. A refusal therefore proves something
-// only if the replica would have reported the execution first.
+// A *RefusedError promises that a request was not executed. f+1 refusals do not prove that, because the one
+// correct replica among them may not have executed the client's grant yet, so the client waits for a quorum. A
+// key can also lose its rights after its request was executed. A refusal therefore counts as proof only if the
+// replica would have reported the execution before refusing.
 
 const (
-	// refusalGrace is how long a quorum must keep refusing a request while another replica does not.
-	// Replicas of earlier releases refuse without catching up first.
+	// refusalGrace is how long a quorum must keep refusing a request before the client ends it, unless the
+	// refusals are conclusive on their own. Replicas of earlier releases refuse without catching up first.
 	refusalGrace = 2 * time.Second
 
-	// maxReason bounds the text that is kept of a refusal, in bytes.
+	// maxReason is the maximum length to which the text of a refusal is kept, in bytes.
 	maxReason = 2048
 )
 
-// refusals are the final refusals of one request or query.
+// refusals holds the replicas' final refusals of one request or query.
 type refusals struct {
 	reasons agree.Tally[pbftv1.RefusalReason]
 	texts   agree.Tally[string]
 
-	unexecuted agree.Set // unexecuted holds the replicas that said that they have not executed the request.
-	proving    agree.Set // proving holds the refusers that would have reported its execution.
+	unexecuted agree.Set // unexecuted holds the replicas that have answered NOT_EXECUTED.
+	proving    agree.Set // proving holds the refusing replicas that would have reported an execution.
 
 	repeatAt int64     // repeatAt is when refusalGrace ends, or 0 if no quorum has refused yet.
 	repeated agree.Set // repeated holds the replicas that have refused since then.
 }
 
+// final reports whether a refusal is permanent, so that sending the request again does not help.
 func final(r pbftv1.RefusalReason) bool {
 	return r == pbftv1.RefusalReason_REFUSAL_REASON_INVALID || r == pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
 }
@@ -67,8 +68,8 @@ func (v *refusals) err(voters agree.Voters) *RefusedError {
 	}
 }
 
-// refuse records a final refusal of a request. After the first one the request goes to all replicas,
-// because the refuser may be faulty.
+// refuse records a final refusal of a request. The first refusal causes the request to be sent to all replicas,
+// because the replica that refused it may be faulty.
 func (s *Session) refuse(k *conn, r *slot, x *wire.Refusal, ended []*Call) []*Call {
 	v := &s.ask(r).refusals
 	if v.reasons.Heard() == 0 {
@@ -81,7 +82,8 @@ func (s *Session) refuse(k *conn, r *slot, x *wire.Refusal, ended []*Call) []*Ca
 	return s.judgeRefusals(k, r, ended)
 }
 
-// judgeRefusals ends a request if the refusals are final, now that replica k has spoken about it.
+// judgeRefusals ends a request if its refusals are conclusive. It is called whenever replica k has refused the
+// request or answered NOT_EXECUTED.
 func (s *Session) judgeRefusals(k *conn, r *slot, ended []*Call) []*Call {
 	c, v := s.c, &r.votes.refusals
 	refusers := v.reasons.Heard()
@@ -103,8 +105,9 @@ func (s *Session) judgeRefusals(k *conn, r *slot, ended []*Call) []*Call {
 	return ended
 }
 
-// hasNotReported reports whether a replica would have told the client of a request's execution, and
-// has not. A block of which only the digest is known may be such a report.
+// hasNotReported reports whether the client can be sure that replica k has not reported the request as
+// executed. It cannot be sure if a reply may have been lost with an earlier stream, or if the replica has sent
+// a block that is not confirmed yet, since a mere digest may cover the request.
 func (s *Session) hasNotReported(k *conn, r *slot) bool {
 	if k.reopenedAt > r.begun && !r.votes.refusals.unexecuted.Has(k.index) || r.votes.outcomes.Heard().Has(k.index) {
 		return false
@@ -113,7 +116,8 @@ func (s *Session) hasNotReported(k *conn, r *slot) bool {
 	return k.index >= len(s.tally.rings) || !slices.ContainsFunc(s.tally.rings[k.index], pending)
 }
 
-// endRefused ends a request that was sent, and that the replicas will not answer.
+// endRefused ends a request that was sent but that the replicas will not answer. The error is a *RefusedError
+// only if a quorum proves that the request was not executed, and otherwise an *UnknownError.
 func (s *Session) endRefused(r *slot, refusal *RefusedError) *Call {
 	if r.votes != nil && s.c.voters.Decide(r.votes.refusals.proving) {
 		return s.end(r, Result{}, r.votes.refusals.err(s.c.voters))
@@ -130,7 +134,8 @@ func (s *Session) unknownAfter(number uint64, refusal *RefusedError) *UnknownErr
 	}
 }
 
-// refuseQueries counts a final refusal of queries for outcomes.
+// refuseQueries counts a replica's final refusal of an outcome query, and fails the query once a quorum has
+// refused it.
 func (s *Session) refuseQueries(replica int, x *wire.Refusal) {
 	for _, q := range slices.Clone(s.queries) {
 		if q.number != x.First || q.number != x.Last {

@@ -9,17 +9,18 @@ import (
 )
 
 const (
-	// lookInterval is how often outstanding requests are checked, unless Options.Retry
-	// is very short.
+	// lookInterval is how often the retry loop checks the outstanding requests, unless Options.Retry is very short.
 	lookInterval = 20 * time.Millisecond
-	// longLookInterval is the same while only a late answer can need a check. Clients with one stream are many, and
-	// at lookInterval they would check more often than they send.
+
+	// longLookInterval replaces lookInterval while a client with one stream has nothing to detect but a late
+	// answer. There can be very many such clients, and at lookInterval they would check more often than they send.
 	longLookInterval = 100 * time.Millisecond
+
 	// maxBackoff bounds the exponential backoff, as a multiple of Client.patience.
 	maxBackoff = 8
 )
 
-// stir starts watch when the first request becomes outstanding.
+// stir starts the retry loop if it is idle. It never blocks.
 func (c *Client) stir() {
 	select {
 	case c.stirred <- struct{}{}:
@@ -27,7 +28,7 @@ func (c *Client) stir() {
 	}
 }
 
-// lookSoon ends a wait of longLookInterval. The client's mutex must be held.
+// lookSoon wakes the retry loop if it is waiting for longLookInterval. The client's mutex must be held.
 func (c *Client) lookSoon() {
 	if !c.longWait {
 		return
@@ -39,7 +40,8 @@ func (c *Client) lookSoon() {
 	}
 }
 
-// watchContexts is called before a call whose context nobody else waits on.
+// watchContexts keeps the retry loop at its short interval from now on. Start calls it for a context that can
+// end, because only the retry loop watches such a context.
 func (c *Client) watchContexts() {
 	if !c.contexts.Load() {
 		c.mu.Lock()
@@ -49,11 +51,13 @@ func (c *Client) watchContexts() {
 	}
 }
 
+// interval returns the normal time between two checks of the retry loop.
 func (c *Client) interval() time.Duration {
 	return max(time.Millisecond, min(lookInterval, c.o.Retry/4))
 }
 
-// watch checks outstanding requests until there are none.
+// watch is the retry loop. It calls look periodically while any call is pending, and otherwise sleeps until
+// stir wakes it. It returns when the client is closed.
 func (c *Client) watch() {
 	t := time.NewTimer(c.interval())
 	defer t.Stop()
@@ -78,14 +82,14 @@ func (c *Client) watch() {
 	}
 }
 
-// look ends calls whose context has ended, and retries requests that take too long. It
-// returns the time until the next check, or 0 if no call is left.
+// look ends the calls whose context has ended, and retries requests that are taking too long. It returns the
+// ended calls and the time until the next check, which is 0 if no call is left.
 func (c *Client) look() (ended []*Call, next time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
 	for _, k := range c.conns {
-		// A replica that has not read the last retransmissions gets no more.
+		// A replica that has not accepted the previous retransmissions yet is not sent any more.
 		k.behind = !k.up || len(k.resend) > 0
 	}
 	c.oldest, c.longWait = now, c.streams.phase == vouched && c.questions == 0 && !c.contexts.Load()
@@ -112,7 +116,7 @@ func (c *Client) look() (ended []*Call, next time.Duration) {
 	return ended, c.interval()
 }
 
-// look checks one session, and adds the requests that may go to all replicas to pacing.lost.
+// look checks the calls of one session. It adds the requests that should be sent to all replicas to pacing.lost.
 func (s *Session) look(t *timeouts, ended []*Call) []*Call {
 	c := s.c
 	s.lookAtQueries(t.now)
@@ -147,8 +151,8 @@ func (s *Session) look(t *timeouts, ended []*Call) []*Call {
 	return ended
 }
 
-// redirect sends an overdue request to the replica that has taken over from the one that got it.
-// The backups forward those that were sent to all.
+// redirect queues an overdue request again if new requests now go to a different replica than it did. It leaves
+// out requests that were sent to all replicas, because the backups forward those.
 func (s *Session) redirect(r *slot, target *conn) {
 	if r.overdue && r.inFlight > 0 && !r.sentToAll() && target != nil && r.to != target.index {
 		r.lost = false
@@ -156,8 +160,8 @@ func (s *Session) redirect(r *slot, target *conn) {
 	}
 }
 
-// retryLost sends the requests in pacing.lost to all replicas as far as the budget allows,
-// beginning with those that have waited longest for it.
+// retryLost sends the requests in pacing.lost to all replicas, as far as the budget allows. The requests that
+// have waited longest go first.
 func (c *Client) retryLost(t *timeouts) {
 	p := &c.pace
 	slices.SortStableFunc(p.lost, func(a, b outstanding) int {
@@ -178,7 +182,7 @@ func (c *Client) retryLost(t *timeouts) {
 	p.lost = p.lost[:0]
 }
 
-// retry sends a request to all replicas. It continues until the context ends.
+// retry sends a request to all replicas, and schedules the next retry with exponential backoff.
 func (s *Session) retry(r *slot, t *timeouts) {
 	s.c.useAllStreams("a request goes to all replicas")
 	if via := s.c.pace.detour.via; via != nil && r.to == via.index {
@@ -191,14 +195,16 @@ func (s *Session) retry(r *slot, t *timeouts) {
 		if !k.behind {
 			k.resend = append(k.resend, outstanding{s, r.number})
 		}
-		if s.isSingle() { // other programs may have the same session open, on more streams than a replica replies to unasked
+		// Other programs may have the same session open, and a replica sends its replies to only a limited number of
+		// streams, so ask for the outcome explicitly.
+		if s.isSingle() {
 			k.ask(wire.OutcomeQuery{Handle: s.handle, Number: r.number, Session: s.session})
 		}
 	}
 }
 
-// sendElsewhere sends requests again after the stream that they were sent on has failed. If that
-// was the primary's, the oldest go to all replicas, which then start their timers.
+// sendElsewhere has the requests that were sent on k's failed stream sent again. If k is the primary, they
+// count as lost, so the oldest of them go to all replicas and make the backups start their timers.
 func (s *Session) sendElsewhere(k *conn) {
 	c := s.c
 	wasPrimary := c.settled && c.members[c.view%uint64(len(c.members))] == k.index
@@ -213,8 +219,8 @@ func (s *Session) sendElsewhere(k *conn) {
 	})
 }
 
-// moveSource makes another replica send full results, because the current one is slow
-// or gone: f+1 others have answered without it.
+// moveSource asks another replica to send the full results, because the current source is disconnected, or so
+// slow that f+1 others have answered without it.
 func (s *Session) moveSource() {
 	c := s.c
 	s.tally.starved = 0
@@ -236,9 +242,9 @@ func (s *Session) moveSource() {
 	s.askAll(c.conns...)
 }
 
-// askAll queries replicas for the outcome of everything that was sent. A replica that
-// executed a request before the session was opened there, or sent only a digest,
-// answers now; one that executes it later sends a block.
+// askAll asks the given replicas for the outcome of every outstanding request that has been sent. A replica
+// that has already executed a request answers immediately, which matters if the session was not open there at
+// the time, or got only a digest. A replica that executes the request later sends a block as usual.
 func (s *Session) askAll(conns ...*conn) {
 	s.out.each(func(r *slot) {
 		if !r.sent {

@@ -10,11 +10,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// The client measures its round trip to each replica: when a stream opens, and with probes while
-// it is busy. Its timeouts, the replicas that it reads from and the number of its streams follow.
+// The client measures the round trip to each replica when a stream opens, and with probes while it is busy.
+// These measurements determine its timeouts, which replicas it reads from, and how many streams it keeps.
 
 const (
-	// nearby is the longest round trip that counts as no distance at all.
+	// nearby is the longest round trip that counts as negligible.
 	nearby = 10 * time.Millisecond
 
 	// maxRoundTrip bounds a measurement, and with it every timeout that is derived from one.
@@ -25,20 +25,20 @@ const (
 	firstProbe = 50 * time.Millisecond
 	lastProbe  = 10 * time.Second
 
-	// startSamples is the number of measurements that may be long only because the client is starting.
+	// startSamples is the number of initial measurements that may be inflated by the client's own start-up.
 	startSamples = 2
 )
 
 // roundTrips holds the latest measurements for one replica. It is guarded by the client's mutex.
 type roundTrips struct {
 	samples [6]time.Duration
-	count   int
-	least   time.Duration // least is the shortest of the samples, since a queue only ever adds to one.
+	count   int           // count is the total number of measurements, of which samples holds the latest.
+	least   time.Duration // least is the shortest sample. It is the best estimate, since queuing only adds delay.
 	hop     time.Duration // see membership.Link.Hop
 
-	probing   bool
-	pause     time.Duration
-	nextProbe int64
+	probing   bool          // probing is set while a probe is in flight.
+	pause     time.Duration // pause is the current interval between probes.
+	nextProbe int64         // nextProbe is when the next probe is due.
 }
 
 func (t *roundTrips) known() bool { return t.count > 0 }
@@ -56,9 +56,10 @@ const (
 	conceivable = 16
 )
 
-// mayBeNear reports whether the replica may be nearby. A host that is short of CPU makes every round
-// trip long, and that is when one stream helps most. But such round trips vary widely, while a distance
-// adds the same to each. So the distance may be less than the shortest one, by doubt times their spread.
+// mayBeNear reports whether the replica may be nearby. On a host that is short of CPU every round trip is long,
+// and that is exactly when one stream helps most. Such round trips vary widely, however, whereas distance adds
+// the same delay to each. mayBeNear therefore assumes that the true round trip may be below the shortest sample
+// by doubt times the spread of the samples.
 func (t *roundTrips) mayBeNear(doubt time.Duration) bool {
 	switch {
 	case t.least <= nearby:
@@ -70,7 +71,7 @@ func (t *roundTrips) mayBeNear(doubt time.Duration) bool {
 	sorted := samples[:min(t.count, len(samples))]
 	slices.Sort(sorted)
 	typical := sorted[len(sorted)/2]
-	if t.count <= 2*startSamples { // the median may still be one of the first
+	if t.count <= 2*startSamples { // the median may still be one of the inflated first samples
 		typical = min(typical, t.samples[t.count-1])
 	}
 	return t.least-doubt*(typical-t.least) <= nearby
@@ -98,8 +99,8 @@ func (k *conn) measured(d time.Duration) {
 	k.c.updateRoundTrip()
 }
 
-// updateRoundTrip derives the round trip to the nearest quorum. While a quorum of correct replicas
-// is connected, the others cannot make it longer than the round trip to one of those.
+// updateRoundTrip recomputes the round trip to the nearest quorum. As long as a quorum of correct replicas is
+// connected, faulty replicas cannot push it above the round trip to the furthest of those.
 func (c *Client) updateRoundTrip() {
 	var all []time.Duration
 	for _, i := range c.members {
@@ -120,9 +121,9 @@ func (c *Client) updateRoundTrip() {
 // mutex must be held.
 func (c *Client) roundTrip() time.Duration { return c.pace.roundTrip }
 
-// patience returns how long the client waits for an answer at least. That is Options.Retry, unless
-// the distance alone would use it up: a write takes two and a half round trips, or three through
-// one stream. The client's mutex must be held.
+// patience returns the minimum time that the client waits for an answer. This is Options.Retry, unless the
+// distance alone would use that up: a write takes two and a half round trips, or three with one stream. The
+// client's mutex must be held.
 func (c *Client) patience() time.Duration { return max(c.o.Retry, 4*c.roundTrip()) }
 
 // isFar reports whether a replica is noticeably further away than the nearest quorum.
@@ -146,8 +147,9 @@ func (s *Session) placeSource() {
 	}
 }
 
-// withPatience returns a context that ends a Client.patience after the client has reached the
-// cluster, or from now if it already has. How long connecting takes is not known before.
+// withPatience returns a context that times out after Client.patience. If the client has not reached the
+// cluster yet, the time only starts to run once it has, because there is no telling how long connecting will
+// take.
 func (c *Client) withPatience() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	go func() {
@@ -165,7 +167,7 @@ func (c *Client) withPatience() (context.Context, context.CancelFunc) {
 	return ctx, cancel
 }
 
-// probe measures the round trips again that are due. A replica that is nearby needs no probe.
+// probe starts a probe of every replica that is due for one. Nearby replicas are not probed.
 func (c *Client) probe(now int64) {
 	for _, k := range c.conns {
 		t := &k.trips
@@ -190,6 +192,6 @@ func (k *conn) probe() {
 	t.pause = min(max(2*t.pause, firstProbe), lastProbe)
 	t.probing, t.nextProbe = false, c.now()+int64(t.pause)
 	if code := status.Code(err); code != codes.Unavailable && code != codes.Canceled {
-		k.measured(took) // a refusal has made the trip, too
+		k.measured(took) // a refusal also takes a full round trip
 	}
 }

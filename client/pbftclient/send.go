@@ -11,17 +11,18 @@ import (
 )
 
 const (
-	// maxFrame is the approximate size limit of a message, unless it has a single
-	// larger request. A replica can use nothing of a message before all of it has
-	// arrived, so a larger one would leave the replica's links idle for longer.
+	// maxFrame is the approximate size limit of a message in bytes; only a single large request may exceed it. A
+	// replica cannot use any part of a message until all of it has arrived, so larger messages would leave the
+	// replica's other links idle for longer.
 	maxFrame = 64 << 10
-	// requestBytes is the encoding overhead of a request, and groupBytes that of a
-	// group without its client id.
+
+	// requestBytes is the encoding overhead of a request. groupBytes is the overhead of a group, not counting its
+	// client id.
 	requestBytes = 8 + 1 + 4 + 8 + 4
 	groupBytes   = 4 + 8 + 4 + 4 + request.GroupSignatureSize + 2
 )
 
-// send sends queued requests to this replica until the stream fails.
+// send is the sender's loop. It sends whatever is queued for this replica until the stream fails.
 func (k *conn) send(ctx context.Context, g grpc.ClientStream) error {
 	defer context.AfterFunc(ctx, k.wakeUp)() // cheaper than a select for each message
 	k.sending.Lock()
@@ -31,7 +32,7 @@ func (k *conn) send(ctx context.Context, g grpc.ClientStream) error {
 	for ctx.Err() == nil {
 		more, err := k.sendMessage()
 		if err != nil {
-			return err // the reader has the reason
+			return err // the reader reports the cause
 		}
 		if !more {
 			k.sending.Unlock()
@@ -53,10 +54,11 @@ func (k *conn) sendMessage() (more bool, err error) {
 	return more, err
 }
 
-// sendAndUnlock has the calls sent that were just placed, and releases the client's mutex.
+// sendAndUnlock arranges for the calls that were just placed to be sent, and releases the client's mutex.
 //
-// The only call of a client with one stream is sent by its caller, which saves a wake-up. gRPC makes it wait only
-// behind earlier messages, and the replica has read those: it has answered all earlier calls.
+// If the client has one stream and this is its only call, the calling goroutine sends it, which saves waking
+// the sender. That does not block the caller: gRPC only makes it wait behind earlier messages, and the replica
+// must have read those, because it has answered all earlier calls.
 func (c *Client) sendAndUnlock() {
 	c.stir()
 	s, k := &c.streams, c.streams.through
@@ -74,7 +76,8 @@ func (c *Client) sendAndUnlock() {
 	}
 }
 
-// trySend sends in place of the sender, unless that is busy. It reports whether all is sent.
+// trySend sends one message on the calling goroutine, unless the sender is busy. It reports whether everything
+// that was queued has been sent.
 func (k *conn) trySend() bool {
 	if !k.sending.TryLock() {
 		return false
@@ -87,7 +90,7 @@ func (k *conn) trySend() bool {
 	return !more && err == nil
 }
 
-// wakeOther wakes another replica's sender when this one's stream fails.
+// wakeOther wakes the sender of the replica that now gets new requests, after k's stream has failed.
 func (c *Client) wakeOther(k *conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,9 +99,9 @@ func (c *Client) wakeOther(k *conn) {
 	}
 }
 
-// gather builds one message from what is queued, and reports whether more is left.
-// Callers may change their operations once their calls have ended, so these are copied
-// with the mutex held. Signing takes longer and needs no mutex.
+// gather builds one message from what is queued, and reports whether more is left. A caller may modify its
+// operation as soon as its call has ended, so operations are copied while the client's mutex is held. Signing
+// is slower, and happens after the mutex is released.
 func (k *conn) gather() (b []byte, more bool) {
 	c, f := k.c, &k.frame
 	c.mu.Lock()
@@ -117,8 +120,7 @@ func (k *conn) gather() (b []byte, more bool) {
 	return f.encode(), more
 }
 
-// fill adds queued items to a message. It reports whether more is left, and whether the
-// message has any.
+// fill adds queued items to a message. It reports whether more items are left, and whether it added any.
 func (k *conn) fill(f *frame) (more, some bool) {
 	c := k.c
 	if !c.settled || !k.up {
@@ -140,7 +142,7 @@ func (k *conn) fill(f *frame) (more, some bool) {
 		c.gatherQueues(f)
 		more = len(c.waiting) > 0 && !c.pace.throttle.blocked
 	}
-	if !f.empty() { // they are sent along with others, not alone
+	if !f.empty() { // closing sessions is not worth a message of its own
 		n := min(len(k.closes), wire.MaxItems)
 		f.out.Closes = slices.Clone(k.closes[:n])
 		k.closes = k.closes[n:]
@@ -197,8 +199,8 @@ func (k *conn) gatherResends(f *frame) {
 	}
 }
 
-// gatherQueues adds new requests, session by session. A session whose queue does not
-// fit goes to the end of the line.
+// gatherQueues adds queued requests to a message, session by session. If a session's queue does not fit, that
+// session moves to the back of the line.
 func (c *Client) gatherQueues(f *frame) {
 	for range len(c.waiting) {
 		s := c.waiting[0]
@@ -216,16 +218,16 @@ func (c *Client) gatherQueues(f *frame) {
 	}
 }
 
-// gatherQueue reports whether the session's whole queue fits.
+// gatherQueue adds the session's queued requests to a message, and reports whether all of them fitted.
 func (s *Session) gatherQueue(f *frame) bool {
-	if s.progress.requeued { // the lowest number holds the window back
+	if s.progress.requeued { // send the lowest numbers first, because they hold the window back
 		s.progress.requeued = false
 		slices.Sort(s.queue)
 	}
 	for i, number := range s.queue {
 		r := s.out.at(number)
 		if r == nil || !r.queued {
-			continue // it has ended in the meantime
+			continue // the request has ended, or was already sent
 		}
 		if !s.c.pace.throttle.admits(r.size(), f.now) || !f.add(s, r) {
 			s.queue = s.queue[:copy(s.queue, s.queue[i:])]

@@ -11,32 +11,32 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// Session orders operations under one client id. It lives as long as its Client, and is
-// safe for concurrent use.
+// A Session orders operations under one client id, and keeps track of that id's request numbers. It is safe for
+// concurrent use by multiple goroutines. A session returned by [Client.Session] lives as long as its Client.
 type Session struct {
 	c       *Client
 	id      string
-	session uint64 // random, part of every request and reply
-	handle  uint32 // its number on every stream
-	drawn   bool   // the client id is random, so nobody else has it
+	session uint64 // the session number in every request and reply; random for a permanent session
+	handle  uint32 // identifies the session on every stream
+	drawn   bool   // set if the client id was chosen at random, so that no other program uses it
 	kind    request.Kind
 
-	begun sync.Once
-	first chan struct{} // closed when next is known
+	begun sync.Once     // starts takeOver
+	first chan struct{} // closed once takeOver has chosen the first number
 
-	// Guarded by the client's mutex.
-	next    uint64        // number of the next request
-	out     window        // outstanding requests
-	queue   []uint64      // numbers to be sent to the primary
-	listed  bool          // in Client.waiting
-	room    chan struct{} // closed when the window moves; nil: nobody waits
-	source  int           // the replica that sends full results
-	opening []bool        // by replica: an Open is queued
-	users   int           // for a single request: calls that share the session
-	counted bool          // this package has chosen a number
-	chosen  bool          // the caller has chosen a number
+	// The remaining fields are guarded by the client's mutex.
+	next    uint64        // the number of the next request
+	out     window        // the outstanding requests
+	queue   []uint64      // the numbers of the requests that are waiting to be sent to the primary
+	listed  bool          // set while the session is in Client.waiting
+	room    chan struct{} // closed when the window moves; nil if no goroutine is waiting for that
+	source  int           // the index of the replica that sends full results
+	opening []bool        // opening[i] is set while an Open message is queued for replica i
+	users   int           // the reference count of a temporary session
+	counted bool          // set once this package has chosen a number
+	chosen  bool          // set once the caller has chosen a number
 	tally   tally
-	asked   int // outstanding requests that have votes
+	asked   int // the number of outstanding requests whose slot.votes is not nil
 	queries []*query
 	owed    owedAnswers
 
@@ -55,7 +55,8 @@ func newSession(c *Client, id string, handle uint32) *Session {
 // ID returns the session's client id.
 func (s *Session) ID() string { return s.id }
 
-// start begins reads, and places the other calls in order. It returns those that ended at once.
+// start sends the reads among calls to the replicas, and orders the other calls, along with any reads that
+// cannot be sent. It returns the calls that ended immediately.
 func (s *Session) start(ctx context.Context, number *uint64, calls []*Call) (ended []*Call) {
 	if !slices.ContainsFunc(calls, func(call *Call) bool { return call.Read }) {
 		return s.order(ctx, number, calls)
@@ -77,7 +78,8 @@ func (s *Session) start(ctx context.Context, number *uint64, calls []*Call) (end
 	return s.order(ctx, number, rest)
 }
 
-// order places calls in order. It returns those that ended at once.
+// order adds calls to the window, one after the other, and has them sent. If number is nil, they get the
+// session's next numbers. It returns the calls that ended immediately.
 func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (ended []*Call) {
 	if number == nil {
 		if calls = s.setReadsAside(ctx, calls); len(calls) == 0 {
@@ -107,7 +109,7 @@ func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (end
 	return ended
 }
 
-// place makes a call outstanding as soon as the window has room.
+// place waits until the window has room, and then assigns the call its number and queues it.
 func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 	c := s.c
 	call.Result, call.Err = Result{}, nil
@@ -133,9 +135,11 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 	return nil
 }
 
-// waitForRoom waits until the given number, or the next one, fits into the window, and
-// returns it. A number that is outstanding must wait for the other call, which may have the
-// same operation: only the replicas can tell whether the number is reused.
+// waitForRoom waits until a number fits into the window, and returns it. If number is nil, it uses the
+// session's next number. It releases the client's mutex while it waits.
+//
+// If the number is already outstanding, waitForRoom waits for the other call to end instead of failing. That
+// call may have the same operation, and only the replicas can tell whether the number is being reused.
 func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, error) {
 	c := s.c
 	for waited := false; ; {
@@ -168,7 +172,7 @@ func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, erro
 			s.room = make(chan struct{})
 		}
 		room := s.room
-		c.stir() // for the calls that were placed so far
+		c.stir() // the calls that were already placed must make progress while this one waits
 		c.wakeTarget()
 		c.mu.Unlock()
 		select {
@@ -181,7 +185,7 @@ func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, erro
 	}
 }
 
-// moved wakes goroutines that wait for the window.
+// moved wakes the goroutines that are waiting for room in the window.
 func (s *Session) moved() {
 	if s.room != nil {
 		close(s.room)
@@ -196,7 +200,8 @@ func (s *Session) enqueue(r *slot) {
 	}
 	r.queued = true
 	if len(s.queue) > 2*s.out.count+minSlots {
-		s.queue = slices.DeleteFunc(s.queue, func(x uint64) bool { return s.out.at(x) == nil }) // requests that ended while no replica was connected
+		// Nothing drains the queue while no replica is connected, so drop the requests that have ended.
+		s.queue = slices.DeleteFunc(s.queue, func(x uint64) bool { return s.out.at(x) == nil })
 	}
 	s.queue = append(s.queue, r.number)
 	if !s.listed {
@@ -205,8 +210,7 @@ func (s *Session) enqueue(r *slot) {
 	}
 }
 
-// end removes a request from the window and returns its call. The caller invokes Done
-// after it has released the mutex.
+// end removes a request from the window and returns its call. The caller must invoke Done after releasing the mutex.
 func (s *Session) end(r *slot, result Result, err error) *Call {
 	call := r.call
 	call.Result, call.Err = result, err
@@ -233,7 +237,7 @@ func (s *Session) giveUp(r *slot, cause error) *Call {
 	return s.end(r, Result{}, &UnknownError{Client: s.id, Number: r.number, Cause: cause, state: s.c.state()})
 }
 
-// abandon ends a call if it is outstanding.
+// abandon ends a call whose caller has stopped waiting, and returns it. It returns nil if the call is not pending.
 func (s *Session) abandon(call *Call, cause error) []*Call {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()

@@ -8,13 +8,13 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// ReadKey reads a private key from a file, and the client's name if the file has it, as
-// those of "pbft key" do. It refuses files that other users can read.
+// ReadKey reads a client's private key from a file, for use as [Options.Key]. It also returns the client's name
+// if the file contains one, as the files written by "pbft key" do. It refuses a file that other users can read.
 func ReadKey(file string) (key ed25519.PrivateKey, name string, err error) {
 	return identity.ReadClient(file)
 }
 
-// detach copies the operations, which callers may change after the mutex is released.
+// detach copies the frame's operations, because their callers may modify them once the client's mutex is released.
 func (f *frame) detach() {
 	all := make([]byte, 0, f.size)
 	for _, g := range f.out.Groups {

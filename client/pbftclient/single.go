@@ -8,31 +8,34 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// A number belongs to the session that uses it first: the same number under the same
-// session returns the stored result. Programs that choose numbers may reuse one by
-// mistake, and after a restart they must be able to get an earlier result. So each such
-// request has a session of its own, derived from its operation, as for JSON callers.
+// A number belongs to the session that uses it first, and sending it again under the same session returns the
+// stored result. A program that chooses its own numbers must be able to get an earlier result after a restart,
+// but must also be told if it reuses a number by mistake. Each such request therefore gets a temporary session
+// of its own (a "single"), whose session number is derived from the operation, just as it is for JSON callers.
 
-// maxSingles bounds the sessions of single requests. It is below maxSessions, because
-// replicas learn late which sessions were closed.
+// maxSingles is the maximum number of temporary sessions. It is well below maxSessions, because the replicas
+// learn of closed sessions with a delay.
 const maxSingles = maxSessions / 4
 
-// singleKey identifies the session of a single request. Requests with the same
-// operation share it.
+// A singleKey identifies a temporary session. Requests of one client id with the same operation share a session.
 type singleKey struct {
 	client  string
 	session uint64
 }
 
-// SubmitNumber is Submit with a number of the caller's choice, below 2^53. It is
-// idempotent: the same number and operation return the stored result, to any program.
-// Another operation with that number gets ErrNumberReused.
+// SubmitNumber is like [Session.Submit], but the caller chooses the request's number, which must be below 2^53.
+// It is idempotent: repeating the call with the same number and operation returns the stored result, even in
+// another program. If the number was used for a different operation, SubmitNumber returns [ErrNumberReused].
+//
+// Do not use Submit and SubmitNumber with the same client id. Submit takes its numbers from the clock, which
+// causes all smaller numbers to expire.
 func (s *Session) SubmitNumber(ctx context.Context, number uint64, op []byte) (Result, error) {
 	return s.SubmitUnder(ctx, number, 0, op)
 }
 
-// SubmitUnder is SubmitNumber for programs that submit for others and choose the
-// session as well. Session 0 is derived from the operation.
+// SubmitUnder is like [Session.SubmitNumber], but the caller also chooses the request's session number. It is
+// meant for programs that submit requests on behalf of others. If session is 0, it is derived from the
+// operation.
 func (s *Session) SubmitUnder(ctx context.Context, number, session uint64, op []byte) (Result, error) {
 	if number > request.MaxNumber {
 		return Result{}, invalid("number %d, the largest allowed is %d", number, uint64(request.MaxNumber))
@@ -52,8 +55,8 @@ func (s *Session) SubmitUnder(ctx context.Context, number, session uint64, op []
 	return r, err
 }
 
-// reserve waits until a number fits into the window, and reserves its place for a
-// request of another session.
+// reserve waits until a number fits into the window, and reserves its slot for a request that is sent in a
+// temporary session. It returns a placeholder call, which the caller must pass to free.
 func (s *Session) reserve(ctx context.Context, number uint64) (*Call, error) {
 	c := s.c
 	c.mu.Lock()
@@ -70,6 +73,7 @@ func (s *Session) reserve(ctx context.Context, number uint64) (*Call, error) {
 	return place, nil
 }
 
+// free releases a slot that was taken by reserve.
 func (s *Session) free(place *Call) {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
@@ -78,8 +82,10 @@ func (s *Session) free(place *Call) {
 	}
 }
 
-// submitAlone submits one request in a session of its own.
-func (s *Session) submitAlone(ctx context.Context, number uint64, op []byte, session uint64, kind request.Kind) (Result, error) {
+// submitAlone submits one request in a temporary session, and waits for its result.
+func (s *Session) submitAlone(
+	ctx context.Context, number uint64, op []byte, session uint64, kind request.Kind,
+) (Result, error) {
 	one, err := s.c.openSingle(s.id, session, kind)
 	if err != nil {
 		return Result{}, err
@@ -88,8 +94,11 @@ func (s *Session) submitAlone(ctx context.Context, number uint64, op []byte, ses
 	return one.wait(ctx, op, &number)
 }
 
+// isSingle reports whether s is a temporary session.
 func (s *Session) isSingle() bool { return s.handle >= maxSessions }
 
+// openSingle returns the temporary session for a client id and session number, opening it if necessary. Each
+// successful call must be matched by a call of closeSingle.
 func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -102,9 +111,10 @@ func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Sess
 		s.users++
 		return s, nil
 	case len(c.singles) >= maxSingles:
-		return nil, fmt.Errorf("%w: %d requests with numbers of their own are outstanding, the most allowed: wait for some", ErrNotSent, maxSingles)
+		return nil, fmt.Errorf("%w: %d requests with numbers of their own are outstanding, the most allowed: wait for some",
+			ErrNotSent, maxSingles)
 	}
-	for c.single = max(c.single+1, maxSessions); c.singles[c.single] != nil; { // handles repeat after 4 billion
+	for c.single = max(c.single+1, maxSessions); c.singles[c.single] != nil; { // handles wrap around at 2^32
 		c.single = max(c.single+1, maxSessions)
 	}
 	s = newSession(c, id, c.single)
@@ -139,9 +149,9 @@ func (s *Session) release(k *conn) {
 	}
 }
 
-// SubmitShared is Submit for a client id that several programs use at the same time. It
-// asks the replicas for a free number before each operation, and tries another one if a
-// program was faster.
+// SubmitShared is like [Session.Submit], for a client id that several programs use at the same time. It asks
+// the replicas for a free number before each operation, and tries another number if a different program took
+// that one first.
 func (s *Session) SubmitShared(ctx context.Context, op []byte) (Result, error) {
 	return s.submitShared(ctx, op, request.KindOperation)
 }

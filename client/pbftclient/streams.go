@@ -8,57 +8,75 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// A client begins with a stream to every replica, and gets a ticket on each. Then it may keep the stream to the
-// primary only, which passes the vouchers of the others on (docs/protocol.md 4.10). Whatever is unusual brings
-// all streams back, so faults are handled in one way only.
+// A client starts with a stream to every replica, and receives a ticket on each. It may then keep only its
+// stream to the primary, which forwards the other replicas' vouchers (docs/protocol.md 4.10). Anything unusual
+// makes the client reopen all streams, so there is only one way of handling faults.
 
-// Streams says to how many replicas a client stays connected. It trusts no single replica with any of them.
+// Streams determines how many replicas a client stays connected to. A single stream is cheaper for a cluster
+// with many clients. The other replicas then vouch for each result through that stream, so the client does not
+// trust any single replica in either case. It must always be able to reach all replicas.
 type Streams int
 
 // Values of Streams.
 const (
-	AutoStreams Streams = iota // one while the cluster is near and has many clients, and this one has few requests in flight
-	OneStream                  // one, except after a fault
-	AllStreams                 // to all replicas, always
+	// AutoStreams keeps one stream while the cluster is nearby and has many clients, and this client has few
+	// requests in flight. Otherwise it keeps a stream to every replica.
+	AutoStreams Streams = iota
+
+	// OneStream keeps one stream, except at the start and for a while after a fault.
+	OneStream
+
+	// AllStreams always keeps a stream to every replica.
+	AllStreams
 )
 
 const (
-	// With AutoStreams, a client takes one stream up to lightLoad requests in flight, and all above heavyLoad.
+	// With AutoStreams, a client switches to one stream if it has at most lightLoad requests in flight, and back
+	// to all streams if it has more than heavyLoad.
 	lightLoad = 8
 	heavyLoad = 64
-	// maxVouchedSessions is the most sessions for one stream: all replicas keep a subscription for each.
+
+	// maxVouchedSessions is the maximum number of sessions with which a client uses one stream, because every
+	// replica has to keep a subscription for each of them.
 	maxVouchedSessions = 256
-	// A client keeps all streams for firstHold, which is longer than a short program runs. The time doubles
-	// whenever one stream did not last, up to maxHold, so a liar delays it seldom.
+
+	// A client keeps all streams for firstHold at first, which is longer than a short-lived program runs. This
+	// time doubles, up to maxHold, whenever the client soon has to abandon its single stream, so a faulty replica
+	// can only rarely delay it. It is at least longHold if a new epoch was the cause, and AutoStreams also waits
+	// that long for a missing replica.
 	firstHold = 250 * time.Millisecond
-	longHold  = 10 * time.Second // at least, after an epoch began or while a replica is missing
+	longHold  = 10 * time.Second
 	maxHold   = time.Minute
-	// idleTimeout closes a connection without a stream.
+
+	// idleTimeout is how long a connection stays open without a stream.
 	idleTimeout = time.Second
 )
 
-// phase is how far a client is on its way to one stream, or back.
+// A phase is a stage in the switch from all streams to one stream and back.
 type phase int
 
 const (
-	direct    phase = iota // all streams, no vouchers
-	entering               // earlier requests still need all streams
-	vouched                // one stream
-	returning              // vouchers serve until the other streams are back
+	direct    phase = iota // the client uses all streams and no vouchers
+	entering               // the primary has the tickets, but earlier requests still need all streams
+	vouched                // the client has only one stream
+	returning              // the client still uses vouchers while the other streams reopen
 )
 
-// streams is guarded by the client's mutex.
+// streams is the state of the switch between all streams and one. It is guarded by the client's mutex.
 type streams struct {
 	phase   phase
-	since   int64 // when it began
-	through *conn // passes vouchers on; nil in phase direct
-	tickets []wire.Ticket
-	hold    time.Duration
-	lost    time.Duration // that callers waited for it before they gave up, in all
-	served  bool          // it has passed a genuine voucher on, so it has read the tickets, and all before them
+	since   int64         // when the direct or the entering phase last began, or adopt restarted the hold
+	through *conn         // the replica that forwards vouchers; nil in the direct phase
+	tickets []wire.Ticket // the other replicas' tickets, as given to through
+	hold    time.Duration // the minimum time to stay in the direct phase
+	lost    time.Duration // the total time that callers have waited before giving up
+
+	// served is set once through has forwarded a valid voucher, which shows that it has read the tickets and
+	// everything that was sent before them.
+	served bool
 }
 
-// chooseStreams takes the next step. oldest is when the oldest call in flight began.
+// chooseStreams moves to the next phase if it is time to. oldest is when the oldest call in flight began.
 func (c *Client) chooseStreams(now, oldest int64) {
 	s, load := &c.streams, c.outstanding+len(c.reads)
 	late := time.Duration(now-oldest) > c.lateAfter()
@@ -89,27 +107,31 @@ func (c *Client) chooseStreams(now, oldest int64) {
 	}
 }
 
+// wantsOneStream reports whether the client should switch to one stream. load is the number of calls in flight.
 func (c *Client) wantsOneStream(load int) bool {
 	k, isPrimary := c.target()
 	if !c.settled || !isPrimary || !k.vouches() || c.questions > 0 || len(c.sessions) > maxVouchedSessions {
 		return false
 	}
-	// A replica that comes later costs new connections to all.
+	// Wait for missing replicas, because adding one later means reconnecting to all of them.
 	complete := c.upMembers() == c.n || time.Duration(c.now()-c.streams.since) > longHold
 	light := k.info.ManyClients && load <= lightLoad
-	// At a distance the vouchers' detour would add a one-way delay to a write, and two to a read.
+	// Over a long distance, routing vouchers through the primary would add one network delay to a write, and two
+	// to a read.
 	return c.o.Streams == OneStream || c.o.Streams == AutoStreams && complete && light && c.isNear(k)
 }
 
 // lateAfter returns how long a call may take before the client stops relying on one stream.
 func (c *Client) lateAfter() time.Duration { return c.o.Retry/2 + 4*c.roundTrip() }
 
-// vouches reports whether a replica gave a ticket, and is where the client believes the cluster to be.
+// vouches reports whether the replica can vouch for results: it has issued a ticket, takes part in ordering,
+// and is in the client's epoch.
 func (k *conn) vouches() bool {
 	return k.up && k.normal && k.info.Ticket != voucher.Ticket{} && k.info.Epoch == k.c.epoch
 }
 
-// subscribe gives the primary the tickets of the others, if they are a quorum together.
+// subscribe gives the primary the other replicas' tickets, provided that they form a quorum together with the
+// primary.
 func (c *Client) subscribe(now int64) {
 	through, _ := c.target()
 	var tickets []wire.Ticket
@@ -125,21 +147,23 @@ func (c *Client) subscribe(now int64) {
 	}
 }
 
-// reopen opens all sessions on a stream again, with the present tickets.
+// reopen opens all sessions on a stream again, with the current tickets.
 func (c *Client) reopen(k *conn) {
 	if k.up {
 		c.each(k.open)
 	}
 }
 
-// countLost counts the wait of a caller who gives up. Calls with short deadlines are never late one by one.
+// countLost adds up the time that callers have waited before giving up, and returns to all streams once the
+// total is too long. A call with a short deadline would never count as late on its own.
 func (c *Client) countLost(begun int64) {
 	if c.streams.lost += time.Duration(c.now() - begun); c.streams.lost > c.lateAfter() {
 		c.useAllStreams("callers have given up")
 	}
 }
 
-// useAllStreams connects to all replicas again, unless the client is connected to them.
+// useAllStreams reopens the streams to all replicas, unless the client is already using or reopening them. why
+// is the reason for the log.
 func (c *Client) useAllStreams(why string) {
 	s := &c.streams
 	if s.phase != entering && s.phase != vouched {
@@ -160,7 +184,7 @@ func (c *Client) useAllStreams(why string) {
 	c.lookSoon()
 }
 
-// suspend ends a stream until useAllStreams.
+// suspend closes the replica's stream until the next call of useAllStreams.
 func (k *conn) suspend() {
 	if k.up {
 		k.up, k.suspended, k.dismissed, k.resume = false, true, true, make(chan struct{})

@@ -8,40 +8,44 @@ import (
 )
 
 const (
-	// recent is the number of batches for which a replica's votes are kept per session.
-	// If a replica is further ahead of the others, its oldest vote is lost and is
-	// requested again.
+	// recent is the number of batches for which a session keeps each replica's votes. If a replica is further
+	// ahead of the others than that, its oldest vote is overwritten and has to be requested again.
 	recent = 32
-	// maxHeld bounds the bytes of unconfirmed results per replica, for all sessions.
-	// Above it only a block's digest is used.
+
+	// maxHeld limits the size of one replica's unconfirmed results over all sessions, in bytes. Beyond this limit,
+	// only the digest of a block is kept.
 	maxHeld = 32 << 20
 )
 
-// tally counts the replicas' votes for a session's blocks. Each replica has a ring
-// buffer of its own, so a faulty one can only spoil its own votes.
+// A tally counts the replicas' votes for a session's blocks. A block holds the session's results from one
+// batch. Each replica has its own ring buffer, so a faulty replica can only overwrite its own votes.
 type tally struct {
-	rings   [][]blockVote // by replica, batch n at n mod recent; nil: no vote yet
-	starved uint64        // batch that f+1 replicas agree on, but without results; 0: none
-	since   int64         // when that happened
+	// rings[i][n%recent] is the vote of replica i for batch n. rings[i] is nil until the replica first votes.
+	rings [][]blockVote
+
+	// starved is a batch for which f+1 replicas have sent the same digest but none the results, or 0 if there is
+	// no such batch. since is when it got into that state.
+	starved uint64
+	since   int64
 }
 
 // blockVote is one replica's reply for one batch.
 type blockVote struct {
-	n       uint64 // 0: none
+	n       uint64 // the batch's sequence number, or 0 if the entry is unused
 	digest  crypto.Digest
 	results []request.Result // nil if only the digest is known
-	size    int              // of results
-	at      int64            // when it arrived
-	done    bool             // the batch was accepted
+	size    int              // the size of results, in bytes
+	at      int64            // when the vote arrived
+	done    bool             // set once the batch has been accepted
 }
 
 func (t *tally) at(replica int, n uint64) *blockVote {
 	return &t.rings[replica][n%recent]
 }
 
-// onBlock counts a reply block. Its requests are answered once f+1 replicas sent the
-// same digest and one of them the results. d is the digest of the results, if the block
-// has them.
+// onBlock counts a replica's block. The block's requests are answered once f+1 replicas have sent the same
+// digest and at least one of them has also sent the results. d is the block's digest, which the client has
+// computed itself if the block contains results.
 func (s *Session) onBlock(k *conn, b *wire.Block, d blockDigest, ended []*Call) []*Call {
 	if s.asked > 0 {
 		for i := range b.Results {
@@ -69,8 +73,9 @@ func (s *Session) onBlock(k *conn, b *wire.Block, d blockDigest, ended []*Call) 
 	return ended
 }
 
-// record stores a replica's vote for a batch. It returns the replicas with an equal vote, and
-// one of those votes with results. If the batch was accepted already, it returns none.
+// record stores a replica's vote for a batch. It returns the replicas that have sent the same digest, and one
+// of their votes that includes the results, if there is one. It returns zero values if the batch was already
+// accepted.
 func (s *Session) record(k *conn, b *wire.Block, d blockDigest) (equal agree.Set, full *blockVote) {
 	t := &s.tally
 	if n := len(s.c.conns); len(t.rings) < n {
@@ -134,7 +139,8 @@ func (c *Client) release(k *conn, b *blockVote) {
 	b.results, b.size = nil, 0
 }
 
-// accept ends a request with the outcome that f+1 replicas confirmed.
+// accept ends a request with the outcome that f+1 replicas have confirmed, and returns its call. It returns nil
+// if the outcome is not final.
 func (s *Session) accept(r *slot, result *request.Result) *Call {
 	switch result.Status {
 	case request.StatusOK:

@@ -9,38 +9,42 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// terms are a cluster's limits as one replica reports them. Nothing is sent before f+1
-// replicas report the same.
+// terms holds the cluster's id and limits as one replica reports them. The client sends nothing until f+1
+// replicas report the same terms.
 type terms struct {
 	cluster           crypto.ClusterID
-	window            uint64 // outstanding numbers of a client span at most this
-	group, groupBytes int    // of requests
-	operation         int    // bytes
+	window            uint64 // the maximum span of a client id's outstanding numbers
+	group, groupBytes int    // the maximum size of a group, in requests and in bytes
+	operation         int    // the maximum size of an operation, in bytes
 }
 
-// maxWindow bounds the memory of a window.
+// maxWindow is the largest window that the client accepts from a replica. It bounds the memory of a session.
 const maxWindow = 1 << 20
 
-// termsOf validates a replica's first message. It refuses another replica or cluster
-// than the expected one.
+// termsOf validates a replica's description of itself, and returns its terms. It fails if this is not the
+// replica or the cluster that the client expects. It returns zero terms if the replica is in a later epoch with
+// a different number of members.
 func (k *conn) termsOf(info *wire.ServerInfo) (terms, error) {
 	t := terms{info.Cluster, info.ClientWindow, info.MaxGroup, info.MaxGroupBytes, info.MaxOperationBytes}
 	switch n := len(k.c.members); {
 	case info.Replicas != n && info.Epoch <= k.c.epoch:
 		return t, fmt.Errorf("it says that its cluster has %d replicas, not %d", info.Replicas, n)
 	case info.Replicas != n:
-		return terms{}, nil // the client follows, and then looks at it again
+		return terms{}, nil // adopt checks again once the client has caught up with the epoch
 	case info.Index != k.index:
 		return t, fmt.Errorf("it says that it is replica %d: the addresses are mixed up", info.Index)
 	case k.c.o.ClusterID != nil && *k.c.o.ClusterID != info.Cluster:
 		return t, fmt.Errorf("it belongs to cluster %s, not %s: its configuration differs", info.Cluster, *k.c.o.ClusterID)
-	case t.window < 1 || t.window > maxWindow || t.group < 1 || t.group > request.MaxGroup || t.groupBytes < 1 || t.operation < 1:
-		return t, fmt.Errorf("its limits make no sense: window %d, group of %d requests and %d bytes, operation of %d bytes", t.window, t.group, t.groupBytes, t.operation)
+	case t.window < 1 || t.window > maxWindow || t.group < 1 || t.group > request.MaxGroup ||
+		t.groupBytes < 1 || t.operation < 1:
+		return t, fmt.Errorf("its limits make no sense: window %d, group of %d requests and %d bytes, operation of %d bytes",
+			t.window, t.group, t.groupBytes, t.operation)
 	}
 	return t, nil
 }
 
-// introduce handles a replica's first message. Its error ends the stream.
+// introduce handles a replica's description of itself, which it sends at the start of a stream and after every
+// change. An error ends the stream.
 func (c *Client) introduce(k *conn, info *wire.ServerInfo) error {
 	if old := k.info; k == c.streams.through && (info.View != old.View || info.Epoch != old.Epoch || !info.Normal) {
 		c.useAllStreams("the primary changes")
@@ -69,14 +73,14 @@ func (c *Client) introduce(k *conn, info *wire.ServerInfo) error {
 	return nil
 }
 
-// settle adopts terms that f+1 replicas share.
+// settle adopts the terms that f+1 replicas agree on, and wakes everything that was waiting for them.
 func (c *Client) settle(t terms) {
 	c.settled, c.terms, c.cluster = true, t, t.cluster
 	c.each((*Session).moved)
 	c.announce()
 	for _, k := range c.conns {
 		if k.up && k.terms != (terms{}) && k.terms.cluster != t.cluster {
-			k.cancel() // it reconnects and gets the reason
+			k.cancel() // the next stream fails with an error that explains why
 		}
 		k.wakeUp()
 	}
@@ -96,9 +100,9 @@ func (c *Client) learn(k *conn, view uint64) {
 	}
 }
 
-// target returns the replica that gets new requests: the primary, as far as the client
-// knows, or else the next connected one, preferably one that takes part in ordering.
-// During a detour it is a backup.
+// target returns the replica that new requests go to, or nil if no stream is up. This is normally the primary,
+// as far as the client knows. If the primary is unavailable, it is the next connected replica, preferably one
+// that takes part in ordering. During a detour it is a backup.
 func (c *Client) target() (k *conn, isPrimary bool) {
 	if backup := c.detourTarget(); backup != nil {
 		return backup, false
@@ -115,6 +119,7 @@ func (c *Client) target() (k *conn, isPrimary bool) {
 	return k, isPrimary
 }
 
+// wakeTarget wakes the target's sender if any requests are queued.
 func (c *Client) wakeTarget() {
 	if len(c.waiting) == 0 {
 		return
@@ -127,7 +132,7 @@ func (c *Client) wakeTarget() {
 // state describes the connections for error messages.
 func (c *Client) state() string { return c.stateFor(c.voters.Witnesses()) }
 
-// stateFor is state when so many replicas are needed.
+// stateFor is like state, for a call that needs the given number of replicas.
 func (c *Client) stateFor(needed int) string {
 	up := 0
 	var errs []string

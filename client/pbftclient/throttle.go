@@ -18,32 +18,35 @@ const (
 	// maxDoublings bounds the exponential backoff after refusals.
 	maxDoublings = 6
 
-	// quickRetries is how often a request beyond the primary's window is sent again without a pause.
-	// It fits the client's own window, so the commits that move the primary's are on their way.
+	// quickRetries is the number of times that a request is sent again without a pause when the primary refuses it
+	// as beyond the window. The request fits into the client's own window, so the commits that will move the
+	// primary's window are already on their way.
 	quickRetries = 2
 
-	// The limit on the bytes in flight is at least minInFlight, and is lifted at maxInFlight.
+	// The limit on the bytes in flight is never below minInFlight, and is lifted once it reaches maxInFlight.
 	minInFlight = 4 << 10
 	maxInFlight = 64 << 20
 
-	// calmRounds is how many times the limit must be answered without a refusal before it grows fast.
+	// calmRounds determines when the limit starts to grow quickly again: after this many times the limit has been
+	// answered without a refusal.
 	calmRounds = 4
 )
 
 // A throttle holds new requests back while the cluster has no room for them.
 type throttle struct {
-	inFlight int // inFlight is the size of the requests that were sent, and neither answered nor refused.
-	limit    int // limit bounds inFlight, unless it is 0.
-	caution  int // caution is the number of bytes to be answered before the limit grows fast again.
+	inFlight int // inFlight is the size in bytes of the sent requests that were neither answered nor refused.
+	limit    int // limit is the maximum for inFlight, or 0 if there is none.
+	caution  int // caution is the number of bytes that must be answered before the limit grows quickly again.
 
-	replica     int // replica is the index of the replica that gets the requests.
-	pausedUntil int64
+	replica     int    // replica is the index of the replica that gets the requests.
+	pausedUntil int64  // pausedUntil is when the current pause ends.
 	pauses      int    // pauses counts the pauses since the last answer.
 	pausedAfter uint64 // pausedAfter is the value of pacing.sends when the last pause began.
 	blocked     bool   // blocked is set if the sender has to be woken when there is room again.
 }
 
-// admits reports whether a request may be sent now. If none is in flight, its size does not matter.
+// admits reports whether a request of the given size may be sent now. The limit does not apply while nothing is
+// in flight, so that a large request cannot get stuck.
 func (t *throttle) admits(size int, now int64) bool {
 	t.blocked = now < t.pausedUntil || t.limit > 0 && t.inFlight > 0 && t.inFlight+size > t.limit
 	return !t.blocked
@@ -52,7 +55,8 @@ func (t *throttle) admits(size int, now int64) bool {
 // resume ends a pause.
 func (t *throttle) resume() { t.pausedUntil, t.pauses = 0, 0 }
 
-// aim sets the replica that gets the requests. The hint of another one says nothing about it.
+// aim records which replica gets the requests. A change ends the pause, because one replica's hint says nothing
+// about another replica.
 func (t *throttle) aim(replica int) {
 	if t.replica != replica {
 		t.replica = replica
@@ -102,9 +106,9 @@ func (s *Session) requeue(r *slot) {
 	s.progress.requeued = true
 }
 
-// postpone handles a temporary refusal. It counts only if it comes from the replica that was
-// relied on to order the request, so no other one can slow the client down. That one cannot do so
-// for long either: see maxAge.
+// postpone handles a temporary refusal. It ignores the refusal unless it comes from the replica that the client
+// relies on to order the request, so no other replica can slow the client down. Even that replica cannot do so
+// for long; see maxAge.
 func (s *Session) postpone(k *conn, r *slot, x *wire.Refusal) {
 	c, t := s.c, &s.c.pace.throttle
 	if r.inFlight == 0 || r.to != k.index {
@@ -130,8 +134,8 @@ func (s *Session) postpone(k *conn, r *slot, x *wire.Refusal) {
 	}
 }
 
-// pauseFor returns the pause for a hint. It doubles while nothing is answered, and has a random
-// part so that the clients which were refused together do not return together.
+// pauseFor returns how long to pause after a refusal with the given hint. The pause doubles while nothing is
+// answered, and includes jitter so that clients that were refused together do not return together.
 func (c *Client) pauseFor(hint time.Duration) time.Duration {
 	patience := c.patience()
 	hint = min(max(hint, minBackoff), maxStretch*patience)

@@ -6,21 +6,22 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// votes are the latest replies of the replicas for one request or query.
+// votes holds each replica's latest reply to one request or query.
 type votes struct {
 	outcomes agree.Tally[outcome]
 	results  map[int]request.Result // results holds the reply behind each replica's outcome.
 	refusals refusals
 }
 
-// An outcome is what must be equal in the replies of different replicas.
+// An outcome is the part of a reply on which different replicas must agree.
 type outcome struct {
 	request.Outcome
-	session uint64 // session is the one that executed the request.
+	session uint64 // session is the session under which the request was executed.
 }
 
-// addVote replaces a replica's reply. It returns the replicas that have sent an equal one and their
-// result, which has its value if any of them has sent that.
+// addVote records a replica's reply in place of its previous one. It returns the replicas that have sent the
+// same outcome, and their result. The result includes the value if any of them has sent it, and is otherwise a
+// tombstone.
 func (c *Client) addVote(v *votes, replica int, session uint64, r *request.Result) (agree.Set, request.Result) {
 	if v.results == nil {
 		v.results = make(map[int]request.Result)
@@ -42,8 +43,8 @@ func (v *votes) drop(replica int) {
 	delete(v.results, replica)
 }
 
-// vote counts a reply for an outstanding request that was queried. Other requests are
-// answered by blocks.
+// vote counts a reply for an outstanding request whose votes are being collected individually (see
+// Session.ask). All other requests are answered by tallying whole blocks.
 func (s *Session) vote(k *conn, session uint64, result *request.Result, ended []*Call) []*Call {
 	r := s.out.at(result.Number)
 	if r == nil || r.votes == nil || session != s.session {
@@ -61,7 +62,7 @@ func (s *Session) vote(k *conn, session uint64, result *request.Result, ended []
 	return ended
 }
 
-// ask creates the votes of a request.
+// ask starts collecting individual votes for a request, if necessary, and returns them.
 func (s *Session) ask(r *slot) *votes {
 	if r.votes == nil {
 		r.votes = &votes{}
@@ -70,9 +71,8 @@ func (s *Session) ask(r *slot) *votes {
 	return r.votes
 }
 
-// onSingle counts the reply to a retransmission or query. The sender is known from the
-// stream; the reply's own fields are not trusted. The session ties the reply to this
-// program's request.
+// onSingle counts the reply to a retransmission or a query. The sender is identified by its stream, because the
+// reply's own claim cannot be trusted. The session number ties the reply to this program's request.
 func (s *Session) onSingle(k *conn, x *wire.Single, ended []*Call) []*Call {
 	if x.Client != s.id {
 		return ended
@@ -84,7 +84,8 @@ func (s *Session) onSingle(k *conn, x *wire.Single, ended []*Call) []*Call {
 	return s.vote(k, x.Session, &x.Result, ended)
 }
 
-// onRefusal handles a replica's refusal of a group or of a query. Temporary ones are retried.
+// onRefusal handles a replica's refusal of a group or a query. If the refusal is temporary, the requests are
+// sent again.
 func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
 	if final(x.Reason) {
 		s.refuseQueries(k.index, x)

@@ -16,7 +16,7 @@ func (c *Client) onVoucher(v *wire.Voucher, ended []*Call) []*Call {
 		c.useAllStreams("a replica is in another epoch")
 	}
 	switch s, r := c.at(v.Handle), c.reads[v.Read]; {
-	case v.N > 0 && s == nil, v.N == 0 && r == nil: // its call has ended
+	case v.N > 0 && s == nil, v.N == 0 && r == nil: // the session or the read has already ended
 	case v.N > 0 && v.MAC.Equal(k.voucherKey.Block(v.Epoch, v.N, s.id, s.session, v.Digest)):
 		c.streams.served = true
 		return s.onBlock(k, &wire.Block{N: v.N}, blockDigest{digest: v.Digest}, ended)

@@ -5,38 +5,39 @@ import (
 	"time"
 )
 
-// window holds a session's outstanding requests by number, in a ring buffer. Their
-// numbers span less than the cluster's client window.
+// A window holds a session's outstanding requests in a ring buffer, indexed by number. All of their numbers fit
+// into the cluster's client window.
 type window struct {
-	slots     []slot // number x is at x mod len, a power of two
-	low, high uint64 // outstanding numbers are in [low, high)
-	count     int
+	slots     []slot // number x is at index x%len(slots); the length is a power of two
+	low, high uint64 // all outstanding numbers are in [low, high)
+	count     int    // the number of outstanding requests
 }
 
-// slot is one outstanding request.
+// A slot holds one outstanding request. The window moves its slots when it grows, so a pointer to a slot must
+// not be kept after the client's mutex is released.
 type slot struct {
-	call   *Call // nil: unused
+	call   *Call // nil if the slot is unused
 	number uint64
 	ctx    context.Context
 
 	// Times are in nanoseconds of the client's clock.
-	begun  int64
+	begun  int64         // when the request was added to the window
 	sentAt int64         // when it was last sent
 	due    int64         // when it may be sent to all replicas again
-	wait   time.Duration // from the last of those transmissions to due; 0: there was none
+	wait   time.Duration // the current backoff, which ends at due; 0 if it has never been sent to all replicas
 
-	serial   uint64 // its position among the requests that were sent to a single replica
-	inFlight int    // bytes that it adds to throttle.inFlight
-	quick    int    // refusals that caused no pause: see quickRetries
-	lost     bool   // its stream has failed, or its replica has refused it for good
-	overdue  bool   // it has counted as lost since it was last sent to a single replica
+	serial   uint64 // the value of pacing.sends when it was last sent to a single replica
+	inFlight int    // the number of bytes that it contributes to throttle.inFlight
+	quick    int    // the number of refusals that were retried without a pause; see quickRetries
+	lost     bool   // set if its stream has failed, or a replica has refused it permanently
+	overdue  bool   // set if it has counted as lost since it was last sent to a single replica
 
-	elsewhere bool // only reserves the number for a request in another session
+	elsewhere bool // set if the slot only reserves the number for a request in a temporary session
 
-	queued bool // in the session's queue
-	sent   bool
-	to     int    // the last replica that it was sent to alone
-	votes  *votes // of replicas that answered a query or refused; nil: none was queried
+	queued bool   // set while it is in the session's queue
+	sent   bool   // set once it has been sent to any replica
+	to     int    // the replica that got it when it was last sent to a single one
+	votes  *votes // the individual replies and refusals; nil until Session.ask is called
 }
 
 // size returns the approximate size of the request in a message.
@@ -44,7 +45,7 @@ func (r *slot) size() int { return requestBytes + len(r.call.Op) }
 
 func (r *slot) sentToAll() bool { return r.wait > 0 }
 
-// markLost has the request sent again without waiting for a timeout.
+// markLost causes the request to be sent again without waiting for a timeout.
 func (r *slot) markLost() { r.lost, r.due = true, 0 }
 
 // minSlots is the initial size of a window's ring.
@@ -61,12 +62,12 @@ func (w *window) at(x uint64) *slot {
 	return nil
 }
 
-// fits reports whether x and all outstanding numbers span at most span.
+// fits reports whether x and all outstanding numbers lie within a range of span numbers.
 func (w *window) fits(x, span uint64) bool {
 	return w.count == 0 || max(w.high, x+1)-min(w.low, x) <= span
 }
 
-// add makes x outstanding. It must fit and not be outstanding.
+// add makes x outstanding and returns its slot. x must fit, and must not be outstanding already.
 func (w *window) add(x uint64) *slot {
 	if w.count == 0 {
 		w.low, w.high = x, x
@@ -95,7 +96,7 @@ func (w *window) grow(span uint64) {
 	}
 }
 
-// remove removes s and moves both ends to the remaining requests.
+// remove frees a slot, and shrinks [low, high) to the remaining requests.
 func (w *window) remove(s *slot) {
 	*s = slot{}
 	w.count--
@@ -111,7 +112,7 @@ func (w *window) remove(s *slot) {
 	}
 }
 
-// each calls f for every outstanding request in order of numbers. f may remove it.
+// each calls f for every outstanding request, in order of their numbers. f may remove the request that it is given.
 func (w *window) each(f func(*slot)) {
 	left := w.count
 	for x := w.low; left > 0; x++ {
