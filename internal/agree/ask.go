@@ -16,8 +16,8 @@ type Answer[T any] struct {
 	Err     error
 }
 
-// Poll asks all voters concurrently, and yields their answers as they arrive. When the loop ends,
-// Poll cancels the questions that are still open and waits for them, so ask must honor its context.
+// Poll asks all voters concurrently, and yields their answers as they arrive. When the loop ends, Poll cancels
+// the questions that are still open and waits for them, so ask must honour its context.
 func Poll[T any](ctx context.Context, v Voters, ask func(context.Context, int) (T, error)) iter.Seq[Answer[T]] {
 	return func(yield func(Answer[T]) bool) {
 		var wg sync.WaitGroup
@@ -39,8 +39,9 @@ func Poll[T any](ctx context.Context, v Voters, ask func(context.Context, int) (
 	}
 }
 
-// Ask asks all voters once, and returns an answer as soon as f+1 of them have made the same statement,
-// so a slow replica does not delay it. If they do not, the error is a *Disagreement.
+// Ask asks all voters once, and returns an answer as soon as f+1 of them agree, so a slow replica does not
+// delay it. statement extracts the part of an answer on which they must agree. If too few agree, the error is a
+// *Disagreement.
 func Ask[T any, S comparable](
 	ctx context.Context, v Voters, ask func(context.Context, int) (T, error), statement func(T) S,
 ) (T, error) {
@@ -58,16 +59,16 @@ func Ask[T any, S comparable](
 	return none, d
 }
 
-// A Failure is the error of one replica. Its text may be that replica's own.
+// A Failure is the error from asking one replica. The replica may have chosen its text, which is therefore untrusted.
 type Failure struct {
 	Replica int
 	Err     error
 }
 
-// A Disagreement is the error for a question that too few voters have answered alike. It does not
-// wrap the failures, because none of them may be believed alone.
+// A Disagreement is the error for a question to which too few voters have given the same answer. It does not
+// wrap the failures, because none of them can be believed on its own.
 type Disagreement struct {
-	Needed   int
+	Needed   int // Needed is the number of matching answers that was required.
 	Failures []Failure
 }
 

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// A Tally holds the latest statement of each replica on one question. A statement must include
-// everything that the caller goes on to believe, since any other field may be one liar's.
+// A Tally holds each replica's latest statement on one question. A statement must include everything that the
+// caller will rely on, since any other part of an answer may come from a single faulty replica.
 //
-// The voters are an argument of each decision, so that statements that were collected before a change
-// of members are judged by the members after it. The zero value is an empty tally.
+// The voters are passed to each decision, so that statements collected before a change of members are judged by
+// the new members. The zero value is an empty tally. A Tally is not safe for concurrent use.
 type Tally[S comparable] struct{ votes []vote[S] }
 
 type vote[S comparable] struct {
@@ -59,8 +59,8 @@ func (t *Tally[S]) Saying(statement S) (s Set) {
 	return s
 }
 
-// Agreed returns the statement that most voters have made, if those are at least f+1. In a tie it
-// returns the one that was made first.
+// Agreed returns the statement that the most voters have made, provided that at least f+1 have made it. In a
+// tie it returns the statement that was made first.
 func (t *Tally[S]) Agreed(voters Voters) (statement S, ok bool) {
 	var best Set
 	for _, v := range t.votes {
@@ -71,8 +71,9 @@ func (t *Tally[S]) Agreed(voters Voters) (statement S, ok bool) {
 	return statement, ok
 }
 
-// Explain returns the reason that f+1 voters give for a refusal. If their texts differ, it quotes
-// each as the claim of its replica, since a liar's advice must not pass for that of the cluster.
+// Explain returns the reason that f+1 voters give for a refusal. If there is no such reason, it quotes each
+// replica's text as that replica's claim, so that advice from a faulty replica cannot be mistaken for the
+// cluster's.
 func Explain(reasons *Tally[string], voters Voters) string {
 	if text, ok := reasons.Agreed(voters); ok {
 		return text

@@ -1,12 +1,12 @@
-// Package agree decides when the word of replicas may be believed.
+// Package agree decides when enough replicas have said the same thing for it to be believed.
 //
-// Up to f voters of an epoch may lie, and so may every replica without a vote. What f+1 voters say
-// alike has therefore been said by a correct replica. That settles facts that never change, such as
-// the result of a request. A correct replica may lag, however, so a statement about the present, such
-// as "this request was not executed", takes a quorum.
+// Up to f voters of an epoch may lie, and so may every replica without a vote. If f+1 voters make the same
+// statement, at least one of them is therefore correct. That is enough for facts that never change, such as the
+// result of a request. A correct replica may lag, however, so a statement about the current state, such as
+// "this request has not been executed", needs a quorum.
 //
-// The Go client, package membership and the commands count replicas through this package only. The
-// caller must know who is speaking, from a pinned key or a signature.
+// The Go client, package membership and the commands count replicas through this package only. The caller is
+// responsible for authenticating each replica, by a pinned key or a signature.
 package agree
 
 import (
@@ -56,7 +56,7 @@ func (s Set) All() iter.Seq[int] {
 	}
 }
 
-// Voters are the replicas that vote in one epoch. The zero value believes nobody.
+// Voters are the replicas that vote in one epoch. The zero value has no voters, so no set satisfies it.
 type Voters struct{ set Set }
 
 // NewVoters returns the voters with the given indexes.
@@ -98,16 +98,16 @@ func (v Voters) Witnesses() int { return protocol.WeakQuorum(v.Len()) }
 // Quorum returns the number of voters that Decide requires.
 func (v Voters) Quorum() int { return protocol.Quorum(v.Len()) }
 
-// Vouch reports whether a set has f+1 voters, so that at least one of them is correct.
+// Vouch reports whether a set includes at least f+1 voters, so that at least one of them is correct.
 func (v Voters) Vouch(s Set) bool { return v.Count(s) >= v.Witnesses() }
 
-// Decide reports whether a set has a quorum of the voters. It then shares a correct replica with
-// every other quorum, such as the one that committed a request.
+// Decide reports whether a set includes a quorum of the voters. Such a set shares a correct replica with every
+// other quorum, such as the one that committed a request.
 func (v Voters) Decide(s Set) bool { return v.Count(s) >= v.Quorum() }
 
-// Reached returns the highest number that f+1 voters have reached, so that faulty replicas cannot
-// raise it. The function of returns a voter's number, or false if the voter has named none. Reached
-// reports false if fewer than f+1 have.
+// Reached returns the highest number that f+1 voters have reached, which faulty replicas cannot raise. The
+// argument returns a voter's number, or false if that voter has not reported one. Reached returns false if
+// fewer than f+1 voters have reported a number.
 func (v Voters) Reached(of func(replica int) (uint64, bool)) (uint64, bool) {
 	numbers := v.appendSorted(make([]uint64, 0, protocol.MaxReplicas), of)
 	if len(numbers) < v.Witnesses() {
@@ -116,9 +116,10 @@ func (v Voters) Reached(of func(replica int) (uint64, bool)) (uint64, bool) {
 	return numbers[len(numbers)-v.Witnesses()], true
 }
 
-// Covering returns the lowest number that a quorum of the voters does not exceed. If a quorum has
-// ever reached a number, the result is at least that, so faulty replicas cannot lower it. They can
-// raise it until the others have answered. Covering reports false if no quorum has named a number.
+// Covering returns the lowest number that a quorum of the voters does not exceed. If a quorum has ever reached
+// some number, the result is at least that number, so faulty replicas cannot lower it. They can raise it, but
+// only until the other voters have answered. Covering returns false if fewer than a quorum have reported a
+// number.
 func (v Voters) Covering(of func(replica int) (uint64, bool)) (uint64, bool) {
 	numbers := v.appendSorted(nil, of)
 	if len(numbers) < v.Quorum() {
@@ -137,8 +138,9 @@ func (v Voters) appendSorted(numbers []uint64, of func(replica int) (uint64, boo
 	return numbers
 }
 
-// WitnessesWithNewcomer is Witnesses for a party whose configuration file may not say who votes. One
-// of its replicas may have been added and have no vote yet, and may lie beside f of the others.
+// WitnessesWithNewcomer is like Witnesses, for a party whose configuration file may not say which replicas
+// vote. One of the listed replicas may have just been added and have no vote yet, and it may lie in addition to
+// f voters.
 func (v Voters) WitnessesWithNewcomer() int {
 	const fewestVoters = 4
 	if v.Len() <= fewestVoters {

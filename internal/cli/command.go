@@ -12,22 +12,23 @@ import (
 // ExitInvalid is the exit code of both programs for an Invalid error.
 const ExitInvalid = 2
 
-// Invalid is an error of the command line or the configuration.
+// Invalid is an error in the command line or the configuration.
 type Invalid struct {
 	error
-	misused bool // the command line
+	misused bool // misused is set if the error is in the command line.
 }
 
 // Unwrap returns the cause.
 func (i Invalid) Unwrap() error { return i.error }
 
-// Misused marks an error of the command line.
+// Misused marks err as an error in the command line.
 func Misused(err error) error { return Invalid{err, true} }
 
-// BadConfig marks an error of the configuration.
+// BadConfig marks err as an error in the configuration.
 func BadConfig(err error) error { return Invalid{err, false} }
 
-// Args accepts least to most arguments; what describes them.
+// Args returns a validator that accepts between least and most arguments. what describes the expected arguments
+// in the error message.
 func Args(least, most int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if n := len(args); n < least || n > most {
@@ -49,8 +50,8 @@ func (n Names) Describe(err error) string {
 	return b.String()
 }
 
-// ReplaceFlags replaces old flags by new ones, as given in names. It serves single-dash
-// flags of the original programs, such as -id, which a GNU command line would parse as
+// ReplaceFlags returns args with each flag that is a key of names replaced by the corresponding value. It
+// supports the single-dash flags of the original programs, such as -id, which a GNU-style parser would treat as
 // several one-letter flags.
 func ReplaceFlags(args []string, names map[string]string) []string {
 	out := make([]string, 0, len(args))

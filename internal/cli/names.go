@@ -1,4 +1,5 @@
-// Package cli has what the command lines of both programs share.
+// Package cli holds the code that the command lines of pbft and pbftd share: program names, errors, versions,
+// and the escaping of untrusted text for terminals.
 package cli
 
 import (
@@ -9,16 +10,16 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Names are the names of a program and of its counterpart as the user typed them, so
-// that the commands in their output can be copied.
+// Names holds the names of a program and its counterpart in the form that the user typed, so that the commands
+// suggested in its output can be copied and run.
 type Names struct {
-	Short string // for error messages: pbftd
-	Self  string // as it was started: ./pbftd, or go run ./cmd/pbftd
-	Other string // the other program, started in the same way
+	Short string // Short is the name for error messages, such as "pbftd".
+	Self  string // Self is the command that started the program, such as "./pbftd" or "go run ./cmd/pbftd".
+	Other string // Other is the command that starts the other program in the same way.
 }
 
-// As derives the names from the first word of the command line and from the source
-// directories of both programs, which are the arguments of "go run".
+// As derives the names from arg0, the first word of the command line. self and other are the source directories
+// of the two programs, as they would be passed to "go run".
 func As(arg0, self, other string) Names {
 	dir, file := filepath.Split(arg0)
 	n := Names{Short: strings.TrimSuffix(file, ".exe"), Self: arg0, Other: dir + filepath.Base(other)}
@@ -29,8 +30,8 @@ func As(arg0, self, other string) Names {
 	return n
 }
 
-// Root completes the root command of a program. examples are command lines without the
-// program's name, each with a description.
+// Root sets up the parts of a root command that both programs share. Each example consists of a command line
+// without the program's name, and a description.
 func (n Names) Root(cmd *cobra.Command, program string, examples [][2]string) {
 	cmd.Use = n.Short + " " + cmd.Use
 	cmd.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: n.Self}

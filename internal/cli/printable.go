@@ -50,9 +50,8 @@ func IsTerminal(w io.Writer) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// ForOutput returns an untrusted result in the form in which to write it to w. A terminal gets it
-// as Printable does, apart from a final line break. Pipes and files get the exact bytes, because
-// programs read them.
+// ForOutput prepares an untrusted result for writing to w. For a terminal it escapes the result as Printable
+// does, except for a final line break. Pipes and files get the exact bytes, because programs read them.
 func ForOutput(w io.Writer, result []byte) []byte {
 	if !IsTerminal(w) {
 		return result
@@ -74,7 +73,7 @@ type jsonEscaper struct{ w io.Writer }
 func (e jsonEscaper) Write(line []byte) (int, error) {
 	out := make([]byte, 0, len(line))
 	for _, r := range string(line) {
-		if r < ' ' || harmless(r) { // Raw ASCII controls are JSON's own white space.
+		if r < ' ' || harmless(r) { // In JSON, an unescaped ASCII control character can only be white space.
 			out = utf8.AppendRune(out, r)
 			continue
 		}
@@ -100,7 +99,8 @@ func (n Names) Notef(w io.Writer, format string, args ...any) {
 func errorLines(err error) []string {
 	text := err.Error()
 	messages := remoteMessages(err)
-	// One message may be part of another, which would no longer be found once that part is escaped.
+	// Replace the longest messages first. One message may contain another, and would no longer be found once that
+	// part had been escaped.
 	slices.SortFunc(messages, func(a, b string) int { return len(b) - len(a) })
 	for _, message := range messages {
 		text = strings.ReplaceAll(text, message, Printable(message))

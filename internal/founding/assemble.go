@@ -17,7 +17,7 @@ import (
 // minFounders is the size of the smallest cluster that tolerates a fault.
 const minFounders = 4
 
-// fixed lists the keys of the configuration that follow from the descriptions.
+// fixed lists the configuration keys that are derived from the descriptions, and therefore cannot be set.
 var fixed = []string{"nodes", "admins", "client_auth", "epoch", "sealed"}
 
 // A Cluster holds the public files of a new cluster.
@@ -27,8 +27,8 @@ type Cluster struct {
 	Certificates []byte // Certificates is the text of cluster.crt.
 }
 
-// Assemble returns the cluster of the given founders. settings holds further keys of the
-// configuration with their values. The result does not depend on the order of the descriptions.
+// Assemble returns the cluster that the founders' descriptions define. settings holds additional configuration
+// keys and their values. The result does not depend on the order of the descriptions.
 func Assemble(all []*Description, settings map[string]string) (*Cluster, error) {
 	if err := checkDistinct(all); err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func Assemble(all []*Description, settings map[string]string) (*Cluster, error) 
 	return c, nil
 }
 
-// checkDistinct refuses descriptions that share a key or a port.
+// checkDistinct returns an error if two descriptions share a key or an address.
 func checkDistinct(all []*Description) error {
 	owners := map[string]*Description{}
 	for _, d := range all {
@@ -89,7 +89,7 @@ func checkDistinct(all []*Description) error {
 	return nil
 }
 
-// plainScalar matches text that means itself in YAML.
+// plainScalar matches text that needs no quotes in YAML.
 var plainScalar = regexp.MustCompile(`^[\w./%]+([ -][\w./]+)*$`)
 
 func scalar(text string) string {
@@ -99,6 +99,7 @@ func scalar(text string) string {
 	return strconv.Quote(text)
 }
 
+// fileOf returns the text of pbft.yaml.
 func fileOf(all []*Description, values map[string]string) []byte {
 	var b bytes.Buffer
 	b.WriteString("# All replicas and clients have this file. It holds no secret.\n")

@@ -1,6 +1,6 @@
-// Package founding lets several organisations found a cluster without sharing a secret. Each of them
-// publishes a signed description of its replica and its administrator. From the same descriptions,
-// everybody assembles the same configuration, and they compare its fingerprint.
+// Package founding lets several organisations found a cluster without sharing a secret. Each of them publishes
+// a signed description of its replica and its administrator. All of them then assemble the same configuration
+// from those descriptions, and compare its fingerprint (docs/founding.md).
 package founding
 
 import (
@@ -23,10 +23,10 @@ import (
 const (
 	blockType = "PBFT DESCRIPTION"
 
-	// MaxFile is the size limit of a file with descriptions, which may be a whole mail.
+	// MaxFile is the size limit for a file with descriptions, in bytes. The file may be an entire email.
 	MaxFile = 4 << 20
 
-	// maxText is the size limit of one description. It has about 2 KB.
+	// maxText is the size limit for one description, in bytes. A typical description is about 2 KB.
 	maxText = 8 << 10
 
 	tagDescription crypto.Tag = "pbft1/description\x00"
@@ -34,7 +34,7 @@ const (
 	tagFingerprint crypto.Tag = "pbft1/fingerprint\x00"
 )
 
-// noCluster takes the place of the cluster's id in what is signed before there is one.
+// noCluster stands in for the cluster id in signatures and digests that are made before the cluster exists.
 var noCluster crypto.ClusterID
 
 // A Description is what one organisation contributes to a cluster. It holds no secret.
@@ -42,14 +42,15 @@ type Description struct {
 	Node         config.Node // Node has the replica's addresses and its public key.
 	Admin        string      // Admin is the public key of the organisation's administrator.
 	Certificates identity.Stored
-	Source       string // Source says where the description was read, for errors.
+	Source       string // Source says where the description was read from, for error messages.
 
-	// signatures holds the signatures of both keys. They prove that one party holds both and has
-	// chosen this address, so that nobody can claim another's key.
+	// signatures holds the signatures of the replica's key and the administrator's key, in that order. They prove
+	// that one party holds both keys and has chosen this address, so that nobody can claim somebody else's key.
 	signatures []byte
 }
 
-// Describe returns the description of a replica and its administrator. It is the same each time.
+// Describe returns the signed description of a replica and its administrator. The same arguments always produce
+// the same description.
 func Describe(node config.Node, replica, admin ed25519.PrivateKey) (*Description, error) {
 	node, err := CheckAddress(node)
 	if err != nil {
@@ -104,7 +105,8 @@ func (d *Description) certificates() (der []byte) {
 	return der
 }
 
-// Text returns the description as it is sent to the others. Its lines are short enough for mail.
+// Text returns the description in the form that is sent to the other organisations. Its lines are short enough
+// for email.
 func (d *Description) Text() []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "-----BEGIN %s-----\nhost: %s\nport: %d\npeer-port: %d\nreplica: %s\nadmin: %s\nproof:\n",
@@ -161,7 +163,7 @@ func Read(name string, file []byte) ([]*Description, error) {
 	return all, nil
 }
 
-// changed returns the error for a description that is not as its author made it.
+// changed returns the error for a description that was altered after its author created it.
 func changed(how string) error {
 	return fmt.Errorf("the description was edited or damaged, because %s: ask for it again, as an attachment; "+
 		"to change an address, its author runs \"pbftd describe\" again", how)

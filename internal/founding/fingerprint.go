@@ -19,9 +19,9 @@ import (
 // OfOneHost lists the only settings that a fingerprint leaves out, because they differ between hosts.
 var OfOneHost = []string{"data_dir", "listen"}
 
-// Fingerprint returns a digest of what a configuration means, however its file is written. Beside the
-// members and the agreed values it covers the local settings, since whoever writes a file for
-// others could otherwise make their replicas forget votes or call other hosts.
+// Fingerprint returns a digest of a configuration's meaning, which does not depend on how its file is
+// formatted. It covers the local settings as well as the members and the agreed values. Otherwise, whoever
+// writes a file for others could make their replicas forget votes or call other hosts.
 func Fingerprint(c *config.Config) (string, error) {
 	settings, err := Settings(c)
 	if err != nil {
@@ -36,8 +36,8 @@ func Fingerprint(c *config.Config) (string, error) {
 	return strings.Join(groups, "-"), nil
 }
 
-// CheckCertificates returns nil if file, the text of a cluster.crt, holds the certificates of the
-// replicas of c and nothing else. Whoever adds one to that file can pose as any replica.
+// CheckCertificates returns nil if file, the text of a cluster.crt, holds the certificates of c's replicas and
+// nothing else. Anyone who manages to add a certificate to that file can pose as any replica.
 func CheckCertificates(c *config.Config, file []byte) error {
 	blocks := identity.Blocks(file)
 	if len(blocks) != 2*c.Present() {
@@ -104,8 +104,8 @@ func Settings(c *config.Config) ([]config.Value, error) {
 	return settings, nil
 }
 
-// valuesOf returns the effective value of every key. It goes through the printed configuration, so
-// that a key which is added later cannot be forgotten here.
+// valuesOf returns the effective value of every configuration key. It reads them from the configuration's YAML
+// form, so that keys which are added in future are covered automatically.
 func valuesOf(c *config.Config) (map[string]string, error) {
 	text, err := c.YAML()
 	if err != nil {

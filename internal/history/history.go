@@ -1,7 +1,7 @@
 // Package history reads the requests that a cluster has executed, without trusting any single replica.
 //
-// Replicas hold different ranges of batches and cut their pages in different places, so their pages are
-// compared batch by batch. A batch is believed once f+1 voters have sent the same requests for it.
+// Replicas hold different ranges of batches and split them into pages at different points, so their pages are
+// compared batch by batch. A batch is accepted once f+1 voters have sent the same requests for it.
 package history
 
 import (
@@ -29,63 +29,65 @@ const (
 type Reader struct {
 	Voters agree.Voters
 
-	// Fetch asks one replica for a page. It must give up on a replica that is silent, and honor ctx.
+	// Fetch asks one replica for the page that starts at batch from. It is called concurrently for different
+	// replicas. It must honour ctx, and must time out if the replica does not answer.
 	Fetch func(ctx context.Context, replica int, from uint64) (*pbftv1.DumpResponse, error)
 
-	// Batch is called with the requests of each batch that has any, in order.
+	// Batch is called with the requests of each non-empty batch, in order. An error ends the reading.
 	Batch func([]*pbftv1.DumpEntry) error
 
-	// Gap is called for batches that were executed, but that too few replicas hold.
+	// Gap is called for each range of batches that were executed but that too few replicas hold. An error ends the
+	// reading.
 	Gap func(Gap) error
 }
 
-// A Gap is a range of batches that f+1 voters do not have in common.
+// A Gap is a range of batches, from First to Last inclusive, for which there are no f+1 matching copies.
 type Gap struct {
 	First, Last uint64
 	Holders     agree.Set // Holders are the replicas that claim to hold some of them.
 }
 
-// A Report says how a reading has ended.
+// A Report describes how a call of Read ended.
 type Report struct {
 	Next uint64 // Next is the first batch that was not read.
 
-	// Complete is set if a quorum has nothing from Next on. Every request that was answered before the
-	// reading began is then in a batch before Next.
+	// Complete is set if a quorum has reported that its history ends before batch Next. Every request that was
+	// answered before the reading began is then in a batch before Next.
 	Complete bool
 
 	// Ahead and Behind hold the replicas that were still answering at the end. Those in Ahead claim to
 	// have executed batch Next, and those in Behind do not.
 	Ahead, Behind agree.Set
 
-	Liars    agree.Set       // Liars have sent other requests for a batch than f+1 others.
+	Liars    agree.Set       // Liars holds the replicas that contradicted f+1 others about a batch.
 	Failures []agree.Failure // Failures holds the errors of the replicas that dropped out.
 }
 
 // ErrCutShort is the error for a history whose end too few voters confirm.
 var ErrCutShort = errors.New("the history is cut short")
 
-// A source is what one replica has sent.
+// A source is the state of the reading for one replica.
 type source struct {
-	page  *pbftv1.DumpResponse // page is the latest one, without the entries that were passed.
+	page  *pbftv1.DumpResponse // page is the latest page, without the entries that have been consumed.
 	busy  bool                 // busy is set while a question is under way.
 	out   bool                 // out is set once the replica has failed or lied.
-	again bool                 // again is set if it is to be asked although it had no more.
-	end   uint64               // end is where its history ended when it first said so, or 0.
+	again bool                 // again is set if the replica is to be asked again although it had no more batches.
+	end   uint64               // end is where the replica first reported its history to end, or 0.
 }
 
-// A reading is one call of Read.
+// A reading is the state of one call of Read.
 type reading struct {
 	*Reader
 	Report
 	sources map[int]*source
 	answers chan agree.Answer[*pbftv1.DumpResponse]
 	wg      sync.WaitGroup
-	gap     Gap // gap has not been reported yet, unless it is zero.
-	rounds  int // rounds counts the pauses since the last batch that was believed.
+	gap     Gap // gap is the gap that has yet to be reported, or zero if there is none.
+	rounds  int // rounds counts the pauses since the last batch was accepted.
 }
 
-// Read reads from a batch to the end of the history. It holds one page for each replica, and does not
-// wait for a slow one as long as f+1 others agree.
+// Read reads the history from the given batch to its end. It keeps one page per replica in memory, and does not
+// wait for a slow replica as long as f+1 others agree.
 func (r *Reader) Read(ctx context.Context, from uint64) (Report, error) {
 	x := &reading{
 		Reader: r, Report: Report{Next: max(from, 1)}, sources: map[int]*source{},
@@ -155,7 +157,7 @@ func (x *reading) sides() (ahead, behind agree.Set) {
 		x.where(func(s *source) bool { return s.page != nil && s.page.GetEnd() <= x.Next })
 }
 
-// ask asks the replicas whose pages are used up.
+// ask requests the next page from each replica whose current page is used up.
 func (x *reading) ask(ctx context.Context) {
 	due := x.where(func(s *source) bool {
 		return !s.busy && (s.page == nil || s.page.GetEnd() <= x.Next && (s.page.GetNext() != 0 || s.again))
@@ -191,7 +193,7 @@ func (x *reading) holders() agree.Set {
 	return x.where(func(s *source) bool { return s.page.GetBegin() <= x.Next && x.Next < s.page.GetEnd() })
 }
 
-// advance passes on all batches that f+1 of the present pages agree on.
+// advance delivers all batches on which f+1 of the current pages agree, and drops the replicas that contradict them.
 func (x *reading) advance() error {
 	for holders := x.holders(); x.Voters.Vouch(holders); holders = x.holders() {
 		var tally agree.Tally[string]
@@ -244,8 +246,9 @@ func encode(requests []*pbftv1.DumpEntry) string {
 	return string(b)
 }
 
-// skip moves on to the first batch that f+1 of the replicas ahead may hold. It goes no further than
-// f+1 of them have executed, so a liar cannot make it pass over what the others have yet to send.
+// skip records a gap, and moves on to the first batch that f+1 of the replicas in ahead may hold. It never goes
+// beyond what f+1 of them have executed, so a faulty replica cannot make it skip batches that the others have
+// yet to send.
 func (x *reading) skip(ahead agree.Set) {
 	var begins []uint64
 	for i := range ahead.All() {
@@ -268,7 +271,8 @@ func (x *reading) reportGap() error {
 	return x.Gap(gap)
 }
 
-// checkPage refuses a response with batches that were not requested, or without an end.
+// checkPage rejects a page that contains batches that were not requested or are out of order, or that continues
+// without making progress.
 func checkPage(page *pbftv1.DumpResponse, from uint64) error {
 	begin, end, next := page.GetBegin(), page.GetEnd(), page.GetNext()
 	ok := from <= begin && begin <= end && (next == 0 || next == end && begin < end)

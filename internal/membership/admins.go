@@ -14,7 +14,7 @@ func (r Resolution) SeveralAdmins() bool {
 	}))
 }
 
-// InForce reports whether f+1 voters say that the settings with this digest are those of the present epoch.
+// InForce reports whether f+1 voters say that the current epoch has the settings with this digest.
 func (r Resolution) InForce(settings crypto.Digest) bool {
 	voters := r.Cluster.Voters()
 	return voters.Vouch(voters.Where(func(i int) bool {
@@ -22,7 +22,7 @@ func (r Resolution) InForce(settings crypto.Digest) bool {
 	}))
 }
 
-// A SettingsIndex holds settings by the digest under which a change names them.
+// A SettingsIndex maps the digest by which a change refers to settings to the encoded settings themselves.
 type SettingsIndex map[crypto.Digest][]byte
 
 // History returns the settings in the party's chain of proofs.

@@ -1,11 +1,20 @@
-// Package membership answers one question for replicas, clients and commands: who is in the
-// cluster now, with which settings, and at which address does this party reach them?
+// Package membership answers one question for replicas, clients and commands: who is in the cluster now, with
+// which settings, and at which addresses can they be reached? The program that asks is called the party.
 //
-// There are three sources, and each has one role. The configuration file says whom to trust
-// first, and how this party reaches them. The data directory of a replica says what the
-// cluster began with, and holds the proofs of the changes since. The cluster itself has the
-// last word on everything that its replicas share. A Cluster combines them, so that a file may
-// be older or newer than the other two.
+// There are three sources, and each has one role. The configuration file says whom to trust at first, and how
+// this party reaches them. A replica's data directory records the settings that the cluster began with, and
+// holds the proofs of all changes since. The cluster itself has the last word on everything that its replicas
+// share. A Cluster combines the three, so the file may be older or newer than the other two (docs/protocol.md
+// 12.2).
+//
+// The files are:
+//
+//   - cluster.go, routes.go: Cluster, and the addresses at which to reach its replicas.
+//   - keeper.go: Keeper, which keeps a running replica's Cluster up to date.
+//   - resolve.go, report.go, verdict.go: Resolver, which finds and confirms the current epoch for a client.
+//   - latest.go, admins.go: what administrators need to know from a Resolution.
+//   - settings.go, values.go: the encodings of an epoch's settings.
+//   - dial.go, pool.go, handshake.go, hop_*.go: a client's connections, and their round trips.
 package membership
 
 import (
@@ -19,16 +28,21 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A Replica is where one replica is reached, and by which key it is recognized. The zero
-// value stands for a replica that was removed.
+// A Replica holds the addresses of one replica and the key that identifies it. The zero value stands for a
+// replica that was removed.
 type Replica struct {
 	Addr     string // Addr is the address of its public port.
 	PeerAddr string // PeerAddr is the address of its peer port. A client may not know it.
-	Key      string // Key is its public key as the file writes it, or empty in a cluster without keys.
+	Key      string // Key is its public key as written in the configuration, or empty in a cluster without keys.
 }
 
-// A Cluster is what one party knows about a cluster. It is never modified, and so is safe for
-// concurrent use; methods that learn something return a new one.
+// A Cluster is what one party knows about a cluster: the latest epoch that it trusts, the proofs that led
+// there, and the addresses of the replicas. It is immutable, and therefore safe for concurrent use. Methods
+// that learn something return a new Cluster, which may share memory with the old one.
+//
+// Keys and voters change only through a verified proof (Follow, Keeper), or when a quorum of the trusted voters
+// reports the same configuration (Resolver). Addresses need no such protection, because every connection pins
+// the replica's key.
 type Cluster struct {
 	file   []Replica // file holds the entries of the party's own configuration file.
 	first  []Replica // first holds the replicas that the party trusted at first.
@@ -36,12 +50,12 @@ type Cluster struct {
 	chain  trust.Chain
 
 	unnamed bool // unnamed is set as long as the party does not know the cluster's id.
-	vouched bool // vouched is set if the anchor rests on the word of a quorum, and not on a proof.
+	vouched bool // vouched is set if the anchor comes from a quorum's matching reports instead of a proof.
 
 	// settings are the encoded shared values of the current epoch. They are nil as long as
 	// the party knows of no change.
 	settings []byte
-	current  []Replica
+	current  []Replica // current holds the replicas of the current epoch, by index.
 
 	// recorded holds, by index, every address and key that the cluster is known to have
 	// recorded for a replica, oldest first.
@@ -59,8 +73,8 @@ type indexedAddr struct {
 // FromFile returns the cluster as a configuration file describes it.
 func FromFile(file *config.Config) (*Cluster, error) { return FromData(file, file, nil) }
 
-// FromData returns the cluster as a replica knows it from its data directory, which holds the
-// values that it began with and a chain of proofs. The file only contributes addresses.
+// FromData returns the cluster as a replica knows it from its data directory. first is the configuration that
+// the data began with, and chain holds the proofs of the changes since. The file only contributes addresses.
 func FromData(file, first *config.Config, chain trust.Chain) (*Cluster, error) {
 	own, replicas := replicasOf(file.Nodes), replicasOf(first.Nodes)
 	for i := range replicas { // the cluster records no addresses before its first change
@@ -123,8 +137,8 @@ func publicKeys(id crypto.ClusterID, replicas []Replica) ([]crypto.PublicKey, er
 	return keys, nil
 }
 
-// Follow returns the cluster after as many of the proofs as can be verified. They may come
-// from anybody. If none of them is accepted, Follow returns c itself.
+// Follow returns the cluster that results from applying as many of the proofs as can be verified. The proofs
+// may come from anybody. If none of them is accepted, Follow returns c itself.
 func (c *Cluster) Follow(proofs trust.Chain) *Cluster {
 	anchor, accepted := c.anchor.Follow(proofs)
 	if len(accepted) == 0 {
@@ -170,11 +184,12 @@ func (c *Cluster) record(settings []byte) {
 	}
 }
 
-// recordFirst remembers the entries that the cluster's first change may have replaced.
+// recordFirst remembers the entries that the cluster's first change may have replaced. first and changed are
+// the settings before and after that change.
 //
-// The addresses in first are not signed. They come from the file of the replica that made the proof,
-// which may have addresses of its own, or from a faulty replica. So they only count for a replica
-// that lost its key, or if the change can have been nothing but a move.
+// The addresses in first are not signed. They come from the file of the replica that made the proof, which may
+// use private addresses, or from a faulty replica. They therefore count only for a replica whose key was
+// replaced or removed, or if the change affected nothing but addresses.
 func (c *Cluster) recordFirst(first, changed []byte) {
 	before, agreedBefore, _ := readSettings(first) // verifying the proof has read both
 	after, agreedAfter, _ := readSettings(changed)
@@ -214,8 +229,8 @@ func (c *Cluster) Chain() trust.Chain { return c.chain }
 // recorded. The caller must not modify the result.
 func (c *Cluster) Replicas() []Replica { return c.current }
 
-// Config returns the local settings of a file together with the shared values of the current
-// epoch. Its addresses are those that the cluster has recorded; Routes says which ones to dial.
+// Config returns a configuration that combines the local settings of a file with the shared values of the
+// current epoch. Its addresses are those that the cluster has recorded; Routes says which ones to dial.
 func (c *Cluster) Config(file *config.Config) (*config.Config, error) {
 	if c.settings == nil {
 		return file, nil

@@ -45,7 +45,10 @@ type Dialer struct {
 	Key     ed25519.PrivateKey // Key is the client's own key, or nil if it has none.
 	Name    string             // Name is the name that was granted to Key.
 	Options []grpc.DialOption
-	Pool    *Pool // Pool, if it is not nil, has connections to share. They keep the Name and Options of their first Dialer.
+
+	// Pool, if it is not nil, holds connections to share. A shared connection keeps the Name and Options of the
+	// Dialer that opened it.
+	Pool *Pool
 }
 
 // A Link is a connection to one replica, at the first of its addresses that works.
@@ -66,11 +69,11 @@ func (l *Link) Close() (err error) {
 // yet, or the replica has no key.
 func (l *Link) RoundTrip() time.Duration { return time.Duration(l.channel.handshake.Load()) }
 
-// Hop returns the round trip to the other end of the TCP connection, or 0 if it is not known. A busy
-// host does not add to it, but the other end may be a tunnel and not the replica.
+// Hop returns the kernel's estimate of the round trip to the other end of the TCP connection, or 0 if it is not
+// known. A busy host does not inflate the estimate, but the other end may be a tunnel rather than the replica.
 func (l *Link) Hop() time.Duration { return time.Duration(l.channel.hop.Load()) }
 
-// TLS returns the settings of a connection to the holder of a key.
+// TLS returns the TLS configuration for a connection that only accepts the holder of the given public key.
 func (d Dialer) TLS(key string) (*tls.Config, error) {
 	public, err := crypto.ParsePublicKey(key)
 	if err != nil {
@@ -79,6 +82,7 @@ func (d Dialer) TLS(key string) (*tls.Config, error) {
 	return d.showKey(identity.Pinned(public))
 }
 
+// showKey adds the client's certificate to c, if the client has a key.
 func (d Dialer) showKey(c *tls.Config) (*tls.Config, error) {
 	if d.Key == nil {
 		return c, nil
@@ -88,7 +92,7 @@ func (d Dialer) showKey(c *tls.Config) (*tls.Config, error) {
 	return c, err
 }
 
-// Dial prepares a link to an endpoint, which must have an address. The first call connects it.
+// Dial returns a link to an endpoint, which must have an address. The link connects when it is first used.
 func (d Dialer) Dial(e Endpoint) (*Link, error) {
 	return cmp.Or(d.Pool, new(Pool)).link(e, func() (*channel, error) {
 		if e.Key == "" {

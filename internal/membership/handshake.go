@@ -10,8 +10,8 @@ import (
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
-// measuring wraps the credentials of a channel. It measures the distance while connecting, which is
-// before the first call is answered.
+// measuring wraps a channel's credentials in order to measure the round trip during the handshake, so that it
+// is known before the first call is answered.
 type measuring struct {
 	credentials.TransportCredentials
 	channel *channel
@@ -22,7 +22,7 @@ func (m measuring) ClientHandshake(
 ) (net.Conn, credentials.AuthInfo, error) {
 	m.channel.hop.Store(int64(hopOf(raw)))
 	began := time.Now()
-	// Under any other name, a replica may show the certificate that it has for browsers.
+	// For any other server name, a replica may present the certificate that it keeps for browsers.
 	conn, info, err := m.TransportCredentials.ClientHandshake(ctx, identity.ServerName, raw)
 	if _, secure := info.(credentials.TLSInfo); err != nil || !secure {
 		return conn, info, err
@@ -40,14 +40,14 @@ const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 
 // An eagerConn saves a round trip on a new connection.
 //
-// HTTP/2 lets a client send requests right after the TLS handshake (RFC 9113, section 3.4), but gRPC
-// waits for the server's first SETTINGS frame, to make sure that the server speaks HTTP/2. Here the
-// handshake has already shown that, so the connection begins with an empty frame of its own.
+// HTTP/2 lets a client send requests right after the TLS handshake (RFC 9113, section 3.4), but gRPC waits for
+// the server's first SETTINGS frame, to make sure that the server speaks HTTP/2. Here the handshake has already
+// shown that, so an eagerConn hands gRPC an empty SETTINGS frame as if the server had sent it.
 //
-// The server's settings apply when they arrive. Until then the client keeps to HTTP/2's initial
-// window, which is smaller than a replica's, and gRPC repeats the calls that exceed the server's limit
-// on streams. A replica ignores the extra acknowledgment. Other HTTP/2 servers may not, but none
-// can stand in between, because the connection ends at the holder of the replica's key.
+// The server's real settings apply when they arrive. Until then the client keeps to HTTP/2's initial window,
+// which is smaller than a replica's, and gRPC repeats the calls that exceed the server's limit on streams. A
+// replica ignores the extra acknowledgement. Other HTTP/2 servers might not, but there can be no proxy in
+// between, because the TLS connection ends at the holder of the replica's key.
 type eagerConn struct {
 	net.Conn
 	preface string // preface is the part of emptySettings that has not been read yet.

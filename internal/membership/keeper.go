@@ -18,15 +18,18 @@ type Keeper struct {
 	cluster atomic.Pointer[Cluster]
 	store   func(trust.Chain)
 
-	mu       sync.Mutex // mu guards follower, and orders the calls of store.
+	mu       sync.Mutex // mu guards follower, and serialises the calls of store.
 	follower trust.Follower
 }
 
-// NewKeeper returns a Keeper that starts from c. first is the digest of the values that the
-// replica's data began with. If store is not nil, it is called with the chain whenever that has gained
-// a proof which changed the settings or the voters, before anybody else sees the proof.
+// NewKeeper returns a Keeper that starts from c. first is the digest of the values that the replica's data
+// began with. If store is not nil, it is called whenever the chain gains a proof that changes the settings or
+// the voters, before anybody else can see that proof.
 func NewKeeper(c *Cluster, first crypto.Digest, store func(trust.Chain)) *Keeper {
-	k := &Keeper{store: store, follower: trust.Follower{Anchor: c.anchor, Chain: c.chain, Usable: usableWith(c.anchor.Cluster, first)}}
+	k := &Keeper{
+		store:    store,
+		follower: trust.Follower{Anchor: c.anchor, Chain: c.chain, Usable: usableWith(c.anchor.Cluster, first)},
+	}
 	if file, err := FromReplicas(c.anchor.Cluster, c.file); err == nil { // the keys of a parsed file are valid
 		k.follower.File = file.anchor
 	}
@@ -34,8 +37,8 @@ func NewKeeper(c *Cluster, first crypto.Digest, store func(trust.Chain)) *Keeper
 	return k
 }
 
-// usableWith returns a function that checks the parts of a proof that no signature covers, so
-// that a faulty peer cannot pass on a true proof in a form that would halt the replica.
+// usableWith returns a function that checks the parts of a proof that no signature covers, so that a faulty
+// peer cannot pass on a genuine proof in a form that would halt the replica.
 func usableWith(id crypto.ClusterID, first crypto.Digest) func(*message.EpochStart) bool {
 	return func(m *message.EpochStart) bool {
 		if m.NeedsFile() { // the state names only the digest of these settings, which leaves out the addresses
@@ -55,8 +58,8 @@ func (k *Keeper) Add(m *message.EpochStart) (err error) {
 	return err
 }
 
-// Hear takes proofs from the holder of a key, as trust.Follower.Hear describes. epoch is the
-// latest epoch that the holder claims to know.
+// Hear processes the proofs that a peer with the key from has sent, as described at trust.Follower.Hear. epoch
+// is the latest epoch that the peer claims to know.
 func (k *Keeper) Hear(from crypto.PublicKey, epoch uint64, proofs trust.Chain) {
 	k.update(func(f *trust.Follower) {
 		f.Hear(from, proofs)
@@ -71,6 +74,8 @@ func (k *Keeper) Spread(epoch uint64) bool {
 	return k.follower.Spread(epoch)
 }
 
+// update applies a change to the follower. If the chain has changed, update stores it if necessary, and only
+// then publishes the new Cluster.
 func (k *Keeper) update(change func(*trust.Follower)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -20,14 +20,14 @@ type Latest struct {
 	BeginsAfter uint64 // BeginsAfter is the batch after which the epoch begins, or 0 for the first epoch.
 	Pending     bool   // Pending is set if the epoch has not begun yet.
 	Voters      []int
-	Digest      crypto.Digest // Digest is what a change of this configuration must name.
+	Digest      crypto.Digest // Digest identifies the configuration in a change that replaces it.
 
-	// Config has the shared values only, and owes nothing to the caller's file.
+	// Config holds only the shared values. None of it comes from the caller's file.
 	Config *config.Config
 }
 
-// Latest returns the last ordered configuration that f+1 voters report. One of them is correct,
-// provided that the resolution is confirmed.
+// Latest returns the last ordered configuration on which f+1 voters agree. At least one of those voters is
+// correct, provided that the resolution is confirmed.
 func (r Resolution) Latest() (*Latest, error) {
 	type statement struct {
 		*claim
@@ -66,7 +66,8 @@ func (r Resolution) Latest() (*Latest, error) {
 		}
 		cfg, err := config.ParseShared(s.id, settings)
 		if err != nil {
-			return nil, fmt.Errorf("this program does not understand the cluster's configuration, and may need an upgrade: %w", err)
+			return nil, fmt.Errorf("this program does not understand the cluster's configuration, "+
+				"and may need an upgrade: %w", err)
 		}
 		for i, n := range cfg.Nodes {
 			if n.Key != "" && !slices.Contains(s.voters, i) {
@@ -75,11 +76,12 @@ func (r Resolution) Latest() (*Latest, error) {
 		}
 		return &Latest{s.epoch, s.x.GetBeginsAfter(), s.epoch > c.Epoch(), s.voters, crypto.Digest(s.x.GetDigest()), cfg}, nil
 	}
-	return nil, fmt.Errorf("%w: no %d voters report the same configuration for epoch %d", ErrUnconfirmed, c.Voters().Witnesses(), c.Epoch())
+	return nil, fmt.Errorf("%w: no %d voters report the same configuration for epoch %d",
+		ErrUnconfirmed, c.Voters().Witnesses(), c.Epoch())
 }
 
-// Settings validates and encodes the shared values of a change. If they need newer rules than
-// next names, it raises next.RulesVersion to the oldest version that accepts them.
+// Settings validates and encodes the shared values of next for a change. If they need newer rules than
+// next.RulesVersion, it raises that field to the oldest version that accepts them.
 func Settings(next *config.Config) ([]byte, error) {
 	if next.AppVersion > 0 || next.AdminQuorum > 1 { // version 0 of the rules knows neither
 		next.RulesVersion = max(next.RulesVersion, 1)
@@ -110,7 +112,8 @@ func (c *Cluster) firstSettings(reported []byte, witnesses map[int]*claim) ([]by
 			continue
 		}
 		if r = c.commonAddress(i, witnesses); r == (Replica{}) {
-			return nil, fmt.Errorf("%w: the replicas' files disagree on the address of replica %d, which does not answer; start it, or correct the files", ErrUnconfirmed, i)
+			return nil, fmt.Errorf("%w: the replicas' files disagree on the address of replica %d, "+
+				"which does not answer; start it, or correct the files", ErrUnconfirmed, i)
 		}
 		host, port, _ := net.SplitHostPort(r.Addr) // ParseShared refuses an address that is malformed
 		_, peerPort, _ := net.SplitHostPort(r.PeerAddr)
@@ -121,8 +124,9 @@ func (c *Cluster) firstSettings(reported []byte, witnesses map[int]*claim) ([]by
 	return config.EncodeValues(values), nil
 }
 
-// commonAddress returns the entry that most witnesses have for replica i, if more than f have
-// it. In a tie, and if no entry is that common, the replica's own entry decides.
+// commonAddress returns the entry for replica i that is most common among the witnesses, provided that at least
+// f+1 have it. The replica's own entry breaks a tie, and is also used if no entry is common enough. If the
+// replica is not a witness either, the result is the zero Replica.
 func (c *Cluster) commonAddress(i int, witnesses map[int]*claim) Replica {
 	var entries agree.Tally[Replica]
 	own := witnesses[i]

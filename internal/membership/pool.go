@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 )
 
-// A Pool lets the parts of a program share their connections to the replicas, because each new
-// one costs two round trips. All Dialers that use it must have the same key. The zero value is
-// ready to use.
+// A Pool lets the parts of a program share their connections to the replicas, because each new connection costs
+// two round trips. All Dialers that use a Pool must have the same key. A Pool is safe for concurrent use, and
+// its zero value is ready to use.
 type Pool struct {
 	mu       sync.Mutex
 	channels []*channel
@@ -23,12 +23,12 @@ type Pool struct {
 type channel struct {
 	conn      *grpc.ClientConn
 	resolver  *manual.Resolver
-	handshake atomic.Int64 // handshake is the duration of the last TLS handshake.
-	hop       atomic.Int64 // hop is the kernel's round trip for the last connection.
+	handshake atomic.Int64 // handshake is the duration of the last TLS handshake, in nanoseconds.
+	hop       atomic.Int64 // hop is the kernel's round-trip estimate for the last connection, in nanoseconds.
 
 	// The other fields are guarded by the pool's mutex.
 	to    Endpoint
-	links int
+	links int // links is the number of open Links that share the channel.
 }
 
 // link returns a link to an endpoint. It calls dial unless it can share a channel.
@@ -49,8 +49,8 @@ func (p *Pool) link(e Endpoint, dial func() (*channel, error)) (*Link, error) {
 	return &Link{ClientConn: ch.conn, pool: p, channel: ch}, nil
 }
 
-// reaches reports whether the channel leads to an endpoint. Once the replica has proved its key,
-// it does not matter at which address.
+// reaches reports whether the channel leads to an endpoint. Once the replica has proved that it holds its key,
+// the address no longer matters.
 func (ch *channel) reaches(e Endpoint) bool {
 	if ch.to.Index != e.Index || ch.to.Key != e.Key {
 		return false
@@ -58,7 +58,7 @@ func (ch *channel) reaches(e Endpoint) bool {
 	return slices.Equal(ch.to.Addrs, e.Addrs) || e.Key != "" && ch.conn.GetState() == connectivity.Ready
 }
 
-// release closes a channel when its last link is closed.
+// release drops one link's reference to a channel, and closes the channel if that was the last one.
 func (p *Pool) release(ch *channel) error {
 	p.mu.Lock()
 	ch.links--

@@ -20,7 +20,7 @@ import (
 	"github.com/pbft-go/pbft/internal/trust"
 )
 
-// A claim is what one replica says about an epoch. It has been checked for form only.
+// A claim is what one replica says about an epoch. It is well formed, but not necessarily true.
 type claim struct {
 	id       crypto.ClusterID
 	epoch    uint64
@@ -78,7 +78,7 @@ func (cl *claim) sameMembers(a trust.Anchor) bool {
 	return cl.id == a.Cluster && slices.Equal(cl.voters, a.Voters) && slices.EqualFunc(cl.keys, a.Keys, sameKey)
 }
 
-// believe returns the cluster in the epoch of a claim that a quorum of its voters has made.
+// believe returns the cluster as a claim describes it. A quorum of c's voters must have made that claim.
 func (c *Cluster) believe(cl *claim) *Cluster {
 	next := *c
 	next.vouched = true
@@ -105,9 +105,9 @@ func (c *Cluster) believe(cl *claim) *Cluster {
 	return &next
 }
 
-// WithoutID returns the cluster for a party that does not know its id. That includes a party
-// whose file derives the id from the addresses, since the cluster may be older than they are.
-// A Resolver takes the id from the replicas.
+// WithoutID returns a copy of c whose id is marked as unknown, so that a Resolver takes the id from the
+// replicas. This also applies to a party whose file derives the id from the addresses, since those may have
+// changed since the cluster was created.
 func (c *Cluster) WithoutID() *Cluster {
 	next := *c
 	next.unnamed = true
@@ -131,10 +131,10 @@ func (c *Cluster) named(id crypto.ClusterID) *Cluster {
 // A report is the outcome of asking one endpoint for the configuration.
 type report struct {
 	response *pbftv1.GetConfigurationResponse // response is nil if the replica cannot answer.
-	present  *claim
+	present  *claim                           // present is the replica's claim about its current epoch, or nil.
 	err      error
 
-	// The proofs may be set despite an error, if somebody with another key has sent them.
+	// id and proofs may be set despite an error, if the endpoint answered with an unexpected key.
 	id     crypto.ClusterID
 	proofs trust.Chain
 }
@@ -143,7 +143,8 @@ type report struct {
 func fetch(ctx context.Context, g grpc.ClientConnInterface, after uint64) (r report) {
 	var last *pbftv1.GetConfigurationResponse
 	proofs, err := trust.Collect(after, func(after uint64) (page [][]byte, more bool, err error) {
-		last, err = pbftv1.NewConfigurationServiceClient(g).GetConfiguration(ctx, &pbftv1.GetConfigurationRequest{ProofsAfter: &after})
+		last, err = pbftv1.NewConfigurationServiceClient(g).GetConfiguration(ctx,
+			&pbftv1.GetConfigurationRequest{ProofsAfter: &after})
 		return last.GetProofs(), last.GetMoreProofs(), err
 	})
 	if err != nil {
@@ -171,13 +172,13 @@ func (r *report) unreachable() bool {
 	return status.Code(r.err) == codes.Unavailable && strings.Contains(r.err.Error(), "Error while dialing")
 }
 
-// hasOtherKey reports whether somebody may have answered with a key other than the expected one.
+// hasOtherKey reports whether the TLS handshake failed, which may mean that the endpoint has an unexpected key.
 func (r *report) hasOtherKey() bool {
 	return status.Code(r.err) == codes.Unavailable && strings.Contains(r.err.Error(), "authentication handshake failed")
 }
 
-// Describe returns the text of an error from a call to a replica, without the wrapping that
-// gRPC adds to it. The replica may have chosen the text, so it is made one printable line of bounded length.
+// Describe returns the text of an error from a call to a replica, without the wrapping that gRPC adds. The
+// replica may have chosen the text, so Describe truncates it and turns it into a single printable line.
 func Describe(err error) string {
 	text := unwrapped(err)
 	if len(text) > maxDescription {
@@ -186,7 +187,7 @@ func Describe(err error) string {
 	return cli.Printable(text)
 }
 
-// maxDescription is more than the longest error text of a correct replica, in bytes.
+// maxDescription is the length at which Describe truncates a text, in bytes. No correct replica sends a longer one.
 const maxDescription = 2048
 
 func unwrapped(err error) string {
@@ -195,7 +196,7 @@ func unwrapped(err error) string {
 		return err.Error()
 	}
 	text := s.Message()
-	// "connection error: desc = "transport: Error while dialing: dial tcp …""
+	// gRPC's messages look like this: connection error: desc = "transport: Error while dialing: dial tcp …"
 	for _, wrapping := range []string{"Error while dialing: ", "authentication handshake failed: "} {
 		if _, inner, found := strings.Cut(text, wrapping); found {
 			text = strings.TrimSuffix(inner, `"`)

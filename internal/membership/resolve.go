@@ -19,11 +19,11 @@ const (
 	firstPause   = 25 * time.Millisecond
 	longestPause = time.Second
 
-	// redialPause bounds the pause after a question that found no connection. Such a question
-	// costs nothing, because gRPC paces the attempts to connect.
+	// redialPause is the longest pause after a question that failed for lack of a connection. Repeating such a
+	// question costs nothing, because gRPC paces its own attempts to connect.
 	redialPause = 100 * time.Millisecond
 
-	// askTimeout bounds one question, so that a question that got lost is repeated.
+	// askTimeout is the timeout for one question, after which it is assumed to be lost and is repeated.
 	askTimeout = 30 * time.Second
 )
 
@@ -40,29 +40,29 @@ var (
 
 // A Resolver finds the current epoch of a cluster for a client.
 //
-// It asks all replicas that it knows, follows every valid proof that any of them sends, and asks
-// the members that it learns about. It is done when a quorum of the current voters confirms the
-// epoch's keys and voters. The word of f+1 replicas is never enough, because that many keys may
-// have been retired, and stolen, since the client last heard from the cluster.
+// It asks all the replicas that it knows, follows every valid proof that any of them sends, and then also asks
+// the members that it has learned about. It finishes when a quorum of the current voters confirms the epoch's
+// keys and voters. f+1 replicas are never enough, because that many keys may have been retired, and then
+// stolen, since the client last heard from the cluster.
 //
-// Where no proof can be verified, because the client's file is newer than the proofs or the
-// replicas' release keeps none, it believes what a quorum of the trusted voters says.
+// If no proof can be verified, because the client's file is newer than the proofs or the replicas run a release
+// that does not keep them, the Resolver believes what a quorum of the trusted voters reports.
 type Resolver struct {
-	// Dialer opens the connections that Conn does not provide. They are closed at the end.
+	// Dialer opens the connections that Conn does not provide. Resolve closes them before it returns.
 	Dialer Dialer
 
 	// Conn, if it is not nil, returns the caller's own connection to an endpoint, or nil.
 	Conn func(Endpoint) grpc.ClientConnInterface
 
-	// Learned, if it is not nil, is called with each later state of the cluster before that is
-	// confirmed, so that the caller stops believing retired keys at once.
+	// Learned, if it is not nil, is called with each later state of the cluster without waiting for its
+	// confirmation, so that the caller stops believing retired keys immediately.
 	Learned func(*Cluster)
 
 	// Grace is how long to wait, after the confirmation, for replicas that have not answered
 	// yet. One of them may have the proof of a later epoch.
 	Grace time.Duration
 
-	// Patient keeps the Resolver asking while too few replicas can be reached.
+	// Patient makes the Resolver keep asking, instead of failing, while too few replicas are reachable.
 	Patient bool
 }
 
@@ -82,8 +82,8 @@ type Resolution struct {
 	Refused bool
 }
 
-// Resolve finds the current epoch, starting from c. It always returns a Resolution. The error is
-// nil if that is confirmed, and otherwise wraps ErrUnconfirmed, ErrDenied or ErrConflict.
+// Resolve finds the current epoch, starting from c. It always returns a Resolution. The error is nil if the
+// epoch is confirmed, and otherwise wraps ErrUnconfirmed, ErrDenied or ErrConflict.
 func (r Resolver) Resolve(ctx context.Context, c *Cluster) (Resolution, error) {
 	asking, cancel := context.WithCancel(ctx)
 	s := &search{Resolver: r, start: c, cluster: c, reports: make(chan delivery)}
@@ -106,12 +106,13 @@ func (r Resolver) Resolve(ctx context.Context, c *Cluster) (Resolution, error) {
 	return found, err
 }
 
-// A search is one call of Resolve.
+// A search is the state of one call of Resolve. Only the calling goroutine modifies it. Each question runs on a
+// goroutine of its own, which delivers its result on reports.
 type search struct {
 	Resolver
 	start, cluster *Cluster
 	current        []*source // current holds the source for each index of cluster.
-	all            []*source // all also holds those of earlier epochs.
+	all            []*source // all holds every source so far, including those of earlier epochs.
 	links          []*Link
 	reports        chan delivery
 	wg             sync.WaitGroup
@@ -124,16 +125,18 @@ type source struct {
 	conn  grpc.ClientConnInterface // conn is nil if there is nobody to ask.
 	since time.Time                // since is when the search learned of it.
 	last  report
-	heard bool // heard is set once the first question has ended.
-	busy  bool // busy is set while a question is under way or scheduled.
-	pause time.Duration
+	heard bool          // heard is set once the first question has ended.
+	busy  bool          // busy is set while a question is under way or scheduled.
+	pause time.Duration // pause is the delay before the next question.
 }
 
+// A delivery is a report together with its source.
 type delivery struct {
 	from *source
 	report
 }
 
+// run keeps asking until the epoch is confirmed and the grace period is over, or until the search has failed.
 func (s *search) run(ctx context.Context) error {
 	var grace <-chan time.Time
 	for {
@@ -152,7 +155,7 @@ func (s *search) run(ctx context.Context) error {
 		}
 		select {
 		case d := <-s.reports:
-			if ctx.Err() != nil { // the report only says so
+			if ctx.Err() != nil { // the report would only repeat the context's error
 				return err
 			}
 			if err := s.take(d); err != nil {
@@ -166,8 +169,8 @@ func (s *search) run(ctx context.Context) error {
 	}
 }
 
-// mayAnswerInGrace reports whether a source is silent so far, but worth waiting for. At a distance,
-// a member that the search has only just learned of cannot even be connected to within the grace.
+// mayAnswerInGrace reports whether a source has not answered yet but is worth waiting for. Over a long
+// distance, the grace period is too short even to connect to a member that the search has only just learned of.
 func (s *search) mayAnswerInGrace(src *source) bool {
 	return !src.heard && time.Since(src.since)+s.Grace >= s.quickest
 }
@@ -178,7 +181,7 @@ func (s *search) askAll(ctx context.Context) {
 		if src.busy || src.conn == nil {
 			continue
 		}
-		// The first question asks for all proofs since the start, to notice a second history.
+		// The first question asks for all proofs since the starting epoch, in order to detect a conflicting history.
 		pause, after := src.pause, s.start.Epoch()
 		if src.heard {
 			after = s.cluster.Epoch()
@@ -235,9 +238,9 @@ func (s *search) connect(e Endpoint) *source {
 	return &source{Endpoint: e, conn: l}
 }
 
-// ask puts one question to a source. If somebody with another key answers there, that may be
-// the same replica after a change of its key. Its proofs need no trust, so ask fetches them. A
-// client therefore finds the cluster even after all the keys that it knows have been replaced.
+// ask puts one question to a source. If the endpoint answers with an unexpected key, it may be the same replica
+// after a change of key. Proofs can be verified whoever sends them, so ask fetches them anyway. This lets a
+// client find the cluster even after all the keys that it knows have been replaced.
 func (s *search) ask(ctx context.Context, src *source, after uint64) report {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -275,8 +278,7 @@ func (s *search) take(d delivery) error {
 	return nil
 }
 
-// follow takes the valid proofs of a report. It fails if one of them contradicts a proof that
-// was accepted before.
+// follow applies the valid proofs in a report. It fails if one of them contradicts a proof that was accepted earlier.
 func (s *search) follow(d delivery) error {
 	c := s.cluster.named(d.id)
 	if len(d.proofs) == 0 || c.anchor.Cluster != d.id {
@@ -288,10 +290,12 @@ func (s *search) follow(d delivery) error {
 			continue
 		}
 		if s.start.named(d.id).Follow(d.proofs.Until(m.Number())).chain.Latest() == m {
-			return fmt.Errorf("%w: replica %d at %s has a different, valid proof of epoch %d, so more than f keys of an earlier epoch are in the wrong hands; get a current configuration file from an administrator",
+			return fmt.Errorf("%w: replica %d at %s has a different, valid proof of epoch %d, "+
+				"so more than f keys of an earlier epoch are in the wrong hands; "+
+				"get a current configuration file from an administrator",
 				ErrConflict, d.from.Index, d.from.Addrs[0], m.Number())
 		}
-		break // going on would let a faulty replica have any number of signatures verified
+		break // otherwise a faulty replica could make the client verify any number of signatures
 	}
 	if next := c.Follow(d.proofs); next != c {
 		s.cluster = next

@@ -2,13 +2,12 @@ package membership
 
 import "slices"
 
-// Routes returns the addresses at which this party may reach a replica, each with the
-// replica's current key, in the order in which to try them. It returns none for a replica that
-// was removed.
+// Routes returns the addresses at which this party may reach a replica, in the order in which to try them. Each
+// carries the replica's current key. A replica that was removed has no routes.
 //
-// The address in the party's file comes first if it is the party's own, such as a tunnel or an
-// address in front of a NAT, and not just out of date. The address that the cluster has
-// recorded always follows: the key is pinned, so trying both is safe.
+// The address in the party's file comes first if it is specific to this party, such as a tunnel or an address
+// in front of a NAT, rather than just out of date. The address that the cluster has recorded always follows.
+// The key is pinned, so it is safe to try both.
 func (c *Cluster) Routes(i int) []Replica {
 	if i >= len(c.current) || c.current[i].Addr == "" {
 		return nil
@@ -22,9 +21,9 @@ func (c *Cluster) Routes(i int) []Replica {
 	return []Replica{own, recorded}
 }
 
-// Attempts returns the addresses at which to dial a replica: its routes and, as a last resort, the
-// address in the party's file if no signed settings name it. That may be a tunnel which now leads to
-// the replica's successor, or one that the unsigned part of a proof made look out of date.
+// Attempts returns the addresses at which to dial a replica: its routes and, as a last resort, the address in
+// the party's file, unless signed settings have ever named that address. It may be a tunnel that now leads to
+// the replica's successor, or the unsigned part of a proof may have made it look out of date.
 func (c *Cluster) Attempts(i int) []Replica {
 	routes := c.Routes(i)
 	if len(routes) == 0 || i >= len(c.file) {
@@ -50,9 +49,8 @@ func (c *Cluster) hasOwnAddress(i int) bool {
 	return !slices.ContainsFunc(c.recorded[i], outdated) && slices.ContainsFunc(c.recorded[i], sameHost)
 }
 
-// Contacts returns the addresses at which somebody who knows a later epoch may answer for an
-// index: its routes, and its entry in the file, which may be newer than anything else that the
-// party has.
+// Contacts returns the addresses at which to ask replica i for proofs of later epochs. These are its routes and
+// its entry in the party's file, which may be newer than anything else that the party knows.
 func (c *Cluster) Contacts(i int) []Replica {
 	contacts := c.Routes(i)
 	if i >= len(c.file) || c.file[i].Addr == "" {
@@ -68,5 +66,5 @@ func (c *Cluster) Contacts(i int) []Replica {
 	return contacts
 }
 
-// Indexes returns the number of indexes for which Contacts may return something.
+// Indexes returns an upper bound on replica indexes: Contacts(i) is empty for all i >= Indexes().
 func (c *Cluster) Indexes() int { return max(len(c.current), len(c.file)) }

@@ -12,11 +12,10 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// readSettings returns the replicas in the encoded settings of an epoch, and the values
-// other than addresses.
+// readSettings decodes the settings of an epoch. It returns the replicas, and all values other than their addresses.
 //
-// It ignores values that it does not know, unlike the rules by which replicas execute a
-// change. A party can therefore follow a cluster whose rules are newer than its program.
+// Unlike the rules by which replicas execute a change, it accepts values that it does not know. A party can
+// therefore follow a cluster whose rules are newer than its own program.
 func readSettings(settings []byte) (replicas []Replica, agreed []config.Value, err error) {
 	values, err := config.DecodeValues(settings)
 	if err != nil {
@@ -31,7 +30,8 @@ func readSettings(settings []byte) (replicas []Replica, agreed []config.Value, e
 	}
 	n, err := strconv.Atoi(named["replicas"])
 	if err != nil || n < 1 || n > config.MaxNodes {
-		return nil, nil, fmt.Errorf("the number of replicas must be between 1 and %d, got %q", config.MaxNodes, named["replicas"])
+		return nil, nil, fmt.Errorf("the number of replicas must be between 1 and %d, got %q",
+			config.MaxNodes, named["replicas"])
 	}
 	take := func(i int, field string) string {
 		name := fmt.Sprintf("nodes[%d].%s", i, field)

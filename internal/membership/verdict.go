@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/internal/agree"
 )
 
-// Voters returns the voters of the current epoch, who decide what may be believed.
+// Voters returns the voters of the current epoch, whose answers are the only ones that count.
 func (c *Cluster) Voters() agree.Voters { return agree.NewVoters(c.anchor.Voters...) }
 
 // where returns the current voters whose last report satisfies holds.
@@ -18,12 +18,13 @@ func (s *search) where(holds func(*report) bool) agree.Set {
 // count returns the number of current voters whose last report satisfies holds.
 func (s *search) count(holds func(*report) bool) int { return s.where(holds).Len() }
 
-// answered reports whether a replica of this cluster has answered.
+// answered reports whether r is an answer from a replica of this cluster.
 func (c *Cluster) answered(r *report) bool {
 	return r.present != nil && (c.unnamed || r.id == c.anchor.Cluster) || r.unchanging()
 }
 
-// agreed returns the cluster after whatever enough of its voters agree on without a proof.
+// agreed returns the cluster, updated with what enough voters report without a proof: f+1 for the cluster id,
+// and a quorum for the members.
 func (s *search) agreed() *Cluster {
 	c := s.cluster
 	for _, i := range c.anchor.Voters {
@@ -31,7 +32,7 @@ func (s *search) agreed() *Cluster {
 		if cl == nil {
 			continue
 		}
-		// The id decides nothing about whom to trust, so one correct voter is enough for it.
+		// The id has no influence on whom to trust, so one correct voter is enough to establish it.
 		sameID := func(r *report) bool { return r.present != nil && r.present.id == cl.id }
 		if c.unnamed && c.Voters().Vouch(s.where(sameID)) {
 			c = c.named(cl.id)
@@ -50,13 +51,13 @@ func (c *Cluster) isNews(cl *claim) bool {
 	case !c.established(), cl.epoch > c.Epoch():
 		return true
 	case cl.epoch == c.Epoch() && c.settings == nil && !c.vouched:
-		return !cl.sameMembers(c.anchor) // the proofs name no keys, and one in the file is wrong
+		return !cl.sameMembers(c.anchor) // proofs before the first change name no keys, so the file may have a wrong one
 	}
 	return false
 }
 
-// established reports whether the epoch and its voters are known from the cluster itself. A file
-// only approximates them.
+// established reports whether the epoch and its voters were learned from the cluster itself. A configuration
+// file only approximates them.
 func (c *Cluster) established() bool { return c.vouched || len(c.chain) > 0 }
 
 // confirms reports whether a replica agrees with the party's keys and voters, and knows no later epoch.
@@ -72,14 +73,15 @@ func (s *search) verdict() error {
 	c := s.cluster
 	quorum, voters := c.anchor.Quorum, len(c.anchor.Voters)
 	confirming := s.count(c.confirms)
-	// Before the first change, replicas of a release that cannot answer may be mixed with others.
+	// Before the first change, some replicas may run a release that cannot report its configuration while others
+	// can, so count both kinds.
 	if !c.established() && s.count((*report).unchanging) > 0 {
 		confirming += s.count(func(r *report) bool { return r.present != nil && r.present.sameMembers(c.named(r.id).anchor) })
 	}
 	if confirming >= quorum {
 		return nil
 	}
-	// Fewer than a quorum may just not have executed the key's grant yet.
+	// A refusal takes a quorum, because some replicas may not have executed the key's grant yet.
 	if denying := s.where((*report).denied); c.Voters().Decide(denying) {
 		var reasons agree.Tally[string]
 		for i := range denying.All() {
