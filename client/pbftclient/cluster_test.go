@@ -48,8 +48,8 @@ func TestSubmitReturnsTheResultThatReplicasAgreeOn(t *testing.T) {
 	}
 }
 
-// many submits requests of several client ids concurrently, and checks that all live
-// replicas list the same ones, each once.
+// many submits requests under several client ids concurrently, and checks that all live replicas list the same
+// requests, each exactly once.
 func many(t *testing.T, c *replicatest.Cluster, live []int, clients, each int) {
 	t.Helper()
 	k := dial(t, c)
@@ -122,8 +122,7 @@ func TestLossLosesNothing(t *testing.T) {
 func TestOverloadIsPushedBackAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		// Much more is outstanding than replicas queue: they refuse, and the client
-		// retries.
+		// Far more requests are outstanding than the replicas queue, so they refuse some and the client retries.
 		c := replicatest.Start(t, 4, "max_pending: 1024\n")
 		many(t, c, []int{0, 1, 2, 3}, 40, 200)
 		for _, x := range c.Status(0).GetCounters() {

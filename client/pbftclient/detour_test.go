@@ -35,7 +35,7 @@ func TestAClientGoesAroundAPrimaryThatDelaysOnlyClients(t *testing.T) {
 func TestADetourThatDoesNotHelpIsNotRepeatedSoon(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
-		const d = 150 * time.Millisecond // between the replicas; the client is next to all of them
+		const d = 150 * time.Millisecond // the delay between replicas; the client is close to all of them
 		c := replicatest.StartSigned(t, 4, "state_machine: kv")
 		for _, n := range c.Config.Nodes {
 			testport.Shape(t, n.PeerAddr(), testport.Link{Delay: d})

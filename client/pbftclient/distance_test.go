@@ -16,7 +16,9 @@ import (
 )
 
 // delaysOf makes a call that must succeed, and returns how many one-way delays of d it takes.
-func delaysOf(t *testing.T, d time.Duration, call func(context.Context, []byte) (pbftclient.Result, error), op string) float64 {
+func delaysOf(
+	t *testing.T, d time.Duration, call func(context.Context, []byte) (pbftclient.Result, error), op string,
+) float64 {
 	t.Helper()
 	began := time.Now()
 	if _, err := call(deadline(t), []byte(op)); err != nil {
@@ -33,7 +35,7 @@ func TestADistantClientKeepsAllStreamsAndSendsNothingTwice(t *testing.T) {
 			testport.Simulate(t, func(t *testing.T) {
 				c := replicatest.StartSigned(t, 4, "state_machine: kv")
 				c.Spread(d)
-				for range 16 { // so many make the primary ask for one stream
+				for range 16 { // with this many clients, the primary recommends one stream
 					join(t, c, request.AdminClient, c.Admin)
 				}
 				k := join(t, c, request.AdminClient, c.Admin)
@@ -82,7 +84,8 @@ func TestReadsGoToTheNearestQuorum(t *testing.T) {
 			})
 			hedged, next := delaysOf(t, d, k.Read, "x"), delaysOf(t, d, k.Read, "x")
 			if hedged > 6.5 || next > 2.5 || c.executed() > 0 {
-				t.Errorf("with a silent replica, reads took %.1f and then %.1f delays, and %d were ordered", hedged, next, c.executed())
+				t.Errorf("with a silent replica, reads took %.1f and then %.1f delays, and %d were ordered",
+					hedged, next, c.executed())
 			}
 		}
 	})

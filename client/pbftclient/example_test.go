@@ -30,7 +30,7 @@ func Example() {
 	fmt.Printf("%s, as part of batch %d\n", r.Value, r.N)
 }
 
-// What the errors mean for the caller.
+// This example shows how to handle each kind of error that Submit can return.
 func ExampleSession_Submit() {
 	c, err := pbftclient.New(pbftclient.Options{
 		Replicas: []string{"a.example:30000", "b.example:30000", "c.example:30000", "d.example:30000"},
@@ -57,12 +57,12 @@ func ExampleSession_Submit() {
 		fmt.Println("not executed, and never will be")
 	case errors.As(err, &unknown):
 		fmt.Println("executed or not: ask for the outcome of number", unknown.Number)
-	default: // ErrExpired, ErrNumberReused: another program uses the client id
+	default: // ErrExpired or ErrNumberReused: another program is using the client id
 		fmt.Println(err)
 	}
 }
 
-// The outcome of a request can be queried later, also by another program.
+// The outcome of a request can be queried later, even by a different program.
 func ExampleSession_Outcome() {
 	c, err := pbftclient.New(pbftclient.Options{Replicas: []string{"localhost:30000"}})
 	if err != nil {
@@ -84,8 +84,8 @@ func ExampleSession_Outcome() {
 	}
 }
 
-// Many requests in flight, without a goroutine or an allocation for each: a Call can be
-// reused after Done.
+// This example keeps many requests in flight without a goroutine or an allocation for each of them, by reusing
+// every Call once its Done function has run.
 func ExampleSession_Start() {
 	c, err := pbftclient.New(pbftclient.Options{Replicas: []string{"localhost:30000"}})
 	if err != nil {

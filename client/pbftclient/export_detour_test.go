@@ -2,7 +2,7 @@ package pbftclient
 
 import "math"
 
-// AvoidDetours keeps the client's requests with the present primary, however slow they are.
+// AvoidDetours makes the client keep sending its requests to the current primary, however slow they are.
 func (c *Client) AvoidDetours() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

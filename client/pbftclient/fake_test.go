@@ -20,17 +20,17 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakes are replicas that agree by sharing one log, and serve gRPC. Each can be made
-// to lie, to refuse or to be silent.
+// fakes is a cluster of fake gRPC replicas, which agree because they share one log. Each of them can be made to
+// lie, to refuse requests or to stay silent.
 type fakes struct {
 	t        *testing.T
 	id       crypto.ClusterID
-	info     wire.ServerInfo // what all of them report
+	info     wire.ServerInfo // the description that all replicas report
 	replicas []*fake
 
 	mu  sync.Mutex
-	n   uint64                    // batches ordered
-	log map[requestID]orderedItem // what was executed
+	n   uint64                    // the number of batches ordered so far
+	log map[requestID]orderedItem // the executed requests
 }
 
 type requestID struct {
@@ -50,19 +50,19 @@ type fake struct {
 	c     *fakes
 	index int
 	addr  string
-	got   chan wire.SessionRequest // every message, in order; overflow is dropped
+	got   chan wire.SessionRequest // the received messages, in order; dropped if the channel is full
 
 	server *grpc.Server
 	served chan struct{}
 
-	// Guarded by the cluster's mutex. A test may set them at any time.
-	introduce func(*wire.ServerInfo)           // changes its first message
-	say       func(*wire.SessionResponse) bool // changes a message; false: drops it
-	tells     func(uint64) uint64              // changes the next number that it reports
+	// These fields are guarded by the cluster's mutex. A test may set them at any time.
+	introduce func(*wire.ServerInfo)           // modifies the replica's first message
+	say       func(*wire.SessionResponse) bool // modifies an outgoing message, or drops it by returning false
+	tells     func(uint64) uint64              // modifies the next number that the replica reports
 	refuse    func(*wire.Group) *wire.Refusal
-	ignore    bool                        // does not order what it receives
-	forgets   bool                        // its log is empty
-	read      func(*wire.ReadAnswer) bool // changes the answer to a read; false: drops it
+	ignore    bool                        // set if the replica does not order what it receives
+	forgets   bool                        // set if the replica reports an empty log
+	read      func(*wire.ReadAnswer) bool // modifies the answer to a read, or drops it by returning false
 	streams   map[*fakeStream]bool
 }
 
@@ -72,16 +72,20 @@ type fakeStream struct {
 	opens map[uint32]wire.Open
 }
 
-// op is the result of every operation.
+// resultOf returns the result of an operation that is ordered.
 func resultOf(op []byte) []byte { return append([]byte("done "), op...) }
 
 func startFakes(t *testing.T, n int) *fakes {
 	c := &fakes{t: t, id: crypto.ClusterID{1, 2, 3}, log: map[requestID]orderedItem{}}
 	c.info = wire.ServerInfo{
-		Replicas: n, Cluster: c.id, ClientWindow: 64, MaxGroup: 16, MaxGroupBytes: 4096, MaxOperationBytes: 10_000, Normal: true, Reads: true,
+		Replicas: n, Cluster: c.id, ClientWindow: 64, MaxGroup: 16, MaxGroupBytes: 4096, MaxOperationBytes: 10_000,
+		Normal: true, Reads: true,
 	}
 	for i := range n {
-		f := &fake{c: c, index: i, addr: testport.Addr(testport.Reserve(t)), got: make(chan wire.SessionRequest, 4096), streams: map[*fakeStream]bool{}}
+		f := &fake{
+			c: c, index: i, addr: testport.Addr(testport.Reserve(t)), got: make(chan wire.SessionRequest, 4096),
+			streams: map[*fakeStream]bool{},
+		}
 		c.replicas = append(c.replicas, f)
 		f.start()
 	}
@@ -101,7 +105,7 @@ func (f *fake) start() {
 	f.served = make(chan struct{})
 	go func() {
 		defer close(f.served)
-		_ = f.server.Serve(ln) // until stop
+		_ = f.server.Serve(ln) // returns when stop is called
 	}()
 }
 
@@ -120,7 +124,7 @@ func (c *fakes) addrs() (all []string) {
 	return all
 }
 
-// client connects to all fakes.
+// client returns a client that is connected to all fakes. If change is not nil, it modifies the options first.
 func (c *fakes) client(change func(*pbftclient.Options)) *pbftclient.Client {
 	o := pbftclient.Options{Replicas: c.addrs(), ClusterID: &c.id, Retry: 40 * time.Millisecond}
 	if change != nil {
@@ -134,14 +138,14 @@ func (c *fakes) client(change func(*pbftclient.Options)) *pbftclient.Client {
 	return k
 }
 
-// do changes the fakes with their mutex held.
+// do calls change with the cluster's mutex held.
 func (c *fakes) do(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change()
 }
 
-// Session serves a stream with a reader, and a writer with a queue in between.
+// Session serves a stream. Replies are queued, so that reading never waits for writing.
 func (f *fake) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.SessionResponse]) error {
 	s := &fakeStream{out: make(chan []byte, 4096), opens: map[uint32]wire.Open{}}
 	f.c.do(func() {
@@ -180,7 +184,9 @@ func (f *fake) Session(g grpc.BidiStreamingServer[pbftv1.SessionRequest, pbftv1.
 }
 
 // GetClientInfo returns a client's next number.
-func (f *fake) GetClientInfo(_ context.Context, in *pbftv1.GetClientInfoRequest) (*pbftv1.GetClientInfoResponse, error) {
+func (f *fake) GetClientInfo(
+	_ context.Context, in *pbftv1.GetClientInfoRequest,
+) (*pbftv1.GetClientInfoResponse, error) {
 	out := &pbftv1.GetClientInfoResponse{Client: in.GetClient()}
 	f.c.do(func() {
 		for id := range f.c.log {
@@ -213,11 +219,11 @@ func (f *fake) ListLog(_ context.Context, in *pbftv1.ListLogRequest) (*pbftv1.Li
 func (s *fakeStream) send(m *wire.SessionResponse) {
 	select {
 	case s.out <- m.Append(nil):
-	default: // the queue is full: as if the message were lost
+	default: // the queue is full, so the message is lost
 	}
 }
 
-// take does a simplified version of a replica's work.
+// take handles a message from a client, like a much simplified replica.
 func (f *fake) take(s *fakeStream, in *wire.SessionRequest) {
 	select {
 	case f.got <- *in:
@@ -248,7 +254,7 @@ func (f *fake) take(s *fakeStream, in *wire.SessionRequest) {
 	})
 }
 
-// readOf is the result of an operation that is not ordered.
+// readOf returns the result of an operation that is not ordered.
 func readOf(op []byte) []byte { return append([]byte("read "), op...) }
 
 func (f *fake) group(s *fakeStream, g *wire.Group) {
@@ -325,7 +331,9 @@ func (c *fakes) digest(session uint64, results []request.Result) crypto.Digest {
 func (f *fake) single(s *fakeStream, handle uint32, number, session uint64) {
 	o := s.opens[handle]
 	item, done := f.c.log[requestID{o.Client, number}]
-	x := wire.Single{Handle: handle, Client: o.Client, Session: session, Replica: f.index, View: f.c.info.View, Result: item.result}
+	x := wire.Single{
+		Handle: handle, Client: o.Client, Session: session, Replica: f.index, View: f.c.info.View, Result: item.result,
+	}
 	switch {
 	case !done:
 		x.Result = request.Result{Number: number, Status: request.StatusNotExecuted}
@@ -350,7 +358,7 @@ func (c *fakes) executed() int {
 	return len(c.log)
 }
 
-// next waits for a message that matches.
+// next waits for a message that satisfies want, and discards the messages before it.
 func (f *fake) next(ctx context.Context, want func(*wire.SessionRequest) bool) wire.SessionRequest {
 	f.c.t.Helper()
 	for {

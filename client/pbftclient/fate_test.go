@@ -28,7 +28,7 @@ func TestAChosenNumberIsForOneOperation(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "")
-		for program := range 2 { // the second one has the same answers as the first
+		for program := range 2 { // the second program must get the same answers as the first
 			s := session(t, dial(t, c), "shop")
 			for range 2 {
 				r, err := s.SubmitNumber(deadline(t), 1, []byte("pay 5"))
@@ -52,11 +52,13 @@ func TestTheResultOfSubmitIsStoredUnderItsNumber(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := session(t, dial(t, c), "shop") // of another program
-		if r, err := s.SubmitNumber(deadline(t), first.Number, []byte("pay 5")); err != nil || r.N != first.N || string(r.Value) != string(first.Value) {
+		s := session(t, dial(t, c), "shop") // the session of another program
+		if r, err := s.SubmitNumber(deadline(t), first.Number, []byte("pay 5")); err != nil || r.N != first.N ||
+			string(r.Value) != string(first.Value) {
 			t.Errorf("the same operation: %+v, %v, want %+v", r, err, first)
 		}
-		if r, err := s.SubmitNumber(deadline(t), first.Number, []byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
+		if r, err := s.SubmitNumber(deadline(t), first.Number,
+			[]byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
 			t.Errorf("another one: %q, %v", r.Value, err)
 		}
 	})
@@ -72,9 +74,10 @@ func TestWhatMayHaveBeenExecutedIsNotCalledNotExecuted(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		sameDumps(t, c, []int{0, 1, 2, 3}, 2) // two replicas that lag would still know the result
+		sameDumps(t, c, []int{0, 1, 2, 3}, 2) // otherwise two lagging replicas could still know the result
 		o, err := s.Outcome(deadline(t), 1)
-		if !errors.Is(err, pbftclient.ErrExpired) || o.Status != "EXPIRED" || !strings.Contains(err.Error(), "may have been executed") {
+		if !errors.Is(err, pbftclient.ErrExpired) || o.Status != "EXPIRED" ||
+			!strings.Contains(err.Error(), "may have been executed") {
 			t.Errorf("outcome %+v, %v", o, err)
 		}
 		if o, err := s.Outcome(deadline(t), 4999); err != nil || o.Status != "NOT_EXECUTED" {
@@ -114,7 +117,8 @@ func TestASharedClientIDNeedsAllButFReplicas(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		_, err := session(t, c.client(nil), "cron").SubmitShared(ctx, []byte("x"))
-		if !errors.Is(err, pbftclient.ErrNotSent) || !strings.Contains(err.Error(), "told a free number") || !strings.Contains(err.Error(), "3 needed") {
+		if !errors.Is(err, pbftclient.ErrNotSent) || !strings.Contains(err.Error(), "told a free number") ||
+			!strings.Contains(err.Error(), "3 needed") {
 			t.Errorf("error %v", err)
 		}
 	})
@@ -140,7 +144,8 @@ func TestReplicasThatLagHideNoUsedNumber(t *testing.T) {
 				}
 			}
 		})
-		if r, err := session(t, c.client(nil), "cron").SubmitShared(deadline(t), []byte("y")); err != nil || r.Number <= used {
+		if r, err := session(t, c.client(nil), "cron").SubmitShared(deadline(t), []byte("y")); err != nil ||
+			r.Number <= used {
 			t.Errorf("number %d, %v", r.Number, err)
 		}
 	})
@@ -163,8 +168,7 @@ func TestAClockThatWasAheadLocksNobodyOut(t *testing.T) {
 	})
 }
 
-// TestWhatWasGivenUpIsSentAgain: Submit got no reply, and the same operation with its
-// number returns the result.
+// After Submit has given up without a reply, submitting the same operation under the same number returns the result.
 func TestWhatWasGivenUpIsSentAgain(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -188,14 +192,16 @@ func TestWhatWasGivenUpIsSentAgain(t *testing.T) {
 			}
 		})
 		s := session(t, k, k.ID())
-		if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 5")); err != nil || string(r.Value) != "done pay 5" {
+		if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 5")); err != nil ||
+			string(r.Value) != "done pay 5" {
 			t.Errorf("the same operation: %q, %v", r.Value, err)
 		}
-		if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
+		if r, err := s.SubmitNumber(deadline(t), unknown.Number,
+			[]byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
 			t.Errorf("another one: %q, %v", r.Value, err)
 		}
 		c.do(func() {
-			for _, f := range c.replicas[1:] { // one that remembers may lie
+			for _, f := range c.replicas[1:] { // a single replica that remembers is not enough, since it may lie
 				f.forgets = true
 			}
 		})
@@ -205,8 +211,7 @@ func TestWhatWasGivenUpIsSentAgain(t *testing.T) {
 	})
 }
 
-// TestManyProgramsSendTheSameRequest: a replica replies to some of them unasked, and to
-// all that ask.
+// A replica replies to only some of the programs unprompted, but to all of those that ask.
 func TestManyProgramsSendTheSameRequest(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -235,7 +240,7 @@ func TestNumbersOfDifferentOperationsRunSideBySide(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 50 {
 			wg.Go(func() {
-				op := fmt.Sprint("op ", i/2) // some share a session
+				op := fmt.Sprint("op ", i/2) // pairs of requests have the same operation, and so share a session
 				if r, err := s.SubmitNumber(deadline(t), uint64(i), []byte(op)); err != nil || string(r.Value) != "done "+op {
 					t.Errorf("number %d: %q, %v", i, r.Value, err)
 				}

@@ -105,7 +105,7 @@ func TestAReplicaThatComesBackGetsWhatIsOutstanding(t *testing.T) {
 		}
 		c.replicas[0].next(deadline(t), hasGroups)
 		c.replicas[0].stop()
-		for _, f := range c.replicas[1:] { // the others learn of it at the same time
+		for _, f := range c.replicas[1:] { // the retry reaches all of the other replicas
 			f.next(deadline(t), hasRetry)
 		}
 		c.replicas[0].start()
@@ -122,7 +122,7 @@ func TestAReplicaThatComesBackGetsWhatIsOutstanding(t *testing.T) {
 				f.ignore, f.say = false, nil
 			}
 		})
-		c.replicas[0].stop() // and once more, with others that listen
+		c.replicas[0].stop() // restart it once more, now that the others respond
 		c.replicas[0].start()
 		for range 2 {
 			if err := <-got; err != nil {
@@ -132,7 +132,7 @@ func TestAReplicaThatComesBackGetsWhatIsOutstanding(t *testing.T) {
 	})
 }
 
-// TestSessionsAreOpenBeforeTheyAreUsed: more of them than one message opens.
+// The client has more sessions than a single message can open.
 func TestSessionsAreOpenBeforeTheyAreUsed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("thousands of sessions are slow under the race detector")
@@ -153,7 +153,7 @@ func TestSessionsAreOpenBeforeTheyAreUsed(t *testing.T) {
 			}
 			s.Go(deadline(t), []byte("x"), func(pbftclient.Result, error) {})
 		}
-		for _, f := range c.replicas[:2] { // the primary gets all requests again, the other one is asked for them
+		for _, f := range c.replicas[:2] { // the primary is sent all requests again, and the backup is asked about them
 			f.stop()
 			f.start()
 			last := func(handle uint32) bool { return handle >= sessions-1 }
@@ -242,7 +242,8 @@ func TestOperationsThatNoReplicaTakesAreRefusedAtOnce(t *testing.T) {
 		c := startFakes(t, 4)
 		k := c.client(nil)
 		var refused *pbftclient.RefusedError
-		if _, err := k.Submit(deadline(t), make([]byte, 10_001)); !errors.As(err, &refused) || refused.Message != "operation of 10001 bytes, the most allowed is 10000" {
+		if _, err := k.Submit(deadline(t), make([]byte, 10_001)); !errors.As(err, &refused) ||
+			refused.Message != "operation of 10001 bytes, the most allowed is 10000" {
 			t.Errorf("error %v", err)
 		}
 		s, _ := k.Session("a")
@@ -252,7 +253,7 @@ func TestOperationsThatNoReplicaTakesAreRefusedAtOnce(t *testing.T) {
 		if _, err := s.Outcome(deadline(t), 1<<53); !errors.As(err, &refused) {
 			t.Errorf("error %v", err)
 		}
-		submit(t, k, "x") // the client is in order
+		submit(t, k, "x") // the client still works
 	})
 }
 
@@ -276,7 +277,7 @@ func TestOutstandingNumbersStayWithinTheWindow(t *testing.T) {
 				s.Go(deadline(t), []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
 			}
 		}()
-		c.replicas[1].next(deadline(t), func(m *wire.SessionRequest) bool { // a retry of a full window
+		c.replicas[1].next(deadline(t), func(m *wire.SessionRequest) bool { // wait for the retry of a full window
 			return hasRetry(m) && len(m.Groups[0].Requests) == 4
 		})
 		if n := c.executed(); n != 4 {
@@ -306,7 +307,8 @@ func TestAFullWindowWaitsForItsContext(t *testing.T) {
 		k.Go(t.Context(), []byte("first"), func(_ pbftclient.Result, err error) { got <- err })
 		c.replicas[1].next(deadline(t), hasRetry)
 		cancel()
-		if _, err := k.Submit(ctx, []byte("second")); !errors.Is(err, pbftclient.ErrNotSent) || !errors.Is(err, context.Canceled) {
+		if _, err := k.Submit(ctx, []byte("second")); !errors.Is(err, pbftclient.ErrNotSent) ||
+			!errors.Is(err, context.Canceled) {
 			t.Errorf("error %v", err)
 		}
 		_ = k.Close()
@@ -334,7 +336,8 @@ func TestAnUnknownOutcomeUsesItsNumberUp(t *testing.T) {
 		c.replicas[2].next(deadline(t), hasRetry)
 		cancel()
 		var unknown *pbftclient.UnknownError
-		if err := <-errs; !errors.As(err, &unknown) || !errors.Is(err, pbftclient.ErrOutcomeUnknown) || unknown.Client != "me" {
+		if err := <-errs; !errors.As(err, &unknown) || !errors.Is(err, pbftclient.ErrOutcomeUnknown) ||
+			unknown.Client != "me" {
 			t.Fatalf("error %v", err)
 		}
 		c.do(func() { silent = false })
@@ -375,7 +378,10 @@ func TestResultsThatAreGoneAreVouchedForByDigest(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)
 		stone := func(r *request.Result) {
-			*r = request.Result{N: r.N, Number: r.Number, Status: r.Status, Tombstone: true, Digest: c.id.ValueDigest(r.Value), Size: uint64(len(r.Value))}
+			*r = request.Result{
+				N: r.N, Number: r.Number, Status: r.Status, Tombstone: true,
+				Digest: c.id.ValueDigest(r.Value), Size: uint64(len(r.Value)),
+			}
 		}
 		for _, f := range c.replicas {
 			f.say = func(m *wire.SessionResponse) bool {

@@ -39,7 +39,8 @@ func (m *member) change(t *testing.T, cluster *replicatest.Cluster, edit func(*c
 	}
 	before, _ := latest()
 	edit(before.Config)
-	r, err := m.Reconfigure(t.Context(), request.Change{From: before.Digest, Settings: config.EncodeValues(before.Config.Shared())})
+	r, err := m.Reconfigure(t.Context(),
+		request.Change{From: before.Digest, Settings: config.EncodeValues(before.Config.Shared())})
 	if err != nil || strings.HasPrefix(string(r.Value), "ERROR") {
 		t.Fatalf("change: %s, %v", r.Value, err)
 	}
@@ -134,7 +135,8 @@ func TestRepliesAreBelievedOnlyAfterAQuorumHasConfirmedTheEpoch(t *testing.T) {
 		}
 		fresh := join(t, cluster, "admin", cluster.Admin)
 		for _, m := range []*member{old, fresh} {
-			if err := outcome(m); !errors.Is(err, pbftclient.ErrOutcomeUnknown) || !strings.Contains(err.Error(), "3 needed to confirm") {
+			if err := outcome(m); !errors.Is(err, pbftclient.ErrOutcomeUnknown) ||
+				!strings.Contains(err.Error(), "3 needed to confirm") {
 				t.Errorf("on new streams to two replicas: %v", err)
 			}
 		}

@@ -13,13 +13,13 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// front stands between clients and a real replica, and lies in its name.
+// A front is a proxy between clients and a real replica, which can lie in that replica's name.
 type front struct {
 	pbftv1.UnimplementedClientServiceServer
 	addr    string
 	server  *grpc.Server
 	replica pbftv1.ClientServiceClient
-	streams atomic.Int32 // that are open
+	streams atomic.Int32 // the number of open streams
 
 	// lock holds a token while lies is in use. It is not a mutex, because a lie may block, and
 	// waiting for a mutex stops the fake clock.
@@ -27,7 +27,7 @@ type front struct {
 	lies frontLies
 }
 
-// frontLies change messages in place. Either may be nil.
+// frontLies holds functions that modify messages in place. Either may be nil.
 type frontLies struct {
 	request  func(*pbftv1.SessionRequest)
 	response func(*pbftv1.SessionResponse)
@@ -83,8 +83,8 @@ func pass[M any](f *front, receive func() (M, error), change *func(M), send func
 // streamLog is a log handler that follows a client's choice of streams.
 type streamLog struct {
 	slog.Handler
-	returns  atomic.Int64 // to all streams
-	vouching atomic.Int64 // replicas, while it has one stream
+	returns  atomic.Int64 // how often the client has returned to all streams
+	vouching atomic.Int64 // the number of replicas that vouch while the client has one stream
 }
 
 func (*streamLog) Enabled(context.Context, slog.Level) bool { return true }

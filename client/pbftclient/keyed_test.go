@@ -11,14 +11,17 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// TestAClientTrustsTheKeysOfTheConfigurationAlone: with the right keys it is served. If
-// one is another replica's, only that replica is rejected.
+// A client with the right keys is served. If one of its keys belongs to a different replica, it rejects only
+// the replica whose key is wrong.
 func TestAClientTrustsTheKeysOfTheConfigurationAlone(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		cluster := replicatest.StartKeyed(t, 4, "")
 		o := pbftclient.FromConfig(cluster.Config)
-		for name, keys := range map[string][]string{"right": o.Keys, "one wrong": {o.Keys[1], o.Keys[1], o.Keys[2], o.Keys[3]}} {
+		for name, keys := range map[string][]string{
+			"right":     o.Keys,
+			"one wrong": {o.Keys[1], o.Keys[1], o.Keys[2], o.Keys[3]},
+		} {
 			o.Keys = keys
 			c, err := pbftclient.New(o)
 			if err != nil {
@@ -38,7 +41,8 @@ func TestAClientTrustsTheKeysOfTheConfigurationAlone(t *testing.T) {
 		defer c.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := c.Submit(ctx, []byte("plaintext")); err == nil || !strings.Contains(err.Error(), "this port speaks TLS") {
+		if _, err := c.Submit(ctx, []byte("plaintext")); err == nil ||
+			!strings.Contains(err.Error(), "this port speaks TLS") {
 			t.Errorf("without keys: %v", err)
 		}
 	})

@@ -16,7 +16,7 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// submit checks that the result is right.
+// submit submits an operation and checks its result.
 func submit(t *testing.T, k *pbftclient.Client, op string) pbftclient.Result {
 	t.Helper()
 	r, err := k.Submit(deadline(t), []byte(op))
@@ -29,7 +29,7 @@ func submit(t *testing.T, k *pbftclient.Client, op string) pbftclient.Result {
 	return r
 }
 
-// lie changes every result.
+// lie falsifies every result in a message.
 func lie(m *wire.SessionResponse) bool {
 	for i := range m.Blocks {
 		m.Blocks[i].Digest[0] ^= 1
@@ -38,7 +38,9 @@ func lie(m *wire.SessionResponse) bool {
 		}
 	}
 	for i := range m.Singles {
-		m.Singles[i].Result = request.Result{N: 1, Number: m.Singles[i].Result.Number, Status: request.StatusOK, Value: []byte("a lie")}
+		m.Singles[i].Result = request.Result{
+			N: 1, Number: m.Singles[i].Result.Number, Status: request.StatusOK, Value: []byte("a lie"),
+		}
 	}
 	return true
 }
@@ -64,7 +66,7 @@ func TestTwoLiarsOfSevenAreNotBelieved(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 7)
-		c.replicas[1].say, c.replicas[5].say = lie, lie // the same lie
+		c.replicas[1].say, c.replicas[5].say = lie, lie // both tell the same lie
 		k := c.client(nil)
 		for i := range 10 {
 			submit(t, k, fmt.Sprint(i))
@@ -84,7 +86,7 @@ func TestOneReplicaIsNotMany(t *testing.T) {
 		said := make(chan struct{}, 100)
 		liar.say = func(m *wire.SessionResponse) bool {
 			lie(m)
-			for _, x := range m.Singles { // as every replica, and again
+			for _, x := range m.Singles { // repeat each answer in the name of every replica
 				for i := range 4 {
 					x.Replica = i
 					m.Singles = append(m.Singles, x)
@@ -135,7 +137,7 @@ func TestAnswersForAnotherSessionDoNotCount(t *testing.T) {
 		ctx, cancel := context.WithCancel(deadline(t))
 		got := make(chan error, 1)
 		k.Go(ctx, []byte("x"), func(_ pbftclient.Result, err error) { got <- err })
-		for range 2 { // retransmissions, to which all answer
+		for range 2 { // wait for two retransmissions, which all replicas answer
 			c.replicas[2].next(ctx, hasRetry)
 		}
 		cancel()
@@ -150,13 +152,13 @@ func TestDigestsWithoutResultsMoveToAnotherSource(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)
 		for _, f := range c.replicas {
-			f.say = func(m *wire.SessionResponse) bool { // digests only, for ever, of blocks
+			f.say = func(m *wire.SessionResponse) bool { // drop every block that has full results
 				return len(m.Blocks) == 0 || m.Blocks[0].Results == nil
 			}
 		}
 		k := c.client(nil)
 		source := c.connected()
-		submit(t, k, "x") // by singles
+		submit(t, k, "x") // answered by single replies instead of blocks
 		next := c.replicas[(source+1)%4]
 		m := next.next(deadline(t), func(m *wire.SessionRequest) bool { return len(m.Opens) > 0 && !m.Opens[0].Digests })
 		if len(m.Outcomes) == 0 {
@@ -165,9 +167,8 @@ func TestDigestsWithoutResultsMoveToAnotherSource(t *testing.T) {
 	})
 }
 
-// connected waits until the client's session is open at all running replicas, because
-// these order faster than the opening arrives. It returns the replica that sends full
-// results.
+// connected waits until the client's session is open at all running replicas, because the fakes can order a
+// request before the session has been opened everywhere. It returns the replica that sends full results.
 func (c *fakes) connected() (source int) {
 	source = -1
 	for _, f := range c.replicas {
@@ -252,7 +253,7 @@ func TestAPrimaryThatAlwaysRefusesIsPassedOver(t *testing.T) {
 		c.replicas[0].refuse = func(*wire.Group) *wire.Refusal {
 			return &wire.Refusal{Reason: pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED, RetryAfter: 1}
 		}
-		submit(t, c.client(nil), "x") // the others order what comes with retry
+		submit(t, c.client(nil), "x") // the other replicas order the request when it is retried
 	})
 }
 
@@ -309,7 +310,7 @@ func TestWhoIsNotTheReplicaIsNotTalkedTo(t *testing.T) {
 			c.do(func() { c.replicas[0].introduce = change })
 			log := make(lines, 100)
 			k := c.client(func(o *pbftclient.Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) })
-			submit(t, k, "x") // by the others
+			submit(t, k, "x") // answered by the other replicas
 			for line := ""; !strings.Contains(line, want); {
 				select {
 				case line = <-log:

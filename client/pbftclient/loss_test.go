@@ -14,7 +14,7 @@ import (
 const (
 	kib = 1 << 10
 
-	// noticed is the time within which a client with default options tells the backups of a fault.
+	// noticed is the time within which a client with default options alerts the backups to a fault.
 	noticed = time.Second + 50*time.Millisecond
 )
 
@@ -94,7 +94,7 @@ func TestASilentClusterGetsFewRetries(t *testing.T) {
 			t.Errorf("a backup received %d KiB in 10 s, want at most 200", got/kib)
 		}
 
-		// A new primary gets all the rest at once, and the others do not.
+		// A new primary gets all remaining requests at once, but the other replicas do not.
 		before := c.replicas[2].received()
 		c.do(func() {
 			c.info.View, c.replicas[1].ignore = 1, false
@@ -156,7 +156,7 @@ func TestAPrimaryThatOrdersOnlyRelayedRequestsDoesNotStretchTheTimeout(t *testin
 				t.Errorf("request %d took %v, want at most %v", i, took, noticed)
 			}
 		}
-		// The budget grows, since the backups are the only way.
+		// The budget grows, since requests only get through by way of the backups.
 		if took := timed(flood(t, k, 1000, kib)); took > 7*time.Second {
 			t.Errorf("1,000 requests took %v", took)
 		}
@@ -172,8 +172,8 @@ func TestTheTimeoutFollowsASlowClusterButOnlySoFar(t *testing.T) {
 				f.ignore = true
 			}
 		})
-		k.AvoidDetours() // they would look like retries
-		// retriesAt submits a request that takes so long, and reports whether it went to the backups.
+		k.AvoidDetours() // detours would look like retries
+		// retriesAt submits a request with the given latency, and reports whether it went to the backups.
 		retriesAt := func(latency time.Duration) bool {
 			testport.Shape(t, c.replicas[0].addr, testport.Link{Delay: latency})
 			before := c.replicas[1].received()
@@ -217,8 +217,8 @@ func TestTheHintOfThePrimaryIsObeyed(t *testing.T) {
 	})
 }
 
-// queueAtPrimary makes the primary admit so many requests, and execute one group after another at
-// perRequest for each request. It refuses the rest with a hint that is far too long.
+// queueAtPrimary makes the primary admit up to room requests, and execute their groups one after another,
+// taking perRequest for each request. It refuses further requests with a hint that is far too long.
 func (c *fakes) queueAtPrimary(room int, perRequest time.Duration) {
 	primary, queue := c.replicas[0], make(chan wire.Group, room)
 	c.do(func() {

@@ -28,7 +28,9 @@ func TestOneReplicaNeitherInventsNorHidesNorAltersAProposal(t *testing.T) {
 		{"altered", []list{{forged}, {genuine}, {genuine}}, "real/1 complete"},
 		{"altered while it is approved", []list{{forged}, {genuine}, {later}}, "incomplete"},
 		{"outdated", []list{{genuine}, {genuine}, {later}, {later}}, "real/2 complete"},
-		{"among others that come and go", []list{{genuine, proposal(2, "a", 1)}, {genuine, proposal(3, "b", 1)}, {genuine}}, "real/1 complete"},
+		{"among others that come and go",
+			[]list{{genuine, proposal(2, "a", 1)}, {genuine, proposal(3, "b", 1)}, {genuine}},
+			"real/1 complete"},
 		{"one answer", []list{{}}, "incomplete"},
 	} {
 		l := newListing()

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// The lies of a replica about reads.
+// noAnswer and the functions that follow it are the ways in which a replica can lie about a read.
 func noAnswer(*wire.ReadAnswer) bool { return false }
 
 func wrongAnswer(a *wire.ReadAnswer) bool {
@@ -40,8 +40,8 @@ func otherRead(a *wire.ReadAnswer) bool {
 	return true
 }
 
-// TestReadsNeedAQuorumOfEqualAnswers: with one lying replica they are answered without ordering, or ordered if it
-// was to send the result itself; with two they are ordered.
+// With one lying replica, a read is answered without ordering, unless that replica was the one to send the full
+// result. With two, the read is ordered.
 func TestReadsNeedAQuorumOfEqualAnswers(t *testing.T) {
 	t.Parallel()
 	for name, lie := range map[string]func(*wire.ReadAnswer) bool{ //maporder: each for itself
@@ -102,7 +102,7 @@ func TestAReadEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// TestReadsOfAnOlderClusterAreOrdered: its replicas say nothing of reads, and would not answer.
+// Replicas of an older release do not announce support for reads, and would not answer them.
 func TestReadsOfAnOlderClusterAreOrdered(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {

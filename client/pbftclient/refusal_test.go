@@ -50,12 +50,13 @@ func TestARequestRightAfterItsGrant(t *testing.T) {
 	})
 }
 
-// A caller without the library believes the one replica that it asks.
+// A caller that does not use this package believes the one replica that it asks.
 func TestOnlyAReplicaWithACurrentStateRefusesAKey(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		cluster := replicatest.StartSigned(t, 4, "")
-		admin, shop, eve := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "shop", nil), join(t, cluster, "eve", nil)
+		admin, shop, eve := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "shop", nil),
+			join(t, cluster, "eve", nil)
 		ask := func(m *member) codes.Code {
 			link, err := m.Dialer().Dial(membership.Endpoint{Key: cluster.Config.Nodes[0].Key, Addrs: []string{cluster.Addr(0)}})
 			if err != nil {
@@ -68,7 +69,8 @@ func TestOnlyAReplicaWithACurrentStateRefusesAKey(t *testing.T) {
 		// All others dial replica 0, so this puts it far from them.
 		testport.Shape(t, cluster.Config.Nodes[0].PeerAddr(), testport.Link{Delay: 100 * time.Millisecond})
 		admin.grant(t, "shop", shop, request.RightSubmit)
-		if far, near := cluster.Status(0).GetLastExecuted(), max(cluster.Status(1).GetLastExecuted(), cluster.Status(2).GetLastExecuted()); far >= near {
+		if far, near := cluster.Status(0).GetLastExecuted(),
+			max(cluster.Status(1).GetLastExecuted(), cluster.Status(2).GetLastExecuted()); far >= near {
 			t.Fatalf("replica 0 has executed %d of %d batches, and does not lag", far, near)
 		}
 		if granted, stranger := ask(shop), ask(eve); granted != codes.OK || stranger != codes.Unauthenticated {
@@ -84,8 +86,8 @@ func TestOnlyAReplicaWithACurrentStateRefusesAKey(t *testing.T) {
 	})
 }
 
-// The primary orders the request, and says that it refuses it. One or two correct replicas lag and do
-// not know the grant yet, and the answers of the others are late.
+// The primary orders the request, but claims to refuse it. One or two correct replicas lag and do not know of
+// the grant yet, and the answers of the others are late.
 func TestARefusedRequestWasNotExecuted(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -149,7 +151,8 @@ func TestARefusalAfterAnExecutionLeavesTheOutcomeUnknown(t *testing.T) {
 				}
 			}
 			err := <-got
-			if isRefusal(err) || !errors.Is(err, pbftclient.ErrOutcomeUnknown) || !strings.Contains(err.Error(), "not known here") {
+			if isRefusal(err) || !errors.Is(err, pbftclient.ErrOutcomeUnknown) ||
+				!strings.Contains(err.Error(), "not known here") {
 				t.Errorf("%s: it was executed, and the client says: %v", name, err)
 			}
 		}
@@ -257,10 +260,11 @@ func TestCloseTellsWhatWasSent(t *testing.T) {
 		k.Go(context.Background(), []byte("first"), func(_ pbftclient.Result, err error) { sent <- err })
 		number := c.replicas[0].next(deadline(t), hasGroups).Groups[0].Requests[0].Number
 		go k.Go(context.Background(), []byte("second"), func(_ pbftclient.Result, err error) { unsent <- err })
-		time.Sleep(time.Millisecond) // until it waits for the window
+		time.Sleep(time.Millisecond) // let the call start waiting for the window
 		_ = k.Close()
 		err := <-sent
-		if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); !ok || unknown.Number != number || !errors.Is(err, pbftclient.ErrClosed) {
+		if unknown, ok := errors.AsType[*pbftclient.UnknownError](err); !ok || unknown.Number != number ||
+			!errors.Is(err, pbftclient.ErrClosed) {
 			t.Errorf("request %d was sent: %v", number, err)
 		}
 		if err := <-unsent; !errors.Is(err, pbftclient.ErrNotSent) || !errors.Is(err, pbftclient.ErrClosed) {

@@ -13,7 +13,8 @@ import (
 func TestAReplacedKeyLearnsNoMoreOutcomes(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		cluster := replicatest.StartSigned(t, 4, "state_machine: kv")
-		admin, thief, alice := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "alice", nil), join(t, cluster, "alice", nil)
+		admin, thief, alice := join(t, cluster, "admin", cluster.Admin),
+			join(t, cluster, "alice", nil), join(t, cluster, "alice", nil)
 		admin.grant(t, "alice", thief, request.RightSubmit)
 		time.Sleep(5 * time.Second)
 		stolen, err := thief.Session("alice")

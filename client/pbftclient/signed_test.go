@@ -54,7 +54,8 @@ func TestClientsOrderWhatIsGrantedToThem(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		cluster := replicatest.StartSigned(t, 4, "state_machine: kv")
-		admin, alice, eve := join(t, cluster, "admin", cluster.Admin), join(t, cluster, "alice", nil), join(t, cluster, "alice", nil)
+		admin, alice, eve := join(t, cluster, "admin", cluster.Admin),
+			join(t, cluster, "alice", nil), join(t, cluster, "alice", nil)
 		refused := func(who string, m *member, want string) {
 			t.Helper()
 			_, err := m.Submit(t.Context(), []byte("put a b"))
@@ -93,7 +94,8 @@ func TestAClusterThatWantsSignaturesSaysSo(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		cluster := replicatest.StartSigned(t, 4, "")
 		o := pbftclient.FromConfig(cluster.Config)
-		if _, err := pbftclient.New(o); err == nil || !strings.Contains(err.Error(), "clients sign their requests in this cluster: set Options.Key") {
+		if _, err := pbftclient.New(o); err == nil ||
+			!strings.Contains(err.Error(), "clients sign their requests in this cluster: set Options.Key") {
 			t.Error(err)
 		}
 	})

@@ -16,14 +16,14 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// fronted is a client with a front before each replica.
+// fronted is a client that reaches each replica through a front.
 type fronted struct {
 	*pbftclient.Client
 	t      *testing.T
 	fronts []*front
 	log    streamLog
 	count  int
-	dead   int // fronts
+	dead   int // the number of fronts that were stopped
 }
 
 const (
@@ -52,8 +52,10 @@ func (k *fronted) streams() (n int) {
 	return n
 }
 
-// expect wants a result in time.
-func (k *fronted) expect(call func(context.Context, []byte) (pbftclient.Result, error), op, want string) pbftclient.Result {
+// expect makes a call, and fails the test unless it returns want in time.
+func (k *fronted) expect(
+	call func(context.Context, []byte) (pbftclient.Result, error), op, want string,
+) pbftclient.Result {
 	k.t.Helper()
 	ctx, cancel := context.WithTimeout(k.t.Context(), inTime)
 	defer cancel()
@@ -75,8 +77,8 @@ func (k *fronted) read() pbftclient.Result {
 	return k.expect(k.Read, "get "+k.ID(), fmt.Sprint(k.count))
 }
 
-// await does something until the client has one stream, with vouchers of all others, or else all streams. It
-// returns how often the client went back to all streams before.
+// await calls do repeatedly until the client has the given number of streams, and all other live replicas
+// vouch. It returns how often the client has returned to all streams so far.
 func (k *fronted) await(streams int, do func()) (returns int64) {
 	k.t.Helper()
 	for late := deadline(k.t); late.Err() == nil; {
@@ -115,7 +117,8 @@ func TestOneStreamServesWritesAndReads(t *testing.T) {
 	})
 }
 
-// liesOfThePrimary are made anew for each client, because some remember.
+// liesOfThePrimary returns the ways in which a primary can lie. Each client needs its own set, because some
+// lies keep state.
 func liesOfThePrimary() map[string]frontLies {
 	each := func(change func(*pbftv1.Voucher)) frontLies {
 		return frontLies{response: func(m *pbftv1.SessionResponse) {
@@ -136,7 +139,7 @@ func liesOfThePrimary() map[string]frontLies {
 		"vouches itself":       each(func(v *pbftv1.Voucher) { v.Replica = 0 }),
 		"vouches for stranger": each(func(v *pbftv1.Voucher) { v.Replica = 60 }),
 		"answers late": {response: func(m *pbftv1.SessionResponse) {
-			if len(m.GetBlocks())+len(m.GetReads()) > 0 { // each answer waits for the next one
+			if len(m.GetBlocks())+len(m.GetReads()) > 0 { // hold each answer back until the next one arrives
 				m.Blocks, earlier.Blocks = earlier.GetBlocks(), m.GetBlocks()
 				m.Reads, earlier.Reads = earlier.GetReads(), m.GetReads()
 			}
@@ -180,7 +183,7 @@ func TestOthersTakeOverFromAConnectedReplicaThatLies(t *testing.T) {
 	}
 }
 
-// TestOthersTakeOverWhenCallersGiveUpEarly: no single call lasts long enough to be late, or to be sent to all.
+// No single call lasts long enough to count as late, or to be sent to all replicas.
 func TestOthersTakeOverWhenCallersGiveUpEarly(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"withholds answers", "withholds requests"} {
@@ -191,7 +194,9 @@ func TestOthersTakeOverWhenCallersGiveUpEarly(t *testing.T) {
 					k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)
 					k.await(1, k.put)
 					k.fronts[0].lie(liesOfThePrimary()[name])
-					call := map[string]func(context.Context, []byte) (pbftclient.Result, error){"write": k.Submit, "read": k.Read}[kind]
+					call := map[string]func(context.Context, []byte) (pbftclient.Result, error){
+						"write": k.Submit, "read": k.Read,
+					}[kind]
 					const patience = frontRetry / 5
 					for range inTime / patience {
 						ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -207,7 +212,7 @@ func TestOthersTakeOverWhenCallersGiveUpEarly(t *testing.T) {
 	}
 }
 
-// TestADeadlineHoldsWhileTheConnectedReplicaReadsNothing: the calls are far more than all windows and buffers take.
+// The calls add up to far more than all windows and buffers can hold.
 func TestADeadlineHoldsWhileTheConnectedReplicaReadsNothing(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -221,7 +226,7 @@ func TestADeadlineHoldsWhileTheConnectedReplicaReadsNothing(t *testing.T) {
 		op := []byte("put large " + strings.Repeat("x", 100_000))
 		for range 50 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-			_, _ = k.Submit(ctx, op) // it only has to return
+			_, _ = k.Submit(ctx, op) // all that matters is that the call returns
 			cancel()
 		}
 		if !stuck.Stop() {
@@ -230,7 +235,7 @@ func TestADeadlineHoldsWhileTheConnectedReplicaReadsNothing(t *testing.T) {
 	})
 }
 
-// TestGenuineVouchersProveNoOtherAnswer: those of another client, of an earlier read, or of another key.
+// The primary reuses genuine vouchers that belong to another client, an earlier read or another key.
 func TestGenuineVouchersProveNoOtherAnswer(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -250,7 +255,9 @@ func TestGenuineVouchersProveNoOtherAnswer(t *testing.T) {
 			for _, a := range m.GetReads() {
 				a.Result = kept.GetReads()[0].GetResult()
 				for _, v := range kept.GetVouchers() {
-					m.Vouchers = append(m.Vouchers, &pbftv1.Voucher{Replica: v.GetReplica(), Read: a.GetId(), Digest: v.GetDigest(), Mac: v.GetMac()})
+					m.Vouchers = append(m.Vouchers, &pbftv1.Voucher{
+						Replica: v.GetReplica(), Read: a.GetId(), Digest: v.GetDigest(), Mac: v.GetMac(),
+					})
 				}
 			}
 		}}
@@ -272,8 +279,9 @@ func TestGenuineVouchersProveNoOtherAnswer(t *testing.T) {
 	})
 }
 
-// TestAReplicaCannotMixClients: it orders something else under another client id, with the same session, number and
-// tickets. The block of that looks the same, and the others vouch for it under the client's own keys.
+// The primary orders a different operation under another client id, but with the same session, number and
+// tickets. The resulting block looks the same, and the other replicas vouch for it with the client's own
+// voucher keys.
 func TestAReplicaCannotMixClients(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -305,7 +313,7 @@ func TestOthersTakeOverFromAConnectedReplicaThatDies(t *testing.T) {
 		k.dead++
 		k.put()
 		c.StopReplica(0)
-		k.await(1, k.put) // to the next primary
+		k.await(1, k.put) // the one stream now leads to the next primary
 		k.read()
 	})
 }

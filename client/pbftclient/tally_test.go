@@ -11,8 +11,7 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// settled is a client of n replicas that has no connections, and whose sessions
-// are open.
+// settled returns a client of n replicas that has no real connections but is ready to send, and its default session.
 func settled(t testing.TB, n int) (*Client, *Session) {
 	t.Helper()
 	o := Options{Replicas: make([]string, n)}
@@ -22,7 +21,9 @@ func settled(t testing.TB, n int) (*Client, *Session) {
 	if err := o.check(); err != nil {
 		t.Fatal(err)
 	}
-	c := &Client{o: o, voters: agree.Everybody(n), log: o.Logger, byID: map[string]*Session{}, stirred: make(chan struct{}, 1)}
+	c := &Client{
+		o: o, voters: agree.Everybody(n), log: o.Logger, byID: map[string]*Session{}, stirred: make(chan struct{}, 1),
+	}
 	c.ctx, c.cancel = context.WithCancel(t.Context())
 	t.Cleanup(c.cancel)
 	for i, addr := range o.Replicas {
@@ -34,7 +35,7 @@ func settled(t testing.TB, n int) (*Client, *Session) {
 	return c, s
 }
 
-// call makes a number outstanding.
+// testCall makes a number outstanding, and returns its call.
 func (s *Session) testCall(t testing.TB, number uint64) *Call {
 	t.Helper()
 	call := &Call{Done: func(*Call) {}}
@@ -61,12 +62,14 @@ func TestRequestAheadOfThePrimaryIsSentAgainAtOnceButNotForEver(t *testing.T) {
 	}
 }
 
-// full is a block of one result.
+// full returns a block with one full result.
 func full(n, number uint64, value string) wire.Block {
-	return wire.Block{N: n, Results: []request.Result{{N: n, Number: number, Status: request.StatusOK, Value: []byte(value)}}}
+	return wire.Block{N: n, Results: []request.Result{
+		{N: n, Number: number, Status: request.StatusOK, Value: []byte(value)},
+	}}
 }
 
-// say has replica i send a block, as a digest if it is not the source.
+// say has replica i send a block, either in full or as a digest.
 func (c *Client) say(t testing.TB, i int, b wire.Block, inFull bool) int {
 	t.Helper()
 	if !inFull {
@@ -191,7 +194,7 @@ func TestViewsMoveByMoreThanFReplicas(t *testing.T) {
 	}
 }
 
-// The hot path allocates by message, not by request.
+// The hot path allocates per message, not per request.
 func TestRequestsCostNoAllocations(t *testing.T) {
 	const batch = 256
 	c, s := settled(t, 4)

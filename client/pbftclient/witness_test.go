@@ -30,7 +30,9 @@ func TestTheSizeOfAResultThatIsGoneIsConfirmed(t *testing.T) {
 			return func(m *wire.SessionResponse) bool {
 				for i := range m.Singles {
 					r := &m.Singles[i].Result
-					*r = request.Result{N: 1, Number: r.Number, Status: request.StatusOK, Tombstone: true, Digest: crypto.Digest{1}, Size: size}
+					*r = request.Result{
+						N: 1, Number: r.Number, Status: request.StatusOK, Tombstone: true, Digest: crypto.Digest{1}, Size: size,
+					}
 				}
 				return speaks()
 			}
@@ -94,8 +96,8 @@ func TestAnAnsweredRequestIsNotCalledNotExecuted(t *testing.T) {
 	})
 }
 
-// Replica 3 answers a first query late, when the request has been executed. A liar and a replica that
-// lags make that answer a quorum for the second query.
+// Replica 3's answer to a first query arrives late, after the request has been executed. Together with a liar
+// and a lagging replica, that answer would make a quorum for the second query.
 func TestALateAnswerDoesNotCountForTheNextQuery(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -202,7 +204,7 @@ func TestARetryWaitsForTheSameNumberInFlight(t *testing.T) {
 	})
 }
 
-// The log answers no read without ordering it.
+// The log application cannot answer reads without ordering them.
 func TestAnOrderedReadClosesNoNumberOfItsCaller(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -270,7 +272,8 @@ func TestHistoryAndReceiptsNeedNoCommandLine(t *testing.T) {
 			t.Errorf("without the right to read: %v", last)
 		}
 		r, err := own.Receipt(deadline(t), 1)
-		if signers, invalid := pbftclient.VerifyReceipt(cluster.Config, r); err != nil || invalid != nil || len(signers) != 4 {
+		if signers, invalid := pbftclient.VerifyReceipt(cluster.Config, r); err != nil || invalid != nil ||
+			len(signers) != 4 {
 			t.Fatalf("signed by %v: %v, %v", signers, err, invalid)
 		}
 		r.Kind += 256

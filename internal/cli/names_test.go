@@ -11,7 +11,8 @@ func TestNamesCanBeTypedAsTheyStand(t *testing.T) {
 		{"./pbftd", "cmd/pbftd", "cmd/pbft", Names{"pbftd", "./pbftd", "./pbft"}},
 		{"/usr/local/bin/pbft", "cmd/pbft", "cmd/pbftd", Names{"pbft", "/usr/local/bin/pbft", "/usr/local/bin/pbftd"}},
 		{"/tmp/go-build17/b001/exe/server", "server", "client", Names{"server", "go run ./server", "go run ./client"}},
-		{"/root/.cache/go-build/ab/abcd-d/pbft", "cmd/pbft", "cmd/pbftd", Names{"pbft", "go run ./cmd/pbft", "go run ./cmd/pbftd"}},
+		{"/root/.cache/go-build/ab/abcd-d/pbft", "cmd/pbft", "cmd/pbftd",
+			Names{"pbft", "go run ./cmd/pbft", "go run ./cmd/pbftd"}},
 	} {
 		if got := As(tt.arg0, tt.self, tt.other); got != tt.want {
 			t.Errorf("%s: %+v, want %+v", tt.arg0, got, tt.want)
@@ -20,7 +21,9 @@ func TestNamesCanBeTypedAsTheyStand(t *testing.T) {
 }
 
 func TestQuoteMakesOneWordOfAShell(t *testing.T) {
-	for in, want := range map[string]string{"a/b-c.yaml": "a/b-c.yaml", "a b": "'a b'", "it's": `'it'\''s'`, "": "''", "$x": "'$x'"} {
+	for in, want := range map[string]string{
+		"a/b-c.yaml": "a/b-c.yaml", "a b": "'a b'", "it's": `'it'\''s'`, "": "''", "$x": "'$x'",
+	} {
 		if got := Quote(in); got != want {
 			t.Errorf("%q gives %s, want %s", in, got, want)
 		}

@@ -14,7 +14,9 @@ func TestVersionNamesModuleRevisionAndGo(t *testing.T) {
 		{debug.BuildInfo{GoVersion: "go1.26.8", Main: debug.Module{Version: "(devel)"}}, "pbft server go1.26.8"},
 		{debug.BuildInfo{
 			GoVersion: "go1.26.8", Main: debug.Module{Version: "v1.2.3"},
-			Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: "0123456789abcdef"}, {Key: "vcs.modified", Value: "true"}},
+			Settings: []debug.BuildSetting{
+				{Key: "vcs.revision", Value: "0123456789abcdef"}, {Key: "vcs.modified", Value: "true"},
+			},
 		}, "pbft server v1.2.3 revision 0123456789ab with local changes go1.26.8"},
 	} {
 		if got := "pbft server" + describeBuild(&tt.info); got != tt.want {

@@ -62,7 +62,9 @@ func (f fakeReplica) Invoke(ctx context.Context, _ string, in, out any, _ ...grp
 		return status.Error(codes.Unavailable, "it is down")
 	}
 	proofs, more := f.chain.After(in.(*pbftv1.GetConfigurationRequest).GetProofsAfter()).Page()
-	proto.Merge(out.(proto.Message), &pbftv1.GetConfigurationResponse{ClusterId: testID[:], Present: f.present, Proofs: proofs, MoreProofs: more})
+	proto.Merge(out.(proto.Message), &pbftv1.GetConfigurationResponse{
+		ClusterId: testID[:], Present: f.present, Proofs: proofs, MoreProofs: more,
+	})
 	return nil
 }
 
@@ -83,7 +85,8 @@ func replicaAfter(t *testing.T, members ...string) (f fakeReplica) {
 		}
 		m.State = message.State{
 			Epoch: number - 1, N: m.Epoch.Boundary,
-			ConfigDigest: before.ConfigDigest(testID, old.Digest()), NextConfigDigest: m.Epoch.ConfigDigest(testID, crypto.Digest{}),
+			ConfigDigest:     before.ConfigDigest(testID, old.Digest()),
+			NextConfigDigest: m.Epoch.ConfigDigest(testID, crypto.Digest{}),
 		}
 		for index, name := range members[i] {
 			v := message.Checkpoint{
@@ -143,7 +146,8 @@ func TestResolveBelievesProofsAndQuorumsOnly(t *testing.T) {
 		{"a newer file", "gbef", network{"gbe": noProofs(current)}, 3, nil},
 		{"a quorum without proofs", "abef", network{"bef": noProofs(current)}, 3, nil},
 		{"f+1 replicas without proofs", "abed", network{"befg": noProofs(current)}, 0, ErrUnconfirmed},
-		{"two histories", "abcd", network{"bef": current, "c": slow(replicaAfter(t, "abcd", "axcd"), time.Millisecond)}, 3, ErrConflict},
+		{"two histories", "abcd", network{"bef": current, "c": slow(replicaAfter(t, "abcd", "axcd"), time.Millisecond)},
+			3, ErrConflict},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

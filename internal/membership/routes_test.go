@@ -15,12 +15,15 @@ func TestRoutesKeepOnlyAddressesThatAreThePartysOwn(t *testing.T) {
 	}{
 		{"the file is current", at("a", "k1"), []Replica{at("a", "k1")}, []string{"a"}},
 		{"a tunnel", at("tunnel", "k1"), []Replica{at("a", "k1")}, []string{"tunnel", "a"}},
-		{"a tunnel to a host with a new key", at("tunnel", "k1"), []Replica{at("a", "k1"), at("a", "k2")}, []string{"tunnel", "a"}},
+		{"a tunnel to a host with a new key", at("tunnel", "k1"), []Replica{at("a", "k1"), at("a", "k2")},
+			[]string{"tunnel", "a"}},
 		{"a tunnel to a host that was replaced", at("tunnel", "k1"), []Replica{at("a", "k1"), at("b", "k2")}, []string{"b"}},
 		{"the replica has moved", at("a", "k1"), []Replica{at("a", "k1"), at("b", "k1")}, []string{"b"}},
 		{"the file is newer than what is known", at("b", "k2"), []Replica{at("a", "k1")}, []string{"a"}},
 	} {
-		cluster := &Cluster{file: []Replica{c.file}, current: c.recorded[len(c.recorded)-1:], recorded: [][]Replica{c.recorded}}
+		cluster := &Cluster{
+			file: []Replica{c.file}, current: c.recorded[len(c.recorded)-1:], recorded: [][]Replica{c.recorded},
+		}
 		var got []string
 		for _, r := range cluster.Routes(0) {
 			if got = append(got, r.Addr); r.Key != cluster.current[0].Key {
