@@ -72,7 +72,7 @@ func TestADescriptionSurvivesMailAndChat(t *testing.T) {
 	var mail bytes.Buffer
 	w := quotedprintable.NewWriter(&mail)
 	fmt.Fprint(w, "Grüße\n", lines(" "))
-	w.Close()
+	_ = w.Close()
 	for name, saved := range map[string]string{
 		"as printed":         text,
 		"Notepad":            "\ufeff" + lines("\r\n"),

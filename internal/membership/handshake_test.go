@@ -51,7 +51,7 @@ func TestCallsThatPrecedeTheServersSettingsSucceed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer link.Close()
+		defer func() { _ = link.Close() }()
 		// There are more calls than the server allows at once, and each is larger than the initial window.
 		large := &healthv1.HealthCheckRequest{Service: strings.Repeat("x", 100<<10)}
 		var calls sync.WaitGroup

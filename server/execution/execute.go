@@ -11,7 +11,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// Output is the result of a batch. All of it but Executed and State is valid until the next batch.
+// Output is the result of executing a batch. Except for Executed and State, it is valid only until the next batch.
 type Output struct {
 	Executed consensus.Executed
 	Blocks   []Block         // one for each client and session, in order of first appearance

@@ -139,7 +139,7 @@ func errNotReady(why error) error {
 // errUnavailable returns the error for a query that the backend could not answer. If the backend returned a gRPC status
 // of its own, that status is passed on.
 func errUnavailable(ctx context.Context, err error) error {
-	_, isStatus := err.(interface{ GRPCStatus() *status.Status }) //nolint:errorlint // a wrapped status is another server's
+	_, isStatus := err.(interface{ GRPCStatus() *status.Status }) // A wrapped status is another server's.
 	switch {
 	case isStatus && ctx.Err() == nil:
 		return err

@@ -152,7 +152,7 @@ func (u *recvLimit) enforce(p *pool, r *resource, share func(*recvConn) (weight,
 		}
 		delete(u.conns, worst)
 		worst.forget()
-		go worst.Conn.Close() //nolint:errcheck // TLS sends an alert first, which blocks if the client does not read
+		go worst.Conn.Close() // TLS sends an alert first, which blocks if the client does not read.
 	}
 }
 

@@ -185,7 +185,7 @@ func TestStalledUploadsGiveWayToASignedRequest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer stalled.Close()
+	defer func() { _ = stalled.Close() }()
 	const size = 100 << 10
 	fmt.Fprintf(stalled, "POST /v1/submit HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", size+1, make([]byte, size))
 	for p.server.lobby.size() < size {
@@ -279,7 +279,7 @@ func TestALongHandshakeIsRefused(t *testing.T) {
 	if err != nil {
 		return
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	fmt.Fprint(conn, "GET /healthz HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
 	if answer, _ := io.ReadAll(conn); len(answer) > 0 {
 		t.Errorf("got %s", answer)
