@@ -40,7 +40,8 @@ approval, or there is no such open proposal.`,
 		}),
 	}
 	cmd.Flags().BoolVar(&write, "write", false, "update the configuration file if the change takes effect")
-	cmd.Flags().BoolVar(&force, "force", false, "approve a change if a quorum of the voters supports it, even if others do not")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"approve a change if a quorum of the voters supports it, even if others do not")
 	return cmd
 }
 
@@ -97,8 +98,9 @@ func (p *program) approve(ctx context.Context, c *cluster, id pbftclient.Proposa
 	return p.completeChange(ctx, c, change, r, write)
 }
 
-// checkProposal repeats for an open change the checks that its author's command has made. They depend on
-// the state of the replicas, and the author may have skipped them. Any other proposal gets an empty plan.
+// checkProposal repeats, for an open proposal to change the configuration, the checks that its author's command
+// performed. They must be repeated because they depend on the state of the replicas, and because the author may have
+// skipped them. For any other proposal, checkProposal returns a plan that changes nothing.
 func (a *agenda) checkProposal(x *pbftclient.Proposal, force bool) (*plan, error) {
 	if x.Change == nil || x.State != pbftclient.ProposalOpen {
 		return &plan{from: a.members, next: a.Config}, nil
@@ -123,7 +125,7 @@ func (a *agenda) checkProposal(x *pbftclient.Proposal, force bool) (*plan, error
 	return &plan{from: a.members, next: next}, err
 }
 
-// checkRemaining refuses a change that takes a replica out of service, unless the others are a quorum.
+// checkRemaining refuses a change that takes a replica out of service, unless the remaining replicas form a quorum.
 func (m *members) checkRemaining(next *config.Config) error {
 	for i, old := range m.Config.Nodes {
 		n, s := next.Nodes[i], m.status[i].value

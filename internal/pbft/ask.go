@@ -25,7 +25,7 @@ type answer[T any] struct {
 	err   error
 }
 
-// askAll queries all replicas concurrently, each for at most askTimeout.
+// askAll queries all replicas concurrently, each as askOne does, and returns their answers by index.
 func askAll[T any](ctx context.Context, c *cluster, ask query[T]) []answer[T] {
 	answers := make([]answer[T], c.n())
 	var wg sync.WaitGroup
@@ -41,7 +41,7 @@ var errRemoved = errors.New("it was removed from the cluster")
 // A deniedError is a replica's refusal of this client's key.
 type deniedError struct{ error }
 
-// askOne queries replica i.
+// askOne queries replica i. It waits for askTimeout, plus an allowance for network round trips.
 func askOne[T any](ctx context.Context, c *cluster, i int, ask query[T]) (T, error) {
 	if c.conns[i] == nil {
 		var none T
@@ -62,7 +62,7 @@ func askOne[T any](ctx context.Context, c *cluster, i int, ask query[T]) (T, err
 	return v, err
 }
 
-// voters returns the replicas whose word counts.
+// voters returns the replicas whose answers count towards agreement.
 func (c *cluster) voters() agree.Voters {
 	if c.known == nil {
 		return agree.Everybody(c.n())
@@ -73,13 +73,13 @@ func (c *cluster) voters() agree.Voters {
 // askAgreed queries the voters, and returns an answer as soon as f+1 of them have given it.
 func askAgreed[T proto.Message](ctx context.Context, c *cluster, ask query[T]) (T, error) {
 	return askAgreedOn(ctx, c, ask, func(m T) string {
-		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(m) // it has just been unmarshaled
+		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(m) // m was just unmarshalled, so this cannot fail.
 		return string(b)
 	})
 }
 
-// askAgreedOn is like askAgreed, but compares only one statement in each answer. The rest of the
-// answer that it returns is the word of a single replica.
+// askAgreedOn is like askAgreed, but compares only the part of each answer that statement extracts. The rest of the
+// returned answer comes from a single replica, and is not confirmed.
 func askAgreedOn[T any, S comparable](ctx context.Context, c *cluster, ask query[T], statement func(T) S) (T, error) {
 	one := func(ctx context.Context, i int) (T, error) { return askOne(ctx, c, i, ask) }
 	value, err := agree.Ask(ctx, c.voters(), one, statement)
@@ -89,7 +89,7 @@ func askAgreedOn[T any, S comparable](ctx context.Context, c *cluster, ask query
 	return value, err
 }
 
-// tallyOf returns the statements in the answers that are not errors.
+// tallyOf tallies the statements in the answers, skipping errors.
 func tallyOf[T any, S comparable](answers []answer[T], statement func(T) S) *agree.Tally[S] {
 	var t agree.Tally[S]
 	for i, a := range answers {
@@ -100,7 +100,7 @@ func tallyOf[T any, S comparable](answers []answer[T], statement func(T) S) *agr
 	return &t
 }
 
-// short returns a gRPC error without its wrapping.
+// short returns the text of a gRPC error without gRPC's own prefixes.
 func short(err error) string {
 	text := membership.Describe(err)
 	if strings.Contains(text, "this port speaks TLS") {

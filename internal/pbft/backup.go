@@ -20,12 +20,12 @@ import (
 	"github.com/pbft-go/pbft/server/backup"
 )
 
-// partTimeout is how long a replica may take for the next part of a backup. A replica waits
-// equally long for its reader.
+// partTimeout is how long a replica may take to send the next part of a backup. A replica waits just as long for the
+// reader to accept a part.
 const partTimeout = 20 * time.Second
 
-// partBytes is the size of the parts that a correct replica sends. Smaller ones do not reset the
-// timeout, or a faulty replica could hold up a backup byte by byte.
+// partBytes is the size of the parts that a correct replica sends. The timeout restarts only once this many bytes have
+// arrived, because otherwise a faulty replica could stall a backup by sending it a byte at a time.
 const partBytes = 256 << 10
 
 func (p *program) backupCommand() *cobra.Command {
@@ -51,7 +51,8 @@ take its time. The output is incomplete if the exit code is not 0.`,
 			return p.backup(ctx, &backupJob{c: c, stable: stable, file: p.options.config}, args[0])
 		}),
 	}
-	cmd.Flags().BoolVar(&stable, "stable", false, "take the last stable checkpoint, which may lack the newest requests: for a cluster with too few replicas left")
+	cmd.Flags().BoolVar(&stable, "stable", false,
+		"take the last stable checkpoint, which may lack the newest requests: for a cluster with too few replicas left")
 	cmd.AddCommand(p.backupVerifyCommand())
 	return cmd
 }
@@ -66,16 +67,16 @@ type backupJob struct {
 	oversized agree.Set // oversized holds the sources that have sent more than the limits allow.
 
 	what     string   // what describes the backup, once it is complete.
-	problems []error  // problems holds the failures of the replicas that were asked before.
+	problems []error  // problems holds the errors of the replicas that were tried and failed.
 	warnings []string // warnings holds what the user must know about the backup.
 }
 
 func (p *program) backup(ctx context.Context, j *backupJob, name string) error {
 	streamed, err := p.writeBackup(ctx, j, name)
 	if err != nil {
-		return cmp.Or(context.Cause(ctx), err) // after a signal, nobody is to blame
+		return cmp.Or(context.Cause(ctx), err) // After a signal, report the signal rather than blame a replica.
 	}
-	for _, err := range j.problems { // an operator must know of a replica that lies
+	for _, err := range j.problems { // The operator needs to know about a replica that lies.
 		p.names.Notef(p.stderr, "%v", err)
 	}
 	if streamed {
@@ -108,7 +109,7 @@ func (j *backupJob) fetch(ctx context.Context, out output) error {
 	}
 }
 
-// fetchFromMembers writes the backup of the first replica that sends a right one.
+// fetchFromMembers writes the backup from the first replica that sends a valid one.
 func (j *backupJob) fetchFromMembers(ctx context.Context, out output) (err error) {
 	find := j.c.currentStates
 	if j.stable {
@@ -121,7 +122,8 @@ func (j *backupJob) fetchFromMembers(ctx context.Context, out output) (err error
 	if err = j.fetchFromSources(ctx, out, true); err == nil || errors.As(err, &outputError{}) {
 		return err
 	}
-	// A state is larger than the limits if these were lowered after it had grown.
+	// A valid state can exceed the limits if they were lowered after it had grown. If f+1 voters or all of the sources
+	// exceeded them, try again without limits.
 	if j.c.voters().Vouch(j.oversized) || j.oversized.Len() == len(j.at.replicas) {
 		j.problems = nil
 		return j.fetchFromSources(ctx, out, false)
@@ -129,8 +131,8 @@ func (j *backupJob) fetchFromMembers(ctx context.Context, out output) (err error
 	return err
 }
 
-// fetchFromSources tries one source after the other. If bounded is set, it drops a source that sends
-// more than the cluster's limits allow.
+// fetchFromSources tries the sources in turn. If bounded is set, it gives up on a source that sends more than the
+// cluster's limits allow.
 func (j *backupJob) fetchFromSources(ctx context.Context, out output, bounded bool) error {
 	for _, from := range j.at.replicas {
 		w := &meter{w: out}
@@ -143,7 +145,10 @@ func (j *backupJob) fetchFromSources(ctx context.Context, out output, bounded bo
 		case w.failed != nil:
 			return outputError{w.failed}
 		case w.longest > partTimeout/2:
-			return outputError{fmt.Errorf("the output took no data for %v, and a replica keeps its state for a reader only so long: write to a file first", w.longest.Round(time.Second))}
+			return outputError{
+				fmt.Errorf("the output took no data for %v, and a replica keeps its state for a reader only so long: "+
+					"write to a file first", w.longest.Round(time.Second)),
+			}
 		}
 		j.problems = append(j.problems, fmt.Errorf("backup of replica %d at %s: %w", from.index, j.c.addrs[from.index], err))
 		if w.bytes > 0 {
@@ -155,7 +160,7 @@ func (j *backupJob) fetchFromSources(ctx context.Context, out output, bounded bo
 	return errors.Join(j.problems...)
 }
 
-// read writes the backup of one replica, as far as it is right.
+// read copies one replica's backup to the output, and stops with an error as soon as it fails verification.
 func (j *backupJob) read(ctx context.Context, from source, to io.Writer, bounded bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -174,8 +179,9 @@ func (j *backupJob) read(ctx context.Context, from source, to io.Writer, bounded
 	h.Reached = j.at.reached
 	j.warnings = append(j.checkFile(h), h.Warnings()...)
 	if h.Reached > h.State.N && !j.c.voters().Vouch(j.at.claimants) {
-		j.warnings = append(j.warnings, fmt.Sprintf("batch %d is only the claim of the replicas %v, which are too few to prove it",
-			h.Reached, slices.Collect(j.at.claimants.All())))
+		j.warnings = append(j.warnings,
+			fmt.Sprintf("batch %d is only the claim of the replicas %v, which are too few to prove it",
+				h.Reached, slices.Collect(j.at.claimants.All())))
 	}
 	out, room := bufio.NewWriterSize(to, 1<<18), roomOf(h)
 	for record := backup.AppendHeader(nil, h); ; record = r.Raw() {
@@ -193,15 +199,17 @@ func (j *backupJob) read(ctx context.Context, from source, to io.Writer, bounded
 			return errors.New("it sends more than max_state_bytes and max_clients allow")
 		}
 	}
-	_, _ = out.Write(r.Raw()) // Flush returns the error
+	_, _ = out.Write(r.Raw()) // Flush returns any error.
 	j.what = r.Describe()
 	return out.Flush()
 }
 
-// verify checks a header by the cluster's current keys, since the file's may have been retired.
+// verify checks a header against the cluster's current keys, since those in the configuration file may have been
+// retired.
 func (j *backupJob) verify(h *backup.Header) (*backup.Proof, error) {
 	if m := j.c.known.Chain().Latest(); m != nil && m.State == h.State && h.Cluster == j.c.cfg.ClusterID {
-		// The current epoch began with this state, so it is proved, though by the previous keys.
+		// The current epoch began with this state, so the state is already proven, although it was signed with the previous
+		// epoch's keys.
 		previous, err := config.ParseShared(h.Cluster, config.EncodeValues(h.Agreed))
 		if err != nil {
 			return nil, err
@@ -211,33 +219,39 @@ func (j *backupJob) verify(h *backup.Header) (*backup.Proof, error) {
 	return h.Verify(j.c.cfg)
 }
 
-// checkFile returns warnings if the user's configuration file is not good enough to restore a backup.
-// It completes the header's chain if that helps.
+// checkFile returns warnings if the user's configuration file would not be enough to restore the backup. If the
+// header's chain of proofs is insufficient, checkFile first completes it with the proofs that this command has.
 func (j *backupJob) checkFile(h *backup.Header) []string {
 	proof, err := h.Verify(j.c.file)
 	if own := j.c.known.Chain().Until(h.State.Epoch); err != nil && h.Format >= 2 && len(own) > 0 {
-		// The replica lacks early proofs, or withholds them. This command has followed them itself.
+		// The replica lacks the early proofs or is withholding them, but this command has already verified them itself.
 		h.Chain = slices.Concat(own, h.Chain.After(own.Latest().Number()))
 		proof, err = h.Verify(j.c.file)
 	}
 	if err != nil {
-		return []string{fmt.Sprintf("%s cannot restore this backup, because too many of its keys have changed. Save the file that \"pbft member list --file\" prints now, and keep it with the backup", j.file)}
+		return []string{
+			fmt.Sprintf("%s cannot restore this backup, because too many of its keys have changed. "+
+				"Save the file that \"pbft member list --file\" prints now, and keep it with the backup", j.file),
+		}
 	}
 	return proof.Warnings(j.file)
 }
 
 // openBackup asks a replica for its backup. It calls cancel if the replica stops sending.
 func (c *cluster) openBackup(ctx context.Context, cancel context.CancelCauseFunc, from source) (io.Reader, error) {
-	var received atomic.Int64 // received counts the bytes, and waited the time, since the last full part.
+	// received counts the bytes, and waited the time spent waiting, since the last full part.
+	var received atomic.Int64
 	var waited time.Duration
 	late := time.AfterFunc(partTimeout, func() {
 		if n := received.Load(); n > 0 {
 			cancel(fmt.Errorf("only %d bytes came in %v", n, partTimeout))
 		}
-		cancel(fmt.Errorf("nothing came for %v", partTimeout)) // The first cause stays.
+		cancel(fmt.Errorf("nothing came for %v", partTimeout)) // This has no effect if a cause was set above.
 	})
 	defer late.Stop()
-	stream, err := pbftv1.NewBackupServiceClient(c.conns[from.index]).ReadBackup(ctx, &pbftv1.ReadBackupRequest{N: from.n, Format: backup.LatestFormat()})
+	stream, err := pbftv1.NewBackupServiceClient(c.conns[from.index]).ReadBackup(ctx, &pbftv1.ReadBackupRequest{
+		N: from.n, Format: backup.LatestFormat(),
+	})
 	if err != nil {
 		return nil, errors.New(short(err))
 	}
@@ -248,7 +262,7 @@ func (c *cluster) openBackup(ctx context.Context, cancel context.CancelCauseFunc
 		}
 		began := time.Now()
 		late.Reset(partTimeout - waited)
-		defer func() { // the time that the output takes is not the replica's
+		defer func() { // Time spent writing the output does not count against the replica.
 			late.Stop()
 			waited += time.Since(began)
 		}()
@@ -256,7 +270,7 @@ func (c *cluster) openBackup(ctx context.Context, cancel context.CancelCauseFunc
 			part, err := stream.Recv()
 			received.Add(int64(len(part.GetData())))
 			switch {
-			case err == nil && len(part.GetData()) == 0: // an empty part is no progress
+			case err == nil && len(part.GetData()) == 0: // An empty part does not count as progress.
 			case err == nil || errors.Is(err, io.EOF):
 				return part.GetData(), err
 			case ctx.Err() != nil:
@@ -268,7 +282,7 @@ func (c *cluster) openBackup(ctx context.Context, cancel context.CancelCauseFunc
 	}}, nil
 }
 
-// parts reads the parts of a stream.
+// parts is an io.Reader over the successive parts of a stream.
 type parts struct {
 	next func() ([]byte, error)
 	rest []byte

@@ -18,7 +18,7 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
-// verified takes a backup with some flags, and returns what "backup verify" says about it.
+// verified takes a backup with the given flags, and returns the output of "backup verify" for it.
 func (r *running) verified(t *testing.T, flags ...string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "state.pbft")
@@ -54,7 +54,8 @@ func TestABackupWorksAfterEachChange(t *testing.T) {
 		r.want(t, exitOK, "submit", "--client", "admin", "put colour blue")
 		r.StopReplica(2)
 		began := time.Now()
-		wantAll(t, r.want(t, exitFailed, "backup", filepath.Join(t.TempDir(), "x")), "2 of 4 voters answer", "--stable", "docs/recovery.md")
+		wantAll(t, r.want(t, exitFailed, "backup", filepath.Join(t.TempDir(), "x")), "2 of 4 voters answer", "--stable",
+			"docs/recovery.md")
 		if took := time.Since(began); took > 15*time.Second {
 			t.Errorf("it took %v to notice that there is no quorum", took)
 		}
@@ -118,7 +119,8 @@ func TestTheReaderOfABackupMayPause(t *testing.T) {
 	})
 }
 
-// boaster claims to have the newest checkpoint, and sends what the test chooses.
+// boaster is a fake replica that claims to have the newest checkpoint, and sends whatever the test chooses as its
+// backup.
 type boaster struct {
 	pbftv1.UnimplementedBackupServiceServer
 	send func(grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error
@@ -128,7 +130,9 @@ func (boaster) PrepareBackup(context.Context, *pbftv1.PrepareBackupRequest) (*pb
 	return &pbftv1.PrepareBackupResponse{Stable: math.MaxInt64}, nil
 }
 
-func (b boaster) ReadBackup(_ *pbftv1.ReadBackupRequest, to grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error {
+func (b boaster) ReadBackup(
+	_ *pbftv1.ReadBackupRequest, to grpc.ServerStreamingServer[pbftv1.ReadBackupResponse],
+) error {
 	return b.send(to)
 }
 
@@ -139,7 +143,8 @@ func TestAReplicaCannotHoldBackAStableBackup(t *testing.T) {
 		r.want(t, exitOK, "submit", "put colour green")
 		old := r.Backup(1)
 		r.want(t, exitOK, "submit", "put colour blue")
-		r.verified(t)                                                                                         // makes a checkpoint
+		r.verified(t) // This creates a checkpoint.
+
 		for want, send := range map[string]func(grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error{ //maporder: each by itself
 			"it is of the state at": func(to grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error {
 				return to.Send(&pbftv1.ReadBackupResponse{Data: old})
@@ -156,7 +161,8 @@ func TestAReplicaCannotHoldBackAStableBackup(t *testing.T) {
 		} {
 			addr := serve(t, func(s *grpc.Server) { pbftv1.RegisterBackupServiceServer(s, boaster{send: send}) })
 			b := newTestbed("")
-			b.want(t, exitOK, "backup", "--stable", "-", "-c", r.file, "--replicas", strings.Join([]string{addr, r.Addr(1), r.Addr(2), r.Addr(3)}, ","))
+			b.want(t, exitOK, "backup", "--stable", "-", "-c", r.file, "--replicas",
+				strings.Join([]string{addr, r.Addr(1), r.Addr(2), r.Addr(3)}, ","))
 			wantAll(t, b.stderr.String(), want)
 			if got := r.contents(t, b.stdout.Bytes())["colour"]; got != "blue" {
 				t.Errorf("the backup has the colour %q, want blue", got)

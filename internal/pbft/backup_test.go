@@ -28,15 +28,17 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// forger passes on the backup of a real replica, after it changed something.
+// forger is a fake replica that relays a real replica's backup after tampering with it.
 type forger struct {
 	pbftv1.UnimplementedBackupServiceServer
 	real  pbftv1.BackupServiceClient
 	forge func([]byte) []byte
 }
 
-// PrepareBackup says that every checkpoint is stable there, so that the backup is asked of this replica.
-func (f *forger) PrepareBackup(ctx context.Context, r *pbftv1.PrepareBackupRequest) (*pbftv1.PrepareBackupResponse, error) {
+// PrepareBackup claims that every checkpoint is stable, so that the command asks this replica for the backup.
+func (f *forger) PrepareBackup(
+	ctx context.Context, r *pbftv1.PrepareBackupRequest,
+) (*pbftv1.PrepareBackupResponse, error) {
 	a, err := f.real.PrepareBackup(ctx, r)
 	if err != nil {
 		return nil, err
@@ -44,7 +46,9 @@ func (f *forger) PrepareBackup(ctx context.Context, r *pbftv1.PrepareBackupReque
 	return &pbftv1.PrepareBackupResponse{N: a.GetN(), Stable: math.MaxInt64}, nil
 }
 
-func (f *forger) ReadBackup(r *pbftv1.ReadBackupRequest, to grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error {
+func (f *forger) ReadBackup(
+	r *pbftv1.ReadBackupRequest, to grpc.ServerStreamingServer[pbftv1.ReadBackupResponse],
+) error {
 	for stable := uint64(0); stable < r.GetN(); {
 		a, err := f.real.PrepareBackup(to.Context(), &pbftv1.PrepareBackupRequest{N: r.GetN()})
 		if err != nil {
@@ -69,7 +73,7 @@ func (f *forger) ReadBackup(r *pbftv1.ReadBackupRequest, to grpc.ServerStreaming
 	return to.Send(&pbftv1.ReadBackupResponse{Data: f.forge(all)})
 }
 
-// contents reads a backup file, and returns the values of the application's keys.
+// contents reads a backup, and returns the application's keys and values.
 func (r *running) contents(t *testing.T, b []byte) map[string]string {
 	t.Helper()
 	in, err := backup.NewReader(bytes.NewReader(b), r.Config)
@@ -92,7 +96,8 @@ func TestABackupHasAllThatWasAnswered(t *testing.T) {
 		r := startCluster(t, "state_machine: kv")
 		r.want(t, exitOK, "submit", "put colour green")
 		file := filepath.Join(t.TempDir(), "state.pbft")
-		if out := r.want(t, exitOK, "backup", file); !strings.HasPrefix(out, file+": the state after batch 128, of ") || !strings.HasSuffix(out, "; 3 replicas signed it\n") {
+		if out := r.want(t, exitOK, "backup", file); !strings.HasPrefix(out, file+": the state after batch 128, of ") ||
+			!strings.HasSuffix(out, "; 3 replicas signed it\n") {
 			t.Errorf("it says %q", out)
 		}
 		b, err := os.ReadFile(file)
@@ -118,7 +123,7 @@ func TestAReplicaThatLiesInABackupIsNoticed(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startCluster(t, "state_machine: kv")
 		r.want(t, exitOK, "submit", "put colour green")
-		rewrite := func(b []byte) []byte { // with another value, and right checksums
+		rewrite := func(b []byte) []byte { // changes a value, but keeps the checksums correct
 			in, err := backup.NewReader(bytes.NewReader(b), r.Config)
 			if err != nil {
 				return nil
@@ -129,7 +134,9 @@ func TestAReplicaThatLiesInABackupIsNoticed(t *testing.T) {
 				if err != nil {
 					return backup.AppendEnd(out)
 				}
-				out = backup.AppendPiece(out, &execution.Piece{Component: p.Component, Index: p.Index, Data: bytes.Replace(p.Data, []byte("green"), []byte("black"), 1)})
+				out = backup.AppendPiece(out, &execution.Piece{
+					Component: p.Component, Index: p.Index, Data: bytes.Replace(p.Data, []byte("green"), []byte("black"), 1),
+				})
 			}
 		}
 		for _, test := range []struct {
@@ -147,7 +154,8 @@ func TestAReplicaThatLiesInABackupIsNoticed(t *testing.T) {
 			dir := t.TempDir()
 			file := filepath.Join(dir, "state.pbft")
 			one := fmt.Sprintf("%s,%s,%s,%s", addr, r.Addr(1), r.Addr(2), r.Addr(3))
-			if out := r.want(t, exitOK, "backup", file, "--replicas", one); !strings.Contains(out, "backup of replica 0 at "+addr) || !strings.Contains(out, test.want) {
+			if out := r.want(t, exitOK, "backup", file, "--replicas", one); !strings.Contains(out,
+				"backup of replica 0 at "+addr) || !strings.Contains(out, test.want) {
 				t.Errorf("%s: it says %q, want %q", test.name, out, test.want)
 			}
 			b, err := os.ReadFile(file)
@@ -168,14 +176,15 @@ func TestAFailedBackupLeavesNoFile(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startCluster(t, "state_machine: kv")
-		r.want(t, exitOK, "submit", "put text "+strings.Repeat("long ", 100<<10)) // more than is held back
+		r.want(t, exitOK, "submit", "put text "+strings.Repeat("long ", 100<<10)) // larger than the output buffer
 		var addrs []string
 		for i := range 4 {
 			liar := &forger{real: pbftv1.NewBackupServiceClient(r.Conn(i)), forge: func(b []byte) []byte { return b[:len(b)-1] }}
 			addrs = append(addrs, serve(t, func(s *grpc.Server) { pbftv1.RegisterBackupServiceServer(s, liar) }))
 		}
 		dir := t.TempDir()
-		if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "state.pbft"), "--replicas", strings.Join(addrs, ",")); strings.Count(out, "it is cut short here") != 4 {
+		if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "state.pbft"), "--replicas",
+			strings.Join(addrs, ",")); strings.Count(out, "it is cut short here") != 4 {
 			t.Errorf("it says %q", out)
 		}
 		if files, _ := os.ReadDir(dir); len(files) > 0 {
@@ -194,14 +203,14 @@ func TestAFailedBackupLeavesNoFile(t *testing.T) {
 	})
 }
 
-// TestABackupAfterAReplicaRejoined: the epoch is another one than that of the configuration.
+// After a replica has rejoined, the cluster's epoch differs from the one in the configuration file.
 func TestABackupAfterAReplicaRejoined(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startCluster(t, "state_machine: kv")
 		r.want(t, exitOK, "submit", "put colour green")
 		r.StopReplica(3)
-		r.Restart(3) // with durability memory it has lost its votes
+		r.Restart(3) // With durability: memory, it has lost its votes.
 		r.WaitReady(3)
 		if s := r.Status(3); s.GetEpoch() == 0 {
 			t.Fatalf("replica 3 takes part again in epoch %d: %s", s.GetEpoch(), s.GetStatusReason())
@@ -225,10 +234,11 @@ func TestTheRestOfAClusterStillGivesItsLastCheckpoint(t *testing.T) {
 		r := startCluster(t, "state_machine: kv")
 		r.want(t, exitOK, "submit", "put colour green")
 		dir := t.TempDir()
-		r.want(t, exitOK, "backup", filepath.Join(dir, "first")) // makes a checkpoint
+		r.want(t, exitOK, "backup", filepath.Join(dir, "first")) // This creates a checkpoint.
 		r.StopReplica(0)
 		r.StopReplica(3)
-		if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "second")); !strings.Contains(out, "2 of 4 voters answer, and a backup needs 3") {
+		if out := r.want(t, exitFailed, "backup", filepath.Join(dir, "second")); !strings.Contains(out,
+			"2 of 4 voters answer, and a backup needs 3") {
 			t.Errorf("with two replicas: %s", out)
 		}
 		r.want(t, exitOK, "backup", "--stable", filepath.Join(dir, "second"))
@@ -251,15 +261,16 @@ func TestOnlyWhoMayReadGetsABackup(t *testing.T) {
 		made := newTestbed("")
 		made.want(t, exitOK, "key", writer)
 		r.want(t, exitOK, "grant", "writer", "--rights", "submit", strings.TrimSpace(made.stdout.String()))
-		if out := r.want(t, exitFailed, "backup", file, "--key", writer); !strings.Contains(out, `client "writer" has the rights submit, this needs read`) {
+		if out := r.want(t, exitFailed, "backup", file, "--key", writer); !strings.Contains(out,
+			`client "writer" has the rights submit, this needs read`) {
 			t.Errorf("a client without the right: %s", out)
 		}
 		r.want(t, exitOK, "backup", file)
 	})
 }
 
-// TestABackupBecomesANewCluster: clients write while the backup is made. The new cluster goes on
-// from there, and executes nothing twice.
+// Clients keep writing while the backup is taken. The new cluster must continue from the backup, and must not execute
+// any request twice.
 func TestABackupBecomesANewCluster(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -289,7 +300,8 @@ func TestABackupBecomesANewCluster(t *testing.T) {
 			t.Errorf("a request of the old cluster, again: %q, the answer was %q", out, first)
 		}
 		one := &pbftv1.SubmitRequest{Client: "7", Number: 2, Op: []byte("put colour blue")}
-		if got, err := pbftv1.NewClientServiceClient(next.Conn(2)).Submit(t.Context(), one); err != nil || string(got.GetResult()) != "OK" {
+		if got, err := pbftv1.NewClientServiceClient(next.Conn(2)).Submit(t.Context(), one); err != nil ||
+			string(got.GetResult()) != "OK" {
 			t.Errorf("another one, by a single call: %v, %v", got, err)
 		}
 		next.want(t, exitExpired, "submit", "--client", "7", "--number", "1", "put colour red")
@@ -305,13 +317,14 @@ func TestABackupBecomesANewCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := next.contents(t, b); got["colour"] != "grey" || len(got) != len(has) {
-			t.Errorf("a backup of the new cluster has %d keys and the colour %q, the first one had %d", len(got), got["colour"], len(has))
+			t.Errorf("a backup of the new cluster has %d keys and the colour %q, the first one had %d",
+				len(got), got["colour"], len(has))
 		}
 	})
 }
 
-// writeDuring has three clients write keys before and while f runs. It returns how many requests
-// of each were answered before.
+// writeDuring has three clients write keys before and while f runs. It returns how many of each client's requests had
+// been answered before f was called.
 func (r *running) writeDuring(t *testing.T, f func()) (before [3]int) {
 	t.Helper()
 	c, err := pbftclient.New(pbftclient.FromConfig(r.Config))
@@ -350,12 +363,13 @@ func (r *running) writeDuring(t *testing.T, f func()) (before [3]int) {
 	return before
 }
 
-// restore starts a new cluster with keys out of a backup.
+// restore restores a backup into a new cluster with keys, and starts that cluster.
 func (r *running) restore(t *testing.T, b []byte) *running {
 	t.Helper()
 	files, lines := replicatest.MakeKeys(t, 4)
 	dir, keys := filepath.Join(t.TempDir(), "data"), map[int]string{}
-	settings := fmt.Sprintf("state_machine: kv\ndurability: disk\nepoch: 1\ncluster_id: %s\nformer_ids: [%x]\n", strings.Repeat("ab", 32), r.Config.ClusterID[:])
+	settings := fmt.Sprintf("state_machine: kv\ndurability: disk\nepoch: 1\ncluster_id: %s\nformer_ids: [%x]\n",
+		strings.Repeat("ab", 32), r.Config.ClusterID[:])
 	text := settings + "nodes:\n"
 	for i, line := range lines {
 		text += fmt.Sprintf("  - {host: localhost, port: %d%s}\n", 30000+i, line)
@@ -366,7 +380,9 @@ func (r *running) restore(t *testing.T, b []byte) *running {
 		t.Fatal(err)
 	}
 	next.DataDir = dir
-	restored, err := replica.Restore(replica.RestoreOptions{Backup: bytes.NewReader(b), From: r.Config, Config: next, KeyFiles: keys})
+	restored, err := replica.Restore(replica.RestoreOptions{
+		Backup: bytes.NewReader(b), From: r.Config, Config: next, KeyFiles: keys,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -374,7 +390,9 @@ func (r *running) restore(t *testing.T, b []byte) *running {
 	for _, s := range restored.Replicas {
 		settings += "  - " + s.Vote + "\n"
 	}
-	n := &running{Cluster: replicatest.StartWith(t, dir, files, lines, settings), file: filepath.Join(t.TempDir(), "pbft.yaml")}
+	n := &running{
+		Cluster: replicatest.StartWith(t, dir, files, lines, settings), file: filepath.Join(t.TempDir(), "pbft.yaml"),
+	}
 	out, err := n.Config.YAML()
 	if err == nil {
 		err = os.WriteFile(n.file, out, 0o600)

@@ -15,8 +15,8 @@ import (
 	"github.com/pbft-go/pbft/internal/cli"
 )
 
-// writeBackup takes a backup and writes it to the named file or stream. It reports whether that
-// is a stream, which may be standard output under another name.
+// writeBackup takes a backup and writes it to the named file or stream. It reports whether the destination is a stream,
+// which could be standard output under another name.
 func (p *program) writeBackup(ctx context.Context, j *backupJob, name string) (streamed bool, err error) {
 	if name == "-" || name == "/dev/stdout" || name == "/dev/fd/1" || name == "/proc/self/fd/1" {
 		return true, j.stream(ctx, p.stdout)
@@ -31,7 +31,8 @@ func (p *program) writeBackup(ctx context.Context, j *backupJob, name string) (s
 	if info.Mode()&(fs.ModeNamedPipe|fs.ModeCharDevice) == 0 && !strings.HasPrefix(name, "/dev/fd/") {
 		return false, fmt.Errorf("%s is there already: name another file (%w)", name, fs.ErrExist)
 	}
-	f, err := unlessStopped(ctx, func() (*os.File, error) { return os.OpenFile(name, os.O_WRONLY|os.O_APPEND, 0) }) // a pipe waits for its reader
+	// Opening a named pipe blocks until it has a reader.
+	f, err := unlessStopped(ctx, func() (*os.File, error) { return os.OpenFile(name, os.O_WRONLY|os.O_APPEND, 0) })
 	if err != nil {
 		return true, err
 	}
@@ -40,7 +41,8 @@ func (p *program) writeBackup(ctx context.Context, j *backupJob, name string) (s
 
 // save writes the backup to a new file, which gets its name only once it is complete.
 func (j *backupJob) save(ctx context.Context, name string) error {
-	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.part") // readable by its owner only
+	// CreateTemp makes the file readable only by its owner.
+	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.part")
 	if err != nil {
 		return err
 	}
@@ -53,19 +55,20 @@ func (j *backupJob) save(ctx context.Context, name string) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	if dir, err := os.Open(filepath.Dir(name)); err == nil { // not every directory can be read or synced
+	if dir, err := os.Open(filepath.Dir(name)); err == nil { // Not every directory can be opened or synced.
 		_ = dir.Sync()
 		_ = dir.Close()
 	}
 	return nil
 }
 
-// stream writes the backup to a pipe. It goes through a nameless temporary file, because a replica
-// does not wait long for a reader, and because another replica can take over only while nothing
-// has been passed on. Without room for that file, the backup goes to the pipe directly.
+// stream writes the backup to a pipe. It buffers the backup in an unlinked temporary file, because a replica will not
+// wait long for a slow reader, and because another replica can take over only as long as nothing has been written to
+// the pipe. If there is no room for that file, the backup goes directly to the pipe.
 func (j *backupJob) stream(ctx context.Context, w io.Writer) error {
 	if cli.IsTerminal(w) { // The backup holds whatever bytes clients have stored.
-		return cli.Misused(errors.New("a backup is binary data, which is not written to a terminal: name a file, or use a pipe"))
+		return cli.Misused(errors.New("a backup is binary data, which is not written to a terminal: name a file, " +
+			"or use a pipe"))
 	}
 	pipe := pipeOutput{ctx, w}
 	f, err := os.CreateTemp("", "pbft-backup-*")
@@ -77,7 +80,7 @@ func (j *backupJob) stream(ctx context.Context, w io.Writer) error {
 		defer func() { _, _ = f.Close(), os.Remove(f.Name()) }()
 	}
 	if err := j.fetch(ctx, fileOutput{f}); errors.As(err, &outputError{}) {
-		_ = f.Truncate(0) // others may need the room
+		_ = f.Truncate(0) // Free the space, which other programs may need.
 		return j.fetch(ctx, pipe)
 	} else if err != nil {
 		return err
@@ -111,14 +114,14 @@ func (f fileOutput) restart() error {
 	return f.Truncate(0)
 }
 
-// A pipeOutput is an output that may block for any time. Its writes end with the context.
+// A pipeOutput is an output whose writes may block indefinitely. A write is abandoned when ctx ends.
 type pipeOutput struct {
 	ctx context.Context
 	w   io.Writer
 }
 
 func (p pipeOutput) Write(b []byte) (int, error) {
-	b = bytes.Clone(b) // the write may outlive this call
+	b = bytes.Clone(b) // The write may outlive this call.
 	return unlessStopped(p.ctx, func() (int, error) { return p.w.Write(b) })
 }
 
@@ -126,8 +129,8 @@ func (pipeOutput) restart() error {
 	return errors.New("the output is incomplete: run the command again")
 }
 
-// unlessStopped returns the result of a call that cannot be interrupted, or abandons the call when
-// ctx ends. The program is about to exit then.
+// unlessStopped runs a call that cannot be interrupted, and returns its result. If ctx ends first, it abandons the
+// call, which is acceptable because the program is then about to exit.
 func unlessStopped[T any](ctx context.Context, call func() (T, error)) (none T, err error) {
 	done := make(chan answer[T], 1)
 	go func() {
@@ -142,7 +145,7 @@ func unlessStopped[T any](ctx context.Context, call func() (T, error)) (none T, 
 	}
 }
 
-// A meter observes the writes to an output, so that its failures can be told from a replica's.
+// A meter observes the writes to an output, so that the output's failures can be distinguished from a replica's.
 type meter struct {
 	w       io.Writer
 	bytes   int64

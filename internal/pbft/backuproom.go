@@ -8,14 +8,14 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A backupRoom is how much more a state may hold. The pieces of a backup are proved only once all of
-// them have arrived, so until then a faulty replica could fill the disk with them.
+// A backupRoom is the number of bytes and of clients that the rest of a backup may still contain. The pieces of a
+// backup can be verified only once all of them have arrived, so without a limit a faulty replica could fill the disk.
 type backupRoom struct{ bytes, clients int }
 
 // roomOf returns the limits in a verified header.
 func roomOf(h *backup.Header) *backupRoom {
 	limits, err := config.ParseShared(h.Cluster, config.EncodeValues(h.Agreed))
-	if err != nil { // The header is of a release with other settings.
+	if err != nil { // The header comes from a release with different settings.
 		return &backupRoom{math.MaxInt, math.MaxInt}
 	}
 	return &backupRoom{limits.MaxStateBytes, limits.MaxClients}

@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	// checkpointTimeout bounds the wait for a checkpoint. An idle cluster needs a few hundred
-	// empty batches for it, and a view change may come between.
+	// checkpointTimeout limits the wait for a stable checkpoint. An idle cluster has to order a few hundred empty batches
+	// to reach one, and a view change may intervene.
 	checkpointTimeout = time.Minute
 
-	// checkpointPause is the time between two questions whether it is stable.
+	// checkpointPause is the interval at which the replicas are asked whether the checkpoint is stable.
 	checkpointPause = 20 * time.Millisecond
 
-	// quorumPause is the time between two checks that there is still a quorum to make it, and
-	// quorumGrace is how long there may be none. Links are down briefly when an epoch begins.
+	// quorumPause is the interval between checks that a quorum is still available to create the checkpoint. quorumGrace is
+	// how long the quorum may be missing, since links go down briefly when an epoch begins.
 	quorumPause = 500 * time.Millisecond
 	quorumGrace = 3 * time.Second
 )
@@ -32,7 +32,7 @@ const (
 // withoutQuorum says what to do if a cluster cannot make a checkpoint.
 const withoutQuorum = `If the replicas cannot be brought back, "pbftd seal" recovers the cluster from the data that is left, and loses nothing: see docs/recovery.md. "pbft backup --stable" needs only one replica, but may lack the newest requests`
 
-// A source is a replica to ask for a backup, and the least number that its state may have.
+// A source is a replica to ask for a backup, together with the lowest sequence number that is acceptable for its state.
 type source struct {
 	index int
 	n     uint64
@@ -42,16 +42,16 @@ type source struct {
 type sources struct {
 	replicas []source
 
-	// reached is the last batch that may have been ordered, if the sources may have only an older
-	// state. claimants holds the voters that report it.
+	// reached is the last batch that may have been ordered. It is set only with --stable, when the sources' states may be
+	// older than that. claimants holds the voters that report having reached it.
 	reached   uint64
 	claimants agree.Set
 }
 
-// prepared is a replica's answer before a backup.
+// prepared is a replica's answer to PrepareBackup.
 type prepared = answer[*pbftv1.PrepareBackupResponse]
 
-// prepare asks replicas for the checkpoint at n, or the next one.
+// prepare returns a query that asks a replica to work towards the checkpoint at n, or towards the next one if n is 0.
 func prepare(n uint64) query[*pbftv1.PrepareBackupResponse] {
 	return func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.PrepareBackupResponse, error) {
 		return pbftv1.NewBackupServiceClient(g).PrepareBackup(ctx, &pbftv1.PrepareBackupRequest{N: n})
@@ -79,8 +79,8 @@ func (c *cluster) prepareAll(ctx context.Context) ([]prepared, error) {
 	return answers, nil
 }
 
-// askAnswering sends a query to the replicas that answered before, so that one that hangs costs
-// its timeout only once. The others keep their errors.
+// askAnswering sends a query only to the replicas that answered before, so that an unresponsive replica costs one
+// timeout rather than one per query. The other replicas keep their earlier errors.
 func askAnswering[T any](ctx context.Context, c *cluster, before []prepared, ask query[T]) []answer[T] {
 	answers := make([]answer[T], len(before))
 	var wg sync.WaitGroup
@@ -105,12 +105,15 @@ func (c *cluster) stableStates(ctx context.Context) (at sources, err error) {
 		case c.addrs[i] == "":
 		case a.err != nil:
 			errs = append(errs, fmt.Errorf("replica %d at %s: %w", i, c.addrs[i], a.err))
-		case a.value.GetStable() > 0: // it is held to its claim, or it could push ahead with an old state
+		// Hold the replica to the number that it claims. Otherwise it could claim a high one in order to be asked first, and
+		// then send an old state.
+		case a.value.GetStable() > 0:
 			at.replicas = append(at.replicas, source{i, a.value.GetStable()})
 		}
 	}
 	if len(at.replicas) == 0 {
-		return at, errors.Join(append(errs, errors.New(`no replica that answers has a stable checkpoint; "pbftd seal" recovers a cluster from its data directories: see docs/recovery.md`))...)
+		return at, errors.Join(append(errs,
+			errors.New(`no replica that answers has a stable checkpoint; "pbftd seal" recovers a cluster from its data directories: see docs/recovery.md`))...)
 	}
 	slices.SortStableFunc(at.replicas, func(a, b source) int { return cmp.Compare(b.n, a.n) })
 	statuses := askAnswering(ctx, c, answers, askProgress)
@@ -118,7 +121,7 @@ func (c *cluster) stableStates(ctx context.Context) (at sources, err error) {
 		s := statuses[i]
 		return max(s.value.GetLastExecuted(), s.value.GetLastCommitted()), s.err == nil
 	}
-	// Without a quorum, the highest claim is all that there is to go by.
+	// If no quorum has answered, the highest claim is the only evidence available.
 	var covered bool
 	at.reached, covered = c.voters().Covering(progress)
 	for i := range c.voters().All() {
@@ -130,13 +133,13 @@ func (c *cluster) stableStates(ctx context.Context) (at sources, err error) {
 	return at, nil
 }
 
-// currentStates waits until more than f voters have a stable checkpoint with everything that
-// clients were answered so far. It returns them, with the primary last: it has the most to do.
+// currentStates waits until f+1 voters have a stable checkpoint that includes every request answered so far. It returns
+// those voters with the primary last, because the primary is the busiest.
 func (c *cluster) currentStates(ctx context.Context) (at sources, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, checkpointTimeout,
 		fmt.Errorf("no checkpoint became stable for %v; \"pbft status\" shows why. %s", checkpointTimeout, withoutQuorum))
 	defer cancel()
-	var named agree.Tally[uint64] // named holds the checkpoint that each replica has named first.
+	var named agree.Tally[uint64] // named holds the first checkpoint that each replica named.
 	answers, err := c.prepareAll(ctx)
 	if err != nil {
 		return at, err
@@ -160,8 +163,10 @@ func (c *cluster) currentStates(ctx context.Context) (at sources, err error) {
 			answers = askAnswering(ctx, c, answers, prepare(n))
 			continue
 		}
-		// The missing replicas are needed for a quorum, or to outvote one that names too high a checkpoint.
-		if !c.voters().Decide(c.voters().Where(func(i int) bool { return answers[i].err == nil })) || !c.othersReach(answers, n) {
+		// Go back to asking all replicas if the silent ones are needed, either for a quorum or to outvote a replica that
+		// named too high a checkpoint.
+		if !c.voters().Decide(c.voters().Where(func(i int) bool { return answers[i].err == nil })) ||
+			!c.othersReach(answers, n) {
 			answers = askAll(ctx, c, prepare(n))
 		}
 		switch err := c.checkQuorum(ctx, answers); {
@@ -180,15 +185,17 @@ func (c *cluster) othersReach(answers []prepared, n uint64) bool {
 	return reached >= n
 }
 
-// covering returns a checkpoint that has all answered requests, or 0 if no quorum has named one. It
-// is the highest that a quorum names, because only one of them need be correct and up to date.
+// covering returns a checkpoint that includes every answered request, or 0 if fewer than a quorum have named one. It
+// takes the highest checkpoint named within a quorum, because a quorum is only guaranteed to contain one replica that
+// is both correct and up to date.
 func (c *cluster) covering(named *agree.Tally[uint64]) uint64 {
 	n, ok := c.voters().Covering(named.Of)
 	if !ok {
 		return 0
 	}
 	for _, r := range c.found.Responses {
-		if r.GetPresent().GetBeginsAfter() == n { // earlier releases cannot back up the state that an epoch begins with
+		// Earlier releases cannot back up the state with which an epoch begins, so use the next checkpoint.
+		if r.GetPresent().GetBeginsAfter() == n {
 			return n + uint64(c.cfg.CheckpointInterval)
 		}
 	}
@@ -210,7 +217,7 @@ func (c *cluster) stableAt(answers []prepared, n uint64) []source {
 	return append(backups, primaries...)
 }
 
-// checkQuorum returns an error if too few voters answer, or can take part in making a checkpoint.
+// checkQuorum returns an error unless a quorum of the voters answer and are able to vote for a checkpoint.
 func (c *cluster) checkQuorum(ctx context.Context, answers []prepared) error {
 	var errs []error
 	voters, statuses, verb := c.known.Anchor().Voters, askAnswering(ctx, c, answers, askProgress), "answer"
@@ -229,7 +236,8 @@ func (c *cluster) checkQuorum(ctx context.Context, answers []prepared) error {
 	if up >= quorum {
 		return nil
 	}
-	return errors.Join(append(errs, fmt.Errorf("%d of %d voters %s, and a backup needs %d. %s", up, len(voters), verb, quorum, withoutQuorum))...)
+	return errors.Join(append(errs,
+		fmt.Errorf("%d of %d voters %s, and a backup needs %d. %s", up, len(voters), verb, quorum, withoutQuorum))...)
 }
 
 // whyIdle returns why a replica with this status cannot vote for a checkpoint, or nil if it may.

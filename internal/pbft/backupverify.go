@@ -24,7 +24,9 @@ command connects to nobody and writes nothing. FILE - is standard input.
 Exit codes: 0 valid, 1 damaged or not proved by the configuration, 2 the command line
 or the configuration is wrong.`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 { // taking a backup instead would let a script with an empty variable believe that all is well
+			// Do not fall back to taking a backup named "verify": a script with an empty variable would then conclude that its
+			// backup is valid.
+			if len(args) == 0 {
 				return cli.Misused(errors.New(`which backup should be verified? Name its file; to write a backup named "verify", name it ./verify`))
 			}
 			return cli.Args(1, 1, "one file")(cmd, args)
@@ -59,7 +61,7 @@ func (p *program) readWholeBackup(name string, trusted *config.Config) (*backup.
 	if name != "-" {
 		f, err := os.Open(name)
 		if err != nil {
-			return nil, errors.Unwrap(err) // the caller names the file
+			return nil, errors.Unwrap(err) // The caller adds the file's name.
 		}
 		defer func() { _ = f.Close() }()
 		in = f

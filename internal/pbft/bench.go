@@ -15,24 +15,25 @@ import (
 	"github.com/pbft-go/pbft/internal/cli"
 )
 
-// Default sizes of the benchmark. A client id has a window of 1024 numbers; using half
-// of them avoids waiting for a single late reply.
+// Defaults and limits of the benchmark.
 const (
+	// perClient is the default number of requests in flight per client id. A client id has a window of 1024 numbers, and
+	// using only half of it keeps one late reply from stalling the client.
 	perClient        = 512
 	closedInFlight   = 100
 	openInFlight     = 10_000
-	maxBenchClients  = 10_000 // number of clients that replicas remember by default
+	maxBenchClients  = 10_000 // the number of clients that replicas remember by default
 	maxOutstanding   = 1_000_000
 	maxBenchRate     = 10_000_000
 	maxOperationSize = 16 << 20
 
-	// The load uses some MB. With the default GOGC it would be collected ten times a
-	// second, which would add some ms to latencies each time.
+	// benchGCPercent is the GOGC value during a benchmark. The load generator's heap is only a few MB, so with the default
+	// it would be collected ten times a second, adding a few milliseconds of latency each time.
 	benchGCPercent = 800
 )
 
-// benchOptions are the flags of bench. The first two may be lists; the copy for each
-// point of the series has single values.
+// benchOptions holds the flags of the bench command. --outstanding and --rate accept lists. Each point of a series gets
+// its own copy of the options, in which outstanding and rate hold that point's values.
 type benchOptions struct {
 	outstandings list[int]
 	rates        list[float64]
@@ -51,22 +52,28 @@ type benchOptions struct {
 	warmup      time.Duration
 	json        string
 	plot        string
-	micro       *micro // nil: another workload
+	micro       *micro // nil unless the workload is a micro-benchmark
 }
 
 func (o *benchOptions) define(fs *pflag.FlagSet) {
 	fs.SortFlags = false
-	fs.Func("outstanding", fmt.Sprintf("requests in flight, of all clients together (default %d; with --rate at most so many, %d); a `LIST` such as 1,10,100 is a series", closedInFlight, openInFlight), o.outstandings.set("whole number", maxOutstanding, parseCount))
-	fs.IntVar(&o.clients, "clients", 0, fmt.Sprintf("client ids to share them (default: outstanding / %d, rounded up)", perClient))
+	fs.Func("outstanding", fmt.Sprintf("requests in flight, of all clients together (default %d; "+
+		"with --rate at most so many, %d); a `LIST` such as 1,10,100 is a series", closedInFlight, openInFlight),
+		o.outstandings.set("whole number", maxOutstanding, parseCount))
+	fs.IntVar(&o.clients, "clients", 0,
+		fmt.Sprintf("client ids to share them (default: outstanding / %d, rounded up)", perClient))
 	fs.IntVar(&o.connections, "connections", 1, "Go clients, each with its own connections, to share the client ids")
-	fs.Func("rate", "requests per second, latency counted from the intended time; 0: as fast as answers come; a `LIST` such as 100,1000 is a series", o.rates.set("number", maxBenchRate, parseRate))
-	fs.StringVar(&o.workload, "workload", "log", "kv-put, kv-get (without ordering), kv-mixed (half get, half put, all ordered), log, or KB of an operation and of its result as the PBFT paper has them: 0/0, 4/0 or 0/4")
+	fs.Func("rate", "requests per second, latency counted from the intended time; 0: as fast as answers come; "+
+		"a `LIST` such as 100,1000 is a series", o.rates.set("number", maxBenchRate, parseRate))
+	fs.StringVar(&o.workload, "workload", "log", "kv-put, kv-get (without ordering), kv-mixed (half get, half put, "+
+		"all ordered), log, or KB of an operation and of its result as the PBFT paper has them: 0/0, 4/0 or 0/4")
 	fs.IntVar(&o.keys, "keys", 100_000, "different keys of the kv workloads")
 	fs.IntVar(&o.size, "size", 64, "bytes of an operation that writes, not of 0/0, 4/0 and 0/4")
 	fs.Uint64Var(&o.seed, "seed", 1, "what the operations are made from")
 	fs.DurationVar(&o.duration, "duration", 10*time.Second, "length of the measured part, of each point of a series")
 	fs.DurationVar(&o.warmup, "warmup", 2*time.Second, "length of the part before it, of each point too")
-	fs.StringVar(&o.json, "json", "", "write the figures to this `FILE`, too, an array if it is a series; - is standard output, and no table")
+	fs.StringVar(&o.json, "json", "",
+		"write the figures to this `FILE`, too, an array if it is a series; - is standard output, and no table")
 	fs.StringVar(&o.plot, "plot", "", "draw throughput against latency of a series to this `FILE`, as SVG")
 }
 
@@ -142,7 +149,7 @@ func (o *benchOptions) complete() error {
 		}
 	}
 	switch {
-	case !(o.rate >= 0 && o.rate <= maxBenchRate): // also refuses NaN
+	case !(o.rate >= 0 && o.rate <= maxBenchRate): // Written this way, the condition also rejects NaN.
 		return fmt.Errorf("--rate is %v, allowed are 0 to %d", o.rate, maxBenchRate)
 	case o.duration <= 0:
 		return fmt.Errorf("--duration is %v, allowed is more than 0", o.duration)
@@ -170,7 +177,7 @@ func (p *program) bench(ctx context.Context, c *cluster, points []*benchOptions)
 	}
 	for _, point := range points {
 		if err = p.benchPoint(ctx, point, c, out); err != nil {
-			break // report the points that were measured before
+			break // The points measured so far are still reported.
 		}
 	}
 	return cmp.Or(err, out.end())
@@ -201,9 +208,11 @@ func (p *program) benchPoint(ctx context.Context, o *benchOptions, c *cluster, o
 	return nil
 }
 
-// measure runs the load and returns the results of its measured part. If it is
-// interrupted, it returns those so far and an error.
-func measure(ctx context.Context, o *benchOptions, c *cluster, load *load, bar *progressbar.ProgressBar) (*report, error) {
+// measure runs the load and returns the results of the period after the warm-up. If it is interrupted, it returns the
+// results so far, if any, along with an error.
+func measure(
+	ctx context.Context, o *benchOptions, c *cluster, load *load, bar *progressbar.ProgressBar,
+) (*report, error) {
 	load.start(time.Now())
 	if err := load.wait(o.warmup, bar); err != nil {
 		return nil, err

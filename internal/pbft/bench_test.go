@@ -114,7 +114,7 @@ func TestProcessesAreCountedOnce(t *testing.T) {
 	before := usage{replicas: map[process]processUsage{one: {100, 5}, two: {0, 5}}}
 	after := usage{replicas: map[process]processUsage{
 		one: {150, 6}, two: {30, 8},
-		{"localhost", 8}: {1000, 100}, // started meanwhile
+		{"localhost", 8}: {1000, 100}, // started between the two samples
 	}}
 	if us, peak, started := after.cpuSince(&before); us != 80 || peak != 14 || started != 1 {
 		t.Errorf("%d us, %d bytes, %d started", us, peak, started)
@@ -142,7 +142,8 @@ func TestStatusTellsHowManyAnswered(t *testing.T) {
 	}{
 		{[]statusAnswer{up, up, up, down}, ""},
 		{[]statusAnswer{up, up, down, down}, "2 of 4 replicas answered, a quorum is 3"},
-		{[]statusAnswer{denied, denied, denied, down}, "3 of 4 replicas refuse this client's key, and none gave its status: that needs a key with the right read"},
+		{[]statusAnswer{denied, denied, denied, down},
+			"3 of 4 replicas refuse this client's key, and none gave its status: that needs a key with the right read"},
 		{[]statusAnswer{down, down, down, down}, "none of 4 replicas answered"},
 	} {
 		if err := checkQuorum(tt.answers); (err == nil) != (tt.want == "") || err != nil && err.Error() != tt.want {
@@ -150,7 +151,8 @@ func TestStatusTellsHowManyAnswered(t *testing.T) {
 		}
 	}
 	table := statusTable(&cluster{addrs: []string{"a:1", "b:1"}}, []statusAnswer{up, down}, nil)
-	if bytes.Count(table, []byte("\n")) != 3 || bytes.ContainsRune(table, '\x1b') || !bytes.Contains(table, []byte("unreachable")) {
+	if bytes.Count(table, []byte("\n")) != 3 || bytes.ContainsRune(table, '\x1b') ||
+		!bytes.Contains(table, []byte("unreachable")) {
 		t.Errorf("table:\n%s", table)
 	}
 }

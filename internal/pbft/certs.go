@@ -19,7 +19,6 @@ import (
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
-// certsCommand returns the command certs.
 func (p *program) certsCommand() *cobra.Command {
 	var partial bool
 	var only int
@@ -58,7 +57,7 @@ answer, unless --partial or --replica is given.`,
 	return cmd
 }
 
-// certificates returns the certificates of all replicas, in PEM.
+// certificates returns the certificates of all replicas, in PEM format.
 func (p *program) certificates(ctx context.Context, c *cluster, partial bool) (all []byte, err error) {
 	shown, errs := make([]identity.Stored, c.n()), make([]error, c.n())
 	var wg sync.WaitGroup
@@ -91,7 +90,7 @@ func (p *program) certificates(ctx context.Context, c *cluster, partial bool) (a
 	return all, nil
 }
 
-// certificatesOf returns the certificates of one replica, in PEM.
+// certificatesOf returns the certificates of one replica, in PEM format.
 func (p *program) certificatesOf(ctx context.Context, c *cluster, i int) ([]byte, error) {
 	if err := c.checkIndex(i); err != nil {
 		return nil, err
@@ -117,7 +116,7 @@ func (c *cluster) checkIndex(i int) error {
 	return nil
 }
 
-// fetchCertificates returns what the holder of a replica's key shows in a handshake.
+// fetchCertificates returns the certificates that replica i presents in a TLS handshake, with its key pinned.
 func (c *cluster) fetchCertificates(ctx context.Context, i int) (identity.Stored, error) {
 	conn, err := c.dialTLS(ctx, i)
 	if err != nil {
@@ -127,7 +126,7 @@ func (c *cluster) fetchCertificates(ctx context.Context, i int) (identity.Stored
 	return conn.(*tls.Conn).ConnectionState().PeerCertificates, nil
 }
 
-// checkCertificates returns nil if the certificates make replica i an authority for its own host only.
+// checkCertificates checks that the certificates make replica i an authority for its own host and no other.
 func (p *program) checkCertificates(c *cluster, i int, shown identity.Stored) error {
 	key, err := crypto.ParsePublicKey(c.known.Endpoint(i).Key)
 	if err != nil {
@@ -153,15 +152,15 @@ func (p *program) checkCertificates(c *cluster, i int, shown identity.Stored) er
 	return fmt.Errorf("%w: the replica is faulty, or its configuration file names another host for it", first)
 }
 
-// hostsOf returns the hosts that a replica's certificate may name: the one in the configuration, those
-// at which this client reaches it, and the one that f+1 replicas report. The last matters to a client
-// that reaches the cluster through tunnels.
+// hostsOf returns the hosts that a replica's certificate may name: the host in the configuration, the hosts at which
+// this client reaches the replica, and the host that f+1 replicas report. The last of these matters to a client that
+// reaches the cluster through tunnels.
 func (c *cluster) hostsOf(i int) (hosts []string) {
 	if i < len(c.cfg.Nodes) {
 		hosts = append(hosts, c.cfg.Nodes[i].Host)
 	}
 	for _, addr := range c.known.Endpoint(i).Addrs {
-		host, _, _ := net.SplitHostPort(addr) // the endpoint was made of host and port
+		host, _, _ := net.SplitHostPort(addr) // This cannot fail, because addr was joined from a host and a port.
 		hosts = append(hosts, host)
 	}
 	var reported agree.Tally[string]
@@ -180,7 +179,7 @@ func (c *cluster) hostsOf(i int) (hosts []string) {
 	return slices.Compact(hosts)
 }
 
-// hostBelow returns the host of a replica that is a subdomain of host, or "".
+// hostBelow returns a replica's host name that is a subdomain of host, or "" if there is none.
 func (c *cluster) hostBelow(host string) string {
 	for i, addr := range c.addrs {
 		if addr == "" {

@@ -16,10 +16,9 @@ import (
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
-// A command changes the cluster in three steps. It edits a copy of the cluster's latest
-// configuration, has the copy ordered, and waits until it holds. The request names the digest of
-// the original, so the cluster refuses it if somebody else has made a change in between. The
-// configuration file contributes nothing.
+// A command changes the cluster in three steps. It edits a copy of the cluster's latest configuration, submits the
+// copy, and waits for it to take effect. The request includes the digest of the original, so the cluster refuses it if
+// somebody else has made a change in the meantime. No values are taken from the local configuration file.
 
 const (
 	changeTimeout = time.Minute      // changeTimeout bounds the wait for the epoch of a change.
@@ -27,7 +26,7 @@ const (
 	changePause   = 100 * time.Millisecond
 )
 
-// A memberChange edits next, and returns what the administrator must do afterwards.
+// A memberChange edits next, and returns instructions for what the administrator must do afterwards.
 type memberChange func(m *members, next *config.Config, args []string) (then string, err error)
 
 // A plan is a change that is ready to be ordered.
@@ -40,11 +39,14 @@ type plan struct {
 // A notYetError is an error that may go away if the command waits a little.
 type notYetError struct{ error }
 
-func (p *program) changeCommand(use, short, long string, args cobra.PositionalArgs, change memberChange) *cobra.Command {
+func (p *program) changeCommand(
+	use, short, long string, args cobra.PositionalArgs, change memberChange,
+) *cobra.Command {
 	var write, force bool
 	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: args}
 	cmd.Flags().BoolVar(&write, "write", false, "update the configuration file afterwards")
-	cmd.Flags().BoolVar(&force, "force", false, "make the change if a quorum of the voters supports it, even if others do not")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"make the change if a quorum of the voters supports it, even if others do not")
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		if !c.canChange() {
 			return errCannotChange
@@ -78,7 +80,7 @@ func (p *program) noteNothingWritten() {
 		p.options.config, p.line("member", "list", "--write"))
 }
 
-// completeChange waits until a change that is ordered holds, and updates the file if write is set.
+// completeChange waits for an ordered change to take effect, and updates the configuration file if write is set.
 func (p *program) completeChange(ctx context.Context, c *cluster, x *plan, r pbftclient.Result, write bool) error {
 	fmt.Fprintln(p.stdout, cli.Printable(string(r.Value)))
 	var epoch uint64
@@ -90,7 +92,7 @@ func (p *program) completeChange(ctx context.Context, c *cluster, x *plan, r pbf
 	}
 	now := x.next
 	if latest, err := c.found.Latest(); err == nil && latest.Epoch >= epoch {
-		now = latest.Config // it includes what others have changed since
+		now = latest.Config // This includes any changes that others have made since.
 	}
 	err := p.refreshFile(c, now, x.from.Config, write)
 	if x.then != "" {
@@ -102,8 +104,8 @@ func (p *program) completeChange(ctx context.Context, c *cluster, x *plan, r pbf
 	return nil
 }
 
-// patiently calls try until it succeeds, or fails for good. It gives replicas that are starting some
-// time, and lets a change that is already ordered take effect first.
+// patiently calls try until it succeeds or fails permanently. It keeps retrying for a while if replicas may still be
+// starting, or if an earlier change has been ordered but has not yet taken effect.
 func patiently(ctx context.Context, try func() (*plan, error)) (*plan, error) {
 	for began := time.Now(); ; {
 		x, err := try()
@@ -125,9 +127,10 @@ func patiently(ctx context.Context, try func() (*plan, error)) (*plan, error) {
 	}
 }
 
-var errPending = errors.New("an earlier change is ordered but has not taken effect; \"pbft status\" shows which replicas hold it up")
+var errPending = errors.New("an earlier change is ordered but has not taken effect; " +
+	"\"pbft status\" shows which replicas hold it up")
 
-// plan makes the next configuration.
+// plan applies change to a copy of the cluster's latest configuration.
 func (c *cluster) plan(ctx context.Context, change memberChange, args []string) (*plan, error) {
 	m, err := c.members(ctx, resolveTimeout)
 	switch {
@@ -136,7 +139,8 @@ func (c *cluster) plan(ctx context.Context, change memberChange, args []string) 
 	case c.unconfirmed != nil:
 		return nil, c.needQuorum()
 	case m.Pending && m.Config.AdminQuorum > 1 && c.found.InForce(m.Digest):
-		// Only a rejoin is ordered. A faulty replica can ask for one after the other, so a proposal does not wait.
+		// The pending change is only a rejoin. A faulty replica can request one rejoin after another, so a proposal must not
+		// wait for them.
 	case m.Pending:
 		return nil, errPending
 	}
@@ -146,7 +150,8 @@ func (c *cluster) plan(ctx context.Context, change memberChange, args []string) 
 	return &plan{m, &next, then}, err
 }
 
-// change orders a plan. It returns an error unless the cluster has accepted it, even if it is now a proposal.
+// change submits a plan. It returns an error unless the cluster has accepted the change. A change that has only become
+// a proposal also counts as an error.
 func (p *program) change(ctx context.Context, c *cluster, x *plan, force bool) (r pbftclient.Result, err error) {
 	asked := x.next.RulesVersion
 	settings, err := membership.Settings(x.next)
@@ -173,7 +178,7 @@ func (p *program) change(ctx context.Context, c *cluster, x *plan, force bool) (
 	return r, p.checkResult(r, err)
 }
 
-// awaitEpoch waits until a quorum has entered an epoch, or a later one.
+// awaitEpoch waits until a quorum has entered the given epoch or a later one.
 func (c *cluster) awaitEpoch(ctx context.Context, epoch uint64) error {
 	for deadline := time.Now().Add(changeTimeout); time.Now().Before(deadline); {
 		err := c.resolve(ctx, askTimeout)
@@ -189,10 +194,11 @@ func (c *cluster) awaitEpoch(ctx context.Context, epoch uint64) error {
 			return fmt.Errorf("%w; the change is ordered, and takes effect nevertheless", context.Cause(ctx))
 		}
 	}
-	return fmt.Errorf("the change is ordered, but has not taken effect within %v; \"pbft status\" shows which replicas hold it up", changeTimeout)
+	return fmt.Errorf("the change is ordered, but has not taken effect within %v; "+
+		"\"pbft status\" shows which replicas hold it up", changeTimeout)
 }
 
-// hasEntered reports whether the last resolution shows the cluster in an epoch, or a later one.
+// hasEntered reports whether the last call to resolve found the cluster in the given epoch or a later one.
 func (c *cluster) hasEntered(epoch uint64) bool {
 	entered := 0
 	for _, i := range c.known.Anchor().Voters {
@@ -200,13 +206,14 @@ func (c *cluster) hasEntered(epoch uint64) bool {
 			entered++
 		}
 	}
-	// Replicas that keep no proofs may be too few to vouch for the epoch once one of them has left.
-	// A quorum has confirmed them a moment ago, though, so one of any f+1 is still correct.
+	// If the replicas run a release that keeps no proofs, too few of them may remain to confirm the epoch once one has
+	// left. But a quorum confirmed these members a moment ago, so any f+1 of them still include a correct one.
 	if c.unconfirmed != nil && len(c.known.Chain()) == 0 {
 		return entered >= c.voters().Witnesses()
 	}
 	return entered >= c.known.Anchor().Quorum
 }
 
-// keepsProofs reports whether a replica's release stays available while it changes its key.
+// keepsProofs reports whether a replica runs a release that keeps the chain of proofs. Such a replica stays available
+// while it changes its key.
 func keepsProofs(s *pbftv1.GetStatusResponse) bool { return s.GetMaxRulesVersion() > 0 }

@@ -49,10 +49,11 @@ func TestAChangeTakesNothingFromTheFile(t *testing.T) {
 		).Replace)
 		r.wants(t, exitOK, "is out of date (max_clients, max_state_bytes)", "member", "set", "max_clients=20000")
 		got := r.shared(t)
-		if !slices.Equal(got.Nodes, r.Config.Nodes) || got.MaxStateBytes != r.Config.MaxStateBytes || got.MaxClients != 20000 {
+		if !slices.Equal(got.Nodes, r.Config.Nodes) || got.MaxStateBytes != r.Config.MaxStateBytes ||
+			got.MaxClients != 20000 {
 			t.Errorf("the cluster has %v, max_state_bytes %d and max_clients %d", got.Nodes, got.MaxStateBytes, got.MaxClients)
 		}
-		// Nobody listens at the file's own address for replica 3, so the cluster's is used.
+		// Nothing listens at the file's own address for replica 3, so the command uses the one that the cluster has recorded.
 		if out := r.want(t, exitOK, "status"); strings.Count(out, "normal") != 4 {
 			t.Errorf("status:\n%s", out)
 		}
@@ -90,8 +91,10 @@ func TestOfTwoChangesAtOnceNeitherUndoesTheOther(t *testing.T) {
 		}
 		wg.Wait()
 		got := r.shared(t)
-		if !slices.Contains(codes[:], exitOK) || (codes[0] == exitOK) != (got.MaxClients == 20000) || (codes[1] == exitOK) != (got.MaxBatch == 77) {
-			t.Errorf("the exit codes are %v, and the cluster has max_clients %d and max_batch %d", codes, got.MaxClients, got.MaxBatch)
+		if !slices.Contains(codes[:], exitOK) || (codes[0] == exitOK) != (got.MaxClients == 20000) ||
+			(codes[1] == exitOK) != (got.MaxBatch == 77) {
+			t.Errorf("the exit codes are %v, and the cluster has max_clients %d and max_batch %d",
+				codes, got.MaxClients, got.MaxBatch)
 		}
 	})
 }
@@ -118,12 +121,17 @@ func TestVersionsAndPeerPortsWithAReplicaDown(t *testing.T) {
 
 func TestAnOldReleaseSupportsOnlyChangesThatRaiseNoVersion(t *testing.T) {
 	now := &config.Config{Nodes: make([]config.Node, 4)}
-	upgraded, old := statusAnswer{value: &pbftv1.GetStatusResponse{Version: "b", MaxRulesVersion: 1}}, statusAnswer{value: &pbftv1.GetStatusResponse{Version: "a"}}
-	m := &members{&membership.Latest{Config: now, Voters: []int{0, 1, 2, 3}}, &cluster{}, []statusAnswer{upgraded, upgraded, old, old}}
+	upgraded, old := statusAnswer{value: &pbftv1.GetStatusResponse{Version: "b", MaxRulesVersion: 1}}, statusAnswer{
+		value: &pbftv1.GetStatusResponse{Version: "a"},
+	}
+	m := &members{
+		&membership.Latest{Config: now, Voters: []int{0, 1, 2, 3}}, &cluster{}, []statusAnswer{upgraded, upgraded, old, old},
+	}
 	if err := m.checkSupport(&config.Config{Nodes: now.Nodes, MaxClients: 7}, false); err != nil {
 		t.Errorf("a new limit: %v", err)
 	}
-	if err := m.checkSupport(&config.Config{Nodes: now.Nodes, RulesVersion: 1}, true); err == nil || !strings.Contains(err.Error(), "needs a quorum of 3") {
+	if err := m.checkSupport(&config.Config{Nodes: now.Nodes, RulesVersion: 1}, true); err == nil ||
+		!strings.Contains(err.Error(), "needs a quorum of 3") {
 		t.Errorf("a new version: %v", err)
 	}
 }

@@ -20,40 +20,48 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// maxMessage is the size limit of a response. A page of a dump has at most 1 MiB and
-// one more batch.
+// maxMessage is the maximum size of a response, in bytes. A page of a dump holds at most 1 MiB plus one batch.
 const maxMessage = 16 << 20
 
-// askTimeout bounds one query to one replica, not counting the distance.
+// askTimeout limits one query to one replica. Time for network round trips is added to it (see withTrips).
 const askTimeout = 5 * time.Second
 
-// cluster is the cluster to which a command connects.
+// A cluster is a command's view of the cluster: who the members are, the connections to them, and this client's
+// identity. withFile creates one for each command, and closes it when the command returns.
+//
+// It starts out from the configuration file or --replicas. resolve then follows the cluster's proofs to the current
+// members, which may replace known, cfg, addrs and conns, so a command must not hold on to those across a call to
+// resolve. addrs and conns always have the same length, and are indexed by replica.
+//
+// A cluster has no lock. Several goroutines may query replicas at once, as askAll does, but only the command's own
+// goroutine may call methods that modify it. The proxy, which serves requests concurrently, wraps it in a
+// proxiedCluster.
 type cluster struct {
 	file *config.Config     // file is the configuration file, or nil if only --replicas is given.
 	own  []string           // own holds the addresses from the file or from --replicas, by index.
 	key  ed25519.PrivateKey // key is this client's key, if the cluster requires one.
 	name string             // name is the client's name from the key file.
-	open []io.Closer        // open holds the clients that close closes.
+	open []io.Closer        // open holds the clients that must be closed when the command ends.
 
 	pool         membership.Pool // pool holds the connections, which conns shares with the clients.
 	timeoutGiven bool            // timeoutGiven is set if the command line has --timeout.
 
-	// These fields start out as the file has them, and resolve brings them up to date.
+	// These fields are initialised from the configuration file, and resolve brings them up to date.
 	known *membership.Cluster // known has the epoch, its keys and voters, and the chain of proofs.
 	cfg   *config.Config      // cfg is the file with the cluster's id and shared values, or nil.
 	addrs []string            // addrs holds the preferred address of each replica, or "" if it was removed.
 	conns []*membership.Link  // conns holds the connection to each replica, or nil if it was removed.
 
 	found       membership.Resolution // found is the result of the last call of resolve.
-	unconfirmed error                 // unconfirmed says why no quorum has confirmed known, or is nil.
+	unconfirmed error                 // unconfirmed says why no quorum has confirmed known; nil if one has.
 }
 
 func (c *cluster) n() int { return len(c.addrs) }
 
-// votes reports whether a replica votes: f of these may be faulty, and any other.
+// votes reports whether replica i is a voter. Up to f voters may be faulty, and so may any replica that is not a voter.
 func (c *cluster) votes(i int) bool { return c.voters().Has(i) }
 
-// knowsID reports whether c.cfg has the cluster's id, and not just a guess at it.
+// knowsID reports whether c.cfg holds the cluster's actual id, rather than one derived from its addresses.
 func (c *cluster) knowsID() bool {
 	if c.known == nil || c.cfg == nil {
 		return false
@@ -81,7 +89,8 @@ func (c *cluster) client(o pbftclient.Options) (*pbftclient.Client, error) {
 	return client, err
 }
 
-// session returns a session of one client. An empty id selects a random one.
+// session returns a session for the given client id. If id is empty, it uses the name in the key file, or a random id
+// if the cluster has no keys.
 func (c *cluster) session(id string) (*pbftclient.Session, error) {
 	id, err := c.id(id)
 	if err != nil {
@@ -96,8 +105,8 @@ func (c *cluster) session(id string) (*pbftclient.Session, error) {
 	return client.Session(client.ID())
 }
 
-// cluster returns the cluster as the flags describe it. The configuration is read if it is
-// given, or if --replicas is not.
+// cluster returns the cluster that the flags describe. It reads the configuration file unless --replicas is given
+// without -c.
 func (o *options) cluster() (*cluster, error) {
 	c := &cluster{own: o.replicas}
 	if o.replicas != nil {
@@ -120,7 +129,7 @@ func (o *options) cluster() (*cluster, error) {
 	return c, err
 }
 
-// first returns the cluster that the command trusts at first.
+// first returns the membership that the command trusts before it has contacted any replica.
 func (c *cluster) first() (*membership.Cluster, error) {
 	file := config.Config{Nodes: make([]config.Node, len(c.own))}
 	if c.file != nil {
@@ -128,7 +137,7 @@ func (c *cluster) first() (*membership.Cluster, error) {
 		file.Nodes = slices.Clone(file.Nodes)
 	}
 	for i, addr := range c.own {
-		host, port, _ := net.SplitHostPort(addr) // checked by checkReplicas
+		host, port, _ := net.SplitHostPort(addr) // The address has already been validated, or is empty.
 		file.Nodes[i].Host = host
 		file.Nodes[i].Port, _ = strconv.Atoi(port)
 	}
@@ -139,7 +148,7 @@ func (c *cluster) first() (*membership.Cluster, error) {
 	return first, err
 }
 
-// load reads the configuration. --replicas replaces its addresses.
+// load reads the configuration file. The addresses in --replicas, if given, take precedence over those in the file.
 func (c *cluster) load(file string) error {
 	cfg, err := config.Load(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -153,18 +162,19 @@ func (c *cluster) load(file string) error {
 		c.own = addrsOf(cfg)
 	}
 	if len(c.own) != len(cfg.Nodes) {
-		return cli.Misused(fmt.Errorf("--replicas names %d addresses, %s has %d nodes: name one for each", len(c.own), file, len(cfg.Nodes)))
+		return cli.Misused(fmt.Errorf("--replicas names %d addresses, %s has %d nodes: name one for each",
+			len(c.own), file, len(cfg.Nodes)))
 	}
 	c.own = slices.Clone(c.own)
 	for i, n := range cfg.Nodes {
-		if n.Removed { // --replicas can only hold its place
+		if n.Removed { // The entry in --replicas is only a placeholder.
 			c.own[i] = ""
 		}
 	}
 	return nil
 }
 
-// addrsOf returns the public ports of a configuration's replicas.
+// addrsOf returns the addresses of the replicas' public ports, with "" for a removed replica.
 func addrsOf(cfg *config.Config) []string {
 	addrs := make([]string, len(cfg.Nodes))
 	for i, n := range cfg.Nodes {
@@ -177,7 +187,8 @@ func addrsOf(cfg *config.Config) []string {
 
 func checkReplicas(addrs []string) error {
 	if n := len(addrs); n != 1 && n < 4 || n > config.MaxNodes {
-		return fmt.Errorf("--replicas names %d addresses, allowed are 1 and 4 to %d: all replicas, by index", n, config.MaxNodes)
+		return fmt.Errorf("--replicas names %d addresses, allowed are 1 and 4 to %d: all replicas, by index",
+			n, config.MaxNodes)
 	}
 	seen := map[string]int{}
 	for i, a := range addrs {
@@ -197,7 +208,7 @@ func (c *cluster) dialer() membership.Dialer {
 	return membership.Dialer{Key: c.key, Name: c.name, Options: wire.DialOptions(maxMessage), Pool: &c.pool}
 }
 
-// dialTLS connects to replica i, for HTTP.
+// dialTLS opens a TLS connection to replica i for HTTP/1.1, with the replica's key pinned.
 func (c *cluster) dialTLS(ctx context.Context, i int) (conn net.Conn, err error) {
 	e := c.known.Endpoint(i)
 	pinned, err := c.dialer().TLS(e.Key)

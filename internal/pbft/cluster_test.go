@@ -18,11 +18,11 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// running is a cluster of four real replicas, and a file that describes it.
+// running is a cluster of four real replicas, together with a configuration file for it.
 type running struct {
 	*replicatest.Cluster
 	file    string
-	replies net.Listener // of client 0
+	replies net.Listener // the listener on which client 0 receives replies
 }
 
 func startCluster(t *testing.T, extra string) *running {
@@ -42,7 +42,7 @@ func startCluster(t *testing.T, extra string) *running {
 	return r
 }
 
-// want runs a command line and returns its standard output.
+// want runs a command line, checks its exit code, and returns its standard output followed by its standard error.
 func (r *running) want(t *testing.T, code int, args ...string) string {
 	t.Helper()
 	b := newTestbed("from stdin\n")
@@ -79,12 +79,13 @@ func TestMessagesOfTheProofOfConcept(t *testing.T) {
 	if out != strings.Join(want, "\n")+"\n" {
 		t.Errorf("output:\n%s", out)
 	}
-	// Two replicas have executed everything. The next command waits until the one that
-	// it queries has, too.
+	// So far, only two replicas are known to have executed everything. Try the replicas in turn until one of them has the
+	// whole history.
 	for i, found := 0, false; !found; i = (i + 1) % 4 {
-		found = strings.HasPrefix(r.want(t, exitOK, "dump", "--replica", fmt.Sprint(i)), "["+strings.Join(dump, ", ")+"]\nclient: this is the claim")
+		found = strings.HasPrefix(r.want(t, exitOK, "dump", "--replica", fmt.Sprint(i)),
+			"["+strings.Join(dump, ", ")+"]\nclient: this is the claim")
 	}
-	// A second run continues the numbers.
+	// A second run continues the numbering.
 	r.replies = reopen(t, r.replies)
 	if out := send("1"); out != "client 0: message 5 sent successfully\n" {
 		t.Errorf("second run:\n%s", out)
@@ -106,27 +107,32 @@ func TestSubmitOutcomeAndStatus(t *testing.T) {
 		if out := r.want(t, exitOK, "submit", "hello"); out != "0" {
 			t.Errorf("result %q, want the position in the log", out)
 		}
-		for range 2 { // the second time gets the stored result
+		for range 2 { // The second attempt gets the stored result.
 			if out := r.want(t, exitOK, "submit", "--client", "me", "--number", "7", "-"); out != "1" {
 				t.Errorf("result %q", out)
 			}
 		}
-		if out := r.want(t, exitReused, "submit", "--client", "me", "--number", "7", "other"); !strings.Contains(out, "used by another request, and this one was not executed\nclient: \"client -c "+r.file+" outcome me 7\" shows") {
+		if out := r.want(t, exitReused, "submit", "--client", "me", "--number", "7", "other"); !strings.Contains(out,
+			"used by another request, and this one was not executed\nclient: \"client -c "+r.file+" outcome me 7\" shows") {
 			t.Errorf("output %q", out)
 		}
 		if out := r.want(t, exitOK, "submit", "--client", "me", "--number", "9000", "x"); out != "2" {
 			t.Errorf("result %q", out)
 		}
-		if out := r.want(t, exitExpired, "submit", "--client", "me", "--number", "6", "x"); !strings.Contains(out, "expired, the operation may have been executed") || !strings.Contains(out, "dump\" shows whether it was; if not,") {
+		if out := r.want(t, exitExpired, "submit", "--client", "me", "--number", "6", "x"); !strings.Contains(out,
+			"expired, the operation may have been executed") || !strings.Contains(out, "dump\" shows whether it was; if not,") {
 			t.Errorf("output %q", out)
 		}
-		if out := r.want(t, exitExpired, "outcome", "me", "7"); !strings.HasPrefix(out, "status: EXPIRED\n") || !strings.Contains(out, "may have been executed") || !strings.Contains(out, "dump\" shows") {
+		if out := r.want(t, exitExpired, "outcome", "me", "7"); !strings.HasPrefix(out, "status: EXPIRED\n") ||
+			!strings.Contains(out, "may have been executed") || !strings.Contains(out, "dump\" shows") {
 			t.Errorf("outcome of an executed request that nobody remembers: %q", out)
 		}
-		if out := r.want(t, exitOK, "outcome", "me", "9000"); !strings.HasPrefix(out, "status: OK\nn: ") || !strings.HasSuffix(out, "\nresult: 2\n") {
+		if out := r.want(t, exitOK, "outcome", "me", "9000"); !strings.HasPrefix(out, "status: OK\nn: ") ||
+			!strings.HasSuffix(out, "\nresult: 2\n") {
 			t.Errorf("outcome %q", out)
 		}
-		if out := r.want(t, exitNotExecuted, "outcome", "me", "8999"); !strings.HasPrefix(out, "status: NOT_EXECUTED\n") || !strings.Contains(out, "it may be yet") {
+		if out := r.want(t, exitNotExecuted, "outcome", "me", "8999"); !strings.HasPrefix(out, "status: NOT_EXECUTED\n") ||
+			!strings.Contains(out, "it may be yet") {
 			t.Errorf("outcome %q", out)
 		}
 		if out := r.want(t, exitRefused, "submit", strings.Repeat("x", 2<<20)); !strings.Contains(out, "2097152 bytes") {
@@ -142,7 +148,8 @@ func TestSubmitOutcomeAndStatus(t *testing.T) {
 				Index  int
 				Status struct{ Replicas, Quorum int }
 			}
-			if err := json.Unmarshal([]byte(line), &said); err != nil || said.Index != i || said.Status.Replicas != 4 || said.Status.Quorum != 3 {
+			if err := json.Unmarshal([]byte(line), &said); err != nil || said.Index != i || said.Status.Replicas != 4 ||
+				said.Status.Quorum != 3 {
 				t.Errorf("line %s: %v", line, err)
 			}
 		}
@@ -173,7 +180,8 @@ func TestValuesAndErrorsAreToldApart(t *testing.T) {
 			{exitApplication, "submit|get x y", "ERROR get takes a key and nothing else"},
 			{exitApplication, "get|" + strings.Repeat("k", 1025), "ERROR the key has 1025 bytes"},
 		} {
-			if out := r.want(t, x.code, strings.Split(x.args, "|")...); x.code == exitOK && out != x.out || !strings.Contains(out, x.out) {
+			if out := r.want(t, x.code, strings.Split(x.args, "|")...); x.code == exitOK && out != x.out ||
+				!strings.Contains(out, x.out) {
 				t.Errorf("%.40s: %q, want %q", x.args, out, x.out)
 			}
 		}
@@ -205,14 +213,15 @@ func TestDeadReplicasAreShown(t *testing.T) {
 		if out := r.want(t, exitOK, "status"); strings.Count(out, "unreachable") != 1 {
 			t.Errorf("status:\n%s", out)
 		}
-		if out := r.want(t, exitOK, "dump"); out != "[]\n" { // of replica 1
+		if out := r.want(t, exitOK, "dump"); out != "[]\n" {
 			t.Errorf("dump %q", out)
 		}
 		if out := r.want(t, exitFailed, "dump", "--replica", "0"); !strings.Contains(out, "replica 0 at "+r.Addr(0)) {
 			t.Errorf("dump of a dead replica: %q", out)
 		}
 		r.StopReplica(1)
-		if out := r.want(t, exitUnknown, "submit", "--client", "me", "--number", "3", "--timeout", "200ms", "x"); !strings.Contains(out, `"client -c `+r.file+` outcome me 3"`) {
+		if out := r.want(t, exitUnknown, "submit", "--client", "me", "--number", "3", "--timeout", "200ms",
+			"x"); !strings.Contains(out, `"client -c `+r.file+` outcome me 3"`) {
 			t.Errorf("output %q", out)
 		}
 		if out := r.want(t, exitFailed, "status"); !strings.Contains(out, "2 of 4 replicas answered, a quorum is 3") {
@@ -231,7 +240,8 @@ func TestBenchMeasures(t *testing.T) {
 			"--workload kv-put --rate 500",
 		} {
 			file := filepath.Join(t.TempDir(), "figures.json")
-			all := append([]string{"bench", "--json", file, "--duration", "300ms", "--warmup", "100ms", "--keys", "50"}, strings.Fields(args)...)
+			all := append([]string{"bench", "--json", file, "--duration", "300ms", "--warmup", "100ms", "--keys", "50"},
+				strings.Fields(args)...)
 			if out := r.want(t, exitOK, all...); !strings.Contains(out, "throughput") {
 				t.Errorf("%s prints\n%s", args, out)
 			}
@@ -244,7 +254,8 @@ func TestBenchMeasures(t *testing.T) {
 				t.Fatal(err)
 			}
 			l := f.Latency
-			if f.Requests == 0 || f.Errors != 0 || f.Throughput <= 0 || f.CPU.Total <= 0 || f.PeakMemory == 0 || f.Answered != 4 ||
+			if f.Requests == 0 || f.Errors != 0 || f.Throughput <= 0 || f.CPU.Total <= 0 || f.PeakMemory == 0 ||
+				f.Answered != 4 ||
 				l.P50 <= 0 || l.P50 > l.P90 || l.P90 > l.P99 || l.P99 > l.P999 || l.P999 > l.Max {
 				t.Errorf("%s gives\n%s", args, text)
 			}
@@ -256,7 +267,7 @@ func TestAnInterruptedBenchmarkShowsItsFigures(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startCluster(t, "")
-		for batches := uint64(100); ; batches *= 4 { // until the measured part has begun
+		for batches := uint64(100); ; batches *= 4 { // Run longer each time, until the measurement has begun.
 			signals := make(chan os.Signal, 1)
 			b := newTestbed("")
 			b.signals = signals

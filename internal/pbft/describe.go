@@ -14,18 +14,20 @@ import (
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
-// This file puts proposals into words. Administrators decide by these words, and the author may be
-// hostile, so they must mention everything that a proposal would change.
+// This file describes proposals in words. Administrators base their decisions on these descriptions, and the author of
+// a proposal may be hostile, so a description must mention everything that the proposal would change.
 
-// describeGrant describes a grant or a revocation. now is the name's present grant, or nil.
+// describeGrant describes a grant or a revocation. now is the name's current grant, or nil if it has none.
 func describeGrant(g *pbftclient.Grant, now *pbftv1.Grant) []string {
 	key := crypto.FormatPublicKey(g.Key[:])
 	lines := []string{"revoke all rights of " + quoteName(g.Name)}
 	if g.Rights != 0 {
-		lines[0] = fmt.Sprintf("grant %s the rights %s and %d client ids, with the key %s", quoteName(g.Name), g.Rights, g.IDs, key)
+		lines[0] = fmt.Sprintf("grant %s the rights %s and %d client ids, with the key %s",
+			quoteName(g.Name), g.Rights, g.IDs, key)
 	}
 	if g.Rights&pbftclient.RightAdmin != 0 {
-		lines = append(lines, fmt.Sprintf("let it grant submit and read to names of its own, with up to %d further client ids", g.IDs))
+		lines = append(lines, fmt.Sprintf("let it grant submit and read to names of its own, "+
+			"with up to %d further client ids", g.IDs))
 		if now != nil {
 			lines = append(lines, "let it act as any client that this name has granted before")
 		}
@@ -35,9 +37,11 @@ func describeGrant(g *pbftclient.Grant, now *pbftv1.Grant) []string {
 	case now.GetKey() == "":
 		lines = append(lines, "reuse a name that was revoked: the holder of the key could act as that client")
 	case now.GetKey() != key:
-		lines = append(lines, fmt.Sprintf("replace the name's present key %s: the holder of the new one could act as that client", now.GetKey()))
+		lines = append(lines, fmt.Sprintf("replace the name's present key %s: "+
+			"the holder of the new one could act as that client", now.GetKey()))
 	default:
-		lines = append(lines, fmt.Sprintf("replace its present rights %s and %d client ids", strings.Join(now.GetRights(), ","), now.GetClientIds()))
+		lines = append(lines, fmt.Sprintf("replace its present rights %s and %d client ids",
+			strings.Join(now.GetRights(), ","), now.GetClientIds()))
 	}
 	if manager := now.GetManager(); manager != "" {
 		lines = append(lines, "take the name away from "+quoteName(manager)+", which has managed it so far")
@@ -45,7 +49,7 @@ func describeGrant(g *pbftclient.Grant, now *pbftv1.Grant) []string {
 	return lines
 }
 
-// quoteName quotes a client's name. One that is not ASCII may imitate another, so it is also spelled out.
+// quoteName quotes a client's name. A name that is not ASCII could imitate another, so it is also shown with escapes.
 func quoteName(name string) string {
 	if quoted, ascii := strconv.Quote(name), strconv.QuoteToASCII(name); quoted != ascii {
 		return quoted + " (" + ascii + ")"
@@ -62,7 +66,8 @@ func describeChange(from, to *config.Config) []string {
 		}
 		return lines
 	}
-	lines := slices.Concat(describeNodes(from.Nodes, to.Nodes), describeAdmins(from.Admins, to.Admins), describeValues(from, to))
+	lines := slices.Concat(describeNodes(from.Nodes, to.Nodes), describeAdmins(from.Admins, to.Admins),
+		describeValues(from, to))
 	if len(lines) == 0 {
 		return []string{"keep the configuration as it is"}
 	}
@@ -121,7 +126,8 @@ func describeAdmins(from, to []string) (lines []string) {
 // describeValues describes every agreed value that describeNodes and describeAdmins do not.
 func describeValues(from, to *config.Config) (lines []string) {
 	values := func(c *config.Config) (names []string, byName map[string]string) {
-		byName = map[string]string{rules.AdminQuorumName: "1"} // The other values that may be absent are 0 then.
+		// admin_quorum is 1 when it is absent. Any other absent value is 0.
+		byName = map[string]string{rules.AdminQuorumName: "1"}
 		for _, v := range c.Agreed() {
 			if v.Name != "replicas" && !strings.Contains(v.Name, "[") {
 				names, byName[v.Name] = append(names, v.Name), v.Value

@@ -9,8 +9,8 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
-// wantWithin runs a command that must succeed within a number of one-way delays of d, and with at
-// most one connection to each replica.
+// wantWithin runs a command that must succeed within the given number of one-way delays, each of length d, and must
+// open at most one connection to each replica.
 func (r *running) wantWithin(t *testing.T, d time.Duration, delays float64, args ...string) {
 	t.Helper()
 	before, began := r.ClientTraffic(), time.Now()
@@ -27,7 +27,7 @@ func (r *running) wantWithin(t *testing.T, d time.Duration, delays float64, args
 	}
 }
 
-// grantAlice grants a new key, and returns the flag that selects it.
+// grantAlice grants rights to a new key, and returns the flag that selects that key.
 func (r *running) grantAlice(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "alice.pem")
@@ -46,7 +46,7 @@ func TestCommandsConnectOnceAndWorkAtAnyDistance(t *testing.T) {
 			r.wantWithin(t, d, 8.5, alice, "get", "a")
 			r.wantWithin(t, d, 8.5, "status")
 		}
-		r.want(t, exitUnknown, alice, "submit", "--timeout", "10s", "put a c") // a timeout that is given is exact
+		r.want(t, exitUnknown, alice, "submit", "--timeout", "10s", "put a c") // An explicit timeout is not extended.
 
 		const d = 50 * time.Millisecond
 		r.Spread(d)

@@ -34,7 +34,8 @@ whole output is one replica's claim, which nobody has checked.
 Exit codes: 0 done, 1 no replica answers, or those that have more stop answering.`,
 		Args: cli.Args(0, 0, "no argument"),
 	}
-	cmd.Flags().IntVar(&replica, "replica", 0, "the only replica to ask and believe, `INDEX` from 0 (default: compare all voters)")
+	cmd.Flags().IntVar(&replica, "replica", 0,
+		"the only replica to ask and believe, `INDEX` from 0 (default: compare all voters)")
 	cmd.RunE = p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
 		if replica < 0 || replica >= c.n() {
 			return cli.Misused(fmt.Errorf("--replica is %d, there are replicas 0 to %d", replica, c.n()-1))
@@ -66,7 +67,7 @@ func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Vot
 	report, err := d.read(ctx, voters, 1)
 	if errors.Is(err, history.ErrCutShort) && report.Ahead|report.Behind != 0 {
 		if voters.Vouch(report.Behind) {
-			err = nil // Otherwise one liar could fail the command while another replica is down.
+			err = nil // Otherwise a single liar could make the command fail while another replica is down.
 		} else {
 			report, err = d.readClaims(ctx, voters, &report)
 		}
@@ -75,7 +76,7 @@ func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Vot
 		return err
 	}
 	if d.begun {
-		_, _ = d.out.WriteString("]\n") // Flush returns the error
+		_, _ = d.out.WriteString("]\n") // Flush returns any error.
 	} else if err == nil {
 		_, _ = d.out.WriteString("[]\n")
 	}
@@ -92,8 +93,8 @@ func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Vot
 	return nil
 }
 
-// readClaims continues a reading that too few replicas confirm, with the word of one at a time. It
-// serves an operator who is left with a single replica.
+// readClaims continues a dump from the point where too few replicas confirm it, taking the unconfirmed word of one
+// replica at a time. It is meant for an operator who has only a single replica left.
 func (d *dump) readClaims(ctx context.Context, voters agree.Voters, before *history.Report) (history.Report, error) {
 	d.p.names.Notef(d.p.stderr, "warning: too few replicas answer alike to confirm the history: that takes %d",
 		voters.Witnesses())
@@ -154,7 +155,7 @@ func (d *dump) noteGap(gap history.Gap) error {
 	return nil
 }
 
-// pointTo says how to get the batches that were left out because too few replicas claim to have them.
+// pointTo tells the user how to get the batches that were omitted because too few replicas claim to have them.
 func (d *dump) pointTo(claimants agree.Set) {
 	for i := range claimants.All() {
 		d.p.names.Notef(d.p.stderr, "replica %d claims to have batches that too few others confirm; \"%s\" prints them",

@@ -16,7 +16,7 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
-// historian is a replica that only answers dumps.
+// historian is a fake replica that only answers Dump.
 type historian struct {
 	pbftv1.UnimplementedAdminServiceServer
 	dump func(from uint64) (*pbftv1.DumpResponse, error)
@@ -26,7 +26,7 @@ func (h historian) Dump(_ context.Context, r *pbftv1.DumpRequest) (*pbftv1.DumpR
 	return h.dump(r.GetFrom())
 }
 
-// historians serve until the test ends. They give the value of --replicas.
+// historians serves the fake replicas until the test ends, and returns their addresses as a value for --replicas.
 func historians(t *testing.T, all []historian) string {
 	t.Helper()
 	var addrs []string
@@ -47,8 +47,8 @@ func serve(t *testing.T, register func(*grpc.Server)) string {
 	return ln.Addr().String()
 }
 
-// holds is a replica that executed the batches up to last, and holds some of them:
-// those with a letter in held, of which "-" is a null batch. A page has three.
+// holds returns a replica that has executed one batch for each character of held. A letter is a batch with that
+// operation, "-" is a null batch, and a space is a batch that the replica no longer has. A page holds three batches.
 func holds(held string) historian {
 	last := uint64(len(held))
 	has := func(n uint64) bool { return n <= last && held[n-1] != ' ' }
@@ -69,7 +69,7 @@ func holds(held string) historian {
 	}}
 }
 
-// until is h, but for what it says to questions from number from on.
+// until returns a replica that behaves like h for requests that start below from, and otherwise returns p and err.
 func (h historian) until(from uint64, p *pbftv1.DumpResponse, err error) historian {
 	return historian{dump: func(n uint64) (*pbftv1.DumpResponse, error) {
 		if n >= from {
@@ -85,9 +85,9 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		replicas []historian
-		replica  string // --replica
-		want     string // operations, one letter each
-		says     string // on standard error, at the end
+		replica  string // the value of --replica
+		want     string // the expected operations, one letter each
+		says     string // the expected end of standard error
 		code     int
 	}{
 		{name: "nothing was ordered", replicas: []historian{holds(""), holds(""), holds(""), holds("")}},
@@ -122,37 +122,48 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 			name: "a state came from others", want: "abcdefghijkl",
 			replicas: []historian{holds("abcd     jkl"), holds("a      hi   "), holds("    efg     "), holds(" bcdefghijkl")},
 		},
-		{name: "null batches at the end", replicas: []historian{holds("ab      "), holds("  cdef--"), holds("abcdef--"), gone}, want: "abcdef"},
+		{name: "null batches at the end",
+			replicas: []historian{holds("ab      "), holds("  cdef--"), holds("abcdef--"), gone}, want: "abcdef"},
 		{
-			name: "nobody has all", replicas: []historian{holds("  cd   hij"), holds("  cd   hij"), gone, holds("       hij")}, want: "cdhij",
+			name: "nobody has all", replicas: []historian{holds("  cd   hij"), holds("  cd   hij"), gone, holds("       hij")},
+			want: "cdhij",
 			says: "client: batches 1 to 2 are missing\nclient: batches 5 to 7 are missing\n",
 		},
 		{
-			name: "a liar fills a gap", replicas: []historian{holds("XXXXefg"), holds("    efg"), holds("    efg"), holds("    efg")}, want: "efg",
+			name:     "a liar fills a gap",
+			replicas: []historian{holds("XXXXefg"), holds("    efg"), holds("    efg"), holds("    efg")}, want: "efg",
 			says: "client: batches 1 to 4 are missing\n",
 		},
-		{name: "a liar adds a batch", replicas: []historian{holds("abcX"), holds("abc"), holds("abc"), holds("abc")}, want: "abc"},
+		{name: "a liar adds a batch", replicas: []historian{holds("abcX"), holds("abc"), holds("abc"), holds("abc")},
+			want: "abc"},
 		{name: "a liar hides the end", replicas: []historian{holds("ab"), holds("ab"), all, all}, want: "abcdefgh"},
 		{
 			name: "a liar skips ahead", want: "ab", says: "there may be batches from 3 on\n",
-			replicas: []historian{holds("").until(0, &pbftv1.DumpResponse{Begin: 1 << 60, End: 1 << 60}, nil), holds("ab"), holds("ab"), gone},
+			replicas: []historian{
+				holds("").until(0, &pbftv1.DumpResponse{Begin: 1 << 60, End: 1 << 60}, nil), holds("ab"), holds("ab"), gone,
+			},
 		},
 		{
 			name: "one is asked", replicas: []historian{all, holds("  c   g "), all, all}, replica: "1", want: "cg",
 			says: "client: this is the claim of replica 1 alone; without --replica, f+1 replicas must agree\n" +
 				"client: batches 1 to 2 are missing\nclient: batches 4 to 6 are missing\nclient: batches 8 to 8 are missing\n",
 		},
-		{name: "one fails on the way", replicas: []historian{all.until(4, nil, errors.New("gone")), all, all, all}, want: "abcdefgh"},
+		{name: "one fails on the way", replicas: []historian{all.until(4, nil, errors.New("gone")), all, all, all},
+			want: "abcdefgh"},
 		{
 			name: "one of two fails", replicas: []historian{all.until(4, nil, errors.New("gone")), all, gone, gone},
 			want: "abcdefgh", says: "there may be batches from 9 on\n",
 		},
 		{name: "nobody answers", replicas: []historian{gone, gone, gone, gone}, says: "gone\n", code: exitFailed},
-		{name: "a liar stands still", replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 4, End: 4, Next: 4}, nil), all, all, all}, want: "abcdefgh"},
-		{name: "a liar goes back", replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 1, End: 9}, nil), all, all, all}, want: "abcdefgh"},
+		{name: "a liar stands still", replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 4, End: 4, Next: 4},
+			nil), all, all, all}, want: "abcdefgh"},
+		{name: "a liar goes back",
+			replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 1, End: 9}, nil), all, all, all}, want: "abcdefgh"},
 		{
 			name: "a liar repeats itself", want: "abcdefgh",
-			replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 4, End: 5, Entries: []*pbftv1.DumpEntry{{N: 3}}}, nil), all, all, all},
+			replicas: []historian{
+				all.until(4, &pbftv1.DumpResponse{Begin: 4, End: 5, Entries: []*pbftv1.DumpEntry{{N: 3}}}, nil), all, all, all,
+			},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -175,7 +186,8 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 	}
 }
 
-// Errors of submit and outcome send users to dump, to see whether a request was executed.
+// The errors of submit and outcome tell users to check with dump whether a request was executed, so a single replica
+// must not be able to falsify a dump.
 func TestADumpIsNotTheWordOfOneReplica(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -191,7 +203,7 @@ func TestADumpIsNotTheWordOfOneReplica(t *testing.T) {
 	})
 }
 
-// operations are those of a dump, whose numbers must rise.
+// operations returns the concatenated operations of a dump, and checks that their numbers are in ascending order.
 func operations(t *testing.T, dump []byte) string {
 	t.Helper()
 	if len(dump) == 0 {

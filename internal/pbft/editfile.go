@@ -74,8 +74,8 @@ func changedKeys(old, next *config.Config) (keys []string, err error) {
 	return keys, nil
 }
 
-// editFile returns the text of a configuration file in which the given keys have their values in
-// next. Everything else stays, including comments and the empty lines between keys.
+// editFile returns the text of a configuration file with the given keys set to their values in next. It preserves
+// everything else, including comments and the empty lines between keys.
 func editFile(name string, text []byte, keys []string, next *config.Config) ([]byte, error) {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(text, &doc); err != nil {
@@ -90,8 +90,8 @@ func editFile(name string, text []byte, keys []string, next *config.Config) ([]b
 	}
 	root := doc.Content[0]
 	keepEmptyLines(root, text)
-	// A value that the file leaves out may depend on one that changes, as the cluster id does on
-	// the addresses. The second pass writes such values down.
+	// A value that the file omits may be derived from one that changes, as the cluster id is from the addresses. The
+	// second pass writes such values out explicitly.
 	for range 2 {
 		for _, key := range keys {
 			setKey(root, key, lookUp(values, key))
@@ -165,7 +165,7 @@ func merge(old, next *yaml.Node) *yaml.Node {
 	return &merged
 }
 
-// mergeSet is merge for a list whose comments belong to the items' values, and not to their positions.
+// mergeSet is like merge, for a list whose comments should follow the items' values rather than their positions.
 func mergeSet(old, next *yaml.Node) *yaml.Node {
 	merged := merge(old, next)
 	for i, item := range next.Content {

@@ -12,7 +12,7 @@ import (
 // defaultConfig is the default configuration file.
 const defaultConfig = "pbft.yaml"
 
-// options are the flags of every command.
+// options holds the flags that all commands share.
 type options struct {
 	config      string
 	configGiven bool
@@ -23,8 +23,10 @@ type options struct {
 func (o *options) define(fs *pflag.FlagSet) {
 	fs.SortFlags = false
 	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE`")
-	fs.StringVar(&o.key, "key", "", "`FILE` with this client's private key, where clients need one (default: "+adminKey+" beside the configuration)")
-	fs.StringSliceVar(&o.replicas, "replicas", nil, "public addresses of all replicas by index, `HOST:PORT,…`, instead of the configuration's")
+	fs.StringVar(&o.key, "key", "",
+		"`FILE` with this client's private key, where clients need one (default: "+adminKey+" beside the configuration)")
+	fs.StringSliceVar(&o.replicas, "replicas", nil,
+		"public addresses of all replicas by index, `HOST:PORT,…`, instead of the configuration's")
 }
 
 // line returns a command line of this program for the same cluster, ready to be copied.
@@ -45,7 +47,7 @@ func (p *program) line(words ...any) string {
 	return line
 }
 
-// oldFlags are flags of the original program: see cli.ReplaceFlags.
+// oldFlags maps the flags of the original program to their current spellings. See cli.ReplaceFlags.
 var oldFlags = map[string]string{
 	"-id": "--client_id", "--client-id": "--client_id",
 	"-nm": "--num_messages", "--num-messages": "--num_messages",

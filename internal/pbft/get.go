@@ -17,17 +17,17 @@ import (
 	"github.com/pbft-go/pbft/internal/cli"
 )
 
-// Results of state_machine kv.
+// Results of the kv state machine.
 const (
 	kvOK       = "OK"
 	kvNotFound = "NOT_FOUND"
 	kvMismatch = "MISMATCH "
 	kvError    = "ERROR "
-	kvTooMuch  = kvError + "the values of this batch have " // the only error of a get that contains its key
+	kvTooMuch  = kvError + "the values of this batch have " // the only error that a get of a valid key can return
 )
 
-// isError reports whether an application's result is an error, which starts with ERROR
-// by convention. The result of get is a value, which may start with it as well.
+// isError reports whether an application's result is an error, which by convention starts with ERROR. A get needs
+// special treatment, because its result is a stored value, which may itself start with ERROR.
 func isError(op, result []byte) bool {
 	if key, ok := bytes.CutPrefix(op, []byte("get ")); ok && len(key) > 0 && !bytes.Contains(key, []byte(" ")) {
 		return bytes.HasPrefix(result, []byte(kvTooMuch))
@@ -67,8 +67,8 @@ func (p *program) get(ctx context.Context, c *cluster, key string) error {
 	if err := c.needsKV(ctx); err != nil {
 		return err
 	}
-	// A swap of a value for itself changes nothing, and its results cannot be confused
-	// with a value.
+	// Read the value with a compare-and-swap of NOT_FOUND for itself. That changes nothing and, unlike a get, has results
+	// that cannot be confused with a value.
 	_, r, err := (&submitOptions{read: true}).order(ctx, c, fmt.Appendf(nil, "cas %s %s %s", key, kvNotFound, kvNotFound))
 	if err != nil {
 		return err
@@ -83,7 +83,8 @@ func (p *program) get(ctx context.Context, c *cluster, key string) error {
 // valueOf interprets the result of swapping NOT_FOUND for itself.
 func valueOf(key string, r *pbftclient.Result) ([]byte, error) {
 	if r.Gone {
-		return nil, fmt.Errorf("the value of key %q has %d bytes, which no replica keeps as a result (max_cached_result, reply_bytes)", key, r.Size-uint64(len(kvMismatch)))
+		return nil, fmt.Errorf("the value of key %q has %d bytes, which no replica keeps as a result (max_cached_result, "+
+			"reply_bytes)", key, r.Size-uint64(len(kvMismatch)))
 	}
 	if value, ok := bytes.CutPrefix(r.Value, []byte(kvMismatch)); ok {
 		return value, nil
@@ -97,20 +98,22 @@ func valueOf(key string, r *pbftclient.Result) ([]byte, error) {
 	return nil, coded{errors.New(cli.Printable(string(r.Value))), exitApplication}
 }
 
-// needsKV refuses a cluster without keys and values, which could interpret the
+// needsKV returns an error unless the cluster runs the kv state machine. Another state machine could interpret the
 // operation differently.
 func (c *cluster) needsKV(ctx context.Context) error {
-	if c.key != nil { // it may have no right to ask, and all have the same configuration
+	// This key may lack the right to read the status, so rely on the configuration, which all replicas share.
+	if c.key != nil {
 		if c.cfg.StateMachine != "kv" {
-			return cli.Misused(fmt.Errorf("get needs a key-value store, and state_machine is %q in the configuration", c.cfg.StateMachine))
+			return cli.Misused(fmt.Errorf("get needs a key-value store, and state_machine is %q in the configuration",
+				c.cfg.StateMachine))
 		}
 		return nil
 	}
 	return checkMachine(askAll(ctx, c, getStatus), func(machine string) bool { return machine == "kv" }, "get", "")
 }
 
-// checkMachine checks that the cluster answers, and that its state machine suits what. instead
-// is advice for others.
+// checkMachine checks that a quorum has answered, and that suits accepts the cluster's state machine. In the error,
+// what names the feature that needs a key-value store, and instead suggests an alternative.
 func checkMachine(answers []statusAnswer, suits func(machine string) bool, what, instead string) error {
 	if err := checkQuorum(answers); err != nil {
 		return err
@@ -118,7 +121,8 @@ func checkMachine(answers []statusAnswer, suits func(machine string) bool, what,
 	present := slices.DeleteFunc(slices.Clone(answers), func(a statusAnswer) bool { return errors.Is(a.err, errRemoved) })
 	machine, ok := tallyOf(present, (*pbftv1.GetStatusResponse).GetStateMachine).Agreed(agree.Everybody(len(present)))
 	if ok && !suits(machine) {
-		return cli.Misused(fmt.Errorf("%s needs a key-value store, and the cluster runs state machine %q: set state_machine: kv in the configuration%s", what, machine, instead))
+		return cli.Misused(fmt.Errorf("%s needs a key-value store, and the cluster runs state machine %q: "+
+			"set state_machine: kv in the configuration%s", what, machine, instead))
 	}
 	return nil
 }

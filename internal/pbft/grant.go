@@ -22,14 +22,14 @@ import (
 )
 
 const (
-	// grantTimeout bounds a grant.
+	// grantTimeout limits how long a command waits for a grant, a revocation or a withdrawal.
 	grantTimeout = 10 * time.Second
 
-	// grantCheckTimeout bounds the part of that time in which the command looks for an equal grant.
+	// grantCheckTimeout limits the part of that time that is spent checking for an identical existing grant.
 	grantCheckTimeout = 2 * time.Second
 
-	// holderIDs is the default of --ids for the right admin while admin_quorum is above 1. It is also the
-	// holder's quota then, and the usual default would be used up by its first client.
+	// holderIDs is the default for --ids when the right admin is granted and admin_quorum is above 1. In that case the
+	// number is also the holder's quota for its own grants, and its first client would use up the usual default.
 	holderIDs = 256
 )
 
@@ -66,7 +66,8 @@ ids in all as the holder itself, for whom --ids defaults to 256.`,
 		}),
 	}
 	cmd.Flags().StringVar(&rights, "rights", "submit,read", "what the client may do: `LIST` of submit, read, admin")
-	cmd.Flags().Uint32Var(&ids, "ids", 16, "client ids that it may use, `NUMBER`: one for each of its programs that run at the same time")
+	cmd.Flags().Uint32Var(&ids, "ids", 16,
+		"client ids that it may use, `NUMBER`: one for each of its programs that run at the same time")
 	return cmd
 }
 
@@ -84,7 +85,7 @@ above 1, an administrator's revocation is a proposal, like a grant.`,
 	}
 }
 
-// grant submits a grant or a revocation. defaultIDs reports whether the user has left g.IDs to the program.
+// grant submits a grant or a revocation. defaultIDs is true if g.IDs is only the default, because --ids was not given.
 func (p *program) grant(ctx context.Context, c *cluster, g request.Grant, defaultIDs bool) error {
 	if _, err := request.ParseGrant(g.AppendOp(nil)); err != nil {
 		return cli.Misused(err)
@@ -96,7 +97,7 @@ func (p *program) grant(ctx context.Context, c *cluster, g request.Grant, defaul
 	ctx, cancel := c.withTimeout(ctx, grantTimeout)
 	defer cancel()
 	id, err := client.AdminID(ctx)
-	if err == nil && id != request.AdminClient { // Grant reports an error.
+	if err == nil && id != request.AdminClient { // If AdminID fails, Grant will report the problem below.
 		if defaultIDs && g.Rights&request.RightAdmin != 0 {
 			g.IDs = holderIDs
 		}
@@ -111,8 +112,8 @@ func (p *program) grant(ctx context.Context, c *cluster, g request.Grant, defaul
 	return p.printGrant(g.Name, r)
 }
 
-// hasGrant reports whether this client is an administrator, and a quorum confirms that the administrators have
-// made exactly this grant already. If that takes long, it reports false: a needless proposal does no harm.
+// hasGrant reports whether this client is an administrator and a quorum confirms that the administrators have already
+// made exactly this grant. If finding out takes too long, it reports false, since a needless proposal does no harm.
 func (c *cluster) hasGrant(ctx context.Context, g request.Grant) bool {
 	ctx, cancel := withTrips(ctx, grantCheckTimeout, askTrips, c.pool.RoundTrip)
 	defer cancel()
@@ -125,7 +126,7 @@ func (c *cluster) hasGrant(ctx context.Context, g request.Grant) bool {
 			x.GetClientIds() == g.IDs && x.GetManager() == ""
 	}
 	_, last := utf8.DecodeLastRuneInString(g.Name)
-	page := &pbftv1.ListGrantsRequest{After: g.Name[:len(g.Name)-last]} // It begins shortly before the name.
+	page := &pbftv1.ListGrantsRequest{After: g.Name[:len(g.Name)-last]} // Start listing shortly before the name.
 	list := func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListGrantsResponse, error) {
 		return pbftv1.NewAccessServiceClient(conn).ListGrants(ctx, page)
 	}
@@ -178,7 +179,8 @@ func (p *program) printGrants(all []*pbftv1.Grant) error {
 	}
 	row("NAME", "RIGHTS", "CLIENT IDS", "KEY", "MANAGED BY")
 	for _, g := range all {
-		row(g.GetName(), cmp.Or(strings.Join(g.GetRights(), ","), "none"), fmt.Sprint(g.GetClientIds()), g.GetKey(), g.GetManager())
+		row(g.GetName(), cmp.Or(strings.Join(g.GetRights(), ","), "none"), fmt.Sprint(g.GetClientIds()), g.GetKey(),
+			g.GetManager())
 	}
 	return w.Flush()
 }
@@ -186,9 +188,10 @@ func (p *program) printGrants(all []*pbftv1.Grant) error {
 // grants returns the grants that f+1 replicas agree on.
 func (c *cluster) grants(ctx context.Context) (all []*pbftv1.Grant, err error) {
 	for after := ""; ; after = all[len(all)-1].GetName() {
-		page, err := askAgreed(ctx, c, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListGrantsResponse, error) {
-			return pbftv1.NewAccessServiceClient(g).ListGrants(ctx, &pbftv1.ListGrantsRequest{After: after})
-		})
+		page, err := askAgreed(ctx, c,
+			func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListGrantsResponse, error) {
+				return pbftv1.NewAccessServiceClient(g).ListGrants(ctx, &pbftv1.ListGrantsRequest{After: after})
+			})
 		if err != nil {
 			return nil, err
 		}

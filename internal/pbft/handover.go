@@ -19,7 +19,7 @@ import (
 const (
 	// handoverTimeout is how long handover waits by default. It covers several primaries in a row that are down.
 	handoverTimeout = 30 * time.Second
-	// handoverPoll is the time between two questions for the new view.
+	// handoverPoll is the interval at which the replicas are asked whether the new view has begun.
 	handoverPoll = 100 * time.Millisecond
 )
 
@@ -54,14 +54,14 @@ over, 3 it refuses this key or was asked too recently, 4 no new view began in ti
 			if err != nil {
 				return err
 			}
-			if agreed { // A replica's own key relies on that replica alone.
+			if agreed { // With a replica's own key, the command relies on that replica alone.
 				p.warnUnconfirmed(c)
 			}
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			next, err := c.handOver(ctx, old)
 			if err == nil && agreed {
-				next, err = c.awaitViewAfter(ctx, old) // the old primary may have lied
+				next, err = c.awaitViewAfter(ctx, old) // The old primary may have lied.
 			}
 			if err != nil {
 				return err
@@ -94,8 +94,8 @@ func (c *cluster) agreedLead(ctx context.Context) (lead, error) {
 	return askAgreedOn(ctx, c, getPrimary, func(l lead) lead { return l })
 }
 
-// findPrimary returns the present view, and reports whether f+1 replicas agree on it. A replica's own key is
-// accepted by that replica only, whose word is then enough.
+// findPrimary returns the current view and its primary, and reports whether f+1 replicas agree on them. A replica's own
+// key is accepted only by that replica, so with such a key its answer alone is enough.
 func (c *cluster) findPrimary(ctx context.Context) (_ lead, agreed bool, _ error) {
 	found, err := c.agreedLead(ctx)
 	if err == nil || ctx.Err() != nil {
@@ -135,7 +135,7 @@ func (c *cluster) findPrimary(ctx context.Context) (_ lead, agreed bool, _ error
 	return found, false, coded{err, exitRefused}
 }
 
-// handOver asks the primary to give up its view, and returns the one that it reports next.
+// handOver asks the primary to give up its view, and returns the new view and primary that it reports.
 func (c *cluster) handOver(ctx context.Context, old lead) (lead, error) {
 	if int(old.primary) >= c.n() || c.conns[old.primary] == nil {
 		return lead{}, fmt.Errorf("the primary is replica %d, which is not among the known members: try again", old.primary)

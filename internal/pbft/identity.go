@@ -19,7 +19,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// adminKey is the default key file, beside the configuration.
+// adminKey is the name of the default key file, which is looked for next to the configuration file.
 const adminKey = "admin.pem"
 
 // identify reads this client's key, if the cluster requires one.
@@ -42,7 +42,7 @@ func (c *cluster) identify(o *options) error {
 	return nil
 }
 
-// id returns the client id for a command without one: the name of the key, or "" if the
+// id returns the client id to use: given if it is not empty, and otherwise the name in the key file, or "" if the
 // cluster has no keys.
 func (c *cluster) id(given string) (string, error) {
 	if given == "" && c.key != nil && c.name == "" {

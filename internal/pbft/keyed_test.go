@@ -18,12 +18,13 @@ import (
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
-// startSigned is a cluster whose clients have keys; that of the administrator lies beside
-// the file that describes it.
+// startSigned starts a cluster whose clients have keys. The administrator's key file is next to the configuration file.
 func startSigned(t *testing.T, settings ...string) *running {
 	t.Helper()
 	dir := t.TempDir()
-	r := &running{Cluster: replicatest.StartSigned(t, 4, strings.Join(settings, "\n")), file: filepath.Join(dir, "pbft.yaml")}
+	r := &running{
+		Cluster: replicatest.StartSigned(t, 4, strings.Join(settings, "\n")), file: filepath.Join(dir, "pbft.yaml"),
+	}
 	text, err := r.Config.YAML()
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +43,7 @@ func startSigned(t *testing.T, settings ...string) *running {
 	return r
 }
 
-// post sends a JSON body and gives the status and the answer.
+// post sends a JSON body, and returns the status code and the body of the response.
 func post(t *testing.T, c *http.Client, url, body string) string {
 	t.Helper()
 	answer, err := c.Post(url, "application/json", strings.NewReader(body))
@@ -57,8 +58,8 @@ func post(t *testing.T, c *http.Client, url, body string) string {
 	return fmt.Sprint(answer.StatusCode, " ", string(text))
 }
 
-// TestAClientWithAKeyFromGrantToRevocation follows the commands of docs/security.md. It
-// runs in real time, because the command certs opens real sockets.
+// TestAClientWithAKeyFromGrantToRevocation follows the commands in docs/security.md. It runs in real time, because the
+// certs command opens real sockets.
 func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 	t.Parallel()
 	r := startSigned(t)
@@ -95,7 +96,7 @@ func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 		defer transport.CloseIdleConnections()
 		line := r.want(t, exitOK, "--key", alice, "sign", "by curl")
 		first := ""
-		for i := range 4 { // whichever replica gets it: executed once
+		for i := range 4 { // The request is executed only once, whichever replica receives it.
 			got := post(t, &http.Client{Transport: transport}, "https://"+r.Addr(i)+"/v1/submit", line)
 			n := got[:max(0, strings.Index(got, `"view"`))]
 			if first == "" {
@@ -106,7 +107,8 @@ func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 			}
 		}
 		forged := strings.Replace(line, `"op":"`, `"op":"AAAA`, 1)
-		if got := post(t, &http.Client{Transport: transport}, "https://"+r.Addr(0)+"/v1/submit", forged); !strings.HasPrefix(got, "401 ") {
+		if got := post(t, &http.Client{Transport: transport}, "https://"+r.Addr(0)+"/v1/submit",
+			forged); !strings.HasPrefix(got, "401 ") {
 			t.Errorf("with another operation: %s", got)
 		}
 	})
@@ -125,7 +127,9 @@ func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 		if got := post(t, http.DefaultClient, url+"/request", `{"id":[7,0],"data":"old"}`); !strings.HasPrefix(got, "200 ") {
 			t.Errorf("POST /request: %s", got)
 		}
-		if got := post(t, http.DefaultClient, url+"/v1/submit", `{"client":"7","number":1,"op":"bmV3"}`); !strings.HasPrefix(got, "200 ") || !strings.Contains(got, "REPLY_STATUS_OK") {
+		if got := post(t, http.DefaultClient, url+"/v1/submit",
+			`{"client":"7","number":1,"op":"bmV3"}`); !strings.HasPrefix(got, "200 ") ||
+			!strings.Contains(got, "REPLY_STATUS_OK") {
 			t.Errorf("POST /v1/submit: %s", got)
 		}
 		http.DefaultClient.CloseIdleConnections()
@@ -133,7 +137,8 @@ func TestAClientWithAKeyFromGrantToRevocation(t *testing.T) {
 		if got := <-code; got != exitOK && got != 143 {
 			t.Errorf("exit code %d: %s", got, &b.stderr)
 		}
-		if out := r.want(t, exitOK, "dump"); !strings.Contains(out, `"alice/7", 0], "old"`) || !strings.Contains(out, `"alice/7", 1], "new"`) {
+		if out := r.want(t, exitOK, "dump"); !strings.Contains(out, `"alice/7", 0], "old"`) ||
+			!strings.Contains(out, `"alice/7", 1], "new"`) {
 			t.Errorf("dump: %s", out)
 		}
 	})

@@ -20,14 +20,14 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// withFake returns the flag that puts a fake in the place of one replica.
+// withFake starts a fake replica, and returns the flag that substitutes it for the given replica.
 func (r *running) withFake(t *testing.T, replica int, register func(*grpc.Server)) string {
 	all := addrsOf(r.Config)
 	all[replica] = serve(t, register)
 	return "--replicas=" + strings.Join(all, ",")
 }
 
-// impostor is a replica that says what it likes about itself.
+// impostor is a fake replica that reports whatever status the test chooses.
 type impostor struct {
 	pbftv1.UnimplementedAdminServiceServer
 	status *pbftv1.GetStatusResponse

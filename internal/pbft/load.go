@@ -20,12 +20,11 @@ import (
 const (
 	// shards is the number of histograms that the clients share; each takes 200 KB.
 	shards = 8
-	// maxLatency is the largest latency that the histogram distinguishes, in
-	// microseconds.
+	// maxLatency is the largest latency that the histograms can record, in microseconds.
 	maxLatency = int64(10 * time.Minute / time.Microsecond)
 	// drainTimeout bounds the wait for requests in flight at the end.
 	drainTimeout = 5 * time.Second
-	// maxErrorTexts bounds the different errors that are counted separately.
+	// maxErrorTexts is the maximum number of distinct error messages that a shard counts separately.
 	maxErrorTexts = 16
 )
 
@@ -33,30 +32,30 @@ const (
 type load struct {
 	o       *benchOptions
 	ctx     context.Context         //nolint:containedctx // of all requests
-	stop    context.CancelCauseFunc // given an error after which no request can succeed
+	stop    context.CancelCauseFunc // stops the load, for instance with an error that dooms all requests
 	clients []*pbftclient.Client
 	workers []*worker
 	shards  [shards]shard
 	wg      sync.WaitGroup
 }
 
-// figures are measurements.
+// figures holds the measurements of a load.
 type figures struct {
-	latency *hdrhistogram.Histogram // of all answered requests, in microseconds
-	errors  map[string]uint64       // by text
+	latency *hdrhistogram.Histogram // latencies of the successful requests, in microseconds
+	errors  map[string]uint64       // number of failed requests, by error message
 }
 
 func newFigures() figures {
 	return figures{hdrhistogram.New(1, maxLatency, 3), map[string]uint64{}}
 }
 
-// shard holds the measurements of some clients.
+// shard holds the measurements of a subset of the clients, so that they do not all contend for one lock.
 type shard struct {
 	mu sync.Mutex
 	figures
 }
 
-// newLoad connects the clients. The caller must close the load, also after an error.
+// newLoad creates the clients. The caller must close the load even if newLoad returns an error.
 func newLoad(ctx context.Context, o *benchOptions, c *cluster) (*load, error) {
 	l := &load{o: o}
 	l.ctx, l.stop = context.WithCancelCause(ctx)
@@ -64,7 +63,7 @@ func newLoad(ctx context.Context, o *benchOptions, c *cluster) (*load, error) {
 	for i := range o.connections {
 		options := c.clientOptions()
 		if i > 0 {
-			options.Pool = nil // each has connections of its own
+			options.Pool = nil // Give each further client its own connections.
 		}
 		client, err := pbftclient.New(options)
 		if err != nil {
@@ -73,9 +72,9 @@ func newLoad(ctx context.Context, o *benchOptions, c *cluster) (*load, error) {
 		l.clients = append(l.clients, client)
 	}
 	var b [6]byte
-	_, _ = rand.Read(b[:]) // never fails
+	_, _ = rand.Read(b[:]) // Read never fails.
 	run := "bench-" + hex.EncodeToString(b[:])
-	if c.key != nil { // ids must be granted, and the next run uses them again
+	if c.key != nil { // A key has a limited number of client ids, so every run reuses the same ones.
 		c.learnOwnID(ctx)
 		run = c.name + "/bench"
 	}
@@ -106,7 +105,7 @@ func (l *load) wait(d time.Duration, bar *progressbar.ProgressBar) error {
 		case <-l.ctx.Done():
 			return context.Cause(l.ctx)
 		case <-step.C:
-			_ = bar.Add64(progressStep.Milliseconds()) // an error does not affect the benchmark
+			_ = bar.Add64(progressStep.Milliseconds()) // An error here does not affect the benchmark.
 		case <-end:
 			return nil
 		}
@@ -124,12 +123,12 @@ func (l *load) close(ctx context.Context) {
 	case <-ctx.Done():
 	}
 	for _, c := range l.clients {
-		_ = c.Close() // ends the remaining requests
+		_ = c.Close() // This ends the remaining requests.
 	}
 	<-drained
 }
 
-// reset starts the measured part.
+// reset discards the measurements taken so far.
 func (l *load) reset() {
 	for i := range l.shards {
 		s := &l.shards[i]
@@ -154,12 +153,12 @@ func (l *load) figures() figures {
 	return sum
 }
 
-// record records a reply that took d.
+// record records the outcome of a request that took d.
 func (s *shard) record(d time.Duration, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		_ = s.latency.RecordValue(min(max(d.Microseconds(), 1), maxLatency)) // the value is in range
+		_ = s.latency.RecordValue(min(max(d.Microseconds(), 1), maxLatency)) // The value is within range.
 		return
 	}
 	text := err.Error()
@@ -172,7 +171,7 @@ func (s *shard) record(d time.Duration, err error) {
 // progressStep is the interval at which the bar is updated.
 const progressStep = 100 * time.Millisecond
 
-// newProgress returns a progress bar of milliseconds. It is visible if w is a terminal.
+// newProgress returns a progress bar that counts milliseconds. It is visible only if w is a terminal.
 func newProgress(w io.Writer, title string, total time.Duration) *progressbar.ProgressBar {
 	return progressbar.NewOptions64(total.Milliseconds(),
 		progressbar.OptionSetWriter(w), progressbar.OptionSetVisibility(isTerminal(w)),

@@ -1,6 +1,22 @@
-// Package pbft is the client's command line: it submits operations to a PBFT cluster,
-// shows the cluster's state, and measures it. With -id and -nm it acts as the original
-// client.
+// Package pbft implements the pbft command, the command-line client of a cluster. The command submits operations, shows
+// the cluster's state, administers it, takes backups and runs benchmarks. With -id and -nm, it behaves like the
+// original client.
+//
+// Each subcommand is a method of program that returns a cobra command. Most of them run with a cluster, which knows the
+// members and holds the connections to them. The files are organised as follows:
+//   - main.go, flags.go, timeout.go: the root command, shared flags, exit codes and timeouts.
+//   - cluster.go, resolve.go, ask.go, identity.go, operator.go: finding the current members, querying them, and this
+//     client's key.
+//   - submit.go, get.go, sign.go, outcome.go, receipt.go, verify.go: requests and their receipts.
+//   - status.go, watch.go, dump.go: inspecting the cluster.
+//   - admin.go, grant.go, proposals.go, describe.go, approve.go: grants and proposals.
+//   - member*.go, change.go, editfile.go, owner_*.go: changing the members, and updating the configuration file.
+//   - backup*.go: taking and verifying backups.
+//   - handover.go, certs.go, token.go, serve.go: the commands of the same names.
+//   - bench.go, series.go, load.go, worker.go, workload.go, report.go, results.go, plot.go, usage_*.go: the benchmark.
+//   - messages.go, post.go, replies.go: the original client.
+//
+// This package is an implementation detail of the pbft command, not a supported API.
 package pbft
 
 import (
@@ -26,14 +42,16 @@ const programName = "pbft client"
 func Main(names cli.Names) int {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // otherwise nohup started the process
+	if !signal.Ignored(syscall.SIGHUP) { // SIGHUP is ignored if the process was started by nohup.
 		signal.Notify(signals, syscall.SIGHUP)
 	}
-	p := &program{names: names, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, listen: net.Listen}
+	p := &program{
+		names: names, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, listen: net.Listen,
+	}
 	return p.main(os.Args[1:])
 }
 
-// program has everything that a command line uses from its environment.
+// program holds everything that the commands use from their environment, so that tests can replace it.
 type program struct {
 	names          cli.Names
 	stdin          io.Reader
@@ -41,7 +59,7 @@ type program struct {
 	signals        <-chan os.Signal
 	listen         func(network, addr string) (net.Listener, error)
 
-	options options // of all commands
+	options options // the flags that all commands share
 }
 
 // main runs a command line and returns the exit code.
@@ -92,7 +110,7 @@ Exit codes:
 
 "completion --help" tells how a shell completes these commands.`
 
-// examples are command lines without the program's name.
+// examples holds the command lines for the help text, without the program's name, each with its description.
 var examples = [][2]string{
 	{"submit 'put colour green'", "order one operation and print its result"},
 	{"get colour", "print the value of a key"},
@@ -104,36 +122,43 @@ var examples = [][2]string{
 }
 
 func (p *program) command() *cobra.Command {
-	var id, count int // of the original client
+	var id, count int // flags of the original client
 	cmd := &cobra.Command{
 		Use:   "(-id ID [-nm COUNT] | COMMAND) [-c FILE]",
 		Short: "Order operations on a PBFT cluster",
 		Long:  longHelp,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return cli.Misused(fmt.Errorf("unknown command %q, there are submit, sign, get, outcome, receipt, verify, status, dump, backup, key, grant, revoke, grants, member, proposals, approve, withdraw, handover, serve, certs, token, bench and completion", args[0]))
+				return cli.Misused(fmt.Errorf("unknown command %q, there are submit, sign, get, outcome, receipt, verify, "+
+					"status, dump, backup, key, grant, revoke, grants, member, proposals, approve, withdraw, handover, serve, "+
+					"certs, token, bench and completion", args[0]))
 			}
 			return nil
 		},
 		PreRunE: func(cmd *cobra.Command, _ []string) error {
 			if !cmd.Flags().Changed("client_id") {
-				return cli.Misused(errors.New("which client? Give -id ID to send messages as that client of the configuration, or a command"))
+				return cli.Misused(errors.New("which client? Give -id ID to send messages as that client of the configuration, " +
+					"or a command"))
 			}
 			if count < 0 {
 				return cli.Misused(fmt.Errorf("-nm is %d, allowed are 0 and more", count))
 			}
 			return nil
 		},
-		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error { return p.sendMessages(ctx, c, id, count) }),
+		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error {
+			return p.sendMessages(ctx, c, id, count)
+		}),
 	}
 	cmd.Flags().SortFlags = false
 	cmd.Flags().IntVar(&id, "client_id", 0, "also -id: which entry of the configuration's clients to be, `ID` from 0")
 	cmd.Flags().IntVar(&count, "num_messages", 10, "also -nm: how many messages to send, `COUNT`")
 	p.options.define(cmd.PersistentFlags())
 	p.names.Root(cmd, programName, examples)
-	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(), p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
-		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.proposalsCommand(), p.approveCommand(), p.withdrawCommand(),
-		p.handoverCommand(), p.serveCommand(), p.certsCommand(), p.tokenCommand(), p.benchCommand())
+	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(),
+		p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
+		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.proposalsCommand(),
+		p.approveCommand(), p.withdrawCommand(), p.handoverCommand(), p.serveCommand(),
+		p.certsCommand(), p.tokenCommand(), p.benchCommand())
 	return cmd
 }
 
@@ -161,7 +186,7 @@ type coded struct {
 
 func (c coded) Unwrap() error { return c.error }
 
-// signalled is the cause of a context that a signal ended.
+// signalled returns the error with which a signal cancels the command's context.
 func signalled(s os.Signal) error {
 	return coded{fmt.Errorf("stopped by %v", s), exitSignal + int(s.(syscall.Signal))}
 }

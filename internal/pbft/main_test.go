@@ -141,14 +141,15 @@ func TestHelpAndVersion(t *testing.T) {
 		t.Errorf("version is %q", &b.stdout)
 	}
 	b.want(t, exitOK, "--help")
-	for _, want := range []string{"-id", "-nm", "submit", "get", "outcome", "status", "dump", "bench", "completion", "130  SIGINT"} {
+	for _, want := range []string{"-id", "-nm", "submit", "get", "outcome", "status", "dump", "bench", "completion",
+		"130  SIGINT"} {
 		if !strings.Contains(b.stdout.String(), want) {
 			t.Errorf("help lacks %q:\n%s", want, &b.stdout)
 		}
 	}
 }
 
-// TestTheFirstReleasesFlagsStay: scripts name them.
+// The flags of the first release must keep working, because scripts use them.
 func TestTheFirstReleasesFlagsStay(t *testing.T) {
 	for command, flags := range map[string]string{
 		"":        "--client_id --num_messages -id -nm --config -c --replicas --version -v --help -h",
@@ -156,7 +157,8 @@ func TestTheFirstReleasesFlagsStay(t *testing.T) {
 		"outcome": "--timeout",
 		"status":  "--json",
 		"dump":    "--replica",
-		"bench":   "--clients --connections --duration --json --keys --outstanding --plot --rate --seed --size --warmup --workload",
+		"bench": "--clients --connections --duration --json --keys --outstanding --plot --rate --seed --size " +
+			"--warmup --workload",
 	} {
 		b := newTestbed("")
 		b.want(t, exitOK, append(strings.Fields(command), "--help")...)
@@ -198,7 +200,7 @@ func TestEveryErrorHasItsExitCode(t *testing.T) {
 	}
 }
 
-// endless is a standard input that never ends.
+// endless is a standard input that blocks until the test closes it.
 type endless struct{ closed chan struct{} }
 
 func (e endless) Read([]byte) (int, error) {

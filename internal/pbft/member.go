@@ -38,7 +38,8 @@ the other administrators approve, and exits with code 10.`,
 		},
 		RunE: func(*cobra.Command, []string) error { return nil },
 	}
-	cmd.AddCommand(p.memberListCommand(), p.memberAddCommand(), p.memberRemoveCommand(), p.memberReplaceCommand(), p.memberKeyCommand(), p.memberSetCommand())
+	cmd.AddCommand(p.memberListCommand(), p.memberAddCommand(), p.memberRemoveCommand(), p.memberReplaceCommand(),
+		p.memberKeyCommand(), p.memberSetCommand())
 	return cmd
 }
 
@@ -52,7 +53,9 @@ names. With --file it prints a configuration file instead, with which a new host
 join. With --write it updates the configuration file in place, and keeps its comments,
 its local settings and its own addresses. Both flags need a quorum of the replicas.`,
 		Args: cli.Args(0, 0, "no argument"),
-		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error { return p.listMembers(ctx, c, file, write) }),
+		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error {
+			return p.listMembers(ctx, c, file, write)
+		}),
 	}
 	cmd.Flags().BoolVar(&file, "file", false, "print a configuration file for a new host")
 	cmd.Flags().BoolVar(&write, "write", false, "update the configuration file")
@@ -101,7 +104,8 @@ others count without it. It takes the lowest free index, which may be that of a
 removed replica.`,
 		cli.Args(2, 2, "an address and a key"), func(m *members, next *config.Config, args []string) (string, error) {
 			if i := m.joining(); i >= 0 {
-				return "", fmt.Errorf("replica %d has no vote yet: start it, and wait until it has (%s)", i, p.line("member", "list"))
+				return "", fmt.Errorf("replica %d has no vote yet: start it, and wait until it has (%s)",
+					i, p.line("member", "list"))
 			}
 			node, err := parseNode(next, args[0], args[1], peerPort)
 			if err != nil {
@@ -119,7 +123,7 @@ removed replica.`,
 	return cmd
 }
 
-// howToStart says what to do on a new replica's host.
+// howToStart returns instructions for starting a new replica on its host.
 func (p *program) howToStart(i int) string {
 	return fmt.Sprintf(`Start replica %d on its host. Make its configuration file here:
 
@@ -133,7 +137,8 @@ Copy new.yaml to that host, name the key file beside it replica-%d.pem, and run:
 }
 
 func (p *program) howToRenewCerts() string {
-	return fmt.Sprintf("Once it runs, \"%s\" renews the certificates for curl and Prometheus.", p.line("certs", "cluster.crt"))
+	return fmt.Sprintf("Once it runs, \"%s\" renews the certificates for curl and Prometheus.",
+		p.line("certs", "cluster.crt"))
 }
 
 func (p *program) memberRemoveCommand() *cobra.Command {
@@ -157,13 +162,14 @@ func (p *program) memberReplaceCommand() *cobra.Command {
 old one stops by itself if it still runs. Until the new one has fetched the state, the
 cluster tolerates one faulty replica less: to avoid that, add the new one first, and
 then remove the old one. To move a replica with its data, give it the same KEY.`,
-		cli.Args(3, 3, "an index, an address and a key"), func(m *members, next *config.Config, args []string) (string, error) {
+		cli.Args(3, 3, "an index, an address and a key"),
+		func(m *members, next *config.Config, args []string) (string, error) {
 			i, err := memberIndex(next, args[0])
 			if err != nil {
 				return "", err
 			}
 			old := next.Nodes[i]
-			next.Nodes[i] = config.Node{Removed: true} // its key may stay: then the replica moves with its disk
+			next.Nodes[i] = config.Node{Removed: true} // Free the old key, which is kept if the replica moves with its disk.
 			if next.Nodes[i], err = parseNode(next, args[1], args[2], peerPort); err != nil {
 				return "", err
 			}
@@ -172,7 +178,8 @@ then remove the old one. To move a replica with its data, give it the same KEY.`
 			}
 			return p.howToStart(i), m.checkWithout(i, false)
 		})
-	cmd.Flags().Uint16Var(&peerPort, "peer-port", 0, "`PORT` for the other replicas (default: the old one if the port stays, else the port plus 100)")
+	cmd.Flags().Uint16Var(&peerPort, "peer-port", 0,
+		"`PORT` for the other replicas (default: the old one if the port stays, else the port plus 100)")
 	return cmd
 }
 
@@ -200,12 +207,15 @@ func (p *program) changeKey(m *members, next *config.Config, args []string) (the
 	case len(args) > 1:
 		key, err = parseKey(next, args[1])
 	case s.err != nil:
-		return "", fmt.Errorf("replica %d does not answer, so its next key is unknown: %s\nstart it; if it has lost its key, make a new one on its host and run \"%s\"",
+		return "", fmt.Errorf("replica %d does not answer, so its next key is unknown: %s\nstart it; "+
+			"if it has lost its key, make a new one on its host and run \"%s\"",
 			i, printable(s.err.Error()), p.line("member", "key", i, "KEY"))
 	case have == "":
-		return "", fmt.Errorf("replica %d has no next key: run \"%s key replica-%d.pem.next\" on its host, beside its present key file", i, p.names.Other, i)
+		return "", fmt.Errorf("replica %d has no next key: run \"%s key replica-%d.pem.next\" on its host, "+
+			"beside its present key file", i, p.names.Other, i)
 	default:
-		p.names.Notef(p.stderr, "replica %d says that its next key is %s; to be sure of it, get it from the operator and pass it as KEY", i, have)
+		p.names.Notef(p.stderr,
+			"replica %d says that its next key is %s; to be sure of it, get it from the operator and pass it as KEY", i, have)
 		key, err = parseKey(next, have)
 	}
 	if err != nil {
@@ -217,7 +227,8 @@ func (p *program) changeKey(m *members, next *config.Config, args []string) (the
 		then = fmt.Sprintf("Start replica %d again, with the new key in replica-%d.pem.\n%s", i, i, p.howToRenewCerts())
 		return then, m.checkWithout(i, false)
 	case key:
-		then = fmt.Sprintf("Replica %d uses its next key now: rename replica-%d.pem.next to replica-%d.pem on its host.\n\"%s\" renews the certificates for curl and Prometheus.",
+		then = fmt.Sprintf("Replica %d uses its next key now: rename replica-%d.pem.next to replica-%d.pem on its "+
+			"host.\n\"%s\" renews the certificates for curl and Prometheus.",
 			i, i, i, p.line("certs", "cluster.crt"))
 		if m.takesPart(i) && keepsProofs(s.value) {
 			return then, nil
@@ -253,7 +264,8 @@ that of a quorum with --force.`,
 func memberIndex(c *config.Config, arg string) (int, error) {
 	i, err := strconv.Atoi(arg)
 	if err != nil || i < 0 || i >= len(c.Nodes) || c.Nodes[i].Removed {
-		return 0, cli.Misused(fmt.Errorf("INDEX is %q, which is no replica: the first column of \"member list\" has them", arg))
+		return 0, cli.Misused(fmt.Errorf("INDEX is %q, which is no replica: the first column of \"member list\" has them",
+			arg))
 	}
 	return i, nil
 }
@@ -288,8 +300,8 @@ func parseKey(c *config.Config, text string) (string, error) {
 	return key, nil
 }
 
-// warnUnknownHosts warns of a new host name that does not resolve. That is no error, because the
-// replicas may know names that this host does not.
+// warnUnknownHosts warns about each new host name that does not resolve. This is not an error, because the replicas may
+// be able to resolve names that this host cannot.
 func (p *program) warnUnknownHosts(ctx context.Context, x *plan) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -299,7 +311,8 @@ func (p *program) warnUnknownHosts(ctx context.Context, x *plan) {
 			continue
 		}
 		if _, err := net.DefaultResolver.LookupHost(ctx, n.Host); err != nil {
-			fmt.Fprintf(p.stderr, "%s: warning: the name %s does not resolve here; if it is wrong, \"member replace\" corrects it\n", p.names.Short, n.Host)
+			fmt.Fprintf(p.stderr, "%s: warning: the name %s does not resolve here; if it is wrong, "+
+				"\"member replace\" corrects it\n", p.names.Short, n.Host)
 		}
 	}
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
-// freeAddr returns an address of 127.0.0.1 whose port and peer port nobody uses.
+// freeAddr returns an address on 127.0.0.1 whose port and peer port are both free.
 func freeAddr(t *testing.T) string {
 	t.Helper()
 	return testport.Addr(testport.ReservePair(t, peerPortOffset))
 }
 
-// keyFile makes a replica's key file, and returns its public key.
+// keyFile creates a key file, and returns its public key.
 func keyFile(t *testing.T, name string) string {
 	t.Helper()
 	made := newTestbed("")
@@ -24,7 +24,7 @@ func keyFile(t *testing.T, name string) string {
 	return strings.TrimSpace(made.stdout.String())
 }
 
-// wants runs a command and checks what it says.
+// wants runs a command, and checks its exit code and that its output contains text.
 func (r *running) wants(t *testing.T, code int, text string, args ...string) {
 	t.Helper()
 	if out := r.want(t, code, args...); !strings.Contains(out, text) {
@@ -32,8 +32,8 @@ func (r *running) wants(t *testing.T, code int, text string, args ...string) {
 	}
 }
 
-// TestMembersChangeWhileTheClusterRuns follows the tasks of docs/members.md: a replica joins, one gets
-// another key, a limit changes, and a replica leaves. The configuration file stays as it was.
+// TestMembersChangeWhileTheClusterRuns follows the tasks in docs/members.md: a limit changes, a replica joins, another
+// gets a new key, and a third leaves. The configuration file is never updated.
 func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -43,7 +43,8 @@ func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
 		r.wants(t, exitUsage, "which is no replica", "member", "remove", "4")
 		r.wants(t, exitFailed, "replica 2 has no next key", "member", "key", "2")
 		r.wants(t, exitUsage, "no value that all replicas agree on", "member", "set", "data_dir=/tmp")
-		r.wants(t, exitUsage, "agreed values: nodes[4].port", "member", "add", r.Addr(1), keyFile(t, filepath.Join(t.TempDir(), "x.pem")))
+		r.wants(t, exitUsage, "agreed values: nodes[4].port",
+			"member", "add", r.Addr(1), keyFile(t, filepath.Join(t.TempDir(), "x.pem")))
 		r.wants(t, exitFailed, "nothing would change", "member", "set", "max_clients=10000")
 
 		r.wants(t, exitOK, "epoch 1 begins after batch", "member", "set", "max_clients=20000", "ckpt_interval = 12")
@@ -94,7 +95,8 @@ func TestTheAdministratorGetsAnotherKey(t *testing.T) {
 	})
 }
 
-// TestBatchesAboveTheLimitOfTheFileSurviveARestart: to the log they are no damage.
+// A batch that exceeds the limit in the configuration file, but not the cluster's current limit, must not be mistaken
+// for damage when the log is read.
 func TestBatchesAboveTheLimitOfTheFileSurviveARestart(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow under the race detector, and other tests also change settings and restart clusters")
@@ -103,7 +105,7 @@ func TestBatchesAboveTheLimitOfTheFileSurviveARestart(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "durability: disk\nckpt_interval: 8\nmax_batch_bytes: 260 KiB")
 		r.wants(t, exitOK, "epoch 1 begins", "member", "set", "max_batch_bytes=1 MiB")
-		r.RestartAll() // so that all of them tell the client the new limit
+		r.RestartAll() // After this, all replicas report the new limit to the client.
 		r.wants(t, exitOK, "0", "submit", "--client", "admin", strings.Repeat("x", 400_000))
 		r.RestartAll()
 		r.wants(t, exitOK, "1", "submit", "--client", "admin", "the second one")

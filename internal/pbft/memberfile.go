@@ -25,8 +25,8 @@ func withShared(file, shared *config.Config) (*config.Config, error) {
 	return next, nil
 }
 
-// printFile prints a configuration file with which a new host can join. It has the addresses that
-// the cluster has recorded, and not the caller's own.
+// printFile prints a configuration file with which a new host can join. The file lists the addresses that the cluster
+// has recorded, rather than the caller's own.
 func (p *program) printFile(c *cluster, shared *config.Config) error {
 	next, err := withShared(c.file, shared)
 	if err != nil {
@@ -50,12 +50,14 @@ func (c *cluster) updatedFile(shared, before *config.Config) (*config.Config, er
 	for i, own := range c.file.Nodes[:min(len(c.file.Nodes), len(next.Nodes))] {
 		routes, n := c.known.Routes(i), &next.Nodes[i]
 		wasShared := i < len(before.Nodes) && before.Nodes[i].Addr() == own.Addr() && before.Nodes[i].PeerPort == own.PeerPort
-		moved := i < len(before.Nodes) && before.Nodes[i].Addr() != n.Addr() // so a tunnel leads to its old host
-		if !n.Removed && !wasShared && !moved && len(routes) > 0 && routes[0].Addr == c.own[i] && routes[0].PeerAddr == own.PeerAddr() {
+		// If the replica has moved, the caller's own address, such as a tunnel, still leads to the old host.
+		moved := i < len(before.Nodes) && before.Nodes[i].Addr() != n.Addr()
+		if !n.Removed && !wasShared && !moved && len(routes) > 0 && routes[0].Addr == c.own[i] &&
+			routes[0].PeerAddr == own.PeerAddr() {
 			n.Host, n.Port, n.PeerPort = own.Host, own.Port, own.PeerPort
 		}
 	}
-	// The votes under sealed only fit the epoch and the keys that they were made for.
+	// The votes listed under sealed are valid only for the epoch and the keys that they were made for.
 	sameKey := func(a, b config.Node) bool { return a.Key == b.Key }
 	if next.Epoch != c.file.Epoch || len(next.Sealed) > 0 && !slices.EqualFunc(next.Nodes, c.file.Nodes, sameKey) {
 		next.ClusterState, next.Sealed = config.Existing, nil
@@ -63,15 +65,18 @@ func (c *cluster) updatedFile(shared, before *config.Config) (*config.Config, er
 	return next, nil
 }
 
-// checkWrite refuses --write where it could not tell the caller's own addresses from outdated ones.
+// checkWrite refuses --write in combination with --replicas, because the command could then not distinguish the
+// caller's own addresses from outdated ones.
 func (p *program) checkWrite(write bool) error {
 	if write && p.options.replicas != nil {
-		return cli.Misused(errors.New("--write cannot be combined with --replicas: put those addresses into the file instead"))
+		return cli.Misused(errors.New("--write cannot be combined with --replicas: " +
+			"put those addresses into the file instead"))
 	}
 	return nil
 }
 
-// refreshFile updates the configuration file if write is set, and otherwise says so if it is out of date.
+// refreshFile updates the configuration file if write is set. Otherwise it only prints a note if the file is out of
+// date.
 func (p *program) refreshFile(c *cluster, shared, before *config.Config, write bool) error {
 	next, err := c.updatedFile(shared, before)
 	if err != nil {
@@ -94,7 +99,8 @@ func (p *program) refreshFile(c *cluster, shared, before *config.Config, write b
 		}
 		fmt.Fprintf(p.stderr, "%s: updated %s in %s\n", p.names.Short, strings.Join(changed, ", "), name)
 	default:
-		fmt.Fprintf(p.stderr, "%s: %s is out of date (%s); \"%s\" updates it\n", p.names.Short, name, strings.Join(changed, ", "), p.line("member", "list", "--write"))
+		fmt.Fprintf(p.stderr, "%s: %s is out of date (%s); \"%s\" updates it\n",
+			p.names.Short, name, strings.Join(changed, ", "), p.line("member", "list", "--write"))
 	}
 	return nil
 }
@@ -140,7 +146,7 @@ func replaceFile(name string, text []byte) (err error) {
 		err = os.Rename(f.Name(), name)
 	}
 	if err != nil {
-		_ = os.Remove(f.Name()) // the first error is the one to report
+		_ = os.Remove(f.Name()) // The first error is the one to report.
 	}
 	return err
 }

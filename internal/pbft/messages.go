@@ -20,7 +20,8 @@ import (
 // sendMessages acts as the original client.
 func (p *program) sendMessages(ctx context.Context, c *cluster, id, count int) error {
 	if c.cfg.Signed() {
-		return cli.Misused(errors.New("clients sign their requests in this cluster, which the original client cannot: use submit"))
+		return cli.Misused(errors.New("clients sign their requests in this cluster, which the original client cannot: " +
+			"use submit"))
 	}
 	if id < 0 || id >= len(c.cfg.Clients) {
 		has := "no clients"
@@ -63,8 +64,8 @@ type messenger struct {
 	p      *program
 	c      *cluster
 	id     uint64
-	client string // the id as replicas know it
-	url    string // for replies
+	client string // the id in the form that the replicas use
+	url    string // the URL to which the replicas send their replies
 	tally  *tally
 	http   http.Client
 }
@@ -78,7 +79,8 @@ func (m *messenger) logf(format string, args ...any) {
 func (m *messenger) sendFrom(ctx context.Context, number uint64, count int) error {
 	for ; count > 0; number++ {
 		if number > request.MaxNumber {
-			return fmt.Errorf("client %s has used up its numbers: the next one is %d, the largest allowed %d", m.client, number, uint64(request.MaxNumber))
+			return fmt.Errorf("client %s has used up its numbers: the next one is %d, the largest allowed %d",
+				m.client, number, uint64(request.MaxNumber))
 		}
 		err := m.sendOne(ctx, number)
 		switch {
@@ -95,10 +97,12 @@ func (m *messenger) sendFrom(ctx context.Context, number uint64, count int) erro
 	return nil
 }
 
-// sendOne retries a message until it is answered: first at replica 0, and after every
-// retry_times_before_view_change failures at the next one. It gives up only if a quorum
-// refuses the message permanently, or f+1 replicas say that its number is used or closed. After a refusal it tries the next replica at
-// once, without a complaint about the primary.
+// sendOne retries a message until it is answered. It starts with replica 0. After every retry_times_before_view_change
+// failures, it requests a view change and moves on to the next replica. After a refusal, it moves on immediately,
+// without requesting a view change.
+//
+// It gives up only if a quorum refuses the message permanently, or if f+1 replicas say that its number has been used or
+// has expired.
 func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 	data := strconv.FormatUint(number, 10)
 	agreed := m.tally.start(number, data)
@@ -131,7 +135,7 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 			failures, target = 0, (target+1)%m.c.n()
 		}
 		if errors.Is(err, errNoQuorum) {
-			pause = firstPause // the attempt has already taken long enough
+			pause = firstPause // The attempt itself has already waited long enough.
 			continue
 		}
 		if err := wait(ctx, pause); err != nil {
@@ -147,7 +151,7 @@ var errNoQuorum = errors.New("no quorum")
 func (m *messenger) try(ctx context.Context, target int, number uint64, data string, agreed <-chan word) (word, error) {
 	if err := m.order(ctx, target, number, data); err != nil {
 		select {
-		case w := <-agreed: // replies to an earlier attempt
+		case w := <-agreed: // Replies to an earlier attempt may have arrived.
 			return w, nil
 		default:
 			return word{}, err
@@ -161,7 +165,8 @@ func (m *messenger) try(ctx context.Context, target int, number uint64, data str
 	case <-ctx.Done():
 		return word{}, context.Cause(ctx)
 	case <-t.C:
-		return word{}, fmt.Errorf("%w: no %d equal replies within %v", errNoQuorum, m.c.voters().Witnesses(), m.c.cfg.NetworkTimeout)
+		return word{}, fmt.Errorf("%w: no %d equal replies within %v",
+			errNoQuorum, m.c.voters().Witnesses(), m.c.cfg.NetworkTimeout)
 	}
 }
 
@@ -181,13 +186,13 @@ const (
 	maxPause   = 2 * time.Second
 )
 
-// askNextNumber asks until enough replicas tell the client's next number.
+// askNextNumber keeps asking until enough replicas report the client's next number.
 func (m *messenger) askNextNumber(ctx context.Context) (uint64, error) {
 	s, err := m.c.session(m.client)
 	if err != nil {
 		return 0, err
 	}
-	for limit := time.Second; ; limit *= 2 { // the user is told from time to time
+	for limit := time.Second; ; limit *= 2 { // Time out periodically, so that the user hears why it is waiting.
 		limited, cancel := context.WithTimeout(ctx, limit)
 		next, err := s.NextNumber(limited)
 		cancel()

@@ -19,20 +19,21 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
-// replicas are four HTTP servers that stand for replicas, and the messenger
-// that talks to them.
+// replicas holds four HTTP servers that stand in for replicas, and the messenger that talks to them.
 type replicas struct {
 	*messenger
 	testbed *testbed
 
 	mu       sync.Mutex
-	log      []string // what they were sent
+	log      []string // the requests received, each as a replica's index followed by the path
 	times    map[float64]bool
 	contents []orderRequest
 }
 
-// newReplicas lets answer write what replica i answers to POST /request.
-func newReplicas(t *testing.T, timeout time.Duration, answer func(r *replicas, i int, w http.ResponseWriter)) *replicas {
+// newReplicas starts the servers. answer writes the response of replica i to POST /request.
+func newReplicas(
+	t *testing.T, timeout time.Duration, answer func(r *replicas, i int, w http.ResponseWriter),
+) *replicas {
 	r := &replicas{testbed: newTestbed(""), times: map[float64]bool{}}
 	c := &cluster{cfg: &config.Config{NetworkTimeout: timeout, RetryTimesBeforeViewChange: 2}}
 	for i := range 4 {
@@ -62,7 +63,7 @@ func newReplicas(t *testing.T, timeout time.Duration, answer func(r *replicas, i
 	return r
 }
 
-// reply lets two replicas reply to number 3.
+// reply delivers matching replies from two replicas for message 3.
 func (r *replicas) reply(t *testing.T, more string) {
 	for i := range 2 {
 		said, err := parseReply([]byte(replyBody(i, more)))
@@ -97,7 +98,8 @@ func TestASilentReplicaIsLeftAfterRetries(t *testing.T) {
 			t.Errorf("request %+v", o)
 		}
 		text := r.testbed.stderr.String()
-		if strings.Count(text, "client 0: message 3 sent fail") != 2 || !strings.HasSuffix(text, "client 0: message 3 sent successfully\n") {
+		if strings.Count(text, "client 0: message 3 sent fail") != 2 ||
+			!strings.HasSuffix(text, "client 0: message 3 sent successfully\n") {
 			t.Errorf("log:\n%s", text)
 		}
 	})
@@ -107,7 +109,7 @@ func TestRepliesToAnEarlierTryCount(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := newReplicas(t, time.Minute, func(r *replicas, _ int, w http.ResponseWriter) {
-			r.reply(t, "") // although the POST fails
+			r.reply(t, "") // The replies arrive even though the POST fails.
 			w.WriteHeader(http.StatusServiceUnavailable)
 		})
 		if err := r.sendOne(t.Context(), 3); err != nil || len(r.contents) != 1 {
@@ -129,10 +131,10 @@ func TestMessageRefusedForGoodByEnoughReplicasEnds(t *testing.T) {
 				t.Errorf("status %d: error %v, want exit code %d", code, err, exit)
 			}
 			want := "0/request 1/request"
-			if exit == exitRefused { // That it was not executed takes a quorum.
+			if exit == exitRefused { // It takes a quorum to show that a request was not executed.
 				want += " 2/request"
 			}
-			if got := strings.Join(r.log, " "); got != want { // and nobody complains
+			if got := strings.Join(r.log, " "); got != want { // There must be no request for a view change.
 				t.Errorf("status %d: sent %s", code, got)
 			}
 		}
@@ -155,7 +157,8 @@ func TestMessagesGoAroundNumbersThatOthersTake(t *testing.T) {
 		if got := strings.Join(r.log, " "); got != "0/request 1/request 0/request" {
 			t.Errorf("sent %s, want two refusals and the next number, and no complaint", got)
 		}
-		if text := r.testbed.stderr.String(); !strings.Contains(text, "message 2 was not executed") || !strings.HasSuffix(text, "message 3 sent successfully\n") {
+		if text := r.testbed.stderr.String(); !strings.Contains(text, "message 2 was not executed") ||
+			!strings.HasSuffix(text, "message 3 sent successfully\n") {
 			t.Errorf("log:\n%s", text)
 		}
 	})
@@ -191,7 +194,7 @@ func TestInterruptEndsWhateverIsWaitedFor(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		ln := testport.Listen(t)
 		defer ln.Close()
-		gone := testport.Reserve(t) // nobody answers there
+		gone := testport.Reserve(t) // Nothing listens on this port.
 		file := filepath.Join(t.TempDir(), "pbft.yaml")
 		text := fmt.Sprintf("nodes: [{host: 127.0.0.1, port: %d, peer_port: 1}]\nclients: [{host: 127.0.0.1, port: %d}]\n",
 			gone, ln.Addr().(*net.TCPAddr).Port)

@@ -34,7 +34,8 @@ func TestMicroBenchmarksHaveTheirSizesAndOneKeyPerClient(t *testing.T) {
 		if len(op) != tt.size || o.size != tt.size || !strings.HasPrefix(op, tt.prefix) || op != again {
 			t.Errorf("%s: operation of %d bytes, reported are %d: %.20q", tt.kind, len(op), o.size, op)
 		}
-		if last := newWorkload(o, maxBenchClients-1).next(nil); len(last) != tt.size || !strings.Contains(string(last), "k9999") {
+		if last := newWorkload(o, maxBenchClients-1).next(nil); len(last) != tt.size ||
+			!strings.Contains(string(last), "k9999") {
 			t.Errorf("%s: operation of the last client is %.20q, %d bytes", tt.kind, last, len(last))
 		}
 		if n := testing.AllocsPerRun(100, func() { w.next(nil) }); n > 0 {
@@ -54,7 +55,8 @@ func TestAResultOfAnotherSizeIsAnError(t *testing.T) {
 		{nil, pbftclient.Result{Value: big}, ""},
 		{&tiny, pbftclient.Result{Value: []byte("OK")}, ""},
 		{&tiny, pbftclient.Result{Value: []byte("18446744073709551615")}, ""},
-		{&tiny, pbftclient.Result{Value: []byte("ERROR put needs a value: put K V")}, `result of 32 bytes, want at most 20: "ERROR put needs`},
+		{&tiny, pbftclient.Result{Value: []byte("ERROR put needs a value: put K V")},
+			`result of 32 bytes, want at most 20: "ERROR put needs`},
 		{&get, pbftclient.Result{Value: big}, ""},
 		{&get, pbftclient.Result{Value: []byte("NOT_FOUND")}, `result of 9 bytes, want 4096: "NOT_FOUND"`},
 		{&get, pbftclient.Result{Value: big[1:]}, "result of 4095 bytes, want 4096"},
@@ -74,7 +76,8 @@ func TestOnlyAGetOf4KBNeedsAKeyValueStore(t *testing.T) {
 		if kind != "0/4" && err != nil {
 			t.Error(err)
 		}
-		if kind == "0/4" && (!errors.As(err, &cli.Invalid{}) || !strings.Contains(err.Error(), "or take --workload 0/0 or 4/0")) {
+		if kind == "0/4" && (!errors.As(err, &cli.Invalid{}) ||
+			!strings.Contains(err.Error(), "or take --workload 0/0 or 4/0")) {
 			t.Errorf("error %v", err)
 		}
 	}
@@ -106,7 +109,8 @@ func TestBenchMeasuresTheMicroBenchmarks(t *testing.T) {
 				}
 			}
 			if tt.machine == "log" {
-				if out := r.want(t, exitUsage, "bench", "--workload", "0/4"); !strings.Contains(out, `--workload 0/4 needs a key-value store, and the cluster runs state machine "log"`) {
+				if out := r.want(t, exitUsage, "bench", "--workload", "0/4"); !strings.Contains(out,
+					`--workload 0/4 needs a key-value store, and the cluster runs state machine "log"`) {
 					t.Errorf("output %q", out)
 				}
 			}

@@ -28,8 +28,8 @@ func (c *cluster) ownReplica() int {
 	return slices.IndexFunc(c.cfg.Nodes, func(n config.Node) bool { return n.Key == line })
 }
 
-// withClusterOrOwn is like withCluster. If the others do not show their status to the key of a replica,
-// which usually has no grant, the command is left with the connection to that replica alone.
+// withClusterOrOwn is like withCluster, but also supports a replica's own key, which usually has no grant. If the other
+// replicas do not show their status to that key, the command runs with a connection to that replica only.
 func (p *program) withClusterOrOwn(run clusterCommand) func(*cobra.Command, []string) error {
 	return p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		if err := c.resolve(ctx, askTimeout); err != nil {
@@ -42,11 +42,11 @@ func (p *program) withClusterOrOwn(run clusterCommand) func(*cobra.Command, []st
 		}
 		for i, conn := range c.conns {
 			if i != own && conn != nil {
-				_ = conn.Close() // nothing is left to send
+				_ = conn.Close() // Nothing is left to send.
 				c.conns[i] = nil
 			}
 		}
-		c.file = nil // keeps the command from looking for the members again
+		c.file = nil // This keeps the command from resolving the members again.
 		return run(ctx, c, args)
 	})
 }
@@ -63,10 +63,10 @@ func (c *cluster) seesOthers(ctx context.Context, own int) bool {
 	return allowed && err == nil
 }
 
-// onlyOwn reports whether withClusterOrOwn has left the command with the operator's own replica.
+// onlyOwn reports whether withClusterOrOwn has restricted the command to the operator's own replica.
 func (c *cluster) onlyOwn() bool { return c.file == nil && c.ownReplica() >= 0 }
 
-// ownStatus prints the status of the operator's own replica, and fails if that does not answer.
+// ownStatus prints the status of the operator's own replica, and fails if that replica does not answer.
 func (p *program) ownStatus(ctx context.Context, c *cluster, show statusView) error {
 	answers := askAll(ctx, c, getStatus)
 	if ctx.Err() != nil {

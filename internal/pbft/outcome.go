@@ -58,11 +58,13 @@ func (p *program) outcome(ctx context.Context, c *cluster, id string, number uin
 	}
 	switch {
 	case expired:
-		return fmt.Errorf("request %d of client %q: %w\n\"%s\" shows whether it was, unless its batch is missing there; sending it again can execute it twice",
+		return fmt.Errorf("request %d of client %q: %w\n\"%s\" shows whether it was, unless its batch is missing there; "+
+			"sending it again can execute it twice",
 			number, id, err, p.line("dump"))
 	case !o.Executed:
 		return coded{fmt.Errorf("request %d of client %q was not executed so far; if it was sent it may be yet\n"+
-			"\"%s\" with the same operation settles it: only one of the two is executed", number, id, p.line("submit", "--client", id, "--number", number)), exitNotExecuted}
+			"\"%s\" with the same operation settles it: only one of the two is executed",
+			number, id, p.line("submit", "--client", id, "--number", number)), exitNotExecuted}
 	}
 	return nil
 }

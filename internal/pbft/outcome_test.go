@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
-// keyWith makes a key, grants it rights unless they are empty, and returns the flag that selects it.
+// keyWith creates a key, grants it the given rights if there are any, and returns the flag that selects it.
 func (r *running) keyWith(t *testing.T, name, rights string, flags ...string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), name+".pem")
@@ -59,7 +59,7 @@ func TestTheOutcomeForAForgottenClientIsUnknown(t *testing.T) {
 	})
 }
 
-// The log answers no read without ordering it.
+// The log state machine cannot answer a read without ordering it, so each read here uses up a number.
 func TestAReadFromTheCommandLineLeavesTheNumbersOfItsKeyOpen(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// copyOwner gives a file the owner and the group of another one, as far as the caller may.
+// copyOwner gives f the owner and group of another file, as far as the caller is permitted to.
 func copyOwner(f *os.File, from os.FileInfo) {
 	if s, ok := from.Sys().(*syscall.Stat_t); ok && f.Chown(int(s.Uid), int(s.Gid)) != nil {
-		_ = f.Chown(-1, int(s.Gid)) // only root may give a file away
+		_ = f.Chown(-1, int(s.Gid)) // Only root may change the owner, so try the group alone.
 	}
 }

@@ -17,7 +17,7 @@ type plotPoint struct {
 	p50, p99   int64   // latency in microseconds, at least 1
 }
 
-// Sizes in pixels: the drawing, and the area between its axes. plot.svg.tmpl has the same.
+// Dimensions in pixels: the width of the drawing, and the area between its axes. They must match plot.svg.tmpl.
 const (
 	plotWidth           = 800
 	plotLeft, plotRight = 80, 770
@@ -26,9 +26,9 @@ const (
 	markerSize          = 4 // half the size of a marker
 )
 
-// plotText draws axes, lines and markers. Its colours also differ in brightness, so that
-// colour-blind readers can tell them apart. The background is drawn as well, for viewers
-// with a dark one, and a white outline keeps labels readable on a line.
+// plotText is the template that draws the axes, lines and markers. Its colours also differ in brightness, so that
+// colour-blind readers can tell them apart. It paints its own background, in case the viewer's is dark, and outlines
+// the labels in white so that they stay readable on top of a line.
 //
 //go:embed plot.svg.tmpl
 var plotText string
@@ -49,8 +49,8 @@ type mark struct {
 	Text string
 }
 
-// drawPlot returns two or more points as an SVG document: throughput on the horizontal
-// axis, latency on the vertical, logarithmic one. It is deterministic.
+// drawPlot renders two or more points as an SVG document, with throughput on the horizontal axis and latency on a
+// logarithmic vertical axis. Its output is deterministic.
 func drawPlot(title, subtitle string, points []plotPoint) []byte {
 	p := struct {
 		Title, Subtitle                  string
@@ -74,7 +74,7 @@ func drawPlot(title, subtitle string, points []plotPoint) []byte {
 		p.Labels = append(p.Labels, mark{at, grouped(points[i].label)})
 	}
 	var b bytes.Buffer
-	_ = plotTemplate.Execute(&b, p) // cannot fail: the tests draw every part
+	_ = plotTemplate.Execute(&b, p) // This cannot fail, and the tests execute every part of the template.
 	return b.Bytes()
 }
 
@@ -101,7 +101,7 @@ func placeLabels(points []plotPoint, upper, lower []spot) []spot {
 	}
 	places := make([]spot, len(points))
 	for i := range points {
-		width := 0.6 * plotFont * float64(len(grouped(points[i].label))) // approximately
+		width := 0.6 * plotFont * float64(len(grouped(points[i].label))) // an estimate
 		u, l := upper[i], lower[i]
 		options := []spot{
 			{u.x - width/2, u.y - 8}, {u.x - width - 8, u.y + 4}, {u.x + 8, u.y + 4}, {l.x - width/2, l.y + 18},
@@ -113,7 +113,7 @@ func placeLabels(points []plotPoint, upper, lower []spot) []spot {
 			for _, b := range taken {
 				free = free && !covers.overlaps(b)
 			}
-			if free || j == len(options)-1 { // labels of very close points may overlap
+			if free || j == len(options)-1 { // The labels of very close points may overlap.
 				places[i] = at
 				taken = append(taken, covers)
 				break
@@ -126,7 +126,7 @@ func placeLabels(points []plotPoint, upper, lower []spot) []spot {
 // linearAxis is the horizontal axis, in requests/s from 0.
 type linearAxis struct {
 	ticks    []float64
-	decimals int // of the ticks' labels
+	decimals int // number of decimal places in the ticks' labels
 }
 
 // newLinearAxis covers all throughputs with about six ticks, at steps of 1, 2 or 5
@@ -150,7 +150,7 @@ func newLinearAxis(points []plotPoint) linearAxis {
 	return a
 }
 
-// at returns the pixel of a value.
+// at returns the x coordinate of a value, in pixels.
 func (a *linearAxis) at(v float64) float64 {
 	return plotLeft + (plotRight-plotLeft)*v/a.ticks[len(a.ticks)-1]
 }
@@ -162,7 +162,7 @@ func (a *linearAxis) text(tick float64) string {
 // logAxis is the vertical axis, with values in microseconds and labels in milliseconds.
 type logAxis struct{ ticks []int64 }
 
-// maxFineDecades is the largest number of decades with ticks in between.
+// maxFineDecades is the largest number of decades for which the axis also has ticks between the powers of ten.
 const maxFineDecades = 4
 
 // newLogAxis covers all latencies, from the tick below the lowest to the one above the
@@ -181,7 +181,7 @@ func newLogAxis(points []plotPoint) logAxis {
 		for _, m := range between {
 			tick := m * ten
 			if tick <= low {
-				a.ticks = a.ticks[:0] // drop the previous tick
+				a.ticks = a.ticks[:0] // Start the axis at this tick instead.
 			}
 			a.ticks = append(a.ticks, tick)
 			if tick >= high && len(a.ticks) > 1 {
@@ -191,7 +191,7 @@ func newLogAxis(points []plotPoint) logAxis {
 	}
 }
 
-// at returns the pixel of a value.
+// at returns the y coordinate of a latency, in pixels.
 func (a *logAxis) at(us int64) float64 {
 	low, high := float64(a.ticks[0]), float64(a.ticks[len(a.ticks)-1])
 	return plotBottom - (plotBottom-plotTop)*math.Log(float64(us)/low)/math.Log(high/low)
@@ -201,7 +201,7 @@ func (a *logAxis) text(tick int64) string {
 	return grouped(strconv.FormatFloat(float64(tick)/1000, 'f', -1, 64))
 }
 
-// grouped adds commas between the thousands of a decimal number.
+// grouped inserts thousands separators into a decimal number.
 func grouped(number string) string {
 	whole, fraction, _ := strings.Cut(number, ".")
 	for i := len(whole) - 3; i > 0; i -= 3 {

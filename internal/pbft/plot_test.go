@@ -13,7 +13,7 @@ var update = flag.Bool("update", false, "write testdata/plot.svg anew")
 
 const plotFile = "testdata/plot.svg"
 
-// curve is what a series may look like, with a point that goes back.
+// curve is a typical series. Its last point has a lower throughput than the one before.
 var curve = []plotPoint{
 	{"1", 1380, 660, 1450},
 	{"10", 9120, 980, 2300},
@@ -32,7 +32,8 @@ func TestGoldenPlot(t *testing.T) {
 		}
 	}
 	if want := read(t, plotFile); !bytes.Equal(got, want) {
-		t.Errorf("the drawing differs from %s; if that is meant, look at it after: go test ./client -run Golden -update", plotFile)
+		t.Errorf("the drawing differs from %s; if that is meant, look at it after: go test ./client -run Golden -update",
+			plotFile)
 	}
 	for _, want := range []string{
 		`<rect width="800" height="500" fill="#ffffff"/>`, "throughput, requests/s", "latency, ms", ">p50<", ">p99<",
@@ -56,7 +57,7 @@ func TestAxesCoverAllPoints(t *testing.T) {
 	for _, points := range [][]plotPoint{
 		curve,
 		{{"1", 0.3, 1, 1}, {"2", 0.4, 1, 1}},
-		{{"1", 6, 1000, 1000}, {"2", 6, 1000, 1000}}, // on ticks
+		{{"1", 6, 1000, 1000}, {"2", 6, 1000, 1000}}, // exactly on ticks
 		{{"1", 1e7, 999, 1001}, {"2", 1, 2, maxLatency}},
 	} {
 		x, y := newLinearAxis(points), newLogAxis(points)
@@ -70,7 +71,8 @@ func TestAxesCoverAllPoints(t *testing.T) {
 		}
 		for _, p := range points {
 			for _, us := range []int64{p.p50, p.p99} {
-				if px, py := x.at(p.throughput), y.at(us); px < plotLeft || px > plotRight || !(py >= plotTop-1e-6 && py <= plotBottom+1e-6) || math.IsNaN(px) {
+				if px, py := x.at(p.throughput), y.at(us); px < plotLeft || px > plotRight ||
+					!(py >= plotTop-1e-6 && py <= plotBottom+1e-6) || math.IsNaN(px) {
 					t.Errorf("%v lies at %v, %v", p, px, py)
 				}
 			}
@@ -96,7 +98,8 @@ func TestLabelsDoNotCoverEachOther(t *testing.T) {
 }
 
 func TestThousandsAreGrouped(t *testing.T) {
-	for number, want := range map[string]string{"0": "0", "999": "999", "1000": "1,000", "1234567.25": "1,234,567.25", "0.001": "0.001"} {
+	for number, want := range map[string]string{"0": "0", "999": "999", "1000": "1,000", "1234567.25": "1,234,567.25",
+		"0.001": "0.001"} {
 		if got := grouped(number); got != want {
 			t.Errorf("%s becomes %s, want %s", number, got, want)
 		}

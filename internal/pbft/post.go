@@ -26,8 +26,8 @@ type orderRequest struct {
 	Data      string    `json:"data"`
 }
 
-// order sends a message to one replica, with the time of this attempt. Permanent
-// refusals are errors with an exit code.
+// order sends a message to one replica, stamped with the time of this attempt. A permanent refusal is returned as an
+// error with an exit code.
 func (m *messenger) order(ctx context.Context, replica int, number uint64, data string) error {
 	return m.post(ctx, replica, "/request", orderRequest{
 		ID: [2]uint64{m.id, number}, ClientURL: m.url,
@@ -67,17 +67,17 @@ func (m *messenger) post(ctx context.Context, replica int, path string, v any) e
 	answer, err := m.http.Do(r)
 	if err != nil {
 		if inner := (*url.Error)(nil); errors.As(err, &inner) {
-			err = inner.Err // its text repeats method and URL
+			err = inner.Err // The outer error only repeats the method and the URL.
 		}
 		return fmt.Errorf("replica %d at %s: %w", replica, m.c.addrs[replica], err)
 	}
 	defer answer.Body.Close()
-	text, _ := io.ReadAll(io.LimitReader(answer.Body, maxAnswer)) // part of a message is better than none
+	text, _ := io.ReadAll(io.LimitReader(answer.Body, maxAnswer)) // Part of a message is better than none.
 	if answer.StatusCode/100 == 2 {
 		return nil
 	}
 	var said struct{ Message string }
-	_ = json.Unmarshal(text, &said) // other programs answer with plain text
+	_ = json.Unmarshal(text, &said) // Other programs may answer with plain text.
 	err = fmt.Errorf("replica %d at %s answered %s: %s", replica, m.c.addrs[replica], answer.Status,
 		printable(cmp.Or(said.Message, strings.TrimSpace(string(text)))))
 	if code := refusals[answer.StatusCode]; code > 0 {
@@ -86,7 +86,7 @@ func (m *messenger) post(ctx context.Context, replica int, path string, v any) e
 	return err
 }
 
-// refusals are the exit codes for permanent refusals, by HTTP status.
+// refusals maps the HTTP status of each permanent refusal to an exit code.
 var refusals = map[int]int{
 	http.StatusConflict:              exitReused,
 	http.StatusGone:                  exitExpired,

@@ -67,7 +67,7 @@ func (p *program) listProposals(ctx context.Context, c *cluster, args []string, 
 	case err != nil:
 		return err
 	case asJSON:
-		b, _ := json.Marshal(shown) // It consists of strings, numbers and times.
+		b, _ := json.Marshal(shown) // This cannot fail for strings, numbers and times.
 		return p.print(append(cli.ForOutput(p.stdout, b), '\n'))
 	case len(shown) == 0 && all:
 		return p.print([]byte("no proposals\n"))
@@ -88,7 +88,7 @@ type agenda struct {
 	proposals []pbftclient.Proposal
 }
 
-// agenda asks the replicas for their proposals, with or without those that have taken effect.
+// agenda asks the replicas for their proposals. If enacted is set, it includes those that have already taken effect.
 func (c *cluster) agenda(ctx context.Context, enacted bool) (a *agenda, err error) {
 	if !c.canChange() {
 		return nil, errNoAdmins
@@ -111,7 +111,8 @@ func (c *cluster) agenda(ctx context.Context, enacted bool) (a *agenda, err erro
 	defer cancel()
 	a.proposals, err = a.client.Proposals(ctx, enacted)
 	for i, x := range a.proposals {
-		if x.State == pbftclient.ProposalOpen && time.Now().After(x.Expires) { // Agreed time stands still in an idle cluster.
+		// The agreed time stands still in an idle cluster, so the replicas may not have noticed the expiry.
+		if x.State == pbftclient.ProposalOpen && time.Now().After(x.Expires) {
 			a.proposals[i].State = pbftclient.ProposalExpired
 		}
 	}
@@ -124,10 +125,12 @@ func (p *program) findProposal(a *agenda, id pbftclient.ProposalID) (*pbftclient
 			return &a.proposals[i], nil
 		}
 	}
-	return nil, coded{fmt.Errorf("there is no proposal %s; \"%s\" lists the open ones", id, p.line("proposals")), exitApplication}
+	return nil, coded{
+		fmt.Errorf("there is no proposal %s; \"%s\" lists the open ones", id, p.line("proposals")), exitApplication,
+	}
 }
 
-// A shownProposal is a proposal in words. It is also the format of --json.
+// A shownProposal is a proposal prepared for display. It also defines the format of --json.
 type shownProposal struct {
 	ID        string    `json:"id"`
 	State     string    `json:"state"`
@@ -141,7 +144,7 @@ type shownProposal struct {
 	Enacted   time.Time `json:"enacted,omitzero"`
 }
 
-// show puts some of the agenda's proposals into words.
+// show prepares the chosen proposals for display.
 func (a *agenda) show(ctx context.Context, chosen []pbftclient.Proposal) ([]shownProposal, error) {
 	grants, grantsErr := a.presentGrants(ctx, chosen)
 	history := a.history()
@@ -169,7 +172,8 @@ func (a *agenda) show(ctx context.Context, chosen []pbftclient.Proposal) ([]show
 		case !open:
 			s.Changes = describeGrant(x.Grant, nil)
 		case grantsErr != nil:
-			s.Changes = append(describeGrant(x.Grant, nil), "replace the name's present grant, if it has one: the replicas did not agree on that")
+			s.Changes = append(describeGrant(x.Grant, nil),
+				"replace the name's present grant, if it has one: the replicas did not agree on that")
 		default:
 			s.Changes = describeGrant(x.Grant, grants[x.Grant.Name])
 		}
@@ -177,8 +181,8 @@ func (a *agenda) show(ctx context.Context, chosen []pbftclient.Proposal) ([]show
 	return all, nil
 }
 
-// whyVoid returns what has made a proposal void. The replicas do not record that, so it is inferred from the
-// present configuration and from the record of past changes.
+// whyVoid explains what made a proposal void. The replicas do not record the reason, so it is inferred from the current
+// configuration and the record of past changes.
 func (a *agenda) whyVoid(x *pbftclient.Proposal, history membership.SettingsIndex) string {
 	if !slices.Contains(a.Config.Admins, x.Author) {
 		return "its author is no longer an administrator"
@@ -202,10 +206,12 @@ func (a *agenda) whyVoid(x *pbftclient.Proposal, history membership.SettingsInde
 	return "the name was granted or revoked since, or its author was not an administrator for a while"
 }
 
-// presentGrants returns the cluster's grants by name, if an open proposal may replace one.
+// presentGrants returns the cluster's current grants by name. It fetches them only if one of the chosen proposals is an
+// open grant or revocation, and otherwise returns an empty map.
 func (a *agenda) presentGrants(ctx context.Context, chosen []pbftclient.Proposal) (map[string]*pbftv1.Grant, error) {
 	byName := make(map[string]*pbftv1.Grant)
-	if !slices.ContainsFunc(chosen, func(x pbftclient.Proposal) bool { return x.Grant != nil && x.State == pbftclient.ProposalOpen }) {
+	if !slices.ContainsFunc(chosen,
+		func(x pbftclient.Proposal) bool { return x.Grant != nil && x.State == pbftclient.ProposalOpen }) {
 		return byName, nil
 	}
 	all, err := a.c.grants(ctx)
@@ -219,7 +225,8 @@ func (a *agenda) parse(settings []byte) (*config.Config, error) {
 	return config.ParseShared(a.Config.ClusterID, settings)
 }
 
-// history returns the settings that the cluster is known to have had, also before it was restored from a backup.
+// history returns all the settings that the cluster is known to have had, including those from before it was restored
+// from a backup.
 func (a *agenda) history() membership.SettingsIndex {
 	index := a.c.known.History()
 	for _, x := range a.proposals {
@@ -238,7 +245,7 @@ func (a *agenda) base(change *pbftclient.Change, history membership.SettingsInde
 	if change.From == a.Digest {
 		return a.Config
 	}
-	base, _ := a.parse(history[change.From]) // Settings that are missing cannot be parsed.
+	base, _ := a.parse(history[change.From]) // If the settings are missing, parsing fails and base is nil.
 	return base
 }
 

@@ -35,7 +35,7 @@ func (r *running) newActor(t *testing.T, name string) actor {
 	return actor{r, file, keyFile(t, file)}
 }
 
-// fourAdmins makes four new keys the administrators, of whom one is still enough.
+// fourAdmins makes four new keys the administrators. admin_quorum stays at 1.
 func (r *running) fourAdmins(t *testing.T) (all []actor) {
 	t.Helper()
 	for range 4 {
@@ -119,7 +119,10 @@ func TestThreeAdministratorsRemoveAFourthWhoResists(t *testing.T) {
 		for _, p := range listed(t, alice) {
 			got = append(got, fmt.Sprint(p.State, " ", len(p.Approvals), " ", strings.Fields(p.Changes[0])[:2]))
 		}
-		want := []string{"enacted 1 [change admin_quorum]", "void 1 [remove the]", "void 1 [grant \"alice\"]", "enacted 3 [remove the]", "enacted 3 [replace replica]"}
+		want := []string{
+			"enacted 1 [change admin_quorum]",
+			"void 1 [remove the]", "void 1 [grant \"alice\"]", "enacted 3 [remove the]", "enacted 3 [replace replica]",
+		}
 		if !slices.Equal(got, want) {
 			t.Errorf("the proposals are\n%q, want\n%q", got, want)
 		}
@@ -155,7 +158,8 @@ func TestAHolderOfTheRightAdminLooksAfterItsOwnClientsOnly(t *testing.T) {
 		for _, name := range []string{"shop", "till"} {
 			desk.wants(t, exitOK, name+": granted", "grant", name, r.newActor(t, name).key)
 		}
-		desk.wants(t, exitApplication, "may have 256 in all, and only 224 are left", "grant", "big", r.newActor(t, "big").key, "--ids", "225")
+		desk.wants(t, exitApplication, "may have 256 in all, and only 224 are left",
+			"grant", "big", r.newActor(t, "big").key, "--ids", "225")
 		old.wants(t, exitApplication, `was not granted by "old"`, "revoke", "shop")
 		first.wants(t, exitOK, "MANAGED BY", "grants")
 		id = first.propose(t, "revoke", "shop")
@@ -166,7 +170,7 @@ func TestAHolderOfTheRightAdminLooksAfterItsOwnClientsOnly(t *testing.T) {
 	})
 }
 
-// TestProgramsAdministerAClusterWithPublicNames uses nothing from an internal package for its calls.
+// TestProgramsAdministerAClusterWithPublicNames calls the client using only names that outside programs can import.
 func TestProgramsAdministerAClusterWithPublicNames(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -191,7 +195,9 @@ func TestProgramsAdministerAClusterWithPublicNames(t *testing.T) {
 			clients = append(clients, c)
 		}
 		ctx := context.Background()
-		change, err := clients[0].PlanChange(ctx, func(next *config.Config) error { return next.SetAgreed("max_clients", "20000") })
+		change, err := clients[0].PlanChange(ctx, func(next *config.Config) error {
+			return next.SetAgreed("max_clients", "20000")
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -217,7 +223,8 @@ func TestADescriptionMentionsEveryValueThatDiffers(t *testing.T) {
 	key := func(i int) string {
 		return crypto.FormatPublicKey(crypto.DevelopmentSigner(crypto.ClusterID{1}, i).Public())
 	}
-	text := fmt.Sprintf("client_auth: signature\nadmin_quorum: 2\napp_version: 1\nadmins: [%s, %s, %s]\nnodes:\n", key(7), key(8), key(9))
+	text := fmt.Sprintf("client_auth: signature\nadmin_quorum: 2\napp_version: 1\nadmins: [%s, %s, %s]\nnodes:\n",
+		key(7), key(8), key(9))
 	for i := range 4 {
 		text += fmt.Sprintf("- {host: h%d, port: 30000, key: %s}\n", i, key(i))
 	}
@@ -247,7 +254,7 @@ func TestADescriptionMentionsEveryValueThatDiffers(t *testing.T) {
 	}
 }
 
-// A pretender is a replica that claims to run a release which knows neither versions nor changes.
+// A pretender is a fake replica that claims to run a release that supports neither versions nor changes of members.
 type pretender struct {
 	pbftv1.UnimplementedAdminServiceServer
 }

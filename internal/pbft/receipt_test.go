@@ -16,8 +16,7 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// TestAReceiptProvesAnOperationOffline: whoever has the replicas' keys believes a receipt, and none that
-// somebody changed.
+// Anyone who has the replicas' public keys can verify a receipt, and can detect one that has been altered.
 func TestAReceiptProvesAnOperationOffline(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -27,7 +26,7 @@ func TestAReceiptProvesAnOperationOffline(t *testing.T) {
 		r.wants(t, exitNotExecuted, "request 8 of client \"admin\" was not executed so far", "receipt", "admin", "8")
 		r.wants(t, exitUsage, `number "x"`, "receipt", "admin", "x")
 
-		r.StopReplica(3) // the others sign as well
+		r.StopReplica(3) // The remaining replicas can still sign.
 		r.want(t, exitOK, "receipt", "admin", "7")
 		for i := range 3 {
 			r.StopReplica(i)
@@ -54,7 +53,7 @@ func TestAReceiptProvesAnOperationOffline(t *testing.T) {
 			if forged == text {
 				t.Fatalf("no %s in %s", change[0], text)
 			}
-			if change[0] == `"replica":1` { // the three others suffice
+			if change[0] == `"replica":1` { // The other three signatures are enough.
 				verify(exitOK, "signed by replicas 0 2 3", forged)
 				continue
 			}

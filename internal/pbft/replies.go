@@ -53,15 +53,14 @@ func parseReply(body []byte) (*reply, error) {
 	return r, nil
 }
 
-// word is the part of a reply that must be equal at f+1 replicas. It does not include
-// the timestamp, so replies to an earlier attempt count as well.
+// word is the part of a reply on which f+1 replicas must agree. It does not include the timestamp, so replies to an
+// earlier attempt count as well.
 type word struct {
 	view uint64
 	verdict
 }
 
-// tally counts the replies to one request at a time. The latest reply of each replica
-// counts.
+// tally counts the replies to one request at a time. Only the latest reply from each replica counts.
 type tally struct {
 	voters agree.Voters
 
@@ -78,7 +77,7 @@ func newTally(voters agree.Voters, client uint64) *tally {
 	return &tally{voters: voters, client: client}
 }
 
-// start starts counting for a new request.
+// start begins counting the replies to a new request. It returns a channel that receives the agreed reply.
 func (t *tally) start(number uint64, data string) <-chan word {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -87,7 +86,7 @@ func (t *tally) start(number uint64, data string) <-chan word {
 	return t.agreed
 }
 
-// add counts a reply if it belongs to the current request and to an existing replica.
+// add counts a reply if it belongs to the current request and names a voter as its sender.
 func (t *tally) add(r *reply) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -109,19 +108,20 @@ const (
 	replyTimeout  = 10 * time.Second
 	replyIdle     = 30 * time.Second
 	maxReplyHead  = 16 << 10
-	maxReplyConns = 64 // concurrent; further ones wait to be accepted
+	maxReplyConns = 64 // concurrent connections; further ones wait to be accepted
 )
 
 // serveReplies opens the port and serves POST /reply.
 func (p *program) serveReplies(addr string, t *tally) (*http.Server, error) {
 	ln, err := p.listen("tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("port for replies: %w (is this client running already? its port stands under clients in the configuration)", err)
+		return nil, fmt.Errorf("port for replies: %w (is this client running already? its port stands under clients in "+
+			"the configuration)", err)
 	}
 	s := &http.Server{
 		Handler: replyHandler(t), ReadHeaderTimeout: replyTimeout, ReadTimeout: replyTimeout,
 		WriteTimeout: replyTimeout, IdleTimeout: replyIdle, MaxHeaderBytes: maxReplyHead,
-		ErrorLog: log.New(io.Discard, "", 0), // about connections of strangers
+		ErrorLog: log.New(io.Discard, "", 0), // Discard complaints about connections from strangers.
 	}
 	go s.Serve(netutil.LimitListener(ln, maxReplyConns)) //nolint:errcheck // ends with an error always, at the end
 	return s, nil
@@ -137,7 +137,7 @@ func replyHandler(t *tally) http.Handler {
 			http.Error(w, err.Error(), http.StatusRequestEntityTooLarge)
 			return
 		}
-		said, err := parseReply(body) // an incomplete body is no valid reply either
+		said, err := parseReply(body) // A truncated body fails to parse, so other read errors need no check.
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return

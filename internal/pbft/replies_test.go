@@ -15,7 +15,7 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
-// numbered is a replica that only tells a client's next number.
+// numbered is a fake replica that only reports a client's next number.
 type numbered struct {
 	pbftv1.UnimplementedClientServiceServer
 	next uint64
@@ -34,17 +34,19 @@ func TestNextNumberIsVouchedForByACorrectReplica(t *testing.T) {
 		}{
 			{[]uint64{0, 0, 0, 0}, 0},
 			{[]uint64{5, 5, 5, 5}, 5},
-			{[]uint64{5, 1 << 60, 5, 5}, 5},       // a liar cannot push it up
-			{[]uint64{0, 5, 5, 5}, 5},             // nor down
-			{[]uint64{10, 0, 0, 0}, 0},            // nobody else did
-			{[]uint64{3}, 3},                      // one replica
+			{[]uint64{5, 1 << 60, 5, 5}, 5},       // a liar cannot raise the number
+			{[]uint64{0, 5, 5, 5}, 5},             // nor lower it
+			{[]uint64{10, 0, 0, 0}, 0},            // no other replica confirms it
+			{[]uint64{3}, 3},                      // a cluster of one replica
 			{[]uint64{9, 9, 2, 2, 2, 2, 2}, 2},    // two liars of seven
-			{[]uint64{0, 0, 5, 5, 5, 5, 5}, 5},    // two lag
+			{[]uint64{0, 0, 5, 5, 5, 5, 5}, 5},    // two replicas lag behind
 			{[]uint64{0, 0, 1 << 52, 0, 0, 0}, 0}, // first run, f = 1
 		} {
 			var addrs []string
 			for _, next := range tt.answers {
-				addrs = append(addrs, serve(t, func(s *grpc.Server) { pbftv1.RegisterClientServiceServer(s, numbered{next: next}) }))
+				addrs = append(addrs, serve(t, func(s *grpc.Server) {
+					pbftv1.RegisterClientServiceServer(s, numbered{next: next})
+				}))
 			}
 			m := &messenger{p: &newTestbed("").program, c: &cluster{addrs: addrs}, client: "0"}
 			if got, err := m.askNextNumber(t.Context()); got != tt.want || err != nil {
@@ -55,7 +57,7 @@ func TestNextNumberIsVouchedForByACorrectReplica(t *testing.T) {
 	})
 }
 
-// replyBody is a reply of a replica to number 3 of client 0.
+// replyBody returns a replica's reply to message 3 of client 0, with the JSON fields in more appended.
 func replyBody(index int, more string) string {
 	return fmt.Sprintf(`{"index": %d, "view": 0, "proposal": {"id": [0, 3], "client_url": "http://x/reply", "timestamp": %d.5, "data": "3"}, "type": "reply"%s}`, index, index, more)
 }
@@ -73,7 +75,8 @@ func TestRepliesCountOnceAlikeAndFromReplicasThatExist(t *testing.T) {
 		{"another result", []string{replyBody(0, `, "result": "1"`), replyBody(1, `, "result": "2"`)}, false},
 		{"another status", []string{replyBody(0, `, "status": "OK"`), replyBody(1, `, "status": "EXPIRED"`)}, false},
 		{"two of three", []string{replyBody(0, `, "seq": 1`), replyBody(1, `, "seq": 2`), replyBody(2, `, "seq": 1`)}, true},
-		{"the newest counts", []string{replyBody(0, `, "seq": 1`), replyBody(0, `, "seq": 2`), replyBody(1, `, "seq": 1`)}, false},
+		{"the newest counts", []string{replyBody(0, `, "seq": 1`), replyBody(0, `, "seq": 2`), replyBody(1, `, "seq": 1`)},
+			false},
 		{"another view", []string{replyBody(0, ""), strings.Replace(replyBody(1, ""), `"view": 0`, `"view": 1`, 1)}, false},
 		{"another number", []string{replyBody(0, ""), strings.Replace(replyBody(1, ""), `[0, 3]`, `[0, 2]`, 1)}, false},
 		{"another client", []string{replyBody(0, ""), strings.Replace(replyBody(1, ""), `[0, 3]`, `[1, 3]`, 1)}, false},
@@ -102,7 +105,7 @@ func TestLateRepliesAreNotCountedForTheNextMessage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tally.add(late) // before anything was asked
+	tally.add(late) // No message has been sent yet.
 	first := tally.start(3, "3")
 	for i := range 4 {
 		*late.Index = i

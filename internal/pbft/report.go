@@ -11,17 +11,19 @@ import (
 	"time"
 )
 
-// report has the results of a benchmark.
+// report holds the results of one point of a benchmark.
 type report struct {
-	Workload       string            `json:"workload"`
-	Replicas       int               `json:"replicas"`
-	Answered       int               `json:"replicas_answered"`         // replicas whose status was available at the end
-	Started        int               `json:"replica_processes_started"` // during the load
+	Workload string `json:"workload"`
+	Replicas int    `json:"replicas"`
+	// Answered is the number of replicas whose status was available at the end.
+	Answered int `json:"replicas_answered"`
+	// Started is the number of replica processes that started during the measurement.
+	Started        int               `json:"replica_processes_started"`
 	Outstanding    int               `json:"outstanding"`
 	Clients        int               `json:"clients"`
 	Connections    int               `json:"connections"`
 	OperationBytes int               `json:"operation_bytes"`
-	TargetRate     float64           `json:"target_rate_per_s"` // 0: closed loop
+	TargetRate     float64           `json:"target_rate_per_s"` // 0 for a closed loop
 	Seconds        float64           `json:"duration_s"`
 	Requests       uint64            `json:"requests"`
 	Errors         uint64            `json:"errors"`
@@ -29,7 +31,7 @@ type report struct {
 	Throughput     float64           `json:"throughput_per_s"`
 	Latency        latencies         `json:"latency_us"`
 	CPU            cpuPerRequest     `json:"cpu_us_per_request"`
-	PeakMemory     uint64            `json:"peak_memory_bytes"` // sum over the replicas' processes
+	PeakMemory     uint64            `json:"peak_memory_bytes"` // summed over the replicas' processes
 	ClientMemory   uint64            `json:"client_peak_memory_bytes"`
 }
 
@@ -42,7 +44,7 @@ type latencies struct {
 	Max  int64 `json:"max"`
 }
 
-// cpuPerRequest is CPU time in microseconds.
+// cpuPerRequest is the CPU time per request, in microseconds.
 type cpuPerRequest struct {
 	Client   float64 `json:"client"`
 	Replicas float64 `json:"replicas"`
@@ -83,17 +85,18 @@ func (r *report) table() []byte {
 	fmt.Fprintf(w, "requests\t%d in %.1f s, %d errors\n", r.Requests, r.Seconds, r.Errors)
 	fmt.Fprintf(w, "throughput\t%.0f/s\n", r.Throughput)
 	l := r.Latency
-	fmt.Fprintf(w, "latency ms\tp50 %s  p90 %s  p99 %s  p99.9 %s  max %s\n", ms(l.P50), ms(l.P90), ms(l.P99), ms(l.P999), ms(l.Max))
+	fmt.Fprintf(w, "latency ms\tp50 %s  p90 %s  p99 %s  p99.9 %s  max %s\n",
+		ms(l.P50), ms(l.P90), ms(l.P99), ms(l.P999), ms(l.Max))
 	fmt.Fprintf(w, "CPU us/request\tclient %.2f + replicas %.2f = %.2f\n", r.CPU.Client, r.CPU.Replicas, r.CPU.Total)
 	fmt.Fprintf(w, "peak memory\treplicas %d MiB, client %d MiB\n", r.PeakMemory>>20, r.ClientMemory>>20)
 	for _, remark := range r.remarks() {
 		fmt.Fprintf(w, "%s\t%s\n", remark[0], remark[1])
 	}
-	_ = w.Flush() // cannot fail in memory
+	_ = w.Flush() // Writing to memory cannot fail.
 	return b.Bytes()
 }
 
-// loop returns closed or open.
+// loop returns "open loop" or "closed loop".
 func (r *report) loop() string {
 	if r.TargetRate > 0 {
 		return "open loop"
@@ -101,13 +104,17 @@ func (r *report) loop() string {
 	return "closed loop"
 }
 
-// remarks returns problems, each with its kind.
+// remarks returns the problems that occurred, each as a category and a description.
 func (r *report) remarks() (all [][2]string) {
 	if r.Answered < r.Replicas {
-		all = append(all, [2]string{"not counted", fmt.Sprintf("%d of %d replicas did not tell their CPU and memory", r.Replicas-r.Answered, r.Replicas)})
+		all = append(all, [2]string{
+			"not counted", fmt.Sprintf("%d of %d replicas did not tell their CPU and memory", r.Replicas-r.Answered, r.Replicas),
+		})
 	}
 	if r.Started > 0 {
-		all = append(all, [2]string{"not counted", fmt.Sprintf("CPU and memory of %d replica processes that started during the load", r.Started)})
+		all = append(all, [2]string{
+			"not counted", fmt.Sprintf("CPU and memory of %d replica processes that started during the load", r.Started),
+		})
 	}
 	for _, text := range slices.Sorted(maps.Keys(r.ErrorTexts)) {
 		all = append(all, [2]string{"error", fmt.Sprintf("%d times %s", r.ErrorTexts[text], printable(text))})
@@ -120,10 +127,10 @@ func ms(us int64) string { return fmt.Sprintf("%.2f", float64(us)/1000) }
 // usage is the CPU time and memory that the cluster's processes, and this one, have
 // used so far.
 type usage struct {
-	clientUS uint64 // CPU time of this process, microseconds
-	clientB  uint64 // peak resident memory, bytes
+	clientUS uint64 // CPU time of this process, in microseconds
+	clientB  uint64 // peak resident memory of this process, in bytes
 	replicas map[process]processUsage
-	answered int // replicas
+	answered int // number of replicas that answered
 }
 
 // process is one process of the cluster, which may run several replicas.
@@ -134,7 +141,7 @@ type process struct {
 
 type processUsage struct{ cpuUS, peakB uint64 }
 
-// takeUsage queries the replicas. Those that do not answer are left out.
+// takeUsage returns the current usage of this process and of the replicas. It omits replicas that do not answer.
 func takeUsage(ctx context.Context, c *cluster) usage {
 	u := usage{replicas: map[process]processUsage{}}
 	for i, a := range askAll(ctx, c, getStatus) {
@@ -142,10 +149,10 @@ func takeUsage(ctx context.Context, c *cluster) usage {
 			continue
 		}
 		u.answered++
-		host, _, _ := net.SplitHostPort(c.addrs[i]) // checked with the flags
+		host, _, _ := net.SplitHostPort(c.addrs[i]) // The address has already been validated.
 		s := a.value
 		p := process{host, s.GetPid()}
-		// Replicas of one process report the same, at slightly different times.
+		// Replicas that share a process report the same counters, sampled at slightly different times.
 		u.replicas[p] = processUsage{
 			cpuUS: max(u.replicas[p].cpuUS, s.GetCpuUserUs()+s.GetCpuSystemUs()),
 			peakB: max(u.replicas[p].peakB, s.GetResidentPeakBytes()),
@@ -155,8 +162,8 @@ func takeUsage(ctx context.Context, c *cluster) usage {
 	return u
 }
 
-// cpuSince returns the CPU time of the processes in both usages, the sum of their peak
-// memory, and the number of processes that were started in between.
+// cpuSince returns the CPU time used since before by the processes that appear in both samples, and the sum of their
+// peak memory. It also returns the number of processes that started in between.
 func (u *usage) cpuSince(before *usage) (us, peakB uint64, started int) {
 	for p, now := range u.replicas {
 		then, ok := before.replicas[p]

@@ -24,11 +24,11 @@ const (
 
 type clusterCommand func(ctx context.Context, c *cluster, args []string) error
 
-// withFile returns a command that starts from the configuration file as it is. It is for commands
-// that leave it to a pbftclient to find the current members, or that call resolve themselves.
+// withFile returns a command that starts from the configuration file, without contacting the cluster. It is for
+// commands that rely on a pbftclient to find the current members, or that call resolve themselves.
 func (p *program) withFile(run clusterCommand) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		// The original client always needs the configuration: it has the client's address.
+		// The original client always needs the configuration file, which holds the client's address.
 		p.options.configGiven = cmd.Flags().Changed("config") || !cmd.HasParent()
 		c, err := p.options.cluster()
 		if err != nil {
@@ -51,8 +51,8 @@ func (p *program) withQuorum(run clusterCommand) func(*cobra.Command, []string) 
 	})
 }
 
-// withCluster returns a command that also works without a quorum. It then runs with the latest
-// members that could be verified, and says so on standard error. c.unconfirmed tells the cases apart.
+// withCluster returns a command that also works without a quorum. In that case the command runs with the latest members
+// that could be verified, a warning is printed to standard error, and c.unconfirmed is not nil.
 func (p *program) withCluster(run clusterCommand) func(*cobra.Command, []string) error {
 	return p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		if err := c.resolve(ctx, askTimeout); err != nil {
@@ -71,7 +71,8 @@ func (p *program) warnUnconfirmed(c *cluster) {
 	if c.known.Epoch() > c.file.Epoch {
 		source = fmt.Sprintf("of epoch %d", c.known.Epoch())
 	}
-	fmt.Fprintf(p.stderr, "%s: warning: using the members %s, which may be out of date: %s\n", p.names.Short, source, printable(c.unconfirmed.Error()))
+	fmt.Fprintf(p.stderr, "%s: warning: using the members %s, which may be out of date: %s\n",
+		p.names.Short, source, printable(c.unconfirmed.Error()))
 }
 
 // canChange reports whether the cluster's members can change while it runs.
@@ -102,7 +103,8 @@ func (c *cluster) needQuorum() error {
 	if c.found.Refused {
 		return fmt.Errorf("%w\nthe cluster refuses this key; if it was granted just now, try again", err)
 	}
-	return fmt.Errorf("%w\nstart more replicas; if all of them have moved since the configuration file was written, get a current file", err)
+	return fmt.Errorf("%w\nstart more replicas; if all of them have moved since the configuration file was written, "+
+		"get a current file", err)
 }
 
 // A printableError is an error whose text may come from a replica.
@@ -111,15 +113,15 @@ type printableError struct{ error }
 func (e printableError) Error() string { return printable(e.error.Error()) }
 func (e printableError) Unwrap() error { return e.error }
 
-// resolve brings c up to date with the cluster. The lack of a confirmation is not an error here,
-// and is recorded in c.unconfirmed.
+// resolve brings c up to date with the cluster. If no quorum confirms the members, resolve does not fail, but records
+// the reason in c.unconfirmed.
 func (c *cluster) resolve(ctx context.Context, timeout time.Duration) error {
 	return c.resolveWith(ctx, timeout, resolveGrace)
 }
 
-// resolveWith is like resolve, but waits for the slowest replicas for as long as grace.
+// resolveWith is like resolve, but waits up to grace for the remaining replicas once a quorum has answered.
 func (c *cluster) resolveWith(ctx context.Context, timeout, grace time.Duration) error {
-	if c.file == nil { // --replicas alone says all that there is to know
+	if c.file == nil { // With --replicas alone, there is nothing more to learn.
 		return nil
 	}
 	limited, cancel := withTrips(ctx, timeout, askTrips, c.pool.RoundTrip)
@@ -152,8 +154,9 @@ func (c *cluster) resolveWith(ctx context.Context, timeout, grace time.Duration)
 	return nil
 }
 
-// canReuse reports whether the connection to a replica also serves for its new endpoint. One that
-// has failed would go on failing calls while it tries the new addresses.
+// canReuse reports whether the existing connection to a replica can be kept for its new endpoint. If the addresses have
+// changed, only a working connection is kept, because a broken one would keep failing calls while it tried the new
+// addresses.
 func (c *cluster) canReuse(e membership.Endpoint) bool {
 	if e.Index >= len(c.conns) || c.conns[e.Index] == nil {
 		return false
@@ -162,7 +165,7 @@ func (c *cluster) canReuse(e membership.Endpoint) bool {
 	return old.Key == e.Key && (slices.Equal(old.Addrs, e.Addrs) || c.conns[e.Index].GetState() == connectivity.Ready)
 }
 
-// adopt makes known the state of the cluster, and prepares a connection to each of its replicas.
+// adopt replaces c.known with known, and prepares a connection to each of its replicas.
 func (c *cluster) adopt(known *membership.Cluster) error {
 	n := len(known.Replicas())
 	addrs, conns := make([]string, n), make([]*membership.Link, n)
@@ -184,7 +187,7 @@ func (c *cluster) adopt(known *membership.Cluster) error {
 	}
 	for i, old := range c.conns {
 		if old != nil && (i >= n || conns[i] != old) {
-			_ = old.Close() // nothing is left to send
+			_ = old.Close() // Nothing is left to send.
 		}
 	}
 	c.known, c.addrs, c.conns = known, addrs, conns

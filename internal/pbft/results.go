@@ -22,7 +22,7 @@ type results struct {
 // openResults opens the files before the load starts, so that an invalid name does not
 // waste a benchmark.
 func (p *program) openResults(points []*benchOptions) (*results, error) {
-	o := points[0] // the same for all points
+	o := points[0] // The file names are the same for all points.
 	s := &results{p: p, points: points, json: p.stdout}
 	var err error
 	if o.json != "-" {
@@ -38,7 +38,7 @@ func (p *program) openResults(points []*benchOptions) (*results, error) {
 	return s, nil
 }
 
-// create opens the file that a flag names. Without one, what is written is discarded.
+// create creates the file that a flag names. If name is empty, it returns a writer that discards everything.
 func (s *results) create(flag, name string) (io.Writer, error) {
 	if name == "" {
 		return io.Discard, nil
@@ -63,7 +63,7 @@ func (s *results) series() bool { return len(s.points) > 1 }
 // toStdout reports whether JSON replaces the table.
 func (s *results) toStdout() bool { return s.points[0].json == "-" }
 
-// next returns the name of the point that is measured now.
+// next returns the title of the point that is about to be measured.
 func (s *results) next() string {
 	if !s.series() {
 		return "bench"
@@ -86,7 +86,7 @@ func (s *results) add(r *report) error {
 	return s.p.print(table)
 }
 
-// end writes everything that concerns all points.
+// end writes the output that covers a whole series: the JSON, the remarks and the plot.
 func (s *results) end() error {
 	if !s.series() || len(s.reports) == 0 {
 		return nil
@@ -106,7 +106,7 @@ func (s *results) end() error {
 		}
 	}
 	if len(drawn) < 2 {
-		return nil // errors were reported already
+		return nil // The errors have already been reported.
 	}
 	r, labels := s.reports[0], "requests in flight"
 	if s.points[0].rates.series() {
@@ -123,27 +123,28 @@ func (s *results) writeJSON(v any) error {
 	return j.Encode(v)
 }
 
-// lastLine returns the row of the last point in the table of a series, and the header before
-// the first one. Columns have a fixed width, so that a row can be printed before the next
-// point is measured.
+// lastLine returns the latest point's row in the table of a series, preceded by the header if it is the first row. The
+// columns have fixed widths, so that a row can be printed before the next point is measured.
 func (s *results) lastLine() []byte {
 	var b bytes.Buffer
 	last := len(s.reports) - 1
 	o, r := s.points[last], s.reports[last]
 	if last == 0 {
-		fmt.Fprintf(&b, "%s, %d bytes, %s, %v for each line; latency in ms, CPU in us per request\n", r.Workload, r.OperationBytes, r.loop(), o.duration)
+		fmt.Fprintf(&b, "%s, %d bytes, %s, %v for each line; latency in ms, CPU in us per request\n",
+			r.Workload, r.OperationBytes, r.loop(), o.duration)
 		first := "IN FLIGHT"
 		if o.rates.series() {
 			first = "ASKED/S"
 		}
-		fmt.Fprintf(&b, "%11s %11s %9s %9s %9s %9s %9s %9s %7s\n", first, "REQUESTS/S", "P50", "P99", "P99.9", "CLIENT", "REPLICAS", "TOTAL", "ERRORS")
+		fmt.Fprintf(&b, "%11s %11s %9s %9s %9s %9s %9s %9s %7s\n",
+			first, "REQUESTS/S", "P50", "P99", "P99.9", "CLIENT", "REPLICAS", "TOTAL", "ERRORS")
 	}
 	fmt.Fprintf(&b, "%11s %11.0f %9s %9s %9s %9.2f %9.2f %9.2f %7d\n", o.label(), r.Throughput,
 		ms(r.Latency.P50), ms(r.Latency.P99), ms(r.Latency.P999), r.CPU.Client, r.CPU.Replicas, r.CPU.Total, r.Errors)
 	return b.Bytes()
 }
 
-// remarks returns the problems of all points, each with its point.
+// remarks returns the problems of all points, each labelled with its point.
 func (s *results) remarks() []byte {
 	var b bytes.Buffer
 	for i, r := range s.reports {

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// list is the value of a flag that accepts one value or several with commas.
+// list is the value of a flag that accepts one value, or several separated by commas.
 type list[T int | float64] []T
 
-// set returns the function that parses the flag. Its last use counts. kind is what each
-// value must be.
+// set returns the function that parses the flag. If the flag is repeated, the last occurrence wins. kind and most
+// describe a valid value, and are used only in the error message.
 func (l *list[T]) set(kind string, most int, parse func(string) (T, error)) func(string) error {
 	return func(s string) error {
 		*l = nil
@@ -53,12 +53,13 @@ func (o *benchOptions) points() ([]*benchOptions, error) {
 	for i := range max(1, len(o.outstandings), len(o.rates)) {
 		x := *o
 		x.outstanding, x.rate = o.outstandings.at(i), o.rates.at(i)
-		// A single 0 selects the default.
+		// On its own, 0 selects the default, but it is not allowed in a list.
 		switch {
 		case o.outstandings.series() && x.outstanding == 0:
 			return nil, fmt.Errorf("--outstanding has a 0 in its list, allowed are 1 to %d", maxOutstanding)
 		case o.rates.series() && x.rate == 0:
-			return nil, fmt.Errorf("--rate has a 0 in its list, allowed are more than 0 to %d: measure the closed loop alone", maxBenchRate)
+			return nil, fmt.Errorf("--rate has a 0 in its list, allowed are more than 0 to %d: measure the closed loop alone",
+				maxBenchRate)
 		}
 		if err := x.complete(); err != nil {
 			return nil, fmt.Errorf("%w%s", err, x.inSeries())
@@ -82,7 +83,7 @@ func (o *benchOptions) checkFiles(points int) error {
 	return nil
 }
 
-// label describes a point by the options that differ from other points.
+// label returns the value that distinguishes this point from the others in its series.
 func (o *benchOptions) label() string {
 	if o.rates.series() {
 		return strconv.FormatFloat(o.rate, 'f', -1, 64)
@@ -90,7 +91,7 @@ func (o *benchOptions) label() string {
 	return strconv.Itoa(o.outstanding)
 }
 
-// inSeries returns the point of an error, if there are several.
+// inSeries returns a suffix for messages that identifies this point, or "" if it is not part of a series.
 func (o *benchOptions) inSeries() string {
 	switch {
 	case o.rates.series():

@@ -17,7 +17,7 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
-// parse reads the flags of bench.
+// parse parses the flags of the bench command.
 func parse(t *testing.T, args string) (*benchOptions, error) {
 	t.Helper()
 	var o benchOptions
@@ -65,7 +65,8 @@ func TestAListOfLoadsIsASeriesOfPoints(t *testing.T) {
 			outstanding, clients = append(outstanding, p.outstanding), append(clients, p.clients)
 			rates, labels = append(rates, p.rate), append(labels, p.label())
 		}
-		if !slices.Equal(outstanding, tt.outstanding) || !slices.Equal(rates, tt.rates) || !slices.Equal(clients, tt.clients) || strings.Join(labels, " ") != tt.labels {
+		if !slices.Equal(outstanding, tt.outstanding) || !slices.Equal(rates, tt.rates) ||
+			!slices.Equal(clients, tt.clients) || strings.Join(labels, " ") != tt.labels {
 			t.Errorf("%s: %v in flight, rates %v, clients %v, labels %v", tt.args, outstanding, rates, clients, labels)
 		}
 	}
@@ -86,7 +87,8 @@ func TestWrongSeriesAreRefused(t *testing.T) {
 		{"--outstanding 5,1000001", "--outstanding is 1000001, allowed are 1 to 1000000, with --outstanding 1000001"},
 		{"--rate 5,NaN", "--rate is NaN"},
 		{"--rate 5,-2", "--rate is -2, allowed are 0 to 10000000, with --rate -2"},
-		{"--outstanding 1,10 --clients 4", "--clients is 4, allowed are 1 to 1 (each has at least one request in flight), with --outstanding 1"},
+		{"--outstanding 1,10 --clients 4",
+			"--clients is 4, allowed are 1 to 1 (each has at least one request in flight), with --outstanding 1"},
 		{"--plot " + same, "--plot needs at least two points, there is one"},
 		{"--outstanding 5 --plot " + same, "--plot needs at least two points, there is one"},
 		{"--outstanding 5,6 --plot -", "--plot is -, allowed is the name of a file"},
@@ -135,11 +137,13 @@ func TestBenchMeasuresASeries(t *testing.T) {
 			svg := read(t, drawing)
 			checkXML(t, svg)
 			for i, f := range reports {
-				if f.Requests == 0 || f.Errors != 0 || f.Throughput <= 0 || f.Latency.P50 <= 0 || f.CPU.Total <= 0 || f.TargetRate != tt.rates[i] {
+				if f.Requests == 0 || f.Errors != 0 || f.Throughput <= 0 || f.Latency.P50 <= 0 || f.CPU.Total <= 0 ||
+					f.TargetRate != tt.rates[i] {
 					t.Errorf("point %d of %s gives %+v", i, tt.args, f)
 				}
 				line := strings.Fields(lines[2+i])
-				if len(line) != 9 || line[0] != tt.labels[i] || line[1] != fmt.Sprintf("%.0f", f.Throughput) || line[3] != ms(f.Latency.P99) || line[8] != "0" {
+				if len(line) != 9 || line[0] != tt.labels[i] || line[1] != fmt.Sprintf("%.0f", f.Throughput) ||
+					line[3] != ms(f.Latency.P99) || line[8] != "0" {
 					t.Errorf("line %q of %+v", line, f)
 				}
 				if label := ">" + tt.labels[i] + "</text>"; !strings.Contains(string(svg), label) {
@@ -162,7 +166,7 @@ func TestASeriesOnStandardOutputIsOneArray(t *testing.T) {
 	}
 }
 
-// A series that ends early reports what it has.
+// A series that ends early reports the points that it has measured.
 func TestAnUnfinishedSeriesReportsItsPoints(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "figures.json")
 	b := newTestbed("")
@@ -174,7 +178,8 @@ func TestAnUnfinishedSeriesReportsItsPoints(t *testing.T) {
 	if err := errors.Join(out.add(bad), out.end()); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"not counted, with --outstanding 1: 1 of 4 replicas", "error, with --outstanding 1: 2 times a\\nb\n"} {
+	for _, want := range []string{"not counted, with --outstanding 1: 1 of 4 replicas",
+		"error, with --outstanding 1: 2 times a\\nb\n"} {
 		if !strings.Contains(b.stdout.String(), want) {
 			t.Errorf("%q lacks %q", &b.stdout, want)
 		}
@@ -213,7 +218,7 @@ func read(t *testing.T, file string) []byte {
 	return text
 }
 
-// checkXML demands a well-formed document.
+// checkXML fails the test unless text is a well-formed XML document.
 func checkXML(t *testing.T, text []byte) {
 	t.Helper()
 	d := xml.NewDecoder(strings.NewReader(string(text)))

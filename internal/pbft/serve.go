@@ -74,13 +74,15 @@ func (p *program) serve(ctx context.Context, c *cluster, listen, name string) er
 // warnIfPublic warns if other machines may be able to reach the proxy's address.
 func (p *program) warnIfPublic(listen, name string) {
 	host, _, err := net.SplitHostPort(listen)
-	if err != nil || config.IsLoopback(host) { // Listening reports a malformed address.
+	if err != nil || config.IsLoopback(host) { // A malformed address is reported when listening fails.
 		return
 	}
 	p.names.Notef(p.stderr, "WARNING: %s is not a loopback address, so other machines may reach this proxy.", listen)
-	p.names.Notef(p.stderr, "WARNING: anyone who reaches it can submit and read as client %q, without a key and without TLS.", name)
+	p.names.Notef(p.stderr, "WARNING: anyone who reaches it can submit and read as client %q, "+
+		"without a key and without TLS.", name)
 	if request.NameOf(name) == request.AdminClient {
-		p.names.Notef(p.stderr, "WARNING: this is an administrator's key, which reads the requests of all clients; --key names another one.")
+		p.names.Notef(p.stderr,
+			"WARNING: this is an administrator's key, which reads the requests of all clients; --key names another one.")
 	}
 	p.names.Notef(p.stderr, "WARNING: use --listen 127.0.0.1:PORT unless a firewall protects the address.")
 }
@@ -91,7 +93,7 @@ type proxiedCluster struct {
 	c  *cluster
 }
 
-// log returns entries of the log that f+1 replicas confirm.
+// log returns the log entries on which f+1 replicas agree.
 func (x *proxiedCluster) log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -99,27 +101,31 @@ func (x *proxiedCluster) log(ctx context.Context, from uint64, limit int) (*pbft
 		return nil, err
 	}
 	var denied atomic.Int32
-	out, err := askAgreed(ctx, x.c, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListLogResponse, error) {
-		log, err := pbftv1.NewAdminServiceClient(g).ListLog(ctx, &pbftv1.ListLogRequest{From: from, Limit: uint32(limit)})
-		if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
-			denied.Add(1)
-		}
-		for _, e := range log.GetEntries() {
-			e.View = 0 // it differs between replicas
-		}
-		return log, err
-	})
+	out, err := askAgreed(ctx, x.c,
+		func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListLogResponse, error) {
+			log, err := pbftv1.NewAdminServiceClient(g).ListLog(ctx, &pbftv1.ListLogRequest{From: from, Limit: uint32(limit)})
+			if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
+				denied.Add(1)
+			}
+			for _, e := range log.GetEntries() {
+				e.View = 0 // The view may differ between correct replicas.
+			}
+			return log, err
+		})
 	if err != nil && int(denied.Load()) >= x.c.voters().Witnesses() {
 		return nil, status.Errorf(codes.PermissionDenied, "the cluster refuses this proxy's key: %v", err)
 	}
 	return out, err
 }
 
-// complain asks all replicas for a view change. Like a replica's answer, it promises no result.
+// complain asks all replicas for a view change. As when a replica is asked directly, there is no guarantee that one
+// will happen.
 func (x *proxiedCluster) complain(ctx context.Context) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	askAll(ctx, x.c, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.RequestViewChangeResponse, error) {
-		return pbftv1.NewCompatServiceClient(g).RequestViewChange(ctx, &pbftv1.RequestViewChangeRequest{Action: "view change"})
+		return pbftv1.NewCompatServiceClient(g).RequestViewChange(ctx, &pbftv1.RequestViewChangeRequest{
+			Action: "view change",
+		})
 	})
 }

@@ -30,7 +30,8 @@ func TestTheProxyListensOnThisMachineOnly(t *testing.T) {
 				return nil, errors.New("not in a test")
 			}
 			b.main([]string{"serve", "--listen", addr, "--client", "admin", "-c", r.file})
-			warned := strings.Contains(b.stderr.String(), "WARNING") && strings.Contains(b.stderr.String(), "administrator's key")
+			warned := strings.Contains(b.stderr.String(), "WARNING") &&
+				strings.Contains(b.stderr.String(), "administrator's key")
 			if !listened || warned != public {
 				t.Errorf("%s: listened %v, standard error %q", addr, listened, &b.stderr)
 			}
@@ -38,8 +39,8 @@ func TestTheProxyListensOnThisMachineOnly(t *testing.T) {
 	})
 }
 
-// startProxy runs "pbft serve" with a key that may submit under two client ids. It returns a
-// function that sends the proxy a request, which is a POST if it has a body.
+// startProxy runs "pbft serve" with a key that may submit under two client ids. It returns a function that sends a
+// request to the proxy: a POST if there is a body, and otherwise a GET.
 func (r *running) startProxy(t *testing.T) func(path, body string) string {
 	t.Helper()
 	web := filepath.Join(t.TempDir(), "web.pem")
@@ -84,7 +85,8 @@ func TestTheProxyReportsTheRealCause(t *testing.T) {
 		want("/request", `{"id":[3,0],"data":"a"}`, "401", "--ids")
 		want("/v1/submit", `{"client":"`+strings.Repeat("x", 62)+`"}`, "400", "in the cluster")
 		want("/v1/log", "", "403", "this needs read")
-		for _, path := range []string{"/v1/grants", "/v1/status", "/v1/dump", "/v1/configuration", "/v1/clients/1/receipts/0"} {
+		for _, path := range []string{"/v1/grants", "/v1/status", "/v1/dump", "/v1/configuration",
+			"/v1/clients/1/receipts/0"} {
 			want(path, "", "501", "this is a proxy")
 		}
 		r.want(t, exitOK, "revoke", "web")

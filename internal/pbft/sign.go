@@ -45,7 +45,8 @@ type signedRequest struct {
 
 func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args []string) error {
 	if c.key == nil {
-		return cli.Misused(errors.New("requests are not signed in this cluster: set client_auth: signature in its configuration, and name it by -c"))
+		return cli.Misused(errors.New("requests are not signed in this cluster: set client_auth: " +
+			"signature in its configuration, and name it by -c"))
 	}
 	op, err := p.operation(ctx, args)
 	if err != nil {
@@ -58,15 +59,19 @@ func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args [
 		if o.number, err = c.freeNumber(ctx, o); err != nil {
 			return err
 		}
-		if !c.knowsID() { // the cluster may be older than the addresses that the file derives it from
+		// The file derives the cluster's id from the addresses, which may have changed since the cluster was created, so ask
+		// the replicas.
+		if !c.knowsID() {
 			if err := c.confirm(ctx); err != nil {
 				return err
 			}
 		}
 	}
 	g := request.Group{
-		Client: o.client, Session: request.SessionOfData(c.cfg.ClusterID, op), // as for requests without a session
-		Requests: []request.Request{{Number: o.number, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime}},
+		Client: o.client, Session: request.SessionOfData(c.cfg.ClusterID, op), // as for any request without a session
+		Requests: []request.Request{
+			{Number: o.number, Kind: request.KindOperation, Op: op, ClientTime: request.NoClientTime},
+		},
 	}
 	sig := request.SignGroup(crypto.NewSigner(c.key), c.cfg.ClusterID, g.AppendSigned(nil))
 	line, err := json.Marshal(signedRequest{o.client, o.number, op, sig[:]})

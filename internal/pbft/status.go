@@ -41,7 +41,9 @@ replica (--key), which needs no grant, it shows that replica only.
 Exit codes: 0 at least a quorum answered, 1 fewer did.`,
 		Args: cli.Args(0, 0, "no argument"),
 		RunE: p.withClusterOrOwn(func(ctx context.Context, c *cluster, _ []string) error {
-			show := statusView(func(answers, before []statusAnswer) ([]byte, error) { return statusTable(c, answers, before), nil })
+			show := statusView(func(answers, before []statusAnswer) ([]byte, error) {
+				return statusTable(c, answers, before), nil
+			})
 			if asJSON {
 				show = func(answers, _ []statusAnswer) ([]byte, error) {
 					out, err := statusJSON(c, answers)
@@ -69,7 +71,7 @@ Exit codes: 0 at least a quorum answered, 1 fewer did.`,
 
 type statusAnswer = answer[*pbftv1.GetStatusResponse]
 
-// statusView makes the output. before are the answers of the output before it, or nil.
+// statusView formats the replicas' answers. before holds the answers of the previous round, or is nil.
 type statusView func(answers, before []statusAnswer) ([]byte, error)
 
 func getStatus(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetStatusResponse, error) {
@@ -94,24 +96,28 @@ func (c *cluster) checkVoters(answers []statusAnswer) error {
 	for i := range c.voters().All() {
 		voters = append(voters, answers[i])
 	}
-	if c.file != nil && c.unconfirmed == nil && c.voters().Decide(c.voters().Where(func(i int) bool { return answers[i].err == nil })) {
+	if c.file != nil && c.unconfirmed == nil &&
+		c.voters().Decide(c.voters().Where(func(i int) bool { return answers[i].err == nil })) {
 		return nil
 	}
 	return checkQuorum(voters)
 }
 
-// checkQuorum fails unless a quorum has answered. The replicas' own claims raise the quorum only if
-// f+1 of them say so, which means that the command knows too few replicas.
+// checkQuorum fails unless a quorum has answered. It uses a larger quorum than the number of answers implies only if
+// f+1 replicas report one, which means that the command does not know all the replicas.
 func checkQuorum(answers []statusAnswer) error {
 	answers = slices.DeleteFunc(slices.Clone(answers), func(a statusAnswer) bool { return errors.Is(a.err, errRemoved) })
 	voters := agree.Everybody(len(answers))
 	got := voters.Where(func(i int) bool { return answers[i].err == nil }).Len()
 	denied := voters.Where(func(i int) bool { return errors.As(answers[i].err, &deniedError{}) }).Len()
-	claimed, _ := voters.Reached(func(i int) (uint64, bool) { return uint64(answers[i].value.GetQuorum()), answers[i].err == nil })
+	claimed, _ := voters.Reached(func(i int) (uint64, bool) {
+		return uint64(answers[i].value.GetQuorum()), answers[i].err == nil
+	})
 	quorum := max(uint64(voters.Quorum()), claimed)
 	switch {
 	case got == 0 && denied > 0:
-		return fmt.Errorf("%d of %d replicas refuse this client's key, and none gave its status: that needs a key with the right read", denied, len(answers))
+		return fmt.Errorf("%d of %d replicas refuse this client's key, and none gave its status: "+
+			"that needs a key with the right read", denied, len(answers))
 	case got == 0:
 		return fmt.Errorf("none of %d replicas answered", len(answers))
 	case got < int(quorum):
@@ -123,13 +129,15 @@ func checkQuorum(answers []statusAnswer) error {
 func statusTable(c *cluster, answers, before []statusAnswer) []byte {
 	var b bytes.Buffer
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "INDEX\tADDRESS\tSTATUS\tVIEW\tPRIMARY\tH\tEXECUTED\tCOMMITTED\tPENDING\tPEERS\tCLIENTS\tRULES\tAPP\tREASON")
+	fmt.Fprintln(w, "INDEX\tADDRESS\tSTATUS\tVIEW\tPRIMARY\tH\tEXECUTED\tCOMMITTED\tPENDING\t"+
+		"PEERS\tCLIENTS\tRULES\tAPP\tREASON")
 	for i, a := range answers {
 		if errors.Is(a.err, errRemoved) {
 			continue
 		}
 		if a.err != nil {
-			fmt.Fprintf(w, "%d\t%s\t%s\t-\t-\t-\t-\t-\t-\t-\t-\t-\t-\t%s\n", i, c.addrs[i], statusWord(a), printable(a.err.Error()))
+			fmt.Fprintf(w, "%d\t%s\t%s\t-\t-\t-\t-\t-\t-\t-\t-\t-\t-\t%s\n",
+				i, c.addrs[i], statusWord(a), printable(a.err.Error()))
 			continue
 		}
 		s, last := a.value, (*pbftv1.GetStatusResponse)(nil)
@@ -147,7 +155,7 @@ func statusTable(c *cluster, answers, before []statusAnswer) []byte {
 			s.GetPendingRequests(), connected, len(s.GetPeers()), s.GetClients(),
 			s.GetRulesVersion(), s.GetMaxRulesVersion(), s.GetAppVersion(), s.GetMaxAppVersion(), statusRemark(c, i, s, last))
 	}
-	_ = w.Flush() // cannot fail in memory
+	_ = w.Flush() // Writing to memory cannot fail.
 	return trailing.ReplaceAll(b.Bytes(), []byte("\n"))
 }
 
@@ -162,11 +170,11 @@ func statusWord(a statusAnswer) string {
 	return strings.ToLower(strings.TrimPrefix(a.value.GetStatus().String(), "REPLICA_STATUS_"))
 }
 
-// trailing are the spaces that an empty last column leaves.
+// trailing matches the spaces that an empty last column leaves at the end of a line.
 var trailing = regexp.MustCompile(` +\n`)
 
-// statusRemark returns what is unusual in a replica's answer, or its own reason, and the state that it
-// fetches.
+// statusRemark returns the last column of a replica's row. If the answer names the wrong cluster or index, it says so.
+// Otherwise it holds the replica's own reason for its status, and the progress of any state transfer.
 func statusRemark(c *cluster, i int, s, before *pbftv1.GetStatusResponse) string {
 	if c.knowsID() && !bytes.Equal(s.GetClusterId(), c.cfg.ClusterID[:]) {
 		return fmt.Sprintf("of another cluster: %.8x…, not %.8x…", s.GetClusterId(), c.cfg.ClusterID[:])
@@ -181,7 +189,7 @@ func statusRemark(c *cluster, i int, s, before *pbftv1.GetStatusResponse) string
 	return remark + transfer
 }
 
-// printable makes a replica's text one line without control characters.
+// printable turns text from a replica into a single line without control characters.
 func printable(s string) string { return cli.Printable(s) }
 
 // linesForOutput applies cli.ForOutput to each line.

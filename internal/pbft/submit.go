@@ -17,8 +17,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// maxStdin is the size limit of an operation from standard input. The cluster has a
-// lower limit and reports it.
+// maxStdin is the maximum size, in bytes, of an operation read from standard input. The cluster enforces a lower limit,
+// and reports it when it is exceeded.
 const maxStdin = 64 << 20
 
 // submitOptions are the flags of submit.
@@ -95,14 +95,17 @@ func checkTimeout(d time.Duration) error {
 
 func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op []byte) error {
 	client, r, err := o.order(ctx, c, op)
-	if errors.As(err, new(*pbftclient.RefusedError)) && c.key != nil && request.NameOf(client) != request.AdminClient && slices.Contains(c.cfg.Admins, c.publicKey()) {
-		return fmt.Errorf("%w\nthis is an administrator's key, which needs no grant with --client %s", err, request.AdminClient)
+	if errors.As(err, new(*pbftclient.RefusedError)) && c.key != nil && request.NameOf(client) != request.AdminClient &&
+		slices.Contains(c.cfg.Admins, c.publicKey()) {
+		return fmt.Errorf("%w\nthis is an administrator's key, which needs no grant with --client %s",
+			err, request.AdminClient)
 	}
 	if err != nil {
 		return p.whatToDo(err, client, o.number)
 	}
 	if r.Gone {
-		return fmt.Errorf("request %d of client %q was executed as part of batch %d, but its result is not kept any more", r.Number, client, r.N)
+		return fmt.Errorf("request %d of client %q was executed as part of batch %d, but its result is not kept any more",
+			r.Number, client, r.N)
 	}
 	if err := p.printResult(r.Value); err != nil {
 		return err
@@ -115,7 +118,9 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 
 // order submits the operation with the given number, or with a free one. It also returns
 // the client id that it used.
-func (o *submitOptions) order(ctx context.Context, c *cluster, op []byte) (client string, r pbftclient.Result, err error) {
+func (o *submitOptions) order(
+	ctx context.Context, c *cluster, op []byte,
+) (client string, r pbftclient.Result, err error) {
 	if c.isAdmin() && o.client == "" && !o.read && !o.numberGiven {
 		r, err = c.submitAsAdmin(ctx, op)
 		return c.name, r, err
@@ -129,7 +134,7 @@ func (o *submitOptions) order(ctx context.Context, c *cluster, op []byte) (clien
 		r, err = s.Read(ctx, op)
 	case o.numberGiven:
 		r, err = s.SubmitNumber(ctx, o.number, op)
-	case o.client != "" || c.key != nil: // others may use the same id at the same time
+	case o.client != "" || c.key != nil: // Other programs may be using the same id at the same time.
 		r, err = s.SubmitShared(ctx, op)
 	default:
 		r, err = s.Submit(ctx, op)
@@ -137,7 +142,7 @@ func (o *submitOptions) order(ctx context.Context, c *cluster, op []byte) (clien
 	return s.ID(), r, err
 }
 
-// whatToDo adds to an error how to find out the request's outcome.
+// whatToDo extends an error with advice on how to find out the request's outcome.
 func (p *program) whatToDo(err error, client string, number uint64) error {
 	var unknown *pbftclient.UnknownError
 	switch {
@@ -147,12 +152,13 @@ func (p *program) whatToDo(err error, client string, number uint64) error {
 		return fmt.Errorf("%w\n\"%s\" shows whether it was; if not, send it without --number, which takes a free one\n"+
 			"if the dump lacks batches, it may be in those, and sending it again can execute it twice", err, p.line("dump"))
 	case errors.Is(err, pbftclient.ErrNumberReused):
-		return fmt.Errorf("%w, and this one was not executed\n\"%s\" shows what that one gave", err, p.line("outcome", client, number))
+		return fmt.Errorf("%w, and this one was not executed\n\"%s\" shows what that one gave",
+			err, p.line("outcome", client, number))
 	}
 	return err
 }
 
-// operation returns the argument, or else standard input.
+// operation returns the operation given as an argument, or reads it from standard input.
 func (p *program) operation(ctx context.Context, args []string) ([]byte, error) {
 	if len(args) == 1 && args[0] != "-" {
 		return []byte(args[0]), nil
@@ -160,7 +166,7 @@ func (p *program) operation(ctx context.Context, args []string) ([]byte, error) 
 	var op []byte
 	var err error
 	done := make(chan struct{})
-	go func() { // so that a signal does not wait for input
+	go func() { // Read in the background, so that a signal can interrupt the wait for input.
 		defer close(done)
 		op, err = io.ReadAll(io.LimitReader(p.stdin, maxStdin+1))
 	}()
@@ -173,13 +179,15 @@ func (p *program) operation(ctx context.Context, args []string) ([]byte, error) 
 		return nil, fmt.Errorf("standard input: %w", err)
 	}
 	if len(op) > maxStdin {
-		return nil, coded{fmt.Errorf("standard input has more than %d bytes, the most that is read as one operation", maxStdin), exitRefused}
+		return nil, coded{
+			fmt.Errorf("standard input has more than %d bytes, the most that is read as one operation", maxStdin), exitRefused,
+		}
 	}
 	return op, nil
 }
 
-// printResult writes a result: only its bytes, unless standard output is a terminal. There it
-// escapes control characters and adds a newline.
+// printResult writes a result to standard output exactly as it is. On a terminal, however, it escapes control
+// characters and adds a newline.
 func (p *program) printResult(value []byte) error {
 	value = cli.ForOutput(p.stdout, value)
 	if cli.IsTerminal(p.stdout) {

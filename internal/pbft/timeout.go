@@ -8,18 +8,18 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// The commands' own timeouts say how long a replica may take to do its work. The time that the
-// messages spend on the way is added to them, so that they hold at any distance.
+// The commands' own timeouts say how long a replica may take to do its work. The time that messages spend in transit is
+// added to them, so that they suit any network latency.
 const (
 	// askTrips is the number of round trips for connecting and asking one question, with one to spare.
 	askTrips = 5
 
-	// orderTrips is the same for connecting, confirming the members and ordering a request.
+	// orderTrips is the corresponding number for connecting, confirming the members and ordering a request.
 	orderTrips = 10
 )
 
-// withTimeout returns a context that expires after the time that --timeout gives. Only the
-// flag's default is extended by the distance.
+// withTimeout returns a context that expires after timeout. Time for network round trips is added, unless the user has
+// set --timeout explicitly.
 func (c *cluster) withTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if c.timeoutGiven {
 		return context.WithTimeout(ctx, timeout)
@@ -29,9 +29,11 @@ func (c *cluster) withTimeout(ctx context.Context, timeout time.Duration) (conte
 
 func timeoutGiven(cmd *cobra.Command) bool { return cmd.Flags().Changed("timeout") }
 
-// withTrips returns a context that expires after a timeout and a number of round trips. It calls
-// roundTrip only when the timeout is over, since nothing may have been measured at the start.
-func withTrips(parent context.Context, timeout time.Duration, trips int, roundTrip func() time.Duration) (context.Context, context.CancelFunc) {
+// withTrips returns a context that expires after timeout plus the given number of round trips. It calls roundTrip only
+// once timeout has elapsed, since no round trip may have been measured at the start.
+func withTrips(
+	parent context.Context, timeout time.Duration, trips int, roundTrip func() time.Duration,
+) (context.Context, context.CancelFunc) {
 	ctx := &expiring{Context: parent, done: make(chan struct{})}
 	go func() {
 		for _, wait := range []func() time.Duration{
@@ -55,8 +57,8 @@ func withTrips(parent context.Context, timeout time.Duration, trips int, roundTr
 	return ctx, func() { ctx.end(context.Canceled) }
 }
 
-// expiring is a context whose deadline is not known in advance. Unlike one that is canceled by
-// a timer, it ends with context.DeadlineExceeded.
+// expiring is a context whose deadline is not known in advance. Unlike a context that is cancelled by a timer, it ends
+// with context.DeadlineExceeded.
 type expiring struct {
 	context.Context //nolint:containedctx // the parent
 

@@ -51,7 +51,7 @@ func (p *program) token(ctx context.Context, c *cluster, replica string, valid t
 	if err := c.resolve(ctx, askTimeout); err != nil {
 		return err
 	}
-	if c.ownReplica() < 0 { // An operator needs no quorum to know the key of its own replica.
+	if c.ownReplica() < 0 { // An operator does not need a quorum to know their own replica's key.
 		p.warnUnconfirmed(c)
 	}
 	i, err := c.indexOf(replica)
@@ -65,7 +65,7 @@ func (p *program) token(ctx context.Context, c *cluster, replica string, valid t
 	return p.print([]byte(identity.MakeToken(c.key, c.cfg.ClusterID, key, time.Now().Add(valid)) + "\n"))
 }
 
-// indexOf returns the replica that the user means by an index, an address, a host or a URL.
+// indexOf returns the index of the replica that the user has named by index, address, host or URL.
 func (c *cluster) indexOf(replica string) (int, error) {
 	if i, err := strconv.Atoi(replica); err == nil {
 		return i, c.checkIndex(i)

@@ -15,7 +15,7 @@ func ownUsage() (cpuUS, peakB uint64) {
 	}
 	us := func(t syscall.Timeval) uint64 { return uint64(t.Sec)*1e6 + uint64(t.Usec) }
 	peakB = uint64(ru.Maxrss)
-	if runtime.GOOS != "darwin" { // macOS reports bytes, other systems KiB
+	if runtime.GOOS != "darwin" { // macOS reports bytes, and other systems KiB.
 		peakB <<= 10
 	}
 	return us(ru.Utime) + us(ru.Stime), peakB

@@ -41,7 +41,8 @@ no keys.`,
 				return cli.BadConfig(err)
 			}
 			if backup.IsFile(args[0]) {
-				return cli.Misused(fmt.Errorf("%s is a backup, not a receipt: check it with \"%s backup verify\"", args[0], p.names.Self))
+				return cli.Misused(fmt.Errorf("%s is a backup, not a receipt: check it with \"%s backup verify\"",
+					args[0], p.names.Self))
 			}
 			r, err := p.readReceipt(args[0])
 			if err != nil {
@@ -60,20 +61,22 @@ no keys.`,
 	}
 }
 
-// hintAtOtherKeys returns advice for a receipt that may have failed only because the configuration is from another
-// time, or "". The epoch in a file cannot settle that, because --write updates the keys and not the epoch.
+// hintAtOtherKeys returns advice for a receipt that may have failed only because the configuration is older or newer
+// than the receipt, and "" otherwise. The epoch in the file cannot settle the question, because --write updates the
+// keys but not the epoch.
 func (p *program) hintAtOtherKeys(cfg *config.Config, r *pbftv1.Receipt) string {
 	mayDiffer := r.GetEpoch() > 0 || cfg.Epoch > 0 || cfg.Signed()
 	if !mayDiffer || !bytes.Equal(r.GetClusterId(), cfg.ClusterID[:]) {
 		return ""
 	}
 	return fmt.Sprintf("\neither the receipt is forged or damaged, or %s lacks the keys of epoch %d, in which it claims "+
-		"to have been signed\nif the file is older than the receipt, \"%s\" updates it; if it is newer, use a file from that time",
+		"to have been signed\nif the file is older than the receipt, \"%s\" updates it; if it is newer, "+
+		"use a file from that time",
 		p.options.config, r.GetEpoch(), p.line("member", "list", "--write"))
 }
 
-// warnOfNewcomers warns if a receipt with so many signatures could rest on a replica without a vote that
-// the file does not mark.
+// warnOfNewcomers warns if a receipt has so few signatures that it could depend on a replica that had no vote yet, and
+// that the configuration file does not mark as such.
 func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 	unmarked := cfg.Signed() && (cfg.Epoch > 0 || cfg.ClusterState == config.Existing) && len(cfg.Joining) == 0
 	if unmarked && signatures < agree.Everybody(cfg.Present()).WitnessesWithNewcomer() {
@@ -83,11 +86,12 @@ func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 }
 
 const (
-	// maxReceipt is more than the largest answer that a client accepts from a replica takes as JSON.
+	// maxReceipt is the maximum size of a receipt file, in bytes. It exceeds the JSON encoding of the largest answer that
+	// a client accepts from a replica.
 	maxReceipt = 96 << 20
 
-	// maxCommas is more than a receipt has with the signatures of the largest cluster. It bounds the
-	// number of values, each of which costs far more memory than its text.
+	// maxCommas is the maximum number of commas in a receipt file, and is enough for the signatures of the largest
+	// cluster. It limits the number of JSON values, each of which takes far more memory than its text.
 	maxCommas = 8 * config.MaxNodes
 )
 
@@ -118,7 +122,8 @@ func (p *program) readReceipt(name string) (*pbftv1.Receipt, error) {
 func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "valid: signed by replicas %s\n", strings.Trim(fmt.Sprint(signers), "[]"))
-	fmt.Fprintf(&b, "client: %s\nnumber: %d\nn: %d\nepoch: %d\n", cli.Printable(r.GetClient()), r.GetNumber(), r.GetN(), r.GetEpoch())
+	fmt.Fprintf(&b, "client: %s\nnumber: %d\nn: %d\nepoch: %d\n",
+		cli.Printable(r.GetClient()), r.GetNumber(), r.GetN(), r.GetEpoch())
 	if r.GetKind() == pbftv1.RequestKind_REQUEST_KIND_CONFIG {
 		fmt.Fprintln(&b, "kind: a change of rights or members")
 	}
@@ -131,7 +136,7 @@ func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {
 	return b.Bytes()
 }
 
-// describeBytes prints a line of text as it is, and anything else as base64. Escapes would be
+// describeBytes prints a value unchanged if it is one line of printable text, and in base64 otherwise. Escapes would be
 // ambiguous, since a client can write a backslash itself.
 func describeBytes(b *bytes.Buffer, name string, value []byte) {
 	if text := string(value); cli.Printable(text) == text {

@@ -8,11 +8,11 @@ import (
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 )
 
-// clearScreen makes a terminal show what follows in place of what was there.
+// clearScreen is the escape sequence that clears a terminal and moves the cursor to the top.
 const clearScreen = "\x1b[H\x1b[2J"
 
-// watchStatus prints the status at once and after each tick, until ctx ends. Replicas that do not
-// answer are in the table, so they do not end it.
+// watchStatus prints the status immediately and then after each tick, until ctx ends. It carries on if replicas do not
+// answer, since the table shows that.
 func (p *program) watchStatus(ctx context.Context, c *cluster, ticks <-chan time.Time, show statusView) error {
 	var before []statusAnswer
 	for {
@@ -49,8 +49,9 @@ func (p *program) watchStatus(ctx context.Context, c *cluster, ticks <-chan time
 	}
 }
 
-// transferText tells how far a replica is that fetches a state. before is what it said last, or nil:
-// the rate is that since then, or else since the beginning.
+// transferText describes the progress of a replica's state transfer, or returns "" if there is none. before is the
+// replica's previous status, or nil. The rate is measured since then if possible, and otherwise since the transfer
+// began.
 func transferText(s, before *pbftv1.GetStatusResponse) string {
 	n, x := s.GetInstalling(), s.GetStateTransfer()
 	if n == 0 || x == nil {
@@ -61,13 +62,15 @@ func transferText(s, before *pbftv1.GetStatusResponse) string {
 	}
 	done, bytes, ms := x.GetPiecesDone(), x.GetBytes(), x.GetElapsedMs()
 	text := fmt.Sprintf("fetches the state at %d: %d %%, %s", n, 100*done/x.GetPieces(), megabytes(float64(bytes)))
-	if old := before.GetStateTransfer(); before.GetInstalling() == n && old.GetElapsedMs() < ms && old.GetBytes() < bytes && old.GetPiecesDone() < done {
+	if old := before.GetStateTransfer(); before.GetInstalling() == n && old.GetElapsedMs() < ms &&
+		old.GetBytes() < bytes && old.GetPiecesDone() < done {
 		done, bytes, ms = done-old.GetPiecesDone(), bytes-old.GetBytes(), ms-old.GetElapsedMs()
 	}
 	if done == 0 || ms == 0 {
 		return text
 	}
-	left := time.Duration(float64(x.GetPieces()-x.GetPiecesDone()) / float64(done) * float64(ms) * float64(time.Millisecond))
+	left := time.Duration(float64(x.GetPieces()-x.GetPiecesDone()) / float64(done) *
+		float64(ms) * float64(time.Millisecond))
 	return fmt.Sprintf("%s at %s/s, %v left", text, megabytes(float64(bytes)*1000/float64(ms)), left.Round(time.Second))
 }
 

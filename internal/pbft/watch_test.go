@@ -13,19 +13,23 @@ import (
 
 func TestStatusTellsHowFarAReplicaThatFetchesAStateIs(t *testing.T) {
 	said := func(n, pieces, done, bytes, ms uint64) *pbftv1.GetStatusResponse {
-		return &pbftv1.GetStatusResponse{Installing: n, StateTransfer: &pbftv1.StateTransfer{Pieces: pieces, PiecesDone: done, Bytes: bytes, ElapsedMs: ms}}
+		return &pbftv1.GetStatusResponse{
+			Installing: n, StateTransfer: &pbftv1.StateTransfer{Pieces: pieces, PiecesDone: done, Bytes: bytes, ElapsedMs: ms},
+		}
 	}
 	for _, tt := range []struct {
 		now, before *pbftv1.GetStatusResponse
 		want        string
 	}{
 		{&pbftv1.GetStatusResponse{}, nil, ""},
-		{&pbftv1.GetStatusResponse{Installing: 128}, nil, ""}, // of an earlier version
+		{&pbftv1.GetStatusResponse{Installing: 128}, nil, ""}, // as an earlier release reports it
 		{said(128, 0, 0, 0, 100), nil, "fetches the state at 128: compares it with its own"},
 		{said(128, 400, 0, 2e6, 100), nil, "fetches the state at 128: 0 %, 2.0 MB"},
 		{said(128, 400, 100, 10e6, 4000), nil, "fetches the state at 128: 25 %, 10.0 MB at 2.5 MB/s, 12s left"},
-		{said(128, 400, 200, 22e6, 5000), said(128, 400, 100, 10e6, 4000), "fetches the state at 128: 50 %, 22.0 MB at 12.0 MB/s, 2s left"},
-		{said(256, 400, 100, 10e6, 4000), said(128, 400, 50, 1e6, 3000), "fetches the state at 256: 25 %, 10.0 MB at 2.5 MB/s, 12s left"},
+		{said(128, 400, 200, 22e6, 5000), said(128, 400, 100, 10e6, 4000),
+			"fetches the state at 128: 50 %, 22.0 MB at 12.0 MB/s, 2s left"},
+		{said(256, 400, 100, 10e6, 4000), said(128, 400, 50, 1e6, 3000),
+			"fetches the state at 256: 25 %, 10.0 MB at 2.5 MB/s, 12s left"},
 	} {
 		if got := transferText(tt.now, tt.before); got != tt.want {
 			t.Errorf("%v: %q, want %q", tt.now, got, tt.want)
@@ -52,7 +56,7 @@ func TestWatchRepeatsTheTableUntilItIsInterrupted(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		ticks := make(chan time.Time)
 		go func() {
-			ticks <- time.Time{} // taken after the first table
+			ticks <- time.Time{} // received after the first table has been printed
 			ticks <- time.Time{}
 			interrupt()
 		}()

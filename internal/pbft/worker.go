@@ -8,17 +8,17 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 )
 
-// worker is one client of the load. Its goroutine submits requests. Replies arrive on
-// goroutines of the client library, which free the request's place.
+// worker is one client of the load. Its goroutine submits requests. The replies arrive on the client library's
+// goroutines, which return each request's place to free.
 type worker struct {
 	l      *load
 	s      *pbftclient.Session
-	index  int // among all clients
+	index  int // position among all the clients of the load
 	shard  *shard
 	ops    *workload
 	places int
-	free   chan *place        // has room for all places
-	calls  []*pbftclient.Call // to submit together
+	free   chan *place        // the unused places; its capacity is places
+	calls  []*pbftclient.Call // the calls that are waiting to be submitted together
 }
 
 // place is a slot for a request in flight. Places and their buffers are reused, so that
@@ -26,8 +26,8 @@ type worker struct {
 type place struct {
 	pbftclient.Call
 	worker *worker
-	from   time.Time // start of the latency
-	buf    []byte    // of the operation, unless that is always the same
+	from   time.Time // the time from which the request's latency is measured
+	buf    []byte    // buffer for the operation; unused if the workload has a fixed one
 }
 
 func newWorker(l *load, s *pbftclient.Session, index int) *worker {
@@ -45,7 +45,7 @@ func newWorker(l *load, s *pbftclient.Session, index int) *worker {
 	return x
 }
 
-// share returns the size of part index if total is split into equal parts.
+// share returns the size of part number index when total is split as evenly as possible into the given number of parts.
 func share(total, parts, index int) int { return (total + parts - 1 - index) / parts }
 
 // answered is called by the client library and must not block.
@@ -56,7 +56,7 @@ func (p *place) answered(*pbftclient.Call) {
 	}
 	x.shard.record(time.Since(p.from), err)
 	if err != nil && errors.As(err, new(*pbftclient.RefusedError)) {
-		x.l.stop(err) // all other requests would fail as well
+		x.l.stop(err) // All other requests would be refused as well.
 	}
 	x.free <- p
 }
@@ -102,15 +102,15 @@ func (x *worker) runClosed() {
 	x.free <- p
 }
 
-// runOpen sends requests at a fixed rate (open loop), which the clients share. If there is
-// no free place, a request waits for one, and its latency includes the wait.
+// runOpen sends requests at a fixed rate (open loop), which is the total for all clients. If no place is free, a
+// request waits for one, and the wait counts towards its latency.
 func (x *worker) runOpen(at time.Time, rate float64) {
 	due := at.Add(time.Duration(float64(x.index) / rate * float64(time.Second)))
 	every := time.Duration(float64(x.l.o.clients) / rate * float64(time.Second))
 	for ; ; due = due.Add(every) {
 		early := time.Until(due)
 		if early > 0 || len(x.free) == 0 {
-			x.submit() // it has to wait now
+			x.submit() // Send what has accumulated before waiting.
 		}
 		if early > 0 && wait(x.l.ctx, early) != nil {
 			return

@@ -11,8 +11,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 )
 
-// workload generates operations, deterministically by its seed. It is not safe for
-// concurrent use.
+// workload generates operations, which are determined by its seed. It is not safe for concurrent use.
 type workload struct {
 	random  *rand.Rand
 	kind    string
@@ -57,9 +56,11 @@ func (o *benchOptions) smallest() int {
 	return len("put k ") + o.digits()
 }
 
-// workloads are the allowed ones. Those that need a key-value store have another one to take
-// instead; the log accepts any bytes.
-var workloads = map[string]string{"log": "", "0/0": "", "4/0": "", "kv-put": "log", "kv-mixed": "log", "kv-get": "log", "0/4": "0/0 or 4/0"}
+// workloads has a key for each valid workload. If the workload needs a key-value store, the value names an alternative
+// to suggest for the log state machine, which accepts any bytes. Otherwise the value is empty.
+var workloads = map[string]string{
+	"log": "", "0/0": "", "4/0": "", "kv-put": "log", "kv-mixed": "log", "kv-get": "log", "0/4": "0/0 or 4/0",
+}
 
 // suits checks that the cluster answers and has the state machine that the workload
 // needs.
@@ -105,19 +106,19 @@ func (w *workload) appendKey(op []byte) []byte {
 const (
 	// microBytes is the size that the paper calls 4 KB.
 	microBytes = 4096
-	// tinyBytes is the largest size that counts as 0 KB: the result OK of kv, or any
+	// tinyBytes is the largest result that counts as 0 KB. It is enough for OK from the kv state machine, and for any
 	// position in the log.
 	tinyBytes = 20
 	// prepareTimeout bounds the time for storing the values that are read later.
 	prepareTimeout = 30 * time.Second
 )
 
-// micro is one of the micro-benchmarks of the PBFT paper (OSDI'99, section 7.2), named
-// by the KB of an operation and of its result. The paper's service does nothing; this
-// one has to access one key per client. As in the paper, all operations are the same.
+// micro is one of the micro-benchmarks of the PBFT paper (OSDI'99, section 7.2), which are named after the sizes of the
+// operation and the result in KB. The paper's service does nothing, whereas this one has to access one key per client.
+// As in the paper, each client repeats the same operation.
 type micro struct {
-	size   int // bytes of an operation
-	result int // bytes of a result, 0: at most tinyBytes
+	size   int // size of an operation, in bytes
+	result int // size of a result, in bytes; 0 means at most tinyBytes
 }
 
 var micros = map[string]micro{
@@ -133,11 +134,12 @@ func (o *benchOptions) completeMicro() error {
 	case !ok:
 		return nil
 	case o.sizeGiven:
-		return fmt.Errorf("--size does not apply to --workload %s, whose operations have %d bytes: leave it out", o.workload, m.size)
+		return fmt.Errorf("--size does not apply to --workload %s, whose operations have %d bytes: leave it out",
+			o.workload, m.size)
 	case o.keysGiven:
 		return fmt.Errorf("--keys does not apply to --workload %s, which has one key per client: leave it out", o.workload)
 	}
-	o.micro, o.size, o.keys = &m, m.size, maxBenchClients // the key numbers of so many clients have 4 digits
+	o.micro, o.size, o.keys = &m, m.size, maxBenchClients // This gives the keys four digits, enough for one per client.
 	return nil
 }
 
@@ -150,14 +152,14 @@ func (m *micro) operation(client int, text []byte) []byte {
 	return append(op, text[len(op):m.size]...)
 }
 
-// check refuses results of the wrong size, such as errors of the application. m may be
-// nil.
+// check returns an error if a result has the wrong size, as an error from the application would. m may be nil.
 func (m *micro) check(r *pbftclient.Result) error {
 	switch {
 	case m == nil:
 		return nil
 	case m.result > 0 && r.Gone:
-		return fmt.Errorf("of a result of %d bytes only the digest is kept, want the result: raise max_cached_result or reply_bytes in the configuration", r.Size)
+		return fmt.Errorf("of a result of %d bytes only the digest is kept, want the result: "+
+			"raise max_cached_result or reply_bytes in the configuration", r.Size)
 	case m.result > 0 && len(r.Value) != m.result:
 		return fmt.Errorf("result of %d bytes, want %d: %.100q", len(r.Value), m.result, r.Value)
 	case m.result == 0 && len(r.Value) > tinyBytes:
@@ -174,7 +176,7 @@ func (l *load) prepare(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
 	value := letters(rand.New(rand.NewPCG(l.o.seed, 0)), l.o.micro.result)
-	done := make(chan error, len(l.workers)) // so that no client blocks after an error
+	done := make(chan error, len(l.workers)) // The buffer keeps callbacks from blocking after an early return.
 	for i, x := range l.workers {
 		x.s.Go(limited, append(fmt.Appendf(nil, "put k%04d ", i), value...), func(r pbftclient.Result, err error) {
 			if err == nil && !r.Gone && string(r.Value) != "OK" {
@@ -193,7 +195,7 @@ func (l *load) prepare(ctx context.Context) error {
 		}
 		err = fmt.Errorf("putting the values of %d bytes that --workload %s reads: %w", l.o.micro.result, l.o.workload, err)
 		if !errors.As(err, new(*pbftclient.RefusedError)) {
-			err = coded{err, exitFailed} // the outcome of the put does not matter then
+			err = coded{err, exitFailed} // The exit code should not describe the outcome of this put.
 		}
 		return err
 	}
