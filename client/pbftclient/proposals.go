@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 )
@@ -136,16 +136,12 @@ func askProposals(ctx context.Context, p *panel, enacted bool) (*listing, error)
 	})
 	polling, cancel := context.WithCancel(ctx)
 	defer cancel()
-	l, refusing := newListing(), agree.Set(0)
+	l := newListing()
 	var grace *time.Timer
 	for a := range agree.Poll(polling, p.voters, ask) {
 		if a.Err != nil {
-			l.failures = append(l.failures, agree.Failure{Replica: a.Replica, Err: a.Err})
-			if denied(a.Err) {
-				refusing = refusing.With(a.Replica)
-			}
-			if p.voters.Vouch(refusing) {
-				return nil, &RefusedError{Reason: "UNAUTHENTICATED", Message: status.Convert(a.Err).Message()}
+			if err := l.fail(p.voters, a.Replica, a.Err); err != nil {
+				return nil, err
 			}
 			continue
 		}
@@ -170,6 +166,7 @@ func askProposals(ctx context.Context, p *panel, enacted bool) (*listing, error)
 type listing struct {
 	heard    agree.Set
 	failures []agree.Failure
+	denials  agree.Tally[string]  // denials holds the reasons of the replicas that refuse the key.
 	named    map[uint64]agree.Set // named holds, by serial, the replicas that list a proposal in any form.
 	versions map[string]*version  // versions is indexed by the encoded proposal.
 }
@@ -182,6 +179,19 @@ type version struct {
 
 func newListing() *listing {
 	return &listing{named: make(map[uint64]agree.Set), versions: make(map[string]*version)}
+}
+
+// fail records a replica's error. It returns a *RefusedError once a quorum has refused the client's key. Fewer
+// prove nothing, because a replica may not have executed the key's grant yet.
+func (l *listing) fail(voters agree.Voters, replica int, err error) error {
+	l.failures = append(l.failures, agree.Failure{Replica: replica, Err: err})
+	if denied(err) {
+		l.denials.Add(replica, membership.Describe(err))
+	}
+	if voters.Decide(l.denials.Heard()) {
+		return &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&l.denials, voters)}
+	}
+	return nil
 }
 
 func (l *listing) add(replica int, all []*pbftv1.AdminProposal) {

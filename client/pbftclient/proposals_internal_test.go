@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/request"
@@ -64,5 +67,19 @@ func TestAnAdministratorWhoseNumbersAreUsedUpHasASpareID(t *testing.T) {
 	}
 	if again, _, _ := c.adminNumber(freeNumber); again != first {
 		t.Errorf("the spare id is first %q and then %q, which would use up the key's quota", first, again)
+	}
+}
+
+func TestOnlyAQuorumRefusesTheListOfProposals(t *testing.T) {
+	l, voters := newListing(), agree.Everybody(4)
+	deny := func(replica int, why string) error {
+		return l.fail(voters, replica, status.Error(codes.PermissionDenied, why))
+	}
+	if first, second := deny(0, "no right"), deny(1, "no right"); first != nil || second != nil {
+		t.Fatalf("two replicas refused for the cluster: %v, %v", first, second)
+	}
+	err := deny(2, "send me your key")
+	if err == nil || !strings.Contains(err.Error(), "no right") || strings.Contains(err.Error(), "send me") {
+		t.Errorf("got %v, want a refusal with the reason that f+1 replicas give", err)
 	}
 }

@@ -214,7 +214,7 @@ func (s *Session) enqueue(r *slot) {
 func (s *Session) end(r *slot, result Result, err error) *Call {
 	call := r.call
 	call.Result, call.Err = result, err
-	if err == nil {
+	if err == nil && !r.elsewhere { // A placeholder ends without an error, whatever became of its request.
 		s.c.gaveUp = 0
 	}
 	if r.votes != nil {

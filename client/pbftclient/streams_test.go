@@ -212,6 +212,29 @@ func TestOthersTakeOverWhenCallersGiveUpEarly(t *testing.T) {
 	}
 }
 
+func TestAbandonedCallsWithTheirOwnNumbersReachTheBackups(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.AllStreams)
+		k.await(4, k.put)
+		k.fronts[0].lie(liesOfThePrimary()["withholds requests"])
+		s, err := k.Session("numbered")
+		if err != nil {
+			t.Fatal(err)
+		}
+		const patience = frontRetry / 5
+		for number := range uint64(inTime / patience) {
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			_, err = s.SubmitNumber(ctx, number, []byte("put a b"))
+			cancel()
+			if err == nil {
+				return
+			}
+		}
+		t.Errorf("no call of %v was answered within %v: %v", patience, inTime, err)
+	})
+}
+
 // The calls add up to far more than all windows and buffers can hold.
 func TestADeadlineHoldsWhileTheConnectedReplicaReadsNothing(t *testing.T) {
 	t.Parallel()
