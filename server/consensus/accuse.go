@@ -5,30 +5,32 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// How replicas agree to replace a primary that still makes progress. A replica that asks for a view alone cannot
-// vote until the others follow, so it only accuses the primary at first, and goes on voting. The accusations
-// spread like the votes of Bracha's broadcast: f+1 make every replica accuse, and a quorum makes it change the view.
+// This file decides when to replace a primary that is slow but still makes progress (docs/protocol.md section 8.2).
+// A replica that asks for a view change alone cannot vote until the others follow, so at first it only accuses the
+// primary and keeps voting. Accusations spread like the votes in Bracha's broadcast: f+1 of them make every replica
+// join in, and a quorum triggers the view change.
 
 const (
-	// shunFor is the number of seconds for which a replica that rejoined, or was deposed, is passed over when
-	// an epoch begins.
+	// shunFor is how long, in seconds, a replica that rejoined or was deposed is passed over as the primary at the
+	// start of an epoch.
 	shunFor = 600
-	// enoughPunctual is the number of probes in a row by which a primary shows that the allowance can be met.
+	// enoughPunctual is the number of consecutive punctual answers to probes that show the allowance can be met.
 	enoughPunctual = 32
-	// maxLeniency bounds how often the allowance is doubled.
+	// maxLeniency is the maximum number of times that the allowance is doubled.
 	maxLeniency = 5
-	// leniencyFor is the number of seconds after which one doubling is taken back.
+	// leniencyFor is the number of seconds after which one doubling is undone.
 	leniencyFor = 300
 )
 
 // history is what a replica remembers of earlier primaries.
 type history struct {
-	deposed   int    // deposed is the number of primaries in a row that were replaced as too slow.
-	deposedAt uint64 // deposedAt is the tick at which it last changed.
-	sawStart  bool   // sawStart reports that the present epoch began while this replica was running.
+	deposed   int    // deposed is the number of consecutive primaries that were replaced for being too slow.
+	deposedAt uint64 // deposedAt is the tick at which deposed was last raised or decayed.
+	sawStart  bool   // sawStart reports whether the current epoch began while this replica was running.
 }
 
-// weighAccusations accuses the primary if there is a reason, and gives up the view if a quorum does.
+// weighAccusations accuses the primary if this replica has a reason of its own or f+1 replicas accuse it, and
+// abandons the view once a quorum does. A replica that has asked for a later view counts as an accuser.
 func (r *Replica) weighAccusations() {
 	p := &r.pace
 	own := max(p.probeDebt, p.requestDebt) >= r.debtLimit() || r.isShunned()
@@ -63,7 +65,7 @@ func (r *Replica) causeOfAccusation() Cause {
 	return TooSlow
 }
 
-// noteDeposed remembers the primary of the view that this replica is about to give up.
+// noteDeposed is called as this replica abandons its view. If the primary is to blame, noteDeposed records that.
 func (r *Replica) noteDeposed(why Cause) {
 	if !r.normal() {
 		return
@@ -82,11 +84,12 @@ func (r *Replica) noteDeposed(why Cause) {
 	r.peers[r.primary()].pace.shunnedAt = r.tick + 1
 }
 
-// leniency returns how often the allowance is doubled. Of f+1 primaries in a row that were too slow, one
-// was correct: the allowance is too short for this cluster, and more view changes would not help.
+// leniency returns the number of times that the allowance is doubled. If f+1 consecutive primaries were too slow,
+// one of them was correct. The allowance is then too short for this cluster, and more view changes would not help.
 func (r *Replica) leniency() int { return max(r.pace.history.deposed-r.f, 0) }
 
-// notePunctual takes the leniency back once a primary does not need it, and step by step as time passes.
+// notePunctual records whether the primary answered a probe in time. It withdraws all leniency once a primary has
+// shown that it needs none, and otherwise withdraws it gradually as time passes.
 func (r *Replica) notePunctual(inTime bool) {
 	p, h := &r.pace, &r.pace.history
 	p.punctual++
@@ -101,9 +104,9 @@ func (r *Replica) notePunctual(inTime bool) {
 	}
 }
 
-// isShunned reports whether the primary is passed over at the start of an epoch. The epoch's number determines
-// its first primary, and any replica can begin an epoch by asking to rejoin. It must not gain the lead by
-// that, so the last f replicas that rejoined or were deposed are replaced at once.
+// isShunned reports whether the primary should be passed over at the start of an epoch. The epoch number determines
+// the first primary, and any replica can start an epoch by asking to rejoin. To keep a replica from taking the lead
+// that way, the last f replicas that rejoined or were deposed are replaced immediately.
 func (r *Replica) isShunned() bool {
 	since := r.peers[r.primary()].pace.shunnedAt
 	if since == 0 || !r.pace.history.sawStart || r.tick > since+shunFor*r.timers.second ||
@@ -120,7 +123,7 @@ func (r *Replica) isShunned() bool {
 	return later < r.f
 }
 
-// inheritPace keeps what the epoch before has shown of the peers, and notes which of them have rejoined.
+// inheritPace carries the measurements of the peers over from the previous epoch, and notes which peers rejoined.
 func (r *Replica) inheritPace(old *Replica) {
 	r.pace.trial, r.pace.history = old.pace.trial, old.pace.history
 	r.pace.history.sawStart = true
@@ -131,7 +134,7 @@ func (r *Replica) inheritPace(old *Replica) {
 			p.trip, p.pace = was.trip, peerPace{answers: was.pace.answers, trial: was.pace.trial, shunnedAt: was.pace.shunnedAt}
 		}
 		if r.c.Current.Incarnation(i).Nonce != old.c.Current.Incarnation(i).Nonce {
-			p.pace.shunnedAt = r.tick + 2 // later than a primary that was deposed in this tick
+			p.pace.shunnedAt = r.tick + 2 // Rank it after a primary that was deposed in this tick.
 		}
 	}
 }

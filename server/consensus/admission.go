@@ -2,14 +2,14 @@ package consensus
 
 import "github.com/pbft-go/pbft/internal/request"
 
-// Admission by what the cluster drains (docs/protocol.md section 4.1).
+// This file implements admission control based on the cluster's measured throughput (docs/protocol.md section 4.1).
 //
-// The quotas of S18 bound the memory of pending requests, which may be minutes of work on a thin
-// link. So a replica also refuses requests that would wait for about as long as the timeout: they
-// would only be sent again, and look as if the primary starved them.
+// The quotas of S18 only bound the memory of pending requests, which may amount to minutes of work on a slow link.
+// A replica therefore also refuses requests that would wait for about as long as the timeout. Their clients would
+// only send them again, and the primary would appear to be starving them.
 
-// minBacklog returns the size of the pending groups up to which none is refused for the delay. The
-// groups of all backups meet in the primary's queue, so each has a share.
+// minBacklog returns the backlog, in bytes, up to which no group is refused because of the expected delay. The
+// groups of all backups end up in the primary's queue, so each backup gets only a share.
 func (r *Replica) minBacklog() int {
 	const bytes = 256 << 10
 	if r.isPrimary() {
@@ -18,18 +18,18 @@ func (r *Replica) minBacklog() int {
 	return bytes / r.c.N
 }
 
-// backlogLimit returns how many bytes of this replica's clients the cluster serves in good time.
+// backlogLimit returns how many bytes of requests from this replica's clients the cluster can execute in good time.
 func (r *Replica) backlogLimit() int {
 	rate := r.served.rate()
 	if f := &r.flight; r.isPrimary() && f.latency < f.unloaded+r.c.Timeout/8 {
-		rate *= 2 // batches hardly queue yet, so the rate is still rising with the bytes in flight
+		rate *= 2 // Batches hardly queue yet, so the rate is still rising with the bytes in flight.
 	}
 	return max(rate*int(r.c.Timeout*3/4+2*r.ticksToQuorum()), r.minBacklog())
 }
 
-// hasStandingQueue reports whether requests stay pending although batches are executed. Without
-// such a queue the measured rate is that of the load, and says nothing about the capacity. So a
-// short burst is admitted, and so is what arrives while the primary is being replaced.
+// hasStandingQueue reports whether requests remain pending even though batches are being executed. Without such a
+// queue, the measured rate reflects the offered load and says nothing about the capacity. Short bursts are
+// therefore admitted, as are requests that arrive while the primary is being replaced.
 func (r *Replica) hasStandingQueue() bool {
 	e := r.pend.all.Front()
 	if e == nil {
@@ -39,11 +39,11 @@ func (r *Replica) hasStandingQueue() bool {
 	return r.timers.executed >= since+r.c.Timeout/8+2*r.ticksToQuorum()
 }
 
-// fewOwners is the number of owners that may have a group pending, whatever its size and the backlog.
+// fewOwners is the number of owners that may each have a group pending regardless of its size and of the backlog.
 const fewOwners = 4
 
-// admitsBacklog reports whether a client's group of this size would be served in good time.
-// Beyond the limit, round robin still serves those soon that have less than their share.
+// admitsBacklog reports whether a group of size bytes from client c would be executed in good time. Even above the
+// backlog limit, round-robin scheduling quickly serves owners that have less than their share.
 func (r *Replica) admitsBacklog(c *client, size int) bool {
 	p := &r.pend
 	if p.own.bytes <= r.minBacklog() {
@@ -54,32 +54,32 @@ func (r *Replica) admitsBacklog(c *client, size int) bool {
 	case p.own.bytes <= limit || !r.hasStandingQueue():
 		return true
 	case r.isPrimary() && p.own.bytes <= batchesPerFlight*min(size, request.MaxGroupBytes):
-		return true // with fewer groups of this size, the links would fall idle
+		return true // With fewer groups of this size, the links would fall idle.
 	case c.pending.count == 0 && p.own.bytes <= 2*limit:
-		return true // its group may be larger than any share, or its name may have a busy client
+		return true // The group may be larger than any share, or another client of the same name may be busy.
 	case c.owner.bytes == 0 && p.ownOwners < fewOwners:
-		return true // one name with many client ids can keep the backlog above twice the limit
+		return true // One name with many client ids can keep the backlog above twice the limit.
 	}
 	return c.owner.bytes+size <= limit/(p.ownOwners+1)
 }
 
-// retryHint returns after how many ticks a refused client should ask again: when the queue has
-// drained to three quarters of its limit.
+// retryHint returns the number of ticks that a refused client should wait before it retries. This is the time that
+// the queue needs to drain to three quarters of its limit, capped at the initial timeout.
 func (r *Replica) retryHint() uint64 {
 	excess := max(r.pend.own.bytes-r.backlogLimit()*3/4, 0)
 	return min(uint64(excess/max(r.served.rate(), minRate)), r.c.Timeout)
 }
 
 const (
-	// maxExcuses is how often the fairness timer of a group may start again.
+	// maxExcuses is the number of times that a group's fairness timer may be restarted.
 	maxExcuses = 3
-	// excuseBytes is how much of an owner's must have been executed for that.
+	// excuseBytes is how many bytes of the owner's requests must have been executed to justify a restart.
 	excuseBytes = 64 << 10
 )
 
-// excuseBacklog restarts the fairness timers of old groups whose owners are being served in bulk. A
-// burst is admitted before any queue is measured, and on thin links a correct primary may need many
-// timeouts to work it off. The groups of all other owners keep their timers, and so come to the front.
+// excuseBacklog restarts the fairness timers of old groups whose owners are being served in bulk. A burst is
+// admitted before any queue has been measured, and on slow links a correct primary may need many timeouts to work
+// it off. The groups of all other owners keep their timers, and so move to the front of the watched list.
 func (r *Replica) excuseBacklog() {
 	p := &r.pend
 	for {

@@ -7,37 +7,39 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// How long a primary may take. Everything here is measured between backups, so a primary cannot raise
-// its allowance by getting worse slowly. Durations are in fine steps unless they are called ticks.
+// This file computes the allowance: how long a primary may take to answer (docs/protocol.md section 8.2). It is
+// based only on measurements between backups, so a primary cannot raise its allowance by slowing down gradually.
+// Durations are in fine steps (see fine) unless they are described as ticks.
 
 const (
-	// unknown stands for a time that has not been measured. It is longer than all others.
+	// unknown stands for a duration that has not been measured. It is longer than any real duration.
 	unknown = 1 << 40
 
-	// slack is the number of ticks that any answer may take in addition.
+	// slack is the number of extra ticks that any answer may take.
 	slack = 2
-	// leastAllowance is the number of ticks that a primary may always take. On a busy machine, the scheduler
-	// can delay one process that long and not the others.
+	// leastAllowance is the minimum allowance, in ticks. On a busy machine, the scheduler can delay one process for
+	// that long without delaying the others.
 	leastAllowance = 8
-	// A slow or silent backup can raise the allowance to outlierFactor times that of the others, or to
-	// farthest ticks, which is enough for a round trip between any two continents.
+	// A slow or silent backup can raise the allowance to at most outlierFactor times that of the other backups, or to
+	// farthest ticks if that is more. The latter is enough for a round trip between any two continents.
 	outlierFactor = 3
 	farthest      = 30
 
-	// A primary that orders this much per tick is busy, not slow.
+	// These are the rates that a slow processor is assumed to reach. A primary that orders this much is busy rather
+	// than slow.
 	groupsPerTick   = 24
 	requestsPerTick = 1024
 	bytesPerTick    = 256 << 10
 
-	// linkFactor is how many times slower than those of the backups the primary's link may be.
+	// linkFactor is how many times slower the primary's link may be than the links of the backups.
 	linkFactor = 2
-	// trialEvery is the number of timeouts between two trials of the links.
+	// trialEvery is the minimum time between two trials of the links, as a multiple of the initial timeout.
 	trialEvery = 10
 	// trialRounds is the number of transfers in a trial. The first one opens TCP's congestion window.
 	trialRounds = 2
 	// leastPadding is the size of the smallest transfer, in bytes.
 	leastPadding = 8 << 10
-	// untriedRate is the number of bytes per tick that a link is taken to carry before a trial.
+	// untriedRate is the assumed rate of a link that has had no recent trial, in bytes per tick.
 	untriedRate = 128
 )
 
@@ -57,8 +59,8 @@ func (r *Replica) allowance() uint64 {
 	return max(min(max(own, reported), limit), leastAllowance*fine)
 }
 
-// measuredAllowance returns the allowance that follows from this replica's own probes, and the limit to
-// which outliers can raise it.
+// measuredAllowance returns the allowance that follows from this replica's own probes, and the limit up to which
+// outliers can raise it.
 func (r *Replica) measuredAllowance() (own, limit uint64) {
 	own, typical := r.rankBackups(func(p *peer) uint64 {
 		e := &p.pace.answers
@@ -74,8 +76,9 @@ func (r *Replica) measuredAllowance() (own, limit uint64) {
 	return own, max(outlierFactor*typical, farthest*fine)
 }
 
-// rankBackups returns the f-th and the (f+1)-th highest of a value over the other backups. If the primary is faulty,
-// at most f-1 backups are, and a correct one reaches the first result. A correct one reaches the second in any case.
+// rankBackups returns the f-th and the (f+1)-th highest value among the other backups. If the primary is faulty, at
+// most f-1 backups are, so some correct backup has a value of at least high. Whether or not the primary is faulty,
+// some correct backup has a value of at least typical.
 func (r *Replica) rankBackups(value func(*peer) uint64) (high, typical uint64) {
 	var room [protocol.MaxReplicas]uint64
 	values, primary := room[:0], r.primary()
@@ -91,36 +94,36 @@ func (r *Replica) rankBackups(value func(*peer) uint64) (high, typical uint64) {
 	return values[len(values)-r.f], values[len(values)-r.f-1]
 }
 
-// processing returns the time that a slow processor needs for some work.
+// processing returns the time that a slow processor needs for w.
 func (w work) processing() uint64 {
 	return w.groups*fine/groupsPerTick + w.requests*fine/requestsPerTick + w.bytes*fine/bytesPerTick
 }
 
-// A primary whose link is full answers late, and so would any other replica in its place, unless that has a
-// better link. To tell the two cases apart, backups that doubt the primary hold a trial: all at once, they
-// send each other as many bytes as the primary delivered while it was late.
+// A primary whose link is saturated answers late, but so would any other replica in its place, unless that replica
+// has a faster link. To tell the two cases apart, backups that doubt the primary hold a trial: they all send each
+// other, at the same time, as many bytes as the primary delivered while it was late.
 
-// trial is this replica's last trial.
+// trial describes the last trial that this replica started.
 type trial struct {
-	startedAt uint64 // startedAt is the tick at which it began, plus one.
+	startedAt uint64 // startedAt is the tick at which the trial began, plus one, or 0 if there has been none.
 	bytes     uint64 // bytes is the size of each transfer.
 }
 
-// peerTrial is a peer's part in the trials.
+// peerTrial is the state of the trials with one peer.
 type peerTrial struct {
 	lap
-	round    int
-	rate     uint64 // rate is the number of bytes per tick that the peer delivered, or 0.
-	measured uint64 // measured is the tick at which it did.
+	round    int    // round is the number of transfers requested from the peer in this trial.
+	rate     uint64 // rate is the rate at which the peer delivered, in bytes per tick, or 0 if it is unknown.
+	measured uint64 // measured is the tick at which rate was measured.
 
-	served   int // served is the number of transfers that the peer got since servedAt.
+	served   int // served is the number of transfers sent to the peer since the tick servedAt.
 	servedAt uint64
 }
 
 // padding is the content of every transfer. It is never changed.
 var padding [message.MaxPadding]byte
 
-// deliveryTime returns how long the primary may take to deliver some bytes.
+// deliveryTime returns how long the primary may take to deliver the given number of bytes.
 func (r *Replica) deliveryTime(bytes uint64) uint64 {
 	high, typical := r.rankBackups(func(p *peer) uint64 {
 		t := &p.pace.trial
@@ -128,7 +131,7 @@ func (r *Replica) deliveryTime(bytes uint64) uint64 {
 			return bytes * fine / untriedRate
 		}
 		rate := t.rate
-		if t.nonce != 0 && r.tick > t.sentAt+r.c.Timeout/4 { // the link may have become slower
+		if t.nonce != 0 && r.tick > t.sentAt+r.c.Timeout/4 { // The link may have become slower.
 			rate = min(rate, max(r.pace.trial.bytes/(r.tick-t.sentAt), untriedRate))
 		}
 		return bytes * fine / rate
@@ -136,7 +139,7 @@ func (r *Replica) deliveryTime(bytes uint64) uint64 {
 	return linkFactor * min(high, outlierFactor*typical)
 }
 
-// startTrial starts a trial with transfers of about the given size, unless there was one lately.
+// startTrial starts a trial with transfers of about the given size, unless there has been one recently.
 func (r *Replica) startTrial(bytes uint64) {
 	t := &r.pace.trial
 	if bytes == 0 || t.startedAt != 0 && r.tick+1-t.startedAt < trialEvery*r.c.Timeout {
@@ -158,7 +161,7 @@ func (r *Replica) askForPadding(from int) {
 	r.sendPace(from, message.Pace{Ask: t.nonce, Trial: uint32(r.pace.trial.bytes)})
 }
 
-// answerTrial sends a peer its padding, within a quota, and joins the trial.
+// answerTrial sends a peer the padding that it asked for, subject to a quota, and joins the trial.
 func (r *Replica) answerTrial(to int, m *message.Pace) {
 	t := &r.peers[to].pace.trial
 	if r.tick-t.servedAt >= trialEvery*r.c.Timeout/2 {
@@ -174,7 +177,7 @@ func (r *Replica) answerTrial(to int, m *message.Pace) {
 	r.sendPace(to, message.Pace{Echo: m.Ask, Padding: padding[:size]})
 }
 
-// onTrialAnswer takes the rate of a transfer.
+// onTrialAnswer measures the rate of a completed transfer, and asks for the next one if there is time.
 func (r *Replica) onTrialAnswer(from int, m *message.Pace) {
 	t := &r.peers[from].pace.trial
 	if uint64(len(m.Padding)) < r.pace.trial.bytes {

@@ -6,9 +6,9 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-// A replica compares its state with what the others sign (docs/recovery.md). If it differs from a
-// certificate, the replica stops executing, gives up its state, and fetches a certified one as if
-// it had never had any. It goes on voting for the order of batches, which needs no state.
+// A replica audits its state by comparing it with the checkpoints that the others sign (docs/recovery.md). If the
+// state differs from a certificate, the replica stops executing, discards the state, and fetches a certified one as
+// if it had started empty. Meanwhile it keeps voting on the order of batches, which requires no state.
 
 // recentProofs is the number of certified digests that a replica remembers, so that it can check
 // its state even if it always executes a few checkpoints behind the others.
@@ -20,32 +20,32 @@ type stateAt struct {
 	digest crypto.Digest
 }
 
-// audit is what a replica knows about whether its state is right. It outlasts an epoch.
+// audit is what a replica knows about the correctness of its state. It is kept across epochs.
 type audit struct {
 	diverged  bool   // diverged is set while the state is known or suspected to be wrong.
-	floor     uint64 // floor is the oldest state that may replace a wrong one.
+	floor     uint64 // floor is the lowest sequence number of a state that may replace the wrong one.
 	confirmed uint64 // confirmed is the newest checkpoint at which the state matched a certificate.
 
 	own    stateAt               // own is the last checkpoint that execution has reported.
 	proofs [recentProofs]stateAt // proofs holds the latest certified digests, newest first.
 }
 
-// replaced forgets all that was known about this replica's own state, since the one at n has replaced it.
+// replaced forgets everything about this replica's previous state, which the state at n has replaced.
 func (a *audit) replaced(n uint64) { *a = audit{confirmed: n, proofs: a.proofs} }
 
 // A Verdict says what the votes of the other replicas show about this replica's state.
 type Verdict struct {
 	Diverged  bool   // Diverged is set if the state is wrong, and must be replaced by a certified one.
-	Disputed  uint64 // Disputed is a checkpoint for which f+1 other voters signed another digest, or 0.
+	Disputed  uint64 // Disputed is a checkpoint for which f+1 other voters signed a different digest, or 0.
 	Split     uint64 // Split is a checkpoint that can no longer get a quorum, or 0.
 	Confirmed uint64 // Confirmed is the newest checkpoint at which the state matched a certificate.
 
-	// Discard is not 0 while the core has given up the state. The host must then replace it with
-	// one of at least this number, however far it has executed. An Install follows.
+	// Discard is non-zero once the core has discarded its state. The host must then replace the state with one at this
+	// sequence number or later, no matter how far it has executed. Effects.Install follows.
 	Discard uint64
 }
 
-// Verdict returns the present verdict. It is cheap enough to be called after every input.
+// Verdict returns the current verdict. It is cheap enough to be called after every input.
 func (r *Replica) Verdict() Verdict {
 	a := &r.ckpt.audit
 	v := Verdict{Diverged: a.diverged, Disputed: r.disputedAt(), Split: r.splitAt(), Confirmed: a.confirmed}
@@ -55,14 +55,14 @@ func (r *Replica) Verdict() Verdict {
 	return v
 }
 
-// Distrust tells the core that a batch has given other results than it did before a restart. The
-// core treats the state as wrong until a certified one that includes batch n has replaced it.
+// Distrust tells the core that batch n produced different results than it did before a restart. The core treats the
+// state as wrong until it has been replaced by a certified state that includes batch n.
 func (r *Replica) Distrust(n uint64) {
 	r.ckpt.diverged, r.ckpt.floor = true, max(r.ckpt.floor, n)
 }
 
-// disputedAt returns the first checkpoint above the stable one for which f+1 other voters have
-// signed another digest than this replica, or 0. One of them is correct, so correct replicas differ.
+// disputedAt returns the first checkpoint above the stable one for which f+1 other voters signed a different digest
+// than this replica did, or 0 if there is none. One of those voters is correct, so correct replicas disagree.
 func (r *Replica) disputedAt() (n uint64) {
 	for i := range r.ckpt.votes {
 		v := &r.ckpt.votes[i]
@@ -82,8 +82,8 @@ func (r *Replica) disputedAt() (n uint64) {
 	return n
 }
 
-// noteCertificate remembers the digest of the stable checkpoint if it is a new one, and compares it
-// with the last checkpoint of this replica.
+// noteCertificate remembers the digest of the stable checkpoint if it is new, and checks this replica's last
+// checkpoint against the remembered digests.
 func (r *Replica) noteCertificate() {
 	a, c := &r.ckpt.audit, r.ckpt.stable
 	if c.N() <= a.proofs[0].n {
@@ -105,15 +105,16 @@ func (r *Replica) compareWithCertificate(n uint64, own crypto.Digest) {
 			a.confirmed = max(a.confirmed, n)
 		default:
 			r.Distrust(n)
-			r.event(Event{Kind: EvDiverged, N: n, Text: fmt.Sprintf("own state at %d is %s, a quorum certified %s", n, own.Hex(), p.digest.Hex())})
+			r.event(Event{Kind: EvDiverged, N: n,
+				Text: fmt.Sprintf("own state at %d is %s, a quorum certified %s", n, own.Hex(), p.digest.Hex())})
 		}
 	}
 }
 
-// discardWrongState gives up a wrong state, so that catching up fetches a certified one.
+// discardWrongState discards a wrong state, so that the catch-up logic fetches a certified one.
 //
-// It first waits for a certificate of the last checkpoint that this replica has reached. From there
-// on the replica has neither voted nor saved anything, so it never has to contradict itself.
+// It first waits for a certificate that covers the last checkpoint this replica has reached. The replica has
+// neither signed nor saved any later state, so it never has to contradict itself.
 func (r *Replica) discardWrongState() {
 	a := &r.ckpt.audit
 	if !a.diverged || r.c.N == 1 || r.execSent == 0 || r.execSent != r.lastExec || r.catchUp.installing != 0 {

@@ -5,16 +5,16 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// quantum is how many bytes a client gains per round of the deficit round robin. It is large enough
-// that a round seldom ends without a group, and small enough that many clients share a batch. The
-// saved deficit doubles with each round: otherwise a large request would wait for hundreds of
-// rounds at a busy primary, which would then look as if it starved the client.
+// quantum is the minimum number of bytes that an owner is credited in each round of the deficit round robin. It is
+// large enough that a round seldom ends without a group, and small enough that many clients share a batch. Unused
+// credit doubles with each round. Otherwise a large request would wait for hundreds of rounds at a busy primary,
+// which would then appear to be starving the client.
 const quantum = 4 << 10
 
-// proposeBatches closes batches at the end of an event-loop iteration (4.2). While fewer
-// than Depth own batches are in flight it closes any batch, above that only full ones, so
-// that the next batch gathers requests meanwhile. There is no timer. At the end of an epoch it fills
-// all numbers that are left, with empty batches if there are no requests.
+// proposeBatches proposes batches at the end of an event-loop iteration (docs/protocol.md section 4.2). While fewer
+// than Depth batches are in flight, the primary proposes whatever is queued. Beyond that it normally proposes only
+// full batches, so that requests accumulate for the next one. There is no batch timer. At the end of an epoch, the
+// primary fills all remaining sequence numbers, with empty batches if there are no requests.
 func (r *Replica) proposeBatches() {
 	ready, lim := &r.pend.ready, &r.c.Limits
 	for r.normal() && r.isPrimary() && (ready.requests > 0 || r.probe.due || r.isFilling()) {
@@ -46,12 +46,13 @@ func (r *Replica) proposeBatches() {
 	}
 }
 
-// manyClients is the number of clients per batch from which depth keeps a place free.
+// manyClients is the number of clients per batch at which depth starts to keep a pipeline slot free.
 const manyClients = 16
 
-// depth returns how many batches that are not full may be in flight. Many clients come back one by one after
-// their answers, and a batch for the first few costs as many messages and syncs as one for all. So the last of
-// several places waits until as many are back as recent batches had, or until a batch is committed.
+// depth returns how many partly filled batches may be in flight. When there are many clients, their next requests
+// trickle in one by one after they get their answers, and a batch for the first few costs as many messages and
+// syncs as a batch for all of them. So the primary keeps one pipeline slot free until as many clients are waiting
+// as for recent batches, or until a batch commits.
 func (r *Replica) depth() int {
 	if r.recentClients >= manyClients && r.pend.active.Len() < r.recentClients {
 		return max(1, r.c.Depth-1)
@@ -59,10 +60,10 @@ func (r *Replica) depth() int {
 	return r.c.Depth
 }
 
-// selectGroups selects the groups of one batch by deficit round robin over the clients. Where
-// clients have keys, the round robin is over names, and then over the client ids of a name. Within
-// a client the urgent groups come first, then the oldest. Urgent groups do not come first among all
-// clients: a client that sends everything twice would starve the others.
+// selectGroups selects the groups for one batch by deficit round robin over the clients. Where clients have keys,
+// the round robin runs over names, and then over the client ids of each name. A client's urgent groups go first,
+// followed by its oldest. Urgent groups get no priority over other clients, because a client that sent everything
+// twice would then starve the rest.
 //
 // The result is valid until the next call.
 func (r *Replica) selectGroups() []request.GroupView {
@@ -89,7 +90,7 @@ func (r *Replica) selectGroups() []request.GroupView {
 			}
 			if count > 0 && (count+g.view.Count > lim.MaxBatch || size+4+len(g.view.Raw) > most ||
 				lim.Signed && len(p.selected) == message.MaxSignedGroups) {
-				o.deficit -= more // the batch is full; this client is first in the next one
+				o.deficit -= more // The batch is full. This owner goes first in the next one.
 				return p.selected
 			}
 			o.deficit -= len(g.view.Raw)
@@ -108,8 +109,9 @@ func (r *Replica) selectGroups() []request.GroupView {
 	return p.selected
 }
 
-// nextGroup returns a client's next group to propose. An ordinary group that has waited long goes
-// before younger urgent ones: a backup may be watching it, and under overload there are always some.
+// nextGroup returns a client's next group to propose. An ordinary group that has waited for half a timeout goes
+// ahead of younger urgent ones, because a backup may be watching it and under overload there are always urgent
+// groups.
 func (r *Replica) nextGroup(c *client) *group {
 	g := c.next()
 	if e := c.queue.Front(); e != nil && g.urgent {
@@ -120,9 +122,10 @@ func (r *Replica) nextGroup(c *client) *group {
 	return g
 }
 
-// proposeBatch proposes the groups at the next number. The batch's time may be before that of the
-// previous batch: agreedTime makes it monotone. A proposal is no vote, so it leaves at once. Only
-// RecStarted, the record that this replica proposed at all, must be durable before the first one.
+// proposeBatch proposes the groups at the next sequence number. The batch's time may be earlier than that of the
+// previous batch; agreedTime makes it monotonic. A proposal is not a vote, so it is sent without waiting for a
+// sync. The only exception is RecStarted, which records that this replica has proposed at all and must be durable
+// first.
 func (r *Replica) proposeBatch(groups []request.GroupView) {
 	r.lastProposed++
 	r.probe.due = false

@@ -7,51 +7,51 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// How a replica fetches the bodies that it lacks (docs/protocol.md section 8.1).
+// This file fetches the batch bodies that a replica lacks (docs/protocol.md section 8.1).
 //
-// A source answers in the order of the questions, so a body is late only if the source has been
-// silent for too long, or has sent one that was asked for later. Each source has a window of open
-// questions, which keeps its link busy without filling its queue.
+// A source answers queries in order, so a body is late only if the source has been silent for too long or has
+// already answered a later query. Each source has a window of outstanding queries, which keeps its link busy
+// without filling its queue.
 
 const (
-	// fetchWindow is about how many bytes of bodies one source may owe.
+	// fetchWindow is the approximate number of bytes of bodies that may be outstanding at one source.
 	fetchWindow = 1 << 20
-	// Only one in firstExpiries of the questions to a silent source is given up at first. If the
-	// bodies are only larger than expected, or the link has stalled, all would otherwise come twice.
+	// At first, only one in firstExpiries of the queries to a silent source is abandoned. Otherwise every body would
+	// arrive twice whenever the bodies are merely larger than expected or the link has stalled.
 	firstExpiries = 8
 )
 
 // bodyFetch is the state of the search for one missing body.
 type bodyFetch struct {
-	since   uint64 // since is the tick at which the body was first missed.
-	at      uint64 // at is the tick at which to ask, or to give the open question up.
-	askedAt uint64 // askedAt is the tick of the last question.
-	next    int    // next counts the replicas that were tried or passed over.
-	tries   uint   // tries is the number of questions so far.
+	since   uint64 // since is the tick at which the body was first found to be missing.
+	at      uint64 // at is the tick at which to send a query, or to abandon the outstanding one.
+	askedAt uint64 // askedAt is the tick of the last query.
+	next    int    // next counts the replicas that have been tried or skipped.
+	tries   uint   // tries is the number of queries so far.
 	source  int    // source is the replica that was asked last.
-	turn    uint64 // turn orders the open questions; it is 0 if there is none.
+	turn    uint64 // turn orders the outstanding queries. It is 0 if none is outstanding for this body.
 
-	overtaken bool // overtaken reports that the source has answered a later question.
+	overtaken bool // overtaken reports whether the source has answered a later query.
 }
 
-// fetching is what the searches have in common.
+// fetching is the state that the searches for all missing bodies share.
 type fetching struct {
-	turns      uint64 // turns is the number of questions so far.
+	turns      uint64 // turns is the number of queries so far.
 	gap        uint64 // gap is the longest recent wait for a source's next body, in ticks.
-	gapAt      uint64 // gapAt is the tick at which it ended.
+	gapAt      uint64 // gapAt is the tick at which that wait ended.
 	proposal   uint64 // proposal is the number of the last proposal that came from the primary.
-	proposalAt uint64 // proposalAt is the tick at which it came.
-	fetched    uint64 // fetched is the number of the last body that came from another replica instead.
+	proposalAt uint64 // proposalAt is the tick at which that proposal arrived.
+	fetched    uint64 // fetched is the number of the last body that had to be fetched instead.
 }
 
-// hasBody reports whether the body of d is at s. The null batch has none.
+// hasBody reports whether s holds the body with digest d. The null batch needs no body.
 func (r *Replica) hasBody(s *slot, d crypto.Digest) bool {
 	return s.body(d) != nil || d == r.nullDigest(s.n)
 }
 
-// requireBody does the same, and has a missing body fetched. Above h that begins only after a while,
-// since most bodies are in flight already. That does not hold for a rejected proposal: it is not
-// sent again by itself. Nor does it while the primary leaves this replica out, whose vote may be needed.
+// requireBody is like hasBody, but also schedules a fetch if the body is missing. Above h the fetch is delayed,
+// since most bodies are already in flight. There is no delay if this replica rejected the proposal, which will not
+// be resent unprompted, or if the primary has been leaving this replica out, since its vote may be needed.
 func (r *Replica) requireBody(s *slot, d crypto.Digest) bool {
 	if has := r.hasBody(s, d); has || s.missingBody == d {
 		return has
@@ -73,9 +73,9 @@ func (r *Replica) clearBodyMissing(s *slot) {
 	}
 }
 
-// isProposalOnItsWay reports whether the missing body at s is probably still in the primary's
-// queue: the proposals before it are arriving, and none after it has. Votes overtake large proposals,
-// so a replica with a slow link always knows of some that it lacks.
+// isProposalOnItsWay reports whether the missing body at s is probably still in the primary's send queue, which is
+// the case if earlier proposals are arriving and no later one has. Votes overtake large proposals, so a replica on
+// a slow link always knows of some proposals that it lacks.
 func (r *Replica) isProposalOnItsWay(s *slot) bool {
 	x := &r.fetching
 	expected := s.n > max(r.h, r.maxS, x.proposal) && s.rejected != s.missingBody
@@ -83,19 +83,19 @@ func (r *Replica) isProposalOnItsWay(s *slot) bool {
 		return false
 	}
 	wait := r.c.RetryFirst + min(r.transferTime(r.bodySize), r.timeout()/4)
-	// A faulty primary can let them trickle, so that holds only for a while if the others need this replica.
+	// A faulty primary can let proposals trickle in, so limit the wait if the others need this replica's vote.
 	needed := !s.committed || r.lastCommitted >= r.h+2*r.c.Interval
 	return r.tick < max(x.proposalAt, s.fetch.since)+wait && (!needed || r.tick < s.fetch.since+r.timeout())
 }
 
 // sourceLoad is the state of one source during a call of fetchBodies.
 type sourceLoad struct {
-	open    int // open is the number of its open questions.
-	expired int // expired is the number of those that were given up in this call.
-	ask     []crypto.Digest
+	open    int             // open is the number of outstanding queries.
+	expired int             // expired is the number of queries that were abandoned in this call.
+	ask     []crypto.Digest // ask holds the digests to request at the end of the call.
 }
 
-// fetchBodies asks for the missing bodies, by rising number. It asks one replica at a time for each.
+// fetchBodies requests the missing bodies in ascending order, each from one replica at a time.
 func (r *Replica) fetchBodies() {
 	if r.missingBodies == 0 {
 		return
@@ -123,9 +123,9 @@ func (r *Replica) fetchBodies() {
 	}
 }
 
-// isOfUse reports whether the missing body at s is needed now. A replica that is behind needs its
-// link for the state, or for the batches below h. A state may also come to cover those above h, so
-// it fetches them only to vote.
+// isOfUse reports whether the missing body at s is needed now. A replica that is behind needs its bandwidth for the
+// state, or for the batches up to h. A fetched state may end up covering batches above h as well, so the replica
+// fetches those only in order to vote on them.
 func (r *Replica) isOfUse(s *slot) bool {
 	if s.n <= r.h {
 		return s.n > r.catchUp.installing
@@ -133,7 +133,7 @@ func (r *Replica) isOfUse(s *slot) bool {
 	return r.execSent >= r.h || !s.committed || s.accepted
 }
 
-// checkQuestion gives the open question at s up if it is late, and counts it otherwise.
+// checkQuestion abandons the outstanding query at s if it is late, and otherwise counts it in source.open.
 func (r *Replica) checkQuestion(s *slot, source *sourceLoad) {
 	f := &s.fetch
 	switch {
@@ -151,13 +151,13 @@ func (r *Replica) checkQuestion(s *slot, source *sourceLoad) {
 	source.open++
 }
 
-// sourceWindow returns how many questions may be open at one source.
+// sourceWindow returns how many queries may be outstanding at one source.
 func (r *Replica) sourceWindow() int {
 	return min(max(fetchWindow/r.expectedBodySize(), 1), message.MaxFetch)
 }
 
-// askForBody asks the next source that has room for the body at s: first those that prepared or
-// committed it, then the others.
+// askForBody requests the body at s from the next source that has room in its window. It tries the replicas that
+// vouched for the body first, and then the others.
 func (r *Replica) askForBody(s *slot, sources []sourceLoad) {
 	f := &s.fetch
 	window := r.sourceWindow()
@@ -183,15 +183,15 @@ func (r *Replica) askForBody(s *slot, sources []sourceLoad) {
 	}
 }
 
-// hasVouched reports whether a replica has voted for the missing body, or reported it as committed.
+// hasVouched reports whether replica i has voted for the missing body or reported it as committed.
 func (s *slot) hasVouched(i int) bool {
 	d := s.missingBody
 	return s.prepares[i].digest == d || s.commits[i].digest == d || s.reportedCommitted[i] == d
 }
 
-// bodyTimeout returns how long the source of an open question may be silent. It doubles each time
-// that all sources have been tried. In the first round it is so short that f faulty sources do not
-// cost the view.
+// bodyTimeout returns how many ticks the source of an outstanding query may remain silent. The timeout grows after
+// each round over all sources. In the first round it is short enough that f faulty sources cannot cause a view
+// change.
 func (r *Replica) bodyTimeout(f *bodyFetch) uint64 {
 	round := min((f.tries-1)/uint(max(len(r.members)-1, 1)), maxDoublings)
 	rtt := r.ticksTo(f.source) * 3 / 2
@@ -199,7 +199,7 @@ func (r *Replica) bodyTimeout(f *bodyFetch) uint64 {
 	switch {
 	case r.lastExec >= r.h:
 		transfer = max(transfer, r.transferTime(r.bodySize))
-	case r.fetching.gapAt == 0: // this replica lags, and has not measured its sources yet
+	case r.fetching.gapAt == 0: // This replica lags and has not measured its sources yet.
 		transfer = r.transferTime(r.expectedBodySize())
 	}
 	transfer = min(transfer, r.timeout()/2/uint64(r.f+1)) << min(round, 4)
@@ -211,9 +211,9 @@ func (r *Replica) recentGap() uint64 {
 	return r.fetching.gap >> ((r.tick - r.fetching.gapAt) / r.timeout())
 }
 
-// noteDuplicate gives a source more time that is busy with questions which were given up. Otherwise its
-// open ones would expire too, and so on. A faulty source can pretend that, so the time is limited, and
-// there is none for a body that this replica's vote waits for.
+// noteDuplicate extends the deadlines of a source that is still answering abandoned queries. Otherwise its
+// outstanding queries would expire as well, and the cycle would repeat. A faulty source can feign this, so the
+// extension is limited, and none is granted for a body that this replica needs in order to vote.
 func (r *Replica) noteDuplicate(from message.ReplicaID) {
 	r.peers[from].owesSince = r.tick
 	r.eachSlot(func(s *slot) {
@@ -225,8 +225,8 @@ func (r *Replica) noteDuplicate(from message.ReplicaID) {
 	})
 }
 
-// noteBody restarts the timeouts of the questions that wait behind the one at s, which a source
-// has answered.
+// noteBody records that from has delivered the body at s. It restarts the timeouts of the queries that are queued
+// behind this one, and marks earlier queries as overtaken.
 func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 	r.noteBodySize(size)
 	p, x, f := &r.peers[from], &r.fetching, s.fetch
@@ -239,7 +239,7 @@ func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 	}
 	p.owesSince = r.tick
 	if f.source != int(from) {
-		f.turn = 0 // the answer was given up too early, so the source is still before all its open questions
+		f.turn = 0 // The query was abandoned too early, so the source has yet to reach any outstanding one.
 	}
 	r.eachSlot(func(o *slot) {
 		switch q := &o.fetch; {
@@ -252,7 +252,7 @@ func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 	})
 }
 
-// onBody accepts a body that was asked for. Its digest proves that it is the right one.
+// onBody accepts a body that this replica is missing. The digest proves that it is the right one.
 func (r *Replica) onBody(from message.ReplicaID, m *message.Body) {
 	n := m.Batch.Header.N
 	s := r.peek(n)

@@ -4,38 +4,42 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// How a lagging replica catches up (docs/protocol.md section 9). A certificate proves that a quorum
-// executed batches which this replica did not. The low watermark h follows the certificate at once,
-// and the replica keeps voting above h, since votes need bodies and no state. For the entries below
-// h there are two ways. As long as the others still have the batches and the gap shrinks, the
-// replica executes each batch that f+1 others report as committed: this leaves no gap in its
-// history. Otherwise it fetches the state that the certificate proves.
+// This file lets a lagging replica catch up (docs/protocol.md section 9). A replica learns that it lags from a
+// certificate, which proves that a quorum executed batches that it has not. The low watermark h follows the
+// certificate immediately, and the replica keeps voting above h, since voting requires bodies but no state.
+//
+// There are two ways to close the gap below h. As long as the others still have the batches and the gap is
+// shrinking, the replica executes each batch that f+1 others report as committed, which keeps its history complete.
+// Otherwise it fetches the state that the certificate proves.
 
-// catchUp is the progress of a lagging replica. Its deadlines run by a clock of its own,
-// which stops while nobody could answer: the others may all have been killed, and be back
-// in a moment with every batch.
+// catchUp is the progress of a lagging replica. Its deadlines use a separate clock, which stops while too few peers
+// could answer. The others may all have been killed, and may be back in a moment with every batch.
 type catchUp struct {
-	clock      uint64 // ticks between queries that f+1 others could have answered
-	since      uint64 // by clock: when the last batch was executed while behind, or when the replica fell behind
-	executed   uint64 // lastExec at since
-	gap        uint64 // batches between lastExec and h at gapAt
-	gapAt      uint64 // by clock
-	askedAt    uint64 // tick of the last FetchCommitted for numbers below h
-	askAt      uint64 // tick of the next one; 0: not behind
-	askEvery   uint64
-	installing uint64 // checkpoint whose state the host is fetching, 0: none
+	// clock counts the ticks during which f+1 peers could have answered the queries.
+	clock uint64
+	// since is the value of clock when the replica fell behind or, after that, last executed a batch.
+	since      uint64
+	executed   uint64 // executed is the value of lastExec at that time.
+	gap        uint64 // gap is the number of batches between lastExec and h at gapAt.
+	gapAt      uint64 // gapAt is the value of clock when gap was measured.
+	askedAt    uint64 // askedAt is the tick of the last FetchCommitted for numbers up to h.
+	askAt      uint64 // askAt is the tick of the next one, or 0 if the replica is not behind.
+	askEvery   uint64 // askEvery is the current interval between them, in ticks.
+	installing uint64 // installing is the checkpoint whose state the host is fetching, or 0.
 
-	target     *message.Certificate // the newest certificate that h has reached, as of the last trackCertificate
-	nextTarget *message.Certificate // a newer one whose record is not durable yet
+	// target is the newest certificate that h had reached at the last call of trackCertificate.
+	target *message.Certificate
+	// nextTarget is the certificate that will become the target once its record is durable.
+	nextTarget *message.Certificate
 }
 
-// startCatchUp starts to catch up if h is above the last batch that was given to execution.
+// startCatchUp starts catching up if h is above the last batch that was handed to execution.
 func (r *Replica) startCatchUp() {
 	r.trackCertificate()
 	if c := &r.catchUp; r.h > r.execSent && c.askAt == 0 {
 		r.restartCatchUpClock()
 		c.askEvery = r.retryAfter()
-		c.askedAt, c.askAt = r.tick, r.tick+c.askEvery // most batches may be in flight already
+		c.askedAt, c.askAt = r.tick, r.tick+c.askEvery // Most batches may already be in flight.
 	}
 }
 
@@ -45,8 +49,8 @@ func (r *Replica) isBehind() bool {
 	return r.lastExec < r.h || r.h == 0 && r.countPeers(func(p *peer) bool { return p.status.H > r.lastExec }) > r.f
 }
 
-// trackCertificate keeps a certificate until h has reached it. Under load a newer one is
-// always being written to the log, so the newest certificate is never that of h.
+// trackCertificate holds on to a certificate until h has reached it. Under load a newer certificate is always being
+// written to the log, so the newest one is never the certificate for h.
 func (r *Replica) trackCertificate() {
 	c := &r.catchUp
 	if c.nextTarget == nil || c.nextTarget.N() <= r.h {
@@ -65,10 +69,10 @@ func (r *Replica) restartCatchUpClock() {
 	c.gap, c.gapAt = r.h-r.lastExec, c.clock
 }
 
-// continueCatchUp asks for the committed batches up to h. It asks for the state instead
-// if no batch comes, or if the others execute faster than this replica.
+// continueCatchUp asks for the committed batches up to h. It asks for the state instead if no batch arrives, or if
+// the others execute faster than this replica can catch up.
 func (r *Replica) continueCatchUp() {
-	r.noteCertificate() // an epoch may have begun with one
+	r.noteCertificate() // A new epoch may have brought a certificate.
 	r.discardWrongState()
 	c := &r.catchUp
 	if r.h <= r.execSent {
@@ -76,12 +80,12 @@ func (r *Replica) continueCatchUp() {
 		return
 	}
 	if c.askAt == 0 {
-		return // restored, InStart is still to come
+		return // The replica was restored, and InStart is still to come.
 	}
 	if r.execSent >= c.installing {
-		c.installing = 0 // the batches came before the state
+		c.installing = 0 // The batches arrived before the state did.
 	}
-	if r.execSent-r.lastExec >= r.c.Window { // after a restart: the log has no room for answers yet
+	if r.execSent-r.lastExec >= r.c.Window { // After a restart, the log has no room for answers yet.
 		r.restartCatchUpClock()
 		return
 	}
@@ -89,19 +93,20 @@ func (r *Replica) continueCatchUp() {
 		c.since, c.executed = c.clock, r.lastExec
 		c.askEvery = r.retryAfter()
 		if s := r.peek(r.execSent + 1); (s == nil || !s.committed) && r.tick > c.askedAt+1 {
-			c.askAt = r.tick // every batch of the last answer is executed
+			c.askAt = r.tick // All batches of the last answer have been executed.
 		}
 	}
 	if r.tick < c.askAt {
 		return
 	}
 	if r.peersCouldAnswer() {
-		c.clock += min(r.tick-c.askedAt, r.busyInterval()) // the difference is larger only if this replica itself stood still
+		// The difference exceeds the busy interval only if this replica itself was stalled.
+		c.clock += min(r.tick-c.askedAt, r.busyInterval())
 	}
 	if c.installing != 0 || r.needsState() || r.measureGap() || c.clock-c.since >= r.timeout()/2+2*r.ticksToQuorum() {
 		r.requestState()
 	}
-	if c.installing != 0 { // the state covers these batches, and fetching them would slow it down
+	if c.installing != 0 { // The state covers these batches, and fetching them would slow its transfer down.
 		c.askedAt, c.askAt = r.tick, r.tick+r.c.RetryFirst
 		return
 	}
@@ -110,8 +115,8 @@ func (r *Replica) continueCatchUp() {
 	r.fetchUnknown()
 }
 
-// fetchUnknown asks which batches are committed, as far as the log has room, but not for those at its
-// beginning that only wait for their bodies.
+// fetchUnknown asks which batches are committed, for as many numbers as the log has room for. It skips leading
+// entries that are known to be committed and only lack their bodies.
 func (r *Replica) fetchUnknown() {
 	first, last := r.execSent+1, r.execSent+min(r.c.Window, message.MaxCommitted)
 	for s := r.peek(first); s != nil && s.committed; s = r.peek(first) {
@@ -122,8 +127,9 @@ func (r *Replica) fetchUnknown() {
 	}
 }
 
-// peersCouldAnswer reports whether f+1 peers that report committed batches were heard since the
-// last query. It takes f+1, so f liars cannot make this replica wait forever.
+// peersCouldAnswer reports whether f+1 peers that are able to report committed batches have been heard from since
+// the last query. With this threshold, f faulty replicas can neither stop the catch-up clock by staying silent nor
+// keep it running on their own.
 func (r *Replica) peersCouldAnswer() bool {
 	return r.countPeers(func(p *peer) bool {
 		return p.heardAt >= r.catchUp.askedAt && reportsCommitted(p.status.Status)
@@ -148,8 +154,8 @@ func (r *Replica) fetchCommitted(first uint64) {
 	r.send(Everyone, &message.FetchCommitted{From: first, To: first + min(r.c.Window, message.MaxCommitted) - 1})
 }
 
-// requestState asks the host to fetch a certified state. While the host does, newer certificates go
-// to it as well: it may fetch any state up to the newest, whichever the others have.
+// requestState asks the host to fetch a certified state. During the transfer it passes on newer certificates too,
+// so that the host can fetch whichever state the others still have, up to the newest.
 func (r *Replica) requestState() {
 	r.trackCertificate()
 	c := &r.catchUp
@@ -192,7 +198,7 @@ func (r *Replica) onStateInstalled(s *message.State, windows []Window, next *mes
 	r.timers.progressed(r.tick)
 	r.tryExecute()
 	r.startCatchUp()
-	if c := &r.catchUp; r.h > r.execSent { // the batches above the state come from the log
+	if c := &r.catchUp; r.h > r.execSent { // The batches above the state come from the peers' logs.
 		r.restartCatchUpClock()
 		c.askEvery, c.askAt = r.retryAfter(), r.tick
 	}
@@ -213,7 +219,7 @@ func (r *Replica) replaceWindows(windows []Window) {
 		g := e.Value.(*group)
 		e = e.Next() // g may leave the list
 		r.dropIf(g.client, func(x uint64, of *group) bool {
-			// Where clients have keys, their rights are unknown now: they ask again.
+			// Where clients have keys, their rights may have changed in the new state, so they have to retry.
 			return of == g && (r.c.Limits.Signed || g.client.closed(x, r.c.ClientWindow))
 		})
 	}

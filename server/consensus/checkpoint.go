@@ -7,24 +7,28 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Garbage collection (OSDI '99 section 4.3): checkpoints, stable certificates, watermarks.
+// This file implements garbage collection (OSDI '99 section 4.3): checkpoints, stable certificates and watermarks.
 
 // checkpoints holds the votes for the checkpoints in the window, and the newest certificate.
 type checkpoints struct {
-	interval    uint64
-	votes       []ckptVotes          // by (n/K) mod len
-	stable      *message.Certificate // certificate of h, or of the next h once its record is durable; never changed in place
-	highestVote uint64               // highest number that this replica voted for, or h at a restart
+	interval uint64      // interval is K, in batches.
+	votes    []ckptVotes // votes holds checkpoint n at index (n/K) mod len(votes).
+	// stable is the certificate of h, or of the checkpoint that will become h once its record is durable. It is
+	// replaced but never modified.
+	stable *message.Certificate
+	// highestVote is the highest checkpoint that this replica has voted for. It is at least the h with which the
+	// replica restarted or entered the epoch.
+	highestVote uint64
 	audit
 }
 
-// ckptVotes are the votes for one checkpoint: the first one of each replica.
+// ckptVotes holds the votes for one checkpoint. Only each replica's first vote is kept.
 type ckptVotes struct {
 	n     uint64
-	own   *message.Checkpoint // the own vote, signed
-	sent  bool                // the own vote was recorded and sent
-	votes []*message.Checkpoint
-	split bool
+	own   *message.Checkpoint   // own is this replica's signed vote, or nil.
+	sent  bool                  // sent reports whether own has been recorded and sent.
+	votes []*message.Checkpoint // votes is indexed by replica. It includes own once that is durable.
+	split bool                  // split reports whether EvSplit has been emitted.
 }
 
 func (k *checkpoints) init(c *Config) {
@@ -45,7 +49,7 @@ func (k *checkpoints) at(n uint64) *ckptVotes {
 	return v
 }
 
-// onCheckpointReady signs a vote for this replica's state at n.
+// onCheckpointReady checks this replica's state s against the known certificates, and signs a vote for it.
 func (r *Replica) onCheckpointReady(s *message.State) {
 	digest := message.CheckpointDigest(r.c.Cluster, s)
 	r.noteCertificate()
@@ -56,7 +60,7 @@ func (r *Replica) onCheckpointReady(s *message.State) {
 	}
 	r.reachedBoundary(s)
 	if !r.inWindow(s.N) {
-		return // stable already
+		return // The checkpoint is already stable.
 	}
 	m := &message.Checkpoint{
 		Epoch: r.c.Epoch, Replica: r.c.Self, Incarnation: r.c.Incarnation,
@@ -67,9 +71,12 @@ func (r *Replica) onCheckpointReady(s *message.State) {
 	}
 	m.Signature = r.sign(crypto.TagCheckpoint, m.AppendSigned(nil))
 	v := r.ckpt.at(s.N)
-	if v.own != nil && v.own.Digest != digest { // it was executed again after a restart
-		r.halt(fmt.Sprintf("the state at %d, executed again, is %s; this replica voted for %s: its program was replaced, its disk is damaged, or the application is not deterministic. "+
-			"If the other replicas go on, start this one with an empty data directory. If they say the same, start the previous program, or continue with the corrected one through \"pbftd seal\" (docs/recovery.md)",
+	if v.own != nil && v.own.Digest != digest { // The batches were executed again after a restart.
+		r.halt(fmt.Sprintf("the state at %d, executed again, is %s; this replica voted for %s: "+
+			"its program was replaced, its disk is damaged, or the application is not deterministic. "+
+			"If the other replicas go on, start this one with an empty data directory. "+
+			"If they say the same, start the previous program, or continue with the corrected one "+
+			"through \"pbftd seal\" (docs/recovery.md)",
 			v.n, digest.Hex(), v.own.Digest.Hex()))
 		return
 	}
@@ -77,8 +84,8 @@ func (r *Replica) onCheckpointReady(s *message.State) {
 	r.sendOwnCheckpoint(v)
 }
 
-// sendOwnCheckpoint records and sends the own vote once. A replica votes on checkpoints
-// during a view change too, but not once it has recorded the next epoch.
+// sendOwnCheckpoint records and sends this replica's vote, unless it already has. A replica keeps voting on
+// checkpoints during a view change, but stops once it has recorded the next epoch.
 func (r *Replica) sendOwnCheckpoint(v *ckptVotes) {
 	if v.own == nil || v.sent || r.ckpt.diverged || !r.takesPart() || r.epoch.start != nil {
 		return
@@ -90,14 +97,14 @@ func (r *Replica) sendOwnCheckpoint(v *ckptVotes) {
 	r.post(Send{To: Everyone, Msg: v.own, After: k})
 }
 
-// sendOwnCheckpoints sends the votes that were signed before this replica took part.
+// sendOwnCheckpoints sends the votes that this replica signed before it was allowed to vote.
 func (r *Replica) sendOwnCheckpoints() {
 	for n := (r.h/r.c.Interval + 1) * r.c.Interval; r.inWindow(n); n += r.c.Interval {
 		r.sendOwnCheckpoint(r.ckpt.at(n))
 	}
 }
 
-// countOwnCheckpoint counts the own vote, whose record is durable now.
+// countOwnCheckpoint counts this replica's vote for checkpoint n, now that its record is durable.
 func (r *Replica) countOwnCheckpoint(n uint64) {
 	if n <= r.h {
 		return
@@ -108,7 +115,7 @@ func (r *Replica) countOwnCheckpoint(n uint64) {
 	}
 }
 
-// onCheckpoint counts a vote. The replica that it names signed it, so any peer may deliver it.
+// onCheckpoint counts a checkpoint vote. The vote is signed, so any peer may deliver it.
 func (r *Replica) onCheckpoint(from message.ReplicaID, m *message.Checkpoint) {
 	switch {
 	case m.Epoch != r.c.Epoch || !r.hasVote(m.Replica) || m.Replica == r.c.Self:
@@ -118,13 +125,13 @@ func (r *Replica) onCheckpoint(from message.ReplicaID, m *message.Checkpoint) {
 		r.reject(from, NotBoundary, m.N)
 		return
 	case m.N <= r.h:
-		return // stable already
+		return // The checkpoint is already stable.
 	}
 	if m.Replica == from {
 		r.notePeerVote(from, message.PQ{})
 	}
 	if !r.inWindow(m.N) {
-		// The sender is far ahead. Its Status will show that, and bring the certificate.
+		// The sender is far ahead. Its next Status will show that, and this replica will then get its certificate.
 		return
 	}
 	v := r.ckpt.at(m.N)
@@ -138,7 +145,8 @@ func (r *Replica) onCheckpoint(from message.ReplicaID, m *message.Checkpoint) {
 	r.tryCertificate(v)
 }
 
-// tryCertificate makes a certificate from a quorum of equal votes.
+// tryCertificate forms a certificate if a quorum of votes match. It reports a split if they do not, although at
+// most f votes are missing.
 func (r *Replica) tryCertificate(v *ckptVotes) {
 	equal, missing := v.mostEqual()
 	switch {
@@ -170,9 +178,8 @@ func (v *ckptVotes) mostEqual() (most []message.Checkpoint, missing int) {
 	return most, missing
 }
 
-// splitAt returns the first checkpoint above the stable one that can no longer get a
-// quorum, whatever the missing votes say, or 0 if there is none. f liars cannot cause
-// this while the states of all other replicas are equal.
+// splitAt returns the first checkpoint above the stable one that can no longer reach a quorum, whatever the missing
+// votes say, or 0 if there is none. Up to f faulty replicas cannot cause this if all others have the same state.
 func (r *Replica) splitAt() (n uint64) {
 	for i := range r.ckpt.votes {
 		v := &r.ckpt.votes[i]
@@ -204,9 +211,9 @@ func (r *Replica) onStableCertificate(from message.ReplicaID, m *message.StableC
 	r.adoptCertificate(&m.Certificate)
 }
 
-// adoptCertificate records a newer certificate; the low watermark follows once the record
-// is durable. It does so even if this replica lacks the state: the replica then catches
-// up, and votes above the watermark meanwhile.
+// adoptCertificate records c if it is newer than the stable certificate. The low watermark follows once the record
+// is durable, even if this replica lacks the state. In that case the replica catches up, and meanwhile votes above
+// the watermark.
 func (r *Replica) adoptCertificate(c *message.Certificate) {
 	n := c.N()
 	if n <= r.ckpt.stable.N() {
@@ -251,7 +258,7 @@ func (r *Replica) sendCertificate(to message.ReplicaID) {
 	}
 }
 
-// resendCheckpoints sends the own votes above h again.
+// resendCheckpoints resends this replica's checkpoint votes above the peer's low watermark h.
 func (r *Replica) resendCheckpoints(to message.ReplicaID, h uint64) {
 	for n := max(h, r.h)/r.c.Interval*r.c.Interval + r.c.Interval; n <= r.lastExec && r.inWindow(n); n += r.c.Interval {
 		if m := r.ckpt.at(n).votes[r.c.Self]; m != nil {

@@ -8,48 +8,49 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// client is the core's view of one client: its window of executed numbers, and its
-// pending requests.
+// client is the core's view of one client: its window of executed request numbers, and its pending requests.
 type client struct {
 	id           string
-	known        bool     // the client is in the client table: low and bits are valid
-	low          uint64   // numbers below are closed
-	bits         []uint64 // executed numbers in [low, low+W), bit x mod W
+	known        bool     // known reports whether the client is in the client table, so that low and bits are valid.
+	low          uint64   // low is the start of the window. All lower numbers are closed.
+	bits         []uint64 // bits has bit x mod W set for each executed number x in [low, low+W).
 	pending      numbers
-	minPending   uint64 // lower bound of the pending numbers
-	minUnordered uint64 // the same without those that are known to be committed
+	minPending   uint64 // minPending is a lower bound on the pending numbers.
+	minUnordered uint64 // minUnordered is a lower bound on the pending numbers not known to be committed.
 
-	urgent list.List // of *group, proposed before the rest of this client's queue
-	queue  list.List // of *group: the other ones
-	active bool      // a group is queued
+	urgent list.List // urgent holds the queued *group values that are proposed ahead of those in queue.
+	queue  list.List // queue holds the other queued *group values.
+	active bool      // active reports whether any group is queued.
 	owner  *owner
-	turn   *list.Element // in owner.active; nil: no group is queued, or the owner has no other client
-	self   owner         // its owner, unless clients have keys
+	// turn is the client's element in owner.active. It is nil if no group is queued, or if the client is its own owner.
+	turn *list.Element
+	// self is the storage for owner where clients have no keys.
+	self owner
 
-	answers   int    // relays for stored answers since answersAt
-	answersAt uint64 // tick
+	answers   int    // answers counts the requests to relay for stored results since answersAt.
+	answersAt uint64 // answersAt is the tick at which the count began.
 }
 
-// owner is who has a turn at the primary and a quota of bytes: a single client or, where
-// clients have keys, all client ids of one name or of one administrator.
+// An owner is the unit of fairness: it gets turns in the primary's round robin and has a quota of bytes. It is a
+// single client or, where clients have keys, all client ids that belong to one name or one administrator.
 type owner struct {
 	name    string
-	clients int           // number of its client ids
-	alone   *client       // its only client; nil: see active
-	active  list.List     // of *client with queued groups
-	turn    *list.Element // in pending.active; nil: no group is queued
-	deficit int
-	bytes   int // size of its groups that came from clients of this replica
+	clients int           // clients is the number of its client ids, where clients have keys.
+	alone   *client       // alone is its only client where clients have no keys. Otherwise it is nil.
+	active  list.List     // active holds each *client with queued groups, if alone is nil.
+	turn    *list.Element // turn is its element in pending.active, or nil if no group is queued.
+	deficit int           // deficit is its unused credit in the round robin, in bytes.
+	bytes   int           // bytes is the size of its pending groups that were submitted to this replica.
 
-	requests int    // number of its pending requests
-	waiting  int    // cost of its pending groups, see pending.cost
-	ordered  int    // cost of what was ordered in this tick, and of earlier excess over the limit
-	tick     uint64 // the tick that ordered is for
+	requests int    // requests is the number of its pending requests.
+	waiting  int    // waiting is the cost of its pending groups (see pending.cost).
+	ordered  int    // ordered is the cost of what was ordered in this tick, plus any earlier excess over the limit.
+	tick     uint64 // tick is the tick that ordered refers to.
 
-	served      uint64        // bytes of its groups that were executed
-	servedAt    uint64        // tick at which one of its groups was last executed
-	unannounced list.List     // of urgent *group that the other replicas were not told of yet
-	announcing  *list.Element // in relays.owners; nil: there is no such group
+	served      uint64        // served is the total size of its executed groups, in bytes.
+	servedAt    uint64        // servedAt is the tick at which one of its groups was last executed.
+	unannounced list.List     // unannounced holds each urgent *group that has yet to be announced to the peers.
+	announcing  *list.Element // announcing is its element in relays.owners, or nil if unannounced is empty.
 }
 
 // next returns the client whose turn it is.
@@ -60,12 +61,12 @@ func (o *owner) next() *client {
 	return o.active.Front().Value.(*client)
 }
 
-// pendingID returns the client id under which a group is pending.
+// pendingID returns the client id under which a group is tracked while it is pending.
 //
-// Ordinary requests with the same client and number stand for each other, since executing one closes
-// the number. A request to rejoin closes none, so each one is pending under an id of its own.
-// Otherwise a faulty replica could have the backups wait for one that the primary takes for a
-// duplicate, and a faulty primary could make them forget one by ordering a forgery.
+// Ordinary requests with the same client and number are interchangeable, since executing one closes the number. A
+// request to rejoin closes no number, so each one gets an id of its own. Otherwise a faulty replica could make the
+// backups wait for a request that the primary drops as a duplicate, and a faulty primary could make them forget a
+// request by ordering a forgery.
 func pendingID(g *request.GroupView) []byte {
 	if _, rejoins := g.Rejoin(); !rejoins {
 		return g.Client
@@ -73,7 +74,7 @@ func pendingID(g *request.GroupView) []byte {
 	return slices.Concat(g.Client, []byte{'/'}, g.Signed(), g.Signature)
 }
 
-// client returns the entry of a client, and adds it if it is new.
+// client returns the entry for a client, creating it if necessary.
 func (p *pending) client(id []byte) *client {
 	if c := p.clients[string(id)]; c != nil {
 		return c
@@ -93,7 +94,7 @@ func (p *pending) client(id []byte) *client {
 	return c
 }
 
-// removeIdle removes a client that has no window and no pending requests.
+// removeIdle removes c if it has no window and no pending requests.
 func (p *pending) removeIdle(c *client) {
 	if c.known || c.pending.count > 0 || c.active {
 		return
@@ -128,7 +129,7 @@ func (c *client) next() *group {
 	return nil
 }
 
-// closed reports whether a request number is executed or below the window.
+// closed reports whether a request number has been executed or lies below the window.
 func (c *client) closed(number uint64, window int) bool {
 	if !c.known || number < c.low {
 		return c.known
@@ -140,9 +141,9 @@ func (c *client) closed(number uint64, window int) bool {
 	return c.bits[x/64]&(1<<(x%64)) != 0
 }
 
-// exceedsWindow reports whether number is W or more above a pending number, which could then be
-// closed unexecuted. Those in batches up to committed cannot, and their client may have its answers
-// from replicas that execute faster.
+// exceedsWindow reports whether number is W or more above a pending number, in which case executing it could close
+// that number unexecuted. Requests in batches up to committed are ignored. They are certain to be executed, and
+// their client may already have its answers from faster replicas.
 func (c *client) exceedsWindow(number, window, committed uint64) bool {
 	if number < c.minUnordered+window {
 		return false

@@ -7,9 +7,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// When a batch is committed (docs/protocol.md 4.4). A replica may always learn that a
-// batch is committed: Commit and Committed messages count in every status and for every
-// view. Only voting is restricted.
+// This file decides when a batch is committed (docs/protocol.md section 4.4). A replica may always learn that a
+// batch is committed, so Commit and Committed messages count in every status and for every view. Only voting is
+// restricted.
 
 func (r *Replica) onCommit(from message.ReplicaID, m *message.Commit) {
 	v := vote{m.View + 1, m.Digest}
@@ -26,8 +26,8 @@ func (r *Replica) tryCommitted(s *slot, v vote) {
 	}
 }
 
-// onCommitted applies rule (b): f+1 replicas report that a digest is committed. One of
-// them is correct, and the first correct one had rule (a).
+// onCommitted applies rule (b): f+1 replicas report that a digest is committed. One of them is correct, and the
+// first correct replica to report it must have applied rule (a).
 func (r *Replica) onCommitted(from message.ReplicaID, m *message.Committed) {
 	if len(m.Entries) > message.MaxCommitted {
 		r.reject(from, TooLarge, 0)
@@ -35,7 +35,7 @@ func (r *Replica) onCommitted(from message.ReplicaID, m *message.Committed) {
 	}
 	for _, e := range m.Entries {
 		if !r.inLog(e.N) || e.Digest.IsZero() {
-			continue // executed here already, or too far ahead to keep
+			continue // The batch was already executed here, or is too far ahead to keep.
 		}
 		s := r.slot(e.N)
 		s.reportedCommitted[from] = e.Digest
@@ -49,7 +49,8 @@ func (r *Replica) onCommitted(from message.ReplicaID, m *message.Committed) {
 func (r *Replica) markCommitted(s *slot, d crypto.Digest, view uint64) {
 	if s.committed {
 		if s.committedDigest != d {
-			r.halt(fmt.Sprintf("agreement violated at %d: %s committed in view %d, %s in view %d; more than %d replicas are faulty",
+			r.halt(fmt.Sprintf("agreement violated at %d: %s committed in view %d, %s in view %d; "+
+				"more than %d replicas are faulty",
 				s.n, s.committedDigest.Hex(), s.committedView, d.Hex(), view, r.f))
 		}
 		return

@@ -1,18 +1,18 @@
 package consensus
 
-// probe tests whether the primary works. A client's complaint opens it while no request
-// is pending here.
+// A probe tests whether the primary is working by asking it for an empty batch. A client's complaint opens one if
+// this replica is not waiting for anything else. It is unrelated to the probes of the pace check.
 type probe struct {
-	open bool   // this replica waits for any batch to be executed
-	due  bool   // at the primary: propose a batch, even an empty one
-	at   uint64 // tick of the last probe's batch, plus one
-	last uint64 // tick of the last complaint that had an effect, plus one
+	open bool   // open reports whether this replica is waiting for any batch to be executed.
+	due  bool   // due reports whether this replica, as the primary, must propose a batch, even an empty one.
+	at   uint64 // at is the tick at which due was last set, plus one, or 0 if it never was.
+	last uint64 // last is the tick of the last complaint that had an effect, plus one, or 0.
 }
 
-// onComplaint handles a client's complaint about the primary. It makes the oldest pending requests
-// urgent: all replicas then watch them, and replace a primary that ignores them. If no request is
-// pending, it asks the primary for an empty batch and suspects the primary only if that batch does
-// not come. A complaint alone must not depose a working primary.
+// onComplaint handles a client's complaint about the primary. It makes the oldest pending requests urgent, so that
+// all replicas watch them and replace a primary that ignores them. If this replica is not waiting for any batch, it
+// asks the primary for an empty one, and suspects the primary only if that batch does not arrive. A complaint alone
+// must never depose a working primary.
 func (r *Replica) onComplaint() {
 	r.event(Event{Kind: EvComplaint})
 	if !r.normal() || r.probe.last != 0 && r.tick+1-r.probe.last < r.timers.second {
@@ -32,14 +32,14 @@ func (r *Replica) onComplaint() {
 		if r.isPrimary() {
 			r.scheduleProbeBatch()
 		} else {
-			r.sendStatusTo(r.primary(), false) // with the probe
+			r.sendStatusTo(r.primary(), false) // The Status carries the probe.
 		}
 	}
 }
 
-// scheduleProbeBatch has an empty batch proposed unless another batch is in flight. It
-// does so at most once a second, or once in half the timeout if that is shorter, so that
-// no backup takes the wait for silence. A lagging primary proposes the batch too.
+// scheduleProbeBatch schedules an empty batch unless another batch is in flight. It does so at most once a second,
+// or once per half timeout if that is shorter, so that no backup mistakes the pause for a dead primary. Even a
+// lagging primary proposes the batch.
 func (r *Replica) scheduleProbeBatch() {
 	often := min(r.timers.second, r.c.Timeout/2)
 	if r.probe.at != 0 && r.tick+1-r.probe.at < often || max(r.lastProposed, r.maxS) > r.lastCommitted {

@@ -7,52 +7,67 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Config is the configuration of the core. Times are in ticks.
+// Config is the configuration of the core. Durations are in ticks unless their names say otherwise.
 type Config struct {
 	message.Params
 	Self        message.ReplicaID
 	Incarnation uint32
 
-	// First is the last number of the state that the epoch begins with, or 0 if it begins empty. A
-	// replica without that state takes part only once it has the state's certificate. Otherwise
-	// replicas that all start without their data would begin again from nothing.
+	// First is the sequence number of the state that the epoch begins with, or 0 if it begins empty. A replica without
+	// that state votes only once it has the state's certificate. Otherwise, if all replicas started without their
+	// data, the cluster would begin again from nothing.
 	First uint64
 
-	// Current is the present epoch if it began while the cluster ran, else nil.
+	// Current is the current epoch if it began while the cluster was running, and nil otherwise.
 	Current *message.Epoch
 
-	// File has the settings that the configuration file stands for, for members with another file.
+	// File holds the encoded settings of this replica's configuration file. An epoch's proof includes them where
+	// necessary, for members whose files differ.
 	File []byte
-	// Reconfigure returns the configuration that follows from an epoch's settings, with Sign; nil: they
-	// never change.
+	// Reconfigure returns the configuration that follows from an epoch's settings, including Sign. If Reconfigure is
+	// nil, the settings cannot change.
 	Reconfigure func(settings []byte) (Config, error)
-	Sign        SignFunc // nil: that of the epoch before
+	// Sign is set by Reconfigure to the signer for the new epoch. If it is nil, the previous signer is kept.
+	Sign SignFunc
 
-	// Invited replicas know that their cluster ran before their data began: they start as learners, and
-	// fetch the state.
+	// Invited reports whether the cluster is known to have run before this replica's data was created. Such a replica
+	// starts as a learner and fetches the state.
 	Invited bool
-	// SetAside reports that the replica had data, which was damaged. It never takes itself for new.
+	// SetAside reports whether the replica has set damaged data aside. Such a replica never considers itself new.
 	SetAside bool
 
-	// Only for this replica.
-	Pipeline           int  // own batches in flight
-	Depth              int  // own batches in flight above which only full ones are proposed
-	AutoDepth          bool // Depth is exceeded where the replicas are far apart
-	FirstFlight        int  // bytes of own batches in flight before anything is measured; 0: enough for thin links
-	MaxPending         int  // pending requests of this replica's clients
-	MaxPendingBytes    int
+	// The following settings are local, and may differ between replicas.
+	//
+	// Pipeline is the maximum number of batches that the primary has in flight.
+	Pipeline int
+	// Depth is the number of batches in flight at which the primary starts to propose only full ones.
+	Depth int
+	// AutoDepth lets the primary exceed Depth where the replicas are far apart.
+	AutoDepth bool
+	// FirstFlight is the limit on the bytes in flight until a batch has been measured. Zero selects a default that
+	// suits slow links.
+	FirstFlight int
+	// MaxPending and MaxPendingBytes limit the number and the total size of the pending requests from the primary's
+	// own clients. A backup's clients, and each peer, get 1/N of that.
+	MaxPending      int
+	MaxPendingBytes int
+	// ClientPendingBytes limits the size of the pending groups of one client, or of one name where clients have keys.
 	ClientPendingBytes int
-	MaxDriftUS         int64
-	Timeout            uint64 // T0, view_change_timeout
-	MaxTimeout         uint64 // T_max, the upper bound of the exponential backoff
-	SyncInterval       uint64 // between two Status messages when idle
-	RetryFirst         uint64 // distance of the first retransmissions (100 ms)
-	StatusBudget       int    // bytes per peer and SyncInterval
-	Fresh              bool   // the replica starts empty and must ask its peers whether it is new (5.6)
+	MaxDriftUS         int64  // MaxDriftUS is the tolerated difference between clocks, in microseconds.
+	Timeout            uint64 // Timeout is the initial view-change timeout T0 (view_change_timeout).
+	MaxTimeout         uint64 // MaxTimeout caps the exponential backoff of the view-change timeout.
+	SyncInterval       uint64 // SyncInterval is the interval between Status messages when idle.
+	RetryFirst         uint64 // RetryFirst is the initial retransmission interval. The core takes it to be 100 ms.
+	StatusBudget       int    // StatusBudget limits the answers to each peer, in bytes per busy interval.
+	// Fresh reports whether the replica starts empty, and so must ask its peers whether it is new (docs/protocol.md
+	// section 5.6).
+	Fresh bool
 
-	// For a replica that lost its votes. Without a nonce it does not ask to rejoin.
-	Nonce     uint64                     // random, of its next incarnation
-	SignGroup func(signed []byte) []byte // signs as a client does, with the replica's key
+	// Nonce is a random value that identifies this replica's next incarnation if it has to rejoin. If it is 0, the
+	// replica never asks to rejoin. It also seeds the nonces of the pace check.
+	Nonce uint64
+	// SignGroup signs a request to rejoin the way a client would, using the replica's key.
+	SignGroup func(signed []byte) []byte
 }
 
 // Validate returns an error for the first value that cannot work.
@@ -65,13 +80,16 @@ func (c *Config) Validate() error {
 	case int(c.Self) >= c.N:
 		return fmt.Errorf("replica index %d, allowed are 0 to %d", c.Self, c.N-1)
 	case c.Interval < 1 || c.Window < 2*c.Interval || c.Window%c.Interval != 0:
-		return fmt.Errorf("window of %d batches, must be a multiple of the checkpoint interval %d and at least twice it", c.Window, c.Interval)
+		return fmt.Errorf("window of %d batches, must be a multiple of the checkpoint interval %d and at least twice it",
+			c.Window, c.Interval)
 	case c.ClientWindow < 64 || c.ClientWindow%64 != 0:
 		return fmt.Errorf("client window %d, must be a positive multiple of 64", c.ClientWindow)
 	case c.Pipeline < 1 || c.Depth < 1 || uint64(c.Pipeline) > c.Window-c.Interval:
-		return fmt.Errorf("pipeline %d and depth %d, must be at least 1, and pipeline at most %d", c.Pipeline, c.Depth, c.Window-c.Interval)
+		return fmt.Errorf("pipeline %d and depth %d, must be at least 1, and pipeline at most %d",
+			c.Pipeline, c.Depth, c.Window-c.Interval)
 	case c.Timeout < 4 || c.SyncInterval < 1 || c.RetryFirst < 1:
-		return fmt.Errorf("timeout %d, sync interval %d, first retry %d ticks: too short", c.Timeout, c.SyncInterval, c.RetryFirst)
+		return fmt.Errorf("timeout %d, sync interval %d, first retry %d ticks: too short",
+			c.Timeout, c.SyncInterval, c.RetryFirst)
 	}
 	return nil
 }

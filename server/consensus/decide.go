@@ -11,51 +11,52 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// The decision procedure of a view change (TOCS figure 4; docs/protocol.md section 7.3).
-// It computes what the new view starts with from the view changes that justify it.
-// Primary and backups run the same code.
+// This file implements the decision procedure of a view change (TOCS figure 4; docs/protocol.md section 7.3). It
+// computes the batches that a new view starts with from the view changes that justify it. The primary and the
+// backups run the same code.
 
 // decision is what a new view starts with.
 type decision struct {
 	h           uint64
-	certificate *message.Certificate // of h
-	maxS        uint64               // max-s of the paper (OSDI 4.4): fresh proposals start above it
-	chosen      []choice             // the batches at h+1 to maxS
+	certificate *message.Certificate // certificate proves the checkpoint at h.
+	maxS        uint64               // maxS is the paper's max-s (OSDI 4.4). Fresh proposals start above it.
+	chosen      []choice             // chosen holds the batches from h+1 to maxS.
 }
 
 // choice is the digest chosen for one number.
 type choice struct {
 	n      uint64
 	digest crypto.Digest
-	null   bool // chosen by condition B: no batch can be committed here. Otherwise selected by condition A
+	// null is set if condition B showed that no batch can have been committed at n. Otherwise condition A selected the
+	// digest.
+	null bool
 }
 
 // errUndecided means that these view changes do not suffice for a decision. More view changes will.
 var errUndecided = errors.New("more view changes are needed")
 
-// errTwoCertificates means that two different states were certified at one number: more
-// than f replicas are faulty.
+// errTwoCertificates means that two different states were certified at one number, so more than f replicas are faulty.
 var errTwoCertificates = errors.New("two certificates of different states at one number")
 
 // decider runs the decision procedure on one set of view changes.
 type decider struct {
 	c    *Config
 	f, q int
-	set  []*message.ViewChange // valid, for one view, from at least q distinct senders
+	set  []*message.ViewChange // set holds valid view changes for one view from at least q distinct senders.
 
-	// firstVersion finds maxS as the first version of the protocol did, which did not
-	// check whether a replica is full. New views of that version are in logs, and come
-	// from replicas that are still to be upgraded.
+	// firstVersion computes maxS as the first version of the protocol did, without checking whether a replica has
+	// already accepted M digests at a number. Such new views still occur in logs, and come from replicas that have yet
+	// to be upgraded.
 	firstVersion bool
 
-	entries []entries // of each view change in set, at the number being decided
+	entries []entries // entries holds, for each view change in set, its entries at the number being decided.
 }
 
-// entries are what one view change says about one number.
+// entries is what one view change says about one sequence number.
 type entries struct {
-	aboveH   bool         // the number is above the h of the view change
-	prepared []message.PQ // its entry in P, if any
-	accepted []message.PQ // its entries in Q, sorted by digest
+	aboveH   bool         // aboveH reports whether the number is above the view change's h.
+	prepared []message.PQ // prepared holds its entry in P, if any.
+	accepted []message.PQ // accepted holds its entries in Q, sorted by digest.
 }
 
 // entriesAt returns the entries at n of a set P or Q, which is sorted by number.
@@ -86,11 +87,12 @@ func (d *decider) decide() (*decision, error) {
 			out.maxS = n
 		}
 	}
-	out.chosen = out.chosen[:out.maxS-out.h] // the numbers above maxS got null batches by condition B; they stay free
+	out.chosen = out.chosen[:out.maxS-out.h] // The numbers above maxS are null by condition B, and stay free.
 	return out, nil
 }
 
-// decideAs repeats the decision of a new view's primary, which signed the digest want.
+// decideAs repeats the decision of a new view's primary, and checks that its digest is want. It accepts the result
+// of either version of the procedure.
 func (d *decider) decideAs(want crypto.Digest) (*decision, error) {
 	x, err := d.decide()
 	if err != nil || x.digest(d.c.Cluster) == want {
@@ -106,8 +108,8 @@ func (d *decider) decideAs(want crypto.Digest) (*decision, error) {
 // errDecisionDiffers means that a new view does not follow from its view changes.
 var errDecisionDiffers = errors.New("the view changes of the new view decide otherwise")
 
-// highestCheckpoint starts the decision at the highest certified checkpoint. [differs]
-// The paper counts claims of checkpoints; here a certificate proves the checkpoint.
+// highestCheckpoint starts the decision at the highest certified checkpoint. The paper counts claims of a
+// checkpoint, whereas here a certificate proves it. [differs]
 func (d *decider) highestCheckpoint() (*decision, error) {
 	best := d.set[0]
 	for _, m := range d.set[1:] {
@@ -121,7 +123,8 @@ func (d *decider) highestCheckpoint() (*decision, error) {
 	return &decision{h: best.H, certificate: &best.Certificate, maxS: best.H}, nil
 }
 
-// decideNumber chooses the digest at n. raisesMaxS reports that fresh proposals start above n.
+// decideNumber chooses the digest at n. raisesMaxS reports whether fresh proposals must start above n, and ok is
+// false if more view changes are needed.
 func (d *decider) decideNumber(n uint64) (x choice, raisesMaxS, ok bool) {
 	for _, e := range d.candidates() {
 		if d.conditionA1(e) && d.conditionA2(e) {
@@ -135,7 +138,7 @@ func (d *decider) decideNumber(n uint64) (x choice, raisesMaxS, ok bool) {
 	return null, d.needsNullBatch(), true
 }
 
-// candidates returns the distinct entries in the sets P, the highest view first.
+// candidates returns the distinct entries of all P sets at the number being decided, highest view first.
 func (d *decider) candidates() (list []message.PQ) {
 	for i := range d.entries {
 		if own := d.entries[i].prepared; len(own) > 0 && !slices.Contains(list, own[0]) {
@@ -160,16 +163,15 @@ func (d *decider) count(ok func(*entries) bool) (count int) {
 	return count
 }
 
-// conditionA1: a quorum did not prepare anything that contradicts e.
+// conditionA1 reports whether a quorum prepared nothing that contradicts e.
 func (d *decider) conditionA1(e message.PQ) bool {
 	return d.count(func(w *entries) bool {
 		return w.aboveH && (len(w.prepared) == 0 || w.prepared[0].View < e.View || w.prepared[0] == e)
 	}) >= d.q
 }
 
-// conditionA2: f+1 replicas pre-prepared e's digest in its view or a later one. One of
-// them is correct and holds the body. [differs] So the paper's A3, that the primary has
-// the body, is no condition.
+// conditionA2 reports whether f+1 replicas pre-prepared e's digest in e's view or a later one. One of them is
+// correct and holds the body, so the paper's condition A3, that the primary has the body, is not needed. [differs]
 func (d *decider) conditionA2(e message.PQ) bool {
 	return d.count(func(w *entries) bool {
 		k, ok := slices.BinarySearchFunc(w.accepted, e, byDigest)
@@ -177,24 +179,24 @@ func (d *decider) conditionA2(e message.PQ) bool {
 	}) >= d.f+1
 }
 
-// conditionB: a quorum prepared nothing at the number.
+// conditionB reports whether a quorum prepared nothing at the number being decided.
 func (d *decider) conditionB() bool {
 	return d.count(func(w *entries) bool { return w.aboveH && len(w.prepared) == 0 }) >= d.q
 }
 
-// needsNullBatch reports whether correct replicas might reject a fresh proposal at the
-// number. Then the null batch takes it, which nobody rejects. That is so if f+1 replicas
-// pre-prepared something there, or one replica pre-prepared as many digests as it accepts
-// (M). Otherwise the correct senders in the set, at least f+1, have room for a fresh
-// proposal, and the other replicas accept it on their prepares (docs/protocol.md 7.4).
+// needsNullBatch reports whether correct replicas might reject a fresh proposal at the number being decided, in
+// which case it is filled with the null batch, which nobody rejects. This applies if f+1 replicas pre-prepared
+// something there, or if one replica pre-prepared the maximum of M digests. Otherwise the correct senders in the
+// set, of which there are at least f+1, have room for a fresh proposal, and their Prepares make the other replicas
+// accept it (docs/protocol.md section 7.4).
 func (d *decider) needsNullBatch() bool {
 	proposed := d.count(func(w *entries) bool { return w.aboveH && len(w.accepted) > 0 })
 	full := d.count(func(w *entries) bool { return w.aboveH && len(w.accepted) >= protocol.M })
 	return proposed > d.f || full > 0 && !d.firstVersion
 }
 
-// digest returns what a new view signs of its decision: h, the certified state there, and
-// the digest and kind at each number.
+// digest returns the digest of the decision, which a new view signs. It covers h, the certified state at h, and the
+// digest and kind of the choice at each number.
 func (x *decision) digest(c crypto.ClusterID) crypto.Digest {
 	b := crypto.AppendU64(nil, x.h)
 	var state crypto.Digest

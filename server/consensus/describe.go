@@ -31,7 +31,8 @@ func Describe(m message.Message) string {
 		}
 		return line
 	case *message.Relay:
-		return fmt.Sprintf("relay %s#%d count=%d watch=%t answer=%t", m.Group.Client, m.Group.FirstNumber(), m.Group.Count, m.Watch, m.Answer)
+		return fmt.Sprintf("relay %s#%d count=%d watch=%t answer=%t",
+			m.Group.Client, m.Group.FirstNumber(), m.Group.Count, m.Watch, m.Answer)
 	case *message.FetchBody:
 		return fmt.Sprintf("fetch-body %v", m.Digests)
 	case *message.Body:

@@ -1,59 +1,101 @@
-// Package consensus is PBFT (Castro and Liskov, OSDI '99 and TOCS 2002) as a pure state
-// machine.
+// Package consensus implements PBFT (Castro and Liskov, OSDI '99 and TOCS 2002) as a pure state machine.
+// docs/protocol.md specifies the protocol. Comments cite its sections and use its notation (f, q, h, L, K, W, M, T)
+// and its numbered state (S11) and records (R4). The mark [differs] flags a departure from the papers.
 //
-// Replica.Step takes an Input and appends what the host must do to Effects. It starts no
-// goroutine, reads no clock, takes no randomness, does no I/O, and never lets the order of a
-// map matter. The same inputs give the same effects, byte for byte, so every run can be
-// replayed from its inputs.
+// [Replica.Step] takes an [Input] and appends what the host must do to [Effects]. It starts no goroutines, reads no
+// clock, draws no random numbers, does no I/O, and never depends on map order. The same inputs produce the same
+// effects, byte for byte, so any run can be replayed from its inputs.
+//
+// This package is an implementation detail of the replica, not a supported API.
 //
 // # What the host must do
 //
-// In each iteration of its event loop the host steps the inputs, then InFlush, and performs
-// the effects:
+// In each iteration of its event loop, the host steps the waiting inputs, then steps InFlush, and then performs the
+// effects. Package driver does this for both the real replica and the simulator. The host must:
 //
-//   - It persists Records as one batch, and steps InDurable(K) once the batch survives a crash.
-//   - It sends Sends in order, those with After set only once that batch is durable.
-//   - It executes Execs strictly in order, and reports each by InExecuted. Where
-//     Exec.Checkpoint is set it also digests the state, and reports by InCheckpointReady.
-//   - For Install it fetches the certified state from other replicas, verifies it, and reports
-//     it by InStateInstalled.
+//   - Persist Records as one batch, and step InDurable with K once that batch would survive a crash.
+//   - Send Sends in order, but hold back each one with After set until that batch of records is durable.
+//   - Execute Execs strictly in order, and report each with InExecuted. Where Exec.Checkpoint is set, it must also
+//     digest the state and report it with InCheckpointReady.
+//   - Fetch and verify the certified state that Install names, and report it with InStateInstalled.
+//   - Move its links to the new epoch when Epoch is set, and stop the replica when Halt is set.
 //
-// The host also authenticates. It steps a message with the sender that the channel proved,
-// parsed, and with all its signatures verified, nested ones too.
+// The host also authenticates messages. It steps each one fully parsed, with the sender that the channel proved,
+// and only after verifying all its signatures, including nested ones.
 //
-// # Where the paper's sections are
+// # Epochs
 //
-//	Requests and their clients, 4.1    request.go, admission.go, relay.go, pending.go, clients.go, floodlimit.go
-//	Pre-prepare, prepare, commit, 4.2  batch.go, flight.go, preprepare.go, prepare.go, commit.go, log.go
-//	Execution; agreed time, 4.6        execute.go, proposaltime.go
-//	The reply                          server/execution; Resend for stored results
-//	Garbage collection, 4.3            checkpoint.go
-//	View changes, 4.4                  viewchange.go, newview.go, views.go
-//	The new view's content, TOCS fig.  decide.go
-//	Timers; suspecting the primary     timer.go, suspicion.go, complaint.go
-//	Replacing a slow primary           pace.go, allowance.go, pacerequests.go, accuse.go
-//	Retransmission                     status.go, fetch.go, bodies.go, measure.go
-//	State transfer                     catchup.go; the state itself is in server/execution
-//	Quorums, f and M                   internal/protocol
+// Votes count only in the epoch in which they were cast, and members, keys and agreed settings change only between
+// epochs (section 12). An ordered request fixes the epoch's last sequence number, its boundary, and the primary
+// fills the log up to there. The certificate of the state at the boundary proves that the next epoch has begun. A
+// replica records that proof and continues with an empty log, keeping its pending requests.
 //
-// The papers keep the log in memory. What a crash needs is here:
+// # Restarting and rejoining
 //
-//	What is synced before which vote   durable.go
-//	Restart from the records           restore.go, restart.go
-//	A disk that lost votes             amnesia.go, rejoin.go
-//	The end of an epoch                epoch.go
+// A vote is sent only once its record is durable, so [Recovery] can restore every vote after a crash. Before a
+// restarted or empty replica votes, it asks its peers which votes they have received from it (sections 5.5 and
+// 5.6). If it turns out to have lost any, it becomes a learner, which executes batches but neither votes nor
+// replies. Once a learner has caught up, it submits a request to rejoin. This starts a new epoch, in which its
+// forgotten votes no longer matter.
 //
-// # What differs from the paper
+// # Reads
 //
-// The primary's pre-prepare is only a proposal and its prepare an explicit vote, so the
-// proposal need not wait for a sync. A replica accepts a batch that f+1 others prepared, whoever
-// proposed it. It executes a batch on a quorum of commits, or if f+1 replicas report it as
-// committed, without having to be prepared itself. A quorum is ceil((n+f+1)/2), which is 2f+1
-// where n = 3f+1.
+// Unordered reads do not pass through the core (section 10). The core only provides a [ReadFloor]: the batch that
+// the replica must have executed before it answers. The floor guarantees that matching answers from a quorum
+// reflect every write that was acknowledged before the read began.
 //
-// View changes are signed, and each has the certificate of its sender's stable checkpoint: a
-// proof, where the paper counts claims. Q is bounded by what a replica accepts (M digests at a
-// number, beside those that new views chose), so nothing has to be forgotten. The primary can
-// choose a batch without its body: f+1 senders pre-prepared it, and the others fetch it from
-// them. A primary may give up its own view, and the others follow at once.
+// # Flow control
+//
+// Each replica measures round trips and throughput, and uses them to keep overload from being mistaken for a fault
+// (sections 4.1, 4.2 and 8.1). It refuses requests that would wait for about as long as the view-change timeout.
+// The primary limits its bytes in flight and shares each batch fairly among the clients. Bulk data is resent only
+// on evidence of loss, and within a budget. The measurements affect when messages are sent, but never safety.
+//
+// # The pace check
+//
+// Timeouts alone would let a faulty primary take almost a whole timeout for every batch. The backups therefore time
+// the primary with probes, and compare it with the delays among themselves (section 8.2). A backup that finds the
+// primary persistently slow accuses it but keeps voting. The view changes once a quorum accuses the primary.
+//
+// # Files
+//
+// Start with replica.go, input.go and effect.go, which define the interface to the host, and with the message
+// traces in testdata. The following files implement the papers; the numbers are sections of OSDI '99.
+//
+//	Requests and clients (4.1)           request.go, pending.go, clients.go, numbers.go, revocations.go
+//	Pre-prepare, prepare, commit (4.2)   batch.go, preprepare.go, prepare.go, commit.go, log.go
+//	Execution and agreed time (4.6)      execute.go, proposaltime.go; replies are built in server/execution
+//	Garbage collection (4.3)             checkpoint.go, fill.go
+//	View changes (4.4)                   viewchange.go, newview.go, views.go
+//	Deciding a new view (TOCS figure 4)  decide.go
+//	Timers and suspicion                 timer.go, suspicion.go, complaint.go
+//	Retransmission                       status.go, fetch.go, bodies.go
+//	State transfer                       catchup.go; the transfer itself is in server/execution
+//	Quorums, f and M                     internal/protocol
+//
+// The remaining files implement this protocol's additions, and support the host and the tests.
+//
+//	Syncing records before votes         durable.go
+//	Restarting from the records          restore.go, restart.go
+//	Lost votes and rejoining             amnesia.go, rejoin.go
+//	Detecting a wrong state              audit.go
+//	Epochs and members                   epoch.go, members.go
+//	Reads                                read.go
+//	Flow control                         admission.go, flight.go, floodlimit.go, relay.go
+//	Measurements                         measure.go, roundtrip.go
+//	The pace check                       pace.go, allowance.go, pacerequests.go, accuse.go
+//	Configuration, checks and traces     config.go, assert.go, invariants.go, describe.go
+//
+// # Differences from the papers
+//
+// The primary's pre-prepare is only a proposal, and the primary votes with an explicit Prepare, so a proposal need
+// not wait for a sync. A replica accepts a batch that f+1 others have prepared, whoever proposed it. It executes a
+// batch on a quorum of Commits, or once f+1 replicas report it as committed, even if it has not prepared the batch
+// itself. A quorum is ceil((N+f+1)/2), which equals 2f+1 where N = 3f+1.
+//
+// View changes are signed, and each carries the certificate of its sender's stable checkpoint, whereas the paper
+// counts unproven claims. Q is bounded by limiting what a replica accepts (M fresh digests per sequence number), so
+// no entry ever has to be forgotten. The primary can choose a batch without having its body, because f+1 senders
+// pre-prepared the batch and the others can fetch it from them. A primary may give up its own view, in which case
+// the others follow immediately. Section 14 lists all differences.
 package consensus

@@ -6,8 +6,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// What must be synced to the write-ahead log before which vote. A replica must never vote
-// against a vote that it forgot in a crash, so a record goes first:
+// A replica must never contradict a vote that it sent before a crash, so each of these steps waits until its record
+// has been synced to the write-ahead log (docs/protocol.md section 5.2):
 //
 //	RecAccept      before Prepare
 //	RecPrepared    before Commit
@@ -17,8 +17,8 @@ import (
 //	RecStable      before the log up to the checkpoint is discarded
 //	RecEpoch       before the replica enters the epoch
 //
-// Send.After holds the message back. The replica counts its own vote after the sync too
-// (whenDurable): otherwise f liars could complete a quorum with a vote that a crash erases.
+// Send.After holds a message back until then. The replica also waits for the sync before it counts its own vote
+// (see whenDurable). Otherwise f faulty replicas could complete a quorum with a vote that a crash then erases.
 
 // deferredAction is what a replica does once a record is durable.
 type deferredAction uint8
@@ -28,22 +28,22 @@ const (
 	countCommit
 	countCheckpoint
 	discardLog
-	countViewChange // n is the view
-	enterView       // n is the view
-	enterEpoch      // n is the epoch
+	countViewChange // deferred.n is the view.
+	enterView       // deferred.n is the view.
+	enterEpoch      // deferred.n is the epoch.
 )
 
 // deferred is an action that waits for batch k of records to be durable.
 type deferred struct {
 	k      PersistID
 	action deferredAction
-	n      uint64
-	gen    uint64 // of the view in which it was deferred
+	n      uint64 // n is a sequence number, unless the action says otherwise.
+	gen    uint64 // gen is the value of Replica.gen when the action was deferred.
 }
 
 // record adds a record to the batch of this event-loop iteration and returns the batch's number.
 func (r *Replica) record(rec Record) PersistID {
-	if r.epoch.start != nil { // a restart would take the record for one of the next epoch
+	if r.epoch.start != nil { // A restart would attribute any other record to the next epoch.
 		assertf(rec.Kind == RecEpoch, "record of kind %d after that of epoch %d", rec.Kind, r.epoch.start.Number())
 	}
 	if r.out.K == 0 {
@@ -54,7 +54,7 @@ func (r *Replica) record(rec Record) PersistID {
 	return r.out.K
 }
 
-// sendVote sends a vote of the present view once batch k of records is durable.
+// sendVote sends a vote in the current view once batch k of records is durable.
 func (r *Replica) sendVote(k PersistID, m message.Message) {
 	r.post(Send{To: Everyone, Msg: m, After: k, Gen: r.gen()})
 }
@@ -72,7 +72,7 @@ func (r *Replica) onDurable(k PersistID) {
 	for ; i < len(r.deferred) && r.deferred[i].k <= r.durable; i++ {
 		d := r.deferred[i]
 		if r.epoch.start != nil && d.action != discardLog && d.action != enterEpoch {
-			continue // a vote of an epoch that is over
+			continue // The action belongs to an epoch that has ended.
 		}
 		switch d.action {
 		case enterEpoch:
@@ -97,7 +97,7 @@ func (r *Replica) onDurable(k PersistID) {
 func (r *Replica) countOwnVote(d deferred) {
 	s := r.peek(d.n)
 	if s == nil || d.gen != r.gen() || !r.normal() {
-		return // the number is stable already, or the view was given up
+		return // The number is already stable, or the view has been abandoned.
 	}
 	v := vote{r.gen(), s.digest}
 	if d.action == countPrepare {

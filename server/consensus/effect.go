@@ -6,37 +6,38 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Effects is what the core wants done after an event-loop iteration. The host performs
-// the effects once, in the order of the fields, and then calls Reset.
+// Effects is what the core needs the host to do after an event-loop iteration. The host performs each effect once,
+// and then calls Reset. It handles Records first, Epoch before Sends, and Install before Execs (see
+// driver.Loop.Perform).
 type Effects struct {
-	// Records to persist as batch K, in order. One sync covers all batches up to K. After
-	// a crash the log has a prefix of all batches, at least the synced ones. After the
-	// sync the host steps InDurable with K.
+	// Records are to be persisted, in order, as batch K. A sync covers all batches up to K, and the host then steps
+	// InDurable with K. After a crash, the log must hold a prefix of the batches that includes all synced ones. K is 0
+	// if there are no records.
 	Records []Record
 	K       PersistID
 
-	// Sends in order. A Send with After set leaves only once batch After is durable: it
-	// is a vote, and a replica must not vote before the vote survives a crash.
+	// Sends are to be sent in order. A Send with After set is held back until that batch of records is durable,
+	// because a replica must not send a vote that it could forget in a crash.
 	Sends []Send
-	// LiveGen: the host discards held sends with 0 < Gen < LiveGen. They are votes of a
-	// view that this replica gave up.
+	// LiveGen tells the host to discard held sends with 0 < Gen < LiveGen. They are votes in a view that this replica
+	// has abandoned.
 	LiveGen uint64
 
-	Execs   []Exec   // to execute, by rising N without gaps
-	Resends []Resend // stored results to send again
-	Serves  []Serve  // parts of the log that only the host still keeps
-	// Install asks for the state that a certificate proves, or an older one that f+1
-	// others name, because the batches up to there are gone or do not come. The host
-	// fetches the state from the others, verifies it, replaces its own state with it,
-	// skips Execs up to it, and steps InStateInstalled with all clients' windows. A newer
-	// Install only extends what the host may fetch.
+	Execs   []Exec   // Execs are the batches to execute, in ascending order and without gaps.
+	Resends []Resend // Resends are the stored results to send again.
+	Serves  []Serve  // Serves are the parts of the log that peers need and only the host still has.
+	// Install, if not nil, asks for a state transfer because the batches up to this certificate are gone or are not
+	// arriving. The host fetches the certified state, or an older one that f+1 other replicas name. It verifies that
+	// state, replaces its own with it, skips the Execs that it covers, and steps InStateInstalled with the windows of
+	// all clients. A later Install only extends the range of states that the host may fetch.
 	Install  *message.Certificate
-	Admitted []Admitted // whether groups with a ticket were admitted
+	Admitted []Admitted // Admitted holds the decision on each group that came with a ticket.
 	Events   []Event
-	// Epoch is set when another epoch began. The host discards what it holds back for the old one,
-	// and exchanges only messages of the new one from now on.
+	// Epoch is set when a new epoch has begun. The host discards the messages that it is holding back for the old
+	// epoch, and from then on exchanges only messages of the new one.
 	Epoch *message.EpochStart
-	Halt  *Halt
+	// Halt is set when the replica must stop for good.
+	Halt *Halt
 }
 
 // Reset empties e and keeps its memory.
@@ -54,33 +55,53 @@ func (e *Effects) Reset() {
 // RecordKind is the kind of a record. The values are part of the log's format.
 type RecordKind uint8
 
-// The records R1 to R8 of docs/protocol.md; R9, the application's state, is written by execution.
+// These are the records R1 to R8 of docs/protocol.md section 5.1. R9, the application's state, is written by
+// execution. Each comment describes the fields of Record that its kind uses.
 const (
-	RecAccept     RecordKind = 1  // R1: Digest accepted at N in View; Batch unless its body was recorded before, or is null
-	RecPrepared   RecordKind = 2  // R2: prepared for Digest at N in View
-	RecCommitted  RecordKind = 3  // R3: Digest is committed at N; View is that of its commits, as far as known
-	RecViewChange RecordKind = 4  // R4: Msg was signed for View
-	RecNewView    RecordKind = 5  // R5: View was installed by Msg, which names Set
-	RecCheckpoint RecordKind = 6  // R6: own vote Msg at N
-	RecStable     RecordKind = 7  // R7: Certificate; the log up to N may be discarded
-	RecStarted    RecordKind = 8  // R8: proposed in this incarnation
-	RecSeen       RecordKind = 9  // R8: Replica has voted; if N > 0, last for Digest at N in View of this epoch; for the replica itself see SavedRecord
-	RecBody       RecordKind = 10 // R3: Batch, with Digest at N, which was committed without having been accepted here
-	RecJoined     RecordKind = 11 // R8: this replica takes part
-	RecLost       RecordKind = 12 // R8: peers hold votes of this replica that its disk lost: it must rejoin
-	RecEpoch      RecordKind = 13 // R8: epoch View began after N, as Msg proves; Selected: Replica, this one, votes in it
-	RecRejoin     RecordKind = 14 // R8: this disk has the nonce View for the next incarnation
+	// RecAccept (R1) records that Digest was accepted at N in View. Batch is nil if the body has been recorded before,
+	// or if this is the null batch.
+	RecAccept RecordKind = 1
+	// RecPrepared (R2) records that Digest was prepared at N in View.
+	RecPrepared RecordKind = 2
+	// RecCommitted (R3) records that Digest is committed at N. View is the view of its Commits, as far as known.
+	RecCommitted RecordKind = 3
+	// RecViewChange (R4) records Msg, this replica's view change for View.
+	RecViewChange RecordKind = 4
+	// RecNewView (R5) records Msg, the new view that installs View, and Set, the view changes that it names.
+	RecNewView RecordKind = 5
+	// RecCheckpoint (R6) records Msg, this replica's vote for the checkpoint at N.
+	RecCheckpoint RecordKind = 6
+	// RecStable (R7) records the Certificate of checkpoint N. The log up to N may be discarded.
+	RecStable RecordKind = 7
+	// RecStarted (R8) records that this replica has proposed a batch in this epoch.
+	RecStarted RecordKind = 8
+	// RecSeen (R8) records that Replica has voted. If N > 0, its highest vote in this epoch was for Digest at N in
+	// View. If Replica is this replica, the record has a different meaning; see SavedRecord.
+	RecSeen RecordKind = 9
+	// RecBody (R3) records Batch, which was committed with Digest at N without having been accepted here.
+	RecBody RecordKind = 10
+	// RecJoined (R8) records that this replica takes part in voting.
+	RecJoined RecordKind = 11
+	// RecLost (R8) records that this replica has lost votes that it sent, and must rejoin.
+	RecLost RecordKind = 12
+	// RecEpoch (R8) records that epoch View began after batch N, as Msg proves. Replica is this replica, and Selected
+	// reports whether it may vote in that epoch.
+	RecEpoch RecordKind = 13
+	// RecRejoin (R8) records, in View, the nonce with which this disk asks for the next incarnation.
+	RecRejoin RecordKind = 14
 )
 
-// Record is one fact that must survive a crash.
+// Record is one fact that must survive a crash. The meaning of its fields depends on Kind.
 type Record struct {
-	Kind        RecordKind
-	Selected    bool // R1: a new view selected it or f+1 others prepared it; otherwise only the primary proposed it
+	Kind RecordKind
+	// Selected is set in a RecAccept if a new view selected the digest or f+1 others prepared it, as opposed to only
+	// the primary having proposed it. For its other meaning, see RecEpoch.
+	Selected    bool
 	N, View     uint64
 	Digest      crypto.Digest
 	Batch       *message.Batch
-	Msg         message.Message       // *ViewChange, *NewView, *Checkpoint or *EpochStart
-	Set         []*message.ViewChange // parallel to the new view's references
+	Msg         message.Message       // Msg is a *ViewChange, *NewView, *Checkpoint or *EpochStart.
+	Set         []*message.ViewChange // Set is in the order of the new view's references.
 	Certificate *message.Certificate
 	Replica     message.ReplicaID
 }
@@ -92,71 +113,73 @@ const Everyone = -1
 type Send struct {
 	To    int
 	Msg   message.Message
-	After PersistID
-	Gen   uint64 // not 0: a vote of view Gen-1
+	After PersistID // After is the batch of records that must be durable first, or 0.
+	Gen   uint64    // Gen is the view plus one for a Prepare or Commit that LiveGen can cancel, or 0.
 }
 
-// Exec asks to execute the batch at N.
+// Exec asks the host to execute the batch at N.
 type Exec struct {
 	Epoch, N, View uint64
-	TimeUS         int64 // agreed time; for empty batches that of the batch before
+	TimeUS         int64 // TimeUS is the agreed time, in microseconds. An empty batch does not advance it.
 	Digest         crypto.Digest
-	Batch          *message.Batch // nil: the null batch
-	Checkpoint     bool           // report the state after it by InCheckpointReady
-	Answer         bool           // reply to clients; false: this replica's replies must not count
-	Stable         uint64         // the last stable checkpoint: the host keeps its state and newer ones for other replicas
+	Batch          *message.Batch // Batch is nil for the null batch.
+	Checkpoint     bool           // Checkpoint asks for the resulting state to be reported with InCheckpointReady.
+	Answer         bool           // Answer reports whether to reply to the clients.
+	// Stable is the last stable checkpoint. The host keeps that state, and newer ones, for other replicas to fetch.
+	Stable uint64
 }
 
-// Resend asks to send a stored result again.
+// Resend asks the host to send a stored result again.
 type Resend struct {
 	Group   request.GroupView
-	Request request.Request // aliases Group
-	Ticket  uint64          // the caller at this replica, or 0
-	Peer    int             // the peer that relayed it, or -1
-	URL     bool            // POST to the request's reply_url
+	Request request.Request // Request aliases the memory of Group.
+	Ticket  uint64          // Ticket is that of the caller at this replica, or 0.
+	Peer    int             // Peer is the peer that relayed the request, or -1.
+	URL     bool            // URL reports whether to POST the result to the request's reply_url.
 }
 
-// Serve asks to send what the core has dropped but the host may still have: bodies by
-// digest, or Committed messages for First to Last.
+// Serve asks the host to send a peer what the core has dropped but the host's history may still hold: the bodies
+// with the given Digests, or a Committed message for the numbers First to Last.
 type Serve struct {
-	To          message.ReplicaID
-	Digests     []crypto.Digest
-	Budget      int    // most bytes of bodies for To in this interval; one body is always allowed
-	Interval    uint64 // names the interval
-	First, Last uint64 // 0: none
+	To      message.ReplicaID
+	Digests []crypto.Digest
+	// Budget is the number of bytes of bodies that To may be sent in this interval. One body is always allowed.
+	Budget      int
+	Interval    uint64 // Interval identifies the interval that Budget applies to.
+	First, Last uint64 // First and Last are 0 if no Committed message is wanted.
 }
 
-// Reason says why a message or group was rejected. Rejected messages of peers are counted
-// per peer; the reason for a group goes to its caller.
+// Reason says why a message or group was rejected. Rejected messages are counted per peer, and the reason for
+// rejecting a client's group is returned to its caller.
 type Reason uint8
 
-// Reasons.
+// These are the possible reasons. OK means that nothing was rejected.
 const (
 	OK             Reason = iota
-	NotReady              // this replica does not take part
-	WindowExceeded        // the client's pending numbers span too much
-	ClientQuota           // the client has too much pending
-	Overloaded            // the replica has too much pending
-	PeerQuota             // the peer's share of pending requests is used up
-	BadRequest            // the group is invalid or too large
-	WrongView             // not for the present view
-	NotPrimary            // a proposal from a backup
-	OutsideWindow         // number outside the watermarks
-	Equivocation          // contradicts what the same replica said before
-	BadBatch              // header or groups are invalid
-	ClockSkew             // the batch's time is too far from this replica's clock
-	TooManyFresh          // more different fresh digests at one number than allowed
-	WindowBytes           // fresh bodies of the view exceed window_bytes
-	BelowTop              // fresh proposal at a number that the new view decided
-	NotBoundary           // checkpoint vote at a number that is no checkpoint
-	Unsolicited           // an answer that was not asked for
-	BadSignature          // does not verify
-	StaleVote             // a newer or equal vote of the same sender is held
-	TooLarge              // more entries than allowed
-	FromSelf              // claims to be from this replica
-	NotSupported          // not served yet
-	BadNewViewSet         // a new view that does not follow from its view changes
-	NotMember             // a vote of a replica that has none in this epoch
+	NotReady              // This replica is not voting, or the client's rights may have changed.
+	WindowExceeded        // The client's pending numbers would span W or more.
+	ClientQuota           // The client has too many bytes pending.
+	Overloaded            // The replica has too much pending.
+	PeerQuota             // The peer has used up its share of the pending requests.
+	BadRequest            // The group is invalid or too large.
+	WrongView             // The message is not for the current view.
+	NotPrimary            // The proposal or new view is not from the view's primary.
+	OutsideWindow         // The sequence number is outside the watermarks.
+	Equivocation          // The message contradicts an earlier one from the same replica.
+	BadBatch              // The batch's header or groups are invalid.
+	ClockSkew             // The batch's time is too far from this replica's clock.
+	TooManyFresh          // The sequence number already has M fresh digests.
+	WindowBytes           // The fresh bodies of this view would exceed window_bytes.
+	BelowTop              // The proposal is for a number that the new view decided.
+	NotBoundary           // The vote or certificate is for a number that is not a checkpoint.
+	Unsolicited           // The message answers no outstanding query.
+	BadSignature          // The signature or its signer is not valid.
+	StaleVote             // The same or a newer vote from this sender is already held.
+	TooLarge              // The message has too many entries.
+	FromSelf              // The message claims to be from this replica or an unknown one.
+	NotSupported          // The core does not handle this message.
+	BadNewViewSet         // The new view does not follow from its view changes.
+	NotMember             // The sender has no vote in this epoch.
 	numReasons
 )
 
@@ -167,7 +190,7 @@ var reasonNames = [numReasons + 1]string{
 	"stale_vote", "too_large", "from_self", "not_supported", "bad_new_view", "not_member", "unknown",
 }
 
-// String names the reason as metrics and logs do.
+// String returns the name of the reason, as used in metrics and logs.
 func (r Reason) String() string { return reasonNames[min(r, numReasons)] }
 
 // Admitted reports whether a group with a ticket was admitted. With Reason OK the group
@@ -177,30 +200,30 @@ type Admitted struct {
 	Reason Reason
 }
 
-// EventKind is the kind of an event for log and metrics.
+// EventKind is the kind of an Event.
 type EventKind uint8
 
-// Kinds of events.
+// These are the kinds of events. Each comment describes the fields of Event that its kind uses.
 const (
-	EvStatus       EventKind = iota + 1 // the replica's status is now Status, because Text
-	EvRejected                          // a message of Replica was rejected, for Reason
-	EvEquivocation                      // Replica contradicted itself at N
-	EvStable                            // checkpoint N is stable
-	EvDiverged                          // this replica's state at N differs from the certified one
-	EvSplit                             // correct replicas may disagree at checkpoint N
-	EvStalled                           // nothing was executed for half the timeout
-	EvComplaint                         // a client asked for a view change
-	EvClockSkew                         // the primary's clock differs too much from this replica's
-	EvViewChange                        // this replica asked for view N, because of Cause
-	EvNewView                           // view N was installed
-	EvBehind                            // the state at N is fetched from other replicas: the log up to there is gone
-	EvInstalled                         // the state at N came from other replicas
-	EvEpochEnds                         // the present epoch ends with batch N
-	EvEpoch                             // epoch N began
-	EvAccused                           // this replica wants Replica, the primary of view N, replaced
+	EvStatus       EventKind = iota + 1 // The replica's status changed to Status, for the reason in Text.
+	EvRejected                          // A message from Replica was rejected for Reason.
+	EvEquivocation                      // Replica contradicted itself at N.
+	EvStable                            // Checkpoint N is stable.
+	EvDiverged                          // This replica's state at N differs from the certified one.
+	EvSplit                             // Correct replicas may disagree at checkpoint N.
+	EvStalled                           // Nothing has been executed after batch N for half the timeout.
+	EvComplaint                         // A client asked for a view change.
+	EvClockSkew                         // The primary's clock differs too much from this replica's.
+	EvViewChange                        // This replica asked for view N because of Cause.
+	EvNewView                           // View N was installed.
+	EvBehind                            // The state at N is being fetched from other replicas.
+	EvInstalled                         // The state at N was fetched and installed.
+	EvEpochEnds                         // The current epoch will end with batch N.
+	EvEpoch                             // Epoch N began.
+	EvAccused                           // This replica wants Replica, the primary of view N, replaced.
 )
 
-// Event is a fact for log and metrics. The protocol does not depend on it.
+// Event reports something for the host's logs and metrics. The protocol does not depend on events.
 type Event struct {
 	Kind    EventKind
 	Replica message.ReplicaID

@@ -9,28 +9,28 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// How one epoch ends and the next one begins while the cluster runs (docs/protocol.md section 12).
+// This file ends one epoch and begins the next while the cluster is running (docs/protocol.md section 12).
 //
-// Execution orders the next epoch, and with it the last number of the present one: its boundary.
-// Nothing above the boundary is ordered in this epoch, and the primary fills up to it with empty
-// batches. The certificate of the state there begins the next epoch, with an empty log.
-// Votes of the old epoch are void from then on, so a replica that forgot its own can vote again, and
-// the next epoch may have other members, keys and limits.
+// Executing certain requests schedules the next epoch and fixes the last sequence number of the current one, its
+// boundary. Nothing above the boundary is ordered in this epoch, and the primary fills the numbers up to it with
+// empty batches. The certificate of the state at the boundary begins the next epoch, with an empty log. Votes of
+// the old epoch are void from then on, so a replica that forgot its own votes can vote again, and the next epoch
+// may have different members, keys and limits.
 
-// epoch is how far the present epoch is from its end.
+// epoch tracks the transition from the current epoch to the next.
 type epoch struct {
-	began *message.EpochStart // proves the present epoch; nil: it began with the configuration
+	began *message.EpochStart // began proves the current epoch. It is nil if the epoch came from the configuration.
 
-	boundary uint64              // the last number; 0: not known
-	next     *message.Epoch      // as far as this replica executed it; nil: none is ordered
-	state    *message.State      // of this replica at the boundary; nil: it is not there yet
-	proven   *message.EpochStart // proven is a proof that this replica made in the present step.
-	start    *message.EpochStart // of the next epoch, once its record is written; nil before
-	durable  bool                // that record is durable
+	boundary uint64              // boundary is the epoch's last sequence number, or 0 if it is not known yet.
+	next     *message.Epoch      // next is the next epoch as far as this replica has executed, or nil.
+	state    *message.State      // state is this replica's state at the boundary, or nil until it gets there.
+	proven   *message.EpochStart // proven is a proof that this replica assembled during the current step, or nil.
+	start    *message.EpochStart // start is the proof of the next epoch once it has been recorded, or nil.
+	durable  bool                // durable reports whether the record of start is durable.
 }
 
-// EpochStart returns the proof that the present epoch began, or nil if it began with the
-// configuration. It is never changed.
+// EpochStart returns the proof that the current epoch began, or nil if the epoch came from the configuration. The
+// proof is never modified.
 func (r *Replica) EpochStart() *message.EpochStart { return r.epoch.began }
 
 // orderedEpoch adopts the next epoch from execution.
@@ -41,8 +41,8 @@ func (r *Replica) orderedEpoch(next *message.Epoch) {
 	}
 }
 
-// setBoundary notes the last number of the present epoch. Whoever could use a number above it
-// knows it: the window reaches there only from a stable checkpoint whose certificate names it.
+// setBoundary notes the last sequence number of the current epoch. Any replica that could vote above the boundary
+// knows it, because the window extends that far only from a stable checkpoint whose certificate names the boundary.
 func (r *Replica) setBoundary(n uint64) {
 	if r.epoch.boundary == 0 {
 		r.epoch.boundary = n
@@ -50,21 +50,22 @@ func (r *Replica) setBoundary(n uint64) {
 	}
 }
 
-// readBoundary takes the boundary from a certificate. One of the epoch before says nothing about
-// the end of this one.
+// readBoundary takes the boundary from a certificate. A certificate from the previous epoch says nothing about the
+// end of this one.
 func (r *Replica) readBoundary(c *message.Certificate) {
 	if len(c.Votes) > 0 && c.Votes[0].Epoch == r.c.Epoch && c.Votes[0].Boundary != 0 {
 		r.setBoundary(c.Votes[0].Boundary)
 	}
 }
 
-// isFilling reports whether the primary proposes empty batches, to reach the boundary, or a
-// checkpoint that somebody waits for.
+// isFilling reports whether the primary should propose batches even without requests, in order to reach the
+// boundary or a checkpoint that somebody is waiting for.
 func (r *Replica) isFilling() bool {
 	return max(r.lastProposed, r.maxS, r.lastCommitted) < max(r.epoch.boundary, r.fill.to)
 }
 
-// epochOf returns the epoch of a number. Older ones are executed only from an installed state.
+// epochOf returns the epoch of sequence number n. It distinguishes only the current epoch and the one before. For
+// older batches, see Recovery.epochOf.
 func (r *Replica) epochOf(n uint64) uint64 {
 	if r.epoch.began != nil && n <= r.c.First {
 		return r.epoch.began.State.Epoch
@@ -72,7 +73,7 @@ func (r *Replica) epochOf(n uint64) uint64 {
 	return r.c.Epoch
 }
 
-// reachedBoundary keeps this replica's state at the boundary.
+// reachedBoundary keeps s if it is the state at the boundary.
 func (r *Replica) reachedBoundary(s *message.State) {
 	if s.N == r.epoch.boundary {
 		r.epoch.state = s
@@ -80,9 +81,9 @@ func (r *Replica) reachedBoundary(s *message.State) {
 	}
 }
 
-// tryNextEpoch makes the proof of the next epoch once the state at the boundary is certified, and
-// this replica has it. The callers go on working in the present epoch, and may write more of its
-// records. So Step begins the next epoch only after they have returned.
+// tryNextEpoch assembles the proof of the next epoch once the state at the boundary is certified and this replica
+// has that state. Its callers continue to work in the current epoch and may write more records for it, so Step
+// begins the next epoch only after they have returned.
 func (r *Replica) tryNextEpoch() {
 	e, proof := &r.epoch, r.ckpt.stable
 	if e.state == nil || e.next == nil || proof.N() != e.boundary || r.ckpt.diverged {
@@ -95,28 +96,31 @@ func (r *Replica) tryNextEpoch() {
 	e.proven = m
 }
 
-// beginEpoch leaves the present epoch. The proof is this replica's own, or that of a peer, which the
-// host verified. Until the record is durable this replica votes in no epoch, and records nothing else.
+// beginEpoch leaves the current epoch. The proof m is either this replica's own, or one from a peer that the host
+// has verified. Until its record is durable, this replica votes in neither epoch and records nothing else.
 func (r *Replica) beginEpoch(m *message.EpochStart) {
 	r.epoch.proven = nil
-	if r.status == message.Halted || m.Number() <= r.c.Epoch || r.epoch.start != nil && r.epoch.start.Number() >= m.Number() {
+	if r.status == message.Halted || m.Number() <= r.c.Epoch ||
+		r.epoch.start != nil && r.epoch.start.Number() >= m.Number() {
 		return
 	}
 	if r.epoch.start == nil {
 		r.noteSigners(m)
 	}
-	k := r.record(Record{Kind: RecEpoch, N: m.State.N, View: m.Number(), Replica: r.c.Self, Selected: r.votesIn(&m.Epoch), Msg: m})
+	k := r.record(Record{
+		Kind: RecEpoch, N: m.State.N, View: m.Number(), Replica: r.c.Self, Selected: r.votesIn(&m.Epoch), Msg: m,
+	})
 	r.epoch.start, r.epoch.durable = m, false
 	r.whenDurable(k, enterEpoch, m.Number())
-	if r.takesPart() { // as in a view change, requests are accepted and wait
+	if r.takesPart() { // As in a view change, requests are still accepted and wait.
 		r.setStatus(message.Changing, fmt.Sprintf("epoch %d begins after batch %d", m.Number(), m.State.N))
 		r.timers.newView = 0
 	}
-	r.out.LiveGen = max(r.view, r.views.asked) + 2 // no held vote leaves
+	r.out.LiveGen = max(r.view, r.views.asked) + 2 // Discard all votes that are still held back.
 }
 
-// votesIn reports whether this replica may vote in the next epoch. It may not if it lost votes,
-// unless the epoch has the incarnation that it asked for, or if another incarnation took its place.
+// votesIn reports whether this replica may vote in the next epoch. It may if the epoch has the incarnation that it
+// asked for. Otherwise it must still have all its votes, and no other incarnation may have taken its place.
 func (r *Replica) votesIn(next *message.Epoch) bool {
 	now := next.Incarnation(int(r.c.Self))
 	if now.Number == 0 {
@@ -129,8 +133,8 @@ func (r *Replica) votesIn(next *message.Epoch) bool {
 	return hasVotes && now.Nonce == r.c.Current.Incarnation(int(r.c.Self)).Nonce
 }
 
-// enterNextEpoch enters an epoch whose record is durable. Batches that are being executed come
-// first, so that each one still finds its requests.
+// enterNextEpoch enters the next epoch if its record is durable. It waits for the batches that are still being
+// executed, so that their requests can be removed from the pending ones while the old log still exists.
 func (r *Replica) enterNextEpoch() {
 	m := r.epoch.start
 	if m == nil || !r.epoch.durable || r.execSent != r.lastExec {
@@ -151,34 +155,37 @@ func (r *Replica) enterNextEpoch() {
 	case !r.hasVote(r.c.Self):
 		r.setStatus(message.Learner, fmt.Sprintf("epoch %d began, and this replica has no vote in it", m.Number()))
 	case !votes && r.mayBeNew():
-		r.setStatus(message.Starting, fmt.Sprintf("epoch %d began, and this replica has never taken part: it asks whether its peers hold votes of it", m.Number()))
+		r.setStatus(message.Starting, fmt.Sprintf("epoch %d began, and this replica has never taken part: "+
+			"it asks whether its peers hold votes of it", m.Number()))
 	case !votes:
 		r.setStatus(message.Learner, fmt.Sprintf("epoch %d began, and this replica is new or has lost its data: "+
 			"it votes once it has the state and has rejoined", m.Number()))
 	case wasVoting && r.hasFirstState():
 		r.joinEpoch()
 	default:
-		// It votes once it has the state, and its peers hold no vote that it has lost. Its disk may be an
-		// old copy, of a replica that has voted in this epoch already.
+		// The replica votes once it has the state and its peers have confirmed that it has lost no votes. Its disk may be
+		// an old copy from a replica that has already voted in this epoch.
 		r.restart.restored = true
-		r.setStatus(message.Starting, fmt.Sprintf("epoch %d began after batch %d, and this replica has executed %d", m.Number(), r.c.First, r.lastExec))
+		r.setStatus(message.Starting, fmt.Sprintf("epoch %d began after batch %d, and this replica has executed %d",
+			m.Number(), r.c.First, r.lastExec))
 	}
 	r.startCatchUp()
 }
 
-// joinEpoch begins to vote in the present epoch.
+// joinEpoch starts voting in the current epoch.
 func (r *Replica) joinEpoch() {
 	r.setStatus(message.Normal, fmt.Sprintf("epoch %d, view %d, replica %d is primary", r.c.Epoch, r.view, r.primary()))
 	r.requeuePending()
 	r.sendStatus(true)
 }
 
-// hasFirstState reports whether this replica has the state that the epoch began with, without which
-// it must not vote in it.
+// hasFirstState reports whether this replica has the state that the epoch began with. It must not vote in the epoch
+// without that state.
 func (r *Replica) hasFirstState() bool { return r.epoch.began == nil || r.lastExec >= r.c.First }
 
-// resetForEpoch empties the log and forgets all votes. What belongs to no epoch stays: pending
-// requests, what was executed, which peers have ever voted, clocks, and the numbering of records.
+// resetForEpoch empties the log and forgets all votes. It keeps everything that does not belong to an epoch: the
+// pending requests, the progress of execution, which peers have ever voted, the clocks and measurements, and the
+// numbering of records.
 func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	old := *r
 	fresh, err := newForEpoch(&r.c, r.sign, m)
@@ -191,7 +198,7 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	r.execSent, r.lastExec, r.lastTimeUS, r.revoked = old.execSent, old.lastExec, old.lastTimeUS, old.revoked
 	r.tick, r.wallUS, r.outage, r.rejoin = old.tick, old.wallUS, old.outage, old.rejoin
 	r.restart.restored, r.measurements = old.restart.restored, old.measurements
-	r.catchUp.installing = old.catchUp.installing // the host goes on fetching that state
+	r.catchUp.installing = old.catchUp.installing // The host keeps fetching that state.
 	r.timers.paused, r.timers.latency = old.timers.paused, old.timers.latency
 	r.timers.progressed(r.tick)
 	r.timers.servingSince = r.serviceTime()
@@ -227,7 +234,7 @@ func newForEpoch(c *Config, sign SignFunc, m *message.EpochStart) (*Replica, err
 	return New(next, sign)
 }
 
-// adoptStart begins the log behind the state that the epoch began with.
+// adoptStart positions the log just after the state that the epoch began with.
 func (r *Replica) adoptStart(m *message.EpochStart) {
 	r.epoch.began = m
 	r.view = protocol.FirstView(m.Number(), r.c.N, len(r.members))

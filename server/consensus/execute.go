@@ -4,10 +4,10 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// tryExecute gives committed batches to execution, strictly by number. Execution is never undone.
+// tryExecute hands committed batches to execution, strictly in order. Execution is never undone.
 func (r *Replica) tryExecute() {
 	if r.epoch.start != nil || r.ckpt.diverged || r.needsState() {
-		return // the next epoch, or another state, waits for the executor
+		return // Nothing more is executed until the next epoch or another state is in place.
 	}
 	for s := r.peek(r.execSent + 1); s != nil && r.isExecutable(s); s = r.peek(r.execSent + 1) {
 		if b := s.takeUnrecorded(s.committedDigest); b != nil {
@@ -17,10 +17,10 @@ func (r *Replica) tryExecute() {
 	}
 }
 
-// needsState reports whether this replica has no state, and cannot execute the batches from the
-// beginning because it does not know the configuration that held then. Once the settings have
-// changed, its configuration file may be any of those that the cluster has had. The same holds for
-// a replica that has discarded a wrong state.
+// needsState reports whether this replica has no state and cannot build one by executing the batches from the
+// beginning. That is the case if it does not know the original configuration: once the settings have changed, its
+// configuration file may be any of those that the cluster has had. A replica that has discarded a wrong state, or
+// that is Invited, also needs a state.
 func (r *Replica) needsState() bool {
 	changed := r.c.Current != nil && r.c.Current.Settings != nil
 	return r.execSent == 0 && (r.c.Invited || changed || r.ckpt.diverged)
@@ -29,10 +29,10 @@ func (r *Replica) needsState() bool {
 // isExecutable reports whether the batch at s is committed and its body is here.
 func (r *Replica) isExecutable(s *slot) bool { return s.committed && r.hasBody(s, s.committedDigest) }
 
-// sendToExecution gives the committed batch at s to execution. epoch counts only for a null batch,
+// sendToExecution hands the committed batch at s to execution. The epoch argument is used only for a null batch,
 // which has no header.
 func (r *Replica) sendToExecution(s *slot, epoch uint64) {
-	b := s.body(s.committedDigest) // nil: the null batch
+	b := s.body(s.committedDigest) // b is nil for the null batch.
 	if b != nil {
 		epoch = b.Header.Epoch
 	}
@@ -45,15 +45,14 @@ func (r *Replica) sendToExecution(s *slot, epoch uint64) {
 	})
 }
 
-// repliesToClients reports whether this replica replies to the clients of the batch at n.
-// It may have replied to batches that it executes again after a restart; a client that
-// got no reply asks again.
+// repliesToClients reports whether this replica should reply to the clients of batch n. It does not for batches
+// that it executes again after a restart, since it may have replied already. A client that got no reply will retry.
 func (r *Replica) repliesToClients(n uint64) bool {
 	return r.status != message.Learner && r.status != message.Starting && n > r.restart.answeredUpTo
 }
 
-// agreedTime returns the time that the operations of the next batch see: the primary's
-// clock, made strictly monotone. A batch without requests does not change it.
+// agreedTime returns the time that the operations in b see, which is the primary's clock made strictly monotonic. A
+// batch without requests does not advance it.
 func (r *Replica) agreedTime(b *message.Batch) int64 {
 	if b != nil && b.Header.Count > 0 {
 		r.lastTimeUS = max(r.lastTimeUS+1, b.Header.WallUS)
@@ -61,10 +60,11 @@ func (r *Replica) agreedTime(b *message.Batch) int64 {
 	return r.lastTimeUS
 }
 
-// onExecuted removes the executed requests from pending, updates the clients' windows,
-// and restarts the progress timer.
+// onExecuted removes the executed requests from the pending ones, updates the clients' windows, and restarts the
+// progress timer.
 func (r *Replica) onExecuted(e *Executed) {
-	assertf(e.N == r.lastExec+1 && e.N <= r.execSent, "executed %d behind %d, handed out up to %d", e.N, r.lastExec, r.execSent)
+	assertf(e.N == r.lastExec+1 && e.N <= r.execSent,
+		"executed %d behind %d, handed out up to %d", e.N, r.lastExec, r.execSent)
 	for i := range e.Windows {
 		r.pend.setWindow(&e.Windows[i])
 	}
@@ -79,7 +79,7 @@ func (r *Replica) onExecuted(e *Executed) {
 			r.timers.latency += r.tick + 1 - s.acceptedAt - r.timers.latency/8
 		}
 		if e.N <= r.h {
-			r.freeSlot(s) // a stable entry below h
+			r.freeSlot(s) // The entry is in the tail, and is no longer needed.
 		}
 	}
 	r.lastExec = e.N

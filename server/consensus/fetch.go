@@ -5,7 +5,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// onFetchBody answers from the log, and has the host look for the other bodies.
+// onFetchBody sends the requested bodies that are in the log, and asks the host to look for the rest.
 func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
 	if len(m.Digests) > message.MaxFetch {
 		r.reject(from, TooLarge, 0)
@@ -18,7 +18,8 @@ func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
 	for _, d := range m.Digests {
 		missing[d] = true
 	}
-	r.eachSlot(func(s *slot) { // one walk for all digests: a liar may ask for ones that do not exist
+	// Walk the log only once for all digests, since a faulty peer may ask for bodies that do not exist.
+	r.eachSlot(func(s *slot) {
 		for _, held := range s.bodies {
 			if b := held.batch; missing[b.Digest] {
 				delete(missing, b.Digest)
@@ -34,24 +35,26 @@ func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
 		}
 	}
 	if len(rest) > 0 && r.spendReserve(from, 64*len(rest)) {
-		r.out.Serves = append(r.out.Serves, Serve{To: from, Digests: rest, Budget: historyFactor * r.c.StatusBudget, Interval: r.peers[from].budgetAt})
+		r.out.Serves = append(r.out.Serves, Serve{
+			To: from, Digests: rest, Budget: historyFactor * r.c.StatusBudget, Interval: r.peers[from].budgetAt,
+		})
 	}
 }
 
-// historyFactor is how many times its budget a peer may get of the history in an interval. It must
-// get those bodies faster than the cluster makes new ones, or it would never catch up.
+// historyFactor is the size of a peer's budget for bodies from the history, as a multiple of its ordinary budget. A
+// peer must get those bodies faster than the cluster produces new ones, or it would never catch up.
 const historyFactor = 4
 
-// discount is by how much the bodies that everybody waits for are cheaper.
+// discount divides the cost, against a peer's budget, of bodies that hold up the whole cluster.
 const discount = 32
 
-// sendBody sends a body within the peer's budget. Two kinds of bodies count for less.
+// sendBody sends a body if the peer's budget allows it. Two kinds of bodies are charged at a discount:
 //
-// Bodies that the new view selected, up to two windows of them per view: liars can have a whole
-// window selected that only one replica holds, and no new batch is ordered before all have it.
-//
-// Committed bodies, while a checkpoint is late: a backup that a lying primary left out
-// needs them before it can vote for the checkpoint, and the window fills up meanwhile.
+//   - Bodies that the new view selected, up to two windows of them per view. Faulty replicas can get a whole window
+//     of batches selected that only one correct replica holds, and no new batch is ordered until the others have
+//     them.
+//   - Committed bodies while a checkpoint is overdue. A backup that a faulty primary left out needs them before it
+//     can vote for the checkpoint, and meanwhile the window fills up.
 func (r *Replica) sendBody(to message.ReplicaID, s *slot, b *message.Batch) {
 	p, size := &r.peers[to], len(b.Body)
 	price, given := size, 0
@@ -67,15 +70,15 @@ func (r *Replica) sendBody(to message.ReplicaID, s *slot, b *message.Batch) {
 	}
 }
 
-// answer sends a peer what it lacks, of about size bytes, within its budget. If bodies have used that up,
-// a small reserve is left for votes and view changes.
+// answer sends m, which is about size bytes long, if the peer's budget allows it. If bodies have used up the
+// budget, a small reserve remains for votes and view changes.
 func (r *Replica) answer(to message.ReplicaID, size int, m message.Message) {
 	if r.spendReserve(to, size) {
 		r.send(int(to), m)
 	}
 }
 
-// spendReserve is spendBudget for what may also draw on that reserve.
+// spendReserve is like spendBudget, but falls back on the reserve.
 func (r *Replica) spendReserve(to message.ReplicaID, size int) bool {
 	if r.spendBudget(to, size) {
 		return true
@@ -88,8 +91,9 @@ func (r *Replica) spendReserve(to message.ReplicaID, size int) bool {
 	return true
 }
 
-// spendBudget takes size out of the bytes that a peer may get per interval in answer to its Status
-// and fetches. The first answer of an interval is always sent, so that a large body gets through.
+// spendBudget deducts size from the bytes that a peer may be sent per interval in answer to its Status messages and
+// fetches, and reports whether there was enough. The first answer of an interval is always allowed, so that a large
+// body can get through.
 func (r *Replica) spendBudget(to message.ReplicaID, size int) bool {
 	p := r.refreshBudget(to)
 	if size > p.budget && p.budget < r.c.StatusBudget {
@@ -99,7 +103,7 @@ func (r *Replica) spendBudget(to message.ReplicaID, size int) bool {
 	return true
 }
 
-// refreshBudget returns the peer, with a new budget if an interval has begun.
+// refreshBudget returns the peer, after renewing its budget if a new interval has begun.
 func (r *Replica) refreshBudget(of message.ReplicaID) *peer {
 	p := &r.peers[of]
 	if r.tick-p.budgetAt >= r.busyInterval() {
@@ -108,20 +112,20 @@ func (r *Replica) refreshBudget(of message.ReplicaID) *peer {
 	return p
 }
 
-// maxQueries is how many queries of one peer are answered per interval. Each costs a
-// walk over the log, even if there is no answer, and costs the peer nothing. A replica
-// that fetches a whole window needs a tenth of it.
+// maxQueries is the number of queries from one peer that are answered per interval. A query costs the peer nothing,
+// but costs this replica a walk over the log even if there is no answer. A replica that fetches a whole window
+// needs only about a tenth of this limit.
 const maxQueries = 256
 
-// countQuery counts a query of a peer, before the search for an answer, and reports whether it is
-// within the limit. A query above the limit is dropped; the peer asks again.
+// countQuery counts a peer's query and reports whether it is within the limit. Callers check this before they
+// search for an answer. A query above the limit is dropped, and the peer will retry.
 func (r *Replica) countQuery(from message.ReplicaID) bool {
 	p := r.refreshBudget(from)
 	p.queries++
 	return p.queries <= maxQueries
 }
 
-// onFetchCommitted answers which batches are committed.
+// onFetchCommitted tells a peer which of the requested batches are committed.
 func (r *Replica) onFetchCommitted(from message.ReplicaID, m *message.FetchCommitted) {
 	if m.From > m.To || m.To-m.From >= message.MaxCommitted {
 		r.reject(from, TooLarge, m.From)
@@ -132,14 +136,14 @@ func (r *Replica) onFetchCommitted(from message.ReplicaID, m *message.FetchCommi
 	}
 }
 
-// reportsCommitted reports whether a replica in status s may say that a batch is
-// committed. The word of a replica that starts, or is a learner, does not count.
+// reportsCommitted reports whether a replica in status s may state that a batch is committed. The word of a
+// learner, or of a replica that is still starting, does not count.
 func reportsCommitted(s message.ReplicaStatus) bool {
 	return s != message.Learner && s != message.Starting
 }
 
-// sendCommitted sends Committed for the numbers first to last, except those whose bit is
-// set in skip.
+// sendCommitted sends Committed for the numbers first to last. Above h, it leaves out number first+i if bit i of
+// skip is set.
 func (r *Replica) sendCommitted(to message.ReplicaID, first, last, skip uint64) {
 	if below := min(last, r.h); first <= below && r.spendReserve(to, 48*int(below-first+1)) {
 		r.out.Serves = append(r.out.Serves, Serve{To: to, First: first, Last: below})

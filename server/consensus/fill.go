@@ -1,15 +1,15 @@
 package consensus
 
-// An idle cluster makes no checkpoints. Who saves its state needs a certified one with everything
-// that clients were answered so far, and asks for it. The primary then fills the rest of the
-// interval with empty batches, as far as no requests come.
+// fill is the state of a request for a checkpoint. An idle cluster makes no checkpoints, but a backup of the state
+// needs a certified one that covers every answer given so far. On request, the primary therefore fills the rest of
+// the checkpoint interval, with empty batches if no requests arrive.
 type fill struct {
-	to uint64 // the checkpoint up to which empty batches are proposed
-	at uint64 // tick at which that began, plus one
+	to uint64 // to is the checkpoint up to which the primary fills.
+	at uint64 // at is the tick at which filling began, plus one, or 0 if it never has.
 }
 
-// CoveringCheckpoint returns the first checkpoint with every batch that this replica accepted.
-// An answered request is in a batch that a quorum accepted: so the f+1st highest of these numbers
+// CoveringCheckpoint returns the first checkpoint that covers every batch this replica has accepted. A request that
+// has been answered is in a batch that a quorum accepted. The (f+1)-th highest of the replicas' results therefore
 // covers it, even if f replicas lie or do not answer.
 func (r *Replica) CoveringCheckpoint() uint64 {
 	last := max(r.h, r.lastCommitted, 1)
@@ -21,9 +21,8 @@ func (r *Replica) CoveringCheckpoint() uint64 {
 	return (last + r.c.Interval - 1) / r.c.Interval * r.c.Interval
 }
 
-// onWantCheckpoint has the primary make the checkpoint at n, or the one that covers what it
-// accepted, if that is higher. It does so at most once a second, so that nobody keeps an idle
-// cluster busy.
+// onWantCheckpoint makes the primary fill the log up to the checkpoint at n, or up to its CoveringCheckpoint if
+// that is higher. It does so at most once a second, so that nobody can keep an idle cluster busy.
 func (r *Replica) onWantCheckpoint(n uint64) {
 	if !r.normal() || !r.isPrimary() || r.fill.at != 0 && r.tick+1-r.fill.at < r.timers.second {
 		return

@@ -2,31 +2,31 @@ package consensus
 
 import "cmp"
 
-// How much a primary has in flight (docs/protocol.md section 4.2).
+// This file limits how much the primary has in flight (docs/protocol.md section 4.2).
 //
-// Proposals that the links cannot carry yet are better left in the primary's queue: there they are
-// selected fairly, their time does not grow stale, and a view change need not wait for them. So the
-// primary limits its bytes in flight like a congestion control that is based on delay. The limit
-// doubles with each round in which it was reached, and shrinks while batches take much longer than
-// they do without load.
+// Requests that the links cannot carry yet are better left in the primary's queue than proposed. There they are
+// selected fairly, they have no timestamp that can go stale, and a view change need not wait for them. The primary
+// therefore limits its bytes in flight, much like delay-based congestion control. The limit at most doubles in each
+// round in which it is reached, and shrinks while batches take much longer than they do without load.
 
 const (
+	// firstFlight is the default initial limit and minFlight the lowest limit, in bytes.
 	firstFlight = 128 << 10
 	minFlight   = 64 << 10
-	// batchesPerFlight is the number of full batches within the limit. With several of them, the
-	// links stay busy while votes travel, and the backups see progress often.
+	// batchesPerFlight is the number of full batches that fit within the limit. With several in flight, the links stay
+	// busy while votes travel, and the backups see frequent progress.
 	batchesPerFlight = 4
-	// batchesPerRoundTrip is how many batches that are not full a distant primary may propose
-	// in one round trip. A batch is in flight for one and a half, so they fit the default pipeline.
+	// batchesPerRoundTrip is the number of partly filled batches that a distant primary may propose per round trip. A
+	// batch is in flight for one and a half round trips, so they all fit into the default pipeline.
 	batchesPerRoundTrip = 16
 )
 
-// flight is the primary's limit of bytes in flight.
+// flight holds the primary's limit on bytes in flight, and the measurements that it is based on.
 type flight struct {
 	limit      int    // limit is in bytes; it is 0 until a batch has been measured.
-	reachedAt  uint64 // reachedAt is the last number that was proposed when the limit held requests back.
-	unloaded   uint64 // unloaded is the latency of a batch that waits behind no other, in ticks plus one.
-	latency    uint64 // latency is that of the last batch, likewise.
+	reachedAt  uint64 // reachedAt is the last number that had been proposed when the limit held requests back.
+	unloaded   uint64 // unloaded is the latency of a batch that does not queue, in ticks plus one.
+	latency    uint64 // latency is the latency of the last batch, in ticks plus one.
 	proposedAt uint64 // proposedAt is the tick of the last proposal.
 }
 
@@ -62,22 +62,22 @@ func (r *Replica) adjustFlight(s *slot) {
 	case f.unloaded == 0 || f.latency < f.unloaded:
 		f.unloaded = f.latency
 	case s.ahead+s.freshSize <= minFlight || limit == minFlight && s.ahead == 0:
-		f.unloaded += (f.latency - f.unloaded + 3) / 4 // a slow disk is no reason for small batches
+		f.unloaded += (f.latency - f.unloaded + 3) / 4 // A slow disk is no reason for small batches.
 	}
 	switch target := f.unloaded + r.c.Timeout/4; {
 	case f.latency > target:
 		// Over one round this scales the limit by target/latency.
 		limit -= int(uint64(s.freshSize) * (f.latency - target) / f.latency)
 	case s.n <= f.reachedAt:
-		// The closer the latency is to the target, the slower it grows, or it would overshoot by a round.
+		// Grow more slowly as the latency nears the target. Otherwise the limit would overshoot by a round.
 		limit += int(uint64(s.freshSize) * (target - f.latency) / (target - f.unloaded + 1))
 	}
 	f.limit = max(min(limit, batchesPerFlight*r.c.Pipeline*r.c.Limits.MaxBatchBytes), minFlight)
 }
 
-// isDueAtDistance reports whether a batch that is not full may exceed the depth. Where batches spend
-// their time on the way, waiting for one to return would only add to the latency. That is not so
-// once they queue for a link or a processor, because fewer batches then cost less.
+// isDueAtDistance reports whether a partly filled batch may exceed the depth. Where latency is dominated by
+// distance, waiting for an earlier batch to commit would only add to it. This no longer holds once batches queue
+// for a link or a processor, because fewer batches are then cheaper.
 func (r *Replica) isDueAtDistance() bool {
 	if !r.c.AutoDepth || r.tick == r.flight.proposedAt {
 		return false

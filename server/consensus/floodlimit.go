@@ -2,48 +2,47 @@ package consensus
 
 import "math"
 
-// A rate limit for the requests of one name (a flood) while others have requests too. It
-// applies where clients have keys.
+// Where clients have keys, a name with far more pending requests than any other is called a flood. The primary
+// limits the rate at which it orders a flood while other names have requests too (docs/protocol.md section 4.2).
 //
-// Round robin alone does not protect the others from a name that has thousands of
-// requests pending. The flood would get all the time that the others leave, and the
-// processors with it, so that each step of the others' batches waits for one. So a flood
-// is ordered at a rate, not as a share of each batch: batches of its own would fill the
-// time between two requests of a client that sends them one by one.
+// Round robin alone does not protect the others from a name with thousands of pending requests. The flood would
+// take all the capacity that the others leave, and keep the processors so busy that every step of the others'
+// batches would have to wait. The limit is a rate rather than a share of each batch, because batches of the flood
+// alone would otherwise fill the gaps between the requests of a client that sends one at a time.
 const (
-	// A name is a flood if it has more than flood requests pending, and they cost more than
-	// floodFactor times as much as anybody else's. Between equals round robin is enough.
+	// A name is a flood if it has more than flood requests pending, and they cost more than floodFactor times as much
+	// as those of any other name. Among names with similar loads, round robin is enough.
 	flood       = 512
 	floodFactor = 4
-	// minFloodRate is the least that a flood may have ordered per tick.
+	// minFloodRate is the lowest limit on a flood, in cost per tick.
 	minFloodRate = 256
-	// othersLinger is for how many ticks, beside twice the latency of a batch, the limit
-	// stays after somebody else had a request ordered.
+	// othersLinger is the number of ticks, on top of twice the latency of a batch, for which the limit stays in force
+	// after another name has had a request ordered.
 	othersLinger = 2
-	// signedCost is the cost of a signature.
+	// signedCost is the cost of a group's signature.
 	signedCost = 32
 )
 
-// shares is what the primary knows of the names' shares. Costs are in small requests.
+// shares is what the primary knows about each name's share of the load. The unit of cost is one small request.
 type shares struct {
-	waiting leader // by cost of pending requests; next decays slowly
+	waiting leader // waiting ranks the owners by the cost of their pending requests. Its next field decays slowly.
 
-	tick         uint64 // the present tick
-	ordered      leader // by cost of what was ordered in this tick
-	next         int    // the most that the runner-up had ordered per tick lately; decays slowly
-	others       uint64 // tick until which the limit stays for the sake of others
-	limit        int    // most that the flood may have ordered in this tick
-	skippedFlood *owner // the flood, if it is left out of the rest of this batch
-	held         bool   // the limit kept requests out of the last batch
+	tick         uint64 // tick is the tick that ordered and limit refer to.
+	ordered      leader // ordered ranks the owners by the cost of what was ordered in this tick.
+	next         int    // next is the runner-up's highest recent cost per tick. It decays slowly.
+	others       uint64 // others is the tick until which the limit stays in force for the sake of other names.
+	limit        int    // limit is the cost that the flood may have ordered in this tick.
+	skippedFlood *owner // skippedFlood is the flood while it is excluded from the rest of a batch, or nil.
+	held         bool   // held reports whether the limit kept requests out of the last batch.
 }
 
-// leader is the owner that has most of something, and the most that any other one had.
+// leader tracks the owner that ranks highest by some measure. next is the highest value seen for any other owner.
 type leader struct {
 	owner *owner
 	next  int
 }
 
-// update notes how much an owner has now.
+// update re-ranks o by the measure has.
 func (l *leader) update(o *owner, has func(*owner) int) {
 	switch {
 	case o == l.owner:
@@ -71,15 +70,16 @@ func (r *Replica) updateFloodLimit() {
 		s.tick, s.ordered = r.tick, leader{}
 	}
 	s.limit = math.MaxInt32
-	if most := s.waiting.owner; r.c.Limits.Signed && most != nil && most.requests > flood && most.waiting > floodFactor*s.waiting.next &&
+	if most := s.waiting.owner; r.c.Limits.Signed && most != nil && most.requests > flood &&
+		most.waiting > floodFactor*s.waiting.next &&
 		(s.ordered.next > 0 || r.tick < s.others || r.pend.active.Len() > 1) {
 		s.limit = max(max(s.next, s.ordered.next)/floodFactor, minFloodRate)
 	}
 }
 
-// withinFloodLimit reports whether a group may be ordered now. What was above the limit
-// counts in the next ticks. A group that has waited long is always ordered, so that no backup
-// takes its client for starved.
+// withinFloodLimit reports whether group g of owner o may be ordered now. Any excess over the limit is carried over
+// to the following ticks. A group that has waited for two timeouts is always ordered, so that no backup concludes
+// that its client is being starved.
 func (r *Replica) withinFloodLimit(o *owner, g *group) bool {
 	s := &r.pend.shares
 	if o.tick != s.tick {
@@ -98,7 +98,7 @@ func (p *pending) cost(g *group) int {
 	return cost
 }
 
-// readmitFlood gives the flood its turns back after the batch.
+// readmitFlood returns the flood to the round robin once the batch has been selected.
 func (p *pending) readmitFlood() {
 	s := &p.shares
 	s.held = s.skippedFlood != nil

@@ -5,29 +5,44 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// PersistID numbers the batches of records that the core asks to persist,
-// from 1. 0 stands for "nothing to wait for".
+// PersistID numbers the batches of records that the core asks the host to persist, starting at 1. Zero means that
+// there is nothing to wait for.
 type PersistID uint64
 
-// InputKind says which fields of an Input are set.
+// InputKind is the kind of an Input. It determines which of the other fields are set.
 type InputKind uint8
 
-// The inputs.
+// These are the kinds of input. Each comment describes the fields of Input that its kind uses.
 const (
-	InMessage         InputKind = iota + 1 // From, Msg: decoded, sender known, signatures verified
-	InRequest                              // Group, Source, Ticket: from a client at this replica
-	InTick                                 // Tick, WallUS
-	InDurable                              // K: all records up to K survive a crash
-	InExecuted                             // Executed: an Exec was carried out
-	InCheckpointReady                      // State: the state after an Exec with Checkpoint set
-	InFlush                                // the host has no more inputs in this event-loop iteration
-	InComplaint                            // a client asks for a view change
-	InDrain                                // the host wants to stop
-	InConnected                            // From: a link to a peer came up
-	InStart                                // the first input: the host is ready for effects
-	InStateInstalled                       // State, Executed.Windows, Executed.Next: the state that Install asked for is in place
-	InEpochStart                           // Epoch: a peer's proof that a later epoch began, verified
-	InWantCheckpoint                       // N: somebody waits for a checkpoint there, or for the next one
+	// InMessage delivers Msg from the peer From. The host has decoded it and verified its sender and signatures.
+	InMessage InputKind = iota + 1
+	// InRequest delivers Group from a client of this replica, together with Source and Ticket.
+	InRequest
+	// InTick advances the clocks to Tick and WallUS.
+	InTick
+	// InDurable reports that all batches of records up to K would survive a crash.
+	InDurable
+	// InExecuted reports, in Executed, that an Exec has been carried out.
+	InExecuted
+	// InCheckpointReady delivers the State that resulted from an Exec with Checkpoint set.
+	InCheckpointReady
+	// InFlush reports that the host has no more inputs in this event-loop iteration.
+	InFlush
+	// InComplaint reports that a client has asked for a view change.
+	InComplaint
+	// InDrain asks this replica to give up its view if it is the primary, for example before it stops.
+	InDrain
+	// InConnected reports that the link to the peer From has come up.
+	InConnected
+	// InStart is the first input. It reports that the host is ready to perform effects.
+	InStart
+	// InStateInstalled reports that the State that Effects.Install asked for is in place. Executed.Windows and
+	// Executed.Next describe that state.
+	InStateInstalled
+	// InEpochStart delivers, in Epoch, a peer's proof that a later epoch has begun. The host has verified it.
+	InEpochStart
+	// InWantCheckpoint reports that somebody is waiting for the checkpoint at N, or for the next one if N is 0.
+	InWantCheckpoint
 )
 
 // Input is one thing that happens to a replica.
@@ -37,9 +52,9 @@ type Input struct {
 	Msg      message.Message
 	Group    request.GroupView
 	Source   Source
-	Ticket   uint64 // names the caller in Admitted and Resend; 0: no caller waits
-	Tick     uint64 // rising; one tick is Config.Tick
-	WallUS   int64  // the host's clock, microseconds since 1970
+	Ticket   uint64 // Ticket is returned in Admitted and Resend. It is 0 if no caller is waiting.
+	Tick     uint64 // Tick is a monotonic clock, in units of TickUS.
+	WallUS   int64  // WallUS is the host's wall clock, in microseconds since 1970.
 	K        PersistID
 	Executed *Executed
 	State    *message.State
@@ -49,29 +64,29 @@ type Input struct {
 
 // Source says how a client's group reached this replica.
 type Source struct {
-	Alone bool // the caller talks to this replica only: forward it at once
-	Retry bool // sent before, to whichever replica
-	JSON  bool // came by JSON: on a retransmission every replica answers
+	Alone bool // Alone is set if the client talks only to this replica, which must forward the group at once.
+	Retry bool // Retry is set if the client has sent the group before, to any replica.
+	JSON  bool // JSON is set if the group came as JSON. All replicas answer a retransmission of such a group.
 
-	// Known is the last executed batch by which the host checked the client's rights.
+	// Known is the last batch that had been executed when the host checked the client's rights.
 	Known uint64
 }
 
 // Executed reports that batch N was executed.
 type Executed struct {
 	N       uint64
-	Windows []Window // of the clients of the batch, and of evicted ones
-	Skipped []int    // indexes of groups that were not executed, rising: their clients lack the right
-	Revoked []string // names that lost rights from the next batch on
+	Windows []Window // Windows covers the clients in the batch and the clients that it evicted.
+	Skipped []int    // Skipped holds the ascending indexes of the groups whose clients lacked the right.
+	Revoked []string // Revoked holds the names that lose rights from the next batch on.
 
-	// Next is the next epoch once it is ordered, or nil. It is never changed, only replaced.
+	// Next is the next epoch once it has been ordered, or nil. It may be replaced but is never modified.
 	Next *message.Epoch
 }
 
 // Window is the state of one client in the client table after a batch.
 type Window struct {
 	Client string
-	Gone   bool // evicted from the client table
+	Gone   bool // Gone reports whether the client was evicted from the client table.
 	Low    uint64
 	// Bits has bit x mod W set for each executed number x in [Low, Low+W). The core copies it.
 	Bits []uint64

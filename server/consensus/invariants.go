@@ -6,9 +6,8 @@ import (
 	"github.com/pbft-go/pbft/internal/protocol"
 )
 
-// CheckInvariants returns an error if the state is impossible. The numbers are those of
-// docs/protocol.md. It walks over the whole log, so only tests, the fuzzer and the
-// simulator call it.
+// CheckInvariants returns an error if the replica's state violates an invariant. The errors use the invariant
+// numbers of docs/simulator.md. It walks the whole log, so only tests, the fuzzer and the simulator call it.
 func (r *Replica) CheckInvariants() error {
 	L := r.c.Window
 	switch {

@@ -9,41 +9,41 @@ import (
 
 // slot is the log entry of one sequence number.
 type slot struct {
-	n uint64 // 0: free
+	n uint64 // n is the sequence number, or 0 if the slot is free.
 
-	// The present view.
+	// These fields describe the current view.
 	accepted   bool
-	acceptedAt uint64        // tick plus one
-	freshSize  int           // size of the body in freshBytes; 0: not fresh in this view
-	digest     crypto.Digest // accepted; zero if none
+	acceptedAt uint64        // acceptedAt is the tick at which a proposal was accepted, plus one, or 0.
+	freshSize  int           // freshSize is the number of bytes that the body adds to Replica.freshBytes.
+	digest     crypto.Digest // digest is the accepted digest, or zero.
 	prepared   bool
-	prepareOK  bool // the own prepare is durable, so it counts and may be sent again
-	commitOK   bool // the own commit likewise
+	prepareOK  bool // prepareOK is set once this replica's Prepare is durable, so that it counts and may be resent.
+	commitOK   bool // commitOK is the same for its Commit.
 
-	// Of all views: the entries in P and Q, and the bodies.
-	p      message.PQ // entry in P, that of the highest view; N 0: none
-	q      []qEntry   // entries in Q
+	// These fields are kept across views.
+	p      message.PQ // p is the entry in P, from the highest view. p.N is 0 if there is none.
+	q      []qEntry   // q holds the entries in Q.
 	bodies []heldBody
 
-	// One vote per sender, the one of its highest view.
+	// prepares and commits are indexed by sender, and hold each sender's vote from its highest view.
 	prepares, commits []vote
-	reportedCommitted []crypto.Digest // digest of each sender's last Committed message
+	reportedCommitted []crypto.Digest // reportedCommitted holds the digest in each sender's last Committed message.
 
 	committed       bool
 	committedDigest crypto.Digest
 	committedView   uint64
 
-	rejected    crypto.Digest // proposal of this view that was not accepted
-	missingBody crypto.Digest // digest of the body to fetch; zero: none
+	rejected    crypto.Digest // rejected is the digest of a proposal in this view that was not accepted, or zero.
+	missingBody crypto.Digest // missingBody is the digest of the body to fetch, or zero.
 	fetch       bodyFetch
 
-	// Only at the primary.
-	ahead  int      // bytes that were in flight when it was proposed
-	resent []resent // by replica; nil: the proposal was sent only once
+	// These fields are used only at the primary.
+	ahead  int      // ahead is the number of bytes that were in flight when the batch was proposed.
+	resent []resent // resent is indexed by replica. It is nil if the proposal was never resent.
 }
 
-// heldBody is a batch in the log. If it is recorded, it survives a crash together with
-// the records about its digest.
+// heldBody is a batch in the log. If recorded is set, a record contains the body, so it survives a crash together
+// with the records that refer to its digest.
 type heldBody struct {
 	batch    *message.Batch
 	recorded bool
@@ -55,13 +55,13 @@ type vote struct {
 	digest crypto.Digest
 }
 
-// qEntry is one digest that was pre-prepared at a number, and the highest view in which it was.
+// qEntry is a digest that was pre-prepared at a sequence number, with the highest view in which that happened.
 type qEntry struct {
 	digest crypto.Digest
 	view   uint64
-	// fresh: only a primary proposed it. The mark stays until the number is stable, even
-	// if a new view selects the digest. Otherwise a liar could have one digest after the
-	// other selected, and fill Q without end.
+	// fresh is set if the digest was first accepted on a primary's word alone. It stays set until the number is
+	// stable, even if a new view selects the digest. Otherwise a faulty replica could get one digest after another
+	// selected, and grow Q without bound.
 	fresh bool
 }
 
@@ -78,23 +78,26 @@ func (r *Replica) freeSlot(s *slot) {
 	clear(s.commits)
 	clear(s.reportedCommitted)
 	clear(s.bodies)
-	*s = slot{prepares: s.prepares, commits: s.commits, reportedCommitted: s.reportedCommitted, q: s.q[:0], bodies: s.bodies[:0]}
+	*s = slot{
+		prepares: s.prepares, commits: s.commits, reportedCommitted: s.reportedCommitted,
+		q: s.q[:0], bodies: s.bodies[:0],
+	}
 }
 
-// inWindow reports whether n is between the watermarks, and in this epoch. A replica votes only there.
+// inWindow reports whether n is between the watermarks and within this epoch. A replica votes only on such numbers.
 func (r *Replica) inWindow(n uint64) bool {
 	return n > r.h && n-r.h <= r.c.Window && (r.epoch.boundary == 0 || n <= r.epoch.boundary)
 }
 
-// inTail reports whether n is stable but not executed here, and near enough to lastExec to be kept.
+// inTail reports whether n is stable but not yet executed here, and close enough to lastExec to be kept.
 func (r *Replica) inTail(n uint64) bool {
 	return n <= r.h && n > r.lastExec && n-r.lastExec <= r.c.Window
 }
 
-// inLog reports whether n has a slot.
+// inLog reports whether the log has room for n, in the window or in the tail.
 func (r *Replica) inLog(n uint64) bool { return r.inWindow(n) || r.inTail(n) }
 
-// slotFor returns the place of n, which is in the log, whether it holds n or not.
+// slotFor returns the slot where n belongs, whether or not it currently holds n. inLog(n) must be true.
 func (r *Replica) slotFor(n uint64) *slot {
 	if n <= r.h {
 		return &r.tail[n%r.c.Window]
@@ -102,7 +105,7 @@ func (r *Replica) slotFor(n uint64) *slot {
 	return &r.slots[n%r.c.Window]
 }
 
-// slot returns the entry of n, which is in the log, and creates it if necessary.
+// slot returns the entry for n, creating it if necessary. inLog(n) must be true.
 func (r *Replica) slot(n uint64) *slot {
 	s := r.slotFor(n)
 	if s.n != n {
@@ -112,7 +115,7 @@ func (r *Replica) slot(n uint64) *slot {
 	return s
 }
 
-// peek returns the entry of n, or nil if there is none.
+// peek returns the entry for n, or nil if there is none.
 func (r *Replica) peek(n uint64) *slot {
 	if !r.inLog(n) {
 		return nil
@@ -123,7 +126,7 @@ func (r *Replica) peek(n uint64) *slot {
 	return nil
 }
 
-// eachSlot calls f for every entry of the log, by rising number.
+// eachSlot calls f for every entry in the log, in ascending order.
 func (r *Replica) eachSlot(f func(*slot)) {
 	for n := r.lastExec + 1; r.inTail(n); n++ {
 		if s := r.peek(n); s != nil {
@@ -137,8 +140,8 @@ func (r *Replica) eachSlot(f func(*slot)) {
 	}
 }
 
-// truncate moves the low watermark to h and discards the entries up to it. Entries that
-// are not executed here move to the tail, as far as it has room.
+// truncate moves the low watermark to h and discards the entries up to it. Entries that have not been executed here
+// move to the tail if it has room for them.
 func (r *Replica) truncate(h uint64) {
 	old := r.h
 	r.h = h
@@ -182,8 +185,9 @@ func (s *slot) addBody(b *message.Batch) {
 	}
 }
 
-// dropOthers frees the bodies other than the committed one, which no later view can choose.
-// Otherwise the proposals of lying primaries would stay until the number is stable.
+// dropOthers frees all bodies except the committed one and the one accepted in the current view, since no later
+// view can choose them. Otherwise the proposals of faulty primaries would stay in memory until the number is
+// stable.
 func (s *slot) dropOthers() {
 	if len(s.bodies) > 1 {
 		s.bodies = slices.DeleteFunc(s.bodies, func(b heldBody) bool {
@@ -192,8 +196,8 @@ func (s *slot) dropOthers() {
 	}
 }
 
-// takeUnrecorded returns the batch with digest d if no record has its body yet, and marks
-// the body as recorded: the caller makes that record.
+// takeUnrecorded returns the batch with digest d if no record contains its body yet, and nil otherwise. It marks
+// the body as recorded, so the caller must write that record.
 func (s *slot) takeUnrecorded(d crypto.Digest) *message.Batch {
 	for i := range s.bodies {
 		if b := &s.bodies[i]; b.batch.Digest == d && !b.recorded {
@@ -204,8 +208,8 @@ func (s *slot) takeUnrecorded(d crypto.Digest) *message.Batch {
 	return nil
 }
 
-// storeVote stores a vote by the rule of S11: one per sender, the highest view wins, and
-// within a view the first one.
+// storeVote stores a vote according to S11. Each sender has one vote: that of its highest view and, within that
+// view, the first one.
 func storeVote(votes []vote, from message.ReplicaID, v vote) Reason {
 	old := &votes[from]
 	switch {
@@ -228,7 +232,7 @@ func countEqual[T comparable](votes []T, v T) (k int) {
 	return k
 }
 
-// countFresh counts the digests that only a primary proposed.
+// countFresh returns the number of fresh digests in Q (see qEntry.fresh).
 func (s *slot) countFresh() (k int) {
 	for i := range s.q {
 		if s.q[i].fresh {
@@ -243,9 +247,9 @@ func (s *slot) inQ(d crypto.Digest) bool {
 	return slices.ContainsFunc(s.q, func(e qEntry) bool { return e.digest == d })
 }
 
-// addToQ adds d, pre-prepared in view, to Q. fresh says that only a primary proposed it.
-// Otherwise a new view selected it or f+1 others prepared it: then it is in a correct
-// replica's Q too, and was fresh at the first of them.
+// addToQ records in Q that d was pre-prepared in view. fresh means that d was accepted on the primary's word alone.
+// Otherwise a new view selected d or f+1 others prepared it, in which case it is already in some correct replica's
+// Q, and was fresh at the first correct replica that accepted it.
 func (s *slot) addToQ(d crypto.Digest, view uint64, fresh bool) {
 	for i := range s.q {
 		if s.q[i].digest == d {

@@ -2,27 +2,27 @@ package consensus
 
 import "github.com/pbft-go/pbft/server/message"
 
-// What a replica measures in order to tell a message that is lost from one that is still on its
-// way (docs/protocol.md section 8.1). The measurements only decide when something is sent, so a
-// faulty peer that distorts them can cost time, within the bounds that their users apply.
+// This file holds the measurements that let a replica tell a lost message from one that is still in transit
+// (docs/protocol.md section 8.1). They only determine when something is sent. A faulty peer that distorts them can
+// therefore only cause delays, within the bounds that each caller applies.
 
 const (
-	// smallBytes is the size up to which a duplicate costs less than waiting for evidence of loss.
+	// smallBytes is the message size up to which sending a duplicate is cheaper than waiting for evidence of loss.
 	smallBytes = 4 << 10
-	// minRate is the rate that is assumed while none higher has been measured, in bytes per tick.
+	// minRate is the rate that is assumed until a higher one has been measured, in bytes per tick.
 	minRate = 512
 	// maxDoublings bounds the exponent of each backoff. Other limits take effect sooner.
 	maxDoublings = 8
 )
 
-// meter measures a rate. It counts only the ticks in which there was work, so it tells what the
-// cluster can do and not what it was asked to do. It keeps its value while nothing is completed.
+// meter measures a rate. It counts only the ticks in which there was work, so it reflects the cluster's capacity
+// rather than its load. It keeps its value while nothing completes.
 type meter struct {
-	bytes, ticks uint64 // bytes were completed in so many ticks, lately
+	bytes, ticks uint64 // The recent rate is bytes divided by ticks.
 	waited       uint64 // waited is the number of busy ticks since the last completion.
 }
 
-// add counts completed bytes, and lets what lies more than memory ticks back fade.
+// add counts completed bytes, and scales the totals down so that they span at most memory ticks.
 func (m *meter) add(bytes int, memory uint64) {
 	m.bytes, m.ticks, m.waited = m.bytes+uint64(bytes), m.ticks+m.waited, 0
 	if m.ticks > memory {
@@ -33,12 +33,12 @@ func (m *meter) add(bytes int, memory uint64) {
 // rate returns the bytes per tick.
 func (m *meter) rate() int { return int(m.bytes / max(m.ticks, 1)) }
 
-// measurements describe the network and the load, so they outlast views and epochs.
+// measurements describe the network and the load, so they are kept across views and epochs.
 type measurements struct {
 	drained  meter // drained counts the bodies of executed batches.
 	served   meter // served counts the groups of this replica's own clients that were executed.
 	bodySize int   // bodySize is the size of the largest recent body, or 0 before the first one.
-	linkRate int   // linkRate is the highest rate that a large message has lately reached, in bytes per tick.
+	linkRate int   // linkRate is the highest rate that a large message has recently reached, in bytes per tick.
 	flight   flight
 }
 
@@ -65,10 +65,10 @@ func (r *Replica) measureBatch(b *message.Batch) {
 	}
 }
 
-// noteDelivery notes that so many ticks passed between sending some bytes and executing them.
+// noteDelivery updates linkRate from a message of the given size that took ticks from being sent to being executed.
 func (r *Replica) noteDelivery(bytes int, ticks uint64) {
 	if bytes > smallBytes {
-		ticks -= min(ticks, r.ticksToQuorum()*3/2) // the three phases
+		ticks -= min(ticks, r.ticksToQuorum()*3/2) // Deduct the three message delays of the protocol.
 		r.linkRate = max(bytes/int(ticks+1), r.linkRate-r.linkRate/8)
 	}
 }
@@ -84,15 +84,15 @@ func (r *Replica) expectedBodySize() int {
 	return r.bodySize
 }
 
-// transferTime returns how many ticks so many bytes may take on a link, with a margin of two.
-// Each executed body has crossed a link, so the links are at least as fast as the cluster drains.
+// transferTime returns how many ticks a link may need for the given bytes, with a safety factor of two. Every
+// executed body has crossed a link, so the links are at least as fast as the rate of execution.
 func (r *Replica) transferTime(bytes int) uint64 {
 	return uint64(bytes / max(r.drained.rate()/2, r.linkRate/2, minRate))
 }
 
-// lossTimeout returns how long so many bytes may be on their way to a peer before they count as
-// lost, if they have been sent again so many times already. The first repetition comes
-// before the primary is suspected, however large the message is.
+// lossTimeout returns how many ticks a message of the given size may be in transit to a peer before it counts as
+// lost, given that it has already been resent tries times. However large the message is, the first retransmission
+// comes before the primary would be suspected.
 func (r *Replica) lossTimeout(to, bytes int, tries uint) uint64 {
 	rtt, tries := r.ticksTo(to), min(tries, maxDoublings)
 	forDistance := max(rtt, min(max(rtt, 1)<<tries, r.busyInterval()/2))
@@ -103,10 +103,10 @@ func (r *Replica) lossTimeout(to, bytes int, tries uint) uint64 {
 // ticksTo returns the mean round trip to a peer, or 0 if it is unknown.
 func (r *Replica) ticksTo(peer int) uint64 {
 	t, _ := r.RoundTrip(peer)
-	return min(t.Mean, r.timeout()/2) // a faulty peer can make its own as long as it likes
+	return min(t.Mean, r.timeout()/2) // A faulty peer can make its round trip as long as it likes.
 }
 
-// ticksToQuorum returns the round trip to a quorum without any queue, or 0 if it is unknown.
+// ticksToQuorum returns the round trip to a quorum without queueing delay, or 0 if it is unknown.
 func (r *Replica) ticksToQuorum() uint64 {
 	t, _ := r.QuorumRoundTrip()
 	return min(t.Least, r.timeout()/2)

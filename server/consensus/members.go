@@ -9,13 +9,14 @@ import (
 // Self returns the index of this replica.
 func (r *Replica) Self() int { return int(r.c.Self) }
 
-// Replicas returns the number of indexes in the present epoch, those without a vote included.
+// Replicas returns the number of replica indexes in the current epoch, including those without a vote.
 func (r *Replica) Replicas() int { return r.c.N }
 
-// Quorum returns q of the present epoch.
+// Quorum returns the quorum size q of the current epoch.
 func (r *Replica) Quorum() int { return r.q }
 
-// Rank returns in how many views a replica is the primary: 0 if it is now, -1 if it has no vote.
+// Rank returns the number of view changes until the given replica becomes the primary. It returns 0 for the current
+// primary, and -1 for a replica without a vote.
 func (r *Replica) Rank(replica int) int {
 	at, n := slices.Index(r.members, replica), len(r.members)
 	if at < 0 {

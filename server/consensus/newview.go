@@ -9,25 +9,25 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// How the next primary makes a new view, and how the others verify and install it (OSDI '99
-// section 4.4; docs/protocol.md section 7.6). What a new view contains is in decide.go.
+// In this file the next primary creates a new view, and the other replicas verify and install it (OSDI '99 section
+// 4.4; docs/protocol.md section 7.6). decide.go determines the content of a new view.
 
-// pendingNewView is a new view that is not installed yet: its view changes are being
-// fetched, or its record is being synced.
+// pendingNewView is a new view that has not been installed yet, because its view changes are being fetched or its
+// record is being synced.
 type pendingNewView struct {
 	m     *message.NewView
-	set   []*message.ViewChange // the view changes that m names, in its order; nil: missing
-	askAt uint64                // tick at which to fetch missing ones
-	next  int                   // replica to ask next
+	set   []*message.ViewChange // set holds the view changes that m names, in order. Missing ones are nil.
+	askAt uint64                // askAt is the tick at which to fetch the missing ones.
+	next  int                   // next is the replica to ask next.
 
-	// Proposals for the view that came before it was installed, in order.
+	// early holds the proposals for this view that arrived before it was installed, in order.
 	early      []*message.PrePrepare
-	earlyBytes int
-	chosen     *decision // the decision, once verified; nil before
+	earlyBytes int       // earlyBytes is the total size of their bodies.
+	chosen     *decision // chosen is the decision once it has been verified, and nil until then.
 }
 
-// tryNewView makes and sends the new view if this replica is the primary of the view that it asked
-// for. It needs view changes for exactly that view from a quorum, including its own.
+// tryNewView creates and sends the new view if this replica is the primary of the view that it asked for. It needs
+// view changes for exactly that view from a quorum, including its own.
 func (r *Replica) tryNewView() {
 	w := r.views.asked
 	if r.status != message.Changing || r.primaryOf(w) != int(r.c.Self) || r.pendingNewView(w) != nil {
@@ -46,7 +46,7 @@ func (r *Replica) tryNewView() {
 	}
 	x, err := r.haltOnConflict((&decider{c: &r.c, f: r.f, q: r.q, set: set}).decide())
 	if err != nil {
-		return // more view changes will come, or the replica has halted
+		return // More view changes will come, or the replica has halted.
 	}
 	nv.DecisionDigest = x.digest(r.c.Cluster)
 	nv.Signature = r.sign(crypto.TagNewView, nv.AppendSigned(nil))
@@ -57,8 +57,8 @@ func (r *Replica) tryNewView() {
 	}
 }
 
-// haltOnConflict halts the replica if the view changes have two certificates for one
-// number: that cannot happen with f faulty replicas.
+// haltOnConflict passes the result of a decision through, but halts the replica if the view changes certify two
+// different states at one number. That cannot happen with at most f faulty replicas.
 func (r *Replica) haltOnConflict(x *decision, err error) (*decision, error) {
 	if errors.Is(err, errTwoCertificates) {
 		r.halt(fmt.Sprintf("%v: more than %d replicas are faulty", err, r.f))
@@ -75,7 +75,8 @@ func (r *Replica) admitNewView(m *message.NewView) Reason {
 		return NotPrimary
 	case m.View <= r.view || m.View < r.views.asked:
 		return WrongView
-	case len(m.ViewChanges) < r.q || len(m.ViewChanges) > r.c.N || slices.ContainsFunc(m.ViewChanges, func(v message.ViewChangeRef) bool { return !r.hasVote(v.Replica) }):
+	case len(m.ViewChanges) < r.q || len(m.ViewChanges) > r.c.N ||
+		slices.ContainsFunc(m.ViewChanges, func(v message.ViewChangeRef) bool { return !r.hasVote(v.Replica) }):
 		return BadNewViewSet
 	}
 	if a := r.views.pendingNewViews[m.Replica]; a != nil && a.m.View >= m.View {
@@ -115,7 +116,7 @@ func (r *Replica) onNewView(from message.ReplicaID, m *message.NewView) {
 		a.set[i] = r.findViewChange(ref)
 	}
 	if old := r.views.pendingNewViews[m.Replica]; old != nil && r.tick < old.askAt {
-		a.askAt = old.askAt // its signer sends new ones faster than others can answer
+		a.askAt = old.askAt // The signer is sending new views faster than the peers can answer fetches.
 	} else {
 		r.fetchMissingViewChanges(a)
 	}
@@ -137,8 +138,8 @@ func (r *Replica) addToPendingNewViews(m *message.ViewChange, digest crypto.Dige
 	}
 }
 
-// fetchViewChanges asks for missing view changes, for one pending new view per tick in
-// round robin: a liar can name view changes that do not exist.
+// fetchViewChanges asks for the missing view changes of one pending new view per tick. The new views take turns,
+// because a faulty primary can name view changes that do not exist.
 func (r *Replica) fetchViewChanges() {
 	for range r.views.pendingNewViews {
 		r.views.lastFetched = (r.views.lastFetched + 1) % r.c.N
@@ -149,10 +150,10 @@ func (r *Replica) fetchViewChanges() {
 	}
 }
 
-// fetchMissingViewChanges asks one replica for the missing view changes: first the one
-// that delivered the new view, next time another one. Each replica begins with another
-// view change. Liars may have sent large view changes to the primary alone, which can
-// send only few at once; this way the others soon have the rest.
+// fetchMissingViewChanges asks one replica for the missing view changes: first the replica that delivered the new
+// view, and a different one on each later call. Each replica starts its queries at a different view change. Faulty
+// replicas may have sent large view changes only to the primary, whose budget lets it send just a few at a time.
+// Staggering the queries spreads them among the backups, which can then serve each other.
 func (r *Replica) fetchMissingViewChanges(a *pendingNewView) {
 	a.askAt = r.tick + r.c.RetryFirst
 	var missing []message.ViewChangeRef
@@ -168,11 +169,11 @@ func (r *Replica) fetchMissingViewChanges(a *pendingNewView) {
 	a.next = r.nextMember(a.next)
 }
 
-// verifyNewView verifies a new view once all its view changes are here. The decision on
-// them must be the one that the primary signed.
+// verifyNewView verifies a new view once all its view changes have arrived. They must lead to the decision that the
+// primary signed.
 func (r *Replica) verifyNewView(a *pendingNewView) {
 	if r.isPersistingAbove(a.m.View) || slices.Contains(a.set, nil) {
-		return // new views are recorded in rising order, and only complete ones
+		return // Only complete new views are recorded, and only in ascending order.
 	}
 	if slices.ContainsFunc(a.set, func(m *message.ViewChange) bool { return m.NewView != a.m.View }) {
 		r.rejectNewView(a.m)
@@ -188,9 +189,9 @@ func (r *Replica) verifyNewView(a *pendingNewView) {
 	}
 }
 
-// rejectNewView rejects a new view. If it is for the view that this replica waits for,
-// the replica asks for the next view. A bad new view for any other view changes nothing:
-// otherwise a liar could move this replica alone to any view.
+// rejectNewView rejects a new view. If this replica is waiting for that view, it asks for the next one. A bad new
+// view for any other view has no effect, because a faulty replica could otherwise move this replica alone to any
+// view.
 func (r *Replica) rejectNewView(m *message.NewView) {
 	r.views.pendingNewViews[m.Replica] = nil
 	r.reject(m.Replica, BadNewViewSet, m.View)
@@ -199,11 +200,11 @@ func (r *Replica) rejectNewView(m *message.NewView) {
 	}
 }
 
-// persistNewView records a new view, which is installed once the record is durable. It
-// reports false if the certificate of the new view proves that this replica forgot a
-// vote. Then the replica must not take part in any view.
+// persistNewView records a new view, which is installed once the record is durable. It returns false if the new
+// view's certificate proves that this replica has forgotten a vote, in which case the replica must not take part in
+// any view.
 func (r *Replica) persistNewView(a *pendingNewView, x *decision) (k PersistID, ok bool) {
-	r.adoptCertificate(x.certificate) // its record comes first, so that the window contains the chosen numbers
+	r.adoptCertificate(x.certificate) // Record this first, so that the window contains the chosen numbers.
 	if r.status == message.Learner {
 		return 0, false
 	}
@@ -213,9 +214,9 @@ func (r *Replica) persistNewView(a *pendingNewView, x *decision) (k PersistID, o
 	return k, true
 }
 
-// keepEarlyProposal keeps a proposal for a pending new view until that is installed, if
-// there is room: the primary sends it again in answer to Status. It reports false if
-// there is no such new view.
+// keepEarlyProposal keeps a proposal for a pending new view until that view is installed. If there is no room, it
+// drops the proposal, which the primary will resend in answer to a Status. It returns false if no such new view is
+// pending.
 func (r *Replica) keepEarlyProposal(from message.ReplicaID, m *message.PrePrepare) bool {
 	a := r.pendingNewView(m.View)
 	if a == nil || from != a.m.Replica {
@@ -232,7 +233,7 @@ func (r *Replica) keepEarlyProposal(from message.ReplicaID, m *message.PrePrepar
 func (r *Replica) installNewView(view uint64) {
 	a := r.pendingNewView(view)
 	if a == nil || a.chosen == nil || view < r.views.asked || r.isPersistingAbove(view) || !r.takesPart() {
-		return // a higher view was asked for meanwhile, or is about to be installed, or this is a learner now
+		return // A higher view has since been requested or is about to be installed, or this is now a learner.
 	}
 	x := a.chosen
 	r.view, r.views.asked, r.maxS = view, view, x.maxS
@@ -262,9 +263,8 @@ func (r *Replica) installNewView(view uint64) {
 	r.sendStatus(false)
 }
 
-// resetAwaited drops the proposals of the previous view from what this replica waits for.
-// Only committed batches must still be executed. Otherwise it would give up a view that
-// has nothing to do.
+// resetAwaited stops waiting for the proposals of the previous view, so that only committed batches are still
+// awaited. Otherwise this replica would abandon a view that simply has nothing to do.
 func (r *Replica) resetAwaited() {
 	r.awaited = max(r.lastCommitted, r.h)
 	r.eachSlot(func(s *slot) {
@@ -276,23 +276,24 @@ func (r *Replica) resetAwaited() {
 
 // isPersistingAbove reports whether the record of a higher view is being synced.
 func (r *Replica) isPersistingAbove(view uint64) bool {
-	return slices.ContainsFunc(r.views.pendingNewViews, func(a *pendingNewView) bool { return a != nil && a.chosen != nil && a.m.View > view })
+	return slices.ContainsFunc(r.views.pendingNewViews, func(a *pendingNewView) bool {
+		return a != nil && a.chosen != nil && a.m.View > view
+	})
 }
 
-// acceptSelected accepts the digest that the new view chose at n. The replica prepares it
-// again even if it has executed it, since others may need the vote.
+// acceptSelected accepts the digest that the new view chose at n. The replica prepares it again even if it has
+// already executed it, since others may need the vote.
 //
-// If another digest is committed at n, the replica does not vote there, and continues.
-// This does not prove more than f faulty replicas: a lying primary can sign two new views
-// for one view, one of which ends below n, and the replicas that entered by that one may
-// have committed a fresh batch at n.
+// If a different digest is committed at n, the replica casts no vote there and carries on. This does not prove that
+// more than f replicas are faulty. A faulty primary can sign two new views for the same view, one of which ends
+// below n, and the replicas that installed that one may have committed a fresh batch at n.
 func (r *Replica) acceptSelected(n uint64, d crypto.Digest) {
 	if !r.inWindow(n) {
 		return
 	}
 	s := r.slot(n)
 	if s.accepted {
-		return // before a restart
+		return // It was accepted before a restart.
 	}
 	if s.committed && s.committedDigest != d {
 		r.event(Event{Kind: EvEquivocation, Replica: message.ReplicaID(r.primary()), N: n})

@@ -1,17 +1,17 @@
 package consensus
 
-// numbers maps request numbers to pending groups. A client's numbers are nearly
-// consecutive, so the table is indexed by the number modulo its size, and grows until all
-// numbers have different places. What still collides, if a client leaps, goes into a map.
+// numbers maps a client's request numbers to their pending groups. A client's numbers are nearly consecutive, so
+// the table is indexed by the number modulo its size, and grows until no two numbers collide. If a client skips so
+// far ahead that they collide even at maxSlots, the overflow goes into a map.
 type numbers struct {
-	slots []numbered // a power of two, or none
+	slots []numbered // The length of slots is zero or a power of two.
 	rest  map[uint64]*group
 	count int
 }
 
 type numbered struct {
 	number uint64
-	group  *group // nil: free
+	group  *group // group is nil if the slot is free.
 }
 
 const (
@@ -34,7 +34,7 @@ func (t *numbers) get(x uint64) *group {
 	return t.rest[x]
 }
 
-// put adds x, which must not be there.
+// put adds x, which must not already be present. It takes a table from spare if it needs one.
 func (t *numbers) put(x uint64, g *group, spare *[][]numbered) {
 	t.count++
 	if last := len(*spare) - 1; len(t.slots) == 0 && last >= 0 {
@@ -66,7 +66,7 @@ func (t *numbers) grow() {
 	}
 }
 
-// remove removes x, if it is there. An empty table becomes a spare one.
+// remove removes x if it is present. If the table becomes empty, it is added to spare.
 func (t *numbers) remove(x uint64, spare *[][]numbered) {
 	if s := t.at(x); s.group != nil && s.number == x {
 		*s = numbered{}

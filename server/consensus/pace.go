@@ -8,73 +8,75 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// How backups time the primary (docs/protocol.md 8.2). While the cluster has work, each backup sends
-// probes to the primary and to the other backups. The answers of the backups tell it how long the
-// primary may take (allowance.go). Whatever the primary takes beyond that adds to its debt, and a backup
-// accuses a primary whose debt is too high (accuse.go). Relayed requests are timed too (pacerequests.go).
+// This file implements the pace check, in which the backups time the primary (docs/protocol.md section 8.2). While
+// the cluster has work, each backup sends probes to the primary and to the other backups. The backups' answers
+// determine how long the primary may take (allowance.go). Any time that the primary takes beyond that adds to its
+// debt, and a backup accuses a primary whose debt is too high (accuse.go). Relayed requests are timed too
+// (pacerequests.go).
 
-// pace is what a backup knows of the pace of the present primary.
+// pace is what a backup knows about the pace of the current primary.
 type pace struct {
-	gen         uint64 // gen is that of the view which the other fields describe.
+	gen         uint64 // gen is the value of Replica.gen in the view that the other fields describe.
 	activeUntil uint64 // activeUntil is the tick until which probes are sent.
-	executed    uint64 // executed is lastExec at the last tick.
+	executed    uint64 // executed is the value of lastExec at the last tick.
 
 	arrived   uint64 // arrived is the number up to which all proposals have arrived.
-	delivered work   // delivered is the sum of these proposals.
+	delivered work   // delivered is the total content of those proposals.
 	fullAt    uint64 // fullAt is the last tick at which the primary had no room for more requests.
 
-	before   work   // before is what was delivered when the open probe was sent to the primary.
-	answered bool   // answered reports that the primary has answered that probe.
-	awaits   uint64 // awaits is the last number that it had proposed by then.
+	before   work   // before is the value of delivered when the outstanding probe was sent to the primary.
+	answered bool   // answered reports whether the primary has answered that probe.
+	awaits   uint64 // awaits is the last number that the primary had proposed when it answered.
 	request  timedRequest
 
-	probeDebt, requestDebt uint64 // The debts are in fine steps.
-	doubt                  uint64 // doubt is what the debts would be if no bytes were excused.
-	lateBytes              uint64 // lateBytes is what the primary delivered the last time that it was late.
-	punctual               int    // punctual is the number of probes in a row that were answered in time.
-	turnaround             estimate
+	probeDebt, requestDebt uint64   // The debts are in fine steps.
+	doubt                  uint64   // doubt is what the debts would be if no bytes were excused.
+	lateBytes              uint64   // lateBytes is how many bytes the primary delivered when it was last late.
+	punctual               int      // punctual is the number of consecutive probes that were answered in time.
+	turnaround             estimate // turnaround estimates how long the primary takes to answer a probe.
 
-	accused  bool // accused is what the peers were last told.
-	seconded bool // seconded reports that f+1 replicas have accused the primary.
+	accused  bool // accused reports whether this replica has told its peers that it accuses the primary.
+	seconded bool // seconded reports whether f+1 replicas have accused the primary.
 
-	// These fields outlast the view.
+	// These fields are kept across views.
 	trial   trial
 	history history
 }
 
-// peerPace is what a replica knows of a peer's pace.
+// peerPace is what a replica knows about a peer's pace.
 type peerPace struct {
 	probe     lap
-	nextAt    uint64 // nextAt is the tick at which the next probe is sent, or the open one is sent again.
-	answers   estimate
+	nextAt    uint64   // nextAt is the tick at which to send the next probe, or to resend the outstanding one.
+	answers   estimate // answers estimates how long the peer takes to answer a probe while it is a backup.
 	trial     peerTrial
-	gen       uint64 // gen is that of the view in the peer's last Pace, to which reach and slow refer.
-	reach     uint64
-	slow      bool
-	shunnedAt uint64 // shunnedAt is the tick at which the peer last rejoined or was deposed, or 0.
+	gen       uint64 // gen is the view of the peer's last Pace, plus one. reach and slow refer to that view.
+	reach     uint64 // reach is the allowance that the peer has measured, in fine steps.
+	slow      bool   // slow reports whether the peer accuses the primary.
+	shunnedAt uint64 // shunnedAt is about the tick at which the peer last rejoined or was deposed, or 0.
 }
 
-// lap is a question that awaits its answer.
+// A lap is a timed query that is waiting for its answer.
 type lap struct {
-	nonce  uint64 // nonce is 0 if no question is open.
+	nonce  uint64 // nonce is 0 if no query is outstanding.
 	sentAt uint64
 }
 
-// work is the content of some proposals.
+// work measures the content of a set of proposals.
 type work struct{ groups, requests, bytes uint64 }
 
 func (w work) since(before work) work {
 	return work{w.groups - before.groups, w.requests - before.requests, w.bytes - before.bytes}
 }
 
-// PaceInfo is a backup's view of the primary's pace, in ticks. It is zero while nothing has been measured.
+// PaceInfo is a backup's assessment of the primary's pace. Durations are in ticks, and are zero until they have
+// been measured.
 type PaceInfo struct {
 	Turnaround float64 // Turnaround is the moving mean of the time that the primary takes to answer a probe.
-	Allowed    float64 // Allowed is what it may take, apart from the time for the proposals that it sends.
-	Accused    bool    // Accused reports that this replica wants the primary replaced.
+	Allowed    float64 // Allowed is how long it may take, not counting the time to send its proposals.
+	Accused    bool    // Accused reports whether this replica wants the primary replaced.
 }
 
-// Pace returns this replica's view of the primary's pace.
+// Pace returns this replica's assessment of the primary's pace.
 func (r *Replica) Pace() PaceInfo {
 	if !r.normal() || r.pace.gen != r.gen() {
 		return PaceInfo{}
@@ -86,7 +88,7 @@ func (r *Replica) Pace() PaceInfo {
 	return i
 }
 
-// checkPace is called at each tick.
+// checkPace times the primary, weighs the accusations and sends the probes that are due. It is called on every tick.
 func (r *Replica) checkPace() {
 	if !r.normal() || r.f == 0 {
 		return
@@ -97,7 +99,7 @@ func (r *Replica) checkPace() {
 		p.activeUntil, p.executed = r.tick+r.c.Timeout, r.lastExec
 	}
 	r.countProposals()
-	// A replica that was stopped itself, or is cut off, learns nothing about the others.
+	// A replica that was itself stalled, or is cut off, cannot judge the others.
 	if r.tick > p.activeUntil || r.timers.elapsed > max(r.c.RetryFirst, leastAllowance) || !r.hearsQuorum() {
 		r.dropProbes()
 		return
@@ -153,21 +155,21 @@ func (r *Replica) countProposals() {
 	}
 }
 
-// waitsForCheckpoint reports whether the window may be what holds proposals up. The primary's low watermark
-// can differ from this replica's by an interval.
+// waitsForCheckpoint reports whether a full window may be holding proposals up. It allows for the primary's low
+// watermark differing from this replica's by one checkpoint interval.
 func (r *Replica) waitsForCheckpoint() bool {
 	return r.lastExec < r.h || r.pace.arrived+r.c.Interval >= r.h+r.c.Window
 }
 
-// understandsPace reports whether a replica is a peer that votes, and that runs a release with Pace messages.
-// Earlier releases know only version 0 of the rules. Above that version the peer's word does not count, or a
-// faulty primary could escape all probes by leaving the stamp out.
+// understandsPace reports whether replica i is a voting peer that runs a release with Pace messages. Such a peer
+// stamps its Status messages. Earlier releases know only version 0 of the rules, so above that version every voter
+// qualifies. Otherwise a faulty primary could escape all probes by omitting the stamp.
 func (r *Replica) understandsPace(i int) bool {
 	return i != int(r.c.Self) && r.peers[i].votes && (r.peers[i].trip.stamp != 0 || r.c.RulesVersion > 0)
 }
 
-// sendProbes sends the probes that are due. An open one is repeated, so that a lost message costs little time.
-// The primary sends none, except to repeat an accusation.
+// sendProbes sends the probes that are due. It repeats outstanding ones, so that a lost message costs little time.
+// The primary sends no probes, except to repeat an accusation.
 func (r *Replica) sendProbes() {
 	if r.isPrimary() && !r.pace.accused {
 		return
@@ -188,15 +190,15 @@ func (r *Replica) sendProbes() {
 	}
 }
 
-// isDueInDoubt reports whether a backup must be measured sooner than once a second. That is so while the primary is
-// in doubt, since the cause may be one that slows all replicas down.
+// isDueInDoubt reports whether backup i should be probed ahead of its usual once-a-second schedule. Backups are
+// probed more often while the primary is in doubt, since whatever slows it down may be affecting all replicas.
 func (r *Replica) isDueInDoubt(i int) bool {
 	inDoubt := r.pace.doubt > 0 || r.pace.accused
 	return inDoubt && i != r.primary() && r.tick >= r.peers[i].pace.probe.sentAt+r.c.RetryFirst
 }
 
-// newLap opens a question to a peer. The peer cannot predict the nonce, so it cannot answer ahead of time
-// and seem nearer than it is.
+// newLap starts a timed query to a peer. The peer cannot predict the nonce, so it cannot answer in advance and
+// appear closer than it is.
 func (r *Replica) newLap(to int, kind uint64) lap {
 	seed := make([]byte, 0, 32)
 	for _, x := range [...]uint64{r.c.Nonce, r.tick, uint64(to), kind} {
@@ -206,7 +208,7 @@ func (r *Replica) newLap(to int, kind uint64) lap {
 	return lap{nonce: binary.BigEndian.Uint64(sum[:]) | 1, sentAt: r.tick}
 }
 
-// sendPace sends a Pace with this replica's present opinion.
+// sendPace adds this replica's current opinion of the primary to m, and sends it.
 func (r *Replica) sendPace(to int, m message.Pace) {
 	m.View = r.view
 	switch {
@@ -222,7 +224,8 @@ func (r *Replica) sendPace(to int, m message.Pace) {
 	r.send(to, &m)
 }
 
-// onPace answers a peer's probe, and takes its answer and its opinion.
+// onPace handles a Pace, which may carry a probe to answer, an answer to this replica's probe, and the peer's
+// opinion of the primary.
 func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
 	i, p := int(from), &r.peers[from].pace
 	switch {
@@ -232,7 +235,7 @@ func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
 	default:
 		r.sendPace(i, message.Pace{Echo: m.Ask})
 	}
-	if len(m.Padding) == 0 { // an answer with padding may have been overtaken
+	if len(m.Padding) == 0 { // An answer with padding may have been overtaken by a newer opinion.
 		p.gen, p.reach, p.slow = m.View+1, min(m.Reach, unknown), m.Slow
 	}
 	if !r.normal() || r.f == 0 {
@@ -248,8 +251,8 @@ func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
 		p.answers.add(r.tick - p.probe.sentAt)
 		p.probe.nonce, p.nextAt = 0, r.tick+r.timers.second
 	case !r.pace.answered:
-		// The answer counts once all that the primary had proposed before is here. So it cannot answer
-		// promptly and hold its proposals back, or some of them.
+		// The answer counts only once everything that the primary had proposed before it has arrived. Otherwise the
+		// primary could answer promptly while holding back some or all of its proposals.
 		r.pace.answered, r.pace.awaits = true, max(r.awaited, m.Proposed)
 		r.countProposals()
 		r.timePrimary()
@@ -259,7 +262,7 @@ func (r *Replica) onPace(from message.ReplicaID, m *message.Pace) {
 	}
 }
 
-// timePrimary closes the probe to the primary if it is complete, or far too late.
+// timePrimary closes the probe to the primary if it is complete or far overdue, and charges the delay.
 func (r *Replica) timePrimary() {
 	p, peer := &r.pace, &r.peers[r.primary()].pace
 	if peer.probe.nonce == 0 {
@@ -274,23 +277,24 @@ func (r *Replica) timePrimary() {
 	if !complete && took*fine < r.c.Timeout*fine+min(allowed, r.c.MaxTimeout*fine) {
 		return
 	}
-	blocked := p.answered && !complete && r.waitsForCheckpoint() // the proposals may lie beyond this replica's window
-	// The pause makes the probes as frequent as the requests of a client that sends one at a time. So
-	// the debt weighs a stall against the good times as that client's throughput does.
+	// The missing proposals may lie beyond this replica's window.
+	blocked := p.answered && !complete && r.waitsForCheckpoint()
+	// The pause makes probes as frequent as the requests of a client that sends one at a time. The debt therefore
+	// weighs stalls against good periods in the same way as that client's throughput does.
 	peer.probe.nonce, peer.nextAt, p.answered = 0, r.tick+min(wholeTicks(allowed), r.timers.second), false
 	p.turnaround.add(took)
 	if allowed >= unknown || blocked {
 		return
 	}
 	w := p.delivered.since(p.before)
-	processing := min(w.processing(), r.c.Timeout*fine/4) // a faulty primary could pad its batches with duplicates
+	processing := min(w.processing(), r.c.Timeout*fine/4) // A faulty primary could pad its batches with duplicates.
 	strict := r.chargeDelay(&p.probeDebt, took*fine, allowed, processing, w.bytes, r.c.Timeout*fine)
 	r.notePunctual(strict)
 }
 
-// chargeDelay adds to a debt how much longer than allowed something took, but no more than most. If it took less,
-// the debt shrinks. Time in which the primary processed and sent proposals is excused. It reports whether
-// the primary was in time without any leniency.
+// chargeDelay adds to debt the amount by which took exceeds allowed, capped at most. If took is less than allowed,
+// the debt shrinks. Time that the primary spent processing and sending proposals is excused. chargeDelay reports
+// whether the primary would have been on time without any leniency.
 func (r *Replica) chargeDelay(debt *uint64, took, allowed, processing, bytes, most uint64) bool {
 	add := func(to *uint64, allowed uint64) {
 		allowed <<= r.leniency()

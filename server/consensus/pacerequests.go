@@ -1,11 +1,11 @@
 package consensus
 
-// A primary could answer probes promptly and still let requests wait. So a backup also times one of the groups
-// that it has relayed at a time, until it is executed.
+// A primary could answer probes promptly and still let requests wait. So a backup also times the groups that it
+// relays, one at a time, until they are executed.
 
 const (
-	// requestExcuse is how many times more a request may wait for the work of others than a probe. It
-	// makes the excuse cover a flood that the primary orders at minFloodRate.
+	// requestExcuse multiplies the processing time that is excused for a request, compared with a probe. It is large
+	// enough to cover a flood that the primary orders at minFloodRate.
 	requestExcuse = 4
 	// maxCandidates bounds how many of the newest watched groups are searched for one to time.
 	maxCandidates = 8
@@ -13,20 +13,20 @@ const (
 
 // timedRequest is the group that a backup times.
 type timedRequest struct {
-	open      bool
-	group     *group // group is nil while the primary fills an epoch: then any batch will do.
-	executed  uint64 // executed is lastExec at the start.
+	open      bool   // open reports whether a measurement is in progress.
+	group     *group // group is nil while the primary fills up an epoch, in which case any batch will do.
+	executed  uint64 // executed is the value of lastExec at the start.
 	startedAt uint64
-	before    work
-	newerThan uint64 // newerThan keeps a group from being timed twice: its relay may have been lost.
+	before    work   // before is the value of pace.delivered at the start.
+	newerThan uint64 // newerThan keeps a group from being timed twice, since its relay may have been lost.
 }
 
-// timeRequest is called at each tick.
+// timeRequest starts, continues or completes the timing of a relayed group. It is called on every tick.
 func (r *Replica) timeRequest() {
 	p := &r.pace
 	t := &p.request
 	if t.open && p.fullAt >= t.startedAt {
-		t.open = false // other requests may have been first in line
+		t.open = false // Other requests may have been ahead in the queue.
 	}
 	if !t.open {
 		r.chooseRequest()
@@ -39,7 +39,7 @@ func (r *Replica) timeRequest() {
 		t.open = false
 		return
 	}
-	// The request may have to wait for one batch, and then takes as long as its own.
+	// The request may have to wait for one batch, and then for its own.
 	allowed += 2 * latency
 	w, took := p.delivered.since(t.before), (r.tick-t.startedAt)*fine
 	processing := requestExcuse * w.processing()
@@ -47,12 +47,12 @@ func (r *Replica) timeRequest() {
 	if !done && took < 3*allowed+processing+r.deliveryTime(w.bytes) {
 		return
 	}
-	// A lost relay costs no more than a few punctual ones make up for.
+	// Cap the charge, so that a few punctual requests make up for a lost relay.
 	r.chargeDelay(&p.requestDebt, took, allowed, processing, w.bytes, min(2*allowed, r.c.Timeout*fine/2))
 	t.open, t.group = false, nil
 }
 
-// chooseRequest begins to time the newest group that the primary was sent.
+// chooseRequest starts timing the newest group that was sent to the primary.
 func (r *Replica) chooseRequest() {
 	t := &r.pace.request
 	start := timedRequest{
@@ -61,7 +61,8 @@ func (r *Replica) chooseRequest() {
 	if start.group = r.newestForwarded(); start.group != nil && start.group.since >= t.newerThan {
 		start.newerThan = start.group.since + 1
 		*t = start
-		// If its clients use no other replica, this one would be alone in accusing the primary.
+		// Have all replicas watch the group. If its client uses no other replica, this one would otherwise be alone in
+		// accusing the primary.
 		if r.pace.requestDebt >= r.debtLimit()/8 && !t.group.urgent {
 			r.makeUrgent(t.group)
 		}
@@ -70,8 +71,8 @@ func (r *Replica) chooseRequest() {
 	}
 }
 
-// newestForwarded returns the newest watched group that was relayed to the primary since the last tick, or nil.
-// Part of an older one's wait would go unmeasured.
+// newestForwarded returns the newest watched group that was relayed to the primary since the last tick, or nil. For
+// an older group, part of the wait would go unmeasured.
 func (r *Replica) newestForwarded() *group {
 	e := r.pend.watched.Back()
 	for range maxCandidates {

@@ -9,37 +9,36 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// pending holds the requests that wait to be executed (S18), and the clients. Requests
-// are queued and proposed in groups, but executed one by one: a group is removed once all
-// its requests are closed.
+// pending holds the requests that are waiting to be executed (S18), and their clients. Requests are queued and
+// proposed in groups but executed one by one, so a group is removed once all its requests are closed.
 type pending struct {
 	c       *Config
-	clients map[string]*client // by id
-	owners  map[string]*owner  // by name, where clients have keys
+	clients map[string]*client // clients is keyed by pendingID.
+	owners  map[string]*owner  // owners is keyed by name. It is used only where clients have keys.
 
-	load        // of all groups
-	own    load // of groups from clients of this replica
-	others load // of groups that are watched for a peer
+	load        // The embedded load covers all groups.
+	own    load // own covers the groups from this replica's clients.
+	others load // others covers the groups that are watched on behalf of a peer.
 
-	ownOwners int // number of owners with groups in own
+	ownOwners int // ownOwners is the number of owners with groups in own.
 
-	spareSlots [][]numbered        // unused tables
-	selected   []request.GroupView // scratch of selectGroups
-	open       []uint64            // scratch of sortRequests
+	spareSlots [][]numbered        // spareSlots holds unused tables for client.pending.
+	selected   []request.GroupView // selected is scratch space for selectGroups.
+	open       []uint64            // open is scratch space for sortRequests.
 
-	all         list.List     // of *group, in order of arrival
-	watched     list.List     // of *group whose execution this replica waits for, the oldest first
-	nextForward *list.Element // in watched: the next one to forward to a new primary; nil: none
-	active      list.List     // of *owner with queued groups, in round-robin order
-	ready       load          // of queued groups: those that are in no batch in flight
+	all         list.List     // all holds every *group, in order of arrival.
+	watched     list.List     // watched holds each *group whose execution this replica awaits, oldest first.
+	nextForward *list.Element // nextForward is the next element of watched to forward to the primary, or nil.
+	active      list.List     // active holds each *owner with queued groups, in round-robin order.
+	ready       load          // ready covers the queued groups, which are those not yet proposed.
 	shares      shares
 	relays      relayBudget
 }
 
-// load is what some groups add up to.
+// load is the total number of requests and bytes in a set of groups.
 type load struct{ requests, bytes int }
 
-// add adds a group, or subtracts it with sign -1.
+// add adds g if sign is 1, and subtracts it if sign is -1.
 func (l *load) add(g *group, sign int) {
 	l.requests += sign * g.view.Count
 	l.bytes += sign * len(g.view.Raw)
@@ -49,28 +48,28 @@ func (l *load) add(g *group, sign int) {
 type group struct {
 	view        request.GroupView
 	client      *client
-	open        int    // requests that are still pending
-	urgent      bool   // the client sent it again
-	urgentAt    uint64 // tick at which it became urgent
-	broadcastAt uint64 // tick at which all replicas were last asked to watch it
-	relayedAt   uint64 // tick at which it was last sent to the primary
-	excuses     int    // how often its fairness timer was restarted
-	ownerServed uint64 // its owner's served when that timer started
-	tries       uint   // how often it was sent there again
-	watchedFor  int    // peer that asked to watch it, and whose quota it uses; -1: none
-	forwarded   bool   // to the present primary
-	since       uint64 // when it came, or was first watched, by Replica.serviceTime
-	proposed    uint64 // the batch in which this replica proposed it in this view; 0: none
-	from        int    // peer that relayed it, -1: a client of this replica
+	open        int    // open is the number of its requests that are still pending.
+	urgent      bool   // urgent reports whether it has priority, usually because the client retried it.
+	urgentAt    uint64 // urgentAt is the tick at which it became urgent.
+	broadcastAt uint64 // broadcastAt is the tick at which all replicas were last asked to watch it.
+	relayedAt   uint64 // relayedAt is the tick at which it was last sent to the primary.
+	excuses     int    // excuses is the number of times that its fairness timer was restarted.
+	ownerServed uint64 // ownerServed is the value of owner.served when that timer last started.
+	tries       uint   // tries is the number of times that it was resent to the primary.
+	watchedFor  int    // watchedFor is the peer that asked for it to be watched and whose quota it uses, or -1.
+	forwarded   bool   // forwarded reports whether it was sent to the current primary.
+	since       uint64 // since is the Replica.serviceTime at which it arrived or its fairness timer started.
+	proposed    uint64 // proposed is the batch in which this replica proposed it in this view, or 0.
+	from        int    // from is the peer that relayed it, or -1 if it came from a client of this replica.
 
-	age   *list.Element // in all
-	watch *list.Element // in watched; nil: not watched
-	place *list.Element // in its client's queue or urgent; nil: not queued
+	age   *list.Element // age is its element in pending.all.
+	watch *list.Element // watch is its element in pending.watched, or nil if it is not watched.
+	place *list.Element // place is its element in client.queue or client.urgent, or nil if it is not queued.
 
-	unannounced *list.Element // in its owner's list of that name; nil: it is not there
+	unannounced *list.Element // unannounced is its element in owner.unannounced, or nil.
 }
 
-// addGroup queues a group with the given pending requests.
+// addGroup adds and queues a group. open holds the numbers of its requests that become pending.
 func (p *pending) addGroup(c *client, view request.GroupView, open []uint64, from int) *group {
 	g := &group{view: view, client: c, open: len(open), from: from, watchedFor: -1}
 	if c.pending.count == 0 {
@@ -106,7 +105,7 @@ func (p *pending) enqueue(g *group) {
 	p.ready.requests += g.view.Count
 	p.ready.bytes += len(g.view.Raw) + 4
 	c := g.client
-	if g.proposed != 0 { // the view has changed
+	if g.proposed != 0 { // The view has changed since the group was proposed.
 		g.proposed, c.minUnordered = 0, c.minPending
 	}
 	if g.urgent {
@@ -117,7 +116,7 @@ func (p *pending) enqueue(g *group) {
 	if c.active {
 		return
 	}
-	c.active = true // it joins the round robin
+	c.active = true // The client joins the round robin.
 	o := c.owner
 	if o.alone == nil {
 		c.turn = o.active.PushBack(c)
@@ -135,13 +134,13 @@ func (p *pending) dequeue(g *group) {
 	p.ready.requests -= g.view.Count
 	p.ready.bytes -= len(g.view.Raw) + 4
 	c := g.client
-	c.urgent.Remove(g.place) // a no-op if it is in the other list
+	c.urgent.Remove(g.place) // This is a no-op if the group is in the other list.
 	c.queue.Remove(g.place)
 	g.place = nil
 	if !c.active || c.next() != nil {
 		return
 	}
-	c.active = false // it leaves the round robin
+	c.active = false // The client leaves the round robin.
 	o := c.owner
 	if c.turn != nil {
 		o.active.Remove(c.turn)
@@ -190,7 +189,7 @@ func (r *Replica) removePending(c *client, number uint64) {
 			p.ownOwners--
 		}
 		r.measure(&r.served, size)
-		if g.forwarded && g.tries == 0 && !g.urgent { // otherwise the primary may have had it before
+		if g.forwarded && g.tries == 0 && !g.urgent { // Otherwise the primary may have had the group earlier.
 			r.noteDelivery(size, r.serviceTime()-g.since)
 		}
 	}
@@ -207,9 +206,9 @@ func (r *Replica) removePending(c *client, number uint64) {
 	}
 }
 
-// removeExecuted removes the requests that a batch closed: those in it, and those that
-// fell below their clients' windows. Groups that execution skipped closed nothing: a
-// lying primary may have put a client's name over another key.
+// removeExecuted removes the requests that a batch closed: those in the batch, and those that fell below their
+// clients' windows. A group that execution skipped closes nothing, because a faulty primary may have signed for the
+// client's name with another key. Such a group only removes a pending copy of itself.
 func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 	p := &r.pend
 	r.measureBatch(b)
@@ -230,7 +229,7 @@ func (r *Replica) removeExecuted(b *message.Batch, skipped []int) {
 		}
 		for cur := g.Cursor(); cur.Next(&req); {
 			if waits := c.pending.get(req.Number); skip && waits != nil && !bytes.Equal(waits.view.Signature, g.Signature) {
-				continue // the client's own request, which stays pending
+				continue // This is the client's genuine request, which stays pending.
 			}
 			r.removePending(c, req.Number)
 		}
@@ -248,8 +247,8 @@ func (r *Replica) dropExpired(c *client) {
 	c.minPending = c.low
 }
 
-// dropRevoked removes the requests of names that lost rights in batch n. No correct
-// primary orders them, and waiting for them would cost that primary its view.
+// dropRevoked removes the requests of names that lost rights in batch n. No correct primary would order them, so
+// waiting for them would cost a correct primary its view.
 func (r *Replica) dropRevoked(n uint64, names []string) {
 	r.revoked.add(n, names)
 	for e := r.pend.all.Front(); e != nil; {

@@ -2,7 +2,7 @@ package consensus
 
 import "github.com/pbft-go/pbft/server/message"
 
-// onPrepare stores a vote for any view. Only votes for the present view have an effect now.
+// onPrepare stores a Prepare for any view. Only votes for the current view take effect immediately.
 func (r *Replica) onPrepare(from message.ReplicaID, m *message.Prepare) {
 	v := vote{m.View + 1, m.Digest}
 	if s := r.addVote(from, m.N, v, func(s *slot) []vote { return s.prepares }); s != nil {
@@ -22,11 +22,11 @@ func (r *Replica) addVote(from message.ReplicaID, n uint64, v vote, table func(*
 		if n > r.h {
 			r.reject(from, OutsideWindow, n)
 		}
-		return nil // stable here: the vote is late, but not wrong
+		return nil // The number is already stable here. The vote is late, but not wrong.
 	}
 	r.highest = max(r.highest, n)
 	s := r.slot(n)
-	if v.gen == 0 { // view+1 overflowed: no correct replica reaches that view
+	if v.gen == 0 { // view+1 overflowed. No correct replica reaches that view.
 		r.reject(from, WrongView, n)
 		return nil
 	}
@@ -40,11 +40,11 @@ func (r *Replica) addVote(from message.ReplicaID, n uint64, v vote, table func(*
 	return nil
 }
 
-// sendPrepare votes for the digest that was accepted at s, whose body is here. The Prepare
-// leaves once the record, with the body, is durable. This holds for the primary too: its
-// pre-prepare is only a proposal, its Prepare is the vote. [differs]
+// sendPrepare votes for the digest accepted at s, whose body must be present. The Prepare is sent once its record,
+// including the body, is durable. The primary does this too, since its pre-prepare is only a proposal and its
+// Prepare is the vote. [differs]
 //
-// selected says that a new view selected the digest or f+1 others prepared it.
+// selected means that a new view selected the digest or f+1 others prepared it.
 func (r *Replica) sendPrepare(s *slot, selected bool) {
 	body := s.takeUnrecorded(s.digest)
 	k := r.record(Record{Kind: RecAccept, Selected: selected, N: s.n, View: r.view, Digest: s.digest, Batch: body})
@@ -52,13 +52,13 @@ func (r *Replica) sendPrepare(s *slot, selected bool) {
 	r.sendVote(k, &message.Prepare{View: r.view, N: s.n, Digest: s.digest})
 }
 
-// isPrepared is the paper's prepared(m, v, n, i): this replica accepted the digest at n in the
-// present view, and a quorum prepared it. The own Prepare is one of them, and durable.
+// isPrepared is the paper's predicate prepared(m, v, n, i). It reports whether this replica accepted the digest at
+// s in the current view and holds a quorum of Prepares for it, including its own durable one.
 func (r *Replica) isPrepared(s *slot) bool {
 	return s.accepted && s.prepareOK && countEqual(s.prepares, vote{r.gen(), s.digest}) >= r.q
 }
 
-// tryPrepared enters a prepared batch in P and sends Commit, once the record is durable.
+// tryPrepared adds the batch at s to P if it is prepared, and sends Commit once that record is durable.
 func (r *Replica) tryPrepared(s *slot) {
 	if s.prepared || !r.normal() || !r.inWindow(s.n) || !r.isPrepared(s) {
 		return

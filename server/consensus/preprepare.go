@@ -5,11 +5,11 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Normal-case operation, first phase (OSDI '99 section 4.2). The rule numbers are those
-// of docs/protocol.md, section 3.3.
+// This file implements the first phase of normal-case operation (OSDI '99 section 4.2). The rule numbers are those
+// of docs/protocol.md section 3.3.
 
-// admitBatch checks rules 1 to 4, 7 and 8, except who proposed the batch. The transport checked
-// 5 and 6 when it parsed the batch. vouched says that f+1 others prepared it.
+// admitBatch checks rules 1 to 4, 7 and 8, except for who proposed the batch. The transport checked rules 5 and 6
+// when it parsed the batch. vouched means that f+1 others prepared it.
 func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	n := b.Header.N
 	switch {
@@ -31,7 +31,7 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	}
 	switch {
 	case vouched || s.inQ(b.Digest):
-		return OK // a correct replica checked it already, or this one did
+		return OK // A correct replica, possibly this one, has already checked it.
 	case !r.acceptsTime(b.Header.WallUS):
 		return ClockSkew // rule 7
 	case s.countFresh() >= protocol.M:
@@ -44,9 +44,9 @@ func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 
 // onPrePrepare handles a proposal. Batch is nil if the proposal was invalid.
 func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
-	if m.Batch == nil { // the transport has rejected and counted it
+	if m.Batch == nil { // The transport has already rejected and counted it.
 		if m.View == r.view && int(from) == r.primary() {
-			r.suspect(BadProposal) // a correct primary does not make such a batch
+			r.suspect(BadProposal) // A correct primary never proposes such a batch.
 		}
 		return
 	}
@@ -76,7 +76,7 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 			r.event(Event{Kind: EvClockSkew, Replica: from, N: n})
 		}
 		s := r.slot(n)
-		if s.missingBody == m.Batch.Digest { // f+1 others have prepared it: its body is accepted all the same
+		if s.missingBody == m.Batch.Digest { // f+1 others have vouched for it, so the body is accepted anyway.
 			r.onBody(from, &message.Body{Batch: m.Batch})
 			return
 		}
@@ -85,8 +85,8 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 	r.reject(from, why, n)
 }
 
-// acceptBatch pre-prepares b in the present view, at most one digest per (view, n), ever.
-// fresh says that only a primary proposed b.
+// acceptBatch pre-prepares b in the current view. A replica never accepts more than one digest per view and
+// sequence number. fresh means that b is accepted on the primary's word alone.
 func (r *Replica) acceptBatch(b *message.Batch, fresh bool) {
 	n := b.Header.N
 	s := r.slot(n)
@@ -101,27 +101,28 @@ func (r *Replica) acceptBatch(b *message.Batch, fresh bool) {
 		r.clearBodyMissing(s)
 	}
 	r.sendPrepare(s, !fresh)
-	r.tryExecute() // a committed number may have waited for this body
+	r.tryExecute() // A committed entry may have been waiting for this body.
 }
 
-// acceptOnPrepares accepts the batch of v if f+1 others prepared it in the present view, and
-// this replica has accepted nothing at s (Bracha amplification). One of the others is correct,
-// so it checked the batch and has its body. This way a primary cannot stall up to f backups by
-// leaving them out, nor by having filled them with batches in earlier views. [differs]
+// acceptOnPrepares accepts the batch that v votes for if f+1 others prepared it in the current view and this
+// replica has accepted nothing at s (Bracha amplification). One of those replicas is correct, so it has checked the
+// batch and holds its body. As a result, a primary cannot stall up to f backups by leaving them out, or by having
+// used up their M fresh digests in earlier views. [differs]
 func (r *Replica) acceptOnPrepares(s *slot, v vote) {
 	if v.gen != r.gen() || s.accepted || !r.normal() || !r.inWindow(s.n) || countEqual(s.prepares, v) < r.f+1 {
 		return
 	}
 	d := v.digest
 	if d == r.nullDigest(s.n) {
-		return // only a new view makes null batches, and it names them itself
+		return // Only a new view creates null batches, and it names them explicitly.
 	}
 	if r.isPrimary() && s.n > r.maxS {
-		r.suspect(Abdication) // it proposed this before a restart and its disk lost it: see resumeFromRecords
+		// This replica proposed the batch before a restart, and its disk lost it (see resumeFromRecords).
+		r.suspect(Abdication)
 		return
 	}
 	if s.committed && s.committedDigest != d {
-		return // too late: it must not replace the committed digest, whose body is missing
+		return // It is too late. Fetching this body would displace the fetch of the committed one.
 	}
 	r.awaited = max(r.awaited, s.n)
 	if r.requireBody(s, d) && r.admitBatch(s.body(d), true) == OK {
@@ -129,7 +130,7 @@ func (r *Replica) acceptOnPrepares(s *slot, v vote) {
 	}
 }
 
-// acceptOnAnyPrepares does the same for each vote at s.
+// acceptOnAnyPrepares calls acceptOnPrepares for each Prepare at s.
 func (r *Replica) acceptOnAnyPrepares(s *slot) {
 	for _, v := range s.prepares {
 		r.acceptOnPrepares(s, v)

@@ -3,15 +3,15 @@ package consensus
 // TickUS is the length of a tick in microseconds.
 const TickUS = 10_000
 
-// outage is a time in which this replica heard no quorum. What a correct primary proposed
-// before its end arrives late, and is older than other proposals.
+// An outage is a period in which this replica did not hear from a quorum. Batches that a correct primary proposed
+// before the outage ended arrive late, and so carry older timestamps than usual.
 type outage struct {
-	sinceUS int64  // this replica's clock when it began
-	over    uint64 // tick after which no proposal from before its end is expected
+	sinceUS int64  // sinceUS is this replica's wall clock when the outage began, in microseconds.
+	over    uint64 // over is the tick after which no more proposals from the outage are expected.
 }
 
-// trackOutage notes when no quorum is heard. Proposals from before the end of an outage
-// arrive within a timeout, or their primary is suspected.
+// trackOutage starts or extends an outage if no quorum is heard. Proposals from before the end of an outage must
+// arrive within one timeout, or their primary is suspected.
 func (r *Replica) trackOutage() {
 	if r.hearsQuorum() {
 		return
@@ -23,10 +23,10 @@ func (r *Replica) trackOutage() {
 	o.over = r.tick + r.timeout()
 }
 
-// acceptsTime checks the time us of a proposal against this replica's clock. The primary's clock
-// may be ahead or behind by max_drift. The proposal may also have been in flight for a timeout,
-// which grows until it covers the real delay, and for the length of an outage. Without this a slow
-// network would order nothing, and an outage would cost a correct primary its view. [differs]
+// acceptsTime reports whether a proposal's timestamp us, in microseconds, is plausible by this replica's clock. The
+// primary's clock may be ahead or behind by max_drift. The proposal may also have been in transit for one timeout,
+// which grows until it covers the real delay, plus the length of an outage. Without these allowances a slow network
+// would order nothing, and an outage would cost a correct primary its view. [differs]
 func (r *Replica) acceptsTime(us int64) bool {
 	age := r.wallUS - us
 	oldest := r.c.MaxDriftUS + int64(r.timeout())*TickUS

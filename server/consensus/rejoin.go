@@ -8,28 +8,28 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// How a replica that lost its votes gets to vote again (docs/protocol.md section 5.6): it fetches the
-// state, and asks for its next incarnation by an ordered request. In the epoch that this begins
-// nothing counts that it may have forgotten. A new member gets its first vote in the same way.
+// This file lets a replica that lost its votes vote again (docs/protocol.md section 5.6). It fetches the state, and
+// then asks for its next incarnation with an ordered request. That request begins a new epoch, in which none of the
+// votes that it may have forgotten count. A new member gets its first vote in the same way.
 
-// rejoin is what a learner asked for.
+// rejoin is the state of a learner's request to rejoin.
 type rejoin struct {
-	nonce    uint64    // of the next incarnation, which this disk may use; 0: none was asked for
-	recorded PersistID // has the nonce; 0: it was there at the start
-	askAt    uint64    // tick
-	lost     bool      // lost reports that this replica has found that it lost votes, in whichever epoch.
+	nonce    uint64    // nonce identifies the incarnation that this disk has asked for, or is 0 if there is none.
+	recorded PersistID // recorded is the batch of records with the nonce, or 0 if the nonce was restored from disk.
+	askAt    uint64    // askAt is the tick at which to consider asking again.
+	lost     bool      // lost reports whether this replica has found that it lost votes, in any epoch.
 }
 
-// spendNonce forgets the nonce once its incarnation has begun. A replica that loses votes of that
-// incarnation, too, must ask for another one.
+// spendNonce forgets the nonce once its incarnation has begun. A replica that loses the votes of that incarnation
+// as well must ask for another one.
 func (r *Replica) spendNonce() {
 	if r.rejoin.nonce == r.c.Current.Incarnation(int(r.c.Self)).Nonce {
 		r.rejoin.nonce = 0
 	}
 }
 
-// askToRejoin asks for the next incarnation, once a second until it is ordered. A replica
-// that lags asks later: it could not vote before it has the state.
+// askToRejoin asks for the next incarnation once a second until the request is ordered. A lagging replica catches
+// up first, since it could not vote without the state anyway.
 func (r *Replica) askToRejoin() {
 	if r.status != message.Learner || r.tick < r.rejoin.askAt || r.c.Nonce == 0 || r.epoch.start != nil {
 		return
@@ -40,8 +40,8 @@ func (r *Replica) askToRejoin() {
 		latest = r.epoch.next
 	}
 	now := latest.Incarnation(int(r.c.Self))
-	// If this process drew the nonce of the present incarnation, it has lost nothing: the votes that it
-	// lacks are those of a second process with its key, and another incarnation would not help.
+	// If this process drew the nonce of the current incarnation, it has lost nothing. The votes that it lacks were
+	// cast by a second process with the same key, and another incarnation would not help.
 	if now.Nonce == cmp.Or(r.rejoin.nonce, r.c.Nonce) || r.isBehind() || !r.othersCanOrder() {
 		return
 	}
@@ -56,16 +56,19 @@ func (r *Replica) askToRejoin() {
 	r.post(Send{To: Everyone, Msg: &message.Relay{Group: g, Watch: true}, After: r.rejoin.recorded})
 }
 
-// othersCanOrder reports whether a quorum without this replica takes part, and knows requests to
-// rejoin: a replica of an older version takes them for invalid.
+// othersCanOrder reports whether a quorum of other replicas is voting and understands requests to rejoin, which
+// older releases treat as invalid. If too many replicas have lost their data, it says so once in a status event.
 func (r *Replica) othersCanOrder() bool {
 	able := r.countPeers(func(p *peer) bool { return p.status.Rejoins && p.takesPart() })
 	lost := 1 + r.countPeers(func(p *peer) bool { return p.status.Status == message.Learner })
 	if r.hasVote(r.c.Self) && lost > r.f && able < r.q && !r.restart.tooMany {
 		r.restart.tooMany = true
-		r.setStatus(message.Learner, fmt.Sprintf("%d of %d replicas lost their data, this one included, and only %d may: the others are no quorum of %d, and nothing can be ordered; "+
-			"stop all replicas and continue with \"pbftd seal\", which keeps what the others have executed (docs/recovery.md); "+
-			"or put the data of one of them back if it is still there, or begin a new cluster from a backup or a dump", lost, len(r.members), r.f, r.q))
+		r.setStatus(message.Learner, fmt.Sprintf("%d of %d replicas lost their data, this one included, "+
+			"and only %d may: the others are no quorum of %d, and nothing can be ordered; "+
+			"stop all replicas and continue with \"pbftd seal\", "+
+			"which keeps what the others have executed (docs/recovery.md); "+
+			"or put the data of one of them back if it is still there, "+
+			"or begin a new cluster from a backup or a dump", lost, len(r.members), r.f, r.q))
 	}
 	return able >= r.q
 }

@@ -6,43 +6,43 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// When pending groups are relayed (docs/protocol.md sections 4.1 and 8.1).
+// This file decides when pending groups are relayed (docs/protocol.md sections 4.1 and 8.1).
 //
-// The first copy of a group that only this replica has goes to the primary at once. All other
-// copies are probably duplicates, and clients ask for most of them when the cluster is overloaded.
-// So they draw on a budget that is a small part of what the cluster drains.
+// A group that only this replica has is sent to the primary immediately. Any further copy is probably a duplicate,
+// and clients cause most of those when the cluster is already overloaded. Further copies therefore draw on a budget
+// that is a small fraction of the cluster's throughput.
 
 const (
-	// relayBurst is the most credit that can be saved, in bytes.
+	// relayBurst is the maximum credit that can be saved up, in bytes.
 	relayBurst = 64 << 10
-	// maxRelayAgain bounds how many groups are relayed again at once.
+	// maxRelayAgain is the maximum number of groups that are relayed again at one time.
 	maxRelayAgain = 64
 )
 
 // relayBudget is the budget for relays, and the urgent groups that wait for it.
 type relayBudget struct {
-	spent  int       // spent is in bytes. Nothing is relayed while it is at relayBurst or above.
+	spent  int       // spent is the budget used, in bytes. There is no credit while it is relayBurst or more.
 	owners list.List // owners holds each *owner with groups to announce, in round-robin order.
 }
 
-// relayRate returns the budget in bytes per tick. All replicas together relay a quarter of what the
-// cluster drains, or one burst per busy interval if that is more.
+// relayRate returns the rate at which the budget is refilled, in bytes per tick. All replicas together relay a
+// quarter of the cluster's throughput, or one burst per busy interval if that is more.
 func (r *Replica) relayRate() int {
 	return max(r.drained.rate()/4, relayBurst/int(r.busyInterval()), r.c.N) / r.c.N
 }
 
 func (r *Replica) mayRelay() bool { return r.pend.relays.spent < relayBurst }
 
-// chargeRelay charges so many copies of a group. A large group overdraws the budget, but only to a limit.
-// Relays that are sent without credit have bounds of their own and add no debt: otherwise one client could
-// renew the debt for ever, and no other client's group would be announced.
+// chargeRelay charges the budget for the given number of copies of a group. A large group may overdraw the budget,
+// up to a limit. Relays that are sent without credit have their own bounds and add no debt. Otherwise one client
+// could renew the debt for ever, and no other client's group would be announced.
 func (r *Replica) chargeRelay(bytes, copies int) {
 	if x := &r.pend.relays; r.mayRelay() {
 		x.spent = min(x.spent+bytes*copies, relayBurst+r.relayRate()*int(fairFactor*r.timeout()))
 	}
 }
 
-// continueRelays refills the budget, and announces the groups that are due, one per owner.
+// continueRelays refills the budget and announces the groups that are due, taking their owners in turn.
 func (r *Replica) continueRelays() {
 	x := &r.pend.relays
 	if x.spent > 0 {
@@ -52,7 +52,7 @@ func (r *Replica) continueRelays() {
 		return
 	}
 	if r.pend.watched.Len() == 0 && r.tick >= r.timers.executed+r.timeout()/2 {
-		x.spent = min(x.spent, relayBurst-1) // the links are idle, and no timer would notice a dead primary
+		x.spent = min(x.spent, relayBurst-1) // The links are idle, and no timer would notice a dead primary.
 	}
 	for skipped := 0; skipped < min(x.owners.Len(), maxRelayAgain) && r.mayRelay(); {
 		o := x.owners.Front().Value.(*owner)
@@ -70,16 +70,16 @@ func (r *Replica) isOverdue(g *group) bool {
 	return !r.isQueuedBehindOthers(g) || r.tick >= g.urgentAt+2*r.timeout()
 }
 
-// isQueuedBehindOthers reports whether a group is large, and other requests of its owner are being
-// executed. It is then more likely to be waiting at the primary than to be lost.
+// isQueuedBehindOthers reports whether g is large and other requests of its owner are being executed. Such a group
+// is more likely to be waiting at the primary than to be lost.
 func (r *Replica) isQueuedBehindOthers(g *group) bool {
 	size, servedAt := len(g.view.Raw), g.client.owner.servedAt
 	turn := min(r.transferTime(r.pend.bytes+r.bodySize), r.timeout()/2)
 	return size > smallBytes && servedAt > 0 && r.tick < servedAt+turn
 }
 
-// forward relays a group to the primary, once per primary. A watched group is always
-// forwarded first, since the primary must not be suspected for a group that it never got.
+// forward relays a group to the primary, unless the current primary has already been sent it. The primary must not
+// be suspected over a group that it never received.
 func (r *Replica) forward(g *group) {
 	if !g.forwarded && !r.isPrimary() {
 		g.forwarded, g.relayedAt, g.tries = true, r.tick, 0
@@ -87,8 +87,8 @@ func (r *Replica) forward(g *group) {
 	}
 }
 
-// makeUrgent moves a group ahead of its client's others, and has all replicas watch it. If only one
-// replica watched it, a primary that ignores the group would never be replaced.
+// makeUrgent moves a group ahead of its client's other groups, and has all replicas watch it. If only one replica
+// watched it, a primary that ignored the group would never be replaced.
 func (r *Replica) makeUrgent(g *group) {
 	if g.urgent {
 		if g.unannounced == nil && r.tick >= g.relayedAt+r.c.RetryFirst && r.mayRelay() {
@@ -117,11 +117,11 @@ func (r *Replica) announce(g *group) {
 	if size <= smallBytes {
 		r.forward(g)
 	} else if r.isPrimary() && r.normal() {
-		return // its link is the scarcest one, and the proposal will carry the group
+		return // The primary's bandwidth is the scarcest, and its proposal will carry the group anyway.
 	}
 	g.forwarded, g.relayedAt, g.broadcastAt = true, r.tick, r.tick
 	r.send(Everyone, &message.Relay{Group: g.view, Watch: true})
-	r.chargeRelay(size, 2*(r.c.N-1)) // each receiver forwards it, too
+	r.chargeRelay(size, 2*(r.c.N-1)) // Each receiver also forwards it.
 }
 
 // deferAnnouncement queues an urgent group until it is overdue and the budget allows it.
@@ -133,7 +133,7 @@ func (p *pending) deferAnnouncement(g *group) {
 	}
 }
 
-// cancelAnnouncement removes a group from that queue, if it is there.
+// cancelAnnouncement undoes deferAnnouncement. It does nothing if g is not waiting to be announced.
 func (p *pending) cancelAnnouncement(g *group) {
 	if g.unannounced == nil {
 		return
@@ -147,10 +147,10 @@ func (p *pending) cancelAnnouncement(g *group) {
 	}
 }
 
-// relayAgain sends a pending group to the primary again, if the last copy seems to be lost.
-// An urgent one also goes to all replicas now and then, since one of them may
-// have restarted and no longer watch it. During a view change all groups go to all: if
-// this replica gave up its view alone, it cannot know the primary, but the others do.
+// relayAgain resends a pending group to the primary if the last copy seems to be lost. An urgent group also goes to
+// all replicas from time to time, since one of them may have restarted and stopped watching it. During a view
+// change every group goes to all replicas, because a replica that abandoned its view alone cannot know who the
+// primary is, whereas the others do.
 func (r *Replica) relayAgain(g *group) {
 	size := len(g.view.Raw)
 	wait := r.lossTimeout(r.primary(), size, g.tries)
@@ -175,8 +175,8 @@ func (r *Replica) relayAgain(g *group) {
 	g.forwarded, g.relayedAt, g.tries = true, r.tick, g.tries+1
 }
 
-// relayPending sends the oldest watched groups again, as far as the budget allows. About so many
-// bytes of them are sent even without credit.
+// relayPending resends the oldest watched groups, as far as the budget allows. Roughly the first anyway bytes are
+// sent even without credit.
 func (r *Replica) relayPending(anyway int) {
 	k := 0
 	for e := r.pend.watched.Front(); e != nil && k < maxRelayAgain && (anyway > 0 || r.mayRelay()); e = e.Next() {
@@ -187,9 +187,9 @@ func (r *Replica) relayPending(anyway int) {
 	}
 }
 
-// relayStarved relays the oldest groups again if one has waited for longer than the
-// timeout while others are served. The primary may never have got it, or had no room, and
-// would be suspected after fairFactor timeouts. So these do not wait for the budget.
+// relayStarved relays the oldest groups again if one has waited for longer than the timeout. The primary may never
+// have received it, or may have had no room for it, and would be suspected after fairFactor timeouts. These relays
+// therefore do not wait for the budget.
 func (r *Replica) relayStarved() {
 	since, ok := r.oldestWatched()
 	if !ok || r.tick < since+r.timeout() || r.tick < r.timers.relay {
@@ -197,13 +197,13 @@ func (r *Replica) relayStarved() {
 	}
 	r.timers.relay = r.tick + r.timeout()/2
 	r.relayPending(relayBurst / 4)
-	if r.pend.nextForward == nil { // there may be many more that their clients sent only here
+	if r.pend.nextForward == nil { // There may be many more groups that their clients sent only to this replica.
 		r.pend.nextForward = r.pend.watched.Front()
 	}
 }
 
-// forwardAgain starts to forward all watched groups to a primary that may have none of them,
-// because it is new or the link to it is.
+// forwardAgain starts forwarding all watched groups to the primary, which may have none of them because it has just
+// taken over or has just reconnected.
 func (r *Replica) forwardAgain() {
 	for e := r.pend.all.Front(); e != nil; e = e.Next() {
 		e.Value.(*group).forwarded = false
@@ -212,8 +212,8 @@ func (r *Replica) forwardAgain() {
 	r.forwardWatched()
 }
 
-// forwardWatched forwards the next watched groups. It spreads them over a quarter of the timeout.
-// It leaves none out, since the primary would be suspected for a group that it never got.
+// forwardWatched forwards the next watched groups, at a pace that covers all of them in about a quarter of the
+// timeout. It skips none, since the primary would be suspected over a group that it never received.
 func (r *Replica) forwardWatched() {
 	p := &r.pend
 	if p.nextForward == nil || !r.normal() {

@@ -8,46 +8,84 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// SignFunc signs tag || cluster id || canonical with the replica's key. It is
-// a pure function: Ed25519 needs no randomness.
+// SignFunc signs the concatenation of tag, the cluster id and canonical with the replica's key. It must be a pure
+// function, which is possible because Ed25519 needs no randomness.
 type SignFunc func(tag crypto.Tag, canonical []byte) [crypto.SignatureSize]byte
 
-// Replica is the state of one replica. At every moment
+// Replica is the consensus state of one replica. It owns the log of batches between the watermarks, the votes and
+// view changes of all replicas, the pending requests and the protocol's timers. It does not own the application's
+// state, the disk or the network, which belong to the host. Create one with [New], or with a [Recovery] after a
+// restart, and drive it with [Replica.Step].
+//
+// # Concurrency
+//
+// A Replica has no locks and is not safe for concurrent use. All its methods, including those that only read, must
+// be called from the host's event loop (driver.Loop). No method blocks. Slow work leaves as an effect, and its
+// completion returns as a later input. The replica retains the messages and batches that it is given and shares
+// them with the host through [Effects], so neither side may modify them.
+//
+// # The life of a batch
+//
+// A backup accepts the primary's proposal, records it, and sends Prepare. On a quorum of Prepares it records the
+// batch as prepared and sends Commit. On a quorum of Commits the batch is committed, and it is handed to execution
+// as soon as its body is present and all earlier batches have been handed over. Its log entry is freed once a
+// stable checkpoint covers it. Four counters follow these stages, and between steps they satisfy
 //
 //	lastExec <= execSent <= lastCommitted
 //	h <= lastCommitted <= h+L
 //
-// CheckInvariants asserts this in tests and simulations. A replica whose lastExec is
-// below h is behind: see catchup.go.
+// The low watermark h follows certificates rather than local execution, so lastExec can be below h. Such a replica
+// is behind, and keeps voting while it catches up (catchup.go). [Replica.CheckInvariants] checks the counters and
+// the bounds on the log in tests and simulations.
+//
+// # Safety rules
+//
+//   - A replica votes only on sequence numbers in (h, h+L] that do not exceed the epoch's boundary.
+//   - It accepts at most one digest per view and sequence number, and prepares it only if it has the body.
+//   - It neither sends nor counts its own vote until the vote's record is durable (durable.go).
+//   - Once it has asked for view w, it never sends a PrePrepare, Prepare or Commit for a lower view.
+//   - If it finds that it has lost votes, it stops voting until it has rejoined in a new epoch (amnesia.go).
+//
+// Bad input from a peer is rejected and never causes a panic. Evidence that more than f replicas are faulty halts
+// the replica, after which Step ignores all input.
+//
+// # Epochs
+//
+// When an epoch begins, resetForEpoch overwrites the whole struct with a fresh one. A field that must survive the
+// change of epoch has to be copied there.
 type Replica struct {
 	c       Config
-	members []int // the replicas that vote, by rising index
-	f, q    int
+	members []int // members holds the indexes of the voting replicas, in ascending order.
+	f, q    int   // f is the number of faults tolerated, and q the size of a quorum.
 	sign    SignFunc
-	out     *Effects // effects of the present step
+	out     *Effects // out collects the effects of the current step.
 
 	status message.ReplicaStatus
 	view   uint64
-	maxS   uint64 // max-s of the paper (OSDI 4.4): the highest number that the last new view decided
+	maxS   uint64 // maxS is the paper's max-s (OSDI 4.4), the highest number that the last new view decided.
 
-	recorded PersistID // number of the newest batch of records
-	durable  PersistID
-	deferred []deferred // waiting for their records, oldest first: see durable.go
+	recorded PersistID  // recorded is the newest batch of records.
+	durable  PersistID  // durable is the newest batch of records that would survive a crash.
+	deferred []deferred // deferred holds the actions that wait for their records, oldest first (see durable.go).
 
-	h             uint64 // low watermark: the last stable checkpoint
-	slots         []slot // entries of the window (h, h+L], n at n mod L
-	tail          []slot // stable entries that are not executed here, (lastExec, lastExec+L] up to h, n at n mod L
-	freshBytes    int    // size of the fresh bodies above h in the present view
-	lastProposed  uint64
-	recentClients int    // the most clients that waited for one of the last proposals; it decays
-	preparedUpTo  uint64 // the highest number that is prepared in the present view
-	lastCommitted uint64 // every batch up to it is committed
-	execSent      uint64 // last number given to execution
-	lastExec      uint64
-	lastTimeUS    int64  // agreed time of the last batch given to execution
-	highest       uint64 // highest number with a log entry, or above it
-	awaited       uint64 // highest number that should be executed: it is committed, or was accepted or vouched for in this view
-	missingBodies int    // number of entries whose body is missing
+	h     uint64 // h is the low watermark, which is the last stable checkpoint.
+	slots []slot // slots holds the window (h, h+L], with entry n at index n mod L.
+	// tail holds the stable entries that have not been executed here, with entry n at index n mod L. It covers
+	// (lastExec, lastExec+L], but nothing above h.
+	tail          []slot
+	freshBytes    int    // freshBytes is the total size of the bodies accepted above h and maxS in this view.
+	lastProposed  uint64 // lastProposed is the last number that this replica proposed as the primary.
+	recentClients int    // recentClients is a decaying maximum of the number of owners that waited for a batch.
+	preparedUpTo  uint64 // preparedUpTo is the highest number that is prepared in the current view.
+	lastCommitted uint64 // lastCommitted is the number up to which every batch is committed.
+	execSent      uint64 // execSent is the last batch that was handed to execution.
+	lastExec      uint64 // lastExec is the last batch that the host reported as executed.
+	lastTimeUS    int64  // lastTimeUS is the agreed time of batch execSent, in microseconds.
+	highest       uint64 // highest is an upper bound on the numbers that have a log entry.
+	// awaited is the highest number that this replica expects to execute, because it is committed, or was accepted or
+	// vouched for in this view.
+	awaited       uint64
+	missingBodies int // missingBodies is the number of entries whose body is missing.
 
 	ckpt     checkpoints
 	pend     pending
@@ -57,47 +95,47 @@ type Replica struct {
 	fetching fetching
 	measurements
 
-	tick    uint64
-	wallUS  int64
+	tick    uint64 // tick is the monotonic clock as of the last InTick.
+	wallUS  int64  // wallUS is the wall clock as of the last InTick, in microseconds.
 	timers  timers
 	outage  outage
 	probe   probe
 	fill    fill
-	peers   []peer
-	started PersistID // batch with the record that this replica proposed, 0: it has not
+	peers   []peer    // peers is indexed by replica, and includes an entry for this one.
+	started PersistID // started is the batch of records with RecStarted, or 0 if this replica has not proposed.
 	restart restart
 	epoch   epoch
 	rejoin  rejoin
 	pace    pace
 }
 
-// peer is what a replica knows of another one.
+// peer is what a replica knows about another replica.
 type peer struct {
-	votes             bool   // it is a member that votes
-	heardAt           uint64 // tick of its last message
-	hasVoted          bool   // it sent a vote, in this epoch or an earlier one
-	answered          bool   // it answered whether it has seen votes of this replica (5.6)
-	sawOwnVote        bool   // it has seen votes of this replica
-	hasForgotten      bool   // it has seen a vote that this replica has lost
-	highestVote       message.PQ
-	highestViewChange uint64
-	status            message.Status // its last one
-	statusAt          uint64         // tick of the last Status sent because it asked
-	budget            int            // bytes left for answers to it in this interval
-	reserveUsed       int            // bytes of answers beyond that in this interval
-	queries           int            // number of its queries in this interval
-	discounted        int            // bytes of bodies sent to it at a discount in this view
-	budgetAt          uint64         // tick at which the interval began
-	load                             // pending requests that it relayed
-	watched           load           // groups that are watched because it asked
-	fetchedAt         uint64         // tick at which it was last asked for a certificate
+	votes             bool           // votes reports whether the peer is a voting member.
+	heardAt           uint64         // heardAt is the tick of its last message.
+	hasVoted          bool           // hasVoted reports whether it has sent a vote, in this epoch or an earlier one.
+	answered          bool           // answered reports whether it has said which of this replica's votes it has seen.
+	sawOwnVote        bool           // sawOwnVote reports whether it has seen any vote from this replica.
+	hasForgotten      bool           // hasForgotten reports whether it has seen a vote that this replica has lost.
+	highestVote       message.PQ     // highestVote is its highest Prepare or Commit, by view and then number.
+	highestViewChange uint64         // highestViewChange is the highest view that it has asked for.
+	status            message.Status // status is its last Status.
+	statusAt          uint64         // statusAt is the tick at which it was last sent a Status on request.
+	budget            int            // budget is the number of bytes left for answers to it in this interval.
+	reserveUsed       int            // reserveUsed is the number of bytes sent beyond the budget in this interval.
+	queries           int            // queries is the number of its queries in this interval.
+	discounted        int            // discounted is the number of bytes sent to it at a discount in this view.
+	budgetAt          uint64         // budgetAt is the tick at which the interval began.
+	load                             // The embedded load covers the pending groups that it relayed.
+	watched           load           // watched covers the groups that are watched at its request.
+	fetchedAt         uint64         // fetchedAt is the tick at which it was last asked for a certificate, or 0.
 	trip              trip
 	pace              peerPace
-	linkedAt          uint64 // tick at which its link came up, plus one
-	acked             uint64 // number of its last new Prepare in this replica's view
-	ackedAt           uint64 // tick at which that Prepare came
-	owesSince         uint64 // tick since which its next body is awaited
-	silences          uint   // times in a row that it let questions for bodies expire
+	linkedAt          uint64 // linkedAt is the tick at which its link came up, plus one, or 0.
+	acked             uint64 // acked is the number of its latest Prepare in this replica's view.
+	ackedAt           uint64 // ackedAt is the tick at which that Prepare arrived.
+	owesSince         uint64 // owesSince is the tick since which this replica has been waiting for its next body.
+	silences          uint   // silences is the number of consecutive times that it let queries for bodies expire.
 }
 
 // takesPart reports whether the peer votes, according to its last Status.
@@ -129,7 +167,7 @@ func New(c Config, sign SignFunc) (*Replica, error) {
 	r.views.pendingNewViews = make([]*pendingNewView, c.N)
 	r.ckpt.init(&r.c)
 	r.pend.c, r.pend.clients, r.pend.owners = &r.c, make(map[string]*client), make(map[string]*owner)
-	r.timers.second = 10 * c.RetryFirst // RetryFirst is 100 ms
+	r.timers.second = 10 * c.RetryFirst // RetryFirst is 100 ms.
 	switch {
 	case !r.hasVote(c.Self) || r.isInvited():
 		r.status = message.Learner
@@ -139,8 +177,7 @@ func New(c Config, sign SignFunc) (*Replica, error) {
 	return r, nil
 }
 
-// Step handles one input and appends its effects to out. The same inputs give the same
-// effects, byte for byte.
+// Step handles one input and appends its effects to out. The same inputs produce the same effects, byte for byte.
 func (r *Replica) Step(in *Input, out *Effects) {
 	r.out = out
 	if r.status == message.Halted {
@@ -148,7 +185,7 @@ func (r *Replica) Step(in *Input, out *Effects) {
 	}
 	switch in.Kind {
 	case InMessage:
-		if r.epoch.start == nil { // otherwise this epoch is over
+		if r.epoch.start == nil { // Otherwise this epoch has ended.
 			r.onMessage(in.From, in.Msg)
 		}
 	case InEpochStart:
@@ -181,7 +218,7 @@ func (r *Replica) Step(in *Input, out *Effects) {
 		if int(in.From) < r.c.N && in.From != r.c.Self {
 			r.sendStatusTo(int(in.From), true)
 			r.peers[in.From].linkedAt = r.tick + 1
-			if r.normal() && int(in.From) == r.primary() { // what was forwarded while there was no link is lost
+			if r.normal() && int(in.From) == r.primary() { // Groups forwarded while the link was down are lost.
 				r.forwardAgain()
 			}
 		}
@@ -240,50 +277,61 @@ func (r *Replica) onMessage(from message.ReplicaID, m message.Message) {
 	}
 }
 
-// mayAsk reports whether a replica without a vote may send a message: it may ask for what it lacks, and
-// relay its request to join. What others signed comes from those that vote.
+// mayAsk reports whether a replica without a vote may send m. It may ask for what it lacks, and relay its request
+// to join. Even messages that others have signed are accepted only from voters.
 func mayAsk(m message.Message) bool {
 	switch m.(type) {
-	case *message.Status, *message.Relay, *message.FetchBody, *message.FetchCommitted, *message.FetchCertificate, *message.FetchViewChange:
+	case *message.Status, *message.Relay, *message.FetchBody, *message.FetchCommitted,
+		*message.FetchCertificate, *message.FetchViewChange:
 		return true
 	}
 	return false
 }
 
-// hasVote reports whether a replica votes in the present epoch.
+// hasVote reports whether replica i is a voter in the current epoch.
 func (r *Replica) hasVote(i message.ReplicaID) bool { return int(i) < r.c.N && r.peers[i].votes }
 
-// Epoch returns the present epoch.
+// Epoch returns the current epoch.
 func (r *Replica) Epoch() uint64 { return r.c.Epoch }
 
-// View returns the present view.
+// View returns the current view.
 func (r *Replica) View() uint64 { return r.view }
 
-// Info is what status pages show of a replica.
+// Info is a snapshot of a replica, for status pages and metrics.
 type Info struct {
-	Epoch                                           uint64
-	Boundary                                        uint64 // the last batch of the epoch, 0: its end is not ordered
+	Epoch uint64
+	// Boundary is the last batch of the epoch, or 0 if its end has not been ordered.
+	Boundary                                        uint64
 	View, LowWatermark, LastExecuted, LastCommitted uint64
 	Primary                                         int
-	Members                                         []int  // that vote, by rising index
-	Installing                                      uint64 // checkpoint whose state is being fetched, 0: none
-	Status                                          message.ReplicaStatus
-	Diverged                                        bool   // this replica's state is not what a quorum certified
-	Split                                           uint64 // checkpoint that can no longer get a quorum, 0: none
-	Pending, PendingBytes                           int
-	RoundTrip                                       uint64           // ticks in which a quorum can answer; 0: unknown
-	RetryHint                                       uint64           // ticks after which a client that is refused for overload should ask again
-	Peers                                           []message.Status // the last Status of each
+	// Members holds the indexes of the voting replicas, in ascending order.
+	Members []int
+	// Installing is the checkpoint whose state is being fetched, or 0.
+	Installing uint64
+	Status     message.ReplicaStatus
+	// Diverged reports whether this replica's state is known or suspected to be wrong.
+	Diverged bool
+	// Split is a checkpoint that can no longer reach a quorum, or 0.
+	Split                 uint64
+	Pending, PendingBytes int
+	// RoundTrip is the number of ticks in which a quorum can answer, or 0 if it is unknown.
+	RoundTrip uint64
+	// RetryHint is the number of ticks that a client should wait after being refused because of overload.
+	RetryHint uint64
+	// Peers holds the last Status from each replica, by index.
+	Peers []message.Status
 }
 
-// Info returns the replica's figures.
+// Info returns a snapshot of the replica.
 func (r *Replica) Info() Info {
 	i := Info{
 		Epoch: r.c.Epoch, Boundary: r.epoch.boundary,
-		View: r.view, Primary: r.primary(), Members: r.members, LowWatermark: r.h, LastExecuted: r.lastExec, LastCommitted: r.lastCommitted,
+		View: r.view, Primary: r.primary(), Members: r.members,
+		LowWatermark: r.h, LastExecuted: r.lastExec, LastCommitted: r.lastCommitted,
 		Installing: r.catchUp.installing,
 		Diverged:   r.ckpt.diverged, Split: r.splitAt(),
-		Status: r.status, Pending: r.pend.requests, PendingBytes: r.pend.bytes, RoundTrip: r.ticksToQuorum(), RetryHint: r.retryHint(),
+		Status: r.status, Pending: r.pend.requests, PendingBytes: r.pend.bytes,
+		RoundTrip: r.ticksToQuorum(), RetryHint: r.retryHint(),
 		Peers: make([]message.Status, r.c.N),
 	}
 	for p := range r.peers {
@@ -302,7 +350,7 @@ func (r *Replica) primaryOf(view uint64) int {
 	return r.members[protocol.Primary(view, len(r.members))]
 }
 
-// nextMember returns the next other replica after i that votes, in a circle.
+// nextMember returns the first voting peer after index i, wrapping around.
 func (r *Replica) nextMember(i int) int {
 	for range r.peers {
 		if i = (i + 1) % r.c.N; i != int(r.c.Self) && r.peers[i].votes {
@@ -312,10 +360,10 @@ func (r *Replica) nextMember(i int) int {
 	return i
 }
 
-// gen returns view+1, which marks votes of the present view: see vote.
+// gen returns view+1, which marks the votes of the current view (see vote).
 func (r *Replica) gen() uint64 { return r.view + 1 }
 
-// countPeers counts the other replicas that vote and for which ok returns true.
+// countPeers returns the number of voting peers for which ok returns true.
 func (r *Replica) countPeers(ok func(*peer) bool) (count int) {
 	for _, i := range r.members {
 		if i != int(r.c.Self) && ok(&r.peers[i]) {
@@ -345,7 +393,7 @@ func (r *Replica) setStatus(s message.ReplicaStatus, why string) {
 	r.event(Event{Kind: EvStatus, Status: s, Text: why})
 }
 
-// halt stops the replica for good: it found a contradiction that f faulty replicas cannot cause.
+// halt stops the replica for good. It is called on finding a contradiction that f faulty replicas cannot cause.
 func (r *Replica) halt(why string) {
 	r.setStatus(message.Halted, why)
 	r.out.Halt = &Halt{Reason: why}

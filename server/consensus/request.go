@@ -7,11 +7,11 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// maxAnswersPerSecond bounds the JSON retransmissions per client that are relayed to all
-// replicas for their stored results.
+// maxAnswersPerSecond limits how many of a client's JSON retransmissions are relayed to all replicas per second, so
+// that they resend their stored results.
 const maxAnswersPerSecond = 64
 
-// onRequest admits a group from a client of this replica (4.1).
+// onRequest admits or refuses a group from a client of this replica (docs/protocol.md section 4.1).
 func (r *Replica) onRequest(in *Input) {
 	why := r.admitRequest(in)
 	if in.Ticket != 0 {
@@ -21,7 +21,7 @@ func (r *Replica) onRequest(in *Input) {
 
 func (r *Replica) admitRequest(in *Input) Reason {
 	if !r.takesPart() || r.revoked.after(in.Source.Known, &in.Group) {
-		return NotReady // or the client may have lost its right since: the host checks again
+		return NotReady // If the client's rights may have changed, the host checks them again.
 	}
 	if !r.fitsBatch(&in.Group) {
 		return BadRequest
@@ -41,39 +41,39 @@ func (r *Replica) admitRequest(in *Input) Reason {
 		r.passOn(g, in.Source)
 	}
 	if r.isPrimary() && !in.Source.Retry && !in.Source.Alone {
-		return OK // a client sends all its requests to a new primary, which may have them from the backups
+		return OK // A client sends all its requests to a new primary, which may already have them from backups.
 	}
-	for _, g := range known { // the client sent them again
+	for _, g := range known { // The client has sent these groups before.
 		r.makeUrgent(g)
 	}
 	return OK
 }
 
-// passOn watches a client's new group, and tells those replicas of it that may not have it.
+// passOn watches a client's new group, and relays it to the replicas that may not have it.
 func (r *Replica) passOn(g *group, src Source) {
 	g.since = r.serviceTime()
-	if src.Retry && !src.Alone { // it is watched once it has been announced, since the primary may not have it before
+	if src.Retry && !src.Alone { // Watch it only once it is announced, since the primary may lack it until then.
 		r.makeUrgent(g)
 		return
 	}
 	r.watch(g)
 	if src.Alone || r.views.last != nil && r.tick-r.views.installed < r.timeout() || r.epoch.began != nil {
-		r.forward(g) // the client may still take this replica for the primary: of the view before, or of the epoch before
+		r.forward(g) // The client may still take this replica for the primary of an earlier view or epoch.
 	}
 	if src.Retry {
 		r.makeUrgent(g)
 	}
 }
 
-// fitsBatch reports whether a group fits into a batch. A primary that queued a larger one
-// from a lying peer would propose a batch that every backup must reject.
+// fitsBatch reports whether a group fits into a batch. A primary that queued a larger group from a faulty peer
+// would propose a batch that every backup must reject.
 func (r *Replica) fitsBatch(g *request.GroupView) bool {
 	return message.BodySize(g) <= r.c.Limits.MaxBatchBytes && g.Count <= r.c.Limits.MaxBatch
 }
 
-// sortRequests sorts the requests of resend.Group. It has the results of closed ones sent again,
-// returns the numbers of new ones in open, and the groups in which the others are pending in
-// known. open is valid until the next call.
+// sortRequests classifies the requests in resend.Group. It has the results of closed requests resent, returns the
+// numbers of new requests in open, and returns the groups in which the rest are already pending in known. open is
+// valid until the next call.
 func (r *Replica) sortRequests(c *client, resend Resend) (open []uint64, known []*group) {
 	var req request.Request
 	p := &r.pend
@@ -92,8 +92,8 @@ func (r *Replica) sortRequests(c *client, resend Resend) (open []uint64, known [
 	return p.open, known
 }
 
-// relayForAnswers relays a group that came by JSON to all replicas, so that they send
-// their stored results too: its client listens to all of them.
+// relayForAnswers relays a JSON group to all replicas, so that they resend their stored results too. The client is
+// listening to all of them.
 func (r *Replica) relayForAnswers(in *Input, c *client) {
 	if r.tick-c.answersAt >= r.timers.second {
 		c.answers, c.answersAt = 0, r.tick
@@ -105,9 +105,9 @@ func (r *Replica) relayForAnswers(in *Input, c *client) {
 	}
 }
 
-// checkQuota checks how much one client, and all clients of this replica, may have
-// pending (8.4). A backup admits 1/N of that, including what it watches for peers, so
-// that the primary has room for all that the backups watch.
+// checkQuota checks the limits on what one client, and all clients of this replica, may have pending
+// (docs/protocol.md section 4.1). A backup admits only 1/N of the total, including what it watches for peers, so
+// that the primary has room for everything that the backups watch.
 func (r *Replica) checkQuota(c *client, open []uint64, size int) Reason {
 	p := &r.pend
 	if c.exceedsWindow(slices.Max(open), uint64(r.c.ClientWindow), r.lastCommitted) {
@@ -128,14 +128,14 @@ func (r *Replica) checkQuota(c *client, open []uint64, size int) Reason {
 	return OK
 }
 
-// hasRoom reports whether a share of what may be pending has room for another group. It always
-// has room for the first one.
+// hasRoom reports whether another group fits into 1/share of the limits on pending requests, of which used is
+// already taken. The first group always fits.
 func (r *Replica) hasRoom(used load, requests, size, share int) bool {
 	return used.requests == 0 ||
 		used.requests+requests <= r.c.MaxPending/share && used.bytes+size <= r.c.MaxPendingBytes/share
 }
 
-// watch starts to wait for a group's execution: the primary is suspected if it takes too long.
+// watch starts waiting for a group to be executed. The primary is suspected if that takes too long.
 func (r *Replica) watch(g *group) {
 	if g.watch == nil {
 		if r.pend.watched.Len() == 0 {
@@ -160,10 +160,11 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 	defer r.pend.removeIdle(c)
 	open, known := r.sortRequests(c, Resend{Group: m.Group, Peer: int(from), URL: m.Answer})
 	if m.Answer {
-		return // the peer asks for stored results only
+		return // The peer is asking only for stored results.
 	}
 	if m.Watch {
-		for _, g := range known { // whoever relayed them first: it may have been a lying primary, without the mark to watch
+		// Watch known groups too. A faulty primary may have relayed them first, without the Watch flag.
+		for _, g := range known {
 			r.watchForPeer(from, g)
 		}
 	}
@@ -174,7 +175,7 @@ func (r *Replica) onRelay(from message.ReplicaID, m *message.Relay) {
 	size := len(m.Group.Raw)
 	watch := m.Watch && r.hasWatchQuota(from, &m.Group)
 	if !r.hasRoom(p.load, len(open), size, r.c.N) ||
-		m.Watch && !watch && !r.isPrimary() { // the primary queues it even without watching it
+		m.Watch && !watch && !r.isPrimary() { // The primary queues the group even if it cannot watch it.
 		r.reject(from, PeerQuota, 0)
 		return
 	}
@@ -192,7 +193,7 @@ func (r *Replica) hasWatchQuota(from message.ReplicaID, g *request.GroupView) bo
 	return r.hasRoom(r.peers[from].watched, g.Count, len(g.Raw), 2*r.c.N*r.c.N)
 }
 
-// watchForPeer watches a group because a peer asks for it, within that peer's quota.
+// watchForPeer watches a group at a peer's request, subject to that peer's quota.
 func (r *Replica) watchForPeer(from message.ReplicaID, g *group) {
 	if g.watch == nil {
 		if !r.hasWatchQuota(from, &g.view) {

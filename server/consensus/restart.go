@@ -6,20 +6,20 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// When a replica that starts may vote: with its disk (docs/protocol.md section 5.5), or empty
-// (5.6).
+// This file decides when a replica that has just started may vote, whether it has its disk (docs/protocol.md
+// section 5.5) or is empty (section 5.6).
 
-// restart is the state of a replica that starts, until it takes part.
+// restart is the state of a replica between its start and its first vote.
 type restart struct {
-	restored        bool
-	startedAt       uint64   // tick of InStart, or at which the epoch was entered
-	highestRecorded uint64   // highest number in the records
-	answeredUpTo    uint64   // up to here clients may have had their replies before the restart
-	batches         []logged // to execute again, from the state on disk up to h
-	chosen          []choice // what the present view began with
+	restored        bool     // restored reports whether the replica resumes from its records rather than as a new one.
+	startedAt       uint64   // startedAt is the tick of InStart, or the tick at which the epoch was entered.
+	highestRecorded uint64   // highestRecorded is the highest sequence number in the records.
+	answeredUpTo    uint64   // answeredUpTo is the last batch that may have been answered before the restart.
+	batches         []logged // batches are to be executed again. They lead from the state on disk up to h.
+	chosen          []choice // chosen holds the batches that the current view began with.
 
-	undecided bool // it started empty, and the answers so far do not show whether it is new
-	tooMany   bool // more than f replicas lost their votes, and the status says so
+	undecided bool // undecided is set if the replica started empty and the answers do not yet show whether it is new.
+	tooMany   bool // tooMany is set once the replica has reported that more than f replicas lost their votes.
 }
 
 // logged is a committed batch from the log, with the epoch in which it was ordered.
@@ -28,8 +28,8 @@ type logged struct {
 	epoch uint64
 }
 
-// onStart executes what is committed. The peers' next Status messages tell whether this
-// replica may vote.
+// onStart executes the committed batches in the log. The peers' next Status messages determine whether this replica
+// may vote.
 func (r *Replica) onStart() {
 	r.restart.startedAt = r.tick
 	if r.status == message.Normal && !r.restart.restored {
@@ -52,7 +52,7 @@ func (r *Replica) onStart() {
 	r.startCatchUp()
 	r.eachSlot(func(s *slot) {
 		if s.committed {
-			r.requireBody(s, s.committedDigest) // the crash may have come before the body was recorded
+			r.requireBody(s, s.committedDigest) // The crash may have come before the body was recorded.
 		}
 	})
 	if r.c.N == 1 {
@@ -60,13 +60,13 @@ func (r *Replica) onStart() {
 	}
 }
 
-// resumeVoting takes part again after a restart.
+// resumeVoting resumes voting after a restart.
 func (r *Replica) resumeVoting() {
 	r.resumeFromRecords()
 	r.processHeldViewChanges()
 }
 
-// resumeFromRecords continues in the view, or the view change, of the records. A primary
+// resumeFromRecords continues in the view, or the view change, that the records end in. A primary that has proposed
 // gives up its view, since it does not know what it proposed last.
 func (r *Replica) resumeFromRecords() {
 	r.timers.progressed(r.tick)
@@ -88,7 +88,7 @@ func (r *Replica) resumeFromRecords() {
 		r.acceptSelected(c.n, c.digest)
 	}
 	r.restart.chosen = nil
-	r.requeuePending() // requests of the epoch before
+	r.requeuePending() // Requests may be left over from the previous epoch.
 	r.processEarlyVotes()
 	r.eachSlot(func(s *slot) {
 		if s.commitOK {
@@ -98,12 +98,13 @@ func (r *Replica) resumeFromRecords() {
 	r.sendStatus(true)
 }
 
-// countStartAnswers decides whether a replica that started empty may vote (5.6). If a
-// quorum, itself included, has seen no vote of it in any epoch, it is new and takes part. If
-// f+1 have seen one, it has forgotten votes and must stay silent; so it must if a
-// certificate has its signature (checkOwnSignature). If the answers of a quorum leave it
-// open, it is a learner until the missing replicas answer: one liar must not keep a new
-// replica out for good. Every Status is an answer, so the replica need not ask again.
+// countStartAnswers decides whether a replica that started empty may vote (docs/protocol.md section 5.6).
+//
+// If a quorum, including the replica itself, has seen no vote from it in any epoch, it is new and may vote. If f+1
+// peers have seen one, or a certificate carries its signature (see checkOwnSignature), it has forgotten votes and
+// must stay silent. If a quorum has answered and neither holds, it is a learner only until the missing replicas
+// answer, because one faulty replica must not keep a new replica out for good. Every Status counts as an answer, so
+// the replica need not ask again.
 func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 	p.answered, p.sawOwnVote = true, p.sawOwnVote || m.SeenYou
 	seen := r.countPeers(func(p *peer) bool { return p.answered && p.sawOwnVote })
@@ -114,31 +115,34 @@ func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 	case fresh >= r.q && r.ckpt.stable.N() >= r.c.First && r.hasFirstState() && !r.needsState() && !r.awaitsCertificate():
 		r.restart.undecided = false
 		r.timers.progressed(r.tick)
-		r.record(Record{Kind: RecJoined}) // before any record of a vote
+		r.record(Record{Kind: RecJoined}) // This must precede the record of any vote.
 		r.setStatus(message.Normal, "a quorum holds no vote of this replica: it is new")
 		r.sendOwnCheckpoints()
 		r.sendStatus(true)
 		r.processHeldViewChanges()
 	case seen > 0 && fresh+seen >= r.q && r.tick >= r.restart.startedAt+r.timeout() && !r.restart.undecided:
 		r.restart.undecided = true
-		r.setStatus(message.Learner, fmt.Sprintf("this replica started empty: %d others hold votes of it (%d prove a loss), %d replicas hold none, itself included (%d prove that it is new): it does not vote before the others answer",
+		r.setStatus(message.Learner, fmt.Sprintf("this replica started empty: %d others hold votes of it (%d prove a loss), "+
+			"%d replicas hold none, itself included (%d prove that it is new): "+
+			"it does not vote before the others answer",
 			seen, r.f+1, fresh, r.q))
 	}
 }
 
-// countUnseen returns how many replicas have seen no vote of this one, itself included.
+// countUnseen returns how many replicas, including this one, have seen no vote from this replica.
 func (r *Replica) countUnseen() int {
 	return 1 + r.countPeers(func(p *peer) bool { return p.answered && !p.sawOwnVote && (p.takesPart() || !r.isInvited()) })
 }
 
-// isInvited reports whether this replica knows that its cluster has run, and has no proof of an epoch.
-// It believes only peers that take part, or replicas that all lost their data could begin again.
+// isInvited reports whether this replica knows that its cluster has run before, but has no proof of an epoch. Such
+// a replica believes only peers that are voting. Otherwise replicas that all lost their data could start again from
+// nothing.
 func (r *Replica) isInvited() bool { return r.c.Invited && r.c.Current == nil }
 
-// mayBeNew reports whether a replica that entered the present epoch without votes may never have
-// given any. If so, it asks its peers, as in the first epoch. Otherwise a replica that merely starts
-// late would count as faulty until it has rejoined. Any later incarnation belongs to the disk that
-// has its nonce.
+// mayBeNew reports whether a replica that entered the current epoch without votes may never have cast any. If so,
+// it asks its peers, as it would in the first epoch. Otherwise a replica that merely starts late would count as
+// faulty until it had rejoined. This applies only to a first incarnation, since any later one belongs to the disk
+// that holds its nonce.
 func (r *Replica) mayBeNew() bool {
 	first := r.hasVote(r.c.Self) && r.c.Current.Incarnation(int(r.c.Self)).Nonce == 0
 	return first && !r.rejoin.lost && !r.c.SetAside && !r.hasSigned(&r.epoch.began.Certificate)

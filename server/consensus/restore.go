@@ -6,36 +6,36 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// How a replica restarts with its disk intact (docs/protocol.md section 5). Its records, in the
-// order in which they were written, restore all its votes, so that it never contradicts them.
-// Nothing is inferred: the view is that of the newest record of a view change or new view.
+// This file restores a replica from an intact disk (docs/protocol.md section 5). Applying the records in the order
+// in which they were written restores all its votes, so that it never contradicts them. Nothing is inferred. The
+// view, for example, comes from the newest record of a view change or new view.
 
 // Recovery restores a replica from the records of its log.
 type Recovery struct {
 	r        *Replica
 	at       Restored
-	prepares []vote   // own prepares: that of the highest view, by n mod L
-	chosen   []choice // what the present view began with
-	// replay has what it takes to execute the batches above the state on disk again. The low
-	// watermark may be many windows above that state. Then this disk alone must restore the
-	// batches in between, since the replica's checkpoint vote says that it can.
+	prepares []vote   // prepares holds this replica's Prepare from the highest view for each n, at index n mod L.
+	chosen   []choice // chosen holds the batches that the current view began with.
+	// replay holds what is needed to execute the batches above the state on disk again. The low watermark may be many
+	// windows above that state. This disk alone must still be able to restore the batches in between, because the
+	// replica's checkpoint votes promise that it can.
 	replay map[uint64]*slot
 	first  uint64 // first is the epoch that the data began with.
-	ckpt   uint64 // the highest own checkpoint vote
-	saved  uint64 // number of the newest state that was on this disk, according to the log
+	ckpt   uint64 // ckpt is the highest checkpoint that this replica voted for.
+	saved  uint64 // saved is the number of the newest state that was on this disk, according to the log.
 
-	joined, lost bool // see RecJoined and RecLost
+	joined, lost bool // See RecJoined and RecLost.
 }
 
 // Restored describes the state on the host's disk.
 type Restored struct {
-	N          uint64 // the last batch executed in it, 0: none
-	LastTimeUS int64
-	Windows    []Window       // of all clients
-	Next       *message.Epoch // that was ordered; nil: none
+	N          uint64         // N is the last batch that the state includes, or 0 if there is no state.
+	LastTimeUS int64          // LastTimeUS is the agreed time of that batch, in microseconds.
+	Windows    []Window       // Windows covers all clients.
+	Next       *message.Epoch // Next is the next epoch if one has been ordered, or nil.
 }
 
-// NewRecovery starts with the state on disk. Call Take for each record, then Replica.
+// NewRecovery starts a recovery from the state on disk. Call Take for each record, and then Replica.
 func NewRecovery(c Config, sign SignFunc, at Restored) (*Recovery, error) {
 	c.Fresh = false
 	y := &Recovery{at: at, first: c.Epoch, replay: make(map[uint64]*slot)}
@@ -46,7 +46,7 @@ func NewRecovery(c Config, sign SignFunc, at Restored) (*Recovery, error) {
 	return y, err
 }
 
-// begin begins an epoch with an empty log.
+// begin continues the recovery with r, a replica at the start of an epoch whose log is empty.
 func (y *Recovery) begin(r *Replica) {
 	c := &r.c
 	y.r, y.prepares, y.chosen = r, make([]vote, c.Window), nil
@@ -70,7 +70,7 @@ func (y *Recovery) takeEpoch(rec *Record) error {
 		return foreign(rec.Replica)
 	}
 	if m.Number() <= y.r.c.Epoch {
-		return nil // the copy of a record that came before
+		return nil // This is a copy of an earlier record.
 	}
 	r, err := newForEpoch(&y.r.c, y.r.sign, m)
 	if err != nil {
@@ -90,22 +90,21 @@ func (y *Recovery) takeEpoch(rec *Record) error {
 // views of the old epoch after that record. They are as void as those before it.
 func (y *Recovery) isOver(epoch uint64) bool { return y.r.epoch.began != nil && epoch < y.r.c.Epoch }
 
-// SavedRecord says that the state at n is on the disk of replica self, so that the log up to n may
-// be discarded. It is a RecSeen of the replica itself, which older versions ignore.
+// SavedRecord returns a record stating that the state at n is on the disk of replica self, so that the log up to n
+// may be discarded. It takes the form of a RecSeen for the replica itself, which older releases ignore.
 func SavedRecord(self message.ReplicaID, n uint64) Record {
 	return Record{Kind: RecSeen, Replica: self, N: n}
 }
 
-// Reach returns the number of the newest state that was on this disk, according to the
-// log, and the last batch up to which the disk can restore the state now. The second is
-// lower only if the state on disk is an old copy: a state that was fetched from others
-// and never saved is not counted in the first.
+// Reach returns the number of the newest state that was on this disk according to the log, and the last batch up to
+// which the disk can restore the state now. now is less than saved only if the state on disk is an old copy, since
+// saved does not count a state that was fetched but never saved.
 func (y *Recovery) Reach() (saved, now uint64) {
 	return y.saved, y.r.lastExec + uint64(len(y.batchesUpTo(y.saved)))
 }
 
-// Take applies the next record. After an error the replica must not start: the log is
-// damaged, or that of another replica.
+// Take applies the next record. If it returns an error, the log is damaged or belongs to another replica, and the
+// replica must not start.
 func (y *Recovery) Take(rec *Record) error {
 	switch rec.Kind {
 	case RecAccept, RecPrepared, RecCommitted, RecBody:
@@ -144,7 +143,7 @@ func (y *Recovery) Take(rec *Record) error {
 		}
 		p := &y.r.peers[rec.Replica]
 		p.hasVoted = true
-		if rec.Replica == y.r.c.Self { // a SavedRecord
+		if rec.Replica == y.r.c.Self { // This is a SavedRecord.
 			y.saved = max(y.saved, rec.N)
 		} else if rec.N > 0 {
 			p.highestVote = message.PQ{N: rec.N, Digest: rec.Digest, View: rec.View}
@@ -163,7 +162,7 @@ func (y *Recovery) Take(rec *Record) error {
 	return nil
 }
 
-// foreign is the error for an own vote that another replica signed.
+// foreign returns the error for a log whose own votes were signed by replica id, which is not this replica.
 func foreign(id message.ReplicaID) error {
 	return fmt.Errorf("the log is that of replica %d", id)
 }
@@ -176,12 +175,12 @@ func (y *Recovery) takeNumbered(rec *Record) error {
 	}
 	y.keepForReplay(rec)
 	if !r.inLog(rec.N) {
-		return nil // stable and executed, or far above the state on disk
+		return nil // The batch is stable and executed, or far above the state on disk.
 	}
 	s := r.slot(rec.N)
 	if rec.Batch != nil {
 		s.addBody(rec.Batch)
-		s.takeUnrecorded(rec.Batch.Digest) // this record has it
+		s.takeUnrecorded(rec.Batch.Digest) // This record contains the body.
 	}
 	switch {
 	case rec.Kind == RecCommitted:
@@ -201,7 +200,7 @@ func (y *Recovery) takeNumbered(rec *Record) error {
 	return nil
 }
 
-// keepForReplay keeps what it takes to execute a batch above the state on disk again.
+// keepForReplay keeps what is needed to execute a batch above the state on disk again.
 func (y *Recovery) keepForReplay(rec *Record) {
 	if rec.N <= y.r.lastExec || rec.Kind == RecPrepared {
 		return
@@ -219,8 +218,8 @@ func (y *Recovery) keepForReplay(rec *Record) {
 	}
 }
 
-// batchesUpTo returns the batches that follow the state on disk, up to last or to the first one
-// that the records lack.
+// batchesUpTo returns the batches that follow the state on disk, up to last. It stops at the first batch that is
+// missing from the records.
 func (y *Recovery) batchesUpTo(last uint64) (list []logged) {
 	for n := y.r.lastExec + 1; n <= last; n++ {
 		s := y.replay[n]
@@ -236,8 +235,8 @@ func (y *Recovery) batchesUpTo(last uint64) (list []logged) {
 	return list
 }
 
-// epochOf returns the epoch of a committed batch. It reports false if the body is missing. The state
-// on disk may be several epochs old, and only its digest tells which of them a null batch belongs to.
+// epochOf returns the epoch of a committed batch, or false if its body is missing. The state on disk may be several
+// epochs old, and only its digest reveals which epoch a null batch belongs to.
 func (y *Recovery) epochOf(s *slot) (epoch uint64, ok bool) {
 	if b := s.body(s.committedDigest); b != nil {
 		return b.Header.Epoch, true
@@ -250,8 +249,8 @@ func (y *Recovery) epochOf(s *slot) (epoch uint64, ok bool) {
 	return epoch, true
 }
 
-// takeNewView applies the record of a new view. It repeats the decision, since the chosen
-// digests were pre-prepared in that view.
+// takeNewView applies the record of a new view. It repeats the decision in order to restore the chosen digests,
+// which count as pre-prepared in that view.
 func (y *Recovery) takeNewView(rec *Record) error {
 	r := y.r
 	m, ok := rec.Msg.(*message.NewView)
@@ -279,7 +278,7 @@ func (y *Recovery) takeNewView(rec *Record) error {
 	return nil
 }
 
-// takeCheckpoint applies an own checkpoint vote.
+// takeCheckpoint applies the record of one of this replica's checkpoint votes.
 func (y *Recovery) takeCheckpoint(rec *Record) error {
 	r := y.r
 	m, ok := rec.Msg.(*message.Checkpoint)
@@ -304,7 +303,7 @@ func (y *Recovery) takeCheckpoint(rec *Record) error {
 // Replica returns the restored replica. InStart must be its first input.
 func (y *Recovery) Replica() *Replica {
 	r := y.r
-	r.recorded, r.durable = 1, 1 // all records are durable
+	r.recorded, r.durable = 1, 1 // All restored records are durable.
 	r.ckpt.highestVote = max(y.ckpt, r.h)
 	r.lastCommitted = max(r.h, r.lastExec)
 	r.highest, r.awaited = r.lastCommitted, r.lastCommitted
@@ -312,7 +311,7 @@ func (y *Recovery) Replica() *Replica {
 	r.restart.answeredUpTo = r.lastCommitted
 	r.restart.batches = y.batchesUpTo(r.h)
 	for i := range r.slots {
-		r.highest = max(r.highest, r.slots[i].n) // eachSlot stops at highest
+		r.highest = max(r.highest, r.slots[i].n) // eachSlot stops at highest.
 	}
 	r.restart.highestRecorded = r.highest
 	r.eachSlot(func(s *slot) {
@@ -339,7 +338,7 @@ func (y *Recovery) restoreStatus() {
 		r.status, r.restart.restored = message.Learner, false
 	case y.joined:
 		r.status = message.Starting
-	default: // it never took part, so it asks whether it is new
+	default: // The replica has never voted, so it asks whether it is new.
 		r.status, r.restart.restored = message.Starting, false
 	}
 }
@@ -347,12 +346,12 @@ func (y *Recovery) restoreStatus() {
 // Position is where the replica stands according to its log.
 type Position struct {
 	Epoch                                uint64
-	View, Asked                          uint64 // the view, and the highest view asked for
+	View, Asked                          uint64 // View is the installed view, and Asked the highest view asked for.
 	LowWatermark, LastCommitted, Highest uint64
-	Voted                                uint64 // the highest checkpoint that it may have voted for
+	Voted                                uint64 // Voted is the highest checkpoint that the replica may have voted for.
 	Joined, Lost                         bool
 	Self                                 message.ReplicaID
-	Saved                                uint64 // of the newest SavedRecord, 0: there is none
+	Saved                                uint64 // Saved is the number in the newest SavedRecord, or 0.
 }
 
 // Position returns where the replica stands. Call it after Replica.
@@ -361,13 +360,13 @@ func (y *Recovery) Position() Position {
 	return Position{
 		Epoch: r.c.Epoch,
 		View:  r.view, Asked: r.views.asked, LowWatermark: r.h, LastCommitted: r.lastCommitted, Highest: r.highest,
-		Voted:  max(y.ckpt, r.h), // votes up to h are not kept
+		Voted:  max(y.ckpt, r.h), // Votes up to h are not kept.
 		Joined: y.joined, Lost: y.lost,
 		Self: r.c.Self, Saved: y.saved,
 	}
 }
 
-// restoreVotes restores the votes of the present view at one entry.
+// restoreVotes restores this replica's votes in the current view at one entry.
 func (y *Recovery) restoreVotes(s *slot) {
 	r := y.r
 	v := y.prepares[s.n%r.c.Window]

@@ -2,14 +2,17 @@ package consensus
 
 import "github.com/pbft-go/pbft/internal/request"
 
-// revocations records when clients lost rights, so that the core does not take a group which the host
-// has admitted by older rights.
+// revocations records when clients lost rights, so that the core does not accept a group that the host admitted on
+// the basis of outdated rights.
 //
-// It keeps a batch for each name. With a single one for all, a holder of the right admin could have
-// everybody's requests turned away, by giving one of its own clients a new key in every batch.
+// It keeps a batch number for each name. With a single number for all names, a holder of the admin right could get
+// everybody's requests turned away by giving one of its own clients a new key in every batch.
 type revocations struct {
-	installed uint64            // installed is the last state that was fetched, in which any name may have lost rights.
-	byName    map[string]uint64 // byName has at most one entry for each granted name, and one for admin.
+	// installed is the number of the last state that was fetched. Any name may have lost rights in that state.
+	installed uint64
+	// byName maps a name to the last batch in which it lost rights. It has at most one entry for each granted name,
+	// and one for admin.
+	byName map[string]uint64
 }
 
 // add records that some names lost rights in batch n.
@@ -22,7 +25,7 @@ func (v *revocations) add(n uint64, names []string) {
 	}
 }
 
-// after reports whether the name of a group may have lost rights after the given batch.
+// after reports whether the name that g belongs to may have lost rights after batch known.
 func (v *revocations) after(known uint64, g *request.GroupView) bool {
 	return known < v.installed || known < v.byName[string(request.NameOf(g.Client))]
 }

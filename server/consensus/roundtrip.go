@@ -7,15 +7,15 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Round trips are measured with the Status messages that replicas exchange anyway. Each one carries
-// its sender's tick, and returns the receiver's last one plus the ticks for which it was held. The
-// result includes the queues and event loops at both ends. A faulty peer can give its own link any
-// value, and a peer of an earlier release gives none.
+// Round trips are measured with the Status messages that replicas exchange anyway. Each one carries its sender's
+// tick, and echoes the receiver's last tick plus the time for which the sender held it. The result includes the
+// queues and event loops at both ends. A faulty peer can give its own link any value, and a peer that runs an
+// earlier release provides none.
 
 const (
-	// fine is the number of steps into which means divide a tick.
+	// fine is the number of "fine steps" in a tick. Means are kept in this smaller unit for precision.
 	fine = 64
-	// leastSpan is the number of seconds after which a least round trip begins to be forgotten.
+	// leastSpan is the length, in seconds, of each of the two spans over which the minimum round trip is kept.
 	leastSpan = 30
 )
 
@@ -39,19 +39,19 @@ func (e *estimate) add(ticks uint64) {
 // wholeTicks converts fine steps to ticks, rounding up.
 func wholeTicks(steps uint64) uint64 { return (steps + fine - 1) / fine }
 
-// trip is what a replica knows of the round trip to one peer.
+// trip is what a replica knows about the round trip to one peer.
 type trip struct {
 	estimate
 	least   [2]uint64 // least holds the shortest round trips of this span and of the one before.
 	spanAt  uint64    // spanAt is the tick at which this span began.
-	stamp   uint64    // stamp is that of the peer's last Status, or 0.
-	stampAt uint64    // stampAt is the tick at which it arrived.
+	stamp   uint64    // stamp is the stamp in the peer's last Status, or 0.
+	stampAt uint64    // stampAt is the tick at which that Status arrived.
 }
 
-// RoundTrip is the time, in ticks, that a message to a peer and its answer take. Less than a tick counts
-// as 0 or 1.
+// RoundTrip describes the time, in ticks, for a message to reach a peer and for its answer to return. A time of
+// less than one tick counts as 0 or 1.
 type RoundTrip struct {
-	Least   uint64 // Least is the shortest one of the last 30 to 60 seconds: the distance, without queues.
+	Least   uint64 // Least is the minimum over the last 30 to 60 seconds, which excludes queueing delay.
 	Mean    uint64 // Mean is the moving mean.
 	Timeout uint64 // Timeout is the mean plus four deviations plus a tick. A later answer is probably lost.
 }
@@ -85,7 +85,7 @@ func (r *Replica) measureRoundTrip(p *peer, m *message.Status) {
 	t.add(sample)
 }
 
-// RoundTrip returns the round trip to a peer. It reports false if none has been measured.
+// RoundTrip returns the round trip to a peer, or false if none has been measured.
 func (r *Replica) RoundTrip(peer int) (RoundTrip, bool) {
 	if peer < 0 || peer >= len(r.peers) || !r.peers[peer].trip.known {
 		return RoundTrip{}, false
@@ -96,8 +96,9 @@ func (r *Replica) RoundTrip(peer int) (RoundTrip, bool) {
 	}, true
 }
 
-// QuorumRoundTrip returns the round trip within which a quorum answers, this replica included. Once all correct
-// replicas have been measured, faulty ones cannot move it outside their range. It reports false if too few have been.
+// QuorumRoundTrip returns the round trip within which a quorum, including this replica, answers. It returns false
+// if too few peers have been measured. Once all correct replicas have been, faulty ones cannot move the result
+// outside the range of the correct ones.
 func (r *Replica) QuorumRoundTrip() (RoundTrip, bool) {
 	var least, mean, timeout [protocol.MaxReplicas]uint64
 	count := 0

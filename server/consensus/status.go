@@ -7,8 +7,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// notePeerVote records that a peer voted. If the peer starts empty later, this shows that it has
-// forgotten votes (5.6).
+// notePeerVote records that a peer has voted. If the peer later starts empty, this shows that it has forgotten
+// votes (docs/protocol.md section 5.6).
 func (r *Replica) notePeerVote(from message.ReplicaID, v message.PQ) {
 	p := &r.peers[from]
 	if !p.hasVoted {
@@ -20,7 +20,7 @@ func (r *Replica) notePeerVote(from message.ReplicaID, v message.PQ) {
 	}
 }
 
-// sendStatus sends Status to every peer.
+// sendStatus sends Status to every peer. If want is set, it asks for theirs in return.
 func (r *Replica) sendStatus(want bool) {
 	for i := range r.c.N {
 		if i != int(r.c.Self) {
@@ -62,7 +62,7 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 	r.send(to, s)
 }
 
-// bit returns a number whose bit i is set if the flag is.
+// bit returns 1<<i if flag is set, and 0 otherwise.
 func bit(flag bool, i uint64) uint64 {
 	if flag {
 		return 1 << i
@@ -82,7 +82,7 @@ func (r *Replica) onStatus(from message.ReplicaID, m *message.Status) {
 	r.checkForgottenVotes(p, m)
 	switch {
 	case r.status == message.Starting && r.restart.restored:
-		p.answered = true // after the answers of a quorum, itself included, this replica votes again
+		p.answered = true // This replica votes again once a quorum, including itself, has answered.
 		if 1+r.countPeers(func(p *peer) bool { return p.answered }) >= r.q && r.hasFirstState() {
 			r.resumeVoting()
 		}
@@ -107,15 +107,15 @@ func (r *Replica) onStatus(from message.ReplicaID, m *message.Status) {
 	}
 }
 
-// learnView moves a learner to the view that f+1 others have reached, so at least one
-// correct one. The learner does not vote there.
+// learnView moves a learner to the highest view that f+1 others, and thus at least one correct replica, have
+// reached. The learner does not vote in that view.
 func (r *Replica) learnView() {
 	views := make([]uint64, 0, len(r.members))
 	for _, i := range r.members {
 		views = append(views, r.peers[i].status.View)
 	}
 	if v := r.reachedByFPlus1(views); v > r.view {
-		r.view, r.views.asked = v, max(r.views.asked, v) // the view asked for never falls (I14)
+		r.view, r.views.asked = v, max(r.views.asked, v) // The view asked for never decreases (I14).
 		r.event(Event{Kind: EvNewView, N: v})
 	}
 }
@@ -135,7 +135,7 @@ func (r *Replica) resendMissing(to message.ReplicaID, m *message.Status) {
 	last := first + message.StatusSpan - 1
 	r.sendCommitted(to, first, last, m.Committed)
 	if m.View != r.view || !r.normal() {
-		return // votes of a view that was given up are not repeated
+		return // Only votes of a view that both replicas are still in are resent.
 	}
 	for n := max(first, r.h+1); n <= min(last, r.highest); n++ {
 		if s := r.peek(n); s != nil && s.accepted {
@@ -144,14 +144,14 @@ func (r *Replica) resendMissing(to message.ReplicaID, m *message.Status) {
 	}
 }
 
-// resendView sends the present new view to a peer in a lower view. During a view change
-// it sends the view changes that the peer lacks.
+// resendView sends the NewView of the current view to a peer in a lower view. During a view change, it sends the
+// view changes that the peer lacks.
 func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 	w, set := r.view, r.views.lastSet
 	switch {
 	case r.normal() && m.View < r.view && m.VCView <= r.view && r.views.last != nil:
 		if m.HasNewView && m.VCView == r.view {
-			return // it has the new view, and asks for the view changes that it lacks
+			return // The peer has the new view, and will ask for any view changes that it lacks.
 		}
 		r.answer(to, 256+64*len(r.views.last.ViewChanges), r.views.last)
 	case r.status == message.Changing && m.View < r.views.asked:
@@ -171,10 +171,9 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 	}
 }
 
-// resendVotes sends the proposal and the own votes at one number again. Only durable
-// votes are sent.
+// resendVotes resends the proposal and this replica's votes at one sequence number. Only durable votes are sent.
 func (r *Replica) resendVotes(to message.ReplicaID, s *slot, m *message.Status, bit uint64) {
-	const vote = 64 // approximate size of a vote
+	const vote = 64 // This is the approximate size of a vote, in bytes.
 	if b := s.body(s.digest); b != nil && s.n > r.maxS && r.isPrimary() && m.HasBody&bit == 0 && r.started <= r.durable {
 		r.resendProposal(to, s, b, m)
 	}
@@ -189,18 +188,18 @@ func (r *Replica) resendVotes(to message.ReplicaID, s *slot, m *message.Status, 
 	}
 }
 
-// resent says when a proposal was last sent to a peer again, and how often it was.
+// resent holds the tick at which a proposal was last resent to a peer, and the number of times that it has been.
 type resent struct {
 	at    uint64
 	tries uint
 }
 
-// resendProposal sends a proposal that a peer's Status lacks, if it is lost. A Status is older than
-// what is on its way, so the lack alone is no evidence.
+// resendProposal resends a proposal that is missing from a peer's Status, if it appears to be lost. A Status does
+// not reflect messages that are still in transit, so the absence alone is not evidence of loss.
 func (r *Replica) resendProposal(to message.ReplicaID, s *slot, b *message.Batch, m *message.Status) {
 	size := len(b.Body)
 	if s.committed && size > smallBytes {
-		return // the peer learns that from Committed, and fetches the body within its own window
+		return // The peer learns of the batch from Committed, and fetches the body at its own pace.
 	}
 	last := resent{at: max(s.acceptedAt, 1) - 1}
 	if s.resent != nil && s.resent[to].tries > 0 {
@@ -209,9 +208,9 @@ func (r *Replica) resendProposal(to message.ReplicaID, s *slot, b *message.Batch
 	p, since := &r.peers[to], last.at
 	switch {
 	case last.tries == 0 && (p.linkedAt > last.at || hasAcceptedAbove(m, s.n)):
-		size = 0 // it was lost with the link, or a later one has arrived
+		size = 0 // It was lost when the link went down, or a later proposal has arrived.
 	case size > smallBytes && p.acked < s.n:
-		since = max(since, p.ackedAt) // it has waited behind the proposal that the peer prepared then
+		since = max(since, p.ackedAt) // It was queued behind the proposal that the peer prepared at that time.
 	}
 	if r.tick < since+r.lossTimeout(int(to), size, last.tries) || !r.spendBudget(to, len(b.Body)) {
 		return

@@ -2,26 +2,26 @@ package consensus
 
 import "github.com/pbft-go/pbft/server/message"
 
-// When a replica suspects its primary (docs/protocol.md section 7.2).
+// This file decides when a replica suspects its primary (docs/protocol.md section 7.2).
 
 const (
 	// fairFactor is how many timeouts a client's oldest request may wait.
 	fairFactor = 4
-	// batchesPerDecrease is after how many batches without suspicion the timeout halves.
+	// batchesPerDecrease is the number of batches without suspicion after which the timeout halves.
 	batchesPerDecrease = 128
 	// maxBackoff bounds the exponent. MaxTimeout takes effect sooner.
 	maxBackoff = 16
 )
 
-// timeout returns T, with exponential backoff: it doubles with each view that executed nothing, and
-// halves after batchesPerDecrease batches without suspicion. If it fell back to the first value at
-// the first progress, it would alternate forever where that value is too short.
+// timeout returns the current view-change timeout T, in ticks. It doubles with each view that executed nothing, and
+// halves after batchesPerDecrease batches without suspicion. If it were reset at the first sign of progress, views
+// would keep changing for ever wherever the initial value is too short.
 func (r *Replica) timeout() uint64 {
 	return min(r.c.Timeout<<r.views.backoff, max(r.c.MaxTimeout, r.c.Timeout))
 }
 
-// increaseTimeout doubles the timeout if nothing was executed in the view that is given up.
-// Abdication does not count: a faulty primary could otherwise raise the timeout for free.
+// increaseTimeout doubles the timeout if nothing was executed in the view that is being abandoned. A primary that
+// steps down or is passed over does not count, since a faulty one could otherwise raise the timeout at no cost.
 func (r *Replica) increaseTimeout(why Cause) {
 	if why == Abdication || why == Draining || why == PassedOver {
 		return
@@ -40,9 +40,9 @@ func (r *Replica) decreaseTimeout() {
 	}
 }
 
-// checkPrimary asks for the next view if the present one is too slow, makes no progress or starves
-// a client, or if a new view does not come. It does not suspect the primary while the
-// window is full: what is missing then is a checkpoint.
+// checkPrimary asks for the next view if the current primary is too slow, makes no progress or starves a client, or
+// if an expected new view does not arrive. It does not suspect the primary while the window is full, because what
+// is missing then is a checkpoint.
 func (r *Replica) checkPrimary() {
 	r.checkPace()
 	switch {
@@ -50,13 +50,13 @@ func (r *Replica) checkPrimary() {
 		r.changeView(r.views.asked+1, NewViewLate)
 	case !r.normal():
 	case r.lastExec >= r.h+r.c.Window, r.lastExec < r.h, r.epoch.boundary != 0 && r.lastExec >= r.epoch.boundary:
-		// No primary could order anything in this tick, or this replica lags and cannot tell.
-		// The progress timer restarts, but the fairness timer only pauses: a lying primary that
-		// fills the window now and then could otherwise starve a client forever.
+		// No primary could have ordered anything in this tick, or this replica lags and cannot tell. The progress timer
+		// restarts, but the fairness timer only pauses. Otherwise a faulty primary could starve a client for ever by
+		// filling the window from time to time.
 		r.timers.progressed(r.tick)
 		r.timers.paused += r.timers.elapsed
 	case !r.isAwaiting():
-	case !r.hearsQuorum(): // this replica is cut off, or was stopped: both timers restart
+	case !r.hearsQuorum(): // This replica is cut off or was stalled, so both timers restart.
 		r.timers.progressed(r.tick)
 		r.timers.servingSince = r.serviceTime()
 	case r.tick >= r.timers.progress+r.timeout():
@@ -68,18 +68,18 @@ func (r *Replica) checkPrimary() {
 	}
 }
 
-// serviceTime returns the tick minus all paused ticks.
+// serviceTime returns the current tick minus all paused ticks. It is the clock of the fairness timers.
 func (r *Replica) serviceTime() uint64 { return r.tick - r.timers.paused }
 
-// hearsQuorum reports whether a quorum, this replica included, was heard within half the timeout. A
-// replica that hears fewer has no reason to suspect the primary, and could not replace it. If it
-// asked for a view alone, it could not vote until the others change views too. [differs]
+// hearsQuorum reports whether a quorum, including this replica, has been heard from within half the timeout. A
+// replica that hears fewer has no reason to suspect the primary, and could not replace it anyway. If it asked for a
+// view change alone, it could not vote until the others changed views too. [differs]
 func (r *Replica) hearsQuorum() bool {
 	return 1+r.countPeers(func(p *peer) bool { return r.tick-p.heardAt <= r.timeout()/2 }) >= r.q
 }
 
-// oldestWatched returns the tick since which the primary could have ordered the oldest
-// watched group, plus the paused ticks. That group is also the oldest one of its client.
+// oldestWatched returns the tick at which the fairness timer of the oldest watched group started, moved forward by
+// the ticks that have been paused since. It returns false if no group is watched.
 func (r *Replica) oldestWatched() (since uint64, ok bool) {
 	if e := r.pend.watched.Front(); e != nil {
 		return max(e.Value.(*group).since, r.timers.servingSince) + r.timers.paused, true
@@ -87,15 +87,14 @@ func (r *Replica) oldestWatched() (since uint64, ok bool) {
 	return 0, false
 }
 
-// armNewViewTimer starts the new-view timer once a quorum has asked for the view. Before
-// that no new view can come.
+// armNewViewTimer starts the new-view timer once a quorum has asked for the view. No new view can arrive before that.
 func (r *Replica) armNewViewTimer() {
 	if r.status == message.Changing && r.timers.newView == 0 && r.countViewChanges(r.views.asked) >= r.q {
 		r.timers.newView = r.tick + r.timeout()
 	}
 }
 
-// resendOwnViewChange sends the own view change again, with exponential backoff.
+// resendOwnViewChange resends this replica's view change, with exponential backoff.
 func (r *Replica) resendOwnViewChange() {
 	t := &r.timers
 	if r.status != message.Changing || r.tick < t.repeat {

@@ -2,39 +2,40 @@ package consensus
 
 import "github.com/pbft-go/pbft/server/message"
 
-// timers holds deadlines in ticks.
+// timers holds the protocol's deadlines and intervals, all in ticks.
 type timers struct {
-	second       uint64 // ticks in a second
-	progress     uint64 // tick of the last progress
-	executed     uint64 // tick at which the last batch was executed
-	elapsed      uint64 // ticks since the one before
-	paused       uint64 // ticks in which no primary could order anything
-	servingSince uint64 // by serviceTime: since when the primary can serve clients
-	slow         uint64 // next slow retransmission, 0: not armed
-	slowEvery    uint64 // present interval of slow retransmissions
-	quick        uint64 // next quick retransmission, 0: not armed
-	quickEvery   uint64
-	relay        uint64 // when starved requests are relayed again
-	latency      uint64 // eight times the mean ticks from acceptance to execution
-	newView      uint64 // deadline of the new view, 0: not armed
-	repeat       uint64 // next repetition of the own view change
-	repeatEvery  uint64
-	status       uint64 // next Status to all
+	second       uint64 // second is the number of ticks in a second.
+	progress     uint64 // progress is the tick at which the progress timer last restarted.
+	executed     uint64 // executed is the tick at which the last batch was executed.
+	elapsed      uint64 // elapsed is the time between the last two InTick inputs.
+	paused       uint64 // paused is the total time in which no primary could have ordered anything.
+	servingSince uint64 // servingSince is the serviceTime since which the primary has been able to serve clients.
+	slow         uint64 // slow is the tick of the next slow retransmission, or 0 if it is not armed.
+	slowEvery    uint64 // slowEvery is the current interval between slow retransmissions.
+	quick        uint64 // quick is the tick of the next quick retransmission, or 0 if it is not armed.
+	quickEvery   uint64 // quickEvery is the current interval between quick retransmissions.
+	relay        uint64 // relay is the earliest tick at which starved requests are relayed again.
+	latency      uint64 // latency is eight times the mean time from accepting a batch to executing it.
+	newView      uint64 // newView is the deadline for the new view, or 0 if it is not armed.
+	repeat       uint64 // repeat is the tick at which this replica resends its view change.
+	repeatEvery  uint64 // repeatEvery is the current interval between those repetitions.
+	status       uint64 // status is the tick of the next periodic Status.
 }
 
 // progressed restarts the progress timer.
 func (t *timers) progressed(now uint64) { t.progress, t.slow, t.slowEvery, t.quick = now, 0, 0, 0 }
 
-// isAwaiting reports whether this replica waits for a batch to be executed.
+// isAwaiting reports whether this replica is waiting for a batch to be executed.
 func (r *Replica) isAwaiting() bool {
-	return r.pend.watched.Len() > 0 || r.awaited > r.lastExec || r.probe.open || r.status == message.Starting || r.epoch.boundary != 0
+	return r.pend.watched.Len() > 0 || r.awaited > r.lastExec || r.probe.open ||
+		r.status == message.Starting || r.epoch.boundary != 0
 }
 
 func (r *Replica) onTick(tick uint64, wallUS int64) {
 	tick = max(tick, r.tick)
 	r.timers.elapsed, r.tick, r.wallUS = tick-r.tick, tick, wallUS
 	if r.epoch.start != nil {
-		return // nothing of this epoch is sent again
+		return // The epoch has ended, so nothing needs to be resent.
 	}
 	r.trackOutage()
 	r.measureTick()
@@ -57,15 +58,15 @@ func (r *Replica) onTick(tick uint64, wallUS int64) {
 	r.sendPeriodicStatus()
 }
 
-// retransmitAfter is how long nothing may be executed before a message counts as lost:
-// twice the mean latency of a batch, and more than a round trip, within bounds.
+// retransmitAfter returns how many ticks may pass without any execution before a message counts as lost. This is
+// twice the mean latency of a batch, but at least retryAfter and at most the busy interval.
 func (r *Replica) retransmitAfter() uint64 {
 	return min(max(r.retryAfter(), r.timers.latency/4), r.busyInterval())
 }
 
-// quickRetransmit exchanges Status with all peers as soon as no batch was executed for
-// longer than a batch takes. So a lost vote costs only that long, not the interval
-// between two Status messages. It repeats with exponential backoff.
+// quickRetransmit exchanges Status with all peers as soon as execution has stalled for longer than a batch normally
+// takes. A lost vote therefore costs only that much time, rather than the interval between two periodic Status
+// messages. It repeats with exponential backoff.
 func (r *Replica) quickRetransmit() {
 	t := &r.timers
 	if t.quick == 0 {
@@ -82,9 +83,9 @@ func (r *Replica) quickRetransmit() {
 	r.relayPending(0)
 }
 
-// slowRetransmit does more, still long before the primary is suspected: if nothing was
-// executed for half the timeout while this replica waits for a batch, it also asks which
-// batches are committed. It repeats with exponential backoff.
+// slowRetransmit steps up the recovery well before the primary would be suspected. If this replica is waiting for a
+// batch and nothing has been executed for half the timeout, it also asks which batches are committed. It repeats
+// with exponential backoff.
 func (r *Replica) slowRetransmit() {
 	t := &r.timers
 	if t.slow == 0 {
@@ -105,12 +106,12 @@ func (r *Replica) slowRetransmit() {
 	r.relayPending(0)
 }
 
-// busyInterval is the interval between two Status messages while something is missing.
+// busyInterval returns the number of ticks between two Status messages while something is missing.
 func (r *Replica) busyInterval() uint64 {
 	return max(min(r.c.SyncInterval, r.c.Timeout/4), 1)
 }
 
-// sendPeriodicStatus sends Status to all. The answers repair any lost message, so other
+// sendPeriodicStatus sends Status to all peers when it is due. Their answers repair any lost message, so other
 // messages need no retransmission of their own.
 func (r *Replica) sendPeriodicStatus() {
 	every := r.c.SyncInterval
@@ -124,7 +125,7 @@ func (r *Replica) sendPeriodicStatus() {
 	}
 	t := &r.timers
 	if t.status > r.tick+every {
-		t.status = r.tick + every // this replica became busy
+		t.status = r.tick + every // This replica has just become busy.
 	}
 	if r.tick >= t.status {
 		t.status = r.tick + every

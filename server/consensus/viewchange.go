@@ -8,18 +8,18 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// View changes (OSDI '99 section 4.4; docs/protocol.md section 7): when a replica asks for a
-// view, and with what. What follows from a quorum of them is in newview.go and decide.go.
+// This file decides when a replica asks for a view change, and builds the request (OSDI '99 section 4.4;
+// docs/protocol.md section 7). newview.go and decide.go handle what follows from a quorum of view changes.
 
-// suspect gives up the present view.
+// suspect abandons the current view and asks for the next one.
 func (r *Replica) suspect(why Cause) {
 	if r.normal() {
 		r.changeView(r.view+1, why)
 	}
 }
 
-// changeView asks for view w. From now on this replica votes in no view below w, ever
-// again. Only a new view for w or later lets it vote again.
+// changeView asks for view w. From then on this replica never votes in a view below w. Only a new view for w or
+// later lets it vote again.
 func (r *Replica) changeView(w uint64, why Cause) {
 	if w <= max(r.view, r.views.asked) || !r.takesPart() || r.c.N == 1 {
 		return
@@ -40,9 +40,9 @@ func (r *Replica) changeView(w uint64, why Cause) {
 	r.timers.repeat, r.timers.repeatEvery = r.tick+r.retransmitAfter(), r.retransmitAfter()
 }
 
-// makeViewChange makes the view change for w: the certificate of the low watermark and, for each
-// number above it, what this replica prepared (P) and pre-prepared (Q). Entries get into P and Q
-// before their votes are sent, and their records precede the record of the view change.
+// makeViewChange builds the view change for w. It contains the stable certificate and, for each number above that
+// checkpoint, what this replica prepared (P) and pre-prepared (Q). Entries are added to P and Q before their votes
+// are sent, and their records precede the record of the view change.
 func (r *Replica) makeViewChange(w uint64) *message.ViewChange {
 	proof := r.ckpt.stable
 	m := &message.ViewChange{
@@ -67,7 +67,7 @@ func (r *Replica) makeViewChange(w uint64) *message.ViewChange {
 	return m
 }
 
-// countOwnViewChange counts the own view change, whose record is durable now.
+// countOwnViewChange counts this replica's view change for w, now that its record is durable.
 func (r *Replica) countOwnViewChange(w uint64) {
 	if r.views.asked == w && r.status == message.Changing {
 		r.storeViewChange(r.views.own, r.views.own.Digest(r.c.Cluster))
@@ -85,7 +85,7 @@ func (r *Replica) onViewChange(from message.ReplicaID, m *message.ViewChange) {
 		r.notePeerVote(from, message.PQ{})
 		r.peers[from].highestViewChange = max(r.peers[from].highestViewChange, m.NewView)
 	}
-	digest := m.Digest(r.c.Cluster) // computed once: it hashes up to a megabyte
+	digest := m.Digest(r.c.Cluster) // Compute this only once, since it hashes up to a megabyte.
 	r.addToPendingNewViews(m, digest)
 	if m.NewView <= r.view {
 		return
@@ -107,7 +107,7 @@ func (r *Replica) storeViewChange(m *message.ViewChange, digest crypto.Digest) {
 	r.tryNewView()
 }
 
-// processHeldViewChanges acts on the view changes that came while this replica did not take part.
+// processHeldViewChanges acts on the view changes that arrived while this replica was not voting.
 func (r *Replica) processHeldViewChanges() {
 	for i := range r.views.held {
 		if m := r.views.held[i].m; m != nil && i != int(r.c.Self) {
@@ -119,8 +119,8 @@ func (r *Replica) processHeldViewChanges() {
 	r.tryNewView()
 }
 
-// followAbdication treats the view change of a primary against its own view as an expired
-// timer. A faulty primary can only give up its own view with it.
+// followAbdication treats a primary's request to leave its own view like an expired timer. A faulty primary can use
+// this only to give up its own view.
 func (r *Replica) followAbdication(m *message.ViewChange) {
 	w := r.view
 	if r.status == message.Changing {
@@ -131,8 +131,8 @@ func (r *Replica) followAbdication(m *message.ViewChange) {
 	}
 }
 
-// joinViewChange asks for the (f+1)-th highest view that others asked for, if this replica has not:
-// one of f+1 replicas is correct. A single replica cannot move the others.
+// joinViewChange asks for the highest view that f+1 other replicas have asked for, unless this replica already has.
+// One of those f+1 is correct, so faulty replicas alone cannot move the others.
 func (r *Replica) joinViewChange() {
 	var asked []uint64
 	for i := range r.views.held {
@@ -145,7 +145,7 @@ func (r *Replica) joinViewChange() {
 	}
 }
 
-// reachedByFPlus1 returns the highest view that f+1 of the given ones have reached. It sorts them.
+// reachedByFPlus1 returns the (f+1)-th highest of the given views. It sorts views in place.
 func (r *Replica) reachedByFPlus1(views []uint64) uint64 {
 	slices.Sort(views)
 	return views[len(views)-1-r.f]

@@ -7,56 +7,61 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// What a replica knows of view changes, and how it looks them up. The protocol is in
-// viewchange.go and newview.go.
+// This file holds what a replica knows about view changes, and the functions that look them up. The protocol itself
+// is in viewchange.go and newview.go.
 
 // views is the state of the view-change protocol.
 type views struct {
-	asked           uint64              // the highest view that this replica asked for, at least view
-	own             *message.ViewChange // the own view change for asked
-	held            []heldViewChange    // per sender, the valid one for the highest view; the own one once it is durable (S15)
-	pendingNewViews []*pendingNewView   // per signer, that of its highest view; nil: none (S16)
-	lastFetched     int                 // the signer whose missing view changes were last asked for
+	asked uint64              // asked is the highest view that this replica has asked for. It is at least Replica.view.
+	own   *message.ViewChange // own is this replica's latest view change, or nil.
+	// held holds each sender's valid view change for its highest view (S15). This replica's own is added once it is
+	// durable.
+	held []heldViewChange
+	// pendingNewViews holds each signer's pending new view for its highest view, or nil (S16).
+	pendingNewViews []*pendingNewView
+	// lastFetched is the signer of the new view whose missing view changes were last requested.
+	lastFetched int
 
-	last    *message.NewView      // of the present view; nil in view 0
-	lastSet []*message.ViewChange // the view changes that last names
+	last    *message.NewView      // last installed the current view. It is nil in the first view of an epoch.
+	lastSet []*message.ViewChange // lastSet holds the view changes that last names.
 
-	backoff          uint   // the timeout is T0 times two to the power of this
-	executed         uint64 // lastExec when the present view was installed
-	noSuspicionSince uint64 // lastExec when this replica last suspected a primary, or lowered backoff
-	installed        uint64 // tick of the installation
+	backoff          uint   // backoff is the number of times that the initial timeout is doubled.
+	executed         uint64 // executed is the value of lastExec when the current view was installed.
+	noSuspicionSince uint64 // noSuspicionSince is the value of lastExec at the last suspicion or decrease of backoff.
+	installed        uint64 // installed is the tick at which the current view was installed.
 }
 
 // heldViewChange is a view change with its digest.
 type heldViewChange struct {
-	m      *message.ViewChange // nil: none
+	m      *message.ViewChange // m is nil if no view change is held.
 	digest crypto.Digest
 }
 
-// Cause says why a replica asked for a view.
+// Cause says why a replica asked for a view change.
 type Cause uint8
 
-// The causes.
+// These are the possible causes.
 const (
-	NoProgress  Cause = iota + 1 // nothing was executed for the timeout
-	Starved                      // one client's oldest request waits too long
-	BadProposal                  // the primary sent an invalid proposal
-	BadNewView                   // the new view does not follow from its view changes
-	NewViewLate                  // no new view came in time
-	Abdication                   // the primary gave the view up
-	Joined                       // f+1 others asked for it, or for a later one
-	Draining                     // this replica is the primary and wants to stop
-	TooSlow                      // a quorum found the primary slower than the delays between the replicas allow
-	PassedOver                   // the first primary of an epoch had just rejoined, or been deposed
+	NoProgress  Cause = iota + 1 // Nothing was executed within the timeout.
+	Starved                      // A client's oldest request has waited too long.
+	BadProposal                  // The primary sent an invalid proposal.
+	BadNewView                   // The new view does not follow from its view changes.
+	NewViewLate                  // No new view arrived in time.
+	Abdication                   // The primary gave up its view.
+	Joined                       // f+1 others asked for this view or a later one.
+	Draining                     // This replica is the primary, and is stopping or handing over.
+	TooSlow                      // A quorum found the primary slower than the delays between the backups allow.
+	PassedOver                   // An early primary of an epoch had recently rejoined or been deposed.
 	numCauses
 )
 
 var causeNames = [numCauses]string{
-	"unknown", "no_progress", "starved", "bad_proposal", "bad_new_view", "new_view_late", "abdication", "joined", "draining",
+	"unknown", "no_progress", "starved", "bad_proposal", "bad_new_view", "new_view_late",
+	"abdication", "joined", "draining",
 	"too_slow", "passed_over",
 }
 
-// String names the cause as metrics and logs do.
+// String returns the name of the cause, as used in metrics and logs.
 func (c Cause) String() string { return causeNames[min(c, numCauses)%numCauses] }
 
 // countViewChanges counts the replicas that asked for view w or a later one.
@@ -93,8 +98,8 @@ func (r *Replica) findViewChange(ref message.ViewChangeRef) *message.ViewChange 
 	return nil
 }
 
-// onFetchViewChange answers with a view change that a new view names. A learner does not
-// send its own one, which lacks the votes that it forgot.
+// onFetchViewChange answers with a view change that a new view names. A learner does not send its own view change,
+// which lacks the votes that it has forgotten.
 func (r *Replica) onFetchViewChange(from message.ReplicaID, m *message.FetchViewChange) {
 	if !r.countQuery(from) || m.Ref.Replica == r.c.Self && r.status == message.Learner {
 		return

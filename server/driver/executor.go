@@ -11,60 +11,75 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Outlet is what the executor acts on. Only Send, Answer, Reply and Callback leave the
-// replica. No call may wait.
+// Outlet is the environment that the executor acts on. Only Send, Answer, Reply and Callback reach the world
+// outside the replica. No method may block.
 type Outlet interface {
-	Input(in consensus.Input) // for the event loop
+	// Input queues an input for the event loop.
+	Input(in consensus.Input)
+	// View returns the core's current view.
 	View() uint64
-	Send(to int, m message.Message) // to another replica
-	Await(q *Query)                 // for the event loop, before the query is sent
+	// Send sends a message to another replica.
+	Send(to int, m message.Message)
+	// Await tells the event loop which answers to pass on. It is called before the query is sent.
+	Await(q *Query)
 
-	// Answer sends the results of batch n to a client's streams. They are valid until it returns.
+	// Answer sends the results of batch n to a client's streams. The block is valid only during the call.
 	Answer(n, view uint64, b *execution.Block)
-	Reply(m *message.Reply) // for callers who wait at this replica
-	Callback(c *Callback)   // for a reply URL
+	// Reply delivers a result to the callers that are waiting at this replica.
+	Reply(m *message.Reply)
+	// Callback delivers a result to a reply URL.
+	Callback(c *Callback)
 
+	// Executed is called after each batch, before the core is told.
 	Executed(x *consensus.Exec, out *execution.Output)
-	Save(p *execution.PendingSave) // to disk; Executor.Saved follows
-	State(s *message.State)        // of a checkpoint, before the event loop gets it
+	// Save writes a state to disk. The host calls Engine.Saved when that is done.
+	Save(p *execution.PendingSave)
+	// State is called with a checkpoint's state before the event loop gets it.
+	State(s *message.State)
+	// Installed is called when a state transfer ends, before the core is told.
 	Installed(s *execution.Installed)
-	StateRejected(from message.ReplicaID, why error) // for a wrong part of a state
-	Dead() bool                                      // as in Env
+	// StateRejected reports that a peer sent an invalid part of a state.
+	StateRejected(from message.ReplicaID, why error)
+	// Dead is the same as Env.Dead.
+	Dead() bool
 }
 
-// Callback is a result for the URL that a request named.
+// Callback is a result to be delivered to the URL that its request named.
 type Callback struct {
 	View    uint64
 	Client  string
 	Session uint64
 	URL, Op []byte
-	Time    uint64 // the client's, request.NoClientTime if the request had none
+	Time    uint64 // Time is the client's timestamp, or request.NoClientTime if the request had none.
 	Result  request.Result
 }
 
-// Executor owns the engine: it executes batches, and answers queries about what was
-// executed. Its methods return when their work is done; Queue decides their order.
+// Executor owns the execution engine. It executes batches, answers reads and queries about what was executed, and
+// drives state transfers. It is not safe for concurrent use: the host calls it from a single goroutine, in the
+// order that a Queue determines. Each method returns once its work is done.
 type Executor struct {
 	Engine   *execution.Engine
 	Out      Outlet
 	Self     int
-	Replicas int   // by index
-	Members  []int // those of them that vote
-	MaxReply int   // bytes of a result to another replica, which has it itself; 0: no limit
+	Replicas int   // Replicas is the number of replica indexes.
+	Members  []int // Members holds the indexes of the voting replicas.
+	// MaxReply is the size, in bytes, above which a result is sent to another replica as a digest only. Zero means no
+	// limit.
+	MaxReply int
 	Cluster  crypto.ClusterID
 
-	reads  []*Read // that wait for their batch, oldest first
+	reads  []*Read // reads holds the reads that are waiting for their batch, oldest first.
 	served [protocol.MaxReplicas]served
 }
 
-// served is how many bytes of the history a peer has got in an interval of the core.
+// served counts the bytes of history that a peer has been sent in one of the core's budget intervals.
 type served struct {
 	interval uint64
 	bytes    int
 }
 
-// Execute executes a batch, tells the core and answers the clients. It skips batches that an
-// installed state covers.
+// Execute executes a batch, reports it to the core and answers the clients. It skips batches that an installed
+// state already covers.
 func (x *Executor) Execute(e *consensus.Exec) {
 	if x.Engine.Discarded() {
 		panic("driver: a batch for a state that was discarded (a bug: please report it)")
@@ -74,7 +89,7 @@ func (x *Executor) Execute(e *consensus.Exec) {
 	}
 	out := x.Engine.Execute(e)
 	x.Out.Executed(e, out)
-	done := out.Executed // the core reads it later
+	done := out.Executed // Copy it, because the core reads it later.
 	x.Out.Input(consensus.Input{Kind: consensus.InExecuted, Executed: &done})
 	x.ready(out.State)
 	x.answerReads()
@@ -97,7 +112,7 @@ func (x *Executor) FinishCheckpoint() {
 	}
 }
 
-// ready passes on a checkpoint's state, if there is one, and what is to be saved.
+// ready passes on the checkpoint state s, unless it is nil, and any saves that the engine has prepared.
 func (x *Executor) ready(s *message.State) {
 	if s != nil {
 		x.Out.State(s)
@@ -108,24 +123,26 @@ func (x *Executor) ready(s *message.State) {
 	}
 }
 
-// answer sends a block to its session's streams here, and single replies to whoever waits
-// elsewhere: the replica that admitted the request, and the URL that it names.
+// answer sends a block of results to its session's streams at this replica. It also sends the result of each single
+// request to the replica that admitted the request, and to the URL that the request names.
 func (x *Executor) answer(n, view uint64, b *execution.Block) {
 	x.Out.Answer(n, view, b)
 	for i := range b.Singles {
 		it := &b.Singles[i]
 		res := b.Results[it.Result]
-		res.Value = bytes.Clone(res.Value) // it outlives the batch
+		res.Value = bytes.Clone(res.Value) // The reply outlives the batch.
 		if it.Origin != 0 {
 			x.sendReply(int(it.Origin)-1, &message.Reply{View: view, Client: b.Client, Session: b.Session, Result: res})
 		}
 		if len(it.URL) > 0 && it.Executed {
-			x.Out.Callback(&Callback{View: view, Client: b.Client, Session: b.Session, URL: it.URL, Op: it.Op, Time: it.ClientTime, Result: res})
+			x.Out.Callback(&Callback{
+				View: view, Client: b.Client, Session: b.Session, URL: it.URL, Op: it.Op, Time: it.ClientTime, Result: res,
+			})
 		}
 	}
 }
 
-// sendReply sends a reply to a replica, which may be this one, if there is one with this index.
+// sendReply sends a reply to replica to, which may be this one. It does nothing if there is no such replica.
 func (x *Executor) sendReply(to int, m *message.Reply) {
 	m.Replica = message.ReplicaID(x.Self)
 	switch {
@@ -140,7 +157,7 @@ func (x *Executor) sendReply(to int, m *message.Reply) {
 	}
 }
 
-// Reply looks up a result and sends it to a replica.
+// Reply looks up a result, sends it to replica to, and returns it. A session of 0 matches any session.
 func (x *Executor) Reply(to int, client string, session, number uint64) request.Result {
 	res, real := x.Engine.Lookup(client, session, number)
 	if session == 0 {
@@ -150,20 +167,23 @@ func (x *Executor) Reply(to int, client string, session, number uint64) request.
 	return res
 }
 
-// Resend returns the query that answers a retransmission from the client table, the replica
-// that asks, and how many bytes of the request the query retains.
+// Resend prepares a query that answers a retransmission from the client table. It returns the replica that is
+// asking, the number of request bytes that the query retains, and the query itself, ready for Queue.Ask.
 func (x *Executor) Resend(s *consensus.Resend) (from, bytes int, answer func()) {
 	if from = s.Peer; from < 0 {
 		from = x.Self
 	}
 	client, session, number := string(s.Group.Client), s.Group.Session, s.Request.Number
-	if !s.URL { // nothing of the group is retained
+	if !s.URL { // This query retains nothing of the group.
 		return from, 0, func() { x.Reply(from, client, session, number) }
 	}
 	r := s.Request
 	return from, len(s.Group.Raw), func() {
 		if res := x.Reply(from, client, session, number); res.Status == request.StatusOK {
-			x.Out.Callback(&Callback{View: x.Out.View(), Client: client, Session: session, URL: r.ReplyURL, Op: r.Op, Time: r.ClientTime, Result: res})
+			x.Out.Callback(&Callback{
+				View: x.Out.View(), Client: client, Session: session, URL: r.ReplyURL, Op: r.Op, Time: r.ClientTime,
+				Result: res,
+			})
 		}
 	}
 }

@@ -6,84 +6,85 @@ import (
 )
 
 const (
-	// PeerShare is how many bytes of one peer may wait, several full frames. Above it the
-	// reader of its stream waits, and flow control slows the peer down.
+	// PeerShare is the number of bytes that one peer may have waiting, which is enough for several full frames. Beyond
+	// that, the reader of its stream blocks, and flow control slows the peer down.
 	PeerShare = 16 << 20
-	// MessageCost is the memory of a message beside its encoded bytes.
+	// MessageCost is the memory that a message is charged for in addition to its encoded size, in bytes.
 	MessageCost = 256
-	// PeerWork is how much work of one peer an iteration does, in units of a vote. The rest
-	// waits for the next iterations, so that a flood does not delay other messages. An
-	// iteration of a busy cluster has some dozens of units.
+	// PeerWork limits the work that one iteration does for one peer, in units of one vote. The rest waits for later
+	// iterations, so that a flood does not delay other messages. For comparison, an iteration in a busy cluster
+	// handles a few dozen units.
 	PeerWork = 4096
-	// clientShare is how many bytes of all clients may wait. Above it, requests are refused.
+	// clientShare is the number of bytes that all clients together may have waiting. Beyond that, requests are refused.
 	clientShare = 32 << 20
-	// clientItems bounds their number, because an item takes more memory than its bytes.
+	// clientItems limits the number of waiting client items, because an item takes more memory than its encoded size.
 	clientItems = 1 << 16
 )
 
-// Item is an input for the event loop, or several of one peer.
+// Item is one entry in the inbox: a single input, several messages from one peer, a function or a query.
 type Item struct {
-	From     int    // a peer, or FromClient, or FromSelf
-	Epoch    uint64 // in which a peer sent it
-	Bytes    int
-	Work     int // of a peer's messages: see Work
+	From     int    // From is the index of a peer, FromClient or FromSelf.
+	Epoch    uint64 // Epoch is the epoch in which a peer sent the item.
+	Bytes    int    // Bytes is the size that counts against the sender's share.
+	Work     int    // Work is the cost of a peer's messages (see the function Work).
 	Messages []message.Message
-	Input    consensus.Input // if there are no messages
-	Decided  func(consensus.Reason)
-	Run      func() // called instead of a step
-	Query    *Query // of the executor, instead of a step
+	Input    consensus.Input // Input is stepped if there are no Messages.
+	// Decided, if not nil, is called with the core's decision on the client's group in Input.
+	Decided func(consensus.Reason)
+	Run     func() // Run, if not nil, is called on the event loop instead of stepping the core.
+	Query   *Query // Query, if not nil, announces a query of the executor instead of stepping the core.
 }
 
-// Senders of items that are not peers.
+// These are the values of Item.From for senders that are not peers.
 const (
 	FromClient = -1
 	FromSelf   = -2
 )
 
-// Work returns what a message costs the core, in units of a vote.
+// Work returns what a message costs the core to handle, in units of one vote.
 func Work(m message.Message) int {
 	switch m := m.(type) {
 	case *message.Relay:
-		return 1 + m.Group.Count/16 // each request is looked up
+		return 1 + m.Group.Count/16 // Each request is looked up.
 	case *message.FetchBody:
-		return 1 + len(m.Digests)*8 // each is searched for in the whole log
+		return 1 + len(m.Digests)*8 // Each digest may be searched for in the whole log.
 	}
 	return 1
 }
 
-// Inbox is the event loop's queue. A peer above its share must wait, clients above theirs are
-// refused, and the replica's own inputs always have room. It is not safe for concurrent use.
+// Inbox is the event loop's queue. A peer that exceeds its share must wait, clients that exceed theirs are refused,
+// and the replica's own inputs always have room. An Inbox is not safe for concurrent use.
 type Inbox struct {
-	next    []Item // for the next iteration
+	next    []Item // next holds the items for the next iteration.
 	peers   []peerQueue
 	clients Load
-	own     int // items
+	own     int // own is the number of waiting items from this replica itself.
 }
 
-// peerQueue has the items of one peer.
+// peerQueue tracks the items of one peer.
 type peerQueue struct {
-	next  Load   // of the next iteration
-	work  int    // of the next iteration
-	later []Item // for later iterations
-	rest  int    // bytes of later
+	next  Load   // next covers the peer's items in Inbox.next.
+	work  int    // work is the total Work of those items.
+	later []Item // later holds the items that have to wait for a later iteration.
+	rest  int    // rest is the total size of later, in bytes.
 }
 
 // Load is a number of items and their size.
 type Load struct{ Items, Bytes int }
 
-// NewInbox returns the empty inbox of one of n replicas.
+// NewInbox returns an empty inbox for a cluster of n replicas.
 func NewInbox(n int) *Inbox { return &Inbox{peers: make([]peerQueue, n)} }
 
 // Grow makes room for the items of n peers.
 func (b *Inbox) Grow(n int) { b.peers = append(b.peers, make([]peerQueue, max(n-len(b.peers), 0))...) }
 
-// Room reports whether a peer may put an item of this size. A single item always has room.
+// Room reports whether a peer has room for an item of the given size. A peer with nothing waiting always has room.
 func (b *Inbox) Room(peer, bytes int) bool {
 	p := &b.peers[peer]
 	return p.bytes() == 0 || p.bytes()+bytes <= PeerShare
 }
 
-// Put appends an item. It reports false if a client's request is refused.
+// Put appends an item. It returns false if the item is from a client and is refused.
 func (b *Inbox) Put(it Item) bool {
 	switch {
 	case it.From >= 0:
@@ -107,7 +108,7 @@ func (b *Inbox) Put(it Item) bool {
 
 func (p *peerQueue) bytes() int { return p.next.Bytes + p.rest }
 
-// fits reports whether the next iteration takes one more item of the peer.
+// fits reports whether the next iteration can take one more of the peer's items.
 func (p *peerQueue) fits(it *Item) bool { return p.work == 0 || p.work+it.Work <= PeerWork }
 
 // add appends an item for the next iteration.
@@ -138,7 +139,7 @@ func (b *Inbox) Take(spare []Item) []Item {
 	return items
 }
 
-// refill moves the oldest later items of a peer to the next iteration.
+// refill moves a peer's oldest postponed items into the next iteration, as far as they fit.
 func (b *Inbox) refill(p *peerQueue) {
 	k := 0
 	for ; k < len(p.later) && p.fits(&p.later[k]); k++ {
@@ -151,13 +152,13 @@ func (b *Inbox) refill(p *peerQueue) {
 	}
 }
 
-// Waiting is the content of an inbox, by sender.
+// Waiting summarises the content of an inbox by sender.
 type Waiting struct {
 	Peers, Clients Load
 	Own            int
 }
 
-// Waiting returns how much waits.
+// Waiting returns how much is waiting in the inbox.
 func (b *Inbox) Waiting() Waiting {
 	w := Waiting{Clients: b.clients, Own: b.own}
 	for i := range b.peers {

@@ -1,7 +1,17 @@
-// Package driver runs the consensus core and the execution engine of one replica, step by
-// step. It decides in which order effects are performed, and what waits for what. It has no
-// goroutine, clock, disk or socket: package replica provides real ones, and the simulator
-// simulated ones, so both follow the same rules.
+// Package driver runs the consensus core and the execution engine of one replica, step by step. It decides in which
+// order effects are performed and what has to wait for what. It has no goroutines, clocks, disks or sockets of its
+// own. Package replica provides real ones and the simulator provides simulated ones, so both follow the same rules.
+//
+// The package has two halves, which a real replica runs on separate goroutines:
+//
+//   - [Loop] takes inputs from an [Inbox], steps the core, and performs the effects on an [Env] (loop.go,
+//     inbox.go). It also delays messages to standbys (standby.go).
+//   - [Executor] takes work from a [Queue], calls the engine, and reports to an [Outlet] (executor.go, queue.go).
+//     It also answers reads (read.go), transfers states (state.go) and repairs damaged history (query.go).
+//
+// None of these types is safe for concurrent use, so the host must guard the two queues with locks.
+//
+// This package is an implementation detail of the replica, not a supported API.
 package driver
 
 import (
@@ -9,71 +19,78 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Env is what the event loop acts on. No call may wait.
+// Env is the environment that the event loop acts on. No method may block.
 type Env interface {
-	// Persist queues records for the log. If it reports that they are not durable, an InDurable follows.
+	// Persist queues records for the log, and reports whether they are already durable. If they are not, the host
+	// steps InDurable once they are.
 	Persist(k consensus.PersistID, records []consensus.Record) (durable bool)
 	// Send sends a message to a replica, or to consensus.Everyone.
 	Send(to int, m message.Message)
 
-	// The executor gets these in this order: batches may lie above the state that Install
-	// fetches, and the log below that state may be deleted.
+	// Install, Execute, Resend and Serve pass the core's effects to the executor, which must receive them in the order
+	// of the calls. In particular, it must learn of an Install before the batches that follow, because the log below
+	// the state to be installed may be deleted.
 	Install(c *message.Certificate)
 	Execute(x *consensus.Exec)
 	Resend(s *consensus.Resend)
 	Serve(s *consensus.Serve)
-	// Answered passes an answer to the executor's query, for Executor.Answered.
+	// Answered passes on an answer to the executor's query. The host delivers it to Executor.Answered.
 	Answered(from message.ReplicaID, m message.Message)
 
-	// BeginEpoch moves the links to the other replicas to an epoch that began. Messages of the
-	// epoch before may still arrive.
+	// BeginEpoch moves the links to the other replicas to a new epoch. Messages from the previous epoch may still
+	// arrive afterwards.
 	BeginEpoch(m *message.EpochStart)
 
-	// ReadFrom gets the state that a read needs from now on. It comes before the Commits that raise it.
+	// ReadFrom publishes the floor for reads that arrive from now on. It is called before the Commits that raise the
+	// floor are sent.
 	ReadFrom(p consensus.ReadFloor)
-	// View gets the core's view, before Note gets the events about it.
+	// View publishes the core's view. It is called before Note receives the events about that view.
 	View(view uint64)
+	// Note reports an event, for logs and metrics.
 	Note(e *consensus.Event)
-	// PauseRelays asks for a peer's relays to be dropped unread for so many ticks.
+	// PauseRelays asks for a peer's relays to be dropped unread for the given number of ticks.
 	PauseRelays(peer message.ReplicaID, ticks uint64)
-	Refused(why consensus.Reason) // a client's group
+	// Refused reports that the core refused a client's group.
+	Refused(why consensus.Reason)
+	// Halt reports that the core has halted.
 	Halt(why string)
-	// Dead reports whether the replica stopped during the last call: nothing more happens then.
+	// Dead reports whether the replica stopped during the last call, in which case the loop does nothing more. This
+	// lets the simulator crash a replica in the middle of an iteration.
 	Dead() bool
 }
 
-// Loop is the event loop: the only caller of the core. An iteration steps all inputs that
-// wait, and performs their effects once: one write to the log, one frame to each peer.
+// Loop is the event loop, and the only caller of the core's Step. In each iteration, the host passes all waiting
+// items to Take and then calls Perform. Their effects are thus performed together, with one write to the log and
+// one frame to each peer. All methods must be called from the same goroutine.
 type Loop struct {
 	Core *consensus.Replica
 	Env  Env
-	// Filter returns false for inputs that the core must not get, for tests; it may be nil.
+	// Filter, if not nil, returns false for inputs that must be withheld from the core. It is meant for tests.
 	Filter func(*consensus.Input) bool
 	// Stepped is called after each input, with the effects of this iteration so far. It may be nil.
 	Stepped func(*consensus.Input, *consensus.Effects)
 
 	in      consensus.Input
 	out     consensus.Effects
-	held    []consensus.Send // wait for their records
-	durable consensus.PersistID
-	callers []func(consensus.Reason)  // of the groups in out.Admitted
-	refused map[message.ReplicaID]int // relays, by the peer with too many requests here
+	held    []consensus.Send          // held holds the messages that are waiting for their records to be durable.
+	durable consensus.PersistID       // durable is the newest durable batch of records.
+	callers []func(consensus.Reason)  // callers holds the callback for each entry of out.Admitted.
+	refused map[message.ReplicaID]int // refused counts the relays that were refused for exceeding each peer's quota.
 	awaited awaited
 	standby standby
-	reads   consensus.ReadFloor
+	reads   consensus.ReadFloor // reads is the floor that was last passed to Env.ReadFrom.
 }
 
-// A peer may have a limited number of requests waiting at a replica, and relays beyond
-// that are refused. But reading them costs more than refusing them, so a faulty peer could
-// keep a replica busy with invented clients. After many refusals, its relays are therefore
-// dropped unread for a moment. This can affect a correct peer whose clients all retry at
-// once; it relays again whatever is not executed.
+// A peer may have only a limited number of requests waiting at a replica, and further relays are refused. But
+// reading a relay costs more than refusing it, so a faulty peer could still keep a replica busy with invented
+// clients. After every maxRefused refusals, the peer's relays are therefore dropped unread for relayPause. This can
+// affect a correct peer whose clients all retry at once, but such a peer relays again whatever is not executed.
 const (
 	maxRefused = 256
 	relayPause = 10 // ticks
 )
 
-// Take steps one item of the inbox. What a peer sent in an earlier epoch is void.
+// Take processes one item from the inbox. It drops items that a peer sent in another epoch.
 func (l *Loop) Take(it *Item) {
 	if it.From >= 0 && it.Epoch != l.Core.Epoch() {
 		return
@@ -94,8 +111,8 @@ func (l *Loop) Take(it *Item) {
 	}
 }
 
-// take gives the core an input. At the end of the iteration decided, if it is not nil, gets the
-// core's decision about a client's group.
+// take passes an input to the core, unless it is filtered out or meant for the executor. If decided is not nil, it
+// is called at the end of the iteration with the core's decision on the client's group.
 func (l *Loop) take(in consensus.Input, decided func(consensus.Reason)) {
 	if l.Filter != nil && !l.Filter(&in) {
 		return
@@ -108,12 +125,12 @@ func (l *Loop) take(in consensus.Input, decided func(consensus.Reason)) {
 		in.Ticket = 1
 	}
 	l.Step(in)
-	if len(l.out.Admitted) > len(l.callers) { // each group is decided in the step that takes it
+	if len(l.out.Admitted) > len(l.callers) { // The core decides on each group in the step that delivers it.
 		l.callers = append(l.callers, decided)
 	}
 }
 
-// Step gives the core an input.
+// Step passes an input directly to the core.
 func (l *Loop) Step(in consensus.Input) {
 	if in.Kind == consensus.InDurable {
 		l.durable = max(l.durable, in.K)
@@ -126,8 +143,8 @@ func (l *Loop) Step(in consensus.Input) {
 	}
 }
 
-// Perform ends the iteration: it performs the effects, in the order that the core requires,
-// until the core has no more of them.
+// Perform ends the iteration. It performs the effects in the order that the core requires, and repeats this as long
+// as records become durable immediately.
 func (l *Loop) Perform() {
 	for {
 		l.Step(consensus.Input{Kind: consensus.InFlush})
@@ -201,7 +218,8 @@ func (l *Loop) report() {
 	}
 }
 
-// send sends the messages whose records are durable, in order, but no votes of an abandoned view.
+// send sends, in order, the messages whose records are durable, and holds the others back. It drops held votes that
+// belong to an abandoned view.
 func (l *Loop) send() {
 	l.release(false)
 	kept := l.held[:0]

@@ -3,52 +3,50 @@ package driver
 import "github.com/pbft-go/pbft/server/consensus"
 
 const (
-	// maxQueries and queryBytes bound the queries that wait for the executor, by number and
-	// by the requests that they retain. Half is for this replica's own callers, and the peers
-	// share the rest equally, so a flood fills only its sender's share. Above it a query is
-	// refused, and the sender asks again.
+	// maxQueries and queryBytes limit the queries that wait for the executor, by number and by the size of the
+	// requests that they retain. Half of each limit is for this replica's own callers, and the peers share the rest
+	// equally, so a flood fills only its sender's share. Beyond that share a query is refused, and the sender retries.
 	maxQueries = 1 << 14
 	queryBytes = 128 << 20
-	// stateQueries is the number of queries about the state that may wait per peer. Others
-	// are dropped, and the peer asks again.
+	// stateQueries is the number of state-transfer queries that each peer may have waiting. Further ones are dropped,
+	// and the peer retries.
 	stateQueries = 8
-	// While batches wait, queries get one part in queryTime of the executor's time.
+	// While batches are waiting, queries get 1/queryTime of the executor's time.
 	queryTime = 4
 )
 
-// Queue is the executor's queue. It has tasks in their order, and queries, which it takes from
-// the replicas in turn. Tasks have priority, but queries get their share of the time: so a
-// flood of queries hardly delays batches, and a constant load of batches leaves no query
-// unanswered. It is not safe for concurrent use.
+// Queue is the executor's queue. It holds tasks, which run in order, and queries, which it takes from each replica
+// in turn. Tasks have priority, but queries are guaranteed a share of the time. A flood of queries therefore hardly
+// delays batches, and a constant load of batches does not starve queries. A Queue is not safe for concurrent use.
 type Queue struct {
-	tasks     []Task // from first on; bounded by the core's window, and never refused
+	tasks     []Task // tasks[first:] are waiting. The core's window bounds them, so none is refused.
 	first     int
-	done, put uint64 // tasks taken, and ever queued
+	done, put uint64 // done counts the tasks ever taken, and put the tasks ever queued.
 	askers    []asker
-	turn      int // of askers
-	waiting   int // queries
-	allowed   int64
+	turn      int   // turn is the index of the asker that was considered last.
+	waiting   int   // waiting is the number of waiting queries.
+	allowed   int64 // allowed is the time that queries may still use while tasks wait, in the unit of Took.
 }
 
 // Task is a batch to execute, or another function that uses the engine.
 type Task struct {
 	Exec consensus.Exec
-	Do   func()
+	Do   func() // Do, if not nil, is called instead of executing Exec.
 
-	Query bool
+	Query bool // Query is set by Queue.Next if Do answers a query.
 }
 
-// asker has the queries of one replica, in a ring.
+// asker holds the waiting queries of one replica in a ring buffer.
 type asker struct {
-	ring            []query // made with its first query
-	most, mostBytes int
+	ring            []query // ring is allocated on the first query.
+	most, mostBytes int     // most and mostBytes are the limits on count and bytes.
 	first, count    int
 	bytes           int
-	state           int // queries about the state
+	state           int // state is the number of waiting state-transfer queries.
 }
 
-// query waits for the tasks that were queued before it: the core answers a request from the
-// client table as soon as its batch is with the executor.
+// A query runs only after the tasks that were queued before it, so that it sees the results of all batches that had
+// been handed to the executor by then.
 type query struct {
 	answer func()
 	after  uint64
@@ -56,7 +54,7 @@ type query struct {
 	state  bool
 }
 
-// NewQueue returns the queue of replica self. Its own queries are those of its callers.
+// NewQueue returns the queue for replica self. Queries from that replica's own callers use self as their sender.
 func NewQueue(replicas, self int) *Queue {
 	q := &Queue{}
 	q.Grow(replicas, self)
@@ -76,7 +74,7 @@ func (q *Queue) Grow(replicas, self int) {
 
 // Put queues a task.
 func (q *Queue) Put(t Task) {
-	if q.first > 0 && len(q.tasks) == cap(q.tasks) { // before it grows
+	if q.first > 0 && len(q.tasks) == cap(q.tasks) { // Compact the slice rather than let it grow.
 		n := copy(q.tasks, q.tasks[q.first:])
 		clear(q.tasks[n:])
 		q.tasks, q.first = q.tasks[:n], 0
@@ -85,13 +83,13 @@ func (q *Queue) Put(t Task) {
 	q.put++
 }
 
-// Ask queues a query that retains bytes of a request. It returns false if the share of the
-// replica that asks is full. A single request may exceed it.
+// Ask queues a query that retains the given number of request bytes. It returns false if the asking replica's share
+// is full. A single request may exceed the share of bytes.
 func (q *Queue) Ask(from, bytes int, answer func()) bool {
 	return q.ask(from, query{answer: answer, bytes: bytes})
 }
 
-// AskState queues a query about the state, for another replica that fetches it.
+// AskState queues a query from a replica that is fetching the state. It returns false if there is no room.
 func (q *Queue) AskState(from int, answer func()) bool {
 	return q.askers[from].state < stateQueries && q.ask(from, query{answer: answer, state: true})
 }
@@ -118,7 +116,7 @@ func (q *Queue) ask(from int, x query) bool {
 // Waiting returns the length of the queue, and the number of queries in it.
 func (q *Queue) Waiting() (all, queries int) { return len(q.tasks) - q.first + q.waiting, q.waiting }
 
-// Next removes and returns the next task, if there is one. A call of Took must follow.
+// Next removes and returns the next task, if there is one. The caller must call Took after running it.
 func (q *Queue) Next() (t Task, ok bool) {
 	idle := q.first == len(q.tasks)
 	if idle || q.allowed > 0 {
@@ -143,13 +141,14 @@ func (q *Queue) Took(t *Task, d int64) {
 	case !t.Query:
 		q.allowed = min(q.allowed, 0) + d/(queryTime-1)
 	case q.first == len(q.tasks):
-		q.allowed = 0 // no task waited
+		q.allowed = 0 // No task was waiting.
 	default:
 		q.allowed -= d
 	}
 }
 
-// query removes the first query of the next replica whose query need not wait for a task.
+// query removes and returns the oldest query of the next replica in turn, skipping replicas whose oldest query
+// still has to wait for a task. It returns nil if no query can run.
 func (q *Queue) query() func() {
 	if q.waiting == 0 {
 		return nil

@@ -7,20 +7,20 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// maxReads is how many reads may wait for their batch. Others have to be ordered.
+// maxReads is the number of reads that may be waiting for their batch. Further reads have to be ordered.
 const maxReads = 10_000
 
-// Read is an operation that a client wants to be answered without ordering (docs/protocol.md section 10).
+// Read is an operation that a client wants answered without ordering (docs/protocol.md section 10).
 type Read struct {
-	From consensus.ReadFloor // when it arrived
+	From consensus.ReadFloor // From is the read floor at the time when the read arrived.
 	Op   []byte
-	// Answer is called once. The result is valid until it returns. ok is false if the operation has to
-	// be ordered.
+	// Answer is called exactly once. The result is valid only during the call. ok is false if the operation has to be
+	// ordered.
 	Answer func(result []byte, ok bool)
-	// WaitOnly leaves the application out, so that Answer only tells whether the batch was executed.
+	// WaitOnly skips the application, so that Answer only reports whether the floor was reached.
 	WaitOnly bool
 
-	ticks uint64 // ticks counts the calls of Tick since it arrived.
+	ticks uint64 // ticks counts the calls of Tick since the read arrived.
 }
 
 // Read answers a read as soon as this replica has executed the batch that it needs.
@@ -35,8 +35,8 @@ func (x *Executor) Read(r *Read) {
 	}
 }
 
-// answerRead answers from the present state, unless that belongs to the next epoch: a later state than the
-// certified one at the boundary may exist, of which this replica knows nothing yet.
+// answerRead answers from the current state, unless the engine is in a different epoch than the read's floor. The
+// next epoch may already have moved past the state at the boundary without this replica knowing.
 func (x *Executor) answerRead(r *Read) {
 	if r.WaitOnly {
 		r.Answer(nil, true)
@@ -49,7 +49,7 @@ func (x *Executor) answerRead(r *Read) {
 	r.Answer(x.Engine.Answer(r.Op))
 }
 
-// answerReads answers the reads whose batch is executed.
+// answerReads answers the waiting reads whose batch has been executed.
 func (x *Executor) answerReads() {
 	x.reads = slices.DeleteFunc(x.reads, func(r *Read) bool {
 		due := r.From.N <= x.Engine.LastExecuted()
@@ -60,8 +60,8 @@ func (x *Executor) answerReads() {
 	})
 }
 
-// refuseLateReads refuses the reads that have waited for a whole tick longer than the distance
-// explains: the batch may never come.
+// refuseLateReads refuses the reads that have waited at least one full interval of Tick longer than the distance to
+// the other replicas explains. Their batch may never come.
 func (x *Executor) refuseLateReads() {
 	x.reads = slices.DeleteFunc(x.reads, func(r *Read) bool {
 		if r.ticks > r.From.Wait/StateTicks {

@@ -8,37 +8,39 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A small batch costs mostly wake-ups and syncs, and a quorum is enough to order it. So while small batches follow
-// each other quickly, the replicas beyond a quorum are standbys: they get proposals and votes once per tick, in one
-// frame, and sync them together (docs/protocol.md 4.11). To the protocol that is a slow link.
+// The cost of a small batch is mostly wake-ups and syncs, and a quorum is enough to order it. So while small
+// batches follow each other quickly, the replicas beyond a quorum are treated as standbys. They receive proposals
+// and votes once per tick, in a single frame, and sync them together (docs/protocol.md section 4.11). To the
+// protocol, this looks like a slow link.
 
 const (
+	// A batch is small if it has at most smallRequests requests and smallBytes bytes.
 	smallRequests = 16
 	smallBytes    = 8 << 10
-	// minPace is the number of batches per tick from which frames are worth sharing.
+	// minPace is the lowest number of batches per tick at which sharing frames is worthwhile.
 	minPace = 3
-	// maxStandbyPause is the longest time between two attempts, in ticks.
+	// maxStandbyPause is the longest time between two attempts to use standbys, in ticks.
 	maxStandbyPause = 256
 )
 
 // standby decides which messages wait for a later frame.
 type standby struct {
-	on       bool
-	deferred []deferredSend               // those of two ticks at most
-	prepared [protocol.MaxReplicas]uint64 // by replica: the number of its last Prepare
+	on       bool                         // on reports whether messages to standbys are being deferred.
+	deferred []deferredSend               // deferred holds the messages of at most two ticks.
+	prepared [protocol.MaxReplicas]uint64 // prepared holds the number of each replica's last Prepare.
 
-	batches int  // committed in this tick
-	large   bool // one of them was not small
+	batches int  // batches is the number of batches committed in this tick.
+	large   bool // large reports whether any of them was not small.
 
-	// Of the primary.
-	pace           int // batches in the last tick without standbys
-	pause, backoff int // ticks until the next attempt, and after the next failure
+	// These fields are used only at the primary.
+	pace           int // pace is the number of batches in the last tick without standbys.
+	pause, backoff int // pause counts the ticks until the next attempt. backoff is the pause after a failure.
 }
 
 type deferredSend struct {
 	consensus.Send
-	n   uint64 // it waits for the receiver's Prepare of this number; 0: it is due
-	old bool   // a tick has passed
+	n   uint64 // n is the number whose Prepare from the receiver releases the message, or 0 if it is due.
+	old bool   // old reports whether a tick has passed since the message was deferred.
 }
 
 func isSmall(b *message.Batch) bool {
@@ -50,8 +52,9 @@ func (s *standby) committed(b *message.Batch) {
 	s.large = s.large || !isSmall(b)
 }
 
-// decide ends a tick. The primary goes on only while that keeps the pace: a replica of the quorum may be slow or
-// dead. A backup risks nothing, since the Prepare of a standby releases its votes.
+// decide determines, at the end of a tick, whether to use standbys in the next one. The primary keeps using them
+// only while throughput holds up, because a replica in the quorum may be slow or dead. A backup risks nothing,
+// since a standby's Prepare releases the votes deferred for it.
 func (s *standby) decide(primary bool) {
 	switch {
 	case s.large:
@@ -73,8 +76,8 @@ func (s *standby) decide(primary bool) {
 // Deferred returns the number of messages that wait for the next frame to a standby.
 func (l *Loop) Deferred() int { return len(l.standby.deferred) }
 
-// observe notes the inputs that release deferred messages. A backup waits for a second tick, so that its votes
-// do not arrive before the proposal: the standby would fetch that.
+// observe notes the inputs that release deferred messages. A backup waits for a second tick, so that its votes do
+// not arrive before the proposal and cause the standby to fetch the body.
 func (l *Loop) observe(in *consensus.Input) {
 	s := &l.standby
 	if m, ok := in.Msg.(*message.Prepare); ok {
@@ -94,7 +97,8 @@ func (l *Loop) observe(in *consensus.Input) {
 	}
 }
 
-// release sends the deferred messages that are due, or all, but no votes of an abandoned view.
+// release sends the deferred messages that are due, or every one if all is set. It drops votes that belong to an
+// abandoned view.
 func (l *Loop) release(all bool) {
 	s := &l.standby
 	s.deferred = slices.DeleteFunc(s.deferred, func(d deferredSend) bool {
@@ -109,7 +113,7 @@ func (l *Loop) release(all bool) {
 	})
 }
 
-// transmit sends a message whose record is durable.
+// transmit sends a message whose record is durable, but defers the copies for standbys where it can.
 func (l *Loop) transmit(send consensus.Send) {
 	s := &l.standby
 	if !s.on || send.To != consensus.Everyone {
@@ -118,7 +122,7 @@ func (l *Loop) transmit(send consensus.Send) {
 	}
 	n := deferrable(send.Msg)
 	if n == 0 {
-		l.release(true) // there is a frame anyway
+		l.release(true) // A frame is being sent anyway.
 		l.Env.Send(send.To, send.Msg)
 		return
 	}
@@ -134,7 +138,7 @@ func (l *Loop) transmit(send consensus.Send) {
 	}
 }
 
-// deferrable returns the number of a vote or a small proposal, and 0 for other messages.
+// deferrable returns the sequence number of a Prepare, a Commit or a small proposal, and 0 for other messages.
 func deferrable(m message.Message) uint64 {
 	switch m := m.(type) {
 	case *message.Prepare:

@@ -6,38 +6,38 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// The engine does the state transfer itself: the executor passes certificates, messages and
-// ticks to it, and tells the core when a state is installed.
+// The engine performs state transfers itself. The executor only passes certificates, messages and ticks to it, and
+// tells the core when a state has been installed.
 
 // StateTicks is the interval between two calls of Tick, in ticks of the core.
 const StateTicks = 10
 
-// Install begins to fetch the state of a certificate. The log up to it may be deleted, so no
-// checkpoint is voted for until a later state is on disk.
+// Install starts fetching the state that c certifies. The log up to that checkpoint may be deleted, so the replica
+// votes for no further checkpoint until a state at least that recent is on disk.
 func (x *Executor) Install(c *message.Certificate) {
 	x.Engine.Install(c, x.Members)
 	x.Engine.RequireSave(c.N())
 }
 
-// Tick tells the transfer the time.
+// Tick advances the engine's clock to k, and refuses reads that have waited too long.
 func (x *Executor) Tick(k uint64) {
 	x.Engine.Tick(k, x.send)
 	x.refuseLateReads()
 }
 
-// ServeState answers a peer that fetches state.
+// ServeState answers a peer that is fetching the state.
 func (x *Executor) ServeState(from message.ReplicaID, m message.Message) {
 	x.Engine.Serve(from, m, x.send)
 }
 
-// ReceiveState handles a part of the state that this replica fetches.
+// ReceiveState handles a part of the state that this replica is fetching.
 func (x *Executor) ReceiveState(from message.ReplicaID, m message.Message) {
 	if done := x.Engine.Receive(from, m, x.send); done != nil {
 		x.answerReads()
 		x.Out.Installed(done)
 		if done.Overtaken {
-			// The core only learns that the transfer is over. It may have discarded its state by then, and
-			// would take this one for the replacement.
+			// Tell the core only that the transfer is over. It may have discarded its state by the time it gets this input,
+			// and would mistake this state for the replacement.
 			done = &execution.Installed{State: &message.State{}}
 		}
 		x.Out.Input(consensus.Input{
