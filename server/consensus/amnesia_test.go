@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// fresh starts replicas that keep no disk, and lets them find that they are new.
+// fresh starts n replicas without disks, and runs them until they have established that they are new.
 func fresh(t *testing.T, n int) (*cluster, func(*Config)) {
 	edit := func(c *Config) { c.Fresh = true }
 	c := newCluster(t, n, edit)
@@ -30,10 +30,9 @@ func (c *cluster) begin(i int) {
 	c.nodes[i].flush()
 }
 
-// TestSection5_4_ACertificateProvesThatTheMemoryWasLost: three of four lose what they
-// knew at once, in memory or by emptied disks. Nobody but the fourth remembers them,
-// and it might lie; but a certificate has their signatures. They must not order other
-// batches at numbers that were answered.
+// Three of four replicas lose their data at once, because they have no disks or their disks were emptied. Only the
+// fourth remembers their votes, and it might be lying, but a certificate carries their signatures. They must not
+// order different batches at numbers that clients have been answered for.
 func TestSection5_4_ACertificateProvesThatTheMemoryWasLost(t *testing.T) {
 	t.Run("the fourth goes on", func(t *testing.T) { loseThree(t, false) })
 	t.Run("the fourth starts again from its disk", func(t *testing.T) { loseThree(t, true) })
@@ -76,8 +75,7 @@ func loseThree(t *testing.T, again bool) {
 	}
 }
 
-// TestSection5_6_AClaimOfACheckpointDelaysOnly: a liar says that it has one, and never
-// shows it.
+// A faulty peer claims to have a checkpoint, but never sends its certificate.
 func TestSection5_6_AClaimOfACheckpointDelaysOnly(t *testing.T) {
 	l := newLab(t, 4, 1, func(c *Config) { c.Fresh = true })
 	l.do(Input{Kind: InStart})
@@ -87,8 +85,7 @@ func TestSection5_6_AClaimOfACheckpointDelaysOnly(t *testing.T) {
 	l.want(l.hear(3, &message.Status{}), "event status normal")
 }
 
-// TestSection5_7_AnOldCopyOfTheDiskIsNoticedByTheOwnSignature: all peers have started
-// again meanwhile, so that nobody remembers what it heard.
+// All peers have restarted in the meantime, so none of them remembers this replica's votes.
 func TestSection5_7_AnOldCopyOfTheDiskIsNoticedByTheOwnSignature(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.run(1, 4)
@@ -99,15 +96,16 @@ func TestSection5_7_AnOldCopyOfTheDiskIsNoticedByTheOwnSignature(t *testing.T) {
 	l.wantNone(l.hear(0, &message.PrePrepare{Batch: l.batch(9, "a", 9)}), "send all: prepare")
 }
 
-// TestSection5_7_WhoFindsThatItForgotLeadsNoView: the certificate that proves it comes
-// with the view changes that make this replica the primary. It neither sends a new view
-// nor repeats its own view change, which lacks what was forgotten.
+// The certificate that proves the loss arrives in the view changes that make this replica the primary. The replica
+// must neither send a new view nor repeat its own view change, which lacks the forgotten votes.
 func TestSection5_7_WhoFindsThatItForgotLeadsNoView(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.run(1, 4)
 	certified := func(m *message.ViewChange) {
 		m.H = 8
-		m.Certificate.Votes = []message.Checkpoint{*l.vote(0, 8, letter('s')), *l.vote(1, 8, letter('s')), *l.vote(2, 8, letter('s'))}
+		m.Certificate.Votes = []message.Checkpoint{
+			*l.vote(0, 8, letter('s')), *l.vote(1, 8, letter('s')), *l.vote(2, 8, letter('s')),
+		}
 	}
 	lines := l.hear(0, l.viewChange(0, 1, certified))
 	lines = append(lines, l.hear(2, l.viewChange(2, 1, certified))...)
@@ -116,15 +114,17 @@ func TestSection5_7_WhoFindsThatItForgotLeadsNoView(t *testing.T) {
 	lines = append(lines, l.hear(3, l.viewChange(3, 1, certified))...)
 	l.want(lines, "status learner")
 	l.wantNone(lines, "new-view")
-	l.wantNone(l.hear(2, &message.FetchViewChange{View: 1, Ref: message.ViewChangeRef{Replica: 1, Digest: own}}), "view-change")
+	l.wantNone(l.hear(2, &message.FetchViewChange{
+		View: 1, Ref: message.ViewChangeRef{Replica: 1, Digest: own},
+	}), "view-change")
 }
 
-// TestSection5_7_AnOldCopyIsNoticedAfterAllStartedAgain: no certificate has its signature,
-// and nobody has in memory what it said. The others' disks know it.
+// No certificate carries the replica's signature, and no peer has its votes in memory. Only the peers' disks record
+// them.
 func TestSection5_7_AnOldCopyIsNoticedAfterAllStartedAgain(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		copied int // requests before the copy is made
+		copied int // copied is the number of requests before the copy is made.
 		want   message.ReplicaStatus
 	}{
 		{"an old copy", 2, message.Learner},
@@ -139,7 +139,7 @@ func TestSection5_7_AnOldCopyIsNoticedAfterAllStartedAgain(t *testing.T) {
 				c.request(0, Source{}, "a", uint64(x))
 				for len(c.queue) > 0 {
 					if _, ok := c.queue[0].msg.(*message.Checkpoint); ok && c.queue[0].from == old {
-						c.queue = c.queue[1:] // it comes too late for the certificate
+						c.queue = c.queue[1:] // The vote arrives too late for the certificate.
 						continue
 					}
 					c.deliver(0)

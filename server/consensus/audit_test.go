@@ -12,7 +12,9 @@ func TestAnInstalledStateIsNotJudgedByTheOneThatItReplaced(t *testing.T) {
 	certify := func(s *message.State) {
 		m := &message.StableCertificate{}
 		for i := range message.ReplicaID(3) {
-			vote := message.Checkpoint{Replica: i, Incarnation: c.Incarnation, N: s.N, Digest: message.CheckpointDigest(c.Cluster, s)}
+			vote := message.Checkpoint{
+				Replica: i, Incarnation: c.Incarnation, N: s.N, Digest: message.CheckpointDigest(c.Cluster, s),
+			}
 			m.Certificate.Votes = append(m.Certificate.Votes, vote)
 		}
 		l.do(Input{Kind: InMessage, From: 1, Msg: m})

@@ -7,8 +7,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// TestSection4_2_ALargeRequestWaitsForFewRounds: clients come and go without end, each
-// with one small request, and there is always more than one batch of them.
+// An endless stream of clients sends one small request each, so that more than a batch of them is always waiting.
 func TestSection4_2_ALargeRequestWaitsForFewRounds(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Pipeline, c.Window, c.WindowBytes = 1, 400, 1<<30 })
 	group := func(client string, size int) request.GroupView {
@@ -38,7 +37,7 @@ func TestSection4_2_ALargeRequestWaitsForFewRounds(t *testing.T) {
 
 func TestSection4_2_TheLastPlaceWaitsForManyClients(t *testing.T) {
 	for name, c := range map[string]struct {
-		first, second int // clients
+		first, second int // These are the numbers of clients in the two rounds.
 		commit        bool
 		proposed      uint64
 	}{

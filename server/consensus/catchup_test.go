@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// proof is a certificate of replicas 0, 2 and 3.
+// proof returns a certificate signed by replicas 0, 2 and 3.
 func (l *lab) proof(n uint64, d crypto.Digest) *message.StableCertificate {
 	var c message.Certificate
 	for _, i := range []int{0, 2, 3} {
@@ -17,7 +17,7 @@ func (l *lab) proof(n uint64, d crypto.Digest) *message.StableCertificate {
 	return &message.StableCertificate{Certificate: c}
 }
 
-// act returns what the replica did when it acted as if an input had made it.
+// act runs f as if an input had triggered it, and returns the effects.
 func (l *lab) act(f func(*Replica)) (lines []string) {
 	l.c.trace = func(_ string, args ...any) { lines = append(lines, fmt.Sprint(args...)) }
 	l.node.do(f)
@@ -41,15 +41,15 @@ func TestSection6_2_ABehindReplicaVotesAboveTheWatermark(t *testing.T) {
 	l.want(l.hear(0, &message.PrePrepare{Batch: l.batch(16, "a", 2)}), "outside_window")
 }
 
-// TestSection9_1_ASmallGapIsReplayed: what was learned before the watermark
-// passed it is kept, the rest comes as statements of f+1 replicas.
+// The replica keeps what it learned before the watermark moved past it, and learns the rest from the Committed
+// messages of f+1 replicas.
 func TestSection9_1_ASmallGapIsReplayed(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	var batches []*message.Batch
 	for n := range uint64(4) {
 		batches = append(batches, l.batch(n+1, "a", n+1))
 	}
-	l.hear(0, &message.PrePrepare{Batch: batches[1]}) // not committed yet, but its body is here
+	l.hear(0, &message.PrePrepare{Batch: batches[1]}) // The batch is not committed yet, but its body is here.
 	l.hear(0, l.proof(4, crypto.Digest{5}))
 	l.want(l.ticks(int(l.Replica.c.RetryFirst)*3), "fetch-committed 1..16")
 	for _, i := range []int{2, 3} {
@@ -74,8 +74,7 @@ func TestSection9_1_ASmallGapIsReplayed(t *testing.T) {
 	}
 }
 
-// TestSection9_1_AGapThatGrowsIsTransferred: the replay works, but the others
-// are faster.
+// The replica can replay the missing batches, but the others execute faster than it does.
 func TestSection9_1_AGapThatGrowsIsTransferred(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.hear(0, l.proof(40, crypto.Digest{5}))
@@ -93,16 +92,16 @@ func TestSection9_1_AGapThatGrowsIsTransferred(t *testing.T) {
 			t.Fatalf("executed %d, stable is %d: still replaying", l.lastExec, l.h)
 		}
 	}
-	l.wantNone(l.ticks(20), "install n") // once is enough
+	l.wantNone(l.ticks(20), "install n") // The state is requested only once.
 	l.want(l.hear(0, l.proof(1000, crypto.Digest{5})), "stable n1000")
 	l.want(l.ticks(int(l.Replica.c.Timeout)), "install n1000")
 }
 
-// TestSection9_1_ALargeGapIsReplayedWhileThatGains: so the history has no gap.
+// Replaying is preferred because it leaves no gap in the history.
 func TestSection9_1_ALargeGapIsReplayedWhileThatGains(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.hear(0, l.proof(200, crypto.Digest{5}))
-	for n := uint64(1); n < 200; n++ { // the state at 200 would differ from the made-up certificate
+	for n := uint64(1); n < 200; n++ { // The state at 200 would differ from the made-up certificate.
 		b := l.batch(n, "a", n)
 		for _, i := range []int{2, 3} {
 			l.hear(i, &message.Committed{Entries: []message.NDigest{{N: n, Digest: b.Digest}}})
@@ -144,7 +143,7 @@ func TestSection9_3_AfterTheTransferTheReplicaGoesOn(t *testing.T) {
 	}
 }
 
-// TestSection7_2_ABehindReplicaBlamesNobody: what it lacks is its own lag.
+// The lack of progress is caused by the replica's own lag, not by the primary.
 func TestSection7_2_ABehindReplicaBlamesNobody(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.hear(0, l.proof(20, crypto.Digest{5}))
@@ -173,8 +172,8 @@ func TestSection5_6_ALearnerKnowsTheViewOfFPlusOneOthers(t *testing.T) {
 	}
 }
 
-// TestSection5_7_ALearnerTakesNothingBack (I14): it asked for view 2 before it knew
-// that its disk lost votes, and the others are in view 1 now.
+// The replica asked for view 2 before it learned that its disk had lost votes, and the others are now in view 1.
+// The view that it asked for must not decrease (I14).
 func TestSection5_7_ALearnerTakesNothingBack(t *testing.T) {
 	l := newLab(t, 4, 3, nil)
 	l.act(func(r *Replica) { r.changeView(2, Joined) })
@@ -187,8 +186,7 @@ func TestSection5_7_ALearnerTakesNothingBack(t *testing.T) {
 	}
 }
 
-// TestSection7_2_OneThatInstallsAStateSuspectsNobody: its clients' requests may
-// have been executed in the state that is on its way.
+// The requests of its clients may already have been executed in the state that is being fetched.
 func TestSection7_2_OneThatInstallsAStateSuspectsNobody(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Source: Source{Alone: true}})
@@ -198,8 +196,7 @@ func TestSection7_2_OneThatInstallsAStateSuspectsNobody(t *testing.T) {
 	l.want(l.ticks(int(l.Replica.c.Timeout)), "view-change v1")
 }
 
-// TestSection9_1_ANewerCertificateIsAlwaysOnItsWayToTheDisk: under load that of h is
-// never the newest one, and the state is asked for all the same.
+// Under load, the newest certificate is never the one for h. The replica must request the state regardless.
 func TestSection9_1_ANewerCertificateIsAlwaysOnItsWayToTheDisk(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.hear(0, l.proof(20, crypto.Digest{5}))
@@ -220,8 +217,8 @@ func TestSection9_1_ANewerCertificateIsAlwaysOnItsWayToTheDisk(t *testing.T) {
 	}
 }
 
-// TestSection9_1_NothingIsReplayedWhileAStateIsFetched: it would take as much time as
-// the state, and is in it. The log goes on where the state ends, at once.
+// Replaying would take as long as fetching the state, which includes those batches anyway. Once the state is
+// installed, replay resumes from there immediately.
 func TestSection9_1_NothingIsReplayedWhileAStateIsFetched(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.hear(0, l.proof(20, crypto.Digest{5}))

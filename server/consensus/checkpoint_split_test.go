@@ -8,10 +8,10 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestASplitIsCertainOnlyWhenNoVoteCanEndIt: one liar of four makes none.
+// One faulty replica out of four cannot cause a split.
 func TestASplitIsCertainOnlyWhenNoVoteCanEndIt(t *testing.T) {
 	for _, c := range []struct {
-		votes string // by replica, - has not voted
+		votes string // votes has a letter for each replica's digest, or - if it has not voted.
 		split bool
 	}{
 		{"aab-", false}, {"ab--", false}, {"abc-", true}, {"aabb", true}, {"abcd", true}, {"a---", false},

@@ -13,40 +13,40 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// cluster runs replicas against each other in one goroutine. Every choice
-// comes from the test or from a seeded generator.
+// cluster runs replicas against each other in one goroutine. Every choice comes from the test or from a seeded
+// generator.
 type cluster struct {
 	t      testing.TB
 	id     crypto.ClusterID
 	nodes  []*node
-	queue  []envelope // messages on their way
+	queue  []envelope // queue holds the messages in transit.
 	tick   uint64
 	wallUS int64
-	trace  func(format string, args ...any) // may be nil, which saves formatting every effect
-	manual bool                             // durable and executed are stepped by the test
+	trace  func(format string, args ...any) // trace may be nil, which saves formatting every effect.
+	manual bool                             // manual leaves it to the test to step InDurable.
 	watch  *watcher
 }
 
-// node is one replica with the simplest host: memory that never fails, and an
-// application whose state is the list of batches.
+// node is one replica with the simplest possible host: a log in memory, and an application whose state is the list
+// of executed batches.
 type node struct {
 	*Replica
 	c        *cluster
 	out      Effects
-	held     []Send // wait for durable
+	held     []Send // held holds the messages that wait for their records.
 	liveGen  uint64
 	durable  PersistID
 	executed []Exec
-	done     map[string]int // executions by client and number, duplicates left out
+	done     map[string]int // done counts the executions of each request, keyed by "client#number".
 	low      map[string]*fakeWindow
 	stopped  bool
 	resends  []Resend
 	admitted []Admitted
 	events   []Event
 	halted   *Halt
-	fetching *message.Certificate // state to install
-	log      []Record             // durable
-	fuse     int                  // batches of records until it crashes before one; 0: it does not
+	fetching *message.Certificate // fetching is the certificate of the state to install, or nil.
+	log      []Record             // log holds the durable records.
+	fuse     int                  // fuse counts down the batches of records until the node crashes. 0 means never.
 }
 
 type fakeWindow struct {
@@ -107,7 +107,7 @@ func (n *node) step(in Input) {
 	}
 }
 
-// flush ends the turn: performs the effects until nothing is left to do.
+// flush ends the iteration, and performs effects until there are none left.
 func (n *node) flush() {
 	for {
 		n.step(Input{Kind: InFlush})
@@ -118,8 +118,7 @@ func (n *node) flush() {
 	}
 }
 
-// perform carries out one turn's effects as a host does, and steps what
-// follows at once.
+// perform carries out the effects of one iteration as a host would, and immediately steps the inputs that result.
 func (n *node) perform() (more bool) {
 	out := n.out
 	n.out = Effects{}
@@ -167,8 +166,8 @@ func (n *node) perform() (more bool) {
 	return more
 }
 
-// burns counts a batch of records, and reports whether the replica crashes
-// before it is durable: nothing that rests on it has left.
+// burns counts a batch of records against the fuse, and reports whether the replica crashes before that batch is
+// durable. Nothing that depends on the batch has been sent at that point.
 func (n *node) burns() bool {
 	if n.fuse > 0 {
 		n.fuse--
@@ -194,7 +193,7 @@ func (n *node) makeDurable(k PersistID) {
 	n.step(Input{Kind: InDurable, K: k})
 }
 
-// serve answers out of the executed batches, as a host's history does.
+// serve answers from the executed batches, as a host's history would.
 func (n *node) serve(s Serve) {
 	self := int(n.Replica.c.Self)
 	for i := range n.executed {
@@ -210,7 +209,7 @@ func (n *node) serve(s Serve) {
 	}
 }
 
-// install takes the state over from a replica that has it.
+// install copies the requested state from a replica that has it.
 func (n *node) install() {
 	if n.fetching == nil {
 		return
@@ -225,13 +224,15 @@ func (n *node) install() {
 		if uint64(len(n.executed)) < at {
 			e = n.replay(from.executed[:at])
 		}
-		n.step(Input{Kind: InStateInstalled, State: &message.State{N: at, LastTimeUS: from.executed[at-1].TimeUS}, Executed: e})
+		n.step(Input{
+			Kind: InStateInstalled, State: &message.State{N: at, LastTimeUS: from.executed[at-1].TimeUS}, Executed: e,
+		})
 		n.flush()
 		return
 	}
 }
 
-// replay makes the state that the batches lead to.
+// replay rebuilds the node's state from the given batches.
 func (n *node) replay(xs []Exec) *Executed {
 	n.executed, n.done, n.low = nil, map[string]int{}, map[string]*fakeWindow{}
 	e := &Executed{}
@@ -247,7 +248,7 @@ func (n *node) replay(xs []Exec) *Executed {
 // execute runs a batch and reports it.
 func (n *node) execute(x Exec) {
 	if x.N <= uint64(len(n.executed)) {
-		return // part of a state that was installed
+		return // An installed state already covers this batch.
 	}
 	e := &Executed{N: x.N}
 	for _, name := range n.apply(x) {
@@ -260,7 +261,8 @@ func (n *node) execute(x Exec) {
 	}
 }
 
-// apply is exactly-once execution by the rules of the client table.
+// apply executes each request of a batch exactly once, by the rules of the client table. It returns the batch's
+// clients.
 func (n *node) apply(x Exec) (names []string) {
 	n.executed = append(n.executed, x)
 	touched := map[string]bool{}
@@ -294,7 +296,7 @@ func (w *fakeWindow) execute(x, size uint64, run func()) {
 		clear(w.bits)
 		w.low = x - size + 1
 	}
-	for x >= w.low+size { // slide one by one, forgetting what leaves
+	for x >= w.low+size { // Slide by one number at a time, forgetting the one that leaves.
 		b := w.low % size
 		w.bits[b/64] &^= 1 << (b % 64)
 		w.low++
@@ -316,7 +318,7 @@ func (c *cluster) post(from int, s Send) {
 	}
 }
 
-// deliver hands message i of the queue over and ends the receiver's turn.
+// deliver delivers message i of the queue and ends the receiver's iteration.
 func (c *cluster) deliver(i int) {
 	e := c.queue[i]
 	c.queue = append(c.queue[:i], c.queue[i+1:]...)
@@ -348,7 +350,9 @@ func (c *cluster) ticks(k int) {
 func makeGroup(client string, numbers ...uint64) request.GroupView {
 	g := request.Group{Client: client, Session: 7}
 	for _, x := range numbers {
-		g.Requests = append(g.Requests, request.Request{Number: x, Kind: request.KindOperation, Op: []byte(fmt.Sprint(client, "/", x)), ClientTime: request.NoClientTime})
+		g.Requests = append(g.Requests, request.Request{
+			Number: x, Kind: request.KindOperation, Op: []byte(fmt.Sprint(client, "/", x)), ClientTime: request.NoClientTime,
+		})
 	}
 	v, err := request.ParseGroup(g.Append(nil))
 	if err != nil {
@@ -365,8 +369,8 @@ func (c *cluster) request(to int, src Source, client string, numbers ...uint64) 
 	c.nodes[to].flush()
 }
 
-// checkAgreement demands that all replicas executed prefixes of one history,
-// and nothing twice.
+// checkAgreement checks that all replicas executed prefixes of the same history, and that none executed a request
+// twice.
 func (c *cluster) checkAgreement() {
 	c.t.Helper()
 	longest := c.nodes[0].executed
@@ -381,7 +385,8 @@ func (c *cluster) checkAgreement() {
 		}
 		for k := range n.executed {
 			if n.executed[k].Digest != longest[k].Digest || n.executed[k].N != uint64(k+1) {
-				c.t.Fatalf("replica %d executed %s at %d, another one %s", i, n.executed[k].Digest, n.executed[k].N, longest[k].Digest)
+				c.t.Fatalf("replica %d executed %s at %d, another one %s",
+					i, n.executed[k].Digest, n.executed[k].N, longest[k].Digest)
 			}
 		}
 		for r, times := range n.done {
@@ -395,7 +400,7 @@ func (c *cluster) checkAgreement() {
 // TestRandomSchedules orders requests while messages are lost, repeated and
 // reordered, and one replica is cut off for a while.
 func TestRandomSchedules(t *testing.T) {
-	seeds := longtest.Pick(15, 60) // 15 seeds combine each size with each depth
+	seeds := longtest.Pick(15, 60) // 15 seeds combine each size with each depth.
 	for seed := range seeds {
 		n := []int{1, 4, 5, 7, 10}[seed%5]
 		t.Run(fmt.Sprintf("seed=%d,n=%d", seed, n), func(t *testing.T) { runRandom(t, uint64(seed), n) })
@@ -412,7 +417,8 @@ func runRandom(t *testing.T, seed uint64, n int) {
 	for step := 0; ; step++ {
 		if step > 200_000 {
 			for i, nd := range c.nodes {
-				t.Logf("replica %d: %s h=%d exec=%d committed=%d pending=%d", i, nd.status, nd.h, nd.lastExec, nd.lastCommitted, nd.pend.requests)
+				t.Logf("replica %d: %s h=%d exec=%d committed=%d pending=%d",
+					i, nd.status, nd.h, nd.lastExec, nd.lastCommitted, nd.pend.requests)
 			}
 			t.Fatalf("no end after %d steps, loss %.2f", step, loss)
 		}
@@ -439,8 +445,8 @@ func runRandom(t *testing.T, seed uint64, n int) {
 	c.checkAgreement()
 }
 
-// deliverOne takes one of the oldest messages: it is lost if lost says so, else
-// delivered, and at times once more later.
+// deliverOne takes one of the oldest messages from the queue. It drops the message if lost returns true. Otherwise
+// it delivers it, and occasionally queues a duplicate.
 func (c *cluster) deliverOne(rng *rand.Rand, lost func(envelope) bool) {
 	if len(c.queue) == 0 {
 		return

@@ -11,7 +11,7 @@ func TestSection7_2_AComplaintMakesAllWatchWhatIsPending(t *testing.T) {
 	l := newLab(t, 4, 2, nil)
 	l.watched(1)
 	l.want(l.do(Input{Kind: InComplaint}), "event complaint", "send all: relay a#1 count=1 watch=true")
-	l.wantNone(l.do(Input{Kind: InComplaint}), "send") // one complaint a second
+	l.wantNone(l.do(Input{Kind: InComplaint}), "send") // Only one complaint per second has an effect.
 	if l.status != message.Normal {
 		t.Fatal("a complaint alone deposed the primary")
 	}
@@ -38,7 +38,7 @@ func TestSection4_9_ThePrimaryAnswersAProbeWithAnEmptyBatch(t *testing.T) {
 	l.want(l.hear(1, probe), "send all: pre-prepare v0 n1", "count=0")
 	l.wantNone(l.hear(2, probe), "pre-prepare v0 n2")
 	l.commit(1, l.slot(1).body(l.slot(1).digest))
-	l.wantNone(l.hear(2, probe), "pre-prepare v0 n2") // one a second
+	l.wantNone(l.hear(2, probe), "pre-prepare v0 n2") // At most one empty batch is proposed per second.
 	l.ticks(101)
 	l.wantNone(l.hear(2, &message.Status{View: 1, Status: message.Normal, Probe: true}), "pre-prepare v0 n2")
 	l.want(l.hear(2, probe), "pre-prepare v0 n2")
@@ -72,8 +72,8 @@ func TestSection7_2_AComplaintAboutASilentPrimaryDeposesIt(t *testing.T) {
 	c.settle("the probe is answered there", func() bool { return c.nodes[3].lastExec == 1 && !c.nodes[3].probe.open })
 }
 
-// TestSection7_2_ProbesOfOthersHideNoAnswer: one replica asks for empty batches without
-// end, where the timeout is short.
+// One replica keeps asking for empty batches, and the timeout is short. The probes of other replicas must still be
+// answered in time.
 func TestSection7_2_ProbesOfOthersHideNoAnswer(t *testing.T) {
 	c := newCluster(t, 4, func(c *Config) { c.Timeout = 50 })
 	for range 1000 {
@@ -91,7 +91,7 @@ func TestSection7_2_ProbesOfOthersHideNoAnswer(t *testing.T) {
 	}
 }
 
-// TestSection4_9_APrimaryWithoutTheStateAnswersAProbe: it orders requests, too.
+// A primary that lags still orders requests, so it answers probes too.
 func TestSection4_9_APrimaryWithoutTheStateAnswersAProbe(t *testing.T) {
 	l := newLab(t, 4, 0, nil)
 	var c message.Certificate

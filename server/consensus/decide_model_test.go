@@ -14,23 +14,22 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// voteModel is view changes without a network: correct replicas accept,
-// prepare, commit, move watermarks and change views in any order; the others
-// vote for everything, and their view changes say whatever is valid. It
-// follows the rules of sections 4.3, 4.4, 7.3 and 7.4, and runs the real
-// decision procedure.
+// voteModel models view changes without a network. Correct replicas accept, prepare, commit, move their watermarks
+// and change views in any order. Faulty replicas vote for everything, and send arbitrary valid view changes. The
+// model follows the rules of sections 4.3, 4.4, 7.3 and 7.4 of docs/protocol.md, and runs the real decision
+// procedure.
 type voteModel struct {
 	rnd      *rand.Rand
 	c        Config
 	f, q     int
-	replicas []*modelReplica                  // the correct ones
-	liars    []message.ReplicaID              //
-	newViews map[uint64][]*decision           // by view; a lying primary may make several
-	asked    map[uint64][]*message.ViewChange // by view, of correct replicas
-	proposed map[[2]uint64]crypto.Digest      // by view and number, of correct primaries
-	prepared map[modelVote]int                // correct replicas that committed
-	decided  map[uint64]crypto.Digest         // committed, by number
-	stable   map[uint64]bool                  // certified checkpoints
+	replicas []*modelReplica // replicas holds the correct replicas.
+	liars    []message.ReplicaID
+	newViews map[uint64][]*decision           // newViews is keyed by view. A faulty primary may make several.
+	asked    map[uint64][]*message.ViewChange // asked holds the correct replicas' view changes, by view.
+	proposed map[[2]uint64]crypto.Digest      // proposed holds correct primaries' digests, by view and number.
+	prepared map[modelVote]int                // prepared counts the correct replicas that sent Commit.
+	decided  map[uint64]crypto.Digest         // decided holds the committed digests, by number.
+	stable   map[uint64]bool                  // stable holds the certified checkpoints.
 	fork     string
 }
 
@@ -45,12 +44,12 @@ type modelReplica struct {
 	h              uint64
 	installed      *decision
 	accepted       map[modelVote]bool
-	acceptedAt     map[[2]uint64]crypto.Digest // by view and number
+	acceptedAt     map[[2]uint64]crypto.Digest // acceptedAt is keyed by view and number.
 	p              map[uint64]message.PQ
 	q              map[uint64]map[crypto.Digest]uint64
 	fresh          map[uint64]map[crypto.Digest]bool
 	committed      map[modelVote]bool
-	known          map[uint64]bool // numbers that it executed
+	known          map[uint64]bool // known holds the numbers that the replica has executed.
 }
 
 const (
@@ -82,7 +81,7 @@ func newVoteModel(seed uint64, n int) *voteModel {
 	return m
 }
 
-// correct is the replica with an index, or nil if that one lies.
+// correct returns the replica with the given index, or nil if it is faulty.
 func (m *voteModel) correct(id int) *modelReplica {
 	for _, r := range m.replicas {
 		if int(r.id) == id {
@@ -92,7 +91,7 @@ func (m *voteModel) correct(id int) *modelReplica {
 	return nil
 }
 
-// viewChange is what a correct replica says when it asks for a view.
+// viewChange returns the view change that this correct replica sends for a view.
 func (r *modelReplica) viewChange(view uint64) *message.ViewChange {
 	out := &message.ViewChange{Replica: r.id, NewView: view, H: r.h, Certificate: certified(r.h)}
 	for _, n := range slices.Sorted(maps.Keys(r.q)) {
@@ -110,7 +109,7 @@ func (r *modelReplica) viewChange(view uint64) *message.ViewChange {
 	return out
 }
 
-// lie is any valid view change.
+// lie returns a random valid view change.
 func (m *voteModel) lie(id message.ReplicaID, view uint64) *message.ViewChange {
 	known := slices.Sorted(maps.Keys(m.stable))
 	out := &message.ViewChange{Replica: id, NewView: view, H: known[m.rnd.IntN(len(known))]}
@@ -135,7 +134,7 @@ func (m *voteModel) lie(id message.ReplicaID, view uint64) *message.ViewChange {
 	return out
 }
 
-// byPlace is the order of P and Q.
+// byPlace compares entries in the order of P and Q.
 func byPlace(a, b message.PQ) int {
 	return cmp.Or(cmp.Compare(a.N, b.N), bytes.Compare(a.Digest[:], b.Digest[:]))
 }
@@ -168,8 +167,8 @@ func (m *voteModel) askForView(r *modelReplica) {
 	}
 }
 
-// makeNewView lets a primary decide on some of the view changes that it has;
-// a correct one does so once.
+// makeNewView lets a primary decide on a random subset of the view changes. A correct primary does so only once per
+// view.
 func (m *voteModel) makeNewView() {
 	w := 1 + m.rnd.Uint64N(modelViews)
 	if m.correct(protocol.Primary(w, m.c.N)) != nil && len(m.newViews[w]) > 0 {
@@ -258,7 +257,7 @@ func (m *voteModel) propose(r *modelReplica) {
 	m.accept(r, n, d, true)
 }
 
-// prepare lets r enter P and commit, where a quorum accepted what it did.
+// prepare lets r add to P, and send Commit for, each digest that it and a quorum have accepted.
 func (m *voteModel) prepare(r *modelReplica) {
 	if r.changing > r.view {
 		return
@@ -320,15 +319,15 @@ func (m *voteModel) checkpoint(r *modelReplica) {
 		return
 	}
 	r.h = newest
-	if m.rnd.IntN(2) == 0 { // by state transfer
+	if m.rnd.IntN(2) == 0 { // The replica catches up by state transfer.
 		for x := uint64(1); x <= newest; x++ {
 			r.known[x] = true
 		}
 	}
 }
 
-// The view changes of all correct replicas decide, and no schedule of lies
-// makes two digests committed at one number (section 7.5).
+// The view changes of all correct replicas always lead to a decision, and no schedule of lies gets two digests
+// committed at one number (docs/protocol.md section 7.5).
 func TestSection7_5_NoForkAndNoBlockedView(t *testing.T) {
 	for n := 4; n <= 7; n++ {
 		commits, views := 0, 0

@@ -15,18 +15,19 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-var decideSetsFlag = flag.Int("decide.sets", 0, "random sets of view changes per number of replicas (0 selects the default)")
+var decideSetsFlag = flag.Int("decide.sets", 0,
+	"random sets of view changes per number of replicas (0 selects the default)")
 
 // decideSets returns how many random sets of view changes to try for each number of replicas.
 func decideSets() int { return cmp.Or(*decideSetsFlag, longtest.Pick(2500, 25_000)) }
 
-// letter is a digest that a test can name.
+// letter returns a digest that tests can refer to by a single character.
 func letter(c byte) (d crypto.Digest) {
 	d[0] = c
 	return d
 }
 
-// certified is a certificate of the one state that the tests know at h.
+// certified returns a certificate for the only state that the tests use at h.
 func certified(h uint64) (c message.Certificate) {
 	if h > 0 {
 		c.Votes = []message.Checkpoint{{N: h, Digest: letter(byte(h))}}
@@ -34,16 +35,17 @@ func certified(h uint64) (c message.Certificate) {
 	return c
 }
 
-// oracle decides by the words of the rule, on maps: for each number, what the
-// set says of it.
-func oracle(set []*message.ViewChange, q, f int, window uint64, null func(n uint64) crypto.Digest) (h, top uint64, chosen []choice, ok bool) {
+// oracle is a naive implementation of the decision procedure. It follows the text of docs/protocol.md section 7.3
+// literally, using maps.
+func oracle(set []*message.ViewChange, q, f int, window uint64,
+	null func(n uint64) crypto.Digest) (h, top uint64, chosen []choice, ok bool) {
 	for _, m := range set {
 		h = max(h, m.H)
 	}
 	top = h
 	for n := h + 1; n <= h+window; n++ {
-		prepared := map[int]message.PQ{}               // by index in set
-		accepted := map[int]map[crypto.Digest]uint64{} // highest view
+		prepared := map[int]message.PQ{}               // This is keyed by the index in set.
+		accepted := map[int]map[crypto.Digest]uint64{} // This holds the highest view of each digest.
 		for i, m := range set {
 			for _, e := range m.P {
 				if e.N == n {
@@ -102,15 +104,17 @@ func oracle(set []*message.ViewChange, q, f int, window uint64, null func(n uint
 	return h, top, chosen[:top-h], true
 }
 
-// randomSet makes view changes that are valid each, and agree on nothing.
+// randomSet returns view changes that are individually valid but need not be consistent with each other.
 func randomSet(rnd *rand.Rand, n int, c *Config) []*message.ViewChange {
 	size := protocol.Quorum(n) + rnd.IntN(n-protocol.Quorum(n)+1)
 	ids := rnd.Perm(n)[:size]
 	views := 1 + rnd.Uint64N(4)
-	rare := 1 + rnd.IntN(4) // how much the replicas have in common
+	rare := 1 + rnd.IntN(4) // The higher this is, the fewer entries the view changes have.
 	var set []*message.ViewChange
 	for _, id := range ids {
-		m := &message.ViewChange{Replica: message.ReplicaID(id), NewView: views, H: c.Interval * uint64(rnd.IntN(2)*rnd.IntN(2))}
+		m := &message.ViewChange{
+			Replica: message.ReplicaID(id), NewView: views, H: c.Interval * uint64(rnd.IntN(2)*rnd.IntN(2)),
+		}
 		m.Certificate = certified(m.H)
 		for x := m.H + 1; x <= m.H+c.Window; x++ {
 			var at []message.PQ
@@ -167,7 +171,8 @@ func TestSection7_3_DecisionAgreesWithTheOracle(t *testing.T) {
 			}
 		}
 		if decided < decideSets()/20 || undecided < decideSets()/20 || selected < decideSets()/20 {
-			t.Errorf("n %d: %d sets decided, %d not, %d numbers selected: the sets test too little", n, decided, undecided, selected)
+			t.Errorf("n %d: %d sets decided, %d not, %d numbers selected: the sets test too little",
+				n, decided, undecided, selected)
 		}
 	}
 }

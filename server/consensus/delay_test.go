@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestSection3_3_Rule7_AnOutageCostsNoView: the primary proposed before nobody was
-// heard by anybody, for longer than clocks may differ. It did nothing wrong.
+// The primary proposes a batch, and then the network is down for longer than clocks may differ. The primary did
+// nothing wrong, so it must keep its view.
 func TestSection3_3_Rule7_AnOutageCostsNoView(t *testing.T) {
 	for _, seconds := range []int{4, 6, 60, 3600} {
 		t.Run(fmt.Sprint(seconds, " s"), func(t *testing.T) {
@@ -26,7 +26,7 @@ func TestSection3_3_Rule7_AnOutageCostsNoView(t *testing.T) {
 	}
 }
 
-// TestSection7_2_LiveAtAnyDelayBelowTheLongestTimeout: every message takes as long.
+// Every message has the same delay.
 func TestSection7_2_LiveAtAnyDelayBelowTheLongestTimeout(t *testing.T) {
 	for _, ticks := range []uint64{10, 100, 450, 550, 900} {
 		t.Run(fmt.Sprint(ticks, " ticks"), func(t *testing.T) {

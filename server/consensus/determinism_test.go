@@ -11,8 +11,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// script turns bytes into inputs: any bytes give some inputs, most of them
-// wrong in some way, as from liars.
+// script turns arbitrary bytes into inputs. Most of them are invalid in some way, as if they came from faulty replicas.
 type script struct {
 	b       []byte
 	l       *node
@@ -31,7 +30,7 @@ func (s *script) byte() byte {
 	return v
 }
 
-// n is mostly a number near the window, sometimes a huge one.
+// n usually returns a number near the window, and occasionally a huge one.
 func (s *script) n() uint64 {
 	if v := s.byte(); v < 250 {
 		return uint64(v % 24)
@@ -69,15 +68,21 @@ func (s *script) message() message.Message {
 	case 4, 5, 6:
 		return &message.Commit{View: uint64(s.byte() % 2), N: s.n(), Digest: s.digest()}
 	case 7:
-		return &message.Checkpoint{Replica: message.ReplicaID(s.byte() % 5), N: s.n(), Digest: s.digest(), Boundary: uint64(s.byte() % 2)}
+		return &message.Checkpoint{
+			Replica: message.ReplicaID(s.byte() % 5), N: s.n(), Digest: s.digest(), Boundary: uint64(s.byte() % 2),
+		}
 	case 8:
-		m := &message.Status{View: uint64(s.byte() % 2), Status: message.ReplicaStatus(s.byte()), H: s.n(), LastExecuted: s.n(),
+		m := &message.Status{View: uint64(s.byte() % 2), Status: message.ReplicaStatus(s.byte()),
+			H: s.n(), LastExecuted: s.n(),
 			LastCommitted: s.n(), HasBody: uint64(s.byte()), Prepared: uint64(s.byte()), Committed: uint64(s.byte()),
 			SeenYou: s.byte()%4 == 0, WantStatus: s.byte()%2 == 0}
 		m.Accepted = make([]uint64, s.byte()%70)
 		return m
 	case 9:
-		return &message.Relay{Group: makeGroup(string(rune('a'+s.byte()%3)), s.n()%request.MaxNumber), Watch: s.byte()%2 == 0, Answer: s.byte()%4 == 0}
+		return &message.Relay{
+			Group: makeGroup(string(rune('a'+s.byte()%3)), s.n()%request.MaxNumber),
+			Watch: s.byte()%2 == 0, Answer: s.byte()%4 == 0,
+		}
 	case 10:
 		return &message.FetchBody{Digests: slices.Repeat([]crypto.Digest{s.digest()}, int(s.byte()%70))}
 	case 11:
@@ -97,7 +102,7 @@ func (s *script) message() message.Message {
 	}
 }
 
-// viewChange is one that a transport lets pass: its sets are valid.
+// viewChange returns a view change with valid sets, which the transport would let through.
 func (s *script) viewChange() message.Message {
 	m := &message.ViewChange{Replica: message.ReplicaID(s.byte() % 4), NewView: 1 + uint64(s.byte()%4)}
 	for n := uint64(1); n <= 16; n += 1 + uint64(s.byte()%8) {
@@ -113,7 +118,7 @@ func (s *script) viewChange() message.Message {
 	return m
 }
 
-// newView names view changes that were seen, decided rightly or not.
+// newView returns a new view that names earlier view changes. Its decision may or may not be correct.
 func (s *script) newView() message.Message {
 	m := &message.NewView{View: 1 + uint64(s.byte()%4)}
 	m.Replica = message.ReplicaID(m.View % 4)
@@ -138,9 +143,8 @@ func (s *script) newView() message.Message {
 	return m
 }
 
-// run steps the script and returns every effect in its stable form. A replica
-// that lies alone or with others must neither break an invariant nor cause a
-// panic.
+// run steps through the script and returns the description of every effect. No input from faulty replicas, however
+// many there are, may break an invariant or cause a panic.
 func (s *script) run() (lines []string) {
 	for len(s.b) > 0 && s.l.halted == nil {
 		var in Input
@@ -148,7 +152,10 @@ func (s *script) run() (lines []string) {
 		case v < 180:
 			in = Input{Kind: InMessage, From: message.ReplicaID(v % 5), Msg: s.message()}
 		case v < 200:
-			in = Input{Kind: InRequest, Ticket: 1, Group: makeGroup(string(rune('a'+v%3)), s.n()%request.MaxNumber), Source: Source{Alone: v%2 == 0, Retry: v%3 == 0, JSON: v%5 == 0}}
+			in = Input{
+				Kind: InRequest, Ticket: 1, Group: makeGroup(string(rune('a'+v%3)), s.n()%request.MaxNumber),
+				Source: Source{Alone: v%2 == 0, Retry: v%3 == 0, JSON: v%5 == 0},
+			}
 		case v < 240:
 			s.tick += uint64(v % 60)
 			in = Input{Kind: InTick, Tick: s.tick, WallUS: 1_000_000 + int64(s.tick)*10_000}
@@ -176,8 +183,8 @@ func newScript(t testing.TB, b []byte) *script {
 	return &script{b: b, l: c.nodes[self]}
 }
 
-// FuzzStep feeds arbitrary messages to a replica: it may refuse or halt, never
-// panic, and its invariants hold after every step (I26, I15).
+// FuzzStep feeds arbitrary messages to a replica. The replica may reject them or halt, but it must never panic, and
+// its invariants must hold after every step (I26, I15).
 func FuzzStep(f *testing.F) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 8 {
@@ -190,8 +197,8 @@ func FuzzStep(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) { newScript(t, b[:min(len(b), 4096)]).run() })
 }
 
-// TestI24_SameInputsSameEffects steps two replicas with the same inputs and
-// compares every effect: map order must not leak.
+// TestI24_SameInputsSameEffects steps two replicas with the same inputs and compares all their effects, which must
+// not depend on map order.
 func TestI24_SameInputsSameEffects(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	scripts, views := longtest.Pick(20, 50), 0

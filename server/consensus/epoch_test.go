@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// startOf returns the beginning of epoch 1 after batch 64, with a nonce of replica 1.
+// startOf returns the proof that epoch 1 began after batch 64. If nonce is not 0, replica 1 has rejoined with it.
 func startOf(nonce uint64) *message.EpochStart {
 	e := message.Epoch{Number: 1, Boundary: 64, Replicas: make([]message.Incarnation, 4)}
 	for i := range e.Replicas {
@@ -17,16 +17,19 @@ func startOf(nonce uint64) *message.EpochStart {
 	if nonce == 0 {
 		e.Replicas[1].Number = 1
 	}
-	return &message.EpochStart{Epoch: e, State: message.State{N: 64}, Certificate: message.Certificate{Votes: []message.Checkpoint{{N: 64, Boundary: 64}}}}
+	return &message.EpochStart{
+		Epoch: e, State: message.State{N: 64},
+		Certificate: message.Certificate{Votes: []message.Checkpoint{{N: 64, Boundary: 64}}},
+	}
 }
 
-// TestSection5_6_OnlyTheDiskThatAskedVotesAsTheNextIncarnation. A replica lost its disk, asked for
-// incarnation 2 and voted as it, and lost the new disk, too. The third disk heard only of the first epoch
-// when it asked: also for incarnation 2. The number alone would let it vote against what it forgot.
+// A replica loses its disk, asks for incarnation 2, votes as that incarnation, and then loses the new disk too.
+// With its third disk it knows only of the first epoch, so it asks for incarnation 2 again. If only the number were
+// compared, it could contradict the votes that it has forgotten.
 func TestSection5_6_OnlyTheDiskThatAskedVotesAsTheNextIncarnation(t *testing.T) {
 	for name, tt := range map[string]struct {
 		records []Record
-		nonce   uint64 // of the replica in the new epoch
+		nonce   uint64 // nonce is that of the replica's incarnation in the new epoch.
 		votes   bool
 	}{
 		"it asked for this one":                       {[]Record{{Kind: RecLost}, {Kind: RecRejoin, View: 7}}, 7, true},
@@ -58,7 +61,7 @@ func TestSection5_6_OnlyTheDiskThatAskedVotesAsTheNextIncarnation(t *testing.T) 
 			}
 			want := message.Learner
 			if tt.votes {
-				want = message.Starting // until it has the state at 64
+				want = message.Starting // It starts voting only once it has the state at 64.
 			}
 			if got := r.Info().Status; got != want {
 				t.Errorf("status %s, want %s", got, want)
@@ -67,8 +70,8 @@ func TestSection5_6_OnlyTheDiskThatAskedVotesAsTheNextIncarnation(t *testing.T) 
 	}
 }
 
-// TestAVoteBehindTheRecordOfTheNextEpochIsVoid: a replica enters an epoch some time after it wrote the record.
-// Meanwhile its executor may finish a checkpoint of the old epoch, which had another interval.
+// A replica enters an epoch some time after it has written the record. Meanwhile its executor may finish a
+// checkpoint of the old epoch, which had a different checkpoint interval.
 func TestAVoteBehindTheRecordOfTheNextEpochIsVoid(t *testing.T) {
 	restore := func(records ...Record) (Position, error) {
 		y, err := NewRecovery(testConfig(4, 1), testSigner(crypto.ClusterID{1}, 1), Restored{})
@@ -90,12 +93,16 @@ func TestAVoteBehindTheRecordOfTheNextEpochIsVoid(t *testing.T) {
 	}
 	for name, tt := range map[string]struct {
 		record  Record
-		refusal string // empty: the record changes nothing
+		refusal string // refusal is the expected error. If it is empty, the record must change nothing.
 	}{
-		"checkpoint":                    {checkpoint(0, 63, 1), ""},
-		"view change":                   {Record{Kind: RecViewChange, View: 900, Msg: &message.ViewChange{Replica: 1, NewView: 900}}, ""},
+		"checkpoint": {checkpoint(0, 63, 1), ""},
+		"view change": {
+			Record{Kind: RecViewChange, View: 900, Msg: &message.ViewChange{Replica: 1, NewView: 900}}, "",
+		},
 		"checkpoint of another replica": {checkpoint(0, 63, 2), "the log is that of replica 2"},
-		"checkpoint of the new epoch":   {checkpoint(1, 67, 1), "record of checkpoint 67, but epoch 1 has one every 4 batches"},
+		"checkpoint of the new epoch": {
+			checkpoint(1, 67, 1), "record of checkpoint 67, but epoch 1 has one every 4 batches",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := restore(tt.record)

@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// These tests check that one party cannot use up or switch off what the others depend on.
+// These tests check that one party cannot exhaust or disable a mechanism that the others depend on.
 
 func TestSection8_1_RepeatingExecutedRequestsDoesNotHideAStarvedClient(t *testing.T) {
 	const size = 3 << 10
@@ -21,7 +21,7 @@ func TestSection8_1_RepeatingExecutedRequestsDoesNotHideAStarvedClient(t *testin
 	l.offer(makeGroup("victim", 1), Source{Retry: true})
 	var lines []string
 	for n := uint64(2); l.tick < fairFactor*l.timeout(); n++ {
-		l.commit(n, l.batch(n, "b", n)) // the primary serves everybody else
+		l.commit(n, l.batch(n, "b", n)) // The primary serves everybody else.
 		lines = append(lines, l.ticks(25)...)
 		repeat()
 	}

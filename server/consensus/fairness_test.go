@@ -6,9 +6,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestSection7_2_AWindowThatIsFullNowAndThenExcusesNobody: a lying primary orders
-// everything but one request, as fast as it can. The window is full for a moment before
-// each checkpoint.
+// A faulty primary orders everything except one request, as fast as it can, so that the window is briefly full
+// before each checkpoint.
 func TestSection7_2_AWindowThatIsFullNowAndThenExcusesNobody(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.watched(1)

@@ -6,10 +6,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestSection4_4_WhatIsCommittedIsFetchedFirst: two liars of seven, and one whom they
-// misled, prepared another batch than the one that is committed. Who turned to the body
-// of that one would never execute, nor vote for a checkpoint, and the liars could fill
-// the window for all.
+// Two faulty replicas out of seven, and one that they misled, prepared a different batch from the committed one. A
+// replica that switched to fetching that body would never execute or vote for a checkpoint, and the faulty replicas
+// could then fill the window for everybody.
 func TestSection4_4_WhatIsCommittedIsFetchedFirst(t *testing.T) {
 	l := newLab(t, 7, 6, nil)
 	good, other := l.batch(1, "a", 1), l.batch(1, "liar", 1)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// want asks all replicas for the checkpoint at n, or the next one.
+// want asks all replicas for the checkpoint at n, or for the next one if n is 0.
 func (c *cluster) want(n uint64) {
 	for _, nd := range c.nodes {
 		if !nd.stopped {
@@ -46,7 +46,7 @@ func TestSection4_9_ACheckpointThatIsNamedIsMadeOnceASecond(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.want(8)
 	c.settle("checkpoint 8", c.stableAt(8))
-	c.want(1 << 60) // at most a window of empty batches
+	c.want(1 << 60) // This yields at most a window of empty batches.
 	if n := c.nodes[0].lastProposed; n != 8 {
 		t.Errorf("batch %d was proposed in the same second", n)
 	}

@@ -13,19 +13,19 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// share is what one peer may have waiting at the event loop, with what each message
-// counts beside its bytes (server/replica/inbox.go).
+// share and messageCost mirror driver.PeerShare and driver.MessageCost: the bytes that one peer may have waiting at
+// the event loop, and the overhead that is charged for each message.
 const (
 	share       = 16 << 20
 	messageCost = 256
 )
 
-// full is a replica among n with default sizes whose window is committed, as in a busy
-// cluster between two checkpoints.
+// full returns one of n replicas with the default sizes and a fully committed window, as in a busy cluster between
+// two checkpoints.
 func full(t testing.TB, n int) *Replica {
 	interval := uint64(128)
 	if n > 13 {
-		interval = 31 // what the configuration allows
+		interval = 31 // This is the most that the configuration allows.
 	}
 	c := newCluster(t, n, func(c *Config) {
 		c.Interval, c.Window = interval, 4*interval
@@ -37,7 +37,9 @@ func full(t testing.TB, n int) *Replica {
 	for x := uint64(1); x <= r.c.Window; x++ {
 		for from := range n {
 			if from != 1 {
-				r.Step(&Input{Kind: InMessage, From: message.ReplicaID(from), Msg: &message.Commit{N: x, Digest: crypto.Digest{1}}}, &out)
+				r.Step(&Input{
+					Kind: InMessage, From: message.ReplicaID(from), Msg: &message.Commit{N: x, Digest: crypto.Digest{1}},
+				}, &out)
 			}
 		}
 		out.Reset()
@@ -110,10 +112,10 @@ func floodMessages(next floodMaker, first, size int) (msgs []message.Message) {
 	return msgs
 }
 
-// TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers checks that the messages which one peer has
-// waiting are cheap to handle, even if all of them are valid. The first maxQueries of them may
-// each walk over the log and be answered. The others may only look at the entries that they name,
-// cause neither answers nor signatures, and allocate at most a small multiple of their own size.
+// TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers checks that the messages that one peer can have waiting are
+// cheap to handle, even if all of them are valid. Each of the first maxQueries may cause a walk over the log and an
+// answer. The rest may only look at the entries that they name, must cause neither answers nor signatures, and may
+// allocate only a small multiple of their own size.
 func TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers(t *testing.T) {
 	size := longtest.Pick(share/16, share)
 	for _, n := range []int{4, 64} {
@@ -132,7 +134,7 @@ func TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers(t *testing.T) {
 				}
 
 				// With the rest of the log cut off, a walk over it indexes out of range.
-				if name != "statements" { // these name the whole window
+				if name != "statements" { // These messages name the whole window.
 					r.slots = r.slots[:namedEntries+1]
 				}
 				defer func() {

@@ -6,17 +6,18 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// flooded is a primary with 2,000 requests of mallory waiting.
+// flooded returns a primary with 2,000 requests from mallory waiting.
 func flooded(t *testing.T) *lab {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Limits.MaxBatch, c.Depth = true, 5000, 1 })
-	l.flight.limit = 1 << 20 // the links are fast
+	l.flight.limit = 1 << 20 // The links are fast.
 	for k := range uint64(2000) {
-		l.pend.addGroup(l.pend.client([]byte("mallory")), signedBy(9, "mallory", k, "x"), []uint64{k}, -1).since = l.serviceTime()
+		l.pend.addGroup(l.pend.client([]byte("mallory")),
+			signedBy(9, "mallory", k, "x"), []uint64{k}, -1).since = l.serviceTime()
 	}
 	return l
 }
 
-// gathered are the groups of each name in the next batch.
+// gathered selects the next batch, and returns how many of its groups belong to each name.
 func gathered(l *lab) map[string]int {
 	count := map[string]int{}
 	for _, g := range l.selectGroups() {
@@ -25,8 +26,7 @@ func gathered(l *lab) map[string]int {
 	return count
 }
 
-// TestSection4_2_AFloodIsOrderedAtARateWhileOthersWait: however often somebody has a
-// request ordered, the flood gets no more in the time between.
+// However often another client has a request ordered, the flood gets no more than its rate.
 func TestSection4_2_AFloodIsOrderedAtARateWhileOthersWait(t *testing.T) {
 	l := flooded(t)
 	const ticks, each = 10, 20
@@ -34,7 +34,7 @@ func TestSection4_2_AFloodIsOrderedAtARateWhileOthersWait(t *testing.T) {
 	for k := range uint64(ticks * each) {
 		l.tick = 100 + k/each
 		l.pend.addGroup(l.pend.client([]byte("alice")), signedBy(1, "alice", k, "x"), []uint64{k}, -1)
-		for range 2 { // the second batch is of the flood alone
+		for range 2 { // The second batch would contain only the flood.
 			batch := gathered(l)
 			alice += batch["alice"]
 			mallory += batch["mallory"]
@@ -46,7 +46,7 @@ func TestSection4_2_AFloodIsOrderedAtARateWhileOthersWait(t *testing.T) {
 	if l.tick++; !l.pend.shares.held {
 		t.Error("the flood does not wait")
 	}
-	for range 10 { // alice has gone
+	for range 10 { // Alice has stopped sending.
 		l.tick++
 		mallory += gathered(l)["mallory"]
 	}
@@ -55,14 +55,14 @@ func TestSection4_2_AFloodIsOrderedAtARateWhileOthersWait(t *testing.T) {
 	}
 }
 
-// TestSection4_2_AFloodIsNotStarved: its clients may have asked the backups to watch, who
-// would take the view from a primary that orders nothing of it for too long.
+// The flood's clients may have asked the backups to watch their requests, and the backups would depose a primary
+// that ignored them for too long.
 func TestSection4_2_AFloodIsNotStarved(t *testing.T) {
 	l := flooded(t)
 	l.tick += 2 * l.timeout()
 	l.pend.addGroup(l.pend.client([]byte("alice")), signedBy(1, "alice", 1, "x"), []uint64{1}, -1)
 	mallory := 0
-	for range 10 { // a batch has room for a thousand signatures, and some bytes
+	for range 10 { // One batch is limited to about a thousand signatures, and by its size.
 		mallory += gathered(l)["mallory"]
 	}
 	if mallory != 2000 {
@@ -70,7 +70,7 @@ func TestSection4_2_AFloodIsNotStarved(t *testing.T) {
 	}
 }
 
-// TestSection4_2_EqualsShareByTurns: one of two that want the same is no flood.
+// A name is not a flood if another name has a similar load.
 func TestSection4_2_EqualsShareByTurns(t *testing.T) {
 	l := flooded(t)
 	for k := range uint64(1000) {

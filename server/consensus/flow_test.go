@@ -10,9 +10,11 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// sizedGroup returns a group with one request, whose operation has so many bytes.
+// sizedGroup returns a group with one request, whose operation is size bytes long.
 func sizedGroup(client string, number uint64, size int) request.GroupView {
-	op := request.Request{Number: number, Kind: request.KindOperation, Op: bytes.Repeat([]byte{'x'}, size), ClientTime: request.NoClientTime}
+	op := request.Request{
+		Number: number, Kind: request.KindOperation, Op: bytes.Repeat([]byte{'x'}, size), ClientTime: request.NoClientTime,
+	}
 	g := request.Group{Client: client, Session: 7, Requests: []request.Request{op}}
 	v, err := request.ParseGroup(g.Append(nil))
 	if err != nil {
@@ -22,7 +24,8 @@ func sizedGroup(client string, number uint64, size int) request.GroupView {
 }
 
 func (l *lab) sizedBatch(n uint64, size int) *message.Batch {
-	return message.NewBatch(l.c.id, message.Header{N: n, WallUS: l.c.wallUS}, []request.GroupView{sizedGroup("a", n, size)})
+	return message.NewBatch(l.c.id, message.Header{N: n, WallUS: l.c.wallUS},
+		[]request.GroupView{sizedGroup("a", n, size)})
 }
 
 // offer submits a group and returns the replica's decision.
@@ -125,7 +128,7 @@ func TestSection8_1_BodiesAreFetchedWithinAWindow(t *testing.T) {
 	if asked := l.Replica.fetching.turns; asked == 0 || asked*size > 3*fetchWindow {
 		t.Fatalf("%d bodies were asked for, want as many as fit the windows of three sources", asked)
 	}
-	for _, b := range batches[:12] { // one source answers slowly, so the others' questions expire
+	for _, b := range batches[:12] { // One source answers slowly, so the queries to the others expire.
 		l.ticks(5)
 		l.hear(2, &message.Body{Batch: b})
 	}
@@ -164,7 +167,7 @@ func TestSection4_2_TheBytesInFlightFollowTheLatency(t *testing.T) {
 	if fast < 3*firstFlight {
 		t.Errorf("the limit is %d after fast rounds, want at least %d", fast, 3*firstFlight)
 	}
-	l.served.add(1<<30, 1) // admission is not the subject
+	l.served.add(1<<30, 1) // Keep admission control out of this test.
 	if slow := run(20, 30); slow > fast/2 {
 		t.Errorf("the limit is %d after slow rounds, want at most half of %d", slow, fast)
 	}

@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// TestSection7_2_ANewPrimaryHearsOfAllThatIsWatched: a busy cluster, and one backup
-// whose clients wait for more than it relays again at once. Whatever the new primary
-// never got would be taken for starved.
+// In a busy cluster, one backup watches more groups than it relays again at one time. Any group that never reached
+// the new primary would appear to be starved.
 func TestSection7_2_ANewPrimaryHearsOfAllThatIsWatched(t *testing.T) {
 	c := newCluster(t, 4, func(c *Config) { c.MaxPending, c.MaxPendingBytes = 8000, 8<<20 })
 	c.nodes[0].stopped = true

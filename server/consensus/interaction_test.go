@@ -13,18 +13,17 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestInteraction runs the scripts in testdata. Each command is followed by
-// the effects that it had, one stable line per message. Run with -rewrite to
-// accept new ones, and read the difference.
+// TestInteraction runs the scripts in testdata. Each command is followed by its effects, one line per message. To
+// accept new output, run the test with -rewrite and review the diff. The commands are:
 //
-//	new n=4 [fresh]             a new cluster
+//	new n=4 [fresh]                       create a cluster
 //	request to=0 client=a numbers=(1,2) [alone] [retry] [json]
-//	deliver [from=i] [to=j] [kind=word]   what is on its way, in order
-//	drop    [from=i] [to=j] [kind=word]
+//	deliver [from=i] [to=j] [kind=word]   deliver matching messages, in order
+//	drop    [from=i] [to=j] [kind=word]   drop matching messages
 //	tick n=10
 //	stop i=3 | continue i=3
 //	lie from=3 to=1 say=prepare n=1 digest=x
-//	state                       where each replica stands
+//	state                                 print the state of each replica
 func TestInteraction(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		var s session
@@ -73,7 +72,8 @@ func (s *session) run(t *testing.T, d *datadriven.TestData) string {
 		s.lie(t, d)
 	case "state":
 		for i, n := range s.c.nodes {
-			s.out = append(s.out, fmt.Sprintf("%d: %s h=%d exec=%d committed=%d pending=%d", i, n.status, n.h, n.lastExec, n.lastCommitted, n.pend.requests))
+			s.out = append(s.out, fmt.Sprintf("%d: %s h=%d exec=%d committed=%d pending=%d",
+				i, n.status, n.h, n.lastExec, n.lastCommitted, n.pend.requests))
 		}
 	default:
 		t.Fatalf("%s: unknown command %q", d.Pos, d.Cmd)
@@ -104,7 +104,7 @@ func (s *session) request(t *testing.T, d *datadriven.TestData) {
 	s.c.request(to, Source{Alone: d.HasArg("alone"), Retry: d.HasArg("retry"), JSON: d.HasArg("json")}, client, numbers...)
 }
 
-// find is the first message on its way that the command means, or -1.
+// find returns the index of the first queued message that matches the command, or -1.
 func (s *session) find(d *datadriven.TestData) int {
 	match := func(key string, v string) bool {
 		for _, a := range d.CmdArgs {
@@ -142,7 +142,8 @@ func (s *session) lie(t *testing.T, d *datadriven.TestData) {
 	case "committed":
 		m = &message.Committed{Entries: []message.NDigest{{N: n, Digest: h}}}
 	case "pre-prepare":
-		m = &message.PrePrepare{Batch: message.NewBatch(s.c.id, message.Header{N: n, WallUS: s.c.wallUS}, []request.GroupView{makeGroup(digest, n)})}
+		m = &message.PrePrepare{Batch: message.NewBatch(s.c.id, message.Header{N: n, WallUS: s.c.wallUS},
+			[]request.GroupView{makeGroup(digest, n)})}
 	default:
 		t.Fatalf("%s: cannot say %q", d.Pos, say)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// restartable is replica 1 of four together with all that it has recorded.
+// restartable is replica 1 of four, together with everything that it has recorded.
 type restartable struct {
 	*Replica
 	t       *testing.T
@@ -72,8 +72,8 @@ func signedStart(epoch, nonce uint64, signers ...message.ReplicaID) *message.Epo
 	return m
 }
 
-// TestSection5_6_WhoIsNewInALaterEpoch has a replica without votes enter epoch 1. It must come to the
-// same verdict whether or not it restarts before its peers answer.
+// TestSection5_6_WhoIsNewInALaterEpoch has a replica without votes enter epoch 1. It must reach the same conclusion
+// whether or not it restarts before its peers answer.
 func TestSection5_6_WhoIsNewInALaterEpoch(t *testing.T) {
 	proof := signedStart(1, 0, 0, 2, 3)
 	for name, tt := range map[string]struct {
@@ -84,16 +84,35 @@ func TestSection5_6_WhoIsNewInALaterEpoch(t *testing.T) {
 		seen, unseen []message.ReplicaID
 		want         message.ReplicaStatus
 	}{
-		"a quorum has seen no vote":          {proof: proof, unseen: []message.ReplicaID{0, 2}, want: message.Normal},
-		"one liar claims a vote":             {proof: proof, seen: []message.ReplicaID{3}, unseen: []message.ReplicaID{0, 2}, want: message.Normal},
-		"its file says that the cluster ran": {edit: func(c *Config) { c.Invited = true }, proof: proof, unseen: []message.ReplicaID{0, 2}, want: message.Normal},
-		"too few have answered":              {proof: proof, unseen: []message.ReplicaID{0}, want: message.Starting},
-		"it lacks the first state":           {proof: proof, lacksState: true, unseen: []message.ReplicaID{0, 2, 3}, want: message.Starting},
-		"f+1 have seen a vote":               {proof: proof, seen: []message.ReplicaID{0, 2}, unseen: []message.ReplicaID{3}, want: message.Learner},
-		"it has signed the proof":            {proof: signedStart(1, 0, 0, 1, 2), unseen: []message.ReplicaID{0, 2, 3}, want: message.Learner},
-		"another disk has rejoined":          {proof: signedStart(1, 7, 0, 2, 3), unseen: []message.ReplicaID{0, 2, 3}, want: message.Learner},
-		"it has recorded a loss":             {records: []Record{{Kind: RecJoined}, {Kind: RecLost}}, proof: proof, unseen: []message.ReplicaID{0, 2, 3}, want: message.Learner},
-		"it has set damaged data aside":      {edit: func(c *Config) { c.Invited, c.SetAside = true, true }, proof: proof, unseen: []message.ReplicaID{0, 2, 3}, want: message.Learner},
+		"a quorum has seen no vote": {proof: proof, unseen: []message.ReplicaID{0, 2}, want: message.Normal},
+		"one liar claims a vote": {
+			proof: proof, seen: []message.ReplicaID{3}, unseen: []message.ReplicaID{0, 2}, want: message.Normal,
+		},
+		"its file says that the cluster ran": {
+			edit: func(c *Config) { c.Invited = true }, proof: proof,
+			unseen: []message.ReplicaID{0, 2}, want: message.Normal,
+		},
+		"too few have answered": {proof: proof, unseen: []message.ReplicaID{0}, want: message.Starting},
+		"it lacks the first state": {
+			proof: proof, lacksState: true, unseen: []message.ReplicaID{0, 2, 3}, want: message.Starting,
+		},
+		"f+1 have seen a vote": {
+			proof: proof, seen: []message.ReplicaID{0, 2}, unseen: []message.ReplicaID{3}, want: message.Learner,
+		},
+		"it has signed the proof": {
+			proof: signedStart(1, 0, 0, 1, 2), unseen: []message.ReplicaID{0, 2, 3}, want: message.Learner,
+		},
+		"another disk has rejoined": {
+			proof: signedStart(1, 7, 0, 2, 3), unseen: []message.ReplicaID{0, 2, 3}, want: message.Learner,
+		},
+		"it has recorded a loss": {
+			records: []Record{{Kind: RecJoined}, {Kind: RecLost}}, proof: proof,
+			unseen: []message.ReplicaID{0, 2, 3}, want: message.Learner,
+		},
+		"it has set damaged data aside": {
+			edit: func(c *Config) { c.Invited, c.SetAside = true, true }, proof: proof,
+			unseen: []message.ReplicaID{0, 2, 3}, want: message.Learner,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, restart := range []bool{false, true} {
@@ -118,8 +137,8 @@ func TestSection5_6_WhoIsNewInALaterEpoch(t *testing.T) {
 	}
 }
 
-// TestSection5_6_AnInvitedReplicaBelievesOnlyPeersThatTakePart covers the epoch of the file, in which
-// no proof shows who has voted.
+// TestSection5_6_AnInvitedReplicaBelievesOnlyPeersThatTakePart covers the epoch that comes from the configuration
+// file, for which there is no proof to show who has voted.
 func TestSection5_6_AnInvitedReplicaBelievesOnlyPeersThatTakePart(t *testing.T) {
 	for name, tt := range map[string]struct {
 		executed    uint64
@@ -138,8 +157,8 @@ func TestSection5_6_AnInvitedReplicaBelievesOnlyPeersThatTakePart(t *testing.T) 
 	}
 }
 
-// TestSection5_6_WhoHasVotedIsRememberedAcrossEpochs has the replica receive a vote of replica 0, and
-// find one of replica 2 in a proof. Replica 3 never votes.
+// TestSection5_6_WhoHasVotedIsRememberedAcrossEpochs has the replica receive a vote from replica 0, and find a vote
+// from replica 2 in a proof. Replica 3 never votes.
 func TestSection5_6_WhoHasVotedIsRememberedAcrossEpochs(t *testing.T) {
 	s := startWith(t, nil, Restored{}, Record{Kind: RecJoined})
 	s.step(Input{Kind: InMessage, From: 0, Msg: &message.Prepare{N: 1, Digest: crypto.Digest{1}}})
@@ -156,8 +175,8 @@ func TestSection5_6_WhoHasVotedIsRememberedAcrossEpochs(t *testing.T) {
 	}
 }
 
-// TestSection5_5_ACopyFromBeforeARejoinChecksItsVotes restores a disk that has the nonce of an
-// incarnation, and none of its votes.
+// TestSection5_5_ACopyFromBeforeARejoinChecksItsVotes restores a disk that has the nonce of an incarnation but none
+// of its votes.
 func TestSection5_5_ACopyFromBeforeARejoinChecksItsVotes(t *testing.T) {
 	s := startWith(t, nil, Restored{N: 64}, Record{Kind: RecLost}, Record{Kind: RecRejoin, View: 7})
 	s.step(Input{Kind: InEpochStart, Epoch: signedStart(1, 7, 0, 2, 3)})
@@ -177,18 +196,19 @@ func TestANewViewAfterTheRecordOfTheNextEpochIsVoid(t *testing.T) {
 	}
 }
 
-// rejoinGroup returns a request of replica 3 for its second incarnation. Its signature is always the same.
+// rejoinGroup returns replica 3's request for its second incarnation. The signature is the same for every nonce.
 func rejoinGroup(t *testing.T, nonce uint64) request.GroupView {
 	t.Helper()
-	g, err := (&request.Rejoin{Replica: 3, Incarnation: 2, Nonce: nonce}).Group(func([]byte) []byte { return make([]byte, request.GroupSignatureSize) })
+	g, err := (&request.Rejoin{Replica: 3, Incarnation: 2, Nonce: nonce}).Group(
+		func([]byte) []byte { return make([]byte, request.GroupSignatureSize) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	return g
 }
 
-// TestOneRequestToRejoinDoesNotStandForAnother checks that neither a relay nor a batch is taken for a
-// request with the same number and signature.
+// TestOneRequestToRejoinDoesNotStandForAnother checks that a request to rejoin, whether relayed or executed, is not
+// mistaken for another one with the same number and signature.
 func TestOneRequestToRejoinDoesNotStandForAnother(t *testing.T) {
 	s := startWith(t, nil, Restored{}, Record{Kind: RecJoined})
 	s.hear(message.Status{Status: message.Normal}, 0, 2)
@@ -201,13 +221,14 @@ func TestOneRequestToRejoinDoesNotStandForAnother(t *testing.T) {
 	}{{9, 2}, {1, 1}, {2, 0}} {
 		s.removeExecuted(&message.Batch{Groups: []request.GroupView{rejoinGroup(t, step.executed)}}, []int{0})
 		if s.pend.requests != step.left || len(s.pend.clients) != step.left {
-			t.Errorf("after nonce %d, %d requests of %d clients are pending, want %d", step.executed, s.pend.requests, len(s.pend.clients), step.left)
+			t.Errorf("after nonce %d, %d requests of %d clients are pending, want %d",
+				step.executed, s.pend.requests, len(s.pend.clients), step.left)
 		}
 	}
 }
 
-// TestPendingRequestsAreForwardedInAnEpochThatIsEnteredWithoutItsState checks that the first primary
-// gets the requests for which this replica would suspect it.
+// TestPendingRequestsAreForwardedInAnEpochThatIsEnteredWithoutItsState checks that the epoch's first primary
+// receives the requests over which this replica would otherwise suspect it.
 func TestPendingRequestsAreForwardedInAnEpochThatIsEnteredWithoutItsState(t *testing.T) {
 	s := startWith(t, nil, Restored{}, Record{Kind: RecJoined})
 	s.hear(message.Status{Status: message.Normal}, 0, 2)
@@ -217,7 +238,8 @@ func TestPendingRequestsAreForwardedInAnEpochThatIsEnteredWithoutItsState(t *tes
 	s.step(Input{Kind: InStateInstalled, State: &next.State, Executed: &Executed{}})
 	s.hear(message.Status{Status: message.Normal}, 0)
 	sends := s.step(Input{Kind: InMessage, From: 2, Msg: &message.Status{Status: message.Normal}})
-	if !slices.ContainsFunc(sends, func(x Send) bool { _, relay := x.Msg.(*message.Relay); return relay && x.To == s.primary() }) {
+	if !slices.ContainsFunc(sends,
+		func(x Send) bool { _, relay := x.Msg.(*message.Relay); return relay && x.To == s.primary() }) {
 		t.Errorf("it is %s, and has not forwarded the request to replica %d", s.status, s.primary())
 	}
 }

@@ -7,13 +7,14 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestSection8_5_ANewViewOfAHugeViewBlocksNothing: a liar signs one for a view
-// that it leads and names view changes that do not exist. Then it falls silent.
+// A faulty replica signs a new view for a huge view in which it is the primary, naming view changes that do not
+// exist. Then it falls silent.
 func TestSection8_5_ANewViewOfAHugeViewBlocksNothing(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	nv := &message.NewView{Replica: 0, Incarnation: 1, View: 4 << 40}
 	for i := range 3 {
-		nv.ViewChanges = append(nv.ViewChanges, message.ViewChangeRef{Replica: message.ReplicaID(i), Digest: crypto.Digest{9, byte(i)}})
+		nv.ViewChanges = append(nv.ViewChanges,
+			message.ViewChangeRef{Replica: message.ReplicaID(i), Digest: crypto.Digest{9, byte(i)}})
 	}
 	for _, nd := range c.nodes[1:] {
 		nd.step(Input{Kind: InMessage, From: 0, Msg: nv})
@@ -27,8 +28,7 @@ func TestSection8_5_ANewViewOfAHugeViewBlocksNothing(t *testing.T) {
 	}
 }
 
-// TestSection7_6_ANewViewThatNobodyAskedForMovesNobody: it names view changes
-// that are known, but for another view.
+// The new view names view changes that exist, but that are for a different view.
 func TestSection7_6_ANewViewThatNobodyAskedForMovesNobody(t *testing.T) {
 	l := newLab(t, 4, 2, nil)
 	set := []*message.ViewChange{l.viewChange(0, 1, nil), l.viewChange(1, 1, nil), l.viewChange(3, 1, nil)}
@@ -60,8 +60,7 @@ func TestSection7_1_CheckpointVotesGoOnBetweenTwoViews(t *testing.T) {
 	}
 }
 
-// TestSection8_3_OneThatIsCutOffSuspectsNobody: it comes back to its view with
-// what its clients brought, and votes at once.
+// Once it is reconnected, the replica is still in its view, passes on its clients' requests, and votes immediately.
 func TestSection8_3_OneThatIsCutOffSuspectsNobody(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.request(0, Source{}, "a", 1)
@@ -86,9 +85,8 @@ func TestSection8_3_OneThatIsCutOffSuspectsNobody(t *testing.T) {
 	c.settle("the second request", func() bool { return c.live(2) })
 }
 
-// TestSection7_6_TwoNewViewsOfOneViewHaltNobody: B28. One ends below 1, and what
-// was proposed there is committed among those who entered by it; the other one
-// has the null batch at 1. (Found by the simulator, B28.)
+// A faulty primary signs two new views for the same view (the simulator's behaviour B28). One ends below number 1,
+// and the replicas that installed it commit a fresh batch there. The other has the null batch at 1.
 func TestSection7_6_TwoNewViewsOfOneViewHaltNobody(t *testing.T) {
 	l := newLab(t, 4, 3, nil)
 	q := func(m *message.ViewChange) { m.Q = []message.PQ{{N: 1, Digest: crypto.Digest{7}}} }

@@ -7,8 +7,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestSection7_6_LargeViewChangesOfLiarsDelayNobody: four liars of thirteen gave theirs to
-// the new primary alone, and a replica sends one of them in an interval.
+// Four faulty replicas out of thirteen send their large view changes only to the new primary, and a replica's
+// budget allows it to pass on only one of them per interval.
 func TestSection7_6_LargeViewChangesOfLiarsDelayNobody(t *testing.T) {
 	c := newCluster(t, 13, func(c *Config) { c.StatusBudget = 5000 })
 	for i := 9; i < 13; i++ {

@@ -21,7 +21,7 @@ func TestNumbersAreAMap(t *testing.T) {
 			case 0:
 				base += rnd.Uint64N(100)
 			case 1:
-				x = base + maxSlots*rnd.Uint64N(4) // collides
+				x = base + maxSlots*rnd.Uint64N(4) // This number collides with base.
 			}
 			switch old := model[x]; {
 			case old == nil && rnd.IntN(3) > 0:
@@ -31,7 +31,7 @@ func TestNumbersAreAMap(t *testing.T) {
 				table.remove(x, &spare)
 				delete(model, x)
 			}
-			if rnd.IntN(300) == 0 { // everything leaves
+			if rnd.IntN(300) == 0 { // Remove everything.
 				table.each(func(x uint64) { table.remove(x, &spare) })
 				clear(model)
 			}

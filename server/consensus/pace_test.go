@@ -9,11 +9,11 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// spread is a cluster whose messages take time.
+// spread is a cluster whose messages are delayed.
 type spread struct {
 	*cluster
-	delay   func(e envelope) uint64 // delay is in ticks.
-	rewrite func(e *envelope)       // rewrite may change a message, or set it to nil; it may be nil.
+	delay   func(e envelope) uint64 // delay returns a message's delay, in ticks.
+	rewrite func(e *envelope)       // rewrite, if not nil, may change a message, or drop it by setting it to nil.
 	due     map[uint64][]envelope
 	next    uint64 // next is the number of the client's next request.
 	paces   int    // paces counts the Pace messages that were sent.
@@ -53,7 +53,7 @@ func (s *spread) run(ticks int, busy bool) {
 	}
 }
 
-// slowFrom makes the messages for which slow returns true take 30 ticks longer than 2.
+// slowFrom delays the messages for which slow returns true by 32 ticks, and all others by 2.
 func (s *spread) slowFrom(slow func(e envelope) bool) {
 	s.delay = func(e envelope) uint64 {
 		if slow(e) {
@@ -63,7 +63,7 @@ func (s *spread) slowFrom(slow func(e envelope) bool) {
 	}
 }
 
-// wantView checks that all replicas that run vote in a view.
+// wantView checks that all running replicas are voting in the given view.
 func (s *spread) wantView(view uint64) {
 	s.t.Helper()
 	for i, n := range s.nodes {
@@ -149,7 +149,8 @@ func TestSection8_2_ASingleAccuserGoesOnVoting(t *testing.T) {
 	}
 }
 
-// A liar that shows its accusation to the only correct accuser must not make that one leave the view alone.
+// A faulty replica that shows its accusation only to the single correct accuser must not make that replica leave
+// the view alone.
 func TestSection8_2_ALiarCannotStrandAnAccuser(t *testing.T) {
 	s := newSpread(t, 4, 2)
 	s.slowFrom(func(e envelope) bool { return e.from == 0 && e.to == 2 })
@@ -217,10 +218,10 @@ func TestSection8_2_APeerGetsOnlyAFewTransfersForTrials(t *testing.T) {
 	}
 }
 
-// fillLinks gives each replica a link of so many bytes per tick, and keeps more requests in flight than the
-// primary's link carries in half a second.
+// fillLinks gives each replica a link with the given rate, in bytes per tick, and keeps more requests in flight
+// than the primary's link can carry in half a second.
 func (s *spread) fillLinks(rates [4]uint64, ticks int) {
-	var busyUntil [4]uint64 // in bytes since the start
+	var busyUntil [4]uint64 // This is measured in bytes since the start.
 	s.delay = func(e envelope) uint64 {
 		size := 50
 		switch m := e.msg.(type) {
@@ -253,7 +254,7 @@ func (s *spread) fillLinks(rates [4]uint64, ticks int) {
 }
 
 func TestSection8_2_APrimaryWithAFullLinkStaysUnlessTheOthersAreFaster(t *testing.T) {
-	const thin, wide = 2500, 125_000 // 2 and 100 Mbit/s
+	const thin, wide = 2500, 125_000 // These are 2 and 100 Mbit/s.
 	for view, rates := range [][4]uint64{{thin, thin, thin, thin}, {thin, wide, wide, wide}} {
 		s := newSpread(t, 4, 2)
 		s.fillLinks(rates, 2500)

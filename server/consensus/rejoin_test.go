@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestSection5_6_OnlyTheNonceMustBeDurable. Other records are synced when a vote needs them, and a replica
-// without votes has none. A request to rejoin that waits for such a record would never leave on an idle cluster.
+// Other records are synced only when a vote needs them, and a learner casts no votes. On an idle cluster, a request
+// to rejoin that waited for such a record would never be sent.
 func TestSection5_6_OnlyTheNonceMustBeDurable(t *testing.T) {
 	for name, tt := range map[string]struct {
 		records []Record
@@ -32,7 +32,7 @@ func TestSection5_6_OnlyTheNonceMustBeDurable(t *testing.T) {
 				}
 			}
 			r := y.Replica()
-			r.recorded = 1 // a record that is not durable
+			r.recorded = 1 // Pretend that there is a record that is not durable.
 			var out Effects
 			r.Step(&Input{Kind: InStart}, &out)
 			for i := range message.ReplicaID(4) {

@@ -10,7 +10,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// recovered takes records and begins the life of the replica that they make.
+// recovered restores a replica from the given state and records, and starts it.
 func recovered(t *testing.T, at Restored, log ...Record) (*Replica, *Effects) {
 	t.Helper()
 	cfg := testConfig(4, 1)
@@ -29,7 +29,9 @@ func recovered(t *testing.T, at Restored, log ...Record) (*Replica, *Effects) {
 }
 
 func batchAt(n uint64, op string) *message.Batch {
-	g := request.Group{Client: "c", Session: 1, Requests: []request.Request{{Number: n, Kind: request.KindOperation, Op: []byte(op), ClientTime: request.NoClientTime}}}
+	g := request.Group{Client: "c", Session: 1, Requests: []request.Request{
+		{Number: n, Kind: request.KindOperation, Op: []byte(op), ClientTime: request.NoClientTime},
+	}}
 	v, err := request.ParseGroup(g.Append(nil))
 	if err != nil {
 		panic(err)
@@ -37,7 +39,7 @@ func batchAt(n uint64, op string) *message.Batch {
 	return message.NewBatch(testConfig(4, 1).Cluster, message.Header{N: n, WallUS: int64(n)}, []request.GroupView{v})
 }
 
-// TestSection5_5_VotesAboveWhatIsCommittedAreBack (I5): with gaps below them, too.
+// The votes are restored even if there are gaps below them (I5).
 func TestSection5_5_VotesAboveWhatIsCommittedAreBack(t *testing.T) {
 	b := batchAt(3, "a")
 	r, _ := recovered(
@@ -54,8 +56,7 @@ func TestSection5_5_VotesAboveWhatIsCommittedAreBack(t *testing.T) {
 	}
 }
 
-// TestSection5_5_AMissingBodyIsAskedFor: the crash came between a commit and the
-// body that it is about.
+// The replica crashed after recording that a batch was committed, but before recording its body.
 func TestSection5_5_AMissingBodyIsAskedFor(t *testing.T) {
 	r, _ := recovered(t, Restored{}, Record{Kind: RecJoined}, Record{Kind: RecCommitted, N: 1, Digest: crypto.Digest{1}})
 	out := &Effects{}
@@ -68,9 +69,9 @@ func TestSection5_5_AMissingBodyIsAskedFor(t *testing.T) {
 	t.Errorf("nobody is asked for the body: %v", out.Sends)
 }
 
-// TestSection9_1_NobodyIsLateWhoIsNotThere: all were killed, and the others take
-// longer to start, or this replica runs and all others were killed. What they have is
-// waited for from when they answer: a state that is fetched leaves a gap in the history.
+// Either all replicas were killed and the others are slower to start, or this replica kept running while the others
+// were killed. It must start its deadlines only once they answer, because fetching a state would leave a gap in its
+// history.
 func TestSection9_1_NobodyIsLateWhoIsNotThere(t *testing.T) {
 	cfg := testConfig(4, 1)
 	c := &message.Certificate{Votes: []message.Checkpoint{{N: cfg.Window}}}
@@ -79,7 +80,8 @@ func TestSection9_1_NobodyIsLateWhoIsNotThere(t *testing.T) {
 		r, _ := recovered(t, Restored{}, log...)
 		r.status = own
 		tick := uint64(0)
-		// installs lets 10 timeouts pass in which the others say that they are in a status.
+		// installs lets 10 timeouts pass while the peers report the given statuses, and reports whether the replica asked
+		// for a state.
 		installs := func(others ...message.ReplicaStatus) bool {
 			for range 10 * cfg.Timeout {
 				tick++
@@ -109,9 +111,8 @@ func TestSection9_1_NobodyIsLateWhoIsNotThere(t *testing.T) {
 	}
 }
 
-// TestSection6_1_TheLogAloneGivesAStateBack: the state on disk may be many windows
-// behind the low watermark, and the votes for all checkpoints in between rest on
-// the log.
+// The state on disk may be many windows behind the low watermark, and the votes for all checkpoints in between rely
+// on the log being able to restore it.
 func TestSection6_1_TheLogAloneGivesAStateBack(t *testing.T) {
 	cfg := testConfig(4, 1)
 	null := cfg.Cluster.NullDigest(cfg.Epoch, 7)
@@ -136,7 +137,8 @@ func TestSection6_1_TheLogAloneGivesAStateBack(t *testing.T) {
 	}
 	for i, x := range out.Execs {
 		n := uint64(3 + i)
-		if x.N != n || x.Answer || (x.Batch == nil) != (n == 7) || n != 7 && x.TimeUS != int64(n) || x.Checkpoint != (n%cfg.Interval == 0) {
+		if x.N != n || x.Answer || (x.Batch == nil) != (n == 7) || n != 7 && x.TimeUS != int64(n) ||
+			x.Checkpoint != (n%cfg.Interval == 0) {
 			t.Errorf("execution %d is of %d: %+v", i, x.N, x)
 		}
 	}
@@ -151,7 +153,7 @@ func TestSection6_1_TheLogAloneGivesAStateBack(t *testing.T) {
 	}
 }
 
-// TestSection5_5_TheLogOfAnotherReplicaIsRefused: its votes are not this one's.
+// The votes in such a log were cast by a different replica.
 func TestSection5_5_TheLogOfAnotherReplicaIsRefused(t *testing.T) {
 	cfg := testConfig(4, 1)
 	for _, rec := range []Record{

@@ -12,8 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// restart gives replica i a new life with its log, and the state that it had
-// after batch at.
+// restart restarts replica i with its log, and with the state that it had after the batch numbered at.
 func (c *cluster) restart(i int, at uint64, edit func(*Config)) {
 	c.t.Helper()
 	old := c.nodes[i]
@@ -47,7 +46,7 @@ func (c *cluster) restart(i int, at uint64, edit func(*Config)) {
 	}
 }
 
-// startAll begins the life of all replicas.
+// startAll steps InStart at every replica.
 func (c *cluster) startAll() {
 	for _, nd := range c.nodes {
 		nd.step(Input{Kind: InStart})
@@ -55,7 +54,7 @@ func (c *cluster) startAll() {
 	}
 }
 
-// drain delivers all messages, and what follows from them.
+// drain delivers all queued messages, and all messages that they cause.
 func (c *cluster) drain() {
 	for len(c.queue) > 0 {
 		c.deliver(0)
@@ -74,11 +73,10 @@ func (n *node) lastTime() int64 {
 	return n.executed[len(n.executed)-1].TimeUS
 }
 
-// TestSection5_5_RandomRestarts crashes replicas, all of them at once too,
-// between any two batches of records, and starts them again from what was
-// durable.
+// TestSection5_5_RandomRestarts crashes replicas between any two batches of records, sometimes all at once, and
+// restarts them from their durable records.
 func TestSection5_5_RandomRestarts(t *testing.T) {
-	seeds := longtest.Pick(12, 60) // 12 seeds combine each size with each depth
+	seeds := longtest.Pick(12, 60) // 12 seeds combine each size with each depth.
 	for seed := range seeds {
 		n := []int{4, 1, 4, 7}[seed%4]
 		t.Run(fmt.Sprintf("seed=%d,n=%d", seed, n), func(t *testing.T) { runRestarts(t, uint64(seed), n) })
@@ -95,11 +93,12 @@ func runRestarts(t *testing.T, seed uint64, n int) {
 	for step := 0; ; step++ {
 		if step > 400_000 {
 			for i, nd := range c.nodes {
-				t.Logf("replica %d: %s v%d h=%d exec=%d committed=%d pending=%d", i, nd.status, nd.view, nd.h, nd.lastExec, nd.lastCommitted, nd.pend.requests)
+				t.Logf("replica %d: %s v%d h=%d exec=%d committed=%d pending=%d",
+					i, nd.status, nd.view, nd.h, nd.lastExec, nd.lastCommitted, nd.pend.requests)
 			}
 			t.Fatalf("no end after %d steps, loss %.2f", step, loss)
 		}
-		if rng.IntN(4) == 0 && (sent < requests || rng.IntN(200) == 0) { // who forgot a request hears of it again
+		if rng.IntN(4) == 0 && (sent < requests || rng.IntN(200) == 0) { // Retry requests, since a crash may have lost them.
 			x := sent % requests
 			c.request(rng.IntN(n), Source{Alone: true, Retry: sent >= requests}, fmt.Sprint("c", x%3), uint64(x/3))
 			sent++
@@ -120,7 +119,7 @@ func runRestarts(t *testing.T, seed uint64, n int) {
 	c.checkAgreement()
 }
 
-// crash stops some replicas, now or before one of their next records.
+// crash stops some replicas, either immediately or just before one of their next batches of records.
 func (c *cluster) crash(rng *rand.Rand, all float64) {
 	for _, nd := range c.nodes {
 		switch {
@@ -133,8 +132,8 @@ func (c *cluster) crash(rng *rand.Rand, all float64) {
 	}
 }
 
-// startStopped starts a replica that crashed, from a checkpoint that it had
-// saved: it may have executed more.
+// startStopped occasionally restarts a crashed replica from a recent checkpoint, which may be older than what it
+// had executed.
 func (c *cluster) startStopped(rng *rand.Rand) {
 	for i, nd := range c.nodes {
 		if !nd.stopped || rng.IntN(60) != 0 {
@@ -147,8 +146,7 @@ func (c *cluster) startStopped(rng *rand.Rand) {
 	}
 }
 
-// TestSection5_5_APrimaryThatProposedAbdicates (I27): it does not know what it
-// proposed last.
+// A restarted primary does not know what it proposed last (I27).
 func TestSection5_5_APrimaryThatProposedAbdicates(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.startAll()
@@ -165,8 +163,8 @@ func TestSection5_5_APrimaryThatProposedAbdicates(t *testing.T) {
 	}
 }
 
-// TestSection5_5_APrimaryThatForgotItsProposalsAbdicates (I27): it came back with an
-// old copy of its disk, and those who could tell it have started again, too.
+// The primary comes back with an old copy of its disk, and the peers that could have told it so have restarted too
+// (I27).
 func TestSection5_5_APrimaryThatForgotItsProposalsAbdicates(t *testing.T) {
 	l := newLab(t, 4, 0, nil)
 	b := l.batch(1, "a", 1)
@@ -178,12 +176,11 @@ func TestSection5_5_APrimaryThatForgotItsProposalsAbdicates(t *testing.T) {
 	l.want(out, "send all: view-change v1 by=0", "abdication")
 }
 
-// TestSection5_5_TheOwnLogComesBeforeOthersStates: a replica whose start took
-// long executes what its log has, and fetches nothing.
+// A replica that was slow to start executes the batches in its own log instead of fetching a state.
 func TestSection5_5_TheOwnLogComesBeforeOthersStates(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.startAll()
-	for k := range uint64(30) { // more than a window above the state
+	for k := range uint64(30) { // This is more than a window above the saved state.
 		c.request(0, Source{}, "a", k)
 		c.drain()
 	}
@@ -195,16 +192,15 @@ func TestSection5_5_TheOwnLogComesBeforeOthersStates(t *testing.T) {
 	}
 }
 
-// TestSection5_5_ViewChangesThatCameMeanwhileCount: the next primary hears the
-// others' view changes before it takes part, and leads as soon as it does; no
-// timer has to run out.
+// The next primary receives the others' view changes before it has resumed voting. It must take over as soon as it
+// resumes, without waiting for any timer.
 func TestSection5_5_ViewChangesThatCameMeanwhileCount(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.startAll()
 	c.request(0, Source{}, "a", 1)
 	c.drain()
 	c.restart(1, 0, nil)
-	var others []envelope // what the primary of view 1 asks, and is told, comes last
+	var others []envelope // Messages to and from the primary of view 1 are delivered last.
 	for _, e := range c.queue {
 		if e.from != 1 && e.to != 1 {
 			others = append(others, e)
@@ -227,8 +223,8 @@ func TestSection5_5_ViewChangesThatCameMeanwhileCount(t *testing.T) {
 	}
 }
 
-// TestSection5_7_VoteEcho: f+1 peers that heard votes which the disk lacks make
-// a learner; one of them, which may lie, does not.
+// A replica becomes a learner if f+1 peers report votes that its disk lacks, but not if only one peer does, since
+// that peer may be lying.
 func TestSection5_7_VoteEcho(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.startAll()
@@ -242,14 +238,17 @@ func TestSection5_7_VoteEcho(t *testing.T) {
 	if got := c.nodes[2].status; got != message.Learner {
 		t.Errorf("a replica that lost its synced tail is %s, want learner", got)
 	}
-	c.restart(2, 0, nil) // nobody has to say it again
+	c.restart(2, 0, nil) // The loss was recorded, so the peers need not report it again.
 	if got := c.nodes[2].status; got != message.Learner {
 		t.Errorf("started again it is %s, want learner", got)
 	}
 
 	c.restart(3, 0, nil)
 	c.queue = nil
-	lie := &message.Status{View: 0, Status: message.Normal, HighestVote: message.PQ{N: 9, View: 3, Digest: crypto.Digest{1}}, HighestViewChange: 7}
+	lie := &message.Status{
+		View: 0, Status: message.Normal, HighestVote: message.PQ{N: 9, View: 3, Digest: crypto.Digest{1}},
+		HighestViewChange: 7,
+	}
 	nd := c.nodes[3]
 	for range 3 {
 		nd.step(Input{Kind: InMessage, From: 1, Msg: lie})
@@ -260,8 +259,7 @@ func TestSection5_7_VoteEcho(t *testing.T) {
 	}
 }
 
-// TestSection5_7_ADamagedLogIsRefused: what records cannot say of one replica is
-// an error, not a guess.
+// Records that no correct replica could have written cause an error rather than a guess.
 func TestSection5_7_ADamagedLogIsRefused(t *testing.T) {
 	cfg := testConfig(4, 1)
 	d := func(b byte) crypto.Digest { return crypto.Digest{b} }
@@ -270,12 +268,15 @@ func TestSection5_7_ADamagedLogIsRefused(t *testing.T) {
 		want string
 	}{
 		"beyond the window": {[]Record{{Kind: RecAccept, N: cfg.Window + 1, Digest: d(1)}}, "window"},
-		"two commits":       {[]Record{{Kind: RecCommitted, N: 1, Digest: d(1)}, {Kind: RecCommitted, N: 1, Digest: d(2)}}, "committed as"},
-		"unknown kind":      {[]Record{{Kind: 99}}, "kind 99"},
-		"unknown replica":   {[]Record{{Kind: RecSeen, Replica: 4}}, "replica 4"},
-		"no view change":    {[]Record{{Kind: RecViewChange, View: 1, Msg: &message.NewView{}}}, "view change"},
-		"no new view":       {[]Record{{Kind: RecNewView, View: 1, Msg: &message.ViewChange{}}}, "new view"},
-		"no checkpoint":     {[]Record{{Kind: RecCheckpoint, N: 4, Msg: &message.Checkpoint{N: 8}}}, "checkpoint"},
+		"two commits": {
+			[]Record{{Kind: RecCommitted, N: 1, Digest: d(1)}, {Kind: RecCommitted, N: 1, Digest: d(2)}},
+			"committed as",
+		},
+		"unknown kind":    {[]Record{{Kind: 99}}, "kind 99"},
+		"unknown replica": {[]Record{{Kind: RecSeen, Replica: 4}}, "replica 4"},
+		"no view change":  {[]Record{{Kind: RecViewChange, View: 1, Msg: &message.NewView{}}}, "view change"},
+		"no new view":     {[]Record{{Kind: RecNewView, View: 1, Msg: &message.ViewChange{}}}, "new view"},
+		"no checkpoint":   {[]Record{{Kind: RecCheckpoint, N: 4, Msg: &message.Checkpoint{N: 8}}}, "checkpoint"},
 	} {
 		y, err := NewRecovery(cfg, testSigner(crypto.ClusterID{1}, 1), Restored{})
 		for i := range tt.log {

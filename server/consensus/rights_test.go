@@ -7,8 +7,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// signedBy is a group with the key of somebody, whose signature the transport has
-// verified.
+// signedBy returns a group that appears to be signed with the given key. The core leaves verifying signatures to
+// the transport.
 func signedBy(key byte, client string, number uint64, op string) request.GroupView {
 	sig := make([]byte, request.GroupSignatureSize)
 	sig[0] = key
@@ -26,26 +26,25 @@ func signedLab(t *testing.T) *lab {
 	return newLab(t, 4, 1, func(c *Config) { c.Limits.Signed = true })
 }
 
-// TestSection3_2_AnImpostorTakesNoRequestAway: a lying primary puts a client's name and
-// number over another key. The batch is skipped there, and the client's own request is
-// still awaited.
+// A faulty primary signs a group with a client's name and number using a different key. Execution skips that group,
+// and the client's genuine request is still awaited.
 func TestSection3_2_AnImpostorTakesNoRequestAway(t *testing.T) {
 	l := signedLab(t)
 	l.do(Input{Kind: InRequest, Group: signedBy(1, "alice", 7, "pay")})
-	batch := message.NewBatch(l.Replica.c.Cluster, message.Header{N: 1}, []request.GroupView{signedBy(2, "alice", 7, "steal")})
+	batch := message.NewBatch(l.Replica.c.Cluster, message.Header{N: 1},
+		[]request.GroupView{signedBy(2, "alice", 7, "steal")})
 	l.removeExecuted(batch, []int{0})
 	if l.pend.requests != 1 || l.pend.watched.Len() != 1 {
 		t.Errorf("%d requests wait, %d are watched, want alice's", l.pend.requests, l.pend.watched.Len())
 	}
 	own := message.NewBatch(l.Replica.c.Cluster, message.Header{N: 2}, []request.GroupView{signedBy(1, "alice", 7, "pay")})
-	l.removeExecuted(own, []int{0}) // skipped, too: she has lost the right meanwhile
+	l.removeExecuted(own, []int{0}) // This is skipped too, as if alice had since lost the right.
 	if l.pend.requests != 0 || l.pend.watched.Len() != 0 || len(l.pend.clients) != 0 || len(l.pend.owners) != 0 {
 		t.Errorf("%d requests of %d clients still wait", l.pend.requests, len(l.pend.clients))
 	}
 }
 
-// TestSection3_2_NobodyAwaitsWhatARevokedClientSent: no correct primary orders it, and to
-// watch it would cost that one its view.
+// No correct primary would order such a request, so watching it would cost a correct primary its view.
 func TestSection3_2_NobodyAwaitsWhatARevokedClientSent(t *testing.T) {
 	l := signedLab(t)
 	for i, id := range []string{"alice", "alice/1", "bob"} {
@@ -55,9 +54,11 @@ func TestSection3_2_NobodyAwaitsWhatARevokedClientSent(t *testing.T) {
 	if l.pend.requests != 1 || l.pend.clients["bob"] == nil || l.pend.watched.Len() != 1 {
 		t.Errorf("%d requests wait, want bob's", l.pend.requests)
 	}
-	for _, known := range []uint64{4, 5} { // one was judged before the revocation
+	for _, known := range []uint64{4, 5} { // The rights were checked before and after the revocation, respectively.
 		l.do(Input{Kind: InRequest, Group: signedBy(1, "alice", 9+known, "late"), Source: Source{Known: known}})
-		l.do(Input{Kind: InMessage, From: 2, Msg: &message.Relay{Group: signedBy(1, "alice", 20+known, "late"), Known: known}})
+		l.do(Input{
+			Kind: InMessage, From: 2, Msg: &message.Relay{Group: signedBy(1, "alice", 20+known, "late"), Known: known},
+		})
 	}
 	if c := l.pend.clients["alice"]; c == nil || c.pending.count != 2 {
 		t.Errorf("alice has %+v waiting, want what was judged after the revocation", c)
@@ -74,14 +75,15 @@ func TestARevocationTurnsNoOtherNameAway(t *testing.T) {
 	}
 }
 
-// TestSection8_2_ANameHasOneShareWhateverItsIDs: many client ids of one name get as many
-// bytes of a batch as the one of another.
+// A name with many client ids gets the same share of a batch as a name with only one.
 func TestSection8_2_ANameHasOneShareWhateverItsIDs(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Depth = true, 1 })
-	l.flight.limit = 1 << 20 // the links are fast
+	l.flight.limit = 1 << 20 // The links are fast.
 	large := string(make([]byte, 2000))
 	for k := range uint64(30) {
-		for _, id := range []string{"alice", "bob/1", "bob/2", "bob/3", "bob/4", "bob/5", "bob/6", "bob/7", "bob/8", "bob/9"} {
+		for _, id := range []string{
+			"alice", "bob/1", "bob/2", "bob/3", "bob/4", "bob/5", "bob/6", "bob/7", "bob/8", "bob/9",
+		} {
 			g := signedBy(1, id, k, large)
 			c := l.pend.client(g.Client)
 			l.pend.addGroup(c, g, []uint64{k}, -1)

@@ -7,10 +7,10 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestSection4_1_5_ThePrimaryTakesWhatItHasNoRoomToWatch: a backup repeats what its
-// clients urged with the mark to watch it, and the first relay may have been lost.
+// A backup resends its clients' urgent groups with the Watch flag. The first relay may have been lost, so the
+// primary must queue them even if it cannot watch them.
 func TestSection4_1_5_ThePrimaryTakesWhatItHasNoRoomToWatch(t *testing.T) {
-	edit := func(c *Config) { c.MaxPending = 640 } // a share is 160, for watched ones 20
+	edit := func(c *Config) { c.MaxPending = 640 } // A peer's share is 160 requests, of which 20 may be watched.
 	for self, want := range []int{100, 20} {
 		l := newLab(t, 4, self, edit)
 		for x := range uint64(100) {

@@ -108,8 +108,7 @@ func TestSection5_6_OneLiarRetiresNobody(t *testing.T) {
 	l.want(l.hear(3, &message.Status{}), "event status normal")
 }
 
-// TestSection5_6_WhoMayHaveForgottenIsALearnerUntilTheOthersAnswer: ten replicas, three
-// remember a vote of this one, five do not, and one is down. Its answer decides.
+// Of ten replicas, three remember a vote from this one, five do not, and one is down. That replica's answer decides.
 func TestSection5_6_WhoMayHaveForgottenIsALearnerUntilTheOthersAnswer(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -142,8 +141,8 @@ func TestSection5_6_WhoMayHaveForgottenIsALearnerUntilTheOthersAnswer(t *testing
 	}
 }
 
-// TestSection5_6_NobodyBeginsAnEpochWithoutItsFirstState: all replicas of a new epoch may
-// have started without their data. The own vote for the first state is no promise.
+// All replicas of a new epoch may have started without their data. A replica's own vote for the first state was
+// cast before the epoch, and so does not show that it has lost votes.
 func TestSection5_6_NobodyBeginsAnEpochWithoutItsFirstState(t *testing.T) {
 	l := newLab(t, 4, 1, func(c *Config) { c.Fresh, c.First = true, 8 })
 	l.do(Input{Kind: InStart})
@@ -156,13 +155,15 @@ func TestSection5_6_NobodyBeginsAnEpochWithoutItsFirstState(t *testing.T) {
 	l.wantNone(append(hear(), l.ticks(int(10*l.Replica.c.Timeout))...), "event status")
 	l.wantNone(hear(), "event status")
 	cert := &message.StableCertificate{}
-	cert.Certificate.Votes = []message.Checkpoint{*l.vote(0, 8, letter('s')), *l.vote(1, 8, letter('s')), *l.vote(2, 8, letter('s'))}
+	cert.Certificate.Votes = []message.Checkpoint{
+		*l.vote(0, 8, letter('s')), *l.vote(1, 8, letter('s')), *l.vote(2, 8, letter('s')),
+	}
 	l.wantNone(l.hear(2, cert), "event status")
 	l.want(hear(), "event status normal")
 }
 
 func TestSection7_2_SoftExpiryRepeatsAtDoublingIntervals(t *testing.T) {
-	l := newLab(t, 4, 1, nil) // timeout 200 ticks, first repetition 10, at most 50
+	l := newLab(t, 4, 1, nil) // The timeout is 200 ticks, and the repetitions are 10 to 50 ticks apart.
 	l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Source: Source{Alone: true}})
 	var at []uint64
 	for range 300 {
@@ -181,8 +182,7 @@ func TestSection7_2_SoftExpiryRepeatsAtDoublingIntervals(t *testing.T) {
 	}
 }
 
-// TestSection5_2_NoProposalBeforeTheMarkIsDurable: not even when a peer's status
-// says that it lacks it. (Found by the simulator, seed 2.)
+// The proposal is not sent even when a peer's Status shows that the peer lacks it.
 func TestSection5_2_NoProposalBeforeTheMarkIsDurable(t *testing.T) {
 	l := newLab(t, 4, 0, nil)
 	l.c.manual = true
@@ -222,7 +222,7 @@ func TestSection3_9_AnswersStayWithinTheBudget(t *testing.T) {
 
 func TestSection4_4_ACommittedNumberKeepsNoOtherBodies(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
-	for k := range uint64(2) { // of views that ordered nothing
+	for k := range uint64(2) { // These bodies are left over from views that ordered nothing.
 		l.slot(1).addBody(l.batch(1, "liar", k))
 	}
 	b := l.batch(1, "a", 1)

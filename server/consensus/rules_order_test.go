@@ -32,8 +32,8 @@ func TestSection4_2_FullBatchesGoUpToThePipeline(t *testing.T) {
 	}
 }
 
-// TestSection4_2_AWrongReadingOfTheClockPasses: else backups refuse whatever this
-// replica proposes for as long as the clock was ahead.
+// A clock that jumps ahead must not affect later proposals. Otherwise the backups would reject everything that this
+// replica proposes until real time has caught up.
 func TestSection4_2_AWrongReadingOfTheClockPasses(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.MaxBatch = 1 })
 	now := l.c.wallUS
@@ -66,18 +66,18 @@ func TestSection4_2_PrimaryVotesExplicitlyOnceDurable(t *testing.T) {
 	}
 }
 
-// TestSection4_2_UrgedFirstWithinTheirClient: among clients it is turn by turn,
-// whatever they urge. (Found by the simulator, L7.)
+// Urgent groups overtake only those of the same client. Clients still take turns, however many of their groups are
+// urgent (L7).
 func TestSection4_2_UrgedFirstWithinTheirClient(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.MaxBatch, c.ClientWindow = 300, 1024 })
-	l.do(Input{Kind: InRequest, Group: makeGroup("x", 1)}) // in flight
+	l.do(Input{Kind: InRequest, Group: makeGroup("x", 1)}) // This batch stays in flight.
 	for x := range uint64(200) {
 		l.step(Input{Kind: InRequest, Group: makeGroup("flood", x), Source: Source{Retry: true}})
 	}
 	l.step(Input{Kind: InRequest, Group: makeGroup("a", 1)})
 	l.step(Input{Kind: InRequest, Group: makeGroup("a", 2), Source: Source{Retry: true}})
 	l.step(Input{Kind: InRequest, Group: makeGroup("b", 1)})
-	l.lastCommitted = l.lastProposed // as if it were
+	l.lastCommitted = l.lastProposed // Pretend that the batch has committed.
 	var out Effects
 	l.Replica.out = &out
 	place := map[string]int{}
@@ -96,7 +96,7 @@ func TestSection4_2_UrgedFirstWithinTheirClient(t *testing.T) {
 
 func TestSection4_2_AFloodingClientDelaysNobodyElse(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.MaxBatch, c.ClientWindow = 300, 1024 })
-	l.do(Input{Kind: InRequest, Group: makeGroup("x", 1)}) // in flight
+	l.do(Input{Kind: InRequest, Group: makeGroup("x", 1)}) // This batch stays in flight.
 	for x := range uint64(900) {
 		l.step(Input{Kind: InRequest, Group: makeGroup("flood", x)})
 	}
@@ -107,7 +107,7 @@ func TestSection4_2_AFloodingClientDelaysNobodyElse(t *testing.T) {
 	var out Effects
 	l.Replica.out = &out
 	for range 2 {
-		l.lastCommitted = l.lastProposed // as if it were
+		l.lastCommitted = l.lastProposed // Pretend that the batch has committed.
 		clients := map[string]int{}
 		for _, g := range l.selectGroups() {
 			clients[string(g.Client)]++
@@ -142,7 +142,8 @@ func TestSection4_4_CommitLeavesAfterItsRecord(t *testing.T) {
 	l.c.manual = true
 	l.step(Input{Kind: InMessage, From: 2, Msg: &message.Prepare{N: 1, Digest: b.Digest}})
 	out := &l.out
-	if last := out.Records[len(out.Records)-1]; last.Kind != RecPrepared || len(out.Sends) != 1 || out.Sends[0].After != out.K {
+	if last := out.Records[len(out.Records)-1]; last.Kind != RecPrepared ||
+		len(out.Sends) != 1 || out.Sends[0].After != out.K {
 		t.Fatalf("effects: %v", out.Describe())
 	}
 }
@@ -263,7 +264,7 @@ func TestSection4_9_NullBatchNeedsNoBody(t *testing.T) {
 	}
 }
 
-// commit makes a batch committed at the lab's replica by the others' votes.
+// commit commits a batch at the lab's replica with the votes of its peers.
 func (l *lab) commit(n uint64, b *message.Batch) {
 	for from := range l.Replica.c.N {
 		if from != int(l.Replica.c.Self) {
@@ -275,7 +276,7 @@ func (l *lab) commit(n uint64, b *message.Batch) {
 	}
 }
 
-// vote signs a checkpoint vote of another replica.
+// vote returns a checkpoint vote signed by replica from.
 func (l *lab) vote(from int, n uint64, d crypto.Digest) *message.Checkpoint {
 	m := &message.Checkpoint{Replica: message.ReplicaID(from), Incarnation: 1, N: n, Digest: d}
 	m.Signature = testSigner(l.c.id, from)(crypto.TagCheckpoint, m.AppendSigned(nil))

@@ -10,11 +10,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// One test per rule of docs/protocol.md that the core holds, named after its
-// section.
+// There is one test for each rule of docs/protocol.md that the core enforces, named after its section.
 
-// lab is one replica under test among n; the others' words are put into its
-// ear.
+// A lab is a single replica under test in a cluster of n. The test supplies the messages of its peers.
 type lab struct {
 	*node
 	t *testing.T
@@ -29,7 +27,7 @@ func newLab(t *testing.T, n, self int, edit func(*Config)) *lab {
 	return &lab{node: c.nodes[self], t: t, c: c}
 }
 
-// hear steps one message and returns what the replica did, one line each.
+// hear steps one message and returns the effects, one per line.
 func (l *lab) hear(from int, m message.Message) []string {
 	return l.do(Input{Kind: InMessage, From: message.ReplicaID(from), Msg: m})
 }
@@ -52,7 +50,7 @@ func (l *lab) ticks(k int) (lines []string) {
 		l.c.tick++
 		l.c.wallUS += 10_000
 		for i := range l.peers {
-			l.peers[i].heardAt = l.c.tick // the others speak, of nothing that matters here
+			l.peers[i].heardAt = l.c.tick // Pretend that the peers are still talking.
 		}
 		lines = append(lines, l.do(Input{Kind: InTick, Tick: l.c.tick, WallUS: l.c.wallUS})...)
 	}
@@ -60,7 +58,8 @@ func (l *lab) ticks(k int) (lines []string) {
 }
 
 func (l *lab) batch(n uint64, client string, numbers ...uint64) *message.Batch {
-	return message.NewBatch(l.c.id, message.Header{N: n, WallUS: l.c.wallUS}, []request.GroupView{makeGroup(client, numbers...)})
+	return message.NewBatch(l.c.id, message.Header{N: n, WallUS: l.c.wallUS},
+		[]request.GroupView{makeGroup(client, numbers...)})
 }
 
 func has(lines []string, part string) bool {
@@ -146,7 +145,8 @@ func TestSection3_3_Rule4_FirstDigestWins(t *testing.T) {
 
 func TestSection3_3_Rule5_Epoch(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
-	b := message.NewBatch(l.c.id, message.Header{Epoch: 1, N: 1, WallUS: l.c.wallUS}, []request.GroupView{makeGroup("a", 1)})
+	b := message.NewBatch(l.c.id, message.Header{Epoch: 1, N: 1, WallUS: l.c.wallUS},
+		[]request.GroupView{makeGroup("a", 1)})
 	l.want(l.hear(0, &message.PrePrepare{Batch: b}), "bad_batch")
 }
 
@@ -184,7 +184,9 @@ func TestSection3_3_Rule7_SkippedUnderAmplification(t *testing.T) {
 func TestSection3_3_Rule8_FreshDigestsPerNumber(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	s := l.slot(1)
-	s.q = []qEntry{{digest: crypto.Digest{1}, fresh: true}, {digest: crypto.Digest{2}, fresh: true}, {digest: crypto.Digest{3}}}
+	s.q = []qEntry{
+		{digest: crypto.Digest{1}, fresh: true}, {digest: crypto.Digest{2}, fresh: true}, {digest: crypto.Digest{3}},
+	}
 	l.want(l.hear(0, &message.PrePrepare{Batch: l.batch(1, "a", 1)}), "too_many_fresh")
 	b := l.batch(1, "a", 2)
 	s.q[0].digest = b.Digest
@@ -218,7 +220,10 @@ func TestSection3_4_OneVotePerSenderTheHighestViewWins(t *testing.T) {
 	for _, step := range []struct {
 		v    vote
 		want Reason
-	}{{vote{2, d1}, OK}, {vote{2, d1}, StaleVote}, {vote{2, d2}, Equivocation}, {vote{1, d2}, StaleVote}, {vote{3, d2}, OK}, {vote{2, d1}, StaleVote}} {
+	}{
+		{vote{2, d1}, OK}, {vote{2, d1}, StaleVote}, {vote{2, d2}, Equivocation},
+		{vote{1, d2}, StaleVote}, {vote{3, d2}, OK}, {vote{2, d1}, StaleVote},
+	} {
 		if got := storeVote(votes, 1, step.v); got != step.want {
 			t.Errorf("%+v: %s, want %s", step.v, got, step.want)
 		}
@@ -297,7 +302,7 @@ func TestSection4_1_4_CommittedRequestsLeaveTheWindow(t *testing.T) {
 	l := newLab(t, 4, 0, nil)
 	l.do(Input{Kind: InRequest, Group: makeGroup("a", 10)})
 	l.do(Input{Kind: InRequest, Group: makeGroup("a", 11)})
-	for from := range message.ReplicaID(3) { // without a flush, so nothing is executed
+	for from := range message.ReplicaID(3) { // There is no flush, so nothing is executed.
 		l.step(Input{Kind: InMessage, From: from + 1, Msg: &message.Commit{N: 1, Digest: l.peek(1).digest}})
 	}
 	l.step(Input{Kind: InRequest, Group: makeGroup("a", 74), Ticket: 1})
@@ -309,7 +314,8 @@ func TestSection4_1_4_Quotas(t *testing.T) {
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Ticket: 1}), "ok")
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 2), Ticket: 2}), "ok")
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 3), Ticket: 3}), "client_quota")
-	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("b", 1), Ticket: 4}), "overloaded") // a backup admits one share
+	// A backup admits only its share.
+	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("b", 1), Ticket: 4}), "overloaded")
 	l.hear(2, &message.Relay{Group: makeGroup("c", 1, 2)})
 	l.want(l.hear(2, &message.Relay{Group: makeGroup("c", 3)}), "peer_quota")
 	l.wantNone(l.hear(3, &message.Relay{Group: makeGroup("d", 3)}), "peer_quota")
@@ -330,9 +336,11 @@ func ptr[T any](v T) *T { return &v }
 
 func TestSection4_1_5_BackupRelaysWhatCameToItAlone(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
-	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Source: Source{Alone: true}}), "send 0: relay a#1 count=1 watch=false")
+	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Source: Source{Alone: true}}),
+		"send 0: relay a#1 count=1 watch=false")
 	l.wantNone(l.do(Input{Kind: InRequest, Group: makeGroup("a", 2)}), "relay")
-	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 3), Source: Source{Retry: true}}), "send 0: relay a#3", "send all: relay a#3 count=1 watch=true")
+	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 3), Source: Source{Retry: true}}),
+		"send 0: relay a#3", "send all: relay a#3 count=1 watch=true")
 }
 
 func TestSection4_1_5_WatchedRelayIsPassedOnOnceAndWatched(t *testing.T) {

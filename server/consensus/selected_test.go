@@ -8,9 +8,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestSection7_6_WhatOneReplicaAloneHoldsSpreadsFast: a lying primary gave one replica a
-// full batch at nearly each number, and says in its view change that all were prepared. So
-// the next view chooses them, and all others need them from that one before anything new.
+// A faulty primary gives one replica a full batch at nearly every number, and claims in its view change that all of
+// them were prepared. The next view therefore selects them, and all other replicas must fetch them from that one
+// replica before anything new can be ordered.
 func TestSection7_6_WhatOneReplicaAloneHoldsSpreadsFast(t *testing.T) {
 	c := newCluster(t, 4, func(c *Config) {
 		c.Window, c.Interval, c.WindowBytes, c.StatusBudget = 128, 32, 8<<20, 1<<16
@@ -18,7 +18,9 @@ func TestSection7_6_WhatOneReplicaAloneHoldsSpreadsFast(t *testing.T) {
 	c.nodes[0].stopped = true
 	m := &message.ViewChange{Replica: 0, Incarnation: 1, NewView: 1}
 	for n := uint64(1); n <= 120; n++ {
-		r := request.Request{Number: n, Kind: request.KindOperation, Op: make([]byte, 60_000), ClientTime: request.NoClientTime}
+		r := request.Request{
+			Number: n, Kind: request.KindOperation, Op: make([]byte, 60_000), ClientTime: request.NoClientTime,
+		}
 		g, err := request.ParseGroup((&request.Group{Client: "liar", Session: 7, Requests: []request.Request{r}}).Append(nil))
 		if err != nil {
 			t.Fatal(err)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// relays counts the relays that leave.
+// relays counts the Relay messages in the given effects.
 func relays(lines []string) (k int) {
 	for _, l := range lines {
 		if strings.HasPrefix(l, "send ") && strings.Contains(l, ": relay ") {
@@ -15,8 +15,8 @@ func relays(lines []string) (k int) {
 	return k
 }
 
-// TestSection4_1_3_AnImpatientClientCostsLittle: it asks for one request of a large group
-// again and again, or for many that wait in two groups by turns.
+// The client repeatedly retries one request of a large group, or many requests that alternate between two pending
+// groups.
 func TestSection4_1_3_AnImpatientClientCostsLittle(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	var odd, even, all []uint64
@@ -34,13 +34,12 @@ func TestSection4_1_3_AnImpatientClientCostsLittle(t *testing.T) {
 		t.Errorf("%d relays of two groups at once", sent)
 	}
 	l.want(l.ticks(int(l.Replica.c.RetryFirst)), "send 0: relay a#1 count=30")
-	l.wantNone(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)}), "relay") // that copy is on its way
+	l.wantNone(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)}), "relay") // The previous copy is still in transit.
 	l.ticks(int(l.Replica.c.RetryFirst))
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)}), "send 0: relay a#1 count=30")
 }
 
-// TestSection4_1_2_AnsweredRequestsArePassedOnOnce: one relay asks for the answers to the
-// whole group.
+// A single relay asks for the answers to the whole group.
 func TestSection4_1_2_AnsweredRequestsArePassedOnOnce(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.commit(1, l.batch(1, "a", 1, 2, 3, 4))

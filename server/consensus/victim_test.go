@@ -11,16 +11,16 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// siege is a cluster whose first replicas lie: in each view that they lead they give
-// every victim, alone, a valid batch for each number that it would accept. Otherwise
-// they change views like everybody, and order nothing. The victims' view changes come
-// last, so that new views are made without them where that is possible.
+// siege is a cluster whose first replicas are faulty. In each view that they lead, they send each victim a
+// different valid batch for every number that it would accept. Apart from that, they take part in view changes
+// normally and order nothing. The victims' view changes are delivered last, so that new views are formed without
+// them where possible.
 type siege struct {
 	*cluster
 	liars   int
 	victims []int
-	given   map[[2]uint64]bool // by view and victim
-	asked   uint64             // requests of client a, each to all correct replicas
+	given   map[[2]uint64]bool // given records the pairs of view and victim that have been filled.
+	asked   uint64             // asked counts client a's requests, each of which goes to all correct replicas.
 }
 
 func besiege(t *testing.T, n, liars int, edit func(*Config), victims ...int) *siege {
@@ -30,7 +30,7 @@ func besiege(t *testing.T, n, liars int, edit func(*Config), victims ...int) *si
 func (s *siege) lies(i int) bool     { return i < s.liars }
 func (s *siege) isVictim(i int) bool { return slices.Contains(s.victims, i) }
 
-// fill is what a liar does with its view to one victim.
+// fill has a faulty primary fill victim i's window with proposals, once per view.
 func (s *siege) fill(i int) {
 	v := s.nodes[i]
 	leader, key := protocol.Primary(v.view, len(s.nodes)), [2]uint64{v.view, uint64(i)}
@@ -39,13 +39,14 @@ func (s *siege) fill(i int) {
 	}
 	s.given[key] = true
 	for n := max(v.maxS, v.lastCommitted) + 1; v.inWindow(n); n++ {
-		b := message.NewBatch(s.id, message.Header{N: n, WallUS: v.wallUS}, []request.GroupView{makeGroup(fmt.Sprint("liar ", key), n)})
+		b := message.NewBatch(s.id, message.Header{N: n, WallUS: v.wallUS},
+			[]request.GroupView{makeGroup(fmt.Sprint("liar ", key), n)})
 		v.step(Input{Kind: InMessage, From: message.ReplicaID(leader), Msg: &message.PrePrepare{View: v.view, Batch: b}})
 	}
 	v.flush()
 }
 
-// passes reports whether a liar sends a message, or hears it.
+// passes reports whether a message is delivered. Faulty replicas send and receive only what view changes require.
 func (s *siege) passes(e envelope) bool {
 	if !s.lies(e.from) && !s.lies(e.to) {
 		return true
@@ -77,8 +78,8 @@ func (s *siege) next() {
 	}
 }
 
-// serve asks all correct replicas for one more operation, and returns how many ticks
-// it took until all of them executed it.
+// serve submits one more operation to all correct replicas, and returns the number of ticks until all of them have
+// executed it.
 func (s *siege) serve(what string) uint64 {
 	s.t.Helper()
 	s.asked++
@@ -98,8 +99,8 @@ func (s *siege) serve(what string) uint64 {
 	return s.tick - begin
 }
 
-// TestSection7_4_VictimsOfLyingPrimariesAcceptOthers: two liars of seven lead the first
-// two views, and leave some of the others without room for a fresh batch.
+// Two faulty replicas out of seven lead the first two views, and leave some of the others with no room for a fresh
+// batch.
 func TestSection7_4_VictimsOfLyingPrimariesAcceptOthers(t *testing.T) {
 	for last := 1; last <= 6; last++ {
 		victims := []int{2, 3, 4, 5, 6}[:last-1]
@@ -111,8 +112,8 @@ func TestSection7_4_VictimsOfLyingPrimariesAcceptOthers(t *testing.T) {
 	}
 }
 
-// quiet lets time pass without a request, while the liar asks for each view that
-// anybody asks for: one correct replica that does is enough for f+1.
+// quiet lets time pass without requests. The faulty replica joins every view change that any replica asks for, so a
+// single correct replica is enough to reach f+1.
 func (s *siege) quiet(ticks uint64) {
 	for end, said := s.tick+ticks, uint64(0); s.tick < end; s.next() {
 		for _, nd := range s.nodes[s.liars:] {
@@ -124,11 +125,12 @@ func (s *siege) quiet(ticks uint64) {
 	}
 }
 
-// TestSection7_2_NobodyAwaitsWhatAnotherViewProposed: one far proposal of a liar must
-// not make its victim give up every later view of an idle cluster, and with the liar's
-// help all others.
+// A faulty primary's proposal far ahead in the window must not make its victim abandon every later view of an idle
+// cluster. With the faulty replica's help, the victim would drag all the others along.
 func TestSection7_2_NobodyAwaitsWhatAnotherViewProposed(t *testing.T) {
-	for name, edit := range map[string]func(*Config){"small window": nil, "two batches in flight": func(c *Config) { c.Depth = 2 }} {
+	for name, edit := range map[string]func(*Config){
+		"small window": nil, "two batches in flight": func(c *Config) { c.Depth = 2 },
+	} {
 		t.Run(name, func(t *testing.T) {
 			s := besiege(t, 4, 1, edit, 2)
 			s.quiet(50_000)
@@ -142,8 +144,8 @@ func TestSection7_2_NobodyAwaitsWhatAnotherViewProposed(t *testing.T) {
 	}
 }
 
-// TestSection7_2_ACrashLeavesNobodySuspicious: one backup has two proposals of a
-// primary that crashed; the next view orders both requests in one batch.
+// One backup holds two proposals from a primary that has crashed, and the next view orders both requests in a
+// single batch.
 func TestSection7_2_ACrashLeavesNobodySuspicious(t *testing.T) {
 	c := newCluster(t, 4, func(c *Config) { c.Depth = 2 })
 	c.request(0, Source{}, "a", 1)
@@ -171,9 +173,8 @@ func TestSection7_2_ACrashLeavesNobodySuspicious(t *testing.T) {
 	}
 }
 
-// selected makes replica 0 accept a fresh digest at number 1 in one view, and has it
-// selected in the next: by turns, in views that replica 3 leads while the network
-// delivers little else.
+// selected repeatedly makes replica 0 accept a fresh digest at number 1 in one view, and gets that digest selected
+// in the next. Replica 3 leads all these views, and the network delivers little else.
 func selected(c *cluster, rounds int) {
 	victim := c.nodes[0]
 	claim := func(w uint64, said ...message.PQ) *message.ViewChange {
@@ -209,16 +210,16 @@ func selected(c *cluster, rounds int) {
 		victim.step(Input{Kind: InMessage, From: 3, Msg: &message.PrePrepare{View: w, Batch: b}})
 		victim.flush()
 		if victim.slot(1).digest != b.Digest {
-			break // refused: it has as many as it may
+			break // The victim rejected it, because it already has M fresh digests.
 		}
 		ask(w + 4)
 		enter(w+4, victim.views.own, c.nodes[1].views.own, claim(w+4, message.PQ{N: 1, Digest: b.Digest, View: w}))
 	}
-	c.queue = nil // the network lost all of that
+	c.queue = nil // The network loses all of these messages.
 }
 
-// TestSection7_4_QKeepsItsBound: a digest that a new view selects goes on counting as
-// fresh. Beyond the bound a view change is invalid, and its sender lost to all.
+// A digest still counts as fresh after a new view has selected it. If Q outgrew its bound, the replica's view
+// changes would be invalid, and the cluster would lose its vote.
 func TestSection7_4_QKeepsItsBound(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	selected(c, 10)
@@ -232,8 +233,8 @@ func TestSection7_4_QKeepsItsBound(t *testing.T) {
 	c.settle("a request", func() bool { return c.live(1) })
 }
 
-// TestSection4_1_5_APrimaryThatPassesARequestOnMayNotStarveIt: it gives the others what
-// it will not order, without the mark to watch it, before the client's replica does.
+// The primary relays a request that it does not intend to order, without the Watch flag, before the client's own
+// replica does.
 func TestSection4_1_5_APrimaryThatPassesARequestOnMayNotStarveIt(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	for _, to := range []int{2, 3} {
@@ -243,8 +244,7 @@ func TestSection4_1_5_APrimaryThatPassesARequestOnMayNotStarveIt(t *testing.T) {
 	c.starved(t)
 }
 
-// TestSection4_1_5_AnUrgedRequestIsPassedOnAgain: the network lost it when its replica
-// first asked the others to watch it.
+// The network loses the request when its replica first asks the others to watch it.
 func TestSection4_1_5_AnUrgedRequestIsPassedOnAgain(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.request(1, Source{Alone: true}, "v", 1)
@@ -253,8 +253,8 @@ func TestSection4_1_5_AnUrgedRequestIsPassedOnAgain(t *testing.T) {
 	c.starved(t)
 }
 
-// starved runs a cluster whose primary, 0, orders everything but what client v asks
-// replica 1 for, until it is ordered.
+// starved runs the cluster until the request that client v sends to replica 1 has been executed. Replica 0, the
+// primary, orders everything except that request.
 func (c *cluster) starved(t *testing.T) {
 	c.request(1, Source{Alone: true}, "v", 1)
 	for at := uint64(0); c.nodes[1].done["v#1"] == 0; {
@@ -267,7 +267,7 @@ func (c *cluster) starved(t *testing.T) {
 			for i := range c.nodes {
 				c.request(i, Source{}, "others", at)
 			}
-			c.request(1, Source{Alone: true, Retry: true}, "v", 1) // as its gateway does
+			c.request(1, Source{Alone: true, Retry: true}, "v", 1) // The gateway would retry like this.
 		}
 		c.queue = slices.DeleteFunc(c.queue, func(e envelope) bool {
 			m, ok := e.msg.(*message.Relay)
@@ -281,9 +281,8 @@ func (c *cluster) starved(t *testing.T) {
 	}
 }
 
-// TestSection7_6_ANewViewThatCannotBeCompletedKeepsNobodyOutForLong: a lying primary
-// gives one replica a new view that names what does not exist, and leads the others.
-// That one follows, and votes again as soon as its vote is missed.
+// A faulty primary sends one replica a new view that names a view change that does not exist, and leads the others
+// normally. The excluded replica keeps executing batches, and votes again as soon as its vote is needed.
 func TestSection7_6_ANewViewThatCannotBeCompletedKeepsNobodyOutForLong(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.startAll()
@@ -326,8 +325,7 @@ func TestSection7_6_ANewViewThatCannotBeCompletedKeepsNobodyOutForLong(t *testin
 	}
 }
 
-// TestSection4_1_5_ALostRelayCostsNoView: the primary is right, and busy with others; it
-// never got what one backup watches.
+// The primary is correct and busy with other clients, but never received the request that one backup is watching.
 func TestSection4_1_5_ALostRelayCostsNoView(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.request(1, Source{Alone: true}, "v", 1)
@@ -349,10 +347,10 @@ func TestSection4_1_5_ALostRelayCostsNoView(t *testing.T) {
 	}
 }
 
-// TestSection4_1_4_WhatABackupWatchesFindsRoomAtThePrimary: its own clients leave room
-// for what other replicas ask it to watch.
+// A backup limits its own clients so as to leave room for the groups that other replicas ask it to watch.
 func TestSection4_1_4_WhatABackupWatchesFindsRoomAtThePrimary(t *testing.T) {
-	c := newCluster(t, 4, func(c *Config) { c.MaxPending = 640 }) // a share is 160, for watched ones 20
+	// A share is 160 requests, and a peer may have 20 watched.
+	c := newCluster(t, 4, func(c *Config) { c.MaxPending = 640 })
 	b, primary := c.nodes[1], c.nodes[0]
 	for x := range uint64(20) {
 		b.step(Input{Kind: InMessage, From: 3, Msg: &message.Relay{Group: makeGroup("liar", x), Watch: true}})

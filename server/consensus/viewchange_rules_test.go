@@ -14,7 +14,7 @@ func (l *lab) watched(number uint64) {
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", number), Source: Source{Alone: true}}), "send 0: relay a#")
 }
 
-// viewChange is what replica from, which knows nothing, says to ask for view w.
+// viewChange returns a signed view change for w from replica from. It is empty unless edit fills it in.
 func (l *lab) viewChange(from int, w uint64, edit func(*message.ViewChange)) *message.ViewChange {
 	m := &message.ViewChange{Replica: message.ReplicaID(from), Incarnation: 1, NewView: w}
 	if edit != nil {
@@ -24,7 +24,7 @@ func (l *lab) viewChange(from int, w uint64, edit func(*message.ViewChange)) *me
 	return m
 }
 
-// newView is what the primary of w says after these view changes.
+// newView returns the new view that the primary of w would derive from the given view changes.
 func (l *lab) newView(w uint64, set ...*message.ViewChange) *message.NewView {
 	l.t.Helper()
 	m := &message.NewView{Replica: message.ReplicaID(protocol.Primary(w, l.Replica.c.N)), Incarnation: 1, View: w}
@@ -65,7 +65,7 @@ func TestSection7_2_AStarvedClientIsSuspicious(t *testing.T) {
 	l := newLab(t, 4, 2, nil)
 	l.watched(1)
 	for range 4*200 - 1 {
-		l.timers.progressed(l.tick) // other requests are executed
+		l.timers.progressed(l.tick) // Pretend that other requests are being executed.
 		l.wantNone(l.ticks(1), "view-change")
 	}
 	l.timers.progressed(l.tick)
@@ -75,7 +75,7 @@ func TestSection7_2_AStarvedClientIsSuspicious(t *testing.T) {
 func TestSection7_2_JoinsFPlus1Others(t *testing.T) {
 	l := newLab(t, 7, 6, nil)
 	l.wantNone(l.hear(3, l.viewChange(3, 9, nil)), "send all: view-change")
-	l.wantNone(l.hear(3, l.viewChange(2, 5, nil)), "send all: view-change") // whoever brings it
+	l.wantNone(l.hear(3, l.viewChange(2, 5, nil)), "send all: view-change") // It does not matter who delivers it.
 	l.wantNone(l.hear(3, l.viewChange(3, 11, nil)), "send all: view-change")
 	l.want(l.hear(1, l.viewChange(1, 4, nil)), "send all: view-change v4 by=6", "joined")
 	l.want(l.hear(5, l.viewChange(5, 7, nil)), "send all: view-change v5 by=6")
@@ -84,7 +84,7 @@ func TestSection7_2_JoinsFPlus1Others(t *testing.T) {
 func TestSection7_2_OnlyThePrimarysOwnViewChangeIsAbdication(t *testing.T) {
 	l := newLab(t, 4, 2, nil)
 	l.wantNone(l.hear(1, l.viewChange(1, 1, nil)), "send all: view-change")
-	l.wantNone(l.hear(0, l.viewChange(0, 2, nil)), "abdication") // not of its view
+	l.wantNone(l.hear(0, l.viewChange(0, 2, nil)), "abdication") // The primary is not asking for the very next view.
 	l = newLab(t, 4, 2, nil)
 	l.want(l.hear(0, l.viewChange(0, 1, nil)), "send all: view-change v1 by=2", "abdication")
 	if l.views.backoff != 0 {
@@ -96,9 +96,9 @@ func TestSection7_2_TheNewViewTimerWaitsForAQuorum(t *testing.T) {
 	l := newLab(t, 4, 2, nil)
 	l.watched(1)
 	l.ticks(200)
-	l.wantNone(l.ticks(3000), "new_view_late") // alone
+	l.wantNone(l.ticks(3000), "new_view_late") // The replica is alone in asking.
 	l.hear(3, l.viewChange(3, 1, nil))
-	l.hear(0, l.viewChange(0, 1, nil)) // three of four now
+	l.hear(0, l.viewChange(0, 1, nil)) // Now three of the four have asked.
 	timeout := l.timeout()
 	if timeout != 400 {
 		t.Fatalf("timeout %d ticks, want twice 200: the first view brought nothing", timeout)
@@ -136,10 +136,10 @@ func TestSection7_1_NoVoteInAViewThatWasGivenUp(t *testing.T) {
 	if l.status != message.Changing {
 		t.Fatal(l.status)
 	}
-	l.wantNone(l.hear(1, &message.Prepare{N: 1, Digest: b.Digest}), "send all: commit") // a quorum now
+	l.wantNone(l.hear(1, &message.Prepare{N: 1, Digest: b.Digest}), "send all: commit") // This would complete a quorum.
 	l.wantNone(l.hear(0, &message.PrePrepare{Batch: l.batch(2, "a", 2)}), "send all: prepare")
 	l.wantNone(l.hear(3, &message.Status{Status: message.Normal, WantStatus: true}), "send 3: prepare")
-	for _, from := range []int{0, 1, 3} { // learning goes on
+	for _, from := range []int{0, 1, 3} { // The replica still learns what is committed.
 		l.hear(from, &message.Commit{N: 1, Digest: b.Digest})
 	}
 	if l.lastExec != 1 {
@@ -162,7 +162,7 @@ func TestSection7_3_WhatIsPreparedIsChosenWhatIsNotIsNull(t *testing.T) {
 	}
 	out := l.hear(1, l.newView(1, set...))
 	l.want(out, "event view 1", "send all: prepare v1 n1 "+l.nullDigest(1).String())
-	l.wantNone(out, "prepare v1 n2") // its body is missing
+	l.wantNone(out, "prepare v1 n2") // The body is missing.
 	if s := l.slot(2); l.view != 1 || l.maxS != 2 || s.digest != d || s.missingBody != d {
 		t.Fatalf("view %d, top %d, slot 2: %+v", l.view, l.maxS, s)
 	}

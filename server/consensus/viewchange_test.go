@@ -12,9 +12,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// watcher checks what correct replicas send: never two votes for one number in
-// one view (I5), none below a view that was asked for (I6), never two
-// proposals for one number (I27), and that equal views start equally (I10).
+// watcher checks the messages that correct replicas send. A replica never casts two different votes for one number
+// in one view (I5), never votes below a view that it has asked for (I6), and never makes two proposals for one
+// number (I27). All new views for the same view have the same decision (I10).
 type watcher struct {
 	t        testing.TB
 	prepares map[voteKey]crypto.Digest
@@ -31,8 +31,9 @@ type voteKey struct {
 
 func newWatcher(t testing.TB) *watcher {
 	return &watcher{
-		t: t, prepares: map[voteKey]crypto.Digest{}, commits: map[voteKey]crypto.Digest{}, proposed: map[voteKey]crypto.Digest{},
-		asked: map[int]uint64{}, newViews: map[uint64]crypto.Digest{},
+		t: t, prepares: map[voteKey]crypto.Digest{}, commits: map[voteKey]crypto.Digest{},
+		proposed: map[voteKey]crypto.Digest{},
+		asked:    map[int]uint64{}, newViews: map[uint64]crypto.Digest{},
 	}
 }
 
@@ -66,7 +67,7 @@ func (w *watcher) once(rule string, said map[voteKey]crypto.Digest, v voteKey, d
 	said[v] = d
 }
 
-// settle delivers and ticks until f holds.
+// settle delivers messages and lets time pass until f returns true.
 func (c *cluster) settle(what string, f func() bool) {
 	c.t.Helper()
 	for step := 0; !f(); step++ {
@@ -85,11 +86,13 @@ func (c *cluster) settle(what string, f func() bool) {
 
 func (c *cluster) dump() {
 	for i, nd := range c.nodes {
-		c.t.Logf("replica %d: stopped=%t %s view=%d asked=%d h=%d exec=%d committed=%d pending=%d backoff=%d", i, nd.stopped, nd.status, nd.view, nd.views.asked, nd.h, nd.lastExec, nd.lastCommitted, nd.pend.requests, nd.views.backoff)
+		c.t.Logf("replica %d: stopped=%t %s view=%d asked=%d h=%d exec=%d committed=%d pending=%d backoff=%d",
+			i, nd.stopped, nd.status, nd.view, nd.views.asked,
+			nd.h, nd.lastExec, nd.lastCommitted, nd.pend.requests, nd.views.backoff)
 	}
 }
 
-// do lets a replica act as if an input had made it.
+// do runs f as if an input had triggered it, and performs the effects.
 func (n *node) do(f func(r *Replica)) {
 	n.Replica.out = &n.out
 	f(n.Replica)
@@ -97,7 +100,7 @@ func (n *node) do(f func(r *Replica)) {
 	n.flush()
 }
 
-// live reports whether all replicas that run have executed so many requests.
+// live reports whether all running replicas have executed at least the given number of requests.
 func (c *cluster) live(requests int) bool {
 	for _, n := range c.nodes {
 		if !n.stopped && len(n.done) < requests {
@@ -114,7 +117,7 @@ func TestSection7_AStoppedPrimaryIsReplaced(t *testing.T) {
 		c.request(1, Source{}, "a", 1)
 		c.request(0, Source{}, "a", 1)
 		c.settle("first request", func() bool { return c.live(1) })
-		for f := range protocol.MaxFaulty(n) { // one primary after the other
+		for f := range protocol.MaxFaulty(n) { // Stop one primary after another.
 			c.nodes[f].stopped = true
 			for i := range c.nodes {
 				c.request(i, Source{Retry: true}, "a", uint64(2+f))
@@ -160,14 +163,13 @@ func TestSection7_2_OneReplicaAloneMovesNobody(t *testing.T) {
 	}
 }
 
-// TestSection7_RandomViewChanges orders requests while messages are lost,
-// repeated and reordered, and replicas, primaries first, are cut off for a
-// while, at times so many that no quorum is left.
+// TestSection7_RandomViewChanges orders requests while messages are lost, duplicated and reordered. Replicas,
+// especially primaries, are cut off for a while, sometimes so many that no quorum remains.
 func TestSection7_RandomViewChanges(t *testing.T) {
-	seeds := longtest.Pick(12, 40) // 12 seeds combine each size with each depth
+	seeds := longtest.Pick(12, 40) // 12 seeds combine each size with each depth.
 	list := []int{
-		781, 1157, // a replica that gave its view up alone must pass its requests to all
-		1052, // the null batch has no body to fetch
+		781, 1157, // A replica that abandoned its view alone must relay its requests to all.
+		1052, // The null batch has no body to fetch.
 	}
 	for seed := range seeds {
 		list = append(list, seed)
@@ -195,8 +197,8 @@ func runViewChanges(t *testing.T, seed uint64, n int) {
 			clear(cut)
 			until = step + rng.IntN(3000)
 			if step < 60_000 && rng.IntN(2) == 0 {
-				cut[int(c.nodes[rng.IntN(n)].view)%n] = true // most often a primary
-				for range rng.IntN(3) {                      // and others, perhaps too many
+				cut[int(c.nodes[rng.IntN(n)].view)%n] = true // This is usually the primary.
+				for range rng.IntN(3) {                      // Cut off others too, perhaps too many.
 					cut[rng.IntN(n)] = true
 				}
 			}
@@ -226,7 +228,7 @@ func TestSection8_8_ALostVoteCostsLittle(t *testing.T) {
 	for _, kind := range []string{"pre-prepare", "prepare", "commit"} {
 		c := newCluster(t, 4, nil)
 		c.request(0, Source{}, "a", 1)
-		for i := 0; i < len(c.queue); i++ { // nobody but the sender has it
+		for i := 0; i < len(c.queue); i++ { // Drop every message of this kind.
 			if strings.HasPrefix(Describe(c.queue[i].msg), kind+" ") {
 				c.queue = append(c.queue[:i], c.queue[i+1:]...)
 				i--

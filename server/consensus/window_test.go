@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestSection6_6_AFullWindowOpensSoon: a lying primary leaves one replica out, and votes
-// for no checkpoint. The window is full until that one has all bodies.
+// A faulty primary leaves one replica out and votes for no checkpoint. The window stays full until that replica has
+// fetched all the bodies.
 func TestSection6_6_AFullWindowOpensSoon(t *testing.T) {
 	c := newCluster(t, 4, func(c *Config) {
 		c.Window, c.Interval, c.WindowBytes, c.StatusBudget, c.Pipeline = 128, 32, 16<<20, 1<<16, 64
@@ -33,8 +33,11 @@ func TestSection6_6_AFullWindowOpensSoon(t *testing.T) {
 	for k := uint64(0); c.nodes[1].lastExec < c.nodes[1].h+128; next() {
 		if len(c.queue) == 0 {
 			k++
-			r := request.Request{Number: k, Kind: request.KindOperation, Op: make([]byte, 60_000), ClientTime: request.NoClientTime}
-			g, err := request.ParseGroup((&request.Group{Client: "liar", Session: 7, Requests: []request.Request{r}}).Append(nil))
+			r := request.Request{
+				Number: k, Kind: request.KindOperation, Op: make([]byte, 60_000), ClientTime: request.NoClientTime,
+			}
+			g, err := request.ParseGroup(
+				(&request.Group{Client: "liar", Session: 7, Requests: []request.Request{r}}).Append(nil))
 			if err != nil {
 				t.Fatal(err)
 			}

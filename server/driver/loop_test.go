@@ -11,11 +11,11 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// recorder is an Env that notes what is asked of it.
+// recorder is an Env that records the calls that it receives.
 type recorder struct {
 	did     []string
 	durable bool
-	deadBy  string // the call in which the replica dies
+	deadBy  string // deadBy names the call during which the replica dies.
 }
 
 func (r *recorder) note(what string) { r.did = append(r.did, what) }
@@ -70,7 +70,9 @@ func newLoop(t *testing.T, r *recorder) *Loop {
 
 func batchOf(t *testing.T, n uint64) *message.Batch {
 	t.Helper()
-	g := request.Group{Client: "a", Session: 1, Requests: []request.Request{{Number: 1, Kind: request.KindOperation, Op: []byte("x"), ClientTime: request.NoClientTime}}}
+	g := request.Group{Client: "a", Session: 1, Requests: []request.Request{
+		{Number: 1, Kind: request.KindOperation, Op: []byte("x"), ClientTime: request.NoClientTime},
+	}}
 	v, err := request.ParseGroup(g.Append(nil))
 	if err != nil {
 		t.Fatal(err)
@@ -78,7 +80,7 @@ func batchOf(t *testing.T, n uint64) *message.Batch {
 	return message.NewBatch(crypto.ClusterID{1}, message.Header{N: n, WallUS: 1}, []request.GroupView{v})
 }
 
-// TestSection5_1_AVoteIsSentOnceItsRecordIsDurable, at once only if the record is.
+// A vote is sent in the same iteration only if its record is durable immediately.
 func TestSection5_1_AVoteIsSentOnceItsRecordIsDurable(t *testing.T) {
 	for name, durable := range map[string]bool{"on disk": false, "in memory": true} {
 		t.Run(name, func(t *testing.T) {
@@ -100,8 +102,8 @@ func TestSection5_1_AVoteIsSentOnceItsRecordIsDurable(t *testing.T) {
 	}
 }
 
-// TestSection5_2_RequiredStateIsKnownBeforeTheNextBatch: with Install the log goes, and the
-// executor must know before it reports a checkpoint of the same iteration.
+// Install allows the log to be deleted. The executor must know that before it reports a checkpoint for a batch from
+// the same iteration.
 func TestSection5_2_RequiredStateIsKnownBeforeTheNextBatch(t *testing.T) {
 	r := &recorder{}
 	l := newLoop(t, r)
@@ -113,20 +115,23 @@ func TestSection5_2_RequiredStateIsKnownBeforeTheNextBatch(t *testing.T) {
 	}
 }
 
-// TestEachCallerGetsTheResultOfItsOwnGroup, and nothing is done for a replica that died.
+// This test also checks that no caller is answered once the replica has died.
 func TestEachCallerGetsTheResultOfItsOwnGroup(t *testing.T) {
 	r := &recorder{durable: true}
 	l := newLoop(t, r)
 	var heard []string
 	ask := func(who string, size int) {
-		g := request.Group{Client: who, Session: 1, Requests: []request.Request{{Number: 1, Kind: request.KindOperation, Op: make([]byte, size), ClientTime: request.NoClientTime}}}
+		g := request.Group{Client: who, Session: 1, Requests: []request.Request{
+			{Number: 1, Kind: request.KindOperation, Op: make([]byte, size), ClientTime: request.NoClientTime},
+		}}
 		v, err := request.ParseGroup(g.Append(nil))
 		if err != nil {
 			t.Fatal(err)
 		}
-		l.take(consensus.Input{Kind: consensus.InRequest, Group: v}, func(why consensus.Reason) { heard = append(heard, who+" "+why.String()) })
+		l.take(consensus.Input{Kind: consensus.InRequest, Group: v},
+			func(why consensus.Reason) { heard = append(heard, who+" "+why.String()) })
 	}
-	ask("a", 2<<20) // more than a batch may have
+	ask("a", 2<<20) // This is too large for a batch.
 	l.take(consensus.Input{Kind: consensus.InRequest, Group: batchOf(t, 1).Groups[0]}, nil)
 	ask("b", 1)
 	l.Perform()
@@ -142,14 +147,14 @@ func TestEachCallerGetsTheResultOfItsOwnGroup(t *testing.T) {
 	}
 }
 
-// TestAPeerWithManyRefusedRelaysIsPaused: reading what is refused costs more than
-// refusing it.
+// Reading a relay costs more than refusing it, so refusing alone does not protect the replica.
 func TestAPeerWithManyRefusedRelaysIsPaused(t *testing.T) {
 	r := &recorder{durable: true}
 	l := newLoop(t, r)
 	refuse := func(peer message.ReplicaID, times int) {
 		for range times {
-			l.out.Events = append(l.out.Events, consensus.Event{Kind: consensus.EvRejected, Reason: consensus.PeerQuota, Replica: peer})
+			l.out.Events = append(l.out.Events,
+				consensus.Event{Kind: consensus.EvRejected, Reason: consensus.PeerQuota, Replica: peer})
 		}
 		l.Perform()
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// fetcher is the Outlet of a replica that fetches a state.
+// fetcher is the Outlet of a replica that is fetching a state.
 type fetcher struct {
 	Outlet
 	queries   []consensus.Send
@@ -23,8 +23,8 @@ func (f *fetcher) Send(to int, m message.Message) {
 	f.queries = append(f.queries, consensus.Send{To: to, Msg: m})
 }
 
-// The core may discard its state while the end of the transfer is on its way. If that named a state,
-// the core would continue from it, and execute batches on the one that is wrong.
+// The core may discard its state while the input that ends the transfer is still queued. If that input named a
+// state, the core would continue from it, and have batches executed on the wrong state.
 func TestAnOvertakenTransferNamesNoStateToTheCore(t *testing.T) {
 	var engines [2]*execution.Engine
 	for i := range engines {

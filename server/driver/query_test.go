@@ -9,8 +9,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// TestTheExecutorGetsTheAnswersToItsQueries from the replica that it asked, each once. The core gets
-// all others.
+// The executor gets each answer to its query once, and only from the replica that it asked. All other messages go
+// to the core.
 func TestTheExecutorGetsTheAnswersToItsQueries(t *testing.T) {
 	a, b := batchOf(t, 3), batchOf(t, 4)
 	committed := func(numbers ...uint64) message.Message {
@@ -20,13 +20,14 @@ func TestTheExecutorGetsTheAnswersToItsQueries(t *testing.T) {
 		}
 		return m
 	}
-	digests, bodies := &message.FetchCommitted{From: 3, To: 9}, &message.FetchBody{Digests: []crypto.Digest{a.Digest, b.Digest}}
+	digests, bodies := &message.FetchCommitted{From: 3, To: 9},
+		&message.FetchBody{Digests: []crypto.Digest{a.Digest, b.Digest}}
 	for _, tt := range []struct {
 		name  string
-		query message.Message // to replica 2; nil: there is none
+		query message.Message // query is sent to replica 2, unless it is nil.
 		from  message.ReplicaID
 		m     message.Message
-		taken int // of two equal ones
+		taken int // taken is how many of two copies of m the executor should get.
 	}{
 		{"no query", nil, 2, &message.Body{Batch: a}, 0},
 		{"a body", bodies, 2, &message.Body{Batch: b}, 1},

@@ -2,7 +2,7 @@ package driver
 
 import "testing"
 
-// work does all that waits, each thing in a unit of time.
+// work runs everything in the queue, charging one unit of time for each task or query.
 func work(q *Queue) {
 	for t, ok := q.Next(); ok; t, ok = q.Next() {
 		t.Do()
@@ -44,8 +44,7 @@ func TestQueriesHoldABoundedNumberOfRequestBytes(t *testing.T) {
 	}
 }
 
-// TestAPeerHasFewStateQueriesWaiting: each can cost a millisecond. When one is
-// answered there is room for the next.
+// Each state query can cost a millisecond, so only a few may wait. Answering one makes room for the next.
 func TestAPeerHasFewStateQueriesWaiting(t *testing.T) {
 	q := NewQueue(4, 0)
 	answered := 0
@@ -60,8 +59,7 @@ func TestAPeerHasFewStateQueriesWaiting(t *testing.T) {
 	}
 }
 
-// TestABatchWaitsForOneQueryOfAFlood: a batch that comes while a flood is
-// answered is next, and the flood goes on after it.
+// A batch that arrives while a flood of queries is being answered runs next, and the flood continues after it.
 func TestABatchWaitsForOneQueryOfAFlood(t *testing.T) {
 	q := NewQueue(4, 0)
 	answered, before := 0, -1
@@ -78,7 +76,7 @@ func TestABatchWaitsForOneQueryOfAFlood(t *testing.T) {
 	}
 }
 
-// TestQueriesGetTheirShareUnderAConstantLoadOfBatches: one in four units of time.
+// Queries should get a quarter of the executor's time.
 func TestQueriesGetTheirShareUnderAConstantLoadOfBatches(t *testing.T) {
 	q := NewQueue(4, 0)
 	answered, batches := 0, 0
@@ -92,7 +90,7 @@ func TestQueriesGetTheirShareUnderAConstantLoadOfBatches(t *testing.T) {
 		}
 	}
 	q.Put(Task{Do: batch})
-	q.Put(Task{Do: func() {}}) // one waits always
+	q.Put(Task{Do: func() {}}) // With this extra task, one task is always waiting.
 	for batches < 300 {
 		x, _ := q.Next()
 		x.Do()
@@ -103,7 +101,7 @@ func TestQueriesGetTheirShareUnderAConstantLoadOfBatches(t *testing.T) {
 	}
 }
 
-// TestTheQueueReusesItsMemory: it grows with the tasks that wait, not with all that came.
+// The queue's memory grows with the number of waiting tasks, not with the number ever queued.
 func TestTheQueueReusesItsMemory(t *testing.T) {
 	q := NewQueue(1, 0)
 	done := 0
@@ -122,7 +120,7 @@ func TestTheQueueReusesItsMemory(t *testing.T) {
 	}
 }
 
-// TestQueriesAreAnsweredRoundRobin: a query waits for one of each other asker at most.
+// A query waits for at most one query from each other replica.
 func TestQueriesAreAnsweredRoundRobin(t *testing.T) {
 	q := NewQueue(4, 0)
 	answered, own := 0, 0
@@ -137,8 +135,7 @@ func TestQueriesAreAnsweredRoundRobin(t *testing.T) {
 	}
 }
 
-// TestAQuerySeesTheBatchesBeforeIt: the core sends a client that asks again
-// to the table as soon as it gave the batch away.
+// A query must see the results of all batches that were handed to the executor before it.
 func TestAQuerySeesTheBatchesBeforeIt(t *testing.T) {
 	q := NewQueue(4, 0)
 	executed := 0
@@ -148,7 +145,7 @@ func TestAQuerySeesTheBatchesBeforeIt(t *testing.T) {
 			t.Error("a query was answered before the batch that it followed")
 		}
 	})
-	q.allowed = 1 << 40 // there is time for queries, though a batch waits
+	q.allowed = 1 << 40 // Queries have time to spare, even though a batch is waiting.
 	work(q)
 	if executed != 1 || q.waiting != 0 {
 		t.Errorf("%d batches were executed, %d queries wait", executed, q.waiting)

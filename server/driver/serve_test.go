@@ -20,7 +20,10 @@ func (s *server) Send(int, message.Message) { s.sent++ }
 func (*server) Dead() bool                  { return false }
 
 func TestQueriesOfOneIntervalShareTheBudgetForTheHistory(t *testing.T) {
-	c := execution.Config{Params: message.Params{N: 4, ClientWindow: 64, MaxClients: 1, MaxStateBytes: 1 << 20}, HistoryBytes: 1 << 20}
+	c := execution.Config{
+		Params:       message.Params{N: 4, ClientWindow: 64, MaxClients: 1, MaxStateBytes: 1 << 20},
+		HistoryBytes: 1 << 20,
+	}
 	engine, err := execution.New(c, kv.New())
 	if err != nil {
 		t.Fatal(err)
