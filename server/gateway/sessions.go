@@ -98,6 +98,9 @@ func (s *sessions) open(key sessionKey, sub subscriber, has int) bool {
 		subs[i] = sub // Replacing it in place ensures that no reply is lost.
 		return true
 	}
+	if s.count+s.closed+has >= maxSessions {
+		return false
+	}
 	if len(subs) >= maxSubscribers {
 		subs[0].out.addRefusal(wire.Refusal{
 			Handle: subs[0].handle, Reason: pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA,
@@ -105,9 +108,6 @@ func (s *sessions) open(key sessionKey, sub subscriber, has int) bool {
 		})
 		subs = slices.Delete(subs, 0, 1)
 		s.count--
-	}
-	if s.count+s.closed+has >= maxSessions {
-		return false
 	}
 	s.count++
 	s.byKey[key] = append(subs, sub)

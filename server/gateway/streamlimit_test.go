@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -205,5 +206,25 @@ func TestSessionByGeneratedStub(t *testing.T) {
 	}
 	if r := blocks[0].GetResults(); blocks[0].GetHandle() != 4 || len(r) != 2 || string(r[1].GetResult()) != "1:y" {
 		t.Errorf("blocks %v", blocks)
+	}
+}
+
+func TestARefusedStreamDisplacesNoSubscriber(t *testing.T) {
+	s := &sessions{byKey: map[sessionKey][]subscriber{}}
+	key := sessionKey{"a", 11}
+	for range maxSubscribers {
+		s.open(key, subscriber{out: newOutbox(new(atomic.Int64))}, 0)
+	}
+	if s.open(key, subscriber{out: newOutbox(new(atomic.Int64))}, maxSessions) {
+		t.Fatal("a client opened more than its share of sessions")
+	}
+	subscribed := 0
+	s.each(key, func(sub subscriber) {
+		if sub.out != nil && sub.out.bytes == 0 { // It has not been sent a refusal.
+			subscribed++
+		}
+	})
+	if subscribed != maxSubscribers || s.count != maxSubscribers {
+		t.Errorf("%d streams are subscribed and %d are counted, want %d", subscribed, s.count, maxSubscribers)
 	}
 }
