@@ -96,7 +96,7 @@ func (s *Server) permit(ctx context.Context, p policy) error {
 // A call is a gRPC call that was admitted.
 type call struct {
 	s       *Server
-	conn    *recvConn
+	stream  *recvStream
 	account *account
 	load    *load // load accounts for the message that is being handled.
 	limit   int   // limit is the size limit of a message, in bytes.
@@ -120,7 +120,7 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 		// occurs only once headers have been sent.
 		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	}
-	c := &call{s: s, conn: conn, account: s.accounts.of(who), limit: maxSmallMessage}
+	c := &call{s: s, stream: streamOf(ctx), account: s.accounts.of(who), limit: maxSmallMessage}
 	if p.large {
 		c.limit = s.maxMessage
 	}
@@ -146,7 +146,7 @@ func (c *call) receive(recv func(any) error, raw *wire.Raw) error {
 	}
 	// A unary call gets its message only once the client has finished sending, so the connection
 	// must count the message until now.
-	c.conn.messageTaken(len(raw.Data))
+	c.stream.messageTaken(len(raw.Data))
 	err := errTooLarge
 	if len(raw.Data) <= c.limit {
 		err = c.load.add(len(raw.Data))

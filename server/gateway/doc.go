@@ -25,8 +25,8 @@
 //   - HTTP: http.go, body.go, hosts.go (allowed hosts) and webhook.go. errors.go builds the errors of all protocols.
 //   - Access: caller.go and token.go identify callers, calls.go admits calls, rights.go checks signed groups,
 //     current.go catches up before refusing, and revoke.go ends the streams of keys that lose their rights.
-//   - Limits: account.go, load.go (requests in memory), unpack.go (gzip), recvlimit.go and frames.go (gRPC's buffers),
-//     turns.go (shared rates) and files_*.go (file descriptors).
+//   - Limits: account.go, load.go (requests in memory), unpack.go (gzip), recvlimit.go, recvconn.go,
+//     recvstream.go and frames.go (gRPC's buffers), turns.go (shared rates) and files_*.go (file descriptors).
 //
 // This package is an implementation detail, not a supported API.
 package gateway

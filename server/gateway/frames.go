@@ -1,32 +1,53 @@
 package gateway
 
+import "encoding/binary"
+
 const (
 	prefaceSize   = 24 // prefaceSize is the size of the HTTP/2 client preface (RFC 9113, section 3.4).
 	messagePrefix = 5  // messagePrefix is the size of the compression flag and length before a gRPC message.
 )
 
-// frames finds DATA frames in one direction of an HTTP/2 connection (RFC 9113, section 4.1).
-type frames struct {
-	header [9]byte
-	have   int // have is the number of bytes of the next header that have been seen.
-	skip   int // skip is the number of bytes before the next header begins.
+// These are the frame types and the flag that the limits depend on (RFC 9113, section 6).
+const (
+	frameData     = 0
+	frameHeaders  = 1
+	frameReset    = 3
+	flagEndStream = 1
+)
+
+// A frame is the header of an HTTP/2 frame (RFC 9113, section 4.1).
+type frame struct {
+	size        int // size is the size of the payload, in bytes.
+	kind, flags byte
+	stream      uint32
 }
 
-// find returns the number of non-empty DATA frames whose header ends in p, and the total size of their payloads.
-func (f *frames) find(p []byte) (data, size int) {
-	for len(p) > f.skip {
-		n := copy(f.header[f.have:], p[f.skip:])
-		p = p[f.skip+n:]
-		f.skip = 0
-		if f.have += n; f.have < len(f.header) {
-			return data, size
+// frames finds the frames in one direction of an HTTP/2 connection.
+type frames struct {
+	preface int // preface is the number of bytes before the first frame begins.
+	header  [9]byte
+	have    int // have is the number of bytes of the current header that have been seen.
+	payload int // payload is the number of bytes of the current payload that have been seen.
+}
+
+// scan consumes the next bytes of the connection, and calls found for each frame that ends in them.
+func (f *frames) scan(p []byte, found func(frame)) {
+	n := min(f.preface, len(p))
+	f.preface, p = f.preface-n, p[n:]
+	for len(p) > 0 {
+		n = copy(f.header[f.have:], p)
+		f.have, p = f.have+n, p[n:]
+		if f.have < len(f.header) {
+			return
 		}
-		f.have = 0
-		f.skip = int(f.header[0])<<16 | int(f.header[1])<<8 | int(f.header[2])
-		if f.header[3] == 0 && f.skip > 0 {
-			data, size = data+1, size+f.skip
+		h := f.header[:]
+		size := int(binary.BigEndian.Uint32(h) >> 8)
+		n = min(size-f.payload, len(p))
+		f.payload, p = f.payload+n, p[n:]
+		if f.payload < size {
+			return
 		}
+		f.have, f.payload = 0, 0
+		found(frame{size: size, kind: h[3], flags: h[4], stream: binary.BigEndian.Uint32(h[5:]) &^ (1 << 31)})
 	}
-	f.skip -= len(p)
-	return data, size
 }

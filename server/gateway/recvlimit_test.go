@@ -154,7 +154,7 @@ func TestCallsThatEndedAreNotCounted(t *testing.T) {
 		}
 	}
 	conn.Close()
-	for p.server.recvLimit.calls.Load() > 0 { // Each call is uncounted asynchronously.
+	for p.server.recvLimit.calls.Load() > 0 { // The server may not have noticed the closed connection yet.
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -215,13 +215,16 @@ func TestDataFramesAreFoundHoweverTheyAreCut(t *testing.T) {
 		}
 	}
 	for step := 1; step <= b.Len(); step++ {
-		in, data, size := frames{skip: prefaceSize}, 0, 0
+		in, data, size := frames{preface: prefaceSize}, 0, 0
 		for rest := b.Bytes(); len(rest) > 0; rest = rest[min(step, len(rest)):] {
-			d, n := in.find(rest[:min(step, len(rest))])
-			data, size = data+d, size+n
+			in.scan(rest[:min(step, len(rest))], func(f frame) {
+				if f.kind == frameData && f.stream == 1 {
+					data, size = data+1, size+f.size
+				}
+			})
 		}
-		if data != 2 || size != 301 {
-			t.Fatalf("in steps of %d: %d frames with %d bytes, want 2 with 301", step, data, size)
+		if data != 3 || size != 301 {
+			t.Fatalf("in steps of %d: %d frames with %d bytes, want 3 with 301", step, data, size)
 		}
 	}
 }

@@ -207,10 +207,8 @@ func (s *Server) newGRPC() error {
 	// A response holds at least one block, which may have many large results.
 	options = append(options, grpc.MaxSendMsgSize(outboxBytes+responseBytes), grpc.InTapHandle(countCall),
 		grpc.StatsHandler(sendStats{}),
+		grpc.ReadBufferSize(0),              // recvConn.open relies on gRPC not reading ahead.
 		grpc.RPCDecompressor(leavePacked{})) //nolint:staticcheck // its successor would affect the whole process
-	if s.o.Key != nil {
-		options = append(options, grpc.ReadBufferSize(0)) // TLS has a buffer of its own.
-	}
 	s.grpc = guardedServer{grpc.NewServer(options...), s}
 	pbftv1.RegisterCompatServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterClientServiceServer(s.grpc, api{Server: s})

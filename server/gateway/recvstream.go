@@ -1,0 +1,170 @@
+package gateway
+
+import (
+	"context"
+	"math"
+
+	"google.golang.org/grpc/stats"
+	"google.golang.org/grpc/tap"
+)
+
+// A recvStream counts the bytes that gRPC buffers for one call. It is open until either side resets its HTTP/2 stream
+// or the trailers are written, which may be long after the handler has returned. conn.mu guards the counters.
+type recvStream struct {
+	conn *recvConn
+	id   uint32
+	held int // held is the number of unread bytes, plus frameCost for each frame.
+	data int // data is the number of unread DATA frames.
+	// unsent is the size of the messages that were queued, less the data that was written, in bytes. It is briefly
+	// negative if a message is written before it is counted.
+	unsent int
+}
+
+// A discard is the data of a call that its client has cancelled. gRPC drops that data on the goroutine that writes to
+// the connection, so a client that does not read can delay it. That goroutine works in order: once it writes a frame
+// of a stream that began after the cancellation, the data is gone.
+type discard struct {
+	bytes  int
+	latest uint32 // latest is the id of the last stream that began before the cancellation.
+}
+
+type streamKey struct{}
+
+// streamOf returns the stream of a gRPC call.
+func streamOf(ctx context.Context) *recvStream { return ctx.Value(streamKey{}).(*recvStream) }
+
+// countCall is a tap.ServerInHandle that starts counting a call.
+func countCall(ctx context.Context, _ *tap.Info) (context.Context, error) {
+	return connOf(ctx).open(ctx), nil
+}
+
+// open counts the call whose headers were read last, and adds its stream to ctx. gRPC does not reveal a call's stream
+// id, but it calls countCall before it reads the next frame.
+func (c *recvConn) open(ctx context.Context) context.Context {
+	c.mu.Lock()
+	p, t := c.pool, &recvStream{conn: c, id: c.latest}
+	if !c.gone {
+		c.streams[t.id] = t
+		p.calls.Add(1)
+	}
+	c.mu.Unlock()
+	c.all.enforce(p, &p.calls, func(c *recvConn) (weight, rank int64) {
+		return int64(len(c.streams)), int64(len(c.streams))
+	})
+	return context.WithValue(ctx, streamKey{}, t)
+}
+
+// received accounts for a frame from the client. gRPC drops the data of streams that are not open.
+func (c *recvConn) received(f frame) {
+	c.mu.Lock()
+	p, t := c.pool, c.streams[f.stream]
+	switch {
+	case f.kind == frameHeaders:
+		c.latest = f.stream
+	case t == nil:
+	case f.kind == frameData && f.size > 0:
+		t.data++
+		t.held += f.size + frameCost
+		c.hold(f.size + frameCost)
+	case f.kind == frameReset:
+		if n := max(t.unsent, 0) + t.held; n > 0 {
+			c.discards = append(c.discards, discard{bytes: n, latest: c.latest})
+			c.addUnsent(n)
+		}
+		t.close()
+	}
+	c.mu.Unlock()
+	if f.kind == frameReset {
+		c.all.enforceUnsent(p)
+	}
+	c.all.enforce(p, &p.bytes, func(c *recvConn) (weight, rank int64) {
+		if age := c.age(); age > 0 {
+			return int64(c.held), age
+		}
+		return 0, 0
+	})
+}
+
+// written accounts for a frame to the client.
+func (c *recvConn) written(f frame) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.settle(f.stream)
+	switch t := c.streams[f.stream]; {
+	case t == nil:
+	case f.kind == frameData:
+		t.unsent -= f.size
+		c.addUnsent(-f.size)
+	case f.kind == frameReset, f.kind == frameHeaders && f.flags&flagEndStream != 0:
+		t.close()
+	}
+}
+
+// settle stops counting the calls that were cancelled before the given stream began. The caller holds c.mu.
+func (c *recvConn) settle(stream uint32) {
+	for len(c.discards) > 0 && c.discards[0].latest < stream {
+		c.addUnsent(-c.discards[0].bytes)
+		c.discards = c.discards[1:]
+	}
+}
+
+// settleIfIdle stops counting all cancelled calls, unless gRPC may be waiting for the client to read.
+func (c *recvConn) settleIfIdle() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.writing.Load() {
+		c.settle(math.MaxUint32)
+	}
+}
+
+// isOpen reports whether the stream is still counted. The caller holds conn.mu.
+func (t *recvStream) isOpen() bool { return t.conn.streams[t.id] == t }
+
+// close stops counting an open stream. The caller holds conn.mu.
+func (t *recvStream) close() {
+	c := t.conn
+	delete(c.streams, t.id)
+	c.pool.calls.Add(-1)
+	c.addUnsent(-t.unsent)
+	c.release(t.held)
+}
+
+// messageTaken records that the call has read a message of size bytes.
+func (t *recvStream) messageTaken(size int) {
+	t.conn.mu.Lock()
+	defer t.conn.mu.Unlock()
+	if !t.isOpen() {
+		return
+	}
+	data := min(t.data, 2+size/frameBytes)
+	size = min(size+messagePrefix+data*frameCost, t.held)
+	t.data -= data
+	t.held -= size
+	t.conn.release(size)
+}
+
+// queued records that the call has queued size bytes for the client.
+func (t *recvStream) queued(size int) {
+	c := t.conn
+	c.mu.Lock()
+	p := c.pool
+	if t.isOpen() {
+		t.unsent += size
+		c.addUnsent(size)
+	}
+	c.mu.Unlock()
+	c.all.enforceUnsent(p)
+}
+
+// sendStats is a stats.Handler that adds each message that a call queues to the unsent bytes of its stream.
+type sendStats struct{}
+
+func (sendStats) HandleRPC(ctx context.Context, s stats.RPCStats) {
+	if out, ok := s.(*stats.OutPayload); ok {
+		streamOf(ctx).queued(out.WireLength)
+	}
+}
+
+func (sendStats) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
+func (sendStats) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
+func (sendStats) HandleConn(context.Context, stats.ConnStats)                       {}
