@@ -148,7 +148,7 @@ func (r *Replica) onCheckpoint(from message.ReplicaID, m *message.Checkpoint) {
 // tryCertificate forms a certificate if a quorum of votes match. It reports a split if they do not, although at
 // most f votes are missing.
 func (r *Replica) tryCertificate(v *ckptVotes) {
-	equal, missing := v.mostEqual()
+	equal, missing := v.mostEqual(len(r.members))
 	switch {
 	case len(equal) >= r.q:
 		r.adoptCertificate(&message.Certificate{Votes: equal[:r.q]})
@@ -158,13 +158,15 @@ func (r *Replica) tryCertificate(v *ckptVotes) {
 	}
 }
 
-// mostEqual returns the largest set of equal votes, and the number of replicas that have not voted.
-func (v *ckptVotes) mostEqual() (most []message.Checkpoint, missing int) {
+// mostEqual returns the largest set of equal votes, and how many of the given number of voters have not voted.
+// The indexes of removed replicas, and of those without a vote, are not missing: no vote will come from them.
+func (v *ckptVotes) mostEqual(voters int) (most []message.Checkpoint, missing int) {
+	missing = voters
 	for _, first := range v.votes {
 		if first == nil {
-			missing++
 			continue
 		}
+		missing--
 		var equal []message.Checkpoint
 		for _, m := range v.votes {
 			if m != nil && m.Digest == first.Digest && m.Boundary == first.Boundary {
@@ -186,7 +188,7 @@ func (r *Replica) splitAt() (n uint64) {
 		if !v.split || v.n <= r.ckpt.stable.N() || n != 0 && v.n >= n {
 			continue
 		}
-		if equal, missing := v.mostEqual(); len(equal)+missing < r.q {
+		if equal, missing := v.mostEqual(len(r.members)); len(equal)+missing < r.q {
 			n = v.n
 		}
 	}
