@@ -16,7 +16,7 @@
 // saved state does not yet contain; retention.go decides when the rest can be released. inspect.go opens a
 // directory read-only, and space.go computes how much free space a replica needs.
 //
-// docs/operations.md describes the directory for operators, and docs/log-format.md describes the log.
+// docs/disks.md describes the directory for operators, and docs/log-format.md describes the log.
 //
 // This package is an implementation detail of the replica, not a supported API.
 package storage
