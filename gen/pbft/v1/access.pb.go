@@ -23,12 +23,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ListGrantsRequest requests a page.
+// ListGrantsRequest asks for a page of grants.
 type ListGrantsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Start after this name; empty: at the first.
+	// The page starts after this name. If it is empty, the page starts at the first name.
 	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// Maximum number of names, 1 to 1000; 0: 1000.
+	// The maximum number of names, from 1 to 1000. 0 means 1000.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -78,10 +78,10 @@ func (x *ListGrantsRequest) GetLimit() uint32 {
 	return 0
 }
 
-// ListGrantsResponse is a page.
+// ListGrantsResponse holds a page of grants.
 type ListGrantsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sorted by name. Fewer than the limit: these were the last ones.
+	// The grants, sorted by name. If there are fewer than the limit, this is the last page.
 	Grants        []*Grant `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -127,16 +127,17 @@ func (x *ListGrantsResponse) GetGrants() []*Grant {
 // Grant gives the holder of a key rights under a name.
 type Grant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name: this client id, and all that begin with it and a slash.
+	// The name. It covers the client id that equals it, and all ids that begin with it and a slash.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Public key, the line between BEGIN and END of its PEM file; empty: revoked.
+	// The public key, as the line between BEGIN and END in its PEM file. It is empty if the grant has
+	// been revoked.
 	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// Any of submit, read, admin.
+	// The rights, which may be any of submit, read and admin.
 	Rights []string `protobuf:"bytes,3,rep,name=rights,proto3" json:"rights,omitempty"`
-	// Maximum number of client ids, including the name itself.
+	// The maximum number of client ids, including the name itself.
 	ClientIds uint32 `protobuf:"varint,4,opt,name=client_ids,json=clientIds,proto3" json:"client_ids,omitempty"`
-	// The holder of the right admin who granted the name and manages it, while admin_quorum is above 1.
-	// If it is empty, only the administrators can change the grant.
+	// While admin_quorum is above 1, the holder of the admin right who granted this name and manages
+	// it. If it is empty, only the administrators can change the grant.
 	Manager       string `protobuf:"bytes,5,opt,name=manager,proto3" json:"manager,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -65,31 +65,31 @@ type GetStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The replica's index.
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// The cluster, 32 bytes.
+	// The cluster id, 32 bytes.
 	ClusterId []byte `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// Version of the program.
 	Version string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
-	// Epoch.
+	// The replica's epoch.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The replica's incarnation.
 	Incarnation uint32 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// View.
+	// The replica's view.
 	View uint64 `protobuf:"varint,6,opt,name=view,proto3" json:"view,omitempty"`
-	// Primary of the view.
+	// The index of the view's primary.
 	Primary uint32 `protobuf:"varint,7,opt,name=primary,proto3" json:"primary,omitempty"`
 	// Whether and how the replica takes part.
 	Status ReplicaStatus `protobuf:"varint,8,opt,name=status,proto3,enum=pbft.v1.ReplicaStatus" json:"status,omitempty"`
-	// The reason, if status is not NORMAL.
+	// The reason for the status, unless it is NORMAL.
 	StatusReason string `protobuf:"bytes,9,opt,name=status_reason,json=statusReason,proto3" json:"status_reason,omitempty"`
-	// Number of replicas.
+	// The number of voting members.
 	Replicas uint32 `protobuf:"varint,10,opt,name=replicas,proto3" json:"replicas,omitempty"`
-	// Faulty replicas that are tolerated.
+	// The number of faulty replicas that the cluster tolerates.
 	MaxFaulty uint32 `protobuf:"varint,11,opt,name=max_faulty,json=maxFaulty,proto3" json:"max_faulty,omitempty"`
 	// Size of a quorum.
 	Quorum uint32 `protobuf:"varint,12,opt,name=quorum,proto3" json:"quorum,omitempty"`
-	// Low watermark: the last stable checkpoint.
+	// The low watermark, which is the sequence number of the last stable checkpoint.
 	LowWatermark uint64 `protobuf:"varint,13,opt,name=low_watermark,json=lowWatermark,proto3" json:"low_watermark,omitempty"`
-	// High watermark.
+	// The high watermark, which is the highest sequence number that the replica currently accepts.
 	HighWatermark uint64 `protobuf:"varint,14,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	// Last executed sequence number.
 	LastExecuted uint64 `protobuf:"varint,15,opt,name=last_executed,json=lastExecuted,proto3" json:"last_executed,omitempty"`
@@ -97,23 +97,23 @@ type GetStatusResponse struct {
 	LastCommitted uint64 `protobuf:"varint,16,opt,name=last_committed,json=lastCommitted,proto3" json:"last_committed,omitempty"`
 	// The last stable checkpoint.
 	Checkpoint *CheckpointInfo `protobuf:"bytes,17,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
-	// Requests waiting to be ordered.
+	// The number of requests that are waiting to be ordered.
 	PendingRequests uint64 `protobuf:"varint,18,opt,name=pending_requests,json=pendingRequests,proto3" json:"pending_requests,omitempty"`
-	// Their size in bytes.
+	// The total size of the pending requests, in bytes.
 	PendingBytes uint64 `protobuf:"varint,19,opt,name=pending_bytes,json=pendingBytes,proto3" json:"pending_bytes,omitempty"`
-	// Requests executed since the start, without duplicates.
+	// The number of requests executed since the replica started, not counting duplicates.
 	ExecutedRequests uint64 `protobuf:"varint,20,opt,name=executed_requests,json=executedRequests,proto3" json:"executed_requests,omitempty"`
 	// Smallest sequence number in the history.
 	HistoryFirst uint64 `protobuf:"varint,21,opt,name=history_first,json=historyFirst,proto3" json:"history_first,omitempty"`
-	// Clients in the client table.
+	// The number of clients in the client table.
 	Clients uint64 `protobuf:"varint,22,opt,name=clients,proto3" json:"clients,omitempty"`
-	// Complaints about the primary: POST /view_change_request.
+	// The number of complaints about the primary, made through POST /view_change_request.
 	Complaints uint64 `protobuf:"varint,23,opt,name=complaints,proto3" json:"complaints,omitempty"`
-	// Peers, by index.
+	// The links to the peers, sorted by index.
 	Peers []*PeerInfo `protobuf:"bytes,24,rep,name=peers,proto3" json:"peers,omitempty"`
-	// Counters by name, sorted.
+	// The counters, sorted by name.
 	Counters []*Counter `protobuf:"bytes,25,rep,name=counters,proto3" json:"counters,omitempty"`
-	// Seconds since the start.
+	// The time since the replica started, in seconds.
 	UptimeS uint64 `protobuf:"varint,26,opt,name=uptime_s,json=uptimeS,proto3" json:"uptime_s,omitempty"`
 	// CPU time of the process in user mode, in microseconds.
 	CpuUserUs uint64 `protobuf:"varint,27,opt,name=cpu_user_us,json=cpuUserUs,proto3" json:"cpu_user_us,omitempty"`
@@ -121,7 +121,7 @@ type GetStatusResponse struct {
 	CpuSystemUs uint64 `protobuf:"varint,28,opt,name=cpu_system_us,json=cpuSystemUs,proto3" json:"cpu_system_us,omitempty"`
 	// Resident memory of the process in bytes.
 	ResidentBytes uint64 `protobuf:"varint,29,opt,name=resident_bytes,json=residentBytes,proto3" json:"resident_bytes,omitempty"`
-	// Highest resident memory of the process in bytes.
+	// Peak resident memory of the process in bytes.
 	ResidentPeakBytes uint64 `protobuf:"varint,30,opt,name=resident_peak_bytes,json=residentPeakBytes,proto3" json:"resident_peak_bytes,omitempty"`
 	// Process id. Replicas in one process share the CPU and memory figures.
 	Pid uint32 `protobuf:"varint,31,opt,name=pid,proto3" json:"pid,omitempty"`
@@ -129,19 +129,19 @@ type GetStatusResponse struct {
 	Durability string `protobuf:"bytes,32,opt,name=durability,proto3" json:"durability,omitempty"`
 	// How clients authenticate: none or signature.
 	ClientAuth string `protobuf:"bytes,33,opt,name=client_auth,json=clientAuth,proto3" json:"client_auth,omitempty"`
-	// The application.
+	// The name of the application.
 	StateMachine string `protobuf:"bytes,34,opt,name=state_machine,json=stateMachine,proto3" json:"state_machine,omitempty"`
-	// The replicas have no keys of their own: theirs are derived from the configuration.
+	// Set if the replicas have no keys of their own, and use keys derived from the configuration.
 	DevelopmentKeys bool `protobuf:"varint,35,opt,name=development_keys,json=developmentKeys,proto3" json:"development_keys,omitempty"`
-	// Connected to enough replicas to order requests.
+	// Whether the replica is connected to enough others to order requests.
 	QuorumConnected bool `protobuf:"varint,36,opt,name=quorum_connected,json=quorumConnected,proto3" json:"quorum_connected,omitempty"`
 	// Simulated message loss on the links to peers, in percent.
 	LossPercent float64 `protobuf:"fixed64,37,opt,name=loss_percent,json=lossPercent,proto3" json:"loss_percent,omitempty"`
-	// Checkpoint whose state is being fetched from other replicas; 0: none.
+	// The checkpoint whose state is being fetched from other replicas, or 0 if there is none.
 	Installing uint64 `protobuf:"varint,38,opt,name=installing,proto3" json:"installing,omitempty"`
-	// Duration of event-loop iterations since the start.
+	// The durations of the event loop's iterations since the replica started.
 	Turns *Durations `protobuf:"bytes,39,opt,name=turns,proto3" json:"turns,omitempty"`
-	// Duration of synced writes to the write-ahead log; empty with durability memory.
+	// The durations of synced writes to the write-ahead log. It is empty if durability is memory.
 	Syncs *Durations `protobuf:"bytes,40,opt,name=syncs,proto3" json:"syncs,omitempty"`
 	// Sequence number of the newest state on disk.
 	Saved uint64 `protobuf:"varint,41,opt,name=saved,proto3" json:"saved,omitempty"`
@@ -151,11 +151,11 @@ type GetStatusResponse struct {
 	StateBytes uint64 `protobuf:"varint,43,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
 	// The data directory.
 	DataDir string `protobuf:"bytes,44,opt,name=data_dir,json=dataDir,proto3" json:"data_dir,omitempty"`
-	// How far the state that is being fetched has come, if installing is not 0.
+	// The progress of the state transfer, if installing is not 0.
 	StateTransfer *StateTransfer `protobuf:"bytes,45,opt,name=state_transfer,json=stateTransfer,proto3" json:"state_transfer,omitempty"`
-	// The replica's next public key, if it has one beside the present one.
+	// The replica's next public key, if it has one in addition to its current key.
 	NextKey string `protobuf:"bytes,46,opt,name=next_key,json=nextKey,proto3" json:"next_key,omitempty"`
-	// Why the file with the next key cannot be read, if it exists.
+	// The error from reading the file with the next key, if that file exists but cannot be read.
 	NextKeyError string `protobuf:"bytes,47,opt,name=next_key_error,json=nextKeyError,proto3" json:"next_key_error,omitempty"`
 	// The version of the service's execution rules that the cluster has agreed on.
 	RulesVersion uint64 `protobuf:"varint,48,opt,name=rules_version,json=rulesVersion,proto3" json:"rules_version,omitempty"`
@@ -165,7 +165,7 @@ type GetStatusResponse struct {
 	MaxRulesVersion uint64 `protobuf:"varint,50,opt,name=max_rules_version,json=maxRulesVersion,proto3" json:"max_rules_version,omitempty"`
 	// The newest version of the application's rules that this replica's program supports.
 	MaxAppVersion uint64 `protobuf:"varint,51,opt,name=max_app_version,json=maxAppVersion,proto3" json:"max_app_version,omitempty"`
-	// The cluster id in hexadecimal, as pbft.yaml has it. JSON shows cluster_id in base64.
+	// The cluster id in hexadecimal, as it appears in pbft.yaml. JSON shows cluster_id in base64.
 	ClusterIdHex  string `protobuf:"bytes,52,opt,name=cluster_id_hex,json=clusterIdHex,proto3" json:"cluster_id_hex,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -568,13 +568,13 @@ func (x *GetStatusResponse) GetClusterIdHex() string {
 // StateTransfer is the progress of fetching a state from other replicas.
 type StateTransfer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Pieces that differ from this replica's own state; 0: not known yet.
+	// The number of pieces that differ from this replica's own state, or 0 if that is not known yet.
 	Pieces uint64 `protobuf:"varint,1,opt,name=pieces,proto3" json:"pieces,omitempty"`
-	// Those of them that are here and verified.
+	// The number of those pieces that have been received and verified.
 	PiecesDone uint64 `protobuf:"varint,2,opt,name=pieces_done,json=piecesDone,proto3" json:"pieces_done,omitempty"`
-	// Bytes received.
+	// The number of bytes received so far.
 	Bytes uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Milliseconds since it began.
+	// The time since the transfer began, in milliseconds.
 	ElapsedMs     uint64 `protobuf:"varint,4,opt,name=elapsed_ms,json=elapsedMs,proto3" json:"elapsed_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -697,7 +697,7 @@ func (x *Durations) GetLongestUs() uint64 {
 // CheckpointInfo describes a stable checkpoint.
 type CheckpointInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sequence number, 0 before the first.
+	// The sequence number, or 0 before the first checkpoint.
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
 	// Digest that the quorum signed, 32 bytes.
 	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
@@ -707,7 +707,7 @@ type CheckpointInfo struct {
 	ClientsRoot []byte `protobuf:"bytes,4,opt,name=clients_root,json=clientsRoot,proto3" json:"clients_root,omitempty"`
 	// Root of the history tree, 32 bytes.
 	HistoryRoot []byte `protobuf:"bytes,5,opt,name=history_root,json=historyRoot,proto3" json:"history_root,omitempty"`
-	// Replicas whose signatures this replica has.
+	// The indexes of the replicas whose signatures this replica has.
 	Signers       []uint32 `protobuf:"varint,6,rep,packed,name=signers,proto3" json:"signers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -790,7 +790,7 @@ type PeerInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The peer's index.
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// Address of its peer port.
+	// The address of the peer's port for replicas.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	// Whether a stream is open.
 	Connected bool `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
@@ -802,15 +802,15 @@ type PeerInfo struct {
 	LastExecuted uint64 `protobuf:"varint,6,opt,name=last_executed,json=lastExecuted,proto3" json:"last_executed,omitempty"`
 	// The peer's last stable checkpoint as of its last status.
 	LowWatermark uint64 `protobuf:"varint,7,opt,name=low_watermark,json=lowWatermark,proto3" json:"low_watermark,omitempty"`
-	// Messages of the peer that were rejected.
+	// The number of messages from the peer that were rejected.
 	Rejected uint64 `protobuf:"varint,8,opt,name=rejected,proto3" json:"rejected,omitempty"`
-	// Detected equivocations of the peer.
+	// The number of times that the peer was caught equivocating.
 	Equivocations uint64 `protobuf:"varint,9,opt,name=equivocations,proto3" json:"equivocations,omitempty"`
-	// Messages to the peer that were dropped from a full queue.
+	// The number of messages to the peer that were dropped because the queue was full.
 	Dropped uint64 `protobuf:"varint,10,opt,name=dropped,proto3" json:"dropped,omitempty"`
-	// Bytes in the send queue.
+	// The number of bytes in the send queue.
 	QueuedBytes uint64 `protobuf:"varint,11,opt,name=queued_bytes,json=queuedBytes,proto3" json:"queued_bytes,omitempty"`
-	// Last error of the link.
+	// The last error on the link.
 	LastError     string `protobuf:"bytes,12,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -930,12 +930,12 @@ func (x *PeerInfo) GetLastError() string {
 	return ""
 }
 
-// Counter is a named count since the start.
+// Counter is a named count of events since the replica started.
 type Counter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name, followed by a colon and its label values.
+	// The counter's name, followed by a colon and its label values.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Count.
+	// The count.
 	Value         uint64 `protobuf:"varint,2,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -985,12 +985,12 @@ func (x *Counter) GetValue() uint64 {
 	return 0
 }
 
-// ListLogRequest names a range.
+// ListLogRequest selects a range of batches.
 type ListLogRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// First sequence number; 0: the oldest in the history.
+	// The first sequence number. 0 means the oldest in the history.
 	From uint64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
-	// Maximum number of batches, up to 256; 0: 16.
+	// The maximum number of batches, up to 256. 0 means 16.
 	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1040,12 +1040,12 @@ func (x *ListLogRequest) GetLimit() uint32 {
 	return 0
 }
 
-// ListLogResponse has the batches.
+// ListLogResponse holds the selected batches.
 type ListLogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Smallest sequence number in the history.
 	First uint64 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
-	// Batches in order. The replica does not have those whose numbers are missing.
+	// The batches, in order. A gap in the numbers means that the replica lacks those batches.
 	Entries       []*LogEntry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1182,19 +1182,19 @@ type LoggedRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	// Session.
+	// Session of the request.
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
-	// Number.
+	// Number of the request.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
-	// Kind.
+	// Kind of the request.
 	Kind RequestKind `protobuf:"varint,4,opt,name=kind,proto3,enum=pbft.v1.RequestKind" json:"kind,omitempty"`
 	// The operation.
 	Op []byte `protobuf:"bytes,5,opt,name=op,proto3" json:"op,omitempty"`
-	// Index of the replica that admitted it, plus one; 0: none.
+	// The index of the replica that admitted the request, plus one, or 0 if there is none.
 	Origin uint32 `protobuf:"varint,6,opt,name=origin,proto3" json:"origin,omitempty"`
-	// Outcome in this batch.
+	// The outcome of the request in this batch.
 	Status ReplyStatus `protobuf:"varint,7,opt,name=status,proto3,enum=pbft.v1.ReplyStatus" json:"status,omitempty"`
-	// Whether it was executed in this batch, not in an earlier one.
+	// Whether the request was executed in this batch, as opposed to an earlier one.
 	Executed      bool `protobuf:"varint,8,opt,name=executed,proto3" json:"executed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1286,12 +1286,13 @@ func (x *LoggedRequest) GetExecuted() bool {
 	return false
 }
 
-// DumpRequest names a range.
+// DumpRequest selects a range of batches.
 type DumpRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// First sequence number; 0: the oldest in the history.
+	// The first sequence number. 0 means the oldest in the history.
 	From uint64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
-	// Maximum size in bytes, up to 4 MiB, unless a single batch is larger; 0: 1 MiB.
+	// The maximum size of the response in bytes, up to 4 MiB. 0 means 1 MiB. A single batch may
+	// exceed the limit.
 	LimitBytes    uint32 `protobuf:"varint,2,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1341,20 +1342,20 @@ func (x *DumpRequest) GetLimitBytes() uint32 {
 	return 0
 }
 
-// DumpResponse lists the requests executed in the batches from begin to end-1, each
-// once. If begin is above the requested number, the replica lacks the batches between
-// the two.
+// DumpResponse lists the requests that were executed in the batches from begin to end-1. Each
+// request appears once. If begin is above the requested number, the replica lacks the batches in
+// between.
 type DumpResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Smallest sequence number in the history.
 	First uint64 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
-	// Where to continue; 0: these were the last ones.
+	// The sequence number at which to continue, or 0 if this is the last page.
 	Next uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
 	// Requests in order.
 	Entries []*DumpEntry `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
 	// Sequence number of the first batch that is listed.
 	Begin uint64 `protobuf:"varint,4,opt,name=begin,proto3" json:"begin,omitempty"`
-	// Sequence number after the last batch that is listed; begin if there is none.
+	// The sequence number after the last batch that is listed. It equals begin if none is listed.
 	End           uint64 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1430,11 +1431,11 @@ type DumpEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	// Number.
+	// Number of the request.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	// The operation.
 	Op []byte `protobuf:"bytes,3,opt,name=op,proto3" json:"op,omitempty"`
-	// Sequence number.
+	// The sequence number at which the request was executed.
 	N             uint64 `protobuf:"varint,4,opt,name=n,proto3" json:"n,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

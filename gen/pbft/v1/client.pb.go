@@ -27,12 +27,12 @@ const (
 type ReplyForm int32
 
 const (
-	// Not set: the same as REPLY_FORM_RESULTS.
+	// Not set. It is treated as REPLY_FORM_RESULTS.
 	ReplyForm_REPLY_FORM_UNSPECIFIED ReplyForm = 0
-	// Results in full.
+	// The replica sends results in full.
 	ReplyForm_REPLY_FORM_RESULTS ReplyForm = 1
-	// One digest per batch, to compare with another replica's results. A few short
-	// results are sent in full.
+	// The replica sends one digest per batch, which the client compares with another replica's
+	// results. If there are only a few short results, it sends them in full.
 	ReplyForm_REPLY_FORM_DIGESTS ReplyForm = 2
 )
 
@@ -89,11 +89,12 @@ const (
 	RefusalReason_REFUSAL_REASON_CLIENT_QUOTA RefusalReason = 2
 	// The replica has too many requests or bytes waiting.
 	RefusalReason_REFUSAL_REASON_OVERLOADED RefusalReason = 3
-	// The group is malformed; message has the details.
+	// The group is malformed. The refusal's message gives the details.
 	RefusalReason_REFUSAL_REASON_INVALID RefusalReason = 4
-	// The signature is invalid, or the client lacks the right.
+	// The signature is invalid, or the client lacks the necessary right.
 	RefusalReason_REFUSAL_REASON_UNAUTHENTICATED RefusalReason = 5
-	// The replica does not take part in ordering: it is starting, a learner, or stopping.
+	// The replica is not taking part in ordering, because it is starting, is stopping or is a
+	// learner.
 	RefusalReason_REFUSAL_REASON_NOT_READY RefusalReason = 6
 )
 
@@ -151,11 +152,11 @@ type SubmitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id, 1 to 64 bytes of UTF-8.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	// Random id of the client program's session; 0: none. Sending the same operation
-	// again under the same number and session returns the stored outcome. Another
-	// operation is refused.
+	// A random id for the client program's session, or 0 for none. Sending the same operation again
+	// with the same number and session returns the stored outcome. Sending a different operation is
+	// refused.
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
-	// Number of the request, below 2^53, used once by this client.
+	// The number of the request. It must be below 2^53, and a client may use each number only once.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
 	// Kind of the request.
 	Kind RequestKind `protobuf:"varint,4,opt,name=kind,proto3,enum=pbft.v1.RequestKind" json:"kind,omitempty"`
@@ -163,10 +164,10 @@ type SubmitRequest struct {
 	Op []byte `protobuf:"bytes,5,opt,name=op,proto3" json:"op,omitempty"`
 	// The client's clock, returned unchanged in replies to reply_url.
 	ClientTime *float64 `protobuf:"fixed64,6,opt,name=client_time,json=clientTime,proto3,oneof" json:"client_time,omitempty"`
-	// Where each replica POSTs its reply; empty: nowhere.
+	// The URL to which each replica POSTs its reply. If it is empty, nothing is posted.
 	ReplyUrl string `protobuf:"bytes,7,opt,name=reply_url,json=replyUrl,proto3" json:"reply_url,omitempty"`
-	// The client's signature over a group of this single request, as docs/signing.md
-	// defines it.
+	// The client's signature over a group that contains only this request, as defined in
+	// docs/signing.md.
 	Signature     []byte `protobuf:"bytes,8,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -267,17 +268,18 @@ type SubmitResponse struct {
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
 	// Number of the request.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
-	// Outcome.
+	// The outcome of the request.
 	Status ReplyStatus `protobuf:"varint,4,opt,name=status,proto3,enum=pbft.v1.ReplyStatus" json:"status,omitempty"`
-	// Sequence number at which it was executed.
+	// The sequence number at which the request was executed.
 	N uint64 `protobuf:"varint,5,opt,name=n,proto3" json:"n,omitempty"`
-	// View of the answering replica: its primary is view modulo replicas.
+	// The view of the answering replica. Its primary is the voting member at position view modulo the
+	// number of members.
 	View uint64 `protobuf:"varint,6,opt,name=view,proto3" json:"view,omitempty"`
 	// The result.
 	Result []byte `protobuf:"bytes,7,opt,name=result,proto3" json:"result,omitempty"`
 	// Set instead of result if the replicas no longer keep the result.
 	Tombstone *Tombstone `protobuf:"bytes,8,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
-	// Replicas that agreed.
+	// The indexes of the replicas that agreed.
 	Replicas      []uint32 `protobuf:"varint,9,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -376,10 +378,10 @@ func (x *SubmitResponse) GetReplicas() []uint32 {
 	return nil
 }
 
-// SessionRequest is a frame with everything that was waiting at the client.
+// SessionRequest is a frame that carries everything that the client had queued.
 type SessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sessions to open, before their first group.
+	// Sessions to open. A session must be opened before its first group.
 	Opens []*Open `protobuf:"bytes,1,rep,name=opens,proto3" json:"opens,omitempty"`
 	// Groups to order.
 	Groups []*Group `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
@@ -458,22 +460,23 @@ func (x *SessionRequest) GetReads() []*ReadQuery {
 	return nil
 }
 
-// Open opens a session of one client id on this stream, which then gets its replies.
+// Open opens a session for one client id on this stream. The stream then receives that session's
+// replies.
 type Open struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of the session on this stream, chosen by the client. Opening a handle
-	// again replaces its session.
+	// A number that identifies the session on this stream, chosen by the client. Opening the same
+	// handle again replaces its session.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Client id, 1 to 64 bytes of UTF-8.
 	Client string `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
-	// Random number, drawn when the client program starts, not 0.
+	// A non-zero random number, drawn when the client program starts.
 	Session uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
-	// Form of this replica's replies.
+	// The form in which this replica should reply.
 	Form ReplyForm `protobuf:"varint,4,opt,name=form,proto3,enum=pbft.v1.ReplyForm" json:"form,omitempty"`
-	// Unused. A stream proves its key by a client certificate or a token.
+	// Unused. A stream proves that it holds its key with a client certificate or a token.
 	Signature []byte `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
-	// Tickets of other replicas. With them, this replica passes their vouchers on, and the
-	// client needs no other stream.
+	// Tickets from other replicas. If there are any, this replica passes on those replicas' vouchers,
+	// so the client needs no other stream.
 	Tickets       []*Ticket `protobuf:"bytes,6,rep,name=tickets,proto3" json:"tickets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -551,10 +554,10 @@ func (x *Open) GetTickets() []*Ticket {
 	return nil
 }
 
-// Ticket is what another replica gave the client in its ServerInfo.
+// Ticket holds the ticket that another replica gave the client in its ServerInfo.
 type Ticket struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Index of that replica.
+	// The index of the replica that issued the ticket.
 	Replica uint32 `protobuf:"varint,1,opt,name=replica,proto3" json:"replica,omitempty"`
 	// The ticket, 16 bytes.
 	Ticket        []byte `protobuf:"bytes,2,opt,name=ticket,proto3" json:"ticket,omitempty"`
@@ -606,20 +609,18 @@ func (x *Ticket) GetTicket() []byte {
 	return nil
 }
 
-// Group is a group of requests of one session, which is signed, admitted and relayed
-// as one.
+// Group is a group of requests from one session. It is signed, admitted and relayed as a unit.
 type Group struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Session on this stream.
+	// The handle of the session on this stream.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Requests with strictly increasing numbers.
 	Requests []*Request `protobuf:"bytes,2,rep,name=requests,proto3" json:"requests,omitempty"`
-	// The client's signature over the group's canonical bytes, as docs/signing.md defines
-	// them.
+	// The client's signature over the group's canonical bytes, as defined in docs/signing.md.
 	Signature []byte `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`
-	// The client sends this group to this replica only.
+	// Set if the client is sending this group to this replica only.
 	Alone bool `protobuf:"varint,4,opt,name=alone,proto3" json:"alone,omitempty"`
-	// The group was sent before, to any replica.
+	// Set if the client has sent this group before, to any replica.
 	Retry         bool `protobuf:"varint,5,opt,name=retry,proto3" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -693,7 +694,7 @@ func (x *Group) GetRetry() bool {
 // Request is one request of a group.
 type Request struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number, below 2^53, used once by this client.
+	// The number of the request. It must be below 2^53, and a client may use each number only once.
 	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	// Kind of the request.
 	Kind RequestKind `protobuf:"varint,2,opt,name=kind,proto3,enum=pbft.v1.RequestKind" json:"kind,omitempty"`
@@ -701,7 +702,7 @@ type Request struct {
 	Op []byte `protobuf:"bytes,3,opt,name=op,proto3" json:"op,omitempty"`
 	// The client's clock, returned unchanged in replies to reply_url.
 	ClientTime *float64 `protobuf:"fixed64,4,opt,name=client_time,json=clientTime,proto3,oneof" json:"client_time,omitempty"`
-	// Where each replica POSTs its reply; empty: nowhere.
+	// The URL to which each replica POSTs its reply. If it is empty, nothing is posted.
 	ReplyUrl      string `protobuf:"bytes,5,opt,name=reply_url,json=replyUrl,proto3" json:"reply_url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -776,11 +777,11 @@ func (x *Request) GetReplyUrl() string {
 // Reply.
 type OutcomeQuery struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Session on this stream.
+	// The handle of the session on this stream.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Number of the request.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
-	// Session of the request; 0: any.
+	// The session of the request, or 0 to match any session.
 	Session       uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -837,20 +838,22 @@ func (x *OutcomeQuery) GetSession() uint64 {
 	return 0
 }
 
-// ReadQuery asks for the result of an operation that changes nothing. The client asks a
-// quorum of replicas. If all of them answer alike, in one epoch, the result is as good as
-// that of an ordered operation. Otherwise the client has the operation ordered.
+// ReadQuery asks for the result of a read-only operation. The client asks a quorum of replicas. If
+// they all give the same answer in the same epoch, the result is as reliable as that of an ordered
+// operation. Otherwise, the client submits the operation for ordering.
 type ReadQuery struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Session on this stream.
+	// The handle of the session on this stream.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
-	// Chosen by the client, for the answer. For vouchers it must be random.
+	// An id that the client chooses, and that the answer repeats. It must be random if vouchers are
+	// used.
 	Id uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
 	// The operation.
 	Op []byte `protobuf:"bytes,3,opt,name=op,proto3" json:"op,omitempty"`
-	// The digest of the result is enough.
+	// Set if the client needs only the digest of the result.
 	Digest bool `protobuf:"varint,4,opt,name=digest,proto3" json:"digest,omitempty"`
-	// Ask the replicas whose tickets the session has, too, and pass their vouchers on.
+	// Asks this replica to also query the replicas for which the session has tickets, and to pass on
+	// their vouchers.
 	Vouched       bool `protobuf:"varint,5,opt,name=vouched,proto3" json:"vouched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -921,12 +924,13 @@ func (x *ReadQuery) GetVouched() bool {
 	return false
 }
 
-// SessionResponse is a frame with everything that was waiting at the replica.
+// SessionResponse is a frame that carries everything that the replica had queued.
 type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The replica and its view, in the first message and after each change.
+	// A description of the replica and its view. It is sent in the first message, and again whenever
+	// it changes.
 	Info *ServerInfo `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
-	// Replies by batch.
+	// Replies, grouped by batch.
 	Blocks []*BlockReply `protobuf:"bytes,2,rep,name=blocks,proto3" json:"blocks,omitempty"`
 	// Replies to retransmissions and queries.
 	Singles []*SingleReply `protobuf:"bytes,3,rep,name=singles,proto3" json:"singles,omitempty"`
@@ -934,7 +938,7 @@ type SessionResponse struct {
 	Refusals []*Refusal `protobuf:"bytes,4,rep,name=refusals,proto3" json:"refusals,omitempty"`
 	// Answers to reads.
 	Reads []*ReadAnswer `protobuf:"bytes,5,rep,name=reads,proto3" json:"reads,omitempty"`
-	// Answers of other replicas, for sessions with tickets.
+	// Answers from other replicas, for sessions that have tickets.
 	Vouchers      []*Voucher `protobuf:"bytes,6,rep,name=vouchers,proto3" json:"vouchers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1012,22 +1016,22 @@ func (x *SessionResponse) GetVouchers() []*Voucher {
 	return nil
 }
 
-// Voucher counts as another replica's BlockReply or ReadAnswer, if its MAC is right.
+// Voucher counts as another replica's BlockReply or ReadAnswer, provided that its MAC is correct.
 type Voucher struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Session on this stream.
+	// The handle of the session on this stream.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Index of the replica that vouches.
 	Replica uint32 `protobuf:"varint,2,opt,name=replica,proto3" json:"replica,omitempty"`
-	// Sequence number of the batch, 0 for a read.
+	// The sequence number of the batch, or 0 for a read.
 	N uint64 `protobuf:"varint,3,opt,name=n,proto3" json:"n,omitempty"`
-	// The id of the ReadQuery, 0 for a batch.
+	// The id of the ReadQuery, or 0 for a batch.
 	Read uint64 `protobuf:"varint,4,opt,name=read,proto3" json:"read,omitempty"`
-	// That replica's epoch.
+	// The epoch of the replica that vouches.
 	Epoch uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Of the block or the result, 32 bytes.
+	// The digest of the block or of the read's result, 32 bytes.
 	Digest []byte `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`
-	// Under the key of that replica's ticket, 16 bytes.
+	// The MAC, computed with that replica's voucher_key, 16 bytes.
 	Mac           []byte `protobuf:"bytes,7,opt,name=mac,proto3" json:"mac,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1115,17 +1119,17 @@ func (x *Voucher) GetMac() []byte {
 // ReadAnswer is this replica's answer to a ReadQuery.
 type ReadAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Session on this stream.
+	// The handle of the session on this stream.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
-	// Of the query.
+	// The id of the ReadQuery.
 	Id uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
 	// Epoch in which the replica answers.
 	Epoch uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Digest of the result, if that was enough.
+	// The digest of the result, if the query asked for only that.
 	Digest []byte `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The result.
 	Result []byte `protobuf:"bytes,5,opt,name=result,proto3" json:"result,omitempty"`
-	// The replica cannot answer: the operation has to be ordered.
+	// Set if the replica cannot answer, so that the operation must be ordered instead.
 	Order         bool `protobuf:"varint,6,opt,name=order,proto3" json:"order,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1208,13 +1212,14 @@ type ServerInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The replica's index.
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// Number of replicas.
+	// The number of voting members.
 	Replicas uint32 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`
-	// The replica's view; its primary is view modulo replicas.
+	// The replica's view. Its primary is the voting member at position view modulo the number of
+	// members.
 	View uint64 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`
-	// Epoch.
+	// The replica's epoch.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The cluster, 32 bytes.
+	// The cluster id, 32 bytes.
 	ClusterId []byte `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// The numbers of a client's outstanding requests must span less than this.
 	ClientWindow uint64 `protobuf:"varint,6,opt,name=client_window,json=clientWindow,proto3" json:"client_window,omitempty"`
@@ -1226,13 +1231,16 @@ type ServerInfo struct {
 	MaxOperationBytes uint32 `protobuf:"varint,9,opt,name=max_operation_bytes,json=maxOperationBytes,proto3" json:"max_operation_bytes,omitempty"`
 	// Whether the replica takes part in ordering.
 	Normal bool `protobuf:"varint,10,opt,name=normal,proto3" json:"normal,omitempty"`
-	// Whether it answers reads without ordering, as far as the application can.
+	// Whether the replica answers reads without ordering, for the operations for which the
+	// application supports that.
 	Reads bool `protobuf:"varint,11,opt,name=reads,proto3" json:"reads,omitempty"`
-	// With this ticket, 16 bytes, another replica can ask this one for vouchers.
+	// A ticket of 16 bytes, with which another replica can ask this one for vouchers on the client's
+	// behalf.
 	Ticket []byte `protobuf:"bytes,12,opt,name=ticket,proto3" json:"ticket,omitempty"`
-	// The secret key of those vouchers, 32 bytes.
+	// The secret key for the MACs of those vouchers, 32 bytes.
 	VoucherKey []byte `protobuf:"bytes,13,opt,name=voucher_key,json=voucherKey,proto3" json:"voucher_key,omitempty"`
-	// Many clients are connected. Those with few requests in flight should use one stream.
+	// Set if many clients are connected. A client with few requests in flight should then use a
+	// single stream.
 	ManyClients   bool `protobuf:"varint,14,opt,name=many_clients,json=manyClients,proto3" json:"many_clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1366,19 +1374,18 @@ func (x *ServerInfo) GetManyClients() bool {
 	return false
 }
 
-// BlockReply has the outcomes of all requests of one session in one batch, or their
-// digest.
+// BlockReply holds the outcomes of all the requests of one session in one batch, or their digest.
 type BlockReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Session on this stream.
+	// The handle of the session on this stream.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// Sequence number of the batch.
 	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
 	// The replica's view.
 	View uint64 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`
-	// H(block || results), if results is empty.
+	// The digest of the block (docs/encoding.md). It is set only if results is empty.
 	Digest []byte `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
-	// Outcomes in batch order.
+	// The outcomes, in the order of the batch.
 	Results       []*Result `protobuf:"bytes,5,rep,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1452,11 +1459,11 @@ func (x *BlockReply) GetResults() []*Result {
 // Result is the outcome of one request in a block.
 type Result struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sequence number of its execution; 0 if it expired.
+	// The sequence number at which the request was executed, or 0 if it has expired.
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
 	// Number of the request.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
-	// Outcome.
+	// The outcome of the request.
 	Status ReplyStatus `protobuf:"varint,3,opt,name=status,proto3,enum=pbft.v1.ReplyStatus" json:"status,omitempty"`
 	// The result, or its digest and size.
 	//
@@ -1566,7 +1573,7 @@ func (*Result_Tombstone) isResult_Outcome() {}
 // SingleReply is the response to a retransmission or query.
 type SingleReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Session on this stream.
+	// The handle of the session on this stream.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// The outcome.
 	Reply         *Reply `protobuf:"bytes,2,opt,name=reply,proto3" json:"reply,omitempty"`
@@ -1618,21 +1625,21 @@ func (x *SingleReply) GetReply() *Reply {
 	return nil
 }
 
-// Refusal reports requests that this replica did not admit. They can still be ordered
-// if they were sent earlier or to another replica.
+// Refusal reports requests that this replica did not admit. They may still be ordered if they were
+// also sent earlier, or to another replica.
 type Refusal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Session on this stream.
+	// The handle of the session on this stream.
 	Handle uint32 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
-	// Smallest number of the group.
+	// The lowest request number in the group.
 	FirstNumber uint64 `protobuf:"varint,2,opt,name=first_number,json=firstNumber,proto3" json:"first_number,omitempty"`
-	// Largest number of the group.
+	// The highest request number in the group.
 	LastNumber uint64 `protobuf:"varint,3,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
-	// Reason.
+	// Why the group was refused.
 	Reason RefusalReason `protobuf:"varint,4,opt,name=reason,proto3,enum=pbft.v1.RefusalReason" json:"reason,omitempty"`
-	// The error, with the value and what is allowed.
+	// An error message that gives the offending value and what is allowed.
 	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
-	// When to retry, in milliseconds; 0: never.
+	// How long to wait before retrying, in milliseconds. 0 means that the client should not retry.
 	RetryAfterMs  uint32 `protobuf:"varint,6,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1762,9 +1769,9 @@ type GetClientInfoResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	// Numbers below this one are closed.
+	// Request numbers below this one can no longer be used.
 	Low uint64 `protobuf:"varint,2,opt,name=low,proto3" json:"low,omitempty"`
-	// One more than the highest executed number, 0 if there is none.
+	// One more than the highest request number that has been executed, or 0 if there is none.
 	Next uint64 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
 	// Last sequence number that this replica executed.
 	LastExecuted  uint64 `protobuf:"varint,4,opt,name=last_executed,json=lastExecuted,proto3" json:"last_executed,omitempty"`
@@ -1837,7 +1844,7 @@ type GetOutcomeRequest struct {
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	// Number of the request.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
-	// Session of the request; 0: any.
+	// The session of the request, or 0 to match any session.
 	Session       uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1899,20 +1906,20 @@ type GetOutcomeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	// Session of the executed request; as in the query, if that names one.
+	// The session of the executed request. If the query named a session, this repeats it.
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
 	// Number of the request.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
-	// Outcome. EXPIRED: the request may have been executed. NOT_EXECUTED: not executed
-	// so far; if it was sent, it can still be.
+	// The outcome of the request. EXPIRED means that it may have been executed. NOT_EXECUTED means
+	// that it has not been executed so far, but still may be if it was sent.
 	Status ReplyStatus `protobuf:"varint,4,opt,name=status,proto3,enum=pbft.v1.ReplyStatus" json:"status,omitempty"`
-	// Sequence number at which it was executed.
+	// The sequence number at which the request was executed.
 	N uint64 `protobuf:"varint,5,opt,name=n,proto3" json:"n,omitempty"`
 	// The result.
 	Result []byte `protobuf:"bytes,6,opt,name=result,proto3" json:"result,omitempty"`
 	// Set instead of result if the replicas no longer keep the result.
 	Tombstone *Tombstone `protobuf:"bytes,7,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
-	// Replicas that agreed.
+	// The indexes of the replicas that agreed.
 	Replicas      []uint32 `protobuf:"varint,8,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -33,15 +33,14 @@ const (
 //
 // ClientService orders requests.
 type ClientServiceClient interface {
-	// Submit orders one request and returns the result once f+1 replicas agree on it.
-	// The client trusts this replica to report the others' results correctly. To
-	// trust no single replica, use Session on all of them.
+	// Submit orders one request, and returns the result once f+1 replicas agree on it. The client has
+	// to trust this replica to report the others' results correctly. To avoid trusting any single
+	// replica, use Session on all of them.
 	Submit(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*SubmitResponse, error)
-	// Session carries any number of requests of any number of client ids. The client
-	// opens one stream to every replica and compares the replies.
+	// Session carries any number of requests, for any number of client ids. The client opens one
+	// stream to every replica and compares the replies.
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SessionRequest, SessionResponse], error)
-	// GetClientInfo returns which request numbers a client can use, as this replica
-	// knows it.
+	// GetClientInfo reports which request numbers a client can use, as far as this replica knows.
 	GetClientInfo(ctx context.Context, in *GetClientInfoRequest, opts ...grpc.CallOption) (*GetClientInfoResponse, error)
 	// GetOutcome returns the outcome of an earlier request once f+1 replicas agree on
 	// it. It orders nothing.
@@ -105,15 +104,14 @@ func (c *clientServiceClient) GetOutcome(ctx context.Context, in *GetOutcomeRequ
 //
 // ClientService orders requests.
 type ClientServiceServer interface {
-	// Submit orders one request and returns the result once f+1 replicas agree on it.
-	// The client trusts this replica to report the others' results correctly. To
-	// trust no single replica, use Session on all of them.
+	// Submit orders one request, and returns the result once f+1 replicas agree on it. The client has
+	// to trust this replica to report the others' results correctly. To avoid trusting any single
+	// replica, use Session on all of them.
 	Submit(context.Context, *SubmitRequest) (*SubmitResponse, error)
-	// Session carries any number of requests of any number of client ids. The client
-	// opens one stream to every replica and compares the replies.
+	// Session carries any number of requests, for any number of client ids. The client opens one
+	// stream to every replica and compares the replies.
 	Session(grpc.BidiStreamingServer[SessionRequest, SessionResponse]) error
-	// GetClientInfo returns which request numbers a client can use, as this replica
-	// knows it.
+	// GetClientInfo reports which request numbers a client can use, as far as this replica knows.
 	GetClientInfo(context.Context, *GetClientInfoRequest) (*GetClientInfoResponse, error)
 	// GetOutcome returns the outcome of an earlier request once f+1 replicas agree on
 	// it. It orders nothing.

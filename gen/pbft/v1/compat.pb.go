@@ -26,13 +26,13 @@ const (
 // OrderRequest is the body of POST /request.
 type OrderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Client and request number, both below 2^53; required.
+	// The client id and the request number, both below 2^53. Required.
 	Id []uint64 `protobuf:"varint,1,rep,packed,name=id,proto3" json:"id,omitempty"`
-	// Where replicas POST their replies.
+	// The URL to which the replicas POST their replies.
 	ClientUrl *string `protobuf:"bytes,2,opt,name=client_url,json=clientUrl,proto3,oneof" json:"client_url,omitempty"`
 	// The client's clock, returned unchanged in replies.
 	Timestamp *float64 `protobuf:"fixed64,3,opt,name=timestamp,proto3,oneof" json:"timestamp,omitempty"`
-	// The operation; required.
+	// The operation. Required.
 	Data          *string `protobuf:"bytes,4,opt,name=data,proto3,oneof" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -99,19 +99,19 @@ func (x *OrderRequest) GetData() string {
 // OrderResponse answers POST /request.
 type OrderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Client and request number.
+	// The client id and the request number.
 	Id []uint64 `protobuf:"varint,1,rep,packed,name=id,proto3" json:"id,omitempty"`
-	// ACCEPTED with client_url, OK without.
+	// ACCEPTED if the request had a client_url, and OK otherwise.
 	Status string `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
-	// ACCEPTED: the replica that answers.
+	// The index of the answering replica. It is set if the status is ACCEPTED.
 	Index *uint32 `protobuf:"varint,3,opt,name=index,proto3,oneof" json:"index,omitempty"`
-	// OK: the sequence number at which it was executed.
+	// The sequence number at which the request was executed. It is set if the status is OK.
 	Seq *uint64 `protobuf:"varint,4,opt,name=seq,proto3,oneof" json:"seq,omitempty"`
-	// OK: the view of the answering replica.
+	// The view of the answering replica. It is set if the status is OK.
 	View *uint64 `protobuf:"varint,5,opt,name=view,proto3,oneof" json:"view,omitempty"`
-	// OK: the result, where it is UTF-8.
+	// The result. It is set if the status is OK and the result is valid UTF-8.
 	Result *string `protobuf:"bytes,6,opt,name=result,proto3,oneof" json:"result,omitempty"`
-	// OK: the result in base64, where it is not.
+	// The result in base64. It is set if the status is OK and the result is not valid UTF-8.
 	ResultBase64  *string `protobuf:"bytes,7,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -199,7 +199,7 @@ func (x *OrderResponse) GetResultBase64() string {
 // RequestViewChangeRequest is the body of POST /view_change_request.
 type RequestViewChangeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "view change".
+	// The text "view change".
 	Action        string `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -245,7 +245,7 @@ func (x *RequestViewChangeRequest) GetAction() string {
 // RequestViewChangeResponse answers POST /view_change_request.
 type RequestViewChangeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// ACCEPTED.
+	// Always ACCEPTED.
 	Status string `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"`
 	// The replica's view.
 	View          uint64 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"`
@@ -300,9 +300,9 @@ func (x *RequestViewChangeResponse) GetView() uint64 {
 // Proposal is the request as it was sent.
 type Proposal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Client and request number.
+	// The client id and the request number.
 	Id []uint64 `protobuf:"varint,1,rep,packed,name=id,proto3" json:"id,omitempty"`
-	// Where replicas POST their replies.
+	// The URL to which the replicas POST their replies.
 	ClientUrl *string `protobuf:"bytes,2,opt,name=client_url,json=clientUrl,proto3,oneof" json:"client_url,omitempty"`
 	// The client's clock.
 	Timestamp *float64 `protobuf:"fixed64,3,opt,name=timestamp,proto3,oneof" json:"timestamp,omitempty"`
@@ -373,21 +373,21 @@ func (x *Proposal) GetData() string {
 // ReplyRequest is the body of POST /reply.
 type ReplyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The replica that answers.
+	// The index of the answering replica.
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// Its view.
+	// The view of the answering replica.
 	View uint64 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"`
 	// The request as it was sent.
 	Proposal *Proposal `protobuf:"bytes,3,opt,name=proposal,proto3" json:"proposal,omitempty"`
-	// "reply".
+	// Always "reply".
 	Type string `protobuf:"bytes,4,opt,name=type,proto3" json:"type,omitempty"`
-	// The sequence number at which it was executed.
+	// The sequence number at which the request was executed.
 	Seq uint64 `protobuf:"varint,5,opt,name=seq,proto3" json:"seq,omitempty"`
-	// OK, or EXPIRED or REJECTED with no result.
+	// OK, EXPIRED or REJECTED. Only OK comes with a result.
 	Status string `protobuf:"bytes,6,opt,name=status,proto3" json:"status,omitempty"`
-	// The result, where it is UTF-8.
+	// The result, if it is valid UTF-8.
 	Result *string `protobuf:"bytes,7,opt,name=result,proto3,oneof" json:"result,omitempty"`
-	// The result in base64, where it is not.
+	// The result in base64, if it is not valid UTF-8.
 	ResultBase64  *string `protobuf:"bytes,8,opt,name=result_base64,json=resultBase64,proto3,oneof" json:"result_base64,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -29,16 +29,15 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// CompatService is POST /request and POST /view_change_request.
+// CompatService serves POST /request and POST /view_change_request.
 type CompatServiceClient interface {
-	// Order orders one request. With client_url it answers once the request is
-	// accepted, and every replica POSTs its reply there; without, once f+1
+	// Order orders one request. If client_url is set, it returns as soon as the request has been
+	// accepted, and every replica POSTs its reply to that URL. Otherwise, it returns once f+1
 	// replicas agree on the result.
 	Order(ctx context.Context, in *OrderRequest, opts ...grpc.CallOption) (*OrderResponse, error)
-	// RequestViewChange complains about the primary. This replica then relays its
-	// waiting requests to all others, which replace the primary if it does not order
-	// them. If none are waiting, the primary must propose an empty batch. A working
-	// primary stays.
+	// RequestViewChange complains about the primary. This replica then relays its waiting requests to
+	// all the others, which replace the primary if it does not order them. If no requests are
+	// waiting, the primary must propose an empty batch instead. A working primary is not replaced.
 	RequestViewChange(ctx context.Context, in *RequestViewChangeRequest, opts ...grpc.CallOption) (*RequestViewChangeResponse, error)
 }
 
@@ -74,16 +73,15 @@ func (c *compatServiceClient) RequestViewChange(ctx context.Context, in *Request
 // All implementations must embed UnimplementedCompatServiceServer
 // for forward compatibility.
 //
-// CompatService is POST /request and POST /view_change_request.
+// CompatService serves POST /request and POST /view_change_request.
 type CompatServiceServer interface {
-	// Order orders one request. With client_url it answers once the request is
-	// accepted, and every replica POSTs its reply there; without, once f+1
+	// Order orders one request. If client_url is set, it returns as soon as the request has been
+	// accepted, and every replica POSTs its reply to that URL. Otherwise, it returns once f+1
 	// replicas agree on the result.
 	Order(context.Context, *OrderRequest) (*OrderResponse, error)
-	// RequestViewChange complains about the primary. This replica then relays its
-	// waiting requests to all others, which replace the primary if it does not order
-	// them. If none are waiting, the primary must propose an empty batch. A working
-	// primary stays.
+	// RequestViewChange complains about the primary. This replica then relays its waiting requests to
+	// all the others, which replace the primary if it does not order them. If no requests are
+	// waiting, the primary must propose an empty batch instead. A working primary is not replaced.
 	RequestViewChange(context.Context, *RequestViewChangeRequest) (*RequestViewChangeResponse, error)
 	mustEmbedUnimplementedCompatServiceServer()
 }
@@ -186,7 +184,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ReplyService is served by clients: replicas POST to it.
+// ReplyService is served by clients. Replicas POST their replies to it.
 type ReplyServiceClient interface {
 	// Reply delivers one replica's reply.
 	Reply(ctx context.Context, in *ReplyRequest, opts ...grpc.CallOption) (*ReplyResponse, error)
@@ -214,7 +212,7 @@ func (c *replyServiceClient) Reply(ctx context.Context, in *ReplyRequest, opts .
 // All implementations must embed UnimplementedReplyServiceServer
 // for forward compatibility.
 //
-// ReplyService is served by clients: replicas POST to it.
+// ReplyService is served by clients. Replicas POST their replies to it.
 type ReplyServiceServer interface {
 	// Reply delivers one replica's reply.
 	Reply(context.Context, *ReplyRequest) (*ReplyResponse, error)

@@ -60,7 +60,7 @@ func (*GetPrimaryRequest) Descriptor() ([]byte, []int) {
 	return file_pbft_v1_handover_proto_rawDescGZIP(), []int{0}
 }
 
-// GetPrimaryResponse is the view that a replica is in.
+// GetPrimaryResponse describes the replica's current view.
 type GetPrimaryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The view.
@@ -118,7 +118,7 @@ func (x *GetPrimaryResponse) GetPrimary() uint32 {
 // HandOverRequest names the view to give up.
 type HandOverRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The view, from GetPrimary.
+	// The view, as returned by GetPrimary.
 	View          uint64 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -161,7 +161,7 @@ func (x *HandOverRequest) GetView() uint64 {
 	return 0
 }
 
-// HandOverResponse is the view that followed.
+// HandOverResponse describes the new view.
 type HandOverResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The view.

@@ -32,12 +32,13 @@ const (
 // HandoverService lets an operator ask the primary to give up its view. The caller needs the
 // replica's own key, or one that is listed under admins.
 type HandoverServiceClient interface {
-	// GetPrimary tells which replica leads, as far as this one knows.
+	// GetPrimary reports which replica is the primary, as far as this one knows.
 	GetPrimary(ctx context.Context, in *GetPrimaryRequest, opts ...grpc.CallOption) (*GetPrimaryResponse, error)
-	// HandOver asks this replica to give up a view that it leads, and waits for a later one. If that
-	// has begun already, it only returns it, so the call may be repeated. FAILED_PRECONDITION means
-	// that the replica does not lead the view, or that the others could not take over.
-	// RESOURCE_EXHAUSTED, with RetryInfo, means that an administrator asked this replica too recently.
+	// HandOver asks this replica to give up a view in which it is the primary, and waits for a later
+	// view to begin. If one has already begun, HandOver simply returns it, so the call is safe to
+	// repeat. FAILED_PRECONDITION means that the replica is not the primary of the view, or that the
+	// others could not take over. RESOURCE_EXHAUSTED, which comes with RetryInfo, means that an
+	// administrator has already asked this replica too recently.
 	HandOver(ctx context.Context, in *HandOverRequest, opts ...grpc.CallOption) (*HandOverResponse, error)
 }
 
@@ -76,12 +77,13 @@ func (c *handoverServiceClient) HandOver(ctx context.Context, in *HandOverReques
 // HandoverService lets an operator ask the primary to give up its view. The caller needs the
 // replica's own key, or one that is listed under admins.
 type HandoverServiceServer interface {
-	// GetPrimary tells which replica leads, as far as this one knows.
+	// GetPrimary reports which replica is the primary, as far as this one knows.
 	GetPrimary(context.Context, *GetPrimaryRequest) (*GetPrimaryResponse, error)
-	// HandOver asks this replica to give up a view that it leads, and waits for a later one. If that
-	// has begun already, it only returns it, so the call may be repeated. FAILED_PRECONDITION means
-	// that the replica does not lead the view, or that the others could not take over.
-	// RESOURCE_EXHAUSTED, with RetryInfo, means that an administrator asked this replica too recently.
+	// HandOver asks this replica to give up a view in which it is the primary, and waits for a later
+	// view to begin. If one has already begun, HandOver simply returns it, so the call is safe to
+	// repeat. FAILED_PRECONDITION means that the replica is not the primary of the view, or that the
+	// others could not take over. RESOURCE_EXHAUSTED, which comes with RetryInfo, means that an
+	// administrator has already asked this replica too recently.
 	HandOver(context.Context, *HandOverRequest) (*HandOverResponse, error)
 	mustEmbedUnimplementedHandoverServiceServer()
 }

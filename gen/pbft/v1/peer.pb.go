@@ -29,15 +29,16 @@ type ReplicaStatus int32
 const (
 	// Not set.
 	ReplicaStatus_REPLICA_STATUS_UNSPECIFIED ReplicaStatus = 0
-	// Has started, and asks its peers which of its votes they know.
+	// The replica has just started, and is asking its peers which of its votes they have seen.
 	ReplicaStatus_REPLICA_STATUS_STARTING ReplicaStatus = 1
-	// Takes part: votes in its view.
+	// The replica is voting in its view.
 	ReplicaStatus_REPLICA_STATUS_NORMAL ReplicaStatus = 2
-	// Waits for the next view.
+	// The replica has asked for a new view, and is waiting for it.
 	ReplicaStatus_REPLICA_STATUS_CHANGING ReplicaStatus = 3
-	// Lost its votes: executes what the others order, and does not vote.
+	// The replica has lost its votes or has just been added. It executes what the others order, but
+	// does not vote.
 	ReplicaStatus_REPLICA_STATUS_LEARNER ReplicaStatus = 4
-	// Stopped after a contradiction or a disk failure.
+	// The replica has stopped because of a contradiction or a disk failure.
 	ReplicaStatus_REPLICA_STATUS_HALTED ReplicaStatus = 5
 )
 
@@ -333,12 +334,12 @@ func (x *BulkResponse) GetFrame() *PeerFrame {
 	return nil
 }
 
-// PeerFrame has everything that was waiting for one peer.
+// PeerFrame carries all the messages that were queued for one peer.
 type PeerFrame struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Epoch of all messages in the frame.
+	// The epoch of all messages in the frame.
 	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The sender, in the first frame only.
+	// Identifies the sender. It is set only in the first frame.
 	Hello *Hello `protobuf:"bytes,2,opt,name=hello,proto3" json:"hello,omitempty"`
 	// Messages in the order in which they were sent.
 	Messages      []*PeerMessage `protobuf:"bytes,3,rep,name=messages,proto3" json:"messages,omitempty"`
@@ -400,24 +401,24 @@ func (x *PeerFrame) GetMessages() []*PeerMessage {
 // Hello introduces a replica.
 type Hello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version of the protocol and of the canonical encoding, 1.
+	// The version of the protocol and of the canonical encoding, currently 1.
 	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// The cluster, 32 bytes.
+	// The cluster id, 32 bytes.
 	ClusterId []byte `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Sender's index.
+	// The sender's index.
 	Index uint32 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	// Index of the replica that the sender expects to reach.
 	To uint32 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
-	// Sender's incarnation.
+	// The sender's incarnation.
 	Incarnation uint32 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Digest of the settings that all replicas must agree on, 32 bytes.
 	ConfigDigest []byte `protobuf:"bytes,6,opt,name=config_digest,json=configDigest,proto3" json:"config_digest,omitempty"`
-	// These settings, so that an error can name the difference.
+	// The settings themselves, so that an error message can say which one differs.
 	Values []*ConfigValue `protobuf:"bytes,7,rep,name=values,proto3" json:"values,omitempty"`
-	// Proof that the sender's epoch began, in canonical bytes. Without it the epoch began with the
-	// configuration.
+	// The proof that the sender's epoch began, in canonical bytes. If it is empty, the epoch is the
+	// one that the configuration file defines.
 	EpochStart []byte `protobuf:"bytes,8,opt,name=epoch_start,json=epochStart,proto3" json:"epoch_start,omitempty"`
-	// The sender understands Subscribe, PeerRead and PeerVoucher.
+	// Whether the sender understands Subscribe, PeerRead and PeerVoucher.
 	Vouches       bool `protobuf:"varint,9,opt,name=vouches,proto3" json:"vouches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -519,9 +520,9 @@ func (x *Hello) GetVouches() bool {
 // ConfigValue is a setting that all replicas must agree on.
 type ConfigValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Key of the configuration file.
+	// The setting's key in the configuration file.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Value as text.
+	// The setting's value, as text.
 	Value         string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -915,17 +916,17 @@ type isPeerMessage_Message interface {
 }
 
 type PeerMessage_PrePrepare struct {
-	// Proposal.
+	// The primary's proposal of a batch.
 	PrePrepare *PrePrepare `protobuf:"bytes,1,opt,name=pre_prepare,json=prePrepare,proto3,oneof"`
 }
 
 type PeerMessage_Prepare struct {
-	// First vote.
+	// The first vote for a batch.
 	Prepare *Prepare `protobuf:"bytes,2,opt,name=prepare,proto3,oneof"`
 }
 
 type PeerMessage_Commit struct {
-	// Second vote.
+	// The second vote for a batch.
 	Commit *Commit `protobuf:"bytes,3,opt,name=commit,proto3,oneof"`
 }
 
@@ -950,12 +951,12 @@ type PeerMessage_Status struct {
 }
 
 type PeerMessage_Relay struct {
-	// Relayed request.
+	// A group of requests that the sender relays.
 	Relay *Relay `protobuf:"bytes,8,opt,name=relay,proto3,oneof"`
 }
 
 type PeerMessage_Reply struct {
-	// Outcome of a request, for the replica that waits for it.
+	// The outcome of a request, for the replica that is waiting for it.
 	Reply *Reply `protobuf:"bytes,9,opt,name=reply,proto3,oneof"`
 }
 
@@ -965,7 +966,7 @@ type PeerMessage_FetchBody struct {
 }
 
 type PeerMessage_Body struct {
-	// A body.
+	// The body of a batch.
 	Body *Body `protobuf:"bytes,11,opt,name=body,proto3,oneof"`
 }
 
@@ -1132,35 +1133,38 @@ type Status struct {
 	LastExecuted uint64 `protobuf:"varint,5,opt,name=last_executed,json=lastExecuted,proto3" json:"last_executed,omitempty"`
 	// All batches up to this number are known to be committed.
 	LastCommitted uint64 `protobuf:"varint,6,opt,name=last_committed,json=lastCommitted,proto3" json:"last_committed,omitempty"`
-	// Bit i of this bitmap and of the next two, and entry i of accepted, are about the
-	// number last_committed+1+i. Here: the sender has the body.
+	// A bitmap of the batches whose bodies the sender has. In this bitmap and the next two, bit i
+	// refers to sequence number last_committed+1+i.
 	HasBody uint64 `protobuf:"fixed64,7,opt,name=has_body,json=hasBody,proto3" json:"has_body,omitempty"`
-	// Prepared in the sender's view.
+	// A bitmap of the batches that the sender has prepared in its view.
 	Prepared uint64 `protobuf:"fixed64,8,opt,name=prepared,proto3" json:"prepared,omitempty"`
-	// Known to be committed.
+	// A bitmap of the batches that the sender knows to be committed.
 	Committed uint64 `protobuf:"fixed64,9,opt,name=committed,proto3" json:"committed,omitempty"`
-	// First 8 bytes of the accepted digest; 0: none. At most 64 entries.
+	// Entry i holds the first 8 bytes of the digest that the sender accepted at last_committed+1+i,
+	// or 0 if it accepted none. There are at most 64 entries.
 	Accepted []uint64 `protobuf:"fixed64,10,rep,packed,name=accepted,proto3" json:"accepted,omitempty"`
-	// Bitmap by replica: the sender has its view change for vc_view.
+	// A bitmap of the replicas whose view changes for vc_view the sender has.
 	ViewChanges uint64 `protobuf:"fixed64,11,opt,name=view_changes,json=viewChanges,proto3" json:"view_changes,omitempty"`
-	// The sender has the new view message of its view.
+	// Whether the sender already has a NewView for vc_view, and is waiting to install it.
 	HasNewView bool `protobuf:"varint,12,opt,name=has_new_view,json=hasNewView,proto3" json:"has_new_view,omitempty"`
-	// The sender has seen a vote or view change of the receiver, in this epoch or an earlier one.
-	// Earlier releases report only this epoch.
+	// Whether the sender has seen a vote or a view change from the receiver, in this epoch or an
+	// earlier one. Earlier releases report only on this epoch.
 	SeenYou bool `protobuf:"varint,13,opt,name=seen_you,json=seenYou,proto3" json:"seen_you,omitempty"`
-	// The receiver's highest vote that the sender knows.
+	// The highest vote that the sender has seen from the receiver.
 	HighestVote *PQEntry `protobuf:"bytes,14,opt,name=highest_vote,json=highestVote,proto3" json:"highest_vote,omitempty"`
-	// The highest view of the receiver's view changes that the sender knows.
+	// The highest view for which the sender has seen a view change from the receiver.
 	HighestViewChange uint64 `protobuf:"varint,15,opt,name=highest_view_change,json=highestViewChange,proto3" json:"highest_view_change,omitempty"`
-	// The sender has just started or connected, and asks for the receiver's status.
+	// Set if the sender has just started or connected, and wants the receiver's status.
 	WantStatus bool `protobuf:"varint,16,opt,name=want_status,json=wantStatus,proto3" json:"want_status,omitempty"`
-	// A client complained: the primary should propose a batch, if necessary an empty one.
+	// Set if a client has complained. The primary should then propose a batch, even if it is empty.
 	Probe bool `protobuf:"varint,17,opt,name=probe,proto3" json:"probe,omitempty"`
-	// The sender executes requests of replicas to rejoin.
+	// Whether the sender supports requests to rejoin.
 	Rejoins bool `protobuf:"varint,18,opt,name=rejoins,proto3" json:"rejoins,omitempty"`
-	// The sender's clock, in ticks of 10 ms from any origin. It is not 0 if the sender understands Pace.
+	// The sender's clock, in ticks of 10 ms since an arbitrary origin. A non-zero value also shows
+	// that the sender understands Pace.
 	Stamp uint64 `protobuf:"varint,19,opt,name=stamp,proto3" json:"stamp,omitempty"`
-	// The receiver's last stamp plus the ticks since it arrived, or 0. It measures the round trip.
+	// The last stamp that the sender got from the receiver, plus the ticks that have passed since, or
+	// 0 if there is none. The receiver uses it to measure the round trip.
 	Echo          uint64 `protobuf:"varint,20,opt,name=echo,proto3" json:"echo,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1341,7 +1345,7 @@ type Pace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The sender's view.
 	View uint64 `protobuf:"varint,1,opt,name=view,proto3" json:"view,omitempty"`
-	// The sender wants the primary of that view replaced.
+	// Whether the sender wants the primary of that view to be replaced.
 	Slow bool `protobuf:"varint,2,opt,name=slow,proto3" json:"slow,omitempty"`
 	// The time that the sender would allow a primary that is as far away as the other backups, in
 	// 64ths of a tick, or 0 if it has not measured them.
@@ -1354,7 +1358,7 @@ type Pace struct {
 	Echo uint64 `protobuf:"fixed64,6,opt,name=echo,proto3" json:"echo,omitempty"`
 	// The last sequence number that the sender has proposed, if it is the primary.
 	Proposed uint64 `protobuf:"varint,7,opt,name=proposed,proto3" json:"proposed,omitempty"`
-	// At most 256 KiB of any content.
+	// Up to 256 KiB of arbitrary bytes, which measure the link's bandwidth.
 	Padding       []byte `protobuf:"bytes,8,opt,name=padding,proto3" json:"padding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1449,11 +1453,12 @@ func (x *Pace) GetPadding() []byte {
 // Relay forwards a group of requests.
 type Relay struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The group in canonical bytes, with the index of the replica that admitted it.
+	// The group in canonical bytes, which identify the replica that admitted it.
 	Group []byte `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// The receiver forwards it to the primary and starts a timer for it, too.
+	// Asks the receiver to forward the group to the primary, and to start its own timer for it.
 	Watch bool `protobuf:"varint,2,opt,name=watch,proto3" json:"watch,omitempty"`
-	// A retransmission through JSON: replicas that executed it call its reply_url.
+	// Set if a client sent the group again as JSON. Replicas that have already executed it then send
+	// their replies to its reply_url.
 	Answer        bool `protobuf:"varint,3,opt,name=answer,proto3" json:"answer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1510,10 +1515,10 @@ func (x *Relay) GetAnswer() bool {
 	return false
 }
 
-// FetchBody asks for bodies.
+// FetchBody asks for the bodies of batches.
 type FetchBody struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Batch digests, 32 bytes each, at most 64.
+	// Up to 64 batch digests of 32 bytes each.
 	Digests       [][]byte `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1561,7 +1566,7 @@ type Body struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Header of the batch, which determines the digest.
 	Header *Header `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// The body.
+	// The body of the batch.
 	Body          []byte `protobuf:"bytes,2,opt,name=body,proto3" json:"body,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1614,9 +1619,9 @@ func (x *Body) GetBody() []byte {
 // FetchViewChange asks for a view change that a new view refers to.
 type FetchViewChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sender and digest.
+	// The sender and the digest of the view change.
 	Ref *ViewChangeRef `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
-	// The view for which it was sent.
+	// The view that the view change asks for.
 	View          uint64 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1666,7 +1671,7 @@ func (x *FetchViewChange) GetView() uint64 {
 	return 0
 }
 
-// FetchCommitted asks for statements about committed batches.
+// FetchCommitted asks which batches in a range are committed.
 type FetchCommitted struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// First sequence number.
@@ -1724,7 +1729,7 @@ func (x *FetchCommitted) GetTo() uint64 {
 // Committed lists batches that the sender knows to be committed.
 type Committed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Numbers and digests.
+	// The sequence numbers and digests of the batches.
 	Entries       []*CommittedEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1825,7 +1830,7 @@ func (x *CommittedEntry) GetDigest() []byte {
 // FetchCertificate asks for the newest stable certificate.
 type FetchCertificate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Epoch in which it was signed.
+	// The epoch in which the certificate was signed.
 	Epoch         uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1875,7 +1880,7 @@ type FetchReply struct {
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	// Number of the request.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
-	// Session of the request, 0 for any.
+	// The session of the request, or 0 to match any session.
 	Session       uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1932,16 +1937,16 @@ func (x *FetchReply) GetSession() uint64 {
 	return 0
 }
 
-// Subscribe asks for a PeerVoucher for each block of a session, as long as the link lasts.
+// Subscribe asks for a PeerVoucher for each block of a session, for as long as the link lasts.
 type Subscribe struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Chosen by the sender.
+	// An id for the subscription, chosen by the sender.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Client id.
 	Client string `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
-	// Its session.
+	// The client's session.
 	Session uint64 `protobuf:"fixed64,3,opt,name=session,proto3" json:"session,omitempty"`
-	// The ticket that the client has of the receiver, 16 bytes. Zeros end the subscription.
+	// The ticket that the receiver gave the client, 16 bytes. All zeros ends the subscription.
 	Ticket        []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2005,16 +2010,16 @@ func (x *Subscribe) GetTicket() []byte {
 	return nil
 }
 
-// PeerRead asks for a PeerVoucher for the result of an operation that changes nothing.
+// PeerRead asks for a PeerVoucher for the result of a read-only operation.
 type PeerRead struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Chosen by the sender.
+	// An id for the read, chosen by the sender.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The id of the client's ReadQuery.
 	Nonce uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// The operation, at most 4 KiB.
 	Op []byte `protobuf:"bytes,3,opt,name=op,proto3" json:"op,omitempty"`
-	// The ticket that the client has of the receiver, 16 bytes. Zeros: no MAC is needed.
+	// The ticket that the receiver gave the client, 16 bytes. All zeros means that no MAC is needed.
 	Ticket        []byte `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2078,18 +2083,19 @@ func (x *PeerRead) GetTicket() []byte {
 	return nil
 }
 
-// PeerVoucher is its sender's answer to a client of the receiver.
+// PeerVoucher is the sender's answer to a client that is connected to the receiver.
 type PeerVoucher struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of the Subscribe or the PeerRead.
+	// The id of the Subscribe or PeerRead that this answers.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Sequence number of the batch, 0 for a read.
+	// The sequence number of the batch, or 0 for a read.
 	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
 	// The sender's epoch.
 	Epoch uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Of the block or the result, 32 bytes. Zeros: the read has to be ordered.
+	// The digest of the block or of the read's result, 32 bytes. All zeros means that the read must
+	// be ordered instead.
 	Digest []byte `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
-	// For the client, 16 bytes.
+	// The MAC for the client to check, 16 bytes.
 	Mac           []byte `protobuf:"bytes,5,opt,name=mac,proto3" json:"mac,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2165,7 +2171,7 @@ type FetchManifest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sequence number of the certificate.
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
-	// Digest of the certificate, 32 bytes.
+	// The state digest in the certificate, 32 bytes.
 	Digest        []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2215,13 +2221,13 @@ func (x *FetchManifest) GetDigest() []byte {
 	return nil
 }
 
-// Manifest has the values that a checkpoint digest covers. If its number is not the
-// requested one, the sender has only this state.
+// Manifest lists the values that a checkpoint digest covers. If its sequence number differs from
+// the requested one, the sender no longer has the requested state, and offers this one instead.
 type Manifest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Epoch.
+	// The epoch of the state.
 	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Sequence number.
+	// The sequence number of the state.
 	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
 	// Root of the application's state, 32 bytes.
 	AppRoot []byte `protobuf:"bytes,3,opt,name=app_root,json=appRoot,proto3" json:"app_root,omitempty"`
@@ -2229,16 +2235,16 @@ type Manifest struct {
 	ClientsRoot []byte `protobuf:"bytes,4,opt,name=clients_root,json=clientsRoot,proto3" json:"clients_root,omitempty"`
 	// Root of the history tree, 32 bytes.
 	HistoryRoot []byte `protobuf:"bytes,5,opt,name=history_root,json=historyRoot,proto3" json:"history_root,omitempty"`
-	// Leaves in the history tree.
+	// The number of leaves in the history tree.
 	HistorySize uint64 `protobuf:"varint,6,opt,name=history_size,json=historySize,proto3" json:"history_size,omitempty"`
 	// Agreed time of the last batch with requests, in microseconds.
 	LastTimeUs int64 `protobuf:"varint,7,opt,name=last_time_us,json=lastTimeUs,proto3" json:"last_time_us,omitempty"`
 	// Digest of this epoch's configuration, 32 bytes.
 	ConfigDigest []byte `protobuf:"bytes,8,opt,name=config_digest,json=configDigest,proto3" json:"config_digest,omitempty"`
-	// Digest of the next epoch's configuration, 32 bytes, or empty.
+	// Digest of the next epoch's configuration, 32 bytes, or empty if there is none yet.
 	NextConfigDigest []byte `protobuf:"bytes,9,opt,name=next_config_digest,json=nextConfigDigest,proto3" json:"next_config_digest,omitempty"`
-	// The sender reads the fields prints and since of queries. They may be longer than
-	// an older version accepts.
+	// Whether the sender understands the fields prints and since in queries. A query that uses them
+	// may be longer than an earlier release accepts.
 	Differences   bool `protobuf:"varint,10,opt,name=differences,proto3" json:"differences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2347,17 +2353,18 @@ func (x *Manifest) GetDifferences() bool {
 // FetchNodes asks for inner nodes of a component's tree.
 type FetchNodes struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sequence number of the certificate.
+	// The sequence number of the state that is being fetched.
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
-	// Component.
+	// The component whose tree is being fetched.
 	Component Component `protobuf:"varint,2,opt,name=component,proto3,enum=pbft.v1.Component" json:"component,omitempty"`
-	// Application: level of the parent nodes. It is 3, the one above the buckets, or, if
-	// the manifest says differences, 2. Clients: not used.
+	// For the application, the level of the parent nodes. This is 3, the level above the buckets, or
+	// it may be 2 if the manifest has differences set. It is not used for the client table.
 	Level uint32 `protobuf:"varint,3,opt,name=level,proto3" json:"level,omitempty"`
-	// 1 to 256 indexes: of nodes in that level, or of one chunk of 4096 clients sorted
-	// by id.
+	// Between 1 and 256 indexes. For the application, they select nodes in that level. For the client
+	// table, an index selects a chunk of 4096 clients, sorted by id.
 	Indexes []uint32 `protobuf:"varint,4,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
-	// The first two bytes of each digest, as the sender has it, or empty.
+	// The first two bytes of each requested digest in the sender's own state. If it is empty, all
+	// digests are sent.
 	Prints        []byte `protobuf:"bytes,5,opt,name=prints,proto3" json:"prints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2431,18 +2438,18 @@ func (x *FetchNodes) GetPrints() []byte {
 // Nodes answers FetchNodes.
 type Nodes struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sequence number of the certificate.
+	// The sequence number of the state that is being fetched.
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
-	// Component.
+	// The component that was requested.
 	Component Component `protobuf:"varint,2,opt,name=component,proto3,enum=pbft.v1.Component" json:"component,omitempty"`
-	// Level.
+	// The level that was requested.
 	Level uint32 `protobuf:"varint,3,opt,name=level,proto3" json:"level,omitempty"`
 	// Digests of the children of the requested nodes, in order, 32 bytes each.
 	Digests [][]byte `protobuf:"bytes,4,rep,name=digests,proto3" json:"digests,omitempty"`
-	// First of the requested indexes.
+	// The first of the requested indexes.
 	First uint32 `protobuf:"varint,5,opt,name=first,proto3" json:"first,omitempty"`
-	// Bitmap, lowest bits first: the digest begins as prints says, and is left out.
-	// Empty: none is.
+	// A bitmap, lowest bits first, of the digests that are left out because they match the query's
+	// prints. If it is empty, none is left out.
 	Same []byte `protobuf:"bytes,6,opt,name=same,proto3" json:"same,omitempty"`
 	// The requested indexes, if they are not consecutive.
 	Indexes       []uint32 `protobuf:"varint,7,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
@@ -2532,18 +2539,20 @@ func (x *Nodes) GetIndexes() []uint32 {
 // FetchPieces asks for pieces of state.
 type FetchPieces struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sequence number of the certificate.
+	// The sequence number of the state that is being fetched.
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
-	// Component.
+	// The component that the pieces belong to.
 	Component Component `protobuf:"varint,2,opt,name=component,proto3,enum=pbft.v1.Component" json:"component,omitempty"`
-	// Pieces, 1 to 256: buckets of the application, clients by position.
+	// The indexes of between 1 and 256 pieces. A piece is a bucket of the application, or the client
+	// at that position in the client table.
 	Indexes []uint32 `protobuf:"varint,3,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
-	// Offset in the first of them.
+	// The offset at which to start in the first piece, in bytes.
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
-	// What the sender has of each bucket, in canonical bytes: see docs/encoding.md. At
-	// most 64 KiB, or empty.
+	// Fingerprints of the entries that the sender already has in each bucket, encoded as
+	// docs/encoding.md describes. It may be empty, and holds at most 64 KiB.
 	Prints []byte `protobuf:"bytes,5,opt,name=prints,proto3" json:"prints,omitempty"`
-	// The batch up to which the sender has the clients' outcomes, or 0.
+	// The last batch for which the sender already has the clients' outcomes, or 0 to ask for all of
+	// them.
 	Since         uint64 `protobuf:"varint,6,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2624,9 +2633,9 @@ func (x *FetchPieces) GetSince() uint64 {
 // Piece answers FetchPieces.
 type Piece struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Sequence number of the certificate.
+	// The sequence number of the state that is being fetched.
 	N uint64 `protobuf:"varint,1,opt,name=n,proto3" json:"n,omitempty"`
-	// Component.
+	// The component that the piece belongs to.
 	Component Component `protobuf:"varint,2,opt,name=component,proto3,enum=pbft.v1.Component" json:"component,omitempty"`
 	// Index of the piece.
 	Index uint32 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
@@ -2634,9 +2643,10 @@ type Piece struct {
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Length of the whole piece.
 	Size uint64 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
-	// Canonical bytes.
+	// This part of the piece, in canonical bytes.
 	Data []byte `protobuf:"bytes,6,opt,name=data,proto3" json:"data,omitempty"`
-	// They are only what the receiver lacks, by prints or since.
+	// Set if the piece holds only what the receiver lacks, according to the prints or since of its
+	// query.
 	Difference    bool `protobuf:"varint,7,opt,name=difference,proto3" json:"difference,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2724,7 +2734,7 @@ func (x *Piece) GetDifference() bool {
 // Ping checks whether the connection is alive.
 type Ping struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Returned in the pong.
+	// A value that the Pong returns.
 	Nonce         uint64 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

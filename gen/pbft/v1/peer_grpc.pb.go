@@ -29,10 +29,10 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// PeerService connects two replicas. The one with the higher index dials. The first
-// frame in each direction has only a hello.
+// PeerService connects two replicas. The one with the higher index dials. The first frame in each
+// direction contains only a Hello.
 type PeerServiceClient interface {
-	// Connect carries the protocol: votes, proposals, checkpoints, gossip.
+	// Connect carries the protocol's votes, proposals, checkpoints and gossip.
 	Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConnectRequest, ConnectResponse], error)
 	// Bulk carries bodies and pieces of state, so that they do not delay votes.
 	Bulk(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BulkRequest, BulkResponse], error)
@@ -76,10 +76,10 @@ type PeerService_BulkClient = grpc.BidiStreamingClient[BulkRequest, BulkResponse
 // All implementations must embed UnimplementedPeerServiceServer
 // for forward compatibility.
 //
-// PeerService connects two replicas. The one with the higher index dials. The first
-// frame in each direction has only a hello.
+// PeerService connects two replicas. The one with the higher index dials. The first frame in each
+// direction contains only a Hello.
 type PeerServiceServer interface {
-	// Connect carries the protocol: votes, proposals, checkpoints, gossip.
+	// Connect carries the protocol's votes, proposals, checkpoints and gossip.
 	Connect(grpc.BidiStreamingServer[ConnectRequest, ConnectResponse]) error
 	// Bulk carries bodies and pieces of state, so that they do not delay votes.
 	Bulk(grpc.BidiStreamingServer[BulkRequest, BulkResponse]) error

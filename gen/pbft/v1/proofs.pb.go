@@ -90,10 +90,10 @@ func (x *ExchangeProofsRequest) GetProofs() [][]byte {
 // ExchangeProofsResponse holds a page of proofs.
 type ExchangeProofsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The latest epoch that the replica knows, after it has taken the caller's proofs.
+	// The latest epoch that the replica knows, after it has processed the caller's proofs.
 	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The proofs, in canonical bytes and sorted by epoch. Only callers whose key is or was that
-	// of a replica get any.
+	// The proofs, in canonical bytes and sorted by epoch. Only callers with the key of a current or
+	// former replica get any.
 	Proofs [][]byte `protobuf:"bytes,2,rep,name=proofs,proto3" json:"proofs,omitempty"`
 	// Whether more proofs follow the last one in this page.
 	More          bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`

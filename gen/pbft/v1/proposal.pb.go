@@ -37,7 +37,7 @@ const (
 	ProposalState_PROPOSAL_STATE_WITHDRAWN ProposalState = 3
 	// It did not get enough approvals in time.
 	ProposalState_PROPOSAL_STATE_EXPIRED ProposalState = 4
-	// What it was based on has changed, or its author is no longer an administrator.
+	// The state on which it was based has changed, or its author is no longer an administrator.
 	ProposalState_PROPOSAL_STATE_VOID ProposalState = 5
 )
 
@@ -134,7 +134,7 @@ func (x *ListProposalsRequest) GetEnacted() bool {
 	return false
 }
 
-// ListProposalsResponse has all selected proposals.
+// ListProposalsResponse holds all the selected proposals.
 type ListProposalsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The proposals, sorted by serial.
@@ -183,21 +183,21 @@ func (x *ListProposalsResponse) GetProposals() []*AdminProposal {
 // AdminProposal is a grant, a revocation or a change that an administrator has asked for.
 type AdminProposal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 64 hexadecimal digits: a digest of serial, author and operation.
+	// The digest of the serial, the author and the operation, as 64 hexadecimal digits.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The number of proposals that were made before this one, plus one.
+	// The serial number of the proposal. The first proposal has number 1.
 	Serial uint64 `protobuf:"varint,2,opt,name=serial,proto3" json:"serial,omitempty"`
-	// The public key of the administrator who made it.
+	// The public key of the administrator who made the proposal.
 	Author string `protobuf:"bytes,3,opt,name=author,proto3" json:"author,omitempty"`
-	// The operation of REQUEST_KIND_CONFIG that it carries out, in canonical bytes.
+	// The REQUEST_KIND_CONFIG operation that is proposed, in canonical bytes.
 	Operation []byte `protobuf:"bytes,4,opt,name=operation,proto3" json:"operation,omitempty"`
-	// What has become of it.
+	// What has become of the proposal.
 	State ProposalState `protobuf:"varint,5,opt,name=state,proto3,enum=pbft.v1.ProposalState" json:"state,omitempty"`
 	// The public keys of the administrators who have approved it, beginning with its author.
 	Approvals []string `protobuf:"bytes,6,rep,name=approvals,proto3" json:"approvals,omitempty"`
 	// The agreed time at which it was made, in microseconds since 1970.
 	CreatedUs int64 `protobuf:"varint,7,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
-	// The agreed time at which it took effect, or 0.
+	// The agreed time at which it took effect, or 0 if it has not.
 	EnactedUs     int64 `protobuf:"varint,8,opt,name=enacted_us,json=enactedUs,proto3" json:"enacted_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -31,8 +31,8 @@ const (
 // ProposalService lists proposals. To make, approve or withdraw one, submit a request of
 // REQUEST_KIND_CONFIG.
 type ProposalServiceClient interface {
-	// ListProposals lists the proposals that this replica knows, oldest first. It needs the right
-	// read. Believe only those that f+1 replicas report alike.
+	// ListProposals lists the proposals that this replica knows, oldest first. The caller needs the
+	// read right. Believe a proposal only if f+1 replicas report it identically.
 	ListProposals(ctx context.Context, in *ListProposalsRequest, opts ...grpc.CallOption) (*ListProposalsResponse, error)
 }
 
@@ -61,8 +61,8 @@ func (c *proposalServiceClient) ListProposals(ctx context.Context, in *ListPropo
 // ProposalService lists proposals. To make, approve or withdraw one, submit a request of
 // REQUEST_KIND_CONFIG.
 type ProposalServiceServer interface {
-	// ListProposals lists the proposals that this replica knows, oldest first. It needs the right
-	// read. Believe only those that f+1 replicas report alike.
+	// ListProposals lists the proposals that this replica knows, oldest first. The caller needs the
+	// read right. Believe a proposal only if f+1 replicas report it identically.
 	ListProposals(context.Context, *ListProposalsRequest) (*ListProposalsResponse, error)
 	mustEmbedUnimplementedProposalServiceServer()
 }

@@ -23,7 +23,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ReadRequest has the operation.
+// ReadRequest holds a read-only operation.
 type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The operation.
@@ -69,7 +69,7 @@ func (x *ReadRequest) GetOp() []byte {
 	return nil
 }
 
-// ReadResponse has its result.
+// ReadResponse holds the result of the operation.
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The result.

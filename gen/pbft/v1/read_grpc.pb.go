@@ -28,11 +28,12 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ReadService answers operations that change nothing.
+// ReadService answers read-only operations.
 type ReadServiceClient interface {
-	// Read returns the result of an operation without ordering it. The result is as recent
-	// as that of an ordered one: it has everything that any client was answered before. The
-	// client trusts this replica. To trust no single replica, use Session on all of them.
+	// Read returns the result of an operation without ordering it. The result is as up to date as
+	// that of an ordered operation: it reflects every request that was answered before the call. The
+	// client has to trust this replica. To avoid trusting any single replica, use Session on all of
+	// them.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 }
 
@@ -58,11 +59,12 @@ func (c *readServiceClient) Read(ctx context.Context, in *ReadRequest, opts ...g
 // All implementations must embed UnimplementedReadServiceServer
 // for forward compatibility.
 //
-// ReadService answers operations that change nothing.
+// ReadService answers read-only operations.
 type ReadServiceServer interface {
-	// Read returns the result of an operation without ordering it. The result is as recent
-	// as that of an ordered one: it has everything that any client was answered before. The
-	// client trusts this replica. To trust no single replica, use Session on all of them.
+	// Read returns the result of an operation without ordering it. The result is as up to date as
+	// that of an ordered operation: it reflects every request that was answered before the call. The
+	// client has to trust this replica. To avoid trusting any single replica, use Session on all of
+	// them.
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	mustEmbedUnimplementedReadServiceServer()
 }

@@ -78,7 +78,7 @@ func (x *GetReceiptRequest) GetNumber() uint64 {
 	return 0
 }
 
-// GetReceiptResponse has the receipt.
+// GetReceiptResponse holds the receipt.
 type GetReceiptResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The receipt.
@@ -124,12 +124,12 @@ func (x *GetReceiptResponse) GetReceipt() *Receipt {
 	return nil
 }
 
-// Receipt says that a request was executed, and with which result.
+// Receipt states that a request was executed, and with what result.
 type Receipt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster, 32 bytes.
+	// The cluster id, 32 bytes.
 	ClusterId []byte `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Epoch in which it was signed.
+	// The epoch in which the receipt was signed.
 	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Client id.
 	Client string `protobuf:"bytes,3,opt,name=client,proto3" json:"client,omitempty"`
@@ -139,13 +139,13 @@ type Receipt struct {
 	Kind RequestKind `protobuf:"varint,5,opt,name=kind,proto3,enum=pbft.v1.RequestKind" json:"kind,omitempty"`
 	// The operation.
 	Op []byte `protobuf:"bytes,6,opt,name=op,proto3" json:"op,omitempty"`
-	// Sequence number at which it was executed.
+	// The sequence number at which the request was executed.
 	N uint64 `protobuf:"varint,7,opt,name=n,proto3" json:"n,omitempty"`
 	// The result.
 	Result []byte `protobuf:"bytes,8,opt,name=result,proto3" json:"result,omitempty"`
 	// Set instead of result if the replicas no longer keep the result.
 	Tombstone *Tombstone `protobuf:"bytes,9,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
-	// Signatures of different replicas.
+	// Signatures from distinct replicas.
 	Signatures    []*ReceiptSignature `protobuf:"bytes,10,rep,name=signatures,proto3" json:"signatures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -28,11 +28,11 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ReceiptService signs what became of requests, where replicas have keys.
+// ReceiptService signs the outcomes of requests. It requires replicas with keys.
 type ReceiptServiceClient interface {
-	// GetReceipt returns the receipt of an executed request with the signature of this replica.
-	// A receipt with the signatures of f+1 replicas is a proof. Their other fields are equal then,
-	// except that some may have a tombstone instead of the result.
+	// GetReceipt returns the receipt for an executed request, signed by this replica. A receipt
+	// becomes a proof once it has the signatures of f+1 replicas. The receipts from correct replicas
+	// agree in their other fields, except that some may have a tombstone instead of the result.
 	GetReceipt(ctx context.Context, in *GetReceiptRequest, opts ...grpc.CallOption) (*GetReceiptResponse, error)
 }
 
@@ -58,11 +58,11 @@ func (c *receiptServiceClient) GetReceipt(ctx context.Context, in *GetReceiptReq
 // All implementations must embed UnimplementedReceiptServiceServer
 // for forward compatibility.
 //
-// ReceiptService signs what became of requests, where replicas have keys.
+// ReceiptService signs the outcomes of requests. It requires replicas with keys.
 type ReceiptServiceServer interface {
-	// GetReceipt returns the receipt of an executed request with the signature of this replica.
-	// A receipt with the signatures of f+1 replicas is a proof. Their other fields are equal then,
-	// except that some may have a tombstone instead of the result.
+	// GetReceipt returns the receipt for an executed request, signed by this replica. A receipt
+	// becomes a proof once it has the signatures of f+1 replicas. The receipts from correct replicas
+	// agree in their other fields, except that some may have a tombstone instead of the result.
 	GetReceipt(context.Context, *GetReceiptRequest) (*GetReceiptResponse, error)
 	mustEmbedUnimplementedReceiptServiceServer()
 }
