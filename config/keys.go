@@ -54,7 +54,7 @@ func keysOf(c *Config) []key {
 		{rules.AdminQuorumName, "1", yes, integer{1, maxAdmins, 1, &c.AdminQuorum},
 			"administrators who must approve a change or a grant"},
 		{"cluster_state", NewCluster, no, choice{[]string{NewCluster, Existing}, word{&c.ClusterState}},
-			"new, or existing: then a replica without data waits for the others' state"},
+			"with existing, a replica without data waits for the others' state instead of starting a new cluster"},
 		{"durability", Disk, no, choice{[]string{Disk, Memory}, word{&c.Durability}},
 			"disk: votes and state survive a restart; memory: they do not"},
 		{"data_dir", "data", no, path{word{&c.DataDir}}, "data directory; replica i uses its subdirectory i"},
@@ -71,7 +71,7 @@ func keysOf(c *Config) []key {
 		{"view_change_timeout", "2", no, seconds{10 * short, MaxTimeout, &c.ViewChangeTimeout},
 			"seconds without progress until the primary is replaced"},
 		{"client_retry", "1", no, seconds{short, time.Hour, &c.ClientRetry},
-			"least seconds without an answer until a request is sent to every replica"},
+			"minimum time without an answer before a request is sent to every replica, in seconds"},
 		{"max_drift", "5", no, seconds{short, time.Hour, &c.MaxDrift},
 			"largest accepted clock difference to the primary, in seconds"},
 
@@ -79,10 +79,12 @@ func keysOf(c *Config) []key {
 		{"window_checkpoints", "4", yes, integer{2, 64, 1, &c.WindowCheckpoints},
 			"size of the window, in checkpoint intervals"},
 		{"pipeline", "32", no, integer{1, 4096, 1, &c.Pipeline}, "batches that a primary may have in flight"},
-		{"depth", "1", no, integer{1, 4096, 1, &c.Depth}, "batches in flight from which on only full ones are proposed"},
-		{"max_batch", "8192", yes, integer{request.MaxGroup, 1 << 20, 1, &c.MaxBatch}, "requests in a batch"},
+		{"depth", "1", no, integer{1, 4096, 1, &c.Depth},
+			"once this many batches are in flight, the primary proposes only full ones"},
+		{"max_batch", "8192", yes, integer{request.MaxGroup, 1 << 20, 1, &c.MaxBatch},
+			"maximum number of requests in a batch"},
 		{"max_batch_bytes", "1 MiB", yes, size{minBatchBytes, 64 * mib, &c.MaxBatchBytes},
-			"size of a batch, and so of an operation"},
+			"maximum size of a batch, and so of an operation"},
 		{"window_bytes", "256 MiB", yes, size{2 * minBatchBytes, 64 * gib, &c.WindowBytes},
 			"size of all batches in the window"},
 
@@ -103,7 +105,7 @@ func keysOf(c *Config) []key {
 			"recent results of all clients kept in memory, for retries"},
 		{"history_bytes", "64 MiB", no, size{mib, tib, &c.HistoryBytes}, "executed batches kept in memory"},
 		{"status_budget", "1 MiB", no, size{minBatchBytes, gib, &c.StatusBudget},
-			"what one peer is sent again per sync_interval, and four times that of old batches"},
+			"bytes resent to one peer per sync_interval, or four times as many for old batches"},
 	}
 }
 
