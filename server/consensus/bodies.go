@@ -157,14 +157,19 @@ func (r *Replica) sourceWindow() int {
 }
 
 // askForBody requests the body at s from the next source that has room in its window. It tries the replicas that
-// vouched for the body first, and then the others.
+// vouched for the body first, and then the others. A large committed body is usually missing because the primary's
+// link is full, so the primary counts among the others then.
 func (r *Replica) askForBody(s *slot, sources []sourceLoad) {
 	f := &s.fetch
 	window := r.sourceWindow()
+	sparePrimary := s.committed && s.n > r.h && r.bodySize > smallBytes
 	for next := f.next; next < max(f.next, r.c.N)+r.c.N; next++ {
 		i := (int(r.c.Self) + 1 + next) % r.c.N
 		p := &r.peers[i]
 		if i == int(r.c.Self) || !p.votes || next < r.c.N && !s.hasVouched(i) {
+			continue
+		}
+		if next < r.c.N && sparePrimary && i == r.primary() {
 			continue
 		}
 		if sources[i].open >= max(window>>(2*p.silences), 1) || f.tries > 0 && i == f.source {

@@ -72,10 +72,12 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 	case Equivocation:
 		r.event(Event{Kind: EvEquivocation, Replica: from, N: n})
 	case ClockSkew, TooManyFresh, WindowBytes:
-		if why == ClockSkew {
+		s := r.slot(n)
+		// An old proposal that the others' votes have overtaken was held up on its way, and says nothing about clocks.
+		overtaken := s.missingBody == m.Batch.Digest || s.committed
+		if why == ClockSkew && (!overtaken || m.Batch.Header.WallUS > r.wallUS) {
 			r.event(Event{Kind: EvClockSkew, Replica: from, N: n})
 		}
-		s := r.slot(n)
 		if s.missingBody == m.Batch.Digest { // f+1 others have vouched for it, so the body is accepted anyway.
 			r.onBody(from, &message.Body{Batch: m.Batch})
 			return

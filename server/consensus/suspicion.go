@@ -59,10 +59,40 @@ func (r *Replica) checkPrimary() {
 	case !r.hearsQuorum(): // This replica is cut off or was stalled, so both timers restart.
 		r.timers.progressed(r.tick)
 		r.timers.servingSince = r.serviceTime()
+	case r.lacksCommittedBody():
+		// The primary has done its part. Half of the progress timer is kept for executing the batch once it is here.
+		r.timers.progress = max(r.timers.progress, r.tick-min(r.tick, r.timeout()/2))
+		r.checkFairness()
 	case r.tick >= r.timers.progress+r.timeout():
 		r.suspect(NoProgress)
 	default:
-		if since, ok := r.oldestWatched(); ok && r.tick >= since+fairFactor*r.timeout() && !r.isPrimary() {
+		r.checkFairness()
+	}
+}
+
+// lacksCommittedBody reports whether execution is waiting only for the body of a committed batch. At least f+1
+// correct replicas hold that body, so fetching it does not depend on the primary.
+func (r *Replica) lacksCommittedBody() bool {
+	s := r.peek(r.execSent + 1)
+	return s != nil && s.committed && !s.missingBody.IsZero()
+}
+
+// overdue describes the oldest watched group once its fairness timer has expired.
+type overdue struct {
+	deadline  uint64 // deadline is the serviceTime at which the timer expired.
+	committed uint64 // committed is the value of lastCommitted at that time.
+}
+
+// checkFairness suspects the primary if the oldest watched group is overdue. The group may be in a committed batch
+// that this replica could not execute yet, so it first executes those that were committed by the deadline. Later
+// batches do not count, or a faulty primary could starve a client for ever by keeping the backups behind.
+func (r *Replica) checkFairness() {
+	if since, ok := r.oldestWatched(); ok && r.tick >= since+fairFactor*r.timeout() && !r.isPrimary() {
+		o := &r.timers.overdue
+		if deadline := since + fairFactor*r.timeout() - r.timers.paused; deadline > o.deadline {
+			*o = overdue{deadline: deadline, committed: r.lastCommitted}
+		}
+		if r.lastExec >= o.committed {
 			r.suspect(Starved)
 		}
 	}

@@ -20,6 +20,8 @@ type timers struct {
 	repeat       uint64 // repeat is the tick at which this replica resends its view change.
 	repeatEvery  uint64 // repeatEvery is the current interval between those repetitions.
 	status       uint64 // status is the tick of the next periodic Status.
+
+	overdue overdue
 }
 
 // progressed restarts the progress timer.

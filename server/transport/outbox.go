@@ -3,6 +3,7 @@ package transport
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -59,6 +60,7 @@ type entry struct {
 	seq  uint64 // order of arrival in the outbox
 	msg  message.Message
 	size int
+	at   time.Time // when it was queued; set only on the Bulk stream
 }
 
 // outbox is the send queue of one stream. Any goroutine may call put, which never blocks. Only the stream's sender
@@ -95,10 +97,10 @@ func (o *outbox) hasRoom(c class, size, limit int) bool {
 }
 
 // dropOldest drops messages from the front of a class's queue until it reaches one that is not obsolete.
-func (o *outbox) dropOldest(c class, obsolete func(message.Message) bool) {
+func (o *outbox) dropOldest(c class, obsolete func(*entry) bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for q := &o.queues[c]; !q.empty() && obsolete(q.first().msg); {
+	for q := &o.queues[c]; !q.empty() && obsolete(q.first()); {
 		q.pop()
 	}
 }
@@ -108,10 +110,14 @@ func (o *outbox) put(m message.Message, size int) { o.putAs(classOf(m), m, size)
 
 // putAs queues a message in class c, regardless of its type.
 func (o *outbox) putAs(c class, m message.Message, size int) {
+	var at time.Time
+	if o.shared {
+		at = time.Now()
+	}
 	o.mu.Lock()
 	o.seq++
 	q := &o.queues[c]
-	q.push(entry{seq: o.seq, msg: m, size: size})
+	q.push(entry{seq: o.seq, msg: m, size: size, at: at})
 	for q.bytes > maxQueued[c] {
 		q.pop()
 		o.dropped.Add(1)

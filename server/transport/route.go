@@ -2,6 +2,7 @@ package transport
 
 import (
 	"sync"
+	"time"
 
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -17,6 +18,10 @@ const (
 	// bulkRun is the number of proposals that follow a large one onto the Bulk stream. This keeps them in order, which
 	// matters because a backup interprets a gap between proposals as a loss.
 	bulkRun = 64
+	// maxLag is how long a proposal stays queued if its batch has been committed without the peer. The peer then fetches
+	// the body from the other backups, whose links are less busy. This bounds how far a backup falls behind when the
+	// primary's link is full, without ever making the primary wait for it.
+	maxLag = time.Second
 )
 
 // router chooses the stream for each message of a link.
@@ -80,11 +85,12 @@ func (r *router) note(m message.Message, size int) {
 	case *message.Status:
 		// This Status will overtake the queued proposals, and lead the peer to a view or checkpoint at which it rejects the
 		// older ones. If they were kept, a peer on a slow link might receive nothing but obsolete proposals.
-		r.bulk.dropOldest(proposals, func(queued message.Message) bool {
-			if p, ok := queued.(*message.PrePrepare); ok {
-				return p.View < x.View || p.Batch.Header.N <= x.H
+		r.bulk.dropOldest(proposals, func(queued *entry) bool {
+			if p, ok := queued.msg.(*message.PrePrepare); ok {
+				n := p.Batch.Header.N
+				return p.View < x.View || n <= x.H || n <= x.LastCommitted && time.Since(queued.at) > maxLag
 			}
-			v, ok := original(queued).(*message.NewView)
+			v, ok := original(queued.msg).(*message.NewView)
 			return ok && v.View < x.View
 		})
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/pbft-go/pbft/server/message"
 )
@@ -67,4 +69,20 @@ func TestObsoleteProposalsAreNotSent(t *testing.T) {
 	r.put(proposalAt(2, 9), maxBulkFrame)
 	r.put(&message.Status{View: 2, H: 8}, 100)
 	wantFrames(t, r.bulk, "PrePrepare")
+}
+
+func TestCommittedProposalsDoNotQueueForLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRouter()
+		r.put(proposalAt(0, 1), maxBulkFrame)
+		r.put(proposalAt(0, 2), maxBulkFrame)
+		time.Sleep(2 * maxLag)
+		r.put(proposalAt(0, 3), maxBulkFrame)
+		for committed, want := range []int{3, 2, 1, 1} { // The last proposal is recent, so it stays.
+			r.put(&message.Status{LastCommitted: uint64(committed)}, 100)
+			if got := r.bulk.queued() / maxBulkFrame; got != want {
+				t.Errorf("%d proposals are queued after %d were committed, want %d", got, committed, want)
+			}
+		}
+	})
 }

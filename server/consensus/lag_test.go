@@ -1,0 +1,87 @@
+package consensus
+
+import (
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// commitWithout has replicas 0, 1 and 2 commit b, whose proposal has not reached replica 3.
+func (l *lab) commitWithout(b *message.Batch) {
+	for i := range 3 {
+		l.hear(i, &message.Prepare{N: b.Header.N, Digest: b.Digest})
+		l.hear(i, &message.Commit{N: b.Header.N, Digest: b.Digest})
+	}
+}
+
+// ticksInTouch lets time pass while the peers are heard from.
+func (l *lab) ticksInTouch(ticks uint64) (lines []string) {
+	for range ticks / 10 {
+		for i := range 3 {
+			l.hear(i, &message.Status{Status: message.Normal})
+		}
+		lines = append(lines, l.ticks(10)...)
+	}
+	return lines
+}
+
+func TestSection7_2_ABackupThatLacksACommittedBodyStaysInTheView(t *testing.T) {
+	l := newLab(t, 4, 3, roomy)
+	g := makeGroup("a", 1)
+	l.offer(g, Source{Alone: true})
+	first := l.sizedBatch(1, 8<<10)
+	second := message.NewBatch(l.c.id, message.Header{N: 2, WallUS: l.c.wallUS}, []request.GroupView{g})
+	l.commitWithout(first)
+	l.commitWithout(second)
+	l.wantNone(l.ticksInTouch((fairFactor+1)*l.timeout()), "view-change")
+	l.step(Input{Kind: InMessage, From: 1, Msg: &message.Body{Batch: first}})
+	l.wantNone(l.ticks(1), "view-change") // This tick comes before the batch has been executed.
+	l.wantNone(l.ticksInTouch(l.timeout()), "view-change")
+	l.hear(1, &message.Body{Batch: second})
+	l.wantNone(l.ticksInTouch(2*l.timeout()), "view-change")
+
+	l.offer(makeGroup("b", 1), Source{Alone: true}) // Now the primary really stops.
+	l.want(l.ticksInTouch(l.timeout()+10), "view-change v1")
+}
+
+func TestSection7_2_KeepingABackupBehindHidesNoCensorship(t *testing.T) {
+	l := newLab(t, 4, 3, roomy)
+	l.offer(makeGroup("victim", 1), Source{Alone: true})
+	late := l.batch(1, "a", 1)
+	l.commitWithout(late)
+	for n := uint64(2); l.normal(); n++ {
+		if l.tick > (fairFactor+2)*l.Replica.c.Timeout {
+			t.Fatal("the primary is not suspected")
+		}
+		next := l.batch(n, "a", n)
+		l.commitWithout(next)
+		l.hear(1, &message.Body{Batch: late})
+		late = next
+		l.ticksInTouch(l.timeout() / 2)
+	}
+}
+
+func TestSection8_1_ACommittedBodyIsFetchedFromABackup(t *testing.T) {
+	l := newLab(t, 4, 3, roomy)
+	l.bodySize = 8 << 10
+	l.commitWithout(l.sizedBatch(1, 8<<10))
+	for l.peek(1).fetch.tries == 0 && l.tick < l.timeout() {
+		l.ticks(1)
+	}
+	if f := l.peek(1).fetch; f.tries != 1 || f.source == l.primary() {
+		t.Errorf("the body was asked for %d times, last of replica %d", f.tries, f.source)
+	}
+}
+
+func TestSection3_3_AProposalThatWasQueuedIsNoClockSkew(t *testing.T) {
+	l := newLab(t, 4, 3, roomy)
+	queued, old := l.batch(1, "a", 1), l.batch(2, "a", 2)
+	l.c.wallUS += 60e6
+	l.ticks(1)
+	l.commitWithout(queued)
+	lines := l.hear(0, &message.PrePrepare{Batch: queued})
+	l.want(lines, "execute n1")
+	l.wantNone(lines, "clock skew")
+	l.want(l.hear(0, &message.PrePrepare{Batch: old}), "clock skew")
+}
