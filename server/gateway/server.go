@@ -30,10 +30,6 @@ import (
 // default. Clients put many groups into one message.
 const messageBytes = 4 << 20
 
-// maxPendingPerSource bounds the connections from one address that have not begun a request yet. It
-// leaves room for the burst of handshakes that identity.Throttle allows.
-const maxPendingPerSource = 128
-
 // Server is a replica's public port. It owns the listener and its connections, the gRPC and HTTP servers, the session
 // streams with their reply queues, the callers that are waiting for outcomes, and the webhook queues. It holds no
 // replicated state: it gets that from its Backend, and a client that misses a reply asks again.
@@ -228,8 +224,10 @@ func (s *Server) newGRPC() error {
 func (s *Server) Serve(ln net.Listener) error {
 	open, silent := maxConns(openFiles(), max(s.o.Together, 1))
 	s.maxOpen = open
+	// One address may use all the room for new connections, because a proxy or a busy program opens hundreds at once.
+	// It gives way as soon as another address needs room.
 	mux := oneport.New(ln, oneport.Options{
-		MaxOpen: open, Max: silent, MaxSource: maxPendingPerSource, Secure: s.handshake, Owner: s.owner(open),
+		MaxOpen: open, Max: silent, MaxSource: silent, Secure: s.handshake, Owner: s.owner(open),
 		AcceptFailed: func(err error) {
 			s.log.Warn("public port: a connection was not accepted", "addr", ln.Addr().String(), "error", err)
 		},

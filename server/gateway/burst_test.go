@@ -1,0 +1,35 @@
+package gateway
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/testhook"
+	"github.com/pbft-go/pbft/internal/testport"
+)
+
+func TestABurstOfConnectionsFromOneAddressIsServed(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		p := start(t)
+		var conns []net.Conn
+		for range 200 {
+			c, err := testhook.Dialer()(t.Context(), p.addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			conns = append(conns, c)
+		}
+		p.send(t, http.MethodGet, "/healthz", nil) // All earlier connections have now been accepted.
+		for i, c := range conns {
+			fmt.Fprint(c, "GET /healthz HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+			if answer, err := io.ReadAll(c); !strings.HasPrefix(string(answer), "HTTP/1.1 200") {
+				t.Fatalf("connection %d: %q, %v", i, answer, err)
+			}
+		}
+	})
+}
