@@ -3,6 +3,7 @@ package gateway
 import (
 	"errors"
 	"net/http"
+	"os"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -39,14 +40,18 @@ func readBody(w http.ResponseWriter, r *http.Request, l *load, limit int) ([]byt
 			status.Newf(codes.InvalidArgument, "the body is too large, the most allowed is %d bytes", limit))
 	case isStatus:
 		writeError(w, err)
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		refuse(w, http.StatusRequestTimeout,
+			status.Newf(codes.DeadlineExceeded, "the body must arrive within %v, but it is still incomplete", requestTimeout))
 	default:
 		writeError(w, status.Error(codes.InvalidArgument, "the body could not be read to its end"))
 	}
 	return nil, false
 }
 
-// maxKept bounds the total size of the receive buffers that session streams keep for reuse, in bytes.
-const maxKept = 256 << 20
+// maxKept bounds the total size of the receive buffers that session streams keep for reuse, in bytes. Idle
+// streams hold on to them, and a stream without one merely allocates, so the bound is small.
+const maxKept = 32 << 20
 
 // keep returns b if the stream may reuse it for its next message, or nil.
 func (t *stream) keep(b []byte) []byte {

@@ -26,7 +26,8 @@ const (
 
 var (
 	errBusy = later(codes.ResourceExhausted, time.Second,
-		"the bodies of all requests at this replica leave too little of %d bytes: try again", maxBodies)
+		"too many large requests are in progress at this replica: all clients share %d bytes, and each may use "+
+			"as much as remains free; send fewer at once, or try again", maxBodies)
 	errCrowded = later(codes.ResourceExhausted, time.Second,
 		"too many large requests without a known key are in progress at this replica: try again, or show a key")
 )

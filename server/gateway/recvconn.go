@@ -142,7 +142,7 @@ func (c *recvConn) expire() {
 	c.all.mu.Lock()
 	defer c.all.mu.Unlock()
 	if _, open := c.all.conns[c]; open {
-		c.timer.Reset(recvTimeout)
+		c.timer.Reset(recvTimeout - time.Duration(age))
 	}
 }
 

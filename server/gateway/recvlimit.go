@@ -1,11 +1,14 @@
 package gateway
 
 import (
+	"log/slog"
 	"maps"
 	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/pbft-go/pbft/internal/crowd"
 )
@@ -20,7 +23,7 @@ const (
 	maxRecvBytes = 128 << 20
 	// maxUnsentBytes bounds the responses that gRPC holds for clients that do not read.
 	maxUnsentBytes = 256 << 20
-	// recvTimeout is how long a message may take to arrive. It is checked periodically, so it can be exceeded.
+	// recvTimeout is how long a message may take to arrive.
 	recvTimeout = time.Minute
 	// smallRecvBytes is how much data a connection may leave unread indefinitely. It is too little to matter, even across
 	// all connections.
@@ -40,7 +43,13 @@ const (
 // A resource is a counter, with a limit, of something that gRPC holds for connections.
 type resource struct {
 	atomic.Int64
-	most int64
+	most    int64
+	name    string         // name describes the resource in the log.
+	warning rate.Sometimes // warning keeps callers from filling the log.
+}
+
+func (r *resource) init(name string, most int64) {
+	r.name, r.most, r.warning.Interval = name, most, time.Minute
 }
 
 // A pool holds the resources that a set of connections shares.
@@ -50,6 +59,7 @@ type pool struct{ bytes, unsent, calls resource }
 type recvLimit struct {
 	pool      // The embedded pool is for known clients, and for everybody if clients have no keys.
 	strangers pool
+	log       *slog.Logger
 
 	mu    sync.Mutex
 	conns map[*recvConn]struct{}
@@ -57,9 +67,12 @@ type recvLimit struct {
 
 // setLimits sets the limits. Strangers may hold strangerBytes in each direction.
 func (u *recvLimit) setLimits(strangerBytes int64) {
-	u.bytes.most, u.unsent.most, u.calls.most = maxRecvBytes, maxUnsentBytes, maxCalls
-	p := &u.strangers
-	p.bytes.most, p.unsent.most, p.calls.most = strangerBytes, strangerBytes, maxStrangerCalls
+	u.bytes.init("bytes in unfinished messages of clients", maxRecvBytes)
+	u.unsent.init("bytes in responses that clients have not read", maxUnsentBytes)
+	u.calls.init("open calls of clients", maxCalls)
+	u.strangers.bytes.init("bytes in unfinished messages of strangers", strangerBytes)
+	u.strangers.unsent.init("bytes in responses that strangers have not read", strangerBytes)
+	u.strangers.calls.init("open calls of strangers", maxStrangerCalls)
 }
 
 func (u *recvLimit) poolOf(owner principal) *pool {
@@ -116,8 +129,21 @@ func (u *recvLimit) enforce(p *pool, r *resource, share func(*recvConn) (weight,
 		}
 		delete(u.conns, worst)
 		worst.forget()
-		go worst.Conn.Close() // TLS sends an alert first, which blocks if the client does not read.
+		go u.evict(worst, r)
 	}
+}
+
+// evict closes a connection that has exceeded the limit of r. Its client cannot be told why, so the reason is logged.
+// evict may block, because TLS sends an alert first.
+func (u *recvLimit) evict(c *recvConn, r *resource) {
+	c.mu.Lock()
+	client := c.owner.name
+	c.mu.Unlock()
+	r.warning.Do(func() {
+		u.log.Warn("public port: a connection was closed because a limit was exceeded (docs/security.md)",
+			"what", r.name, "limit", r.most, "client", client, "addr", c.Conn.RemoteAddr().String())
+	})
+	_ = c.Conn.Close()
 }
 
 // enforceUnsent closes connections of a pool until its unsent bytes are within their limit.

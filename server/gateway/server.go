@@ -135,7 +135,7 @@ func New(o Options, b Backend) (*Server, error) {
 
 		peerRounds: rate.NewLimiter(maxPeerRounds, maxPeerRounds),
 
-		recvLimit: recvLimit{conns: make(map[*recvConn]struct{})},
+		recvLimit: recvLimit{log: log, conns: make(map[*recvConn]struct{})},
 	}
 	s.setConfig(o.Config)
 	s.members.Store(&[]int{o.Index})

@@ -33,3 +33,18 @@ func TestABurstOfConnectionsFromOneAddressIsServed(t *testing.T) {
 		}
 	})
 }
+
+func TestALateBodyIsRefusedWithTheTimeLimit(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		c, err := testhook.Dialer()(t.Context(), start(t).addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		fmt.Fprint(c, "POST /v1/submit HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{")
+		answer, _ := io.ReadAll(c)
+		if text := string(answer); !strings.HasPrefix(text, "HTTP/1.1 408") || !strings.Contains(text, "within 30s") {
+			t.Errorf("got %s", text)
+		}
+	})
+}
