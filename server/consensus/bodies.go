@@ -153,7 +153,7 @@ func (r *Replica) checkQuestion(s *slot, source *sourceLoad) {
 
 // sourceWindow returns how many queries may be outstanding at one source.
 func (r *Replica) sourceWindow() int {
-	return min(max(fetchWindow/r.expectedBodySize(), 1), message.MaxFetch)
+	return min(max(fetchWindow/r.expectedBodySize(), 1), r.replayWindow())
 }
 
 // askForBody requests the body at s from the next source that has room in its window. It tries the replicas that

@@ -10,7 +10,24 @@ import (
 //
 // There are two ways to close the gap below h. As long as the others still have the batches and the gap is
 // shrinking, the replica executes each batch that f+1 others report as committed, which keeps its history complete.
-// Otherwise it fetches the state that the certificate proves.
+// Otherwise, or if those batches are larger than the state, it fetches the state that the certificate proves.
+
+const (
+	// cheapReplay is the number of bytes of batches that are worth fetching for the sake of a complete history, however
+	// small the state is.
+	cheapReplay = 4 << 20
+	// longGap is the number of missing batches above which their bodies are at first fetched a few at a time.
+	longGap = 128
+	// firstBodies is the number of bodies that each source is asked for at first in that case.
+	firstBodies = 4
+)
+
+// replayCost estimates what it costs to close the gap by fetching batches.
+type replayCost struct {
+	bodies   int  // bodies is the number of fetched bodies that have been executed since the replica fell behind.
+	meanSize int  // meanSize is a moving average of their sizes.
+	rejected bool // rejected reports whether the state was found to be cheaper.
+}
 
 // catchUp is the progress of a lagging replica. Its deadlines use a separate clock, which stops while too few peers
 // could answer. The others may all have been killed, and may be back in a moment with every batch.
@@ -26,6 +43,7 @@ type catchUp struct {
 	askAt      uint64 // askAt is the tick of the next one, or 0 if the replica is not behind.
 	askEvery   uint64 // askEvery is the current interval between them, in ticks.
 	installing uint64 // installing is the checkpoint whose state the host is fetching, or 0.
+	replay     replayCost
 
 	// target is the newest certificate that h had reached at the last call of trackCertificate.
 	target *message.Certificate
@@ -76,7 +94,7 @@ func (r *Replica) continueCatchUp() {
 	r.discardWrongState()
 	c := &r.catchUp
 	if r.h <= r.execSent {
-		c.askAt, c.installing = 0, 0
+		c.askAt, c.installing, c.replay = 0, 0, replayCost{}
 		return
 	}
 	if c.askAt == 0 {
@@ -113,6 +131,32 @@ func (r *Replica) continueCatchUp() {
 	c.askEvery = min(2*c.askEvery, r.busyInterval())
 	c.askedAt, c.askAt = r.tick, r.tick+c.askEvery
 	r.fetchUnknown()
+}
+
+// weighReplay is called when the batch at s has been executed. It asks for the state if the batches that are still
+// missing appear to be larger. It does so only once until the replica has caught up, since the batches that are
+// ordered during the transfer must be replayed sooner or later.
+func (r *Replica) weighReplay(s *slot, bodySize, stateSize int) {
+	c := &r.catchUp.replay
+	if s.fetch.tries == 0 || r.h <= r.execSent || c.rejected {
+		return
+	}
+	c.bodies++
+	c.meanSize += (bodySize - c.meanSize) / min(c.bodies, 8)
+	affordable := max(stateSize+stateSize/4, cheapReplay) / max(c.meanSize, 1)
+	if c.bodies >= firstBodies && r.h-r.execSent > uint64(affordable) {
+		c.rejected = true
+		r.requestState()
+	}
+}
+
+// replayWindow returns how many bodies the catch-up allows to be outstanding at one source. Across a long gap the
+// number doubles with each round trip, so that little has been fetched in vain if the state turns out to be cheaper.
+func (r *Replica) replayWindow() int {
+	if c := &r.catchUp.replay; r.h > r.execSent+longGap && !c.rejected {
+		return min(firstBodies+c.bodies/max(len(r.members)-1, 1), message.MaxFetch)
+	}
+	return message.MaxFetch
 }
 
 // fetchUnknown asks which batches are committed, for as many numbers as the log has room for. It skips leading

@@ -74,6 +74,7 @@ func (r *Replica) onExecuted(e *Executed) {
 	if s := r.peek(e.N); s != nil {
 		if b := s.body(s.committedDigest); b != nil {
 			r.removeExecuted(b, e.Skipped)
+			r.weighReplay(s, len(b.Body), e.StateBytes)
 		}
 		if s.acceptedAt > 0 {
 			r.timers.latency += r.tick + 1 - s.acceptedAt - r.timers.latency/8

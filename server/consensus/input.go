@@ -81,6 +81,8 @@ type Executed struct {
 
 	// Next is the next epoch once it has been ordered, or nil. It may be replaced but is never modified.
 	Next *message.Epoch
+	// StateBytes is the approximate size of the application's state after the batch.
+	StateBytes int
 }
 
 // Window is the state of one client in the client table after a batch.

@@ -85,3 +85,31 @@ func TestSection3_3_AProposalThatWasQueuedIsNoClockSkew(t *testing.T) {
 	l.wantNone(lines, "clock skew")
 	l.want(l.hear(0, &message.PrePrepare{Batch: old}), "clock skew")
 }
+
+func TestSection9_1_TheCheaperWayIsChosenEarly(t *testing.T) {
+	const gap, size = 1024, 30 << 10
+	for stateSize, wantState := range map[int]bool{10 << 20: true, 100 << 20: false} {
+		l := newLab(t, 4, 1, roomy)
+		var all message.Committed
+		var batches []*message.Batch
+		for n := range uint64(64) {
+			batches = append(batches, l.sizedBatch(n+1, size))
+			all.Entries = append(all.Entries, message.NDigest{N: n + 1, Digest: batches[n].Digest})
+		}
+		l.hear(0, l.proof(gap, batches[0].Digest))
+		l.hear(2, &all)
+		l.hear(3, &all)
+		for _, b := range batches[:8] {
+			l.ticks(1)
+			l.step(Input{Kind: InMessage, From: 2, Msg: &message.Body{Batch: b}})
+			l.out.Execs = nil // This test reports the execution itself, along with the size of the state.
+			l.step(Input{Kind: InExecuted, Executed: &Executed{N: b.Header.N, StateBytes: stateSize}})
+		}
+		if got := l.catchUp.installing != 0; got != wantState {
+			t.Errorf("with a state of %d bytes, fetching the state is %t, want %t", stateSize, got, wantState)
+		}
+		if asked := l.Replica.fetching.turns; wantState && asked*size > fetchWindow {
+			t.Errorf("%d bodies were asked for in vain", asked)
+		}
+	}
+}

@@ -90,6 +90,7 @@ func (x *Executor) Execute(e *consensus.Exec) {
 	out := x.Engine.Execute(e)
 	x.Out.Executed(e, out)
 	done := out.Executed // Copy it, because the core reads it later.
+	done.StateBytes = x.Engine.StateBytes()
 	x.Out.Input(consensus.Input{Kind: consensus.InExecuted, Executed: &done})
 	x.ready(out.State)
 	x.answerReads()
