@@ -117,7 +117,7 @@ func TestASharedClientIDNeedsAllButFReplicas(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		_, err := session(t, c.client(nil), "cron").SubmitShared(ctx, []byte("x"))
-		if !errors.Is(err, pbftclient.ErrNotSent) || !strings.Contains(err.Error(), "told a free number") ||
+		if !errors.Is(err, pbftclient.ErrNotSent) || !strings.Contains(err.Error(), "before enough replicas answered") ||
 			!strings.Contains(err.Error(), "3 needed") {
 			t.Errorf("error %v", err)
 		}

@@ -161,11 +161,12 @@ func (c *Client) closes(high, next uint64) bool {
 	return high-next > c.terms.window/2
 }
 
-// notAsked returns the error for a call whose context ended while it was waiting for a free number.
+// notAsked returns the error for a call whose context ended while it was waiting for a free number or for the
+// cluster's limits. The text does not mention numbers, because a read that reached no quorum also ends here.
 func (c *Client) notAsked(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return fmt.Errorf("%w: %w before enough replicas told a free number (%s)",
+	return fmt.Errorf("%w: %w before enough replicas answered (%s)",
 		ErrNotSent, ctx.Err(), c.stateFor(c.quorum()))
 }
 

@@ -62,8 +62,10 @@ func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 	}
 	ctx, cancel := withWait(ctx)
 	defer cancel()
+	raced := false
 	for range readAttempts {
 		result, err := a.readQuorum(ctx, in.GetOp())
+		raced = raced || errors.Is(err, errNoAgreement)
 		switch {
 		case err == nil:
 			return &pbftv1.ReadResponse{Result: result}, nil
@@ -73,9 +75,18 @@ func (a api) Read(ctx context.Context, in *pbftv1.ReadRequest) (*pbftv1.ReadResp
 			return nil, errUnavailable(ctx, err)
 		}
 	}
-	return nil, status.Error(codes.FailedPrecondition, "no quorum gives the same answer without ordering, "+
-		"and this replica "+
-		"cannot order in a client's name: sign and submit the operation, or read through pbft serve")
+	return nil, errCannotOrder(raced)
+}
+
+// errCannotOrder returns the error for a read that would have to be ordered although clients have keys. raced reports
+// whether this replica had a result, which shows that the operation is a read.
+func errCannotOrder(raced bool) error {
+	if raced {
+		return status.Errorf(codes.FailedPrecondition, "no quorum gave the same answer in %d attempts, probably because "+
+			"the value is being written: a retry may work, and pbft serve orders such reads", readAttempts)
+	}
+	return status.Error(codes.FailedPrecondition, "the operation is not a read, or this replica cannot answer reads now, "+
+		"and it cannot order in a client's name: sign and submit the operation, or read through pbft serve")
 }
 
 // readAttempts is how many times a read is tried if it cannot be ordered. An attempt can fail merely because it raced
@@ -84,6 +95,7 @@ const readAttempts = 8
 
 var (
 	errNoAgreement = errors.New("no quorum gives the same answer")
+	errNoResult    = errors.New("this replica has no result without ordering")
 	errFewAnswers  = errors.New("too few replicas have answered the read in time")
 )
 
@@ -93,17 +105,19 @@ func (s *Server) readQuorum(ctx context.Context, op []byte) ([]byte, error) {
 	for _, i := range *s.members.Load() {
 		all = append(all, wire.Ticket{Replica: i})
 	}
-	agreed := make(chan []byte, 1)
+	agreed, failure := make(chan []byte, 1), errNoAgreement
 	s.reads.begin(op, 0, all, func(r *quorumRead, ok bool) {
 		if ok {
 			agreed <- r.result
+		} else if r.digest.IsZero() {
+			failure = errNoResult
 		}
 		close(agreed)
 	})
 	select {
 	case result, ok := <-agreed:
 		if !ok {
-			return nil, errNoAgreement
+			return nil, failure
 		}
 		return result, nil
 	case <-ctx.Done():

@@ -243,7 +243,7 @@ var mutations = []mutation{
 		{epochFile, "	*r = *fresh\n", "	*r = *fresh\n	r.f, r.q = old.f, old.q\n"},
 	}},
 	{id: "m90", what: "no backup accuses a slow primary", scenario: "TestASlowPrimaryIsReplaced", patches: []patch{
-		{accuseFile, "max(p.probeDebt, p.requestDebt) >= r.debtLimit() ||", "false ||"},
+		{accuseFile, "max(p.probeDebt, p.requestDebt) >= r.debtLimit() || p.lateFor >= r.lateLimit() ||", "false ||"},
 	}},
 	{id: "m91", what: "an answer to a probe counts without the proposals before it", scenario: "TestASlowPrimaryIsReplaced", patches: []patch{
 		{paceFile, "complete := p.answered && p.arrived >= p.awaits", "complete := p.answered"},
