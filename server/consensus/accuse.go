@@ -33,7 +33,7 @@ type history struct {
 // abandons the view once a quorum does. A replica that has asked for a later view counts as an accuser.
 func (r *Replica) weighAccusations() {
 	p := &r.pace
-	own := max(p.probeDebt, p.requestDebt) >= r.debtLimit() || r.isShunned()
+	own := max(p.probeDebt, p.requestDebt) >= r.debtLimit() || p.lateFor >= r.lateLimit() || r.isShunned()
 	others := 0
 	for _, i := range r.members {
 		peer, asked := &r.peers[i].pace, r.views.held[i].m

@@ -139,6 +139,13 @@ func (r *Replica) deliveryTime(bytes uint64) uint64 {
 	return linkFactor * min(high, outlierFactor*typical)
 }
 
+// trialError returns how much of deliveryTime may be an error of measurement. Transfers are timed in whole ticks, so
+// even the fastest link seems to need a few. The error grows with the bytes, but is not extrapolated far.
+func (r *Replica) trialError(bytes uint64) uint64 {
+	tried := max(r.pace.trial.bytes, leastPadding)
+	return linkFactor * slack * fine * min(bytes, 2*tried) / tried
+}
+
 // startTrial starts a trial with transfers of about the given size, unless there has been one recently.
 func (r *Replica) startTrial(bytes uint64) {
 	t := &r.pace.trial

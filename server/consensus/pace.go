@@ -14,6 +14,13 @@ import (
 // debt, and a backup accuses a primary whose debt is too high (accuse.go). Relayed requests are timed too
 // (pacerequests.go).
 
+const (
+	// leastLateProbes is the smallest number of late probes that can bring lateFor to its limit.
+	leastLateProbes = 10
+	// punctualWeight is the number of clearly late probes for which one other probe makes up.
+	punctualWeight = 4
+)
+
 // pace is what a backup knows about the pace of the current primary.
 type pace struct {
 	gen         uint64 // gen is the value of Replica.gen in the view that the other fields describe.
@@ -31,6 +38,7 @@ type pace struct {
 
 	probeDebt, requestDebt uint64   // The debts are in fine steps.
 	doubt                  uint64   // doubt is what the debts would be if no bytes were excused.
+	lateFor                uint64   // lateFor is for how many ticks nearly all probes have been clearly late.
 	lateBytes              uint64   // lateBytes is how many bytes the primary delivered when it was last late.
 	punctual               int      // punctual is the number of consecutive probes that were answered in time.
 	turnaround             estimate // turnaround estimates how long the primary takes to answer a probe.
@@ -290,7 +298,33 @@ func (r *Replica) timePrimary() {
 	processing := min(w.processing(), r.c.Timeout*fine/4) // A faulty primary could pad its batches with duplicates.
 	strict := r.chargeDelay(&p.probeDebt, took*fine, allowed, processing, w.bytes, r.c.Timeout*fine)
 	r.notePunctual(strict)
+	late := p.fullAt < peer.probe.sentAt && took*fine > r.clearlyLate(allowed, processing, w.bytes)
+	r.noteLate(late, peer.nextAt-peer.probe.sentAt)
 }
+
+// clearlyLate returns the time beyond which neither the distance, nor the work that the primary delivered, nor the
+// coarseness of the clock explains an answer's delay.
+func (r *Replica) clearlyLate(allowed, processing, bytes uint64) uint64 {
+	delivery := r.deliveryTime(bytes)
+	delivery -= min(delivery, r.trialError(bytes))
+	return max(allowed+allowed/8+fine, allowed/2+processing+delivery) << r.leniency()
+}
+
+// noteLate records whether a probe, which with its pause lasted the given number of ticks, was clearly late. The debt
+// must tolerate stalls, so it takes half a minute to expose a primary that is always late by a moderate amount.
+// lateFor exposes it sooner. It ignores the size of a delay, so neither stalls nor scattered delays add up to much.
+func (r *Replica) noteLate(late bool, ticks uint64) {
+	p := &r.pace
+	ticks = min(ticks, max(r.lateLimit()/leastLateProbes, 1))
+	if late {
+		p.lateFor = min(p.lateFor+ticks, 2*r.lateLimit())
+	} else {
+		p.lateFor -= min(p.lateFor, punctualWeight*ticks)
+	}
+}
+
+// lateLimit returns the value of lateFor at which the primary is accused.
+func (r *Replica) lateLimit() uint64 { return 5 * r.c.Timeout / 2 }
 
 // chargeDelay adds to debt the amount by which took exceeds allowed, capped at most. If took is less than allowed,
 // the debt shrinks. Time that the primary spent processing and sending proposals is excused. chargeDelay reports

@@ -264,3 +264,53 @@ func TestSection8_2_APrimaryWithAFullLinkStaysUnlessTheOthersAreFaster(t *testin
 		}
 	}
 }
+
+// runLoaded lets some ticks pass while the primary gets four small requests in each.
+func (s *spread) runLoaded(ticks int) {
+	for range ticks {
+		small := request.Group{Client: "alice", Session: 7}
+		for range 4 {
+			small.Requests = append(small.Requests, request.Request{
+				Number: s.next, Kind: request.KindOperation, Op: make([]byte, 150), ClientTime: request.NoClientTime,
+			})
+			s.next++
+		}
+		g, err := request.ParseGroup(small.Append(nil))
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		primary := s.nodes[s.nodes[3].primary()]
+		primary.step(Input{Kind: InRequest, Group: g})
+		primary.flush()
+		s.run(1, false)
+	}
+}
+
+func TestSection8_2_OnlySteadyLatenessIsPunishedEarly(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		extra func(tick uint64) uint64 // extra returns how many ticks the primary adds to its messages.
+		view  uint64
+	}{
+		{"always late", func(uint64) uint64 { return 11 }, 1},
+		{"just within the allowance", func(uint64) uint64 { return 5 }, 0},
+		{"late in every other second", func(tick uint64) uint64 { return 11 * (tick / 100 % 2) }, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newSpread(t, 4, 3)
+			s.cluster = newCluster(t, 4, func(c *Config) {
+				c.Interval, c.Window, c.Limits.MaxBatch, c.Limits.MaxBatchBytes = 32, 256, 1024, 1<<20
+				c.WindowBytes, c.ClientWindow = 64<<20, 1024
+			})
+			s.run(300, true)
+			s.delay = func(e envelope) uint64 {
+				if e.from == 0 {
+					return 3 + c.extra(s.tick)
+				}
+				return 3
+			}
+			s.runLoaded(1000)
+			s.wantView(c.view)
+		})
+	}
+}
