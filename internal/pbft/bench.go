@@ -90,8 +90,9 @@ loop) measures capacity; --rate (open loop) measures latency under a given load,
 counted from the time at which each request should have been sent.
 
 A list in --outstanding or in --rate is a series of loads: each is warmed up and
-measured on the same cluster, one after the other, with client ids of its own,
-and gives one line. The memory of a later point is the peak of all before it.
+measured on the same cluster, one after the other, and gives one line. Each has
+client ids of its own, unless clients have keys: then all points and runs reuse
+the same ids. The memory of a later point is the peak of all before it.
 
 The workloads 0/0, 4/0 and 0/4 are the micro-benchmarks of the PBFT paper. Each
 client has one key: 0/0 puts a byte, 4/0 is a put of 4096 bytes in all, and 0/4

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/HdrHistogram/hdrhistogram-go"
+
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cli"
 )
@@ -118,6 +120,15 @@ func TestProcessesAreCountedOnce(t *testing.T) {
 	}}
 	if us, peak, started := after.cpuSince(&before); us != 80 || peak != 14 || started != 1 {
 		t.Errorf("%d us, %d bytes, %d started", us, peak, started)
+	}
+}
+
+func TestRemovedReplicasAreNotMissed(t *testing.T) {
+	c := &cluster{addrs: []string{"a:1", "", "c:1", "d:1", "e:1"}}
+	f := &figures{latency: hdrhistogram.New(1, 1000, 1)}
+	r := newReport(&benchOptions{}, c, f, time.Second, usage{}, usage{answered: 4})
+	if r.Replicas != 4 || len(r.remarks()) > 0 {
+		t.Errorf("the report has %d replicas and the remarks %q, want 4 and none", r.Replicas, r.remarks())
 	}
 }
 

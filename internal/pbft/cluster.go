@@ -58,6 +58,16 @@ type cluster struct {
 
 func (c *cluster) n() int { return len(c.addrs) }
 
+// present returns the number of replicas that have not been removed.
+func (c *cluster) present() (count int) {
+	for _, addr := range c.addrs {
+		if addr != "" {
+			count++
+		}
+	}
+	return count
+}
+
 // votes reports whether replica i is a voter. Up to f voters may be faulty, and so may any replica that is not a voter.
 func (c *cluster) votes(i int) bool { return c.voters().Has(i) }
 

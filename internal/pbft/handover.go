@@ -33,6 +33,10 @@ and prints the new primary. Requests wait for a few message delays meanwhile, an
 none is lost. Use it before work on the primary's host, or to move the lead nearer
 to the clients.
 
+The lead passes in the order of the indexes, even to a replica that is down.
+Requests then wait for view_change_timeout (2 s by default) before the one after it
+takes over, so check the status command first.
+
 It needs a key listed under admins, or with --key the primary's own. Each replica
 obeys administrators once in 15 seconds times the number of replicas, which is
 enough to move the lead to any replica at once. Its own key has no limit.

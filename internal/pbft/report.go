@@ -54,7 +54,7 @@ type cpuPerRequest struct {
 func newReport(o *benchOptions, c *cluster, f *figures, took time.Duration, begin, end usage) *report {
 	q := f.latency.ValueAtQuantile
 	r := &report{
-		Workload: o.workload, Replicas: c.n(), Answered: end.answered, Outstanding: o.outstanding,
+		Workload: o.workload, Replicas: c.present(), Answered: end.answered, Outstanding: o.outstanding,
 		Clients: o.clients, Connections: o.connections, OperationBytes: o.size, TargetRate: o.rate,
 		Seconds: took.Seconds(), Requests: uint64(f.latency.TotalCount()), ErrorTexts: f.errors,
 		Throughput:   float64(f.latency.TotalCount()) / took.Seconds(),

@@ -80,8 +80,18 @@ func (l *eventLog) take(e *consensus.Event) {
 	if e.Kind != consensus.EvStatus && now.Sub(c.logged) < logInterval {
 		return
 	}
-	l.r.log.Log(nil, level, e.Describe(), "peer", int(e.Replica), "times", c.unlogged) //nolint:staticcheck // as above
+	l.r.log.Log(nil, level, e.Describe(), eventAttrs(e, c.unlogged)...) //nolint:staticcheck // as above
 	c.logged, c.unlogged = now, 0
+}
+
+// eventAttrs returns the attributes of an event's log line. They name a peer only if the event concerns one.
+func eventAttrs(e *consensus.Event, times uint64) []any {
+	switch e.Kind {
+	case consensus.EvRejected, consensus.EvEquivocation, consensus.EvClockSkew, consensus.EvAccused:
+		return []any{"peer", int(e.Replica), "times", times}
+	default:
+		return []any{"times", times}
+	}
 }
 
 func eventLevel(e *consensus.Event) slog.Level {

@@ -224,3 +224,12 @@ func TestAScrapeKnowsEveryCause(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyEventsAboutAPeerNameOne(t *testing.T) {
+	if got := eventAttrs(&consensus.Event{Kind: consensus.EvViewChange}, 1); slices.Contains(got, "peer") {
+		t.Errorf("a view change is logged with %v", got)
+	}
+	if got := eventAttrs(&consensus.Event{Kind: consensus.EvAccused}, 1); !slices.Equal(got[:2], []any{"peer", 0}) {
+		t.Errorf("an accusation of replica 0 is logged with %v", got)
+	}
+}
