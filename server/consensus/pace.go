@@ -19,6 +19,8 @@ const (
 	leastLateProbes = 10
 	// punctualWeight is the number of clearly late probes for which one other probe makes up.
 	punctualWeight = 4
+	// doubtsForTrial is the number of consecutive doubtful probes that start a trial of the links.
+	doubtsForTrial = 5
 )
 
 // pace is what a backup knows about the pace of the current primary.
@@ -40,6 +42,7 @@ type pace struct {
 	doubt                  uint64   // doubt is what the debts would be if no bytes were excused.
 	lateFor                uint64   // lateFor is for how many ticks nearly all probes have been clearly late.
 	lateBytes              uint64   // lateBytes is how many bytes the primary delivered when it was last late.
+	doubtful               int      // doubtful is the number of consecutive probes that only their bytes could excuse.
 	punctual               int      // punctual is the number of consecutive probes that were answered in time.
 	turnaround             estimate // turnaround estimates how long the primary takes to answer a probe.
 
@@ -298,8 +301,22 @@ func (r *Replica) timePrimary() {
 	processing := min(w.processing(), r.c.Timeout*fine/4) // A faulty primary could pad its batches with duplicates.
 	strict := r.chargeDelay(&p.probeDebt, took*fine, allowed, processing, w.bytes, r.c.Timeout*fine)
 	r.notePunctual(strict)
-	late := p.fullAt < peer.probe.sentAt && took*fine > r.clearlyLate(allowed, processing, w.bytes)
-	r.noteLate(late, peer.nextAt-peer.probe.sentAt)
+	hadRoom := p.fullAt < peer.probe.sentAt
+	r.noteDoubtful(hadRoom && took*fine > r.clearlyLate(allowed, processing, 0), w.bytes)
+	r.noteLate(hadRoom && took*fine > r.clearlyLate(allowed, processing, w.bytes), peer.nextAt-peer.probe.sentAt)
+}
+
+// noteDoubtful records whether only the bytes that the primary delivered could excuse a probe. Until the links have
+// had a trial, a few bytes excuse almost anything, so a run of such probes starts one.
+func (r *Replica) noteDoubtful(doubtful bool, bytes uint64) {
+	p := &r.pace
+	p.doubtful++
+	if !doubtful {
+		p.doubtful = 0
+	}
+	if p.doubtful >= doubtsForTrial {
+		r.startTrial(bytes)
+	}
 }
 
 // clearlyLate returns the time beyond which neither the distance, nor the work that the primary delivered, nor the

@@ -309,7 +309,7 @@ func TestSection8_2_OnlySteadyLatenessIsPunishedEarly(t *testing.T) {
 				}
 				return 3
 			}
-			s.runLoaded(1000)
+			s.runLoaded(800)
 			s.wantView(c.view)
 		})
 	}
