@@ -54,7 +54,7 @@ func TestJSONReads(t *testing.T) {
 func TestOnlyAReadThatFoundNoAgreementIsWorthARetry(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		s, _ := withPeers(t)
-		go s.reads.watch() // No peer answers, so it ends the read.
+		go s.reads.watch()                                                 // No peer answers, so it ends the read.
 		for op, want := range map[string]bool{"x": true, "write": false} { //maporder: each for itself
 			_, err := s.readQuorum(t.Context(), []byte(op))
 			text := errCannotOrder(errors.Is(err, errNoAgreement)).Error()

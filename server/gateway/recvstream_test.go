@@ -102,7 +102,7 @@ func TestCancelledResponsesCountOnlyWhileTheConnectionIsStuck(t *testing.T) {
 			t.Errorf("stuck is %t, but closed is %t", stuck, gone)
 		}
 		if !gone {
-			c.Close()
+			_ = c.Close()
 		}
 		if n := s.recvLimit.unsent.Load(); n != 0 {
 			t.Errorf("%d bytes are still counted", n)

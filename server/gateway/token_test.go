@@ -66,7 +66,7 @@ func startKeyed(t *testing.T, c *config.Config, alice ed25519.PrivateKey) *keyed
 		if err := s.Stop(context.Background()); err != nil {
 			t.Errorf("stop: %v", err)
 		}
-		_ = <-served // Stop has reported what matters.
+		<-served //nolint:errcheck // Stop has reported what matters.
 		close(f.tasks)
 		<-f.ended
 	})

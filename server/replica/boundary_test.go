@@ -62,7 +62,7 @@ func (l *epochLab) endEpochWithAddition(filter func(to int, in *consensus.Input)
 	go func() { submitted <- l.submit("add") }()
 	time.Sleep(100 * time.Millisecond)
 	l.pass(filter)
-	_ = <-submitted // The answers race with the votes for the boundary.
+	<-submitted //nolint:errcheck // The answers race with the votes for the boundary.
 }
 
 // wantSavedState checks that the state on a stopped replica's disk is the one after batch n.
