@@ -56,7 +56,7 @@ func infoFields(c *protobuf.Coder, s *ServerInfo) {
 
 func singleFields(c *protobuf.Coder, s *Single) {
 	protobuf.Int(c, 1, &s.Handle)
-	c.Check(c.Found(2), "reply is missing")
+	c.Check(!c.Decoding() || c.Present(2), "reply is missing")
 	protobuf.Message(c, 2, "reply", s, replyFields)
 }
 

@@ -270,6 +270,7 @@ func oddities(x []byte) [][]byte {
 		field(3, []byte{0x08, 1}),
 		field(3, append(field(2, []byte{0x30, 1}), field(2, []byte{0x38, 0x80, 0x80, 0x04})...)),
 		field(3, append(field(2, []byte{0x30, 1}), field(2, []byte{0x38, 3})...)),
+		field(3, append(field(2, []byte{0x30, 1}), field(2, nil)...)), // an empty message merges too
 	}
 }
 

@@ -163,7 +163,7 @@ func replicaStatus(c *protobuf.Coder, m *message.Status) {
 	c.Fixed64(11, &m.ViewChanges)
 	c.Bool(12, &m.HasNewView)
 	c.Bool(13, &m.SeenYou)
-	if protobuf.Has(c, 14, &m.HighestVote) {
+	if protobuf.HasMessage(c, 14, &m.HighestVote) {
 		protobuf.Message(c, 14, "highest_vote", &m.HighestVote, pq)
 	}
 	protobuf.Int(c, 15, &m.HighestViewChange)

@@ -241,6 +241,16 @@ func Has[T comparable](c *Coder, num int, v *T) bool {
 	return c.Found(num) && (c.decoding || *v != *new(T))
 }
 
+// HasMessage is like Has, but for an embedded message. The occurrences of a message are merged, so any one that is
+// not empty counts, and not only the last.
+func HasMessage[T comparable](c *Coder, num int, m *T) (found bool) {
+	if !c.decoding {
+		return *m != *new(T)
+	}
+	c.each(num, Bytes, func(_ uint64, data []byte) { found = found || len(data) > 0 })
+	return found
+}
+
 // Message describes an embedded message. Encoding never omits it.
 func Message[T any](c *Coder, num int, name string, m *T, describe func(*Coder, *T)) {
 	if !c.decoding {
