@@ -36,8 +36,8 @@ breaking: ## compare proto with the branch main
 vuln: ## known vulnerabilities, without asking a server
 	bash .ci/run vuln
 
-fuzz: ## every fuzz target, FUZZTIME inputs each (500000x unless given)
-	FUZZTIME=$(FUZZTIME) bash .ci/run fuzz
+fuzz: ## every fuzz target, on FUZZTIME new inputs each (500000x unless given)
+	FUZZEXPLORE=true FUZZTIME=$(FUZZTIME) bash .ci/run fuzz
 
 sim: ## clusters from seeds: SEEDS=20000 of them from FIRST=0 on, or FOR=10m; READS=1 takes those with liars and reads
 	go run ./server/sim/explore $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),20000)) -first $(or $(FIRST),0) $(if $(READS),-reads)
