@@ -219,7 +219,7 @@ func (c *Coder) Raw(name string, v []byte) {
 	}
 }
 
-// Found reports whether the input contains a non-empty bytes or message field with the given number. It always
+// Found reports whether the input contains a non-empty bytes field with the given number. It always
 // reports true when encoding.
 func (c *Coder) Found(num int) bool {
 	if !c.decoding {
