@@ -144,7 +144,8 @@ func (r *Replica) weighReplay(s *slot, bodySize, stateSize int) {
 	c.bodies++
 	c.meanSize += (bodySize - c.meanSize) / min(c.bodies, 8)
 	affordable := max(stateSize+stateSize/4, cheapReplay) / max(c.meanSize, 1)
-	if c.bodies >= firstBodies && r.h-r.execSent > uint64(affordable) {
+	// Across a short gap, many bodies are already on their way, and the state would come on top of them.
+	if c.bodies >= firstBodies && r.h-r.execSent > uint64(max(affordable, longGap)) {
 		c.rejected = true
 		r.requestState()
 	}
