@@ -90,13 +90,14 @@ func TestSeeds(t *testing.T) {
 // that it tests have occurred. Under "make long" it runs all its seeds.
 func sampleIsComplete(reached bool) bool { return reached && !longtest.Enabled() }
 
-// judge fails the test if a run had a violation, or did too little to be meaningful.
+// judge fails the test if a run had a violation, or did too little to be meaningful. In an overload, the load
+// itself is the fault.
 func judge(t *testing.T, r *Report) {
 	t.Helper()
 	switch {
 	case len(r.Violations) > 0:
 		t.Error(r)
-	case r.Deliveries < minDeliveries || r.Requests < 100 || r.Faults < 1:
+	case r.Deliveries < minDeliveries || r.Requests < 100 || r.Faults < 1 && r.Plan.Strain != Overload:
 		t.Errorf("%s\n%sthat is too little", strings.TrimSpace(r.String()), r.Plan)
 	}
 }
