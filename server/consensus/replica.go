@@ -121,6 +121,7 @@ type peer struct {
 	highestViewChange uint64         // highestViewChange is the highest view that it has asked for.
 	status            message.Status // status is its last Status.
 	statusAt          uint64         // statusAt is the tick at which it was last sent a Status on request.
+	viewResendAt      uint64         // viewResendAt is the earliest tick at which view changes are resent to it.
 	budget            int            // budget is the number of bytes left for answers to it in this interval.
 	reserveUsed       int            // reserveUsed is the number of bytes sent beyond the budget in this interval.
 	queries           int            // queries is the number of its queries in this interval.

@@ -147,6 +147,10 @@ func (r *Replica) resendMissing(to message.ReplicaID, m *message.Status) {
 // resendView sends the NewView of the current view to a peer in a lower view. During a view change, it sends the
 // view changes that the peer lacks.
 func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
+	p := &r.peers[to]
+	if r.tick < p.viewResendAt {
+		return // This Status was probably sent before the last answer arrived.
+	}
 	w, set := r.view, r.views.lastSet
 	switch {
 	case r.normal() && m.View < r.view && m.VCView <= r.view && r.views.last != nil:
@@ -167,8 +171,18 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 	for _, vc := range set {
 		if has := m.VCView == w && m.ViewChanges&(1<<vc.Replica) != 0; !has && vc.Replica != to {
 			r.answer(to, viewChangeSize(vc), vc)
+			p.viewResendAt = r.tick + r.longRoundTrip(int(to))
 		}
 	}
+}
+
+// longRoundTrip returns the round trip to a peer if several Status messages pass in that time, and otherwise 0.
+// Answering each of them with the same view changes would fill the link, and make the round trip longer still.
+func (r *Replica) longRoundTrip(peer int) uint64 {
+	if rtt := r.ticksTo(peer); rtt > 2*r.busyInterval() {
+		return rtt
+	}
+	return 0
 }
 
 // resendVotes resends the proposal and this replica's votes at one sequence number. Only durable votes are sent.
