@@ -113,3 +113,21 @@ func TestSection9_1_TheCheaperWayIsChosenEarly(t *testing.T) {
 		}
 	}
 }
+
+func TestSection8_1_ViewChangesAreResentOncePerLongRoundTrip(t *testing.T) {
+	l := newLab(t, 4, 3, func(c *Config) {
+		roomy(c)
+		c.SyncInterval = 5
+	})
+	l.offer(makeGroup("a", 1), Source{Alone: true})
+	l.want(l.ticksInTouch(l.timeout()+10), "view-change v1")
+	roundTrip := 4 * l.busyInterval()
+	l.peers[2].trip.estimate = estimate{known: true, mean: roundTrip * fine}
+	lacking := &message.Status{Status: message.Normal}
+	l.want(l.hear(2, lacking), "view-change v1")
+	l.ticks(int(roundTrip) - 1)
+	l.wantNone(l.hear(2, lacking), "view-change")
+	l.want(l.hear(1, lacking), "view-change v1") // The link to this peer is fast.
+	l.ticks(1)
+	l.want(l.hear(2, lacking), "view-change v1")
+}
