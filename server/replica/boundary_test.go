@@ -1,8 +1,10 @@
 package replica_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -186,6 +188,11 @@ func TestAnswersAboveAFetchedStateAreStillCompared(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
 		l.count(0, 2)
+		time.Sleep(time.Second) // The database is idle afterwards.
+		database, unsaved := filepath.Join(l.file.ReplicaDir(3), "state"), t.TempDir()
+		if err := os.CopyFS(unsaved, os.DirFS(database)); err != nil {
+			t.Fatal(err)
+		}
 		crash := l.crashPoint(3)
 		l.pass(func(to int, in *consensus.Input) bool {
 			switch m := in.Msg.(type) {
@@ -198,6 +205,10 @@ func TestAnswersAboveAFetchedStateAreStillCompared(t *testing.T) {
 		})
 		l.count(2, 6)
 		crash.await()
+		// The next batch can reach the executor just before the crash, and start the save. Undo that.
+		if err := errors.Join(os.RemoveAll(database), os.CopyFS(database, os.DirFS(unsaved))); err != nil {
+			t.Fatal(err)
+		}
 		l.wantSavedState(3, 0)
 		// A state this small is saved with the next batch, so copy the later answers from a peer instead.
 		if b, err := os.ReadFile(l.logFile(0, "answers.0")); err != nil ||
