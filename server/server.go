@@ -4,8 +4,8 @@ package main
 import (
 	"os"
 
-	"github.com/pbft-go/pbft/internal/cli"
-	"github.com/pbft-go/pbft/internal/pbftd"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/pbftd"
 )
 
 func main() { os.Exit(pbftd.Main(cli.As(os.Args[0], "server", "client"))) }

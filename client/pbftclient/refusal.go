@@ -8,7 +8,7 @@ import (
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/cli"
+	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -64,7 +64,7 @@ func (v *refusals) err(voters agree.Voters) *RefusedError {
 	}
 	return &RefusedError{
 		Reason:  strings.TrimPrefix(reason.String(), "REFUSAL_REASON_"),
-		Message: cli.Printable(agree.Explain(&v.texts, voters)),
+		Message: escape.Printable(agree.Explain(&v.texts, voters)),
 	}
 }
 

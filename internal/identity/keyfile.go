@@ -23,7 +23,7 @@ import (
 	"os"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/cli"
+	"github.com/pbft-go/pbft/internal/escape"
 )
 
 const (
@@ -71,7 +71,7 @@ func readSecret(name string) ([]byte, error) {
 	}
 	if problem, safe := exposure(info); problem != "" {
 		return nil, fmt.Errorf("key file %s has mode %04o, %s: chmod %o %s",
-			name, info.Mode().Perm(), problem, safe, cli.Quote(name))
+			name, info.Mode().Perm(), problem, safe, escape.ShellWord(name))
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
 	if err != nil {

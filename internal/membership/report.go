@@ -15,7 +15,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/cli"
+	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/internal/trust"
 )
@@ -184,7 +184,7 @@ func Describe(err error) string {
 	if len(text) > maxDescription {
 		text = strings.ToValidUTF8(text[:maxDescription], "") + "…"
 	}
-	return cli.Printable(text)
+	return escape.Printable(text)
 }
 
 // maxDescription is the length at which Describe truncates a text, in bytes. No correct replica sends a longer one.

@@ -10,7 +10,7 @@ import (
 )
 
 // history holds the most recently executed batches in memory, up to a limit in bytes. It never trims the newest
-// batch. Older batches are on disk (see archive.go).
+// batch. Older batches are on disk (see disk_archive.go).
 type history struct {
 	limit, bytes int
 	unsavedFrom  uint64      // entries from this batch on are not on disk yet and must be kept
@@ -29,7 +29,7 @@ type LogEntry struct {
 
 	batch    *message.Batch // nil for the null batch
 	outcomes []byte         // one for each request; see outcomeOf
-	place    logPlace       // the body's location in the log, if the entry is from disk or spilled (see spill.go)
+	place    logPlace       // the body's location in the log, if the entry is from disk or spilled (see disk_spill.go)
 }
 
 const (

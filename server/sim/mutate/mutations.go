@@ -27,12 +27,12 @@ const (
 	stableFile     = "server/consensus/checkpoint.go"
 	restoreFile    = "server/consensus/restore.go"
 	restartFile    = "server/consensus/restart.go"
-	windowFile     = "server/execution/client.go"
-	saveFile       = "server/execution/persist.go"
+	windowFile     = "server/execution/clients_window.go"
+	saveFile       = "server/execution/disk_persist.go"
 	timeFile       = "server/consensus/proposaltime.go"
 	requestFile    = "server/consensus/request.go"
 	modelFile      = "server/sim/decide.go"
-	grantsFile     = "server/execution/grants.go"
+	grantsFile     = "server/execution/admin_grants.go"
 	transferFile   = "server/driver/state.go"
 	stagedFile     = "server/execution/merkle/staged.go"
 	loopFile       = "server/driver/loop.go"
@@ -197,10 +197,10 @@ var mutations = []mutation{
 		{grantsFile, " || c.grant.Key != key", " || c.grant.Key != key && false"},
 	}},
 	{id: "m72a", what: "an administrator's second approval counts", scenario: "TestARogueAdministratorChangesNothingAndHindersNobody", patches: []patch{
-		{"server/execution/proposals.go", "if !slices.Contains(approvals, admin) {", "if true {"},
+		{"server/execution/admin_proposals.go", "if !slices.Contains(approvals, admin) {", "if true {"},
 	}},
 	{id: "m72b", what: "a proposal takes effect with one approval too few", scenario: "TestARogueAdministratorChangesNothingAndHindersNobody", patches: []patch{
-		{"server/execution/proposals.go", "len(approvals) < quorum {", "len(approvals) < quorum-1 {"},
+		{"server/execution/admin_proposals.go", "len(approvals) < quorum {", "len(approvals) < quorum-1 {"},
 	}},
 	{id: "m73", what: "the event loop sends votes before their records are durable", patches: []patch{
 		{loopFile, "		if s.After > l.durable {\n", "		if false {\n"},
@@ -283,8 +283,8 @@ var mutations = []mutation{
 		{bodiesFile, "max(window>>(2*p.silences), 1)", "max(window, message.MaxFetch)"},
 	}},
 	{id: "m114", what: "pieces of a state are given up while they wait behind others", scenario: "TestL11AMissedStateIsFetchedOnce", patches: []patch{
-		{"server/execution/patience.go", "	return (answerTicks+2*t.sources[f.to].delay)<<t.doublings + uint64(f.bytes)/rate", "	return answerTicks<<t.doublings + uint64(f.bytes)/max(rate, fastBytesPerTick)"},
-		{"server/execution/patience.go", "			if f.to == from {", "			if false {"},
+		{"server/execution/transfer_timeouts.go", "	return (answerTicks+2*t.sources[f.to].delay)<<t.doublings + uint64(f.bytes)/rate", "	return answerTicks<<t.doublings + uint64(f.bytes)/max(rate, fastBytesPerTick)"},
+		{"server/execution/transfer_timeouts.go", "			if f.to == from {", "			if false {"},
 	}},
 	{id: "m46", what: "a read is answered from whatever state a replica has", patches: []patch{
 		{readFile, "N: max(r.h, r.ckpt.highestVote, r.maxS, r.preparedUpTo)", "N: 0"},

@@ -1,0 +1,47 @@
+// Package cli holds the code that the command lines of pbft and pbftd share: program names, errors, versions,
+// and the escaping of untrusted text for terminals.
+package cli
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// Names holds the names of a program and its counterpart in the form that the user typed, so that the commands
+// suggested in its output can be copied and run.
+type Names struct {
+	Short string // Short is the name for error messages, such as "pbftd".
+	Self  string // Self is the command that started the program, such as "./pbftd" or "go run ./cmd/pbftd".
+	Other string // Other is the command that starts the other program in the same way.
+}
+
+// As derives the names from arg0, the first word of the command line. self and other are the source directories
+// of the two programs, as they would be passed to "go run".
+func As(arg0, self, other string) Names {
+	dir, file := filepath.Split(arg0)
+	n := Names{Short: strings.TrimSuffix(file, ".exe"), Self: arg0, Other: dir + filepath.Base(other)}
+	// The go command runs programs from a temporary directory.
+	if strings.Contains(dir, string(filepath.Separator)+"go-build") {
+		n.Self, n.Other = "go run ./"+self, "go run ./"+other
+	}
+	return n
+}
+
+// Root sets up the parts of a root command that both programs share. Each example consists of a command line
+// without the program's name, and a description.
+func (n Names) Root(cmd *cobra.Command, program string, examples [][2]string) {
+	cmd.Use = n.Short + " " + cmd.Use
+	cmd.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: n.Self}
+	cmd.Version = Version(program)
+	cmd.SetVersionTemplate("{{.Version}}\n")
+	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return Misused(err) })
+	var lines []string
+	for _, x := range examples {
+		lines = append(lines, fmt.Sprintf("  %s %-25s  %s", n.Self, x[0], x[1]))
+	}
+	cmd.Example = strings.Join(lines, "\n")
+}

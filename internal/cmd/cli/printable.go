@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"golang.org/x/term"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/escape"
+)
+
+// IsTerminal reports whether w writes to a terminal.
+func IsTerminal(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// ForOutput prepares an untrusted result for writing to w. For a terminal it escapes the result as Printable
+// does, except for a final line break. Pipes and files get the exact bytes, because programs read them.
+func ForOutput(w io.Writer, result []byte) []byte {
+	if !IsTerminal(w) {
+		return result
+	}
+	text, endsLine := strings.CutSuffix(string(result), "\n")
+	text = escape.Printable(text)
+	if endsLine {
+		text += "\n"
+	}
+	return []byte(text)
+}
+
+// EscapingJSON returns a writer for whole lines of JSON. It escapes the dangerous characters that
+// JSON allows in strings, such as C1 controls and bidirectional overrides. The values do not change.
+func EscapingJSON(w io.Writer) io.Writer { return jsonEscaper{w} }
+
+type jsonEscaper struct{ w io.Writer }
+
+func (e jsonEscaper) Write(line []byte) (int, error) {
+	out := make([]byte, 0, len(line))
+	for _, r := range string(line) {
+		if r < ' ' || escape.Harmless(r) { // In JSON, an unescaped ASCII control character can only be white space.
+			out = utf8.AppendRune(out, r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			out = fmt.Appendf(out, `\u%04x`, unit)
+		}
+	}
+	if _, err := e.w.Write(out); err != nil {
+		return 0, err
+	}
+	return len(line), nil
+}
+
+// Notef writes a warning or remark to w as exactly one line, which begins with the program's name.
+// The arguments may be untrusted.
+func (n Names) Notef(w io.Writer, format string, args ...any) {
+	fmt.Fprintf(w, "%s: %s\n", n.Short, escape.Printable(fmt.Sprintf(format, args...)))
+}
+
+// errorLines returns the printable lines of an error. Our own errors use line breaks to separate
+// causes and advice. The message of a gRPC status was chosen by the other side, so its line breaks
+// are escaped.
+func errorLines(err error) []string {
+	text := err.Error()
+	messages := remoteMessages(err)
+	// Replace the longest messages first. One message may contain another, and would no longer be found once that
+	// part had been escaped.
+	slices.SortFunc(messages, func(a, b string) int { return len(b) - len(a) })
+	for _, message := range messages {
+		text = strings.ReplaceAll(text, message, escape.Printable(message))
+	}
+	var lines []string
+	for line := range strings.Lines(text) {
+		lines = append(lines, escape.Printable(strings.TrimSuffix(line, "\n")))
+	}
+	return lines
+}
+
+// remoteMessages returns the messages of all gRPC statuses that err wraps.
+func remoteMessages(err error) (messages []string) {
+	switch e := err.(type) { //nolint:errorlint // errors.As finds only the first one in the tree
+	case interface{ GRPCStatus() *status.Status }:
+		return []string{e.GRPCStatus().Message()}
+	case interface{ Unwrap() error }:
+		return remoteMessages(e.Unwrap())
+	case interface{ Unwrap() []error }:
+		for _, inner := range e.Unwrap() {
+			messages = append(messages, remoteMessages(inner)...)
+		}
+	}
+	return messages
+}

@@ -1,0 +1,195 @@
+package pbft
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/identity"
+)
+
+func (p *program) certsCommand() *cobra.Command {
+	var partial bool
+	var only int
+	cmd := &cobra.Command{
+		Use:   "certs [FILE]",
+		Short: "Write the replicas' certificates into a file for curl and other programs",
+		Long: `certs asks every replica for its certificates and writes them all into FILE (default:
+standard output): curl --cacert FILE, grpcurl -cacert FILE. It accepts only
+certificates that come from the replica's key and are restricted to its host. Run it
+again after a replica was added, has moved or has changed its key. All voters must
+answer, unless --partial or --replica is given.`,
+		Args: cli.Args(0, 1, "one file"),
+	}
+	cmd.RunE = p.withQuorum(func(ctx context.Context, c *cluster, args []string) error {
+		if c.cfg == nil || !c.cfg.Keyed() {
+			return cli.Misused(errors.New("the replicas have no certificates: the configuration names no keys"))
+		}
+		var all []byte
+		var err error
+		if cmd.Flags().Changed("replica") {
+			all, err = p.certificatesOf(ctx, c, only)
+		} else {
+			all, err = p.certificates(ctx, c, partial)
+		}
+		if err != nil {
+			return err
+		}
+		if len(args) == 0 {
+			return p.print(all)
+		}
+		return os.WriteFile(args[0], all, 0o644)
+	})
+	cmd.Flags().BoolVar(&partial, "partial", false,
+		"leave out the replicas that do not answer, or whose certificates are refused")
+	cmd.Flags().IntVar(&only, "replica", 0, "write only the certificates of the replica with this `INDEX`")
+	return cmd
+}
+
+// certificates returns the certificates of all replicas, in PEM format.
+func (p *program) certificates(ctx context.Context, c *cluster, partial bool) (all []byte, err error) {
+	shown, errs := make([]identity.Stored, c.n()), make([]error, c.n())
+	var wg sync.WaitGroup
+	for i, addr := range c.addrs {
+		if addr != "" {
+			wg.Go(func() { shown[i], errs[i] = c.fetchCertificates(ctx, i) })
+		}
+	}
+	wg.Wait()
+	for i, addr := range c.addrs {
+		if addr == "" {
+			continue
+		}
+		err := errs[i]
+		if err == nil {
+			err = p.checkCertificates(c, i, shown[i])
+		}
+		switch {
+		case err == nil:
+			all = append(all, shown[i].PEM()...)
+		case c.votes(i) && !partial:
+			return nil, fmt.Errorf("replica %d at %s: %w\n--partial leaves out such replicas", i, addr, err)
+		default:
+			p.names.Notef(p.stderr, "warning: left out replica %d at %s: %v", i, addr, err)
+		}
+	}
+	if len(all) == 0 {
+		return nil, errors.New("no replica has shown a valid certificate")
+	}
+	return all, nil
+}
+
+// certificatesOf returns the certificates of one replica, in PEM format.
+func (p *program) certificatesOf(ctx context.Context, c *cluster, i int) ([]byte, error) {
+	if err := c.checkIndex(i); err != nil {
+		return nil, err
+	}
+	shown, err := c.fetchCertificates(ctx, i)
+	if err == nil {
+		err = p.checkCertificates(c, i, shown)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("replica %d at %s: %w", i, c.addrs[i], err)
+	}
+	return shown.PEM(), nil
+}
+
+// checkIndex returns nil if the cluster has a replica with the index that the user has given.
+func (c *cluster) checkIndex(i int) error {
+	switch {
+	case i < 0 || i >= c.n():
+		return cli.Misused(fmt.Errorf("the replica's index must be between 0 and %d, got %d", c.n()-1, i))
+	case c.addrs[i] == "":
+		return cli.Misused(fmt.Errorf("replica %d was removed", i))
+	}
+	return nil
+}
+
+// fetchCertificates returns the certificates that replica i presents in a TLS handshake, with its key pinned.
+func (c *cluster) fetchCertificates(ctx context.Context, i int) (identity.Stored, error) {
+	conn, err := c.dialTLS(ctx, i)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close() }()
+	return conn.(*tls.Conn).ConnectionState().PeerCertificates, nil
+}
+
+// checkCertificates checks that the certificates make replica i an authority for its own host and no other.
+func (p *program) checkCertificates(c *cluster, i int, shown identity.Stored) error {
+	key, err := crypto.ParsePublicKey(c.known.Endpoint(i).Key)
+	if err != nil {
+		return err
+	}
+	var first error
+	for _, host := range c.hostsOf(i) {
+		err := shown.Check(key, host)
+		if errors.Is(err, identity.ErrSubdomains) {
+			if other := c.hostBelow(host); other != "" {
+				return fmt.Errorf("%w, among them %s: upgrade the replica", err, other)
+			}
+			p.names.Notef(p.stderr, "warning: replica %d: %v; run this again once it is upgraded", i, err)
+			return nil
+		}
+		if err == nil {
+			return nil
+		}
+		if first == nil {
+			first = err
+		}
+	}
+	return fmt.Errorf("%w: the replica is faulty, or its configuration file names another host for it", first)
+}
+
+// hostsOf returns the hosts that a replica's certificate may name: the host in the configuration, the hosts at which
+// this client reaches the replica, and the host that f+1 replicas report. The last of these matters to a client that
+// reaches the cluster through tunnels.
+func (c *cluster) hostsOf(i int) (hosts []string) {
+	if i < len(c.cfg.Nodes) {
+		hosts = append(hosts, c.cfg.Nodes[i].Host)
+	}
+	for _, addr := range c.known.Endpoint(i).Addrs {
+		host, _, _ := net.SplitHostPort(addr) // This cannot fail, because addr was joined from a host and a port.
+		hosts = append(hosts, host)
+	}
+	var reported agree.Tally[string]
+	name := fmt.Sprintf("nodes[%d].host", i)
+	for from, r := range c.found.Responses {
+		for _, v := range r.GetPresent().GetValues() {
+			if v.GetName() == name {
+				reported.Add(from, v.GetValue())
+				break
+			}
+		}
+	}
+	if host, ok := reported.Agreed(c.voters()); ok {
+		hosts = append(hosts, host)
+	}
+	return slices.Compact(hosts)
+}
+
+// hostBelow returns a replica's host name that is a subdomain of host, or "" if there is none.
+func (c *cluster) hostBelow(host string) string {
+	for i, addr := range c.addrs {
+		if addr == "" {
+			continue
+		}
+		for _, other := range c.hostsOf(i) {
+			if strings.HasSuffix(other, "."+host) {
+				return other
+			}
+		}
+	}
+	return ""
+}

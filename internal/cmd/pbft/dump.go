@@ -1,0 +1,176 @@
+package pbft
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/history"
+	"github.com/pbft-go/pbft/wire"
+)
+
+func (p *program) dumpCommand() *cobra.Command {
+	var replica int
+	cmd := &cobra.Command{
+		Use:   "dump",
+		Short: "Print what was ordered, as one line of JSON",
+		Long: `dump prints every executed request that f+1 replicas still hold and agree on, in
+order, as the original program wrote its dump files: [[[client, number], "data"], …].
+Client ids that are not numbers are strings; data that is not UTF-8 is
+{"base64": "…"}. Standard error names the batches that are missing, and the
+replicas that contradict the others.
+
+If too few replicas answer to confirm the rest of the history, it prints the claim of
+a single replica, and says on standard error where that begins. With --replica, the
+whole output is one replica's claim, which nobody has checked.
+
+Exit codes: 0 done, 1 no replica answers, or those that have more stop answering.`,
+		Args: cli.Args(0, 0, "no argument"),
+	}
+	cmd.Flags().IntVar(&replica, "replica", 0,
+		"the only replica to ask and believe, `INDEX` from 0 (default: compare all voters)")
+	cmd.RunE = p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+		if replica < 0 || replica >= c.n() {
+			return cli.Misused(fmt.Errorf("--replica is %d, there are replicas 0 to %d", replica, c.n()-1))
+		}
+		if !cmd.Flags().Changed("replica") {
+			return p.printHistory(ctx, c, c.voters())
+		}
+		p.names.Notef(p.stderr, "this is the claim of replica %d alone; without --replica, f+1 replicas must agree",
+			replica)
+		return p.printHistory(ctx, c, agree.NewVoters(replica))
+	})
+	return cmd
+}
+
+// A dump is a history that is being printed.
+type dump struct {
+	p     *program
+	c     *cluster
+	out   *bufio.Writer
+	line  []byte
+	begun bool // begun is set once the opening bracket has been written.
+
+	failures []agree.Failure
+}
+
+// printHistory prints the history that the given replicas vouch for.
+func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Voters) error {
+	d := &dump{p: p, c: c, out: bufio.NewWriterSize(p.stdout, 64<<10)}
+	report, err := d.read(ctx, voters, 1)
+	if errors.Is(err, history.ErrCutShort) && report.Ahead|report.Behind != 0 {
+		if voters.Vouch(report.Behind) {
+			err = nil // Otherwise a single liar could make the command fail while another replica is down.
+		} else {
+			report, err = d.readClaims(ctx, voters, &report)
+		}
+	}
+	if err != nil && !errors.Is(err, history.ErrCutShort) {
+		return err
+	}
+	if d.begun {
+		_, _ = d.out.WriteString("]\n") // Flush returns any error.
+	} else if err == nil {
+		_, _ = d.out.WriteString("[]\n")
+	}
+	if err := d.out.Flush(); err != nil {
+		return fmt.Errorf("standard output: %w", err)
+	}
+	if err != nil {
+		return d.cutShort(report.Next)
+	}
+	if !report.Complete {
+		d.pointTo(report.Ahead)
+		p.names.Notef(p.stderr, "warning: no quorum confirms the end, so there may be batches from %d on", report.Next)
+	}
+	return nil
+}
+
+// readClaims continues a dump from the point where too few replicas confirm it, taking the unconfirmed word of one
+// replica at a time. It is meant for an operator who has only a single replica left.
+func (d *dump) readClaims(ctx context.Context, voters agree.Voters, before *history.Report) (history.Report, error) {
+	d.p.names.Notef(d.p.stderr, "warning: too few replicas answer alike to confirm the history: that takes %d",
+		voters.Witnesses())
+	next, reached := before.Next, before.Next
+	for i := range before.Ahead.All() {
+		d.p.names.Notef(d.p.stderr, "warning: from batch %d on, this is the claim of replica %d alone", next, i)
+		report, err := d.read(ctx, agree.NewVoters(i), next)
+		if err != nil && !errors.Is(err, history.ErrCutShort) {
+			return report, err
+		}
+		if err == nil && report.Next > next {
+			reached = report.Next
+		}
+		next = report.Next
+	}
+	if reached < next {
+		return history.Report{Next: next}, history.ErrCutShort
+	}
+	return history.Report{Next: next}, nil
+}
+
+// read prints the batches that the given replicas vouch for.
+func (d *dump) read(ctx context.Context, voters agree.Voters, from uint64) (history.Report, error) {
+	r := history.Reader{Voters: voters, Fetch: d.fetch, Batch: d.printBatch, Gap: d.noteGap}
+	report, err := r.Read(ctx, from)
+	for i := range report.Liars.All() {
+		d.p.names.Notef(d.p.stderr, "warning: replica %d at %s is faulty: its history contradicts that of the others",
+			i, d.c.addrs[i])
+	}
+	d.failures = append(d.failures, report.Failures...)
+	return report, err
+}
+
+func (d *dump) fetch(ctx context.Context, i int, from uint64) (*pbftv1.DumpResponse, error) {
+	return askOne(ctx, d.c, i, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.DumpResponse, error) {
+		return pbftv1.NewAdminServiceClient(g).Dump(ctx, &pbftv1.DumpRequest{From: from})
+	})
+}
+
+func (d *dump) printBatch(requests []*pbftv1.DumpEntry) error {
+	d.line = d.line[:0]
+	for _, e := range requests {
+		separator := ", "
+		if !d.begun {
+			separator, d.begun = "[", true
+		}
+		d.line = wire.AppendDumpEntry(append(d.line, separator...), e.GetClient(), e.GetNumber(), e.GetOp())
+	}
+	if _, err := d.out.Write(cli.ForOutput(d.p.stdout, d.line)); err != nil {
+		return fmt.Errorf("standard output: %w", err)
+	}
+	return nil
+}
+
+func (d *dump) noteGap(gap history.Gap) error {
+	d.pointTo(gap.Holders)
+	d.p.names.Notef(d.p.stderr, "batches %d to %d are missing", gap.First, gap.Last)
+	return nil
+}
+
+// pointTo tells the user how to get the batches that were omitted because too few replicas claim to have them.
+func (d *dump) pointTo(claimants agree.Set) {
+	for i := range claimants.All() {
+		d.p.names.Notef(d.p.stderr, "replica %d claims to have batches that too few others confirm; \"%s\" prints them",
+			i, d.p.line("dump", "--replica", i))
+	}
+}
+
+// cutShort returns the error for a dump that lacks the batches from next on.
+func (d *dump) cutShort(next uint64) error {
+	var errs []error
+	for _, f := range d.failures {
+		errs = append(errs, fmt.Errorf("replica %d at %s: %w", f.Replica, d.c.addrs[f.Replica], f.Err))
+	}
+	if next > 1 || len(errs) == 0 {
+		errs = append(errs, fmt.Errorf("batches from %d on are missing", next))
+	}
+	return errors.Join(errs...)
+}

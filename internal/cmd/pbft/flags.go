@@ -1,0 +1,54 @@
+package pbft
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/pbft-go/pbft/internal/escape"
+)
+
+// defaultConfig is the default configuration file.
+const defaultConfig = "pbft.yaml"
+
+// options holds the flags that all commands share.
+type options struct {
+	config      string
+	configGiven bool
+	replicas    []string
+	key         string
+}
+
+func (o *options) define(fs *pflag.FlagSet) {
+	fs.SortFlags = false
+	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE`")
+	fs.StringVar(&o.key, "key", "",
+		"`FILE` with this client's private key, where clients need one (default: "+adminKey+" beside the configuration)")
+	fs.StringSliceVar(&o.replicas, "replicas", nil,
+		"public addresses of all replicas by index, `HOST:PORT,…`, instead of the configuration's")
+}
+
+// line returns a command line of this program for the same cluster, ready to be copied.
+func (p *program) line(words ...any) string {
+	line := p.names.Self
+	if p.options.configGiven {
+		line += " -c " + escape.ShellWord(p.options.config)
+	}
+	if p.options.replicas != nil {
+		line += " --replicas " + escape.ShellWord(strings.Join(p.options.replicas, ","))
+	}
+	if p.options.key != "" {
+		line += " --key " + escape.ShellWord(p.options.key)
+	}
+	for _, w := range words {
+		line += " " + escape.ShellWord(fmt.Sprint(w))
+	}
+	return line
+}
+
+// oldFlags maps the flags of the original program to their current spellings. See cli.ReplaceFlags.
+var oldFlags = map[string]string{
+	"-id": "--client_id", "--client-id": "--client_id",
+	"-nm": "--num_messages", "--num-messages": "--num_messages",
+}

@@ -1,0 +1,215 @@
+// Package pbft implements the pbft command, the command-line client of a cluster. The command submits operations, shows
+// the cluster's state, administers it, takes backups and runs benchmarks. With -id and -nm, it behaves like the
+// original client.
+//
+// Each subcommand is a method of program that returns a cobra command. Most of them run with a cluster, which knows the
+// members and holds the connections to them. The files are organised as follows:
+//   - main.go, flags.go, timeout.go: the root command, shared flags, exit codes and timeouts.
+//   - cluster.go, resolve.go, ask.go, identity.go, operator.go: finding the current members, querying them, and this
+//     client's key.
+//   - submit.go, get.go, sign.go, outcome.go, receipt.go, verify.go: requests and their receipts.
+//   - status.go, watch.go, dump.go: inspecting the cluster.
+//   - admin.go, grant.go, proposals.go, describe.go, approve.go: grants and proposals.
+//   - member*.go, change.go, editfile.go, owner_*.go: changing the members, and updating the configuration file.
+//   - backup*.go: taking and verifying backups.
+//   - handover.go, certs.go, token.go, serve.go: the commands of the same names.
+//   - bench.go, series.go, load.go, worker.go, workload.go, report.go, results.go, plot.go, usage_*.go: the benchmark.
+//   - messages.go, post.go, replies.go: the original client.
+//
+// This package is an implementation detail of the pbft command, not a supported API.
+package pbft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+)
+
+// programName is shown by --version.
+const programName = "pbft client"
+
+// Main runs the program and returns its exit code.
+func Main(names cli.Names) int {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // SIGHUP is ignored if the process was started by nohup.
+		signal.Notify(signals, syscall.SIGHUP)
+	}
+	p := &program{
+		names: names, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: signals, listen: net.Listen,
+	}
+	return p.main(os.Args[1:])
+}
+
+// program holds everything that the commands use from their environment, so that tests can replace it.
+type program struct {
+	names          cli.Names
+	stdin          io.Reader
+	stdout, stderr io.Writer
+	signals        <-chan os.Signal
+	listen         func(network, addr string) (net.Listener, error)
+
+	options options // the flags that all commands share
+}
+
+// main runs a command line and returns the exit code.
+func (p *program) main(args []string) int {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	defer cancel(nil)
+	go func() {
+		select {
+		case s := <-p.signals:
+			cancel(signalled(s))
+		case <-ctx.Done():
+		}
+	}()
+	cmd := p.command()
+	cmd.SetArgs(cli.ReplaceFlags(args, oldFlags))
+	cmd.SetIn(p.stdin)
+	cmd.SetOut(p.stdout)
+	cmd.SetErr(p.stderr)
+	err := cmd.ExecuteContext(ctx)
+	if err != nil {
+		fmt.Fprint(p.stderr, p.names.Describe(err))
+	}
+	return exitCode(ctx, err)
+}
+
+const longHelp = `Orders operations on the cluster that FILE describes.
+
+Without a command, and with -id, it is the original client: it
+listens for replies at entry ID of the configuration's clients, sends COUNT
+messages one after the other to POST /request, each with its own number as
+data, and ends when f+1 replicas have replied to every one of them. Whoever
+reaches its port can pose as a replica; the commands below have no such port.
+
+Exit codes:
+  0    done
+  1    failed: no connection, a port in use, fewer than a quorum answer
+  2    the command line or the configuration is wrong
+  3    the request was refused for good
+  4    the outcome is unknown: the request may have been executed, or may be yet
+  5    expired: the number lies below the client's window, and the request may
+       have been executed before
+  6    the number was used by another request, and this one was not executed
+  7    the request asked for was not executed so far
+  8    executed, and the application answered with an error
+  9    the key asked for does not exist
+  10   proposed: the change waits for other administrators to approve it
+  130  SIGINT (143: SIGTERM); what was sent may have been executed
+
+"completion --help" tells how a shell completes these commands.`
+
+// examples holds the command lines for the help text, without the program's name, each with its description.
+var examples = [][2]string{
+	{"submit 'put colour green'", "order one operation and print its result"},
+	{"get colour", "print the value of a key"},
+	{"status", "a table of all replicas"},
+	{"dump", "what was ordered, as one line of JSON"},
+	{"backup state.pbft", "everything that the cluster keeps, for a new one"},
+	{"bench --outstanding 1000", "how fast the cluster is"},
+	{"-id 0 -nm 5", "as the original client"},
+}
+
+func (p *program) command() *cobra.Command {
+	var id, count int // flags of the original client
+	cmd := &cobra.Command{
+		Use:   "(-id ID [-nm COUNT] | COMMAND) [-c FILE]",
+		Short: "Order operations on a PBFT cluster",
+		Long:  longHelp,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return cli.Misused(fmt.Errorf("unknown command %q, there are submit, sign, get, outcome, receipt, verify, "+
+					"status, dump, backup, key, grant, revoke, grants, member, proposals, approve, withdraw, handover, serve, "+
+					"certs, token, bench and completion", args[0]))
+			}
+			return nil
+		},
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			if !cmd.Flags().Changed("client_id") {
+				return cli.Misused(errors.New("which client? Give -id ID to send messages as that client of the configuration, " +
+					"or a command"))
+			}
+			if count < 0 {
+				return cli.Misused(fmt.Errorf("-nm is %d, allowed are 0 and more", count))
+			}
+			return nil
+		},
+		RunE: p.withFile(func(ctx context.Context, c *cluster, _ []string) error {
+			return p.sendMessages(ctx, c, id, count)
+		}),
+	}
+	cmd.Flags().SortFlags = false
+	cmd.Flags().IntVar(&id, "client_id", 0, "also -id: which entry of the configuration's clients to be, `ID` from 0")
+	cmd.Flags().IntVar(&count, "num_messages", 10, "also -nm: how many messages to send, `COUNT`")
+	p.options.define(cmd.PersistentFlags())
+	p.names.Root(cmd, programName, examples)
+	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(),
+		p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
+		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.proposalsCommand(),
+		p.approveCommand(), p.withdrawCommand(), p.handoverCommand(), p.serveCommand(),
+		p.certsCommand(), p.tokenCommand(), p.benchCommand())
+	return cmd
+}
+
+// Exit codes. The help text lists them.
+const (
+	exitOK          = 0
+	exitFailed      = 1
+	exitUsage       = cli.ExitInvalid
+	exitRefused     = 3
+	exitUnknown     = 4
+	exitExpired     = 5
+	exitReused      = 6
+	exitNotExecuted = 7
+	exitApplication = 8
+	exitAbsent      = 9
+	exitProposed    = 10
+	exitSignal      = 128 // plus the signal's number, as a shell reports it
+)
+
+// coded is an error with an exit code.
+type coded struct {
+	error
+	code int
+}
+
+func (c coded) Unwrap() error { return c.error }
+
+// signalled returns the error with which a signal cancels the command's context.
+func signalled(s os.Signal) error {
+	return coded{fmt.Errorf("stopped by %v", s), exitSignal + int(s.(syscall.Signal))}
+}
+
+// exitCode returns the exit code for a command's error.
+func exitCode(ctx context.Context, err error) int {
+	var own coded
+	switch {
+	case err == nil:
+		return exitOK
+	case errors.As(context.Cause(ctx), &own), errors.As(err, &own):
+		return own.code
+	case errors.As(err, &cli.Invalid{}):
+		return exitUsage
+	case errors.As(err, new(*pbftclient.RefusedError)):
+		return exitRefused
+	case errors.Is(err, pbftclient.ErrOutcomeUnknown):
+		return exitUnknown
+	case errors.Is(err, pbftclient.ErrExpired):
+		return exitExpired
+	case errors.Is(err, pbftclient.ErrNumberReused):
+		return exitReused
+	default:
+		return exitFailed
+	}
+}

@@ -1,0 +1,152 @@
+package pbft
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+)
+
+// withShared returns the local settings of a file together with the id, the epoch and the shared
+// values of the cluster.
+func withShared(file, shared *config.Config) (*config.Config, error) {
+	local := *file
+	local.ClusterID = shared.ClusterID
+	next, err := local.WithShared(config.EncodeValues(shared.Shared()))
+	if err != nil {
+		return nil, err
+	}
+	next.Epoch, next.Joining = shared.Epoch, shared.Joining
+	return next, nil
+}
+
+// printFile prints a configuration file with which a new host can join. The file lists the addresses that the cluster
+// has recorded, rather than the caller's own.
+func (p *program) printFile(c *cluster, shared *config.Config) error {
+	next, err := withShared(c.file, shared)
+	if err != nil {
+		return err
+	}
+	next.ClusterState, next.Sealed = config.Existing, nil
+	text, err := next.YAML()
+	if err != nil {
+		return err
+	}
+	return p.print(text)
+}
+
+// updatedFile returns what the caller's own file should say. Unlike the file for a new host, it
+// keeps the caller's own addresses. before is the cluster's configuration before the caller's change.
+func (c *cluster) updatedFile(shared, before *config.Config) (*config.Config, error) {
+	next, err := withShared(c.file, shared)
+	if err != nil {
+		return nil, err
+	}
+	for i, own := range c.file.Nodes[:min(len(c.file.Nodes), len(next.Nodes))] {
+		routes, n := c.known.Routes(i), &next.Nodes[i]
+		wasShared := i < len(before.Nodes) && before.Nodes[i].Addr() == own.Addr() && before.Nodes[i].PeerPort == own.PeerPort
+		// If the replica has moved, the caller's own address, such as a tunnel, still leads to the old host.
+		moved := i < len(before.Nodes) && before.Nodes[i].Addr() != n.Addr()
+		if !n.Removed && !wasShared && !moved && len(routes) > 0 && routes[0].Addr == c.own[i] &&
+			routes[0].PeerAddr == own.PeerAddr() {
+			n.Host, n.Port, n.PeerPort = own.Host, own.Port, own.PeerPort
+		}
+	}
+	// The votes listed under sealed are valid only for the epoch and the keys that they were made for.
+	sameKey := func(a, b config.Node) bool { return a.Key == b.Key }
+	if next.Epoch != c.file.Epoch || len(next.Sealed) > 0 && !slices.EqualFunc(next.Nodes, c.file.Nodes, sameKey) {
+		next.ClusterState, next.Sealed = config.Existing, nil
+	}
+	return next, nil
+}
+
+// checkWrite refuses --write in combination with --replicas, because the command could then not distinguish the
+// caller's own addresses from outdated ones.
+func (p *program) checkWrite(write bool) error {
+	if write && p.options.replicas != nil {
+		return cli.Misused(errors.New("--write cannot be combined with --replicas: " +
+			"put those addresses into the file instead"))
+	}
+	return nil
+}
+
+// refreshFile updates the configuration file if write is set. Otherwise it only prints a note if the file is out of
+// date.
+func (p *program) refreshFile(c *cluster, shared, before *config.Config, write bool) error {
+	next, err := c.updatedFile(shared, before)
+	if err != nil {
+		return err
+	}
+	name := p.options.config
+	changed, err := changedKeys(c.file, next)
+	if len(changed) == 0 && !slices.Equal(c.file.Joining, next.Joining) {
+		changed = []string{"nodes"}
+	}
+	switch {
+	case err != nil:
+		return err
+	case len(changed) == 0 && write:
+		fmt.Fprintf(p.stderr, "%s: %s is up to date\n", p.names.Short, name)
+	case len(changed) == 0:
+	case write:
+		if err := p.writeFile(name, changed, next); err != nil {
+			return err
+		}
+		fmt.Fprintf(p.stderr, "%s: updated %s in %s\n", p.names.Short, strings.Join(changed, ", "), name)
+	default:
+		fmt.Fprintf(p.stderr, "%s: %s is out of date (%s); \"%s\" updates it\n",
+			p.names.Short, name, strings.Join(changed, ", "), p.line("member", "list", "--write"))
+	}
+	return nil
+}
+
+// writeFile changes some keys of a configuration file to their values in next.
+func (p *program) writeFile(name string, changed []string, next *config.Config) error {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return err
+	}
+	if text, err = editFile(name, text, changed, next); err != nil {
+		fmt.Fprintf(p.stderr, "%s: warning: writing %s anew, without its comments: %v\n", p.names.Short, name, err)
+		if text, err = next.YAML(); err != nil {
+			return err
+		}
+		if _, err := config.Parse(name, text); err != nil {
+			return err
+		}
+	}
+	return replaceFile(name, next.MarkJoining(text))
+}
+
+// replaceFile replaces the contents of a file atomically. It follows symbolic links, and keeps the
+// file's mode and, if the caller may set it, its owner.
+func replaceFile(name string, text []byte) (err error) {
+	if name, err = filepath.EvalSymlinks(name); err != nil {
+		return err
+	}
+	info, err := os.Stat(name)
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a regular file", name)
+	}
+	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*")
+	if err != nil {
+		return err
+	}
+	copyOwner(f, info)
+	_, err = f.Write(text)
+	if err = errors.Join(err, f.Chmod(info.Mode().Perm()), f.Sync(), f.Close()); err == nil {
+		err = os.Rename(f.Name(), name)
+	}
+	if err != nil {
+		_ = os.Remove(f.Name()) // The first error is the one to report.
+	}
+	return err
+}

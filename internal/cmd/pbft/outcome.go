@@ -1,0 +1,86 @@
+package pbft
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+)
+
+func (p *program) outcomeCommand() *cobra.Command {
+	var timeout time.Duration
+	cmd := &cobra.Command{
+		Use:   "outcome CLIENT NUMBER",
+		Short: "Tell what became of a request",
+		Long: `outcome asks all replicas what became of request NUMBER of a client, and prints
+what f+1 of them agree on: its status, the number n of the batch that executed
+it, and its result (result_base64 unless it is one line of printable text). That
+a request was not executed takes a quorum. It orders nothing. Where clients have
+keys, it needs the client's own key or the right read.
+
+Exit codes: 0 executed, 3 refused, 5 expired: may have been executed, and nobody
+knows any more, 7 not executed so far, 4 too few replicas agree within the timeout;
+the others as "` + p.names.Self + ` --help" has them.`,
+		Args:    cli.Args(2, 2, "a client id and a number"),
+		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(timeout) },
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+			id, number, err := parseRequestID(args)
+			if err != nil {
+				return err
+			}
+			ctx, cancel := c.withTimeout(ctx, timeout)
+			defer cancel()
+			return p.outcome(ctx, c, id, number)
+		}),
+	}
+	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "how long to wait for the replicas, `DURATION`")
+	return cmd
+}
+
+func (p *program) outcome(ctx context.Context, c *cluster, id string, number uint64) error {
+	s, err := c.session(id)
+	if err != nil {
+		return err
+	}
+	o, err := s.Outcome(ctx, number)
+	expired := errors.Is(err, pbftclient.ErrExpired)
+	if err != nil && !expired {
+		return err
+	}
+	if err := p.print(describeOutcome(&o)); err != nil {
+		return err
+	}
+	switch {
+	case expired:
+		return fmt.Errorf("request %d of client %q: %w\n\"%s\" shows whether it was, unless its batch is missing there; "+
+			"sending it again can execute it twice",
+			number, id, err, p.line("dump"))
+	case !o.Executed:
+		return coded{fmt.Errorf("request %d of client %q was not executed so far; if it was sent it may be yet\n"+
+			"\"%s\" with the same operation settles it: only one of the two is executed",
+			number, id, p.line("submit", "--client", id, "--number", number)), exitNotExecuted}
+	}
+	return nil
+}
+
+func describeOutcome(o *pbftclient.Outcome) []byte {
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "status: %s\n", o.Status)
+	if o.Executed {
+		fmt.Fprintf(&b, "n: %d\n", o.N)
+	}
+	switch {
+	case !o.Executed:
+	case o.Gone:
+		fmt.Fprintln(&b, "result: not kept any more")
+	default:
+		describeBytes(&b, "result", o.Value)
+	}
+	return b.Bytes()
+}

@@ -1,0 +1,131 @@
+package pbft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/config"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/proxy"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+func (p *program) serveCommand() *cobra.Command {
+	var listen, name string
+	cmd := &cobra.Command{
+		Use:   "serve",
+		Short: "Let curl and programs without keys order through this one",
+		Long: `serve answers like a replica, by JSON and gRPC, at an address of this machine, and
+orders under this client's key. What it answers, f+1 replicas have agreed on.
+Client id 7 is NAME/7 in the cluster, where NAME is that of the key.
+
+Whoever reaches the address acts with this key, without TLS or a password. Keep
+it on loopback: serve warns about any other address.`,
+		Args: cli.Args(0, 0, "no arguments"),
+		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+			return p.serve(ctx, c, listen, name)
+		}),
+	}
+	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8080", "`ADDRESS` to listen at")
+	cmd.Flags().StringVar(&name, "client", "", "the `NAME` that was granted to the key (default: the one in the key file)")
+	return cmd
+}
+
+func (p *program) serve(ctx context.Context, c *cluster, listen, name string) error {
+	if c.key == nil {
+		return cli.Misused(errors.New("clients have no keys in this cluster: programs can ask its replicas themselves"))
+	}
+	c.preferOwnID() // The cluster may have a higher admin_quorum than the file.
+	name, err := c.id(name)
+	if err != nil {
+		return err
+	}
+	log := slog.New(slog.NewTextHandler(p.stderr, nil))
+	o := c.clientOptions()
+	o.Logger, o.ClientID = log, name
+	client, err := c.client(o)
+	if err != nil {
+		return err
+	}
+	p.warnIfPublic(listen, name)
+	ln, err := p.listen("tcp", listen)
+	if err != nil {
+		return fmt.Errorf("%w (--listen names another address)", err)
+	}
+	fmt.Fprintf(p.stdout, "Programs without keys order at http://%s, as client %q.\nStop with ctrl-c.\n", ln.Addr(), name)
+	replicas := &proxiedCluster{c: c}
+	return proxy.Serve(ctx, ln, proxy.Options{
+		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
+		Log: replicas.log, Complain: replicas.complain,
+	})
+}
+
+// warnIfPublic warns if other machines may be able to reach the proxy's address.
+func (p *program) warnIfPublic(listen, name string) {
+	host, _, err := net.SplitHostPort(listen)
+	if err != nil || config.IsLoopback(host) { // A malformed address is reported when listening fails.
+		return
+	}
+	p.names.Notef(p.stderr, "WARNING: %s is not a loopback address, so other machines may reach this proxy.", listen)
+	p.names.Notef(p.stderr, "WARNING: anyone who reaches it can submit and read as client %q, "+
+		"without a key and without TLS.", name)
+	if request.NameOf(name) == request.AdminClient {
+		p.names.Notef(p.stderr,
+			"WARNING: this is an administrator's key, which reads the requests of all clients; --key names another one.")
+	}
+	p.names.Notef(p.stderr, "WARNING: use --listen 127.0.0.1:PORT unless a firewall protects the address.")
+}
+
+// A proxiedCluster makes the calls to replicas for which the client library has no method.
+type proxiedCluster struct {
+	mu sync.Mutex // mu guards c, which follows changes of the members.
+	c  *cluster
+}
+
+// log returns the log entries on which f+1 replicas agree.
+func (x *proxiedCluster) log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLogResponse, error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if err := x.c.confirm(ctx); err != nil {
+		return nil, err
+	}
+	var denied atomic.Int32
+	out, err := askAgreed(ctx, x.c,
+		func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListLogResponse, error) {
+			log, err := pbftv1.NewAdminServiceClient(g).ListLog(ctx, &pbftv1.ListLogRequest{From: from, Limit: uint32(limit)})
+			if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
+				denied.Add(1)
+			}
+			for _, e := range log.GetEntries() {
+				e.View = 0 // The view may differ between correct replicas.
+			}
+			return log, err
+		})
+	if err != nil && int(denied.Load()) >= x.c.voters().Witnesses() {
+		return nil, status.Errorf(codes.PermissionDenied, "the cluster refuses this proxy's key: %v", err)
+	}
+	return out, err
+}
+
+// complain asks all replicas for a view change. As when a replica is asked directly, there is no guarantee that one
+// will happen.
+func (x *proxiedCluster) complain(ctx context.Context) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	askAll(ctx, x.c, func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.RequestViewChangeResponse, error) {
+		return pbftv1.NewCompatServiceClient(g).RequestViewChange(ctx, &pbftv1.RequestViewChangeRequest{
+			Action: "view change",
+		})
+	})
+}

@@ -1,0 +1,205 @@
+package pbft
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// maxStdin is the maximum size, in bytes, of an operation read from standard input. The cluster enforces a lower limit,
+// and reports it when it is exceeded.
+const maxStdin = 64 << 20
+
+// submitOptions are the flags of submit.
+type submitOptions struct {
+	client      string
+	number      uint64
+	numberGiven bool
+	read        bool
+	timeout     time.Duration
+}
+
+func (p *program) submitCommand() *cobra.Command {
+	var o submitOptions
+	cmd := &cobra.Command{
+		Use:   "submit [OP]",
+		Short: "Order one operation and print its result",
+		Long: `submit orders the operation OP, or standard input as it is (newlines included)
+if OP is - or missing, and prints the result that f+1 replicas agree on: the
+bytes themselves, and a newline behind them on a terminal.
+
+Several programs may use one client ID at the same time. With --number, the same
+operation again gets the result of the first time, and is not executed twice.
+
+Exit codes: 0 executed, 3 refused, 4 outcome unknown, 5 expired: may have been
+executed, 6 number used by another request: not executed, 8 executed, but the
+result begins with ERROR; the others as "` + p.names.Self + ` --help" has them.`,
+		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
+		PreRunE: o.check,
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+			op, err := p.operation(ctx, args)
+			if err != nil {
+				return err
+			}
+			ctx, cancel := c.withTimeout(ctx, o.timeout)
+			defer cancel()
+			return p.submit(ctx, c, &o, op)
+		}),
+	}
+	o.define(cmd.Flags())
+	cmd.Flags().BoolVar(&o.read, "read", false, "OP changes nothing: answer it without ordering, if the replicas agree")
+	return cmd
+}
+
+func (o *submitOptions) define(fs *pflag.FlagSet) {
+	fs.SortFlags = false
+	fs.StringVar(&o.client, "client", "", "client `ID` (default: the name of the key, or without one drawn at random)")
+	fs.Uint64Var(&o.number, "number", 0, "`NUMBER` of the request, used once by this client (default: a free one)")
+	fs.DurationVar(&o.timeout, "timeout", 10*time.Second, "how long to wait for the replicas, `DURATION`")
+}
+
+// check validates the flags without the cluster.
+func (o *submitOptions) check(cmd *cobra.Command, _ []string) error {
+	o.numberGiven = cmd.Flags().Changed("number")
+	if o.client != "" {
+		if err := request.CheckClient(o.client); err != nil {
+			return cli.Misused(fmt.Errorf("--client: %w", err))
+		}
+	}
+	if o.number > request.MaxNumber {
+		return cli.Misused(fmt.Errorf("--number: %d is too large, allowed are 0 to %d", o.number, uint64(request.MaxNumber)))
+	}
+	if o.read && o.numberGiven {
+		return cli.Misused(errors.New("--read orders nothing, so it takes no --number"))
+	}
+	return checkTimeout(o.timeout)
+}
+
+func checkTimeout(d time.Duration) error {
+	if d <= 0 {
+		return cli.Misused(fmt.Errorf("--timeout is %v, allowed is more than 0", d))
+	}
+	return nil
+}
+
+func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op []byte) error {
+	client, r, err := o.order(ctx, c, op)
+	if errors.As(err, new(*pbftclient.RefusedError)) && c.key != nil && request.NameOf(client) != request.AdminClient &&
+		slices.Contains(c.cfg.Admins, c.publicKey()) {
+		return fmt.Errorf("%w\nthis is an administrator's key, which needs no grant with --client %s",
+			err, request.AdminClient)
+	}
+	if err != nil {
+		return p.whatToDo(err, client, o.number)
+	}
+	if r.Gone {
+		return fmt.Errorf("request %d of client %q was executed as part of batch %d, but its result is not kept any more",
+			r.Number, client, r.N)
+	}
+	if err := p.printResult(r.Value); err != nil {
+		return err
+	}
+	if isError(op, r.Value) {
+		return coded{errors.New("the operation was executed, and the application answered with an error"), exitApplication}
+	}
+	return nil
+}
+
+// order submits the operation with the given number, or with a free one. It also returns
+// the client id that it used.
+func (o *submitOptions) order(
+	ctx context.Context, c *cluster, op []byte,
+) (client string, r pbftclient.Result, err error) {
+	if c.isAdmin() && o.client == "" && !o.read && !o.numberGiven {
+		r, err = c.submitAsAdmin(ctx, op)
+		return c.name, r, err
+	}
+	s, err := c.session(o.client)
+	if err != nil {
+		return "", r, err
+	}
+	switch {
+	case o.read:
+		r, err = s.Read(ctx, op)
+	case o.numberGiven:
+		r, err = s.SubmitNumber(ctx, o.number, op)
+	case o.client != "" || c.key != nil: // Other programs may be using the same id at the same time.
+		r, err = s.SubmitShared(ctx, op)
+	default:
+		r, err = s.Submit(ctx, op)
+	}
+	return s.ID(), r, err
+}
+
+// whatToDo extends an error with advice on how to find out the request's outcome.
+func (p *program) whatToDo(err error, client string, number uint64) error {
+	var unknown *pbftclient.UnknownError
+	switch {
+	case errors.As(err, &unknown):
+		return fmt.Errorf("%w\n\"%s\" asks what became of it", err, p.line("outcome", unknown.Client, unknown.Number))
+	case errors.Is(err, pbftclient.ErrExpired):
+		return fmt.Errorf("%w\n\"%s\" shows whether it was; if not, send it without --number, which takes a free one\n"+
+			"if the dump lacks batches, it may be in those, and sending it again can execute it twice", err, p.line("dump"))
+	case errors.Is(err, pbftclient.ErrNumberReused):
+		return fmt.Errorf("%w, and this one was not executed\n\"%s\" shows what that one gave",
+			err, p.line("outcome", client, number))
+	}
+	return err
+}
+
+// operation returns the operation given as an argument, or reads it from standard input.
+func (p *program) operation(ctx context.Context, args []string) ([]byte, error) {
+	if len(args) == 1 && args[0] != "-" {
+		return []byte(args[0]), nil
+	}
+	var op []byte
+	var err error
+	done := make(chan struct{})
+	go func() { // Read in the background, so that a signal can interrupt the wait for input.
+		defer close(done)
+		op, err = io.ReadAll(io.LimitReader(p.stdin, maxStdin+1))
+	}()
+	select {
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	case <-done:
+	}
+	if err != nil {
+		return nil, fmt.Errorf("standard input: %w", err)
+	}
+	if len(op) > maxStdin {
+		return nil, coded{
+			fmt.Errorf("standard input has more than %d bytes, the most that is read as one operation", maxStdin), exitRefused,
+		}
+	}
+	return op, nil
+}
+
+// printResult writes a result to standard output exactly as it is. On a terminal, however, it escapes control
+// characters and adds a newline.
+func (p *program) printResult(value []byte) error {
+	value = cli.ForOutput(p.stdout, value)
+	if cli.IsTerminal(p.stdout) {
+		value = append(bytes.Clone(value), '\n')
+	}
+	return p.print(value)
+}
+
+// print writes to standard output.
+func (p *program) print(b []byte) error {
+	if _, err := p.stdout.Write(b); err != nil {
+		return fmt.Errorf("standard output: %w", err)
+	}
+	return nil
+}

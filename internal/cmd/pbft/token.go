@@ -1,0 +1,86 @@
+package pbft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/identity"
+)
+
+func (p *program) tokenCommand() *cobra.Command {
+	var valid time.Duration
+	cmd := &cobra.Command{
+		Use:   "token REPLICA",
+		Short: "Print a short-lived proof of this client's key for one replica",
+		Long: `token prints a token that proves this client's key to one replica, which is given by
+its index or its address. It takes the place of a client certificate:
+
+  curl --cacert cluster.crt https://HOST:PORT/v1/status \
+      -H "Authorization: Bearer $(` + p.names.Self + ` token 0)"
+  grpcurl -cacert cluster.crt -H "authorization: Bearer $(` + p.names.Self + ` token 0)" \
+      HOST:PORT pbft.v1.AdminService/GetStatus
+
+Until it expires, whoever has the token can read at that replica whatever the key may
+read. Other replicas refuse it, and it signs no request.`,
+		Args: cli.Args(1, 1, "one replica, by index or address"),
+		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+			return p.token(ctx, c, args[0], valid)
+		}),
+	}
+	cmd.Flags().DurationVar(&valid, "valid", 10*time.Minute, "how long the token is valid, a `DURATION` of at most 1h")
+	return cmd
+}
+
+func (p *program) token(ctx context.Context, c *cluster, replica string, valid time.Duration) error {
+	if c.key == nil {
+		return cli.Misused(errors.New("this cluster needs no tokens, because its clients have no keys; if they do, " +
+			"name its configuration by -c"))
+	}
+	if valid < time.Second || valid > identity.MaxTokenLife {
+		return cli.Misused(fmt.Errorf("--valid must be between 1s and 1h, got %v", valid))
+	}
+	if err := c.resolve(ctx, askTimeout); err != nil {
+		return err
+	}
+	if c.ownReplica() < 0 { // An operator does not need a quorum to know their own replica's key.
+		p.warnUnconfirmed(c)
+	}
+	i, err := c.indexOf(replica)
+	if err != nil {
+		return err
+	}
+	key, err := crypto.ParsePublicKey(c.known.Endpoint(i).Key)
+	if err != nil {
+		return err
+	}
+	return p.print([]byte(identity.MakeToken(c.key, c.cfg.ClusterID, key, time.Now().Add(valid)) + "\n"))
+}
+
+// indexOf returns the index of the replica that the user has named by index, address, host or URL.
+func (c *cluster) indexOf(replica string) (int, error) {
+	if i, err := strconv.Atoi(replica); err == nil {
+		return i, c.checkIndex(i)
+	}
+	addr, _, _ := strings.Cut(strings.TrimPrefix(strings.ToLower(replica), "https://"), "/")
+	meant := func(a string) bool { return a == addr || strings.HasPrefix(a, addr+":") }
+	var found []int
+	for i := range c.addrs {
+		if slices.ContainsFunc(c.known.Endpoint(i).Addrs, meant) {
+			found = append(found, i)
+		}
+	}
+	if len(found) != 1 {
+		return 0, cli.Misused(fmt.Errorf("%q is the address of %d replicas: give an index, or one of %s",
+			replica, len(found), strings.Join(strings.Fields(strings.Join(c.addrs, " ")), ", ")))
+	}
+	return found[0], nil
+}

@@ -1,0 +1,148 @@
+package pbft
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/server/backup"
+	"github.com/pbft-go/pbft/wire"
+)
+
+func (p *program) verifyCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "verify FILE",
+		Short: "Check a receipt, without the cluster",
+		Long: `verify checks a receipt against the replicas' keys in the configuration, and prints
+what it proves. A valid receipt is signed by f+1 voters, so at least one signer is
+correct. The command connects to nobody. If FILE is -, it reads standard input. An
+operation or a result that is not one line of printable text is shown in base64.
+
+After a change of the cluster's members or keys, use a configuration from the time
+when the receipt was made: "` + p.names.Self + ` member list --file" prints the current one.
+
+Exit codes: 0 valid, 1 not valid, 2 FILE is no receipt, or the configuration has
+no keys.`,
+		Args: cli.Args(1, 1, "one file"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			cfg, err := config.Load(p.options.config)
+			if err != nil {
+				return cli.BadConfig(err)
+			}
+			if backup.IsFile(args[0]) {
+				return cli.Misused(fmt.Errorf("%s is a backup, not a receipt: check it with \"%s backup verify\"",
+					args[0], p.names.Self))
+			}
+			r, err := p.readReceipt(args[0])
+			if err != nil {
+				return cli.BadConfig(fmt.Errorf("%s: %w", args[0], err))
+			}
+			if !cfg.Keyed() {
+				return cli.BadConfig(errors.New("the configuration has no keys of replicas, by which receipts are verified"))
+			}
+			signers, err := pbftclient.VerifyReceipt(cfg, r)
+			if err != nil {
+				return fmt.Errorf("%s is not valid: %w%s", args[0], err, p.hintAtOtherKeys(cfg, r))
+			}
+			p.warnOfNewcomers(cfg, len(signers))
+			return p.print(describeReceipt(r, signers))
+		},
+	}
+}
+
+// hintAtOtherKeys returns advice for a receipt that may have failed only because the configuration is older or newer
+// than the receipt, and "" otherwise. The epoch in the file cannot settle the question, because --write updates the
+// keys but not the epoch.
+func (p *program) hintAtOtherKeys(cfg *config.Config, r *pbftv1.Receipt) string {
+	mayDiffer := r.GetEpoch() > 0 || cfg.Epoch > 0 || cfg.Signed()
+	if !mayDiffer || !bytes.Equal(r.GetClusterId(), cfg.ClusterID[:]) {
+		return ""
+	}
+	return fmt.Sprintf("\neither the receipt is forged or damaged, or %s lacks the keys of epoch %d, in which it claims "+
+		"to have been signed\nif the file is older than the receipt, \"%s\" updates it; if it is newer, "+
+		"use a file from that time",
+		p.options.config, r.GetEpoch(), p.line("member", "list", "--write"))
+}
+
+// warnOfNewcomers warns if a receipt has so few signatures that it could depend on a replica that had no vote yet, and
+// that the configuration file does not mark as such.
+func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
+	unmarked := cfg.Signed() && (cfg.Epoch > 0 || cfg.ClusterState == config.Existing) && len(cfg.Joining) == 0
+	if unmarked && signatures < agree.Everybody(cfg.Present()).WitnessesWithNewcomer() {
+		p.names.Notef(p.stderr, "warning: the receipt has no signature to spare, so it proves nothing "+
+			"if one of its signers had no vote yet; files from earlier releases do not mark such replicas")
+	}
+}
+
+const (
+	// maxReceipt is the maximum size of a receipt file, in bytes. It exceeds the JSON encoding of the largest answer that
+	// a client accepts from a replica.
+	maxReceipt = 96 << 20
+
+	// maxCommas is the maximum number of commas in a receipt file, and is enough for the signatures of the largest
+	// cluster. It limits the number of JSON values, each of which takes far more memory than its text.
+	maxCommas = 8 * config.MaxNodes
+)
+
+func (p *program) readReceipt(name string) (*pbftv1.Receipt, error) {
+	in := p.stdin
+	if name != "-" {
+		f, err := os.Open(name)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = f.Close() }()
+		in = f
+	}
+	text, err := io.ReadAll(io.LimitReader(in, maxReceipt+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > maxReceipt {
+		return nil, fmt.Errorf("more than %d bytes, which no receipt has", maxReceipt)
+	}
+	if n := bytes.Count(text, []byte(",")); n > maxCommas {
+		return nil, fmt.Errorf("it has about %d values, but a receipt has at most %d signatures", n, config.MaxNodes)
+	}
+	r := &pbftv1.Receipt{}
+	return r, wire.Marshaler{}.Unmarshal(text, r)
+}
+
+func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "valid: signed by replicas %s\n", strings.Trim(fmt.Sprint(signers), "[]"))
+	fmt.Fprintf(&b, "client: %s\nnumber: %d\nn: %d\nepoch: %d\n",
+		escape.Printable(r.GetClient()), r.GetNumber(), r.GetN(), r.GetEpoch())
+	if r.GetKind() == pbftv1.RequestKind_REQUEST_KIND_CONFIG {
+		fmt.Fprintln(&b, "kind: a change of rights or members")
+	}
+	describeBytes(&b, "operation", r.GetOp())
+	if r.GetTombstone() != nil {
+		fmt.Fprintf(&b, "result: not kept any more, its digest is %x\n", r.GetTombstone().GetDigest())
+	} else {
+		describeBytes(&b, "result", r.GetResult())
+	}
+	return b.Bytes()
+}
+
+// describeBytes prints a value unchanged if it is one line of printable text, and in base64 otherwise. Escapes would be
+// ambiguous, since a client can write a backslash itself.
+func describeBytes(b *bytes.Buffer, name string, value []byte) {
+	if text := string(value); escape.Printable(text) == text {
+		fmt.Fprintf(b, "%s: %s\n", name, value)
+	} else {
+		fmt.Fprintf(b, "%s_base64: %s\n", name, base64.StdEncoding.EncodeToString(value))
+	}
+}

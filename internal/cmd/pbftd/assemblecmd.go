@@ -1,0 +1,153 @@
+package pbftd
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/server/replica"
+)
+
+func (p *program) assembleCommand() *cobra.Command {
+	var dir string
+	var settings []string
+	cmd := &cobra.Command{
+		Use:   "assemble FILE...",
+		Short: "Make the configuration of a new cluster from the organisations' descriptions",
+		Long: `assemble reads the descriptions that "` + p.names.Self + ` describe" has printed at all
+organisations, including this one, and writes ` + defaultConfig + ` and ` + certificates + `. The
+files may come in any order, and may be saved mails or chats with one description or
+several. The FILE - is standard input. Nothing is overwritten.
+
+Every organisation gets one replica and one administrator, and a change needs a quorum
+of the administrators. The same descriptions and settings always give the same files,
+so each organisation can run assemble for itself. It prints a fingerprint, which all
+must compare before they start their replicas.`,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return cli.Misused(errors.New("assemble needs the files with the descriptions of all organisations"))
+			}
+			return nil
+		},
+		RunE: func(_ *cobra.Command, args []string) error { return p.assemble(dir, args, settings) },
+	}
+	cmd.Flags().StringVar(&dir, "dir", ".", "the `DIR` that holds this organisation's keys, and gets the new files")
+	cmd.Flags().StringArrayVar(&settings, "set", nil,
+		"a `KEY=VALUE` of the configuration, such as state_machine=kv; may be repeated")
+	return cmd
+}
+
+func (p *program) assemble(dir string, files, assignments []string) error {
+	settings, err := parseSettings(assignments)
+	if err != nil {
+		return cli.Misused(err)
+	}
+	var all []*founding.Description
+	var errs []error
+	for _, file := range files {
+		some, err := p.readDescriptions(file)
+		all, errs = append(all, some...), append(errs, err)
+	}
+	if err := errors.Join(errs...); err != nil {
+		return cli.BadConfig(err)
+	}
+	c, err := founding.Assemble(all, settings)
+	if err != nil {
+		return cli.BadConfig(err)
+	}
+	own, err := findOwnKeys(dir, c.Config)
+	if err != nil {
+		return err
+	}
+	file := filepath.Join(dir, defaultConfig)
+	if err := writeOnce(newFile{file, c.File}, newFile{filepath.Join(dir, certificates), c.Certificates}); err != nil {
+		return err
+	}
+	if err := replica.CheckStateMachine(c.Config.StateMachine); err != nil {
+		p.names.Notef(p.stderr, "warning: this program cannot run the cluster: %v", err)
+	}
+	fmt.Fprintf(p.stdout, "Wrote %s and %s.\n\n", escape.ShellWord(file), escape.ShellWord(filepath.Join(dir, certificates)))
+	return p.printFingerprint(file, c.Config, own)
+}
+
+func parseSettings(assignments []string) (map[string]string, error) {
+	settings := map[string]string{}
+	for _, a := range assignments {
+		name, value, ok := strings.Cut(a, "=")
+		if name = strings.TrimSpace(name); !ok || name == "" {
+			return nil, fmt.Errorf("--set must be KEY=VALUE, got %q", a)
+		}
+		if _, twice := settings[name]; twice {
+			return nil, fmt.Errorf("--set names %q twice", name)
+		}
+		settings[name] = strings.TrimSpace(value)
+	}
+	return settings, nil
+}
+
+func (p *program) readDescriptions(file string) ([]*founding.Description, error) {
+	name, in := "standard input", p.stdin
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = f.Close() }()
+		name, in = file, f
+	}
+	text, err := readLimited(in)
+	if err != nil {
+		return nil, err
+	}
+	return founding.Read(escape.Printable(name), text)
+}
+
+// readLimited reads enough of a file to tell whether it exceeds founding.MaxFile.
+func readLimited(r io.Reader) ([]byte, error) {
+	return io.ReadAll(io.LimitReader(r, founding.MaxFile+1))
+}
+
+type newFile struct {
+	name string
+	text []byte
+}
+
+// writeOnce creates those of the files that are missing. If any of them already exists with different contents, it
+// writes nothing and returns an error.
+func writeOnce(files ...newFile) error {
+	for _, f := range files {
+		if !exists(f.name) {
+			continue
+		}
+		old, err := os.ReadFile(f.name)
+		if err != nil {
+			return err
+		}
+		if !bytes.Equal(old, f.text) {
+			return fmt.Errorf("%s already exists with another content: if no replica has started with it, "+
+				"delete %s and %s and try again; otherwise use --dir", f.name, defaultConfig, certificates)
+		}
+	}
+	for _, f := range files {
+		if exists(f.name) {
+			continue
+		}
+		if err := os.MkdirAll(filepath.Dir(f.name), 0o755); err != nil {
+			return err
+		}
+		if err := identity.WriteNew(f.name, f.text, 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,66 @@
+package pbftd
+
+import (
+	"encoding/base64"
+	"fmt"
+	"io"
+	"path/filepath"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/escape"
+)
+
+// printBanner prints what is running and suggests commands to try next. made is the path of a newly created
+// configuration file, or "". client is the name of the client program.
+func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
+	write, read := "hello", "hello again"
+	if cfg.StateMachine == "kv" {
+		write, read = "put greeting hello", "get greeting"
+	}
+	addr := cfg.Nodes[0].Addr()
+	if file != defaultConfig {
+		client += " -c " + escape.ShellWord(file)
+	}
+	noun := "replicas run"
+	if len(cfg.Nodes) == 1 {
+		noun = "replica runs"
+	}
+	if made != "" {
+		fmt.Fprintf(w, "There was no %s. The new one describes a cluster on this machine: %s\n", file, escape.ShellWord(made))
+	}
+	fmt.Fprintf(w, "%d %s in this process; %d may be faulty. %s\nType in another terminal:\n\n",
+		cfg.Present(), noun, cfg.F(), whereTo(cfg))
+	if cfg.Signed() {
+		fmt.Fprintf(w, "  %s submit '%s'\n  %s status\n", client, write, client)
+		fmt.Fprintf(w, "  %s serve\n\nThe last one lets curl and programs without keys in, "+
+			"at http://127.0.0.1:8080.\nStop with ctrl-c.\n", client)
+		return
+	}
+	url, plain := "http://", "-plaintext"
+	if cfg.Keyed() {
+		file := escape.ShellWord(filepath.Join(filepath.Dir(file), certificates))
+		url, plain = "--cacert "+file+" https://", "-cacert "+file
+	}
+	fmt.Fprintf(w, "  curl --data '{\"id\":[7,0],\"data\":\"%s\"}' %s%s/request\n", write, url, addr)
+	fmt.Fprintf(w, "  grpcurl %s -d '{\"client\":\"me\",\"number\":0,\"op\":\"%s\"}' %s pbft.v1.ClientService/Submit\n",
+		plain, base64.StdEncoding.EncodeToString([]byte(read)), addr)
+	switch {
+	case cfg.StateMachine == "kv":
+		fmt.Fprintf(w, "  %s submit '%s'\n", client, read)
+	case len(cfg.Clients) > 0:
+		fmt.Fprintf(w, "  %s -id 0 -nm 5\n", client)
+	}
+	fmt.Fprint(w, "\nStop with ctrl-c.\n")
+}
+
+// whereTo returns a sentence that says where the replicas keep their data.
+func whereTo(cfg *config.Config) string {
+	if cfg.Durability == config.Memory {
+		return "Nothing is kept on disk."
+	}
+	dir, err := cfg.LocateData(0)
+	if err != nil { // cannot happen, since the replicas are already using their directories
+		return ""
+	}
+	return "What they order is kept in " + escape.ShellWord(filepath.Dir(dir)) + "."
+}

@@ -1,0 +1,119 @@
+package pbftd
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/server/backup"
+	"github.com/pbft-go/pbft/server/replica"
+)
+
+func (p *program) checkCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "check DIR",
+		Short: "Examine a data directory and print what it holds",
+		Long: `check examines the data directory of a replica that does not run, such as
+data/0: every record of its log, every key of its state, and the digests over
+them. It changes nothing. Exit codes: 0 whole, 1 damaged or in use.`,
+		Args: cli.Args(1, 1, "one directory"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			if backup.IsFile(args[0]) {
+				return fmt.Errorf("%s is a backup, not a data directory: check it with \"%s backup verify\"",
+					args[0], p.names.Other)
+			}
+			return replica.Check(args[0], p.stdout)
+		},
+	}
+}
+
+func (p *program) dumpCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "dump DIR",
+		Short: "Print the history in a data directory, as one line of JSON",
+		Long: `dump prints every executed request that the data directory of a replica holds,
+in order, as "` + p.names.Other + ` dump" does with a replica that runs:
+[[[client, number], "data"], …]. Standard error names the batches that are
+missing. It changes nothing.`,
+		Args: cli.Args(1, 1, "one directory"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			missing, err := replica.Dump(args[0], p.stdout)
+			for _, r := range missing {
+				fmt.Fprintf(p.stderr, "%s: batches %d to %d are missing\n", p.names.Short, r.First, r.Last)
+			}
+			return err
+		},
+	}
+}
+
+func (p *program) sealCommand() *cobra.Command {
+	var o options
+	var replay, borrowed bool
+	cmd := &cobra.Command{
+		Use:   "seal DIR -i INDEX -c FILE",
+		Short: "Take a stopped replica's data into the next epoch",
+		Long: `seal makes the data directory with which replica INDEX begins the epoch of FILE, out
+of DIR, which it leaves as it is. So everything that replicas must agree on can
+change: keys, limits, the state machine's settings. All replicas must stand still
+and have executed the same.
+
+It prints a state, which must be the same on all hosts, and a vote for it. Put the
+votes of a quorum under sealed in FILE, and start the replicas with it.
+
+seal also continues a cluster that has lost too many disks, or whose replicas
+disagree (docs/recovery.md). Batches that no orderly stop has saved are executed
+again by this program. Standard error names the first answer that changes, the
+batches that are dropped, and the settings that differ from the cluster's.`,
+		Args: cli.Args(1, 1, "one directory"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !cmd.Flags().Changed("index") || !cmd.Flags().Changed("config") {
+				return cli.Misused(errors.New("seal needs -i INDEX, and -c FILE with the configuration of the next epoch"))
+			}
+			cfg, err := loadConfig(o.config)
+			if err != nil {
+				return err
+			}
+			if _, err := o.indices(len(cfg.Nodes)); err != nil {
+				return err
+			}
+			s, err := replica.Seal(replica.SealOptions{
+				Dir: args[0], Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile, Replay: replay, Borrowed: borrowed,
+			})
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(p.stderr, "sealed at %d %s in %s\n", s.N, s.State.Hex(), s.Dir)
+			p.reportSeal(s)
+			fmt.Fprintf(p.stdout, "  - %s\n", s.Vote)
+			return nil
+		},
+	}
+	fs := cmd.Flags()
+	fs.IntVarP(&o.Index, "index", "i", 0, "whose data it is: `INDEX` from 0")
+	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE` of the next epoch")
+	fs.StringVar(&o.KeyFile, "key", "",
+		"`FILE` with the replica's private key in that epoch (default: replica-INDEX.pem beside the configuration)")
+	fs.BoolVar(&replay, "replay", false,
+		"execute the batches after the last stable checkpoint again, even if an orderly stop saved them")
+	fs.BoolVar(&borrowed, "borrowed", false, "DIR holds the data of another replica, which you trust")
+	return cmd
+}
+
+// reportSeal tells the operator what starting the sealed state would change or lose.
+func (p *program) reportSeal(s *replica.Sealed) {
+	fmt.Fprintf(p.stderr, "the state contains the batches up to %d\n%s", s.Executed, s.Settings)
+	if s.ChangedAt > 0 {
+		fmt.Fprintf(p.stderr, "warning: %s; later answers may have changed too\n", s.Changed)
+	}
+	if s.Lacks > 0 {
+		fmt.Fprintf(p.stderr, "warning: the state lacks %d later batches that were committed, "+
+			"and their answered requests would be lost; "+
+			"let this replica catch up first, or seal the data of one that has them with --borrowed\n", s.Lacks)
+	}
+	if s.Undecided > 0 {
+		fmt.Fprintf(p.stderr, "warning: %d more batches were still being ordered, and are dropped; "+
+			"other replicas may have answered them\n", s.Undecided)
+	}
+}

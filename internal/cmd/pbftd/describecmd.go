@@ -1,0 +1,90 @@
+package pbftd
+
+import (
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// founderKey is the name of the replica key file that describe creates.
+const founderKey = identity.FounderKey
+
+func (p *program) describeCommand() *cobra.Command {
+	var dir string
+	var peerPort int
+	cmd := &cobra.Command{
+		Use:   "describe HOST[:PORT]",
+		Short: "Make an organisation's keys for a new cluster, and print its public description",
+		Long: `describe is the first step in founding a cluster with other organisations. It makes
+the private keys of this organisation's replica (` + founderKey + `) and administrator
+(` + adminKey + `), and prints a description that both keys have signed. HOST and PORT
+(default: 30000) are where the other organisations and the clients reach the replica.
+
+The description holds no secret: send it to the others, and go on with
+"` + p.names.Self + ` assemble". Keys that exist already are used and never overwritten, so run
+describe again to print the description once more, or to correct the address.`,
+		Args: cli.Args(1, 1, "the address of this organisation's replica"),
+		RunE: func(_ *cobra.Command, args []string) error { return p.describe(dir, args[0], peerPort) },
+	}
+	cmd.Flags().StringVar(&dir, "dir", ".", "the `DIR` that holds the keys")
+	cmd.Flags().IntVar(&peerPort, "peer-port", 0,
+		"the `PORT` at which the other replicas connect (default: the port plus 100)")
+	return cmd
+}
+
+func (p *program) describe(dir, addr string, peerPort int) error {
+	nodes, err := nodesOf([]string{addr})
+	if err != nil {
+		return cli.Misused(fmt.Errorf("the address must be HOST or HOST:PORT, got %q", addr))
+	}
+	nodes[0].PeerPort = peerPort
+	node, err := founding.CheckAddress(nodes[0]) // validate the address before any file is written
+	if err != nil {
+		return cli.Misused(err)
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	replica, err := p.readOrMake(filepath.Join(dir, founderKey), "replica", identity.MakeReplicaKey)
+	if err != nil {
+		return err
+	}
+	makeAdmin := func(file string) (ed25519.PrivateKey, error) { return identity.MakeClient(file, request.AdminClient) }
+	admin, err := p.readOrMake(filepath.Join(dir, adminKey), "administrator", makeAdmin)
+	if err != nil {
+		return err
+	}
+	d, err := founding.Describe(node, replica, admin)
+	if err != nil {
+		return err
+	}
+	_, err = p.stdout.Write(d.Text())
+	return err
+}
+
+type keyMaker func(file string) (ed25519.PrivateKey, error)
+
+// readOrMake reads a private key from file, or creates the key if the file does not exist.
+func (p *program) readOrMake(file, whose string, makeKey keyMaker) (ed25519.PrivateKey, error) {
+	key, err := identity.ReadKey(file)
+	if err == nil {
+		p.names.Notef(p.stderr, "using the %s's existing key in %s", whose, file)
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return key, err
+	}
+	if key, err = makeKey(file); err == nil {
+		p.names.Notef(p.stderr, "made %s, the %s's private key: back it up, and send it to nobody", file, whose)
+	}
+	return key, err
+}

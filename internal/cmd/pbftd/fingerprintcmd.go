@@ -1,0 +1,218 @@
+package pbftd
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/founding"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/protocol"
+)
+
+func (p *program) fingerprintCommand() *cobra.Command {
+	var dir string
+	cmd := &cobra.Command{
+		Use:   "fingerprint [FILE]",
+		Short: "Check a configuration that another organisation has assembled, and print its fingerprint",
+		Long: `fingerprint checks that the configuration FILE (default: ` + defaultConfig + `) contains this
+organisation's keys, ` + founderKey + ` and ` + adminKey + `. It prints the members, every setting
+that differs from its default, and the fingerprint that "` + p.names.Self + ` assemble" prints.
+That covers all of the configuration except ` + strings.Join(founding.OfOneHost, " and ") + `. If there is a
+` + certificates + ` beside FILE, it must have the replicas' certificates and no others.
+
+Exit codes: 0 the checks have passed, 1 one has failed or no key was found, 2 FILE is invalid.`,
+		Args: cli.Args(0, 1, "one file"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			file := filepath.Join(dir, defaultConfig)
+			if len(args) > 0 {
+				file = args[0]
+			}
+			return p.fingerprint(dir, file)
+		},
+	}
+	cmd.Flags().StringVar(&dir, "dir", "",
+		"the `DIR` that holds this organisation's keys (default: that of FILE, or else the current one)")
+	return cmd
+}
+
+func (p *program) fingerprint(dir, file string) error {
+	cfg, err := config.Load(file)
+	if err != nil {
+		return cli.BadConfig(err)
+	}
+	if dir == "" {
+		if dir = filepath.Dir(file); !exists(filepath.Join(dir, founderKey)) && !exists(filepath.Join(dir, adminKey)) {
+			dir = "."
+		}
+	}
+	own, err := findOwnKeys(dir, cfg)
+	if err != nil {
+		return err
+	}
+	if err := checkCertificates(filepath.Join(filepath.Dir(file), certificates), cfg); err != nil {
+		return err
+	}
+	if err := p.printFingerprint(file, cfg, own); err != nil {
+		return err
+	}
+	if own.replica < 0 && own.admin < 0 {
+		return errors.New("none of your keys was found, so the file may lack them: name their directory with --dir")
+	}
+	return nil
+}
+
+// checkCertificates checks a file of certificates that may have come with the configuration.
+func checkCertificates(file string, c *config.Config) error {
+	if !exists(file) {
+		return nil
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	text, err := readLimited(f)
+	if err != nil {
+		return err
+	}
+	if len(text) > founding.MaxFile {
+		err = errors.New("it is too large")
+	} else {
+		err = founding.CheckCertificates(c, text)
+	}
+	if err != nil {
+		return fmt.Errorf("%s does not belong to this configuration: %w\ndelete it: \"pbft certs\" writes it once "+
+			"the cluster runs", file, err)
+	}
+	return nil
+}
+
+// ownKeys records where this organisation's keys appear in a configuration.
+type ownKeys struct {
+	dir            string
+	replica, admin int // replica and admin index Nodes and Admins, or are -1 if the key file is not in dir.
+}
+
+// findOwnKeys locates the keys in dir in a configuration, and fails if it lacks one of them. A missing key file is not
+// an error, because the administrator's key is best kept on another machine.
+func findOwnKeys(dir string, c *config.Config) (own ownKeys, err error) {
+	var replicas []string
+	for _, n := range c.Nodes {
+		replicas = append(replicas, n.Key)
+	}
+	own.dir = dir
+	if own.replica, err = findKey(filepath.Join(dir, founderKey), "replica", replicas); err != nil {
+		return own, err
+	}
+	own.admin, err = findKey(filepath.Join(dir, adminKey), "administrator", c.Admins)
+	return own, err
+}
+
+func findKey(file, whose string, keys []string) (int, error) {
+	if !exists(file) {
+		return -1, nil
+	}
+	key, err := identity.ReadKey(file)
+	if err != nil {
+		return -1, err
+	}
+	line := crypto.FormatPublicKey(identity.Public(key))
+	i := slices.Index(keys, line)
+	if i < 0 {
+		return -1, fmt.Errorf("the key in %s (%s) is that of no %s of this cluster: your own description is "+
+			"missing or outdated, or somebody has replaced it; do not use this configuration", file, line, whose)
+	}
+	return i, nil
+}
+
+// printFingerprint prints what an organisation must check before it starts its replica.
+func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) error {
+	settings, err := founding.Settings(c)
+	if err != nil {
+		return err
+	}
+	fingerprint, err := founding.Fingerprint(c)
+	if err != nil {
+		return err
+	}
+	yours := map[bool]string{true: "  (yours)"}
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "%d replicas, of which %d may be faulty:\n", c.Present(), c.F())
+	for i, n := range c.Nodes {
+		if !n.Removed {
+			fmt.Fprintf(&b, "  %d  %s  %s, peer port %d%s\n", i, n.Key, n.Addr(), n.PeerPort, yours[i == own.replica])
+		}
+	}
+	fmt.Fprintf(&b, "%d administrators, of which %d must approve a change:\n", len(c.Admins), max(c.AdminQuorum, 1))
+	for i, key := range c.Admins {
+		fmt.Fprintf(&b, "     %s%s\n", key, yours[i == own.admin])
+	}
+	b.WriteString("Settings that differ from their defaults:\n")
+	ofOneHost := map[bool]string{true: "  (not in the fingerprint)"}
+	for _, v := range settings {
+		fmt.Fprintf(&b, "  %s: %s%s\n", v.Name, escape.Printable(v.Value),
+			ofOneHost[slices.Contains(founding.OfOneHost, v.Name)])
+	}
+	fmt.Fprintf(&b, "\nFingerprint: %s\n\n", fingerprint)
+	b.WriteString("Compare all of it with every other organisation, by telephone or in person.\n")
+	if own.replica >= 0 {
+		fmt.Fprintf(&b, "If all have the same, start your replica: %s\n", p.startLine(file, own))
+	}
+	for _, warning := range warningsOf(c, own) {
+		p.names.Notef(p.stderr, "warning: %s", warning)
+	}
+	_, err = p.stdout.Write(b.Bytes())
+	return err
+}
+
+// startLine returns the command that starts this organisation's replica.
+func (p *program) startLine(file string, own ownKeys) string {
+	line := fmt.Sprintf("%s -i %d -c %s", p.names.Self, own.replica, escape.ShellWord(file))
+	if filepath.Dir(file) != filepath.Clean(own.dir) || exists(keyFile(file, own.replica)) {
+		line += " --key " + escape.ShellWord(filepath.Join(own.dir, founderKey))
+	}
+	return line
+}
+
+// warningsOf returns warnings about anything that could not be checked, that gives some party more power than a founder
+// should have, or that makes a replica's address unusable.
+func warningsOf(c *config.Config, own ownKeys) (warnings []string) {
+	warn := func(applies bool, format string, args ...any) {
+		if applies {
+			warnings = append(warnings, fmt.Sprintf(format, args...))
+		}
+	}
+	const unchecked = "there is no %s, so nothing has checked that your %s's key is in the configuration"
+	warn(own.replica < 0, unchecked, filepath.Join(own.dir, founderKey), "replica")
+	warn(own.admin < 0, unchecked, filepath.Join(own.dir, adminKey), "administrator")
+	if !c.Signed() {
+		return append(warnings, "clients need no keys in this cluster, so anybody can submit and read")
+	}
+	n, approvals := c.Present(), max(c.AdminQuorum, 1)
+	warn(len(c.Admins) != n, "there are %d administrators for %d replicas, so the organisations do not have one each",
+		len(c.Admins), n)
+	warn(approvals < protocol.Quorum(n), "admin_quorum is %d, so fewer administrators than a quorum of %d can "+
+		"replace all the others", approvals, protocol.Quorum(n))
+	warn(approvals > len(c.Admins)-c.F(), "admin_quorum is %d of %d, so the faulty organisations that the cluster "+
+		"tolerates can block every change", approvals, len(c.Admins))
+	local := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return config.IsLoopback(n.Host) })
+	remote := slices.ContainsFunc(c.Nodes, func(n config.Node) bool { return !n.Removed && !config.IsLoopback(n.Host) })
+	warn(local && remote, "some replicas have a loopback address, at which the others cannot reach them")
+	for i, n := range c.Nodes {
+		first := slices.IndexFunc(c.Nodes, func(other config.Node) bool { return other.Host == n.Host })
+		warn(first < i && !n.Removed && !config.IsLoopback(n.Host),
+			"replicas %d and %d both name the host %s, so %s cannot tell them apart", first, i, n.Host, certificates)
+	}
+	return warnings
+}

@@ -1,0 +1,187 @@
+package pbftd
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// These files are written next to the configuration.
+const (
+	certificates = "cluster.crt" // certificates holds the certificates of all replicas.
+	adminKey     = "admin.pem"   // adminKey holds the private key of the first administrator.
+)
+
+func (p *program) initCommand() *cobra.Command {
+	var hosts []string
+	cmd := &cobra.Command{
+		Use:   "init DIR",
+		Short: "Make the files of a new cluster whose replicas have keys",
+		Long: `init makes DIR with the configuration of a new cluster, a private key for each
+replica, and their certificates for programs such as curl. Nothing there is
+overwritten. The replicas run on this machine, and keep their data in DIR.
+
+With --hosts they run on those hosts: give each host ` + defaultConfig + ` and its own key
+file, and delete that file here. If several organisations run the replicas, and no
+key may leave its host, use the commands describe and assemble instead.
+
+Clients need keys, too: ` + adminKey + ` is that of the first one, who lets others in.`,
+		Args: cli.Args(1, 1, "one directory"),
+		RunE: func(_ *cobra.Command, args []string) error { return p.initCluster(args[0], hosts) },
+	}
+	cmd.Flags().StringSliceVar(&hosts, "hosts", nil,
+		"one `HOST[:PORT],…` for each replica (default: four on this machine)")
+	return cmd
+}
+
+func (p *program) initCluster(dir string, hosts []string) error {
+	nodes, err := nodesOf(hosts)
+	if err != nil {
+		return cli.Misused(err)
+	}
+	file := filepath.Join(dir, defaultConfig)
+	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s is there already: name another directory (%w)", file, fs.ErrExist)
+	}
+	data := "" // stays empty for other hosts, whose paths are unknown
+	if hosts == nil {
+		if data, err = filepath.Abs(filepath.Join(dir, "data")); err != nil {
+			return err
+		}
+	}
+	checked, err := config.Parse(file, configOf(nodes, "", data)) // validate before any file is written
+	if err != nil {
+		return cli.BadConfig(err)
+	}
+	nodes = checked.Nodes // The certificates need the hosts in canonical form.
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	if err := makeKeys(file, nodes); err != nil {
+		return err
+	}
+	admin, err := identity.MakeClient(filepath.Join(dir, adminKey), request.AdminClient)
+	if err != nil {
+		return err
+	}
+	text := configOf(nodes, crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey)), data)
+	if err = identity.WriteNew(file, text, 0o644); err == nil {
+		p.printMade(dir, nodes, soleAdmin, hosts != nil)
+	}
+	return err
+}
+
+// makeKeys creates the private keys and certificates of all replicas next to the configuration file, and stores the
+// public keys in nodes.
+func makeKeys(file string, nodes []config.Node) error {
+	var all []byte
+	for i := range nodes {
+		key, err := identity.MakeReplicaKey(keyFile(file, i))
+		if err != nil {
+			return err
+		}
+		c, err := identity.NewCertificates(key, nodes[i].Host)
+		if err != nil {
+			return err
+		}
+		nodes[i].Key = crypto.FormatPublicKey(key.Public().(ed25519.PublicKey))
+		all = append(all, c.Stored().PEM()...)
+	}
+	return identity.WriteNew(filepath.Join(filepath.Dir(file), certificates), all, 0o644)
+}
+
+// firstPort is the port of the first replica on a host.
+const firstPort = 30000
+
+// nodesOf assigns an address to every replica.
+func nodesOf(hosts []string) ([]config.Node, error) {
+	if hosts == nil {
+		hosts = []string{"localhost", "localhost", "localhost", "localhost"}
+	}
+	onHost := map[string]int{}
+	nodes := make([]config.Node, len(hosts))
+	for i, h := range hosts {
+		h = strings.TrimSpace(h)
+		host, port, err := net.SplitHostPort(h)
+		if err != nil { // the host has no port
+			host = strings.Trim(h, "[]")
+			port = strconv.Itoa(firstPort + onHost[host])
+			onHost[host]++
+		}
+		number, err := strconv.Atoi(port)
+		if err != nil || host == "" {
+			return nil, fmt.Errorf("--hosts: each entry must be HOST or HOST:PORT, got %q", h)
+		}
+		nodes[i] = config.Node{Host: host, Port: number}
+	}
+	return nodes, nil
+}
+
+// configOf returns the configuration of a new cluster. Its ID is random, so that it does not depend on the addresses. A
+// cluster on a single machine also gets its own data directory, because another cluster may have left data in the
+// default one.
+func configOf(nodes []config.Node, admin, data string) []byte {
+	var id crypto.ClusterID
+	_, _ = rand.Read(id[:]) // never fails
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "# All replicas and clients have this file. It holds no secret.\ncluster_id: %x\n", id[:])
+	fmt.Fprintf(&b, "%s: %d\nnodes:\n", rules.RulesVersionName, rules.Latest)
+	for _, n := range nodes {
+		key := ""
+		if n.Key != "" {
+			key = ", key: " + n.Key
+		}
+		fmt.Fprintf(&b, "  - {host: %q, port: %d%s}\n", n.Host, n.Port, key)
+	}
+	if data != "" {
+		fmt.Fprintf(&b, "data_dir: %q\n", data)
+	}
+	if admin != "" {
+		fmt.Fprintf(&b, "client_auth: %s\nadmins:\n  - %s\n", config.Signature, admin)
+	}
+	return b.Bytes()
+}
+
+// soleAdmin describes the key of an administrator who needs no approval from others.
+const soleAdmin = "the first client, who lets others in"
+
+// printMade lists the new files and the next steps. admin describes the holder of the administrator's key, and is
+// empty if there is none.
+func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts bool) {
+	fmt.Fprintf(p.stdout, "Made in %s:\n\n", escape.ShellWord(dir))
+	line := func(name, what string) { fmt.Fprintf(p.stdout, "  %-16s %s\n", name, what) }
+	line(defaultConfig, fmt.Sprintf("%d replicas with their public keys, for every host", len(nodes)))
+	for i, n := range nodes {
+		line(filepath.Base(keyFile("", i)), fmt.Sprintf("private key of replica %d, for %s alone", i, n.Host))
+	}
+	if admin != "" {
+		line(adminKey, "private key of "+admin)
+	}
+	line(certificates, "for curl --cacert and the like")
+	if !hosts {
+		file := escape.ShellWord(filepath.Join(dir, defaultConfig))
+		fmt.Fprintf(p.stdout, "\nStart it: %s --all -c %s\nUse it:   %s -c %s submit hello\n",
+			p.names.Self, file, p.names.Other, file)
+		return
+	}
+	fmt.Fprintf(p.stdout, "\nStart replica 0 on its host, beside %s and its key file: %s -i 0\n",
+		defaultConfig, p.names.Self)
+}

@@ -1,0 +1,68 @@
+package pbftd
+
+import (
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/server/replica"
+)
+
+func (p *program) keyCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "key FILE",
+		Short: "Print the public key of a replica, and make its key file if there is none",
+		Long: `key prints the public half of the private key in FILE, for the configuration of
+all replicas, as nodes[INDEX].key. If FILE does not exist, it makes a new key
+there first. The file stays on the replica's host; the line may go anywhere.`,
+		Args: cli.Args(1, 1, "one file"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			key, err := identity.ReadKey(args[0])
+			if errors.Is(err, fs.ErrNotExist) {
+				if key, err = identity.MakeReplicaKey(args[0]); err == nil {
+					fmt.Fprintf(p.stderr, "%s: made %s: keep it on this host, with a backup that nobody else can read\n",
+						p.names.Short, args[0])
+				}
+			}
+			if err != nil {
+				return err
+			}
+			fmt.Fprintln(p.stdout, crypto.FormatPublicKey(key.Public().(ed25519.PublicKey)))
+			return nil
+		},
+	}
+}
+
+// keyFile returns the default path of a replica's key file.
+func keyFile(config string, index int) string {
+	return filepath.Join(filepath.Dir(config), identity.ReplicaKey(index))
+}
+
+// of returns the options for the replica with the given index.
+func (o *options) of(cfg *config.Config, index int) replica.Options {
+	r := o.Options
+	r.Config, r.Index = cfg, index
+	if r.KeyFile == "" && cfg.Keyed() {
+		r.KeyFile = keyFile(o.config, index)
+		// A founder creates its key before it has an index, so that file's name contains none.
+		if founded := filepath.Join(filepath.Dir(o.config), founderKey); !exists(r.KeyFile) && exists(founded) {
+			r.KeyFile = founded
+		}
+	}
+	return r
+}
+
+// exists reports whether a file is there, even if it cannot be read.
+func exists(name string) bool {
+	_, err := os.Lstat(name)
+	return !errors.Is(err, fs.ErrNotExist)
+}

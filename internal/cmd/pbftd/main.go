@@ -1,0 +1,190 @@
+// Package pbftd implements the server's command line. It runs one replica of a PBFT cluster, or all replicas of a
+// configuration file in one process, and has subcommands that create clusters and work on stopped replicas' data. It is
+// an implementation detail of the commands cmd/pbftd and server.
+//
+// main.go defines the flags, and serve.go runs the replicas, with the help of signals.go, logging.go, pprof.go and
+// banner.go. The subcommands are in the files named *cmd.go, in configuration.go and in restoredir.go. memory.go,
+// cgroup.go, gc.go and hugepages_*.go adapt the process to the memory that it may use.
+package pbftd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/server/replica"
+)
+
+// Exit codes. The help text lists them.
+const (
+	exitOK          = 0
+	exitFailed      = 1
+	exitUsage       = cli.ExitInvalid
+	exitInterrupted = 130 // the code that a shell reports for SIGINT
+)
+
+// programName is shown by --version and /healthz.
+const programName = "pbft server"
+
+// Main runs the program and returns its exit code.
+func Main(names cli.Names) int {
+	p := &program{
+		names: names,
+		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: catchSignals, exit: os.Exit,
+		start: func(o replica.Options) (runner, error) { return replica.New(o) },
+	}
+	return p.main(os.Args[1:])
+}
+
+// program holds everything that the command line needs from its environment, so that tests can replace it.
+type program struct {
+	names          cli.Names
+	stdin          io.Reader
+	stdout, stderr io.Writer
+	signals        func() <-chan os.Signal // signals starts catching the signals that a replica handles.
+	exit           func(code int)          // exit ends the process at once, without a graceful stop.
+	start          func(replica.Options) (runner, error)
+}
+
+// main runs a command line and returns the exit code.
+func (p *program) main(args []string) int {
+	cmd := p.command()
+	cmd.SetArgs(cli.ReplaceFlags(args, oldFlags))
+	cmd.SetOut(p.stdout)
+	cmd.SetErr(p.stderr)
+	err := cmd.Execute()
+	if err == nil {
+		return exitOK
+	}
+	briefly(func() { fmt.Fprint(p.stderr, p.names.Describe(err)) })
+	if errors.As(err, &cli.Invalid{}) {
+		return exitUsage
+	}
+	return exitFailed
+}
+
+// briefly runs f and waits up to a second for it to return. It is for output that blocks if nobody reads it.
+func briefly(f func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f()
+	}()
+	late := time.NewTimer(flushTimeout)
+	defer late.Stop()
+	select {
+	case <-done:
+	case <-late.C:
+	}
+}
+
+const longHelp = `Runs replica INDEX of the cluster that FILE describes, or all of its replicas in
+one process (--all), which is enough to try things out: where there is no
+` + defaultConfig + `, it makes one for four replicas on this machine. It stays until
+SIGINT or SIGTERM.
+
+Exit codes:
+  0    stopped by SIGINT or SIGTERM
+  1    a port or data directory was in use, a replica had to halt, or its state is
+       not the others'
+  2    the command line or the configuration is wrong
+  130  a second signal came before the stop was complete`
+
+// examples are command lines without the program's name.
+var examples = [][2]string{
+	{"--all", "every replica of pbft.yaml"},
+	{"-i 0 -c pbft.yaml", "one of them"},
+	{"-i 0 -lf True", "log to log_0 in this directory"},
+	{"init demo", "make a cluster whose replicas have keys, in demo"},
+	{"describe a.example", "make this organisation's keys for a cluster of several"},
+	{"assemble *.txt", "make pbft.yaml of all organisations' descriptions"},
+	{"check data/0", "examine a data directory"},
+	{"restore state.pbft new --from pbft.yaml", "make a new cluster of a backup, in new"},
+	{"config pbft.yaml", "check a configuration and print what takes effect"},
+}
+
+func (p *program) command() *cobra.Command {
+	var o options
+	cmd := &cobra.Command{
+		Use:   "(-i INDEX | --all) [-c FILE]",
+		Short: "Run replicas of a PBFT cluster",
+		Long:  longHelp,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return cli.Misused(fmt.Errorf("unexpected argument %q", args[0]))
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			o.indexGiven = cmd.Flags().Changed("index")
+			return p.serve(&o)
+		},
+	}
+	p.names.Root(cmd, programName, examples)
+	o.define(cmd.Flags())
+	cmd.AddCommand(p.initCommand(), p.describeCommand(), p.assembleCommand(), p.fingerprintCommand(),
+		p.keyCommand(), p.configCommand(), p.checkCommand(), p.dumpCommand(), p.sealCommand(), p.restoreCommand())
+	return cmd
+}
+
+// options are the flags of the root command.
+type options struct {
+	replica.Options // Options is the template for every replica that runs.
+	indexGiven      bool
+	all             bool
+	config          string
+	insecure        bool
+	gomaxprocs      int
+	pprof           string
+	logToFile       bool
+	logFormat       string
+	logLevel        string
+}
+
+func (o *options) define(fs *pflag.FlagSet) {
+	fs.SortFlags = false
+	fs.IntVarP(&o.Index, "index", "i", 0, "which entry of the configuration's nodes to be: `INDEX` from 0")
+	fs.BoolVar(&o.all, "all", false, "run every replica of the configuration in this process")
+	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE`")
+	fs.Func("log_to_file", "`True` or False, also as -lf: log to log_<index> in this directory, at level debug",
+		o.setLogToFile)
+	fs.StringVar(&o.logFormat, "log-format", "text", "text or json")
+	fs.StringVar(&o.logLevel, "log-level", "", "debug, info, warn or error (default info, or debug for a file)")
+	fs.StringVar(&o.pprof, "pprof", "", "serve profiles over HTTP at this `ADDRESS`; a port alone is one of 127.0.0.1")
+	fs.StringVar(&o.KeyFile, "key", "",
+		"`FILE` with this replica's private key (default: replica-INDEX.pem or replica.pem beside the configuration)")
+	fs.StringVar(&o.TLSCert, "tls-cert", "",
+		"`FILE` with another certificate, such as one for browsers, for the names in it; read again when it changes")
+	fs.StringVar(&o.TLSKey, "tls-key", "", "`FILE` with the key of --tls-cert")
+	fs.BoolVar(&o.insecure, "insecure", false,
+		"allow addresses outside this machine although the configuration has no keys")
+	fs.IntVar(&o.gomaxprocs, "gomaxprocs", 0,
+		"how many threads run Go code at once, `N` (default: one per CPU that the process may use)")
+}
+
+// defaultConfig is the default configuration file.
+const defaultConfig = "pbft.yaml"
+
+// oldFlags maps the original program's flags to the current ones; see cli.ReplaceFlags.
+var oldFlags = map[string]string{"-lf": "--log_to_file", "--log-to-file": "--log_to_file"}
+
+// setLogToFile parses the value of --log_to_file. The flag requires a value, as it did in the original program, but
+// here False really means false.
+func (o *options) setLogToFile(s string) error {
+	switch strings.ToLower(s) {
+	case "true", "1", "yes", "on":
+		o.logToFile = true
+	case "false", "0", "no", "off", "":
+		o.logToFile = false
+	default:
+		return errors.New("allowed are True and False")
+	}
+	return nil
+}

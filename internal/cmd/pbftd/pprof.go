@@ -1,0 +1,45 @@
+package pbftd
+
+import (
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	_ "net/http/pprof" // registers its handlers on http.DefaultServeMux
+	"strings"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+)
+
+// servePprof serves profiles at addr until stop is called.
+func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
+	addr, err = pprofAddr(addr)
+	if err != nil {
+		return nil, cli.Misused(err)
+	}
+	ln, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("--pprof: %w: choose another address", err)
+	}
+	server := &http.Server{ReadHeaderTimeout: 10 * time.Second} // serves http.DefaultServeMux
+	go server.Serve(ln)                                         //nolint:errcheck // ends with an error always, at the stop
+	log.Info("profiles are served", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
+	return func() { _ = server.Close() }, nil
+}
+
+// pprofAddr turns the value of --pprof into a full address. The host defaults to 127.0.0.1, because profiles reveal the
+// contents of memory.
+func pprofAddr(s string) (string, error) {
+	if !strings.Contains(s, ":") {
+		s = ":" + s
+	}
+	host, port, err := net.SplitHostPort(s)
+	if err != nil || port == "" {
+		return "", fmt.Errorf("--pprof is %q, allowed are PORT and HOST:PORT", s)
+	}
+	if host == "" {
+		host = "127.0.0.1"
+	}
+	return net.JoinHostPort(host, port), nil
+}

@@ -1,0 +1,289 @@
+package pbftd
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/backup"
+	"github.com/pbft-go/pbft/server/replica"
+)
+
+// restoration holds the arguments of the restore command.
+type restoration struct {
+	options // options is used when a single replica is restored.
+	file    string
+	from    string
+	hosts   []string
+}
+
+func (p *program) restoreCommand() *cobra.Command {
+	r := &restoration{}
+	cmd := &cobra.Command{
+		Use:   "restore FILE DIR --from OLD",
+		Short: "Make a new cluster of a backup",
+		Long: `restore makes DIR with a new cluster that begins with the state in FILE, which
+"` + p.names.Other + ` backup" wrote. DIR may be an empty directory. FILE - is standard input.
+
+OLD is a configuration of the cluster that was backed up. Its keys verify the
+signatures in FILE, and it may be older or somewhat newer than the backup. The
+administrators, limits and versions of the new cluster come from FILE; only local
+settings, such as timeouts, come from OLD. Like init, restore makes new keys for the
+replicas, which run on this machine, or on those of --hosts, and the key of one more
+administrator. Clients keep their keys and their numbers.
+
+Whoever runs that holds all keys, so it does not suit a cluster of several organisations.
+Where no key may leave its host, copy OLD to NEW. Give it the new nodes, epoch: 1, a
+cluster_id of its own, the old one under former_ids, and the settings that
+"` + p.names.Other + ` backup verify FILE" prints. Compare what "` + p.names.Self + ` fingerprint NEW" prints
+on each host, and then run there
+
+  restore FILE --from OLD -c NEW -i INDEX
+
+and put the lines that this prints under sealed, in all files.`,
+		Args: cli.Args(1, 2, "a file, and a directory for the new cluster"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r.file = args[0]
+			if r.from == "" {
+				return cli.Misused(errors.New("which cluster was backed up? Name its configuration by --from: " +
+					"the keys in it prove the state"))
+			}
+			one := cmd.Flags().Changed("index") && cmd.Flags().Changed("config")
+			if one == (len(args) == 2) || one && r.hosts != nil {
+				return cli.Misused(errors.New("restore needs either a directory for the new cluster, " +
+					"or -c and -i for one replica of it"))
+			}
+			return p.withBackup(r, func(b *openBackup) error {
+				if one {
+					return p.restoreReplica(r, b)
+				}
+				return p.restoreCluster(r, b, args[1])
+			})
+		},
+	}
+	fs := cmd.Flags()
+	fs.StringVar(&r.from, "from", "", "configuration `OLD` of the cluster that was backed up")
+	fs.StringSliceVar(&r.hosts, "hosts", nil, "one `HOST[:PORT],…` for each replica (default: all on this machine)")
+	fs.IntVarP(&r.Index, "index", "i", 0, "make the data of one replica only: `INDEX` from 0")
+	fs.StringVarP(&r.config, "config", "c", defaultConfig, "configuration `NEW` of the new cluster, with -i")
+	fs.StringVar(&r.KeyFile, "key", "",
+		"`FILE` with that replica's private key (default: replica-INDEX.pem beside the configuration)")
+	return cmd
+}
+
+// An openBackup is a backup whose header has been verified.
+type openBackup struct {
+	name  string
+	from  *config.Config
+	head  *backup.Reader // head has read only the header.
+	whole io.Reader      // whole reads the backup from its first byte.
+}
+
+// withBackup verifies the header of the backup, prints what the user should know before relying on
+// it, and calls restore.
+func (p *program) withBackup(r *restoration, restore func(*openBackup) error) (err error) {
+	b := &openBackup{name: "the backup"}
+	if b.from, err = config.Load(r.from); err != nil {
+		return cli.BadConfig(err)
+	}
+	in := p.stdin
+	if r.file != "-" {
+		f, err := os.Open(r.file)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = f.Close() }()
+		in, b.name = f, r.file
+	}
+	var start bytes.Buffer // standard input cannot be read twice
+	if b.head, err = backup.NewReader(io.TeeReader(in, &start), b.from); err != nil {
+		return b.explain(err)
+	}
+	b.whole = io.MultiReader(&start, in)
+	p.warnAll(b.head.Warnings(r.from))
+	return restore(b)
+}
+
+func (p *program) warnAll(warnings []string) {
+	for _, w := range warnings {
+		p.names.Notef(p.stderr, "warning: %s", w)
+	}
+}
+
+// restore creates the data directories of the replicas in keys, which maps their indices to their key files.
+func (b *openBackup) restore(next *config.Config, keys map[int]string) (*replica.Restored, error) {
+	done, err := replica.Restore(replica.RestoreOptions{Backup: b.whole, From: b.from, Config: next, KeyFiles: keys})
+	if err != nil {
+		return nil, b.explain(err)
+	}
+	return done, nil
+}
+
+// explain adds the backup's name to an error and, if the backup is damaged, advice on what to do.
+func (b *openBackup) explain(err error) error {
+	if _, damaged := errors.AsType[*backup.DamageError](err); damaged {
+		err = fmt.Errorf("%w; use another copy of it, or another backup", err)
+	}
+	return fmt.Errorf("%s: %w", b.name, err)
+}
+
+// restoreReplica creates the data directory of one replica, and prints its vote.
+func (p *program) restoreReplica(r *restoration, b *openBackup) error {
+	next, err := config.Load(r.config)
+	if err != nil {
+		return cli.BadConfig(err)
+	}
+	if _, err := r.indices(len(next.Nodes)); err != nil {
+		return err
+	}
+	done, err := b.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile})
+	if err != nil {
+		return err
+	}
+	s := done.Replicas[0]
+	fmt.Fprintf(p.stderr, "%s\nThe backup has these settings:\n%s", done.Backup, b.head.Header.DescribeSettings())
+	p.warnAll(done.Differences)
+	if len(done.Differences) > 0 {
+		fmt.Fprintf(p.stderr, "If that is not intended, correct %s, delete %s, and restore again.\n", r.config, s.Dir)
+	}
+	fmt.Fprintf(p.stderr, "restored at %d %s in %s\n", s.N, s.State.Hex(), s.Dir)
+	fmt.Fprintf(p.stdout, "  - %s\n", s.Vote)
+	return nil
+}
+
+// restoreCluster creates all the files of a new cluster in dir.
+func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) error {
+	next, err := r.newConfig(b, dir)
+	if err != nil {
+		return err
+	}
+	target, err := openClusterDir(dir)
+	if err != nil {
+		return err
+	}
+	done, text, err := r.fillCluster(b, dir, next)
+	if err == nil {
+		err = target.commit(text)
+	}
+	if err != nil {
+		return errors.Join(err, target.abandon())
+	}
+	admin := ""
+	switch {
+	case next.AdminQuorum > 1:
+		admin = fmt.Sprintf("one of %d administrators, of whom %d must approve a change", len(next.Admins), next.AdminQuorum)
+		defer p.warnOfOneParty(dir, next) // It comes last, so that it is not overlooked.
+	case next.Signed():
+		admin = soleAdmin
+	}
+	p.printMade(dir, next.Nodes, admin, r.hosts != nil)
+	fmt.Fprintf(p.stdout, "\nIt begins with %s.\nThese settings come from the backup:\n\n%s", done.Backup,
+		b.head.Header.DescribeSettings())
+	if next.Signed() {
+		fmt.Fprintf(p.stdout, "\n%s is the key of one more administrator, %s.\n", adminKey, next.Admins[0])
+	}
+	if r.hosts != nil {
+		fmt.Fprintf(p.stdout, "\nGive each host its directory of %s, too: data/0 to replica 0.\n",
+			escape.ShellWord(filepath.Join(dir, dataName)))
+	}
+	return nil
+}
+
+// warnOfOneParty tells whoever restores a cluster of several organisations that it now depends on one of them.
+func (p *program) warnOfOneParty(dir string, next *config.Config) {
+	p.warnAll([]string{
+		fmt.Sprintf("this cluster needs %d administrators for every change, but you now hold the keys of all %d replicas, "+
+			"which is enough to control it alone, and the key of an additional administrator", next.AdminQuorum, len(next.Nodes)),
+		fmt.Sprintf("unless the other organisations trust you with that, delete %s and have each of them restore its own "+
+			"replica with -c and -i (\"If no key may leave its host\" in docs/backup.md)", escape.ShellWord(dir)),
+	})
+}
+
+// newConfig returns the configuration of the new cluster, without keys so far. The shared settings come from the
+// backup, where they are certified, because the old configuration file may be older or newer than the backup.
+func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, error) {
+	next, err := b.from.WithShared(config.EncodeValues(b.head.Header.Latest()))
+	if err != nil {
+		return nil, b.explain(fmt.Errorf("its settings: %w", err))
+	}
+	hosts := r.hosts
+	if hosts == nil {
+		hosts = slices.Repeat([]string{"localhost"}, next.Present())
+	}
+	nodes, err := nodesOf(hosts)
+	if err != nil {
+		return nil, cli.Misused(err)
+	}
+	data, err := filepath.Abs(filepath.Join(dir, dataName))
+	if err != nil {
+		return nil, err
+	}
+	fresh, err := config.Parse(filepath.Join(dir, defaultConfig), configOf(nodes, "", data))
+	if err != nil {
+		return nil, cli.BadConfig(err)
+	}
+	next.ClusterID, next.Nodes, next.DataDir = fresh.ClusterID, fresh.Nodes, data
+	next.Epoch, next.Sealed, next.Durability, next.ClusterState = 1, nil, config.Disk, fresh.ClusterState
+	next.FormerIDs = append([]crypto.ClusterID{b.head.Header.Cluster}, b.from.FormerIDs...)
+	return next, nil
+}
+
+// fillCluster creates the keys and the data of a cluster, and returns the text of its configuration.
+func (r *restoration) fillCluster(
+	b *openBackup, dir string, next *config.Config,
+) (done *replica.Restored, text []byte, err error) {
+	file := filepath.Join(dir, defaultConfig)
+	if err := makeKeys(file, next.Nodes); err != nil {
+		return nil, nil, err
+	}
+	if next.Signed() {
+		admin, err := identity.MakeClient(filepath.Join(dir, adminKey), request.AdminClient)
+		if err != nil {
+			return nil, nil, err
+		}
+		next.Admins = append([]string{crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey))}, next.Admins...)
+	}
+	if _, err := textOf(file, next); err != nil { // fail early, before the state is read
+		return nil, nil, err
+	}
+	keys := make(map[int]string)
+	for i := range next.Nodes {
+		keys[i] = keyFile(file, i)
+	}
+	if done, err = b.restore(next, keys); err != nil {
+		return nil, nil, err
+	}
+	for _, s := range done.Replicas {
+		next.Sealed = append(next.Sealed, s.Vote)
+	}
+	if r.hosts != nil {
+		next.DataDir = dataName
+	}
+	text, err = textOf(file, next)
+	return done, text, err
+}
+
+// textOf returns a configuration as YAML, after checking that the text is valid.
+func textOf(file string, c *config.Config) ([]byte, error) {
+	text, err := c.YAML()
+	if err == nil {
+		_, err = config.Parse(file, text)
+	}
+	if err != nil {
+		return nil, cli.BadConfig(err)
+	}
+	return text, nil
+}

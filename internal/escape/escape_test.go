@@ -1,0 +1,45 @@
+package escape
+
+import (
+	"strings"
+	"testing"
+	"unicode"
+	"unicode/utf8"
+)
+
+func TestPrintableEscapesOnlyWhatCanMislead(t *testing.T) {
+	for in, want := range map[string]string{
+		"put colour green":        "put colour green",
+		`C:\new "grün" 日本語 �`:     `C:\new "grün" 日本語 �`,
+		"می\u200cخواهم":           "می\u200cخواهم",
+		"a\nresult: OK\r\x1b[8mb": `a\nresult: OK\r\x1b[8mb`,
+		"\t\x00\x7f\u009b":        `\t\x00\x7f\u009b`,
+		"a\u202eb\u2066c\u2028d":  `a\u202eb\u2066c\u2028d`,
+		"\x9b\xff\xe2\x80":        `\x9b\xff\xe2\x80`,
+	} {
+		if got := Printable(in); got != want {
+			t.Errorf("Printable(%q) = %q, want %q", in, got, want)
+		}
+	}
+}
+
+func FuzzPrintable(f *testing.F) {
+	f.Add("a\n\x1b[8m\u202e\xff")
+	f.Fuzz(func(t *testing.T, in string) {
+		out := Printable(in)
+		dangerous := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) }
+		if !utf8.ValidString(out) || strings.ContainsFunc(out, dangerous) || Printable(out) != out {
+			t.Errorf("Printable(%q) = %q", in, out)
+		}
+	})
+}
+
+func TestShellWordIsOneWord(t *testing.T) {
+	for in, want := range map[string]string{
+		"a/b-c.yaml": "a/b-c.yaml", "a b": "'a b'", "it's": `'it'\''s'`, "": "''", "$x": "'$x'",
+	} {
+		if got := ShellWord(in); got != want {
+			t.Errorf("%q gives %s, want %s", in, got, want)
+		}
+	}
+}

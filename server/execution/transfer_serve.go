@@ -1,0 +1,238 @@
+package execution
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/server/execution/merkle"
+	"github.com/pbft-go/pbft/server/message"
+)
+
+// A lagging replica fetches a state that the others have certified (docs/protocol.md section 9). This file implements
+// the serving side; transfer_requests.go implements the fetching side.
+
+const (
+	// fragment is the maximum number of bytes of a piece that one message carries.
+	fragment = message.MaxFragment
+	// answerBytes limits the bytes of pieces sent in answer to one request, which bounds how much a request is
+	// amplified. The peer asks again for the rest.
+	answerBytes = 1 << 20
+	// pieceOverhead is charged against answerBytes for each message, in addition to its data.
+	pieceOverhead = 64
+	// clientChunk is the number of client leaves that are sent for one requested index.
+	clientChunk = 4096
+
+	// leaseTicks is how long an old checkpoint is retained after the last request for it. maxLeaseTicks limits how long
+	// it is retained once a newer one is stable, because a peer could otherwise keep it for ever by asking for it again
+	// and again. A tick is 10 ms.
+	leaseTicks    = 1000
+	maxLeaseTicks = 60_000
+
+	// offerUS is how long, in microseconds of agreed time, a replica keeps offering the same checkpoint to peers that
+	// are searching for a state. It is longer than the usual lag in execution between replicas.
+	offerUS = 500_000
+)
+
+// Post sends a message to a replica.
+type Post func(to message.ReplicaID, m message.Message)
+
+// Serve answers a request from a peer that is fetching a state.
+func (e *Engine) Serve(from message.ReplicaID, m message.Message, post Post) {
+	switch m := m.(type) {
+	case *message.FetchManifest:
+		e.serveManifest(from, m.N, post)
+	case *message.FetchNodes:
+		if c := e.leaseCheckpoint(from, m.N, post); c != nil {
+			e.serveNodes(from, c, m, post)
+		}
+	case *message.FetchPieces:
+		if c := e.leaseCheckpoint(from, m.N, post); c != nil {
+			e.servePieces(from, c, m, post)
+		}
+	}
+}
+
+// serveManifest sends the manifest of the checkpoint at n, or offers another checkpoint if that one is gone.
+//
+// Under load, a checkpoint may live for only a few milliseconds, so if each replica offered its latest, they would
+// all offer different ones. The offer is therefore the newest stable checkpoint that was the first in its period of
+// offerUS. That depends only on agreed time, so all replicas offer the same one.
+func (e *Engine) serveManifest(from message.ReplicaID, n uint64, post Post) {
+	e.searchedAt = e.tick + 1
+	c := cmp.Or(e.checkpointAt(n), e.offer)
+	if c == nil && len(e.checkpoints) > 0 {
+		c = e.checkpoints[0]
+	}
+	if c != nil {
+		e.renewLease(from, c)
+		post(from, &message.Manifest{State: *c.state, Differences: true})
+	}
+}
+
+// checkpointAt returns the checkpoint at n, or nil if it is not retained.
+func (e *Engine) checkpointAt(n uint64) *checkpoint {
+	for _, list := range [][]*checkpoint{e.checkpoints, e.leased} {
+		for _, c := range list {
+			if c.state.N == n {
+				return c
+			}
+		}
+	}
+	return nil
+}
+
+// lease records a peer's most recent request.
+type lease struct {
+	n    uint64 // the checkpoint that it asked for
+	tick uint64 // when it asked
+}
+
+// leaseCheckpoint returns the checkpoint at n, and retains it for a while. If the checkpoint is gone, it offers the
+// peer another one and returns nil.
+func (e *Engine) leaseCheckpoint(from message.ReplicaID, n uint64, post Post) *checkpoint {
+	c := e.checkpointAt(n)
+	if c == nil {
+		e.serveManifest(from, n, post)
+		return nil
+	}
+	e.renewLease(from, c)
+	return c
+}
+
+func (e *Engine) renewLease(from message.ReplicaID, c *checkpoint) {
+	for len(e.leases) <= int(from) {
+		e.leases = append(e.leases, lease{})
+	}
+	e.leases[from] = lease{c.state.N, e.tick}
+}
+
+// isLeased reports whether a peer is fetching, or may be about to fetch, a checkpoint that is older than the stable
+// one. The offer is retained only while peers are searching, because it may cost a full copy of the state.
+func (e *Engine) isLeased(c *checkpoint) bool {
+	if c == e.offer && e.searchedAt != 0 && e.tick-(e.searchedAt-1) < leaseTicks {
+		return true
+	}
+	return e.tick-c.supersededAt < maxLeaseTicks && slices.ContainsFunc(e.leases, func(l lease) bool {
+		return l.n == c.state.N && e.tick-l.tick < leaseTicks
+	})
+}
+
+// expireLeases releases the old checkpoints that no peer is fetching any more.
+func (e *Engine) expireLeases() {
+	e.leased = slices.DeleteFunc(e.leased, func(c *checkpoint) bool {
+		if e.isLeased(c) {
+			return false
+		}
+		if c == e.offer {
+			e.offer = nil
+		}
+		c.release(e.clients)
+		return true
+	})
+}
+
+// serveNodes sends the digests of the children of the requested inner nodes, or the leaves of a chunk of clients.
+func (e *Engine) serveNodes(from message.ReplicaID, c *checkpoint, m *message.FetchNodes, post Post) {
+	out := &message.Nodes{N: m.N, Component: m.Component, Level: m.Level, First: m.Indexes[0]}
+	switch m.Component {
+	case message.Application:
+		for k, i := range m.Indexes {
+			if out.Digests = e.appendChildren(out.Digests, c, m.Level, int(i)); out.Digests == nil {
+				return
+			}
+			if i != out.First+uint32(k) {
+				out.Indexes = m.Indexes
+			}
+		}
+		omitSame(out, m.Prints)
+	case message.Clients:
+		first := min(int(m.Indexes[0])*clientChunk, len(c.clients.clients))
+		end := min(first+clientChunk, len(c.clients.clients))
+		out.Digests = append(out.Digests, e.clients.leavesOf(c.clients, first, end)...)
+	default:
+		return
+	}
+	post(from, out)
+}
+
+// appendChildren appends the digests of the children of a node in the application's tree. It returns nil if there is
+// no such node.
+func (e *Engine) appendChildren(list []crypto.Digest, c *checkpoint, level uint32, i int) []crypto.Digest {
+	first := i * merkle.Fanout
+	switch {
+	case first >= merkle.NumBuckets || level == nodeLevel && first >= merkle.NumBuckets/merkle.Fanout:
+		return nil
+	case level != nodeLevel:
+		for i := range merkle.Fanout {
+			list = append(list, c.snapshot.Leaf(first+i))
+		}
+		return list
+	}
+	if c.nodes == nil {
+		c.nodes = c.snapshot.Nodes()
+	}
+	return append(list, c.nodes[first:first+merkle.Fanout]...)
+}
+
+// servePieces sends the requested pieces in fragments, until it has sent answerBytes. If the peer already has part of
+// a piece, it sends only the difference.
+func (e *Engine) servePieces(from message.ReplicaID, c *checkpoint, m *message.FetchPieces, post Post) {
+	sent, offset, prints := 0, m.Offset, m.Prints
+	for _, i := range m.Indexes {
+		if sent >= answerBytes {
+			return
+		}
+		var has merkle.Prints
+		has, prints = merkle.NextPrints(prints)
+		if d, cost := e.difference(c, m, i, has); d != nil && offset == 0 {
+			post(from, &message.Piece{N: m.N, Component: m.Component, Index: i, Size: uint64(len(d)), Data: d, Difference: true})
+			sent += cost + pieceOverhead
+			continue
+		}
+		data := e.piece(c, m.Component, i)
+		if len(data) > answerBytes {
+			e.cachedPiece = cachedPiece{m.N, m.Component, i, data, e.tick}
+		}
+		for first := true; first || offset < uint64(len(data)); first = false {
+			if sent >= answerBytes || offset > uint64(len(data)) {
+				return
+			}
+			part := data[offset:min(offset+fragment, uint64(len(data)))]
+			post(from, &message.Piece{
+				N: m.N, Component: m.Component, Index: i, Offset: offset, Size: uint64(len(data)), Data: part,
+			})
+			sent += len(part) + pieceOverhead
+			offset += uint64(len(part))
+		}
+		offset = 0
+	}
+}
+
+// cachedPiece holds the last piece that was too large for one answer. The peer will ask for the next part straight
+// away, and building a part costs as much as building the whole piece.
+type cachedPiece struct {
+	n         uint64 // the checkpoint that the piece belongs to
+	component message.Component
+	index     uint32
+	data      []byte
+	tick      uint64 // the tick of the last request for it
+}
+
+// piece returns a piece of a checkpoint, or nil if there is none with this index.
+func (e *Engine) piece(c *checkpoint, component message.Component, i uint32) []byte {
+	p := &e.cachedPiece
+	switch {
+	case p.data != nil && p.n == c.state.N && p.component == component && p.index == i:
+		return p.data
+	case component == message.Application && i < merkle.NumBuckets:
+		return c.snapshot.Piece(int(i))
+	case component == message.Clients && int(i) < len(c.clients.clients):
+		return clientPiece(e.clients.clientAt(c.clients, c.clients.clients[i]))
+	case component == message.History && i == 0:
+		return appendFrontier(nil, &c.frontier)
+	case component == message.Configuration && i == 0:
+		return c.epochs.append(nil)
+	}
+	return nil
+}
