@@ -26,27 +26,57 @@ var Set []byte
 // and the health service, come from the program's global registry.
 func Resolver() (protodesc.Resolver, error) { return resolver() }
 
-// resolver builds the resolver only once, because doing so takes longer than the rest of a replica's start-up.
+// resolver builds the resolver only once, because all replicas of a process can share it.
 var resolver = sync.OnceValues(newResolver)
 
+// newResolver links the files in Set with the files that they import, and with nothing else. Other packages in the
+// program may register files that cannot be linked: etcd's API, for example, registers "kv.proto" but imports it under
+// another path.
 func newResolver() (protodesc.Resolver, error) {
-	var fds descriptorpb.FileDescriptorSet
-	if err := proto.Unmarshal(Set, &fds); err != nil {
+	var set descriptorpb.FileDescriptorSet
+	if err := proto.Unmarshal(Set, &set); err != nil {
 		return nil, fmt.Errorf("descriptor set: %w; run make generate", err)
 	}
-	own := make(map[string]bool)
-	for _, fd := range fds.GetFile() {
-		own[fd.GetName()] = true
+	included := make(map[string]bool)
+	for _, file := range set.GetFile() {
+		included[file.GetName()] = true
 	}
-	protoregistry.GlobalFiles.RangeFiles(func(file protoreflect.FileDescriptor) bool {
-		if !own[file.Path()] {
-			fds.File = append(fds.File, protodesc.ToFileDescriptorProto(file))
+	for i := 0; i < len(set.File); i++ { // The list grows as imports are added.
+		for _, path := range set.File[i].GetDependency() {
+			if included[path] {
+				continue
+			}
+			imported, err := protoregistry.GlobalFiles.FindFileByPath(path)
+			if err != nil {
+				return nil, fmt.Errorf("descriptor set: %s imports %s, whose Go code is not linked into this program: %w",
+					set.File[i].GetName(), path, err)
+			}
+			included[path] = true
+			set.File = append(set.File, protodesc.ToFileDescriptorProto(imported))
 		}
-		return true
-	})
-	files, err := protodesc.NewFiles(&fds)
-	if err != nil {
-		return nil, fmt.Errorf("descriptor set: %w; run make generate, and link the Go code of what it imports", err)
 	}
-	return files, nil
+	files, err := protodesc.NewFiles(&set)
+	if err != nil {
+		return nil, fmt.Errorf("descriptor set: %w; run make generate", err)
+	}
+	return overlay{files}, nil
+}
+
+// overlay looks a descriptor up in the commented files first, and then in the program's global registry.
+type overlay struct{ commented *protoregistry.Files }
+
+func (o overlay) FindFileByPath(path string) (protoreflect.FileDescriptor, error) {
+	file, err := o.commented.FindFileByPath(path)
+	if err != nil {
+		return protoregistry.GlobalFiles.FindFileByPath(path)
+	}
+	return file, nil
+}
+
+func (o overlay) FindDescriptorByName(name protoreflect.FullName) (protoreflect.Descriptor, error) {
+	descriptor, err := o.commented.FindDescriptorByName(name)
+	if err != nil {
+		return protoregistry.GlobalFiles.FindDescriptorByName(name)
+	}
+	return descriptor, nil
 }

@@ -100,3 +100,20 @@ func TestResolverFindsWhatIsLinked(t *testing.T) {
 		t.Error("found a file that does not exist")
 	}
 }
+
+// TestMain registers a file whose import is missing from the global registry, as etcd's API does. Every test of this
+// package therefore also checks that such a file does not keep the resolver from being built.
+func TestMain(m *testing.M) {
+	file, err := protodesc.FileOptions{AllowUnresolvable: true}.New(&descriptorpb.FileDescriptorProto{
+		Name:       proto.String("foreign.proto"),
+		Package:    proto.String("foreign"),
+		Dependency: []string{"registered/under/another/path.proto"},
+	}, protoregistry.GlobalFiles)
+	if err != nil {
+		panic(err)
+	}
+	if err := protoregistry.GlobalFiles.RegisterFile(file); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
