@@ -6,6 +6,14 @@
 // that matters in the State that it is given, and depend on nothing else.
 //
 // Only [StateMachine] is required. An application may also implement [Reader], [Restorer] and [Versioned].
+//
+// Besides the methods of [State], an application can use these functions:
+//
+//   - [Scan] lists entries, and [Size] tells how full the state is.
+//   - [Atomically] undoes an operation that fails half-way.
+//   - [SetTimer] has Apply called at an agreed time, even in an idle cluster.
+//   - [CallerOf] tells who is reading, as [Op.Caller] tells who has submitted an operation.
+//
 // docs/application.md walks through an example.
 package statemachine
 
@@ -53,6 +61,11 @@ type Batch struct {
 
 	// Version is the agreed version of the application, under which Ops must be executed; see Versioned.
 	Version uint64
+
+	// Timers holds the timers that fire in this batch, ordered by time and then by key. They have already been removed
+	// from the state, and have no results. Apply should handle them before Ops, which may be empty. An application
+	// that sets no timers never sees any, and is never called without operations. See [Timer].
+	Timers []Timer
 }
 
 // Op is a single operation submitted by a client.

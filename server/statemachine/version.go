@@ -24,7 +24,7 @@ func MaxVersion(sm StateMachine) uint64 {
 // passed to Apply, Read or Restored. In Apply it equals Batch.Version, and otherwise it is the
 // version of the next batch. It returns 0 for a state without an AppVersion method.
 func VersionOf(st View) uint64 {
-	if v, ok := st.(interface{ AppVersion() uint64 }); ok {
+	if v, ok := find[interface{ AppVersion() uint64 }](st); ok {
 		return v.AppVersion()
 	}
 	return 0
@@ -40,3 +40,4 @@ type versionedState struct {
 }
 
 func (s versionedState) AppVersion() uint64 { return s.version }
+func (s versionedState) unwrap() View       { return s.State }

@@ -1,0 +1,112 @@
+package statemachine
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+)
+
+// ErrFull means that the state has no room for an entry or a timer.
+var ErrFull = errors.New("the state is full")
+
+// Undoer is implemented by states that can undo their own changes. Applications call [Atomically].
+type Undoer interface {
+	// Atomically calls f, and undoes the changes that f has made to the state as the function of the same name does.
+	Atomically(f func() error) error
+}
+
+// Atomically calls f, and keeps either all or none of the changes that f makes to its entries and timers.
+//
+// The changes are undone if f returns an error, which Atomically then returns, or if f panics. They are also undone
+// if the state had no room for a Put or a [SetTimer] within f, in which case Atomically returns [ErrFull] unless f
+// has an error of its own. So f need not check the result of each Put. Undoing never fails for lack of room.
+//
+// Calls may be nested. When an inner call fails, only its own changes are undone, and the outer function decides
+// whether to go on. Only the state is restored, so update any caches and add the result after Atomically returns.
+func Atomically(st State, f func(st State) error) error {
+	if u, ok := find[Undoer](st); ok {
+		return u.Atomically(func() error { return f(st) })
+	}
+	r := &recorder{State: st}
+	return r.Atomically(func() error { return f(r) })
+}
+
+// A recorder makes an Undoer of a state that is not one, such as a map in an application's tests.
+type recorder struct {
+	State
+	undo    []func() // restores what each change has overwritten, oldest first
+	refused bool     // whether the innermost call of Atomically has run out of room
+}
+
+func (r *recorder) unwrap() View { return r.State }
+
+func (r *recorder) Atomically(f func() error) error {
+	mark, outer := len(r.undo), r.refused
+	r.refused = false
+	keep := false
+	defer func() {
+		if !keep {
+			for _, undo := range slices.Backward(r.undo[mark:]) {
+				undo()
+			}
+			r.undo = r.undo[:mark]
+		}
+		r.refused = outer
+	}()
+	err := f()
+	if err == nil && r.refused {
+		err = ErrFull
+	}
+	keep = err == nil
+	return err
+}
+
+func (r *recorder) Put(key, value []byte) bool {
+	r.remember(key)
+	ok := r.State.Put(key, value)
+	r.refused = r.refused || !ok
+	return ok
+}
+
+func (r *recorder) Delete(key []byte) {
+	r.remember(key)
+	r.State.Delete(key)
+}
+
+func (r *recorder) remember(key []byte) {
+	old, existed := r.Get(key)
+	key, old = bytes.Clone(key), bytes.Clone(old)
+	r.undo = append(r.undo, func() {
+		if !existed {
+			r.State.Delete(key)
+		} else if !r.State.Put(key, old) {
+			panic("statemachine: the state refused an entry that it held before; it must implement Undoer")
+		}
+	})
+}
+
+func (r *recorder) TimerAt(key []byte) (int64, bool) { return TimerAt(r.State, key) }
+
+func (r *recorder) SetTimer(key []byte, atUS int64) error {
+	r.rememberTimer(key)
+	err := SetTimer(r.State, key, atUS)
+	r.refused = r.refused || errors.Is(err, ErrFull)
+	return err
+}
+
+func (r *recorder) CancelTimer(key []byte) {
+	r.rememberTimer(key)
+	CancelTimer(r.State, key)
+}
+
+func (r *recorder) rememberTimer(key []byte) {
+	atUS, existed := r.TimerAt(key)
+	key = bytes.Clone(key)
+	r.undo = append(r.undo, func() {
+		if !existed {
+			CancelTimer(r.State, key)
+		} else if SetTimer(r.State, key, atUS) != nil {
+			panic("statemachine: the state refused a timer that it held before; it must implement Undoer")
+		}
+	})
+}

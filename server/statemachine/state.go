@@ -1,0 +1,72 @@
+package statemachine
+
+import (
+	"fmt"
+	"iter"
+)
+
+// Scanner is implemented by states whose entries can be listed. Applications call [Scan].
+type Scanner interface {
+	// Scan behaves as the function of the same name.
+	Scan(prefix []byte) iter.Seq2[[]byte, []byte]
+}
+
+// Scan returns the keys that start with prefix, and their values, in ascending order of the keys. The order
+// depends on nothing but the keys, so Scan is safe to use in Apply, Read and Restored alike.
+//
+// The keys and values are copies, which the caller may keep. The body of the loop may change the state: a key that
+// it deletes is skipped, a key that it adds is not visited, and each value is read when its key is reached.
+//
+// The state is a hash table, so every Scan looks at all keys, however few of them match. Use it to rebuild an index
+// in Restored, or for a rare operation on a small state. Do not use it for every request.
+//
+// Scan panics if st is not a [Scanner]. The states of a replica and of execution.NewStore are.
+func Scan(st View, prefix []byte) iter.Seq2[[]byte, []byte] {
+	return need[Scanner](st, "Scan").Scan(prefix)
+}
+
+// Sizer is implemented by states that know their size. Applications call [Size].
+type Sizer interface {
+	// Size returns the number of bytes in use.
+	Size() int
+	// Limit returns the largest size to which the state may grow, in bytes.
+	Limit() int
+}
+
+// EntryOverhead is the number of bytes that an entry or a timer counts for, in addition to its key and its value.
+// The value of a timer takes 8 bytes.
+const EntryOverhead = 8
+
+// Size returns the number of bytes that the entries and timers of st take up, and the limit for that number, which is
+// the setting max_state_bytes. Both are the same on every replica. used can exceed limit if the limit was lowered.
+//
+// Size panics if st is not a [Sizer]. The states of a replica and of execution.NewStore are.
+func Size(st View) (used, limit int) {
+	s := need[Sizer](st, "Size")
+	return s.Size(), s.Limit()
+}
+
+// A wrapper is a state of this package that adds something to another state.
+type wrapper interface{ unwrap() View }
+
+// find returns the outermost state that implements T, looking through the wrappers of this package.
+func find[T any](st View) (T, bool) {
+	for {
+		t, ok := st.(T)
+		w, wraps := st.(wrapper)
+		if ok || !wraps {
+			return t, ok
+		}
+		st = w.unwrap()
+	}
+}
+
+// need is like find, for a function that cannot do without T.
+func need[T any](st View, function string) T {
+	t, ok := find[T](st)
+	if !ok {
+		panic(fmt.Sprintf("statemachine: a state of type %T does not support %s; in tests, use execution.NewStore",
+			st, function))
+	}
+	return t
+}
