@@ -184,8 +184,8 @@ func (r *Replica) joinEpoch() {
 func (r *Replica) hasFirstState() bool { return r.epoch.began == nil || r.lastExec >= r.c.First }
 
 // resetForEpoch empties the log and forgets all votes. It keeps everything that does not belong to an epoch: the
-// pending requests, the progress of execution, which peers have ever voted, the clocks and measurements, and the
-// numbering of records.
+// pending requests, the progress of execution and of catching up, which peers have ever voted, the clocks and
+// measurements, and the numbering of records.
 func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	old := *r
 	fresh, err := newForEpoch(&r.c, r.sign, m)
@@ -198,7 +198,8 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	r.execSent, r.lastExec, r.lastTimeUS, r.revoked = old.execSent, old.lastExec, old.lastTimeUS, old.revoked
 	r.tick, r.wallUS, r.outage, r.rejoin = old.tick, old.wallUS, old.outage, old.rejoin
 	r.restart.restored, r.measurements = old.restart.restored, old.measurements
-	r.catchUp.installing = old.catchUp.installing // The host keeps fetching that state.
+	r.catchUp = old.catchUp // The gap remains, and the host keeps fetching any state that it was asked for.
+	r.catchUp.target, r.catchUp.nextTarget = nil, nil
 	r.timers.paused, r.timers.latency = old.timers.paused, old.timers.latency
 	r.timers.progressed(r.tick)
 	r.timers.servingSince = r.serviceTime()

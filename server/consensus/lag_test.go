@@ -114,6 +114,25 @@ func TestSection9_1_TheCheaperWayIsChosenEarly(t *testing.T) {
 	}
 }
 
+// A faulty replica can begin one epoch after another by rejoining. If each epoch restarted the catch-up, a lagging
+// replica would never give up on batches that the others no longer have.
+func TestSection9_1_NewEpochsDoNotPostponeTheStateTransfer(t *testing.T) {
+	l := newLab(t, 4, 3, roomy)
+	for epoch := uint64(1); l.catchUp.installing == 0; epoch++ {
+		if epoch > 20 {
+			t.Fatalf("after %d ticks without a batch, the replica has not asked for the state", l.tick)
+		}
+		m, n := startOf(0), 64*epoch
+		m.Epoch.Number, m.Epoch.Boundary, m.State.N, m.State.Epoch = epoch, n, n, epoch-1
+		m.Certificate.Votes[0] = message.Checkpoint{Epoch: epoch - 1, N: n, Boundary: n}
+		l.do(Input{Kind: InEpochStart, Epoch: m})
+		if l.Epoch() != epoch {
+			t.Fatalf("the replica is in epoch %d, want %d", l.Epoch(), epoch)
+		}
+		l.ticksInTouch(l.timeout() / 4)
+	}
+}
+
 func TestSection8_1_ViewChangesAreResentOncePerLongRoundTrip(t *testing.T) {
 	l := newLab(t, 4, 3, func(c *Config) {
 		roomy(c)

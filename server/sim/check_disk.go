@@ -203,10 +203,16 @@ func (k *checker) checkRestored(h *host, before *durableState) {
 }
 
 // restoredViewChange treats a restored view change as sent, because this replica's new view may refer to it
-// before any other replica receives it.
+// before any other replica receives it. A view change that survives only inside the record of a new view is durable
+// too.
 func (k *checker) restoredViewChange(h *host, records []consensus.Record) {
 	s := &k.replicas[h.id]
 	for i := range records {
+		for _, m := range records[i].Set {
+			if int(m.Replica) == h.id && m.Epoch == s.epoch {
+				s.records[recordKey{kind: consensus.RecViewChange, view: m.NewView}] = crypto.Digest{}
+			}
+		}
 		m, ok := records[i].Msg.(*message.ViewChange)
 		if !ok {
 			continue
