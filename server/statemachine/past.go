@@ -1,0 +1,45 @@
+package statemachine
+
+// PastReader is implemented by a [Reader] that can also answer as of an earlier batch.
+//
+// Replicas execute at slightly different times, so their answers to a read differ whenever a write affects it. A
+// client then has to order the read, unless it can ask all replicas about the same batch. A PastReader's reads
+// therefore stay unordered while writes go on. Clients can also read a large result in several pages, all as of
+// one batch, and follow the application's state from batch to batch.
+type PastReader interface {
+	Reader
+	// ReadAt appends to b the result that Read would have given for op at the end of batch n. The replica has
+	// executed batch n, and st is the current state, which may reflect later batches. Apply is not called for
+	// batches without operations, so n may be a number that the application has never seen.
+	//
+	// ReadAt reports false if it no longer knows the answer, or cannot answer op at all. How far back it can answer
+	// may differ between replicas, but all replicas that report true must give the same bytes. If Apply has not
+	// been called since batch n, the replica may call Read instead.
+	ReadAt(n uint64, op []byte, st View, b []byte) (result []byte, ok bool)
+}
+
+// Emitter is implemented by a State that records events. The State that a replica provides is an Emitter. A test
+// can implement it to see which events an application emits.
+type Emitter interface {
+	// Emit records a copy of an event.
+	Emit(topic string, data []byte)
+}
+
+// Emit publishes an event, which clients receive by following the application's events. The topic says what the
+// event is about, such as "transfer". Emit copies data, and does nothing unless st is an [Emitter].
+//
+// Events are not part of the state. Replicas keep them with the history of executed batches, and a client accepts
+// an event only if f+1 replicas report it. Like results, events must therefore be deterministic. If a topic is
+// longer than MaxTopic, followers receive its first MaxTopic bytes. If data is longer than MaxFollowed, they receive
+// only its size and digest.
+func Emit(st State, topic string, data []byte) {
+	if e, ok := st.(Emitter); ok {
+		e.Emit(topic, data)
+	}
+}
+
+// Limits on what followers receive, in bytes.
+const (
+	MaxTopic    = 1024    // the maximum length of an event's topic
+	MaxFollowed = 4 << 20 // the size of the largest result or event that the history keeps in full
+)
