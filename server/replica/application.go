@@ -2,14 +2,11 @@ package replica
 
 import (
 	"fmt"
-	"maps"
 	"runtime"
-	"slices"
 	"strings"
 
+	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/server/statemachine"
-	"github.com/pbft-go/pbft/server/statemachine/kv"
-	"github.com/pbft-go/pbft/server/statemachine/log"
 )
 
 // application wraps the state machine for the executor. It times the batch that is being applied, and adds the source
@@ -65,24 +62,18 @@ func origin() string {
 	return ""
 }
 
-// applications are the state machines that a configuration can name.
-var applications = map[string]func() statemachine.StateMachine{
-	"log": func() statemachine.StateMachine { return log.New() },
-	"kv":  func() statemachine.StateMachine { return kv.New() },
-}
-
 // CheckStateMachine returns an error unless name is one of the built-in applications. A program that sets
 // Options.StateMachine does not need to call it.
 func CheckStateMachine(name string) error {
-	_, err := stateMachine(name)
+	_, err := apps.Builtin.Find(name)
 	return err
 }
 
+// stateMachine returns a new instance of a built-in application.
 func stateMachine(name string) (statemachine.StateMachine, error) {
-	if f := applications[name]; f != nil {
-		return f(), nil
+	app, err := apps.Builtin.Find(name)
+	if err != nil {
+		return nil, err
 	}
-	return nil, fmt.Errorf("state_machine: is %q, this program has %s; "+
-		"another one needs a program of its own, see docs/application.md",
-		name, strings.Join(slices.Sorted(maps.Keys(applications)), " and "))
+	return app.New(), nil
 }

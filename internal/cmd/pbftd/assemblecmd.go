@@ -2,6 +2,7 @@ package pbftd
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -15,7 +16,6 @@ import (
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/founding"
 	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/server/replica"
 )
 
 func (p *program) assembleCommand() *cobra.Command {
@@ -52,6 +52,7 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	if err != nil {
 		return cli.Misused(err)
 	}
+	p.addAppSettings(settings)
 	var all []*founding.Description
 	var errs []error
 	for _, file := range files {
@@ -73,11 +74,24 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	if err := writeOnce(newFile{file, c.File}, newFile{filepath.Join(dir, certificates), c.Certificates}); err != nil {
 		return err
 	}
-	if err := replica.CheckStateMachine(c.Config.StateMachine); err != nil {
+	if _, err := p.apps.Find(c.Config.StateMachine); err != nil {
 		p.names.Notef(p.stderr, "warning: this program cannot run the cluster: %v", err)
 	}
 	fmt.Fprintf(p.stdout, "Wrote %s and %s.\n\n", escape.ShellWord(file), escape.ShellWord(filepath.Join(dir, certificates)))
 	return p.printFingerprint(file, c.Config, own)
+}
+
+// addAppSettings adds the initial settings of the chosen application, unless the user has set the same keys.
+func (p *program) addAppSettings(settings map[string]string) {
+	app, err := p.apps.Find(cmp.Or(settings["state_machine"], p.apps[0].Name))
+	if err != nil {
+		return // assemble warns of this once it has written the files
+	}
+	for key, value := range app.Initial() {
+		if _, set := settings[key]; !set {
+			settings[key] = value
+		}
+	}
 }
 
 func parseSettings(assignments []string) (map[string]string, error) {

@@ -7,8 +7,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 func (p *program) checkCommand() *cobra.Command {
@@ -79,7 +81,8 @@ batches that are dropped, and the settings that differ from the cluster's.`,
 				return err
 			}
 			s, err := replica.Seal(replica.SealOptions{
-				Dir: args[0], Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile, Replay: replay, Borrowed: borrowed,
+				Dir: args[0], Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile,
+				StateMachine: p.appOrStandIn(cfg.StateMachine), Replay: replay, Borrowed: borrowed,
 			})
 			if err != nil {
 				return err
@@ -100,6 +103,28 @@ batches that are dropped, and the settings that differ from the cluster's.`,
 	fs.BoolVar(&borrowed, "borrowed", false, "DIR holds the data of another replica, which you trust")
 	return cmd
 }
+
+// appOrStandIn returns an instance of the named application. If this program does not contain it, the result is a
+// stand-in, which is enough to seal a replica that was stopped in an orderly way: that has saved the effects of all its
+// batches, so none of them is executed again.
+func (p *program) appOrStandIn(name string) statemachine.StateMachine {
+	app, err := p.apps.Find(name)
+	if err != nil {
+		return standIn{err}
+	}
+	return app.New()
+}
+
+// A standIn takes the place of an application that the program does not contain.
+type standIn struct{ missing error }
+
+// Apply panics, which Seal reports as an error.
+func (s standIn) Apply(*statemachine.Batch, statemachine.State, *statemachine.Results) {
+	panic(s.missing)
+}
+
+// MaxVersion implements statemachine.Versioned.
+func (standIn) MaxVersion() uint64 { return rules.MaxVersion }
 
 // reportSeal tells the operator what starting the sealed state would change or lose.
 func (p *program) reportSeal(s *replica.Sealed) {

@@ -1,8 +1,8 @@
 // Package pbftd implements the server's command line. It runs one replica of a PBFT cluster, or all replicas of a
 // configuration file in one process, and has subcommands that create clusters and work on stopped replicas' data. It is
-// an implementation detail of the commands cmd/pbftd and server.
+// an implementation detail of the commands cmd/pbftd and server, and of the package server/pbftd.
 //
-// main.go defines the flags, and serve.go runs the replicas, with the help of signals.go, logging.go, pprof.go and
+// embedded.go is the entry point for users' programs. main.go defines the flags, and serve.go runs the replicas, with the help of signals.go, logging.go, pprof.go and
 // banner.go. The subcommands are in the files named *cmd.go, in configuration.go and in restoredir.go. memory.go,
 // cgroup.go, gc.go and hugepages_*.go adapt the process to the memory that it may use.
 package pbftd
@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/server/replica"
 )
@@ -30,27 +31,36 @@ const (
 	exitInterrupted = 130 // the code that a shell reports for SIGINT
 )
 
-// programName is shown by --version and /healthz.
+// programName is the title of pbftd itself.
 const programName = "pbft server"
 
-// Main runs the program and returns its exit code.
-func Main(names cli.Names) int {
-	p := &program{
-		names: names,
-		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: catchSignals, exit: os.Exit,
-		start: func(o replica.Options) (runner, error) { return replica.New(o) },
-	}
+// Main runs pbftd with the built-in applications, and returns its exit code. The extra commands are passed in, rather
+// than imported here, so that users' programs do not link them or their dependencies.
+func Main(names cli.Names, extra ...*cobra.Command) int {
+	p := newProgram(names)
+	p.extra = extra
 	return p.main(os.Args[1:])
 }
 
 // program holds everything that the command line needs from its environment, so that tests can replace it.
 type program struct {
 	names          cli.Names
+	title          string           // title is shown by --version and /healthz.
+	apps           apps.Table       // apps lists the applications that the program can run.
+	extra          []*cobra.Command // extra holds the commands that only pbftd itself has.
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	signals        func() <-chan os.Signal // signals starts catching the signals that a replica handles.
 	exit           func(code int)          // exit ends the process at once, without a graceful stop.
 	start          func(replica.Options) (runner, error)
+}
+
+func newProgram(names cli.Names) *program {
+	return &program{
+		names: names, title: programName, apps: apps.Builtin,
+		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, signals: catchSignals, exit: os.Exit,
+		start: func(o replica.Options) (runner, error) { return replica.New(o) },
+	}
 }
 
 // main runs a command line and returns the exit code.
@@ -127,10 +137,11 @@ func (p *program) command() *cobra.Command {
 			return p.serve(&o)
 		},
 	}
-	p.names.Root(cmd, programName, examples)
+	p.names.Root(cmd, p.title, examples)
 	o.define(cmd.Flags())
 	cmd.AddCommand(p.initCommand(), p.describeCommand(), p.assembleCommand(), p.fingerprintCommand(),
 		p.keyCommand(), p.configCommand(), p.checkCommand(), p.dumpCommand(), p.sealCommand(), p.restoreCommand())
+	cmd.AddCommand(p.extra...)
 	return cmd
 }
 

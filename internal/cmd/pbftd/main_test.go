@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/server/replica"
 )
@@ -85,7 +86,8 @@ func newTestbed(expect int, run func(ctx context.Context) error, signals ...os.S
 	}
 	b := &testbed{}
 	b.program = program{
-		names:  cli.Names{Short: "server", Self: "go run ./server", Other: "go run ./client"},
+		names: cli.Names{Short: "server", Self: "go run ./server", Other: "go run ./client"},
+		title: programName, apps: apps.Builtin,
 		stdout: &b.stdout, stderr: &b.stderr, signals: func() <-chan os.Signal { return ch },
 		exit: func(code int) { panic("exit " + strconv.Itoa(code)) },
 		start: func(o replica.Options) (runner, error) {
@@ -323,8 +325,7 @@ func TestWrongUseIsRefusedWithCode2(t *testing.T) {
 		{[]string{"-i", "0", "-c", sample, "--gomaxprocs", "-1"}, "server: --gomaxprocs is -1, allowed are 1 and more"},
 		{[]string{"-i", "0", "-c", sample, "--pprof", "a:b:c"}, `server: --pprof is "a:b:c", allowed are PORT and HOST:PORT`},
 		{[]string{"-i", "0", "-c", "absent.yaml"}, "server: configuration: open absent.yaml: no such file"},
-		{[]string{"-i", "0", "-c", kvv}, `cluster.yaml: state_machine: is "kvv", this program has kv and log`},
-		{[]string{"config", kvv}, `cluster.yaml: state_machine: is "kvv", this program has kv and log`},
+		{[]string{"-i", "0", "-c", kvv}, `cluster.yaml: state_machine is "kvv", but this program runs only `},
 		{[]string{"config", write(t, "nodes: [{host: localhost, port: 30000}]\ndata_dir: $HOME/x\n")},
 			`cluster.yaml: data_dir: is "$HOME/x", variables have no value here`},
 		{[]string{"-i", "0", "-c", far}, `nodes[0].host: is "10.1.2.3", allowed is loopback`},
