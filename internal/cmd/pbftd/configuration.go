@@ -13,11 +13,10 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/server/replica"
 )
 
-// loadConfig reads a configuration and checks that this program can run it, so that the config command reports the same
-// errors as starting a replica would.
+// loadConfig reads a configuration and checks its data directory, so that the config command reports the same errors as
+// starting a replica would. It does not require this program to contain the application.
 func loadConfig(file string) (*config.Config, error) {
 	cfg, err := config.Load(file)
 	if errors.Is(err, fs.ErrNotExist) && file == defaultConfig {
@@ -27,11 +26,7 @@ func loadConfig(file string) (*config.Config, error) {
 	if err != nil {
 		return nil, cli.BadConfig(err)
 	}
-	err = replica.CheckStateMachine(cfg.StateMachine)
-	if err == nil {
-		_, err = cfg.LocateData(0)
-	}
-	if err != nil {
+	if _, err := cfg.LocateData(0); err != nil {
 		return nil, cli.BadConfig(fmt.Errorf("%s: %w", file, err))
 	}
 	return cfg, nil
@@ -39,12 +34,12 @@ func loadConfig(file string) (*config.Config, error) {
 
 // makeConfig writes the configuration of a local cluster if file is the default one and does not exist. It returns the
 // full path of the new file, or "" if it wrote none.
-func makeConfig(file string) (made string, err error) {
+func (p *program) makeConfig(file string) (made string, err error) {
 	if file != defaultConfig {
 		return "", nil
 	}
 	dir, _ := os.Getwd()
-	err = identity.WriteNew(file, config.Local(), 0o644)
+	err = identity.WriteNew(file, localConfig(p.apps[0]), 0o644)
 	if errors.Is(err, fs.ErrExist) {
 		return "", nil
 	}
@@ -85,6 +80,9 @@ func (p *program) printConfig(file string) error {
 	var b strings.Builder
 	for _, note := range cfg.Notes {
 		fmt.Fprintf(&b, "# note: %s\n", note)
+	}
+	if _, err := p.apps.Find(cfg.StateMachine); err != nil {
+		p.names.Notef(p.stderr, "warning: %s: %v", file, err)
 	}
 	if err := cfg.CheckAddresses(false); err != nil {
 		fmt.Fprintf(&b, "# refused without --insecure: %v\n", err)

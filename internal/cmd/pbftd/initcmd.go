@@ -17,6 +17,7 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/identity"
@@ -45,14 +46,14 @@ key may leave its host, use the commands describe and assemble instead.
 
 Clients need keys, too: ` + adminKey + ` is that of the first one, who lets others in.`,
 		Args: cli.Args(1, 1, "one directory"),
-		RunE: func(_ *cobra.Command, args []string) error { return p.initCluster(args[0], hosts) },
+		RunE: func(_ *cobra.Command, args []string) error { return p.initCluster(args[0], hosts, p.apps[0]) },
 	}
 	cmd.Flags().StringSliceVar(&hosts, "hosts", nil,
 		"one `HOST[:PORT],…` for each replica (default: four on this machine)")
 	return cmd
 }
 
-func (p *program) initCluster(dir string, hosts []string) error {
+func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 	nodes, err := nodesOf(hosts)
 	if err != nil {
 		return cli.Misused(err)
@@ -83,6 +84,7 @@ func (p *program) initCluster(dir string, hosts []string) error {
 		return err
 	}
 	text := configOf(nodes, crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey)), data)
+	text = append(text, app.YAML()...)
 	if err = identity.WriteNew(file, text, 0o644); err == nil {
 		p.printMade(dir, nodes, soleAdmin, hosts != nil)
 	}

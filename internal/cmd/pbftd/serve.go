@@ -1,6 +1,7 @@
 package pbftd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/apps"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/server/replica"
 )
@@ -28,7 +30,7 @@ func (p *program) serve(o *options) error {
 	made := ""
 	if o.all {
 		var err error
-		if made, err = makeConfig(o.config); err != nil {
+		if made, err = p.makeConfig(o.config); err != nil {
 			return err
 		}
 	}
@@ -36,7 +38,8 @@ func (p *program) serve(o *options) error {
 	if err != nil {
 		return err
 	}
-	if err := cfg.CheckAddresses(o.insecure); err != nil {
+	app, err := p.apps.Find(cfg.StateMachine)
+	if err := cmp.Or(err, cfg.CheckAddresses(o.insecure)); err != nil {
 		return cli.BadConfig(fmt.Errorf("%s: %w", o.config, err))
 	}
 	indices, err := o.indices(len(cfg.Nodes))
@@ -65,7 +68,7 @@ func (p *program) serve(o *options) error {
 	if o.gomaxprocs > 0 {
 		runtime.GOMAXPROCS(o.gomaxprocs)
 	}
-	runners, err := p.open(o, cfg, indices, logs)
+	runners, err := p.open(o, cfg, app, indices, logs)
 	if err != nil {
 		return err
 	}
@@ -116,11 +119,12 @@ func (o *options) indices(n int) ([]int, error) {
 
 // open creates all replicas before any of them runs, so that a port in use prevents a
 // partial start.
-func (p *program) open(o *options, cfg *config.Config, indices []int, logs *logs) ([]runner, error) {
+func (p *program) open(o *options, cfg *config.Config, app apps.App, indices []int, logs *logs) ([]runner, error) {
 	var runners []runner
 	for k, i := range indices {
 		options := o.of(cfg, i)
-		options.Logger, options.Version, options.Together = logs.replicas[k], cli.Version(programName), len(indices)
+		options.Logger, options.Version, options.Together = logs.replicas[k], cli.Version(p.title), len(indices)
+		options.StateMachine = app.New()
 		r, err := p.start(options)
 		if err != nil {
 			return nil, err
