@@ -1,0 +1,151 @@
+package op
+
+// Encode returns the canonical encoding of o.
+func (o *Op) Encode() []byte {
+	q := &o.Request
+	b := append(make([]byte, 0, 32+len(q.Key)+len(q.End)+len(q.Value)), Version, byte(o.Kind))
+	switch o.Kind {
+	case KindRequest:
+		b = q.append(b)
+	case KindPage:
+		b = q.append(appendPosition(b, o.At))
+	case KindEvents:
+		b = appendCount(appendFlags(appendPosition(b, o.At), o.PrevKV), len(o.Spans))
+		for _, s := range o.Spans {
+			b = appendSpan(b, s)
+		}
+	case KindCompact, KindRaise:
+		b = appendInt(b, o.Revision)
+	case KindGrant:
+		b = appendInt(appendInt(b, o.Lease), o.TTL)
+	case KindRevoke, KindKeepAlive, KindLeases:
+		b = appendInt(b, o.Lease)
+	case KindTimeToLive:
+		b = appendFlags(appendInt(b, o.Lease), o.WithKeys)
+	}
+	return b
+}
+
+// Decode replaces o with the operation that b encodes, and returns OK, ErrMalformed or ErrTxnTooLarge. It does not
+// validate the operation.
+func (o *Op) Decode(b []byte) Error {
+	d := decoder{b: b}
+	if d.byte() != Version {
+		d.fail(ErrMalformed)
+	}
+	*o = Op{Kind: Kind(d.byte())}
+	switch o.Kind {
+	case KindRequest:
+		d.request(&o.Request, 1)
+	case KindPage:
+		o.At = d.position()
+		d.request(&o.Request, 1)
+	case KindEvents:
+		o.At = d.position()
+		d.flags(&o.PrevKV)
+		n := d.count(2)
+		if n > MaxSpans {
+			return ErrMalformed
+		}
+		o.Spans = list[Span](n)
+		for i := range o.Spans {
+			o.Spans[i] = d.span()
+		}
+	case KindStatus:
+	case KindCompact, KindRaise:
+		o.Revision = d.int()
+	case KindGrant:
+		o.Lease, o.TTL = d.int(), d.int()
+	case KindRevoke, KindKeepAlive, KindLeases:
+		o.Lease = d.int()
+	case KindTimeToLive:
+		o.Lease = d.int()
+		d.flags(&o.WithKeys)
+	default:
+		d.fail(ErrMalformed)
+	}
+	return d.finish()
+}
+
+func (q *Request) append(b []byte) []byte {
+	b = append(b, byte(q.Kind))
+	switch q.Kind {
+	case Range:
+		b = appendFlags(appendSpan(b, q.Span), q.KeysOnly, q.CountOnly)
+		for _, v := range [...]int64{q.Revision, q.Limit, q.MinMod, q.MaxMod, q.MinCreate, q.MaxCreate} {
+			b = appendInt(b, v)
+		}
+	case Put:
+		b = appendFlags(appendBytes(b, q.Key), q.PrevKV, q.IgnoreValue, q.IgnoreLease)
+		b = appendBytes(appendInt(b, q.Lease), q.Value)
+	case Delete:
+		b = appendFlags(appendSpan(b, q.Span), q.PrevKV)
+	case Txn:
+		b = appendCount(b, len(q.Compares))
+		for i := range q.Compares {
+			b = q.Compares[i].append(b)
+		}
+		for _, branch := range [][]Request{q.Success, q.Failure} {
+			b = appendCount(b, len(branch))
+			for i := range branch {
+				b = branch[i].append(b)
+			}
+		}
+	}
+	return b
+}
+
+// request decodes a request at the given level of nesting, which starts at 1.
+func (d *decoder) request(q *Request, level int) {
+	q.Kind = RequestKind(d.byte())
+	switch q.Kind {
+	case Range:
+		q.Span = d.span()
+		d.flags(&q.KeysOnly, &q.CountOnly)
+		q.Revision, q.Limit = d.int(), d.int()
+		q.MinMod, q.MaxMod, q.MinCreate, q.MaxCreate = d.int(), d.int(), d.int(), d.int()
+	case Put:
+		q.Key = d.bytes()
+		d.flags(&q.PrevKV, &q.IgnoreValue, &q.IgnoreLease)
+		q.Lease, q.Value = d.int(), d.bytes()
+	case Delete:
+		q.Span = d.span()
+		d.flags(&q.PrevKV)
+	case Txn:
+		if level > MaxTxnDepth {
+			d.fail(ErrTxnTooLarge)
+		}
+		q.Compares = list[Compare](d.entryCount())
+		for i := range q.Compares {
+			d.compare(&q.Compares[i])
+		}
+		q.Success, q.Failure = d.branch(level+1), d.branch(level+1)
+	default:
+		d.fail(ErrMalformed)
+	}
+}
+
+func (d *decoder) branch(level int) []Request {
+	branch := list[Request](d.entryCount())
+	for i := range branch {
+		d.request(&branch[i], level)
+	}
+	return branch
+}
+
+func (c *Compare) append(b []byte) []byte {
+	b = append(appendSpan(b, c.Span), byte(c.Target), byte(c.Relation))
+	if c.Target == TargetValue {
+		return appendBytes(b, c.Value)
+	}
+	return appendInt(b, c.Number)
+}
+
+func (d *decoder) compare(c *Compare) {
+	c.Span, c.Target, c.Relation = d.span(), Target(d.byte()), Relation(d.byte())
+	if c.Target == TargetValue {
+		c.Value = d.bytes()
+	} else {
+		c.Number = d.int()
+	}
+}

@@ -1,0 +1,173 @@
+package op
+
+import "errors"
+
+// minPairSize is the size of the encoding of an empty pair.
+const minPairSize = 6
+
+var errNotAResult = errors.New("the cluster's answer is not a result of the etcd application; " +
+	"check that the cluster runs with state_machine: etcd")
+
+// Append appends the canonical encoding of r to b.
+func (r *Result) Append(b []byte) []byte {
+	b = appendInt(append(b, Version, byte(r.Kind), byte(r.Error)), r.Revision)
+	if r.Error != OK {
+		return appendInt(b, r.Compacted)
+	}
+	switch r.Kind {
+	case KindRequest, KindPage:
+		b = r.Response.append(b)
+	case KindEvents:
+		b = appendFlags(appendPosition(appendInt(b, r.Compacted), r.Next), r.More)
+		b = appendCount(b, len(r.Events))
+		for i := range r.Events {
+			e := &r.Events[i]
+			b = appendFlags(e.Pair.append(b), e.Prev != nil)
+			if e.Prev != nil {
+				b = e.Prev.append(b)
+			}
+		}
+	case KindStatus:
+		b = appendFlags(appendInt(appendInt(appendInt(b, r.Compacted), r.Used), r.Limit), r.Full)
+	case KindGrant, KindKeepAlive:
+		b = appendInt(b, r.TTL)
+	case KindTimeToLive:
+		b = appendCount(appendInt(appendInt(b, r.TTL), r.GrantedTTL), len(r.Keys))
+		for _, key := range r.Keys {
+			b = appendBytes(b, key)
+		}
+	case KindLeases:
+		b = appendCount(appendFlags(b, r.More), len(r.Leases))
+		for _, id := range r.Leases {
+			b = appendInt(b, id)
+		}
+	}
+	return b
+}
+
+// DecodeResult decodes a result. It returns an error only if b is not one. The operation's own error is in the Result.
+func DecodeResult(b []byte) (*Result, error) {
+	d := decoder{b: b}
+	if d.byte() != Version {
+		return nil, errNotAResult
+	}
+	r := &Result{Kind: Kind(d.byte()), Error: Error(d.byte()), Revision: d.int()}
+	if r.Error == OK {
+		d.result(r)
+	} else {
+		r.Compacted = d.int()
+	}
+	if d.finish() != OK {
+		return nil, errNotAResult
+	}
+	return r, nil
+}
+
+func (d *decoder) result(r *Result) {
+	switch r.Kind {
+	case KindRequest, KindPage:
+		d.response(&r.Response, 1)
+	case KindEvents:
+		r.Compacted, r.Next = d.int(), d.position()
+		d.flags(&r.More)
+		r.Events = list[Event](d.count(minPairSize))
+		for i := range r.Events {
+			d.event(&r.Events[i])
+		}
+	case KindStatus:
+		r.Compacted, r.Used, r.Limit = d.int(), d.int(), d.int()
+		d.flags(&r.Full)
+	case KindGrant, KindKeepAlive:
+		r.TTL = d.int()
+	case KindTimeToLive:
+		r.TTL, r.GrantedTTL = d.int(), d.int()
+		r.Keys = list[[]byte](d.count(1))
+		for i := range r.Keys {
+			r.Keys[i] = d.bytes()
+		}
+	case KindLeases:
+		d.flags(&r.More)
+		r.Leases = list[int64](d.count(1))
+		for i := range r.Leases {
+			r.Leases[i] = d.int()
+		}
+	case 0, KindCompact, KindRaise, KindRevoke:
+	default:
+		d.fail(ErrMalformed)
+	}
+}
+
+func (p *Pair) append(b []byte) []byte {
+	b = appendBytes(appendBytes(b, p.Key), p.Value)
+	return appendInt(appendInt(appendInt(appendInt(b, p.Create), p.Mod), p.Version), p.Lease)
+}
+
+func (d *decoder) pair() Pair {
+	return Pair{Key: d.bytes(), Value: d.bytes(), Create: d.int(), Mod: d.int(), Version: d.int(), Lease: d.int()}
+}
+
+func (d *decoder) event(e *Event) {
+	var hasPrev bool
+	e.Pair = d.pair()
+	d.flags(&hasPrev)
+	if hasPrev {
+		e.Prev = new(d.pair())
+	}
+}
+
+func (r *Response) append(b []byte) []byte {
+	b = appendInt(append(b, byte(r.Kind)), r.Revision)
+	switch r.Kind {
+	case Txn:
+		b = appendCount(appendFlags(b, r.Succeeded), len(r.Responses))
+		for i := range r.Responses {
+			b = r.Responses[i].append(b)
+		}
+		return b
+	case Range:
+		b = appendInt(b, r.Count)
+	case Delete:
+		b = appendInt(b, r.Deleted)
+	}
+	b = appendCount(b, len(r.Pairs))
+	for i := range r.Pairs {
+		b = r.Pairs[i].append(b)
+	}
+	b = appendFlags(b, r.Rest != nil)
+	if r.Rest != nil {
+		b = appendBytes(appendPosition(b, r.Rest.At), r.Rest.From)
+	}
+	return b
+}
+
+func (d *decoder) response(r *Response, level int) {
+	r.Kind, r.Revision = RequestKind(d.byte()), d.int()
+	switch r.Kind {
+	case Txn:
+		if level > MaxTxnDepth {
+			d.fail(ErrTxnTooLarge)
+		}
+		d.flags(&r.Succeeded)
+		r.Responses = list[Response](d.entryCount())
+		for i := range r.Responses {
+			d.response(&r.Responses[i], level+1)
+		}
+		return
+	case Range:
+		r.Count = d.int()
+	case Delete:
+		r.Deleted = d.int()
+	case Put:
+	default:
+		d.fail(ErrMalformed)
+	}
+	r.Pairs = list[Pair](d.count(minPairSize))
+	for i := range r.Pairs {
+		r.Pairs[i] = d.pair()
+	}
+	var incomplete bool
+	d.flags(&incomplete)
+	if incomplete {
+		r.Rest = &Rest{At: d.position(), From: d.bytes(), Returned: int64(len(r.Pairs))}
+	}
+}

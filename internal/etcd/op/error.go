@@ -1,0 +1,72 @@
+package op
+
+import "fmt"
+
+// Error is the reason why an operation failed. Its number is part of the encoding, but its text is not.
+type Error uint8
+
+// These errors have counterparts in etcd's package rpctypes, which the comments name.
+const (
+	OK                  Error = iota // The operation succeeded.
+	ErrEmptyKey                      // ErrGRPCEmptyKey
+	ErrKeyNotFound                   // ErrGRPCKeyNotFound
+	ErrValueProvided                 // ErrGRPCValueProvided
+	ErrLeaseProvided                 // ErrGRPCLeaseProvided
+	ErrTooManyOps                    // ErrGRPCTooManyOps
+	ErrDuplicateKey                  // ErrGRPCDuplicateKey
+	ErrCompacted                     // ErrGRPCCompacted
+	ErrFutureRevision                // ErrGRPCFutureRev
+	ErrNoSpace                       // ErrGRPCNoSpace
+	ErrLeaseNotFound                 // ErrGRPCLeaseNotFound
+	ErrLeaseExists                   // ErrGRPCLeaseExist
+	ErrLeaseTTLTooLarge              // ErrGRPCLeaseTTLTooLarge
+)
+
+// These errors have no counterparts in etcd. Their texts are meant for users.
+const (
+	ErrAgain Error = iota + 64
+	ErrMalformed
+	ErrTxnTooLarge
+	ErrTooManyDeletes
+	ErrTooManyCompares
+	ErrTooManyBytes
+	ErrLeaseFull
+	ErrBadRaise
+)
+
+var errorTexts = map[Error]string{
+	OK:                  "no error",
+	ErrEmptyKey:         "key is not provided",
+	ErrKeyNotFound:      "key not found",
+	ErrValueProvided:    "a put that ignores the value must not have one",
+	ErrLeaseProvided:    "a put that ignores the lease must not have one",
+	ErrTooManyOps:       "too many operations in the transaction",
+	ErrDuplicateKey:     "the transaction may write a key twice",
+	ErrCompacted:        "the revision has been compacted",
+	ErrFutureRevision:   "the revision is in the future",
+	ErrNoSpace:          "the store is full",
+	ErrLeaseNotFound:    "lease not found",
+	ErrLeaseExists:      "the lease already exists",
+	ErrLeaseTTLTooLarge: "the lease's TTL is too large",
+
+	ErrAgain:     "the batch had no time left for this operation; submit it again",
+	ErrMalformed: "the operation is not in the encoding of the etcd application; send it through `pbft serve --etcd`",
+	ErrTxnTooLarge: fmt.Sprintf("a transaction may have at most %d levels of nesting and %d comparisons and "+
+		"requests in all; split it", MaxTxnDepth, MaxTxnEntries),
+	ErrTooManyDeletes: fmt.Sprintf("a request may delete at most %d keys; delete the range in smaller parts",
+		MaxDeletedKeys),
+	ErrTooManyCompares: fmt.Sprintf("the comparisons of a transaction may examine at most %d keys; compare "+
+		"smaller ranges", MaxComparedKeys),
+	ErrTooManyBytes: fmt.Sprintf("a request may compare or write at most %d MiB of keys and values; split it",
+		MaxTouchedBytes>>20),
+	ErrLeaseFull: fmt.Sprintf("a lease may have at most %d keys, whose names may take up %d MiB in all; use "+
+		"several leases", MaxLeaseKeys, MaxLeaseKeyBytes>>20),
+	ErrBadRaise: fmt.Sprintf("the revision must be raised by at least 1, and to at most %d", int64(MaxRaisedRevision)),
+}
+
+func (e Error) Error() string {
+	if text, ok := errorTexts[e]; ok {
+		return text
+	}
+	return fmt.Sprintf("error %d of the etcd application, which this program does not know; upgrade it", uint8(e))
+}

@@ -1,0 +1,125 @@
+// Package op defines the operations and results of the etcd application, and their canonical encoding, which
+// docs/etcd-encoding.md specifies. It does not import etcd's API module, because the bytes that protobuf produces
+// may change between releases of the library, whereas these bytes are replicated state.
+//
+// A caller builds an [Op], checks it with [Op.Validate], and sends the bytes of [Op.Encode] to the cluster. If
+// [Op.ReadOnly] is true, the operation may be sent as a read, at the latest batch or at an earlier one. Every
+// operation may also be ordered, with the same result. The caller decodes the answer with [DecodeResult], and must
+// then handle two cases besides success and failure:
+//
+//   - The error [ErrAgain] means that the batch had no time left for the operation, which changed nothing. The
+//     caller submits it again as a new request.
+//   - A [Response] may hold only some of its pairs. [Response.NextPage] returns the read that fetches more.
+//
+// Decoded values refer to the bytes that they were decoded from.
+package op
+
+import "cmp"
+
+// These limits are part of the application's rules. Changing one changes what execution computes.
+const (
+	// MaxTxnOps is etcd's limit on the length of the lists in a transaction. The longest list at each level of
+	// nesting counts towards it.
+	MaxTxnOps = 128
+	// MaxTxnDepth is the number of levels to which transactions may be nested, including the outermost one.
+	MaxTxnDepth = 16
+	// MaxTxnEntries is the number of comparisons and requests that a transaction may have in all its branches.
+	MaxTxnEntries = 8192
+	// MaxDeletedKeys is the number of keys that one operation may delete.
+	MaxDeletedKeys = 10_000
+	// MaxComparedKeys is the number of keys that the comparisons of one operation may examine.
+	MaxComparedKeys = 20_000
+	// MaxTouchedBytes is the total size of the keys and values that one operation may compare or write.
+	MaxTouchedBytes = 8 << 20
+	// MaxLeaseKeys is the number of keys that may be attached to one lease.
+	MaxLeaseKeys = MaxDeletedKeys
+	// MaxLeaseKeyBytes is the total size of the keys, without their values, that may be attached to one lease.
+	MaxLeaseKeyBytes = 2 << 20
+	// MinTTL is the shortest life of a lease, in seconds. Shorter ones are extended to it.
+	MinTTL = 2
+	// MaxTTL is the longest life of a lease, in seconds.
+	MaxTTL = 9_000_000_000
+	// MaxSpans is the number of spans by which a read of events may filter.
+	MaxSpans = 1024
+	// MaxRaisedRevision is the highest revision that KindRaise may reach.
+	MaxRaisedRevision = 1 << 46
+)
+
+// Kind says what an operation does.
+type Kind uint8
+
+// The kinds of operation. Each comment names the fields of [Op] that the kind uses, and those of [Result] that it
+// sets besides Error and Revision.
+const (
+	// KindRequest executes Request, which is one of etcd's Range, Put, DeleteRange and Txn. It sets Response.
+	KindRequest Kind = iota + 1
+	// KindPage continues an incomplete response: it reads the range Request as of the position At. It sets Response.
+	// It fails with ErrCompacted only once the data has been removed, which is some time after a compaction. The
+	// result's Revision is 0, so that replicas agree on it while writes go on. See [Response.NextPage].
+	KindPage
+	// KindEvents reads the events from the cursor At onwards whose keys are in one of Spans, with the previous pairs
+	// if PrevKV is set. It sets Events, Next, More and Compacted. A cursor in the future is valid, and yields nothing.
+	// It fails with ErrCompacted only once events at the cursor have been removed, and then sets Compacted to the
+	// first revision that can still be watched. To refuse a new watch below the compacted revision, as etcd does, the
+	// caller compares with Compacted itself.
+	KindEvents
+	// KindStatus reads the state of the store. It sets Compacted, Used, Limit and Full.
+	KindStatus
+	// KindCompact discards the history before Revision.
+	KindCompact
+	// KindRaise adds Revision, which must be positive, to the store's revision, and compacts the whole history. All
+	// watches from earlier revisions end. It is meant for a cluster that was restored from a backup.
+	KindRaise
+	// KindGrant creates the lease with the id Lease, which must not be 0, for TTL seconds. It sets TTL.
+	KindGrant
+	// KindRevoke removes Lease and deletes its keys.
+	KindRevoke
+	// KindKeepAlive renews Lease. It sets TTL, which is 0 if the lease does not exist.
+	KindKeepAlive
+	// KindTimeToLive describes Lease. It sets TTL to the remaining seconds, or to -1 if the lease does not exist. It
+	// also sets GrantedTTL and, if WithKeys is set, Keys. It must be ordered, but is safe to repeat.
+	KindTimeToLive
+	// KindLeases lists the ids of leases, in ascending order as unsigned numbers, starting from Lease. It sets Leases
+	// and More. The next page starts at the last id plus one. It must be ordered, but is safe to repeat.
+	KindLeases
+)
+
+// An Op is one operation. Fields that its Kind does not use are not encoded.
+type Op struct {
+	Kind     Kind
+	Request  Request
+	At       Position
+	Spans    []Span
+	PrevKV   bool
+	Revision int64
+	Lease    int64
+	TTL      int64
+	WithKeys bool
+}
+
+// ReadOnly reports whether o can be answered without being ordered.
+func (o *Op) ReadOnly() bool {
+	switch o.Kind {
+	case KindRequest:
+		return o.Request.readOnly()
+	case KindPage, KindEvents, KindStatus:
+		return true
+	}
+	return false
+}
+
+// A Position is a point in the history of the store: the moment just before change number Index, counted from 0, of
+// the given revision. A read at a position sees all changes before it. As the cursor of a watch, a position names
+// the next event, so a watch from revision r starts at Position{Revision: r}. Positions are valid at every replica.
+type Position struct {
+	Revision int64
+	Index    uint16
+}
+
+// After returns the position that follows all changes of the given revision.
+func After(revision int64) Position { return Position{Revision: revision + 1} }
+
+// Compare returns -1 if p is before q, 0 if they are equal, and +1 if p is after q.
+func (p Position) Compare(q Position) int {
+	return cmp.Or(cmp.Compare(p.Revision, q.Revision), cmp.Compare(p.Index, q.Index))
+}

@@ -1,0 +1,112 @@
+package op
+
+// A Result is the outcome of an operation. The comments on the kinds say which fields each one sets.
+type Result struct {
+	// Kind is the kind of the operation. It is 0 if the operation was empty or could not be decoded.
+	Kind Kind
+	// Error is OK if the operation succeeded. Otherwise nothing changed, and only Revision and Compacted are set.
+	Error Error
+	// Revision is the revision of the store after the operation.
+	Revision int64
+	// Compacted is the oldest revision that can be read, or 0 if the store has never been compacted.
+	Compacted int64
+
+	Response Response
+
+	// Events are in the order in which they happened. A page may end inside a revision, in which case Next.Index is
+	// not 0, and the caller must fetch the rest before it passes the revision on.
+	Events []Event
+	// Next is the cursor that follows this page. All events of the revisions below Next.Revision have been returned.
+	Next Position
+	// More reports that the page ended at a limit, so the next one can be read without waiting for a new batch.
+	More bool
+
+	// TTL and GrantedTTL are in seconds.
+	TTL, GrantedTTL int64
+	// Keys are the keys of a lease, in ascending order.
+	Keys   [][]byte
+	Leases []int64
+
+	// Used is the size of the replicated state, and Limit is the size that it may reach, both in bytes.
+	Used, Limit int64
+	// Full reports that puts and grants are being refused for lack of space.
+	Full bool
+}
+
+// A Pair is one version of a key, like etcd's KeyValue.
+type Pair struct {
+	Key, Value                  []byte
+	Create, Mod, Version, Lease int64
+}
+
+// An Event is one change to a key.
+type Event struct {
+	// Pair is the new version. For a deletion, only Key and Mod are set.
+	Pair Pair
+	// Prev is the version that was replaced, or nil if there was none or it was not asked for.
+	Prev *Pair
+}
+
+// Deleted reports whether e deleted its key.
+func (e *Event) Deleted() bool { return e.Pair.Version == 0 }
+
+// A Response answers a Request of the same Kind.
+type Response struct {
+	Kind RequestKind
+	// Revision belongs in the response's header. Inside a transaction, it rises with the first change.
+	Revision int64
+
+	// Pairs are the pairs that a Range found, or that a Put or Delete replaced, in ascending order of their keys.
+	Pairs []Pair
+	// Count is the number of keys in the part of a Range that this response covers, regardless of limit and filters.
+	// The count of the whole range is the sum over all its pages.
+	Count int64
+	// Deleted is the number of keys that a Delete deleted. It is always complete.
+	Deleted int64
+	// Rest is not nil if Pairs or Count is incomplete.
+	Rest *Rest
+
+	// Succeeded reports whether the comparisons of a Txn held. Responses answer the requests of that branch.
+	Succeeded bool
+	Responses []Response
+}
+
+// Rest says where an incomplete response continues.
+type Rest struct {
+	// At is the position as of which the remaining pairs must be read.
+	At Position
+	// From is the first key that has not been examined. If it is empty, none has.
+	From []byte
+	// Returned is the number of pairs in this response, which count towards the request's limit.
+	// DecodeResult sets it.
+	Returned int64
+}
+
+// NextPage returns the read that continues r, which must answer q, or nil if r is complete. The response to that read
+// may be incomplete too. It answers the read's own Request:
+//
+//	for page := r.NextPage(q); page != nil; page = r.NextPage(&page.Request) {
+//		r = &read(page).Response
+//		pairs, count = append(pairs, r.Pairs...), count+r.Count
+//	}
+func (r *Response) NextPage(q *Request) *Op {
+	if r.Rest == nil {
+		return nil
+	}
+	next := Request{Kind: Range, Span: q.Span}
+	switch q.Kind {
+	case Range:
+		next = *q
+		next.Revision = 0
+	case Put:
+		next.End = nil
+	}
+	if len(r.Rest.From) > 0 {
+		next.Key = r.Rest.From
+	}
+	if next.Limit > 0 {
+		next.Limit -= r.Rest.Returned
+		next.CountOnly = next.CountOnly || next.Limit <= 0
+	}
+	return &Op{Kind: KindPage, Request: next, At: r.Rest.At}
+}

@@ -1,0 +1,201 @@
+package op
+
+import (
+	"bytes"
+	"slices"
+)
+
+// Validate returns the error that o causes in any state, or OK. Where etcd makes the same checks, Validate makes them
+// in the same order. The application calls it too, so a caller only saves a round trip by doing so.
+func (o *Op) Validate() Error {
+	switch o.Kind {
+	case KindRequest:
+		return o.Request.validate()
+	case KindPage:
+		if o.Request.Kind != Range || o.Request.Revision != 0 || o.At.Revision < 1 {
+			return ErrMalformed
+		}
+		return o.Request.validate()
+	case KindEvents:
+		if o.At.Revision < 1 || len(o.Spans) > MaxSpans {
+			return ErrMalformed
+		}
+	case KindRaise:
+		if o.Revision < 1 || o.Revision > MaxRaisedRevision {
+			return ErrBadRaise
+		}
+	case KindGrant:
+		if o.Lease == 0 {
+			return ErrLeaseNotFound
+		}
+		if o.TTL > MaxTTL {
+			return ErrLeaseTTLTooLarge
+		}
+	case KindStatus, KindCompact, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeases:
+	default:
+		return ErrMalformed
+	}
+	return OK
+}
+
+func (q *Request) validate() Error {
+	err := q.checkFields(MaxTxnOps)
+	if err != OK || q.Kind != Txn {
+		return err
+	}
+	entries, depth := q.Size()
+	if entries > MaxTxnEntries || depth > MaxTxnDepth {
+		return ErrTxnTooLarge
+	}
+	_, ok := q.appendWrites(nil)
+	if !ok {
+		return ErrDuplicateKey
+	}
+	return OK
+}
+
+// Size returns the number of comparisons and requests in all branches of a transaction, and its levels of nesting.
+// Both are 0 for any other request.
+func (q *Request) Size() (entries, depth int) {
+	if q.Kind != Txn {
+		return 0, 0
+	}
+	entries = len(q.Compares)
+	for _, branch := range [][]Request{q.Success, q.Failure} {
+		for i := range branch {
+			e, d := branch[i].Size()
+			entries, depth = entries+1+e, max(depth, d)
+		}
+	}
+	return entries, depth + 1
+}
+
+// checkFields checks each request on its own. The lists of a transaction may have at most maxOps elements.
+func (q *Request) checkFields(maxOps int) Error {
+	switch {
+	case q.Kind < Range || q.Kind > Txn:
+		return ErrKeyNotFound
+	case q.Kind == Txn:
+		return q.checkTxnFields(maxOps)
+	case len(q.Key) == 0:
+		return ErrEmptyKey
+	case q.Kind == Put && q.IgnoreValue && len(q.Value) > 0:
+		return ErrValueProvided
+	case q.Kind == Put && q.IgnoreLease && q.Lease != 0:
+		return ErrLeaseProvided
+	}
+	return OK
+}
+
+func (q *Request) checkTxnFields(maxOps int) Error {
+	longest := max(len(q.Compares), len(q.Success), len(q.Failure))
+	if longest > maxOps {
+		return ErrTooManyOps
+	}
+	for i := range q.Compares {
+		c := &q.Compares[i]
+		if len(c.Key) == 0 {
+			return ErrEmptyKey
+		}
+		if c.Target > TargetLease || c.Relation > NotEqual {
+			return ErrMalformed
+		}
+	}
+	for _, branch := range [][]Request{q.Success, q.Failure} {
+		for i := range branch {
+			if err := branch[i].checkFields(maxOps - longest); err != OK {
+				return err
+			}
+		}
+	}
+	return OK
+}
+
+// A write is a Put or Delete somewhere in a transaction.
+type write struct {
+	*Request
+	// step is the index, in the branch being checked, of the request that is or contains the write.
+	step int
+}
+
+// appendWrites appends the writes in all branches of q. It reports false if one execution of q could put a key and
+// also put or delete it. Deletions may overlap, because the second finds nothing.
+func (q *Request) appendWrites(writes []write) ([]write, bool) {
+	switch q.Kind {
+	case Range:
+		return writes, true
+	case Put, Delete:
+		return append(writes, write{Request: q}), true
+	}
+	for _, branch := range [][]Request{q.Success, q.Failure} {
+		first := len(writes)
+		for step := range branch {
+			from, ok := len(writes), false
+			writes, ok = branch[step].appendWrites(writes)
+			if !ok {
+				return nil, false
+			}
+			for i := from; i < len(writes); i++ {
+				writes[i].step = step
+			}
+		}
+		if len(branch) > 1 && conflict(writes[first:]) {
+			return nil, false
+		}
+	}
+	return writes, true
+}
+
+// conflict reports whether the key of a Put is also written in another step. It reorders writes.
+func conflict(writes []write) bool {
+	slices.SortFunc(writes, func(a, b write) int {
+		if order := bytes.Compare(a.Key, b.Key); order != 0 {
+			return order
+		}
+		return int(b.Kind) - int(a.Kind) // A Delete comes before the Puts that it covers.
+	})
+	// Of the deletions so far, furthest reaches furthest, and runnerUp does so among those of the other steps.
+	var furthest, runnerUp, lastPut write
+	for _, w := range writes {
+		switch {
+		case w.Kind == Put:
+			if furthest.covers(w) || runnerUp.covers(w) {
+				return true
+			}
+			if lastPut.Request != nil && lastPut.step != w.step && bytes.Equal(lastPut.Key, w.Key) {
+				return true
+			}
+			lastPut = w
+		case w.outreaches(furthest):
+			if furthest.step != w.step {
+				runnerUp = furthest
+			}
+			furthest = w
+		case w.step != furthest.step && w.outreaches(runnerUp):
+			runnerUp = w
+		}
+	}
+	return false
+}
+
+// covers reports whether the deletion d, if there is one, conflicts with put.
+func (d write) covers(put write) bool {
+	return d.Request != nil && d.step != put.step && d.Contains(put.Key)
+}
+
+// outreaches reports whether the deletion d ends after other does, or there is no other.
+func (d write) outreaches(other write) bool {
+	switch {
+	case other.Request == nil:
+		return true
+	case d.Unbounded() || other.Unbounded():
+		return !other.Unbounded()
+	case d.Single() && other.Single():
+		return bytes.Compare(d.Key, other.Key) > 0
+	case d.Single():
+		return bytes.Compare(d.Key, other.End) >= 0
+	case other.Single():
+		return bytes.Compare(d.End, other.Key) > 0
+	}
+	return bytes.Compare(d.End, other.End) > 0
+}
