@@ -94,6 +94,9 @@ func (d Dialer) showKey(c *tls.Config) (*tls.Config, error) {
 
 // Dial returns a link to an endpoint, which must have an address. The link connects when it is first used.
 func (d Dialer) Dial(e Endpoint) (*Link, error) {
+	if d.Pool != nil && d.Pool.Intercept != nil {
+		d.Options = append(slices.Clip(d.Options), grpc.WithChainStreamInterceptor(d.Pool.Intercept(e.Index)))
+	}
 	return cmp.Or(d.Pool, new(Pool)).link(e, func() (*channel, error) {
 		if e.Key == "" {
 			return d.dial(e.Addrs, nil)

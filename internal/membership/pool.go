@@ -15,6 +15,10 @@ import (
 // two round trips. All Dialers that use a Pool must have the same key. A Pool is safe for concurrent use, and
 // its zero value is ready to use.
 type Pool struct {
+	// Intercept, if it is not nil, returns an interceptor for the streams to a replica, whichever Dialer connects to it.
+	// It must be set before the Pool is used.
+	Intercept func(replica int) grpc.StreamClientInterceptor
+
 	mu       sync.Mutex
 	channels []*channel
 }

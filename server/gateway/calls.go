@@ -61,6 +61,7 @@ var policies = map[string]policy{
 	pbftv1.AdminService_Dump_FullMethodName:             {right: request.RightRead},
 	pbftv1.AccessService_ListGrants_FullMethodName:      {right: request.RightRead},
 	pbftv1.ProposalService_ListProposals_FullMethodName: {right: request.RightRead},
+	pbftv1.TraceService_GetTrace_FullMethodName:         {right: request.RightRead},
 	pbftv1.BackupService_PrepareBackup_FullMethodName:   {right: request.RightRead},
 	pbftv1.BackupService_ReadBackup_FullMethodName:      {right: request.RightRead},
 

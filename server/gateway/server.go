@@ -215,6 +215,7 @@ func (s *Server) newGRPC() error {
 	pbftv1.RegisterProposalServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterReceiptServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterReadServiceServer(s.grpc, api{Server: s})
+	pbftv1.RegisterTraceServiceServer(s.grpc, traceService{s: s})
 	pbftv1.RegisterHandoverServiceServer(s.grpc, &handoverService{s: s})
 	return s.registerGeneric()
 }

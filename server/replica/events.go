@@ -45,6 +45,7 @@ func (l *eventLog) refuse(why consensus.Reason) {
 
 // take counts and logs one event. Only the event loop calls it.
 func (l *eventLog) take(e *consensus.Event) {
+	l.r.traceEvent(e)
 	l.mu.Lock()
 	k := eventKey{e.Kind, e.Replica, e.Reason, e.Cause}
 	c := l.seen[k]

@@ -274,6 +274,7 @@ func (o *outlet) Callback(c *driver.Callback) {
 }
 
 func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
+	o.r.trace.Executed(e.N)
 	if o.r.disk != nil {
 		o.r.disk.executed(e, out.Blocks)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/trace"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
@@ -14,7 +15,8 @@ import (
 // testExecutor returns an executor for replica 0 that is not running yet.
 func testExecutor(replicas int) *executor {
 	r := &Replica{
-		cfg: &config.Config{Nodes: make([]config.Node, replicas)}, log: slog.New(slog.DiscardHandler),
+		trace: trace.New(),
+		cfg:   &config.Config{Nodes: make([]config.Node, replicas)}, log: slog.New(slog.DiscardHandler),
 		inbox: newInbox(replicas), halted: make(chan struct{}),
 	}
 	e, err := execution.New(execution.Config{Params: message.Params{ClientWindow: 64, MaxClients: 8}}, log.New())

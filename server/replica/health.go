@@ -33,6 +33,7 @@ type loopState struct {
 func (r *Replica) publish(now time.Time, info *consensus.Info) {
 	window := uint64(r.config().Window())
 	r.window.update(now, info, window)
+	r.trace.Tick(r.tracePosition(info))
 	p := &loopState{at: now, info: *info}
 	if last := r.loopState.Load(); last != nil {
 		p.changing, p.full = last.changing, last.full

@@ -24,7 +24,7 @@ func (r *Replica) loop() {
 	defer r.reportPanic()
 	clock := time.NewTicker(tick)
 	defer clock.Stop()
-	l := &eventLoop{Loop: driver.Loop{Core: r.core, Env: (*env)(r), Filter: r.filter}, r: r}
+	l := &eventLoop{Loop: driver.Loop{Core: r.core, Env: (*env)(r), Filter: r.filter, Stepped: r.trace.Stepped}, r: r}
 	if lying {
 		l.Filter = func(in *consensus.Input) bool { return !r.lies.ignores(in) }
 	}
@@ -107,13 +107,17 @@ type env Replica
 // it has rejoined.
 func (e *env) Persist(k consensus.PersistID, records []consensus.Record) bool {
 	e.commits.note(records)
+	e.trace.Persisted(records)
 	if e.disk != nil {
 		e.disk.w.Persist(k, records)
 	}
 	return e.disk == nil
 }
 
-func (e *env) Send(to int, m message.Message) { (*Replica)(e).post(consensus.Send{To: to, Msg: m}) }
+func (e *env) Send(to int, m message.Message) {
+	e.trace.Sent(to, m)
+	(*Replica)(e).post(consensus.Send{To: to, Msg: m})
+}
 
 func (e *env) Install(c *message.Certificate) {
 	fetch := *c

@@ -27,7 +27,7 @@
 //   - Giving the same answers after a restart, and none from a doubtful state: effects.go, recording.go, replay.go,
 //     withhold.go.
 //   - Epochs: members.go, settings.go, versions.go, leave.go.
-//   - Monitoring: health.go, status.go, metrics.go, events.go, commits.go.
+//   - Monitoring: health.go, status.go, metrics.go, events.go, commits.go, trace.go.
 //   - Tools for stopped replicas: offline.go, seal.go, finish.go, restore.go, restoredir.go.
 //   - Deliberately faulty replicas, built only with the tag liar: lie_on.go, lie_views.go.
 package replica
@@ -46,6 +46,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/trace"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/driver"
@@ -155,6 +156,7 @@ type Replica struct {
 	replaying []consensus.Exec // replaying collects the batches of the first iteration, and is nil after it.
 
 	events    eventLog
+	trace     *trace.Recorder
 	window    windowClock
 	loopState atomic.Pointer[loopState] // loopState is nil before the first tick.
 	space     diskSpace
@@ -214,6 +216,7 @@ func New(o Options) (*Replica, error) {
 	}
 	r.log, r.logs = logqueue.New(o.Logger)
 	r.events.r, r.events.seen, r.events.refused = r, make(map[eventKey]*eventCount), make(map[consensus.Reason]uint64)
+	r.trace = trace.New()
 	r.lies.init(r)
 	if err := r.build(); err != nil {
 		for _, l := range []net.Listener{r.o.PublicListener, r.o.PeerListener} {

@@ -1,0 +1,112 @@
+package trace
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pbft-go/pbft/server/consensus"
+)
+
+// maxAlike is the number of events that a view change keeps for each kind, direction and peer. A change has several if
+// the next primary fails too, and the replicas move on to a later view.
+const maxAlike = 4
+
+// views holds the events of the last view change, and those of the next one.
+type views struct {
+	position Position
+	last     change
+	open     change // open collects the messages about later views, even before this replica asks for one.
+
+	lastHeard time.Duration // lastHeard is when the last message from the primary arrived, or 0.
+	waiting   time.Duration // waiting is when the first request since the last execution arrived, or 0.
+	resuming  bool          // resuming is set from the start of a view until it executes its first batch.
+}
+
+// A change is the move from one view to a later one.
+type change struct {
+	begun    bool // begun is set once this replica has asked for a view or installed one.
+	from, to Position
+	events   []event
+}
+
+// add records an event, unless it is a retransmission. If the change has too many events like it, the second of them
+// is dropped, because the first says how the change began and the last how it ended.
+func (c *change) add(e event) {
+	var alike []int
+	for i, old := range c.events {
+		if old.kind != e.kind || old.sent != e.sent || old.peer != e.peer {
+			continue
+		}
+		if old.view == e.view {
+			return
+		}
+		alike = append(alike, i)
+	}
+	if len(alike) == maxAlike {
+		c.events = slices.Delete(c.events, alike[1], alike[1]+1)
+	}
+	c.events = append(c.events, e)
+}
+
+// add records a view-change or new-view message.
+func (v *views) add(e event) {
+	switch {
+	case e.view > v.position.View:
+		v.open.add(e)
+	case v.last.begun && v.last.to == v.position && e.view == v.position.View: // The message came late.
+		v.last.add(e)
+	}
+}
+
+func (v *views) moveTo(p Position) {
+	if p.Epoch != v.position.Epoch {
+		v.open, v.resuming, v.lastHeard = change{}, false, 0
+	} else if p.View != v.position.View && v.open.begun {
+		return // A tick came between the start of the view and its report to installed.
+	}
+	v.position = p
+}
+
+func (v *views) requested(now time.Duration) {
+	if v.waiting == 0 {
+		v.waiting = now
+	}
+}
+
+func (v *views) executed(n uint64, at time.Duration) {
+	v.waiting = 0
+	if v.resuming {
+		v.resuming = false
+		v.last.add(event{at: at, kind: kindExecuted, peer: nobody, view: v.position.View, value: n})
+	}
+}
+
+// asked records the replica's request for a view and, for the first such request, what led to it.
+func (v *views) asked(e event) {
+	c := &v.open
+	if !c.begun {
+		c.begun, c.from = true, v.position
+		if v.lastHeard != 0 {
+			c.add(event{at: v.lastHeard, kind: kindLastHeard, peer: int16(c.from.Primary), view: c.from.View})
+		}
+		if v.waiting != 0 && e.cause == consensus.NoProgress {
+			c.add(event{at: v.waiting, kind: kindRequest, peer: nobody, view: c.from.View})
+		}
+	}
+	c.to = Position{Epoch: c.from.Epoch, View: e.view}
+	c.add(e)
+}
+
+// installed completes the open change. Messages about still later views carry over to the next one.
+func (v *views) installed(p Position, now time.Duration) {
+	done, next := change{begun: true, from: v.position, to: p}, change{}
+	for _, e := range v.open.events {
+		if e.view <= p.View {
+			done.events = append(done.events, e)
+		} else {
+			next.events = append(next.events, e)
+		}
+	}
+	done.add(event{at: now, kind: kindInstalled, peer: nobody, view: p.View})
+	v.last, v.open, v.position, v.resuming, v.lastHeard = done, next, p, true, 0
+}

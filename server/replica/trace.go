@@ -1,0 +1,30 @@
+package replica
+
+import (
+	"context"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/trace"
+	"github.com/pbft-go/pbft/server/consensus"
+)
+
+// Trace returns parts of the replica's record of recent messages.
+func (b backend) Trace(ctx context.Context, in *pbftv1.GetTraceRequest) (*pbftv1.GetTraceResponse, error) {
+	return askLoop(ctx, b.Replica, func() *pbftv1.GetTraceResponse { return b.trace.Report(in) })
+}
+
+// traceEvent passes the beginning and the end of a view change to the trace. Only the event loop calls it.
+func (r *Replica) traceEvent(e *consensus.Event) {
+	switch e.Kind {
+	case consensus.EvViewChange:
+		r.trace.Asked(e.N, e.Cause)
+	case consensus.EvNewView:
+		info := r.core.Info()
+		r.trace.Installed(r.tracePosition(&info))
+	default:
+	}
+}
+
+func (r *Replica) tracePosition(info *consensus.Info) trace.Position {
+	return trace.Position{Epoch: r.core.Epoch(), View: info.View, Primary: info.Primary}
+}
