@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cmd/bench"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -249,7 +250,7 @@ func TestBenchMeasures(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var f report
+			var f bench.Report
 			if err := json.Unmarshal(text, &f); err != nil {
 				t.Fatal(err)
 			}

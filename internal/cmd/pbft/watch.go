@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
 // clearScreen is the escape sequence that clears a terminal and moves the cursor to the top.
@@ -22,7 +23,7 @@ func (p *program) watchStatus(ctx context.Context, c *cluster, ticks <-chan time
 		}
 		out, err := show(answers, before)
 		if err == nil {
-			if isTerminal(p.stdout) {
+			if cli.IsTerminal(p.stdout) {
 				out = append([]byte(clearScreen), out...)
 			}
 			err = p.print(out)

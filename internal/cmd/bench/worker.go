@@ -1,4 +1,4 @@
-package pbft
+package bench
 
 import (
 	"context"
@@ -112,7 +112,7 @@ func (x *worker) runOpen(at time.Time, rate float64) {
 		if early > 0 || len(x.free) == 0 {
 			x.submit() // Send what has accumulated before waiting.
 		}
-		if early > 0 && wait(x.l.ctx, early) != nil {
+		if early > 0 && !sleep(x.l.ctx, early) {
 			return
 		}
 		select {
@@ -121,5 +121,17 @@ func (x *worker) runOpen(at time.Time, rate float64) {
 		case p := <-x.free:
 			x.add(p, due)
 		}
+	}
+}
+
+// sleep waits for d. It reports false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-t.C:
+		return true
 	}
 }

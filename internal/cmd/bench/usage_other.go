@@ -1,6 +1,6 @@
 //go:build !unix
 
-package pbft
+package bench
 
 // ownUsage returns zeros, because this system does not report the usage of a process in that form.
 func ownUsage() (cpuUS, peakB uint64) { return 0, 0 }

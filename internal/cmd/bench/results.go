@@ -1,4 +1,4 @@
-package pbft
+package bench
 
 import (
 	"bytes"
@@ -7,23 +7,22 @@ import (
 	"io"
 	"os"
 
-	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/plot"
 )
 
 // results writes a benchmark's reports to standard output and files.
 type results struct {
-	p          *program
-	points     []*benchOptions
-	reports    []*report
+	stdout     io.Writer
+	points     []*Options
+	reports    []*Report
 	json, plot io.Writer
 	files      []*os.File
 }
 
-// openResults opens the files before the load starts, so that an invalid name does not
-// waste a benchmark.
-func (p *program) openResults(points []*benchOptions) (*results, error) {
+// openResults creates the output files.
+func openResults(points []*Options, stdout io.Writer) (*results, error) {
 	o := points[0] // The file names are the same for all points.
-	s := &results{p: p, points: points, json: p.stdout}
+	s := &results{stdout: stdout, points: points, json: stdout}
 	var err error
 	if o.json != "-" {
 		s.json, err = s.create("--json", o.json)
@@ -33,7 +32,7 @@ func (p *program) openResults(points []*benchOptions) (*results, error) {
 	}
 	if err != nil {
 		s.close()
-		return nil, cli.Misused(err)
+		return nil, err
 	}
 	return s, nil
 }
@@ -72,7 +71,7 @@ func (s *results) next() string {
 }
 
 // add prints the report of the next point. For a series, files are written at the end.
-func (s *results) add(r *report) error {
+func (s *results) add(r *Report) error {
 	s.reports = append(s.reports, r)
 	table := r.table()
 	if s.series() {
@@ -83,7 +82,7 @@ func (s *results) add(r *report) error {
 	if s.toStdout() {
 		return nil
 	}
-	return s.p.print(table)
+	return s.print(table)
 }
 
 // end writes the output that covers a whole series: the JSON, the remarks and the plot.
@@ -95,14 +94,16 @@ func (s *results) end() error {
 		return err
 	}
 	if !s.toStdout() {
-		if err := s.p.print(s.remarks()); err != nil {
+		if err := s.print(s.remarks()); err != nil {
 			return err
 		}
 	}
-	var drawn []plotPoint
+	var drawn []plot.Point
 	for i, r := range s.reports {
 		if r.Requests > 0 {
-			drawn = append(drawn, plotPoint{s.points[i].label(), r.Throughput, r.Latency.P50, r.Latency.P99})
+			drawn = append(drawn, plot.Point{
+				Label: s.points[i].label(), Throughput: r.Throughput, P50: r.Latency.P50, P99: r.Latency.P99,
+			})
 		}
 	}
 	if len(drawn) < 2 {
@@ -113,8 +114,15 @@ func (s *results) end() error {
 		labels = "requests/s asked for"
 	}
 	title := fmt.Sprintf("%s, operations of %d bytes, %s, %d replicas", r.Workload, r.OperationBytes, r.loop(), r.Replicas)
-	_, err := s.plot.Write(drawPlot(title, "at each point: "+labels, drawn))
+	_, err := s.plot.Write(plot.Curve(title, "at each point: "+labels, drawn))
 	return err
+}
+
+func (s *results) print(text []byte) error {
+	if _, err := s.stdout.Write(text); err != nil {
+		return fmt.Errorf("standard output: %w", err)
+	}
+	return nil
 }
 
 func (s *results) writeJSON(v any) error {

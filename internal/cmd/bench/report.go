@@ -1,18 +1,18 @@
-package pbft
+package bench
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"text/tabwriter"
 	"time"
+
+	"github.com/pbft-go/pbft/internal/escape"
 )
 
-// report holds the results of one point of a benchmark.
-type report struct {
+// A Report holds the results of one point of a benchmark.
+type Report struct {
 	Workload string `json:"workload"`
 	Replicas int    `json:"replicas"`
 	// Answered is the number of replicas whose status was available at the end.
@@ -51,10 +51,10 @@ type cpuPerRequest struct {
 	Total    float64 `json:"total"`
 }
 
-func newReport(o *benchOptions, c *cluster, f *figures, took time.Duration, begin, end usage) *report {
+func newReport(o *Options, f *figures, took time.Duration, begin, end usage) *Report {
 	q := f.latency.ValueAtQuantile
-	r := &report{
-		Workload: o.workload, Replicas: c.present(), Answered: end.answered, Outstanding: o.outstanding,
+	r := &Report{
+		Workload: o.workload, Replicas: end.members, Answered: end.answered, Outstanding: o.outstanding,
 		Clients: o.clients, Connections: o.connections, OperationBytes: o.size, TargetRate: o.rate,
 		Seconds: took.Seconds(), Requests: uint64(f.latency.TotalCount()), ErrorTexts: f.errors,
 		Throughput:   float64(f.latency.TotalCount()) / took.Seconds(),
@@ -73,7 +73,7 @@ func newReport(o *benchOptions, c *cluster, f *figures, took time.Duration, begi
 	return r
 }
 
-func (r *report) table() []byte {
+func (r *Report) table() []byte {
 	var b bytes.Buffer
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	loop := r.loop()
@@ -81,7 +81,7 @@ func (r *report) table() []byte {
 		loop += fmt.Sprintf(", %.0f/s asked for", r.TargetRate)
 	}
 	fmt.Fprintf(w, "workload\t%s, %d bytes, %s\n", r.Workload, r.OperationBytes, loop)
-	fmt.Fprintf(w, "in flight\tat most %d, of %d client ids on %d connections\n", r.Outstanding, r.Clients, r.Connections)
+	fmt.Fprintf(w, "in flight\tat most %d, from %d client ids on %d connections\n", r.Outstanding, r.Clients, r.Connections)
 	fmt.Fprintf(w, "requests\t%d in %.1f s, %d errors\n", r.Requests, r.Seconds, r.Errors)
 	fmt.Fprintf(w, "throughput\t%.0f/s\n", r.Throughput)
 	l := r.Latency
@@ -97,7 +97,7 @@ func (r *report) table() []byte {
 }
 
 // loop returns "open loop" or "closed loop".
-func (r *report) loop() string {
+func (r *Report) loop() string {
 	if r.TargetRate > 0 {
 		return "open loop"
 	}
@@ -105,11 +105,10 @@ func (r *report) loop() string {
 }
 
 // remarks returns the problems that occurred, each as a category and a description.
-func (r *report) remarks() (all [][2]string) {
+func (r *Report) remarks() (all [][2]string) {
 	if r.Answered < r.Replicas {
-		all = append(all, [2]string{
-			"not counted", fmt.Sprintf("%d of %d replicas did not tell their CPU and memory", r.Replicas-r.Answered, r.Replicas),
-		})
+		text := fmt.Sprintf("%d of %d replicas did not report their CPU and memory", r.Replicas-r.Answered, r.Replicas)
+		all = append(all, [2]string{"not counted", text})
 	}
 	if r.Started > 0 {
 		all = append(all, [2]string{
@@ -117,7 +116,7 @@ func (r *report) remarks() (all [][2]string) {
 		})
 	}
 	for _, text := range slices.Sorted(maps.Keys(r.ErrorTexts)) {
-		all = append(all, [2]string{"error", fmt.Sprintf("%d times %s", r.ErrorTexts[text], printable(text))})
+		all = append(all, [2]string{"error", fmt.Sprintf("%d times %s", r.ErrorTexts[text], escape.Printable(text))})
 	}
 	return all
 }
@@ -130,6 +129,7 @@ type usage struct {
 	clientUS uint64 // CPU time of this process, in microseconds
 	clientB  uint64 // peak resident memory of this process, in bytes
 	replicas map[process]processUsage
+	members  int // number of replicas that were asked
 	answered int // number of replicas that answered
 }
 
@@ -142,16 +142,15 @@ type process struct {
 type processUsage struct{ cpuUS, peakB uint64 }
 
 // takeUsage returns the current usage of this process and of the replicas. It omits replicas that do not answer.
-func takeUsage(ctx context.Context, c *cluster) usage {
-	u := usage{replicas: map[process]processUsage{}}
-	for i, a := range askAll(ctx, c, getStatus) {
-		if a.err != nil {
+func takeUsage(replicas []Replica) usage {
+	u := usage{replicas: map[process]processUsage{}, members: len(replicas)}
+	for _, r := range replicas {
+		if r.Status == nil {
 			continue
 		}
 		u.answered++
-		host, _, _ := net.SplitHostPort(c.addrs[i]) // The address has already been validated.
-		s := a.value
-		p := process{host, s.GetPid()}
+		s := r.Status
+		p := process{r.Host, s.GetPid()}
 		// Replicas that share a process report the same counters, sampled at slightly different times.
 		u.replicas[p] = processUsage{
 			cpuUS: max(u.replicas[p].cpuUS, s.GetCpuUserUs()+s.GetCpuSystemUs()),

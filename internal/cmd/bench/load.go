@@ -1,20 +1,17 @@
-package pbft
+package bench
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"fmt"
 	"io"
-	"os"
 	"sync"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/schollz/progressbar/v3"
-	"golang.org/x/term"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
 const (
@@ -30,8 +27,8 @@ const (
 
 // load is a set of clients that keep requests in flight.
 type load struct {
-	o       *benchOptions
-	ctx     context.Context         //nolint:containedctx // of all requests
+	o       *Options
+	ctx     context.Context         // ctx is the context of all requests.
 	stop    context.CancelCauseFunc // stops the load, for instance with an error that dooms all requests
 	clients []*pbftclient.Client
 	workers []*worker
@@ -56,28 +53,18 @@ type shard struct {
 }
 
 // newLoad creates the clients. The caller must close the load even if newLoad returns an error.
-func newLoad(ctx context.Context, o *benchOptions, c *cluster) (*load, error) {
+func newLoad(ctx context.Context, o *Options, c Cluster) (*load, error) {
 	l := &load{o: o}
 	l.ctx, l.stop = context.WithCancelCause(ctx)
 	l.reset()
 	for i := range o.connections {
-		options := c.clientOptions()
-		if i > 0 {
-			options.Pool = nil // Give each further client its own connections.
-		}
-		client, err := pbftclient.New(options)
+		client, err := c.NewClient(i)
 		if err != nil {
 			return l, err
 		}
 		l.clients = append(l.clients, client)
 	}
-	var b [6]byte
-	_, _ = rand.Read(b[:]) // Read never fails.
-	run := "bench-" + hex.EncodeToString(b[:])
-	if c.key != nil { // A key has a limited number of client ids, so every run reuses the same ones.
-		c.learnOwnID(ctx)
-		run = c.name + "/bench"
-	}
+	run := c.IDPrefix(ctx)
 	for i := range o.clients {
 		s, err := l.clients[i%len(l.clients)].Session(fmt.Sprintf("%s-%d", run, i))
 		if err != nil {
@@ -174,12 +161,7 @@ const progressStep = 100 * time.Millisecond
 // newProgress returns a progress bar that counts milliseconds. It is visible only if w is a terminal.
 func newProgress(w io.Writer, title string, total time.Duration) *progressbar.ProgressBar {
 	return progressbar.NewOptions64(total.Milliseconds(),
-		progressbar.OptionSetWriter(w), progressbar.OptionSetVisibility(isTerminal(w)),
+		progressbar.OptionSetWriter(w), progressbar.OptionSetVisibility(cli.IsTerminal(w)),
 		progressbar.OptionSetDescription(title), progressbar.OptionSetWidth(40),
 		progressbar.OptionClearOnFinish(), progressbar.OptionSetElapsedTime(false))
-}
-
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
 }

@@ -1,20 +1,26 @@
-package pbft
+package plot
 
 import (
 	"bytes"
+	"encoding/xml"
+	"errors"
 	"flag"
+	"io"
 	"math"
 	"os"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write testdata/plot.svg anew")
+var update = flag.Bool("update", false, "write the golden file again")
 
-const plotFile = "testdata/plot.svg"
+const plotFile = "testdata/curve.svg"
 
 // curve is a typical series. Its last point has a lower throughput than the one before.
-var curve = []plotPoint{
+var curve = []Point{
 	{"1", 1380, 660, 1450},
 	{"10", 9120, 980, 2300},
 	{"100", 61_250, 1500, 4100},
@@ -24,15 +30,19 @@ var curve = []plotPoint{
 }
 
 func TestGoldenPlot(t *testing.T) {
-	got := drawPlot("kv-put, operations of 64 bytes, closed loop, 4 replicas", "at each point: requests in flight", curve)
+	got := Curve("kv-put, operations of 64 bytes, closed loop, 4 replicas", "at each point: requests in flight", curve)
 	checkXML(t, got)
 	if *update {
 		if err := os.WriteFile(plotFile, got, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if want := read(t, plotFile); !bytes.Equal(got, want) {
-		t.Errorf("the drawing differs from %s; if that is meant, look at it after: go test ./client -run Golden -update",
+	want, err := os.ReadFile(plotFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(got, want) {
+		t.Errorf("the drawing differs from %s; if that is intended, run this test with -update and look at the file",
 			plotFile)
 	}
 	for _, want := range []string{
@@ -46,7 +56,7 @@ func TestGoldenPlot(t *testing.T) {
 }
 
 func TestThePlotEscapesItsTexts(t *testing.T) {
-	got := drawPlot(`<a> & "b"`, "<c>", []plotPoint{{"<1>", 1, 1, 1}, {"2", 1, 1, 1}})
+	got := Curve(`<a> & "b"`, "<c>", []Point{{"<1>", 1, 1, 1}, {"2", 1, 1, 1}})
 	checkXML(t, got)
 	if strings.Contains(string(got), "<a>") || strings.Contains(string(got), "<1>") {
 		t.Errorf("not escaped:\n%s", got)
@@ -54,13 +64,13 @@ func TestThePlotEscapesItsTexts(t *testing.T) {
 }
 
 func TestAxesCoverAllPoints(t *testing.T) {
-	for _, points := range [][]plotPoint{
+	for _, points := range [][]Point{
 		curve,
 		{{"1", 0.3, 1, 1}, {"2", 0.4, 1, 1}},
 		{{"1", 6, 1000, 1000}, {"2", 6, 1000, 1000}}, // exactly on ticks
-		{{"1", 1e7, 999, 1001}, {"2", 1, 2, maxLatency}},
+		{{"1", 1e7, 999, 1001}, {"2", 1, 2, 600e6}},
 	} {
-		x, y := newLinearAxis(points), newLogAxis(points)
+		x, y := curveAxes(points)
 		if n := len(x.ticks); n < 4 || n > 8 || len(y.ticks) < 2 || len(y.ticks) > 14 {
 			t.Errorf("%v: ticks %v and %v", points, x.ticks, y.ticks)
 		}
@@ -70,8 +80,8 @@ func TestAxesCoverAllPoints(t *testing.T) {
 			}
 		}
 		for _, p := range points {
-			for _, us := range []int64{p.p50, p.p99} {
-				if px, py := x.at(p.throughput), y.at(us); px < plotLeft || px > plotRight ||
+			for _, us := range []int64{p.P50, p.P99} {
+				if px, py := x.at(p.Throughput), y.at(us); px < plotLeft || px > plotRight ||
 					!(py >= plotTop-1e-6 && py <= plotBottom+1e-6) || math.IsNaN(px) {
 					t.Errorf("%v lies at %v, %v", p, px, py)
 				}
@@ -83,7 +93,7 @@ func TestAxesCoverAllPoints(t *testing.T) {
 func TestLabelsDoNotCoverEachOther(t *testing.T) {
 	at := []spot{{100, 300}, {104, 298}, {112, 290}, {400, 200}}
 	below := []spot{{100, 360}, {104, 358}, {112, 350}, {400, 260}}
-	points := []plotPoint{{label: "1"}, {label: "10"}, {label: "100"}, {label: "1000"}}
+	points := []Point{{Label: "1"}, {Label: "10"}, {Label: "100"}, {Label: "1000"}}
 	places := placeLabels(points, at, below)
 	for i := range places {
 		for j := range places[:i] {
@@ -103,5 +113,47 @@ func TestThousandsAreGrouped(t *testing.T) {
 		if got := grouped(number); got != want {
 			t.Errorf("%s becomes %s, want %s", number, got, want)
 		}
+	}
+}
+
+// checkXML fails the test unless text is a well-formed XML document.
+func checkXML(t *testing.T, text []byte) {
+	t.Helper()
+	d := xml.NewDecoder(strings.NewReader(string(text)))
+	for elements := 0; ; {
+		token, err := d.Token()
+		if errors.Is(err, io.EOF) && elements > 0 {
+			return
+		}
+		if err != nil {
+			t.Fatalf("%d elements, then %v in\n%s", elements, err, text)
+		}
+		if _, ok := token.(xml.StartElement); ok {
+			elements++
+		}
+	}
+}
+
+func TestBarsStandOnTheAxisInOrderOfTheirValues(t *testing.T) {
+	got := Bars("a <title>", "b", [2]string{"pbft", "etcd"}, []Group{
+		{"1 in flight, 1 connection", [2]float64{0.5, 1000}}, {"many", [2]float64{452_300.4, 20_000}},
+	})
+	checkXML(t, got)
+	for _, want := range []string{">0.5<", ">1,000<", ">452,300<", ">1 connection<", ">etcd<", "a &lt;title&gt;"} {
+		if !bytes.Contains(got, []byte(want)) {
+			t.Errorf("the drawing lacks %s", want)
+		}
+	}
+	var heights []float64
+	for _, m := range regexp.MustCompile(`y="([\d.]+)" width="43" height="([\d.]+)"`).FindAllSubmatch(got, -1) {
+		top, _ := strconv.ParseFloat(string(m[1]), 64)
+		height, _ := strconv.ParseFloat(string(m[2]), 64)
+		if top < plotTop || height < 1 || math.Abs(top+height-plotBottom) > 0.2 {
+			t.Errorf("a bar starts at %v and is %v high", top, height)
+		}
+		heights = append(heights, height)
+	}
+	if len(heights) != 4 || !slices.IsSorted([]float64{heights[0], heights[1], heights[3], heights[2]}) {
+		t.Errorf("the bars have the heights %v", heights)
 	}
 }

@@ -1,10 +1,12 @@
-package pbft
+package bench
 
 import (
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/spf13/pflag"
 )
 
 // list is the value of a flag that accepts one value, or several separated by commas.
@@ -18,7 +20,7 @@ func (l *list[T]) set(kind string, most int, parse func(string) (T, error)) func
 		for text := range strings.SplitSeq(s, ",") {
 			v, err := parse(strings.TrimSpace(text))
 			if err != nil {
-				return fmt.Errorf("%q is no %s, the most allowed is %d", text, kind, most)
+				return fmt.Errorf("%q is not a %s of at most %d", text, kind, most)
 			}
 			*l = append(*l, v)
 		}
@@ -44,22 +46,23 @@ func parseCount(s string) (int, error) {
 
 func parseRate(s string) (float64, error) { return strconv.ParseFloat(s, 64) }
 
-// points returns the validated options of every point of the series, or a single one.
-func (o *benchOptions) points() ([]*benchOptions, error) {
+// Points returns the validated options of every point of the series, or of the only one. fs is the flag set that was
+// passed to Define, after parsing.
+func (o *Options) Points(fs *pflag.FlagSet) ([]*Options, error) {
+	o.sizeGiven, o.keysGiven = fs.Changed("size"), fs.Changed("keys")
 	if o.outstandings.series() && o.rates.series() {
-		return nil, errors.New("--outstanding and --rate are lists, allowed is one list: give the other flag one value")
+		return nil, errors.New("only one of --outstanding and --rate can be a list: give the other a single value")
 	}
-	var points []*benchOptions
+	var points []*Options
 	for i := range max(1, len(o.outstandings), len(o.rates)) {
 		x := *o
 		x.outstanding, x.rate = o.outstandings.at(i), o.rates.at(i)
 		// On its own, 0 selects the default, but it is not allowed in a list.
 		switch {
 		case o.outstandings.series() && x.outstanding == 0:
-			return nil, fmt.Errorf("--outstanding has a 0 in its list, allowed are 1 to %d", maxOutstanding)
+			return nil, fmt.Errorf("each value in --outstanding must be between 1 and %d, got 0", maxOutstanding)
 		case o.rates.series() && x.rate == 0:
-			return nil, fmt.Errorf("--rate has a 0 in its list, allowed are more than 0 to %d: measure the closed loop alone",
-				maxBenchRate)
+			return nil, errors.New("each value in --rate must be positive, got 0: measure the closed loop separately")
 		}
 		if err := x.complete(); err != nil {
 			return nil, fmt.Errorf("%w%s", err, x.inSeries())
@@ -69,14 +72,14 @@ func (o *benchOptions) points() ([]*benchOptions, error) {
 	return points, o.checkFiles(len(points))
 }
 
-func (o *benchOptions) checkFiles(points int) error {
+func (o *Options) checkFiles(points int) error {
 	switch {
 	case o.plot == "":
 		return nil
 	case points < 2:
-		return errors.New("--plot needs at least two points, there is one: give a list, such as --outstanding 1,10,100")
+		return errors.New("--plot needs at least two points, got one: give a list, such as --outstanding 1,10,100")
 	case o.plot == "-":
-		return errors.New("--plot is -, allowed is the name of a file")
+		return errors.New("--plot cannot write to standard output: give the name of a file")
 	case o.plot == o.json:
 		return fmt.Errorf("--plot and --json name the same file %s: give each its own", o.plot)
 	}
@@ -84,7 +87,7 @@ func (o *benchOptions) checkFiles(points int) error {
 }
 
 // label returns the value that distinguishes this point from the others in its series.
-func (o *benchOptions) label() string {
+func (o *Options) label() string {
 	if o.rates.series() {
 		return strconv.FormatFloat(o.rate, 'f', -1, 64)
 	}
@@ -92,7 +95,7 @@ func (o *benchOptions) label() string {
 }
 
 // inSeries returns a suffix for messages that identifies this point, or "" if it is not part of a series.
-func (o *benchOptions) inSeries() string {
+func (o *Options) inSeries() string {
 	switch {
 	case o.rates.series():
 		return ", with --rate " + o.label()

@@ -1,4 +1,4 @@
-package pbft
+package bench
 
 import (
 	"context"
@@ -23,7 +23,7 @@ type workload struct {
 }
 
 // newWorkload returns the workload of the client with the given index.
-func newWorkload(o *benchOptions, index int) *workload {
+func newWorkload(o *Options, index int) *workload {
 	w := &workload{
 		random: rand.New(rand.NewPCG(o.seed, uint64(index))),
 		kind:   o.workload, keys: o.keys, digits: o.digits(), size: o.size,
@@ -46,10 +46,10 @@ func letters(random *rand.Rand, n int) []byte {
 }
 
 // digits returns the width of a key's number.
-func (o *benchOptions) digits() int { return len(strconv.Itoa(o.keys - 1)) }
+func (o *Options) digits() int { return len(strconv.Itoa(o.keys - 1)) }
 
 // smallest returns the smallest size of an operation in bytes.
-func (o *benchOptions) smallest() int {
+func (o *Options) smallest() int {
 	if o.workload == "log" || o.micro != nil {
 		return 1
 	}
@@ -60,14 +60,6 @@ func (o *benchOptions) smallest() int {
 // to suggest for the log state machine, which accepts any bytes. Otherwise the value is empty.
 var workloads = map[string]string{
 	"log": "", "0/0": "", "4/0": "", "kv-put": "log", "kv-mixed": "log", "kv-get": "log", "0/4": "0/0 or 4/0",
-}
-
-// suits checks that the cluster answers and has the state machine that the workload
-// needs.
-func (o *benchOptions) suits(answers []statusAnswer) error {
-	instead := workloads[o.workload]
-	suits := func(machine string) bool { return instead == "" || machine != "log" }
-	return checkMachine(answers, suits, "--workload "+o.workload, ", or take --workload "+instead)
 }
 
 // next generates an operation in buf, if that is large enough, or returns the fixed
@@ -128,7 +120,7 @@ var micros = map[string]micro{
 }
 
 // completeMicro sets size and keys for a micro-benchmark.
-func (o *benchOptions) completeMicro() error {
+func (o *Options) completeMicro() error {
 	m, ok := micros[o.workload]
 	switch {
 	case !ok:
@@ -139,7 +131,7 @@ func (o *benchOptions) completeMicro() error {
 	case o.keysGiven:
 		return fmt.Errorf("--keys does not apply to --workload %s, which has one key per client: leave it out", o.workload)
 	}
-	o.micro, o.size, o.keys = &m, m.size, maxBenchClients // This gives the keys four digits, enough for one per client.
+	o.micro, o.size, o.keys = &m, m.size, maxClients // This gives the keys four digits, enough for one per client.
 	return nil
 }
 
@@ -158,7 +150,7 @@ func (m *micro) check(r *pbftclient.Result) error {
 	case m == nil:
 		return nil
 	case m.result > 0 && r.Gone:
-		return fmt.Errorf("of a result of %d bytes only the digest is kept, want the result: "+
+		return fmt.Errorf("the replicas kept only the digest of a result of %d bytes: "+
 			"raise max_cached_result or reply_bytes in the configuration", r.Size)
 	case m.result > 0 && len(r.Value) != m.result:
 		return fmt.Errorf("result of %d bytes, want %d: %.100q", len(r.Value), m.result, r.Value)
@@ -180,7 +172,7 @@ func (l *load) prepare(ctx context.Context) error {
 	for i, x := range l.workers {
 		x.s.Go(limited, append(fmt.Appendf(nil, "put k%04d ", i), value...), func(r pbftclient.Result, err error) {
 			if err == nil && !r.Gone && string(r.Value) != "OK" {
-				err = fmt.Errorf("the cluster answers %.100q, want OK", r.Value)
+				err = fmt.Errorf("the cluster answered %.100q, want OK", r.Value)
 			}
 			done <- err
 		})
@@ -193,11 +185,12 @@ func (l *load) prepare(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		err = fmt.Errorf("putting the values of %d bytes that --workload %s reads: %w", l.o.micro.result, l.o.workload, err)
-		if !errors.As(err, new(*pbftclient.RefusedError)) {
-			err = coded{err, exitFailed} // The exit code should not describe the outcome of this put.
+		what := fmt.Sprintf("storing the values of %d bytes that --workload %s reads", l.o.micro.result, l.o.workload)
+		if errors.As(err, new(*pbftclient.RefusedError)) {
+			return fmt.Errorf("%s: %w", what, err)
 		}
-		return err
+		// The error is not wrapped, because the exit code should not describe the outcome of this put.
+		return errors.New(what + ": " + err.Error())
 	}
 	return nil
 }
