@@ -9,7 +9,10 @@ import (
 )
 
 // Latest is the newest version of the rules that this program implements.
-const Latest = 1
+const Latest = 2
+
+// TimersSince is the first version of the rules in which applications can set timers.
+const TimersSince = 2
 
 // MaxVersion is the largest version that settings may name.
 const MaxVersion = 1_000_000_000

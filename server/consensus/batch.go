@@ -17,7 +17,7 @@ const quantum = 4 << 10
 // primary fills all remaining sequence numbers, with empty batches if there are no requests.
 func (r *Replica) proposeBatches() {
 	ready, lim := &r.pend.ready, &r.c.Limits
-	for r.normal() && r.isPrimary() && (ready.requests > 0 || r.probe.due || r.isFilling()) {
+	for r.normal() && r.isPrimary() && (ready.requests > 0 || r.needsEmptyBatch()) {
 		r.lastProposed = max(r.lastProposed, r.maxS, r.lastCommitted)
 		inFlight := int(r.lastProposed - r.lastCommitted)
 		fits := r.freshBytes+lim.MaxBatchBytes <= r.c.WindowBytes
@@ -38,13 +38,16 @@ func (r *Replica) proposeBatches() {
 		}
 		r.recentClients = max(r.pend.active.Len(), r.recentClients*7/8)
 		groups := r.selectGroups()
-		if len(groups) == 0 && !r.probe.due && !r.isFilling() {
+		if len(groups) == 0 && !r.needsEmptyBatch() {
 			return
 		}
 		r.proposeBatch(groups)
 		r.slot(r.lastProposed).ahead, r.flight.proposedAt = ahead, r.tick
 	}
 }
+
+// needsEmptyBatch reports whether the primary should propose a batch even if it has no requests.
+func (r *Replica) needsEmptyBatch() bool { return r.probe.due || r.isFilling() || r.isWakeDue() }
 
 // manyClients is the number of clients per batch at which depth starts to keep a pipeline slot free.
 const manyClients = 16

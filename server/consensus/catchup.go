@@ -214,7 +214,7 @@ func (r *Replica) requestState() {
 }
 
 // onStateInstalled continues from the state that the host installed.
-func (r *Replica) onStateInstalled(s *message.State, windows []Window, next *message.Epoch) {
+func (r *Replica) onStateInstalled(s *message.State, e *Executed) {
 	r.catchUp.installing = 0
 	if s.N <= r.lastExec {
 		return
@@ -233,9 +233,10 @@ func (r *Replica) onStateInstalled(s *message.State, windows []Window, next *mes
 	r.highest, r.awaited = max(r.highest, s.N), max(r.awaited, s.N)
 	r.advanceCommitted()
 	r.ckpt.replaced(s.N)
-	r.orderedEpoch(next)
+	r.orderedEpoch(e.Next)
 	r.reachedBoundary(s)
-	r.replaceWindows(windows)
+	r.replaceWindows(e.Windows)
+	r.setWake(e.WakeUS, true)
 	if r.c.Limits.Signed {
 		r.revoked = revocations{installed: s.N}
 	}

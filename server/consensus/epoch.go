@@ -197,7 +197,7 @@ func (r *Replica) resetForEpoch(m *message.EpochStart) error {
 	r.pend, r.pend.c, r.ckpt.audit = old.pend, &r.c, old.ckpt.audit
 	r.execSent, r.lastExec, r.lastTimeUS, r.revoked = old.execSent, old.lastExec, old.lastTimeUS, old.revoked
 	r.tick, r.wallUS, r.outage, r.rejoin = old.tick, old.wallUS, old.outage, old.rejoin
-	r.restart.restored, r.measurements = old.restart.restored, old.measurements
+	r.restart.restored, r.measurements, r.wake = old.restart.restored, old.measurements, old.wake
 	r.catchUp = old.catchUp // The gap remains, and the host keeps fetching any state that it was asked for.
 	r.catchUp.target, r.catchUp.nextTarget = nil, nil
 	r.timers.paused, r.timers.latency = old.timers.paused, old.timers.latency

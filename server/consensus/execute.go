@@ -52,7 +52,7 @@ func (r *Replica) repliesToClients(n uint64) bool {
 }
 
 // agreedTime returns the time that the operations in b see, which is the primary's clock made strictly monotonic. A
-// batch without requests does not advance it.
+// batch without requests does not advance it, unless it fires a timer, in which case execution corrects the time.
 func (r *Replica) agreedTime(b *message.Batch) int64 {
 	if b != nil && b.Header.Count > 0 {
 		r.lastTimeUS = max(r.lastTimeUS+1, b.Header.WallUS)
@@ -85,6 +85,7 @@ func (r *Replica) onExecuted(e *Executed) {
 	}
 	r.lastExec = e.N
 	r.probe.open = false
+	r.setWake(e.WakeUS, e.Fired)
 	r.timers.progressed(r.tick)
 	r.decreaseTimeout()
 	r.orderedEpoch(e.Next)

@@ -36,8 +36,8 @@ const (
 	InConnected
 	// InStart is the first input. It reports that the host is ready to perform effects.
 	InStart
-	// InStateInstalled reports that the State that Effects.Install asked for is in place. Executed.Windows and
-	// Executed.Next describe that state.
+	// InStateInstalled reports that the State that Effects.Install asked for is in place. Executed.Windows,
+	// Executed.Next and Executed.WakeUS describe that state.
 	InStateInstalled
 	// InEpochStart delivers, in Epoch, a peer's proof that a later epoch has begun. The host has verified it.
 	InEpochStart
@@ -83,6 +83,12 @@ type Executed struct {
 	Next *message.Epoch
 	// StateBytes is the approximate size of the application's state after the batch.
 	StateBytes int
+
+	// WakeUS is the earliest time on the primary's clock at which the next batch would fire one of the application's
+	// timers, in microseconds since 1970. It is 0 if there are no timers.
+	WakeUS int64
+	// Fired reports whether the batch fired any timers.
+	Fired bool
 }
 
 // Window is the state of one client in the client table after a batch.

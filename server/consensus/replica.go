@@ -101,6 +101,7 @@ type Replica struct {
 	outage  outage
 	probe   probe
 	fill    fill
+	wake    wake
 	peers   []peer    // peers is indexed by replica, and includes an entry for this one.
 	started PersistID // started is the batch of records with RecStarted, or 0 if this replica has not proposed.
 	restart restart
@@ -204,7 +205,7 @@ func (r *Replica) Step(in *Input, out *Effects) {
 	case InStart:
 		r.onStart()
 	case InStateInstalled:
-		r.onStateInstalled(in.State, in.Executed.Windows, in.Executed.Next)
+		r.onStateInstalled(in.State, in.Executed)
 	case InFlush:
 		r.proposeBatches()
 	case InComplaint:

@@ -33,6 +33,7 @@ type Restored struct {
 	LastTimeUS int64          // LastTimeUS is the agreed time of that batch, in microseconds.
 	Windows    []Window       // Windows covers all clients.
 	Next       *message.Epoch // Next is the next epoch if one has been ordered, or nil.
+	WakeUS     int64          // WakeUS is the same as Executed.WakeUS after batch N.
 }
 
 // NewRecovery starts a recovery from the state on disk. Call Take for each record, and then Replica.
@@ -52,6 +53,7 @@ func (y *Recovery) begin(r *Replica) {
 	y.r, y.prepares, y.chosen = r, make([]vote, c.Window), nil
 	r.restart.restored = true
 	r.lastExec, r.execSent, r.lastTimeUS = y.at.N, y.at.N, y.at.LastTimeUS
+	r.wake.atUS = y.at.WakeUS
 	for i := range y.at.Windows {
 		r.pend.setWindow(&y.at.Windows[i])
 	}

@@ -34,7 +34,7 @@ func (r *Replica) sendStatusTo(to int, want bool) {
 		View: r.view, Status: r.status, H: r.h, LastExecuted: r.lastExec, LastCommitted: r.lastCommitted,
 		SeenYou: r.peers[to].hasVoted, HighestVote: r.peers[to].highestVote, HighestViewChange: r.peers[to].highestViewChange,
 		Rejoins: true, VCView: r.views.asked, HasNewView: r.pendingNewView(r.views.asked) != nil, WantStatus: want,
-		Probe: r.probe.open && to == r.primary() && r.normal(),
+		Probe: (r.probe.open || r.wake.overdue) && to == r.primary() && r.normal(),
 	}
 	for i := range r.views.held {
 		if m := r.views.held[i].m; m != nil && m.NewView == r.views.asked {

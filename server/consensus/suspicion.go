@@ -88,13 +88,19 @@ type overdue struct {
 // batches do not count, or a faulty primary could starve a client for ever by keeping the backups behind.
 func (r *Replica) checkFairness() {
 	if since, ok := r.oldestWatched(); ok && r.tick >= since+fairFactor*r.timeout() && !r.isPrimary() {
-		o := &r.timers.overdue
-		if deadline := since + fairFactor*r.timeout() - r.timers.paused; deadline > o.deadline {
-			*o = overdue{deadline: deadline, committed: r.lastCommitted}
-		}
-		if r.lastExec >= o.committed {
-			r.suspect(Starved)
-		}
+		r.suspectOnceExecuted(&r.timers.overdue, since)
+	}
+	r.checkWake()
+}
+
+// suspectOnceExecuted suspects the primary of starving something that has waited since the given tick, as soon as this
+// replica has executed the batches that were committed by the deadline.
+func (r *Replica) suspectOnceExecuted(o *overdue, since uint64) {
+	if deadline := since + fairFactor*r.timeout() - r.timers.paused; deadline > o.deadline {
+		*o = overdue{deadline: deadline, committed: r.lastCommitted}
+	}
+	if r.lastExec >= o.committed {
+		r.suspect(Starved)
 	}
 }
 

@@ -29,7 +29,7 @@ func (t *timers) progressed(now uint64) { t.progress, t.slow, t.slowEvery, t.qui
 
 // isAwaiting reports whether this replica is waiting for a batch to be executed.
 func (r *Replica) isAwaiting() bool {
-	return r.pend.watched.Len() > 0 || r.awaited > r.lastExec || r.probe.open ||
+	return r.pend.watched.Len() > 0 || r.awaited > r.lastExec || r.probe.open || r.wake.overdue ||
 		r.status == message.Starting || r.epoch.boundary != 0
 }
 
@@ -40,6 +40,7 @@ func (r *Replica) onTick(tick uint64, wallUS int64) {
 		return // The epoch has ended, so nothing needs to be resent.
 	}
 	r.trackOutage()
+	r.watchWake()
 	r.measureTick()
 	r.fetchBodies()
 	r.continueCatchUp()

@@ -42,7 +42,7 @@ func (x *Executor) ReceiveState(from message.ReplicaID, m message.Message) {
 		}
 		x.Out.Input(consensus.Input{
 			Kind: consensus.InStateInstalled, State: done.State,
-			Executed: &consensus.Executed{N: done.State.N, Windows: done.Windows, Next: done.Next},
+			Executed: &consensus.Executed{N: done.State.N, Windows: done.Windows, Next: done.Next, WakeUS: done.WakeUS},
 		})
 	}
 	for _, err := range x.Engine.SourceErrors() {

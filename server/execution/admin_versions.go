@@ -2,7 +2,6 @@ package execution
 
 import (
 	"github.com/pbft-go/pbft/internal/rules"
-	"github.com/pbft-go/pbft/server/execution/merkle"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -23,19 +22,4 @@ func (e *Engine) Versions() (rulesVersion, appVersion uint64) {
 // batch. The caller must not pass that batch to Execute.
 func (e *Engine) CheckVersions() error {
 	return versionsOf(&e.cfg.Params).Check(statemachine.MaxVersion(e.sm))
-}
-
-// appState is the state as the application sees it.
-type appState struct {
-	*merkle.Store
-	version uint64
-}
-
-// AppVersion returns the agreed version of the application, for statemachine.VersionOf.
-func (s *appState) AppVersion() uint64 { return s.version }
-
-// appState returns the state that is passed to the application.
-func (e *Engine) appState() *appState {
-	e.run.state = appState{e.store, e.cfg.AppVersion}
-	return &e.run.state
 }

@@ -26,7 +26,7 @@ func (a *Adoption) Add(p *Piece) error {
 	switch p.Component {
 	case message.Application:
 		return merkle.Entries(p.Data, func(key, value []byte) error {
-			if !e.store.Put(key, value) {
+			if !e.store.PutIn(int(p.Index), key, value) {
 				return fmt.Errorf("there is no room for the keys and values: max_state_bytes is %d", e.cfg.MaxStateBytes)
 			}
 			return nil

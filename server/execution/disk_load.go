@@ -22,7 +22,13 @@ type Loaded struct {
 	State      *message.State     // nil if there is no state
 	Windows    []consensus.Window // the windows of all clients
 	Next       *message.Epoch     // the epoch that has been ordered but has not begun, or nil
+	WakeUS     int64              // see consensus.Executed.WakeUS
 	Fetched    int                // the number of pieces kept from an interrupted state transfer
+}
+
+// Restored describes the state to the consensus core.
+func (l *Loaded) Restored() consensus.Restored {
+	return consensus.Restored{N: l.N, LastTimeUS: l.LastTimeUS, Windows: l.Windows, Next: l.Next, WakeUS: l.WakeUS}
 }
 
 // Open returns an engine that keeps its state in db and resumes from the state saved there. It verifies everything
@@ -40,7 +46,7 @@ func Open(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, *Load
 	if e.lastN > 0 {
 		loaded = &Loaded{
 			N: e.lastN, LastTimeUS: e.lastTimeUS, State: e.checkpoints[0].state,
-			Windows: e.clients.windows(), Next: e.checkpoints[0].epochs.next,
+			Windows: e.clients.windows(), Next: e.checkpoints[0].epochs.next, WakeUS: e.wakeUS(),
 		}
 	}
 	if db != nil {

@@ -11,6 +11,8 @@
 //
 //	engine.go               Engine and its configuration
 //	execute.go              the steps of executing one batch
+//	app_state.go            the state as the application sees it
+//	timers.go               firing the application's timers
 //	checkpoint.go           checkpoints, which are digested incrementally
 //	history.go              the executed batches, for logs, dumps and lagging peers
 //	query.go                queries about the state, and the cache of recent results

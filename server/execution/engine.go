@@ -149,12 +149,6 @@ func New(c Config, sm statemachine.StateMachine) (*Engine, error) {
 	return e, err
 }
 
-// Store is the state of an application that runs without a replica, for example in the application's tests.
-type Store struct{ *merkle.Store }
-
-// NewStore returns an empty store with no size limit.
-func NewStore(c crypto.ClusterID) *Store { return &Store{merkle.New(c)} }
-
 // newStore returns an empty store with the size limit that all replicas agree on.
 func newStore(c *Config) *merkle.Store {
 	s := merkle.New(c.Cluster)

@@ -14,11 +14,12 @@ import (
 // Output is the result of executing a batch. Except for Executed and State, it is valid only until the next batch.
 type Output struct {
 	Executed consensus.Executed
-	Blocks   []Block         // one for each client and session, in order of first appearance
-	Grants   []request.Grant // the grants that were made or revoked
-	NewIDs   []string        // the name of each client id that was used for the first time
-	GoneIDs  []string        // the name of each client id that was evicted
-	State    *message.State  // the checkpoint that has just become ready to vote for, or nil
+	Blocks   []Block              // one for each client and session, in order of first appearance
+	Grants   []request.Grant      // the grants that were made or revoked
+	NewIDs   []string             // the name of each client id that was used for the first time
+	GoneIDs  []string             // the name of each client id that was evicted
+	Fired    []statemachine.Timer // the timers that fired, in order
+	State    *message.State       // the checkpoint that has just become ready to vote for, or nil
 }
 
 // Block holds the outcomes for one client and session in one batch.
@@ -42,6 +43,8 @@ type Single struct {
 
 // Execute executes the next batch, whose sequence number must be one more than that of the last. If the batch ends
 // with a checkpoint, the checkpoint is digested incrementally, during later calls to Execute or Advance.
+//
+// If timers have advanced the agreed time, Execute corrects x.TimeUS.
 func (e *Engine) Execute(x *consensus.Exec) *Output {
 	if x.N != e.lastN+1 {
 		panic(fmt.Sprintf("execution: batch %d after %d (a bug: please report it)", x.N, e.lastN))
@@ -51,13 +54,14 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 	e.run.reset()
 	e.out = Output{Executed: consensus.Executed{N: x.N}, Blocks: e.out.Blocks[:0]}
 	out := &e.out
+	advances := e.settleTime(x)
 	entry := &LogEntry{Digest: x.Digest, View: x.View, TimeUS: x.TimeUS, Header: message.Header{Epoch: x.Epoch, N: x.N}}
 	if x.Batch != nil {
 		entry.Header, entry.batch = x.Batch.Header, x.Batch
 		e.executeBatch(x, out, entry)
-		if x.Batch.Header.Count > 0 {
-			e.lastTimeUS = x.TimeUS
-		}
+	}
+	if advances {
+		e.lastTimeUS = x.TimeUS
 	}
 	out.Executed.Next = e.epochs.next
 	out.NewIDs, e.clients.grants.newIDs = e.clients.grants.newIDs, nil
@@ -70,6 +74,7 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 		out.State = e.advanceDigest(e.hashPiece)
 	}
 	e.endEpoch(x.N)
+	out.Executed.WakeUS, out.Executed.Fired = e.wakeUS(), len(out.Fired) > 0
 	if e.saver != nil {
 		out.State = e.saver.afterBatch(x, out.State)
 	}
@@ -167,7 +172,7 @@ func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
 	}
 	e.makeBlocks(x.Batch, out)
 	e.admitRequests(x.Batch, x.N, out)
-	e.applyOperations(x)
+	e.applyOperations(x, out)
 	e.storeResults(x, entry, out)
 	e.clients.saveRegister(x.N)
 	if e.cfg.Limits.Signed {
@@ -274,14 +279,18 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 	}
 }
 
-// applyOperations passes all operations of the batch to the application in one call.
-func (e *Engine) applyOperations(x *consensus.Exec) {
+// applyOperations passes the due timers and all operations of the batch to the application in one call.
+func (e *Engine) applyOperations(x *consensus.Exec, out *Output) {
 	r := &e.run
-	if len(r.batch.Ops) == 0 {
+	out.Fired = e.takeDueTimers(x.TimeUS, len(r.batch.Ops))
+	if len(r.batch.Ops) == 0 && len(out.Fired) == 0 {
 		return
 	}
+	r.batch.Timers = out.Fired
 	r.batch.N, r.batch.TimeUS, r.batch.Seed, r.batch.Version = x.N, x.TimeUS, x.Digest, e.cfg.AppVersion
-	e.sm.Apply(&r.batch, e.appState(), &r.results)
+	st := e.appState()
+	st.applying = true
+	e.sm.Apply(&r.batch, st, &r.results)
 	if got, want := r.results.Len(), len(r.batch.Ops); got != want {
 		panic(fmt.Sprintf("execution: the application gave %d results for %d operations of batch %d", got, want, x.N))
 	}

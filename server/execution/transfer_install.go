@@ -126,7 +126,7 @@ func (t *transfer) install() *Installed {
 		panic(fmt.Sprintf("%v: a quorum certified it", err))
 	}
 	e.transfer = nil
-	return &Installed{State: t.state, Windows: e.clients.windows(), Next: c.epochs.next}
+	return &Installed{State: t.state, Windows: e.clients.windows(), Next: c.epochs.next, WakeUS: e.wakeUS()}
 }
 
 // takeClients returns the staged clients for the new table. Some of them are this replica's own. Any of those that

@@ -13,6 +13,7 @@ type Installed struct {
 	State   *message.State
 	Windows []consensus.Window // the windows of all clients
 	Next    *message.Epoch     // the next epoch, or nil if none has been ordered
+	WakeUS  int64              // see consensus.Executed.WakeUS
 
 	// Overtaken is set if the replica caught up by executing batches first, and so has kept its own state.
 	Overtaken bool

@@ -116,10 +116,7 @@ func (d *disk) restore() (c contents, err error) {
 	if h.w.lossy {
 		c.engine.CheckHistory()
 	}
-	from := consensus.Restored{
-		N: c.loaded.N, LastTimeUS: c.loaded.LastTimeUS, Windows: c.loaded.Windows, Next: c.loaded.Next,
-	}
-	recovery, err := consensus.NewRecovery(h.config(false), h.w.keys.signer(h.id), from)
+	recovery, err := consensus.NewRecovery(h.config(false), h.w.keys.signer(h.id), c.loaded.Restored())
 	if err != nil {
 		return c, err
 	}

@@ -18,9 +18,10 @@ type Timer struct {
 const (
 	// MaxTimerKey is the maximum length of a timer's key, in bytes.
 	MaxTimerKey = 256
-	// MaxTimersPerBatch is the maximum number of timers that fire in one batch. If more are due, the earliest ones
-	// fire, and further batches follow at once. An operation that must not succeed after a deadline should therefore
-	// compare the deadline with Batch.TimeUS, rather than rely on the timer having fired.
+	// MaxTimersPerBatch is the maximum number of timers that fire in one batch, unless the batch has more operations
+	// than that, in which case it may fire one timer for each. If more are due, the earliest ones fire, and further
+	// batches follow at once. An operation that must not succeed after a deadline should therefore compare the
+	// deadline with Batch.TimeUS, rather than rely on the timer having fired.
 	MaxTimersPerBatch = 256
 )
 

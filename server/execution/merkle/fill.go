@@ -23,6 +23,7 @@ func (s *Store) fillBucket(i int, data []byte, large []ref) {
 	}
 	s.size += size
 	b.setBytes(size)
+	b.eachKey(func(key []byte) { s.indexTimer(i, key) })
 }
 
 // wholeSize returns the wire size of the given entries, whose long values are large.

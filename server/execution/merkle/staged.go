@@ -97,6 +97,13 @@ func (g *Staged) Install(base *Snapshot) {
 func (s *Store) empty(i int) {
 	b := &s.buckets[i]
 	s.size -= b.bytes()
+	if len(s.timers.byKey) > 0 {
+		b.eachKey(func(key []byte) {
+			if IsTimer(i, key) {
+				s.timers.remove(s.timers.byKey[string(key)])
+			}
+		})
+	}
 	if b.more != nil {
 		b.each(func(part *chunk) {
 			if part.more != nil {

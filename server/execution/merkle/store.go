@@ -4,6 +4,9 @@
 // The files are:
 //
 //	store.go       Store: reads, writes and checkpoints
+//	scan.go        listing entries
+//	undo.go        undoing the writes of a failed operation
+//	timers.go      the application's timers
 //	chunk.go       how a bucket stores its entries
 //	values.go      the slab allocator for long values
 //	tree.go        a generic incremental Merkle tree
@@ -90,6 +93,8 @@ type Store struct {
 	values   *values
 	size     int // the total wire size of all entries, in bytes
 	limit    int // the maximum for size, in bytes
+	timers   timerIndex
+	journal  journal
 
 	entry   []byte // scratch space for Put
 	ahead   []int  // scratch space for Prefetch
@@ -112,21 +117,19 @@ func New(c crypto.ClusterID) *Store {
 // SetLimit sets the maximum for Size, in bytes.
 func (s *Store) SetLimit(bytes int) { s.limit = bytes }
 
+// Limit returns the maximum for Size, in bytes.
+func (s *Store) Limit() int { return s.limit }
+
 // Size returns the total wire size of all entries, in bytes.
 func (s *Store) Size() int { return s.size }
 
 // EntryOverhead is the number of bytes that each entry adds to Size on top of its key and value.
 const EntryOverhead = 8
 
-// Keys returns the number of keys. It scans the whole store.
+// Keys returns the number of keys, including those of timers. It scans the whole store.
 func (s *Store) Keys() (n int) {
 	for i := range s.buckets {
-		s.buckets[i].each(func(part *chunk) {
-			for data := part.data; len(data) > 0; n++ {
-				size, _ := entrySize(data)
-				data = data[size:]
-			}
-		})
+		s.buckets[i].eachKey(func([]byte) { n++ })
 	}
 	return n
 }
@@ -204,8 +207,10 @@ func touch(d []byte) (sum uint64) {
 }
 
 // Get returns the value of key. The slice is valid until the store next changes.
-func (s *Store) Get(key []byte) ([]byte, bool) {
-	c, _ := s.buckets[BucketOf(key)].part(key)
+func (s *Store) Get(key []byte) ([]byte, bool) { return s.get(BucketOf(key), key) }
+
+func (s *Store) get(i int, key []byte) ([]byte, bool) {
+	c, _ := s.buckets[i].part(key)
 	at := c.find(key)
 	if at.size == 0 {
 		return nil, false
@@ -219,11 +224,22 @@ func (s *Store) Get(key []byte) ([]byte, bool) {
 
 // Put stores a copy of value under a copy of key. It returns false and changes nothing if the entry would exceed the
 // size limit of the store or of its bucket. That depends only on the content, so all replicas reach the same decision.
-func (s *Store) Put(key, value []byte) bool {
-	i := BucketOf(key)
+func (s *Store) Put(key, value []byte) bool { return s.put(BucketOf(key), key, value) }
+
+func (s *Store) put(i int, key, value []byte) bool {
 	if !s.fits(&s.buckets[i], key, value) {
+		s.journal.refused = true
 		return false
 	}
+	if s.journal.depth > 0 {
+		s.remember(i, key)
+	}
+	s.set(i, key, value)
+	return true
+}
+
+// set stores an entry in bucket i, whether or not there is room for it.
+func (s *Store) set(i int, key, value []byte) {
 	// Build the entry in a separate buffer, because value may alias the bucket.
 	e := crypto.AppendBytes(s.entry[:0], key)
 	var large *ref
@@ -236,7 +252,6 @@ func (s *Store) Put(key, value []byte) bool {
 	}
 	s.entry = e
 	s.replace(i, key, e, large, 8+len(key)+len(value))
-	return true
 }
 
 // fits reports whether there is room for an entry in bucket b. It looks up the entry being replaced only when space
@@ -251,7 +266,14 @@ func (s *Store) fits(b *chunk, key, value []byte) bool {
 }
 
 // Delete removes key if it exists.
-func (s *Store) Delete(key []byte) { s.replace(BucketOf(key), key, nil, nil, 0) }
+func (s *Store) Delete(key []byte) { s.remove(BucketOf(key), key) }
+
+func (s *Store) remove(i int, key []byte) {
+	if s.journal.depth > 0 {
+		s.remember(i, key)
+	}
+	s.replace(i, key, nil, nil, 0)
+}
 
 // replace sets the entry for key in bucket i, or deletes it if entry is nil. large refers to the entry's long
 // value, if it has one, and whole is the entry's wire size.

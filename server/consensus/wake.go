@@ -1,0 +1,49 @@
+package consensus
+
+// This file makes sure that the application's timers fire (docs/protocol.md section 4.8). Any batch whose time has
+// reached a timer fires it, so the core only has to see to it that there is such a batch.
+
+// wake is what the core knows about the application's timers.
+type wake struct {
+	atUS    int64  // atUS is the latest Executed.WakeUS, or 0 if there are no timers.
+	overdue bool   // overdue reports whether every correct primary must have noticed that a timer is due.
+	since   uint64 // since is the serviceTime at which the timer became overdue, or at which timers last fired.
+	starved overdue
+}
+
+// setWake notes when the next timer is due. If timers have just fired, the fairness timer restarts, because a long
+// backlog of timers takes many batches.
+func (r *Replica) setWake(atUS int64, fired bool) {
+	r.wake.atUS = atUS
+	if fired {
+		r.wake.overdue = false
+	}
+	r.watchWake()
+}
+
+// watchWake decides whether a timer is overdue, in which case this replica treats it as a waiting request. The
+// primary's clock may be behind this replica's by max_drift, so the timer must have been due for that long. A replica
+// that does not vote, or that doubts its state, has no reason to wait for its timers.
+func (r *Replica) watchWake() {
+	w := &r.wake
+	overdue := w.atUS != 0 && r.wallUS-r.c.MaxDriftUS >= w.atUS && r.takesPart() && !r.ckpt.diverged
+	if overdue && !w.overdue {
+		w.since = r.serviceTime()
+	}
+	w.overdue = overdue
+}
+
+// checkWake applies the fairness timer to an overdue timer. The progress timer alone is not enough, because a faulty
+// primary could satisfy it with batches whose time it holds back.
+func (r *Replica) checkWake() {
+	since := max(r.wake.since, r.timers.servingSince) + r.timers.paused
+	if r.wake.overdue && r.normal() && !r.isPrimary() && r.tick >= since+fairFactor*r.timeout() {
+		r.suspectOnceExecuted(&r.wake.starved, since)
+	}
+}
+
+// isWakeDue reports whether the primary should propose a batch for a timer, even an empty one. It first executes the
+// batches that are under way, since they may fire the timer or cancel it.
+func (r *Replica) isWakeDue() bool {
+	return r.wake.atUS != 0 && r.wallUS >= r.wake.atUS && max(r.lastProposed, r.maxS, r.lastCommitted) <= r.lastExec
+}

@@ -1,0 +1,89 @@
+package execution
+
+import (
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/execution/merkle"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// Store is the state of an application that runs without a replica, for example in the application's tests. It
+// supports all functions of package statemachine, and SetLimit gives it a size limit.
+type Store struct{ *merkle.Store }
+
+// NewStore returns an empty store with no size limit.
+func NewStore(c crypto.ClusterID) *Store { return &Store{merkle.New(c)} }
+
+// TakeDue removes and returns the timers that a replica would pass to Apply in a batch with the given time.
+func (s *Store) TakeDue(timeUS int64) []statemachine.Timer {
+	return s.TakeTimers(timeUS, statemachine.MaxTimersPerBatch)
+}
+
+var _ interface {
+	statemachine.State
+	statemachine.Scanner
+	statemachine.Sizer
+	statemachine.Undoer
+	statemachine.Scheduler
+	statemachine.CallerView
+} = (*appState)(nil)
+
+// appState is the state as the application sees it during one call.
+type appState struct {
+	*merkle.Store
+	versions rules.Versions
+	applying bool // whether the call is to Apply
+
+	caller string // the name of the client that is reading, or "" if it is unknown
+	asked  bool   // whether the application has asked for the caller
+}
+
+// appState returns the state to pass to the application. It is valid until appState or viewFor is called again.
+func (e *Engine) appState() *appState {
+	e.run.state = appState{Store: e.store, versions: versionsOf(&e.cfg.Params)}
+	return &e.run.state
+}
+
+// viewFor returns the view for a read by the client with the given name, which is "" unless this replica has
+// established it. The result of the read must be discarded if lacksCaller reports true afterwards.
+func (e *Engine) viewFor(caller string) *appState {
+	s := e.appState()
+	s.caller = caller
+	return s
+}
+
+// lacksCaller reports whether the application has asked who is reading, although that is unknown.
+func (s *appState) lacksCaller() bool { return s.asked && s.caller == "" }
+
+// Caller implements statemachine.CallerView.
+func (s *appState) Caller() string {
+	s.asked = true
+	return s.caller
+}
+
+// AppVersion returns the agreed version of the application, for statemachine.VersionOf.
+func (s *appState) AppVersion() uint64 { return s.versions.App }
+
+// SetTimer sets a timer, if the rules in force have timers.
+func (s *appState) SetTimer(key []byte, atUS int64) error {
+	s.mustBeApplying("SetTimer")
+	if s.versions.Rules < rules.TimersSince {
+		return statemachine.ErrNoTimers
+	}
+	return s.Store.SetTimer(key, atUS)
+}
+
+// CancelTimer removes a timer.
+func (s *appState) CancelTimer(key []byte) {
+	s.mustBeApplying("CancelTimer")
+	s.Store.CancelTimer(key)
+}
+
+// mustBeApplying stops an application that changes timers in Restored or in a read. Those calls happen on one replica
+// at a time, so its state would come to differ from that of the others.
+func (s *appState) mustBeApplying(function string) {
+	if !s.applying {
+		panic("execution: the application called " + function + " outside Apply; timers are part of the replicated " +
+			"state, so they survive a restart and only Apply may change them")
+	}
+}

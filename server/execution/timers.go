@@ -1,0 +1,53 @@
+package execution
+
+import (
+	"github.com/pbft-go/pbft/internal/rules"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// This file fires the application's timers (docs/protocol.md section 4.8). The store holds them.
+
+// settleTime corrects x.TimeUS for the batches that have fired timers, and reports whether x advances the agreed
+// time.
+//
+// The core advances the time only for batches with requests. An empty batch advances it too if a timer is due by its
+// proposer's clock, but only execution can tell that. The core's time may therefore lag behind the engine's.
+func (e *Engine) settleTime(x *consensus.Exec) (advances bool) {
+	hasRequests := x.Batch != nil && x.Batch.Header.Count > 0
+	if e.cfg.RulesVersion < rules.TimersSince {
+		return hasRequests
+	}
+	wakeUS := e.wakeUS()
+	fires := wakeUS != 0 && x.Batch != nil && wakeUS <= max(x.Batch.Header.WallUS, 1)
+	switch {
+	case hasRequests:
+		x.TimeUS = max(x.TimeUS, e.lastTimeUS+1)
+	case fires:
+		x.TimeUS = max(x.Batch.Header.WallUS, e.lastTimeUS+1)
+	default:
+		x.TimeUS = e.lastTimeUS
+	}
+	return hasRequests || fires
+}
+
+// wakeUS returns the value of consensus.Executed.WakeUS for the current state.
+func (e *Engine) wakeUS() int64 {
+	atUS, ok := e.store.NextTimer()
+	switch {
+	case !ok || e.cfg.RulesVersion < rules.TimersSince:
+		return 0
+	case atUS <= e.lastTimeUS+1:
+		return 1 // The next batch fires it, whatever the proposer's clock says.
+	}
+	return atUS
+}
+
+// takeDueTimers removes the timers that fire in a batch with the given time and number of operations. The limit grows
+// with the batch, so that the timers keep up with a load in which every operation sets one.
+func (e *Engine) takeDueTimers(timeUS int64, operations int) []statemachine.Timer {
+	if e.cfg.RulesVersion < rules.TimersSince {
+		return nil
+	}
+	return e.store.TakeTimers(timeUS, max(statemachine.MaxTimersPerBatch, operations))
+}
