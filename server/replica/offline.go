@@ -216,8 +216,7 @@ func openHistory(i *storage.Inspection) (e *execution.Engine, lost execution.Ran
 
 // recovery returns a Recovery that starts from a state loaded from disk.
 func recovery(c consensus.Config, sign consensus.SignFunc, from *execution.Loaded) (*consensus.Recovery, error) {
-	return consensus.NewRecovery(c, sign,
-		consensus.Restored{N: from.N, LastTimeUS: from.LastTimeUS, Windows: from.Windows, Next: from.Next})
+	return consensus.NewRecovery(c, sign, from.Restored())
 }
 
 // executeLog executes the batches in the log that lie above the loaded state, without taking checkpoints. It returns
