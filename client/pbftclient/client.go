@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -57,8 +58,8 @@ type Options struct {
 	// load and distance.
 	Streams Streams
 
-	// Pool lets the commands of this module share their connections with the client. Other programs leave it nil.
-	Pool *membership.Pool
+	// shared holds the client's connections, which the commands of this module share with it.
+	shared clusterview.Shared
 }
 
 // FromConfig returns the options for the cluster that a configuration describes. If the cluster requires
@@ -250,6 +251,9 @@ func (o *Options) check() error {
 		return errors.New("pbftclient: a client's key needs those of the replicas: set Options.Keys")
 	case o.Key != nil && o.ClientID == "":
 		return errors.New("pbftclient: a key needs the name that was granted to it: set Options.ClientID")
+	}
+	if o.shared.Pool == nil {
+		o.shared.Pool = new(membership.Pool)
 	}
 	if o.Retry <= 0 {
 		o.Retry = time.Second
