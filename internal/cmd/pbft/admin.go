@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -51,7 +52,7 @@ func (c *cluster) learnOwnID(ctx context.Context) {
 		return
 	}
 	defer func() { _ = client.Close() }()
-	ctx, cancel := withTrips(ctx, askTimeout, askTrips, c.pool.RoundTrip)
+	ctx, cancel := clusterview.WithTrips(ctx, askTimeout, askTrips, c.pool.RoundTrip)
 	defer cancel()
 	if id, err := client.AdminID(ctx); err == nil {
 		c.name = id

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
@@ -47,7 +48,7 @@ func askOne[T any](ctx context.Context, c *cluster, i int, ask query[T]) (T, err
 		var none T
 		return none, errRemoved
 	}
-	ctx, cancel := withTrips(ctx, askTimeout, askTrips, c.conns[i].RoundTrip)
+	ctx, cancel := clusterview.WithTrips(ctx, askTimeout, askTrips, c.conns[i].RoundTrip)
 	defer cancel()
 	v, err := ask(ctx, c.conns[i])
 	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/bench"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
@@ -85,7 +86,7 @@ type benchCluster struct{ *cluster }
 func (c benchCluster) NewClient(i int) (*pbftclient.Client, error) {
 	options := c.clientOptions()
 	if i > 0 {
-		options.Pool = nil // Only the first client shares the command's connections.
+		clusterview.Share(&options, clusterview.Shared{}) // Only the first client shares the connections.
 	}
 	return pbftclient.New(options)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/wire"
@@ -82,11 +83,18 @@ func (c *cluster) knowsID() bool {
 
 // clientOptions returns the options for a pbftclient, which finds the current members by itself.
 func (c *cluster) clientOptions() pbftclient.Options {
+	o := c.separateOptions()
+	clusterview.Share(&o, clusterview.Shared{Pool: &c.pool})
+	return o
+}
+
+// separateOptions is like clientOptions, for a client that opens its own connections.
+func (c *cluster) separateOptions() pbftclient.Options {
 	if c.file == nil {
-		return pbftclient.Options{Replicas: c.addrs, Pool: &c.pool}
+		return pbftclient.Options{Replicas: c.addrs}
 	}
 	o := pbftclient.FromConfig(c.file)
-	o.Replicas, o.Key, o.ClientID, o.Pool = c.own, c.key, c.name, &c.pool
+	o.Replicas, o.Key, o.ClientID = c.own, c.key, c.name
 	return o
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/request"
@@ -116,7 +117,7 @@ func (p *program) grant(ctx context.Context, c *cluster, g request.Grant, defaul
 // hasGrant reports whether this client is an administrator and a quorum confirms that the administrators have already
 // made exactly this grant. If finding out takes too long, it reports false, since a needless proposal does no harm.
 func (c *cluster) hasGrant(ctx context.Context, g request.Grant) bool {
-	ctx, cancel := withTrips(ctx, grantCheckTimeout, askTrips, c.pool.RoundTrip)
+	ctx, cancel := clusterview.WithTrips(ctx, grantCheckTimeout, askTrips, c.pool.RoundTrip)
 	defer cancel()
 	if c.resolve(ctx, askTimeout) != nil || !slices.Contains(c.cfg.Admins, c.publicKey()) {
 		return false

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
@@ -124,7 +125,7 @@ func (c *cluster) resolveWith(ctx context.Context, timeout, grace time.Duration)
 	if c.file == nil { // With --replicas alone, there is nothing more to learn.
 		return nil
 	}
-	limited, cancel := withTrips(ctx, timeout, askTrips, c.pool.RoundTrip)
+	limited, cancel := clusterview.WithTrips(ctx, timeout, askTrips, c.pool.RoundTrip)
 	defer cancel()
 	var failed error
 	found, err := membership.Resolver{

@@ -1,0 +1,162 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
+)
+
+// handoverPoll is the interval at which the replicas are asked whether the new view has begun.
+const handoverPoll = 100 * time.Millisecond
+
+// A Lead is a view and the index of its primary.
+type Lead struct {
+	View    uint64
+	Primary int
+}
+
+// ErrRefused matches the error of a call for which the replicas, or in a handover the primary, do not accept this
+// client's key. A request that the replicas refuse to order fails with a [*RefusedError] instead.
+var ErrRefused = errors.New("pbftclient: refused")
+
+// A markedError has the text of one error, and also matches a sentinel.
+type markedError struct {
+	error
+	mark error
+}
+
+func (e markedError) Unwrap() []error { return []error{e.error, e.mark} }
+
+// HandOver asks the primary to give up its view, waits until a later view has begun, and returns that view. The lead
+// passes in the order of the indexes, even to a replica that is down. No request is lost.
+//
+// The client's key must be listed under admins in the configuration, or be the primary's own. The error matches
+// [ErrRefused] if the primary refuses the key or was asked too recently, and [ErrOutcomeUnknown] if the primary was
+// asked but ctx ended before a later view began.
+func (c *Client) HandOver(ctx context.Context) (Lead, error) {
+	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (Lead, error) {
+		old, agreed, err := findPrimary(ctx, v)
+		if err != nil {
+			return Lead{}, err
+		}
+		r, err := pbftv1.NewHandoverServiceClient(v.Conns[old.Primary]).HandOver(ctx, &pbftv1.HandOverRequest{View: old.View})
+		switch {
+		case err != nil:
+			return Lead{}, handoverError(old, err)
+		case agreed:
+			return awaitViewAfter(ctx, v, old) // The old primary may have lied.
+		}
+		return Lead{r.GetView(), int(r.GetPrimary())}, nil
+	})
+}
+
+// handoverError explains why the primary has not handed over.
+func handoverError(old Lead, err error) error {
+	because := func(why string) error {
+		return fmt.Errorf("replica %d, the primary, does not hand over: %s", old.Primary, why)
+	}
+	switch why := clusterview.Describe(err); status.Code(err) {
+	case codes.DeadlineExceeded, codes.Canceled:
+		return errNoNewView(old)
+	case codes.Unimplemented:
+		return because(errNoHandover.Error())
+	case codes.Unauthenticated, codes.PermissionDenied, codes.ResourceExhausted:
+		return markedError{because(why), ErrRefused}
+	case codes.Unavailable:
+		return because(why + "; if it is down, the others replace it as soon as a request waits")
+	default:
+		return because(why)
+	}
+}
+
+var errNoHandover = errors.New("it runs a release without this command: restart it instead, which also hands over")
+
+func getPrimary(ctx context.Context, g grpc.ClientConnInterface) (Lead, error) {
+	r, err := pbftv1.NewHandoverServiceClient(g).GetPrimary(ctx, &pbftv1.GetPrimaryRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		err = errNoHandover
+	}
+	return Lead{r.GetView(), int(r.GetPrimary())}, err
+}
+
+// agreedLead returns the view and primary that f+1 replicas report.
+func agreedLead(ctx context.Context, v *clusterview.View) (Lead, error) {
+	return clusterview.AskAgreedOn(ctx, v, getPrimary, func(l Lead) Lead { return l })
+}
+
+// findPrimary returns the current view and its primary, and reports whether f+1 replicas agree on them. A replica's own
+// key is accepted only by that replica, so with such a key its answer alone is enough.
+func findPrimary(ctx context.Context, v *clusterview.View) (found Lead, agreed bool, err error) {
+	if err := v.Resolve(ctx, clusterview.AskTimeout); err != nil {
+		return Lead{}, false, err
+	}
+	found, err = agreedLead(ctx, v)
+	switch {
+	case err != nil && ctx.Err() == nil:
+		found, err = findOwnPrimary(ctx, v, err)
+		return found, false, err
+	case err == nil && (found.Primary >= len(v.Conns) || v.Conns[found.Primary] == nil):
+		err = fmt.Errorf("the primary is replica %d, which is not among the known members: try again", found.Primary)
+	}
+	return found, true, err
+}
+
+// findOwnPrimary returns the view of a primary that accepts this client's key although other replicas refuse it.
+// disagreement is the reason why f+1 replicas have not named the primary.
+func findOwnPrimary(ctx context.Context, v *clusterview.View, disagreement error) (Lead, error) {
+	var denied error
+	var outdated agree.Set
+	answers := clusterview.AskAll(ctx, v, getPrimary)
+	for i, a := range answers {
+		if errors.Is(a.Err, clusterview.ErrDenied) {
+			denied = a.Err
+		} else if a.Err != nil && a.Err.Error() == errNoHandover.Error() { // AskAll keeps only the text of an error.
+			outdated = outdated.With(i)
+		}
+	}
+	if denied == nil && v.Voters().Vouch(outdated) {
+		return Lead{}, fmt.Errorf("%d replicas run a release without this command: "+
+			"upgrade them, or restart the primary, which also hands over", outdated.Len())
+	}
+	if denied == nil {
+		return Lead{}, fmt.Errorf("cannot tell which replica is the primary: %w", disagreement)
+	}
+	for i, a := range answers {
+		switch {
+		case a.Err != nil:
+		case a.Value.Primary == i:
+			return a.Value, nil
+		default:
+			denied = fmt.Errorf("only replica %d accepts it, and the primary is replica %d", i, a.Value.Primary)
+		}
+	}
+	err := fmt.Errorf("handover needs an administrator's key or the primary's own: %w", denied)
+	return Lead{}, markedError{err, ErrRefused}
+}
+
+// awaitViewAfter waits until f+1 replicas report a later view.
+func awaitViewAfter(ctx context.Context, v *clusterview.View, old Lead) (Lead, error) {
+	for {
+		next, err := agreedLead(ctx, v)
+		if err == nil && next.View > old.View {
+			return next, nil
+		}
+		if sleep(ctx, handoverPoll) != nil {
+			return Lead{}, errNoNewView(old)
+		}
+	}
+}
+
+func errNoNewView(old Lead) error {
+	return markedError{fmt.Errorf("replica %d was asked to give up view %d, but no later view began in time: "+
+		"check the status of the replicas", old.Primary, old.View), ErrOutcomeUnknown}
+}

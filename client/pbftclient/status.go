@@ -1,0 +1,235 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
+)
+
+// A Status describes a cluster at one moment. It keeps what is proven or agreed apart from what single replicas claim.
+type Status struct {
+	// Epoch and Voters are the latest epoch that the client could verify, and the replicas that vote in it.
+	Epoch  uint64
+	Voters []int
+
+	MaxFaulty int // MaxFaulty is f, the number of faulty voters that the epoch tolerates.
+	Quorum    int // Quorum is the number of voters that must take part for requests to be ordered.
+
+	// Unconfirmed is nil if a quorum has confirmed that Epoch and Voters are current. Otherwise it says why not.
+	Unconfirmed error
+
+	// Agreed holds what at least f+1 voters report. It is nil if fewer have answered.
+	Agreed *AgreedStatus
+
+	// Replicas holds each member's own claim, in the order of their indexes. Removed replicas are left out.
+	Replicas []ReplicaStatus
+
+	// Problems lists everything that is wrong, beginning with what affects the whole cluster.
+	Problems []Problem
+}
+
+// Healthy reports whether there are no problems. This means that every member answers, votes, is ready for requests,
+// is connected to the others and has caught up with them. A faulty replica can claim all of that falsely for itself.
+func (s *Status) Healthy() bool { return len(s.Problems) == 0 }
+
+// An AgreedStatus holds values that at least f+1 voters report, so that at least one correct replica vouches for each.
+type AgreedStatus struct {
+	// View and Primary are the current view and the index of its primary. If no f+1 voters report the same view, as
+	// may happen during a view change, Primary is -1 and View is the highest view that f+1 of them have reached.
+	View    uint64
+	Primary int
+
+	Executed   uint64 // Executed is the last batch that f+1 voters have executed.
+	Checkpoint uint64 // Checkpoint is the last stable checkpoint that f+1 voters have reached.
+
+	// RulesVersion and AppVersion are the versions in force of the service's rules and of the application's.
+	RulesVersion, AppVersion uint64
+
+	// StateMachine is the name of the application, or empty if the voters disagree about it.
+	StateMachine string
+}
+
+// A ReplicaStatus describes one member of a cluster.
+type ReplicaStatus struct {
+	Index int
+	Addr  string // Addr is the address at which this client reaches the replica.
+	Key   string // Key is the replica's public key, or empty if the replicas have no keys.
+	Votes bool   // Votes is false for a member that has been added and has not got its vote yet.
+
+	// State is one word for the state of the replica. If it has answered, the word is its own claim: "starting",
+	// "normal", "changing", "learner" or "halted". Otherwise it is "unreachable", or "refuses" if the replica does not
+	// accept this client's key.
+	State string
+
+	// Claim is the replica's answer, which nobody has checked. It is nil if Err is not.
+	Claim *pbftv1.GetStatusResponse
+	Err   error
+
+	// Lag is the number of batches by which the claim trails [AgreedStatus.Executed]. The replicas do not answer at
+	// the same instant, so a small lag is normal under load.
+	Lag uint64
+}
+
+// catchUpPause is how long a replica that trails the others gets to catch up before that counts as a problem.
+const catchUpPause = 100 * time.Millisecond
+
+// Status asks every member for its status, and compares the answers. If the client has a key, it needs [RightRead].
+//
+// Status works without a quorum: replicas that do not answer are reported in the result, and are not an error. It
+// waits about five seconds for each, or until the deadline of ctx if that comes first.
+func (c *Client) Status(ctx context.Context) (*Status, error) { return withView(ctx, c, askStatus) }
+
+func askStatus(ctx context.Context, v *clusterview.View) (*Status, error) {
+	resolving := ctx
+	if deadline, ok := ctx.Deadline(); ok { // Silent replicas must not use up the time for asking the others.
+		var cancel context.CancelFunc
+		resolving, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
+	if err := v.Resolve(resolving, clusterview.AskTimeout); err != nil {
+		return nil, err
+	}
+	voters, all := v.Voters(), askReplicas(ctx, v)
+	s := &Status{
+		Epoch: v.Known.Epoch(), Voters: slices.Collect(voters.All()), MaxFaulty: v.Known.F(), Quorum: voters.Quorum(),
+		Unconfirmed: v.Unconfirmed, Agreed: agreedStatus(voters, all),
+	}
+	for i := range all {
+		r := &all[i]
+		if r.Err == nil && s.Agreed != nil {
+			r.Lag = s.Agreed.Executed - min(s.Agreed.Executed, r.Claim.GetLastExecuted())
+		}
+		if !errors.Is(r.Err, clusterview.ErrRemoved) {
+			s.Replicas = append(s.Replicas, *r)
+		}
+	}
+	s.Problems = findProblems(v, s, stillBehind(ctx, v, s))
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return nil, context.Cause(ctx)
+	}
+	return s, nil
+}
+
+// askReplicas returns the status of each replica by index, including those that were removed.
+func askReplicas(ctx context.Context, v *clusterview.View) []ReplicaStatus {
+	answers := clusterview.AskAll(ctx, v, clusterview.GetStatus)
+	all := make([]ReplicaStatus, len(answers))
+	for i, a := range answers {
+		r := ReplicaStatus{Index: i, Addr: v.Addrs[i], Key: v.Known.Endpoint(i).Key, Votes: v.Voters().Has(i), Err: a.Err}
+		switch {
+		case errors.Is(a.Err, clusterview.ErrDenied):
+			r.State = "refuses"
+		case a.Err != nil:
+			r.State = "unreachable"
+		default:
+			r.Claim = a.Value
+			r.State = strings.ToLower(strings.TrimPrefix(a.Value.GetStatus().String(), "REPLICA_STATUS_"))
+		}
+		all[i] = r
+	}
+	return all
+}
+
+// agreedStatus returns what f+1 voters report, or nil if fewer have answered. all is indexed by replica.
+func agreedStatus(voters agree.Voters, all []ReplicaStatus) *AgreedStatus {
+	type claim = pbftv1.GetStatusResponse
+	var leads agree.Tally[Lead]
+	var machines agree.Tally[string]
+	for _, r := range all {
+		if r.Err == nil {
+			leads.Add(r.Index, Lead{r.Claim.GetView(), int(r.Claim.GetPrimary())})
+			machines.Add(r.Index, r.Claim.GetStateMachine())
+		}
+	}
+	if !voters.Vouch(leads.Heard()) {
+		return nil
+	}
+	reached := func(field func(*claim) uint64) uint64 {
+		n, _ := voters.Reached(func(i int) (uint64, bool) { return field(all[i].Claim), all[i].Err == nil })
+		return n
+	}
+	a := &AgreedStatus{
+		View: reached((*claim).GetView), Primary: -1,
+		Executed: reached((*claim).GetLastExecuted), Checkpoint: reached((*claim).GetLowWatermark),
+		RulesVersion: reached((*claim).GetRulesVersion), AppVersion: reached((*claim).GetAppVersion),
+	}
+	if lead, ok := leads.Agreed(voters); ok {
+		a.View, a.Primary = lead.View, lead.Primary
+	}
+	a.StateMachine, _ = machines.Agreed(voters)
+	return a
+}
+
+// stillBehind returns the replicas that lag, and that have still not executed the missing batches after a pause. Under
+// load, some replica is nearly always a few batches behind, so the first answers alone do not show a problem.
+func stillBehind(ctx context.Context, v *clusterview.View, s *Status) agree.Set {
+	var lagging []int
+	for _, r := range s.Replicas {
+		if r.Lag > 0 && r.Claim.GetStatus() == pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL {
+			lagging = append(lagging, r.Index)
+		}
+	}
+	behind := agree.SetOf(lagging...)
+	if behind == 0 || sleep(ctx, catchUpPause) != nil {
+		return behind
+	}
+	ask := func(ctx context.Context, i int) (*pbftv1.GetStatusResponse, error) {
+		return clusterview.AskOne(ctx, v, i, clusterview.GetStatus)
+	}
+	for a := range agree.Poll(ctx, agree.NewVoters(lagging...), ask) {
+		if a.Value.GetLastExecuted() >= s.Agreed.Executed {
+			behind = behind.Without(a.Replica)
+		}
+	}
+	return behind
+}
+
+// healthPause is the interval at which WaitHealthy asks for the status.
+const healthPause = 250 * time.Millisecond
+
+// ErrUnhealthy means that [Client.WaitHealthy] gave up while the cluster still had problems.
+var ErrUnhealthy = errors.New("the cluster is not healthy")
+
+// WaitHealthy asks for the status until it is [Status.Healthy], and returns that status. If the deadline of ctx passes
+// first, it returns the last status together with an error that matches [ErrUnhealthy] and lists the problems.
+func (c *Client) WaitHealthy(ctx context.Context) (*Status, error) {
+	deadline, limited := ctx.Deadline()
+	var last *Status
+	for {
+		s, err := c.Status(ctx)
+		if err != nil || s.Healthy() {
+			return s, err
+		}
+		// A round that the deadline has cut short may blame replicas that merely had no time to answer.
+		if last == nil || !limited || time.Now().Before(deadline) {
+			last = s
+		}
+		err = sleep(ctx, healthPause)
+		if errors.Is(ctx.Err(), context.Canceled) {
+			return last, err
+		}
+		if err != nil {
+			errs := []error{ErrUnhealthy}
+			for _, p := range last.Problems {
+				errs = append(errs, errors.New(p.Text))
+			}
+			return last, errors.Join(errs...)
+		}
+	}
+}
+
+// sleep waits for d, and fails if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

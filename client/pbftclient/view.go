@@ -1,0 +1,118 @@
+package pbftclient
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc"
+
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/membership"
+)
+
+func init() { //nolint:gochecknoinits // The hooks keep internal types out of this package's API.
+	clusterview.Share = func(options any, shared clusterview.Shared) { options.(*Options).shared = shared }
+	clusterview.Open = func(ctx context.Context, client any) (context.Context, *clusterview.View, func(), error) {
+		return client.(*Client).openView(ctx)
+	}
+}
+
+// openView returns a view of the cluster for one call, and a context that also ends when the client is closed. Unlike
+// the client's streams, a view reaches the members that have no vote, and works without a quorum. The caller must call
+// done when it has finished.
+func (c *Client) openView(ctx context.Context) (_ context.Context, v *clusterview.View, done func(), err error) {
+	c.mu.Lock()
+	known, closed := c.known, c.closed
+	c.mu.Unlock()
+	if closed {
+		return nil, nil, nil, ErrClosed
+	}
+	v = c.o.shared.View
+	if v == nil {
+		v = &clusterview.View{Dialer: c.dialer()}
+		if err := v.Adopt(known); err != nil {
+			return nil, nil, nil, fmt.Errorf("pbftclient: %w", err)
+		}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(c.ctx, func() { cancel(ErrClosed) })
+	return ctx, v, func() {
+		stop()
+		cancel(nil)
+		if v != c.o.shared.View {
+			v.Close()
+		}
+	}, nil
+}
+
+// withView calls f with a view of the cluster. See openView.
+func withView[T any](
+	ctx context.Context, c *Client, f func(context.Context, *clusterview.View) (T, error),
+) (none T, err error) {
+	ctx, v, done, err := c.openView(ctx)
+	if err != nil {
+		return none, err
+	}
+	defer done()
+	return f(ctx, v)
+}
+
+// ReplicaConn returns a connection to the replica with the given index, for use with the generated gRPC clients of
+// package pbftv1. It presents this client's key, checks the replica's key, and follows the replica if it moves or is
+// replaced. It need not be closed.
+//
+// Whatever arrives on the connection is the claim of that replica alone, which may be faulty.
+func (c *Client) ReplicaConn(index int) grpc.ClientConnInterface { return replicaConn{c, index} }
+
+// A replicaConn looks up its replica anew for each call.
+type replicaConn struct {
+	c     *Client
+	index int
+}
+
+func (r replicaConn) dial() (*membership.Link, error) {
+	r.c.mu.Lock()
+	known, closed := r.c.known, r.c.closed
+	r.c.mu.Unlock()
+	if closed {
+		return nil, ErrClosed
+	}
+	if r.index < 0 || len(known.Endpoint(r.index).Addrs) == 0 {
+		return nil, fmt.Errorf("pbftclient: the cluster has no replica %d", r.index)
+	}
+	return r.c.dialer().Dial(known.Endpoint(r.index))
+}
+
+// Invoke implements grpc.ClientConnInterface.
+func (r replicaConn) Invoke(ctx context.Context, method string, in, out any, options ...grpc.CallOption) error {
+	link, err := r.dial()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = link.Close() }()
+	defer context.AfterFunc(r.c.ctx, func() { _ = link.Close() })()
+	return link.Invoke(ctx, method, in, out, options...)
+}
+
+// NewStream implements grpc.ClientConnInterface.
+func (r replicaConn) NewStream(
+	ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	link, err := r.dial()
+	if err != nil {
+		return nil, err
+	}
+	stream, err := link.NewStream(ctx, desc, method, options...)
+	if err != nil {
+		_ = link.Close() // The first error is the one to report.
+		return nil, err
+	}
+	go func() {
+		select {
+		case <-stream.Context().Done():
+		case <-r.c.ctx.Done():
+		}
+		_ = link.Close() // The stream has ended, or must end now.
+	}()
+	return stream, nil
+}

@@ -1,0 +1,28 @@
+package clusterview
+
+import (
+	"context"
+
+	"github.com/pbft-go/pbft/internal/membership"
+)
+
+// Shared holds what a command shares with a client, so that it connects to each replica only once.
+type Shared struct {
+	// Pool holds the connections. If it is nil, the client has its own.
+	Pool *membership.Pool
+
+	// View, if it is not nil, is used by all administrative calls, which then must not run concurrently. The command
+	// sees in it whatever those calls have learned.
+	View *View
+}
+
+// These functions let other packages of this module reach into package pbftclient without adding internal types to its
+// API. That package imports this one and sets them, which is why they cannot name its types.
+var (
+	// Share makes the client that is created from options, a *pbftclient.Options, use shared.
+	Share func(options any, shared Shared)
+
+	// Open returns a View of the cluster of client, a *pbftclient.Client, and a context that also ends when the client
+	// is closed. The caller must call done when it has finished with both.
+	Open func(ctx context.Context, client any) (_ context.Context, v *View, done func(), err error)
+)

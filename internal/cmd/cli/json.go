@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+)
+
+// JSONFlag adds the flag --json to a command, and returns its value.
+func JSONFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("json", false, "print the result as JSON (see docs/scripting.md)")
+}
+
+// DryRunFlag adds the flag --dry-run to a command, and returns its value.
+func DryRunFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("dry-run", false, "check the change and show what it would do, without making it")
+}
+
+// WriteJSON writes v to w as one line of JSON, which is safe to show on a terminal.
+func WriteJSON(w io.Writer, v any) error {
+	e := json.NewEncoder(EscapingJSON(w))
+	e.SetEscapeHTML(false)
+	if err := e.Encode(v); err != nil {
+		return fmt.Errorf("standard output: %w", err)
+	}
+	return nil
+}
+
+// Text returns b as a string for JSON output, or nil if b is not valid UTF-8, which JSON cannot carry. The output
+// should always include b in base64 as well, so that no bytes are lost.
+func Text(b []byte) *string {
+	if !utf8.Valid(b) {
+		return nil
+	}
+	text := string(b)
+	return &text
+}
+
+// List returns s, or an empty slice if s is nil, so that JSON output has [] rather than null.
+func List[T any](s []T) []T {
+	if s == nil {
+		return []T{}
+	}
+	return s
+}
