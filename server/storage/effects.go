@@ -32,7 +32,10 @@ type Effects struct {
 
 // WriteEffects durably replaces the saved effects of the directory. An empty list removes them.
 func (s *Storage) WriteEffects(list []Effects) error {
-	name := filepath.Join(s.o.Dir, logName, effectsName)
+	return s.writeEffects(filepath.Join(s.o.Dir, logName, effectsName), list)
+}
+
+func (s *Storage) writeEffects(name string, list []Effects) error {
 	if len(list) == 0 {
 		if err := os.Remove(name); errors.Is(err, fs.ErrNotExist) {
 			return nil
@@ -66,7 +69,10 @@ func EffectsFileSize(batches, bytes int) int { return len(effectsMagic) + 48*bat
 // ReadEffects returns what WriteEffects wrote. If the file is damaged, it returns the effects that
 // come before the damage together with an error.
 func (s *Storage) ReadEffects() (list []Effects, err error) {
-	name := filepath.Join(s.o.Dir, logName, effectsName)
+	return readEffects(filepath.Join(s.o.Dir, logName, effectsName))
+}
+
+func readEffects(name string) (list []Effects, err error) {
 	b, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
