@@ -22,7 +22,9 @@ func (q *ReadQuery) append(b []byte) []byte {
 	b = protobuf.AppendVarint(b, 2, q.ID)
 	b = protobuf.AppendBytes(b, 3, q.Op)
 	b = protobuf.AppendBool(b, 4, q.Digest)
-	return protobuf.End(protobuf.AppendBool(b, 5, q.Vouched), start, 0)
+	b = protobuf.AppendBool(b, 5, q.Vouched)
+	b = protobuf.AppendBool(b, 6, q.Pinned)
+	return protobuf.End(protobuf.AppendVarint(b, 7, q.At), start, 0)
 }
 
 func (q *ReadQuery) parse(b []byte) error {
@@ -39,6 +41,10 @@ func (q *ReadQuery) parse(b []byte) error {
 			q.Digest = f.Num != 0
 		case 5<<3 | protobuf.Varint:
 			q.Vouched = f.Num != 0
+		case 6<<3 | protobuf.Varint:
+			q.Pinned = f.Num != 0
+		case 7<<3 | protobuf.Varint:
+			q.At = f.Num
 		}
 	}
 	return f.Err
@@ -53,7 +59,11 @@ func (a *ReadAnswer) append(b []byte) []byte {
 		b = protobuf.AppendBytes(b, 4, a.Digest[:])
 	}
 	b = protobuf.AppendBytes(b, 5, a.Result)
-	return protobuf.End(protobuf.AppendBool(b, 6, a.Order), start, 0)
+	b = protobuf.AppendBool(b, 6, a.Order)
+	b = protobuf.AppendVarint(b, 7, a.N)
+	b = protobuf.AppendBool(b, 8, a.Pinned)
+	b = protobuf.AppendBool(b, 9, a.Unknown)
+	return protobuf.End(protobuf.AppendBool(b, 10, a.Denied), start, 0)
 }
 
 func (a *ReadAnswer) parse(b []byte) error {
@@ -73,6 +83,14 @@ func (a *ReadAnswer) parse(b []byte) error {
 			a.Result = f.Data()
 		case 6<<3 | protobuf.Varint:
 			a.Order = f.Num != 0
+		case 7<<3 | protobuf.Varint:
+			a.N = f.Num
+		case 8<<3 | protobuf.Varint:
+			a.Pinned = f.Num != 0
+		case 9<<3 | protobuf.Varint:
+			a.Unknown = f.Num != 0
+		case 10<<3 | protobuf.Varint:
+			a.Denied = f.Num != 0
 		}
 	}
 	if len(digest) > 0 {

@@ -52,6 +52,8 @@ func infoFields(c *protobuf.Coder, s *ServerInfo) {
 		c.Array(13, "voucher_key", s.VoucherKey[:])
 	}
 	c.Bool(14, &s.ManyClients)
+	c.Bool(15, &s.ReadsAt)
+	c.Bool(16, &s.PastReads)
 }
 
 func singleFields(c *protobuf.Coder, s *Single) {

@@ -89,6 +89,10 @@ type ReadQuery struct {
 	Op      []byte
 	Digest  bool // Digest is set if the digest of the result is enough.
 	Vouched bool // Vouched asks the replica to collect vouchers from a quorum and pass them on.
+
+	// Pinned asks for the result as of the end of batch At, rather than from the current state.
+	Pinned bool
+	At     uint64
 }
 
 // ReadAnswer answers a ReadQuery.
@@ -98,6 +102,11 @@ type ReadAnswer struct {
 	Digest    crypto.Digest // Digest replaces Result if the query asked only for a digest.
 	Result    []byte
 	Order     bool // Order is set if the replica cannot answer, so the operation must be ordered.
+
+	N       uint64 // N is the batch that the result reflects, or that a pinned query asked about.
+	Pinned  bool   // Pinned is set if the query was pinned.
+	Unknown bool   // Unknown is set if the application cannot answer the pinned query.
+	Denied  bool   // Denied is set if the client lacks the right to make the pinned query.
 }
 
 // ServerInfo describes the replica and its limits.
@@ -122,6 +131,10 @@ type ServerInfo struct {
 	VoucherKey voucher.Key
 	// ManyClients is set when so many clients are connected that it is cheaper for each to use a single stream.
 	ManyClients bool
+	// ReadsAt is set if the replica understands pinned reads, and sets ReadAnswer.N.
+	ReadsAt bool
+	// PastReads is set if the application is a statemachine.PastReader.
+	PastReads bool
 }
 
 // Block answers all requests of one session in one batch, in batch order.

@@ -128,6 +128,16 @@ func (v Voters) Covering(of func(replica int) (uint64, bool)) (uint64, bool) {
 	return numbers[v.Quorum()-1], true
 }
 
+// Earliest returns the lowest number that f+1 voters do not exceed, or false if fewer have reported a number. If a
+// quorum has reported, the result lies between the numbers of two correct voters.
+func (v Voters) Earliest(of func(replica int) (uint64, bool)) (uint64, bool) {
+	numbers := v.appendSorted(nil, of)
+	if len(numbers) < v.Witnesses() {
+		return 0, false
+	}
+	return numbers[v.Witnesses()-1], true
+}
+
 func (v Voters) appendSorted(numbers []uint64, of func(replica int) (uint64, bool)) []uint64 {
 	for i := range v.All() {
 		if n, ok := of(i); ok {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/voucher"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -115,7 +116,7 @@ func (o *outbox) addSingle(x wire.Single) {
 
 func (o *outbox) addRead(a wire.ReadAnswer, vouchers ...wire.Voucher) {
 	if !o.pass.Load().valid() { // The result may stem from a batch after the revocation.
-		a, vouchers = wire.ReadAnswer{Handle: a.Handle, ID: a.ID, Order: true}, nil
+		a.Result, a.Digest, a.Order, vouchers = nil, crypto.Digest{}, true, nil
 	}
 	o.add(readSize+len(a.Result)+len(vouchers)*voucherSize,
 		&wire.SessionResponse{Reads: []wire.ReadAnswer{a}, Vouchers: vouchers})
@@ -249,7 +250,7 @@ func (o *outbox) release(message [][]byte) {
 // These constants and the functions below are upper bounds on the encoded sizes of items, in bytes.
 
 const (
-	readSize    = 96
+	readSize    = 112
 	voucherSize = 104
 )
 

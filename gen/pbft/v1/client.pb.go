@@ -854,7 +854,12 @@ type ReadQuery struct {
 	Digest bool `protobuf:"varint,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	// Asks this replica to also query the replicas for which the session has tickets, and to pass on
 	// their vouchers.
-	Vouched       bool `protobuf:"varint,5,opt,name=vouched,proto3" json:"vouched,omitempty"`
+	Vouched bool `protobuf:"varint,5,opt,name=vouched,proto3" json:"vouched,omitempty"`
+	// Asks for the result as of the end of batch at, rather than from the current state. The client
+	// needs only f+1 equal answers to such a query. It cannot be combined with vouched.
+	Pinned bool `protobuf:"varint,6,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// The batch that a pinned query asks about.
+	At            uint64 `protobuf:"varint,7,opt,name=at,proto3" json:"at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -922,6 +927,20 @@ func (x *ReadQuery) GetVouched() bool {
 		return x.Vouched
 	}
 	return false
+}
+
+func (x *ReadQuery) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
+}
+
+func (x *ReadQuery) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
 }
 
 // SessionResponse is a frame that carries everything that the replica had queued.
@@ -1130,7 +1149,17 @@ type ReadAnswer struct {
 	// The result.
 	Result []byte `protobuf:"bytes,5,opt,name=result,proto3" json:"result,omitempty"`
 	// Set if the replica cannot answer, so that the operation must be ordered instead.
-	Order         bool `protobuf:"varint,6,opt,name=order,proto3" json:"order,omitempty"`
+	Order bool `protobuf:"varint,6,opt,name=order,proto3" json:"order,omitempty"`
+	// The batch that the result reflects, if ServerInfo.reads_at is set and the query was not vouched.
+	// The answer to a pinned query always repeats its batch.
+	N uint64 `protobuf:"varint,7,opt,name=n,proto3" json:"n,omitempty"`
+	// Set if this answers a pinned query.
+	Pinned bool `protobuf:"varint,8,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// Set together with order if the application cannot answer a pinned query, so that asking again
+	// will not help.
+	Unknown bool `protobuf:"varint,9,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	// Set together with order if the client lacks the right to make a pinned query.
+	Denied        bool `protobuf:"varint,10,opt,name=denied,proto3" json:"denied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1207,6 +1236,34 @@ func (x *ReadAnswer) GetOrder() bool {
 	return false
 }
 
+func (x *ReadAnswer) GetN() uint64 {
+	if x != nil {
+		return x.N
+	}
+	return 0
+}
+
+func (x *ReadAnswer) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
+}
+
+func (x *ReadAnswer) GetUnknown() bool {
+	if x != nil {
+		return x.Unknown
+	}
+	return false
+}
+
+func (x *ReadAnswer) GetDenied() bool {
+	if x != nil {
+		return x.Denied
+	}
+	return false
+}
+
 // ServerInfo describes the replica to a client.
 type ServerInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1241,7 +1298,12 @@ type ServerInfo struct {
 	VoucherKey []byte `protobuf:"bytes,13,opt,name=voucher_key,json=voucherKey,proto3" json:"voucher_key,omitempty"`
 	// Set if many clients are connected. A client with few requests in flight should then use a
 	// single stream.
-	ManyClients   bool `protobuf:"varint,14,opt,name=many_clients,json=manyClients,proto3" json:"many_clients,omitempty"`
+	ManyClients bool `protobuf:"varint,14,opt,name=many_clients,json=manyClients,proto3" json:"many_clients,omitempty"`
+	// Whether the replica understands pinned reads, and says which batch each answer reflects.
+	ReadsAt bool `protobuf:"varint,15,opt,name=reads_at,json=readsAt,proto3" json:"reads_at,omitempty"`
+	// Whether the application can answer as of a batch even after later batches have changed its
+	// state.
+	PastReads     bool `protobuf:"varint,16,opt,name=past_reads,json=pastReads,proto3" json:"past_reads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1370,6 +1432,20 @@ func (x *ServerInfo) GetVoucherKey() []byte {
 func (x *ServerInfo) GetManyClients() bool {
 	if x != nil {
 		return x.ManyClients
+	}
+	return false
+}
+
+func (x *ServerInfo) GetReadsAt() bool {
+	if x != nil {
+		return x.ReadsAt
+	}
+	return false
+}
+
+func (x *ServerInfo) GetPastReads() bool {
+	if x != nil {
+		return x.PastReads
 	}
 	return false
 }
@@ -2070,13 +2146,15 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\fOutcomeQuery\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
-	"\asession\x18\x03 \x01(\x06R\asession\"u\n" +
+	"\asession\x18\x03 \x01(\x06R\asession\"\x9d\x01\n" +
 	"\tReadQuery\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x0e\n" +
 	"\x02op\x18\x03 \x01(\fR\x02op\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\bR\x06digest\x12\x18\n" +
-	"\avouched\x18\x05 \x01(\bR\avouched\"\x9e\x02\n" +
+	"\avouched\x18\x05 \x01(\bR\avouched\x12\x16\n" +
+	"\x06pinned\x18\x06 \x01(\bR\x06pinned\x12\x0e\n" +
+	"\x02at\x18\a \x01(\x04R\x02at\"\x9e\x02\n" +
 	"\x0fSessionResponse\x12'\n" +
 	"\x04info\x18\x01 \x01(\v2\x13.pbft.v1.ServerInfoR\x04info\x12+\n" +
 	"\x06blocks\x18\x02 \x03(\v2\x13.pbft.v1.BlockReplyR\x06blocks\x12.\n" +
@@ -2091,7 +2169,7 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x04read\x18\x04 \x01(\x04R\x04read\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06digest\x18\x06 \x01(\fR\x06digest\x12\x10\n" +
-	"\x03mac\x18\a \x01(\fR\x03mac\"\x90\x01\n" +
+	"\x03mac\x18\a \x01(\fR\x03mac\"\xe8\x01\n" +
 	"\n" +
 	"ReadAnswer\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\x0e\n" +
@@ -2099,7 +2177,12 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\fR\x06digest\x12\x16\n" +
 	"\x06result\x18\x05 \x01(\fR\x06result\x12\x14\n" +
-	"\x05order\x18\x06 \x01(\bR\x05order\"\xab\x03\n" +
+	"\x05order\x18\x06 \x01(\bR\x05order\x12\f\n" +
+	"\x01n\x18\a \x01(\x04R\x01n\x12\x16\n" +
+	"\x06pinned\x18\b \x01(\bR\x06pinned\x12\x18\n" +
+	"\aunknown\x18\t \x01(\bR\aunknown\x12\x16\n" +
+	"\x06denied\x18\n" +
+	" \x01(\bR\x06denied\"\xe5\x03\n" +
 	"\n" +
 	"ServerInfo\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1a\n" +
@@ -2118,7 +2201,10 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\x06ticket\x18\f \x01(\fR\x06ticket\x12\x1f\n" +
 	"\vvoucher_key\x18\r \x01(\fR\n" +
 	"voucherKey\x12!\n" +
-	"\fmany_clients\x18\x0e \x01(\bR\vmanyClients\"\x89\x01\n" +
+	"\fmany_clients\x18\x0e \x01(\bR\vmanyClients\x12\x19\n" +
+	"\breads_at\x18\x0f \x01(\bR\areadsAt\x12\x1d\n" +
+	"\n" +
+	"past_reads\x18\x10 \x01(\bR\tpastReads\"\x89\x01\n" +
 	"\n" +
 	"BlockReply\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\rR\x06handle\x12\f\n" +

@@ -1,0 +1,115 @@
+package wire
+
+import (
+	"encoding/base64"
+	"fmt"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/wire/protobuf"
+)
+
+// FollowRequest returns the request for a feed from the given position. If limit is not 0, the stream ends after
+// about that many bytes.
+func FollowRequest(kind feed.Kind, from feed.Position, limit uint32) *pbftv1.FollowRequest {
+	return &pbftv1.FollowRequest{Feed: pbftv1.Feed(kind), From: positionMessage(from), LimitBytes: limit}
+}
+
+func positionMessage(p feed.Position) *pbftv1.FeedPosition {
+	return &pbftv1.FeedPosition{Batch: p.Batch, Index: p.Index}
+}
+
+// PositionOf returns the position that a message holds.
+func PositionOf(m *pbftv1.FeedPosition) feed.Position {
+	return feed.Position{Batch: m.GetBatch(), Index: m.GetIndex()}
+}
+
+// FollowResponse returns the message for a page. The message aliases the page.
+func FollowResponse(p *feed.Page) *pbftv1.FollowResponse {
+	out := &pbftv1.FollowResponse{Next: positionMessage(p.Next), Gap: p.Gap}
+	for i := range p.Entries {
+		e := &p.Entries[i]
+		m := &pbftv1.FeedEntry{
+			Position: positionMessage(e.Position), TimeUs: e.TimeUS, Client: e.Client, Number: e.Number, Op: e.Op,
+			Topic: e.Topic, Value: e.Value, NoResult: e.NoResult, OmittedSize: e.Size,
+		}
+		if e.Size > 0 {
+			m.OmittedDigest = e.Digest[:]
+		}
+		out.Entries = append(out.Entries, m)
+	}
+	return out
+}
+
+// ParsePage decodes and checks a pbft.v1.FollowResponse that begins at the given position.
+func ParsePage(message []byte, from feed.Position) (feed.Page, error) {
+	// Count the entries first, because two bytes on the wire would become hundreds in memory.
+	entries := 0
+	for f := protobuf.Read(message); f.Next(); {
+		if f.Key == 1<<3|protobuf.Bytes {
+			entries++
+		}
+	}
+	if err := atMost("entries", entries, feed.MaxEntries); err != nil {
+		return feed.Page{}, err
+	}
+	var in pbftv1.FollowResponse
+	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(message, &in); err != nil {
+		return feed.Page{}, fmt.Errorf("decoding a page: %w", err)
+	}
+	p := feed.Page{From: from, Next: PositionOf(in.GetNext()), Gap: in.GetGap(), Entries: make([]feed.Entry, 0, entries)}
+	for _, m := range in.GetEntries() {
+		e := feed.Entry{
+			Position: PositionOf(m.GetPosition()), TimeUS: m.GetTimeUs(), Client: m.GetClient(), Number: m.GetNumber(),
+			Op: m.GetOp(), Topic: m.GetTopic(), Value: m.GetValue(), NoResult: m.GetNoResult(), Size: m.GetOmittedSize(),
+		}
+		if digest := m.GetOmittedDigest(); len(digest) == len(e.Digest) {
+			e.Digest = crypto.Digest(digest)
+		}
+		p.Entries = append(p.Entries, e)
+	}
+	return p, p.Check()
+}
+
+// AppendFeedLines appends one line of JSON for each entry of a page, or a single line if the page is a gap
+// (docs/clients.md). As in a dump, the lines are ASCII, and bytes that are not UTF-8 become {"base64":"…"}.
+func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
+	if p.Gap {
+		return fmt.Appendf(b, `{"gap":{"first":%d,"last":%d},"next":"%v"}`+"\n", p.From.Batch, p.Next.Batch-1, p.Next)
+	}
+	for i := range p.Entries {
+		e, name := &p.Entries[i], "data"
+		b = fmt.Appendf(b, `{"position":"%v","next":"%v","time":"`, e.Position, e.Next())
+		b = time.UnixMicro(e.TimeUS).UTC().AppendFormat(b, "2006-01-02T15:04:05.000000Z")
+		if kind == feed.Events {
+			b = appendASCII(append(b, `","topic":`...), e.Topic)
+		} else {
+			b = appendASCII(append(b, `","client":`...), e.Client)
+			b = strconv.AppendUint(append(b, `,"number":`...), e.Number, 10)
+			b, name = appendTextOrBase64(append(b, `,"op":`...), e.Op), "result"
+		}
+		switch {
+		case e.NoResult:
+			b = append(b, `,"no_result":true`...)
+		case e.Size > 0:
+			b = fmt.Appendf(b, `,"omitted":{"size":%d,"digest":"%s"}`, e.Size, e.Digest.Hex())
+		default:
+			b = appendTextOrBase64(fmt.Appendf(b, `,"%s":`, name), e.Value)
+		}
+		b = append(b, "}\n"...)
+	}
+	return b
+}
+
+func appendTextOrBase64(b, data []byte) []byte {
+	if utf8.Valid(data) {
+		return appendASCII(b, string(data))
+	}
+	return append(base64.StdEncoding.AppendEncode(append(b, `{"base64":"`...), data), `"}`...)
+}
