@@ -24,6 +24,9 @@ const (
 	effectPutTail = 5 // effectPutTail has a key, an operation's index, and the length of its tail that is the value.
 	effectDelete  = 6 // effectDelete has a key.
 	effectResults = 7 // effectResults has a result, and the number of consecutive operations that return it.
+
+	effectSetTimer    = 9  // effectSetTimer has a timer's key, and its time in eight bytes.
+	effectCancelTimer = 10 // effectCancelTimer has a timer's key.
 )
 
 // maxEntryOverhead is the most bytes that an entry takes in addition to its key and value.
@@ -166,6 +169,13 @@ func (in *effectsReader) repeatEntry(ops []statemachine.Op, st statemachine.Stat
 	case effectDelete, effectWideDelete:
 		if !in.failed {
 			st.Delete(first)
+		}
+	case effectSetTimer:
+		at := in.bytes()
+		return len(at) == 8 && statemachine.SetTimer(st, first, int64(binary.BigEndian.Uint64(at))) == nil
+	case effectCancelTimer:
+		if !in.failed {
+			statemachine.CancelTimer(st, first)
 		}
 	case effectResults:
 		for range in.number(len(ops) - r.Len()) {

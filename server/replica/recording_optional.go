@@ -1,0 +1,68 @@
+package replica
+
+import (
+	"encoding/binary"
+	"iter"
+
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// A recordingState stands between the application and the engine's state, so it must pass on the optional interfaces.
+var _ interface {
+	statemachine.Scanner
+	statemachine.Sizer
+	statemachine.Undoer
+	statemachine.Scheduler
+} = (*recordingState)(nil)
+
+func (s *recordingState) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
+	return statemachine.Scan(s.State, prefix)
+}
+
+func (s *recordingState) Size() int {
+	used, _ := statemachine.Size(s.State)
+	return used
+}
+
+func (s *recordingState) Limit() int {
+	_, limit := statemachine.Size(s.State)
+	return limit
+}
+
+// Atomically drops the records of whatever the state undoes.
+func (s *recordingState) Atomically(f func() error) error {
+	outer, end, dropped, keep := s.State, len(s.buf), s.dropped, false
+	defer func() {
+		s.State = outer
+		if !keep {
+			s.buf, s.dropped = s.buf[:end], dropped
+		}
+	}()
+	err := statemachine.Atomically(outer, func(inner statemachine.State) error {
+		s.State = inner
+		return f()
+	})
+	keep = err == nil
+	return err
+}
+
+func (s *recordingState) TimerAt(key []byte) (int64, bool) { return statemachine.TimerAt(s.State, key) }
+
+// SetTimer records the timer before setting it, because key may alias the state.
+func (s *recordingState) SetTimer(key []byte, atUS int64) error {
+	end, dropped := len(s.buf), s.dropped
+	at := binary.BigEndian.AppendUint64(make([]byte, 0, 8), uint64(atUS))
+	if s.begin(effectSetTimer, key, len(at)) {
+		s.buf = appendSized(s.buf, at)
+	}
+	err := statemachine.SetTimer(s.State, key, atUS)
+	if err != nil {
+		s.buf, s.dropped = s.buf[:end], dropped
+	}
+	return err
+}
+
+func (s *recordingState) CancelTimer(key []byte) {
+	s.begin(effectCancelTimer, key, 0)
+	statemachine.CancelTimer(s.State, key)
+}
