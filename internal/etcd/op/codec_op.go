@@ -26,6 +26,14 @@ func (o *Op) Encode() []byte {
 	return b
 }
 
+// KindOf returns the kind of an encoded operation without decoding it, or 0 if b does not start like one.
+func KindOf(b []byte) Kind {
+	if len(b) < 2 || b[0] != Version {
+		return 0
+	}
+	return Kind(b[1])
+}
+
 // Decode replaces o with the operation that b encodes, and returns OK, ErrMalformed or ErrTxnTooLarge. It does not
 // validate the operation.
 func (o *Op) Decode(b []byte) Error {

@@ -32,6 +32,7 @@ const (
 	ErrTooManyBytes
 	ErrLeaseFull
 	ErrBadRaise
+	ErrNoTimers
 )
 
 var errorTexts = map[Error]string{
@@ -53,14 +54,15 @@ var errorTexts = map[Error]string{
 	ErrMalformed: "the operation is not in the encoding of the etcd application; send it through `pbft serve --etcd`",
 	ErrTxnTooLarge: fmt.Sprintf("a transaction may have at most %d levels of nesting and %d comparisons and "+
 		"requests in all; split it", MaxTxnDepth, MaxTxnEntries),
-	ErrTooManyDeletes: fmt.Sprintf("a request may delete at most %d keys; delete the range in smaller parts",
+	ErrTooManyDeletes: fmt.Sprintf("a request may change at most %d keys; delete a larger range in several parts",
 		MaxDeletedKeys),
-	ErrTooManyCompares: fmt.Sprintf("the comparisons of a transaction may examine at most %d keys; compare "+
-		"smaller ranges", MaxComparedKeys),
+	ErrTooManyCompares: fmt.Sprintf("the comparisons and overlapping deletions of a transaction may examine at most "+
+		"%d keys; use smaller ranges", MaxComparedKeys),
 	ErrTooManyBytes: fmt.Sprintf("a request may compare or write at most %d MiB of keys and values; split it",
 		MaxTouchedBytes>>20),
 	ErrLeaseFull: fmt.Sprintf("a lease may have at most %d keys, whose names may take up %d MiB in all; use "+
 		"several leases", MaxLeaseKeys, MaxLeaseKeyBytes>>20),
+	ErrNoTimers: "leases need rules_version 2 or later; raise it as docs/upgrade.md describes",
 	ErrBadRaise: fmt.Sprintf("the revision must be raised by at least 1, and to at most %d", int64(MaxRaisedRevision)),
 }
 

@@ -25,7 +25,7 @@ const (
 	MaxTxnDepth = 16
 	// MaxTxnEntries is the number of comparisons and requests that a transaction may have in all its branches.
 	MaxTxnEntries = 8192
-	// MaxDeletedKeys is the number of keys that one operation may delete.
+	// MaxDeletedKeys is the number of keys that one operation may delete, including any that it puts.
 	MaxDeletedKeys = 10_000
 	// MaxComparedKeys is the number of keys that the comparisons of one operation may examine.
 	MaxComparedKeys = 20_000

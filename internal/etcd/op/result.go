@@ -2,7 +2,7 @@ package op
 
 // A Result is the outcome of an operation. The comments on the kinds say which fields each one sets.
 type Result struct {
-	// Kind is the kind of the operation. It is 0 if the operation was empty or could not be decoded.
+	// Kind is the kind of the operation. It is 0 if the operation was empty or is not in this encoding.
 	Kind Kind
 	// Error is OK if the operation succeeded. Otherwise nothing changed, and only Revision and Compacted are set.
 	Error Error

@@ -1,0 +1,179 @@
+// Package app is the application behind `state_machine: etcd`: a key-value store with etcd's revisions,
+// transactions, compaction and leases. Package op defines its operations, and docs/etcd-encoding.md its state.
+//
+// Every change to a key adds one record to the replicated state, under its position in the history. Records never
+// change, so they are both the versions of the keys and the log of events that watches read. A compaction only moves
+// a mark, and a sweep later removes the records that no read can reach, a few with each batch.
+//
+// The ordered index of the keys, and the keys and deadlines of the leases, are caches that Restored rebuilds. What
+// they hold is a function of the state, and results depend on nothing else about them.
+package app
+
+import (
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// A replica executes on one goroutine, and a long batch delays every client or even causes a view change. The
+// application therefore counts its work, in units of roughly 100 ns in a store of a million keys. Once a batch has used
+// batchWork units, its remaining operations get op.ErrAgain. The limits in package op bound the work of the operation
+// that crosses the line. All these numbers are part of the rules, because they affect results.
+const (
+	batchWork = 500_000
+
+	visitCost    = 1  // passing a key in the index
+	getCost      = 8  // reading a record, or looking up a key
+	writeCost    = 40 // adding or removing a record, together with its entry in the index
+	bytesPerUnit = 32 // copying, comparing or hashing data
+
+	// batchKeepAlives is the number of keep-alives that a batch executes whatever else it has done, so that a flood of
+	// other work cannot make leases expire.
+	batchKeepAlives = 8192
+)
+
+// An App is the etcd application of one replica. It is not safe for concurrent use.
+type App struct {
+	meta   meta
+	index  index
+	leases leases
+	past   past
+
+	// These fields describe the batch that is being executed.
+	work       int
+	written    int // the number of records that the batch has added
+	keepAlives int
+
+	// These fields are scratch space.
+	changes []change
+	buf     []byte
+	key     recordKey
+}
+
+// New returns an application with an empty store.
+func New() statemachine.StateMachine {
+	a := &App{meta: initialMeta, leases: newLeases()}
+	a.past.add(0, snapshot{marks: a.meta.marks})
+	return a
+}
+
+// Apply implements statemachine.StateMachine. It revokes the leases that have run out, executes the operations, and
+// then continues the sweep.
+func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	a.work, a.written, a.keepAlives = 0, 0, 0
+	if a.meta.timeUS == 0 {
+		a.saveMeta(st) // Claim the room for this entry before the operations can use it up.
+	}
+	a.meta.advanceClock(b.TimeUS)
+	a.expire(st)
+	for i := range b.Ops {
+		result := a.execute(b.Ops[i].Data, st)
+		before := r.Size()
+		r.Append(result.Append)
+		a.work += (r.Size() - before) / bytesPerUnit
+	}
+	a.sweep(st)
+	a.saveMeta(st)
+	a.schedule(st)
+	a.past.add(b.N, a.snapshot(st))
+}
+
+// execute runs one ordered operation. The result may refer to the state, so it is valid only until the next write.
+func (a *App) execute(data []byte, st statemachine.State) op.Result {
+	if len(data) == 0 {
+		return op.Result{Revision: a.meta.revision}
+	}
+	if kind := op.KindOf(data); !a.admit(kind) {
+		return op.Result{Kind: kind, Error: op.ErrAgain, Revision: a.meta.revision}
+	}
+	a.work += visitCost + len(data)/bytesPerUnit
+	var o op.Op
+	if err := o.Decode(data); err != op.OK {
+		a.work += min(len(data), op.MaxTxnEntries) // The decoder may have allocated this many requests.
+		return op.Result{Kind: op.KindOf(data), Error: err, Revision: a.meta.revision}
+	}
+	entries, depth := o.Request.Size()
+	a.work += entries * (getCost + depth)
+	if o.ReadOnly() {
+		rd := a.newReader(st, a.snapshot(st))
+		result := rd.answer(&o)
+		a.work += rd.work
+		return result
+	}
+	result := op.Result{Kind: o.Kind, Error: o.Validate()}
+	if result.Error == op.OK {
+		result.Error = a.update(&o, st, &result)
+	}
+	result.Revision = a.meta.revision
+	if result.Error == op.ErrCompacted {
+		result.Compacted = a.meta.compacted
+	}
+	return result
+}
+
+// admit reports whether the batch has time for another operation of the given kind.
+func (a *App) admit(kind op.Kind) bool {
+	if kind == op.KindKeepAlive && a.keepAlives < batchKeepAlives {
+		a.keepAlives++
+		return true
+	}
+	return a.work < batchWork
+}
+
+// update executes a valid operation that must be ordered.
+func (a *App) update(o *op.Op, st statemachine.State, result *op.Result) op.Error {
+	switch o.Kind {
+	case op.KindRequest:
+		return a.write(&o.Request, st, &result.Response)
+	case op.KindCompact:
+		return a.compact(o.Revision)
+	case op.KindRaise:
+		return a.raise(o.Revision, st)
+	case op.KindGrant:
+		result.TTL = max(o.TTL, op.MinTTL)
+		return a.grant(o.Lease, result.TTL, st)
+	case op.KindRevoke:
+		return a.revoke(a.leases.get(o.Lease), st)
+	case op.KindKeepAlive:
+		result.TTL = a.keepAlive(o.Lease, st)
+	case op.KindTimeToLive:
+		a.describeLease(o.Lease, o.WithKeys, result)
+	case op.KindLeases:
+		a.listLeases(o.Lease, result)
+	}
+	return op.OK
+}
+
+// Read implements statemachine.Reader.
+func (a *App) Read(data []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
+	return a.read(data, st, a.snapshot(st), b)
+}
+
+// ReadAt implements statemachine.PastReader. It cannot answer for batches that precede the last call of Restored.
+func (a *App) ReadAt(n uint64, data []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
+	then, ok := a.past.at(n)
+	if !ok {
+		return b, false
+	}
+	if _, limit := statemachine.Size(st); limit != then.limit && op.KindOf(data) == op.KindStatus {
+		return b, false // The limit changes between calls of Apply, so the one at batch n is not known.
+	}
+	return a.read(data, st, then, b)
+}
+
+func (a *App) read(data []byte, st statemachine.View, at snapshot, b []byte) ([]byte, bool) {
+	var o op.Op
+	if o.Decode(data) != op.OK || !o.ReadOnly() {
+		return b, false
+	}
+	rd := a.newReader(st, at)
+	result := rd.answer(&o)
+	if rd.unknown {
+		return b, false
+	}
+	return result.Append(b), true
+}
+
+func (a *App) snapshot(st statemachine.View) snapshot {
+	used, limit := statemachine.Size(st)
+	return snapshot{marks: a.meta.marks, space: space{used: used, limit: limit}}
+}

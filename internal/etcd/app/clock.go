@@ -1,0 +1,45 @@
+package app
+
+import (
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// Leases and the sweep go by the lease clock, which follows the agreed time but stands still while the cluster orders
+// nothing. An outage, a view change or the restore of a backup therefore costs a lease only a second, and its holder
+// has time to renew it. While anything waits for the clock, a timer keeps it going.
+const (
+	secondUS = 1_000_000
+	// maxStepUS is the most that the lease clock advances from one batch to the next.
+	maxStepUS = secondUS
+	// tickUS is the longest pause between batches while the lease clock is needed.
+	tickUS = maxStepUS / 2
+)
+
+var timerKey = []byte("t")
+
+// timerSize is the space that the timer takes up in the state, in bytes.
+const timerSize = statemachine.EntryOverhead + 1 + 8
+
+func (m *meta) advanceClock(timeUS int64) {
+	m.clockUS += min(max(timeUS-m.timeUS, 0), maxStepUS)
+	m.timeUS = timeUS
+}
+
+// schedule sets the timer for the next batch that the application needs, in case no client causes one.
+func (a *App) schedule(st statemachine.State) {
+	next := a.leases.next()
+	if next == nil && a.meta.swept.Compare(a.sweepGoal(st)) >= 0 {
+		statemachine.CancelTimer(st, timerKey)
+		return
+	}
+	wait := int64(tickUS)
+	if next != nil && !a.snapshot(st).exhausted(next.deletionSize()) {
+		wait = min(wait, max(next.deadlineUS-a.meta.clockUS, 0))
+	}
+	if a.canSweep(st) {
+		wait = 0
+	}
+	// This fails only if the cluster's rules have no timers, in which case there are no leases, or if the limit of the
+	// state was lowered below its size. The work then goes on with the batches that clients cause.
+	_ = statemachine.SetTimer(st, timerKey, a.meta.timeUS+wait)
+}

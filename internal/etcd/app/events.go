@@ -1,0 +1,70 @@
+package app
+
+import (
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+// events reads a page of events.
+func (r *reader) events(o *op.Op, result *op.Result) {
+	oldest := r.at.oldestEvent()
+	switch {
+	case o.At.Compare(oldest) < 0:
+		result.Error = op.ErrCompacted
+		result.Compacted = max(r.at.compacted, oldest.Revision+int64(min(oldest.Index, 1)))
+		return
+	case o.At.Compare(r.app.meta.swept) < 0:
+		r.unknown = true
+		return
+	}
+	spanBytes := 0
+	for _, s := range o.Spans {
+		spanBytes += len(s.Key) + len(s.End)
+	}
+	result.Compacted = r.at.compacted
+	at := o.At
+	for at.Revision <= r.at.revision {
+		rec, ok := r.app.record(r.st, at)
+		if !ok || rec.kind == gapRecord {
+			at = op.After(at.Revision)
+			continue
+		}
+		if r.left.work <= 0 || !r.takeEvent(o, &rec, at, result) {
+			result.More = true
+			break
+		}
+		// Matching a key against a span costs about as much as copying the shorter of the two.
+		r.spend(getCost + len(o.Spans)/4 + min(2*len(o.Spans)*len(rec.Key), spanBytes)/(8*bytesPerUnit))
+		at.Index++
+	}
+	result.Next = at
+}
+
+// takeEvent adds the event of the record at the given position to result if o asks for it. It reports false if there
+// is no room.
+func (r *reader) takeEvent(o *op.Op, rec *record, at op.Position, result *op.Result) bool {
+	if !slices.ContainsFunc(o.Spans, func(s op.Span) bool { return s.Contains(rec.Key) }) {
+		return true
+	}
+	event, size := op.Event{Pair: rec.Pair}, pairSize(&rec.Pair)
+	if o.PrevKV && rec.Version != 1 {
+		r.spend(2 * getCost)
+		previous, _ := r.app.index.find(rec.Key).around(stampAt(at))
+		event.Prev = new(r.app.pair(r.st, previous))
+		size += pairSize(event.Prev)
+	}
+	if !r.fits(size) {
+		return false
+	}
+	result.Events = append(result.Events, event)
+	return true
+}
+
+// oldestEvent returns the earliest cursor from which all events can be read.
+func (m *marks) oldestEvent() op.Position {
+	if m.raised > m.swept.Revision {
+		return op.Position{Revision: m.raised}
+	}
+	return m.swept
+}

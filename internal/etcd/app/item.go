@@ -1,0 +1,73 @@
+package app
+
+import (
+	"math"
+	"slices"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+// A stamp identifies one version of a key. It packs the position of the record, and whether that is a deletion, into
+// a number that sorts in the order of the history. The zero stamp means that there is no version.
+type stamp uint64
+
+// never is later than all versions.
+const never stamp = math.MaxUint64
+
+func newStamp(p op.Position, deleted bool) stamp {
+	s := stamp(p.Revision)<<17 | stamp(p.Index)<<1
+	if deleted {
+		s |= 1
+	}
+	return s
+}
+
+// stampAt returns a stamp that is above those of the records before p, and not above any other.
+func stampAt(p op.Position) stamp { return newStamp(p, false) }
+
+func (s stamp) position() op.Position {
+	return op.Position{Revision: int64(s >> 17), Index: uint16(s >> 1)}
+}
+
+// exists reports whether s is a version in which the key has a value.
+func (s stamp) exists() bool { return s != 0 && s&1 == 0 }
+
+// An item lists the versions of one key that have not been swept.
+type item struct {
+	key  string
+	last stamp
+	// older holds the versions before the last one, oldest first. Most keys have none.
+	older []stamp
+}
+
+// until returns the deletion since which the key has not existed, or never.
+func (it *item) until() stamp {
+	if it.last.exists() {
+		return never
+	}
+	return it.last
+}
+
+// around returns the last version below s, or 0, and the first one from s on, or never.
+func (it *item) around(s stamp) (before, next stamp) {
+	if it.last < s {
+		return it.last, never
+	}
+	i, _ := slices.BinarySearch(it.older, s)
+	next = it.last
+	if i < len(it.older) {
+		next = it.older[i]
+	}
+	if i > 0 {
+		before = it.older[i-1]
+	}
+	return before, next
+}
+
+// dropOldest forgets the first element of older.
+func (it *item) dropOldest() {
+	it.older = it.older[1:]
+	if len(it.older) == 0 {
+		it.older = nil
+	}
+}

@@ -1,0 +1,112 @@
+package app
+
+import (
+	"errors"
+	"maps"
+	"math/bits"
+	"slices"
+
+	"github.com/RaduBerinde/btreemap"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// leasesPerPage is the greatest number of ids in one result.
+const leasesPerPage = 50_000
+
+func (a *App) grant(id, ttl int64, st statemachine.State) op.Error {
+	a.work += writeCost
+	if a.leases.get(id) != nil {
+		return op.ErrLeaseExists
+	}
+	if a.snapshot(st).full(statemachine.EntryOverhead + leaseKeySize + leaseValueSize) {
+		return op.ErrNoSpace
+	}
+	// Without timers, the lease would not expire in an idle cluster. schedule sets the timer properly later.
+	err := statemachine.SetTimer(st, timerKey, a.meta.timeUS)
+	if errors.Is(err, statemachine.ErrNoTimers) {
+		return op.ErrNoTimers
+	}
+	l := &lease{id: id, ttl: ttl, deadlineUS: a.meta.clockUS + ttl*secondUS}
+	if err != nil || !a.saveLease(st, l) {
+		return op.ErrNoSpace
+	}
+	a.leases.add(l)
+	return op.OK
+}
+
+// keepAlive renews a lease and returns its TTL, or 0 if it does not exist.
+func (a *App) keepAlive(id int64, st statemachine.State) int64 {
+	l := a.leases.get(id)
+	if l == nil {
+		return 0
+	}
+	a.work += writeCost
+	a.leases.renew(l, a.meta.clockUS+l.ttl*secondUS)
+	a.saveLease(st, l)
+	return l.ttl
+}
+
+// revoke removes l, which may be nil, and deletes its keys in one revision.
+func (a *App) revoke(l *lease, st statemachine.State) op.Error {
+	if l == nil {
+		return op.ErrLeaseNotFound
+	}
+	a.work += writeCost
+	if len(l.keys) > 0 && a.snapshot(st).exhausted(l.deletionSize()) {
+		return op.ErrNoSpace
+	}
+	changes := make([]change, len(l.keys))
+	for i, key := range a.sortedKeys(l) {
+		changes[i] = deletion(key)
+	}
+	if err := a.commit(changes, st); err != op.OK {
+		return err
+	}
+	st.Delete(leaseKey(l.id))
+	a.leases.remove(l)
+	return op.OK
+}
+
+func (a *App) sortedKeys(l *lease) []string {
+	a.work += len(l.keys)*bits.Len(uint(len(l.keys)))/2 + l.keyBytes/bytesPerUnit
+	return slices.Sorted(maps.Keys(l.keys))
+}
+
+// expire revokes the leases that have run out, in the order of their deadlines. It stops once it has used half of the
+// batch's time, and the next batch continues.
+func (a *App) expire(st statemachine.State) {
+	for a.work < batchWork/2 {
+		l := a.leases.next()
+		if l == nil || l.deadlineUS > a.meta.clockUS || a.revoke(l, st) != op.OK {
+			return
+		}
+	}
+}
+
+func (a *App) describeLease(id int64, withKeys bool, result *op.Result) {
+	a.work += getCost
+	l := a.leases.get(id)
+	if l == nil {
+		result.TTL = -1
+		return
+	}
+	result.TTL, result.GrantedTTL = max(l.deadlineUS-a.meta.clockUS, 0)/secondUS, l.ttl
+	if withKeys {
+		for _, key := range a.sortedKeys(l) {
+			result.Keys = append(result.Keys, []byte(key))
+		}
+	}
+}
+
+func (a *App) listLeases(from int64, result *op.Result) {
+	for id := range a.leases.byID.Ascend(btreemap.GE(uint64(from)), btreemap.Max[uint64]()) {
+		if len(result.Leases) == leasesPerPage {
+			result.More = true
+			break
+		}
+		result.Leases = append(result.Leases, int64(id))
+	}
+	a.work += getCost + len(result.Leases)*visitCost
+}

@@ -1,0 +1,120 @@
+package app
+
+import (
+	"cmp"
+
+	"github.com/RaduBerinde/btreemap"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+type lease struct {
+	id int64
+	// ttl is the granted time to live, in seconds.
+	ttl int64
+	// deadlineUS is when the lease runs out, on the lease clock.
+	deadlineUS int64
+
+	// keys holds the keys that are attached to the lease, and keyBytes is their total length.
+	keys     map[string]struct{}
+	keyBytes int
+}
+
+// deletionSize returns the space that the state needs in order to delete the keys of l.
+func (l *lease) deletionSize() int { return deletionSize(len(l.keys), l.keyBytes) }
+
+// An expiry orders leases by their deadlines, and then by their ids.
+type expiry struct{ deadlineUS, id int64 }
+
+func (l *lease) expiry() expiry { return expiry{l.deadlineUS, l.id} }
+
+// leases is the cache of all leases.
+type leases struct {
+	byID     *btreemap.BTreeMap[uint64, *lease]
+	byExpiry *btreemap.BTreeMap[expiry, *lease]
+}
+
+func newLeases() leases {
+	const degree = 16
+	return leases{
+		byID: btreemap.New[uint64, *lease](degree, cmp.Compare[uint64]),
+		byExpiry: btreemap.New[expiry, *lease](degree, func(a, b expiry) int {
+			return cmp.Or(cmp.Compare(a.deadlineUS, b.deadlineUS), cmp.Compare(a.id, b.id))
+		}),
+	}
+}
+
+func (ls *leases) empty() bool { return ls.byID.Len() == 0 }
+
+// get returns the lease with the given id, or nil.
+func (ls *leases) get(id int64) *lease {
+	if id == 0 {
+		return nil
+	}
+	_, l, _ := ls.byID.Get(uint64(id))
+	return l
+}
+
+// next returns the lease that runs out first, or nil.
+func (ls *leases) next() *lease {
+	_, l, _ := ls.byExpiry.Min()
+	return l
+}
+
+func (ls *leases) add(l *lease) {
+	ls.byID.ReplaceOrInsert(uint64(l.id), l)
+	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
+}
+
+func (ls *leases) remove(l *lease) {
+	ls.byID.Delete(uint64(l.id))
+	ls.byExpiry.Delete(l.expiry())
+}
+
+func (ls *leases) renew(l *lease, deadlineUS int64) {
+	ls.byExpiry.Delete(l.expiry())
+	l.deadlineUS = deadlineUS
+	ls.byExpiry.ReplaceOrInsert(l.expiry(), l)
+}
+
+// move detaches key from one lease and attaches it to another. It ignores ids that name no lease.
+func (ls *leases) move(key string, from, to int64) {
+	if from == to {
+		return
+	}
+	if l := ls.get(from); l != nil {
+		delete(l.keys, key)
+		l.keyBytes -= len(key)
+	}
+	if l := ls.get(to); l != nil {
+		if l.keys == nil {
+			l.keys = make(map[string]struct{})
+		}
+		l.keys[key] = struct{}{}
+		l.keyBytes += len(key)
+	}
+}
+
+// checkRoom returns an error if the changes would make a lease too large to revoke, either within the time of a batch
+// or within the space that a state with the given limit keeps for deletions. It does not count the keys that they detach.
+func (ls *leases) checkRoom(changes []change, limit int) op.Error {
+	type size struct{ keys, keyBytes int }
+	added := make(map[int64]size)
+	for i := range changes {
+		c := &changes[i]
+		if c.Lease == 0 || c.Lease == c.oldLease {
+			continue
+		}
+		l, s := ls.get(c.Lease), added[c.Lease]
+		s = size{s.keys + 1, s.keyBytes + len(c.Key)}
+		added[c.Lease] = s
+		keys, keyBytes := len(l.keys)+s.keys, l.keyBytes+s.keyBytes
+		switch {
+		case keys > op.MaxLeaseKeys || keyBytes > op.MaxLeaseKeyBytes:
+			return op.ErrLeaseFull
+		case deletionSize(keys, keyBytes) > limit/16:
+			return op.ErrNoSpace
+		}
+	}
+	return op.OK
+}

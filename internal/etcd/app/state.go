@@ -1,0 +1,193 @@
+package app
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// This file defines the entries of the replicated state. The first byte of an entry's key says what it is.
+const (
+	leasePrefix  = 'l'
+	metaPrefix   = 'm'
+	recordPrefix = 'r'
+)
+
+// stateFormat is the first byte of the entry that holds the meta.
+const stateFormat = 1
+
+var metaKey = []byte{metaPrefix}
+
+// marks are the points in the history that decide what can be read.
+type marks struct {
+	revision int64
+	// compacted is the oldest revision that a range may ask for.
+	compacted int64
+	// raised is the revision that the store was last raised to. Events before it are not available.
+	raised int64
+	// swept is the position of the next record to sweep. All records from there on exist, and so does the last
+	// version of each key before it.
+	swept op.Position
+}
+
+// meta is the part of the state that belongs to no key or lease.
+type meta struct {
+	marks
+	// timeUS is the agreed time of the last batch, and clockUS is the lease clock at that time.
+	timeUS, clockUS int64
+	// aged is a revision that is old enough to be swept. The store was at the revision aging when the lease clock read
+	// agingSinceUS, so aging becomes aged once enough time has passed.
+	aged, aging, agingSinceUS int64
+}
+
+var initialMeta = meta{marks: marks{revision: 1, swept: op.Position{Revision: 1}}}
+
+// numbers lists the fields that are stored in eight bytes each, in the order of the encoding.
+func (m *meta) numbers() [9]*int64 {
+	return [...]*int64{
+		&m.revision, &m.compacted, &m.raised, &m.timeUS, &m.clockUS, &m.aged, &m.aging, &m.agingSinceUS,
+		&m.swept.Revision,
+	}
+}
+
+// saveMeta cannot fail, because the entry has a fixed size and is the first one that the application creates.
+func (a *App) saveMeta(st statemachine.State) {
+	b := append(a.buf[:0], stateFormat)
+	for _, v := range a.meta.numbers() {
+		b = binary.BigEndian.AppendUint64(b, uint64(*v))
+	}
+	a.buf = binary.BigEndian.AppendUint16(b, a.meta.swept.Index)
+	st.Put(metaKey, a.buf)
+}
+
+func parseMeta(b []byte) (m meta, err error) {
+	numbers := m.numbers()
+	if len(b) != 1+8*len(numbers)+2 || b[0] != stateFormat {
+		return m, fmt.Errorf("the state is not in format %d of the etcd application; "+
+			"check state_machine, or upgrade this program", stateFormat)
+	}
+	for i, v := range numbers {
+		*v = int64(binary.BigEndian.Uint64(b[1+8*i:]))
+	}
+	m.swept.Index = binary.BigEndian.Uint16(b[len(b)-2:])
+	return m, nil
+}
+
+// A recordKey holds the prefix, the revision and the index of a record.
+type recordKey [1 + 8 + 2]byte
+
+// at sets k to the key of the record at p, and returns it.
+func (k *recordKey) at(p op.Position) []byte {
+	k[0] = recordPrefix
+	binary.BigEndian.PutUint64(k[1:], uint64(p.Revision))
+	binary.BigEndian.PutUint16(k[9:], p.Index)
+	return k[:]
+}
+
+func (k *recordKey) position() op.Position {
+	return op.Position{Revision: int64(binary.BigEndian.Uint64(k[1:])), Index: binary.BigEndian.Uint16(k[9:])}
+}
+
+type recordKind byte
+
+const (
+	putRecord recordKind = iota + 1
+	deleteRecord
+	// A gapRecord marks where the revision was raised, so that the sweep can skip the revisions that never existed.
+	gapRecord
+)
+
+// A record is one change. A put uses all fields of the pair, a deletion Key and Mod, and a gap only Create, which holds
+// the revision after the gap. Mod is not stored, because it is part of the record's key.
+type record struct {
+	kind recordKind
+	op.Pair
+}
+
+// entryOverhead is the space that a record takes up in the state, in addition to its encoding.
+const entryOverhead = statemachine.EntryOverhead + len(recordKey{})
+
+// deletionSize returns the space needed to delete the given number of keys, whose lengths add up to keyBytes.
+func deletionSize(keys, keyBytes int) int { return keys*(entryOverhead+1) + keyBytes }
+
+func (r *record) append(b []byte) []byte {
+	b = append(b, byte(r.kind))
+	switch r.kind {
+	case deleteRecord:
+		return append(b, r.Key...)
+	case gapRecord:
+		return binary.AppendVarint(b, r.Create)
+	}
+	for _, v := range [...]int64{r.Create, r.Version, r.Lease, int64(len(r.Key))} {
+		b = binary.AppendVarint(b, v)
+	}
+	return append(append(b, r.Key...), r.Value...)
+}
+
+// parseRecord reports false if b is not a record. The record refers to b.
+func parseRecord(b []byte, revision int64) (r record, ok bool) {
+	if len(b) < 2 {
+		return r, false
+	}
+	r.kind, r.Mod, b = recordKind(b[0]), revision, b[1:]
+	ok = true
+	number := func() int64 {
+		v, n := binary.Varint(b)
+		b, ok = b[max(n, 0):], ok && n > 0
+		return v
+	}
+	switch r.kind {
+	case deleteRecord:
+		r.Key = b
+	case gapRecord:
+		r.Create = number()
+	case putRecord:
+		r.Create, r.Version, r.Lease = number(), number(), number()
+		n := number()
+		if n < 1 || n > int64(len(b)) {
+			return r, false
+		}
+		r.Key, r.Value = b[:n:n], b[n:]
+	default:
+		ok = false
+	}
+	return r, ok
+}
+
+// record returns the record at p, and reports whether there is one. It is valid until the state next changes.
+func (a *App) record(st statemachine.View, p op.Position) (record, bool) {
+	b, _ := st.Get(a.key.at(p))
+	return parseRecord(b, p.Revision)
+}
+
+// pair returns the version of a key that the index lists under s.
+func (a *App) pair(st statemachine.View, s stamp) op.Pair {
+	r, ok := a.record(st, s.position())
+	if !ok {
+		panic(fmt.Sprintf("etcd application: the index lists a record at %v, but the state has none", s.position()))
+	}
+	return r.Pair
+}
+
+const leaseKeySize, leaseValueSize = 1 + 8, 8 + 8
+
+func leaseKey(id int64) []byte {
+	return binary.BigEndian.AppendUint64(append(make([]byte, 0, leaseKeySize), leasePrefix), uint64(id))
+}
+
+// saveLease reports false if the state has no room for a new lease. Replacing one always succeeds.
+func (a *App) saveLease(st statemachine.State, l *lease) bool {
+	a.buf = binary.BigEndian.AppendUint64(a.buf[:0], uint64(l.ttl))
+	a.buf = binary.BigEndian.AppendUint64(a.buf, uint64(l.deadlineUS))
+	return st.Put(leaseKey(l.id), a.buf)
+}
+
+func parseLease(key, value []byte) (*lease, bool) {
+	if len(key) != leaseKeySize || len(value) != leaseValueSize {
+		return nil, false
+	}
+	number := func(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
+	return &lease{id: number(key[1:]), ttl: number(value), deadlineUS: number(value[8:])}, true
+}

@@ -1,0 +1,107 @@
+package app
+
+import (
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+const (
+	// keepUS is how long, on the lease clock, records stay even if they are compacted. Watches and reads of further
+	// pages fetch them some time after they were written. Records are swept after one to two such periods.
+	keepUS = 10_000_000
+	// keepWhenFullUS replaces keepUS while writes are being refused.
+	keepWhenFullUS = 1_000_000
+
+	// sweepWork is the work that the sweep may do in any batch.
+	sweepWork = 1000 * writeCost
+)
+
+func (a *App) compact(revision int64) op.Error {
+	switch {
+	case revision == 0 && a.meta.compacted == 0: // etcd accepts this too.
+	case revision <= a.meta.compacted:
+		return op.ErrCompacted
+	case revision > a.meta.revision:
+		return op.ErrFutureRevision
+	}
+	a.meta.compacted = revision
+	return op.OK
+}
+
+// raise skips the given number of revisions, and compacts everything before the new one.
+func (a *App) raise(by int64, st statemachine.State) op.Error {
+	to := a.meta.revision + by
+	if to > op.MaxRaisedRevision {
+		return op.ErrBadRaise
+	}
+	a.work += writeCost
+	gap := change{record: record{kind: gapRecord, Pair: op.Pair{Create: to}}}
+	if !a.putRecords([]change{gap}, op.After(a.meta.revision), st) {
+		return op.ErrNoSpace
+	}
+	a.meta.revision, a.meta.compacted, a.meta.raised = to, to, to
+	return op.OK
+}
+
+// sweepGoal returns the position up to which records should be swept, now or once they are old enough. Normally the
+// records of the compacted revision stay, because a watch may start there.
+func (a *App) sweepGoal(st statemachine.View) op.Position {
+	if a.snapshot(st).crowded() {
+		return op.After(a.meta.revision)
+	}
+	return op.Position{Revision: a.meta.compacted}
+}
+
+// canSweep reports whether the next record should be swept now.
+func (a *App) canSweep(st statemachine.View) bool {
+	return a.meta.swept.Revision <= a.meta.aged && a.meta.swept.Compare(a.sweepGoal(st)) < 0
+}
+
+// sweep removes some of the records that can no longer be read. To keep up with the writes, it does more after a batch
+// that wrote a lot, unless that batch has already taken long.
+func (a *App) sweep(st statemachine.State) {
+	m, keep := &a.meta, int64(keepUS)
+	if s := a.snapshot(st); s.full(s.limit / 32) {
+		keep = keepWhenFullUS
+	}
+	if m.clockUS-m.agingSinceUS >= keep {
+		m.aged, m.aging, m.agingSinceUS = m.aging, m.revision, m.clockUS
+	}
+	work := sweepWork + min(2*a.written*writeCost, max(0, 2*batchWork-a.work), batchWork)
+	for work > 0 && a.canSweep(st) {
+		work -= a.sweepRecord(st)
+	}
+}
+
+// sweepRecord moves the sweep past one record, and returns the work that this took. A record makes the previous version
+// of its key unreachable, and a deletion is then of no further use either.
+func (a *App) sweepRecord(st statemachine.State) (work int) {
+	at := a.meta.swept
+	r, ok := a.record(st, at)
+	switch {
+	case !ok:
+		a.meta.swept = op.After(at.Revision)
+		return visitCost
+	case r.kind == gapRecord:
+		st.Delete(a.key.at(at))
+		a.meta.swept = op.Position{Revision: r.Create}
+		return writeCost
+	}
+	a.meta.swept.Index++
+	a.meta.compacted = max(a.meta.compacted, at.Revision)
+	a.buf = append(a.buf[:0], r.Key...) // Deleting a record invalidates r.
+	it := a.index.find(a.buf)
+	if previous, _ := it.around(stampAt(at)); previous != 0 {
+		st.Delete(a.key.at(previous.position()))
+		it.dropOldest()
+	}
+	if r.kind == deleteRecord {
+		st.Delete(a.key.at(at))
+		if len(it.older) > 0 {
+			it.dropOldest()
+		} else {
+			a.index.remove(a.buf)
+		}
+	}
+	return writeCost + len(a.buf)/bytesPerUnit
+}

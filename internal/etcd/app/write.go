@@ -1,0 +1,87 @@
+package app
+
+import (
+	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// space is the size of the state and its limit, in bytes.
+type space struct{ used, limit int }
+
+// crowded reports whether the history should be swept without waiting for a compaction.
+func (s space) crowded() bool { return s.used > s.limit/4*3 }
+
+// full reports whether adding size bytes must be refused. The rest of the space is kept for deletions, which add
+// records before the sweep can remove any.
+func (s space) full(size int) bool { return s.used+size > s.limit/8*7 }
+
+// exhausted reports whether even deletions of size bytes must be refused. It keeps room for the timer.
+func (s space) exhausted(size int) bool { return s.used+size > s.limit-timerSize }
+
+// write executes a request that may change keys.
+func (a *App) write(q *op.Request, st statemachine.State, response *op.Response) op.Error {
+	r := a.newReader(st, a.snapshot(st))
+	r.left, r.writes = writeAllowance, true
+	p := plan{reader: &r, changes: a.changes[:0]}
+	before := op.After(a.meta.revision)
+	err := p.prepare(q, response)
+	if err == op.OK {
+		err = a.leases.checkRoom(p.changes, r.at.limit)
+	}
+	if err == op.OK {
+		err = a.commit(p.changes, st)
+	}
+	if err == op.OK {
+		r.at.revision = a.meta.revision
+		r.respond(q, response, before)
+	}
+	clear(p.changes)
+	a.changes = p.changes
+	a.work += r.work
+	return err
+}
+
+// commit makes the changes, as one new revision. If the state has no room for all of them, it changes nothing.
+func (a *App) commit(changes []change, st statemachine.State) op.Error {
+	if len(changes) == 0 {
+		return op.OK
+	}
+	a.work += len(changes) * writeCost
+	at := op.After(a.meta.revision)
+	if !a.putRecords(changes, at, st) {
+		return op.ErrNoSpace
+	}
+	for i := range changes {
+		c := &changes[i]
+		at.Index = uint16(i)
+		key, _ := a.index.add(c.Key, newStamp(at, c.kind == deleteRecord))
+		a.leases.move(key, c.oldLease, c.Lease)
+	}
+	a.meta.revision++
+	a.written += len(changes)
+	return op.OK
+}
+
+// putRecords adds either all the records of a revision, or none, and reports which. It does not need
+// statemachine.Atomically, and saves its cost, because the records are new and so deleting them undoes everything.
+func (a *App) putRecords(changes []change, at op.Position, st statemachine.State) bool {
+	var s space
+	s.used, s.limit = statemachine.Size(st)
+	for i := range changes {
+		c := &changes[i]
+		if c.valueFrom != 0 {
+			c.Value = a.pair(st, c.valueFrom).Value
+		}
+		a.buf = c.append(a.buf[:0])
+		s.used += entryOverhead + len(a.buf)
+		at.Index = uint16(i)
+		if c.kind == putRecord && s.full(0) || s.exhausted(0) || !st.Put(a.key.at(at), a.buf) {
+			for at.Index > 0 {
+				at.Index--
+				st.Delete(a.key.at(at))
+			}
+			return false
+		}
+	}
+	return true
+}
