@@ -235,10 +235,12 @@ func (d *disk) saveEffects() error {
 		return nil
 	}
 	v, last := d.r.core.Verdict(), uint64(math.MaxUint64)
+	wrong, disputed := v.Diverged || d.r.changed.Load() != nil, v.Disputed > 0 || v.Split > 0
+	d.saveEvidence(wrong || disputed)
 	switch {
-	case v.Diverged || d.r.changed.Load() != nil:
+	case wrong:
 		return nil
-	case v.Disputed > 0 || v.Split > 0:
+	case disputed:
 		last = v.Confirmed
 	}
 	if err := d.store.WriteEffects(d.past.app.upTo(last)); err != nil {
@@ -246,4 +248,18 @@ func (d *disk) saveEffects() error {
 			d.r.o.Index, err)
 	}
 	return nil
+}
+
+// saveEvidence keeps all effects of a replica whose state is in doubt, so that Compare can tell where it diverged. Once
+// the doubt is gone, it removes them. A failure is only logged, because the replica itself never needs them.
+func (d *disk) saveEvidence(inDoubt bool) {
+	var err error
+	if inDoubt {
+		err = d.store.KeepDisputed(d.past.app.effects)
+	} else {
+		err = d.store.DropDisputed()
+	}
+	if err != nil {
+		d.r.log.Warn("cannot update the record of disputed batches, which the compare command reads", "err", err)
+	}
 }

@@ -116,6 +116,7 @@ var examples = [][2]string{
 	{"describe a.example", "make this organisation's keys for a cluster of several"},
 	{"assemble *.txt", "make pbft.yaml of all organisations' descriptions"},
 	{"check data/0", "examine a data directory"},
+	{"compare data/*", "find the first batch and key at which replicas differ"},
 	{"restore state.pbft new --from pbft.yaml", "make a new cluster of a backup, in new"},
 	{"config pbft.yaml", "check a configuration and print what takes effect"},
 }
@@ -140,7 +141,8 @@ func (p *program) command() *cobra.Command {
 	p.names.Root(cmd, p.title, examples)
 	o.define(cmd.Flags())
 	cmd.AddCommand(p.initCommand(), p.describeCommand(), p.assembleCommand(), p.fingerprintCommand(),
-		p.keyCommand(), p.configCommand(), p.checkCommand(), p.dumpCommand(), p.sealCommand(), p.restoreCommand())
+		p.keyCommand(), p.configCommand(), p.checkCommand(), p.compareCommand(), p.dumpCommand(),
+		p.sealCommand(), p.restoreCommand())
 	cmd.AddCommand(p.extra...)
 	return cmd
 }

@@ -1,9 +1,15 @@
-// Package replicatest runs whole clusters inside a test, with real replicas on real sockets on 127.0.0.1. Each replica
-// keeps its ports across restarts. In this module's own tests that run on a fake clock, the sockets are in memory.
+// Package replicatest tests applications, both on whole clusters and without one.
 //
-// Unless a test sets them, durability is memory, and view_change_timeout and max_drift have their largest values, so
-// that a slow or paused machine does not cost the primary its view. A cluster that starts on existing data keeps the
-// default view_change_timeout, because it begins with a view change and the next primary may have lost its data.
+// [StartApp] starts a cluster with your application, with or without keys, and [Cluster.Client] returns clients for it.
+// The replicas are real ones, on real sockets on 127.0.0.1, and keep their ports across restarts. They can be stopped
+// ([Cluster.StopReplica]), restarted ([Cluster.Restart]) and given a new version of the application
+// ([Cluster.Upgrade], [Cluster.SetAppVersion]). [CheckDeterminism] and [Cluster.CheckDeterminism] find the first batch
+// and key at which an application would make its replicas diverge.
+//
+// [Start] and its variants run the built-in applications. Unless the test sets them, durability is then memory, even
+// for [StartOn], and view_change_timeout has its largest value, so that a slow or paused machine does not cost the
+// primary its view. A cluster that starts on existing data keeps the default view_change_timeout, because it begins
+// with a view change and the next primary may have lost its data. In all clusters, max_drift defaults to an hour.
 package replicatest
 
 import (
@@ -28,6 +34,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
@@ -35,6 +42,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/server/statemachine"
 )
 
 // A Cluster is a running cluster. It stops when Stop is called or the test ends.
@@ -44,14 +52,31 @@ type Cluster struct {
 	Admin  ed25519.PrivateKey // Admin is the administrator's key, or nil if clients have no keys.
 	t      testing.TB
 	nodes  []*node
+
+	newestApp  func() statemachine.StateMachine // newestApp is nil if the cluster runs a built-in application.
+	clients    map[string]*pbftclient.Client    // clients holds the results of Client, by client id.
+	clientKeys map[string]ed25519.PrivateKey    // clientKeys holds the keys that Client has granted, by name.
 }
 
+// A node is one run of a replica.
 type node struct {
+	newApp     func() statemachine.StateMachine // newApp creates the application for the next run, or is nil.
+	maxVersion uint64                           // maxVersion is the newest version that this run's application supports.
+
 	stop   context.CancelFunc
 	done   chan struct{}
 	err    error
 	client *grpc.ClientConn
 	once   sync.Once
+}
+
+func (n *node) running() bool {
+	select {
+	case <-n.done:
+		return false
+	default:
+		return true
+	}
 }
 
 // Start starts n replicas and waits until all of them are ready. extra is YAML that is appended to the configuration.
@@ -99,13 +124,20 @@ func StartWith(t testing.TB, dir string, files, lines []string, extra string) *C
 // StartSigned is like StartKeyed, but also requires clients to sign their requests. It sets Cluster.Admin.
 func StartSigned(t testing.TB, n int, extra string) *Cluster {
 	t.Helper()
+	return startSigned(&Cluster{t: t}, n, extra)
+}
+
+func startSigned(c *Cluster, n int, extra string) *Cluster {
+	t := c.t
+	t.Helper()
 	_, admin, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	files, lines := MakeKeys(t, n)
 	extra += "\nclient_auth: signature\nadmins: [" + crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey)) + "]\n"
-	return start(&Cluster{t: t, Keys: files, Admin: admin}, t.TempDir(), lines, extra)
+	c.Keys, c.Admin = files, admin
+	return start(c, t.TempDir(), lines, extra)
 }
 
 // start starts one replica for each element of keys, which is appended to that replica's entry under nodes.
@@ -136,7 +168,7 @@ func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
 	}
 	c.Config.DataDir = dir
 	for i := range n {
-		c.nodes = append(c.nodes, c.run(i, public[i], peer[i]))
+		c.nodes = append(c.nodes, c.run(i, c.newestApp, public[i], peer[i]))
 	}
 	t.Cleanup(c.Stop)
 	for i := range n {
@@ -147,26 +179,34 @@ func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
 
 func port(ln net.Listener) int { return ln.Addr().(*net.TCPAddr).Port }
 
-func (c *Cluster) run(i int, public, peer net.Listener) *node {
+func (c *Cluster) run(i int, newApp func() statemachine.StateMachine, public, peer net.Listener) *node {
 	logger := slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	o := replica.Options{
 		Config: c.Config, Index: i, Logger: logger.With("replica", i), Version: "test",
-		PublicListener: public, PeerListener: peer,
+		PublicListener: public, PeerListener: peer, KeyFile: c.keyFile(i),
 	}
-	if c.Keys != nil {
-		o.KeyFile = c.Keys[i]
+	if newApp != nil {
+		o.StateMachine = newApp()
 	}
 	r, err := replica.New(o)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	n := &node{stop: cancel, done: make(chan struct{})}
+	n := &node{newApp: newApp, maxVersion: statemachine.MaxVersion(o.StateMachine), stop: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(n.done)
 		n.err = r.Run(ctx)
 	}()
 	return n
+}
+
+// keyFile returns the name of the private key file of replica i, or "" if the replicas have no keys.
+func (c *Cluster) keyFile(i int) string {
+	if c.Keys == nil {
+		return ""
+	}
+	return c.Keys[i]
 }
 
 // RestartAll stops all replicas, starts them again, and waits until all of them are ready.
@@ -180,13 +220,17 @@ func (c *Cluster) RestartAll() {
 	}
 }
 
-// Restart starts a stopped replica again on its existing data. If durability is memory, it starts empty.
+// Restart starts replica i again on its existing data, after stopping it if it is still running. If durability is
+// memory, it starts empty. [Cluster.WaitReady] waits until it takes part again.
 func (c *Cluster) Restart(i int) {
+	if c.nodes[i].running() {
+		c.StopReplica(i)
+	}
 	public, peer := testport.ListenOn(c.t, c.Addr(i)), testport.ListenOn(c.t, c.Config.Nodes[i].PeerAddr())
 	if old := c.nodes[i].client; old != nil {
 		_ = old.Close()
 	}
-	c.nodes[i] = c.run(i, public, peer)
+	c.nodes[i] = c.run(i, c.nodes[i].newApp, public, peer)
 }
 
 // Join starts the replica that was just added to the cluster at the next index. cfg must list it, and replaces
@@ -196,7 +240,8 @@ func (c *Cluster) Join(cfg *config.Config, keyFile string) {
 	cfg.DataDir, cfg.Durability = c.Config.DataDir, c.Config.Durability
 	cfg.ViewChangeTimeout, cfg.MaxDrift = c.Config.ViewChangeTimeout, c.Config.MaxDrift
 	c.Config, c.Keys = cfg, append(c.Keys, keyFile)
-	c.nodes = append(c.nodes, c.run(i, testport.ListenOn(c.t, c.Addr(i)), testport.ListenOn(c.t, cfg.Nodes[i].PeerAddr())))
+	public, peer := testport.ListenOn(c.t, c.Addr(i)), testport.ListenOn(c.t, cfg.Nodes[i].PeerAddr())
+	c.nodes = append(c.nodes, c.run(i, c.newestApp, public, peer))
 }
 
 // WaitRemoved waits until replica i, which was removed from the cluster, has stopped by itself.
@@ -234,7 +279,7 @@ func (c *Cluster) Conn(i int) *grpc.ClientConn {
 
 // WaitReady waits until the health service of replica i reports SERVING.
 func (c *Cluster) WaitReady(i int) {
-	ctx, cancel := context.WithCancel(c.t.Context())
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
 	w, err := healthv1.NewHealthClient(c.Conn(i)).Watch(ctx, &healthv1.HealthCheckRequest{}, grpc.WaitForReady(true))
 	for err == nil {
@@ -243,7 +288,7 @@ func (c *Cluster) WaitReady(i int) {
 			return
 		}
 	}
-	c.t.Fatalf("replica %d does not become ready: %v", i, err)
+	c.t.Fatalf("replica %d did not become ready: %v", i, err)
 }
 
 // Addr returns the address of the public port of replica i.
@@ -259,6 +304,7 @@ func (c *Cluster) StopReplica(i int) {
 	<-n.done
 	if n.err != nil {
 		c.t.Errorf("replica %d stopped with %v", i, n.err)
+		n.err = nil // Report it only once.
 	}
 }
 

@@ -1,0 +1,203 @@
+package determinism
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// An outcome is everything that one execution of a batch has done.
+type outcome struct {
+	source   string // source names the replica or the instance that executed the batch.
+	recorded bool   // recorded is set if the outcome comes from a Record, which may lack the events.
+	changes  map[slot]change
+	results  []string
+	events   []event
+	failure  string // failure describes a panic or a wrong number of results.
+}
+
+// A slot is the place of an entry or a timer in the state.
+type slot struct {
+	key   string
+	timer bool
+}
+
+// content is what a slot holds. For a timer, value is its time in decimal.
+type content struct {
+	value  string
+	exists bool
+}
+
+// A change says how a batch has changed a slot. An outcome omits the slots that end up as they were.
+type change struct {
+	before, after content
+	order         int // order is the number of slots that the batch had written before this one.
+	op            int // op is the number of results that the batch had when it last wrote the slot.
+}
+
+type event struct{ topic, data string }
+
+func (o *outcome) equal(other *outcome) bool {
+	return o.failure == other.failure && slices.Equal(o.results, other.results) &&
+		(o.recorded || other.recorded || slices.Equal(o.events, other.events)) &&
+		maps.EqualFunc(o.changes, other.changes, func(a, b change) bool { return a.after == b.after })
+}
+
+// An applyFunc executes a batch, or reports false if it cannot.
+type applyFunc = func(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) bool
+
+var errUndo = errors.New("undo the batch")
+
+// try is like execute, but leaves the state as it was.
+func try(source string, b *statemachine.Batch, st statemachine.State, apply applyFunc) (o *outcome) {
+	_ = statemachine.Atomically(st, func(st statemachine.State) error {
+		o = execute(source, b, st, apply)
+		return errUndo
+	})
+	return o
+}
+
+// execute calls apply, and returns what it did, or nil if it reported false.
+func execute(source string, b *statemachine.Batch, st statemachine.State, apply applyFunc) (o *outcome) {
+	o = &outcome{source: source, changes: make(map[slot]change)}
+	w := &watcher{State: st, outcome: o}
+	lent := lend(b)
+	defer func() {
+		if v := recover(); v != nil {
+			o.failure = fmt.Sprintf("panicked: %v", v)
+		}
+		w.finish()
+		spoil(lent)
+	}()
+	if !apply(lent, w, &w.results) {
+		return nil
+	}
+	if got, want := w.results.Len(), len(b.Ops); got != want {
+		o.failure = fmt.Sprintf("gave %d results for %d operations", got, want)
+	}
+	return o
+}
+
+// lend returns a copy of a batch, so that an instance that modifies it does not affect the others.
+func lend(b *statemachine.Batch) *statemachine.Batch {
+	lent := *b
+	lent.Ops, lent.Timers = slices.Clone(b.Ops), slices.Clone(b.Timers)
+	for i := range lent.Ops {
+		lent.Ops[i].Data = bytes.Clone(lent.Ops[i].Data)
+	}
+	for i := range lent.Timers {
+		lent.Timers[i].Key = bytes.Clone(lent.Timers[i].Key)
+	}
+	return &lent
+}
+
+// spoil overwrites a batch from lend. An instance that has wrongly retained a part of it then behaves differently from
+// a restored one.
+func spoil(b *statemachine.Batch) {
+	for _, op := range b.Ops {
+		clear(op.Data)
+	}
+	for _, timer := range b.Timers {
+		clear(timer.Key)
+	}
+}
+
+// A watcher is a State that notes what the application does to it. It has all the optional methods of a replica's state.
+type watcher struct {
+	statemachine.State
+	outcome *outcome
+	results statemachine.Results
+}
+
+func (w *watcher) read(s slot) content {
+	if s.timer {
+		atUS, ok := statemachine.TimerAt(w.State, []byte(s.key))
+		return content{strconv.FormatInt(atUS, 10), ok}
+	}
+	value, ok := w.State.Get([]byte(s.key))
+	return content{string(value), ok}
+}
+
+// touch must be called before a slot is written.
+func (w *watcher) touch(s slot) {
+	c, seen := w.outcome.changes[s]
+	if !seen {
+		c = change{before: w.read(s), order: len(w.outcome.changes)}
+	}
+	c.op = w.results.Len()
+	w.outcome.changes[s] = c
+}
+
+// finish completes the outcome from the state and the results.
+func (w *watcher) finish() {
+	o := w.outcome
+	for s, c := range o.changes {
+		c.after = w.read(s)
+		o.changes[s] = c
+	}
+	maps.DeleteFunc(o.changes, func(_ slot, c change) bool { return c.after == c.before })
+	for i := range w.results.Len() {
+		o.results = append(o.results, string(w.results.Get(i)))
+	}
+}
+
+func (w *watcher) Put(key, value []byte) bool {
+	w.touch(slot{key: string(key)})
+	return w.State.Put(key, value)
+}
+
+func (w *watcher) Delete(key []byte) {
+	w.touch(slot{key: string(key)})
+	w.State.Delete(key)
+}
+
+func (w *watcher) SetTimer(key []byte, atUS int64) error {
+	w.touch(slot{key: string(key), timer: true})
+	return statemachine.SetTimer(w.State, key, atUS)
+}
+
+func (w *watcher) CancelTimer(key []byte) {
+	w.touch(slot{key: string(key), timer: true})
+	statemachine.CancelTimer(w.State, key)
+}
+
+func (w *watcher) Emit(topic string, data []byte) {
+	w.outcome.events = append(w.outcome.events, event{topic, string(data)})
+}
+
+// Atomically also withdraws the events of a function that fails, as a replica does.
+func (w *watcher) Atomically(f func() error) error {
+	before, succeeded := len(w.outcome.events), false
+	defer func() {
+		if !succeeded {
+			w.outcome.events = w.outcome.events[:before]
+		}
+	}()
+	err := statemachine.Atomically(w.State, func(statemachine.State) error { return f() })
+	succeeded = err == nil
+	return err
+}
+
+func (w *watcher) TimerAt(key []byte) (int64, bool) { return statemachine.TimerAt(w.State, key) }
+
+func (w *watcher) Scan(prefix []byte) iter.Seq2[[]byte, []byte] {
+	return statemachine.Scan(w.State, prefix)
+}
+
+func (w *watcher) Size() int {
+	used, _ := statemachine.Size(w.State)
+	return used
+}
+
+func (w *watcher) Limit() int {
+	_, limit := statemachine.Size(w.State)
+	return limit
+}
+
+func (w *watcher) AppVersion() uint64 { return statemachine.VersionOf(w.State) }

@@ -1,0 +1,89 @@
+package replicatest
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/determinism"
+	"github.com/pbft-go/pbft/server/execution"
+	"github.com/pbft-go/pbft/server/replica"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// Batch returns a batch in which one client submits the given operations, for use with [CheckDeterminism].
+func Batch(client string, ops ...string) statemachine.Batch {
+	var b statemachine.Batch
+	for i, op := range ops {
+		b.Ops = append(b.Ops, statemachine.Op{Client: client, Number: uint64(i), Data: []byte(op)})
+	}
+	return b
+}
+
+// CheckDeterminism executes batches without a cluster, starting from an empty state, and returns the results of all
+// their operations in order. It executes each batch many times, both with instances of the application that have seen
+// the earlier batches and with instances that were just restored from the state. If their writes, results or events
+// differ, the test fails with the first batch and key that differ.
+//
+// Fields that a batch leaves zero are filled in: N counts from 1, TimeUS starts at one second after the Unix epoch and
+// advances by a second, Seed follows from N, and Version stays as it was in the previous batch. Timers is always set to
+// the timers that are due, so a batch without operations lets time pass.
+//
+// All instances run in one process within moments of each other, so this does not detect a dependence on the host or
+// on the date. [Cluster.CheckDeterminism] and the compare command of pbftd also check what real replicas have done.
+func CheckDeterminism(t testing.TB, newApp func() statemachine.StateMachine, batches ...statemachine.Batch) []string {
+	t.Helper()
+	store := execution.NewStore(crypto.ClusterID{})
+	checker := &determinism.Checker{New: newApp}
+	var previous statemachine.Batch
+	var results []string
+	for i, b := range batches {
+		b.N, b.Version = cmp.Or(b.N, previous.N+1), cmp.Or(b.Version, previous.Version)
+		b.TimeUS = cmp.Or(b.TimeUS, previous.TimeUS+time.Second.Microseconds())
+		b.Seed = cmp.Or(b.Seed, sha256.Sum256(fmt.Append(nil, b.N)))
+		if newest := checker.MaxVersion(); b.Version > newest {
+			t.Fatalf("batch %d has version %d, but the application's MaxVersion is %d", b.N, b.Version, newest)
+		}
+		st := statemachine.AtVersion(store, b.Version)
+		if i == 0 {
+			if err := checker.Restored(0, st); err != nil {
+				t.Fatalf("the application refuses the empty state: %v", err)
+			}
+		}
+		b.Timers, previous = store.TakeDue(b.TimeUS), b
+		if len(b.Ops) == 0 && len(b.Timers) == 0 {
+			continue // A replica does not call the application for such a batch.
+		}
+		var r statemachine.Results
+		checker.Apply(&b, st, &r)
+		if err := checker.Err(); err != nil {
+			t.Fatal(err)
+		}
+		for k := range r.Len() {
+			results = append(results, string(r.Get(k)))
+		}
+	}
+	return results
+}
+
+// CheckDeterminism stops the cluster, and checks the batches in its data directories as [replica.Compare] does. If
+// they do not always have the same outcome, the test fails with the first batch and key that differ. It uses the
+// application that a replica was last started with. The cluster's durability must be disk, as it is after [StartApp].
+func (c *Cluster) CheckDeterminism() {
+	c.t.Helper()
+	c.Stop()
+	o := replica.CompareOptions{New: c.newestApp}
+	for i := range c.nodes {
+		o.Dirs = append(o.Dirs, c.DataDir(i))
+	}
+	comparison, err := replica.Compare(o)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	if comparison.Batch != 0 {
+		c.t.Fatal(comparison.Difference)
+	}
+}

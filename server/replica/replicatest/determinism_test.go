@@ -1,0 +1,119 @@
+package replicatest_test
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// faulty stores each operation under its own text, and misbehaves in some of them.
+type faulty struct {
+	seen     int    // seen is a cache that is never rebuilt.
+	retained []byte // retained is a slice of an earlier batch.
+	shared   *atomic.Int64
+}
+
+func (a *faulty) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	for _, op := range b.Ops {
+		st.Put(op.Data, op.Data)
+		result := "OK"
+		switch string(op.Data) {
+		case "map":
+			st.Put([]byte("zebra"), []byte(anyKey()))
+			st.Put([]byte("aardvark"), []byte(anyKey()))
+		case "cache":
+			st.Put([]byte("seen"), fmt.Append(nil, a.seen))
+		case "retain":
+			a.retained = op.Data
+			st.Put([]byte("kept"), op.Data)
+		case "recall":
+			kept, _ := st.Get([]byte("kept"))
+			if a.retained != nil {
+				kept = a.retained
+			}
+			result = string(kept)
+		case "delete":
+			if a.shared.Add(1) == 5 {
+				st.Delete([]byte("first"))
+			}
+		case "timer":
+			_ = statemachine.SetTimer(st, []byte("alarm"), a.shared.Add(1))
+		case "event":
+			statemachine.Emit(st, "count", fmt.Append(nil, a.shared.Add(1)))
+		case "undone":
+			_ = statemachine.Atomically(st, func(st statemachine.State) error {
+				st.Put([]byte("scratch"), []byte(anyKey()))
+				statemachine.Emit(st, "scratch", []byte(anyKey()))
+				return statemachine.ErrFull
+			})
+		case "panic":
+			panic("boom")
+		case "mute":
+			continue
+		}
+		a.seen++
+		r.AddString(result)
+	}
+}
+
+// anyKey returns whichever key of a map comes first.
+func anyKey() string {
+	m := map[string]bool{}
+	for i := range 100 {
+		m[fmt.Sprint(i)] = true
+	}
+	for key := range m {
+		return key
+	}
+	return ""
+}
+
+// failure is a testing.TB that records the first fatal error instead of failing.
+type failure struct {
+	testing.TB
+	text string
+}
+
+func (f *failure) Fatal(args ...any) {
+	f.text = fmt.Sprint(args...)
+	runtime.Goexit()
+}
+
+func (f *failure) Fatalf(format string, args ...any) { f.Fatal(fmt.Sprintf(format, args...)) }
+
+func TestCheckDeterminismNamesTheFirstDifference(t *testing.T) {
+	for op, want := range map[string][]string{
+		"harmless": nil,
+		"undone":   nil,
+		"map":      {"batch 3 is the first", `key "zebra" differs`, `request 1 of client "north", "map"`},
+		"cache":    {"batch 3 is the first", `key "seen" differs`, `this program: "4"`, "restored after batch"},
+		"recall":   {"batch 3 is the first", `the result differs for request 1`, "restored after batch"},
+		"delete":   {`key "first" differs`, "this program: unchanged", "deleted"},
+		"timer":    {`timer "alarm" differs`},
+		"event":    {"event 0 of the batch differs", `"count"`},
+		"panic":    {"the application fails in batch 3: it panicked: boom"},
+		"mute":     {"gave 2 results for 3 operations"},
+	} {
+		shared, f, done := new(atomic.Int64), &failure{TB: t}, make(chan struct{})
+		go func() {
+			defer close(done)
+			replicatest.CheckDeterminism(f, func() statemachine.StateMachine { return &faulty{shared: shared} },
+				replicatest.Batch("north", "first", "retain"), replicatest.Batch("south", "second"),
+				replicatest.Batch("north", "before", op, "after"), replicatest.Batch("north", "last"))
+		}()
+		<-done
+		if want == nil && f.text != "" {
+			t.Errorf("%s: unexpected failure: %s", op, f.text)
+		}
+		for _, part := range want {
+			if !strings.Contains(f.text, part) {
+				t.Errorf("%s: the report lacks %q:\n%s", op, part, f.text)
+			}
+		}
+	}
+}
