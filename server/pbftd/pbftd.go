@@ -34,7 +34,7 @@ type Application struct {
 	New func() statemachine.StateMachine
 
 	// Settings optionally lists configuration keys and values to write into the file of a new cluster, such as
-	// "max_batch_bytes": "2 MiB".
+	// "max_state_bytes": "4 GiB".
 	Settings map[string]string
 }
 
