@@ -78,7 +78,12 @@ func (a api) GetClientInfo(ctx context.Context,
 	if err != nil {
 		return nil, errUnavailable(ctx, err)
 	}
-	return &pbftv1.GetClientInfoResponse{Client: in.GetClient(), Low: low, Next: next, LastExecuted: last}, nil
+	out := &pbftv1.GetClientInfoResponse{Client: in.GetClient(), Low: low, Next: next, LastExecuted: last}
+	if in.GetSession() != 0 {
+		own, others := a.sessions.areOpen(sessionKey{in.GetClient(), in.GetSession()})
+		out.SessionOpen, out.OthersOpen = &own, &others
+	}
+	return out, nil
 }
 
 // GetOutcome asks all replicas for a request's outcome until f+1 agree.

@@ -45,6 +45,7 @@ type subscriber struct {
 type sessions struct {
 	mu      sync.RWMutex
 	byKey   map[sessionKey][]subscriber // byKey lists the subscribers of each session, oldest first.
+	byID    map[string]int              // byID counts the sessions in byKey for each client id. It is created on demand.
 	streams map[*outbox]struct{}
 	count   int // count is the total number of subscribers.
 	closed  int // closed counts the handles that lack the right to subscribe.
@@ -109,9 +110,24 @@ func (s *sessions) open(key sessionKey, sub subscriber, has int) bool {
 		subs = slices.Delete(subs, 0, 1)
 		s.count--
 	}
+	if len(subs) == 0 {
+		if s.byID == nil {
+			s.byID = make(map[string]int)
+		}
+		s.byID[key.client]++
+	}
 	s.count++
 	s.byKey[key] = append(subs, sub)
 	return true
+}
+
+// areOpen reports whether a session is open, and whether other sessions of its client id are.
+func (s *sessions) areOpen(key sessionKey) (own, others bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	all := s.byID[key.client]
+	own = len(s.byKey[key]) > 0
+	return own, all > 1 || all == 1 && !own
 }
 
 // close unsubscribes a stream from a session.
@@ -126,6 +142,10 @@ func (s *sessions) close(key sessionKey, o *outbox, number uint32) {
 	s.count--
 	if len(subs) == 1 {
 		delete(s.byKey, key)
+		s.byID[key.client]--
+		if s.byID[key.client] == 0 {
+			delete(s.byID, key.client)
+		}
 		return
 	}
 	s.byKey[key] = slices.Delete(subs, i, i+1)

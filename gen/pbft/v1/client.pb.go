@@ -1797,7 +1797,9 @@ func (x *Refusal) GetRetryAfterMs() uint32 {
 type GetClientInfoRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id.
-	Client        string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	// If this is not 0, the response says whether this session is open, and whether others are.
+	Session       uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1839,6 +1841,13 @@ func (x *GetClientInfoRequest) GetClient() string {
 	return ""
 }
 
+func (x *GetClientInfoRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
 // GetClientInfoResponse is what this replica knows about a client. A single replica can
 // lag or lie, so compare several.
 type GetClientInfoResponse struct {
@@ -1850,7 +1859,11 @@ type GetClientInfoResponse struct {
 	// One more than the highest request number that has been executed, or 0 if there is none.
 	Next uint64 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
 	// Last sequence number that this replica executed.
-	LastExecuted  uint64 `protobuf:"varint,4,opt,name=last_executed,json=lastExecuted,proto3" json:"last_executed,omitempty"`
+	LastExecuted uint64 `protobuf:"varint,4,opt,name=last_executed,json=lastExecuted,proto3" json:"last_executed,omitempty"`
+	// Whether the session in the request is open on a stream to this replica. It is absent if the request names none.
+	SessionOpen *bool `protobuf:"varint,5,opt,name=session_open,json=sessionOpen,proto3,oneof" json:"session_open,omitempty"`
+	// Whether any other session of the client id is open there. It is absent if the request names no session.
+	OthersOpen    *bool `protobuf:"varint,6,opt,name=others_open,json=othersOpen,proto3,oneof" json:"others_open,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1911,6 +1924,20 @@ func (x *GetClientInfoResponse) GetLastExecuted() uint64 {
 		return x.LastExecuted
 	}
 	return 0
+}
+
+func (x *GetClientInfoResponse) GetSessionOpen() bool {
+	if x != nil && x.SessionOpen != nil {
+		return *x.SessionOpen
+	}
+	return false
+}
+
+func (x *GetClientInfoResponse) GetOthersOpen() bool {
+	if x != nil && x.OthersOpen != nil {
+		return *x.OthersOpen
+	}
+	return false
 }
 
 // GetOutcomeRequest names a request.
@@ -2229,14 +2256,20 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"lastNumber\x12.\n" +
 	"\x06reason\x18\x04 \x01(\x0e2\x16.pbft.v1.RefusalReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12$\n" +
-	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\".\n" +
+	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"H\n" +
 	"\x14GetClientInfoRequest\x12\x16\n" +
-	"\x06client\x18\x01 \x01(\tR\x06client\"z\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
+	"\asession\x18\x02 \x01(\x06R\asession\"\xe9\x01\n" +
 	"\x15GetClientInfoResponse\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x10\n" +
 	"\x03low\x18\x02 \x01(\x04R\x03low\x12\x12\n" +
 	"\x04next\x18\x03 \x01(\x04R\x04next\x12#\n" +
-	"\rlast_executed\x18\x04 \x01(\x04R\flastExecuted\"]\n" +
+	"\rlast_executed\x18\x04 \x01(\x04R\flastExecuted\x12&\n" +
+	"\fsession_open\x18\x05 \x01(\bH\x00R\vsessionOpen\x88\x01\x01\x12$\n" +
+	"\vothers_open\x18\x06 \x01(\bH\x01R\n" +
+	"othersOpen\x88\x01\x01B\x0f\n" +
+	"\r_session_openB\x0e\n" +
+	"\f_others_open\"]\n" +
 	"\x11GetOutcomeRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
@@ -2364,6 +2397,7 @@ func file_pbft_v1_client_proto_init() {
 		(*Result_Result)(nil),
 		(*Result_Tombstone)(nil),
 	}
+	file_pbft_v1_client_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -1,0 +1,128 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// A program holds a client id by keeping a session of it open on its streams. To claim an id, it opens a session, and
+// then waits until a quorum has seen that session and no other. If two programs try at once, their quorums share a
+// correct replica, which has told at least one of them about the other.
+
+var errNoClaims = errors.New("pbftclient: the replicas are too old to say which client ids are in use: upgrade them")
+
+// Claim returns a session for the first of the client ids prefix+"0", prefix+"1" and so on that no running program
+// uses. It is meant for programs that share a key and have no lasting identity, such as the pods of a deployment.
+// However often they restart, they use only as many ids as there are programs at one time.
+//
+// The id stays claimed until release is called or the program ends. All calls on the session must have ended before
+// release is called. The client must have been created with [AllStreams].
+//
+// While a program is cut off from the cluster, another one may claim its id. No request is executed twice because of
+// that, but the first program's requests then fail with [ErrExpired] or [ErrNumberReused], and it must claim again.
+func (c *Client) Claim(ctx context.Context, prefix string) (s *Session, release func(), err error) {
+	if c.o.Streams != AllStreams {
+		return nil, nil, errors.New("pbftclient: Claim needs Options.Streams to be AllStreams")
+	}
+	for i := 0; ; i++ {
+		id := prefix + strconv.Itoa(i)
+		if err := request.CheckClient(id); err != nil {
+			return nil, nil, fmt.Errorf("pbftclient: %w", err)
+		}
+		s, err := c.claim(ctx, id)
+		if err != nil {
+			return nil, nil, err
+		}
+		if s != nil {
+			return s, sync.OnceFunc(func() { c.closeSingle(s) }), nil
+		}
+	}
+}
+
+// claim returns a temporary session for a client id, or nil if another program uses the id.
+func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
+	for backoff := redialFirst; ; backoff = min(2*backoff, redialMost) {
+		session := random()
+		free, err := c.isFree(ctx, id, session, false)
+		if err != nil || !free {
+			return nil, err
+		}
+		s, err := c.openSingle(id, session, request.KindOperation)
+		if err != nil {
+			return nil, err
+		}
+		free, err = c.isFree(ctx, id, session, true)
+		if free {
+			return s, nil
+		}
+		c.closeSingle(s)
+		if err == nil { // Another program is trying too. If both gave the id up, nobody would get it.
+			err = c.pause(ctx, backoff+rand.N(4*backoff))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// isFree reports whether a quorum sees no session of a client id besides the given one. If opened is set, the quorum
+// must also see that session.
+func (c *Client) isFree(ctx context.Context, id string, session uint64, opened bool) (bool, error) {
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
+		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id, Session: session})
+	}
+	var undecidedSince time.Time
+	for {
+		p, err := c.panel()
+		if err != nil {
+			return false, err
+		}
+		var free, taken, old agree.Set
+		var denials agree.Tally[string]
+		for a := range agree.Poll(ctx, p.voters, asking(p, ask)) {
+			switch {
+			case denied(a.Err):
+				denials.Add(a.Replica, membership.Describe(a.Err))
+			case a.Err != nil:
+			case a.Value.OthersOpen == nil:
+				old = old.With(a.Replica)
+			case a.Value.GetOthersOpen():
+				taken = taken.With(a.Replica)
+			case a.Value.GetSessionOpen() || !opened:
+				free = free.With(a.Replica)
+			}
+			switch {
+			case p.voters.Decide(free), p.voters.Vouch(taken):
+				return p.voters.Decide(free), nil
+			case p.voters.Vouch(old):
+				return false, errNoClaims
+			case p.voters.Decide(denials.Heard()):
+				return false, &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, p.voters)}
+			}
+		}
+		// With a replica down, a single one that holds a dead program's session could block the id for a long time.
+		switch {
+		case !p.voters.Decide(free | taken):
+			undecidedSince = time.Time{}
+		case undecidedSince.IsZero():
+			undecidedSince = time.Now()
+		case time.Since(undecidedSince) > p.timeout:
+			return false, nil
+		}
+		if c.pause(ctx, redialFirst) != nil && ctx.Err() != nil {
+			return false, c.notAsked(ctx)
+		}
+	}
+}
