@@ -46,7 +46,8 @@ func keysOf(c *Config) []key {
 	const yes, no = true, false
 	const short = 10 * time.Millisecond
 	return []key{
-		{"state_machine", "log", yes, name{word{&c.StateMachine}}, "application: log, kv, or the name of your own"},
+		{"state_machine", "log", yes, name{word{&c.StateMachine}},
+			"application: log, kv, etcd, or the name of your own"},
 		{"client_auth", NoAuth, yes, choice{[]string{NoAuth, Signature}, word{&c.ClientAuth}},
 			"who may send requests: everyone, or clients with granted rights"},
 		{rules.RulesVersionName, "0", yes, version{&c.RulesVersion}, "version of the service's execution rules"},

@@ -39,6 +39,7 @@ func Parse(name string, data []byte) (*Config, error) {
 		return nil, p.problems()
 	}
 	p.root(root)
+	p.applyEtcdDefaults()
 	if len(p.errs) == 0 { // Checking combinations of invalid values would only produce confusing errors.
 		p.check()
 	}

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	etcd "github.com/pbft-go/pbft/internal/etcd/app"
 	"github.com/pbft-go/pbft/internal/rules"
 	"github.com/pbft-go/pbft/server/statemachine"
 	"github.com/pbft-go/pbft/server/statemachine/kv"
@@ -25,6 +26,7 @@ const defaultName = "log"
 var Builtin = Table{
 	{Name: defaultName, New: func() statemachine.StateMachine { return log.New() }},
 	{Name: "kv", New: func() statemachine.StateMachine { return kv.New() }},
+	{Name: "etcd", New: etcd.New}, // Package config knows its defaults.
 }
 
 // An App is an application that a program can run.
