@@ -77,7 +77,7 @@ func TestKeysThatAreNoIdentityAreRefused(t *testing.T) {
 		{"another's", testKey(0),
 			`keyed:11: nodes[2].key: is that of nodes[0].key in line 5 too: every replica needs a key of its own`},
 		{"X25519", "MCowBQYDK2VuAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=",
-			"an X25519 key, need an Ed25519 public key"},
+			"an X25519 key, not an Ed25519 public key"},
 		{"small order", "MCowBQYDK2VwAyEAAQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", "of small order"},
 		{"private", private, "keyed:11: nodes[2].key: is a private key"},
 	} {

@@ -26,7 +26,7 @@ func AppendString(b []byte, s string) []byte {
 }
 
 // ErrShort means that the input ended in the middle of a value.
-var ErrShort = errors.New("canonical bytes end early")
+var ErrShort = errors.New("canonical encoding is truncated")
 
 // Reader decodes the canonical encoding. It remembers the first error, after which all reads return zero
 // values, so a caller can read every field and then check Done once.
@@ -55,7 +55,7 @@ func (r *Reader) take(n uint64) []byte {
 //go:noinline
 func (r *Reader) short(n uint64) {
 	if r.err == nil {
-		r.err = fmt.Errorf("%w: %d bytes left where %d are needed", ErrShort, len(r.b), n)
+		r.err = fmt.Errorf("%w: %d bytes remain, but %d are needed", ErrShort, len(r.b), n)
 	}
 }
 
@@ -109,7 +109,7 @@ func (r *Reader) Err() error { return r.err }
 // Done returns the first error. If there has been none, it returns an error if any input is left over.
 func (r *Reader) Done() error {
 	if r.err == nil && len(r.b) > 0 {
-		return fmt.Errorf("canonical bytes: %d bytes too many", len(r.b))
+		return fmt.Errorf("canonical encoding has %d trailing bytes", len(r.b))
 	}
 	return r.err
 }

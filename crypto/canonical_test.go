@@ -46,7 +46,7 @@ func TestReaderFailureSticks(t *testing.T) {
 func TestReaderRefusesTrailingBytes(t *testing.T) {
 	r := NewReader([]byte{1, 2, 3})
 	r.U8()
-	if err := r.Done(); err == nil || err.Error() != "canonical bytes: 2 bytes too many" {
+	if err := r.Done(); err == nil || err.Error() != "canonical encoding has 2 trailing bytes" {
 		t.Error(err)
 	}
 }

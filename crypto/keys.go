@@ -40,7 +40,7 @@ func (s Signer) Public() PublicKey { return s.key.Public().(ed25519.PublicKey) }
 // signatures singly or in batches, and crypto/ed25519 gives different results for some crafted signatures.
 func Verify(key PublicKey, c ClusterID, tag Tag, canonical, sig []byte) error {
 	if len(key) != ed25519.PublicKeySize {
-		return fmt.Errorf("public key of %d bytes, need %d", len(key), ed25519.PublicKeySize)
+		return fmt.Errorf("public key has %d bytes, but must have %d", len(key), ed25519.PublicKeySize)
 	}
 	if !ed25519consensus.Verify(key, SignedBytes(c, tag, canonical), sig) {
 		return fmt.Errorf("signature does not verify")

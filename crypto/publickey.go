@@ -26,8 +26,8 @@ func FormatPublicKey(key PublicKey) string {
 }
 
 // ErrPrivateKey means that a private key was given instead of a public one. Error messages must not quote the key.
-var ErrPrivateKey = errors.New("a private key, which must not leave its file: put the public key here, " +
-	"and make a new key, since this one has been seen")
+var ErrPrivateKey = errors.New("a private key, which must never leave its file: " +
+	"generate a new key, since this one has been exposed, and put its public key here")
 
 // ParsePublicKey parses the output of FormatPublicKey, or a whole PEM file. It rejects unsafe keys: anyone can
 // sign for a key of small order, and a key with two encodings could be counted twice.
@@ -39,16 +39,16 @@ func ParsePublicKey(text string) (PublicKey, error) {
 		strings.HasPrefix(line, "MFECAQEwBQYDK2Vw"):
 		return nil, ErrPrivateKey
 	case strings.HasPrefix(text, "ssh-"):
-		return nil, errors.New("a key of SSH, need the line between BEGIN and END of a PEM file")
+		return nil, errors.New("an SSH key: use the line between BEGIN and END of a PEM file instead")
 	}
 	der, err := base64.RawStdEncoding.Strict().DecodeString(strings.TrimRight(line, "="))
 	if err != nil {
-		return nil, errors.New("not base64, need the line between BEGIN and END of an Ed25519 public key in PEM: " +
-			"60 characters that begin with MCowBQYDK2VwAyEA")
+		return nil, errors.New("not base64: use the line between BEGIN and END of an Ed25519 public key in PEM, which has " +
+			"60 characters and begins with MCowBQYDK2VwAyEA")
 	}
 	raw, ok := bytes.CutPrefix(der, []byte(spkiPrefix))
 	if !ok || len(raw) != ed25519.PublicKeySize {
-		return nil, fmt.Errorf("%s, need an Ed25519 public key: 60 characters that begin with MCowBQYDK2VwAyEA",
+		return nil, fmt.Errorf("%s, not an Ed25519 public key, which has 60 characters and begins with MCowBQYDK2VwAyEA",
 			kindOfKey(der))
 	}
 	return PublicKey(raw), CheckPublicKey(raw)
@@ -57,7 +57,7 @@ func ParsePublicKey(text string) (PublicKey, error) {
 func kindOfKey(der []byte) string {
 	key, err := x509.ParsePKIXPublicKey(der)
 	if err != nil {
-		return fmt.Sprintf("%d bytes that are no such key", len(der))
+		return fmt.Sprintf("%d bytes of other data", len(der))
 	}
 	return KindOfKey(key) + " key"
 }

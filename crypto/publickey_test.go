@@ -33,11 +33,11 @@ func TestPublicKeysThatCannotStandForSomebodyAreRefused(t *testing.T) {
 	for _, test := range []struct{ text, want string }{
 		{"", "0 bytes"},
 		{"hello!", "not base64"},
-		{"MCowBQYDK2VuAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=", "an X25519 key, need an Ed25519"},
+		{"MCowBQYDK2VuAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=", "an X25519 key, not an Ed25519"},
 		{
 			"MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEsMryo/CqhIogSb8CpfsfMfkJ1A6A" +
 				"lhzr7pEbeg5l3gk7JdPGWGqg5lJJx/8C4GfZpcyGRWlkZULr2zkf59XwvA==",
-			"an ECDSA key, need an Ed25519",
+			"an ECDSA key, not an Ed25519",
 		},
 		{"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIBm/RAlphM3+hUG6wWfcO5bIUIaqMLa2ywxcOK1wMWbh", "SSH"},
 		{"MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZg==", "43 bytes"},

@@ -63,7 +63,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 		data.CopyTo(m.Data)
 		return nil
 	case *Segments:
-		return fmt.Errorf("codec: receive into *wire.Raw, not into %T", v)
+		return fmt.Errorf("codec: the destination must be a *wire.Raw, got %T", v)
 	}
 	return c.generated.Unmarshal(data, v)
 }

@@ -63,7 +63,7 @@ func (Marshaler) Marshal(v any) ([]byte, error) {
 func (Marshaler) Unmarshal(b []byte, v any) error {
 	m, ok := v.(proto.Message)
 	if !ok {
-		return fmt.Errorf("json: cannot decode into %T, need a protobuf message", v)
+		return fmt.Errorf("json: cannot decode into %T, which is not a protobuf message", v)
 	}
 	proto.Reset(m)
 	return newJSONReader(b).read(m.ProtoReflect())

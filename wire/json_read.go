@@ -44,7 +44,7 @@ func (r *jsonReader) read(m protoreflect.Message) error {
 		return err
 	}
 	if _, err := r.dec.Token(); !errors.Is(err, io.EOF) {
-		return refuse("", "more follows behind the object, which must be all")
+		return refuse("", "unexpected data after the JSON object")
 	}
 	return nil
 }
@@ -61,14 +61,14 @@ func (r *jsonReader) token(path string) (json.Token, error) {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, refuse(path, "the JSON ends early, after %d bytes", len(r.src))
 	case err != nil:
-		return nil, refuse(path, "malformed JSON behind byte %d", start)
+		return nil, refuse(path, "malformed JSON after byte %d", start)
 	}
 	if _, ok := t.(string); ok {
 		// The decoder silently replaces invalid Unicode with U+FFFD, so check the raw bytes.
 		if raw := r.src[start:r.dec.InputOffset()]; !utf8.Valid(raw) {
 			return nil, refuse(path, "invalid UTF-8")
 		} else if loneSurrogate(raw) {
-			return nil, refuse(path, "a \\u escape is half of a surrogate pair")
+			return nil, refuse(path, "a \\u escape is an unpaired surrogate")
 		}
 	}
 	return t, nil
@@ -110,7 +110,7 @@ func escaped(raw []byte) rune {
 // message decodes the object that starts with t into m.
 func (r *jsonReader) message(path string, t json.Token, m protoreflect.Message) error {
 	if t != json.Delim('{') {
-		return refuse(path, "%s, need an object", describe(t))
+		return refuse(path, "must be an object, got %s", describe(t))
 	}
 	seen := make(map[protoreflect.FieldNumber]bool)
 	for {
@@ -125,7 +125,7 @@ func (r *jsonReader) message(path string, t json.Token, m protoreflect.Message) 
 		fd := fieldNamed(m.Descriptor().Fields(), name)
 		at := join(path, clip(plainName(name)))
 		if fd == nil {
-			return refuse(at, "unknown field, allowed are %s", names(m.Descriptor().Fields()))
+			return refuse(at, "unknown field; the valid fields are %s", names(m.Descriptor().Fields()))
 		}
 		if seen[fd.Number()] {
 			return refuse(at, "given twice")
@@ -153,7 +153,7 @@ func alone(path string, fd protoreflect.FieldDescriptor, m protoreflect.Message)
 		return nil
 	}
 	if other := m.WhichOneof(one); other != nil {
-		return refuse(path, "not allowed beside %s", other.Name())
+		return refuse(path, "cannot be combined with %s", other.Name())
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func (r *jsonReader) field(path string, fd protoreflect.FieldDescriptor, m proto
 		return err
 	}
 	if t != json.Delim('[') {
-		return refuse(path, "%s, need a list", describe(t))
+		return refuse(path, "must be a list, got %s", describe(t))
 	}
 	list := m.Mutable(fd).List()
 	for {
@@ -188,7 +188,7 @@ func (r *jsonReader) field(path string, fd protoreflect.FieldDescriptor, m proto
 			return nil
 		}
 		if most := maxElements(fd); list.Len() >= most {
-			return refuse(path, "the list is too long, the most allowed is %d elements", most)
+			return refuse(path, "the list must have at most %d elements", most)
 		}
 		v, err := r.value(at, t, fd, list.NewElement())
 		if err != nil {

@@ -20,12 +20,12 @@ func scalar(t json.Token, fd protoreflect.FieldDescriptor) (v protoreflect.Value
 		if b, ok := t.(bool); ok {
 			return protoreflect.ValueOfBool(b), ""
 		}
-		return v, describe(t) + ", need true or false"
+		return v, "must be true or false, got " + describe(t)
 	case protoreflect.StringKind:
 		if s, ok := t.(string); ok {
 			return protoreflect.ValueOfString(s), ""
 		}
-		return v, describe(t) + ", need a string"
+		return v, "must be a string, got " + describe(t)
 	case protoreflect.BytesKind:
 		return base64Bytes(t)
 	case protoreflect.EnumKind:
@@ -72,7 +72,7 @@ func unsigned(t json.Token, bits int) (uint64, string) {
 	if f, ok := wholeFloat(n); ok && f >= 0 && uint64(f) <= most {
 		return uint64(f), ""
 	}
-	return 0, fmt.Sprintf("%s, need a whole number from 0 to %d", describe(t), most)
+	return 0, fmt.Sprintf("must be a whole number from 0 to %d, got %s", most, describe(t))
 }
 
 func signed(t json.Token) (int64, string) {
@@ -83,7 +83,8 @@ func signed(t json.Token) (int64, string) {
 	if f, ok := wholeFloat(n); ok {
 		return int64(f), ""
 	}
-	return 0, fmt.Sprintf("%s, need a whole number from %d to %d", describe(t), int64(math.MinInt64), int64(math.MaxInt64))
+	return 0, fmt.Sprintf("must be a whole number from %d to %d, got %s",
+		int64(math.MinInt64), int64(math.MaxInt64), describe(t))
 }
 
 // wholeFloat parses a number that has a fraction or an exponent. It reports whether the value is an integer that a
@@ -100,14 +101,14 @@ func float(t json.Token) (float64, string) {
 	if v, err := strconv.ParseFloat(numeral(t), 64); err == nil {
 		return v, ""
 	}
-	return 0, fmt.Sprintf("%s, need a number from %g to %g", describe(t), -math.MaxFloat64, math.MaxFloat64)
+	return 0, fmt.Sprintf("must be a number from %g to %g, got %s", -math.MaxFloat64, math.MaxFloat64, describe(t))
 }
 
 // base64Bytes decodes base64 in either the standard or the URL alphabet. Padding and line breaks are optional.
 func base64Bytes(t json.Token) (protoreflect.Value, string) {
 	s, ok := t.(string)
 	if !ok {
-		return protoreflect.Value{}, describe(t) + ", need base64 in a string"
+		return protoreflect.Value{}, "must be a base64 string, got " + describe(t)
 	}
 	encoding := base64.RawStdEncoding
 	if strings.ContainsAny(s, "-_") {
@@ -119,7 +120,7 @@ func base64Bytes(t json.Token) (protoreflect.Value, string) {
 	}
 	b, err := encoding.Strict().DecodeString(s)
 	if err != nil {
-		return protoreflect.Value{}, describe(t) + ", need base64"
+		return protoreflect.Value{}, "must be base64, got " + describe(t)
 	}
 	return protoreflect.ValueOfBytes(b), ""
 }
@@ -138,5 +139,5 @@ func enumValue(t json.Token, ed protoreflect.EnumDescriptor) (protoreflect.Value
 	if d != nil {
 		return protoreflect.ValueOfEnum(d.Number()), ""
 	}
-	return protoreflect.Value{}, describe(t) + ", need one of " + names(ed.Values())
+	return protoreflect.Value{}, "must be one of " + names(ed.Values()) + ", got " + describe(t)
 }

@@ -123,7 +123,9 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 		submit = "submit"
 		reply  = "reply"
 		header = "header"
-		u64    = "need a whole number from 0 to 18446744073709551615"
+		kinds  = "REQUEST_KIND_UNSPECIFIED, REQUEST_KIND_OPERATION, REQUEST_KIND_READ, " +
+			"REQUEST_KIND_CONFIG, REQUEST_KIND_REJOIN"
+		u64 = "must be a whole number from 0 to 18446744073709551615, got "
 	)
 	messages := map[string]func() proto.Message{
 		order:  func() proto.Message { return new(pbftv1.OrderRequest) },
@@ -133,87 +135,89 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 	}
 	for _, c := range []struct{ message, body, want string }{
 		// the body as a whole
-		{order, "", "body: empty, need a JSON object"},
-		{order, " \n", "body: empty, need a JSON object"},
-		{order, "null", "body: null, need an object"},
-		{order, "[]", "body: a list, need an object"},
-		{order, `"x"`, `body: string "x", need an object`},
-		{order, "7", "body: number 7, need an object"},
-		{order, "true", "body: true, need an object"},
+		{order, "", "body: empty, but must be a JSON object"},
+		{order, " \n", "body: empty, but must be a JSON object"},
+		{order, "null", "body: must be an object, got null"},
+		{order, "[]", "body: must be an object, got a list"},
+		{order, `"x"`, `body: must be an object, got string "x"`},
+		{order, "7", "body: must be an object, got number 7"},
+		{order, "true", "body: must be an object, got true"},
 		{order, "{", "body: the JSON ends early, after 1 bytes"},
 		{order, `{"id"`, "id: the JSON ends early, after 5 bytes"},
 		{order, `{"id":[1,2]`, "body: the JSON ends early, after 11 bytes"},
 		{order, `{"data":"x`, "data: the JSON ends early, after 10 bytes"},
-		{order, `{}{}`, "body: more follows behind the object, which must be all"},
-		{order, `{} x`, "body: more follows behind the object, which must be all"},
-		{order, "hello", "body: malformed JSON behind byte 0"},
-		{order, "\xff\xfe{\x00}\x00", "body: in UTF-16 or UTF-32, need UTF-8"},
-		{order, "\x00{\x00}", "body: in UTF-16 or UTF-32, need UTF-8"},
-		{order, "\x1f\x8b\x08\x00", "body: compressed by gzip, need the header Content-Encoding: gzip with it"},
+		{order, `{}{}`, "body: unexpected data after the JSON object"},
+		{order, `{} x`, "body: unexpected data after the JSON object"},
+		{order, "hello", "body: malformed JSON after byte 0"},
+		{order, "\xff\xfe{\x00}\x00", "body: in UTF-16 or UTF-32, but must be in UTF-8"},
+		{order, "\x00{\x00}", "body: in UTF-16 or UTF-32, but must be in UTF-8"},
+		{order, "\x1f\x8b\x08\x00", "body: compressed with gzip, which requires the header Content-Encoding: gzip"},
 		{order, "%7B%22id%22%3A1%7D",
-			"body: percent-encoded as in a form, need it as it is: curl --data, not --data-urlencode"},
-		{order, `{id:[1]}`, "body: malformed JSON behind byte 1"},
-		{order, `{"id":[1,]}`, "id[1]: malformed JSON behind byte 8"},
-		{order, `{"data":"x",}`, "body: malformed JSON behind byte 11"},
-		{order, `{"data":'x'}`, "data: malformed JSON behind byte 7"},
-		{order, `{"id":` + strings.Repeat("[", 100_000), "id[0]: a list, " + u64},
-		{order, strings.Repeat(`{"id":`, 100_000), "id: an object, need a list"},
+			"body: percent-encoded like a form: send it unencoded, with curl --data instead of --data-urlencode"},
+		{order, `{id:[1]}`, "body: malformed JSON after byte 1"},
+		{order, `{"id":[1,]}`, "id[1]: malformed JSON after byte 8"},
+		{order, `{"data":"x",}`, "body: malformed JSON after byte 11"},
+		{order, `{"data":'x'}`, "data: malformed JSON after byte 7"},
+		{order, `{"id":` + strings.Repeat("[", 100_000), "id[0]: " + u64 + "a list"},
+		{order, strings.Repeat(`{"id":`, 100_000), "id: must be a list, got an object"},
 		// fields
-		{order, `{"idd":1}`, "idd: unknown field, allowed are id, client_url, timestamp, data"},
-		{order, `{"a\nb":1}`, `"a\nb": unknown field, allowed are id, client_url, timestamp, data`},
-		{order, `{"":1}`, "body: unknown field, allowed are id, client_url, timestamp, data"},
+		{order, `{"idd":1}`, "idd: unknown field; the valid fields are id, client_url, timestamp, data"},
+		{order, `{"a\nb":1}`, `"a\nb": unknown field; the valid fields are id, client_url, timestamp, data`},
+		{order, `{"":1}`, "body: unknown field; the valid fields are id, client_url, timestamp, data"},
 		{order, `{"` + strings.Repeat("k", 100) + `":1}`,
-			strings.Repeat("k", 64) + "…: unknown field, allowed are id, client_url, timestamp, data"},
+			strings.Repeat("k", 64) + "…: unknown field; the valid fields are id, client_url, timestamp, data"},
 		{order, `{"data":"a","id":[],"data":"b"}`, "data: given twice"},
 		{order, `{"id":[1],"id":[2]}`, "id: given twice"},
 		{order, "{\"\xff\":1}", "body: invalid UTF-8"},
-		{reply, `{"proposal":{"id":[1,"x"]}}`, `proposal.id[1]: string "x", ` + u64},
-		{reply, `{"proposal":{"foo":1}}`, "proposal.foo: unknown field, allowed are id, client_url, timestamp, data"},
-		{reply, `{"proposal":[]}`, "proposal: a list, need an object"},
+		{reply, `{"proposal":{"id":[1,"x"]}}`, "proposal.id[1]: " + u64 + `string "x"`},
+		{reply, `{"proposal":{"foo":1}}`, "proposal.foo: unknown field; the valid fields are id, client_url, timestamp, data"},
+		{reply, `{"proposal":[]}`, "proposal: must be an object, got a list"},
 		// numbers
-		{order, `{"id":1}`, "id: number 1, need a list"},
-		{order, `{"id":{"a":1}}`, "id: an object, need a list"},
-		{order, `{"id":[1,-1]}`, "id[1]: number -1, " + u64},
-		{order, `{"id":[1.5]}`, "id[0]: number 1.5, " + u64},
-		{order, `{"id":[0.99999999999999999999]}`, "id[0]: number 0.99999999999999999999, " + u64},
-		{order, `{"id":["1.5"]}`, `id[0]: string "1.5", ` + u64},
-		{order, `{"id":[1e16]}`, "id[0]: number 1e16, " + u64},
-		{order, `{"id":[" 1"]}`, `id[0]: string " 1", ` + u64},
-		{order, `{"id":["1 "]}`, `id[0]: string "1 ", ` + u64},
-		{order, `{"id":["0x1"]}`, `id[0]: string "0x1", ` + u64},
-		{order, `{"id":["01"]}`, `id[0]: string "01", ` + u64},
-		{order, `{"id":[""]}`, `id[0]: string "", ` + u64},
-		{order, `{"id":[18446744073709551616]}`, "id[0]: number 18446744073709551616, " + u64},
-		{order, `{"id":[null]}`, "id[0]: null, " + u64},
-		{order, `{"id":[true]}`, "id[0]: true, " + u64},
-		{order, `{"id":[[1]]}`, "id[0]: a list, " + u64},
-		{order, `{"id":[01]}`, "id[1]: malformed JSON behind byte 8"},
-		{reply, `{"index":4294967296}`, "index: number 4294967296, need a whole number from 0 to 4294967295"},
+		{order, `{"id":1}`, "id: must be a list, got number 1"},
+		{order, `{"id":{"a":1}}`, "id: must be a list, got an object"},
+		{order, `{"id":[1,-1]}`, "id[1]: " + u64 + "number -1"},
+		{order, `{"id":[1.5]}`, "id[0]: " + u64 + "number 1.5"},
+		{order, `{"id":[0.99999999999999999999]}`, "id[0]: " + u64 + "number 0.99999999999999999999"},
+		{order, `{"id":["1.5"]}`, "id[0]: " + u64 + `string "1.5"`},
+		{order, `{"id":[1e16]}`, "id[0]: " + u64 + "number 1e16"},
+		{order, `{"id":[" 1"]}`, "id[0]: " + u64 + `string " 1"`},
+		{order, `{"id":["1 "]}`, "id[0]: " + u64 + `string "1 "`},
+		{order, `{"id":["0x1"]}`, "id[0]: " + u64 + `string "0x1"`},
+		{order, `{"id":["01"]}`, "id[0]: " + u64 + `string "01"`},
+		{order, `{"id":[""]}`, "id[0]: " + u64 + `string ""`},
+		{order, `{"id":[18446744073709551616]}`, "id[0]: " + u64 + "number 18446744073709551616"},
+		{order, `{"id":[null]}`, "id[0]: " + u64 + "null"},
+		{order, `{"id":[true]}`, "id[0]: " + u64 + "true"},
+		{order, `{"id":[[1]]}`, "id[0]: " + u64 + "a list"},
+		{order, `{"id":[01]}`, "id[1]: malformed JSON after byte 8"},
+		{reply, `{"index":4294967296}`, "index: must be a whole number from 0 to 4294967295, got number 4294967296"},
 		{header, `{"wall_us":9223372036854775808}`,
-			"wall_us: number 9223372036854775808, need a whole number from -9223372036854775808 to 9223372036854775807"},
-		{order, `{"timestamp":NaN}`, "timestamp: malformed JSON behind byte 12"},
+			"wall_us: must be a whole number from -9223372036854775808 to 9223372036854775807, " +
+				"got number 9223372036854775808"},
+		{order, `{"timestamp":NaN}`, "timestamp: malformed JSON after byte 12"},
 		{order, `{"timestamp":"NaN"}`,
-			`timestamp: string "NaN", need a number from -1.7976931348623157e+308 to 1.7976931348623157e+308`},
+			`timestamp: must be a number from -1.7976931348623157e+308 to 1.7976931348623157e+308, got string "NaN"`},
 		{order, `{"timestamp":"Infinity"}`,
-			`timestamp: string "Infinity", need a number from -1.7976931348623157e+308 to 1.7976931348623157e+308`},
+			`timestamp: must be a number from -1.7976931348623157e+308 to 1.7976931348623157e+308, got string "Infinity"`},
 		{order, `{"timestamp":1e999}`,
-			`timestamp: number 1e999, need a number from -1.7976931348623157e+308 to 1.7976931348623157e+308`},
+			`timestamp: must be a number from -1.7976931348623157e+308 to 1.7976931348623157e+308, got number 1e999`},
 		// text, bytes, enums
-		{order, `{"data":7}`, "data: number 7, need a string"},
+		{order, `{"data":7}`, "data: must be a string, got number 7"},
 		{order, "{\"data\":\"\xff\"}", "data: invalid UTF-8"},
-		{order, `{"data":"\ud800"}`, `data: a \u escape is half of a surrogate pair`},
-		{order, `{"data":"\ude00\ud83d"}`, `data: a \u escape is half of a surrogate pair`},
-		{order, `{"data":"\ud83dx\ude00"}`, `data: a \u escape is half of a surrogate pair`},
-		{order, "{\"data\":\"\n\"}", "data: malformed JSON behind byte 7"},
-		{submit, `{"op":"AB=="}`, `op: string "AB==", need base64`},
-		{submit, `{"op":"A"}`, `op: string "A", need base64`},
-		{submit, `{"op":"+_8="}`, `op: string "+_8=", need base64`},
-		{submit, `{"op":7}`, `op: number 7, need base64 in a string`},
-		{submit, `{"op":"` + strings.Repeat("!", 100) + `"}`, `op: string "` + strings.Repeat("!", 63) + `…, need base64`},
+		{order, `{"data":"\ud800"}`, `data: a \u escape is an unpaired surrogate`},
+		{order, `{"data":"\ude00\ud83d"}`, `data: a \u escape is an unpaired surrogate`},
+		{order, `{"data":"\ud83dx\ude00"}`, `data: a \u escape is an unpaired surrogate`},
+		{order, "{\"data\":\"\n\"}", "data: malformed JSON after byte 7"},
+		{submit, `{"op":"AB=="}`, `op: must be base64, got string "AB=="`},
+		{submit, `{"op":"A"}`, `op: must be base64, got string "A"`},
+		{submit, `{"op":"+_8="}`, `op: must be base64, got string "+_8="`},
+		{submit, `{"op":7}`, `op: must be a base64 string, got number 7`},
+		{submit, `{"op":"` + strings.Repeat("!", 100) + `"}`,
+			`op: must be base64, got string "` + strings.Repeat("!", 63) + `…`},
 		{submit, `{"kind":"READ"}`,
-			`kind: string "READ", need one of REQUEST_KIND_UNSPECIFIED, REQUEST_KIND_OPERATION, REQUEST_KIND_READ, REQUEST_KIND_CONFIG, REQUEST_KIND_REJOIN`},
+			"kind: must be one of " + kinds + `, got string "READ"`},
 		{submit, `{"kind":9}`,
-			`kind: number 9, need one of REQUEST_KIND_UNSPECIFIED, REQUEST_KIND_OPERATION, REQUEST_KIND_READ, REQUEST_KIND_CONFIG, REQUEST_KIND_REJOIN`},
+			"kind: must be one of " + kinds + `, got number 9`},
 	} {
 		err := decode(c.body, messages[c.message]())
 		if err == nil || err.Error() != c.want {
@@ -228,7 +232,7 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 
 func TestJSONRefusesTwoMembersOfAOneof(t *testing.T) {
 	err := decode(`{"result":"","tombstone":{}}`, new(pbftv1.Result))
-	if want := "tombstone: not allowed beside result"; err == nil || err.Error() != want {
+	if want := "tombstone: cannot be combined with result"; err == nil || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}
 }
@@ -236,7 +240,7 @@ func TestJSONRefusesTwoMembersOfAOneof(t *testing.T) {
 func TestJSONBoolIsNoOtherValue(t *testing.T) {
 	for _, body := range []string{`{"normal":1}`, `{"normal":"true"}`} {
 		err := decode(body, new(pbftv1.ServerInfo))
-		if err == nil || !strings.HasSuffix(err.Error(), ", need true or false") {
+		if err == nil || !strings.Contains(err.Error(), "must be true or false, got ") {
 			t.Errorf("%s: %v", body, err)
 		}
 	}
@@ -297,9 +301,9 @@ func TestJSONIsWrittenWithNumbersAndProtoNames(t *testing.T) {
 
 func TestJSONRefusesToWriteWhatItCannotSay(t *testing.T) {
 	for want, m := range map[string]proto.Message{
-		"json: pbft.v1.Proposal.timestamp is NaN, which JSON cannot say":  &pbftv1.ReplyRequest{Proposal: &pbftv1.Proposal{Timestamp: new(math.NaN())}},
-		"json: pbft.v1.Proposal.timestamp is -Inf, which JSON cannot say": &pbftv1.Proposal{Timestamp: new(math.Inf(-1))},
-		"json: pbft.v1.OrderResponse.status is no valid UTF-8":            &pbftv1.OrderResponse{Status: "\xff"},
+		"json: pbft.v1.Proposal.timestamp is NaN, which JSON cannot represent":  &pbftv1.ReplyRequest{Proposal: &pbftv1.Proposal{Timestamp: new(math.NaN())}},
+		"json: pbft.v1.Proposal.timestamp is -Inf, which JSON cannot represent": &pbftv1.Proposal{Timestamp: new(math.Inf(-1))},
+		"json: pbft.v1.OrderResponse.status is not valid UTF-8":                 &pbftv1.OrderResponse{Status: "\xff"},
 	} {
 		if b, err := (Marshaler{}).Marshal(m); err == nil || err.Error() != want {
 			t.Errorf("%s, %v, want %s", b, err, want)

@@ -9,14 +9,14 @@ var byteOrderMark = []byte("\xef\xbb\xbf")
 func notText(b []byte) string {
 	switch {
 	case len(bytes.TrimSpace(b)) == 0:
-		return "empty, need a JSON object"
+		return "empty, but must be a JSON object"
 	case bytes.HasPrefix(b, []byte("\x1f\x8b")):
-		return "compressed by gzip, need the header Content-Encoding: gzip with it"
+		return "compressed with gzip, which requires the header Content-Encoding: gzip"
 	case bytes.HasPrefix(b, []byte("\xff\xfe")), bytes.HasPrefix(b, []byte("\xfe\xff")),
 		bytes.IndexByte(b[:min(len(b), 4)], 0) >= 0:
-		return "in UTF-16 or UTF-32, need UTF-8"
+		return "in UTF-16 or UTF-32, but must be in UTF-8"
 	case bytes.HasPrefix(bytes.ToLower(b[:min(len(b), 3)]), []byte("%7b")):
-		return "percent-encoded as in a form, need it as it is: curl --data, not --data-urlencode"
+		return "percent-encoded like a form: send it unencoded, with curl --data instead of --data-urlencode"
 	}
 	return ""
 }

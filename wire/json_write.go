@@ -52,7 +52,7 @@ func (w *jsonWriter) value(fd protoreflect.FieldDescriptor, v protoreflect.Value
 		w.float(fd, x)
 	case string:
 		if !utf8.ValidString(x) {
-			w.fail("json: %s is no valid UTF-8", fd.FullName())
+			w.fail("json: %s is not valid UTF-8", fd.FullName())
 		}
 		w.b = appendQuoted(w.b, x)
 	case []byte:
@@ -79,7 +79,7 @@ func (w *jsonWriter) value(fd protoreflect.FieldDescriptor, v protoreflect.Value
 
 func (w *jsonWriter) float(fd protoreflect.FieldDescriptor, f float64) {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
-		w.fail("json: %s is %v, which JSON cannot say", fd.FullName(), f)
+		w.fail("json: %s is %v, which JSON cannot represent", fd.FullName(), f)
 	}
 	w.b = AppendFloat(w.b, f)
 }

@@ -133,7 +133,7 @@ func (v *Voucher) parse(b []byte) error {
 		}
 	}
 	if v.Replica = int(replica); replica > maxIndex {
-		f.Fail("replica %d, allowed are 0 to %d", replica, maxIndex)
+		f.Fail("replica is %d, but must be between 0 and %d", replica, maxIndex)
 	}
 	copyExactly(&f, "digest", v.Digest[:], digest)
 	copyExactly(&f, "mac", v.MAC[:], mac)
@@ -143,7 +143,7 @@ func (v *Voucher) parse(b []byte) error {
 // copyExactly copies a fixed-length field, and records an error in f if its length is wrong.
 func copyExactly(f *protobuf.Fields, name string, to, from []byte) {
 	if len(from) != len(to) {
-		f.Fail("%s of %d bytes, need %d", name, len(from), len(to))
+		f.Fail("%s has %d bytes, but must have %d", name, len(from), len(to))
 	}
 	copy(to, from)
 }

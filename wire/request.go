@@ -164,7 +164,7 @@ func parseRequest(r *request.Request, b []byte) error {
 	case k == 0:
 		r.Kind = request.KindOperation
 	case k < 0 || k > 255:
-		f.Fail("kind %d, allowed are 0 to 255", k)
+		f.Fail("kind must be between 0 and 255, got %d", k)
 	default:
 		r.Kind = request.Kind(k)
 	}
@@ -245,7 +245,7 @@ func at(list string, i int, err error) error {
 // atMost returns an error if n is above most.
 func atMost(what string, n, most int) error {
 	if n > most {
-		return fmt.Errorf("%s: %d, the most allowed is %d", what, n, most)
+		return fmt.Errorf("%s: %d exceeds the limit of %d", what, n, most)
 	}
 	return nil
 }

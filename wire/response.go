@@ -200,7 +200,7 @@ func (k *Block) parse(b []byte, slab []request.Result) ([]request.Result, error)
 		}
 	}
 	if len(digest) != 0 && len(digest) != len(k.Digest) {
-		f.Fail("digest of %d bytes, allowed are 0 or %d", len(digest), len(k.Digest))
+		f.Fail("digest has %d bytes, but must have 0 or %d", len(digest), len(k.Digest))
 	}
 	copy(k.Digest[:], digest)
 	if len(slab) > start {
@@ -228,7 +228,7 @@ func parseResult(r *request.Result, b []byte) error {
 		}
 	}
 	if status < int32(request.StatusOK) || status > int32(request.StatusNotExecuted) {
-		f.Fail("status %d, allowed are 1 to 4", status)
+		f.Fail("status must be between 1 and 4, got %d", status)
 	}
 	r.Status = request.Status(status)
 	return f.Err

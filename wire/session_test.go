@@ -326,30 +326,30 @@ func TestSessionMessagesAreBounded(t *testing.T) {
 		want     string
 	}{
 		"opens": {request: SessionRequest{Opens: make([]Open, 4097)},
-			want: "session request: opens: 4097, the most allowed is 4096"},
+			want: "session request: opens: 4097 exceeds the limit of 4096"},
 		"groups": {request: SessionRequest{Groups: make([]Group, 4097)},
-			want: "session request: groups: 4097, the most allowed is 4096"},
+			want: "session request: groups: 4097 exceeds the limit of 4096"},
 		"outcomes": {request: SessionRequest{Outcomes: make([]OutcomeQuery, 4097)},
-			want: "session request: outcomes: 4097, the most allowed is 4096"},
+			want: "session request: outcomes: 4097 exceeds the limit of 4096"},
 		"closes": {request: SessionRequest{Closes: make([]uint32, 4097)},
-			want: "session request: closes: 4097, the most allowed is 4096"},
+			want: "session request: closes: 4097 exceeds the limit of 4096"},
 		"requests": {
 			request: SessionRequest{Groups: []Group{full, {Requests: make([]request.Request, 257)}}},
-			want:    "session request: groups[1]: requests: 257, the most allowed is 256",
+			want:    "session request: groups[1]: requests: 257 exceeds the limit of 256",
 		},
 		"requests in all": {
 			request: SessionRequest{Groups: append(repeat(full, 256), Group{Requests: make([]request.Request, 1)})},
-			want:    "session request: requests of all groups: 65537, the most allowed is 65536",
+			want:    "session request: requests of all groups: 65537 exceeds the limit of 65536",
 		},
 		"blocks": {response: SessionResponse{Blocks: make([]Block, 4097)},
-			want: "session response: blocks: 4097, the most allowed is 4096"},
+			want: "session response: blocks: 4097 exceeds the limit of 4096"},
 		"singles": {response: SessionResponse{Singles: make([]Single, 4097)},
-			want: "session response: singles: 4097, the most allowed is 4096"},
+			want: "session response: singles: 4097 exceeds the limit of 4096"},
 		"refusals": {response: SessionResponse{Refusals: make([]Refusal, 4097)},
-			want: "session response: refusals: 4097, the most allowed is 4096"},
+			want: "session response: refusals: 4097 exceeds the limit of 4096"},
 		"results in all": {
 			response: SessionResponse{Blocks: []Block{{Results: make([]request.Result, 65537)}}},
-			want:     "session response: results of all blocks: 65537, the most allowed is 65536",
+			want:     "session response: results of all blocks: 65537 exceeds the limit of 65536",
 		},
 		"index": {response: SessionResponse{Info: &ServerInfo{Index: 65536}},
 			want: "session response: info: index 65536, allowed are 0 to 65535"},
@@ -395,23 +395,23 @@ func TestSessionErrorsNameTheField(t *testing.T) {
 		return b
 	}
 	for want, b := range map[string][]byte{
-		"session request: opens[0]: client is no valid UTF-8":                       at(1, 2),
-		"session request: groups[1]: requests[0]: reply_url is no valid UTF-8":      append([]byte{0x12, 0}, at(2, 2, 5)...),
+		"session request: opens[0]: client is not valid UTF-8":                      at(1, 2),
+		"session request: groups[1]: requests[0]: reply_url is not valid UTF-8":     append([]byte{0x12, 0}, at(2, 2, 5)...),
 		"session request: malformed protobuf 1 bytes before the end of the message": {0x12},
-		"session request: opens[0]: form 3, allowed are 0 to 2":                     {0x0a, 2, 0x20, 3},
+		"session request: opens[0]: form is 3, but must be between 0 and 2":         {0x0a, 2, 0x20, 3},
 	} {
 		if err := new(SessionRequest).Parse(b); err == nil || err.Error() != want {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
 	for want, b := range map[string][]byte{
-		"session response: refusals[0]: message is no valid UTF-8":              at(4, 5),
-		"session response: singles[0]: reply is missing":                        {0x1a, 0},
-		"session response: singles[0]: reply: client is no valid UTF-8":         at(3, 2, 3),
-		"session response: blocks[0]: digest of 1 bytes, allowed are 0 or 32":   at(2, 4),
-		"session response: blocks[0]: results[0]: status 0, allowed are 1 to 4": at(2, 5, 4),
-		"session response: info: cluster_id of 1 bytes, need 32":                at(1, 5),
-		"session response: singles[0]: reply: tombstone: digest of 0 bytes, need 32": {0x1a, 6, 0x12, 4, 0x30,
+		"session response: refusals[0]: message is not valid UTF-8":                      at(4, 5),
+		"session response: singles[0]: reply is missing":                                 {0x1a, 0},
+		"session response: singles[0]: reply: client is not valid UTF-8":                 at(3, 2, 3),
+		"session response: blocks[0]: digest has 1 bytes, but must have 0 or 32":         at(2, 4),
+		"session response: blocks[0]: results[0]: status must be between 1 and 4, got 0": at(2, 5, 4),
+		"session response: info: cluster_id has 1 bytes, but must have 32":               at(1, 5),
+		"session response: singles[0]: reply: tombstone: digest has 0 bytes, but must have 32": {0x1a, 6, 0x12, 4, 0x30,
 			1, 0x4a, 0},
 		"session response: blocks[0]: malformed protobuf 2 bytes before the end of the message": {0x12, 2, 0x0a, 9},
 	} {

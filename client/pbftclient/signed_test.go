@@ -78,7 +78,7 @@ func TestClientsOrderWhatIsGrantedToThem(t *testing.T) {
 		if r, err := second.SubmitNumber(t.Context(), 7, []byte("get a")); err != nil || string(r.Value) != "b" {
 			t.Errorf("under another id of the name: %q, %v", r.Value, err)
 		}
-		refused("eve as alice", eve, `client "alice" has another key`)
+		refused("eve as alice", eve, `client "alice" is registered with a key other than`)
 		admin.grant(t, "alice", nil, 0)
 		refused("alice, afterwards", alice, `is not known here`)
 		for i := range 4 {

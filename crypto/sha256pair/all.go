@@ -26,7 +26,8 @@ func (m *messages) start(b []byte, i int) []byte {
 		b = append(b, m.heads[i]...)
 	}
 	if len(b) > blockSize {
-		panic(fmt.Sprintf("sha256pair: %d bytes before a body, at most %d are allowed: move some into it", len(b), blockSize))
+		panic(fmt.Sprintf("sha256pair: a prefix of %d bytes exceeds the limit of %d: move part of it into the body",
+			len(b), blockSize))
 	}
 	return b
 }

@@ -75,7 +75,7 @@ type Disagreement struct {
 // Error implements error.
 func (d *Disagreement) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "no %d replicas answer alike: try again", d.Needed)
+	fmt.Fprintf(&b, "fewer than %d replicas gave the same answer: try again", d.Needed)
 	for _, f := range d.Failures {
 		fmt.Fprintf(&b, "\nreplica %d: %v", f.Replica, f.Err)
 	}

@@ -102,7 +102,7 @@ func scalar(text string) string {
 // fileOf returns the text of pbft.yaml.
 func fileOf(all []*Description, values map[string]string) []byte {
 	var b bytes.Buffer
-	b.WriteString("# All replicas and clients have this file. It holds no secret.\n")
+	b.WriteString("# All replicas and clients use this file. It contains no secrets.\n")
 	b.WriteString("# Before the first start, compare what \"pbftd fingerprint\" prints with the other organisations.\n")
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		fmt.Fprintf(&b, "%s: %s\n", scalar(name), scalar(values[name]))

@@ -144,11 +144,11 @@ func PEM(der []byte) []byte {
 // end holds the private key.
 func KeyOf(shown []*x509.Certificate) (crypto.PublicKey, error) {
 	if len(shown) == 0 {
-		return nil, fmt.Errorf("it shows no certificate")
+		return nil, fmt.Errorf("it presented no certificate")
 	}
 	key, ok := shown[0].PublicKey.(ed25519.PublicKey)
 	if !ok {
-		return nil, fmt.Errorf("its key is %s one, need Ed25519", crypto.KindOfKey(shown[0].PublicKey))
+		return nil, fmt.Errorf("its certificate has %s key instead of an Ed25519 key", crypto.KindOfKey(shown[0].PublicKey))
 	}
 	return key, nil
 }

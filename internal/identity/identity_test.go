@@ -46,8 +46,8 @@ func TestKeyFilesThatOthersCanReadAreRefused(t *testing.T) {
 		want string // want is part of the error, or empty if the file is accepted.
 	}{
 		{0o600, ""}, {0o400, ""},
-		{0o644, "has mode 0644, others can read it: chmod 600"}, {0o601, "others"},
-		{0o660, map[bool]string{true: "its group can write or execute it: chmod 640",
+		{0o644, "has mode 0644, so others can read it: run chmod 600"}, {0o601, "others"},
+		{0o660, map[bool]string{true: "its group can write or execute it: run chmod 640",
 			false: "its group can read it: chmod 600"}[ofRoot]},
 		{0o640, map[bool]string{true: "", false: "its group"}[ofRoot]}, // Kubernetes mounts Secrets like this.
 	} {
@@ -83,14 +83,14 @@ func TestKeyFilesAreReadAsToolsAndEditorsWriteThem(t *testing.T) {
 		}
 	}
 	for _, test := range []struct{ text, want string }{
-		{"", "holds no private key in PEM"},
-		{publicKey, `holds "PUBLIC KEY", need "PRIVATE KEY"`},
-		{sealedKey, "needs a passphrase"},
-		{x25519Key, "holds an X25519 key, need one of Ed25519: make one by: openssl"},
+		{"", "holds no PEM-encoded private key"},
+		{publicKey, `holds "PUBLIC KEY" instead of "PRIVATE KEY"`},
+		{sealedKey, "protected by a passphrase"},
+		{x25519Key, "holds an X25519 key instead of an Ed25519 key: generate one with: openssl"},
 		{opensslKey + opensslKey, "two private keys"},
 		{strings.Replace(opensslKey, "MC4", "MC5", 1), "damaged"},
 		{opensslKey[:60], "damaged"},
-		{strings.Repeat("x", maxKeyFile+1), "more than"},
+		{strings.Repeat("x", maxKeyFile+1), "larger than the limit"},
 	} {
 		if _, err := parseKey([]byte(test.text)); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%.60q: %v, want %q", test.text, err, test.want)
@@ -212,7 +212,7 @@ func TestAPinnedKeyIsAllThatCounts(t *testing.T) {
 		t.Error(err)
 	}
 	if err := handshake(t, config, Pinned(public(other))); err == nil ||
-		!strings.Contains(err.Error(), "it has the key "+crypto.FormatPublicKey(public(server))) {
+		!strings.Contains(err.Error(), "it presented the key "+crypto.FormatPublicKey(public(server))) {
 		t.Errorf("another key: %v", err)
 	}
 	stolen := c

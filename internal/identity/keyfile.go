@@ -35,7 +35,7 @@ const (
 )
 
 const (
-	makeOne = "make one by: openssl genpkey -algorithm ed25519"
+	makeOne = "generate one with: openssl genpkey -algorithm ed25519"
 
 	// restoreIt is the advice for a damaged file. A new key would not help, since the cluster
 	// knows only the old one.
@@ -67,10 +67,10 @@ func readSecret(name string) ([]byte, error) {
 		return nil, fmt.Errorf("key file: %w", err)
 	}
 	if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("key file %s is no file", name)
+		return nil, fmt.Errorf("key file %s is not a regular file", name)
 	}
 	if problem, safe := exposure(info); problem != "" {
-		return nil, fmt.Errorf("key file %s has mode %04o, %s: chmod %o %s",
+		return nil, fmt.Errorf("key file %s has mode %04o, so %s: run chmod %o %s",
 			name, info.Mode().Perm(), problem, safe, escape.ShellWord(name))
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
@@ -84,7 +84,7 @@ func readSecret(name string) ([]byte, error) {
 // are allowed.
 func parseKey(text []byte) (ed25519.PrivateKey, error) {
 	if len(text) > maxKeyFile {
-		return nil, fmt.Errorf("has more than %d bytes, which no key file needs", maxKeyFile)
+		return nil, fmt.Errorf("is larger than the limit of %d bytes", maxKeyFile)
 	}
 	var found ed25519.PrivateKey
 	var other string
@@ -103,10 +103,10 @@ func parseKey(text []byte) (ed25519.PrivateKey, error) {
 		}
 		k, ok := key.(ed25519.PrivateKey)
 		if !ok {
-			return nil, fmt.Errorf("holds %s key, need one of Ed25519: %s", crypto.KindOfKey(key), makeOne)
+			return nil, fmt.Errorf("holds %s key instead of an Ed25519 key: %s", crypto.KindOfKey(key), makeOne)
 		}
 		if found != nil {
-			return nil, errors.New("holds two private keys, and which one counts would be a guess: leave one")
+			return nil, errors.New("holds two private keys: remove one of them")
 		}
 		found = k
 	}
@@ -114,12 +114,12 @@ func parseKey(text []byte) (ed25519.PrivateKey, error) {
 	case found != nil:
 		return found, nil
 	case other == "ENCRYPTED "+privateKey:
-		return nil, errors.New("its key needs a passphrase, which nobody types when a replica restarts; " +
-			"without one: openssl pkey -in FILE -out NEWFILE")
+		return nil, errors.New("is protected by a passphrase, which would prevent unattended restarts; remove it with: " +
+			"openssl pkey -in FILE -out NEWFILE")
 	case other != "":
-		return nil, fmt.Errorf("holds %q, need %q: %s", other, privateKey, makeOne)
+		return nil, fmt.Errorf("holds %q instead of %q: %s", other, privateKey, makeOne)
 	}
-	return nil, errors.New("holds no private key in PEM, so it is damaged or the wrong file: " + restoreIt)
+	return nil, errors.New("holds no PEM-encoded private key, so it is damaged or is the wrong file: " + restoreIt)
 }
 
 // MakeKey writes a new private key to a file that only its owner can read. It fails if the file exists, because an

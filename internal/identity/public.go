@@ -160,7 +160,8 @@ func (s Stored) PEM() (text []byte) {
 
 // ErrSubdomains is returned for a certificate made by an earlier release. Such a certificate is correct, except that
 // its holder can also sign for the subdomains of its host.
-var ErrSubdomains = errors.New("its certificate is of an earlier release, and also covers the subdomains of its host")
+var ErrSubdomains = errors.New("its certificate was made by an earlier release, and also covers the subdomains of " +
+	"its host")
 
 // Check returns nil if s is exactly what a correct replica with the given key and host would produce. No deviation is
 // accepted, because storing a certificate means trusting its holder with everything that it permits, and TLS libraries

@@ -35,8 +35,8 @@ func Config(check func(crypto.PublicKey) error) *tls.Config {
 func Pinned(key crypto.PublicKey) *tls.Config {
 	return Config(func(shown crypto.PublicKey) error {
 		if !shown.Equal(key) {
-			return fmt.Errorf("it has the key %s, the configuration names %s: "+
-				"the addresses are mixed up, its key was changed, or somebody stands between",
+			return fmt.Errorf("it presented the key %s, but the configuration names %s: "+
+				"the addresses are mixed up, its key was changed, or the connection is being intercepted",
 				crypto.FormatPublicKey(shown), crypto.FormatPublicKey(key))
 		}
 		return nil

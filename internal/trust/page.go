@@ -42,9 +42,9 @@ func Collect(after uint64, fetch func(after uint64) (proofs [][]byte, more bool,
 		case err != nil:
 			return nil, err
 		case len(page) == 0 && more:
-			return nil, errors.New("an empty page of proofs announces more")
+			return nil, errors.New("a page of proofs is empty, but claims that more follow")
 		case len(page) > 0 && page[0].Number() <= after:
-			return nil, fmt.Errorf("asked for the proofs after epoch %d, got that of epoch %d", after, page[0].Number())
+			return nil, fmt.Errorf("asked for the proofs after epoch %d, but got the proof of epoch %d", after, page[0].Number())
 		}
 		if all = append(all, page...); !more {
 			break

@@ -194,7 +194,8 @@ func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
 		return 0, nil
 	}
 	if len(k) != len(key{}) {
-		return 0, errors.New("clients have keys in this cluster: show one, or use \"pbft serve\" for programs without")
+		return 0, errors.New("this cluster requires a client key: present one, or use \"pbft serve\" for programs that " +
+			"have none")
 	}
 	name := request.NameOf(id)
 	a.mu.RLock()
@@ -207,17 +208,17 @@ func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
 	case holds && own == name && g.Rights&request.RightSubmit != 0:
 		return a.known, nil
 	case holds && own == name:
-		return a.known, fmt.Errorf("client %q may not order: its rights are %s", id, g.Rights)
+		return a.known, fmt.Errorf("client %q may not submit requests: its rights are %s", id, g.Rights)
 	case holds:
-		return a.known, fmt.Errorf("client %q is not yours: your key is granted to %q, "+
-			"and the client ids that begin with it and a slash", id, own)
+		return a.known, fmt.Errorf("client %q is not yours: your key may use only the client id %q, and ids that begin "+
+			"with it followed by a slash", id, own)
 	case g.Rights != 0:
-		return a.known, fmt.Errorf("client %q has another key than %s", id, crypto.FormatPublicKey(k))
+		return a.known, fmt.Errorf("client %q is registered with a key other than %s", id, crypto.FormatPublicKey(k))
 	case granted:
 		return a.known, fmt.Errorf("client %q was revoked, so its key is not known here any more: "+
-			"an administrator can let it in again by: pbft grant %s %s", id, name, crypto.FormatPublicKey(k))
+			"an administrator can readmit it with: pbft grant %s %s", id, name, crypto.FormatPublicKey(k))
 	}
-	return a.known, fmt.Errorf("client %q is not known here: an administrator lets it in by: pbft grant %s %s",
+	return a.known, fmt.Errorf("client %q is not known here: an administrator can admit it with: pbft grant %s %s",
 		id, name, crypto.FormatPublicKey(k))
 }
 
@@ -225,10 +226,11 @@ func (a *Auth) Speaks(k crypto.PublicKey, id string) (known uint64, err error) {
 func (a *Auth) speaksAsAdmin(k key, id string) error {
 	switch {
 	case !a.admins[k] && a.grants[a.names[k]].Rights&request.RightAdmin == 0:
-		return fmt.Errorf("client %q is for administrators, and the key %s is of none", id, crypto.FormatPublicKey(k[:]))
+		return fmt.Errorf("client %q is reserved for administrators, and %s is not an administrator's key",
+			id, crypto.FormatPublicKey(k[:]))
 	case !a.adminRules.Allow(k, id):
-		return fmt.Errorf("client %q is not yours: each administrator has its own client ids, "+
-			"and yours are %q and those that begin with it and a slash", id, request.AdminID(k))
+		return fmt.Errorf("client %q is not yours: each administrator has its own client ids, and yours are %q and those "+
+			"that begin with it followed by a slash", id, request.AdminID(k))
 	}
 	return nil
 }

@@ -31,13 +31,13 @@ func TestOnlyTheHolderOfANameSpeaksAsIt(t *testing.T) {
 		id, refuse string // refuse is the expected error, or "" if the key may use the id
 	}{
 		{1, "alice", ""}, {1, "alice/1", ""}, {0, "admin", ""}, {0, "admin/2", ""}, {3, "admin", ""},
-		{1, "alicex", "is not yours: your key is granted to \"alice\""},
-		{1, "admin", "is for administrators"},
+		{1, "alicex", "is not yours: your key may use only the client id \"alice\""},
+		{1, "admin", "is reserved for administrators"},
 		{2, "alice", "is not yours"},
-		{2, "bob", "may not order: its rights are read"},
-		{4, "alice", "has another key"},
-		{4, "dave", "is not known here: an administrator lets it in by: pbft grant dave MCow"},
-		{0, "alice", "has another key"},
+		{2, "bob", "may not submit requests: its rights are read"},
+		{4, "alice", "is registered with a key other than"},
+		{4, "dave", "is not known here: an administrator can admit it with: pbft grant dave MCow"},
+		{0, "alice", "is registered with a key other than"},
 	} {
 		known, err := a.Speaks(signer(test.key).Public(), test.id)
 		if (err == nil) != (test.refuse == "") || err != nil && !strings.Contains(err.Error(), test.refuse) || known != 5 {

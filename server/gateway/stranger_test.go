@@ -263,7 +263,7 @@ func TestLongListsAreRefusedBeforeTheyAreParsed(t *testing.T) {
 	_, err := pbftv1.NewCompatServiceClient(p.dial(t)).Order(t.Context(), &pbftv1.OrderRequest{Id: make([]uint64, 1000)})
 	wantCode(t, err, codes.InvalidArgument, "too many numbers")
 	got := p.curl(t, "/request", `{"id":[`+strings.Repeat("0,", wire.MaxItems+1)+`and the rest is never read`)
-	if got.status != http.StatusBadRequest || !strings.Contains(got.body, "the list is too long") {
+	if got.status != http.StatusBadRequest || !strings.Contains(got.body, "the list must have at most") {
 		t.Errorf("%d %s", got.status, got.body)
 	}
 }

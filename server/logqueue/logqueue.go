@@ -107,7 +107,7 @@ func (q *Queue) writeLine(l *line) {
 	ctx := context.Background()
 	if l.lost > 0 {
 		note := slog.NewRecord(time.Now(), slog.LevelWarn,
-			"log lines were dropped: nobody read the log, or it could not be written", 0)
+			"log lines were dropped, because the log was not being read or could not be written", 0)
 		note.AddAttrs(slog.Uint64("lines", l.lost))
 		if l.to.Handle(ctx, note) != nil {
 			q.mu.Lock()

@@ -54,7 +54,7 @@ func TestAReplicaStartsWithItsOwnKeyAlone(t *testing.T) {
 		{keyed, files[4], "which is the key of no replica; nodes[2].key is MCow"},
 		{keyed, "", "replica 2 needs the file with its private key"},
 		{keyed, filepath.Join(dir, "none.pem"), "no such file"},
-		{keyed, open, "has mode 0644, others can read it: chmod 600"},
+		{keyed, open, "has mode 0644, so others can read it: run chmod 600"},
 		{keyless, files[2], "the configuration has no keys"},
 	} {
 		if _, err := New(Options{Config: test.cfg, Index: 2, KeyFile: test.file}); err == nil ||

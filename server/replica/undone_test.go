@@ -170,7 +170,7 @@ func (s *saves) judge(t *testing.T, who string, err error, want bool, back uint6
 		t.Errorf("%s finds nothing", who)
 	case want:
 		for _, part := range []string{s.dir, fmt.Sprintf("after batch %d was saved", lastSave),
-			fmt.Sprintf("lead to batch %d only", back), "replace the disk"} {
+			fmt.Sprintf("only reach batch %d", back), "replace the disk"} {
 			if !strings.Contains(err.Error(), part) {
 				t.Errorf("%s: %v: no %q in it", who, err, part)
 			}

@@ -63,7 +63,7 @@ func (id *Identity) marker() *marker {
 func (m *marker) cluster() (crypto.ClusterID, error) {
 	id, err := hex.DecodeString(m.Cluster)
 	if err != nil || len(id) != len(crypto.ClusterID{}) {
-		return crypto.ClusterID{}, fmt.Errorf("cluster is %q, not 64 hexadecimal digits", m.Cluster)
+		return crypto.ClusterID{}, fmt.Errorf("cluster must be 64 hexadecimal digits, got %q", m.Cluster)
 	}
 	return crypto.ClusterID(id), nil
 }
@@ -92,7 +92,7 @@ func readMarker(dir string) (*marker, error) {
 	case first.Format == 0:
 		return nil, unreadable(name, errors.New("it names no format"))
 	case first.Format != Format:
-		return nil, fmt.Errorf("%s: format %d, this program reads format %d: run the version that wrote it",
+		return nil, fmt.Errorf("%s has format %d, but this program reads format %d: run the version that wrote it",
 			name, first.Format, Format)
 	}
 	m := &marker{}
@@ -107,8 +107,8 @@ func readMarker(dir string) (*marker, error) {
 // unreadable returns the error for a marker that cannot be parsed. It is deliberately not a file.DamageError:
 // the data may be intact, or may not even be a replica's, so it must not be set aside.
 func unreadable(name string, err error) error {
-	return fmt.Errorf("%s is damaged, or of a later version: %w. Run the version that wrote it; if there is none, "+
-		"replace the disk, and start with an empty data directory", name, err)
+	return fmt.Errorf("%s is damaged, or was written by a later version: %w. Run the version that wrote it; if there is "+
+		"none, replace the disk, and start with an empty data directory", name, err)
 }
 
 // claim checks that dir belongs to id. If dir is empty, it writes a marker for id and reports that the
@@ -129,8 +129,8 @@ func claim(dir string, id *Identity) (isNew bool, err error) {
 	for _, e := range entries {
 		if e.Name() != lockName && e.Name() != asideName && e.Name() != proofsName && e.Name() != "lost+found" &&
 			filepath.Ext(e.Name()) != ".tmp" {
-			return false, fmt.Errorf("data directory %s holds %s but no %s: it is not one of this service, or was damaged; "+
-				"name another data_dir, or an empty one", dir, e.Name(), markerName)
+			return false, fmt.Errorf("data directory %s holds %s but no %s: it does not belong to this service, or is "+
+				"damaged; set data_dir to another directory, or to an empty one", dir, e.Name(), markerName)
 		}
 	}
 	return true, writeMarker(dir, id)
@@ -172,18 +172,18 @@ func writeMarker(dir string, id *Identity) error {
 // match returns an error if the marker differs from the one that the configuration calls for.
 func (m *marker) match(name string, want *marker) error {
 	differs := func(what string, have, wanted any, cure string) error {
-		return fmt.Errorf("%s: %s is %v, the configuration has %v: %s", name, what, have, wanted, cure)
+		return fmt.Errorf("%s: %s is %v, but the configuration has %v: %s", name, what, have, wanted, cure)
 	}
 	switch {
 	case m.Cluster != want.Cluster:
 		return differs("cluster", m.Cluster, want.Cluster,
-			"the id follows from the addresses under nodes unless the file names it. "+
-				"If only they changed, keep the cluster and its data by the line \"cluster_id: "+m.Cluster+
-				"\" in the file of every replica and client. "+
+			"the id is derived from the addresses under nodes unless the file sets it. If only the addresses changed, keep "+
+				"the cluster and its data by adding the line \"cluster_id: "+m.Cluster+
+				"\" to the file of every replica and client. "+
 				"If this is another cluster, give it another data_dir")
 	case m.Replica != want.Replica:
 		return differs("replica", m.Replica, want.Replica,
-			"start the replica whose data this is, or name the directory above this one's own")
+			"start the replica that this data belongs to, or set data_dir to the parent of this replica's own directory")
 	case m.Incarnation != want.Incarnation:
 		return differs("incarnation", m.Incarnation, want.Incarnation, "this is the data of another replica")
 	}

@@ -127,7 +127,7 @@ func Open(o Options) (s *Storage, err error) {
 		Expendable: o.Expendable, Lost: o.Lost,
 	})
 	if _, told := errors.AsType[*file.DamageError](err); !told && errors.Is(err, fs.ErrNotExist) {
-		return s, file.Damaged(o.Dir, "its state is not all there: %w", err)
+		return s, file.Damaged(o.Dir, "its state is incomplete: %w", err)
 	}
 	if err != nil {
 		return s, fmt.Errorf("state on disk: %w", err)
@@ -172,8 +172,8 @@ func CheckContinuity(dir string, y *consensus.Recovery) error {
 	if now >= saved {
 		return nil
 	}
-	return file.Damaged(dir, "its state is an old one: the log says that the state after batch %d was saved, "+
-		"and state and log together lead to batch %d only", saved, now)
+	return file.Damaged(dir, "its state is outdated: the log says that the state after batch %d was saved, but the "+
+		"state and the log together only reach batch %d", saved, now)
 }
 
 func (s *Storage) logOptions() wal.Options {

@@ -77,7 +77,7 @@ func TestADirectoryThatIsNoneIsRefused(t *testing.T) {
 	}
 	id := testIdentity()
 	_, err := claim(dir, &id)
-	if err == nil || !strings.Contains(err.Error(), "damaged, or of a later version") {
+	if err == nil || !strings.Contains(err.Error(), "damaged, or was written by a later version") {
 		t.Errorf("unknown key: error %v", err)
 	}
 	if _, damage := errors.AsType[*file.DamageError](err); damage {
@@ -181,7 +181,7 @@ func TestTheFormatOfAMarkerIsReadFirst(t *testing.T) {
 		[]byte("shoe: 4\nreplica: [a]\nformat: 9\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readMarker(dir); err == nil || !strings.Contains(err.Error(), "format 9, this program reads format 1") {
+	if _, err := readMarker(dir); err == nil || !strings.Contains(err.Error(), "format 9, but this program reads format 1") {
 		t.Errorf("error %v", err)
 	}
 }

@@ -77,7 +77,7 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 		"malformed: batch with 0 headers": changed(t, &message.PrePrepare{Batch: batch}, func(w *pbftv1.PrePrepare) {
 			w.Header = nil
 		}),
-		"malformed: header: groups_root of 31 bytes": changed(t, &message.Body{Batch: batch}, func(w *pbftv1.Body) {
+		"malformed: header: groups_root has 31 bytes": changed(t, &message.Body{Batch: batch}, func(w *pbftv1.Body) {
 			w.Header.GroupsRoot = short
 		}),
 		"bad_batch: batch 5: 2 requests, header says 3": changed(t, &message.PrePrepare{Batch: batch},
@@ -97,10 +97,10 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 			g := testGroup("admin", "")
 			w.Group = g.Raw
 		}),
-		"malformed: digest of 31 bytes":    changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Digest = short }),
-		"malformed: signature of 31 bytes": changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Signature = short }),
-		"malformed: replica 64":            changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Replica = 64 }),
-		"bad_signature: checkpoint 129":    changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.N++ }),
+		"malformed: digest has 31 bytes":    changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Digest = short }),
+		"malformed: signature has 31 bytes": changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Signature = short }),
+		"malformed: replica is 64":          changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Replica = 64 }),
+		"bad_signature: checkpoint 129":     changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.N++ }),
 		"bad_signature: certificate 128: 2 v": changed(t, &message.StableCertificate{Certificate: testCertificate()},
 			func(w *pbftv1.Certificate) { w.Votes = w.GetVotes()[1:] }),
 		"bad_signature: certificate: checkp": changed(t, &message.StableCertificate{Certificate: testCertificate()},
@@ -110,32 +110,32 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 		"bad_signature: view change to 7": changed(t, testViewChange(), func(w *pbftv1.ViewChange) {
 			w.NewView++
 		}),
-		"bad_signature: new view 7":               changed(t, testNewView(), func(w *pbftv1.NewView) { w.View++ }),
-		"malformed: status 0, allowed are 1 to 5": changed(t, status, func(w *pbftv1.Status) { w.Status = 0 }),
-		"malformed: status 6, allowed are 1 to 5": changed(t, status, func(w *pbftv1.Status) { w.Status = 6 }),
-		"too_large: accepted: 65, the most allowed is 64": changed(t, status, func(w *pbftv1.Status) {
+		"bad_signature: new view 7":                           changed(t, testNewView(), func(w *pbftv1.NewView) { w.View++ }),
+		"malformed: status is 0, but must be between 1 and 5": changed(t, status, func(w *pbftv1.Status) { w.Status = 0 }),
+		"malformed: status is 6, but must be between 1 and 5": changed(t, status, func(w *pbftv1.Status) { w.Status = 6 }),
+		"too_large: accepted: 65 exceeds the limit of 64": changed(t, status, func(w *pbftv1.Status) {
 			w.Accepted = make([]uint64, 65)
 		}),
-		"malformed: highest_vote: digest of 0 bytes": changed(t, status, func(w *pbftv1.Status) {
+		"malformed: highest_vote: digest has 0 bytes": changed(t, status, func(w *pbftv1.Status) {
 			w.HighestVote = &pbftv1.PQEntry{N: 1}
 		}),
-		"too_large: digests: 65, the most allowed is 64": changed(t, &message.FetchBody{}, func(w *pbftv1.FetchBody) {
+		"too_large: digests: 65 exceeds the limit of 64": changed(t, &message.FetchBody{}, func(w *pbftv1.FetchBody) {
 			for range message.MaxFetch + 1 {
 				w.Digests = append(w.Digests, make([]byte, 32))
 			}
 		}),
-		"too_large: entries: 1025, the most allowed is 1024": changed(t, &message.Committed{}, func(w *pbftv1.Committed) {
+		"too_large: entries: 1025 exceeds the limit of 1024": changed(t, &message.Committed{}, func(w *pbftv1.Committed) {
 			for range message.MaxCommitted + 1 {
 				w.Entries = append(w.Entries, &pbftv1.CommittedEntry{Digest: make([]byte, 32)})
 			}
 		}),
-		"too_large: votes: 65, the most allowed is 64": changed(t, &message.StableCertificate{}, func(w *pbftv1.Certificate) {
+		"too_large: votes: 65 exceeds the limit of 64": changed(t, &message.StableCertificate{}, func(w *pbftv1.Certificate) {
 			w.Votes = make([]*pbftv1.Checkpoint, 65)
 			for i := range w.Votes {
 				w.Votes[i] = &pbftv1.Checkpoint{}
 			}
 		}),
-		"too_large: view_changes: 65, the most allowed is 64": changed(t, testNewView(), func(w *pbftv1.NewView) {
+		"too_large: view_changes: 65 exceeds the limit of 64": changed(t, testNewView(), func(w *pbftv1.NewView) {
 			w.ViewChanges = make([]*pbftv1.ViewChangeRef, 65)
 			for i := range w.ViewChanges {
 				w.ViewChanges[i] = &pbftv1.ViewChangeRef{}
@@ -150,7 +150,7 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 		"malformed: number 9007199254740992 of client \"c\"": frameOf(testEpoch, &message.FetchReply{
 			Client: "c", Number: 1 << 53,
 		}),
-		"malformed: reply: status 5, allowed are 1 to 4": frameOf(testEpoch, &message.Reply{
+		"malformed: reply: status is 5, but must be between 1 and 4": frameOf(testEpoch, &message.Reply{
 			Client: "c", Replica: 3, Result: request.Result{Status: 5},
 		}),
 		"malformed: reply: signature of 31 bytes": changed(t,
@@ -160,17 +160,17 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 		"wrong_sender: reply of replica 2 from replica 3": frameOf(testEpoch, &message.Reply{
 			Client: "c", Replica: 2, Result: request.Result{Status: 1},
 		}),
-		"malformed: client is no valid UTF-8": frameOfFields(field(17, field(1, []byte("\xff")))),
-		"malformed: message without a kind":   frameOfFields(nil),
+		"malformed: client is not valid UTF-8": frameOfFields(field(17, field(1, []byte("\xff")))),
+		"malformed: message without a kind":    frameOfFields(nil),
 		"malformed: kinds 2 and 3 in one message": frameOfFields(append(field(kindPrepare, nil),
 			field(kindCommit, nil)...)),
 		"malformed: malformed protobuf": frameOfFields([]byte{2<<3 | 2, 9}),
 		"malformed: batch with 2 headers": frameOfFields(field(kindBody,
 			append(field(1, nil), field(1, nil)...))),
-		"malformed: digest of 1 bytes": frameOfGenerated(t, &pbftv1.PeerMessage{
+		"malformed: digest has 1 bytes": frameOfGenerated(t, &pbftv1.PeerMessage{
 			Message: &pbftv1.PeerMessage_FetchManifest{FetchManifest: &pbftv1.FetchManifest{Digest: []byte{1}}},
 		}),
-		"malformed: component 0": frameOfGenerated(t, &pbftv1.PeerMessage{
+		"malformed: component is 0": frameOfGenerated(t, &pbftv1.PeerMessage{
 			Message: &pbftv1.PeerMessage_FetchPieces{FetchPieces: &pbftv1.FetchPieces{N: 1}},
 		}),
 		"malformed: no indexes": frameOf(testEpoch, &message.FetchPieces{

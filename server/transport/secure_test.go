@@ -89,7 +89,8 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 		{"an unknown key", "its key " + crypto.FormatPublicKey(publicOf(5)) + " is of no replica",
 			[]tls.Certificate{certificateOf(t, 5)}, 0},
 		{"no certificate", "client didn't provide a certificate", nil, 0},
-		{"a key of another kind", "its key is an ECDSA one, need Ed25519", []tls.Certificate{ecdsaCertificate(t)}, 0},
+		{"a key of another kind", "its certificate has an ECDSA key instead of an Ed25519 key",
+			[]tls.Certificate{ecdsaCertificate(t)}, 0},
 		{"a certificate without its key", "invalid signature by the client certificate", []tls.Certificate{stolen}, 0},
 		{"an old version", "client offered only unsupported versions",
 			[]tls.Certificate{certificateOf(t, 1)}, tls.VersionTLS12},
@@ -167,7 +168,7 @@ func TestARefusedReplicaIsToldWhy(t *testing.T) {
 			{"mixed up addresses", keyed, func(o *Options, n *node) {
 				keyed(o, n)
 				o.Verifier.Members[0].Key = publicOf(3)
-			}, "", "who answers as replica 0 is refused: it has the key " + crypto.FormatPublicKey(publicOf(0))},
+			}, "", "who answers as replica 0 is refused: it presented the key " + crypto.FormatPublicKey(publicOf(0))},
 			{"no keys where it dials from", keyed, plain, "first record does not look like a TLS handshake", "no link to peer"},
 			{"no keys where it dials to", plain, keyed, "", "replica 0 speaks no TLS: its configuration has no keys"},
 		} {

@@ -61,21 +61,21 @@ func suspended(share float64) []action {
 }
 
 var faults = []fault{
-	{name: "kill", what: "SIGKILL of the primary", steps: []action{kill}},
-	{name: "stop", what: "SIGSTOP of the primary, SIGCONT later", steps: suspended(1)},
+	{name: "kill", what: "the primary is killed", steps: []action{kill}},
+	{name: "stop", what: "the primary is suspended, and resumed later", steps: suspended(1)},
 	{name: "cut-primary", what: "the primary is disconnected for a while", network: true, steps: cutOff},
 	{name: "cut-backup", what: "a backup is disconnected for a while", network: true, steps: cutOff, place: 2},
 	{
-		name: "rolling", what: "SIGSTOP and SIGCONT of each replica in turn",
+		name: "rolling", what: "each replica in turn is suspended and resumed",
 		durationFactor: 2, inTurn: true, steps: suspended(0.8),
 	},
 	{name: "loss", what: "10 % of the messages between replicas are lost", loss: 10},
 	{
-		name: "loss-kill", what: "the same, and SIGKILL of the primary, three clusters",
+		name: "loss-kill", what: "messages are lost and the primary is killed, in three clusters",
 		loss: 10, runs: 3, steps: []action{kill},
 	},
 	{
-		name: "terminate", what: "SIGTERM of the primary at 20,000 requests/s, five clusters",
+		name: "terminate", what: "the primary shuts down under 20,000 requests/s, in five clusters",
 		rate: 20_000, runs: 5, slowest: 300 * time.Millisecond, steps: []action{terminate},
 	},
 
@@ -84,24 +84,24 @@ var faults = []fault{
 	liarsOfSeven("votes", "vote for what nobody proposed, and claim to be far ahead"),
 	liarsOfSeven("starve", "never propose what one client asks for"),
 	liarsOfSeven("replies", "answer with wrong results"),
-	liarsOfSeven("flood", "relay 20,000 requests/s each of clients that do not exist"),
+	liarsOfSeven("flood", "relay 20,000 requests/s each from clients that do not exist"),
 
 	// The following cases test what replicas keep, or lose, when they stop.
 	{
-		name: "kill-memory", what: "SIGKILL of a backup without a disk: it rejoins",
+		name: "kill-memory", what: "a backup without a disk is killed, and rejoins",
 		settings: []string{"durability: memory"}, place: 1, steps: []action{kill, restartAndRejoin},
 	},
 	{
-		name: "kill-disk", what: "SIGKILL of the primary, which restarts from its disk",
+		name: "kill-disk", what: "the primary is killed, and restarts from its disk",
 		durationFactor: 2, steps: []action{kill, rest(1), restart},
 	},
 	{
 		name: "crash", long: true,
-		what:  "SIGKILL of some or all replicas at random, which restart from their disks (--rounds, --seed)",
+		what:  "some or all replicas are killed at random, and restart from their disks (--rounds, --seed)",
 		limit: 4 * time.Hour, settings: append([]string{"ckpt_interval: 16"}, kv...), ownLoad: testCrashes,
 	},
 	{
-		name: "rolling-disk", what: "SIGTERM and restart of each replica in turn",
+		name: "rolling-disk", what: "each replica in turn shuts down and restarts",
 		settings: kv, ownLoad: testRollingRestarts,
 	},
 	{
@@ -143,10 +143,10 @@ var faults = []fault{
 		long: true, limit: loopLimit, settings: shortHistory, ownLoad: testLoopLatency,
 	},
 
-	liarOfFour("victim", "proposes to one of the others alone, and joins each view change"),
+	liarOfFour("victim", "proposes to only one other replica, and joins each view change"),
 	liarOfFour("unwatched", "never proposes what one client asks for, and prevents the others from watching its requests"),
-	liarOfFour("questions", "floods the others with questions"),
-	liarOfFour("far", "proposes once to one of the others alone, far ahead, and joins each view change"),
+	liarOfFour("questions", "floods the others with queries"),
+	liarOfFour("far", "sends one proposal far ahead to only one other replica, and joins each view change"),
 }
 
 // liarsOfSeven returns a case in which two of seven replicas tell the same lie. They are the primaries of views 0 and

@@ -163,7 +163,7 @@ func (c *cluster) waitForFailure(ctx context.Context, i int, limit time.Duration
 	c.excluded[i] = true
 	_ = c.procs[i].Wait(ctx, limit)
 	if state := c.procs[i].Cmd.ProcessState; state.ExitCode() <= 0 {
-		return "", fmt.Errorf("replica %d should end with an error within %v, but: %v; its log: %s",
+		return "", fmt.Errorf("replica %d should exit with an error within %v, got %v; its log: %s",
 			i, limit, state, c.lastLogLine(i))
 	}
 	return c.newLog(i), nil

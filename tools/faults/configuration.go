@@ -74,7 +74,7 @@ func freePorts(n int) ([]int, error) {
 		}
 	}
 	if end < lowestPort+100*n {
-		return nil, fmt.Errorf("%s begins at %d, so that a replica that is down may lose its port", localPorts, end)
+		return nil, fmt.Errorf("%s begins at %d, so a replica that is down may lose its port", localPorts, end)
 	}
 	var ports []int
 	for range portAttempts {

@@ -177,7 +177,8 @@ func checkDump(d []entry, acks []ack, benched uint64) (problems []string) {
 		problems = append(problems, fmt.Sprintf("%d acknowledged operations of the probe are missing or differ", missing))
 	}
 	if others < benched {
-		problems = append(problems, fmt.Sprintf("%d operations of client bench, which received %d replies", others, benched))
+		problems = append(problems, fmt.Sprintf("the dump has %d operations from pbft bench, which received %d replies",
+			others, benched))
 	}
 	return problems
 }

@@ -52,11 +52,11 @@ func testBounds(ctx context.Context, c *cluster) error {
 		r.note += fmt.Sprintf(" [%d: disk %d %d %d, memory %d %d %d]", i,
 			first.disk>>20, half.disk>>20, end.disk>>20, first.memory>>20, half.memory>>20, end.memory>>20)
 		if float64(end.memory) > boundedMemory*float64(half.memory) {
-			r.fail("replica %d has %d MiB in memory at the end, %d at half, allowed is %v times that",
+			r.fail("replica %d uses %d MiB of memory at the end and used %d halfway, but may grow only by a factor of %v",
 				i, end.memory>>20, half.memory>>20, boundedMemory)
 		}
 		if most := max(first.disk, half.disk, end.disk); most > boundedDisk {
-			r.fail("replica %d has %d MiB on disk, allowed are %d", i, most>>20, int64(boundedDisk)>>20)
+			r.fail("replica %d uses %d MiB of disk space, which exceeds the limit of %d", i, most>>20, int64(boundedDisk)>>20)
 		}
 	}
 	return c.waitForAgreement(ctx)

@@ -54,7 +54,7 @@ func testLoopLatency(ctx context.Context, c *cluster) error {
 		r.note += fmt.Sprintf(" [%d: %s, %s; batches %d to %d]",
 			i, between(low, high), millis(now.Turns.longest()), was.LastExecuted, now.LastExecuted)
 		if low >= longestIteration || low != high && high > longestIteration {
-			r.fail("replica %d had an iteration of %s ms, allowed is less than %v", i, between(low, high), longestIteration)
+			r.fail("replica %d had an iteration of %s ms, but the limit is %v", i, between(low, high), longestIteration)
 		}
 		if now.Saved == was.Saved {
 			r.fail("replica %d has saved no state: the load was too short", i)

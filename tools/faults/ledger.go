@@ -46,7 +46,7 @@ func (f *findings) appendTo(problems []string, what string) []string {
 // it finds.
 func (l *ledger) check(ops []operation, dump []entry) (problems []string) {
 	if len(dump) < len(l.entries) {
-		return []string{fmt.Sprintf("the dump has %d operations, it had %d before", len(dump), len(l.entries))}
+		return []string{fmt.Sprintf("the dump has %d operations, but had %d before", len(dump), len(l.entries))}
 	}
 	if d := difference(dump[:len(l.entries)], l.entries); d != "" {
 		return []string{"the dump differs from the previous one: " + d}
@@ -107,7 +107,7 @@ func (l *ledger) replay(asked map[string]operation, dump []entry) (executed map[
 		result, next := step(l.values[key], op)
 		l.values[key] = next
 		if o.Known && !o.Gone && result != o.Result {
-			wrong.add("[%s] %s was answered %q and is %q", e.id, op, o.Result, result)
+			wrong.add("[%s] %s was answered with %q, but its result is %q", e.id, op, o.Result, result)
 		}
 		if o.Known && o.Return < latest {
 			late.add("[%s] %s", e.id, op)
@@ -116,7 +116,7 @@ func (l *ledger) replay(asked map[string]operation, dump []entry) (executed map[
 	}
 	problems = twice.appendTo(problems, "operations were executed twice")
 	problems = strange.appendTo(problems, "operations were executed that no client requested")
-	problems = wrong.appendTo(problems, "operations had results of another order")
+	problems = wrong.appendTo(problems, "operations had results that imply a different order")
 	problems = late.appendTo(problems, "operations were executed after one that was requested after their reply")
 	return executed, problems
 }

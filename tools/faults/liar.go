@@ -146,7 +146,7 @@ func (l *oneLiar) slowestAnswer() (all, undisturbed time.Duration) {
 func (l *oneLiar) report(ctx context.Context) error {
 	longest, undisturbed := l.slowestAnswer()
 	if took := max(l.slowest, undisturbed); took >= answerLimit {
-		l.result.fail("a request took %v, allowed is less than %v", took.Round(time.Millisecond), answerLimit)
+		l.result.fail("a request took %v, but the limit is %v", took.Round(time.Millisecond), answerLimit)
 	}
 	l.checkReplicas(ctx, l.p, l.benched)
 	r := l.result

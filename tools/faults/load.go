@@ -45,10 +45,10 @@ func (b *bench) report(ctx context.Context) (r benchReport, err error) {
 		return r, err
 	}
 	if err := json.Unmarshal(b.stdout.Bytes(), &r); err != nil {
-		return r, fmt.Errorf("report of client bench: %w", err)
+		return r, fmt.Errorf("read the report of pbft bench: %w", err)
 	}
 	if r.Errors > 0 {
-		return r, fmt.Errorf("%d errors of client bench: %v", r.Errors, r.ErrorTexts)
+		return r, fmt.Errorf("pbft bench had %d errors: %v", r.Errors, r.ErrorTexts)
 	}
 	return r, nil
 }

@@ -47,7 +47,7 @@ func testLosses(ctx context.Context, c *cluster) error {
 		return err
 	}
 	if longest > rejoinLimit {
-		r.fail("a replica voted again after %v, allowed are %v", longest, rejoinLimit)
+		r.fail("a replica voted again after %v, but the limit is %v", longest, rejoinLimit)
 	}
 	r.failures = append(r.failures, failures(ops)...)
 	r.failures = append(r.failures, checkLinear(nil, ops)...)

@@ -70,26 +70,29 @@ func (o *options) args() []string {
 
 func (o *options) define(fs *flag.FlagSet) {
 	fs.StringVar(&o.bin, "bin", "",
-		"`DIR` with server, client, recorder and, for the cases of liars, liar-server ready-made (default: they are built)")
-	fs.BoolVar(&o.keep, "keep", false, "keep configurations, logs and the replicas' data, and say where")
-	fs.DurationVar(&o.duration, "duration", 0, fmt.Sprintf("length of the load of a case, at least 10s; "+
-		"some cases take several times that (default %v, %v for the cases of one liar)", usualDuration, liarDuration))
-	fs.Float64Var(&o.rate, "rate", 1000, "requests per second, beside 150 of the probe; terminate has a rate of its own")
+		"`DIR` with the prebuilt programs server, client, recorder and, for cases with liars, liar-server (default: "+
+			"build them)")
+	fs.BoolVar(&o.keep, "keep", false, "keep the configurations, logs and data, and print their location")
+	fs.DurationVar(&o.duration, "duration", 0, fmt.Sprintf("duration of each case's load, at least 10s; some cases take "+
+		"several times as long (default %v, or %v for cases with one liar)", usualDuration, liarDuration))
+	fs.Float64Var(&o.rate, "rate", 1000, "requests per second, in addition to the probe's 150; the case terminate has "+
+		"its own rate")
 	fs.Func("set", "a `LINE` for pbft.yaml, such as 'ckpt_interval: 10'; may be repeated", func(line string) error {
 		o.settings = append(o.settings, line)
 		return nil
 	})
-	fs.StringVar(&o.dir, "dir", "", "`DIR` for configurations and logs, which stay (default: a temporary one)")
-	fs.IntVar(&o.rounds, "rounds", 200, "rounds of crash; a few are enough to see that it works")
-	fs.Uint64Var(&o.seed, "seed", 0, "what crash and rolling-disk draw from (default: a new one, which they print)")
-	fs.Uint64Var(&o.requests, "requests", 10_000_000, "requests of bounded")
-	fs.BoolVar(&o.inside, "inside", false, "this is a network namespace for one case (the tool says so to itself)")
+	fs.StringVar(&o.dir, "dir", "", "`DIR` in which to keep configurations and logs (default: a temporary directory)")
+	fs.IntVar(&o.rounds, "rounds", 200, "number of rounds in the case crash")
+	fs.Uint64Var(&o.seed, "seed", 0, "random seed for the cases crash and rolling-disk (default: "+
+		"a new one, which is printed)")
+	fs.Uint64Var(&o.requests, "requests", 10_000_000, "number of requests in the case bounded")
+	fs.BoolVar(&o.inside, "inside", false, "internal: this process runs one case in its own network namespace")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: go -C tools run ./faults [flags] [CASE…]\n\ncases:")
 		for _, f := range faults {
 			long := ""
 			if f.long {
-				long = " (long: only if it is named)"
+				long = " (slow: runs only if named)"
 			}
 			fmt.Fprintf(fs.Output(), "  %-12s %s%s\n", f.name, f.what, long)
 		}
@@ -144,13 +147,13 @@ func parse(fs *flag.FlagSet, args []string) (names []string, err error) {
 func (o *options) check() error {
 	switch {
 	case o.duration != 0 && o.duration < 10*time.Second:
-		return fmt.Errorf("--duration is %v, allowed are 10s and more: a view change takes some", o.duration)
+		return fmt.Errorf("--duration must be at least 10s, to leave time for a view change, got %v", o.duration)
 	case !(o.rate >= 1 && o.rate <= 1e6):
-		return fmt.Errorf("--rate is %v, allowed are 1 to 1000000", o.rate)
+		return fmt.Errorf("--rate must be between 1 and 1000000, got %v", o.rate)
 	case o.rounds < 1:
-		return fmt.Errorf("--rounds is %d, allowed are 1 and more", o.rounds)
+		return fmt.Errorf("--rounds must be at least 1, got %d", o.rounds)
 	case o.requests < 100:
-		return fmt.Errorf("--requests is %d, allowed are 100 and more", o.requests)
+		return fmt.Errorf("--requests must be at least 100, got %d", o.requests)
 	}
 	for o.seed == 0 {
 		o.seed = rand.Uint64N(1_000_000_000)
@@ -172,7 +175,7 @@ func choose(names []string) ([]fault, error) {
 	for _, name := range names {
 		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("no case %q; -h lists them", name)
+			return nil, fmt.Errorf("unknown case %q; -h lists the cases", name)
 		}
 		chosen = append(chosen, faults[i])
 	}
@@ -227,7 +230,8 @@ func build(ctx context.Context, into string) error {
 		append([]string{"-C", "..", "build", "-o", filepath.Join(into, recorderProgram)}, recorderSources...),
 	} {
 		if out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput(); err != nil {
-			return fmt.Errorf("go build: %w\n%sstart it as: go -C tools run ./faults, or name ready-made programs with --bin",
+			return fmt.Errorf("go build: %w\n%sstart this tool with go -C tools run ./faults, or name prebuilt programs with "+
+				"--bin",
 				err, out)
 		}
 	}

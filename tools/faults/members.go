@@ -67,7 +67,7 @@ func testMembers(ctx context.Context, c *cluster) error {
 	r := c.result
 	wait := longestWait(ops)
 	if wait > membersPause {
-		r.fail("a client waited for %v, allowed are %v", wait.Round(time.Millisecond), membersPause)
+		r.fail("a client waited for %v, but the limit is %v", wait.Round(time.Millisecond), membersPause)
 	}
 	r.failures = append(r.failures, failures(ops)...)
 	r.failures = append(r.failures, checkLinear(nil, ops)...)

@@ -125,6 +125,6 @@ func endsWith(reason string) action {
 				return nil
 			}
 		}
-		return fmt.Errorf("no line of replica %d says %q of a file in %s: %s", i, reason, c.dataOf(i), process.Tail(log))
+		return fmt.Errorf("replica %d did not log %q about a file in %s: %s", i, reason, c.dataOf(i), process.Tail(log))
 	}
 }

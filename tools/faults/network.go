@@ -60,7 +60,7 @@ func ip(commands ...string) error {
 func launch(args []string) error {
 	address, program := args[0], args[1]
 	if _, err := os.Stdin.Read(make([]byte, 1)); err != nil {
-		return fmt.Errorf("nobody attached the network: %w", err)
+		return fmt.Errorf("the network was never attached: %w", err)
 	}
 	if err := ip("link set lo up", "addr add "+address+"/24 dev eth0", "link set eth0 up"); err != nil {
 		return err

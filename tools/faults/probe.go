@@ -113,7 +113,7 @@ func (p *probe) submit(ctx context.Context, replica, client, number int, op stri
 			replica = (replica + 1) % len(p.addrs)
 		}
 		if process.Sleep(ctx, retryAfter) != nil {
-			return replica, fmt.Errorf("not acknowledged within %v, at last: %w", probeTimeout, err)
+			return replica, fmt.Errorf("not acknowledged within %v; the last error was: %w", probeTimeout, err)
 		}
 	}
 }

@@ -54,7 +54,7 @@ func testRollingRestarts(ctx context.Context, c *cluster) error {
 		pause := longestGap(at, times[i], times[i+1])
 		pauses = append(pauses, fmt.Sprintf("%d", pause.Milliseconds()))
 		if pause >= rollingPause {
-			r.fail("nothing was acknowledged for %v while replica %d was restarted, allowed is less than %v",
+			r.fail("nothing was acknowledged for %v while replica %d was restarted, but the limit is %v",
 				pause.Round(time.Millisecond), i, rollingPause)
 		}
 	}

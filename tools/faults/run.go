@@ -69,7 +69,7 @@ func runCase(ctx context.Context, o *options, f *fault) bool {
 	}
 	if len(r.slowest) > 0 && f.slowest > 0 {
 		if m := median(r.slowest); m >= f.slowest {
-			r.fail("the median of the slowest requests is %v, allowed is less than %v", m.Round(time.Millisecond), f.slowest)
+			r.fail("the median of the slowest requests is %v, but the limit is %v", m.Round(time.Millisecond), f.slowest)
 		}
 	}
 	r.print(f)
@@ -116,11 +116,11 @@ func (c *cluster) checkLoad(pause, slowest time.Duration) {
 	r := c.result
 	r.pause = max(r.pause, pause)
 	if pause >= maxPause {
-		r.fail("nothing was acknowledged for %v, allowed is less than %v", pause.Round(time.Millisecond), maxPause)
+		r.fail("nothing was acknowledged for %v, but the limit is %v", pause.Round(time.Millisecond), maxPause)
 	}
 	r.slowest = append(r.slowest, slowest)
 	if slowest >= maxPause {
-		r.fail("a request took %v, allowed is less than %v", slowest.Round(time.Millisecond), maxPause)
+		r.fail("a request took %v, but the limit is %v", slowest.Round(time.Millisecond), maxPause)
 	}
 }
 
@@ -129,7 +129,7 @@ func (c *cluster) checkReplicas(ctx context.Context, p *probe, benched uint64) {
 	r := c.result
 	r.requests += uint64(len(p.acks)) + benched
 	if n := len(p.errors); n > 0 {
-		r.fail("%d errors of the probe, the first: %s", n, p.errors[0])
+		r.fail("the probe had %d errors; the first was: %s", n, p.errors[0])
 	}
 	r.check(c.waitForAgreement(ctx))
 	dumps := c.dumps(ctx)

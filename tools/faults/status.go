@@ -90,7 +90,7 @@ func (c *cluster) ended(i int) error {
 	if c.procs[i].Running() {
 		return nil
 	}
-	return fmt.Errorf("replica %d ended by itself: %v; its log: %s", i, c.procs[i].Cmd.ProcessState, c.lastLogLine(i))
+	return fmt.Errorf("replica %d exited unexpectedly: %v; its log: %s", i, c.procs[i].Cmd.ProcessState, c.lastLogLine(i))
 }
 
 // waitUntilReady waits until every replica is voting and is connected to all its peers.

@@ -40,7 +40,7 @@ func (c *cluster) inject(ctx context.Context) error {
 	for n := range count {
 		i := (first + c.f.place + n) % len(c.procs)
 		if !c.bench.Running() {
-			return fmt.Errorf("the load has ended before replica %d was to fail: give a longer --duration", i)
+			return fmt.Errorf("the load ended before replica %d was due to fail: give a longer --duration", i)
 		}
 		for _, do := range c.f.steps {
 			if err := do(ctx, c, i); err != nil || c.result.skipped != "" {
@@ -130,10 +130,10 @@ func damageLog(ctx context.Context, c *cluster, i int) error {
 	}
 	found := c.check(ctx, i)
 	if found == nil {
-		return fmt.Errorf("server check finds nothing wrong after byte %d of %s was changed", at, name)
+		return fmt.Errorf("pbftd check found nothing wrong after byte %d of %s was changed", at, name)
 	}
 	if err := checkDamageReport(found.Error(), name, at); err != nil {
-		return fmt.Errorf("server check: %w", err)
+		return fmt.Errorf("pbftd check: %w", err)
 	}
 	if err := restartAndRejoin(ctx, c, i); err != nil {
 		return err

@@ -24,7 +24,8 @@ const vulndb = "golang.org/x/vulndb"
 
 func main() {
 	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: go -C tools run ./vulndir DIR (DIR is made, and must be empty if it exists)")
+		fmt.Fprintln(os.Stderr, "usage: go -C tools run ./vulndir DIR (DIR is created, and must be empty if it already "+
+			"exists)")
 		os.Exit(2)
 	}
 	if err := run(os.Args[1]); err != nil {
@@ -82,7 +83,7 @@ func readReports(dir string) ([]report, error) {
 		return nil, err
 	}
 	if len(files) == 0 {
-		return nil, fmt.Errorf("no reports in %s: this version of %s keeps them elsewhere; mend reportDir", dir, vulndb)
+		return nil, fmt.Errorf("no reports in %s: this version of %s keeps them elsewhere; update reportDir", dir, vulndb)
 	}
 	reports := make([]report, 0, len(files))
 	for _, f := range files {
@@ -140,7 +141,7 @@ func index(reports []report) (modules []module, newest time.Time) {
 // cache.
 func layOut(dst, src string, reports []report) error {
 	if found, err := os.ReadDir(dst); err == nil && len(found) > 0 {
-		return fmt.Errorf("%s holds %s already: give an empty folder or a new one", dst, found[0].Name())
+		return fmt.Errorf("%s already contains %s: name an empty or new directory", dst, found[0].Name())
 	}
 	if err := os.MkdirAll(filepath.Join(dst, "index"), 0o755); err != nil {
 		return err

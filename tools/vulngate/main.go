@@ -95,7 +95,8 @@ func judge(w io.Writer, reached []finding) bool {
 		fmt.Fprintf(w, "%s: %s %s, reached at %s: %s\n", f.OSV, at.Module, at.Version, at.symbol(),
 			fixedIn(at.Module, f.Fixed))
 	}
-	fmt.Fprintf(w, "%d reached outside the standard library, %d in it\n", ours, len(reached)-ours)
+	fmt.Fprintf(w, "%d vulnerabilities are reachable outside the standard library, and %d inside it\n",
+		ours, len(reached)-ours)
 	return ours == 0
 }
 

@@ -20,7 +20,7 @@ const tellsTLS = "this port speaks TLS"
 const useHTTPS = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n" +
 	tellsTLS + ": use https\n"
 
-var errPlaintext = errors.New("plaintext on a port of TLS")
+var errPlaintext = errors.New("received plaintext on a TLS port")
 
 // secure performs the TLS handshake, or tells a plaintext client to use TLS.
 func (m *Mux) secure(raw net.Conn, e *entry) (net.Conn, error) {

@@ -82,7 +82,7 @@ func (e *LimitError) Error() string { return e.text }
 // Limit makes decoding fail with a LimitError if n, typically the length of a list, exceeds most.
 func (c *Coder) Limit(name string, n, most int) {
 	if c.decoding && n > most {
-		c.fail(&LimitError{fmt.Sprintf("%s: %d, the most allowed is %d", name, n, most)})
+		c.fail(&LimitError{fmt.Sprintf("%s: %d exceeds the limit of %d", name, n, most)})
 	}
 }
 
@@ -142,7 +142,7 @@ func Range[T ~int | ~int32 | ~uint8 | ~uint16](c *Coder, num int, name string, v
 		return
 	}
 	if n = uint64(uint32(n)); n < uint64(least) || n > uint64(most) {
-		c.fail(fmt.Errorf("%s %d, allowed are %d to %d", name, n, least, most))
+		c.fail(fmt.Errorf("%s is %d, but must be between %d and %d", name, n, least, most))
 	}
 	*v = T(n)
 }
@@ -186,7 +186,7 @@ func (c *Coder) String(num int, name string, v *string) {
 	}
 	c.each(num, Bytes, func(_ uint64, data []byte) {
 		if !utf8.Valid(data) {
-			c.fail(fmt.Errorf("%s is no valid UTF-8", name))
+			c.fail(fmt.Errorf("%s is not valid UTF-8", name))
 		}
 		*v = string(data)
 	})
@@ -204,7 +204,7 @@ func (c *Coder) Array(num int, name string, v []byte) {
 
 func (c *Coder) copy(name string, to, from []byte) {
 	if len(from) != len(to) {
-		c.fail(fmt.Errorf("%s of %d bytes, need %d", name, len(from), len(to)))
+		c.fail(fmt.Errorf("%s has %d bytes, but must have %d", name, len(from), len(to)))
 	}
 	copy(to, from)
 }

@@ -32,7 +32,7 @@ func TestAListAboveItsLimitIsRefusedAndNotHeld(t *testing.T) {
 		var m outer
 		err := protobuf.Decode(b, &m, outerFields)
 		var limit *protobuf.LimitError
-		if !errors.As(err, &limit) || err.Error() != name+": 1048576, the most allowed is 3" || len(m.list) > 3 ||
+		if !errors.As(err, &limit) || err.Error() != name+": 1048576 exceeds the limit of 3" || len(m.list) > 3 ||
 			len(m.nums) > 3 {
 			t.Errorf("%s: %v, %d and %d elements", name, err, len(m.list), len(m.nums))
 		}

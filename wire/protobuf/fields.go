@@ -114,7 +114,7 @@ func (f *Fields) Fail(format string, args ...any) {
 // Text returns a string value, which must be UTF-8.
 func (f *Fields) Text(name string) []byte {
 	if !utf8.Valid(f.Data()) {
-		f.Fail("%s is no valid UTF-8", name)
+		f.Fail("%s is not valid UTF-8", name)
 	}
 	return f.Data()
 }

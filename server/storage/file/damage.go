@@ -12,9 +12,9 @@ type DamageError struct {
 }
 
 func (e *DamageError) Error() string {
-	return fmt.Sprintf("%s is damaged: %v. Votes may be missing, so nothing of this data may be used any more: "+
-		"do not edit anything there, and replace the disk. A replica of a cluster sets the data aside when it starts, "+
-		"and rejoins; a cluster of one replica has lost it", e.Path, e.Found)
+	return fmt.Sprintf("%s is damaged: %v. Votes may be missing, so none of this data can be used: do not edit it, and "+
+		"replace the disk. When the replica starts, it sets the data aside and rejoins its cluster; if it is the only "+
+		"replica, the data is lost", e.Path, e.Found)
 }
 
 func (e *DamageError) Unwrap() error { return e.Found }

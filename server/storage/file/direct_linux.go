@@ -36,10 +36,10 @@ func checkDirect(f *os.File) error {
 		return nil // the kernel or the file system does not report the alignment
 	}
 	if s.Dio_offset_align == 0 {
-		return errors.New("the file system has no direct I/O")
+		return errors.New("the file system does not support direct I/O")
 	}
 	if need := max(s.Dio_offset_align, s.Dio_mem_align); need > Block {
-		return fmt.Errorf("the device wants writes in multiples of %d bytes, more than %d", need, Block)
+		return fmt.Errorf("the device requires writes in multiples of %d bytes, which is more than %d", need, Block)
 	}
 	return nil
 }

@@ -8,5 +8,5 @@ import (
 )
 
 func openDirect(string, bool) (*os.File, error) {
-	return nil, errors.New("it is supported on Linux on amd64 and arm64 only")
+	return nil, errors.New("it is supported only on Linux, on amd64 and arm64")
 }

@@ -42,7 +42,7 @@ func (d *Disk) MkdirAll(dir string) error {
 	info, err := os.Stat(dir)
 	switch {
 	case err == nil && !info.IsDir():
-		return fmt.Errorf("make the directory %s: a file is there: move it away, or name another directory", dir)
+		return fmt.Errorf("create the directory %s: a file of that name exists: move it away, or name another directory", dir)
 	case err == nil:
 		err := d.SyncDir(parent)
 		if errors.Is(err, fs.ErrPermission) {

@@ -56,4 +56,4 @@ type File interface {
 }
 
 // ErrReadOnly is returned for an attempt to change a read-only file system.
-var ErrReadOnly = errors.New("the file system is open for reading only")
+var ErrReadOnly = errors.New("the file system was opened read-only")

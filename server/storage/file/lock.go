@@ -38,7 +38,7 @@ func Lock(name string) (io.Closer, error) {
 		_, err = f.WriteAt([]byte(pid), 0)
 	}
 	if err != nil {
-		err = fmt.Errorf("write this process's number to %s: %w%s", name, cause(err), advice(err))
+		err = fmt.Errorf("write the process id to %s: %w%s", name, cause(err), advice(err))
 		return nil, errors.Join(err, f.Close())
 	}
 	return heldLock{f}, nil
@@ -58,7 +58,7 @@ func LockToLook(name string) (io.Closer, error) {
 	err = flock(f, syscall.LOCK_SH)
 	switch {
 	case errors.Is(err, syscall.EWOULDBLOCK):
-		err = fmt.Errorf("%s is %w by %s: stop that process, or look at a copy", name, ErrLocked, holder(f))
+		err = fmt.Errorf("%s is %w by %s: stop that process, or inspect a copy", name, ErrLocked, holder(f))
 		return nil, errors.Join(err, f.Close())
 	case err != nil:
 		return io.NopCloser(nil), f.Close()

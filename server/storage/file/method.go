@@ -78,7 +78,7 @@ func (o *osFile) try() error {
 		return err
 	}
 	if !bytes.Equal(read, b) {
-		return errors.New("it reads other bytes than it wrote")
+		return errors.New("the bytes read back differ from those written")
 	}
 	return nil
 }

@@ -147,7 +147,7 @@ func advice(err error) string {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return ": free space there, or move the data directory to a larger file system"
 	case errors.Is(err, syscall.EIO):
-		return ": look at the system's log, the device may be failing"
+		return ": check the system log, since the device may be failing"
 	}
 	return ""
 }

@@ -139,7 +139,7 @@ func TestAWriteThatBreaksARuleIsRefused(t *testing.T) {
 			{b[:Block], 1<<63 - Block, "the file ends at"},
 			{b[:Block], 1, "multiples of 4096"},
 			{b[:Block-1], 0, "multiples of 4096"},
-			{b[8:][:Block], 0, "take it from Aligned"},
+			{b[8:][:Block], 0, "allocate it with Aligned"},
 		} {
 			err := f.WriteSync(c.b, c.off)
 			if err == nil || !strings.Contains(err.Error(), c.want) {
@@ -195,7 +195,7 @@ func TestAWriteThatFailedIsTheLast(t *testing.T) {
 		}
 		o.f, o.direct = zero, nil // /dev/zero would accept any write
 		if err := o.WriteSync(pattern(1, 1), 0); !errors.Is(err, syscall.ENOSPC) ||
-			!strings.Contains(err.Error(), "after a write that failed") {
+			!strings.Contains(err.Error(), "after an earlier write failed") {
 			t.Errorf("%s, again: %v", m, err)
 		}
 	}

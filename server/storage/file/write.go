@@ -57,11 +57,11 @@ func (o *osFile) checkWrite(b []byte, off int64) error {
 	why := ""
 	switch {
 	case o.failed != nil:
-		return fmt.Errorf("write %d bytes at %d after a write that failed: %w", len(b), off, o.failed)
+		return fmt.Errorf("write %d bytes at %d after an earlier write failed: %w", len(b), off, o.failed)
 	case off%Block != 0 || len(b)%Block != 0:
 		why = fmt.Sprintf("both must be multiples of %d", Block)
 	case !isAligned(b):
-		why = fmt.Sprintf("the buffer must begin at a multiple of %d in memory: take it from Aligned", Block)
+		why = fmt.Sprintf("the buffer must be aligned to %d bytes in memory: allocate it with Aligned", Block)
 	case off < 0 || int64(len(b)) > o.size-off:
 		why = fmt.Sprintf("the file ends at %d", o.size)
 	default:

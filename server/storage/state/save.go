@@ -50,7 +50,7 @@ func (d *DB) NewSave() (Changes, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.o.ReadOnly {
-		return nil, errors.New("state: the database is open for reading only")
+		return nil, errors.New("state: the database was opened read-only")
 	}
 	d.saves++
 	s := &Save{d: d, work: make(chan []byte, maxQueued), w: newWriter(d, d.saves)}
@@ -110,7 +110,7 @@ func (s *Save) flush() {
 	}
 }
 
-var errOver = errors.New("the save is over")
+var errOver = errors.New("the save has already ended")
 
 // Commit applies the changes. They are durable once it has returned nil, and a crash before then leaves either all or
 // none of them. Commit waits for the disk, and may be called from a different goroutine than the earlier calls.
@@ -136,7 +136,7 @@ func (s *Save) Commit() error {
 		return s.w.fail(err)
 	}
 	if err := s.d.guard(func() error { return s.d.deleteFiles(s.w.emptied) }); err != nil {
-		return s.w.fail(fmt.Errorf("files of what was deleted: %w", err))
+		return s.w.fail(fmt.Errorf("remove the files of deleted ranges: %w", err))
 	}
 	return nil
 }

@@ -163,7 +163,7 @@ func (d *DB) openPebble(check bool) (*pebble.Options, error) {
 }
 
 // errDead is returned after a fatal error in Pebble.
-var errDead = errors.New("an error that was reported before ended the database")
+var errDead = errors.New("the database was closed after an earlier error")
 
 // unopened converts Pebble's failure to open the database into the error that Open returns.
 func (d *DB) unopened(err error) error {
@@ -344,7 +344,7 @@ func (l *logger) Errorf(format string, args ...any) { l.Infof(format, args...) }
 // its manifest, and it must not return. The calling goroutine therefore blocks here forever, along with any
 // locks that it holds.
 func (l *logger) Fatalf(format string, args ...any) {
-	_ = l.d.fail(fmt.Errorf("state: fatal error of pebble: "+format, args...))
+	_ = l.d.fail(fmt.Errorf("state: fatal error in Pebble: "+format, args...))
 	l.d.once.Do(func() { close(l.d.dead) })
 	select {}
 }

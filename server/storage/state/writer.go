@@ -116,7 +116,7 @@ func (w *writer) change(op byte, key, value []byte) error {
 		return t.w.Delete(key)
 	case opDeleteRange:
 		if t.to != nil {
-			return fmt.Errorf("range from %x to %x reaches into the one from %x", t.from, t.to, key)
+			return fmt.Errorf("the range from %x to %x overlaps the one from %x", t.from, t.to, key)
 		}
 		t.from, t.to = slices.Clone(key), slices.Clone(value)
 	}
@@ -131,7 +131,7 @@ func (w *writer) at(key []byte) (*table, error) {
 		w.tables[key[0]] = t
 	}
 	if order := bytes.Compare(key, t.last); t.last != nil && (order < 0 || order == 0 && !t.ranged) {
-		return nil, fmt.Errorf("key %x after %x: keys of a table must rise", key, t.last)
+		return nil, fmt.Errorf("key %x follows %x, but the keys of a table must be in ascending order", key, t.last)
 	}
 	if t.to != nil && bytes.Compare(key, t.to) >= 0 {
 		if err := w.closeRange(t, t.to); err != nil {

@@ -116,13 +116,13 @@ func TestWhatIsMissingIsDamage(t *testing.T) {
 				must(t, d.Remove(path(s)))
 			}
 			return nil
-		}, filepath.Join(testDir, "0000000001.log"), "there is no segment, but"},
+		}, filepath.Join(testDir, "0000000001.log"), "there is no segment, although"},
 		"the end of a segment": {
 			func(d *crashfs.Disk) error { return truncate(d, path(last), last.size-file.Block) }, path(last),
-			"was made with 32768 bytes, the file has 28672",
+			"was created with 32768 bytes, but the file has 28672",
 		},
 		"half a block": {
-			func(d *crashfs.Disk) error { return truncate(d, path(last), last.size-100) }, path(last), "no multiple of 4096",
+			func(d *crashfs.Disk) error { return truncate(d, path(last), last.size-100) }, path(last), "not a multiple of 4096",
 		},
 		"a whole file": {func(d *crashfs.Disk) error {
 			return d.Put(path(l.segs[1]), make([]byte, first.size))
@@ -164,8 +164,8 @@ func TestASegmentThatReplacesAnotherIsDamage(t *testing.T) {
 	}
 	must(t, d.Put(l.o.path(l.segs[0].name()), old))
 	_, err = open(options(d))
-	if c := corrupt(t, err); c.Offset != 2*file.Block || !strings.Contains(c.Reason, "frame 3 is not there") ||
-		!strings.Contains(c.Reason, "but frame 9 is, at 0 of data/log/0000000002.log") {
+	if c := corrupt(t, err); c.Offset != 2*file.Block || !strings.Contains(c.Reason, "frame 3 is missing") ||
+		!strings.Contains(c.Reason, "but frame 9 exists at byte 0 of data/log/0000000002.log") {
 		t.Errorf("%v", err)
 	}
 }
@@ -189,7 +189,7 @@ func TestAFrameOfAnotherPastIsDamage(t *testing.T) {
 	must(t, d.Put(name, contents[0]))
 	_, err := open(options(d))
 	if c := corrupt(t, err); c.Offset != 3*file.Block ||
-		!strings.Contains(c.Reason, "does not belong to the frame 3 before it") {
+		!strings.Contains(c.Reason, "does not continue the preceding frame 3") {
 		t.Errorf("%v", err)
 	}
 }

@@ -41,7 +41,7 @@ func (l *Log) usable() error {
 	case l.err == nil || errors.Is(l.err, errClosed) || l.o.ReadOnly:
 		return l.err
 	default:
-		return fmt.Errorf("the log has failed before and takes nothing more, restart the replica: %w", l.err)
+		return fmt.Errorf("the log accepts no more records after an earlier failure, so restart the replica: %w", l.err)
 	}
 }
 

@@ -21,7 +21,7 @@ func TestADamagedFirstFrameIsNoNewLog(t *testing.T) {
 		hurt := d.Copy()
 		must(t, hurt.Flip(name, off, 16))
 		_, err := open(options(hurt))
-		if c := corrupt(t, err); c.File != name || c.Offset != 0 || !strings.Contains(c.Reason, "something is at 4096") {
+		if c := corrupt(t, err); c.File != name || c.Offset != 0 || !strings.Contains(c.Reason, "there is data at byte 4096") {
 			t.Fatalf("bit at %d: %v", off, err)
 		}
 		// If the damaged frame is the only one, it is indistinguishable from an interrupted write, and no records are lost.
@@ -44,7 +44,7 @@ func TestAFirstFrameOfAnotherSegmentIsDamage(t *testing.T) {
 	must(t, other.MkdirAll(testDir))
 	must(t, other.Put(l.o.path(l.segs[0].name()), content))
 	_, err = open(options(other))
-	if c := corrupt(t, err); !strings.Contains(c.Reason, "frame 2 of segment 2 is there") {
+	if c := corrupt(t, err); !strings.Contains(c.Reason, "found frame 2 of segment 2") {
 		t.Errorf("%v", err)
 	}
 }
@@ -62,7 +62,7 @@ func TestOnlyOneSegmentMayBeWithoutAFrame(t *testing.T) {
 
 	must(t, d.Put(l.o.path("0000000003.log"), make([]byte, smallSegment)))
 	_, err := open(options(d))
-	if c := corrupt(t, err); !strings.Contains(c.Reason, "but segments up to 3 are") {
+	if c := corrupt(t, err); !strings.Contains(c.Reason, "but segments up to 3 exist") {
 		t.Errorf("%v", err)
 	}
 }

@@ -96,7 +96,7 @@ func parseHeader(b []byte) (h header, err error) {
 		kind:    kind(b[kindAt]),
 	}
 	if h.length > maxPayload || h.size() > int64(len(b)) {
-		return h, fmt.Errorf("a frame begins there that would have %d bytes, with %d left in the file", h.size(), len(b))
+		return h, fmt.Errorf("the frame there claims to have %d bytes, but only %d remain in the file", h.size(), len(b))
 	}
 	return h, nil
 }

@@ -45,7 +45,8 @@ func (o *Options) check() error {
 		o.SegmentBytes = DefaultSegmentBytes
 	}
 	if o.SegmentBytes < MinSegmentBytes || o.SegmentBytes%file.Block != 0 {
-		return fmt.Errorf("log segments of %d bytes: they must have a multiple of %d and at least %d, say %d",
+		return fmt.Errorf("log segments of %d bytes are invalid: the size must be a multiple of %d and at least %d, for "+
+			"example %d",
 			o.SegmentBytes, file.Block, MinSegmentBytes, DefaultSegmentBytes)
 	}
 	return nil
@@ -176,7 +177,7 @@ func (l *Log) Append(records []consensus.Record) error {
 func (l *Log) write(k kind, b []byte) error {
 	payload := len(b) - headerSize
 	if payload > maxPayload {
-		return l.fail(fmt.Errorf("append %d bytes to the log: a frame has at most %d, append fewer records at once",
+		return l.fail(fmt.Errorf("append %d bytes to the log: a frame holds at most %d, so append fewer records at once",
 			payload, maxPayload))
 	}
 	frame := l.frame.end(b)

@@ -91,7 +91,7 @@ func TestALogOfAnotherClusterIsRefused(t *testing.T) {
 	o.Cluster[0]++
 	_, err := open(o)
 	var c *CorruptError
-	if err == nil || errors.As(err, &c) || !strings.Contains(err.Error(), "the log is of cluster") {
+	if err == nil || errors.As(err, &c) || !strings.Contains(err.Error(), "the log belongs to cluster") {
 		t.Errorf("got %v", err)
 	}
 	if !d.Same(before) {

@@ -76,15 +76,15 @@ func (l *Log) files() (leftover []string, err error) {
 	}
 	for i := 1; i < len(l.segs); i++ {
 		if want := l.segs[i-1].number + 1; l.segs[i].number != want {
-			return nil, l.o.missing(want, "this segment is missing, %s is there", l.segs[i].name())
+			return nil, l.o.missing(want, "this segment is missing, although %s exists", l.segs[i].name())
 		}
 	}
 	if len(l.segs) == 0 && len(l.spares) > 0 {
 		spare := nameOf(l.spares[0].number, suffixSpare)
-		return nil, l.o.missing(1, "there is no segment, but %s, so there were some", spare)
+		return nil, l.o.missing(1, "there is no segment, although %s shows that there used to be some", spare)
 	}
 	if len(l.segs) == 0 && l.o.MustExist {
-		return nil, l.o.missing(1, "there is no segment, and there was a log")
+		return nil, l.o.missing(1, "there is no segment, although there used to be a log")
 	}
 	return leftover, nil
 }

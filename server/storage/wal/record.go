@@ -86,7 +86,7 @@ func (d *decoder) record() (r consensus.Record) {
 	r.Kind = consensus.RecordKind(d.U8())
 	has := d.U8()
 	if has&^flagsKnown != 0 {
-		d.fail("unknown flags %#02x of a record", has)
+		d.fail("a record has the unknown flags %#02x", has)
 		return r
 	}
 	r.Selected = has&flagSelected != 0
@@ -101,7 +101,7 @@ func (d *decoder) record() (r consensus.Record) {
 	if has&flagSet != 0 {
 		r.Set = list(d, "view changes", viewChangeSize, d.viewChange)
 		if len(r.Set) == 0 || len(r.Set) > protocol.MaxReplicas {
-			d.fail("set of %d view changes, there are at most %d replicas", len(r.Set), protocol.MaxReplicas)
+			d.fail("a set has %d view changes, but there are at most %d replicas", len(r.Set), protocol.MaxReplicas)
 		}
 	}
 	if has&flagCertificate != 0 {
@@ -133,7 +133,7 @@ func (d *decoder) message(r *consensus.Record) {
 		}
 		r.Msg = m
 	default:
-		d.fail("unknown kind %d of a message", k)
+		d.fail("unknown message kind %d", k)
 	}
 }
 
@@ -190,7 +190,7 @@ var fieldsOf = [...]byte{
 // checkShape checks that a record has the optional fields of its kind and no others.
 func checkShape(r *consensus.Record) error {
 	if r.Kind == 0 || int(r.Kind) >= len(fieldsOf) {
-		return fmt.Errorf("unknown kind %d of a record", r.Kind)
+		return fmt.Errorf("unknown record kind %d", r.Kind)
 	}
 	has := flags(r) &^ flagSelected
 	ok := has == fieldsOf[r.Kind] || r.Kind == consensus.RecAccept && has == 0
@@ -209,7 +209,7 @@ func checkShape(r *consensus.Record) error {
 	}
 	if !ok {
 		return fmt.Errorf("record of kind %d with batch %t, message %T, %d view changes, certificate %t: "+
-			"that kind has others",
+			"these parts do not match its kind",
 			r.Kind, r.Batch != nil, r.Msg, len(r.Set), r.Certificate != nil)
 	}
 	return nil
@@ -225,7 +225,7 @@ func checkNewView(r *consensus.Record, m *message.NewView, c crypto.ClusterID) e
 			return err
 		}
 		if ref := m.ViewChanges[i]; v.Replica != ref.Replica || v.NewView != m.View || v.Digest(c) != ref.Digest {
-			return fmt.Errorf("new view %d: view change %d is not the one of replica %d that it names", m.View, i, ref.Replica)
+			return fmt.Errorf("new view %d: view change %d is not the one that it names for replica %d", m.View, i, ref.Replica)
 		}
 	}
 	return nil

@@ -103,11 +103,11 @@ func inconsistent() map[string]consensus.Record {
 		"at 6 holds batch":              otherDigest,
 		"record of view 5 holds a view": view,
 		"record of view 5 with 3":       wrongView,
-		"its certificate proves 8, h is 9": {
+		"its certificate proves 8, but h is 9": {
 			Kind: consensus.RecViewChange, View: 4, Msg: unproven,
 		},
 		"with 2 view changes holds":                             missing,
-		"is not the one of replica 2":                           stranger,
+		"is not the one that it names for replica 2":            stranger,
 		"record of " + digest(8).String() + " at checkpoint 16": otherVote,
 		"holds a certificate of 8":                              otherProof,
 		"do not agree, or are not in order":                     disorder,
@@ -116,8 +116,8 @@ func inconsistent() map[string]consensus.Record {
 		"record of kind 4 with batch false, message *message.Checkpoint": {
 			Kind: consensus.RecViewChange, N: 8, Digest: digest(8), Msg: vote(8, 0),
 		},
-		"unknown kind 99": {Kind: 99},
-		"unknown kind 0":  {},
+		"unknown record kind 99": {Kind: 99},
+		"unknown record kind 0":  {},
 	}
 }
 

@@ -46,7 +46,7 @@ func (s *scan) load(seg *segment) error {
 		return err
 	}
 	if size > largestSegment {
-		return s.corrupt(0, "the file has %d bytes, a segment has at most %d", size, int64(largestSegment))
+		return s.corrupt(0, "the file has %d bytes, but a segment has at most %d", size, int64(largestSegment))
 	}
 	s.data = slices.Grow(s.data[:0], int(size))[:size]
 	if n, err := f.ReadAt(s.data, 0); n < len(s.data) {
@@ -95,7 +95,8 @@ func (s *scan) run() error {
 func (s *scan) segment(seg *segment) (why string, err error) {
 	l := s.l
 	if seg.size%file.Block != 0 || seg.size == 0 {
-		return "", s.corrupt(0, "the file has %d bytes, which is no multiple of %d: it was cut", seg.size, file.Block)
+		return "", s.corrupt(0, "the file has %d bytes, which is not a multiple of %d: it was truncated",
+			seg.size, file.Block)
 	}
 	l.stats.Torn = false
 	for seg.used < seg.size {
@@ -127,15 +128,15 @@ func (s *scan) follows(h *header, seg *segment) string {
 	l := s.l
 	switch {
 	case h.id != l.id:
-		return "a frame of another log is there"
+		return "found a frame of another log"
 	case h.counter != l.k+1:
-		return fmt.Sprintf("frame %d is there", h.counter)
+		return fmt.Sprintf("found frame %d", h.counter)
 	case h.segment != seg.number:
-		return fmt.Sprintf("frame %d of segment %d is there", h.counter, h.segment)
+		return fmt.Sprintf("found frame %d of segment %d", h.counter, h.segment)
 	case h.chain != l.chain:
-		return fmt.Sprintf("a frame %d is there that does not belong to the frame %d before it", h.counter, l.k)
+		return fmt.Sprintf("found a frame %d that does not continue the preceding frame %d", h.counter, l.k)
 	case (h.kind == kindSegment) != (seg.used == 0):
-		return fmt.Sprintf("frame %d is there, which is of kind %d", h.counter, h.kind)
+		return fmt.Sprintf("found frame %d with kind %d", h.counter, h.kind)
 	}
 	return ""
 }
@@ -149,7 +150,7 @@ func (s *scan) frame(off int64) (h header, frame []byte, reason string) {
 	}
 	frame = s.data[off:][:h.size()]
 	if want, got := binary.BigEndian.Uint32(frame[checksumAt:]), checksum(frame); want != got {
-		return h, nil, fmt.Sprintf("a frame is there whose checksum is %#08x and says %#08x", got, want)
+		return h, nil, fmt.Sprintf("found a frame whose checksum is %#08x instead of %#08x", got, want)
 	}
 	return h, frame, ""
 }
@@ -187,7 +188,7 @@ func (s *scan) payload(h *header, frame []byte, seg *segment, first bool) error 
 	case errors.As(err, &refused):
 		return fmt.Errorf("frame %d, at %d of %s: %w", h.counter, seg.used, s.path, err)
 	default:
-		return s.corrupt(seg.used, "frame %d is whole, and cannot be read: %v", h.counter, err)
+		return s.corrupt(seg.used, "frame %d is intact, but cannot be decoded: %v", h.counter, err)
 	}
 }
 
@@ -205,9 +206,9 @@ func (s *scan) begin(d *decoder, h *header, seg *segment, first bool) error {
 	case err != nil:
 		return err
 	case b.size != seg.size:
-		return s.corrupt(0, "the segment was made with %d bytes, the file has %d", b.size, seg.size)
+		return s.corrupt(0, "the segment was created with %d bytes, but the file has %d", b.size, seg.size)
 	case b.first != h.counter:
-		return fmt.Errorf("it counts itself as %d", b.first)
+		return fmt.Errorf("its header gives its number as %d", b.first)
 	}
 	seg.first = b.first
 	if err := s.oldest(b.oldest, seg); err != nil {
@@ -225,7 +226,7 @@ func (s *scan) begin(d *decoder, h *header, seg *segment, first bool) error {
 // oldest records the number of the first segment that must exist, which never decreases.
 func (s *scan) oldest(n uint64, seg *segment) error {
 	if n < s.l.oldest || n > seg.number {
-		return fmt.Errorf("it says that segment %d is the oldest one needed, which was %d in segment %d",
+		return fmt.Errorf("it says that segment %d is the oldest one needed, but that was %d according to segment %d",
 			n, s.l.oldest, seg.number)
 	}
 	s.l.oldest = n
@@ -238,7 +239,7 @@ func (s *scan) oldest(n uint64, seg *segment) error {
 func (s *scan) end(rest []segment, why string) error {
 	l := s.l
 	first, last := &l.segs[0], &l.segs[len(l.segs)-1]
-	expected := &CorruptError{l.o.path(last.name()), last.used, fmt.Sprintf("frame %d is not there (%s)", l.k+1, why)}
+	expected := &CorruptError{l.o.path(last.name()), last.used, fmt.Sprintf("frame %d is missing (%s)", l.k+1, why)}
 	if last.used == last.size && len(rest) > 0 {
 		expected.File, expected.Offset = l.o.path(rest[0].name()), 0
 	}
@@ -251,7 +252,7 @@ func (s *scan) end(rest []segment, why string) error {
 		}
 	}
 	if len(rest) > 1 {
-		expected.Reason += fmt.Sprintf(", but segments up to %d are", rest[len(rest)-1].number)
+		expected.Reason += fmt.Sprintf(", but segments up to %d exist", rest[len(rest)-1].number)
 		return expected
 	}
 	if first.number > l.oldest {
@@ -272,7 +273,7 @@ func (s *scan) later(seg *segment, from int64, expected *CorruptError) error {
 			continue
 		}
 		if h, _, reason := s.frame(off); reason == "" {
-			expected.Reason += fmt.Sprintf(", but frame %d is, at %d of %s", h.counter, off, s.path)
+			expected.Reason += fmt.Sprintf(", but frame %d exists at byte %d of %s", h.counter, off, s.path)
 			return expected
 		}
 	}
@@ -284,7 +285,7 @@ func (s *scan) later(seg *segment, from int64, expected *CorruptError) error {
 func (s *scan) nothing(rest []segment, why string) error {
 	l := s.l
 	name := l.o.path(rest[0].name())
-	damaged := &CorruptError{name, 0, "the log's first frame is not there (" + why + ")"}
+	damaged := &CorruptError{name, 0, "the log's first frame is missing (" + why + ")"}
 	if rest[0].number != 1 || len(rest) > 1 || len(l.spares) > 0 {
 		damaged.Reason += fmt.Sprintf(", but there are %d segments from %d on, and %d spares",
 			len(rest), rest[0].number, len(l.spares))
@@ -294,7 +295,7 @@ func (s *scan) nothing(rest []segment, why string) error {
 		return damaged
 	}
 	if i := slices.IndexFunc(s.data[file.Block:], func(b byte) bool { return b != 0 }); i >= 0 {
-		damaged.Reason += fmt.Sprintf(", but something is at %d", file.Block+i)
+		damaged.Reason += fmt.Sprintf(", but there is data at byte %d", file.Block+i)
 		return damaged
 	}
 	return nil

@@ -79,10 +79,12 @@ func (l *Log) appendBegin(b []byte, s *begin) []byte {
 // begin decodes the first frame of a segment, stopping at the live records.
 func (d *decoder) begin() (s begin, err error) {
 	if v := d.U16(); d.Err() == nil && v != Version {
-		return s, refused("the log has format version %d, this program knows %d: start the version that wrote it", v, Version)
+		return s, refused("the log has format version %d, but this program supports %d: start the version that wrote it",
+			v, Version)
 	}
 	if c := crypto.ClusterID(d.Digest()); d.Err() == nil && c != d.o.Cluster {
-		return s, refused("the log is of cluster %s, this is a replica of %s: check the data directory and the configuration",
+		return s, refused("the log belongs to cluster %s, but this replica belongs to %s: "+
+			"check the data directory and the configuration",
 			c, d.o.Cluster)
 	}
 	s = begin{size: int64(d.U64()), first: d.U64(), oldest: d.U64()}

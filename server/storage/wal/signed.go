@@ -86,7 +86,7 @@ func (d *decoder) signature() (s [crypto.SignatureSize]byte) {
 
 func (d *decoder) envelope() (epoch uint64, from message.ReplicaID, incarnation uint32) {
 	if v := d.U16(); v != message.Version && d.Err() == nil {
-		d.fail("message of version %d, this program knows %d", v, message.Version)
+		d.fail("a message has version %d, but this program supports %d", v, message.Version)
 	}
 	return d.U64(), message.ReplicaID(d.U16()), d.U32()
 }
@@ -102,7 +102,7 @@ func (d *decoder) checkpoint() message.Checkpoint {
 func (d *decoder) certificate() (c message.Certificate) {
 	c.Votes = list(d, "votes", voteSize, d.checkpoint)
 	if len(c.Votes) > protocol.MaxReplicas {
-		d.fail("certificate of %d votes, there are at most %d replicas", len(c.Votes), protocol.MaxReplicas)
+		d.fail("a certificate has %d votes, but there are at most %d replicas", len(c.Votes), protocol.MaxReplicas)
 	}
 	return c
 }
@@ -167,7 +167,8 @@ func checkViewChange(m *message.ViewChange) error {
 		return errors.New("a view change is missing")
 	}
 	if m.Certificate.N() != m.H {
-		return fmt.Errorf("view change of replica %d: its certificate proves %d, h is %d", m.Replica, m.Certificate.N(), m.H)
+		return fmt.Errorf("view change of replica %d: its certificate proves %d, but h is %d",
+			m.Replica, m.Certificate.N(), m.H)
 	}
 	return checkCertificate(&m.Certificate)
 }

@@ -31,17 +31,17 @@ import (
 
 var (
 	file    = flag.String("c", "pbft.yaml", "configuration `FILE`")
-	out     = flag.String("o", "", "`FILE` for what was recorded")
-	seed    = flag.Uint64("seed", 1, "what operations and pauses are drawn from")
+	out     = flag.String("o", "", "write the recorded history to `FILE`")
+	seed    = flag.Uint64("seed", 1, "random seed for the operations and pauses")
 	clients = flag.Int("clients", 16, "clients")
 	keys    = flag.Int("keys", 4, "keys")
-	ops     = flag.Int64("ops", 2000, "operations of all clients together; SIGTERM ends them earlier")
+	ops     = flag.Int64("ops", 2000, "total number of operations; SIGTERM ends the run earlier")
 	think   = flag.Duration("think", 10*time.Millisecond, "mean pause of a client between two operations")
-	timeout = flag.Duration("timeout", 30*time.Second, "until an operation without an answer is late")
-	hasty   = flag.Float64("hasty", 0, "share of the operations that are given up early, whatever became of them")
+	timeout = flag.Duration("timeout", 30*time.Second, "time after which an unanswered operation counts as late")
+	hasty   = flag.Float64("hasty", 0, "fraction of the operations that are abandoned early, whatever their outcome")
 	keyFile = flag.String("key", "", "`FILE` with the clients' private key")
-	toLoad  = flag.Int("load", 0, "put so many keys, as client bench names them, and end")
-	size    = flag.Int("size", 100, "bytes of the puts of -load")
+	toLoad  = flag.Int("load", 0, "put this many keys, named as pbft bench names them, and exit")
+	size    = flag.Int("size", 100, "size of each put of -load, in bytes")
 )
 
 func main() {

@@ -325,11 +325,11 @@ func TestWhatTheLogMustNotDoIsRefused(t *testing.T) {
 	_, missing := d.Open("d/b")
 	_, far := f.ReadAt(buffer, 2*file.Block)
 	for want, err := range map[string]error{
-		fs.ErrExist.Error():    existing,
-		"no multiple of 4096":  odd,
-		fs.ErrNotExist.Error(): errors.Join(nowhere, missing, d.Rename("d/b", "d/c"), d.Remove("d/b"), d.SyncDir("e")),
-		"another directory":    d.Rename("d/a", "e/a"),
-		"not in blocks": errors.Join(f.WriteSync(buffer[:100], 0), f.WriteSync(buffer[:file.Block], 512),
+		fs.ErrExist.Error():      existing,
+		"not a multiple of 4096": odd,
+		fs.ErrNotExist.Error():   errors.Join(nowhere, missing, d.Rename("d/b", "d/c"), d.Remove("d/b"), d.SyncDir("e")),
+		"another directory":      d.Rename("d/a", "e/a"),
+		"not aligned to blocks": errors.Join(f.WriteSync(buffer[:100], 0), f.WriteSync(buffer[:file.Block], 512),
 			f.WriteSync(nil, 0)),
 		"file.Aligned":    f.WriteSync(buffer[8:][:file.Block], 0),
 		"has 16384 bytes": errors.Join(f.WriteSync(buffer, 2*file.Block), f.WriteSync(buffer, -file.Block)),

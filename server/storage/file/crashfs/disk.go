@@ -145,7 +145,7 @@ func (d *Disk) Create(name string, size int64, _ func(int64)) (file.File, error)
 	case d.dead || asked != nil && !errors.Is(asked, ErrCrash):
 		return nil, d.refused(op, asked)
 	case size < 0 || size%file.Block != 0:
-		return nil, fmt.Errorf("%s: the size is no multiple of %d", op, file.Block)
+		return nil, fmt.Errorf("%s: the size is not a multiple of %d", op, file.Block)
 	case in == nil:
 		return nil, d.refused(op, fs.ErrNotExist)
 	case in.now[base] != nil:
@@ -196,7 +196,7 @@ func (d *Disk) change(op Op) error {
 	case in == nil || in.now[base] == nil:
 		return d.refused(op, fs.ErrNotExist)
 	case op.To != "" && filepath.Dir(op.To) != filepath.Dir(op.Name):
-		return fmt.Errorf("%s: to another directory is not simulated", op)
+		return fmt.Errorf("%s: renaming into another directory is not simulated", op)
 	}
 	c := change{op: op, old: base, undone: asked != nil}
 	if op.To != "" {

@@ -46,7 +46,7 @@ func (h *handle) ReadAt(b []byte, off int64) (int, error) {
 func (h *handle) WriteSync(b []byte, off int64) error {
 	op := Op{Kind: Write, Name: h.name, Off: off, Size: int64(len(b))}
 	if len(b) == 0 || len(b)%file.Block != 0 || off%file.Block != 0 {
-		return fmt.Errorf("%s: not in blocks of %d", op, file.Block)
+		return fmt.Errorf("%s: not aligned to blocks of %d bytes", op, file.Block)
 	}
 	if uintptr(unsafe.Pointer(unsafe.SliceData(b)))%file.Block != 0 {
 		return fmt.Errorf("%s: the buffer does not come from file.Aligned", op)
