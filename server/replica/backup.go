@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
@@ -26,19 +27,23 @@ const (
 	partBytes = 256 << 10
 )
 
-// A wantedCheckpoint is the checkpoint that a backup last waited for. Only the event loop uses it.
-type wantedCheckpoint struct {
-	n     uint64
-	since time.Time
+// A backupService holds what the replica knows about the backups that callers have asked for.
+type backupService struct {
+	readers atomic.Int32 // readers counts the backups that are being read.
+
+	// wanted is the checkpoint that a backup last waited for, and since is when the wait began. Only the event loop uses
+	// these fields.
+	wanted uint64
+	since  time.Time
 }
 
 // isOverdue records that a backup is waiting for checkpoint n, and reports whether the primary has had enough time to
 // produce it. The primary starts at most one such checkpoint per second.
-func (w *wantedCheckpoint) isOverdue(n uint64, now time.Time) bool {
-	if w.n != n {
-		w.n, w.since = n, now
+func (s *backupService) isOverdue(n uint64, now time.Time) bool {
+	if s.wanted != n {
+		s.wanted, s.since = n, now
 	}
-	return now.Sub(w.since) > 2*time.Second
+	return now.Sub(s.since) > 2*time.Second
 }
 
 // PrepareBackup asks the core for a checkpoint to back up. Only the primary acts on the request.
@@ -51,7 +56,7 @@ func (b backend) PrepareBackup(ctx context.Context, n uint64) (*pbftv1.PrepareBa
 			covering = max(covering, start.State.N+uint64(b.config().CheckpointInterval))
 		}
 		stable := b.core.Certificate().N()
-		if n > stable && b.wanted.isOverdue(n, time.Now()) {
+		if n > stable && b.backups.isOverdue(n, time.Now()) {
 			// In an idle cluster, nothing else would reveal that the primary is gone.
 			b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InComplaint}})
 		}
@@ -77,9 +82,10 @@ func (b backend) ReadBackupAs(ctx context.Context, n uint64, format uint32, send
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// A stalled reader may block send indefinitely, so its slot is freed when ctx ends rather than on return.
-	context.AfterFunc(ctx, func() { b.backups.Add(-1) })
-	if b.backups.Add(1) > maxBackups {
-		return fmt.Errorf("%d backups are read from replica %d already: ask another one", maxBackups, b.o.Index)
+	context.AfterFunc(ctx, func() { b.backups.readers.Add(-1) })
+	readers := b.backups.readers.Add(1)
+	if readers > maxBackups {
+		return fmt.Errorf("replica %d is already sending %d backups: ask another replica", b.o.Index, maxBackups)
 	}
 	late := time.AfterFunc(checkpointWait, func() {
 		cancel(fmt.Errorf("replica %d has no stable checkpoint at %d or above yet: "+
@@ -90,7 +96,9 @@ func (b backend) ReadBackupAs(ctx context.Context, n uint64, format uint32, send
 	if err != nil {
 		return err
 	}
-	late = time.AfterFunc(readerWait, func() { cancel(fmt.Errorf("nobody took a part of the backup for %v", readerWait)) })
+	late = time.AfterFunc(readerWait, func() {
+		cancel(fmt.Errorf("the caller has not read any more of the backup for %v", readerWait))
+	})
 	defer late.Stop()
 	h, err := b.backupHeader(c, format)
 	if err != nil {
@@ -99,7 +107,8 @@ func (b backend) ReadBackupAs(ctx context.Context, n uint64, format uint32, send
 	buf := backup.AppendHeader(nil, h)
 	for done := false; !done; {
 		var pieces []execution.Piece
-		if pieces, done, err = b.readPieces(ctx, c.read); err != nil {
+		pieces, done, err = b.readPieces(ctx, c.read)
+		if err != nil {
 			return err
 		}
 		for i := range pieces {
@@ -150,7 +159,7 @@ func (b backend) backupHeader(c certified, format uint32) (*backup.Header, error
 			return h, nil
 		}
 	}
-	return nil, fmt.Errorf("replica %d does not have the settings of epoch %d yet: ask another one",
+	return nil, fmt.Errorf("replica %d does not have the settings of epoch %d yet: ask another replica",
 		b.o.Index, state.Epoch)
 }
 
@@ -177,7 +186,8 @@ func (b backend) openCheckpoint(ctx context.Context, n uint64) (c certified, err
 				opened <- c
 			})
 		}})
-		if c, err = await(ctx, b.Replica, opened); err != nil {
+		c, err = await(ctx, b.Replica, opened)
+		if err != nil {
 			return c, causeOf(ctx, err)
 		}
 		if c.read == nil {
@@ -185,7 +195,8 @@ func (b backend) openCheckpoint(ctx context.Context, n uint64) (c certified, err
 		}
 	}
 	if message.CheckpointDigest(b.cluster, c.read.State()) != c.proof.Votes[0].Digest {
-		return c, fmt.Errorf("the state of replica %d is not what a quorum certified: ask another one", b.o.Index)
+		return c, fmt.Errorf("the state of replica %d is not the one that a quorum certified: ask another replica",
+			b.o.Index)
 	}
 	return c, nil
 }

@@ -129,7 +129,8 @@ func (w *witness) read() (err error) {
 	for _, e := range slices.Concat(saved, disputed) {
 		w.effects[e.N] = &e
 	}
-	if w.answers, err = w.data.ReadAnswers(); err != nil {
+	w.answers, err = w.data.ReadAnswers()
+	if err != nil {
 		return err
 	}
 	_, err = w.data.Replay(func(r *consensus.Record) error {

@@ -25,7 +25,8 @@ func (r *Replica) resolveCluster() (hasData bool, err error) {
 	var store func(trust.Chain)
 	r.limitFileVersions()
 	if r.file.Durability != config.Memory {
-		if r.dir, err = r.file.LocateData(r.o.Index); err != nil {
+		r.dir, err = r.file.LocateData(r.o.Index)
+		if err != nil {
 			return false, err
 		}
 		if err := r.adoptClusterID(); err != nil {
@@ -125,7 +126,7 @@ func (r *Replica) checkData(at consensus.Position, saved uint64) error {
 // earlier values, which may have been outdated or mistyped.
 func (r *Replica) reclaim() error {
 	r.cfg = r.file
-	if err := storage.Reclaim(r.dir, r.identity()); err != nil {
+	if err := storage.Reclaim(r.dir, r.identity(r.cfg)); err != nil {
 		return err
 	}
 	if _, err := r.resolveCluster(); err != nil {
@@ -148,8 +149,7 @@ func (r *Replica) checkFile() error {
 	canChange := now.Signed() && file.Signed() && len(now.Nodes) > 1 &&
 		now.StateMachine == file.StateMachine && now.ClientWindow == file.ClientWindow
 	if r.cfg != file && now == r.cfg && !canChange && file.Epoch == now.Epoch {
-		return storage.Matches(r.dir,
-			&storage.Identity{Cluster: r.cluster, Replica: r.o.Index, Incarnation: incarnation, Agreed: file.Agreed()})
+		return storage.Matches(r.dir, r.identity(file))
 	}
 	if now == file {
 		return nil
@@ -164,13 +164,13 @@ func (r *Replica) checkFile() error {
 // checkPlace returns an error unless index is that of a current replica in the configuration file.
 func checkPlace(file *config.Config, index int) error {
 	const newerFile = "if the replica was added since the file was written, " +
-		"use the one that \"pbft member list --file\" prints"
+		"use the file that \"pbft member list --file\" prints"
 	switch {
 	case index < 0 || index >= len(file.Nodes):
 		return fmt.Errorf("replica index %d is out of range: the configuration has nodes 0 to %d; %s",
 			index, len(file.Nodes)-1, newerFile)
 	case file.Nodes[index].Removed:
-		return fmt.Errorf("replica %d was removed: nodes[%d] in the configuration says so; %s", index, index, newerFile)
+		return fmt.Errorf("replica %d was removed, according to nodes[%d] in the configuration; %s", index, index, newerFile)
 	}
 	return nil
 }
@@ -182,8 +182,8 @@ func (r *Replica) adoptClusterID() error {
 	if err != nil || id == r.cluster {
 		return err
 	}
-	r.log.Warn("the id that follows from the addresses is not that of the data, which the cluster keeps; "+
-		"write it into the configuration, since a replica without data cannot know it",
+	r.log.Warn("the addresses have changed since the cluster was created, and the cluster keeps its original id; "+
+		"add that id to the configuration, because a replica without data cannot know it",
 		"cluster_id", crypto.Digest(id).Hex())
 	c := *r.file
 	c.ClusterID = id

@@ -58,7 +58,8 @@ func (r *Replica) watchDiskSpace(ctx context.Context) {
 			r.updateSpace(now)
 		}
 		if r.shouldStepDown(time.Now()) {
-			r.log.Warn("gives the view up: its disk is low, and others go on taking requests", "view", r.view.Load())
+			r.log.Warn("this replica is stepping down as primary, because its disk is low "+
+				"and the others are still accepting requests", "view", r.view.Load())
 			r.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDrain}})
 		}
 		select {
@@ -85,13 +86,15 @@ func (r *Replica) updateSpace(now storage.Space) {
 	check := &spaceCheck{Space: now}
 	if now.Free < now.Required {
 		check.low = fmt.Errorf("the disk of replica %d is low: the file system of %s has %d MiB free, "+
-			"%d MiB are needed before it takes new requests; free space there, or restart with a smaller history_keep",
+			"but the replica needs %d MiB before it accepts new requests; "+
+			"free some space there, or restart it with a smaller history_keep",
 			r.o.Index, r.disk.dir, now.Free>>20, (now.Required+1<<20-1)>>20)
 	}
 	r.space.last.Store(check)
 	switch {
 	case was != nil && check.low == nil:
-		r.log.Info("the disk has room again, requests are taken", "free_bytes", now.Free, "least_bytes", now.Required)
+		r.log.Info("the disk has room again, so requests are accepted",
+			"free_bytes", now.Free, "least_bytes", now.Required)
 	case was == nil && check.low != nil:
 		r.log.Warn("requests are refused", "reason", check.low, "free_bytes", now.Free, "least_bytes", now.Required)
 	}
@@ -126,7 +129,8 @@ func (r *Replica) shouldStepDown(now time.Time) bool {
 	}
 	w := &r.space
 	more := p.info.LastCommitted > w.committed
-	if w.committed = p.info.LastCommitted; more {
+	w.committed = p.info.LastCommitted
+	if more {
 		w.rose = now
 	}
 	since(&w.busy, now, r.checkSpace() != nil && r.leads() && now.Sub(w.rose) <= maxPause)

@@ -50,13 +50,13 @@ func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 		}
 	}
 	err := r.checkSpace()
-	for _, want := range []string{"replica 0", "/data/0", "5 MiB free", "128 MiB are needed",
-		"free space there", "history_keep"} {
+	for _, want := range []string{"replica 0", "/data/0", "5 MiB free", "needs 128 MiB",
+		"free some space there", "history_keep"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q lacks %q", err, want)
 		}
 	}
-	if told["requests are refused"] != 2 || told["the disk has room again, requests are taken"] != 1 {
+	if told["requests are refused"] != 2 || told["the disk has room again, so requests are accepted"] != 1 {
 		t.Errorf("the log says %v", told)
 	}
 	before := r.inbox.waiting()

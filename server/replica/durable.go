@@ -49,7 +49,8 @@ func (r *Replica) buildMemory(sm statemachine.StateMachine) (engine *execution.E
 	if err := r.requireFirstState(&c, "memory"); err != nil {
 		return nil, err
 	}
-	if r.core, err = consensus.New(c, r.sign()); err != nil {
+	r.core, err = consensus.New(c, r.sign())
+	if err != nil {
 		return nil, err
 	}
 	return execution.New(engineConfig(r.cfg, r.o.Index), &guardedReader{hosted: application{sm, &r.applying}, log: r.log})
@@ -75,7 +76,7 @@ func (r *Replica) buildDurable(sm statemachine.StateMachine) (*execution.Engine,
 	if failed != nil {
 		return nil, errors.Join(err, failed)
 	}
-	r.log.Error("the data is damaged; this replica starts without it and rejoins. Replace the disk soon",
+	r.log.Error("the data is damaged; this replica will start without it and rejoin, but the disk should be replaced",
 		"err", err, "moved_to", aside)
 	return r.openData(dir, sm)
 }
@@ -89,7 +90,7 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 	r.disk = d
 	if d.store, err = storage.Open(storage.Options{
 		Dir: dir, Limits: limits(r.cfg), Logger: r.log, Failed: d.stateFailed, Nodes: r.file.Nodes,
-		Identity: *r.identity(), Expendable: execution.Expendable, Lost: r.fileLost,
+		Identity: *r.identity(r.cfg), Expendable: execution.Expendable, Lost: r.fileLost,
 	}); err != nil {
 		return nil, err
 	}
@@ -156,7 +157,8 @@ func (r *Replica) openData(dir string, sm statemachine.StateMachine) (engine *ex
 // stateFailed halts the replica after an error in the saved state. While the data is still being opened it only records
 // the error, because the replica can then set the data aside and continue.
 func (d *disk) stateFailed(err error) {
-	if d.failure.Store(&err); d.opened.Load() {
+	d.failure.Store(&err)
+	if d.opened.Load() {
 		d.r.diskFailed(err)
 	}
 }
@@ -168,22 +170,24 @@ func stateError(dir string, err error) error {
 	if !errors.Is(err, execution.ErrDamaged) {
 		return fmt.Errorf("data directory %s: %w", dir, err)
 	}
-	return fmt.Errorf("data directory %s: %w, though the disk's checksums hold. Nothing was changed. "+
-		"If other replicas say the same, start the release that ran before, and report it as a bug. "+
-		"Otherwise test this machine's memory, then move the directory away and start: the replica rejoins", dir, err)
+	return fmt.Errorf("data directory %s: %w, although the disk's checksums are valid. Nothing was changed. "+
+		"If other replicas report the same, go back to the previous release and report a bug. "+
+		"Otherwise test this machine's memory, move the directory away, and start the replica, which will rejoin",
+		dir, err)
 }
 
 // diskFailed halts the replica. After a failed write or sync nothing is known about the
 // content of the disk, and the replica could contradict a vote that it sent.
 func (r *Replica) diskFailed(err error) {
-	r.halt(fmt.Sprintf("the disk failed, and this replica takes no part any more: %v", err))
+	r.halt(fmt.Sprintf("the disk failed, so this replica no longer takes part: %v", err))
 }
 
 // historyLost logs that part of the history is no longer readable. The protocol does not need it, so the replica
 // continues.
 func (r *Replica) historyLost(err error) {
 	r.disk.lost.Store(true)
-	r.log.Error("the disk has damaged old batches, and the replica fetches them from the others", "err", err)
+	r.log.Error("some old batches on the disk are damaged; this replica will fetch them from the others",
+		"err", err)
 }
 
 // fileLost logs the loss of a database file and schedules a scan of the history. The damage may have been found by a
@@ -256,7 +260,7 @@ func (d *disk) close() {
 		err, d.past.answers = answers.Close(), nil
 	}
 	if err := errors.Join(err, d.store.Close()); err != nil {
-		d.r.log.Error("data directory", "err", err)
+		d.r.log.Error("cannot close the data directory", "err", err)
 	}
 }
 

@@ -36,7 +36,8 @@ type finisher struct {
 func (f *finisher) run(dir string) (err error) {
 	first, sm := f.old.Config, f.o.StateMachine
 	if sm == nil {
-		if sm, err = stateMachine(first.StateMachine); err != nil {
+		sm, err = stateMachine(first.StateMachine)
+		if err != nil {
 			return err
 		}
 	}
@@ -66,7 +67,8 @@ func (f *finisher) run(dir string) (err error) {
 	c.Remembers = storage.Remembers(dir, first.Digest())
 	app := &recorder{application: application{sm, &stopwatch{}}}
 	var loaded *execution.Loaded
-	if f.engine, loaded, err = execution.Open(c, app, store.State); err != nil {
+	f.engine, loaded, err = execution.Open(c, app, store.State)
+	if err != nil {
 		return err
 	}
 	y, err := f.readLog(dir, store, loaded)
@@ -76,11 +78,12 @@ func (f *finisher) run(dir string) (err error) {
 	core := y.Replica()
 	at := y.Position()
 	if next := f.o.Config.Epoch; next != at.Epoch+1 { // configuration changes and rejoins also begin epochs
-		return fmt.Errorf("epoch is %d in the new configuration, and %d in %s: write epoch: %d",
+		return fmt.Errorf("epoch is %d in the new configuration, but %d in %s: write epoch: %d",
 			next, at.Epoch, f.o.Dir, at.Epoch+1)
 	}
 	effects, _ := store.ReadEffects() // whatever a damaged file lacks is executed again and compared
-	if app.load(effects, loaded.N); f.o.Replay {
+	app.load(effects, loaded.N)
+	if f.o.Replay {
 		app.effects = app.upTo(at.LowWatermark)
 	}
 	last, timeUS := f.replay(core, loaded)
@@ -171,7 +174,8 @@ func (f *finisher) noteChange(n uint64, what string) {
 func (f *finisher) compareSettings() (err error) {
 	now, next := f.old.Config, f.o.Config
 	if e := f.engine.LatestEpoch(); e != nil && e.Settings != nil {
-		if now, err = now.WithShared(e.Settings); err != nil {
+		now, err = now.WithShared(e.Settings)
+		if err != nil {
 			return err
 		}
 	}

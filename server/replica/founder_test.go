@@ -17,7 +17,7 @@ func TestAFoundersNextKeyMayHaveEitherName(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &Replica{o: Options{Index: 2, KeyFile: filepath.Join(dir, identity.FounderKey)}}
+		r := &keyring{index: 2, keyFile: filepath.Join(dir, identity.FounderKey)}
 		if line, problem := r.nextKey(); (line == publicLine(key)) != found || problem != "" {
 			t.Errorf("with %s, the next key is %q, and the problem %q", name, line, problem)
 		}

@@ -25,15 +25,16 @@ func (b backend) CanHandOver(view uint64) error {
 	case state == nil:
 		return errors.New("the replica is starting: try again")
 	case len(state.info.Members) == 1:
-		return errors.New("the cluster has a single replica, so there is none to take over")
+		return errors.New("the cluster has a single replica, so no other can take over")
 	case state.info.View != view || state.info.Primary != b.o.Index:
 		return fmt.Errorf("replica %d does not lead view %d: it is in view %d, whose primary is replica %d",
 			b.o.Index, view, state.info.View, state.info.Primary)
 	case state.info.Status != message.Normal && state.info.Status != message.Changing:
-		return fmt.Errorf("replica %d is %s and cannot hand over: the others replace it once a request waits",
+		return fmt.Errorf("replica %d is %s and cannot hand over: "+
+			"the others will replace it once a request is waiting",
 			b.o.Index, state.info.Status)
 	case b.connected() < b.quorum():
-		return fmt.Errorf("%d replicas are connected, and a new view needs %d: start the others first",
+		return fmt.Errorf("%d replicas are connected, but a new view needs %d: start the others first",
 			b.connected(), b.quorum())
 	}
 	return nil

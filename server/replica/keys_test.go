@@ -50,8 +50,8 @@ func TestAReplicaStartsWithItsOwnKeyAlone(t *testing.T) {
 		cfg        *config.Config
 		file, want string
 	}{
-		{keyed, files[1], "replica-1.pem is that of replica 1, this is replica 2"},
-		{keyed, files[4], "which is the key of no replica; nodes[2].key is MCow"},
+		{keyed, files[1], "replica-1.pem belongs to replica 1, but this is replica 2"},
+		{keyed, files[4], "does not belong to any configured replica; nodes[2].key is MCow"},
 		{keyed, "", "replica 2 needs the file with its private key"},
 		{keyed, filepath.Join(dir, "none.pem"), "no such file"},
 		{keyed, open, "has mode 0644, so others can read it: run chmod 600"},

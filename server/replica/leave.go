@@ -30,7 +30,7 @@ type RemovedError struct {
 
 func (e *RemovedError) Error() string {
 	return fmt.Sprintf("replica %d was removed from its cluster: "+
-		"since epoch %d it has no part in it, and its data may be deleted", e.Index, e.Epoch)
+		"it has not been a member since epoch %d, and its data may be deleted", e.Index, e.Epoch)
 }
 
 // A departure is the reason why a process has no part in an epoch.
@@ -45,6 +45,23 @@ func (d *departure) Unwrap() error { return d.error }
 
 // Is makes a departure match ErrLeft.
 func (d *departure) Is(target error) bool { return target == ErrLeft }
+
+// An exit records that this process has left its cluster.
+type exit struct {
+	removed         chan struct{} // removed is closed once departure is set.
+	departure       *departure
+	leftBeforeStart bool // leftBeforeStart is set if the data already showed the departure.
+}
+
+// depart records a departure, and reports whether it is the first. Only New and the event loop call it.
+func (e *exit) depart(d *departure) (first bool) {
+	if e.departure != nil {
+		return false
+	}
+	e.departure = d
+	close(e.removed)
+	return true
+}
 
 // departureFrom returns why this process has no part in an epoch with the given configuration, or nil
 // if it has one.
@@ -91,11 +108,9 @@ func (r *Replica) checkRetired(d *departure) error {
 func (r *Replica) leave(m *message.EpochStart, d *departure) error {
 	text := d.Error()
 	r.reason.Store(&text)
-	r.leaveOnce.Do(func() {
+	if r.depart(d) {
 		r.log.Warn("this replica stops once the others know of the change", "epoch", m.Number(), "reason", text)
-		r.departure = d
-		close(r.removed)
-	})
+	}
 	return r.transport.Load().Leave(m)
 }
 
@@ -108,7 +123,7 @@ func (r *Replica) finishLeaving(ctx context.Context) error {
 	known, i := r.known.Cluster(), r.o.Index
 	if now := known.Replicas(); r.departure.final && r.departure.key != "" &&
 		i < len(now) && now[i].Key == r.departure.key {
-		return fmt.Errorf("replica %d had no part in epoch %d, but is a member again in epoch %d: start it again",
+		return fmt.Errorf("replica %d was not a member in epoch %d, but is a member again in epoch %d: start it again",
 			i, r.departure.epoch, known.Epoch())
 	}
 	if handedOver() && r.departure.final && r.dir != "" {

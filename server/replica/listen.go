@@ -63,13 +63,15 @@ func (r *Replica) listen() error {
 		return err
 	}
 	if r.o.PublicListener == nil {
-		if r.o.PublicListener, err = listenOn(addrs, node.Port, net.Listen, r.log); err != nil {
+		r.o.PublicListener, err = listenOn(addrs, node.Port, net.Listen, r.log)
+		if err != nil {
 			return fmt.Errorf("public port of replica %d: %w%s", r.o.Index, err,
 				hint(err, "is another replica running? port and peer_port are set in the configuration"))
 		}
 	}
 	if r.o.PeerListener == nil {
-		if r.o.PeerListener, err = listenOn(addrs, node.PeerPort, net.Listen, r.log); err != nil {
+		r.o.PeerListener, err = listenOn(addrs, node.PeerPort, net.Listen, r.log)
+		if err != nil {
 			return fmt.Errorf("peer port of replica %d: %w%s", r.o.Index, err,
 				hint(err, "set peer_port in the configuration if it is taken"))
 		}
@@ -80,8 +82,8 @@ func (r *Replica) listen() error {
 // hint returns advice about a port that could not be opened. taken is the advice for a port that is in use.
 func hint(err error, taken string) string {
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
-		return " (host is no address of this machine: " +
-			"is the index the right one? In a container, or behind address translation, set listen: 0.0.0.0)"
+		return " (the configured host is not an address of this machine: " +
+			"check the replica's index; in a container or behind address translation, set listen: 0.0.0.0)"
 	}
 	return " (" + taken + ")"
 }
@@ -105,7 +107,8 @@ func listenAddresses(
 	found, err := lookup(name)
 	var loopback, others []netip.Addr
 	for _, a := range found {
-		if a = a.Unmap(); a.IsLoopback() {
+		a = a.Unmap()
+		if a.IsLoopback() {
 			loopback = append(loopback, a)
 		} else {
 			others = append(others, a)
@@ -116,19 +119,20 @@ func listenAddresses(
 		loopback = []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
 	case name == "localhost":
 	case err != nil:
-		return nil, fmt.Errorf("where to listen: %w (this machine must know the name, or set listen to an address, "+
-			"such as 0.0.0.0 for all of them)", err)
+		return nil, fmt.Errorf("cannot tell where to listen: %w (make the name resolve on this machine, "+
+			"or set listen to an address, such as 0.0.0.0 for all of them)", err)
 	case len(others) > 0 && others[0].IsUnspecified():
 		return allAddresses, nil
 	case len(others) > 0:
 		return inOrder(others), nil
 	case listen == "" && !config.IsLoopback(host): // Debian maps the machine's own name to 127.0.1.1
-		log.Warn("listening on every address of this machine, since host means loopback here; "+
-			"listen in the configuration names one", "host", host, "is", loopback)
+		log.Warn("listening on every address of this machine, because the host name resolves to loopback here; "+
+			"set listen in the configuration to choose one address", "host", host, "is", loopback)
 		return allAddresses, nil
 	}
 	if !config.IsLoopback(host) {
-		log.Warn("listening on loopback only: no other machine reaches this replica", "host", host, "listen", listen)
+		log.Warn("listening on loopback only, so no other machine can reach this replica",
+			"host", host, "listen", listen)
 	}
 	return inOrder(loopback), nil
 }

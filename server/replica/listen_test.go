@@ -38,7 +38,7 @@ func TestAReplicaListensWhereItsPeersCanReachIt(t *testing.T) {
 		{"0.0.0.0", "db1", "[invalid IP]", ""},
 		{"::", "db1", "[invalid IP]", ""},
 		{"10.0.0.5", "db.example.com", "[10.0.0.5]", ""},
-		{"localhost", "db1", "[127.0.0.1 ::1]", "no other machine reaches this replica"},
+		{"localhost", "db1", "[127.0.0.1 ::1]", "no other machine can reach this replica"},
 		{"", "nowhere", "", "set listen to an address"},
 	} {
 		var log bytes.Buffer

@@ -2,16 +2,13 @@ package replica
 
 import (
 	"bytes"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"net"
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/protocol"
-	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
 	"github.com/pbft-go/pbft/server/transport"
@@ -84,16 +81,6 @@ func (r *Replica) reconfigure(settings []byte) (consensus.Config, error) {
 	return c, nil
 }
 
-// useKey makes a core sign with a key, or with the development key if key is nil.
-func (r *Replica) useKey(c *consensus.Config, key ed25519.PrivateKey) {
-	signer := r.signerWith(key)
-	c.Sign = func(tag crypto.Tag, b []byte) [crypto.SignatureSize]byte { return signer.Sign(r.cluster, tag, b) }
-	c.SignGroup = func(signed []byte) []byte {
-		sig := request.SignGroup(signer, r.cluster, signed)
-		return sig[:]
-	}
-}
-
 // adoptEpoch switches to the configuration and key of the epoch that the core is in. If this process has no part in
 // that epoch, it returns a departure instead. m is nil for the epoch that the data began with. Only New and the event
 // loop call it.
@@ -103,9 +90,11 @@ func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
 		if err := r.known.Add(m); err != nil {
 			return nil, err
 		}
-		if next.settings = m.Epoch.Settings; next.settings != nil {
+		next.settings = m.Epoch.Settings
+		if next.settings != nil {
 			var err error
-			if next.cfg, err = r.cfg.WithShared(next.settings); err != nil {
+			next.cfg, err = r.cfg.WithShared(next.settings)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -121,7 +110,7 @@ func (r *Replica) adoptEpoch(m *message.EpochStart) (*departure, error) {
 	switch {
 	case err == nil:
 	case r.mayBeLaterKey(key):
-		r.log.Warn("this replica's key is not that of its epoch, so it asks its peers for a later epoch",
+		r.log.Warn("this replica's key does not match its current epoch, so it asks its peers for a later epoch",
 			"epoch", epoch, "err", err)
 	default:
 		return nil, err
@@ -188,7 +177,7 @@ func (r *Replica) serveLinks(t *transport.Transport) {
 	ln := r.peerPort.listener()
 	r.links.Go(func() {
 		if err := t.Serve(ln); err != nil && !errors.Is(err, net.ErrClosed) {
-			r.log.Error("peer port", "err", err)
+			r.log.Error("the peer port has stopped accepting links", "err", err)
 		}
 	})
 	t.Start()

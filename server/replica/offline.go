@@ -55,7 +55,8 @@ func checkProofs(dir string, out io.Writer) error {
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("proofs of earlier epochs: %w; the replica can start, and fetches them from the others", err)
+		return fmt.Errorf("proofs of earlier epochs: %w; the replica can still start, "+
+			"and will fetch them from the others", err)
 	case len(chain) == 0:
 		fmt.Fprintln(out, "proofs: none")
 	case chain.Complete():
@@ -70,7 +71,8 @@ func checkProofs(dir string, out io.Writer) error {
 func checkEffects(i *storage.Inspection, out io.Writer) error {
 	list, err := i.ReadEffects()
 	if err != nil {
-		return fmt.Errorf("%w; start the replica with the program that ran before, which executes the rest again", err)
+		return fmt.Errorf("%w; start the replica with the program that last ran it, "+
+			"which will execute the remaining batches again", err)
 	}
 	if len(list) > 0 {
 		fmt.Fprintf(out, "effects: the state after batch %d was saved by an orderly stop\n", list[len(list)-1].N)
@@ -87,7 +89,7 @@ func checkContent(dir string, i *storage.Inspection, out io.Writer) (start *mess
 	if lost != nil && !errors.Is(lost, execution.ErrHistory) {
 		return nil, stateError(dir, lost)
 	}
-	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are right\n",
+	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are correct\n",
 		sum.N, sum.Keys, sum.KeyBytes, sum.Clients)
 	if len(sum.History) > 0 {
 		fmt.Fprint(out, "history: batches ")
@@ -130,9 +132,9 @@ func checkContent(dir string, i *storage.Inspection, out io.Writer) (start *mess
 	}
 	switch {
 	case p.Lost:
-		fmt.Fprintln(out, "this replica has lost votes that it sent: it votes again once it has rejoined")
+		fmt.Fprintln(out, "this replica has lost votes that it sent: it will vote again once it has rejoined")
 	case !p.Joined:
-		fmt.Fprintln(out, "this replica never took part")
+		fmt.Fprintln(out, "this replica has never taken part")
 	}
 	if i.Lost != nil { // this error names the files
 		lost = fmt.Errorf("%w: %w", i.Lost, execution.ErrHistory)
@@ -142,8 +144,8 @@ func checkContent(dir string, i *storage.Inspection, out io.Writer) (start *mess
 
 // lostSave returns the message for a disk that has lost a saved state while the log still holds all the batches.
 func lostSave(saved, now uint64) string {
-	return fmt.Sprintf("the disk has lost the state that was saved after batch %d, and has the one after %d; "+
-		"the log still has the batches between them. Check the disk", saved, now)
+	return fmt.Sprintf("the disk has lost the state that was saved after batch %d, and has only the one after batch %d; "+
+		"the log still has the batches in between, but the disk should be checked", saved, now)
 }
 
 // dumpPage is the number of bytes of operations that Dump reads at a time.

@@ -31,7 +31,7 @@ func (p *peerPort) run(log *slog.Logger) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			log.Warn("peer port: a connection was not accepted", "err", err)
+			log.Warn("cannot accept a connection on the peer port", "err", err)
 			time.Sleep(acceptPause)
 			continue
 		}

@@ -1,8 +1,9 @@
 // Package replica runs one replica of a cluster. It connects the consensus core to a clock, the network, the disk, an
 // application and a public port.
 //
-// To run your own application, pass it to [New] in [Options] and call [Replica.Run]; docs/application.md shows an
-// example. [Check], [Dump], [Seal] and [Restore] work on the data directories of stopped replicas.
+// The easiest way to run your own application is package pbftd, which adds a complete command line. To run a replica
+// inside another program instead, pass the application to [New] in [Options] and call [Replica.Run]. [Check],
+// [Compare], [Dump], [Seal] and [Restore] work on the data directories of stopped replicas.
 //
 // # Data flow
 //
@@ -19,7 +20,8 @@
 //
 // # Files
 //
-//   - Starting and stopping: replica.go, configfile.go, keys.go, listen.go, peerport.go, application.go.
+//   - Starting and stopping: replica.go, stop.go, configfile.go, keyring.go, keys.go, listen.go, peerport.go,
+//     application.go.
 //   - The two main goroutines: loop.go, executor.go.
 //   - Calls from the gateway: backend.go, read.go, current.go, receipt.go, backup.go, handover.go, proposals.go,
 //     configuration.go.
@@ -28,13 +30,13 @@
 //     withhold.go.
 //   - Epochs: members.go, settings.go, versions.go, leave.go.
 //   - Monitoring: health.go, status.go, metrics.go, events.go, commits.go, trace.go.
-//   - Tools for stopped replicas: offline.go, seal.go, finish.go, restore.go, restoredir.go.
+//   - Tools for stopped replicas: offline.go, compare.go, seal.go, finish.go, restore.go, restoredir.go.
 //   - Deliberately faulty replicas, built only with the tag liar: lie_on.go, lie_views.go.
 package replica
 
 import (
+	"cmp"
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -44,12 +46,10 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/trace"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/server/consensus"
-	"github.com/pbft-go/pbft/server/driver"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/gateway"
 	"github.com/pbft-go/pbft/server/logqueue"
@@ -61,10 +61,10 @@ import (
 // incarnation is the incarnation that every data directory's marker file records. Later ones are recorded in the log.
 const incarnation = message.FirstIncarnation
 
-// stopTimeout bounds how long a stopping replica waits for calls in progress.
-const stopTimeout = 5 * time.Second
-
 // Options configure a replica. Config and Index, the replica's position in Config.Nodes, are required.
+//
+// New does not refuse a configuration without keys whose addresses other machines can reach, as pbftd does. Call
+// Config.CheckAddresses first, unless that is intended.
 type Options struct {
 	Config *config.Config
 	Index  int
@@ -74,7 +74,9 @@ type Options struct {
 	Logger *slog.Logger
 	// Version is the program's version, which the replica reports in its status and metrics.
 	Version string
-	// Together is the number of replicas in this process, which share its limit on open files. Zero means one.
+	// ReplicasInProcess is the number of replicas in this process, which share its limit on open files. Zero means one.
+	ReplicasInProcess int
+	// Together is the former name of ReplicasInProcess, and is used if that is zero.
 	Together int
 	// KeyFile names the file with this replica's private key. It is required if Config lists keys.
 	KeyFile string
@@ -137,9 +139,7 @@ type Replica struct {
 	dir     string             // dir is the data directory, or empty if durability is memory.
 	log     *slog.Logger       // log writes to logs, and never blocks.
 	logs    *logqueue.Queue
-	cluster crypto.ClusterID
-	key     ed25519.PrivateKey // key signs checkpoints and view changes, and authenticates links.
-	auth    *auth.Auth         // auth holds the clients' access rights. It is nil if they have no keys.
+	auth    *auth.Auth // auth holds the clients' access rights. It is nil if they have no keys.
 
 	core           *consensus.Replica
 	inbox          *inbox
@@ -172,35 +172,48 @@ type Replica struct {
 	status   atomic.Uint32                      // status holds a message.ReplicaStatus, which reason explains.
 	reason   atomic.Pointer[string]
 	halted   chan struct{} // halted is closed by halt.
-	haltMu   sync.Once
-
-	// These fields say how far the state can be trusted; see withhold.go.
-	verdict   consensus.Verdict      // verdict is the last verdict that the event loop published.
-	disputed  atomic.Uint64          // disputed is verdict.Disputed.
-	confirmed atomic.Uint64          // confirmed is verdict.Confirmed.
-	changed   atomic.Pointer[string] // changed describes an answer that differs from an earlier run.
-
-	removed         chan struct{} // removed is closed once departure is set.
-	departure       *departure
-	leaveOnce       sync.Once
-	leftBeforeStart bool // leftBeforeStart is set if the data already showed the departure.
+	haltOnce sync.Once
 
 	stopping atomic.Bool
 
-	hasReads   bool         // hasReads is set if the application can answer reads without ordering.
-	backups    atomic.Int32 // backups counts the backups that are being read.
-	wanted     wantedCheckpoint
+	// These parts are embedded, because the rest of the replica uses their fields throughout.
+	keyring
+	stateTrust
+	exit
+	timings
+
+	hasReads   bool // hasReads is set if the application can answer reads without ordering.
+	backups    backupService
 	complaints atomic.Uint64
 	skipped    atomic.Uint64 // skipped counts ordered groups whose clients lacked the right to submit them.
-	iterations durations     // iterations times the iterations of the event loop.
+}
+
+// stateTrust says how far the replica's state can be trusted; see withhold.go. Any goroutine may read its atomics.
+type stateTrust struct {
+	verdict   consensus.Verdict      // verdict is the last verdict that the event loop published, and belongs to it.
+	disputed  atomic.Uint64          // disputed is verdict.Disputed.
+	confirmed atomic.Uint64          // confirmed is verdict.Confirmed.
+	changed   atomic.Pointer[string] // changed describes an answer that differs from an earlier run.
+}
+
+// timings measures the replica's work, for its metrics and health checks.
+type timings struct {
+	iterations durations // iterations times the iterations of the event loop.
 	commits    commitClock
 	syncs      durations // syncs times the appends to the write-ahead log, including their syncs.
 	writing    stopwatch // writing runs during a write to the write-ahead log.
 	applying   stopwatch // applying runs while the application executes a batch.
 }
 
+func newTimings() timings {
+	return timings{iterations: newDurations(), syncs: newDurations(), commits: commitClock{durations: newDurations()}}
+}
+
 // New creates a replica, opens its ports and loads its data. Call Run to start it.
 func New(o Options) (*Replica, error) {
+	if o.Config == nil {
+		return nil, errors.New("replica: Options.Config is required")
+	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -208,11 +221,12 @@ func New(o Options) (*Replica, error) {
 		return nil, err
 	}
 	r := &Replica{
-		o: o, file: o.Config, cfg: o.Config, cluster: o.Config.ClusterID,
-		inbox: newInbox(len(o.Config.Nodes)), halted: make(chan struct{}), removed: make(chan struct{}), started: time.Now(),
-		iterations: newDurations(), syncs: newDurations(), commits: commitClock{durations: newDurations()},
-		startingReason: "it has just started and waits for a quorum of its peers; " +
-			"if this lasts, its log says why links are missing",
+		o: o, file: o.Config, cfg: o.Config,
+		keyring: keyring{cluster: o.Config.ClusterID, index: o.Index, keyFile: o.KeyFile},
+		inbox:   newInbox(len(o.Config.Nodes)), halted: make(chan struct{}), started: time.Now(),
+		exit: exit{removed: make(chan struct{})}, timings: newTimings(),
+		startingReason: "it has just started and is waiting for a quorum of its peers; " +
+			"if this continues, its log explains why links are missing",
 	}
 	r.log, r.logs = logqueue.New(o.Logger)
 	r.events.r, r.events.seen, r.events.refused = r, make(map[eventKey]*eventCount), make(map[consensus.Reason]uint64)
@@ -244,7 +258,8 @@ func (r *Replica) build() error {
 	}
 	sm := r.o.StateMachine
 	if sm == nil {
-		if sm, err = stateMachine(r.cfg.StateMachine); err != nil {
+		sm, err = stateMachine(r.cfg.StateMachine)
+		if err != nil {
 			return err
 		}
 	}
@@ -279,7 +294,8 @@ func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochSt
 	r.view.Store(info.View)
 	r.epoch.Store(start)
 	r.inbox.grow(len(r.config().Nodes))
-	if r.auth, err = newAuth(r.config()); err != nil {
+	r.auth, err = newAuth(r.config())
+	if err != nil {
 		return err
 	}
 	r.exec = newExecutor(r, engine)
@@ -290,9 +306,10 @@ func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochSt
 	}
 	r.transport.Store(links)
 	r.gateway, err = gateway.New(gateway.Options{
-		Config: r.config(), Index: r.o.Index, Logger: r.log, Version: r.o.Version, Together: r.o.Together,
-		Metrics: &metrics{r: r, timeout: askTimeout},
-		Key:     r.key, Certificate: r.o.TLSCert, CertificateKey: r.o.TLSKey, Auth: r.auth, Send: r.sendToGateway,
+		Config: r.config(), Index: r.o.Index, Logger: r.log, Version: r.o.Version,
+		Together: cmp.Or(r.o.ReplicasInProcess, r.o.Together),
+		Metrics:  &metrics{r: r, timeout: askTimeout},
+		Key:      r.key, Certificate: r.o.TLSCert, CertificateKey: r.o.TLSKey, Auth: r.auth, Send: r.sendToGateway,
 	}, backend{r})
 	if err != nil {
 		return err
@@ -359,79 +376,4 @@ func (r *Replica) Run(ctx context.Context) error {
 	r.log.Info("replica stopped")
 	r.logs.Flush(flushTimeout)
 	return err
-}
-
-const (
-	// handOverTimeout bounds how long a stopping primary waits for its successor.
-	handOverTimeout = time.Second
-	// answerTimeout bounds how long a stopping replica keeps working for callers that are waiting.
-	answerTimeout = time.Second
-	// pollInterval is the time between two checks of a polled condition.
-	pollInterval = 5 * time.Millisecond
-)
-
-// handOver starts a view change if this replica is the primary, and waits for the next primary to take over. This
-// spares clients the wait for a view-change timeout.
-func (r *Replica) handOver() {
-	if !r.leads() {
-		return
-	}
-	r.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDrain}})
-	done := false
-	inTime := poll(handOverTimeout, func() bool {
-		p := r.loopState.Load() // a consistent snapshot of view and status
-		done = p != nil && p.info.Status == message.Normal && p.info.Primary != r.o.Index
-		possible := r.connected() >= r.quorum() && !r.hasHalted()
-		return done || !possible
-	})
-	if done {
-		r.log.Info("handed over", "view", r.view.Load())
-	} else if !inTime {
-		r.log.Warn("nobody took over in time", "after", handOverTimeout)
-	}
-}
-
-// poll calls done until it returns true or the timeout most expires, and reports whether it returned true.
-func poll(most time.Duration, done func() bool) (ok bool) {
-	for began := time.Now(); !done(); time.Sleep(pollInterval) {
-		if time.Since(began) > most {
-			return false
-		}
-	}
-	return true
-}
-
-// stop shuts the replica down. It hands over the view and stops the public port first, so that calls in progress get
-// their answers. Then it stops the links, the event loop and the executor.
-func (r *Replica) stop() {
-	r.stopping.Store(true)
-	r.handOver()
-	// Let waiting callers get their results. New calls are still accepted, because load balancers keep sending some.
-	poll(answerTimeout, func() bool { return r.gateway.Waiting() == 0 || r.ordering() != nil })
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
-	if err := r.gateway.Stop(ctx); err != nil {
-		r.log.Warn("calls were cut off", "err", err)
-	}
-	_ = r.peerPort.Close() // it may have failed already
-	r.transport.Load().Stop()
-	r.inbox.close()
-	r.exec.close()
-}
-
-// halt stops the replica permanently. Only the first reason is kept.
-func (r *Replica) halt(why string) {
-	r.haltMu.Do(func() {
-		r.reason.Store(&why)
-		r.status.Store(uint32(message.Halted))
-		r.log.Error("replica halts", "reason", why)
-		close(r.halted)
-	})
-}
-
-// configMismatch halts the replica when f+1 peers agree on a different configuration, since at least one of them is
-// correct.
-func (r *Replica) configMismatch(d crypto.Digest, differing []string) {
-	r.halt(fmt.Sprintf("%d replicas use another configuration (digest %s); values that differ here: %v",
-		r.config().F()+1, d.Hex(), differing))
 }

@@ -60,13 +60,14 @@ func Restore(o RestoreOptions) (done *Restored, err error) {
 	}
 	old, err := config.ParseShared(in.Header.Cluster, config.EncodeValues(in.Header.Latest()))
 	if err != nil {
-		return nil, fmt.Errorf("its settings: %w", err)
+		return nil, fmt.Errorf("cannot read the settings in the backup: %w", err)
 	}
 	done = &Restored{Of: in.Header.Cluster}
-	if done.Differences, err = compareSettings(o.Config, old, in.Header); err != nil {
+	done.Differences, err = compareSettings(o.Config, old, in.Header)
+	if err != nil {
 		return nil, err
 	}
-	var replicas []*Replica
+	var founders []*founder
 	var dirs []*restoreDir
 	defer func() {
 		for _, dir := range dirs {
@@ -74,35 +75,28 @@ func Restore(o RestoreOptions) (done *Restored, err error) {
 		}
 	}()
 	for _, i := range slices.Sorted(maps.Keys(o.KeyFiles)) {
-		if err := checkPlace(o.Config, i); err != nil {
-			return nil, err
-		}
-		r := &Replica{o: Options{Config: o.Config, Index: i, KeyFile: o.KeyFiles[i]}, cfg: o.Config,
-			cluster: o.Config.ClusterID}
-		if err := r.readKey(); err != nil {
+		f, err := newFounder(o.Config, i, o.KeyFiles[i])
+		if err != nil {
 			return nil, err
 		}
 		dir, err := openRestoreDir(o.Config, i)
 		if err != nil {
 			return nil, err
 		}
-		replicas, dirs = append(replicas, r), append(dirs, dir)
+		founders, dirs = append(founders, f), append(dirs, dir)
 	}
-	for i, r := range replicas {
+	for i, f := range founders {
 		work := dirs[i].work()
 		if i == 0 {
-			err = r.writeState(work, in, old)
+			err = f.writeState(work, in, old)
 		} else {
 			err = storage.Copy(dirs[0].work(), work) // the state is the same at all replicas
 		}
 		if err != nil {
 			return nil, err
 		}
-		if err := storage.Seal(work, r.identity()); err != nil {
-			return nil, err
-		}
 		s := &Sealed{Dir: dirs[i].path}
-		if err := r.voteFor(work, s); err != nil {
+		if err := f.voteFor(work, s); err != nil {
 			return nil, err
 		}
 		done.Replicas = append(done.Replicas, s)
@@ -121,17 +115,17 @@ func checkNewCluster(next *config.Config, of *backup.Header) error {
 	window, machine := of.Setting("client_window"), of.Setting("state_machine")
 	switch {
 	case next.ClusterID == of.Cluster || next.Derived():
-		return errors.New("the new cluster needs an id of its own, or votes of another one could count in it: " +
-			"write cluster_id: and 64 random hexadecimal digits (openssl rand -hex 32)")
+		return errors.New("the new cluster needs an id of its own, because votes from another cluster could otherwise " +
+			"count in it: set cluster_id to 64 random hexadecimal digits (openssl rand -hex 32)")
 	case next.Epoch == 0:
-		return errors.New("epoch is 0 in the new configuration, which begins without a state: write epoch: 1")
+		return errors.New("epoch is 0 in the new configuration, but epoch 0 always begins empty: write epoch: 1")
 	case next.Durability == config.Memory:
-		return errors.New("durability is memory in the new configuration: only a disk can keep the state until the start")
+		return errors.New("durability is memory in the new configuration, but a backup can only be restored to disk")
 	case next.StateMachine != machine:
-		return fmt.Errorf("state_machine is %s in the new configuration, and %s in the backup", next.StateMachine, machine)
+		return fmt.Errorf("state_machine is %s in the new configuration, but %s in the backup", next.StateMachine, machine)
 	case strconv.Itoa(next.ClientWindow) != window:
-		return fmt.Errorf("client_window is %d in the new configuration, and %s in the backup: "+
-			"it cannot change, since the state depends on it", next.ClientWindow, window)
+		return fmt.Errorf("client_window is %d in the new configuration, but %s in the backup: "+
+			"it cannot change, because the state depends on it", next.ClientWindow, window)
 	}
 	return nil
 }
@@ -140,7 +134,7 @@ func checkNewCluster(next *config.Config, of *backup.Header) error {
 // reasons for a difference, such as the loss of an administrator's key, so most differences are only described. Those
 // that would undo something that the old cluster had confirmed are errors.
 func compareSettings(next, old *config.Config, of *backup.Header) (differences []string, err error) {
-	const lowered = "%s is %d in the new configuration, and %d in the backup: " +
+	const lowered = "%s is %d in the new configuration, but %d in the backup: " +
 		"a version cannot be lowered, so write \"%[1]s: %[3]d\""
 	switch {
 	case next.RulesVersion < old.RulesVersion:
@@ -165,7 +159,7 @@ func compareSettings(next, old *config.Config, of *backup.Header) (differences [
 	}
 	// The quorum is compared separately, because the agreed values omit it when it is 1.
 	if quorum := max(next.AdminQuorum, 1); quorum != old.AdminQuorum {
-		note("%s is %d in the new configuration, and %d in the backup", rules.AdminQuorumName, quorum, old.AdminQuorum)
+		note("%s is %d in the new configuration, but %d in the backup", rules.AdminQuorumName, quorum, old.AdminQuorum)
 	}
 	for _, v := range backup.Limits(next.Agreed()) {
 		if v.Name == rules.AdminQuorumName {
@@ -176,12 +170,12 @@ func compareSettings(next, old *config.Config, of *backup.Header) (differences [
 			was = old.Agreed()[i].Value
 		}
 		if was != v.Value {
-			note("%s is %s in the new configuration, and %s in the backup", v.Name, v.Value, was)
+			note("%s is %s in the new configuration, but %s in the backup", v.Name, v.Value, was)
 		}
 	}
 	if !slices.Contains(next.FormerIDs, of.Cluster) {
 		note("former_ids in the new configuration lacks %s, "+
-			"so clients that repeat a request will not recognize their old one", crypto.Digest(of.Cluster).Hex())
+			"so clients that repeat a request will not recognise the original", crypto.Digest(of.Cluster).Hex())
 	}
 	return differences, nil
 }
@@ -195,17 +189,17 @@ func (anyVersion) MaxVersion() uint64 { return math.MaxUint64 }
 
 // writeState creates a data directory for the new cluster with the state from the backup. old holds the latest settings
 // in the backup.
-func (r *Replica) writeState(dir string, in *backup.Reader, old *config.Config) (err error) {
+func (f *founder) writeState(dir string, in *backup.Reader, old *config.Config) (err error) {
 	var failed error
 	store, err := storage.Open(storage.Options{
-		Dir: dir, Identity: *r.identity(), Limits: limits(r.cfg), Logger: slog.New(slog.DiscardHandler),
+		Dir: dir, Identity: *f.identity(f.cfg), Limits: limits(f.cfg), Logger: slog.New(slog.DiscardHandler),
 		Failed: func(err error) { failed = err }, Expendable: execution.Expendable,
 	})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close(), failed) }()
-	c := engineConfig(r.cfg, r.o.Index)
+	c := engineConfig(f.cfg, f.index)
 	c.SaveBytes = math.MaxInt
 	if c.MaxStateBytes >= old.MaxStateBytes {
 		c.MaxStateBytes = math.MaxInt // the old cluster may have lowered its limit below the size of its state
@@ -221,11 +215,11 @@ func (r *Replica) writeState(dir string, in *backup.Reader, old *config.Config) 
 		return err
 	}
 	if old.Epoch == 0 && e.Clients() < old.MaxClients { // The old cluster's table has never been full.
-		if err := storage.MarkRemembers(dir, r.cfg.Digest()); err != nil {
+		if err := storage.MarkRemembers(dir, f.cfg.Digest()); err != nil {
 			return err
 		}
 	}
-	return executeNull(e, r, &in.Header.State)
+	return f.executeNull(e, &in.Header.State)
 }
 
 // adopt fills an empty engine from a backup. If it succeeds, the whole backup has been verified.
@@ -247,13 +241,13 @@ func adopt(e *execution.Engine, in *backup.Reader) error {
 }
 
 // executeNull executes null batches up to the next checkpoint of the new cluster, and saves the resulting state.
-func executeNull(e *execution.Engine, r *Replica, s *message.State) error {
-	interval := uint64(r.cfg.CheckpointInterval)
+func (f *founder) executeNull(e *execution.Engine, s *message.State) error {
+	interval := uint64(f.cfg.CheckpointInterval)
 	end := (s.N/interval + 1) * interval
 	e.RequireSave(end)
 	for n := s.N + 1; n <= end; n++ {
-		e.Execute(&consensus.Exec{Epoch: r.cfg.Epoch, N: n, TimeUS: s.LastTimeUS,
-			Digest: r.cluster.NullDigest(r.cfg.Epoch, n), Checkpoint: n == end})
+		e.Execute(&consensus.Exec{Epoch: f.cfg.Epoch, N: n, TimeUS: s.LastTimeUS,
+			Digest: f.cluster.NullDigest(f.cfg.Epoch, n), Checkpoint: n == end})
 	}
 	return save(e, end)
 }

@@ -111,10 +111,10 @@ func TestAnApplicationOfAProgramMovesToANewCluster(t *testing.T) {
 		}
 		settings := "epoch: 1\ncluster_id: " + strings.Repeat("ab", 32) + "\n"
 		for _, test := range []struct{ settings, want string }{
-			{"epoch: 1\n", "write cluster_id: and 64 random hexadecimal digits"},
+			{"epoch: 1\n", "set cluster_id to 64 random hexadecimal digits"},
 			{settings[len("epoch: 1\n"):], "write epoch: 1"},
-			{settings + "durability: memory\n", "only a disk can keep the state"},
-			{settings + "client_window: 64\n", "client_window is 64 in the new configuration, and 1024 in the backup"},
+			{settings + "durability: memory\n", "can only be restored to disk"},
+			{settings + "client_window: 64\n", "client_window is 64 in the new configuration, but 1024 in the backup"},
 		} {
 			if _, err := replica.Restore(replica.RestoreOptions{Backup: bytes.NewReader(file), From: old.config,
 				Config: parse(test.settings), KeyFiles: map[int]string{0: ""}}); err == nil ||
@@ -166,7 +166,7 @@ func TestAReplicaServesFewBackupsAtATime(t *testing.T) {
 		}
 		until(t, "a third one is refused", func() bool {
 			err := read()
-			return err != nil && strings.Contains(err.Error(), "2 backups are read from replica 0 already: ask another one")
+			return err != nil && strings.Contains(err.Error(), "replica 0 is already sending 2 backups: ask another replica")
 		})
 		stop()
 		ctx = t.Context()

@@ -44,10 +44,12 @@ func openRestoreDir(c *config.Config, index int) (*restoreDir, error) {
 	if err := d.checkUnused(); err != nil { // check first, so that no lock file is left among unrelated files
 		return nil, err
 	}
-	if d.lock, err = file.Lock(filepath.Join(path, dirLockName)); err != nil {
+	d.lock, err = file.Lock(filepath.Join(path, dirLockName))
+	if err != nil {
 		return nil, err
 	}
-	if err = d.checkUnused(); err == nil {
+	err = d.checkUnused()
+	if err == nil {
 		err = d.clear()
 	}
 	if err != nil {
@@ -73,7 +75,7 @@ func contents(dir string) (names []string, err error) {
 func (d *restoreDir) checkUnused() error {
 	names, err := contents(d.path)
 	if err == nil && len(names) > 0 && (!slices.Contains(names, restoringName) || slices.Contains(names, identityName)) {
-		return fmt.Errorf("%s is there already, and is not empty: give the new cluster a data_dir of its own (%w)",
+		return fmt.Errorf("%s already exists and is not empty: give the new cluster a data_dir of its own (%w)",
 			d.path, fs.ErrExist)
 	}
 	return err

@@ -64,12 +64,8 @@ type Sealed struct {
 // Seal succeeds even if this program gives different answers than the previous one, or if batches are missing. The
 // result reports both cases.
 func Seal(o SealOptions) (s *Sealed, err error) {
-	if err := checkPlace(o.Config, o.Index); err != nil {
-		return nil, err
-	}
-	r := &Replica{o: Options{Config: o.Config, Index: o.Index, KeyFile: o.KeyFile}, cfg: o.Config,
-		cluster: o.Config.ClusterID}
-	if err := r.readKey(); err != nil {
+	f, err := newFounder(o.Config, o.Index, o.KeyFile)
+	if err != nil {
 		return nil, err
 	}
 	old, err := storage.Inspect(o.Dir, execution.Expendable)
@@ -85,7 +81,7 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 		return nil, err
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s is there already: give the next epoch a data_dir of its own (%w)", dir, fs.ErrExist)
+		return nil, fmt.Errorf("%s already exists: give the next epoch a data_dir of its own (%w)", dir, fs.ErrExist)
 	}
 	work := dir + ".new"
 	// A failed attempt may have left the working directory behind.
@@ -96,10 +92,7 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 	if err := (&finisher{o: &o, old: old, report: s}).run(work); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
-	if err := storage.Seal(work, r.identity()); err != nil {
-		return nil, err
-	}
-	if err := r.voteFor(work, s); err != nil {
+	if err := f.voteFor(work, s); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
 	return s, os.Rename(work, dir)
@@ -110,28 +103,41 @@ func checkNextEpoch(old *storage.Inspection, o *SealOptions) error {
 	next := o.Config
 	switch {
 	case old.Replica != o.Index && !o.Borrowed:
-		return fmt.Errorf("%s is the data of replica %d, not %d; to continue from another replica's data, add --borrowed",
+		return fmt.Errorf("%s holds the data of replica %d, not %d; "+
+			"to continue from another replica's data, add --borrowed",
 			o.Dir, old.Replica, o.Index)
 	case next.ClusterID != old.Cluster:
-		return fmt.Errorf("the new configuration is that of another cluster: "+
-			"keep this one by the line \"cluster_id: %s\" in it", crypto.Digest(old.Cluster).Hex())
+		return fmt.Errorf("the new configuration describes a different cluster: "+
+			"to keep this one, add the line \"cluster_id: %s\" to it", crypto.Digest(old.Cluster).Hex())
 	case next.ClientWindow != old.Config.ClientWindow:
-		return fmt.Errorf("client_window is %d in the new configuration, and %d in %s: "+
-			"it cannot change, since the state depends on it", next.ClientWindow, old.Config.ClientWindow, o.Dir)
+		return fmt.Errorf("client_window is %d in the new configuration, but %d in %s: "+
+			"it cannot change, because the state depends on it", next.ClientWindow, old.Config.ClientWindow, o.Dir)
 	}
 	return nil
 }
 
-// identity returns the identity of this replica's data directory.
-func (r *Replica) identity() *storage.Identity {
-	return &storage.Identity{Cluster: r.cluster, Replica: r.o.Index, Incarnation: incarnation, Agreed: r.cfg.Agreed()}
+// A founder creates the data directory with which a replica begins an epoch from a given state, and votes for that
+// state. Seal and Restore use one for each replica.
+type founder struct {
+	keyring
+	cfg *config.Config // cfg is the configuration of the new epoch.
+}
+
+// newFounder returns the founder for a replica of cfg, and reads its private key.
+func newFounder(cfg *config.Config, index int, keyFile string) (f *founder, err error) {
+	if err := checkPlace(cfg, index); err != nil {
+		return nil, err
+	}
+	f = &founder{keyring: keyring{cluster: cfg.ClusterID, index: index, keyFile: keyFile}, cfg: cfg}
+	f.key, err = f.keyFor(cfg)
+	return f, err
 }
 
 // save writes the engine's state at n.
 func save(e *execution.Engine, n uint64) error {
 	for e.SavedN() < n {
 		if !e.HasWork() {
-			return fmt.Errorf("the state at %d is not saved (a bug: please report it)", n)
+			return fmt.Errorf("the state after batch %d could not be saved (a bug: please report it)", n)
 		}
 		e.Advance()
 		if p := e.TakeSave(); p != nil {
@@ -144,21 +150,25 @@ func save(e *execution.Engine, n uint64) error {
 	return nil
 }
 
-// voteFor loads a sealed state under the new configuration, and votes for it.
-func (r *Replica) voteFor(dir string, s *Sealed) (err error) {
+// voteFor marks the state in dir as the first one of the new epoch, loads it under the new configuration, and records
+// a vote for it in s.
+func (f *founder) voteFor(dir string, s *Sealed) (err error) {
+	if err := storage.Seal(dir, f.identity(f.cfg)); err != nil {
+		return err
+	}
 	i, err := storage.Inspect(dir, execution.Expendable)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, i.Close()) }()
-	_, loaded, err := execution.Open(engineConfig(r.cfg, r.o.Index), noApplication{}, i.State)
+	_, loaded, err := execution.Open(engineConfig(f.cfg, f.index), noApplication{}, i.State)
 	if err != nil {
 		return fmt.Errorf("the new configuration does not fit the data: %w", err)
 	}
-	s.N, s.State = loaded.N, message.CheckpointDigest(r.cluster, loaded.State)
-	m := message.Checkpoint{Epoch: r.cfg.Epoch, Replica: message.ReplicaID(r.o.Index),
+	s.N, s.State = loaded.N, message.CheckpointDigest(f.cluster, loaded.State)
+	m := message.Checkpoint{Epoch: f.cfg.Epoch, Replica: message.ReplicaID(f.index),
 		Incarnation: incarnation, N: s.N, Digest: s.State}
-	m.Signature = r.signer().Sign(r.cluster, crypto.TagCheckpoint, m.AppendSigned(nil))
+	m.Signature = f.signer().Sign(f.cluster, crypto.TagCheckpoint, m.AppendSigned(nil))
 	b := crypto.AppendU16(nil, uint16(m.Replica))
 	b = crypto.AppendU64(b, m.N)
 	b = append(b, m.Digest[:]...)
@@ -166,18 +176,21 @@ func (r *Replica) voteFor(dir string, s *Sealed) (err error) {
 	return nil
 }
 
-// parseVote parses a vote that voteFor produced.
-func (r *Replica) parseVote(text string) (m message.Checkpoint, err error) {
+// parseVote parses a vote that voteFor produced for the given epoch.
+func parseVote(text string, epoch uint64) (m message.Checkpoint, err error) {
 	b, err := base64.StdEncoding.DecodeString(text)
 	in := crypto.NewReader(b)
-	m = message.Checkpoint{Epoch: r.cfg.Epoch, Replica: message.ReplicaID(in.U16()), Incarnation: incarnation,
+	m = message.Checkpoint{Epoch: epoch, Replica: message.ReplicaID(in.U16()), Incarnation: incarnation,
 		N: in.U64(), Digest: in.Digest()}
 	if err != nil || in.Err() != nil || in.Len() != len(m.Signature) {
-		return m, errors.New("it is not as \"pbftd seal\" printed it: a part is missing, or too much")
+		return m, errors.New("the vote is incomplete or has extra characters; copy the line exactly as seal printed it")
 	}
 	copy(m.Signature[:], b[len(b)-len(m.Signature):])
 	return m, nil
 }
+
+// sealAgain is the remedy for replicas that have sealed different states.
+const sealAgain = "start the old epoch again, wait until all replicas have executed the same batches, and seal again"
 
 // beginEpoch creates the log of a sealed directory, starting with the certificate of its state. It does nothing for any
 // other directory.
@@ -192,9 +205,9 @@ func (r *Replica) beginEpoch(store *storage.Storage, state *message.State) error
 	}
 	own := message.CheckpointDigest(r.cluster, state)
 	if v := &c.Votes[0]; v.N != state.N || v.Digest != own {
-		return fmt.Errorf("a quorum has sealed %d %s, this replica %d %s: start it without data, "+
-			"and it fetches what the others have; or start the old epoch again, wait until all have executed the same, "+
-			"and seal again", v.N, v.Digest.Hex(), state.N, own.Hex())
+		return fmt.Errorf("a quorum has sealed batch %d with state %s, but this replica has sealed batch %d with state %s: "+
+			"start it without data so that it fetches the others' state; otherwise, "+sealAgain,
+			v.N, v.Digest.Hex(), state.N, own.Hex())
 	}
 	r.log.Info("a new epoch begins", "epoch", r.cfg.Epoch, "after", state.N, "state", own.Hex())
 	return store.Begin([]consensus.Record{{Kind: consensus.RecJoined},
@@ -206,7 +219,7 @@ func (r *Replica) firstState() (*message.Certificate, error) {
 	verifier := r.verifier()
 	c := &message.Certificate{}
 	for i, text := range r.cfg.Sealed {
-		m, err := r.parseVote(text)
+		m, err := parseVote(text, r.cfg.Epoch)
 		if err == nil {
 			err = verifier.Checkpoint(&m)
 		}
@@ -215,9 +228,9 @@ func (r *Replica) firstState() (*message.Certificate, error) {
 		}
 		if len(c.Votes) > 0 && (m.N != c.Votes[0].N || m.Digest != c.Votes[0].Digest) {
 			v := &c.Votes[0]
-			return nil, fmt.Errorf("sealed[%d]: replica %d has sealed %d %s, replica %d %d %s: "+
-				"use the lines of a quorum that has sealed the same; if there is none, start the old epoch again, "+
-				"wait until all have executed the same, and seal again",
+			return nil, fmt.Errorf("sealed[%d]: replica %d has sealed batch %d with state %s, "+
+				"but replica %d has sealed batch %d with state %s: "+
+				"use the votes of a quorum that has sealed the same state; if there is none, "+sealAgain,
 				i, m.Replica, m.N, m.Digest.Hex(), v.Replica, v.N, v.Digest.Hex())
 		}
 		if !slices.ContainsFunc(c.Votes, func(v message.Checkpoint) bool { return v.Replica == m.Replica }) {
@@ -225,8 +238,8 @@ func (r *Replica) firstState() (*message.Certificate, error) {
 		}
 	}
 	if q := protocol.Quorum(r.cfg.Present()); len(c.Votes) < q {
-		return nil, fmt.Errorf("epoch %d begins with the votes of %d replicas for its first state, "+
-			"and the configuration has %d: put the lines that \"pbftd seal\" printed under sealed, and keep them there",
+		return nil, fmt.Errorf("epoch %d needs the votes of %d replicas for its first state, but the configuration has %d: "+
+			"list the votes that the seal command printed under \"sealed\", and keep them there",
 			r.cfg.Epoch, q, len(c.Votes))
 	}
 	slices.SortFunc(c.Votes, func(a, b message.Checkpoint) int { return cmp.Compare(a.Replica, b.Replica) })
@@ -251,11 +264,12 @@ func (r *Replica) requireFirstState(c *consensus.Config, where string) error {
 	c.First = first.N()
 	if c.N == 1 {
 		return fmt.Errorf("epoch %d begins with the state at %d, which is not in %s: "+
-			"name the directory that \"pbftd seal\" made as data_dir, or start the program where that path leads to it",
+			"set data_dir to the directory that the seal command created; "+
+			"a relative path depends on where the program is started",
 			r.cfg.Epoch, c.First, where)
 	}
-	r.startingReason = fmt.Sprintf("it found no data in %s, and waits for the state at %d, with which epoch %d begins, "+
-		"from the others", where, c.First, r.cfg.Epoch)
-	r.log.Warn("this replica takes no part yet: " + r.startingReason)
+	r.startingReason = fmt.Sprintf("it found no data in %s, and is waiting for the other replicas to send "+
+		"the state at %d, with which epoch %d begins", where, c.First, r.cfg.Epoch)
+	r.log.Warn("this replica is not taking part yet: " + r.startingReason)
 	return nil
 }

@@ -171,7 +171,7 @@ func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 			votes = append(votes, v)
 		}
 		if _, err := seal(0, next); err == nil ||
-			!strings.Contains(err.Error(), "is there already: give the next epoch a data_dir of its own") {
+			!strings.Contains(err.Error(), "already exists: give the next epoch a data_dir of its own") {
 			t.Errorf("sealed twice: %v", err)
 		}
 		// This configuration has a different first checkpoint.
@@ -184,10 +184,10 @@ func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 			sealed []string
 			want   string
 		}{
-			{nil, "begins with the votes of 3 replicas for its first state, and the configuration has 0: "},
+			{nil, "needs the votes of 3 replicas for its first state, but the configuration has 0: "},
 			{[]string{votes[1], votes[1], votes[2]}, "the configuration has 2"},
-			{[]string{votes[0], votes[1], "x" + votes[2]}, "sealed[2]: it is not as"},
-			{[]string{votes[0], votes[1], votes[2][:100]}, "sealed[2]: it is not as"},
+			{[]string{votes[0], votes[1], "x" + votes[2]}, "sealed[2]: the vote is incomplete"},
+			{[]string{votes[0], votes[1], votes[2][:100]}, "sealed[2]: the vote is incomplete"},
 			{[]string{votes[0], votes[1], other}, "sealed[2]: replica 3 has sealed "},
 			{[]string{votes[0], votes[1], strings.Replace(votes[2], votes[2][:4], votes[3][:4], 1)}, "sealed[2]: "},
 		} {
@@ -200,7 +200,7 @@ func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 			}
 		}
 		for _, test := range []struct{ extra, want string }{
-			{"", "epoch is 0 in the new configuration, and 0 in"},
+			{"", "epoch is 0 in the new configuration, but 0 in"},
 			{"epoch: 2\n", "write epoch: 1"},
 			{"epoch: 1\nclient_window: 64\n", "client_window is 64 in the new configuration"},
 		} {
@@ -210,7 +210,7 @@ func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 			}
 		}
 		if _, err := seal(0, nextEpoch(t, lines, "epoch: 1\n")); err == nil ||
-			!strings.Contains(err.Error(), "keep this one by the line \"cluster_id: ") {
+			!strings.Contains(err.Error(), "keep this one, add the line \"cluster_id: ") {
 			t.Errorf("another cluster: %v", err)
 		}
 		if _, err := os.Stat(filepath.Join(dir, "0", "log")); err != nil {

@@ -197,7 +197,7 @@ func TestAStateWithAWrongDigestIsNotSetAside(t *testing.T) {
 	r := unopenedReplica(t, s.cfg)
 	_, err := r.buildDurable(noApplication{})
 	r.disk.close()
-	for _, part := range []string{s.dir, "not as it was saved", "start the release that ran before"} {
+	for _, part := range []string{s.dir, "not as it was saved", "go back to the previous release"} {
 		if err == nil || !strings.Contains(err.Error(), part) {
 			t.Errorf("start: %v: no %q in it", err, part)
 		}
@@ -242,8 +242,8 @@ func (s *saves) change(t *testing.T) {
 // unopenedReplica returns a replica that is ready to open its data directory, and has no ports.
 func unopenedReplica(t *testing.T, c *config.Config) *Replica {
 	t.Helper()
-	r := &Replica{o: Options{Config: c}, file: c, cfg: c, cluster: c.ClusterID,
-		log: slog.New(slog.DiscardHandler), syncs: newDurations()}
+	r := &Replica{o: Options{Config: c}, file: c, cfg: c, keyring: keyring{cluster: c.ClusterID},
+		log: slog.New(slog.DiscardHandler), timings: newTimings()}
 	if _, err := r.resolveCluster(); err != nil {
 		t.Fatal(err)
 	}

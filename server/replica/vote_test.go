@@ -3,17 +3,14 @@ package replica
 import (
 	"encoding/base64"
 	"testing"
-
-	"github.com/pbft-go/pbft/config"
 )
 
 // FuzzSealedVote checks that parseVote accepts only input of the right length, and decodes its fields faithfully.
 func FuzzSealedVote(f *testing.F) {
-	r := &Replica{cfg: &config.Config{Epoch: 1}}
 	f.Add(make([]byte, 2+8+32+64))
 	f.Add([]byte("short"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		m, err := r.parseVote(base64.StdEncoding.EncodeToString(b))
+		m, err := parseVote(base64.StdEncoding.EncodeToString(b), 1)
 		if (err == nil) != (len(b) == 2+8+32+64) {
 			t.Fatalf("%d bytes: %v", len(b), err)
 		}

@@ -87,9 +87,9 @@ func TestRestoreTakesItsSettingsFromTheBackup(t *testing.T) {
 	one(exitFailed, func(c *config.Config) { c.Admins = first.Admins }, "who was removed before the backup")
 	one(exitFailed, func(c *config.Config) { c.RulesVersion = 0 }, "a version cannot be lowered")
 	one(exitOK, func(c *config.Config) { c.MaxClients, c.AppVersion = 10000, 2 },
-		"max_clients is 10000 in the new configuration, and 20000 in the backup", "app_version is 2",
+		"max_clients is 10000 in the new configuration, but 20000 in the backup", "app_version is 2",
 		"who is not in the backup")
-	one(exitFailed, func(*config.Config) {}, "is there already, and is not empty")
+	one(exitFailed, func(*config.Config) {}, "already exists and is not empty")
 }
 
 func TestRestoreLeavesOtherFilesAlone(t *testing.T) {
