@@ -19,16 +19,16 @@ import (
 // batchWork units, its remaining operations get op.ErrAgain. The limits in package op bound the work of the operation
 // that crosses the line. All these numbers are part of the rules, because they affect results.
 const (
-	batchWork = 500_000
+	batchWork = 250_000
 
 	visitCost    = 1  // passing a key in the index
-	getCost      = 8  // reading a record, or looking up a key
+	getCost      = 12 // reading a record, or looking up a key
 	writeCost    = 40 // adding or removing a record, together with its entry in the index
 	bytesPerUnit = 32 // copying, comparing or hashing data
 
 	// batchKeepAlives is the number of keep-alives that a batch executes whatever else it has done, so that a flood of
 	// other work cannot make leases expire.
-	batchKeepAlives = 8192
+	batchKeepAlives = 4096
 )
 
 // An App is the etcd application of one replica. It is not safe for concurrent use.

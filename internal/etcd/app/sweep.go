@@ -9,8 +9,8 @@ const (
 	// keepUS is how long, on the lease clock, records stay even if they are compacted. Watches and reads of further
 	// pages fetch them some time after they were written. Records are swept after one to two such periods.
 	keepUS = 10_000_000
-	// keepWhenFullUS replaces keepUS while writes are being refused.
-	keepWhenFullUS = 1_000_000
+	// keepWhenTightUS replaces keepUS if writes would otherwise soon be refused.
+	keepWhenTightUS = 1_000_000
 
 	// sweepWork is the work that the sweep may do in any batch.
 	sweepWork = 1000 * writeCost
@@ -61,8 +61,8 @@ func (a *App) canSweep(st statemachine.View) bool {
 // that wrote a lot, unless that batch has already taken long.
 func (a *App) sweep(st statemachine.State) {
 	m, keep := &a.meta, int64(keepUS)
-	if s := a.snapshot(st); s.full(s.limit / 32) {
-		keep = keepWhenFullUS
+	if a.snapshot(st).tight() {
+		keep = keepWhenTightUS
 	}
 	if m.clockUS-m.agingSinceUS >= keep {
 		m.aged, m.aging, m.agingSinceUS = m.aging, m.revision, m.clockUS

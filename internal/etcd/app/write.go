@@ -11,6 +11,9 @@ type space struct{ used, limit int }
 // crowded reports whether the history should be swept without waiting for a compaction.
 func (s space) crowded() bool { return s.used > s.limit/4*3 }
 
+// tight reports whether even recent history should be swept.
+func (s space) tight() bool { return s.used > s.limit/5*4 }
+
 // full reports whether adding size bytes must be refused. The rest of the space is kept for deletions, which add
 // records before the sweep can remove any.
 func (s space) full(size int) bool { return s.used+size > s.limit/8*7 }

@@ -1,0 +1,62 @@
+package app
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+func TestTheIndexAgreesWithAMapWhileItGrowsAndShrinks(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	draw := func() []byte { return fmt.Appendf(nil, "%04d", r.IntN(8000)) }
+	var x index
+	last := map[string]stamp{}
+	check := func(now int64) {
+		span, since := op.Span{Key: draw(), End: draw()}, stampAt(op.Position{Revision: 1 + r.Int64N(now)})
+		if r.IntN(3) == 0 {
+			span.End = []byte{0}
+		}
+		var got, want []string
+		x.walk(span, since, func(it *item) bool {
+			got = append(got, it.key)
+			return true
+		})
+		for name, s := range last {
+			if span.Contains([]byte(name)) && (s.exists() || s >= since) {
+				want = append(want, name)
+			}
+		}
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
+			t.Fatalf("the walk of %q found %d keys, want %d", span, len(got), len(want))
+		}
+	}
+	const steps = 30_000
+	for now := int64(1); now <= steps; now++ {
+		// Towards the end, nearly all changes are deletions, so that whole subtrees can be skipped.
+		name, s := draw(), newStamp(op.Position{Revision: now}, r.Int64N(steps/2) < now)
+		if _, previous := x.add(name, s); previous != last[string(name)] {
+			t.Fatalf("the previous version of %s is %d, want %d", name, previous, last[string(name)])
+		}
+		last[string(name)] = s
+		if now%500 == 0 {
+			check(now)
+		}
+	}
+	names := slices.Sorted(maps.Keys(last))
+	r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	for i, name := range names {
+		x.remove([]byte(name))
+		delete(last, name)
+		if i%200 == 0 {
+			check(steps)
+		}
+	}
+	if x.root.size() != 0 {
+		t.Errorf("the root of an empty index has %d entries", x.root.size())
+	}
+}
