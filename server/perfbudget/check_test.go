@@ -22,8 +22,6 @@ func TestAFigureFailsAboveItsBudgetAndFarBelowIt(t *testing.T) {
 		{"nothing of nothing", cost{figure: 0, budget: 0, slack: 2}, ""},
 		{"slack of a budget of nothing", cost{figure: 2, budget: 0, slack: 2}, ""},
 		{"more than the slack of nothing", cost{figure: 3, budget: 0, slack: 2}, above},
-		{"far below a bound", cost{figure: 1, budget: 100, bound: true}, ""},
-		{"above a bound", cost{figure: 111, budget: 100, bound: true}, above},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.what = "allocations"

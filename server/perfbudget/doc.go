@@ -1,13 +1,12 @@
-// Package perfbudget contains only tests, and has no API. The tests count what a request costs in allocations, in bytes
-// and, where the processor's counters can be read, in user-space instructions. Unlike timings, these counts do not
-// depend on the load on the machine, so a change that makes the normal case more expensive reliably fails
+// Package perfbudget contains only tests, and has no API. The tests count what a request costs in allocations and in
+// bytes. Unlike timings, these counts do not depend on the load on the machine, so a change that makes the normal case
+// more expensive reliably fails
 //
 //	go test ./server/perfbudget
 //
 // The budgets are in budget_test.go. A figure fails if it exceeds its budget by more than the tolerance. It also fails
-// if it is below half of its budget, except for instructions, whose budgets are only upper bounds. If a change
-// deliberately makes the normal case more expensive, raise the budget in the same commit and explain why in the commit
-// message.
+// if it is below half of its budget. If a change deliberately makes the normal case more expensive, raise the budget in
+// the same commit and explain why in the commit message.
 //
 // Five paths are measured separately and without I/O: admitting a group in the gateway, parsing a proposal at a backup,
 // ordering in the cores of four replicas, execution, and encoding and parsing the reply. The transport's frames need a

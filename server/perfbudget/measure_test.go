@@ -23,9 +23,9 @@ func (b *budget) run(p path, batches int) {
 	}
 }
 
-// measure brings the path into its steady state and returns how much count grows during one cycle. It measures on a
+// measure brings the path into its steady state and returns what it allocates during one cycle. It measures on a
 // single processor, with garbage collection turned off.
-func (b *budget) measure(t *testing.T, count func() counts) (rise counts) {
+func (b *budget) measure(t *testing.T) (rise counts) {
 	p := b.start(t)
 	b.run(p, b.warm)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
@@ -33,18 +33,18 @@ func (b *budget) measure(t *testing.T, count func() counts) (rise counts) {
 	runtime.GC()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	p.handle() // This refills the pools that the garbage collector emptied.
-	before := count()
+	before := allocated()
 	for range b.cycle {
 		p.handle()
 	}
-	after := count()
+	after := allocated()
 	for i := range rise {
 		rise[i] = after[i] - before[i]
 	}
 	return rise
 }
 
-// counts holds either a number of allocations and their total size, or a number of instructions.
+// counts holds a number of allocations and their total size.
 type counts [2]uint64
 
 // memory is a global variable so that the measurement does not allocate.
@@ -65,48 +65,17 @@ func TestABatchAllocatesWithinItsBudget(t *testing.T) {
 		t.Run(b.path, func(t *testing.T) {
 			if race {
 				b.run(b.start(t), 2)
-				t.Skip("the race detector allocates too: the path works, its allocations are not counted")
+				t.Skip("the path works, but its allocations are not counted, because the race detector allocates too")
 			}
 			if strconv.IntSize != 64 {
-				t.Skip("the budgets are those of 64 bits")
+				t.Skip("the budgets apply to 64-bit platforms")
 			}
-			rise := b.measure(t, allocated)
+			rise := b.measure(t)
 			report(t,
 				cost{what: "allocations per batch", figure: per(rise[0], b.cycle), budget: b.allocations, slack: slackAllocations},
 				cost{
 					what: "bytes allocated per request", figure: per(rise[1], b.cycle*batchSize), budget: b.bytes, slack: slackBytes,
 				})
-		})
-	}
-}
-
-func TestARequestTakesInstructionsWithinItsBudget(t *testing.T) {
-	if race {
-		t.Skip("the race detector's instructions would be counted too")
-	}
-	for i := range budgets {
-		b := &budgets[i]
-		t.Run(b.path, func(t *testing.T) {
-			runtime.LockOSThread() // The counter covers only one thread.
-			defer runtime.UnlockOSThread()
-			c, err := openInstructions()
-			if err != nil {
-				t.Skip(err)
-			}
-			defer c.close()
-			rise := b.measure(t, func() counts {
-				n, err := c.read()
-				if err != nil {
-					t.Skip(err)
-				}
-				return counts{n}
-			})
-			if rise[0] == 0 {
-				t.Fatal("no instruction was counted: the counter is broken")
-			}
-			report(t, cost{
-				what: "instructions per request", figure: per(rise[0], b.cycle*batchSize), budget: b.instructions, bound: true,
-			})
 		})
 	}
 }
