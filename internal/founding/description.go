@@ -84,7 +84,7 @@ func CheckAddress(n config.Node) (config.Node, error) {
 	}
 	c, err := config.Parse("", fmt.Appendf(nil, "nodes: [{host: %q, port: %d%s}]", n.Host, n.Port, peer))
 	if err != nil {
-		return n, errors.New(strings.NewReplacer(":1: ", "", "nodes[0].", "").Replace(err.Error()))
+		return n, errors.New(strings.ReplaceAll(err.Error(), "nodes[0].", ""))
 	}
 	return c.Nodes[0], nil
 }

@@ -73,7 +73,7 @@ func ReplaceFlags(args []string, names map[string]string) []string {
 
 // Version returns the program's name, its module version or revision, and Go's version.
 func Version(program string) string {
-	info, ok := debug.ReadBuildInfo()
+	info, ok := BuildInfo()
 	if !ok {
 		return program + ", unknown version"
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
 )
 
@@ -27,6 +28,8 @@ func (o *options) define(fs *pflag.FlagSet) {
 		"`FILE` with this client's private key, where clients need one (default: "+adminKey+" beside the configuration)")
 	fs.StringSliceVar(&o.replicas, "replicas", nil,
 		"public addresses of all replicas by index, `HOST:PORT,…`, instead of the configuration's")
+	cli.MentionEnv(fs, "config", "key")
+	_ = cli.ReadEnv(fs, "config", "key") // It cannot fail, because these flags accept any string.
 }
 
 // line returns a command line of this program for the same cluster, ready to be copied.

@@ -42,7 +42,7 @@ func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
 		r.wants(t, exitFailed, "3 replicas would be left", "member", "remove", "1")
 		r.wants(t, exitUsage, "which is no replica", "member", "remove", "4")
 		r.wants(t, exitFailed, "replica 2 has no next key", "member", "key", "2")
-		r.wants(t, exitUsage, "no value that all replicas agree on", "member", "set", "data_dir=/tmp")
+		r.wants(t, exitUsage, "not one of the values that all replicas agree on", "member", "set", "data_dir=/tmp")
 		r.wants(t, exitUsage, "agreed values: nodes[4].port",
 			"member", "add", r.Addr(1), keyFile(t, filepath.Join(t.TempDir(), "x.pem")))
 		r.wants(t, exitFailed, "nothing would change", "member", "set", "max_clients=10000")

@@ -73,7 +73,7 @@ batches that are dropped, and the settings that differ from the cluster's.`,
 			if !cmd.Flags().Changed("index") || !cmd.Flags().Changed("config") {
 				return cli.Misused(errors.New("seal needs -i INDEX, and -c FILE with the configuration of the next epoch"))
 			}
-			cfg, err := loadConfig(o.config)
+			cfg, err := o.loadConfig()
 			if err != nil {
 				return err
 			}
@@ -98,6 +98,7 @@ batches that are dropped, and the settings that differ from the cluster's.`,
 	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE` of the next epoch")
 	fs.StringVar(&o.KeyFile, "key", "",
 		"`FILE` with the replica's private key in that epoch (default: replica-INDEX.pem beside the configuration)")
+	o.host.defineDataDir(fs)
 	fs.BoolVar(&replay, "replay", false,
 		"execute the batches after the last stable checkpoint again, even if an orderly stop saved them")
 	fs.BoolVar(&borrowed, "borrowed", false, "DIR holds the data of another replica, which you trust")

@@ -69,7 +69,7 @@ func TestInitForHosts(t *testing.T) {
 		{"a.example,b.example,c.example,[fe80::1%eth0]:4000", "[fe80::1%eth0]:4000"},
 		{"a.example,b.example,c.example,[fe80::1%a/b]:4000", "the zone after % must be the name"},
 		{"a.example,b.example,c.example,d.example,", `got ""`},
-		{"a.example,b.example", "2 replicas tolerate no faulty one"},
+		{"a.example,b.example", "got 2; fewer than 4 cannot tolerate any fault"},
 	} {
 		dir := filepath.Join(t.TempDir(), "c")
 		b := newTestbed(0, untilEnd)

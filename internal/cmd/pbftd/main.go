@@ -100,6 +100,9 @@ one process (--all), which is enough to try things out: where there is no
 ` + defaultConfig + `, it makes one for four replicas on this machine. It stays until
 SIGINT or SIGTERM.
 
+If the replicas have keys, INDEX may be omitted, and is then derived from the key.
+A flag that is marked [$NAME] can also be set with that environment variable.
+
 Exit codes:
   0    stopped by SIGINT or SIGTERM
   1    a port or data directory was in use, a replica had to halt, or its state is
@@ -124,7 +127,7 @@ var examples = [][2]string{
 func (p *program) command() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
-		Use:   "(-i INDEX | --all) [-c FILE]",
+		Use:   "[-i INDEX | --all] [-c FILE]",
 		Short: "Run replicas of a PBFT cluster",
 		Long:  longHelp,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -134,7 +137,9 @@ func (p *program) command() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			o.indexGiven = cmd.Flags().Changed("index")
+			if err := o.readEnv(cmd.Flags()); err != nil {
+				return err
+			}
 			return p.serve(&o)
 		},
 	}
@@ -150,6 +155,7 @@ func (p *program) command() *cobra.Command {
 // options are the flags of the root command.
 type options struct {
 	replica.Options // Options is the template for every replica that runs.
+	host            hostOptions
 	indexGiven      bool
 	all             bool
 	config          string
@@ -180,6 +186,7 @@ func (o *options) define(fs *pflag.FlagSet) {
 		"allow addresses outside this machine although the configuration has no keys")
 	fs.IntVar(&o.gomaxprocs, "gomaxprocs", 0,
 		"how many threads run Go code at once, `N` (default: one per CPU that the process may use)")
+	o.host.define(fs)
 }
 
 // defaultConfig is the default configuration file.

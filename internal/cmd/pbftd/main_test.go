@@ -170,7 +170,7 @@ func TestOneReplicaRunsUntilASignal(t *testing.T) {
 				t.Errorf("options %+v", b.options)
 			}
 			if b.stdout.Len() > 0 || !strings.Contains(b.stderr.String(), "development keys") ||
-				!strings.Contains(b.stderr.String(), "pipeline lowered") {
+				!strings.Contains(b.stderr.String(), "pipeline was lowered") {
 				t.Errorf("stdout %q, stderr %q", &b.stdout, &b.stderr)
 			}
 		}
@@ -201,7 +201,7 @@ func TestAllRunsEveryReplicaAndSaysWhatToType(t *testing.T) {
 			"grpcurl -plaintext -d '{",
 			"}' localhost:30000 pbft.v1.ClientService/Submit",
 			"go run ./client -c testdata/pbft.yaml -id 0 -nm 5",
-			"Stop with ctrl-c.",
+			"Press Ctrl-C to stop.",
 		} {
 			if !strings.Contains(b.stdout.String(), want) {
 				t.Errorf("stdout lacks %q:\n%s", want, &b.stdout)
@@ -308,31 +308,32 @@ func TestWrongUseIsRefusedWithCode2(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{"-c", sample}, "server: which replica? Give -i INDEX, or --all"},
+		{[]string{"-c", sample}, "server: specify which replica to run with -i INDEX"},
 		{[]string{"-i", "4", "-c", sample}, "server: index 4 is out of range: testdata/pbft.yaml has nodes 0 to 3"},
 		{[]string{"-i", "5", "-c", sample}, "pbft member list --file"},
 		{[]string{"-i", "-1", "-c", sample}, "server: index -1 is out of range"},
 		{[]string{"-i", "one", "-c", sample}, `"one"`},
-		{[]string{"-i", "0", "--all", "-c", sample}, "server: both --index and --all"},
+		{[]string{"-i", "0", "--all", "-c", sample}, "server: --index and --all cannot be used together"},
 		{[]string{"-i", "0", "-c", sample, "more"}, `server: unexpected argument "more"`},
 		{[]string{"-x"}, "server: unknown shorthand flag: 'x'"},
 		{[]string{"-i", "0", "-c", sample, "-lf"}, "server: flag needs an argument: --log_to_file"},
 		{[]string{"-i", "0", "-c", sample, "-lf", "maybe"}, `"maybe" for "--log_to_file" flag: allowed are True and False`},
 		{[]string{"-i", "0", "-c", sample, "--log-level", "loud"},
-			`server: --log-level is "loud", allowed are debug, info, warn and error`},
+			`server: --log-level must be debug, info, warn or error, got "loud"`},
 		{[]string{"-i", "0", "-c", sample, "--log-format", "xml"},
-			`server: --log-format is "xml", allowed are text and json`},
-		{[]string{"-i", "0", "-c", sample, "--gomaxprocs", "-1"}, "server: --gomaxprocs is -1, allowed are 1 and more"},
+			`server: --log-format must be text or json, got "xml"`},
+		{[]string{"-i", "0", "-c", sample, "--gomaxprocs", "-1"}, "server: --gomaxprocs must be at least 1, got -1"},
 		{[]string{"-i", "0", "-c", sample, "--pprof", "a:b:c"}, `server: --pprof is "a:b:c", allowed are PORT and HOST:PORT`},
-		{[]string{"-i", "0", "-c", "absent.yaml"}, "server: configuration: open absent.yaml: no such file"},
+		{[]string{"-i", "0", "-c", "absent.yaml"}, "server: cannot read the configuration: open absent.yaml: no such file"},
 		{[]string{"-i", "0", "-c", kvv}, `cluster.yaml: state_machine is "kvv", but this program runs only `},
 		{[]string{"config", write(t, "nodes: [{host: localhost, port: 30000}]\ndata_dir: $HOME/x\n")},
-			`cluster.yaml: data_dir: is "$HOME/x", variables have no value here`},
-		{[]string{"-i", "0", "-c", far}, `nodes[0].host: is "10.1.2.3", allowed is loopback`},
+			`cluster.yaml: cannot use "$HOME/x" as data_dir: variables are not expanded`},
+		{[]string{"-i", "0", "-c", far}, `nodes[0].host must be a loopback address`},
 		{[]string{"-i", "0", "-c", bad},
-			"server: " + bad + ":2: loss%: is 101, allowed is a number from 0 to 100\nserver: " + bad + `:3: unknown key "los"`},
-		{[]string{"config", bad}, "server: " + bad + ":2: loss%: is 101"},
-		{[]string{"config", "absent.yaml"}, "server: configuration: open absent.yaml: no such file"},
+			"server: " + bad + ":2: loss% must be a number between 0 and 100, got 101\nserver: " + bad +
+				`:3: unknown key "los"`},
+		{[]string{"config", bad}, "server: " + bad + ":2: loss% must be a number between 0 and 100, got 101"},
+		{[]string{"config", "absent.yaml"}, "server: cannot read the configuration: open absent.yaml: no such file"},
 		{[]string{"config", "a", "b"}, "server: config takes one file, not 2"},
 	} {
 		b := newTestbed(1, untilEnd)
@@ -350,7 +351,7 @@ func TestWithoutAFileAllReplicasRunAndSayWhereEverythingIs(t *testing.T) {
 	t.Chdir(dir)
 	b := newTestbed(1, untilEnd)
 	if code := b.main([]string{"-i", "0"}); code != exitUsage ||
-		!strings.Contains(b.stderr.String(), "start with --all, which makes one") {
+		!strings.Contains(b.stderr.String(), "start with --all, which creates one") {
 		t.Errorf("one replica without a file: exit code %d, %s", code, &b.stderr)
 	}
 	for _, first := range []bool{true, false} {
@@ -359,10 +360,10 @@ func TestWithoutAFileAllReplicasRunAndSayWhereEverythingIs(t *testing.T) {
 			t.Fatalf("exit code %d: %s", code, &b.stderr)
 		}
 		if says := strings.Contains(b.stdout.String(),
-			"There was no pbft.yaml. The new one describes a cluster on this machine: "+dir+"/pbft.yaml\n"); says != first {
+			"Created "+dir+"/pbft.yaml, which describes a cluster on this machine.\n"); says != first {
 			t.Errorf("first start %t, says that it made a file: %t", first, says)
 		}
-		if !strings.Contains(b.stdout.String(), "What they order is kept in "+dir+"/data.") {
+		if !strings.Contains(b.stdout.String(), "The data is kept in "+dir+"/data.") {
 			t.Errorf("the data's place is missing:\n%s", &b.stdout)
 		}
 	}
@@ -393,7 +394,7 @@ func TestConfigPrintsWhatTakesEffect(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"# note: pipeline lowered from 32 to 30",
+		"# note: pipeline was lowered from 32 to 30",
 		"# replicas: 4, of which 1 may be faulty\n",
 		"# config_digest: " + cfg.Digest().Hex() + "\n",
 		"\nckpt_interval: 10 ",
@@ -417,7 +418,7 @@ func TestConfigSaysWhenAnAddressWouldBeRefused(t *testing.T) {
 	if code := b.main([]string{"config", write(t, "nodes: [{host: example.com, port: 1}]")}); code != exitOK {
 		t.Fatalf("exit code %d: %s", code, &b.stderr)
 	}
-	if !strings.Contains(b.stdout.String(), `# refused without --insecure: nodes[0].host: is "example.com"`) {
+	if !strings.Contains(b.stdout.String(), `# refused without --insecure: nodes[0].host must be a loopback address`) {
 		t.Errorf("%s", &b.stdout)
 	}
 }

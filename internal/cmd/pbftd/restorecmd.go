@@ -66,6 +66,9 @@ and put the lines that this prints under sealed, in all files.`,
 				return cli.Misused(errors.New("restore needs either a directory for the new cluster, " +
 					"or -c and -i for one replica of it"))
 			}
+			if !one && r.host.dataDir != "" {
+				return cli.Misused(errors.New("--data-dir can only be used together with -c and -i"))
+			}
 			return p.withBackup(r, func(b *openBackup) error {
 				if one {
 					return p.restoreReplica(r, b)
@@ -81,6 +84,7 @@ and put the lines that this prints under sealed, in all files.`,
 	fs.StringVarP(&r.config, "config", "c", defaultConfig, "configuration `NEW` of the new cluster, with -i")
 	fs.StringVar(&r.KeyFile, "key", "",
 		"`FILE` with that replica's private key (default: replica-INDEX.pem beside the configuration)")
+	r.host.defineDataDir(fs)
 	return cmd
 }
 
@@ -142,9 +146,9 @@ func (b *openBackup) explain(err error) error {
 
 // restoreReplica creates the data directory of one replica, and prints its vote.
 func (p *program) restoreReplica(r *restoration, b *openBackup) error {
-	next, err := config.Load(r.config)
+	next, err := r.loadConfig()
 	if err != nil {
-		return cli.BadConfig(err)
+		return err
 	}
 	if _, err := r.indices(len(next.Nodes)); err != nil {
 		return err
