@@ -1,3 +1,5 @@
+# A cluster of four replicas on this machine, without keys. "pbftd --all" runs it.
+# docs/configuration.md describes every key; only "nodes" is required.
 nodes:
     - host: localhost
       port: 30000
@@ -8,21 +10,25 @@ nodes:
     - host: localhost
       port: 30003
 
+# The addresses on which "pbft -id INDEX" listens for replies.
 clients:
     - host: localhost
       port: 20001
     - host: localhost
       port: 20002
 
+# The percentage of messages between replicas that is dropped, for experiments.
 loss%: 0
 
+# The number of batches between two checkpoints.
 ckpt_interval: 10
 
+# The number of failed attempts before "pbft -id INDEX" complains about the primary.
 retry_times_before_view_change: 2
 
+# The time between two status messages of an idle replica, in seconds.
 sync_interval: 5
 
 misc:
+    # The timeout of an HTTP call, in seconds.
     network_timeout: 5
-
-# docs/configuration.md describes every key.

@@ -49,7 +49,7 @@ func (c *Config) Derived() bool { return c.ClusterID == clusterIDOf(c.Nodes) }
 func Offline(id crypto.ClusterID, agreed map[string]string) (*Config, error) {
 	s, err := rules.ReadValues(id, agreed)
 	if err != nil {
-		return nil, err
+		return nil, explainRefusal(agreed, err)
 	}
 	return configOf(id, s), nil
 }

@@ -35,14 +35,14 @@ func (p *parser) check() {
 
 func (p *parser) checkCount() {
 	line := p.lines[keyNodes]
-	switch n := p.config.Present(); {
+	switch n := p.config.NumReplicas(); {
 	case n == 0:
-		p.fail(line, keyNodes, "is an empty list, needs 1 replica to try things out, or 4 to %d", MaxNodes)
+		p.fail(line, "%s must list between 4 and %d replicas, or 1 for experiments, got none", keyNodes, MaxNodes)
 	case n == 2 || n == 3:
-		p.fail(line, keyNodes, "%d replicas tolerate no faulty one, and any that stops would stop them all: "+
-			"n replicas tolerate (n-1)/3, so use 1 to try things out, or 4 to %d", n, MaxNodes)
+		p.fail(line, "%s must list between 4 and %d replicas, or 1 for experiments, got %d; "+
+			"fewer than 4 cannot tolerate any fault", keyNodes, MaxNodes, n)
 	case len(p.config.Nodes) > MaxNodes:
-		p.fail(line, keyNodes, "%d replicas, the most allowed is %d", len(p.config.Nodes), MaxNodes)
+		p.fail(line, "%s must have at most %d entries, got %d", keyNodes, MaxNodes, len(p.config.Nodes))
 	}
 }
 
@@ -60,13 +60,13 @@ func (p *parser) checkPorts() {
 		line := p.lines[entry+"."+key]
 		if line == 0 { // a default value
 			line = p.lines[entry]
-			key += " (default)"
+			key += " (the default)"
 		}
 		u := use{entry + "." + key, line}
 		addr := net.JoinHostPort(host, strconv.Itoa(port))
 		if first, ok := taken[addr]; ok {
-			p.fail(u.line, u.key, "is %d, but %s in line %d is port %d on %s too: every port of a host may be used once",
-				port, first.key, first.line, port, host)
+			p.fail(u.line, "%s is %d, but %s is already used by %s%s",
+				u.key, port, addr, first.key, p.onLine(first.line))
 			return
 		}
 		taken[addr] = u
@@ -97,14 +97,13 @@ func (p *parser) checkViewChange() {
 	}
 	interval := most / c.WindowCheckpoints
 	if p.lines["ckpt_interval"] > 0 {
-		p.failKey("ckpt_interval", "makes a window of %d batches with window_checkpoints, %d: "+
-			"a view change among %d replicas describes at most %d, so the most allowed is %d",
-			c.Window(), c.WindowCheckpoints, n, most, interval)
+		p.rejectKey("ckpt_interval", must("be at most %d while window_checkpoints is %d", interval, c.WindowCheckpoints).
+			withAdvice("a view change among %d replicas can describe a window of at most %d batches", n, most))
 		return
 	}
-	p.note("ckpt_interval is %d by default, not %d: "+
-		"a view change among %d replicas describes a window of at most %d batches",
-		interval, c.CheckpointInterval, n, most)
+	p.note("the default of ckpt_interval was lowered from %d to %d, "+
+		"because a view change among %d replicas can describe a window of at most %d batches",
+		c.CheckpointInterval, interval, n, most)
 	c.CheckpointInterval = interval
 }
 
@@ -113,18 +112,19 @@ func (p *parser) checkViewChange() {
 func (p *parser) checkBytes() {
 	c := p.config
 	if c.MaxCachedResult > c.ReplyBytes {
-		p.failKey("max_cached_result", "must be at most reply_bytes, %s", bytesText(int64(c.ReplyBytes)))
+		p.rejectKey("max_cached_result", must("be at most reply_bytes (%s)", bytesText(int64(c.ReplyBytes))))
 	}
 	most := c.WindowBytes / (2 * c.CheckpointInterval)
 	if most < minBatchBytes {
-		p.failKey("window_bytes", "leaves %d bytes for each batch of two checkpoint intervals of %d batches, needs %s: "+
-			"allowed are %s and more",
-			most, c.CheckpointInterval, bytesText(minBatchBytes), bytesText(2*int64(c.CheckpointInterval)*minBatchBytes))
+		p.rejectKey("window_bytes", must("be at least %s", bytesText(2*int64(c.CheckpointInterval)*minBatchBytes)).
+			withAdvice("it must hold two checkpoint intervals of %d batches, and each batch needs at least %s",
+				c.CheckpointInterval, bytesText(minBatchBytes)))
 		return
 	}
 	if c.MaxBatchBytes > most {
-		p.note("max_batch_bytes lowered from %d to %d: window_bytes, %d, must hold two checkpoint intervals of %d batches",
-			c.MaxBatchBytes, most, c.WindowBytes, c.CheckpointInterval)
+		p.note("max_batch_bytes was lowered from %s to %s, "+
+			"because window_bytes (%s) must hold two checkpoint intervals of %d batches",
+			bytesText(int64(c.MaxBatchBytes)), bytesText(int64(most)), bytesText(int64(c.WindowBytes)), c.CheckpointInterval)
 		c.MaxBatchBytes = most
 	}
 }
@@ -134,19 +134,20 @@ func (p *parser) checkBytes() {
 func (p *parser) checkPending() {
 	c, n := p.config, len(p.config.Nodes)
 	if least := n * request.MaxGroup; c.MaxPending < least {
-		p.failKey("max_pending", "must be at least %d: each of %d replicas needs room for a group of %d",
-			least, n, request.MaxGroup)
+		p.rejectKey("max_pending", must("be at least %d", least).
+			withAdvice("each of the %d replicas needs room for a group of %d requests", n, request.MaxGroup))
 	}
 	batch := bytesText(int64(c.MaxBatchBytes))
 	if least := int64(n) * int64(c.MaxBatchBytes); int64(c.MaxPendingBytes) < least {
-		p.failKey("max_pending_bytes", "must be at least %s: each of %d replicas needs room for max_batch_bytes, %s",
-			bytesText(least), n, batch)
+		p.rejectKey("max_pending_bytes", must("be at least %s", bytesText(least)).
+			withAdvice("each of the %d replicas needs room for max_batch_bytes (%s)", n, batch))
 	}
 	if c.ClientPendingBytes < c.MaxBatchBytes {
-		p.failKey("client_pending_bytes", "must be at least max_batch_bytes, %s", batch)
+		p.rejectKey("client_pending_bytes", must("be at least max_batch_bytes (%s)", batch))
 	}
 	if c.StatusBudget < c.MaxBatchBytes {
-		p.failKey("status_budget", "must be at least max_batch_bytes, %s: a lost batch could not be repaired", batch)
+		p.rejectKey("status_budget", must("be at least max_batch_bytes (%s)", batch).
+			withAdvice("otherwise a lost batch could not be sent again"))
 	}
 }
 
@@ -159,27 +160,13 @@ func (p *parser) lowerPipeline() {
 		c.Depth = diskDepth
 	}
 	if most := c.Window() - c.CheckpointInterval; c.Pipeline > most {
-		p.note("pipeline lowered from %d to %d: the window of %d batches less one checkpoint interval",
+		p.note("pipeline was lowered from %d to %d, which is the window of %d batches minus one checkpoint interval",
 			c.Pipeline, most, c.Window())
 		c.Pipeline = most
 	}
 	if c.Depth > c.Pipeline {
-		p.note("depth lowered from %d to %d, the pipeline", c.Depth, c.Pipeline)
+		p.note("depth was lowered from %d to %d, because it cannot exceed pipeline", c.Depth, c.Pipeline)
 		c.Depth = c.Pipeline
-	}
-}
-
-// failKey reports a problem with a key, quoting its current value.
-func (p *parser) failKey(name, format string, args ...any) {
-	for _, k := range keysOf(p.config) {
-		if k.name != name {
-			continue
-		}
-		value := k.kind.text()
-		if p.lines[name] == 0 {
-			value += " (default)"
-		}
-		p.fail(p.lines[name], name, "is %s, %s", value, fmt.Sprintf(format, args...))
 	}
 }
 
@@ -192,24 +179,26 @@ func (p *parser) checkClients() {
 	c := p.config
 	switch {
 	case !c.Signed() && len(c.Admins) > 0:
-		p.fail(p.lines[keyAdmins], keyAdmins, "has no meaning while client_auth is %s: write client_auth: %s",
-			c.ClientAuth, Signature)
+		p.fail(p.lines[keyAdmins], "%s has no effect while client_auth is %s; set client_auth to %s",
+			keyAdmins, c.ClientAuth, Signature)
 	case !c.Signed() && c.AdminQuorum > 1:
-		p.failKey(rules.AdminQuorumName, "but there are no administrators while client_auth is %s: write client_auth: %s",
-			c.ClientAuth, Signature)
+		p.rejectKey(rules.AdminQuorumName, must("be 1 while client_auth is %s", c.ClientAuth).
+			withAdvice("there are no administrators unless client_auth is %s", Signature))
 	case !c.Signed():
 	case !c.Keyed():
-		p.failKey("client_auth", "which needs replicas with keys: give every one under %s its key", keyNodes)
+		p.fail(p.lines["client_auth"], "client_auth is %s, which requires replicas with keys; "+
+			"add a key to every entry under %s", Signature, keyNodes)
 	case len(c.Admins) == 0:
-		p.failKey("client_auth", "which needs somebody who lets clients in: put a public key under %s", keyAdmins)
+		p.fail(p.lines["client_auth"], "client_auth is %s, which requires an administrator "+
+			"who can grant rights to clients; add a public key under %s", Signature, keyAdmins)
 	case len(c.Admins) > maxAdmins:
-		p.fail(p.lines[keyAdmins], keyAdmins, "%d keys, the most allowed are %d", len(c.Admins), maxAdmins)
+		p.fail(p.lines[keyAdmins], "%s must list at most %d keys, got %d", keyAdmins, maxAdmins, len(c.Admins))
 	case c.AdminQuorum > rules.CountAdmins(c.Admins):
-		p.failKey(rules.AdminQuorumName, "but must be at most the number of distinct keys under %s, which is %d",
-			keyAdmins, rules.CountAdmins(c.Admins))
+		p.rejectKey(rules.AdminQuorumName,
+			must("be at most the number of distinct keys under %s, which is %d", keyAdmins, rules.CountAdmins(c.Admins)))
 	case c.MaxClients <= adminIDs:
-		p.failKey("max_clients", "must be at least %d with client_auth: %s, since %d are kept for %s",
-			adminIDs+1, Signature, adminIDs, keyAdmins)
+		p.rejectKey("max_clients", must("be at least %d while client_auth is %s", adminIDs+1, Signature).
+			withAdvice("%d client ids are reserved for administrators", adminIDs))
 	}
 }
 
@@ -222,8 +211,8 @@ func (p *parser) checkKeys() {
 		switch {
 		case node.Key == "":
 		case twice:
-			p.fail(p.lines[at], at, "is that of %s in line %d too: every replica needs a key of its own",
-				keyOfNode(first), p.lines[keyOfNode(first)])
+			p.fail(p.lines[at], "%s is the same as %s%s; every replica needs a key of its own",
+				at, keyOfNode(first), p.onLine(p.lines[keyOfNode(first)]))
 		default:
 			owner[node.Key] = i
 		}
@@ -231,9 +220,10 @@ func (p *parser) checkKeys() {
 	for i, node := range p.config.Nodes {
 		if node.Key == "" && !node.Removed && len(owner) > 0 {
 			entry := fmt.Sprintf("%s[%d]", keyNodes, i)
-			p.fail(p.lines[entry], keyOfNode(i), "is missing: either all replicas have a key, or none")
+			p.fail(p.lines[entry], "%s is missing; either all replicas must have a key, or none", keyOfNode(i))
 		}
 	}
 }
 
-func keyOfNode(i int) string { return fmt.Sprintf("%s[%d].key", keyNodes, i) }
+func keyOfNode(i int) string  { return fmt.Sprintf("%s[%d].key", keyNodes, i) }
+func keyOfAdmin(i int) string { return fmt.Sprintf("%s[%d]", keyAdmins, i) }

@@ -213,7 +213,7 @@ func (c *Config) Keyed() bool {
 }
 
 // F returns the number of faulty replicas that the cluster tolerates.
-func (c *Config) F() int { return protocol.MaxFaulty(c.Present()) }
+func (c *Config) F() int { return protocol.MaxFaulty(c.NumReplicas()) }
 
 // Window returns L, the distance between the low and the high watermark in batches.
 func (c *Config) Window() int { return c.CheckpointInterval * c.WindowCheckpoints }

@@ -71,7 +71,8 @@ func TestSampleOfTheProofOfConceptLoads(t *testing.T) {
 	want.SyncInterval = 5 * time.Second
 	want.Pipeline, want.Depth = 30, diskDepth
 	want.ClusterID = c.ClusterID
-	want.Notes = []string{"pipeline lowered from 32 to 30: the window of 40 batches less one checkpoint interval"}
+	want.Notes = []string{"pipeline was lowered from 32 to 30, " +
+		"which is the window of 40 batches minus one checkpoint interval"}
 	if !reflect.DeepEqual(c, want) {
 		t.Errorf("got  %+v\nwant %+v", c, want)
 	}
@@ -153,9 +154,9 @@ func TestBatchesAreLoweredToFitTheWindow(t *testing.T) {
 		t.Errorf("max_batch_bytes %d", c.MaxBatchBytes)
 	}
 	want := []string{
-		"max_batch_bytes lowered from 1048576 to 409600: window_bytes, 104857600, " +
+		"max_batch_bytes was lowered from 1 MiB to 400 KiB, because window_bytes (100 MiB) " +
 			"must hold two checkpoint intervals of 128 batches",
-		"depth lowered from 40 to 32, the pipeline",
+		"depth was lowered from 40 to 32, because it cannot exceed pipeline",
 	}
 	if !reflect.DeepEqual(c.Notes, want) {
 		t.Errorf("notes %q", c.Notes)
@@ -246,7 +247,7 @@ func TestAddressesOutsideTheMachineNeedInsecure(t *testing.T) {
 func TestListeningOutsideTheMachineNeedsInsecure(t *testing.T) {
 	c := parse(t, nodesOnly(4)+"listen: 0.0.0.0\n")
 	if err := c.CheckAddresses(false); err == nil ||
-		!strings.Contains(err.Error(), `listen: is "0.0.0.0", allowed is loopback`) {
+		!strings.Contains(err.Error(), `listen must be a loopback address`) {
 		t.Errorf("error %v", err)
 	}
 	if err := c.CheckAddresses(true); err != nil {

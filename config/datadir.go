@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,6 +10,17 @@ import (
 	"strings"
 )
 
+// SetHostValue overrides one of the two values that depend on a replica's host, "data_dir" and "listen". The value is
+// written as in the file. After setting "listen", call [Config.CheckAddresses] again.
+func (c *Config) SetHostValue(name, value string) error {
+	for _, k := range keysOf(c) {
+		if k.name == name && (name == keyDataDir || name == keyListen) {
+			return setKey(name, k.kind.read, value)
+		}
+	}
+	return fmt.Errorf("only %s and %s can be set for a single host, got %q", keyDataDir, keyListen, name)
+}
+
 // variable matches a shell variable.
 var variable = regexp.MustCompile(`\$\w|\$\{|%\w+%`)
 
@@ -16,14 +28,15 @@ var variable = regexp.MustCompile(`\$\w|\$\{|%\w+%`)
 // it obvious when a relative path was resolved against an unexpected working directory.
 func (c *Config) LocateData(i int) (string, error) {
 	dir := c.DataDir
-	if _, err := os.Stat(dir); err != nil { // If a directory has exactly this name, take the name literally.
-		if dir, err = expand(dir); err != nil {
-			return "", fmt.Errorf("data_dir: is %q, %w", c.DataDir, err)
-		}
+	_, err := os.Stat(dir)
+	if err != nil { // If a directory has exactly this name, the name is taken literally.
+		dir, err = expand(dir)
 	}
-	dir, err := filepath.Abs(dir)
+	if err == nil {
+		dir, err = filepath.Abs(dir)
+	}
 	if err != nil {
-		return "", fmt.Errorf("data_dir: is %q: %w", c.DataDir, err)
+		return "", fmt.Errorf("cannot use %q as data_dir: %w", c.DataDir, err)
 	}
 	return filepath.Join(dir, strconv.Itoa(i)), nil
 }
@@ -31,24 +44,27 @@ func (c *Config) LocateData(i int) (string, error) {
 // expand replaces a leading ~ with the home directory. It rejects a path that seems to contain an unexpanded
 // variable, or that begins or ends with an odd character.
 func expand(dir string) (string, error) {
-	const instead = "write the full path, or create the directory first if it is really named so"
+	const instead = "or create the directory first if that really is its name"
 	if dir == "~" || strings.HasPrefix(dir, "~/") {
 		home, err := os.UserHomeDir()
 		if err != nil {
-			return "", fmt.Errorf("and the home directory is unknown (%w): write the full path", err)
+			return "", fmt.Errorf("the home directory is unknown (%w); write the full path", err)
 		}
 		return filepath.Join(home, dir[1:]), nil
 	}
-	if dir[0] == '~' {
-		return "", fmt.Errorf("of home directories only one's own is known, as ~/: %s", instead)
+	if dir == "" {
+		return "", errors.New("the path is empty")
 	}
-	if v := variable.FindString(dir); v != "" {
-		return "", fmt.Errorf("variables have no value here: %s", instead)
+	if dir[0] == '~' {
+		return "", fmt.Errorf("other users' home directories are not expanded; write the full path, %s", instead)
+	}
+	if variable.MatchString(dir) {
+		return "", fmt.Errorf("variables are not expanded; write the full path, %s", instead)
 	}
 	runes := []rune(dir)
 	for _, r := range []rune{runes[0], runes[len(runes)-1]} {
 		if odd := oddity(r); odd != "" {
-			return "", fmt.Errorf("which holds %s; or create the directory first if it is really named so", odd)
+			return "", fmt.Errorf("it contains %s, %s", odd, instead)
 		}
 	}
 	return dir, nil

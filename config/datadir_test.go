@@ -26,10 +26,10 @@ func TestADataDirectoryIsAFullPath(t *testing.T) {
 		}
 	}
 	for dir, want := range map[string]string{
-		"~bob/pbft":     "only one's own is known",
-		"$HOME/pbft":    "variables have no value here",
-		"${DATA}":       "variables have no value here",
-		"%APPDATA%/x":   "variables have no value here",
+		"~bob/pbft":     "other users' home directories are not expanded",
+		"$HOME/pbft":    "variables are not expanded",
+		"${DATA}":       "variables are not expanded",
+		"%APPDATA%/x":   "variables are not expanded",
 		"“data”":        "the typographic quote “ (U+201C)",
 		"data\u00a0":    "a no-break space (U+00A0)",
 		"\u200b/srv/db": "an invisible character (U+200B)",

@@ -73,13 +73,13 @@ func TestKeysThatAreNoIdentityAreRefused(t *testing.T) {
 	for _, test := range []struct {
 		name, key, want string
 	}{
-		{"none", "", `keyed:9: nodes[2].key: is missing: either all replicas have a key, or none`},
+		{"none", "", `keyed:9: nodes[2].key is missing; either all replicas must have a key, or none`},
 		{"another's", testKey(0),
-			`keyed:11: nodes[2].key: is that of nodes[0].key in line 5 too: every replica needs a key of its own`},
+			`keyed:11: nodes[2].key is the same as nodes[0].key on line 5; every replica needs a key of its own`},
 		{"X25519", "MCowBQYDK2VuAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=",
 			"an X25519 key, not an Ed25519 public key"},
 		{"small order", "MCowBQYDK2VwAyEAAQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", "of small order"},
-		{"private", private, "keyed:11: nodes[2].key: is a private key"},
+		{"private", private, "keyed:11: nodes[2].key is a private key"},
 	} {
 		_, err := Parse("keyed", keyed(func(i int) string {
 			if i == 2 {
@@ -121,10 +121,11 @@ func TestSignedClientsNeedSomebodyWhoLetsThemIn(t *testing.T) {
 		t.Errorf("the configuration of a data directory is another one: %v", err)
 	}
 	for _, test := range []struct{ text, want string }{
-		{base + "client_auth: signature\n", "client_auth: is signature, which needs somebody who lets clients in: " +
-			"put a public key under admins"},
-		{base + admins, "admins: has no meaning while client_auth is none: write client_auth: signature"},
-		{base + "client_auth: signature\nmax_clients: 1024\n" + admins, "max_clients: is 1024, must be at least 1025"},
+		{base + "client_auth: signature\n", "client_auth is signature, which requires an administrator " +
+			"who can grant rights to clients; add a public key under admins"},
+		{base + admins, "admins has no effect while client_auth is none; set client_auth to signature"},
+		{base + "client_auth: signature\nmax_clients: 1024\n" + admins,
+			"max_clients must be at least 1025 while client_auth is signature, got 1024"},
 	} {
 		if _, err := Parse("keyed", []byte(test.text)); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%v, want %q", err, test.want)

@@ -11,16 +11,16 @@ import (
 // key describes a single-valued key of the file. One table of keys is used to read, validate, compare and print
 // configurations.
 type key struct {
-	name     string // "a.b" stands for the key b in the mapping a
-	standard string // the default value
-	agreed   bool   // whether all replicas must agree on the value
-	kind     kind
-	note     string // the description shown in the printed configuration
+	name         string // "a.b" stands for the key b in the mapping a
+	defaultValue string // the default, as it would be written in the file
+	agreed       bool   // whether all replicas must agree on the value
+	kind         kind
+	note         string // the description shown in the printed configuration
 }
 
 // kind reads and prints one field of a Config.
 type kind interface {
-	// read sets the field. Its error says what is allowed.
+	// read sets the field. Its error is a requirement.
 	read(v scalar) error
 	// text returns the field as written in a file.
 	text() string
@@ -57,10 +57,11 @@ func keysOf(c *Config) []key {
 		{"cluster_state", NewCluster, no, choice{[]string{NewCluster, Existing}, word{&c.ClusterState}},
 			"with existing, a replica without data waits for the others' state instead of starting a new cluster"},
 		{"durability", Disk, no, choice{[]string{Disk, Memory}, word{&c.Durability}},
-			"disk: votes and state survive a restart; memory: they do not"},
-		{"data_dir", "data", no, path{word{&c.DataDir}}, "data directory; replica i uses its subdirectory i"},
-		{keyListen, "", no, address{word{&c.Listen}}, "address to listen on; empty: that of the replica's host"},
-		{"history_keep", "1 GiB", no, sizeOrAll{size{mib, tib, &c.HistoryKeep}}, "executed batches kept on disk, or all"},
+			"votes and state survive a restart with disk, but not with memory"},
+		{keyDataDir, "data", no, path{word{&c.DataDir}}, "data directory; replica i uses its subdirectory i"},
+		{keyListen, "", no, address{word{&c.Listen}}, "address to listen on; if empty, the replica's host"},
+		{"history_keep", "1 GiB", no, sizeOrAll{size{mib, tib, &c.HistoryKeep}},
+			"size of the executed batches kept on disk, or all"},
 
 		{"loss%", "0", no, percent{0, 100, &c.LossPercent},
 			"percentage of messages between replicas that is dropped, for tests"},
@@ -70,11 +71,11 @@ func keysOf(c *Config) []key {
 			"seconds between two status messages of an idle replica"},
 		{"misc.network_timeout", "5", no, seconds{short, time.Hour, &c.NetworkTimeout}, "timeout of an HTTP call in seconds"},
 		{"view_change_timeout", "2", no, seconds{10 * short, MaxTimeout, &c.ViewChangeTimeout},
-			"seconds without progress until the primary is replaced"},
+			"seconds without progress before the primary is replaced"},
 		{"client_retry", "1", no, seconds{short, time.Hour, &c.ClientRetry},
 			"minimum time without an answer before a request is sent to every replica, in seconds"},
 		{"max_drift", "5", no, seconds{short, time.Hour, &c.MaxDrift},
-			"largest accepted clock difference to the primary, in seconds"},
+			"largest accepted difference from the primary's clock, in seconds"},
 
 		{"ckpt_interval", "128", yes, integer{1, 4096, 1, &c.CheckpointInterval}, "batches between checkpoints"},
 		{"window_checkpoints", "4", yes, integer{2, 64, 1, &c.WindowCheckpoints},
@@ -91,20 +92,21 @@ func keysOf(c *Config) []key {
 
 		{"client_window", "1024", yes, integer{64, 1 << 16, 64, &c.ClientWindow},
 			"requests that one client may have in flight"},
-		{"reply_bytes", "64 KiB", yes, size{kib, 16 * mib, &c.ReplyBytes}, "results kept per client, for retries"},
+		{"reply_bytes", "64 KiB", yes, size{kib, 16 * mib, &c.ReplyBytes},
+			"size of the results kept for each client's retries"},
 		{"max_cached_result", "4 KiB", yes, size{64, 16 * mib, &c.MaxCachedResult}, "largest result kept for retries"},
 		{"max_clients", "10000", yes, integer{1, protocol.MaxClients, 1, &c.MaxClients},
-			"clients whose used numbers are remembered"},
+			"number of clients whose used request numbers are remembered"},
 		{"max_state_bytes", "1 GiB", yes, size{mib, tib, &c.MaxStateBytes}, "size of the application's keys and values"},
 		{"max_pending", "20000", no, integer{request.MaxGroup, 10_000_000, 1, &c.MaxPending},
-			"requests waiting to be ordered"},
+			"maximum number of requests waiting to be ordered"},
 		{"max_pending_bytes", "64 MiB", no, size{minBatchBytes, 64 * gib, &c.MaxPendingBytes},
 			"size of all requests waiting to be ordered"},
 		{"client_pending_bytes", "4 MiB", no, size{minBatchBytes, 64 * gib, &c.ClientPendingBytes},
 			"size of one client's waiting requests"},
 		{"result_cache", "64 MiB", no, size{mib, tib, &c.ResultCache},
-			"recent results of all clients kept in memory, for retries"},
-		{"history_bytes", "64 MiB", no, size{mib, tib, &c.HistoryBytes}, "executed batches kept in memory"},
+			"size of all clients' recent results kept in memory, for retries"},
+		{"history_bytes", "64 MiB", no, size{mib, tib, &c.HistoryBytes}, "size of the executed batches kept in memory"},
 		{"status_budget", "1 MiB", no, size{minBatchBytes, gib, &c.StatusBudget},
 			"bytes resent to one peer per sync_interval, or four times as many for old batches"},
 	}
@@ -114,7 +116,7 @@ func keysOf(c *Config) []key {
 func defaults() *Config {
 	c := &Config{}
 	for _, k := range keysOf(c) {
-		_ = k.kind.read(scalar{k.standard, k.standard}) // The tests check that every default is valid.
+		_ = k.kind.read(scalar{k.defaultValue, k.defaultValue}) // The tests check that every default is valid.
 	}
 	return c
 }
@@ -133,4 +135,5 @@ const (
 	keyEpoch       = "epoch"
 	keySealed      = "sealed"
 	keyListen      = "listen"
+	keyDataDir     = "data_dir"
 )

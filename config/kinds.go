@@ -18,11 +18,11 @@ type integer struct {
 func (k integer) read(v scalar) error {
 	n, err := v.decimal()
 	if err != nil || n < k.low || n > k.high || n%k.step != 0 {
-		what := "whole number"
+		r := v.mustBeBetween(k.low, k.high)
 		if k.step > 1 {
-			what = fmt.Sprintf("multiple of %d", k.step)
+			r.must = fmt.Sprintf("be a multiple of %d between %d and %d", k.step, k.low, k.high)
 		}
-		return fmt.Errorf("allowed is a %s from %d to %d%s", what, k.low, k.high, v.inDigits(err))
+		return r
 	}
 	*k.field = int(n)
 	return nil
@@ -30,12 +30,17 @@ func (k integer) read(v scalar) error {
 
 func (k integer) text() string { return strconv.Itoa(*k.field) }
 
-// inDigits returns a hint to append to the error if v is a number in an unsupported notation, such as 010 or 1,000.
-func (v scalar) inDigits(err error) string {
-	if err == nil || v.text == "" || v.text[0] < '0' || v.text[0] > '9' {
-		return ""
+// mustBeBetween returns the requirement for an integer in a range. It adds advice if v looks like a number in an
+// unsupported notation, such as 010 or 1,000.
+func (v scalar) mustBeBetween(low, high int64) requirement {
+	if isDecimal(strings.TrimPrefix(v.text, "-")) {
+		return must("be between %d and %d", low, high)
 	}
-	return ", in plain digits"
+	r := must("be a whole number between %d and %d", low, high)
+	if v.text != "" && v.text[0] >= '0' && v.text[0] <= '9' {
+		return r.withAdvice("write it in plain digits, without separators or leading zeros")
+	}
+	return r
 }
 
 // size is a number of bytes, with or without a unit.
@@ -50,8 +55,11 @@ func (k size) read(v scalar) error {
 		return err
 	}
 	if err != nil || n < k.low || n > min(k.high, math.MaxInt) {
-		return fmt.Errorf("allowed are %s to %s: a number of bytes, or one with KiB, MiB, GiB, KB, MB or GB behind it",
-			bytesText(k.low), bytesText(k.high))
+		r := must("be between %s and %s", bytesText(k.low), bytesText(k.high))
+		if err != nil {
+			return r.withAdvice("write a number of bytes, or use one of the units KiB, MiB, GiB, KB, MB and GB")
+		}
+		return r
 	}
 	*k.field = int(n)
 	return nil
@@ -78,7 +86,7 @@ type percent struct {
 func (k percent) read(v scalar) error {
 	x, err := scalar{text: strings.TrimSpace(strings.TrimSuffix(v.text, "%"))}.float()
 	if err != nil || !(x >= k.low && x <= k.high) { // also refuses NaN
-		return fmt.Errorf("allowed is a number from %v to %v", k.low, k.high)
+		return must("be a number between %v and %v", k.low, k.high)
 	}
 	*k.field = x
 	return nil
@@ -97,8 +105,8 @@ type seconds struct {
 func (k seconds) read(v scalar) error {
 	d, err := v.duration()
 	if err != nil || d < k.low || d > k.high {
-		return fmt.Errorf("allowed are %v to %v seconds: a number of them, or one with a unit as in 500 ms, 2 s or 1 min",
-			k.low.Seconds(), k.high.Seconds())
+		return must("be between %v and %v seconds", k.low.Seconds(), k.high.Seconds()).
+			withAdvice("write a number of seconds, or add a unit, as in 500 ms, 2 s or 1 min")
 	}
 	*k.field = d
 	return nil
@@ -126,7 +134,7 @@ func (k choice) read(v scalar) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("allowed is %s", strings.Join(k.allowed, " or "))
+	return must("be %s", strings.Join(k.allowed, " or "))
 }
 
 // name is an identifier, such as the name of an application.
@@ -137,7 +145,7 @@ const maxName = 64
 
 func (k name) read(v scalar) error {
 	if !isName(v.text) {
-		return fmt.Errorf("allowed is a name of 1 to %d letters, digits, '_', '-' and '.', a letter first", maxName)
+		return must("begin with a letter and consist of at most %d letters, digits, '_', '-' and '.'", maxName)
 	}
 	*k.field = v.text
 	return nil
@@ -159,7 +167,8 @@ type address struct{ word }
 func (k address) read(v scalar) error {
 	host, _, ok := parseHost(v.text)
 	if !ok && v.text != "" {
-		return errors.New("allowed is a host name or an IP address of this machine, without port, or 0.0.0.0 for all of them")
+		return must("be a host name or an IP address of this machine, without a port").
+			withAdvice("0.0.0.0 stands for all of its addresses")
 	}
 	*k.field = host
 	return nil
@@ -170,7 +179,7 @@ type path struct{ word }
 
 func (k path) read(v scalar) error {
 	if v.text == "" || strings.ContainsRune(v.raw, 0) {
-		return errors.New("allowed is the path of a directory")
+		return must("be the path of a directory")
 	}
 	*k.field = v.raw
 	return nil
@@ -186,10 +195,12 @@ func (k sizeOrAll) read(v scalar) error {
 		*k.field = All
 		return nil
 	}
-	if err := k.size.read(v); err != nil {
-		return fmt.Errorf("%w, or %s", err, allWord)
+	err := k.size.read(v)
+	if r, ok := errors.AsType[requirement](err); ok {
+		r.must += ", or be the word " + allWord
+		return r
 	}
-	return nil
+	return err
 }
 
 func (k sizeOrAll) text() string {

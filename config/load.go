@@ -20,29 +20,25 @@ const maxFile = 1 << 20
 func Load(path string) (*Config, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("configuration: %w", err)
+		return nil, fmt.Errorf("cannot read the configuration: %w", err)
 	}
 	defer func() { _ = f.Close() }()
 	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err != nil {
-		return nil, fmt.Errorf("configuration: %w", err)
+		return nil, fmt.Errorf("cannot read the configuration: %w", err)
 	}
 	return Parse(path, data)
 }
 
-// Parse parses and validates the contents of a configuration file. The name is used in errors. The error lists the
-// problems one per line, each with the file, line, key, value and what is allowed.
+// Parse parses and validates the contents of a configuration file. The error lists the problems one per line, each
+// with its key, the value and what is required. Unless name is empty, each also begins with name and a line number.
 func Parse(name string, data []byte) (*Config, error) {
 	p := &parser{file: name, lines: map[string]int{}, config: defaults()}
 	root := p.document(data)
 	if root == nil {
 		return nil, p.problems()
 	}
-	p.root(root)
-	p.applyEtcdDefaults()
-	if len(p.errs) == 0 { // Checking combinations of invalid values would only produce confusing errors.
-		p.check()
-	}
+	p.read(root)
 	if len(p.errs) > 0 {
 		return nil, p.problems()
 	}
@@ -57,56 +53,40 @@ type parser struct {
 	lines  map[string]int // the line number of each key in the file, by its full name
 	config *Config
 	errs   []error
-	more   int // the number of further problems that did not fit into errs
 
+	omitted int  // the number of further problems that did not fit into errs
 	damaged bool // whether the file contains invalid UTF-8
 }
 
-// maxProblems is the maximum number of problems that are reported at once.
-const maxProblems = 20
-
-func (p *parser) problems() error {
-	if p.more > 0 {
-		p.errs = append(p.errs, fmt.Errorf("%s: and %d problems more", p.file, p.more))
+// read fills in the configuration from the file's top-level node, and validates it.
+func (p *parser) read(root *yaml.Node) {
+	p.root(root)
+	p.applyEtcdDefaults()
+	if len(p.errs) == 0 { // Checking combinations of invalid values would only produce confusing errors.
+		p.check()
 	}
-	return errors.Join(p.errs...)
-}
-
-// fail reports a problem with a key; line 0 means the whole file.
-func (p *parser) fail(line int, key, format string, args ...any) {
-	if len(p.errs) == maxProblems {
-		p.more++
-		return
-	}
-	where := p.file
-	if line > 0 {
-		where += ":" + strconv.Itoa(line)
-	}
-	if key != "" {
-		where += ": " + key
-	}
-	p.errs = append(p.errs, fmt.Errorf("%s: %s", where, fmt.Sprintf(format, args...)))
 }
 
 // document parses the file's only document. It returns nil after an error.
 func (p *parser) document(data []byte) *yaml.Node {
 	if len(data) > maxFile {
-		p.fail(0, "", "larger than %s, the most that is read", bytesText(maxFile))
+		p.fail(0, "the file is larger than the limit of %s", bytesText(maxFile))
 		return nil
 	}
 	text, err := p.decode(data)
 	if err != nil {
-		p.fail(0, "", "%v", err)
+		p.fail(0, "%v", err)
 		return nil
 	}
 	p.text = text
 	var root *yaml.Node
 	for dec := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var doc yaml.Node
-		switch err := dec.Decode(&doc); {
+		err := dec.Decode(&doc)
+		switch {
 		case errors.Is(err, io.EOF):
 			if root == nil {
-				p.fail(0, "", "is empty, needs at least the key %q", keyNodes)
+				p.fail(0, "the file is empty; it needs at least the key %q", keyNodes)
 			}
 			return root
 		case err != nil:
@@ -114,9 +94,9 @@ func (p *parser) document(data []byte) *yaml.Node {
 			return nil
 		}
 		switch {
-		case len(doc.Content) != 1 || isNothing(doc.Content[0]): // Ignore an empty document before or after "---".
+		case len(doc.Content) != 1 || isNull(doc.Content[0]): // Ignore an empty document before or after "---".
 		case root != nil:
-			p.fail(doc.Line, "", "a second document, allowed is one")
+			p.fail(doc.Line, "a second YAML document begins here, but the file must contain only one")
 			return nil
 		default:
 			root = doc.Content[0]
@@ -136,7 +116,7 @@ func (p *parser) syntax(text []byte, err error) {
 	if at, cause := blame(text, line); at > 0 {
 		line, problem = at, cause
 	}
-	p.fail(line, "", "no valid YAML: %s", problem)
+	p.fail(line, "invalid YAML: %s", problem)
 }
 
 //go:embed local.yaml

@@ -1,12 +1,12 @@
-# Four replicas on this machine. Only nodes is needed; "config" prints every other
-# key, as it takes effect.
+# A cluster of four replicas on this machine. Only the key "nodes" is required.
+# "pbftd config" prints all other keys with the values that take effect.
 nodes:
   - {host: localhost, port: 30000}
   - {host: localhost, port: 30001}
   - {host: localhost, port: 30002}
   - {host: localhost, port: 30003}
 
-# Where the client listens for replies if it is told to be one of these, by -id.
+# The addresses on which "pbft -id INDEX" listens for replies.
 clients:
   - {host: localhost, port: 20001}
   - {host: localhost, port: 20002}

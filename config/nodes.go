@@ -36,8 +36,8 @@ func (p *parser) node(to *Node) reader {
 		if to.Port > 0 && p.lines[path+".peer_port"] == 0 {
 			to.PeerPort = to.Port + peerPortOffset
 			if to.PeerPort > maxPort {
-				p.fail(n.Line, path+".peer_port", "would be port+%d = %d, allowed are 1 to %d: set it",
-					peerPortOffset, to.PeerPort, maxPort)
+				p.fail(n.Line, "%s.peer_port must be set, because its default of port + %d would be %d, "+
+					"and the highest port is %d", path, peerPortOffset, to.PeerPort, maxPort)
 			}
 		}
 	}
@@ -51,7 +51,7 @@ func (p *parser) entry(toHost *string, toPort *int, more ...field) reader {
 		p.mapping(path, n, append(more, field{"host", p.host(toHost)}, field{"port", p.value(port(toPort))}))
 		for _, name := range []string{"host", "port"} {
 			if n.Kind == yaml.MappingNode && p.lines[path+"."+name] == 0 {
-				p.fail(n.Line, path+"."+name, "is missing, every entry needs host and port")
+				p.fail(n.Line, "%s.%s is missing; every entry needs a host and a port", path, name)
 			}
 		}
 	}
@@ -62,18 +62,20 @@ func (p *parser) host(to *string) reader {
 		host, ip, ok := parseHost(v.text)
 		switch {
 		case !ok:
-			return errors.New("allowed is a host name or an IP address, without port and brackets")
+			return must("be a host name or an IP address, without a port or brackets")
 		case ip.Zone() != "" && !rules.ValidZone(ip.Zone()):
-			return errors.New("but the zone after % must be the name or the number of a network interface, such as eth0")
+			return must("be a valid address").
+				withAdvice("the zone after %% must be the name or the number of a network interface, such as eth0")
 		case ip.WithZone("").IsUnspecified():
-			return fmt.Errorf("which others cannot dial: name an address of this host here, and %s under %s", ip, keyListen)
+			return must("be an address that others can connect to").
+				withAdvice("to listen on all addresses, set %s to %s", keyListen, ip)
 		}
 		*to = host
 		return nil
 	})
 	return func(path string, n *yaml.Node) {
 		if n.Kind == yaml.SequenceNode {
-			p.refuse(path, n, "must be a host name or an IP address; one of IPv6 stands without brackets")
+			p.reject(path, n, must("be a host name or an IP address").withAdvice("write an IPv6 address without brackets"))
 			return
 		}
 		read(path, n)
@@ -83,7 +85,8 @@ func (p *parser) host(to *string) reader {
 // parseHost normalises a host name or IP address, so that equal hosts compare equal as strings. If s is a name, ip is
 // the zero Addr.
 func parseHost(s string) (host string, ip netip.Addr, ok bool) {
-	if ip, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
+	ip, err := netip.ParseAddr(strings.Trim(s, "[]"))
+	if err == nil {
 		ip = ip.Unmap()
 		return ip.String(), ip, true
 	}
@@ -104,7 +107,7 @@ func isHostName(s string) bool {
 func yes(to *bool) func(scalar) error {
 	return func(v scalar) error {
 		if !strings.EqualFold(v.text, "true") && !strings.EqualFold(v.text, "yes") {
-			return errors.New("allowed is true; leave the key out otherwise")
+			return must("be true").withAdvice("omit the key to turn it off")
 		}
 		*to = true
 		return nil
@@ -115,28 +118,44 @@ func port(to *int) func(scalar) error {
 	return func(v scalar) error {
 		n, err := v.decimal()
 		if err != nil || n < 1 || n > maxPort {
-			return fmt.Errorf("allowed are 1 to %d%s", maxPort, v.inDigits(err))
+			return v.mustBeBetween(1, maxPort)
 		}
 		*to = int(n)
 		return nil
 	}
 }
 
+// A privateKeyError reports that a setting contains a private key. Unlike other errors, it does not quote the value.
+type privateKeyError struct{ setting string }
+
+// Error implements error.
+func (e privateKeyError) Error() string {
+	return e.setting + " is a private key, which must never leave its file; " +
+		"create a new key, since this one has been exposed, and use its public key here"
+}
+
+// Unwrap returns crypto.ErrPrivateKey.
+func (privateKeyError) Unwrap() error { return crypto.ErrPrivateKey }
+
 // publicKey reads a public key in any common format and normalises it.
 func publicKey(to *string) func(scalar) error {
 	return func(v scalar) error {
 		key, err := crypto.ParsePublicKey(v.text)
-		if err == nil {
-			*to = crypto.FormatPublicKey(key)
+		switch {
+		case errors.Is(err, crypto.ErrPrivateKey):
+			return err
+		case err != nil:
+			return must("be a public key").withAdvice("it is %v", err)
 		}
-		return err
+		*to = crypto.FormatPublicKey(key)
+		return nil
 	}
 }
 
 func (p *parser) epoch(v scalar) error {
 	n, err := v.decimal()
 	if err != nil || n < 0 || n > maxEpoch {
-		return fmt.Errorf("allowed are 0 to %d%s", maxEpoch, v.inDigits(err))
+		return v.mustBeBetween(0, maxEpoch)
 	}
 	p.config.Epoch = uint64(n)
 	return nil
@@ -147,7 +166,7 @@ func clusterID(to *crypto.ClusterID) func(scalar) error {
 		// Use the text regardless of its YAML type, because an id may look like a number.
 		id, err := hex.DecodeString(v.text)
 		if err != nil || len(id) != len(crypto.ClusterID{}) || slices.Max(id) == 0 {
-			return fmt.Errorf("allowed are %d hexadecimal digits, not all zero", 2*len(crypto.ClusterID{}))
+			return must("consist of %d hexadecimal digits that are not all zero", 2*len(crypto.ClusterID{}))
 		}
 		*to = crypto.ClusterID(id)
 		return nil
@@ -162,18 +181,18 @@ func (c *Config) CheckAddresses(insecure bool) error {
 	if insecure || c.Signed() {
 		return nil
 	}
-	why := "replicas have no keys in this configuration, so anyone who reaches them could pose as one " +
-		"(\"pbftd init\" makes a cluster with keys)"
+	why := "the replicas have no keys, so anyone who can reach them could pose as one of them; " +
+		"create a cluster with keys with \"pbftd init\""
 	if c.Keyed() {
-		why = "clients have no keys in this configuration, so anyone who reaches a replica could order and read " +
-			"everything (client_auth: signature)"
+		why = "clients have no keys, so anyone who can reach a replica could submit requests and read everything; " +
+			"set client_auth to signature"
 	}
 	check := func(key, host string) error {
 		if IsLoopback(host) {
 			return nil
 		}
-		return fmt.Errorf("%s: is %q, allowed is loopback (localhost, 127.0.0.0/8, ::1): %s; "+
-			"--insecure allows it in a network that you trust", key, host, why)
+		return fmt.Errorf("%s must be a loopback address (localhost, 127.0.0.0/8 or ::1), got %q: %s, "+
+			"or pass --insecure if you trust the network", key, host, why)
 	}
 	for i, n := range c.Nodes {
 		if n.Removed {

@@ -18,7 +18,7 @@ func (c *Config) YAML() ([]byte, error) {
 	root := &yaml.Node{Kind: yaml.MappingNode}
 	digest := c.Digest()
 	root.HeadComment = fmt.Sprintf("replicas: %d, of which %d may be faulty\nconfig_digest: %s",
-		c.Present(), c.F(), digest.Hex())
+		c.NumReplicas(), c.F(), digest.Hex())
 	add(root, keyClusterID, str(hex.EncodeToString(c.ClusterID[:])))
 	if len(c.FormerIDs) > 0 {
 		former := make([]string, len(c.FormerIDs))
@@ -69,7 +69,7 @@ func (c *Config) YAML() ([]byte, error) {
 	enc := yaml.NewEncoder(&out)
 	enc.SetIndent(2)
 	if err := enc.Encode(root); err != nil {
-		return nil, fmt.Errorf("configuration: %w", err)
+		return nil, fmt.Errorf("cannot encode the configuration: %w", err)
 	}
 	return c.MarkJoining(out.Bytes()), enc.Close()
 }

@@ -57,7 +57,7 @@ func TestAdminQuorumNeverExceedsTheDistinctAdministrators(t *testing.T) {
 	for text, want := range map[string]string{
 		withAdmins(0, 1, 1) + "admin_quorum: 3\n": "distinct keys under admins, which is 2",
 		nodesOnly(4) + "admin_quorum: 2\n":        "there are no administrators",
-		withAdmins(0) + "admin_quorum: 0\n":       "from 1 to 64",
+		withAdmins(0) + "admin_quorum: 0\n":       "must be between 1 and 64, got 0",
 	} {
 		if _, err := Parse("pbft.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

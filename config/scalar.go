@@ -2,7 +2,6 @@ package config
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -17,7 +16,7 @@ type scalar struct {
 }
 
 // errKind reports that a value is not of the expected type. The caller knows the type, and words the message.
-var errKind = errors.New("another kind of value")
+var errKind = errors.New("the value has the wrong type")
 
 // decimal parses an integer in plain decimal digits.
 func (v scalar) decimal() (int64, error) {
@@ -50,7 +49,11 @@ func (v scalar) bytes() (int64, error) {
 	number := v.text[:len(v.text)-len(unit)]
 	unit = strings.ToLower(strings.TrimSpace(unit))
 	if unit == "" {
-		return v.decimal()
+		n, err := v.decimal()
+		if err != nil { // The number may also have too many digits.
+			return 0, errKind
+		}
+		return n, nil
 	}
 	whole, _, _ := strings.Cut(number, ".")
 	x, err := strconv.ParseFloat(number, 64)
@@ -59,7 +62,8 @@ func (v scalar) bytes() (int64, error) {
 	}
 	if len(unit) == 1 && strings.Contains("kmgt", unit) {
 		unit = strings.ToUpper(unit)
-		return 0, fmt.Errorf("its unit may mean 1000 or 1024: write %s %siB or %s %sB", number, unit, number, unit)
+		return 0, must("have an unambiguous unit").
+			withAdvice("write %s %siB for powers of 1024, or %s %sB for powers of 1000", number, unit, number, unit)
 	}
 	bytes := x * units[unit] // 0 for an unknown unit
 	if bytes < 1 || bytes >= math.MaxInt64 {

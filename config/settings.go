@@ -63,13 +63,18 @@ func (c *Config) adopt(s *rules.Settings) {
 // configOf returns a configuration with the given settings. Its local values are the
 // defaults, except that its queues have room for any batch.
 func configOf(id crypto.ClusterID, s *rules.Settings) *Config {
-	const plenty = min(64*gib, math.MaxInt)
 	c := defaults()
 	c.adopt(s)
 	c.ClusterID, c.Epoch = id, s.Epoch
-	c.StatusBudget, c.MaxPendingBytes, c.ClientPendingBytes = gib, plenty, plenty
+	c.liftLocalLimits()
 	(&parser{config: c}).lowerPipeline()
 	return c
+}
+
+// liftLocalLimits makes the local queues large enough for any shared values.
+func (c *Config) liftLocalLimits() {
+	const plenty = min(64*gib, math.MaxInt)
+	c.StatusBudget, c.MaxPendingBytes, c.ClientPendingBytes = gib, plenty, plenty
 }
 
 func valuesOf(from []rules.Value) []Value {

@@ -1,13 +1,14 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // The shared values are a cluster's members, their addresses, and the values that the replicas agree on. They can be
@@ -33,7 +34,7 @@ func DecodeValues(b []byte) (values []Value, err error) {
 		values = append(values, Value{string(r.Bytes()), string(r.Bytes())})
 	}
 	if err := r.Done(); err != nil {
-		return nil, fmt.Errorf("settings: %w", err)
+		return nil, fmt.Errorf("cannot decode the settings: %w", err)
 	}
 	return values, nil
 }
@@ -42,7 +43,7 @@ func DecodeValues(b []byte) (values []Value, err error) {
 // It applies the frozen rules by which replicas execute a change, not the rules for configuration files. Settings
 // that a cluster has accepted therefore remain valid even if a later release would reject them in a file.
 func ParseShared(id crypto.ClusterID, settings []byte) (*Config, error) {
-	s, err := rules.Read(id, settings)
+	s, err := readShared(id, settings)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +53,7 @@ func ParseShared(id crypto.ClusterID, settings []byte) (*Config, error) {
 // WithShared returns a copy of c in which the shared values are replaced by the encoded settings. Local limits are
 // adjusted where they do not fit the new values.
 func (c *Config) WithShared(settings []byte) (*Config, error) {
-	s, err := rules.Read(c.ClusterID, settings)
+	s, err := readShared(c.ClusterID, settings)
 	if err != nil {
 		return nil, err
 	}
@@ -68,8 +69,11 @@ func (c *Config) WithShared(settings []byte) (*Config, error) {
 	return &next, nil
 }
 
-// Present returns the number of replicas, not counting those that have been removed.
-func (c *Config) Present() (n int) {
+// Present is the former name of [Config.NumReplicas].
+func (c *Config) Present() int { return c.NumReplicas() }
+
+// NumReplicas returns the number of replicas, not counting those that have been removed.
+func (c *Config) NumReplicas() (n int) {
 	for i := range c.Nodes {
 		if !c.Nodes[i].Removed {
 			n++
@@ -111,30 +115,45 @@ func (c *Config) SetAgreed(name, value string) error {
 		if !k.agreed {
 			continue
 		}
-		if names = append(names, k.name); k.name == name {
-			read := k.kind.read
-			if v, ok := k.kind.(version); ok {
-				read = v.raise
-			}
-			if err := read(scalar{strings.TrimSpace(value), value}); err != nil {
-				return fmt.Errorf("%s is %q, %w", name, value, err)
-			}
-			c.RulesVersion = c.versions().Rules
-			return nil
+		if k.name != name {
+			names = append(names, k.name)
+			continue
 		}
+		read := k.kind.read
+		if v, ok := k.kind.(version); ok {
+			read = v.raise
+		}
+		if err := setKey(name, read, value); err != nil {
+			return err
+		}
+		c.RulesVersion = c.versions().Rules
+		return nil
 	}
-	return fmt.Errorf("%q is no value that all replicas agree on, which are %s", name, strings.Join(names, ", "))
+	return fmt.Errorf("%q is not one of the values that all replicas agree on, which are %s",
+		name, strings.Join(names, ", "))
+}
+
+// setKey passes a value that does not come from a file to the function that reads the named key.
+func setKey(name string, read func(scalar) error, value string) error {
+	err := read(scalar{strings.TrimSpace(value), value})
+	switch {
+	case errors.Is(err, crypto.ErrPrivateKey):
+		return privateKeyError{name}
+	case err != nil:
+		return errors.New(describeRejection(name, strconv.Quote(value), err))
+	}
+	return nil
 }
 
 // setAdmins sets Admins from a comma-separated list of public keys, which may be enclosed in brackets.
 func (c *Config) setAdmins(list string) error {
 	var admins []string
 	for i, line := range strings.Split(strings.Trim(list, "[] "), ",") {
-		key, err := crypto.ParsePublicKey(strings.TrimSpace(line))
-		if err != nil {
-			return fmt.Errorf("%s[%d] is %w", keyAdmins, i, err)
+		var key string
+		if err := setKey(keyOfAdmin(i), publicKey(&key), strings.TrimSpace(line)); err != nil {
+			return err
 		}
-		admins = append(admins, crypto.FormatPublicKey(key))
+		admins = append(admins, key)
 	}
 	c.Admins = admins
 	return nil

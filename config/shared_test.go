@@ -62,13 +62,31 @@ func TestSharedValuesReplaceThoseOfAFile(t *testing.T) {
 	}
 }
 
+// The rules word their refusals in frozen texts. Users get the same explanation as for a file instead.
+func TestRefusedSharedValuesAreExplainedLikeThoseInAFile(t *testing.T) {
+	file := keyedNodes(t, 4, "")
+	for _, tt := range []struct{ name, value, want string }{
+		{"ckpt_interval", "0", "ckpt_interval must be between 1 and 4096, got 0"},
+		{"nodes[1].port", "70000", "nodes[1].port must be between 1 and 65535, got 70000"},
+		{"reply_bytes", "2 KiB", "max_cached_result must be at most reply_bytes (2 KiB), got 4 KiB"},
+		{"replicas", "65", `the number of replicas must be between 1 and 64, got "65"`},
+		{"nodes[2].key", file.Nodes[0].Key,
+			"nodes[2].key is the same as nodes[0].key; every replica needs a key of its own"},
+	} {
+		_, err := ParseShared(file.ClusterID, EncodeValues(set(file.Shared(), tt.name, tt.value)))
+		if err == nil || err.Error() != tt.want {
+			t.Errorf("%s=%s: got %v, want %s", tt.name, tt.value, err, tt.want)
+		}
+	}
+}
+
 func TestSharedValuesThatNoClusterCanHaveAreRefused(t *testing.T) {
 	file := keyedNodes(t, 4, "")
 	for want, change := range map[string]func(all []Value) []Value{
-		"a name stands there twice": func(all []Value) []Value { return append(all, all[0]) },
-		"nodes[2].host":             func(all []Value) []Value { return set(all, "nodes[2].host", "a b") },
-		"ckpt_interval":             func(all []Value) []Value { return set(all, "ckpt_interval", "0") },
-		"nodes[1].port":             func(all []Value) []Value { return set(all, "nodes[1].port", "70000") },
+		"more than once": func(all []Value) []Value { return append(all, all[0]) },
+		"nodes[2].host":  func(all []Value) []Value { return set(all, "nodes[2].host", "a b") },
+		"ckpt_interval":  func(all []Value) []Value { return set(all, "ckpt_interval", "0") },
+		"nodes[1].port":  func(all []Value) []Value { return set(all, "nodes[1].port", "70000") },
 	} {
 		if _, err := file.WithShared(EncodeValues(change(file.Shared()))); err == nil ||
 			!strings.Contains(err.Error(), want) {
@@ -79,11 +97,11 @@ func TestSharedValuesThatNoClusterCanHaveAreRefused(t *testing.T) {
 		t.Error("four billion values are read from four bytes")
 	}
 	if err := file.SetAgreed("log_level", "debug"); err == nil ||
-		!strings.Contains(err.Error(), "no value that all replicas agree on") {
+		!strings.Contains(err.Error(), "not one of the values that all replicas agree on") {
 		t.Error(err)
 	}
 	if err := file.SetAgreed("max_clients", "many"); err == nil ||
-		!strings.Contains(err.Error(), `max_clients is "many"`) {
+		!strings.Contains(err.Error(), `max_clients must be a whole number between 1 and 1000000, got "many"`) {
 		t.Error(err)
 	}
 }

@@ -24,7 +24,8 @@ func (p *parser) decode(data []byte) ([]byte, error) {
 		return nil, err
 	}
 	if at := bytes.IndexByte(text, 0); at >= 0 {
-		return nil, fmt.Errorf("byte %d is zero, as in UTF-16 without a byte-order mark: save the file as UTF-8", at+1)
+		return nil, fmt.Errorf("byte %d is zero, which suggests UTF-16 without a byte-order mark; "+
+			"save the file as UTF-8", at+1)
 	}
 	p.damaged = !utf8.Valid(text)
 	return yamlVersion.ReplaceAll(bytes.ToValidUTF8(text, []byte(string(utf8.RuneError))), []byte("$1#$2")), nil
@@ -34,35 +35,35 @@ func (p *parser) decode(data []byte) ([]byte, error) {
 // "" for all others. Word processors, web pages and chats insert such characters into
 // copied text.
 func oddity(r rune) string {
-	name, cure := "", ""
+	var name, remedy string
 	switch {
 	case r < utf8.RuneSelf:
 		if r >= ' ' || r == '\t' || r == '\r' {
 			return ""
 		}
-		name, cure = "a control character", "delete it"
+		name, remedy = "a control character", "delete it"
 	case r == utf8.RuneError:
-		return "a character that is not in UTF-8: save the file as UTF-8"
+		return "bytes that are not valid UTF-8; save the file as UTF-8"
 	case r == '\u00a0':
-		name, cure = "a no-break space", "write a plain one"
+		name, remedy = "a no-break space", "replace it with a plain space"
 	case unicode.Is(unicode.Zs, r):
-		name, cure = "a space that is no plain one", "write a plain one"
+		name, remedy = "a special space", "replace it with a plain space"
 	case unicode.Is(unicode.Cf, r):
-		name, cure = "an invisible character", "delete it"
+		name, remedy = "an invisible character", "delete it"
 	case unicode.In(r, unicode.Pi, unicode.Pf) || r == '„' || r == '‚':
-		name, cure = "the typographic quote "+string(r), `write " or '`
+		name, remedy = "the typographic quote "+string(r), `replace it with " or '`
 	case unicode.Is(unicode.Pd, r):
-		name, cure = "the dash "+string(r), "write -"
+		name, remedy = "the dash "+string(r), "replace it with -"
 	case r >= '！' && r <= '～': // full-width variants of ASCII
-		name, cure = "the full-width character "+string(r), "write "+string(r-'！'+'!')
+		name, remedy = "the full-width character "+string(r), "replace it with "+string(r-'！'+'!')
 	default:
 		return ""
 	}
-	return fmt.Sprintf("%s (U+%04X): %s", name, r, cure)
+	return fmt.Sprintf("%s (U+%04X); %s", name, r, remedy)
 }
 
-// oddIn describes the first odd character of a text, or returns "".
-func oddIn(text string) string {
+// firstOddity describes the first odd character of a text, or returns "".
+func firstOddity(text string) string {
 	for _, r := range text {
 		if odd := oddity(r); odd != "" {
 			return odd
@@ -103,13 +104,13 @@ var bracketed = regexp.MustCompile(`\s\[[0-9A-Fa-f]*:[0-9A-Fa-f:.]*\]`)
 func blameLine(line string) string {
 	content := strings.TrimLeftFunc(line, unicode.IsSpace)
 	if strings.HasPrefix(content, "```") {
-		return "``` begins and ends code in Markdown and is no YAML: delete these lines"
+		return "``` marks a code block in Markdown; delete the lines that begin with it"
 	}
 	if i := strings.IndexByte(line[:len(line)-len(content)], '\t'); i >= 0 && content != "" {
-		return fmt.Sprintf("column %d is a tab: YAML is indented by spaces only", 1+i)
+		return fmt.Sprintf("column %d contains a tab, but YAML must be indented with spaces", 1+i)
 	}
 	if bracketed.MatchString(line) {
-		return "an address of IPv6 stands without brackets here"
+		return "an IPv6 address must be written without brackets"
 	}
 	var quote rune
 	column, before := 0, ' '
@@ -125,7 +126,7 @@ func blameLine(line string) string {
 		case r == '#' && (before == ' ' || before == '\t'):
 			return ""
 		case oddity(r) != "":
-			return fmt.Sprintf("column %d is %s", column, oddity(r))
+			return fmt.Sprintf("column %d contains %s", column, oddity(r))
 		}
 		before = r
 	}

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"fmt"
 	"strconv"
 
 	"github.com/pbft-go/pbft/internal/rules"
@@ -13,7 +12,7 @@ type version struct{ field *uint64 }
 func (k version) read(v scalar) error {
 	n, err := v.decimal()
 	if err != nil || n < 0 || n > rules.MaxVersion {
-		return fmt.Errorf("but must be a whole number between 0 and %d%s", rules.MaxVersion, v.inDigits(err))
+		return v.mustBeBetween(0, rules.MaxVersion)
 	}
 	*k.field = uint64(n)
 	return nil
@@ -28,7 +27,7 @@ func (k version) raise(v scalar) error {
 		return err
 	}
 	if n < *k.field {
-		return fmt.Errorf("but cannot be lowered from %d", *k.field)
+		return must("be at least %d", *k.field).withAdvice("a version cannot be lowered")
 	}
 	*k.field = n
 	return nil
@@ -58,7 +57,7 @@ func (c *Config) needsVersion1() string {
 func (p *parser) checkVersions() {
 	c := p.config
 	if needed := c.versions().Rules; c.RulesVersion < needed {
-		p.note("%s is raised from %d to %d, because %s needs it",
+		p.note("%s was raised from %d to %d, because %s requires that",
 			rules.RulesVersionName, c.RulesVersion, needed, c.needsVersion1())
 		c.RulesVersion = needed
 	}

@@ -39,8 +39,8 @@ func TestSetAgreedOnlyRaisesVersions(t *testing.T) {
 		t.Fatalf("the versions are %d and %d, %v", c.RulesVersion, c.AppVersion, err)
 	}
 	for _, test := range []struct{ name, value, want string }{
-		{"app_version", "1", "cannot be lowered from 2"},
-		{"rules_version", "0", "cannot be lowered from 1"},
+		{"app_version", "1", `must be at least 2, got "1"; a version cannot be lowered`},
+		{"rules_version", "0", `must be at least 1, got "0"; a version cannot be lowered`},
 		{"app_version", "v3", "must be a whole number between 0 and"},
 	} {
 		if err := c.SetAgreed(test.name, test.value); err == nil || !strings.Contains(err.Error(), test.want) {

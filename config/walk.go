@@ -2,7 +2,6 @@ package config
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -49,17 +48,17 @@ func (p *parser) root(n *yaml.Node) {
 	}
 	p.mapping("", n, top)
 	if p.lines[keyNodes] == 0 && n.Kind == yaml.MappingNode {
-		p.fail(0, keyNodes, "is missing, needs a list of replicas, each with host and port")
+		p.fail(0, "%s is missing; it must list the replicas, each with a host and a port", keyNodes)
 	}
 }
 
 // mapping reads a mapping with the given fields, each at most once.
 func (p *parser) mapping(path string, n *yaml.Node, fields []field) {
-	if path == keyMisc && isNothing(n) {
+	if path == keyMisc && isNull(n) {
 		return // All of its keys are commented out.
 	}
 	if n.Kind != yaml.MappingNode {
-		p.refuse(path, n, "must hold keys: %s", fieldNames(fields))
+		p.reject(path, n, must("be a mapping").withAdvice("the valid keys are %s", fieldNames(fields)))
 		return
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
@@ -68,16 +67,12 @@ func (p *parser) mapping(path string, n *yaml.Node, fields []field) {
 			return k.Kind == yaml.ScalarNode && k.ShortTag() == "!!str" && f.name == k.Value
 		})
 		if at < 0 {
-			if odd := oddIn(k.Value); odd != "" {
-				p.fail(k.Line, path, "the key %s holds %s", describe(k), odd)
-			} else {
-				p.fail(k.Line, path, "unknown key %s, allowed are %s", describe(k), fieldNames(fields))
-			}
+			p.rejectUnknownKey(path, k, fields)
 			continue
 		}
 		name := strings.TrimPrefix(path+"."+k.Value, ".")
 		if first := p.lines[name]; first > 0 {
-			p.fail(k.Line, name, "is %s here, but stands in line %d already", describe(v), first)
+			p.fail(k.Line, "%s is set to %s here, but is already set on line %d", name, describe(v), first)
 			continue
 		}
 		p.lines[name] = k.Line
@@ -85,14 +80,27 @@ func (p *parser) mapping(path string, n *yaml.Node, fields []field) {
 	}
 }
 
+// rejectUnknownKey reports that k is none of the fields of the mapping at path.
+func (p *parser) rejectUnknownKey(path string, k *yaml.Node, fields []field) {
+	key := describe(k)
+	if path != "" {
+		key += " in " + path
+	}
+	if odd := firstOddity(k.Value); odd != "" {
+		p.fail(k.Line, "the key %s contains %s", key, odd)
+		return
+	}
+	p.fail(k.Line, "unknown key %s; the valid keys are %s", key, fieldNames(fields))
+}
+
 // items returns the reader for a list. item returns the reader for one of its elements.
 func items[T any](p *parser, to *[]T, item func(*T) reader) reader {
 	return func(path string, n *yaml.Node) {
-		if path != keyNodes && isNothing(n) {
+		if path != keyNodes && isNull(n) {
 			return // All of its items are commented out.
 		}
 		if n.Kind != yaml.SequenceNode {
-			p.refuse(path, n, "must be a list")
+			p.reject(path, n, must("be a list"))
 			return
 		}
 		for i, v := range n.Content {
@@ -112,10 +120,12 @@ func (p *parser) value(read func(scalar) error) reader {
 		if !ok {
 			return
 		}
-		if err := read(v); errors.Is(err, crypto.ErrPrivateKey) {
-			p.fail(n.Line, path, "is %v", err) // the error must not quote the key
-		} else if err != nil {
-			p.refuse(path, n, "%v", err)
+		err := read(v)
+		switch {
+		case errors.Is(err, crypto.ErrPrivateKey):
+			p.fail(n.Line, "%v", privateKeyError{path})
+		case err != nil:
+			p.reject(path, n, err)
 		}
 	}
 }
@@ -123,66 +133,22 @@ func (p *parser) value(read func(scalar) error) reader {
 // scalar returns a node as a single value. Aliases are not supported: a file of this
 // size does not need them.
 func (p *parser) scalar(path string, n *yaml.Node) (scalar, bool) {
-	if isNothing(n) && n.Value == "" {
-		p.refuse(path, n, "must be a single value; leave the line out for the default")
+	if isNull(n) && n.Value == "" {
+		p.reject(path, n, must("have a value").withAdvice("if it has a default, omit the line to use that"))
 		return scalar{}, false
 	}
-	if n.Kind != yaml.ScalarNode || isNothing(n) {
-		p.refuse(path, n, "must be a single value")
+	if n.Kind != yaml.ScalarNode || isNull(n) {
+		p.reject(path, n, must("be a single value"))
 		return scalar{}, false
 	}
 	if p.damaged && strings.ContainsRune(n.Value, utf8.RuneError) {
-		p.refuse(path, n, "must be text")
+		p.reject(path, n, must("be valid UTF-8"))
 		return scalar{}, false
 	}
 	return scalar{strings.TrimSpace(n.Value), n.Value}, true
 }
 
-func isNothing(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
-
-// refuse reports an invalid value.
-func (p *parser) refuse(path string, n *yaml.Node, format string, args ...any) {
-	problem := fmt.Sprintf(format, args...)
-	if odd := oddIn(firstText(n)); odd != "" {
-		problem = "which holds " + odd // The odd character is the cause, and the original message would distract from it.
-	}
-	p.fail(n.Line, path, "is %s, %s", describe(n), problem)
-}
-
-// firstText returns the text of a value, or the first key of a mapping.
-func firstText(n *yaml.Node) string {
-	if n.Kind == yaml.MappingNode && len(n.Content) > 0 {
-		n = n.Content[0]
-	}
-	return n.Value
-}
-
-// maxShown is the maximum number of bytes of a value that an error quotes.
-const maxShown = 80
-
-// describe returns a value as it should appear in an error message.
-func describe(n *yaml.Node) string {
-	switch {
-	case n.Kind == yaml.MappingNode:
-		return "a mapping"
-	case n.Kind == yaml.SequenceNode:
-		return "a list"
-	case n.Kind == yaml.AliasNode:
-		return "the alias *" + n.Value
-	case isNothing(n) && n.Value == "":
-		return "empty"
-	case isNothing(n):
-		return n.Value + ", which is nothing in YAML unless it stands in quotes"
-	}
-	text := n.Value
-	if len(text) > maxShown {
-		text = strings.ToValidUTF8(text[:maxShown], "") + "..."
-	}
-	if quoted := strconv.Quote(text); n.ShortTag() == "!!str" || quoted != `"`+text+`"` {
-		return quoted
-	}
-	return text
-}
+func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
 func fieldNames(fields []field) string {
 	names := make([]string, len(fields))
