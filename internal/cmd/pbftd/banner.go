@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/escape"
@@ -17,23 +18,23 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 	if cfg.StateMachine == "kv" {
 		write, read = "put greeting hello", "get greeting"
 	}
-	addr := cfg.Nodes[0].Addr()
+	addr := cfg.Nodes[slices.IndexFunc(cfg.Nodes, func(n config.Node) bool { return !n.Removed })].Addr()
 	if file != defaultConfig {
 		client += " -c " + escape.ShellWord(file)
 	}
 	noun := "replicas run"
-	if len(cfg.Nodes) == 1 {
+	if cfg.NumReplicas() == 1 {
 		noun = "replica runs"
 	}
 	if made != "" {
-		fmt.Fprintf(w, "There was no %s. The new one describes a cluster on this machine: %s\n", file, escape.ShellWord(made))
+		fmt.Fprintf(w, "Created %s, which describes a cluster on this machine.\n", escape.ShellWord(made))
 	}
-	fmt.Fprintf(w, "%d %s in this process; %d may be faulty. %s\nType in another terminal:\n\n",
-		cfg.Present(), noun, cfg.F(), whereTo(cfg))
+	fmt.Fprintf(w, "%d %s in this process; %d may be faulty. %s\nTry these commands in another terminal:\n\n",
+		cfg.NumReplicas(), noun, cfg.F(), describeStorage(cfg))
 	if cfg.Signed() {
 		fmt.Fprintf(w, "  %s submit '%s'\n  %s status\n", client, write, client)
-		fmt.Fprintf(w, "  %s serve\n\nThe last one lets curl and programs without keys in, "+
-			"at http://127.0.0.1:8080.\nStop with ctrl-c.\n", client)
+		fmt.Fprintf(w, "  %s serve\n\nThe last one starts a proxy at http://127.0.0.1:8080 "+
+			"for curl and other programs without keys.\nPress Ctrl-C to stop.\n", client)
 		return
 	}
 	url, plain := "http://", "-plaintext"
@@ -50,11 +51,11 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 	case len(cfg.Clients) > 0:
 		fmt.Fprintf(w, "  %s -id 0 -nm 5\n", client)
 	}
-	fmt.Fprint(w, "\nStop with ctrl-c.\n")
+	fmt.Fprint(w, "\nPress Ctrl-C to stop.\n")
 }
 
-// whereTo returns a sentence that says where the replicas keep their data.
-func whereTo(cfg *config.Config) string {
+// describeStorage returns a sentence that says where the replicas keep their data.
+func describeStorage(cfg *config.Config) string {
 	if cfg.Durability == config.Memory {
 		return "Nothing is kept on disk."
 	}
@@ -62,5 +63,5 @@ func whereTo(cfg *config.Config) string {
 	if err != nil { // cannot happen, since the replicas are already using their directories
 		return ""
 	}
-	return "What they order is kept in " + escape.ShellWord(filepath.Dir(dir)) + "."
+	return "The data is kept in " + escape.ShellWord(filepath.Dir(dir)) + "."
 }

@@ -1,6 +1,7 @@
 package pbftd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,27 +16,29 @@ import (
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
-// loadConfig reads a configuration and checks its data directory, so that the config command reports the same errors as
-// starting a replica would. It does not require this program to contain the application.
-func loadConfig(file string) (*config.Config, error) {
+// loadConfig reads a configuration as starting a replica would, but without any overrides. It does not require this
+// program to contain the application.
+func loadConfig(file string) (*config.Config, error) { return (&options{config: file}).loadConfig() }
+
+// readConfig is like config.Load, but gives advice if the default file is missing.
+func readConfig(file string) (*config.Config, error) {
 	cfg, err := config.Load(file)
 	if errors.Is(err, fs.ErrNotExist) && file == defaultConfig {
-		dir, _ := os.Getwd() // on failure, the message just omits the directory
-		err = fmt.Errorf("%w (in %s): name a file by -c, or start with --all, which makes one", err, dir)
+		dir, _ := os.Getwd() // On failure, the message just omits the directory.
+		err = fmt.Errorf("%w (in %s); specify a file with -c or PBFT_CONFIG, or start with --all, which creates one",
+			err, dir)
 	}
 	if err != nil {
 		return nil, cli.BadConfig(err)
 	}
-	if _, err := cfg.LocateData(0); err != nil {
-		return nil, cli.BadConfig(fmt.Errorf("%s: %w", file, err))
-	}
 	return cfg, nil
 }
 
-// makeConfig writes the configuration of a local cluster if file is the default one and does not exist. It returns the
-// full path of the new file, or "" if it wrote none.
-func (p *program) makeConfig(file string) (made string, err error) {
-	if file != defaultConfig {
+// makeConfig writes the configuration of a local cluster if all replicas are to run from the default file, and that
+// does not exist. It returns the full path of the new file, or "" if it wrote none.
+func (p *program) makeConfig(o *options) (made string, err error) {
+	file := o.config
+	if !o.all || file != defaultConfig {
 		return "", nil
 	}
 	dir, _ := os.Getwd()
@@ -44,7 +47,7 @@ func (p *program) makeConfig(file string) (made string, err error) {
 		return "", nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("there is no %s, and none can be made in %s: %w: name a file by -c", file, dir, err)
+		return "", fmt.Errorf("cannot create %s in %s: %w; specify an existing file with -c", file, dir, err)
 	}
 	return filepath.Join(dir, file), nil
 }
@@ -52,14 +55,16 @@ func (p *program) makeConfig(file string) (made string, err error) {
 func (p *program) configCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "config [FILE]",
-		Short: "Check a configuration and print what takes effect",
-		Long: `config checks FILE (default: ` + defaultConfig + `) and prints the configuration that takes
-effect as YAML: every default, the cluster id, how many replicas may be faulty,
-and the digest of what all replicas must agree on. The output is a valid
-configuration file. Exit codes: 0 valid, 2 not.`,
+		Short: "Check a configuration and print its effective values",
+		Long: `config checks FILE (default: $PBFT_CONFIG, or ` + defaultConfig + `) and prints the effective
+configuration as YAML. That includes every default, the cluster id, the number
+of replicas that may be faulty, and the digest of the values that all replicas
+must agree on. The output is itself a valid configuration file.
+
+The exit code is 0 if the file is valid, and 2 if it is not.`,
 		Args: cli.Args(0, 1, "one file"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			file := defaultConfig
+			file := cmp.Or(os.Getenv(cli.EnvName("config")), defaultConfig)
 			if len(args) > 0 {
 				file = args[0]
 			}

@@ -31,9 +31,9 @@ func openLogs(stderr io.Writer, o *options, indices []int) (*logs, error) {
 	case o.logLevel == "" && o.logToFile:
 		level = slog.LevelDebug
 	case o.logLevel != "" && !known:
-		return nil, cli.Misused(fmt.Errorf("--log-level is %q, allowed are debug, info, warn and error", o.logLevel))
+		return nil, cli.Misused(fmt.Errorf("--log-level must be debug, info, warn or error, got %q", o.logLevel))
 	case o.logFormat != "text" && o.logFormat != "json":
-		return nil, cli.Misused(fmt.Errorf("--log-format is %q, allowed are text and json", o.logFormat))
+		return nil, cli.Misused(fmt.Errorf("--log-format must be text or json, got %q", o.logFormat))
 	}
 	l := &logs{out: stderr}
 	l.process = l.to(stderr, o.logFormat, level)
@@ -42,7 +42,7 @@ func openLogs(stderr io.Writer, o *options, indices []int) (*logs, error) {
 		if o.logToFile {
 			f := &logFile{name: "log_" + strconv.Itoa(i)}
 			if err := f.reopen(); err != nil {
-				return nil, fmt.Errorf("log of replica %d: %w", i, err)
+				return nil, fmt.Errorf("cannot open the log file of replica %d: %w", i, err)
 			}
 			l.files = append(l.files, f)
 			base = l.to(f, o.logFormat, level)
@@ -81,10 +81,10 @@ func (l *logs) flush() {
 func (l *logs) reopen() {
 	for _, f := range l.files {
 		if err := f.reopen(); err != nil {
-			l.process.Error("the log file stays as it is", "err", err)
+			l.process.Error("cannot reopen a log file; logging continues in the old one", "err", err)
 		}
 	}
-	l.process.Info("log files opened again", "files", len(l.files))
+	l.process.Info("log files reopened", "files", len(l.files))
 }
 
 // logFile is a log file that can be rotated. It stays open until the process ends.

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"runtime"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/pbft-go/pbft/config"
@@ -27,27 +28,25 @@ func (p *program) serve(o *options) error {
 	if err := o.check(); err != nil {
 		return cli.Misused(err)
 	}
-	made := ""
-	if o.all {
-		var err error
-		if made, err = p.makeConfig(o.config); err != nil {
-			return err
-		}
-	}
-	cfg, err := loadConfig(o.config)
+	made, err := p.makeConfig(o)
 	if err != nil {
+		return err
+	}
+	cfg, err := o.loadConfig()
+	if err != nil {
+		return err
+	}
+	indices, err := o.chooseReplicas(cfg)
+	if err != nil {
+		return err
+	}
+	if err := o.host.applyListen(cfg, indices); err != nil {
 		return err
 	}
 	app, err := p.apps.Find(cfg.StateMachine)
-	if err := cmp.Or(err, cfg.CheckAddresses(o.insecure)); err != nil {
-		return cli.BadConfig(fmt.Errorf("%s: %w", o.config, err))
-	}
-	indices, err := o.indices(len(cfg.Nodes))
+	err = cmp.Or(err, cfg.CheckAddresses(o.insecure))
 	if err != nil {
-		return err
-	}
-	if o.all {
-		indices = slices.DeleteFunc(indices, func(i int) bool { return cfg.Nodes[i].Removed })
+		return cli.BadConfig(fmt.Errorf("%s: %w", o.config, err))
 	}
 	logs, err := openLogs(p.stderr, o, indices)
 	if err != nil {
@@ -84,21 +83,33 @@ func (p *program) serve(o *options) error {
 func (o *options) check() error {
 	switch {
 	case o.all && o.indexGiven:
-		return errors.New("both --index and --all: give one of them")
-	case !o.all && !o.indexGiven:
-		return errors.New("which replica? Give -i INDEX, or --all for every replica of the configuration in this process")
+		return errors.New("--index and --all cannot be used together")
 	case o.all && o.KeyFile != "":
-		return errors.New("both --all and --key: " +
-			"every replica needs a key of its own, which is looked for beside the configuration")
+		return errors.New("--all and --key cannot be used together; " +
+			"with --all, each replica reads its own key file beside the configuration")
 	case (o.TLSCert == "") != (o.TLSKey == ""):
-		return errors.New("--tls-cert and --tls-key belong together: give both")
+		return errors.New("--tls-cert and --tls-key must be used together")
 	case o.gomaxprocs < 0:
-		return fmt.Errorf("--gomaxprocs is %d, allowed are 1 and more", o.gomaxprocs)
+		return fmt.Errorf("--gomaxprocs must be at least 1, got %d", o.gomaxprocs)
 	}
 	return nil
 }
 
-// indices returns the indices of the replicas to run, given that the configuration has n nodes.
+// chooseReplicas returns the indices of the replicas that this process runs.
+func (o *options) chooseReplicas(cfg *config.Config) ([]int, error) {
+	if !o.all && !o.indexGiven {
+		if err := o.findIndex(cfg); err != nil {
+			return nil, err
+		}
+	}
+	indices, err := o.indices(len(cfg.Nodes))
+	if o.all {
+		indices = slices.DeleteFunc(indices, func(i int) bool { return cfg.Nodes[i].Removed })
+	}
+	return indices, err
+}
+
+// indices returns the indices that the flags select, given that the configuration has n nodes.
 func (o *options) indices(n int) ([]int, error) {
 	switch {
 	case o.all:
@@ -126,6 +137,9 @@ func (p *program) open(o *options, cfg *config.Config, app apps.App, indices []i
 		options.Logger, options.Version, options.Together = logs.replicas[k], cli.Version(p.title), len(indices)
 		options.StateMachine = app.New()
 		r, err := p.start(options)
+		if err != nil && o.host.dataDir != "" && strings.Contains(err.Error(), "data_dir") {
+			return nil, fmt.Errorf("%w (note that --data-dir or PBFT_DATA_DIR overrides data_dir with %s)", err, o.host.dataDir)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -142,14 +156,14 @@ func announce(log *slog.Logger, cfg *config.Config) {
 	if cfg.Signed() {
 		log.Info("clients need keys", "administrators", len(cfg.Admins))
 	} else if cfg.Keyed() {
-		log.Warn("clients have no keys: whoever reaches a public port can order and read everything")
+		log.Warn("clients have no keys, so anyone who can reach a public port can submit requests and read everything")
 	} else {
-		log.Warn("replicas use development keys: whoever knows the configuration can speak for them; " +
-			"their ports must not be reachable by strangers")
+		log.Warn("replicas use development keys, so anyone who knows the configuration can pose as one of them; " +
+			"do not expose their ports to an untrusted network")
 	}
 	if cfg.Durability == config.Memory {
-		log.Warn("durability is memory: a replica that restarts has lost its promises and must rejoin; "+
-			"if more than f restart at once, the cluster stops, and if all do, everything is gone", "f", cfg.F())
+		log.Warn("durability is memory, so a replica that restarts forgets its votes and must rejoin; "+
+			"if more than f restart at once, the cluster stops, and if all do, all data is lost", "f", cfg.F())
 	}
 }
 
@@ -157,7 +171,7 @@ func announce(log *slog.Logger, cfg *config.Config) {
 type process struct {
 	logs    *logs
 	exit    func(int)
-	ctx     context.Context //nolint:containedctx // of the replicas, which begin later
+	ctx     context.Context //nolint:containedctx // It is the context of the replicas, which start later.
 	cancel  context.CancelFunc
 	running atomic.Bool
 	done    chan struct{}
@@ -198,7 +212,7 @@ func (l *process) run(runners []runner, started func()) error {
 			case errors.Is(err, replica.ErrLeft):
 				l.logs.replicas[k].Info("replica has left its cluster", "reason", err)
 			case err != nil:
-				l.logs.replicas[k].Error("replica ended", "err", err)
+				l.logs.replicas[k].Error("replica failed", "err", err)
 			}
 			ends <- err
 		}()
@@ -206,9 +220,7 @@ func (l *process) run(runners []runner, started func()) error {
 	briefly(started) // a blocked stdout must not delay the shutdown
 	var errs []error
 	for range runners {
-		if err := <-ends; err != nil {
-			errs = append(errs, err)
-		}
+		errs = append(errs, <-ends)
 	}
 	return errors.Join(errs...)
 }

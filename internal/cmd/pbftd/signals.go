@@ -39,8 +39,9 @@ func (l *process) watchSignals(signals <-chan os.Signal) {
 	for {
 		select {
 		case s := <-signals:
+			terminating := l.handle(s, terminal)
 			switch {
-			case !l.ends(s, terminal):
+			case !terminating:
 			case stopping.IsZero():
 				stopping = time.Now()
 				l.logs.process.Info("stopping", "signal", s.String())
@@ -57,9 +58,9 @@ func (l *process) watchSignals(signals <-chan os.Signal) {
 	}
 }
 
-// ends acts on a signal, and reports whether it is one that ends the process. terminal says whether the process was
+// handle acts on a signal, and reports whether it is one that ends the process. terminal says whether the process was
 // started from a terminal.
-func (l *process) ends(s os.Signal, terminal bool) bool {
+func (l *process) handle(s os.Signal, terminal bool) bool {
 	switch s {
 	case syscall.SIGHUP:
 		if terminal && !hasTerminal() {
