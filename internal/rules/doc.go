@@ -46,4 +46,8 @@
 //	version1.go      validation
 //	admins.go        the limits on administrators and their proposals
 //	texts1.go        the texts
+//
+// Version 2, which validates settings as version 1 does, and adds timers and the retiring of client ids:
+//
+//	texts2.go        the texts and limits
 package rules

@@ -101,12 +101,17 @@ func (t *clientTable) uncountEvicted() (names []string) {
 		a.stale = a.stale || t.grantOf(name).IDs > 0
 	}
 	if a.stale {
-		newIDs := a.newIDs
-		a.replace(t.byAge)
-		a.newIDs = newIDs
-		heap.Init(&t.byAge)
+		t.reindex()
 	}
 	return names
+}
+
+// reindex rebuilds the index of grants at the end of a batch.
+func (t *clientTable) reindex() {
+	newIDs := t.grants.newIDs
+	t.grants.replace(t.byAge)
+	t.grants.newIDs = newIDs
+	heap.Init(&t.byAge)
 }
 
 // index adds the key of an entry's grant to the index, unless the grant has been revoked.
@@ -166,7 +171,7 @@ func (e *Engine) authorizeBatch(b *message.Batch) (skipped []int) {
 	for i := range b.Groups {
 		g := &b.Groups[i]
 		ok := e.authorize(g)
-		if ok && e.clients.find(g.Client) == nil && !known[string(g.Client)] {
+		if ok && e.clients.find(g.Client) == nil && !known[string(g.Client)] && !e.isRetired(string(g.Client)) {
 			name := string(request.NameOf(g.Client))
 			if ok = e.takeID(g, name, added[name]); ok {
 				added[name]++

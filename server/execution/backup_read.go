@@ -20,7 +20,10 @@ type Piece struct {
 
 // Keys returns the number of keys in a piece of the application's state. The piece must have been verified.
 func (p *Piece) Keys() (n uint64) {
-	_ = merkle.Entries(p.Data, func(_, _ []byte) error { // A verified piece is well formed.
+	_ = merkle.Entries(p.Data, func(key, _ []byte) error { // A verified piece is well formed.
+		if merkle.IsMark(int(p.Index), key) {
+			return nil
+		}
 		n++
 		return nil
 	})

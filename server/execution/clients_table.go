@@ -19,6 +19,7 @@ type clientTable struct {
 	byName    map[string]*client
 	sorted    []*client   // the clients sorted by id, except those in added; replaced but never modified
 	added     []*client   // the clients added since sorted was built
+	removed   bool        // whether sorted or added holds a client that has left the table
 	byAge     ageHeap     // the clients in order of eviction
 	lastFound *client     // caches the last result of find
 	cache     resultCache // receives the results that are replaced by tombstones
@@ -93,7 +94,7 @@ func (t *clientTable) add(name string, n uint64) *client {
 // sortedClients returns all clients, sorted by id. It sorts lazily, because the list is needed mainly for
 // checkpoints, and keeping it sorted would move half of its entries whenever a client is added or evicted.
 func (t *clientTable) sortedClients() []*client {
-	if len(t.added) == 0 { // None can have been evicted either, because only adding a client evicts one.
+	if len(t.added) == 0 && !t.removed {
 		return t.sorted
 	}
 	slices.SortFunc(t.added, byID)
@@ -103,7 +104,7 @@ func (t *clientTable) sortedClients() []*client {
 		list, old = append(append(list, old[:i]...), c), old[i:]
 	}
 	t.sorted = slices.DeleteFunc(append(list, old...), func(c *client) bool { return c.evicted })
-	t.added = emptied(t.added)
+	t.added, t.removed = emptied(t.added), false
 	return t.sorted
 }
 
@@ -118,15 +119,20 @@ func (t *clientTable) evict() {
 		heap.Fix(&t.byAge, 0)
 	}
 	heap.Pop(&t.byAge)
+	t.remove(c)
+	t.forgotten.add(c.name)
+	t.evicted = append(t.evicted, c.name)
+	t.grants.stale = t.grants.stale || c.granted
+}
+
+// remove takes a client out of the table. The caller has already removed it from byAge.
+func (t *clientTable) remove(c *client) {
 	t.firstChange(c)
 	if c.id > 0 {
 		t.evictedIDs = append(t.evictedIDs, c.id)
 	}
 	delete(t.byName, c.name)
-	t.forgotten.add(c.name)
-	t.evicted = append(t.evicted, c.name)
-	t.grants.stale = t.grants.stale || c.granted
-	c.evicted, t.lastFound = true, nil
+	c.evicted, t.lastFound, t.removed = true, nil, true
 }
 
 // ageHeap orders clients by their age field, and then by id. Clients with a grant come last, because the requests

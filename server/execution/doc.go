@@ -26,6 +26,7 @@
 //	clients_page.go         the outcomes of 64 consecutive request numbers
 //	clients_digest.go       the table's digest and its copy-on-write versions
 //	clients_pagehasher.go   hashing several pages at once
+//	clients_retire.go       client ids that have been given back
 //	clients_forgotten.go    which clients may have been evicted
 //
 // Administration:

@@ -17,7 +17,7 @@ type Output struct {
 	Blocks   []Block              // one for each client and session, in order of first appearance
 	Grants   []request.Grant      // the grants that were made or revoked
 	NewIDs   []string             // the name of each client id that was used for the first time
-	GoneIDs  []string             // the name of each client id that was evicted
+	GoneIDs  []string             // the name of each client id that was evicted or retired
 	Fired    []statemachine.Timer // the timers that fired, in order
 	State    *message.State       // the checkpoint that has just become ready to vote for, or nil
 }
@@ -100,6 +100,7 @@ func (e *Engine) appendHistory(x *consensus.Exec, blocks []Block) {
 // batchRun holds the working memory for the batch being executed. It is reused from one batch to the next.
 type batchRun struct {
 	clients  []*client // the distinct clients that have requests in the batch
+	retired  []*client // the clients that leave the table at the end of the batch
 	requests []batchRequest
 	batch    statemachine.Batch
 	state    appState
@@ -116,6 +117,7 @@ type batchRequest struct {
 	client    *client           // nil if the request's group is skipped
 	result    *request.Result   // the request's outcome, which is part of a block
 	operation bool              // whether the application executes the request
+	retires   bool              // whether the request retires its client id
 	config    *request.ConfigOp // the administrative operation to execute, or nil
 	signer    *publicKey        // the key that signed config
 	original  int               // the index of an earlier copy of the request in this batch, or -1
@@ -135,6 +137,7 @@ type blockKey struct {
 func (r *batchRun) reset() {
 	r.clients, r.requests, r.groups = emptied(r.clients), emptied(r.requests), emptied(r.groups)
 	r.batch.Ops, r.outcomes, r.counts = emptied(r.batch.Ops), emptied(r.outcomes), r.counts[:0]
+	r.retired = emptied(r.retired)
 	clear(r.blocks)
 	r.results.Reset()
 }
@@ -188,6 +191,7 @@ func (e *Engine) executeBatch(x *consensus.Exec, out *Output, entry *LogEntry) {
 	}
 	out.Executed.Windows = e.clients.windowsOf(e.run.clients, e.clients.evicted)
 	e.clients.evicted = emptied(e.clients.evicted)
+	e.clients.dropRetired(e.run.retired, out)
 }
 
 // makeBlocks creates an empty block with enough capacity for each client and session in the batch.
@@ -241,17 +245,15 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 			r.requests = append(r.requests, make([]batchRequest, g.Count)...)
 			continue
 		}
-		c := e.clients.open(g.Client, at.client, n)
-		if c.reported != n {
-			c.reported = n
-			r.clients = append(r.clients, c)
-		}
+		c := e.openClient(g.Client, at.client, n)
 		block := &out.Blocks[at.block]
 		for cur := g.Cursor(); cur.Next(&req); {
 			k, result := extend(&r.requests), extend(&block.Results)
 			k.client, k.result, k.original = c, result, -1
 			fresh := c.admit(req.Number, g.Session, n, result)
 			switch {
+			case fresh && req.Retires() && e.mayRetire(c):
+				k.retires = true
 			case fresh && req.Kind == request.KindOperation:
 				k.operation = true
 				r.batch.Ops = append(r.batch.Ops, statemachine.Op{Client: c.name, Number: req.Number, Data: req.Op})
@@ -277,6 +279,20 @@ func (e *Engine) admitRequests(b *message.Batch, n uint64, out *Output) {
 			}
 		}
 	}
+}
+
+// openClient returns the entry of a client that has requests in batch n, or a stand-in if its id has been retired.
+// known is the result of an earlier call to find.
+func (e *Engine) openClient(id []byte, known *client, n uint64) *client {
+	if known == nil && e.isRetired(string(id)) {
+		return retiredClient(string(id))
+	}
+	c := e.clients.open(id, known, n)
+	if c.reported != n {
+		c.reported = n
+		e.run.clients = append(e.run.clients, c)
+	}
+	return c
 }
 
 // applyOperations passes the due timers and all operations of the batch to the application in one call.
@@ -312,10 +328,12 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 			next++
 		case k.config != nil:
 			k.result.Value = []byte(e.administer(k.config, *k.signer, x, out))
+		case k.retires:
+			k.result.Value = []byte(e.retire(k.client))
 		case k.original >= 0:
 			*k.result = *r.requests[k.original].result
 		}
-		executed := k.operation || k.config != nil
+		executed := k.operation || k.config != nil || k.retires
 		if executed {
 			e.clients.storeResult(k.client, k.result.Number, k.result.Value)
 		}

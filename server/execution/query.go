@@ -32,7 +32,7 @@ func (e *Engine) ExecutedRequests() uint64 { return e.executed }
 // ClientInfo returns the lowest request number that is still open for a client, and one more than the highest number
 // that has been executed. Both are 0 for an unknown client.
 func (e *Engine) ClientInfo(name string) (low, next uint64) {
-	if c := e.clients.byName[name]; c != nil {
+	if c := e.known(name); c != nil {
 		return c.low, c.high
 	}
 	return 0, 0
@@ -45,7 +45,7 @@ func (e *Engine) ClientInfo(name string) (low, next uint64) {
 // is StatusExpired. For a specific session it is StatusNotExecuted, because the caller is waiting for a request that
 // can still be executed.
 func (e *Engine) Lookup(name string, session, number uint64) (r request.Result, realSession uint64) {
-	c := e.clients.byName[name]
+	c := e.known(name)
 	switch open := c == nil || number >= c.low && !c.executed(number); {
 	case open && session == 0 && e.clients.mayHaveForgotten(name):
 		return request.Result{Number: number, Status: request.StatusExpired}, session

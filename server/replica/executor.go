@@ -288,7 +288,7 @@ func (o *outlet) Executed(e *consensus.Exec, out *execution.Output) {
 			o.r.skipped.Add(1)
 		}
 	}
-	if len(out.Grants)+len(out.NewIDs)+len(out.Executed.Revoked) > 0 {
+	if len(out.Grants)+len(out.NewIDs)+len(out.GoneIDs)+len(out.Executed.Revoked) > 0 {
 		o.r.auth.SetAdministration(o.Engine.Administration())
 		o.r.auth.Change(e.N, out.Grants, out.NewIDs)
 		o.r.auth.Release(out.GoneIDs)

@@ -35,6 +35,7 @@ func (k *checker) executed(h *host, x *consensus.Exec, out *execution.Output) {
 	if next := out.Executed.Next; next != nil {
 		k.ordered(h, next)
 	}
+	k.checkTimers(h, x, out.Fired, e.fired)
 	if x.TimeUS != e.timeUS {
 		k.fail("I19", "replica %d executes %d at %d, others at %d", h.id, x.N, x.TimeUS, e.timeUS)
 	}
@@ -64,7 +65,9 @@ func (k *checker) appendBatch(h *host, x *consensus.Exec, out *execution.Output)
 	}
 	hist.entries = append(hist.entries, executedBatch{
 		timeUS: x.TimeUS, total: hist.total, blocks: digestsOf(out.Blocks), windows: fmt.Sprint(out.Executed.Windows),
+		fired: hist.fired,
 	})
+	k.countTimers(x)
 	k.compareResults(h, x, out, results)
 	k.checkApprovals(x, out)
 	for i := range out.Executed.Windows {
@@ -96,7 +99,7 @@ func digestsOf(blocks []execution.Block) (s string) {
 // checkTime checks that the agreed time increases, and is not too far ahead of all correct clocks (I19).
 func (k *checker) checkTime(h *host, x *consensus.Exec) {
 	last := k.history.lastUS
-	if x.Batch == nil || x.Batch.Header.Count == 0 {
+	if !k.history.advancesTime(x) {
 		if x.TimeUS != last {
 			k.fail("I19", "batch %d without requests has time %d, the last one had %d", x.N, x.TimeUS, last)
 		}

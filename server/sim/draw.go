@@ -56,6 +56,7 @@ func draw(seed uint64) *Plan {
 	drawTwins(p)
 	drawLateStarts(p)
 	drawStrain(p)
+	drawTimers(p)
 	return p
 }
 

@@ -76,7 +76,10 @@ func (h *host) step() {
 // The remaining methods implement driver.Outlet. Power may fail at each effect.
 
 // Input queues an input from the executor for the event loop.
-func (h *host) Input(in consensus.Input) { h.enqueueInput(in) }
+func (h *host) Input(in consensus.Input) {
+	h.hideTimers(&in)
+	h.enqueueInput(in)
+}
 
 // Await tells the event loop about a query that the executor is about to send.
 func (h *host) Await(q *driver.Query) { h.enqueue(driver.Item{From: driver.FromSelf, Query: q}) }
@@ -106,7 +109,7 @@ func (h *host) Callback(c *driver.Callback) {
 // Executed checks the outcome of a batch, and applies any changes to the rights of clients.
 func (h *host) Executed(x *consensus.Exec, out *execution.Output) {
 	h.w.check.executed(h, x, out)
-	if len(out.Grants)+len(out.NewIDs)+len(out.Executed.Revoked) > 0 {
+	if len(out.Grants)+len(out.NewIDs)+len(out.GoneIDs)+len(out.Executed.Revoked) > 0 {
 		h.auth.SetAdministration(h.engine.Administration())
 		h.auth.Change(x.N, out.Grants, out.NewIDs)
 		h.auth.Release(out.GoneIDs)

@@ -38,7 +38,7 @@ func TestL7AFloodLeavesTheOthersTheirShare(t *testing.T) {
 // calmPlan sets up four replicas that can order about 200 requests per second, in batches of two, and three
 // clients that together send about 90 per second.
 func calmPlan(p *Plan) {
-	p.Members.Resize, p.Strain = KeepSize, NoStrain
+	p.Members.Resize, p.Strain, p.Timers = KeepSize, NoStrain, TimersPlan{}
 	p.N, p.Liars, p.Faults, p.Losses, p.Fresh, p.Durable = 4, nil, nil, LossesPlan{}, false, false
 	p.Clocks = append(p.Clocks[:4:4], ClockPlan{})[:4]
 	p.Interval, p.Window, p.Depth, p.Pipeline = 8, 32, 1, 1

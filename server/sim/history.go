@@ -24,6 +24,8 @@ type history struct {
 	values  [6][]valueSince // values lists the values that each key has had, oldest first.
 	total   uint64          // total is the number of operations executed.
 	lastUS  int64
+	fired   []statemachine.Timer // fired holds the timers that the last batch fired.
+	latest  int64                // latest is the longest time by which a timer has fired late, in microseconds.
 }
 
 // executedBatch is the outcome of a batch on the first replica that executed it. The other replicas must match it.
@@ -32,6 +34,7 @@ type executedBatch struct {
 	total   uint64 // total is the number of operations executed up to and including this batch.
 	blocks  string // blocks lists the digests of the answers to clients.
 	windows string // windows holds the clients' windows, formatted as text.
+	fired   []statemachine.Timer
 }
 
 type requestKey struct {
@@ -75,6 +78,7 @@ type modelClient struct {
 // modelState is a minimal implementation of an application's state.
 type modelState struct {
 	entries map[string][]byte
+	timers  map[string]int64
 	limit   int // limit is the maximum size in bytes. Zero means no limit.
 }
 
@@ -85,16 +89,27 @@ func (s modelState) Get(key []byte) ([]byte, bool) {
 	return v, ok
 }
 
-func (s modelState) Put(key, value []byte) bool {
+// fits reports whether the state may grow by the given number of bytes.
+func (s modelState) fits(grow int) bool {
+	if s.limit == 0 || grow <= 0 {
+		return true
+	}
 	size := 0
 	for k, v := range s.entries { //maporder: a sum
 		size += 8 + len(k) + len(v)
 	}
+	for k := range s.timers { //maporder: a sum
+		size += timerSize(k)
+	}
+	return size+grow <= s.limit
+}
+
+func (s modelState) Put(key, value []byte) bool {
 	grow := 8 + len(key) + len(value)
 	if old, ok := s.entries[string(key)]; ok {
 		grow = len(value) - len(old)
 	}
-	if s.limit > 0 && grow > 0 && size+grow > s.limit {
+	if !s.fits(grow) {
 		return false
 	}
 	s.entries[string(key)] = bytes.Clone(value)
@@ -107,7 +122,8 @@ func newHistory(w *world) history {
 	p := w.plan
 	return history{
 		issued: map[requestKey]issuedRequest{}, answers: map[requestKey]*outcome{}, clients: map[string]*modelClient{},
-		app: p.application(), state: modelState{map[string][]byte{}, p.StateBytes}, window: uint64(p.ClientWindow),
+		app: p.application(), window: uint64(p.ClientWindow),
+		state:  modelState{map[string][]byte{}, map[string]int64{}, p.StateBytes},
 		values: firstValues(), rights: newRights(w),
 	}
 }
@@ -124,6 +140,7 @@ type modelResult struct {
 // run executes the next batch in the model. If the batch has requests that were never issued, problem names
 // the client of the first one.
 func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
+	h.fired = nil
 	if x.Batch == nil {
 		return nil, ""
 	}
@@ -169,7 +186,8 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 	for _, req := range changes {
 		h.rights.apply(req, h.answers[req.key])
 	}
-	if len(ran) > 0 {
+	h.fire(&batch)
+	if len(ran)+len(batch.Timers) > 0 {
 		h.results.Reset()
 		h.app.Apply(&batch, h.state, &h.results)
 		for i, o := range ran {

@@ -232,6 +232,9 @@ func (p *Plan) application() statemachine.StateMachine {
 	if p.Application == "log" {
 		return log.New()
 	}
+	if p.hasTimers() {
+		return timedKV{kv.New().(*kv.KV), p.Timers}
+	}
 	return kv.New()
 }
 

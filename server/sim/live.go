@@ -8,9 +8,10 @@ import (
 )
 
 // liveness checks that the cluster makes progress once the faults have ended, although liars keep lying. It
-// does so in phases. First every request must be answered (L1). Then every replica must catch up and vote (L3
-// to L5). Finally views must stop changing (L2), both with and without requests, and the later requests must
-// be answered too (L1). During all these phases, no window may stay full (L6).
+// does so in phases. First every request must be answered (L1), and every timer must fire (L20). Then
+// every replica must catch up and vote (L3 to L5). Finally views must stop changing (L2), both with and without
+// requests, and the later requests must be answered too (L1). During all these phases, no window may stay full
+// (L6).
 type liveness struct {
 	w     *world
 	phase phase
@@ -66,7 +67,7 @@ func (l *liveness) check() {
 			l.enter(answering)
 		}
 	case answering:
-		if l.idle() {
+		if l.idle() && !l.awaitsTimers() {
 			l.enter(catchingUp)
 		}
 	case catchingUp:
@@ -85,7 +86,11 @@ func (l *liveness) check() {
 		}
 	}
 	if l.phase != loaded && w.now-l.since > l.bound {
-		w.check.fail(phaseRules[l.phase], "not in %s since the faults ended%s", us(l.bound), w.describe())
+		rule := phaseRules[l.phase]
+		if l.phase == answering && l.idle() {
+			rule = "L20"
+		}
+		w.check.fail(rule, "not in %s since the faults ended%s", us(l.bound), w.describe())
 		w.done = true
 	}
 	if !w.done {

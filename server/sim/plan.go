@@ -64,6 +64,7 @@ type Plan struct {
 	Members MembersPlan
 	Race    RacePlan
 	Strain  Strain
+	Timers  TimersPlan
 	End     int64 // End is the time at which all faults end. Liars keep lying after it.
 }
 

@@ -23,7 +23,12 @@ func (s *Store) fillBucket(i int, data []byte, large []ref) {
 	}
 	s.size += size
 	b.setBytes(size)
-	b.eachKey(func(key []byte) { s.indexTimer(i, key) })
+	b.eachKey(func(key []byte) {
+		if BucketOf(key) != i {
+			s.indexTimer(i, key)
+			s.markBytes += s.markSize(i, key)
+		}
+	})
 }
 
 // wholeSize returns the wire size of the given entries, whose long values are large.

@@ -97,8 +97,9 @@ func (g *Staged) Install(base *Snapshot) {
 func (s *Store) empty(i int) {
 	b := &s.buckets[i]
 	s.size -= b.bytes()
-	if len(s.timers.byKey) > 0 {
+	if len(s.timers.byKey) > 0 || s.HasMarks() {
 		b.eachKey(func(key []byte) {
+			s.markBytes -= s.markSize(i, key)
 			if IsTimer(i, key) {
 				s.timers.remove(s.timers.byKey[string(key)])
 			}

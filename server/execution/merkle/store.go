@@ -7,6 +7,7 @@
 //	scan.go        listing entries
 //	undo.go        undoing the writes of a failed operation
 //	timers.go      the application's timers
+//	marks.go       entries that the service keeps for itself
 //	chunk.go       how a bucket stores its entries
 //	values.go      the slab allocator for long values
 //	tree.go        a generic incremental Merkle tree
@@ -87,14 +88,15 @@ type Store struct {
 	patched bitset
 	// unsaved holds the buckets that changed between the last save and the last checkpoint. It is nil until
 	// TrackUnsaved is called.
-	unsaved  bitset
-	tree     *bucketTree
-	versions versions
-	values   *values
-	size     int // the total wire size of all entries, in bytes
-	limit    int // the maximum for size, in bytes
-	timers   timerIndex
-	journal  journal
+	unsaved   bitset
+	tree      *bucketTree
+	versions  versions
+	values    *values
+	size      int // the total wire size of all entries, in bytes
+	limit     int // the maximum for Size, in bytes
+	markBytes int // the part of size that marks take up
+	timers    timerIndex
+	journal   journal
 
 	entry   []byte // scratch space for Put
 	ahead   []int  // scratch space for Prefetch
@@ -120,8 +122,8 @@ func (s *Store) SetLimit(bytes int) { s.limit = bytes }
 // Limit returns the maximum for Size, in bytes.
 func (s *Store) Limit() int { return s.limit }
 
-// Size returns the total wire size of all entries, in bytes.
-func (s *Store) Size() int { return s.size }
+// Size returns the total wire size of all entries except marks, in bytes.
+func (s *Store) Size() int { return s.size - s.markBytes }
 
 // EntryOverhead is the number of bytes that each entry adds to Size on top of its key and value.
 const EntryOverhead = 8
@@ -129,7 +131,11 @@ const EntryOverhead = 8
 // Keys returns the number of keys, including those of timers. It scans the whole store.
 func (s *Store) Keys() (n int) {
 	for i := range s.buckets {
-		s.buckets[i].eachKey(func([]byte) { n++ })
+		s.buckets[i].eachKey(func(key []byte) {
+			if !IsMark(i, key) {
+				n++
+			}
+		})
 	}
 	return n
 }
@@ -257,7 +263,7 @@ func (s *Store) set(i int, key, value []byte) {
 // fits reports whether there is room for an entry in bucket b. It looks up the entry being replaced only when space
 // is tight.
 func (s *Store) fits(b *chunk, key, value []byte) bool {
-	grow, room := 8+len(key)+len(value), min(MaxBucket-b.bytes(), s.limit-s.size)
+	grow, room := 8+len(key)+len(value), min(MaxBucket-b.bytes(), s.limit-s.Size())
 	if grow <= room {
 		return true
 	}

@@ -37,6 +37,9 @@ func (s *Store) SetTimer(key []byte, atUS int64) error {
 
 // PutIn is like Put for an entry of any kind, which it stores in bucket i.
 func (s *Store) PutIn(i int, key, value []byte) bool {
+	if IsMark(i, key) {
+		return s.SetMark(key, value)
+	}
 	if !IsTimer(i, key) {
 		return s.put(i, key, value)
 	}

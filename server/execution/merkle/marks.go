@@ -1,0 +1,40 @@
+package merkle
+
+// Marks are small entries that the service keeps for itself, and never deletes. Like timers, they are in a bucket in
+// which no key of the application can be. They do not count towards Size or the size limit, so clients cannot use
+// them to take room from the application. The caller must bound their number.
+
+func markBucket(key []byte) int { return BucketOf(key) ^ 2 }
+
+// IsMark reports whether the entry with the given key in bucket i is a mark.
+func IsMark(i int, key []byte) bool { return i == markBucket(key) }
+
+// HasMarks reports whether the store has any marks.
+func (s *Store) HasMarks() bool { return s.markBytes > 0 }
+
+// Mark returns the value of a mark, and reports whether the mark exists.
+func (s *Store) Mark(key []byte) ([]byte, bool) { return s.get(markBucket(key), key) }
+
+// SetMark sets a mark. It reports false and changes nothing if the mark's bucket is full.
+func (s *Store) SetMark(key, value []byte) bool {
+	i := markBucket(key)
+	grow := EntryOverhead + len(key) + len(value) - s.markSize(i, key)
+	if grow > MaxBucket-s.buckets[i].bytes() {
+		return false
+	}
+	s.set(i, key, value)
+	s.markBytes += grow
+	return true
+}
+
+// markSize returns the wire size of the entry for key in bucket i if it is a mark, and otherwise 0.
+func (s *Store) markSize(i int, key []byte) int {
+	if !IsMark(i, key) {
+		return 0
+	}
+	value, ok := s.get(i, key)
+	if !ok {
+		return 0
+	}
+	return EntryOverhead + len(key) + len(value)
+}
