@@ -69,7 +69,7 @@ func TestTheEncodingAndTheRulesNeverChange(t *testing.T) {
 	}
 	l.do(compact(l.app.meta.revision))
 	batches := l.idle(30 * secondUS)
-	fmt.Fprintf(&got, "sweep  %d batches, %d bytes, root %x\n", batches, l.store.Size(), l.store.Root())
+	fmt.Fprintf(&got, "sweep  %d batches, %d bytes, root %s\n", batches, l.store.Size(), l.store.Root().Hex())
 
 	const path = "testdata/vectors.txt"
 	want, err := os.ReadFile(path)
