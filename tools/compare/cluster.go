@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/pbft-go/pbft/tools/internal/process"
 )
 
 const (
@@ -24,19 +26,18 @@ const (
 // cluster holds the processes of one system. Each writes its log to a file in dir.
 type cluster struct {
 	dir   string
-	nodes []*process
+	nodes []*process.Process
 }
 
 // start starts the next node with dir as its working directory.
-func (c *cluster) start(program string, args ...string) error {
+func (c *cluster) start(cmd *exec.Cmd) error {
 	file, err := os.Create(c.log(len(c.nodes)))
 	if err != nil {
 		return err
 	}
 	defer func() { _ = file.Close() }() // The process has its own copy of the descriptor.
-	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, file, file
-	p, err := start(cmd)
+	p, err := process.Start(cmd)
 	if err != nil {
 		return err
 	}
@@ -53,8 +54,8 @@ func (c *cluster) waitUntilReady(ctx context.Context, check func(context.Context
 	defer cancel()
 	for {
 		for i, p := range c.nodes {
-			if !p.running() {
-				return fmt.Errorf("node %d ended before it was ready: %w\n%s", i, p.err, c.endOfLog(i))
+			if !p.Running() {
+				return fmt.Errorf("node %d exited before it was ready: %w\n%s", i, p.Err, c.endOfLog(i))
 			}
 		}
 		err := check(ctx)
@@ -75,19 +76,20 @@ func (c *cluster) waitUntilReady(ctx context.Context, check func(context.Context
 
 func (c *cluster) endOfLog(i int) string {
 	text, _ := os.ReadFile(c.log(i))
-	return fmt.Sprintf("the log of node %d ends with:\n%s", i, lastLines(text))
+	return fmt.Sprintf("the log of node %d ends with:\n%s", i, process.Tail(string(text)))
 }
 
 func (c *cluster) pids() (all []int) {
 	for _, p := range c.nodes {
-		all = append(all, p.cmd.Process.Pid)
+		all = append(all, p.Cmd.Process.Pid)
 	}
 	return all
 }
 
+// close kills the processes. There is no need for a clean shutdown, because their data is thrown away.
 func (c *cluster) close() {
 	for _, p := range c.nodes {
-		p.kill()
+		p.Kill()
 	}
 }
 
@@ -104,11 +106,12 @@ func freePorts(n int) ([]int, error) {
 			continue
 		}
 		_ = l.Close()
-		if ports = append(ports, port); len(ports) == n {
+		ports = append(ports, port)
+		if len(ports) == n {
 			return ports, nil
 		}
 	}
-	return nil, fmt.Errorf("fewer than %d free ports below %d on %s: end some of the programs that listen there",
+	return nil, fmt.Errorf("found fewer than %d free ports below %d on %s; stop some of the programs that use them",
 		n, highestPort, host)
 }
 

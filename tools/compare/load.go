@@ -19,12 +19,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// etcdLoad is a load together with the etcd cluster that it is sent to.
+// etcdLoad is a load together with the system that it is sent to.
 type etcdLoad struct {
 	load
-	Endpoint    string
-	Certificate string
-	Nodes       []int // Nodes holds the process IDs of the nodes, for measuring their CPU time.
+	target
 }
 
 const (
@@ -35,7 +33,7 @@ const (
 	errorPause = 10 * time.Millisecond
 )
 
-// runLoad puts a load on etcd and prints the figures as "pbft bench --json -" does.
+// runLoad sends a load through etcd's Go client, and prints the figures as "pbft bench --json -" does.
 func runLoad(arg string) error {
 	var l etcdLoad
 	if err := json.Unmarshal([]byte(arg), &l); err != nil {
@@ -47,7 +45,8 @@ func runLoad(arg string) error {
 	clients := make([]*clientv3.Client, l.Connections)
 	for i := range clients {
 		var err error
-		if clients[i], err = connect(l.Certificate, l.Endpoint); err != nil {
+		clients[i], err = connect(l.Certificate, l.Endpoint)
+		if err != nil {
 			return err
 		}
 	}
@@ -72,17 +71,22 @@ func (l *etcdLoad) run(clients []*clientv3.Client) (*figures, error) {
 			reads: l.Reads, errors: map[string]int{},
 		}
 		w.value = w.letters(valueBytes)
+		if l.Watched {
+			if err := w.watch(ctx, &l.target); err != nil {
+				return nil, err
+			}
+		}
 		workers[i] = w
 		running.Go(func() { w.run(ctx, &measured) })
 	}
 	time.Sleep(l.Warmup)
-	before, err1 := cpuTime(l.Nodes)
+	before, err1 := cpuTime(l.Processes)
 	measured.Store(true)
 	since := time.Now()
 	time.Sleep(l.Duration)
 	measured.Store(false)
 	took := time.Since(since)
-	after, err2 := cpuTime(l.Nodes)
+	after, err2 := cpuTime(l.Processes)
 	cancel()
 	running.Wait()
 	return summarize(workers, took, after-before), errors.Join(err1, err2)
@@ -93,6 +97,7 @@ type worker struct {
 	client    *clientv3.Client
 	random    *rand.Rand
 	reads     bool
+	events    clientv3.WatchChan // events is nil unless the worker waits for the event of each put.
 	value     string
 	latencies []time.Duration
 	errors    map[string]int
@@ -128,14 +133,51 @@ func (w *worker) run(ctx context.Context, measured *atomic.Bool) {
 func (w *worker) request(ctx context.Context) error {
 	k := key(w.random.IntN(keys))
 	if !w.reads {
-		_, err := w.client.Put(ctx, k, w.value)
-		return err
+		return w.put(ctx, k)
 	}
 	r, err := w.client.Get(ctx, k) // Reads are linearizable by default.
 	if err == nil && len(r.Kvs) == 0 {
-		return errors.New("a key has no value, although all were put")
+		return errors.New("a key that was stored earlier has no value")
 	}
 	return err
+}
+
+// watch starts to watch all keys, on a connection of its own.
+func (w *worker) watch(ctx context.Context, t *target) error {
+	client, err := connect(t.Certificate, t.Endpoint)
+	if err != nil {
+		return err
+	}
+	w.events = client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	created := <-w.events
+	return created.Err()
+}
+
+// put stores a value. If the worker watches, put returns as soon as the event has arrived, even before the reply.
+func (w *worker) put(ctx context.Context, k string) error {
+	if w.events == nil {
+		_, err := w.client.Put(ctx, k, w.value)
+		return err
+	}
+	failed := make(chan error, 1)
+	go func() {
+		if _, err := w.client.Put(ctx, k, w.value); err != nil {
+			failed <- err
+		}
+	}()
+	for {
+		select {
+		case err := <-failed:
+			return err
+		case r, open := <-w.events:
+			if !open || r.Canceled {
+				return errors.Join(errors.New("the watch has ended"), r.Err())
+			}
+			if slices.ContainsFunc(r.Events, func(e *clientv3.Event) bool { return string(e.Kv.Key) == k }) {
+				return nil
+			}
+		}
+	}
 }
 
 // summarize adds up the workers' measurements.
@@ -149,7 +191,8 @@ func summarize(workers []*worker, took, used time.Duration) *figures {
 			f.Errors += n
 		}
 	}
-	if f.Requests = len(all); f.Requests == 0 {
+	f.Requests = len(all)
+	if f.Requests == 0 {
 		return f
 	}
 	slices.Sort(all)

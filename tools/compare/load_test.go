@@ -58,15 +58,6 @@ func TestParseStat(t *testing.T) {
 	}
 }
 
-func TestLastLines(t *testing.T) {
-	if got := string(lastLines([]byte("0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n\n"))); got != "1\n2\n3\n4\n5\n6\n7\n8\n9\n10" {
-		t.Errorf("got %q", got)
-	}
-	if got := string(lastLines([]byte("one"))); got != "one" {
-		t.Errorf("got %q", got)
-	}
-}
-
 func TestFlagsOutOfRangeAreRefused(t *testing.T) {
 	good := options{rounds: 1, duration: time.Second}
 	if err := good.check(nil); err != nil {

@@ -3,14 +3,20 @@
 // Command compare puts the same load on a cluster of this repository's replicas and on an etcd cluster, in turn, and
 // prints how they compare:
 //
-//	go -C tools/compare run .                              five rounds, about eight minutes
+//	go -C tools/compare run .                              five rounds, about 16 minutes
+//	go -C tools/compare run . --only clientv3              only the loads through etcd's API
 //	go -C tools/compare run . --rounds 1 --duration 1s     a quick check that it works
 //	go -C tools/compare run . --json /tmp/figures.json --plot /tmp/plot.svg
 //
 // Each cluster tolerates one faulty node: the four replicas tolerate one that lies, and the three etcd nodes one that
 // stops. Both use their default settings, sync every write to disk, and use mutual TLS between nodes and with clients.
 // The replicas' clients also sign every request. Every node runs as a separate process on this machine, and so does the
-// load generator, which is "pbft bench" for the replicas and an equivalent closed loop on etcd's Go client for etcd.
+// load generator.
+//
+// There are two sets of loads. In the first, the replicas run kv and are driven by "pbft bench", while etcd gets an
+// equivalent closed loop through its Go client, clientv3. In the second, whose names start with "clientv3", that same
+// loop drives both systems. The replicas then run the etcd application behind "pbft serve --etcd". The latency of a
+// watched put is the time from sending it until a watch on another connection delivers its event.
 //
 // On a machine with fewer than four CPUs, all processes of both systems run with GOMAXPROCS=1 and a timer slack of 1
 // ms. The flag --tune=false leaves those settings alone.
@@ -54,13 +60,14 @@ type options struct {
 }
 
 func (o *options) define(fs *flag.FlagSet) {
-	fs.IntVar(&o.rounds, "rounds", 5, "how often each load is put on each system")
+	fs.IntVar(&o.rounds, "rounds", 5, "number of times that each load is run on each system")
 	fs.DurationVar(&o.duration, "duration", 5*time.Second, "length of the measured part of a load")
-	fs.DurationVar(&o.warmup, "warmup", 4*time.Second, "length of the part before it")
-	fs.StringVar(&o.json, "json", "", "write all figures to this `FILE`; a relative name starts at tools/compare")
-	fs.StringVar(&o.plot, "plot", "", "draw the throughput to this `FILE`, as SVG")
-	fs.BoolVar(&o.tls, "tls", true, "use keys and TLS in both systems; without them, the replicas tolerate no liar")
-	fs.BoolVar(&o.tune, "tune", true, "give all processes one thread and a timer slack of 1 ms if they outnumber the CPUs")
+	fs.DurationVar(&o.warmup, "warmup", 4*time.Second, "length of the unmeasured part before it")
+	fs.StringVar(&o.json, "json", "", "write all figures to this `FILE`; a relative path starts from tools/compare")
+	fs.StringVar(&o.plot, "plot", "", "plot the throughput to this SVG `FILE`; for the clientv3 loads, add --only")
+	fs.BoolVar(&o.tls, "tls", true, "use keys and TLS in both systems; without them, a replica can impersonate others")
+	fs.BoolVar(&o.tune, "tune", true,
+		"give all processes one thread and a timer slack of 1 ms if they outnumber the CPUs")
 	fs.StringVar(&o.only, "only", "", "measure only the loads whose name contains this `TEXT`, such as \"200 puts\"")
 	fs.Usage = func() {
 		fmt.Fprintln(fs.Output(), "usage: go -C tools/compare run . [flags]\n\nflags:")

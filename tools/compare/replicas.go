@@ -20,6 +20,7 @@ type pbft struct {
 	cluster
 	bin string // bin is the directory that holds pbftd and pbft.
 	tls bool   // tls reports whether replicas and clients have keys.
+	app string // app is the value of state_machine.
 }
 
 func (c *pbft) program(name string) string { return filepath.Join(c.bin, name) }
@@ -28,13 +29,13 @@ func (c *pbft) config() string             { return filepath.Join(c.dir, "pbft.y
 // root is the path of the main module, relative to this tool's directory.
 const root = "../.."
 
-// build builds pbftd and pbft.
-func (c *pbft) build(ctx context.Context) error {
+// build builds pbftd and pbft into the directory bin.
+func build(ctx context.Context, bin string) error {
 	if _, err := os.Stat(filepath.Join(root, "cmd", "pbftd")); err != nil {
-		return fmt.Errorf("%w: \"go -C tools/compare run .\" starts this tool where it finds the replicas", err)
+		return fmt.Errorf("%w; run this tool from the repository, with \"go -C tools/compare run .\"", err)
 	}
 	const limit = 10 * time.Minute // This allows for an empty build cache on a slow machine.
-	_, err := output(ctx, limit, "go", "-C", root, "build", "-o", c.bin+"/", "./cmd/pbftd", "./cmd/pbft")
+	_, err := output(ctx, limit, command("go", "-C", root, "build", "-o", bin+"/", "./cmd/pbftd", "./cmd/pbft"))
 	return err
 }
 
@@ -44,12 +45,12 @@ func (c *pbft) startAll(ctx context.Context) error {
 		return err
 	}
 	for i := range replicas {
-		if err := c.start(c.program("pbftd"), "-i", strconv.Itoa(i), "-c", c.config()); err != nil {
+		if err := c.start(command(c.program("pbftd"), "-i", strconv.Itoa(i), "-c", c.config())); err != nil {
 			return err
 		}
 	}
 	err := c.waitUntilReady(ctx, func(ctx context.Context) error {
-		status, err := output(ctx, readyTimeout, c.program("pbft"), "status", "--json", "-c", c.config())
+		status, err := output(ctx, readyTimeout, command(c.program("pbft"), "status", "--json", "-c", c.config()))
 		if answers := bytes.Count(status, []byte("\n")); err == nil && answers < replicas {
 			return fmt.Errorf("%d of %d replicas answered", answers, replicas)
 		}
@@ -67,7 +68,7 @@ func (c *pbft) configure(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	config := []string{"state_machine: kv", "nodes:"}
+	config := []string{"state_machine: " + c.app, "rules_version: 2", "nodes:"}
 	for i := range replicas {
 		node := fmt.Sprintf("host: %s, port: %d, peer_port: %d", host, ports[2*i], ports[2*i+1])
 		if c.tls {
@@ -84,18 +85,18 @@ func (c *pbft) configure(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		config = append(config, "rules_version: 1", "client_auth: signature", "admins: ["+key+"]")
+		config = append(config, "client_auth: signature", "admins: ["+key+"]")
 	}
 	return os.WriteFile(c.config(), []byte(lines(config...)), 0o644)
 }
 
 // newKey has one of the programs write a private key to a file, and returns the public key.
 func (c *pbft) newKey(ctx context.Context, program, file string) (string, error) {
-	key, err := output(ctx, readyTimeout, c.program(program), "key", filepath.Join(c.dir, file))
+	key, err := output(ctx, readyTimeout, command(c.program(program), "key", filepath.Join(c.dir, file)))
 	return string(bytes.TrimSpace(key)), err
 }
 
-// The load generator is an ordinary client, with this name and key file.
+// The load generator or the proxy is an ordinary client, with this name and key file.
 const clientName, clientFile = "bench", "bench.pem"
 
 // grant gives the load generator access, with enough client IDs for every shape.
@@ -104,7 +105,8 @@ func (c *pbft) grant(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = output(ctx, readyTimeout, c.program("pbft"), "grant", clientName, key, "--ids", "1000", "-c", c.config())
+	cmd := command(c.program("pbft"), "grant", clientName, key, "--ids", "1000", "-c", c.config())
+	_, err = output(ctx, readyTimeout, cmd)
 	return err
 }
 
@@ -118,9 +120,9 @@ func (c *pbft) fill(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if done += f.Requests; time.Since(since) > limit {
-			return fmt.Errorf("only %d of %d puts in %v: this disk is too slow, TMPDIR names a folder on another",
-				done, puts, limit)
+		done += f.Requests
+		if time.Since(since) > limit {
+			return fmt.Errorf("only %d of %d puts finished within %v; %s", done, puts, limit, slowDisk)
 		}
 	}
 	return nil
@@ -138,7 +140,7 @@ func (c *pbft) measure(ctx context.Context, l *load) (*figures, error) {
 	if c.tls {
 		args = append(args, "--key", filepath.Join(c.dir, clientFile))
 	}
-	text, err := output(ctx, l.limit(), c.program("pbft"), args...)
+	text, err := output(ctx, l.limit(), command(c.program("pbft"), args...))
 	if err != nil {
 		return nil, err
 	}
@@ -148,10 +150,10 @@ func (c *pbft) measure(ctx context.Context, l *load) (*figures, error) {
 func parseFigures(text []byte) (*figures, error) {
 	var f figures
 	if err := json.Unmarshal(text, &f); err != nil {
-		return nil, fmt.Errorf("the figures are %.200q: %w", text, err)
+		return nil, fmt.Errorf("cannot parse the load generator's output %.200q: %w", text, err)
 	}
 	if f.Requests == 0 {
-		return nil, fmt.Errorf("no request was answered, %d errors: %v", f.Errors, f.ErrorTexts)
+		return nil, fmt.Errorf("no request was answered, and %d failed: %v", f.Errors, f.ErrorTexts)
 	}
 	return &f, nil
 }

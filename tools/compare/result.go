@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/version"
+
+	"github.com/pbft-go/pbft/internal/plot"
 )
 
 // result holds the measurements of one shape.
@@ -84,9 +86,22 @@ func write(o *options, results []*result) error {
 		}
 	}
 	if o.plot != "" {
-		return writeFile(o.plot, plot(o, results))
+		return writeFile(o.plot, draw(o, results))
 	}
 	return nil
+}
+
+// draw renders the throughput as an SVG document. There is no room for all shapes, so it draws the proxied ones only if
+// no others were measured.
+func draw(o *options, results []*result) []byte {
+	var groups []plot.Group
+	for _, r := range results {
+		if r.Proxied == results[0].Proxied {
+			values := [2]float64{mediansOf(r.Rounds[0]).Throughput, mediansOf(r.Rounds[1]).Throughput}
+			groups = append(groups, plot.Group{Label: r.Name, Values: values})
+		}
+	}
+	return plot.Bars("Requests per second, by requests in flight", about(o), names, groups)
 }
 
 // tryFile checks that an output file can be created, so that a bad name is noticed before the measurement rather than

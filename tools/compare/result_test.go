@@ -42,7 +42,7 @@ func measured(name string, rounds ...[2]float64) *result {
 	return r
 }
 
-func TestRatioIsThatWithinARound(t *testing.T) {
+func TestRatiosAreComputedWithinEachRound(t *testing.T) {
 	r := measured("x", [2]float64{100, 200}, [2]float64{900, 300}, [2]float64{50, 50})
 	if got, want := r.ratio(throughput), (ratio{1, 0.5, 3}); got != want {
 		t.Errorf("got %v, want %v", got, want)
@@ -96,7 +96,7 @@ func TestReportHasAllFigures(t *testing.T) {
 }
 
 func TestPlotIsXML(t *testing.T) {
-	text := plot(&options{rounds: 2}, results())
+	text := draw(&options{rounds: 2}, results())
 	for d := xml.NewDecoder(bytes.NewReader(text)); ; {
 		if _, err := d.Token(); errors.Is(err, io.EOF) {
 			break
@@ -104,27 +104,9 @@ func TestPlotIsXML(t *testing.T) {
 			t.Fatalf("%v in\n%s", err, text)
 		}
 	}
-	for _, part := range []string{">500<", ">5,000<", ">200 puts<", ">200 connections<", ">10,000<", "</svg>"} {
+	for _, part := range []string{">500<", ">5,000<", ">200 puts<", ">200 connections<", "</svg>"} {
 		if !bytes.Contains(text, []byte(part)) {
 			t.Errorf("no %s in\n%s", part, text)
 		}
-	}
-}
-
-func TestAxisCoversAllValues(t *testing.T) {
-	for _, c := range []struct {
-		values []float64
-		want   axis
-	}{
-		{[]float64{500, 5000}, axis{2, 4}},
-		{[]float64{150, 100}, axis{1, 3}}, // On an axis that began at 100, that bar would have no height.
-		{[]float64{1000}, axis{2, 3}},
-	} {
-		if got := newAxis(c.values); got != c.want {
-			t.Errorf("newAxis(%v) = %v, want %v", c.values, got, c.want)
-		}
-	}
-	if a := (axis{2, 4}); a.at(100) != plotBottom || a.at(10_000) != plotTop {
-		t.Errorf("the axis ends at %v and %v", a.at(100), a.at(10_000))
 	}
 }

@@ -23,6 +23,11 @@ type shape struct {
 	InFlight    int    `json:"in_flight"`
 	Connections int    `json:"connections"`
 	Reads       bool   `json:"reads"` // Reads selects linearizable reads instead of puts.
+	// Watched makes a put count as answered only once a watch on another connection has delivered its event.
+	Watched bool `json:"watched"`
+	// Proxied makes the replicas run the etcd application behind a proxy, so that both systems get the very same load.
+	// Otherwise they run kv, and get an equivalent load from "pbft bench".
+	Proxied bool `json:"proxied"`
 }
 
 var shapes = []shape{
@@ -31,6 +36,12 @@ var shapes = []shape{
 	{Name: "1,000 puts, 1 connection", InFlight: 1000, Connections: 1},
 	{Name: "1 read", InFlight: 1, Connections: 1, Reads: true},
 	{Name: "200 reads, 200 connections", InFlight: 200, Connections: 200, Reads: true},
+
+	{Name: "clientv3, 1 put", InFlight: 1, Connections: 1, Proxied: true},
+	{Name: "clientv3, 200 puts", InFlight: 200, Connections: 1, Proxied: true},
+	{Name: "clientv3, 1 read", InFlight: 1, Connections: 1, Reads: true, Proxied: true},
+	{Name: "clientv3, 200 reads", InFlight: 200, Connections: 1, Reads: true, Proxied: true},
+	{Name: "clientv3, 1 watched put", InFlight: 1, Connections: 1, Watched: true, Proxied: true},
 }
 
 // shapesNamed returns the shapes whose name contains text.

@@ -27,8 +27,8 @@ func about(o *options) string {
 // table formats the results, with one line per shape and system, followed by a list of any failed requests.
 func table(o *options, results []*result) []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "%s\nlatency in ms, CPU in us per request of all processes; ratios: pbft/etcd, "+
-		"median of the rounds (least-greatest)\n\n", about(o))
+	fmt.Fprintf(&b, "%s\nLatencies are in ms. CPU is the time of all processes, in µs per request.\n"+
+		"Each ratio divides pbft by etcd within a round, and shows the median (lowest-highest).\n\n", about(o))
 	var rows bytes.Buffer
 	w := tabwriter.NewWriter(&rows, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "IN FLIGHT\tSYSTEM\tREQUESTS/S\tP50\tP99\tCPU\tRATIO OF REQUESTS/S\tRATIO OF P50")
