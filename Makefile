@@ -5,7 +5,8 @@ BUF      := go tool -modfile=tools/go.mod buf
 FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
-.PHONY: help build test long race lint generate breaking vuln fuzz sim mutations faults platforms lifecycle wan examples compare ci run
+.PHONY: help build release test long race lint generate breaking vuln fuzz sim mutations faults
+.PHONY: platforms lifecycle wan examples compare ci run
 
 help: ## list these targets
 	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -13,39 +14,42 @@ help: ## list these targets
 build: ## compile everything
 	go build ./...
 
-test: ## all tests, with a sample of each exhaustive sweep
+release: ## build reproducible programs and packages into dist; TARGETS=linux/amd64 selects platforms, VERSION=1.2.0 sets the version
+	go -C tools/release run . -root ../.. -targets "$(TARGETS)" -version "$(VERSION)"
+
+test: ## run all tests, with a sample of each exhaustive sweep
 	go test ./...
 
-long: ## all tests, with the exhaustive sweeps in full, and all cluster tests under the race detector
+long: ## run all tests with the exhaustive sweeps in full, and then all cluster tests under the race detector
 	PBFT_LONG=1 go test -timeout 60m ./...
 	RACESHORT=false bash .ci/run race
 
-race: ## the tests of concurrent code, under the race detector
+race: ## run the tests of concurrent code under the race detector
 	bash .ci/run race
 
-lint: ## gofmt, go vet, buf lint and golangci-lint
+lint: ## run gofmt, go vet, buf lint and golangci-lint
 	bash .ci/run format vet proto lint
 
 generate: ## regenerate gen, docs/api and wire/descriptor from proto
 	$(BUF) generate
 	$(BUF) build --as-file-descriptor-set --exclude-imports -o wire/descriptor/pbft.binpb
 
-breaking: ## compare proto with the branch main
+breaking: ## check that the protobuf API is compatible with that of the branch main
 	bash .ci/run breaking
 
-vuln: ## known vulnerabilities, without asking a server
+vuln: ## look for known vulnerabilities, using the pinned database
 	bash .ci/run vuln
 
-fuzz: ## every fuzz target, on FUZZTIME new inputs each (500000x unless given)
+fuzz: ## run every fuzz target on FUZZTIME new inputs (default: 500000x)
 	FUZZEXPLORE=true FUZZTIME=$(FUZZTIME) bash .ci/run fuzz
 
-sim: ## clusters from seeds: SEEDS=20000 of them from FIRST=0 on, or FOR=10m; READS=1 takes those with liars and reads
+sim: ## simulate SEEDS=20000 clusters starting at seed FIRST=0, or keep going FOR=10m; READS=1 selects those with liars and reads
 	go run ./server/sim/explore $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),20000)) -first $(or $(FIRST),0) $(if $(READS),-reads)
 
-mutations: ## switch off one rule after the other, and see the simulator notice
+mutations: ## disable each safety rule in turn, and check that the simulator notices
 	go run ./server/sim/mutate
 
-faults: ## real processes under load, killed, stopped, cut off (Linux, root)
+faults: ## kill, stop and cut off real replicas under load (needs Linux and root)
 	go -C tools run ./faults
 
 platforms: ## compile the programs for 32-bit Linux, macOS and Windows
@@ -53,20 +57,20 @@ platforms: ## compile the programs for 32-bit Linux, macOS and Windows
 	GOOS=darwin GOARCH=arm64 go build ./cmd/pbft ./cmd/pbftd
 	GOOS=windows GOARCH=amd64 go build -o /dev/null ./cmd/pbft
 
-lifecycle: ## real clusters through random operations of the manual: SEEDS=8 from FIRST=0 on, or FOR=30m (Linux)
+lifecycle: ## take SEEDS=8 real clusters through random operations, starting at seed FIRST=0, or keep going FOR=30m (needs Linux)
 	go -C tools run ./lifecycle $(if $(FOR),-for $(FOR),-seeds $(or $(SEEDS),8)) -first $(or $(FIRST),0)
 
-wan: ## a cluster across emulated links: every scenario, or SCENARIOS="overload catchup" (Linux, root)
+wan: ## measure a cluster across emulated links; SCENARIOS="overload catchup" selects scenarios (needs Linux and root)
 	go -C tools run ./wan $(SCENARIOS)
 
-examples: ## the clients in Python and Node.js against a cluster with keys (needs python3 and npm)
+examples: ## run the clients in Python and Node.js against a cluster with keys (needs python3 and npm)
 	bash examples/run
 
-compare: ## the same loads on this service and on etcd, both with keys and TLS, by turns (Linux)
+compare: ## run the same loads against this service and etcd, both with keys and TLS (needs Linux)
 	go -C tools/compare run .
 
-ci: ## all that a change must pass
+ci: ## run every check that a change must pass
 	bash .ci/run
 
-run: ## a cluster on this machine: all replicas of pbft.yaml
+run: ## run all replicas of pbft.yaml on this machine
 	go run ./cmd/pbftd --all

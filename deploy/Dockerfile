@@ -1,0 +1,27 @@
+# An image with nothing but the two programs. Build it in the root of the repository:
+#
+#   make release TARGETS=linux/amd64
+#   docker build -f deploy/Dockerfile -t pbft dist
+#
+# It takes the programs from the release, so that their checksums match those in dist/SHA256SUMS.
+FROM scratch
+ARG TARGETARCH
+
+LABEL org.opencontainers.image.title="pbft" \
+      org.opencontainers.image.description="A replicated state machine that tolerates Byzantine faults" \
+      org.opencontainers.image.source="https://github.com/pbft-go/pbft" \
+      org.opencontainers.image.licenses="Apache-2.0"
+
+COPY linux_${TARGETARCH}/pbftd linux_${TARGETARCH}/pbft /usr/bin/
+COPY linux_${TARGETARCH}/LICENSE linux_${TARGETARCH}/THIRD-PARTY-LICENSES /usr/share/doc/pbft/
+
+# There is no shell to create a directory with, so COPY creates it. A new volume inherits its owner.
+COPY --chown=65532:65532 linux_${TARGETARCH}/LICENSE /var/lib/pbft/.keep
+VOLUME /var/lib/pbft
+WORKDIR /var/lib/pbft
+USER 65532:65532
+
+ENV PATH=/usr/bin PBFT_CONFIG=/etc/pbft/pbft.yaml PBFT_LISTEN=0.0.0.0
+# The public port and the peer port that "pbftd init" chooses.
+EXPOSE 30000 30100
+ENTRYPOINT ["/usr/bin/pbftd"]

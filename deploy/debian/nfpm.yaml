@@ -1,0 +1,48 @@
+# The Debian package. tools/release reads this file and sets the variables in it.
+name: pbft
+version: ${VERSION}
+arch: ${ARCH}
+section: net
+priority: optional
+maintainer: The pbft maintainers <pbft-go@users.noreply.github.com>
+homepage: https://github.com/pbft-go/pbft
+license: Apache-2.0
+description: |-
+  replicated state machine that tolerates Byzantine faults
+  A cluster of 3f+1 replicas stays correct while up to f of them crash, lose
+  their disks, lie or collude. This package contains the server, pbftd, and the
+  command-line client, pbft.
+depends:
+  - passwd # for useradd
+
+scripts:
+  postinstall: deploy/debian/postinst
+  preremove: deploy/debian/prerm
+  postremove: deploy/debian/postrm
+
+# Every file has an explicit mode, so that the umask of the clone does not matter.
+contents:
+  - {src: "${PROGRAMS}/pbftd", dst: /usr/bin/pbftd, expand: true, file_info: &program {mode: 0755}}
+  - {src: "${PROGRAMS}/pbft", dst: /usr/bin/pbft, expand: true, file_info: *program}
+  - {src: deploy/systemd/pbftd.service, dst: /lib/systemd/system/pbftd.service, file_info: &text {mode: 0644}}
+  - {src: deploy/systemd/pbftd.env, dst: /etc/default/pbftd, type: config|noreplace, file_info: *text}
+
+  - src: ${COMPLETIONS}/pbftd.bash
+    dst: /usr/share/bash-completion/completions/pbftd
+    expand: true
+    file_info: *text
+  - src: ${COMPLETIONS}/pbft.bash
+    dst: /usr/share/bash-completion/completions/pbft
+    expand: true
+    file_info: *text
+  - {src: "${COMPLETIONS}/pbftd.zsh", dst: /usr/share/zsh/vendor-completions/_pbftd, expand: true, file_info: *text}
+  - {src: "${COMPLETIONS}/pbft.zsh", dst: /usr/share/zsh/vendor-completions/_pbft, expand: true, file_info: *text}
+  - {src: "${COMPLETIONS}/pbftd.fish", dst: /usr/share/fish/vendor_completions.d/, expand: true, file_info: *text}
+  - {src: "${COMPLETIONS}/pbft.fish", dst: /usr/share/fish/vendor_completions.d/, expand: true, file_info: *text}
+
+  - {src: "${PROGRAMS}/LICENSE", dst: /usr/share/doc/pbft/copyright, expand: true, file_info: *text}
+  - {src: "${PROGRAMS}/THIRD-PARTY-LICENSES", dst: /usr/share/doc/pbft/, expand: true, file_info: *text}
+  - {src: docs/*.md, dst: /usr/share/doc/pbft/, file_info: *text}
+  - {src: deploy/prometheus/prometheus.yml, dst: /usr/share/pbft/, file_info: *text}
+  - {src: deploy/prometheus/alerts.yml, dst: /usr/share/pbft/, file_info: *text}
+  - {src: deploy/grafana/dashboard.json, dst: /usr/share/pbft/, file_info: *text}

@@ -1,0 +1,185 @@
+// Package deploy_test checks the files in this directory against a running cluster with keys. The checks that need
+// other programs, such as promtool, are steps of .ci/run.
+package deploy_test
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	dto "github.com/prometheus/client_model/go"
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+	"gopkg.in/yaml.v3"
+
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
+)
+
+const alertsFile = "prometheus/alerts.yml"
+
+func read(t *testing.T, file string) string {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// valuesOf returns the values of all keys with the given name, at any depth of a YAML or JSON file. It expects at least
+// one.
+func valuesOf(t *testing.T, file, key string) (values []string) {
+	t.Helper()
+	var root yaml.Node
+	if err := yaml.Unmarshal([]byte(read(t, file)), &root); err != nil {
+		t.Fatalf("%s: %v", file, err)
+	}
+	var walk func(n *yaml.Node)
+	walk = func(n *yaml.Node) {
+		for i, child := range n.Content {
+			if n.Kind == yaml.MappingNode && i%2 == 1 && n.Content[i-1].Value == key {
+				values = append(values, child.Value)
+			}
+			walk(child)
+		}
+	}
+	walk(&root)
+	if len(values) == 0 {
+		t.Fatalf("%s has no key %q", file, key)
+	}
+	return values
+}
+
+// get sends a request as Prometheus and the kubelet do, which both offer HTTP/2, and expects it to succeed.
+func get(t *testing.T, url string, certificates ...tls.Certificate) *http.Response {
+	t.Helper()
+	transport := testport.Transport()
+	transport.ForceAttemptHTTP2 = true
+	transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: true, Certificates: certificates}
+	t.Cleanup(transport.CloseIdleConnections)
+	resp, err := (&http.Client{Transport: transport}).Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = resp.Body.Close() })
+	if resp.StatusCode != http.StatusOK {
+		t.Fatalf("GET %s: %s", url, resp.Status)
+	}
+	return resp
+}
+
+// series maps the name of each metric, as a query would write it, to its samples.
+type series map[string][]*dto.Metric
+
+// scrape returns the metrics of a backup, which has all that the primary has.
+func scrape(t *testing.T, c *replicatest.Cluster) series {
+	t.Helper()
+	certificate, err := identity.ClientCertificate(c.Admin, request.AdminClient)
+	if err != nil {
+		t.Fatal(err)
+	}
+	parser := expfmt.NewTextParser(model.LegacyValidation)
+	families, err := parser.TextToMetricFamilies(get(t, "https://"+c.Addr(1)+"/metrics", certificate).Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := series{"up": nil} // Prometheus adds this one.
+	for name, family := range families {
+		suffixes := []string{""}
+		if family.GetType() == dto.MetricType_HISTOGRAM {
+			suffixes = []string{"_bucket", "_sum", "_count"}
+		}
+		for _, suffix := range suffixes {
+			all[name+suffix] = family.GetMetric()
+		}
+	}
+	return all
+}
+
+var (
+	// notMetrics matches the parts of a query whose words are not metrics: lists of labels, ranges, functions and
+	// operators.
+	notMetrics = regexp.MustCompile(`(\w+ )?\b(by|on) \([^)]*\)|\[[^\]]*\]|\w+\(|\b(and|or|unless)\b`)
+	selector   = regexp.MustCompile(`\b([a-zA-Z_]\w*)(?:\{([^}]*)\})?`)
+	matcher    = regexp.MustCompile(`(\w+)=~?"([^"]*)"`)
+)
+
+// missing returns the metrics and label values that a query names but s does not contain.
+func (s series) missing(query string) (names []string) {
+	for _, m := range selector.FindAllStringSubmatch(notMetrics.ReplaceAllString(query, " "), -1) {
+		metric := m[1]
+		if _, ok := s[metric]; !ok {
+			names = append(names, metric)
+			continue
+		}
+		for _, label := range matcher.FindAllStringSubmatch(m[2], -1) {
+			if label[1] == "job" || label[1] == "instance" { // Prometheus adds these.
+				continue
+			}
+			for value := range strings.SplitSeq(label[2], "|") {
+				if !s.has(metric, label[1], value) {
+					names = append(names, fmt.Sprintf("%s{%s=%q}", metric, label[1], value))
+				}
+			}
+		}
+	}
+	return names
+}
+
+func (s series) has(metric, label, value string) bool {
+	return slices.ContainsFunc(s[metric], func(m *dto.Metric) bool {
+		return slices.ContainsFunc(m.GetLabel(), func(l *dto.LabelPair) bool {
+			return l.GetName() == label && l.GetValue() == value
+		})
+	})
+}
+
+func TestAlertsAndDashboardNameOnlyMetricsThatExist(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		metrics := scrape(t, replicatest.StartSigned(t, 4, ""))
+		for _, file := range []string{alertsFile, "grafana/dashboard.json"} {
+			for _, query := range valuesOf(t, file, "expr") {
+				if names := metrics.missing(query); names != nil {
+					t.Errorf("%s: replicas do not report %q, which this query names:\n%s", file, names, query)
+				}
+			}
+		}
+
+		const misspelt = `sum by (job) (rate(pbft_veiw[5m])) or pbft_status{job="pbft", status=~"normal|nromal"}`
+		want := []string{"pbft_veiw", `pbft_status{status="nromal"}`}
+		if got := metrics.missing(misspelt); !slices.Equal(got, want) {
+			t.Errorf("in a misspelt query, the test finds %q, want %q", got, want)
+		}
+	})
+}
+
+func TestEveryAlertIsTestedAndDocumented(t *testing.T) {
+	tests, page := read(t, "prometheus/alerts_test.yml"), read(t, "../docs/monitoring.md")
+	for _, alert := range valuesOf(t, alertsFile, "alert") {
+		if !strings.Contains(tests, `alertname="`+alert+`"`) {
+			t.Errorf("alerts_test.yml has no test for %s", alert)
+		}
+		if !strings.Contains(page, "| "+alert+" |") {
+			t.Errorf("docs/monitoring.md does not list %s", alert)
+		}
+	}
+}
+
+func TestTheKubeletsProbesNeedNoKey(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		c := replicatest.StartSigned(t, 4, "")
+		const manifest = "kubernetes/statefulset.yaml"
+		schemes := valuesOf(t, manifest, "scheme")
+		for i, path := range valuesOf(t, manifest, "path") {
+			get(t, strings.ToLower(schemes[i])+"://"+c.Addr(0)+path)
+		}
+	})
+}

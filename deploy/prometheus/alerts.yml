@@ -1,0 +1,225 @@
+# Alerts for pbft clusters. docs/monitoring.md lists them, and alerts_test.yml tests them.
+#
+# They work whether Prometheus scrapes all replicas of a cluster or only your own. An alert with an
+# instance label repeats what that one replica says, which may be false if the replica is faulty.
+groups:
+  - name: pbft-cluster
+    rules:
+      # A majority decides, so that a faulty replica can neither raise nor suppress this alert.
+      - alert: PBFTClusterUnavailable
+        expr: |
+          2 * count by (job) (up{job=~"pbft.*"} unless on (job, instance) pbft_ready == 1)
+            > count by (job) (up{job=~"pbft.*"})
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Most of the monitored replicas of {{ $labels.job }} are down or not ready.
+          description: >-
+            The cluster has probably lost its quorum, and cannot order requests. Run "pbft status", and start any
+            stopped replicas.
+
+      # This is the median of the replicas' own counts, so it also works if only one replica is scraped.
+      - alert: PBFTNoFaultTolerance
+        expr: |
+          quantile by (job) (0.5,
+            sum by (job, instance) (pbft_peer_connected) + 1 - max by (job, instance) (pbft_quorum)
+          ) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The next failure will stop {{ $labels.job }}.
+          description: >-
+            Only just enough replicas are connected to form a quorum. Postpone any maintenance, and bring the
+            missing replicas back.
+
+      - alert: PBFTStateMismatch
+        expr: increase(pbft_state_mismatches_total[10m]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The state of {{ $labels.instance }} differed from that of a quorum.
+          description: >-
+            The cause may be faulty memory, a different program, or an application that is not deterministic. Keep
+            the data and the log, and see docs/recovery.md.
+
+      - alert: PBFTCheckpointDisagreement
+        expr: increase(pbft_checkpoint_disagreements_total[10m]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} saw a checkpoint at which no quorum had the same state."
+          description: >-
+            The application is probably not deterministic. See "A bug in the application" in docs/recovery.md.
+
+      - alert: PBFTEquivocation
+        expr: increase(pbft_peer_equivocations_total[10m]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} reports that replica {{ $labels.peer }} contradicted itself."
+          description: >-
+            Either that replica is faulty, or two processes are running with its key. Check whether other replicas
+            report the same.
+
+      # increase() extrapolates, so a single view change can count as slightly more than 1.
+      - alert: PBFTRepeatedViewChanges
+        expr: |
+          sum by (job, instance) (
+            increase(pbft_view_changes_total{cause=~"no_progress|starved|new_view_late"}[10m])
+          ) > 1.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps asking for a new primary."
+          description: Either the primaries keep failing, or view_change_timeout is too short for this network.
+
+      - alert: PBFTSlowPrimaryReplaced
+        expr: increase(pbft_view_changes_total{cause="too_slow"}[1h]) > 0
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.instance }} helped to replace a slow primary."
+          description: Check the former primary's host and links.
+
+  - name: pbft-replica
+    rules:
+      - alert: PBFTReplicaDown
+        expr: up{job=~"pbft.*"} == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped."
+          description: >-
+            If the replica is down, start it with its data. If it is running, check that the scraping key still has
+            the right to read, and renew cluster.crt.
+
+      - alert: PBFTReplicaHalted
+        expr: pbft_status{status="halted"} == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has halted."
+          description: Its log gives the reason. Keep its data, and see docs/recovery.md.
+
+      - alert: PBFTReplicaNotReady
+        expr: pbft_ready == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is not ready."
+          description: GET /readyz on the replica returns the reason.
+
+      - alert: PBFTReplicaNotVoting
+        expr: pbft_status{status=~"starting|learner"} == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has the status {{ $labels.status }}, and does not vote."
+          description: >-
+            It counts as faulty until it votes again. This is expected while a new replica fetches a large state.
+
+      - alert: PBFTViewChangeStuck
+        expr: pbft_status{status="changing"} == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is waiting for a new view."
+          description: >-
+            If only this replica is waiting, run "pbft handover". If several are, fewer than a quorum can vote.
+
+      - alert: PBFTPeerUnreachable
+        expr: pbft_peer_connected == 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has no link to replica {{ $labels.peer }}."
+          description: >-
+            Look for "no link to peer" in its log, which gives the reason.
+
+      # 512 batches is the default size of the window.
+      - alert: PBFTReplicaLagging
+        expr: pbft_lag_batches > 512
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is {{ $value }} batches behind."
+          description: The replica is not catching up. Check its disk, its CPU and its links.
+
+      - alert: PBFTDiskFillingUp
+        expr: pbft_disk_free_bytes < 2 * pbft_disk_least_bytes
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of {{ $labels.instance }} is almost full.
+          description: >-
+            The replica will soon refuse requests. See "A full disk" in docs/disks.md.
+
+      - alert: PBFTClockSkew
+        expr: increase(pbft_clock_skews_total[10m]) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The clock of {{ $labels.instance }} differs from the primary's by more than max_drift.
+          description: Check the time service on both hosts.
+
+  - name: pbft-performance
+    rules:
+      - alert: PBFTSlowDisk
+        expr: histogram_quantile(0.99, rate(pbft_wal_fsync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of {{ $labels.instance }} is slow.
+          description: Slow syncs delay every request. Check whether something else is using the disk.
+
+      # Between distant sites, raise the threshold to four times the longest one-way delay.
+      - alert: PBFTSlowCommits
+        expr: histogram_quantile(0.9, rate(pbft_commit_duration_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Batches take a long time to commit at {{ $labels.instance }}.
+          description: >-
+            If all replicas report this, the cause is overload, slow disks or slow links. If only the primary does,
+            run "pbft handover".
+
+      - alert: PBFTPrimaryAccused
+        expr: pbft_primary_accused == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} finds the primary too slow, but too few replicas agree."
+          description: >-
+            Check the link between the two and the load on both hosts, or run "pbft handover".
+
+      - alert: PBFTWindowFull
+        expr: rate(pbft_window_full_seconds_total[5m]) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Requests at {{ $labels.instance }} are waiting for checkpoints to become stable.
+          description: Look for a slow replica, or raise window_checkpoints.
+
+      - alert: PBFTOverloaded
+        expr: rate(pbft_client_groups_rejected_total{reason="overloaded"}[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing requests because of overload."
+          description: Reduce the load, or use docs/tuning.md to find out what limits the cluster.

@@ -1,0 +1,349 @@
+# Run these tests with: promtool test rules alerts_test.yml
+#
+# In each test, instance a has the problem, and instance b comes close to it but must not raise the alert.
+rule_files:
+  - alerts.yml
+
+evaluation_interval: 1m
+
+tests:
+  - name: PBFTClusterUnavailable, although one replica lies
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '1x30'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x30'}
+      - {series: 'up{job="pbft", instance="c"}', values: '0x30'}
+      - {series: 'up{job="pbft", instance="d"}', values: '0x30'}
+      - {series: 'pbft_ready{job="pbft", instance="a"}', values: '0x30'}
+      - {series: 'pbft_ready{job="pbft", instance="b"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="PBFTClusterUnavailable", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (job) (ALERTS{alertname="PBFTClusterUnavailable", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{job="pbft"}', value: 1}]
+
+  - name: PBFTNoFaultTolerance, although one replica lies
+    interval: 1m
+    input_series:
+      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="1"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="2"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="3"}', values: '0x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="b", peer="0"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="b", peer="2"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="b", peer="3"}', values: '0x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="c", peer="0"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="c", peer="1"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="c", peer="3"}', values: '0x30'}
+      - {series: 'pbft_quorum{job="pbft", instance="a"}', values: '3x30'}
+      - {series: 'pbft_quorum{job="pbft", instance="b"}', values: '3x30'}
+      - {series: 'pbft_quorum{job="pbft", instance="c"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="PBFTNoFaultTolerance", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (job) (ALERTS{alertname="PBFTNoFaultTolerance", alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{labels: '{job="pbft"}', value: 1}]
+
+  - name: PBFTStateMismatch
+    interval: 1m
+    input_series:
+      - {series: 'pbft_state_mismatches_total{job="pbft", instance="a"}', values: '0 0 1x28'}
+      - {series: 'pbft_state_mismatches_total{job="pbft", instance="b"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTStateMismatch", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTStateMismatch", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTCheckpointDisagreement
+    interval: 1m
+    input_series:
+      - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="a"}', values: '0 0 1x28'}
+      - {series: 'pbft_checkpoint_disagreements_total{job="pbft", instance="b"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTCheckpointDisagreement", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTCheckpointDisagreement", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTEquivocation
+    interval: 1m
+    input_series:
+      - {series: 'pbft_peer_equivocations_total{job="pbft", instance="a", peer="2"}', values: '0 0 1x28'}
+      - {series: 'pbft_peer_equivocations_total{job="pbft", instance="b", peer="2"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTEquivocation", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTEquivocation", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTRepeatedViewChanges
+    interval: 1m
+    input_series:
+      - {series: 'pbft_view_changes_total{job="pbft", instance="a", cause="no_progress"}', values: '0+2x30'}
+      - {series: 'pbft_view_changes_total{job="pbft", instance="b", cause="draining"}', values: '0+2x30'}
+      - {series: 'pbft_view_changes_total{job="pbft", instance="b", cause="starved"}', values: '0 0 1x28'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTRepeatedViewChanges", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTRepeatedViewChanges", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTSlowPrimaryReplaced
+    interval: 1m
+    input_series:
+      - {series: 'pbft_view_changes_total{job="pbft", instance="a", cause="too_slow"}', values: '0 0 1x28'}
+      - {series: 'pbft_view_changes_total{job="pbft", instance="b", cause="too_slow"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTSlowPrimaryReplaced", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTSlowPrimaryReplaced", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTReplicaDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '0x30'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x30'}
+      - {series: 'up{job="node", instance="c"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTReplicaDown", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTReplicaDown", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTReplicaHalted
+    interval: 1m
+    input_series:
+      - {series: 'pbft_status{job="pbft", instance="a", status="halted"}', values: '0 0 1x28'}
+      - {series: 'pbft_status{job="pbft", instance="b", status="halted"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTReplicaHalted", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTReplicaHalted", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTReplicaNotReady
+    interval: 1m
+    input_series:
+      - {series: 'pbft_ready{job="pbft", instance="a"}', values: '0x30'}
+      - {series: 'pbft_ready{job="pbft", instance="b"}', values: '1 0 0 1x27'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTReplicaNotReady", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTReplicaNotReady", alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTReplicaNotVoting
+    interval: 1m
+    input_series:
+      - {series: 'pbft_status{job="pbft", instance="a", status="learner"}', values: '1x30'}
+      - {series: 'pbft_status{job="pbft", instance="b", status="learner"}', values: '1 0x29'}
+      - {series: 'pbft_status{job="pbft", instance="b", status="normal"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTReplicaNotVoting", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTReplicaNotVoting", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTViewChangeStuck
+    interval: 1m
+    input_series:
+      - {series: 'pbft_status{job="pbft", instance="a", status="changing"}', values: '1x30'}
+      - {series: 'pbft_status{job="pbft", instance="b", status="changing"}', values: '1 0x29'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTViewChangeStuck", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTViewChangeStuck", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTPeerUnreachable
+    interval: 1m
+    input_series:
+      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="2"}', values: '0x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="b", peer="2"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTPeerUnreachable", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTPeerUnreachable", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTReplicaLagging
+    interval: 1m
+    input_series:
+      - {series: 'pbft_lag_batches{job="pbft", instance="a"}', values: '600x30'}
+      - {series: 'pbft_lag_batches{job="pbft", instance="b"}', values: '512x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTReplicaLagging", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTReplicaLagging", alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTDiskFillingUp
+    interval: 1m
+    input_series:
+      - {series: 'pbft_disk_free_bytes{job="pbft", instance="a"}', values: '150x30'}
+      - {series: 'pbft_disk_free_bytes{job="pbft", instance="b"}', values: '0x30'}
+      - {series: 'pbft_disk_least_bytes{job="pbft", instance="a"}', values: '100x30'}
+      - {series: 'pbft_disk_least_bytes{job="pbft", instance="b"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTDiskFillingUp", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTDiskFillingUp", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTClockSkew
+    interval: 1m
+    input_series:
+      - {series: 'pbft_clock_skews_total{job="pbft", instance="a"}', values: '0+5x30'}
+      - {series: 'pbft_clock_skews_total{job="pbft", instance="b"}', values: '0 0 1x28'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTClockSkew", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTClockSkew", alertstate="firing"})
+        eval_time: 17m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTSlowDisk
+    interval: 1m
+    input_series:
+      - {series: 'pbft_wal_fsync_duration_seconds_bucket{job="pbft", instance="a", le="0.01"}', values: '0x30'}
+      - {series: 'pbft_wal_fsync_duration_seconds_bucket{job="pbft", instance="a", le="1"}', values: '0+100x30'}
+      - {series: 'pbft_wal_fsync_duration_seconds_bucket{job="pbft", instance="a", le="+Inf"}', values: '0+100x30'}
+      - {series: 'pbft_wal_fsync_duration_seconds_bucket{job="pbft", instance="b", le="0.01"}', values: '0+100x30'}
+      - {series: 'pbft_wal_fsync_duration_seconds_bucket{job="pbft", instance="b", le="1"}', values: '0+100x30'}
+      - {series: 'pbft_wal_fsync_duration_seconds_bucket{job="pbft", instance="b", le="+Inf"}', values: '0+100x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTSlowDisk", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTSlowDisk", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTSlowCommits
+    interval: 1m
+    input_series:
+      - {series: 'pbft_commit_duration_seconds_bucket{job="pbft", instance="a", le="0.1"}', values: '0x30'}
+      - {series: 'pbft_commit_duration_seconds_bucket{job="pbft", instance="a", le="2"}', values: '0+100x30'}
+      - {series: 'pbft_commit_duration_seconds_bucket{job="pbft", instance="a", le="+Inf"}', values: '0+100x30'}
+      - {series: 'pbft_commit_duration_seconds_bucket{job="pbft", instance="b", le="0.1"}', values: '0+100x30'}
+      - {series: 'pbft_commit_duration_seconds_bucket{job="pbft", instance="b", le="2"}', values: '0+100x30'}
+      - {series: 'pbft_commit_duration_seconds_bucket{job="pbft", instance="b", le="+Inf"}', values: '0+100x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTSlowCommits", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTSlowCommits", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTPrimaryAccused
+    interval: 1m
+    input_series:
+      - {series: 'pbft_primary_accused{job="pbft", instance="a"}', values: '1x30'}
+      - {series: 'pbft_primary_accused{job="pbft", instance="b"}', values: '1 1 0x28'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTPrimaryAccused", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTPrimaryAccused", alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTWindowFull
+    interval: 1m
+    input_series:
+      - {series: 'pbft_window_full_seconds_total{job="pbft", instance="a"}', values: '0+30x30'}
+      - {series: 'pbft_window_full_seconds_total{job="pbft", instance="b"}', values: '0+1x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTWindowFull", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTWindowFull", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTOverloaded
+    interval: 1m
+    input_series:
+      - {series: 'pbft_client_groups_rejected_total{job="pbft", instance="a", reason="overloaded"}', values: '0+9x30'}
+      - {series: 'pbft_client_groups_rejected_total{job="pbft", instance="b", reason="overloaded"}', values: '0 0 1x28'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="PBFTOverloaded", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (instance) (ALERTS{alertname="PBFTOverloaded", alertstate="firing"})
+        eval_time: 12m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+
+  - name: PBFTClusterUnavailable, when all replicas are down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '0x30'}
+      - {series: 'up{job="pbft", instance="b"}', values: '0x30'}
+      - {series: 'up{job="pbft", instance="c"}', values: '0x30'}
+      - {series: 'up{job="pbft", instance="d"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="PBFTClusterUnavailable", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{job="pbft"}', value: 1}]
+
+  - name: A cluster with one replica down is still available
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '1x30'}
+      - {series: 'up{job="pbft", instance="b"}', values: '1x30'}
+      - {series: 'up{job="pbft", instance="c"}', values: '1x30'}
+      - {series: 'up{job="pbft", instance="d"}', values: '0x30'}
+      - {series: 'pbft_ready{job="pbft", instance="a"}', values: '1x30'}
+      - {series: 'pbft_ready{job="pbft", instance="b"}', values: '1x30'}
+      - {series: 'pbft_ready{job="pbft", instance="c"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="PBFTReplicaDown"}', value: 1}]
+
+  - name: A healthy replica that is scraped alone raises no alert
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pbft", instance="a"}', values: '1x30'}
+      - {series: 'pbft_ready{job="pbft", instance="a"}', values: '1x30'}
+      - {series: 'pbft_quorum{job="pbft", instance="a"}', values: '3x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="1"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="2"}', values: '1x30'}
+      - {series: 'pbft_peer_connected{job="pbft", instance="a", peer="3"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []

@@ -1,0 +1,30 @@
+# Scrapes a cluster with keys. Put alerts.yml, cluster.crt and monitor.pem beside this file;
+# docs/monitoring.md explains how to create the last two.
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+
+rule_files:
+  - alerts.yml
+
+scrape_configs:
+  # Use one job per cluster. The alerts and the dashboard expect its name to begin with "pbft".
+  - job_name: pbft
+    scheme: https
+    tls_config:
+      ca_file: cluster.crt
+      # This file holds both the key and its certificate. The key needs the right to read.
+      cert_file: monitor.pem
+      key_file: monitor.pem
+    # Another organisation's replica may be faulty, so limit what it can put into this database.
+    sample_limit: 5000
+    body_size_limit: 2MB
+    label_value_length_limit: 256
+    static_configs:
+      # List each replica's host and public port. The host must be spelt as in pbft.yaml, because the
+      # replica's certificate is valid only for that name.
+      - targets:
+          - localhost:30000
+          - localhost:30001
+          - localhost:30002
+          - localhost:30003

@@ -1,0 +1,72 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+
+	"github.com/goreleaser/nfpm/v2"
+	"github.com/goreleaser/nfpm/v2/deb"
+)
+
+// packageConfig describes the Debian package to nFPM.
+const packageConfig = "deploy/debian/nfpm.yaml"
+
+// writePackage builds the Debian package from the programs in a directory.
+func (r *release) writePackage(t target, programs string) error {
+	completions, err := os.MkdirTemp("", "pbft-completions")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(completions) }()
+	if err := r.writeCompletions(completions); err != nil {
+		return err
+	}
+	variables := map[string]string{
+		"VERSION": r.source.version, "ARCH": t.arch, "PROGRAMS": programs, "COMPLETIONS": completions,
+	}
+	config, err := nfpm.ParseFileWithEnvMapping(packageConfig, func(name string) string { return variables[name] })
+	if err != nil {
+		return err
+	}
+	config.MTime = r.source.time
+	info, err := config.Get("deb")
+	if err != nil {
+		return err
+	}
+	info = nfpm.WithDefaults(info)
+	var b bytes.Buffer
+	if err := deb.Default.Package(info, &b); err != nil {
+		return err
+	}
+	return writeFile(filepath.Join(r.dir, deb.Default.ConventionalFileName(info)), b.Bytes())
+}
+
+// writeCompletions writes the shells' completion scripts to dir, as PROGRAM.SHELL. The programs print these scripts
+// themselves, so it needs a build of them for this machine.
+func (r *release) writeCompletions(dir string) error {
+	host := target{runtime.GOOS, runtime.GOARCH}
+	programs := filepath.Join(r.dir, host.String())
+	if _, err := os.Stat(programs); err != nil {
+		programs = dir
+		if err := r.source.compile(host, programs); err != nil {
+			return err
+		}
+	}
+	for _, program := range []string{"pbft", "pbftd"} {
+		for _, shell := range []string{"bash", "zsh", "fish"} {
+			cmd := exec.Command(filepath.Join(programs, program), "completion", shell)
+			cmd.Args[0] = program // The scripts refer to the program by the name that it was started with.
+			script, err := output(cmd)
+			if err != nil {
+				return err
+			}
+			if err := writeFile(filepath.Join(dir, program+"."+shell), script); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
