@@ -2,7 +2,7 @@
 // downloads and compiles nothing that only the other tools need.
 module github.com/pbft-go/pbft/tools/release
 
-go 1.26.7
+go 1.26.4
 
 require github.com/goreleaser/nfpm/v2 v2.48.0
 
