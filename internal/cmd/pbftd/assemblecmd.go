@@ -23,11 +23,11 @@ func (p *program) assembleCommand() *cobra.Command {
 	var settings []string
 	cmd := &cobra.Command{
 		Use:   "assemble FILE...",
-		Short: "Make the configuration of a new cluster from the organisations' descriptions",
+		Short: "Build the configuration of a new cluster from the organisations' descriptions",
 		Long: `assemble reads the descriptions that "` + p.names.Self + ` describe" has printed at all
 organisations, including this one, and writes ` + defaultConfig + ` and ` + certificates + `. The
 files may come in any order, and may be saved mails or chats with one description or
-several. The FILE - is standard input. Nothing is overwritten.
+several. A FILE of - means standard input. Nothing is overwritten.
 
 Every organisation gets one replica and one administrator, and a change needs a quorum
 of the administrators. The same descriptions and settings always give the same files,
@@ -41,7 +41,7 @@ must compare before they start their replicas.`,
 		},
 		RunE: func(_ *cobra.Command, args []string) error { return p.assemble(dir, args, settings) },
 	}
-	cmd.Flags().StringVar(&dir, "dir", ".", "the `DIR` that holds this organisation's keys, and gets the new files")
+	cmd.Flags().StringVar(&dir, "dir", ".", "the `DIR` that holds this organisation's keys, and receives the new files")
 	cmd.Flags().StringArrayVar(&settings, "set", nil,
 		"a `KEY=VALUE` of the configuration, such as state_machine=kv; may be repeated")
 	return cmd
@@ -98,7 +98,8 @@ func parseSettings(assignments []string) (map[string]string, error) {
 	settings := map[string]string{}
 	for _, a := range assignments {
 		name, value, ok := strings.Cut(a, "=")
-		if name = strings.TrimSpace(name); !ok || name == "" {
+		name = strings.TrimSpace(name)
+		if !ok || name == "" {
 			return nil, fmt.Errorf("--set must be KEY=VALUE, got %q", a)
 		}
 		if _, twice := settings[name]; twice {
@@ -148,7 +149,7 @@ func writeOnce(files ...newFile) error {
 			return err
 		}
 		if !bytes.Equal(old, f.text) {
-			return fmt.Errorf("%s already exists with another content: if no replica has started with it, "+
+			return fmt.Errorf("%s already exists with different contents: if no replica has started with it, "+
 				"delete %s and %s and try again; otherwise use --dir", f.name, defaultConfig, certificates)
 		}
 	}

@@ -17,9 +17,10 @@ func (p *program) checkCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "check DIR",
 		Short: "Examine a data directory and print what it holds",
-		Long: `check examines the data directory of a replica that does not run, such as
-data/0: every record of its log, every key of its state, and the digests over
-them. It changes nothing. Exit codes: 0 whole, 1 damaged or in use.`,
+		Long: `check examines the data directory of a stopped replica, such as data/0. It verifies
+every record of the log, every key of the state, and their digests. It changes nothing.
+
+Exit codes: 0 the data is intact, 1 it is damaged or in use.`,
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if backup.IsFile(args[0]) {
@@ -35,10 +36,10 @@ func (p *program) dumpCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "dump DIR",
 		Short: "Print the history in a data directory, as one line of JSON",
-		Long: `dump prints every executed request that the data directory of a replica holds,
-in order, as "` + p.names.Other + ` dump" does with a replica that runs:
-[[[client, number], "data"], …]. Standard error names the batches that are
-missing. It changes nothing.`,
+		Long: `dump prints all executed requests in the data directory of a stopped replica, in
+order and in the format that "` + p.names.Other + ` dump" uses for a running cluster:
+[[[client, number], "data"], …]. If any batches are missing, it lists them on standard
+error. It changes nothing.`,
 		Args: cli.Args(1, 1, "one directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			missing, err := replica.Dump(args[0], p.stdout)
@@ -55,16 +56,16 @@ func (p *program) sealCommand() *cobra.Command {
 	var replay, borrowed bool
 	cmd := &cobra.Command{
 		Use:   "seal DIR -i INDEX -c FILE",
-		Short: "Take a stopped replica's data into the next epoch",
-		Long: `seal makes the data directory with which replica INDEX begins the epoch of FILE, out
-of DIR, which it leaves as it is. So everything that replicas must agree on can
-change: keys, limits, the state machine's settings. All replicas must stand still
-and have executed the same.
+		Short: "Carry a stopped replica's data over into the next epoch",
+		Long: `seal creates the data directory with which replica INDEX begins the epoch that FILE
+describes. It copies the state from DIR, and leaves DIR unchanged. This makes it possible
+to change anything that the replicas must agree on, such as keys and limits. All replicas
+must be stopped, and must have executed the same batches.
 
-It prints a state, which must be the same on all hosts, and a vote for it. Put the
-votes of a quorum under sealed in FILE, and start the replicas with it.
+seal prints the digest of the state, which must be the same on all hosts, and a vote for
+it. List the votes of a quorum under "sealed" in FILE, and start the replicas with it.
 
-seal also continues a cluster that has lost too many disks, or whose replicas
+seal can also recover a cluster that has lost too many disks, or whose replicas
 disagree (docs/recovery.md). Batches that no orderly stop has saved are executed
 again by this program. Standard error names the first answer that changes, the
 batches that are dropped, and the settings that differ from the cluster's.`,
@@ -94,7 +95,7 @@ batches that are dropped, and the settings that differ from the cluster's.`,
 		},
 	}
 	fs := cmd.Flags()
-	fs.IntVarP(&o.Index, "index", "i", 0, "whose data it is: `INDEX` from 0")
+	fs.IntVarP(&o.Index, "index", "i", 0, "`INDEX` of the replica, counting from 0")
 	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE` of the next epoch")
 	fs.StringVar(&o.KeyFile, "key", "",
 		"`FILE` with the replica's private key in that epoch (default: replica-INDEX.pem beside the configuration)")

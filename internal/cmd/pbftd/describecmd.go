@@ -24,14 +24,14 @@ func (p *program) describeCommand() *cobra.Command {
 	var peerPort int
 	cmd := &cobra.Command{
 		Use:   "describe HOST[:PORT]",
-		Short: "Make an organisation's keys for a new cluster, and print its public description",
-		Long: `describe is the first step in founding a cluster with other organisations. It makes
+		Short: "Create an organisation's keys for a new cluster, and print its public description",
+		Long: `describe is the first step in founding a cluster with other organisations. It creates
 the private keys of this organisation's replica (` + founderKey + `) and administrator
 (` + adminKey + `), and prints a description that both keys have signed. HOST and PORT
 (default: 30000) are where the other organisations and the clients reach the replica.
 
-The description holds no secret: send it to the others, and go on with
-"` + p.names.Self + ` assemble". Keys that exist already are used and never overwritten, so run
+The description holds no secret: send it to the others, and continue with
+"` + p.names.Self + ` assemble". Existing keys are reused and never overwritten, so run
 describe again to print the description once more, or to correct the address.`,
 		Args: cli.Args(1, 1, "the address of this organisation's replica"),
 		RunE: func(_ *cobra.Command, args []string) error { return p.describe(dir, args[0], peerPort) },
@@ -83,8 +83,9 @@ func (p *program) readOrMake(file, whose string, makeKey keyMaker) (ed25519.Priv
 	if !errors.Is(err, fs.ErrNotExist) {
 		return key, err
 	}
-	if key, err = makeKey(file); err == nil {
-		p.names.Notef(p.stderr, "made %s, the %s's private key: back it up, and send it to nobody", file, whose)
+	key, err = makeKey(file)
+	if err == nil {
+		p.names.Notef(p.stderr, "made %s, the %s's private key: back it up, and do not share it", file, whose)
 	}
 	return key, err
 }

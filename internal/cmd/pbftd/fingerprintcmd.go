@@ -31,7 +31,7 @@ that differs from its default, and the fingerprint that "` + p.names.Self + ` as
 That covers all of the configuration except ` + strings.Join(founding.OfOneHost, " and ") + `. If there is a
 ` + certificates + ` beside FILE, it must have the replicas' certificates and no others.
 
-Exit codes: 0 the checks have passed, 1 one has failed or no key was found, 2 FILE is invalid.`,
+Exit codes: 0 all checks passed, 1 a check failed or no key was found, 2 FILE is invalid.`,
 		Args: cli.Args(0, 1, "one file"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			file := filepath.Join(dir, defaultConfig)
@@ -52,7 +52,8 @@ func (p *program) fingerprint(dir, file string) error {
 		return cli.BadConfig(err)
 	}
 	if dir == "" {
-		if dir = filepath.Dir(file); !exists(filepath.Join(dir, founderKey)) && !exists(filepath.Join(dir, adminKey)) {
+		dir = filepath.Dir(file)
+		if !exists(filepath.Join(dir, founderKey)) && !exists(filepath.Join(dir, adminKey)) {
 			dir = "."
 		}
 	}
@@ -112,7 +113,8 @@ func findOwnKeys(dir string, c *config.Config) (own ownKeys, err error) {
 		replicas = append(replicas, n.Key)
 	}
 	own.dir = dir
-	if own.replica, err = findKey(filepath.Join(dir, founderKey), "replica", replicas); err != nil {
+	own.replica, err = findKey(filepath.Join(dir, founderKey), "replica", replicas)
+	if err != nil {
 		return own, err
 	}
 	own.admin, err = findKey(filepath.Join(dir, adminKey), "administrator", c.Admins)
@@ -130,8 +132,9 @@ func findKey(file, whose string, keys []string) (int, error) {
 	line := crypto.FormatPublicKey(identity.Public(key))
 	i := slices.Index(keys, line)
 	if i < 0 {
-		return -1, fmt.Errorf("the key in %s (%s) is that of no %s of this cluster: your own description is "+
-			"missing or outdated, or somebody has replaced it; do not use this configuration", file, line, whose)
+		return -1, fmt.Errorf("the key in %s (%s) does not belong to any %s of this cluster: "+
+			"your own description is missing or outdated, or somebody has replaced it; do not use this configuration",
+			file, line, whose)
 	}
 	return i, nil
 }
@@ -165,9 +168,9 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 			ofOneHost[slices.Contains(founding.OfOneHost, v.Name)])
 	}
 	fmt.Fprintf(&b, "\nFingerprint: %s\n\n", fingerprint)
-	b.WriteString("Compare all of it with every other organisation, by telephone or in person.\n")
+	b.WriteString("Compare the whole fingerprint with every other organisation, by telephone or in person.\n")
 	if own.replica >= 0 {
-		fmt.Fprintf(&b, "If all have the same, start your replica: %s\n", p.startLine(file, own))
+		fmt.Fprintf(&b, "If everyone has the same one, start your replica: %s\n", p.startLine(file, own))
 	}
 	for _, warning := range warningsOf(c, own) {
 		p.names.Notef(p.stderr, "warning: %s", warning)

@@ -80,19 +80,19 @@ func TestFoundingOverwritesNothing(t *testing.T) {
 	assemble := append([]string{"assemble", "--dir", "a"}, files...)
 	runs(t, exitOK, "Fingerprint", assemble...)
 	runs(t, exitOK, "Fingerprint", assemble...)
-	runs(t, exitFailed, "already exists with another content", append(assemble, "--set", "state_machine=kv")...)
+	runs(t, exitFailed, "already exists with different contents", append(assemble, "--set", "state_machine=kv")...)
 }
 
 func TestAnOrganisationNoticesThatItWasCheated(t *testing.T) {
 	files := describeAll(t)
 	writeText(t, "fake.txt", runs(t, exitOK, "", "describe", "--dir", "fake", "d.example"))
 	withoutD := append(files[:3:3], "fake.txt")
-	runs(t, exitFailed, "is that of no replica", append([]string{"assemble", "--dir", "d"}, withoutD...)...)
+	runs(t, exitFailed, "does not belong to any replica", append([]string{"assemble", "--dir", "d"}, withoutD...)...)
 	if exists("d/pbft.yaml") {
 		t.Error("a configuration without the organisation's keys was written")
 	}
 	runs(t, exitOK, "Fingerprint", append([]string{"assemble", "--dir", "a"}, withoutD...)...)
-	runs(t, exitFailed, "is that of no replica", "fingerprint", "--dir", "d", "a/pbft.yaml")
+	runs(t, exitFailed, "does not belong to any replica", "fingerprint", "--dir", "d", "a/pbft.yaml")
 	runs(t, exitFailed, "none of your keys was found", "fingerprint", "--dir", "nowhere", "a/pbft.yaml")
 
 	runs(t, exitOK, "warning: admin_quorum is 1",

@@ -20,16 +20,17 @@ import (
 func (p *program) keyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "key FILE",
-		Short: "Print the public key of a replica, and make its key file if there is none",
-		Long: `key prints the public half of the private key in FILE, for the configuration of
-all replicas, as nodes[INDEX].key. If FILE does not exist, it makes a new key
-there first. The file stays on the replica's host; the line may go anywhere.`,
+		Short: "Print the public key of a replica, and create its key file if there is none",
+		Long: `key prints the public half of the private key in FILE, which belongs under
+nodes[INDEX].key in the configuration. If FILE does not exist, it first creates a new
+key there. Keep the file on the replica's host; the printed line is not secret.`,
 		Args: cli.Args(1, 1, "one file"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			key, err := identity.ReadKey(args[0])
 			if errors.Is(err, fs.ErrNotExist) {
-				if key, err = identity.MakeReplicaKey(args[0]); err == nil {
-					fmt.Fprintf(p.stderr, "%s: made %s: keep it on this host, with a backup that nobody else can read\n",
+				key, err = identity.MakeReplicaKey(args[0])
+				if err == nil {
+					fmt.Fprintf(p.stderr, "%s: made %s: keep it on this host, and back it up where nobody else can read it\n",
 						p.names.Short, args[0])
 				}
 			}

@@ -95,33 +95,32 @@ func briefly(f func()) {
 	}
 }
 
-const longHelp = `Runs replica INDEX of the cluster that FILE describes, or all of its replicas in
-one process (--all), which is enough to try things out: where there is no
-` + defaultConfig + `, it makes one for four replicas on this machine. It stays until
-SIGINT or SIGTERM.
+const longHelp = `Runs replica INDEX of the cluster that FILE describes, until it receives SIGINT or
+SIGTERM. With --all, it runs all replicas in one process, which is enough to try things
+out; if there is no ` + defaultConfig + `, it creates one for four replicas on this machine.
 
 If the replicas have keys, INDEX may be omitted, and is then derived from the key.
 A flag that is marked [$NAME] can also be set with that environment variable.
 
 Exit codes:
   0    stopped by SIGINT or SIGTERM
-  1    a port or data directory was in use, a replica had to halt, or its state is
-       not the others'
+  1    a port or data directory was in use, a replica had to halt, or its state
+       differs from the others'
   2    the command line or the configuration is wrong
-  130  a second signal came before the stop was complete`
+  130  a second signal arrived before the stop was complete`
 
 // examples are command lines without the program's name.
 var examples = [][2]string{
-	{"--all", "every replica of pbft.yaml"},
-	{"-i 0 -c pbft.yaml", "one of them"},
+	{"--all", "run every replica in pbft.yaml"},
+	{"-i 0 -c pbft.yaml", "run one of them"},
 	{"-i 0 -lf True", "log to log_0 in this directory"},
-	{"init demo", "make a cluster whose replicas have keys, in demo"},
-	{"describe a.example", "make this organisation's keys for a cluster of several"},
-	{"assemble *.txt", "make pbft.yaml of all organisations' descriptions"},
+	{"init demo", "create a cluster with keys in the directory demo"},
+	{"describe a.example", "create this organisation's keys for a shared cluster"},
+	{"assemble *.txt", "build pbft.yaml from all organisations' descriptions"},
 	{"check data/0", "examine a data directory"},
 	{"compare data/*", "find the first batch and key at which replicas differ"},
-	{"restore state.pbft new --from pbft.yaml", "make a new cluster of a backup, in new"},
-	{"config pbft.yaml", "check a configuration and print what takes effect"},
+	{"restore f new --from OLD", "create a cluster in the directory new from the backup f"},
+	{"config pbft.yaml", "check a configuration and print the values in effect"},
 }
 
 func (p *program) command() *cobra.Command {
@@ -169,23 +168,24 @@ type options struct {
 
 func (o *options) define(fs *pflag.FlagSet) {
 	fs.SortFlags = false
-	fs.IntVarP(&o.Index, "index", "i", 0, "which entry of the configuration's nodes to be: `INDEX` from 0")
+	fs.IntVarP(&o.Index, "index", "i", 0, "`INDEX` of the replica to run, counting the configuration's nodes from 0")
 	fs.BoolVar(&o.all, "all", false, "run every replica of the configuration in this process")
 	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE`")
-	fs.Func("log_to_file", "`True` or False, also as -lf: log to log_<index> in this directory, at level debug",
-		o.setLogToFile)
-	fs.StringVar(&o.logFormat, "log-format", "text", "text or json")
-	fs.StringVar(&o.logLevel, "log-level", "", "debug, info, warn or error (default info, or debug for a file)")
-	fs.StringVar(&o.pprof, "pprof", "", "serve profiles over HTTP at this `ADDRESS`; a port alone is one of 127.0.0.1")
+	fs.Func("log_to_file",
+		"if `True`, log at level debug to log_<index> in this directory (also -lf)", o.setLogToFile)
+	fs.StringVar(&o.logFormat, "log-format", "text", "log `FORMAT`: text or json")
+	fs.StringVar(&o.logLevel, "log-level", "",
+		"log `LEVEL`: debug, info, warn or error (default info, or debug for a file)")
+	fs.StringVar(&o.pprof, "pprof", "", "serve profiles over HTTP at `ADDRESS`; the host defaults to 127.0.0.1")
 	fs.StringVar(&o.KeyFile, "key", "",
 		"`FILE` with this replica's private key (default: replica-INDEX.pem or replica.pem beside the configuration)")
 	fs.StringVar(&o.TLSCert, "tls-cert", "",
-		"`FILE` with another certificate, such as one for browsers, for the names in it; read again when it changes")
-	fs.StringVar(&o.TLSKey, "tls-key", "", "`FILE` with the key of --tls-cert")
+		"`FILE` with an additional certificate, such as one for browsers; reloaded when it changes")
+	fs.StringVar(&o.TLSKey, "tls-key", "", "`FILE` with the private key for --tls-cert")
 	fs.BoolVar(&o.insecure, "insecure", false,
-		"allow addresses outside this machine although the configuration has no keys")
+		"allow addresses outside this machine even though the configuration has no keys")
 	fs.IntVar(&o.gomaxprocs, "gomaxprocs", 0,
-		"how many threads run Go code at once, `N` (default: one per CPU that the process may use)")
+		"run Go code on at most `N` threads at once (default: one per CPU that the process may use)")
 	o.host.define(fs)
 }
 
@@ -204,7 +204,7 @@ func (o *options) setLogToFile(s string) error {
 	case "false", "0", "no", "off", "":
 		o.logToFile = false
 	default:
-		return errors.New("allowed are True and False")
+		return errors.New("the value must be True or False")
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func servePprof(addr string, log *slog.Logger) (stop func(), err error) {
 	}
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second} // serves http.DefaultServeMux
 	go server.Serve(ln)                                         //nolint:errcheck // ends with an error always, at the stop
-	log.Info("profiles are served", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
+	log.Info("serving profiles", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
 	return func() { _ = server.Close() }, nil
 }
 
@@ -36,7 +36,7 @@ func pprofAddr(s string) (string, error) {
 	}
 	host, port, err := net.SplitHostPort(s)
 	if err != nil || port == "" {
-		return "", fmt.Errorf("--pprof is %q, allowed are PORT and HOST:PORT", s)
+		return "", fmt.Errorf("--pprof must be PORT or HOST:PORT, got %q", s)
 	}
 	if host == "" {
 		host = "127.0.0.1"

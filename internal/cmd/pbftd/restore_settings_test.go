@@ -69,7 +69,7 @@ func TestRestoreTakesItsSettingsFromTheBackup(t *testing.T) {
 	if next.MaxClients != 20000 || !slices.Equal(next.Admins[1:], last.Admins) || next.RulesVersion != last.RulesVersion {
 		t.Errorf("the new cluster has %v", next.Agreed())
 	}
-	wantRestore(t, exitFailed, []string{dir}, "is there already")
+	wantRestore(t, exitFailed, []string{dir}, "already exists")
 
 	// Restore a single replica, as its host would, into an existing directory.
 	one := func(code int, edit func(*config.Config), parts ...string) {
@@ -97,7 +97,7 @@ func TestRestoreLeavesOtherFilesAlone(t *testing.T) {
 	for _, names := range [][]string{{adminKey}, {"data/0/x"}, {adminKey, unfinishedName, "notes"}} {
 		dir := t.TempDir()
 		touch(t, dir, names...)
-		wantRestore(t, exitFailed, []string{dir}, "is there already")
+		wantRestore(t, exitFailed, []string{dir}, "already exists")
 		if entries, err := os.ReadDir(dir); err != nil || len(entries) != len(names) {
 			t.Errorf("of %q, %v are left: %v", names, entries, err)
 		}

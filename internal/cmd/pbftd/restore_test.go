@@ -149,14 +149,14 @@ func TestRestoreRefusesWhatItCannotProve(t *testing.T) {
 			code int
 			want string
 		}{
-			{[]string{file, next}, exitUsage, "Name its configuration by --from"},
+			{[]string{file, next}, exitUsage, "restore needs --from"},
 			{[]string{file, "--from", from}, exitUsage, "either a directory for the new cluster, or -c and -i"},
 			{[]string{file, next, "--from", other}, exitFailed, "the configuration is that of cluster abab"},
 			{[]string{write("cut.pbft", whole[:1000]), next, "--from", from}, exitFailed,
 				"cut.pbft: at byte 1000: it is cut short here; use another copy of it, or another backup"},
 			{[]string{write("changed.pbft", changed), next, "--from", from}, exitFailed,
 				"it was changed or damaged; use another copy of it"},
-			{[]string{file, dir, "--from", from}, exitFailed, "is there already: name another directory"},
+			{[]string{file, dir, "--from", from}, exitFailed, "name another directory"},
 			{[]string{file, "--from", from, "-c", from, "-i", "0"}, exitFailed, "the new cluster needs an id of its own"},
 		} {
 			b := newTestbed(0, untilEnd)

@@ -34,32 +34,32 @@ func (p *program) restoreCommand() *cobra.Command {
 	r := &restoration{}
 	cmd := &cobra.Command{
 		Use:   "restore FILE DIR --from OLD",
-		Short: "Make a new cluster of a backup",
-		Long: `restore makes DIR with a new cluster that begins with the state in FILE, which
-"` + p.names.Other + ` backup" wrote. DIR may be an empty directory. FILE - is standard input.
+		Short: "Create a new cluster from a backup",
+		Long: `restore creates a new cluster in DIR that begins with the state in FILE, a backup
+from "` + p.names.Other + ` backup". DIR must be missing or empty. A FILE of - means standard input.
 
 OLD is a configuration of the cluster that was backed up. Its keys verify the
 signatures in FILE, and it may be older or somewhat newer than the backup. The
 administrators, limits and versions of the new cluster come from FILE; only local
-settings, such as timeouts, come from OLD. Like init, restore makes new keys for the
-replicas, which run on this machine, or on those of --hosts, and the key of one more
-administrator. Clients keep their keys and their numbers.
+settings, such as timeouts, come from OLD. Like init, restore creates new keys for the
+replicas and a key for one additional administrator. The replicas run on this machine
+unless --hosts is given. Clients keep their keys and their request numbers.
 
-Whoever runs that holds all keys, so it does not suit a cluster of several organisations.
-Where no key may leave its host, copy OLD to NEW. Give it the new nodes, epoch: 1, a
+Whoever runs this holds all keys, so it does not suit a cluster of several organisations.
+If no key may leave its host, copy OLD to NEW. Give it the new nodes, epoch: 1, a
 cluster_id of its own, the old one under former_ids, and the settings that
 "` + p.names.Other + ` backup verify FILE" prints. Compare what "` + p.names.Self + ` fingerprint NEW" prints
 on each host, and then run there
 
   restore FILE --from OLD -c NEW -i INDEX
 
-and put the lines that this prints under sealed, in all files.`,
+Finally, list the votes that this prints under "sealed" in every copy of NEW.`,
 		Args: cli.Args(1, 2, "a file, and a directory for the new cluster"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.file = args[0]
 			if r.from == "" {
-				return cli.Misused(errors.New("which cluster was backed up? Name its configuration by --from: " +
-					"the keys in it prove the state"))
+				return cli.Misused(errors.New("restore needs --from with a configuration of the cluster that was " +
+					"backed up, whose keys verify the backup"))
 			}
 			one := cmd.Flags().Changed("index") && cmd.Flags().Changed("config")
 			if one == (len(args) == 2) || one && r.hosts != nil {
@@ -80,8 +80,8 @@ and put the lines that this prints under sealed, in all files.`,
 	fs := cmd.Flags()
 	fs.StringVar(&r.from, "from", "", "configuration `OLD` of the cluster that was backed up")
 	fs.StringSliceVar(&r.hosts, "hosts", nil, "one `HOST[:PORT],…` for each replica (default: all on this machine)")
-	fs.IntVarP(&r.Index, "index", "i", 0, "make the data of one replica only: `INDEX` from 0")
-	fs.StringVarP(&r.config, "config", "c", defaultConfig, "configuration `NEW` of the new cluster, with -i")
+	fs.IntVarP(&r.Index, "index", "i", 0, "restore only the replica with this `INDEX`, counting from 0")
+	fs.StringVarP(&r.config, "config", "c", defaultConfig, "configuration `NEW` of the new cluster; requires -i")
 	fs.StringVar(&r.KeyFile, "key", "",
 		"`FILE` with that replica's private key (default: replica-INDEX.pem beside the configuration)")
 	r.host.defineDataDir(fs)
@@ -100,7 +100,8 @@ type openBackup struct {
 // it, and calls restore.
 func (p *program) withBackup(r *restoration, restore func(*openBackup) error) (err error) {
 	b := &openBackup{name: "the backup"}
-	if b.from, err = config.Load(r.from); err != nil {
+	b.from, err = config.Load(r.from)
+	if err != nil {
 		return cli.BadConfig(err)
 	}
 	in := p.stdin
@@ -113,7 +114,8 @@ func (p *program) withBackup(r *restoration, restore func(*openBackup) error) (e
 		in, b.name = f, r.file
 	}
 	var start bytes.Buffer // standard input cannot be read twice
-	if b.head, err = backup.NewReader(io.TeeReader(in, &start), b.from); err != nil {
+	b.head, err = backup.NewReader(io.TeeReader(in, &start), b.from)
+	if err != nil {
 		return b.explain(err)
 	}
 	b.whole = io.MultiReader(&start, in)
@@ -197,10 +199,10 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	fmt.Fprintf(p.stdout, "\nIt begins with %s.\nThese settings come from the backup:\n\n%s", done.Backup,
 		b.head.Header.DescribeSettings())
 	if next.Signed() {
-		fmt.Fprintf(p.stdout, "\n%s is the key of one more administrator, %s.\n", adminKey, next.Admins[0])
+		fmt.Fprintf(p.stdout, "\n%s is the key of an additional administrator, %s.\n", adminKey, next.Admins[0])
 	}
 	if r.hosts != nil {
-		fmt.Fprintf(p.stdout, "\nGive each host its directory of %s, too: data/0 to replica 0.\n",
+		fmt.Fprintf(p.stdout, "\nAlso give each host its own subdirectory of %s, such as data/0 for replica 0.\n",
 			escape.ShellWord(filepath.Join(dir, dataName)))
 	}
 	return nil
@@ -221,7 +223,7 @@ func (p *program) warnOfOneParty(dir string, next *config.Config) {
 func (r *restoration) newConfig(b *openBackup, dir string) (*config.Config, error) {
 	next, err := b.from.WithShared(config.EncodeValues(b.head.Header.Latest()))
 	if err != nil {
-		return nil, b.explain(fmt.Errorf("its settings: %w", err))
+		return nil, b.explain(fmt.Errorf("cannot read its settings: %w", err))
 	}
 	hosts := r.hosts
 	if hosts == nil {
@@ -267,7 +269,8 @@ func (r *restoration) fillCluster(
 	for i := range next.Nodes {
 		keys[i] = keyFile(file, i)
 	}
-	if done, err = b.restore(next, keys); err != nil {
+	done, err = b.restore(next, keys)
+	if err != nil {
 		return nil, nil, err
 	}
 	for _, s := range done.Replicas {

@@ -37,10 +37,12 @@ func openClusterDir(path string) (*clusterDir, error) {
 	if _, err := d.leftovers(); err != nil { // check first, so that no mark is left among unrelated files
 		return nil, err
 	}
-	if d.mark, err = os.OpenFile(filepath.Join(path, unfinishedName), os.O_WRONLY|os.O_CREATE, 0o644); err != nil { //nolint:gosec // the configuration is public
+	d.mark, err = os.OpenFile(filepath.Join(path, unfinishedName), os.O_WRONLY|os.O_CREATE, 0o644) //nolint:gosec // the configuration is public
+	if err != nil {
 		return nil, err
 	}
-	if err = syscall.Flock(int(d.mark.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+	err = syscall.Flock(int(d.mark.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
 		err = fmt.Errorf("another restore is filling %s: wait for it, or name another directory", path)
 	} else { // any other error means that locks are unsupported, which opening the data directories will report
 		err = d.clear()
@@ -66,7 +68,7 @@ func (d *clusterDir) leftovers() (names []string, err error) {
 		case marked && (isKey || name == adminKey || name == certificates || name == dataName):
 			names = append(names, name)
 		default:
-			return nil, fmt.Errorf("%s is there already: name another directory, or an empty one; this one has %s (%w)",
+			return nil, fmt.Errorf("%s already exists and contains %s: name another directory, or an empty one (%w)",
 				d.path, name, fs.ErrExist)
 		}
 	}
