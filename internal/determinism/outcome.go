@@ -108,7 +108,8 @@ func spoil(b *statemachine.Batch) {
 	}
 }
 
-// A watcher is a State that notes what the application does to it. It has all the optional methods of a replica's state.
+// A watcher is a State that notes what the application does to it. It has all the optional methods of a replica's
+// state.
 type watcher struct {
 	statemachine.State
 	outcome *outcome

@@ -168,7 +168,8 @@ func (c *comparer) replay(w *witness) (err error) {
 		return err
 	}
 	span := execution.Range{First: batches[0].N, Last: batches[len(batches)-1].N}
-	if slices.ContainsFunc(c.checked, func(r execution.Range) bool { return r.First <= span.First && span.Last <= r.Last }) {
+	covers := func(r execution.Range) bool { return r.First <= span.First && span.Last <= r.Last }
+	if slices.ContainsFunc(c.checked, covers) {
 		return nil
 	}
 	c.checked = append(c.checked, span)

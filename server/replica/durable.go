@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -210,7 +211,7 @@ func (r *Replica) historyRefilled(x execution.Refilled) {
 	if !x.Found {
 		level, text = slog.LevelWarn, "no other replica has some of the damaged old batches"
 	}
-	r.log.Log(nil, level, text, "first", x.First, "last", x.Last, "batches", x.Batches, "left", x.Left) //nolint:staticcheck // slog's handlers take no context here
+	r.log.Log(context.Background(), level, text, "first", x.First, "last", x.Last, "batches", x.Batches, "left", x.Left)
 	if x.Found && x.Left == 0 {
 		r.disk.lost.Store(false) // any further damage is worth logging again
 	}

@@ -21,7 +21,7 @@ import (
 const NextKey = ".next"
 
 // A keyring holds what a replica needs in order to sign: its place in its cluster, its current key, and the files in
-// which it finds other keys. In a running replica, only the event loop may use key, because it can change with the epoch.
+// which it finds other keys. In a running replica, only the event loop may use key, which changes with the epoch.
 type keyring struct {
 	cluster crypto.ClusterID
 	index   int

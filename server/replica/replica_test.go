@@ -120,7 +120,8 @@ func (l *listener) wait(t *testing.T, id [2]uint64, timestamp float64, data stri
 
 func post(t *testing.T, url, body string) (int, map[string]any) {
 	t.Helper()
-	resp, err := web.Post(url, "application/x-www-form-urlencoded", strings.NewReader(body)) //nolint:noctx // bounded by the server
+	//nolint:noctx // The server bounds the wait.
+	resp, err := web.Post(url, "application/x-www-form-urlencoded", strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}

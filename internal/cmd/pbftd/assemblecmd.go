@@ -77,7 +77,8 @@ func (p *program) assemble(dir string, files, assignments []string) error {
 	if _, err := p.apps.Find(c.Config.StateMachine); err != nil {
 		p.names.Notef(p.stderr, "warning: this program cannot run the cluster: %v", err)
 	}
-	fmt.Fprintf(p.stdout, "Wrote %s and %s.\n\n", escape.ShellWord(file), escape.ShellWord(filepath.Join(dir, certificates)))
+	fmt.Fprintf(p.stdout, "Wrote %s and %s.\n\n",
+		escape.ShellWord(file), escape.ShellWord(filepath.Join(dir, certificates)))
 	return p.printFingerprint(file, c.Config, own)
 }
 

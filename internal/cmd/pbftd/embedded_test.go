@@ -93,7 +93,8 @@ func TestNewClustersRunTheNewestVersionOfTheUsersApplication(t *testing.T) {
 }
 
 func TestAUsersProgramRefusesOtherApplications(t *testing.T) {
-	expectRun(t, own(), exitUsage, []string{"--all", "-c", sample}, `state_machine is "log", but this program runs only app`)
+	expectRun(t, own(), exitUsage, []string{"--all", "-c", sample},
+		`state_machine is "log", but this program runs only app`)
 }
 
 func TestAUsersProgramCallsItselfByItsOwnName(t *testing.T) {

@@ -124,7 +124,8 @@ func TestRestoreWarnsIfOnePartyGetsAClusterOfSeveral(t *testing.T) {
 			files, lines := replicatest.MakeKeys(t, n)
 			_, other := replicatest.MakeKeys(t, 1)
 			admin := must(identity.MakeClient(filepath.Join(t.TempDir(), adminKey), "admin"))
-			extra += fmt.Sprintf("durability: disk\nclient_auth: signature\nrules_version: 1\nadmin_quorum: 2\nadmins: [%s, %s]\n",
+			extra += fmt.Sprintf("durability: disk\nclient_auth: signature\n"+
+				"rules_version: 1\nadmin_quorum: 2\nadmins: [%s, %s]\n",
 				crypto.FormatPublicKey(identity.Public(admin)), strings.TrimPrefix(other[0], ", key: "))
 			c := replicatest.StartWith(t, t.TempDir(), files, lines, extra)
 			c.Admin = admin

@@ -212,7 +212,8 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 func (p *program) warnOfOneParty(dir string, next *config.Config) {
 	p.warnAll([]string{
 		fmt.Sprintf("this cluster needs %d administrators for every change, but you now hold the keys of all %d replicas, "+
-			"which is enough to control it alone, and the key of an additional administrator", next.AdminQuorum, len(next.Nodes)),
+			"which is enough to control it alone, and the key of an additional administrator",
+			next.AdminQuorum, len(next.Nodes)),
 		fmt.Sprintf("unless the other organisations trust you with that, delete %s and have each of them restore its own "+
 			"replica with -c and -i (\"If no key may leave its host\" in docs/backup.md)", escape.ShellWord(dir)),
 	})

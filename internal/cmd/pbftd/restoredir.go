@@ -37,7 +37,8 @@ func openClusterDir(path string) (*clusterDir, error) {
 	if _, err := d.leftovers(); err != nil { // check first, so that no mark is left among unrelated files
 		return nil, err
 	}
-	d.mark, err = os.OpenFile(filepath.Join(path, unfinishedName), os.O_WRONLY|os.O_CREATE, 0o644) //nolint:gosec // the configuration is public
+	//nolint:gosec // The configuration is public.
+	d.mark, err = os.OpenFile(filepath.Join(path, unfinishedName), os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return nil, err
 	}

@@ -193,7 +193,8 @@ func (c *Cluster) run(i int, newApp func() statemachine.StateMachine, public, pe
 		c.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	n := &node{newApp: newApp, maxVersion: statemachine.MaxVersion(o.StateMachine), stop: cancel, done: make(chan struct{})}
+	n := &node{newApp: newApp, stop: cancel, done: make(chan struct{})}
+	n.maxVersion = statemachine.MaxVersion(o.StateMachine)
 	go func() {
 		defer close(n.done)
 		n.err = r.Run(ctx)
