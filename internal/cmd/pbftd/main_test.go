@@ -427,7 +427,7 @@ func TestConfigSaysWhenAnAddressWouldBeRefused(t *testing.T) {
 func TestVersionAndHelpAreOnStdout(t *testing.T) {
 	for args, want := range map[string]string{
 		"--version": "pbft server", "--help": "130  a second signal",
-		"dump --help": `as "go run ./client dump" does`,
+		"dump --help": `that "go run ./client dump" uses`,
 	} {
 		b := newTestbed(1, untilEnd)
 		if code := b.main(strings.Fields(args)); code != exitOK || !strings.Contains(b.stdout.String(), want) {
