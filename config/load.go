@@ -18,6 +18,27 @@ const maxFile = 1 << 20
 
 // Load reads and validates a configuration file.
 func Load(path string) (*Config, error) {
+	data, err := readFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return Parse(path, data)
+}
+
+// LoadForClient is like Load, but ignores top-level keys that this release does not know, and returns their names. A
+// client should use it, so that it keeps working with the files of a newer cluster, and should tell its user about
+// those keys, because they may be misspelt. A replica must use Load.
+func LoadForClient(path string) (c *Config, ignored []string, err error) {
+	data, err := readFile(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	p := &parser{file: path, lenient: true}
+	c, err = p.parse(data)
+	return c, p.ignored, err
+}
+
+func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the configuration: %w", err)
@@ -27,13 +48,17 @@ func Load(path string) (*Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the configuration: %w", err)
 	}
-	return Parse(path, data)
+	return data, nil
 }
 
 // Parse parses and validates the contents of a configuration file. The error lists the problems one per line, each
 // with its key, the value and what is required. Unless name is empty, each also begins with name and a line number.
 func Parse(name string, data []byte) (*Config, error) {
-	p := &parser{file: name, lines: map[string]int{}, config: defaults()}
+	return (&parser{file: name}).parse(data)
+}
+
+func (p *parser) parse(data []byte) (*Config, error) {
+	p.lines, p.config = map[string]int{}, defaults()
 	root := p.document(data)
 	if root == nil {
 		return nil, p.problems()
@@ -53,6 +78,9 @@ type parser struct {
 	lines  map[string]int // the line number of each key in the file, by its full name
 	config *Config
 	errs   []error
+
+	lenient bool     // whether unknown top-level keys are ignored
+	ignored []string // the keys that were ignored
 
 	omitted int  // the number of further problems that did not fit into errs
 	damaged bool // whether the file contains invalid UTF-8

@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,6 +67,10 @@ func (p *parser) mapping(path string, n *yaml.Node, fields []field) {
 		at := slices.IndexFunc(fields, func(f field) bool {
 			return k.Kind == yaml.ScalarNode && k.ShortTag() == "!!str" && f.name == k.Value
 		})
+		if at < 0 && p.lenient && path == "" && plausibleKey.MatchString(k.Value) {
+			p.ignored = append(p.ignored, k.Value)
+			continue
+		}
 		if at < 0 {
 			p.rejectUnknownKey(path, k, fields)
 			continue
@@ -79,6 +84,9 @@ func (p *parser) mapping(path string, n *yaml.Node, fields []field) {
 		fields[at].read(name, v)
 	}
 }
+
+// plausibleKey matches the names that a later release might give to a key.
+var plausibleKey = regexp.MustCompile(`^[a-z][a-z0-9_]{0,63}$`)
 
 // rejectUnknownKey reports that k is none of the fields of the mapping at path.
 func (p *parser) rejectUnknownKey(path string, k *yaml.Node, fields []field) {

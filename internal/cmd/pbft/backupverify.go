@@ -32,7 +32,7 @@ or the configuration is wrong.`,
 			return cli.Args(1, 1, "one file")(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cfg, err := config.Load(p.options.config)
+			cfg, err := p.options.loadConfig()
 			if err != nil {
 				return cli.BadConfig(err)
 			}

@@ -133,7 +133,7 @@ func (o *options) cluster() (*cluster, error) {
 		}
 	}
 	if o.replicas == nil || o.configGiven {
-		if err := c.load(o.config); err != nil {
+		if err := c.load(o); err != nil {
 			return nil, err
 		}
 		if err := c.identify(o); err != nil {
@@ -167,8 +167,9 @@ func (c *cluster) first() (*membership.Cluster, error) {
 }
 
 // load reads the configuration file. The addresses in --replicas, if given, take precedence over those in the file.
-func (c *cluster) load(file string) error {
-	cfg, err := config.Load(file)
+func (c *cluster) load(o *options) error {
+	file := o.config
+	cfg, err := o.loadConfig()
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%w: name the file by -c, or all replicas by --replicas", err)
 	}

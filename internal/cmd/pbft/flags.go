@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
 )
@@ -19,6 +20,17 @@ type options struct {
 	configGiven bool
 	replicas    []string
 	key         string
+	warn        func(text string) // warn prints a warning on standard error. It may be nil.
+}
+
+// loadConfig reads the configuration file, which may have been written for a newer release.
+func (o *options) loadConfig() (*config.Config, error) {
+	cfg, ignored, err := config.LoadForClient(o.config)
+	if len(ignored) > 0 && o.warn != nil {
+		o.warn(fmt.Sprintf("ignoring keys in %s that are misspelt or belong to a newer release: %s",
+			o.config, strings.Join(ignored, ", ")))
+	}
+	return cfg, err
 }
 
 func (o *options) define(fs *pflag.FlagSet) {

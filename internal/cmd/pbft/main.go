@@ -123,6 +123,7 @@ var examples = [][2]string{
 
 func (p *program) command() *cobra.Command {
 	var id, count int // flags of the original client
+	p.options.warn = func(text string) { p.names.Notef(p.stderr, "warning: %s", text) }
 	cmd := &cobra.Command{
 		Use:   "(-id ID [-nm COUNT] | COMMAND) [-c FILE]",
 		Short: "Order operations on a PBFT cluster",

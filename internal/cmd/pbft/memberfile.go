@@ -107,6 +107,10 @@ func (p *program) refreshFile(c *cluster, shared, before *config.Config, write b
 
 // writeFile changes some keys of a configuration file to their values in next.
 func (p *program) writeFile(name string, changed []string, next *config.Config) error {
+	if _, ignored, _ := config.LoadForClient(name); len(ignored) > 0 {
+		return fmt.Errorf("%s was not updated, because that would drop keys that this program does not know (%s): "+
+			"correct them, or use a newer program", name, strings.Join(ignored, ", "))
+	}
 	text, err := os.ReadFile(name)
 	if err != nil {
 		return err

@@ -37,7 +37,7 @@ Exit codes: 0 valid, 1 not valid, 2 FILE is no receipt, or the configuration has
 no keys.`,
 		Args: cli.Args(1, 1, "one file"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			cfg, err := config.Load(p.options.config)
+			cfg, err := p.options.loadConfig()
 			if err != nil {
 				return cli.BadConfig(err)
 			}
