@@ -34,6 +34,11 @@ type ReadServiceClient interface {
 	// that of an ordered operation: it reflects every request that was answered before the call. The
 	// client has to trust this replica. To avoid trusting any single replica, use Session on all of
 	// them.
+	//
+	// If the application cannot answer without ordering, and clients have no keys, the replica orders
+	// the operation under a client id of its own. An operation that changes the state is then
+	// executed, and is executed again by a retry, so send only reads. If clients have keys, the call
+	// fails with FAILED_PRECONDITION instead.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
 }
 
@@ -65,6 +70,11 @@ type ReadServiceServer interface {
 	// that of an ordered operation: it reflects every request that was answered before the call. The
 	// client has to trust this replica. To avoid trusting any single replica, use Session on all of
 	// them.
+	//
+	// If the application cannot answer without ordering, and clients have no keys, the replica orders
+	// the operation under a client id of its own. An operation that changes the state is then
+	// executed, and is executed again by a retry, so send only reads. If clients have keys, the call
+	// fails with FAILED_PRECONDITION instead.
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
 	mustEmbedUnimplementedReadServiceServer()
 }
