@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"time"
 
@@ -111,6 +112,9 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 		return err
 	}
 	if isError(op, r.Value) {
+		if !cli.IsTerminal(p.stdout) && !bytes.HasSuffix(r.Value, []byte("\n")) && sameFile(p.stdout, p.stderr) {
+			fmt.Fprintln(p.stderr) // Otherwise the message would continue the result's line.
+		}
 		return coded{errors.New("the operation was executed, and the application answered with an error"), exitApplication}
 	}
 	return nil
@@ -194,6 +198,19 @@ func (p *program) printResult(value []byte) error {
 		value = append(bytes.Clone(value), '\n')
 	}
 	return p.print(value)
+}
+
+// sameFile reports whether two writers lead to the same file or pipe, as they do after 2>&1.
+func sameFile(a, b io.Writer) bool {
+	stat := func(w io.Writer) os.FileInfo {
+		f, ok := w.(*os.File)
+		if !ok {
+			return nil
+		}
+		info, _ := f.Stat() // os.SameFile reports false for nil.
+		return info
+	}
+	return os.SameFile(stat(a), stat(b))
 }
 
 // print writes to standard output.
