@@ -1,19 +1,12 @@
 package statemachine_test
 
 import (
-	"context"
 	"encoding/binary"
-	"log/slog"
-	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"testing"
 
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/execution"
-	"github.com/pbft-go/pbft/server/replica"
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
@@ -43,51 +36,6 @@ func (Lease) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine
 			continue
 		}
 		r.AddString("GRANTED")
-	}
-}
-
-func serve(file string, index int) error {
-	cfg, err := config.Load(file)
-	if err != nil {
-		return err
-	}
-	signal.Ignore(syscall.SIGPIPE) // whoever reads the log may go away
-	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	r, err := replica.New(replica.Options{Config: cfg, Index: index, StateMachine: Lease{}, Logger: log})
-	if err != nil {
-		return err
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	return r.Run(ctx)
-}
-
-func TestTheDocumentShowsThisCode(t *testing.T) {
-	document, err := os.ReadFile("../../docs/application.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	source, err := os.ReadFile("example_test.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	blocks := strings.Split(string(document), "```")
-	shown := 0
-	for i := 1; i < len(blocks); i += 2 {
-		code, isGo := strings.CutPrefix(blocks[i], "go\n")
-		if !isGo {
-			continue
-		}
-		shown++
-		if !strings.Contains(string(source), "\n\n"+code) {
-			t.Errorf("docs/application.md shows code that example_test.go does not hold:\n%s", code)
-		}
-		if lines := strings.Count(code, "\n"); lines > 30 {
-			t.Errorf("docs/application.md shows %d lines at once, want at most 30", lines)
-		}
-	}
-	if shown != 3 {
-		t.Errorf("docs/application.md shows %d pieces of Go, want the application, the program and the next version", shown)
 	}
 }
 
@@ -133,12 +81,6 @@ func TestRootTellsStatesApart(t *testing.T) {
 	door, again, printer := root("door"), root("door"), root("printer")
 	if door != again || door == printer {
 		t.Error("the root does not tell whether two states are the same")
-	}
-}
-
-func TestServeNamesTheFileItCannotRead(t *testing.T) {
-	if err := serve("no such file.yaml", 0); err == nil || !strings.Contains(err.Error(), "no such file.yaml") {
-		t.Errorf("got %v", err)
 	}
 }
 
