@@ -13,8 +13,9 @@ const quantum = 4 << 10
 
 // proposeBatches proposes batches at the end of an event-loop iteration (docs/protocol.md section 4.2). While fewer
 // than Depth batches are in flight, the primary proposes whatever is queued. Beyond that it normally proposes only
-// full batches, so that requests accumulate for the next one. There is no batch timer. At the end of an epoch, the
-// primary fills all remaining sequence numbers, with empty batches if there are no requests.
+// full batches, so that requests accumulate for the next one. There is no batch timer, which would save CPU time but
+// add latency without raising throughput. At the end of an epoch, the primary fills all remaining sequence numbers,
+// with empty batches if there are no requests.
 func (r *Replica) proposeBatches() {
 	ready, lim := &r.pend.ready, &r.c.Limits
 	for r.normal() && r.isPrimary() && (ready.requests > 0 || r.needsEmptyBatch()) {

@@ -12,6 +12,9 @@ import (
 
 // openDirect opens a file for writes that bypass the page cache. If durable is set, each write returns only
 // once its data is durable.
+//
+// The writes are synchronous on purpose. With Linux AIO or io_uring, a kernel worker that is bound to one core
+// completes each write, and can be delayed for seconds while that core is busy.
 func openDirect(name string, durable bool) (*os.File, error) {
 	flag := os.O_WRONLY | unix.O_DIRECT
 	if durable {

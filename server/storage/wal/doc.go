@@ -28,6 +28,7 @@
 //
 // The log consists of segment files, normally of equal size. A segment is filled with zeros or old frames before it is
 // used, so that a write changes no metadata; only when large bodies fill the log are its blocks merely reserved.
+// Segments are preallocated and reused, so that syncing a frame never has to update the file system's metadata.
 // Release recycles the oldest segments. Live records, such as the one for the current view, are copied to the start of
 // every segment. A record about a sequence number keeps its segment from being recycled until that number is released.
 //
