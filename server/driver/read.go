@@ -14,6 +14,11 @@ const maxReads = 10_000
 type Read struct {
 	From consensus.ReadFloor // From is the read floor at the time when the read arrived.
 	Op   []byte
+	// Caller is the name of the client that is reading, or "" unless this replica has established it.
+	Caller string
+	// Pinned asks for the result as of the end of batch At. Such a result never changes, so the floor does not apply.
+	Pinned bool
+	At     uint64
 	// Answer is called exactly once. The result is valid only during the call. ok is false if the operation has to be
 	// ordered.
 	Answer func(result []byte, ok bool)
@@ -25,6 +30,9 @@ type Read struct {
 
 // Read answers a read as soon as this replica has executed the batch that it needs.
 func (x *Executor) Read(r *Read) {
+	if r.Pinned {
+		r.From.N, r.From.OK = r.At, true
+	}
 	switch {
 	case r.From.OK && r.From.N <= x.Engine.LastExecuted():
 		x.answerRead(r)
@@ -42,11 +50,15 @@ func (x *Executor) answerRead(r *Read) {
 		r.Answer(nil, true)
 		return
 	}
+	if r.Pinned {
+		r.Answer(x.Engine.AnswerAt(r.At, r.Caller, r.Op))
+		return
+	}
 	if r.From.Epoch != x.Engine.Epoch() {
 		r.Answer(nil, false)
 		return
 	}
-	r.Answer(x.Engine.Answer(r.Op))
+	r.Answer(x.Engine.AnswerFor(r.Caller, r.Op))
 }
 
 // answerReads answers the waiting reads whose batch has been executed.

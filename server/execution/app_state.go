@@ -26,13 +26,15 @@ var _ interface {
 	statemachine.Undoer
 	statemachine.Scheduler
 	statemachine.CallerView
+	statemachine.Emitter
 } = (*appState)(nil)
 
 // appState is the state as the application sees it during one call.
 type appState struct {
 	*merkle.Store
 	versions rules.Versions
-	applying bool // whether the call is to Apply
+	applying bool         // whether the call is to Apply
+	events   *eventBuffer // receives the events that Apply emits; nil in other calls
 
 	caller string // the name of the client that is reading, or "" if it is unknown
 	asked  bool   // whether the application has asked for the caller

@@ -21,6 +21,7 @@ import (
 //	h u64 n                 a batch of the history, without its body
 //	i u64 n                 the batch's body, unless the write-ahead log holds it
 //	p u64 id, u64 index     a page of the client's outcomes
+//	r u64 n                 the results and events of a batch of the history; older programs ignore this table
 //	s                       the position
 //	t u64 number            a piece of another state that is being fetched: that state's batch number (u64),
 //	                        the component (u8), the bucket (u32), the digest and the piece
@@ -31,6 +32,7 @@ const (
 	tableHistory  = 'h'
 	tableBodies   = 'i'
 	tablePages    = 'p'
+	tableOutputs  = 'r'
 	tablePosition = 's'
 	tableFetched  = 't'
 	tableValues   = 'v'
@@ -40,7 +42,7 @@ const (
 )
 
 // Expendable lists the tables that a replica can afford to lose: the history and the fetched pieces.
-var Expendable = []byte{tableHistory, tableBodies, tableFetched}
+var Expendable = []byte{tableHistory, tableBodies, tableFetched, tableOutputs}
 
 func keyOf(b []byte, table byte, id uint64) []byte { return crypto.AppendU64(append(b[:0], table), id) }
 

@@ -129,6 +129,10 @@ func (s *saver) saveClient(w *save, c clientSave) (units int, err error) {
 
 // saveEntry writes one batch of the history. It includes the body unless the write-ahead log holds it.
 func (s *saver) saveEntry(w *save, x *LogEntry) (units int, err error) {
+	units, err = s.saveOutputs(w, x)
+	if err != nil {
+		return 1, err
+	}
 	in := x.place
 	if s.e.cfg.Bodies != nil && x.batch != nil && !x.isSpilled() {
 		if segment, offset, ok := s.e.cfg.Bodies.Find(x.Digest); ok {
@@ -141,8 +145,8 @@ func (s *saver) saveEntry(w *save, x *LogEntry) (units int, err error) {
 	s.key = keyOf(s.key, tableHistory, x.Header.N)
 	s.value = appendEntry(s.value[:0], x, in)
 	if err := w.save.Put(s.key, s.value); err != nil || x.batch == nil || in.segment != 0 {
-		return 1, err
+		return units + 1, err
 	}
 	s.key = keyOf(s.key, tableBodies, x.Header.N)
-	return 1 + (len(s.value)+len(x.batch.Body))/unitBytes, w.save.Put(s.key, x.batch.Body)
+	return units + 1 + (len(s.value)+len(x.batch.Body))/unitBytes, w.save.Put(s.key, x.batch.Body)
 }

@@ -115,7 +115,8 @@ type Engine struct {
 	history   history
 	announced digestIndex
 
-	readBuffer []byte // holds the result of the last call to Answer
+	readBuffer []byte     // holds the result of the last read
+	unchanged  quietRange // the latest batches that left the application's state as it was
 
 	// checkpoints holds the checkpoints whose digests are complete, oldest first, starting at the last stable one.
 	checkpoints []*checkpoint

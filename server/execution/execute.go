@@ -66,6 +66,7 @@ func (e *Engine) Execute(x *consensus.Exec) *Output {
 	out.Executed.Next = e.epochs.next
 	out.NewIDs, e.clients.grants.newIDs = e.clients.grants.newIDs, nil
 	e.appendHistory(x, out.Blocks)
+	e.recordOutputs(entry, out)
 	e.history.add(entry)
 	if x.Checkpoint {
 		out.State = e.finishCheckpoint()
@@ -105,6 +106,7 @@ type batchRun struct {
 	batch    statemachine.Batch
 	state    appState
 	results  statemachine.Results
+	events   eventBuffer
 	outcomes []request.Result // the outcomes of all requests, arranged block by block
 	blocks   map[blockKey]int // the index of each block in Output.Blocks
 	counts   []int            // the number of requests in each block
@@ -305,7 +307,7 @@ func (e *Engine) applyOperations(x *consensus.Exec, out *Output) {
 	r.batch.Timers = out.Fired
 	r.batch.N, r.batch.TimeUS, r.batch.Seed, r.batch.Version = x.N, x.TimeUS, x.Digest, e.cfg.AppVersion
 	st := e.appState()
-	st.applying = true
+	st.applying, st.events, r.events.cluster = true, &r.events, e.cfg.Cluster
 	e.sm.Apply(&r.batch, st, &r.results)
 	if got, want := r.results.Len(), len(r.batch.Ops); got != want {
 		panic(fmt.Sprintf("execution: the application gave %d results for %d operations of batch %d", got, want, x.N))

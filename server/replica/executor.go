@@ -29,6 +29,8 @@ type executor struct {
 	idle   *time.Timer          // idle times the pauses in run.
 	sizes  prometheus.Histogram // sizes records the number of requests in each executed batch.
 
+	feeds feeds // feeds tells followers how far execution has come.
+
 	logged chan []consensus.Exec // logged receives the batches that the log held at start-up.
 
 	// frames has a semaphore for each peer, which counts its queued state-transfer frames.
@@ -143,6 +145,7 @@ func (x *executor) run() {
 	defer x.r.reportPanic()
 	wait, answered := digestPause, 0
 	worked := time.Now() // when the last task other than a query ended
+	x.feeds.advance(x.Engine.LastExecuted())
 	for now := worked; ; {
 		x.mu.Lock()
 		t, ok := x.queue.Next()
@@ -155,6 +158,7 @@ func (x *executor) run() {
 			} else {
 				x.Execute(new(t.Exec)) // copied so that t stays on the stack and only batches allocate
 			}
+			x.feeds.advance(x.Engine.LastExecuted())
 			began := now
 			now = time.Now()
 			x.mu.Lock()

@@ -24,6 +24,7 @@ const (
 	effectPutTail = 5 // effectPutTail has a key, an operation's index, and the length of its tail that is the value.
 	effectDelete  = 6 // effectDelete has a key.
 	effectResults = 7 // effectResults has a result, and the number of consecutive operations that return it.
+	effectEmit    = 8 // effectEmit has the topic and the data of an event.
 
 	effectSetTimer    = 9  // effectSetTimer has a timer's key, and its time in eight bytes.
 	effectCancelTimer = 10 // effectCancelTimer has a timer's key.
@@ -152,7 +153,7 @@ func (in *effectsReader) repeatEntry(ops []statemachine.Op, st statemachine.Stat
 	in.rest, in.wide = in.rest[1:], kind <= effectWideResult
 	first := in.bytes()
 	var value []byte
-	if in.wide || kind == effectPut {
+	if in.wide || kind == effectPut || kind == effectEmit {
 		value = in.bytes()
 	}
 	switch kind {
@@ -180,6 +181,10 @@ func (in *effectsReader) repeatEntry(ops []statemachine.Op, st statemachine.Stat
 	case effectResults:
 		for range in.number(len(ops) - r.Len()) {
 			r.Add(first)
+		}
+	case effectEmit:
+		if !in.failed {
+			statemachine.Emit(st, string(first), value)
 		}
 	case effectWideResult:
 		r.Add(value)

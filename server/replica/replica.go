@@ -183,6 +183,7 @@ type Replica struct {
 	timings
 
 	hasReads   bool // hasReads is set if the application can answer reads without ordering.
+	readsPast  bool // readsPast is set if it can also answer them as of an earlier batch.
 	backups    backupService
 	complaints atomic.Uint64
 	skipped    atomic.Uint64 // skipped counts ordered groups whose clients lacked the right to submit them.
@@ -264,6 +265,7 @@ func (r *Replica) build() error {
 		}
 	}
 	_, r.hasReads = sm.(statemachine.Reader)
+	_, r.readsPast = sm.(statemachine.PastReader)
 	build := r.buildDurable
 	if r.cfg.Durability == config.Memory {
 		build = r.buildMemory

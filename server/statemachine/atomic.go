@@ -28,20 +28,25 @@ func Atomically(st State, f func(st State) error) error {
 		return u.Atomically(func() error { return f(st) })
 	}
 	r := &recorder{State: st}
-	return r.Atomically(func() error { return f(r) })
+	err := r.Atomically(func() error { return f(r) })
+	for _, emit := range r.emits {
+		emit()
+	}
+	return err
 }
 
 // A recorder makes an Undoer of a state that is not one, such as a map in an application's tests.
 type recorder struct {
 	State
 	undo    []func() // restores what each change has overwritten, oldest first
+	emits   []func() // passes on the events, which are held back until the outermost call has ended
 	refused bool     // whether the innermost call of Atomically has run out of room
 }
 
 func (r *recorder) unwrap() View { return r.State }
 
 func (r *recorder) Atomically(f func() error) error {
-	mark, outer := len(r.undo), r.refused
+	mark, emitted, outer := len(r.undo), len(r.emits), r.refused
 	r.refused = false
 	keep := false
 	defer func() {
@@ -49,7 +54,7 @@ func (r *recorder) Atomically(f func() error) error {
 			for _, undo := range slices.Backward(r.undo[mark:]) {
 				undo()
 			}
-			r.undo = r.undo[:mark]
+			r.undo, r.emits = r.undo[:mark], r.emits[:emitted]
 		}
 		r.refused = outer
 	}()
@@ -66,6 +71,11 @@ func (r *recorder) Put(key, value []byte) bool {
 	ok := r.State.Put(key, value)
 	r.refused = r.refused || !ok
 	return ok
+}
+
+func (r *recorder) Emit(topic string, data []byte) {
+	data = bytes.Clone(data)
+	r.emits = append(r.emits, func() { Emit(r.State, topic, data) })
 }
 
 func (r *recorder) Delete(key []byte) {
