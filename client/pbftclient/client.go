@@ -16,6 +16,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -124,8 +125,8 @@ type Client struct {
 	//
 	// Files. A request passes through call.go, session.go, send.go, receive.go and tally.go. When and where to
 	// send it again is decided in retry.go, loss.go, budget.go, throttle.go and detour.go. The streams are managed
-	// in conn.go and streams.go, and the members are tracked in confirm.go and follow.go. Reads are in read.go,
-	// and outcome queries in query.go.
+	// in conn.go and streams.go, and the members are tracked in confirm.go and follow.go. Reads are in read.go
+	// and pinned.go, and outcome queries in query.go.
 
 	o        Options
 	log      *slog.Logger
@@ -141,6 +142,7 @@ type Client struct {
 	waited   atomic.Bool   // set once reads no longer wait for the first connections; see awaitReplicas
 	asking   chan struct{} // a semaphore that limits the concurrent calls of nextNumber
 	waiters  sync.Pool     // idle *waiter values
+	feeds    *feed.Hub     // serves the followers; it has a lock of its own
 
 	// mu guards the fields below, and the mutable fields of all sessions and conns.
 	mu          sync.Mutex
@@ -197,6 +199,7 @@ func New(o Options) (*Client, error) {
 		c.streams.hold = firstHold
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.feeds = feed.NewHub(c.ctx, feedSource{c}, ErrClosed)
 	c.know(known)
 	c.confirm = confirmation{wake: make(chan struct{}, 1), wanted: c.membersCanChange()}
 	for i := range o.Replicas {
@@ -306,6 +309,7 @@ func (c *Client) Close() error {
 	c.mu.Unlock()
 	finished(ended)
 	c.cancel()
+	c.feeds.Wait()
 	c.wg.Wait()
 	for _, k := range c.conns {
 		if !k.absent() {

@@ -43,7 +43,8 @@ type reading struct {
 	answers []readAnswer
 	begun   int64
 	hedged  bool // set once all available replicas have been asked
-	only    bool // set if the read must not fall back on ordering; see Session.TryRead
+	goal    readGoal
+	pinning *pinning // nil unless the answers are being counted by batch
 }
 
 // readings is a pool of empty *reading values.
@@ -62,14 +63,17 @@ type readAnswer struct {
 	result  []byte
 	full    bool // set if the answer includes the result, and not just its digest
 	order   bool // set if the replica cannot answer without ordering
+	hasN    bool // set if the replica has said which batch its result reflects
+	n       uint64
 }
 
 // Read returns the result of an operation that does not change the state, such as a get. It is linearizable,
 // like [Session.Submit]: the result reflects every operation that was answered, to any client, before Read was
 // called.
 //
-// Read normally does not order the operation. If no quorum of replicas gives the same answer, it falls back on
-// ordering, and Result.N is then the batch that executed the operation. Read returns the same errors as Submit.
+// Read normally does not order the operation. If no quorum of replicas gives the same answer, and the application
+// cannot answer as of one batch either, it falls back on ordering. Result.N is then the batch that executed the
+// operation. Read returns the same errors as Submit.
 func (s *Session) Read(ctx context.Context, op []byte) (Result, error) {
 	w := s.c.newWaiter()
 	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
@@ -90,7 +94,7 @@ func (s *Session) TryRead(ctx context.Context, op []byte) (r Result, ok bool, er
 	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
 	c.mu.Lock()
 	c.clock = c.now()
-	if !s.tryRead(ctx, &w.Call, true) {
+	if !s.tryRead(ctx, &w.Call, readGoal{kind: orFail}) {
 		w.Err = errOrder
 		w.done <- struct{}{}
 	}
@@ -151,22 +155,30 @@ func (c *Client) announce() {
 func (c *Client) quorum() int { return protocol.Quorum(c.n) }
 
 // tryRead starts a read, preferring the nearest replicas that have not been late recently. It returns false if
-// the read cannot be started, for example because too few replicas are available. If only is set, the read does
-// not fall back on ordering.
-func (s *Session) tryRead(ctx context.Context, call *Call, only bool) bool {
+// the read cannot be started, for example because too few replicas are available.
+func (s *Session) tryRead(ctx context.Context, call *Call, goal readGoal) bool {
 	c := s.c
 	if !c.settled || c.closed || len(call.Op) > c.terms.operation {
 		return false
 	}
 	r := readings.Get().(*reading)
-	r.id, r.epoch, r.s, r.call, r.ctx, r.op, r.begun, r.only =
-		random(), c.epoch, s, call, ctx, bytes.Clone(call.Op), c.clock, only
+	r.id, r.epoch, r.s, r.call, r.ctx, r.op, r.begun, r.goal =
+		random(), c.epoch, s, call, ctx, bytes.Clone(call.Op), c.clock, goal
 	call.Result, call.Err, call.Number = Result{}, nil, 0
-	if !c.askThrough(r) && !c.askReplicas(r, c.quorum()) {
-		return false
+	var asked bool
+	switch goal.kind {
+	case givenBatch:
+		r.hedged, r.pinning = true, new(pinning)
+		asked = c.pin(r, goal.at)
+	case latestBatch:
+		asked = c.askReplicas(r, c.quorum())
+	default:
+		asked = c.askThrough(r) || c.askReplicas(r, c.quorum())
 	}
-	c.reads[r.id] = r
-	return true
+	if asked {
+		c.reads[r.id] = r
+	}
+	return asked
 }
 
 // askThrough sends a read to the replica that forwards vouchers. It returns false if there is no such replica,
@@ -235,30 +247,34 @@ func (c *Client) askOthers(r *reading) {
 // onRead counts a replica's answer.
 func (c *Client) onRead(k *conn, x *wire.ReadAnswer, ended []*Call) []*Call {
 	r := c.reads[x.ID]
-	if r == nil || r.asked&(1<<k.index) == 0 || r.answered(k.index) {
+	switch {
+	case r == nil, x.Pinned && r.pinning == nil, !x.Pinned && (r.asked&(1<<k.index) == 0 || r.answered(k.index)):
 		return ended
-	}
-	if r.epoch != c.epoch { // the client knows the quorums of one epoch only
+	case r.epoch != c.epoch: // the client knows the quorums of one epoch only
+		r.pinning = nil
 		return c.order(r, ended)
+	case x.Pinned:
+		return c.onPinned(k, r, x, ended)
 	}
 	a := readAnswer{replica: k.index, digest: x.Digest, result: x.Result, order: x.Order || x.Epoch != r.epoch}
-	if a.full = x.Digest.IsZero() && !a.order; a.full {
+	a.full = x.Digest.IsZero() && !a.order
+	a.n, a.hasN = x.N, !a.order && r.through == nil && k.info.ReadsAt
+	if a.full {
 		a.digest = c.cluster.ValueDigest(a.result)
 	}
 	r.answers = append(r.answers, a)
 	most, full := r.agreed()
 	switch need := c.quorum(); {
-	case most >= need && full != nil:
-		delete(c.reads, r.id)
-		defer r.release()
-		r.call.Result = Result{View: c.view, Value: full.result}
-		return append(ended, r.call)
+	case most >= need && full != nil && !r.goal.namesBatch():
+		return c.finishRead(r, 0, full.result, ended)
 	case r.through == k: // this replica sends its own answer last, so no more vouchers will arrive
 		if !x.Order {
 			c.useAllStreams("a read lacks vouchers")
 		}
 		return c.order(r, ended)
 	case r.through != nil, len(r.answers) < need:
+	case r.pinning != nil, c.canPin(r):
+		return c.settlePinned(r, ended)
 	case !r.hedged:
 		c.askOthers(r)
 		fallthrough
@@ -268,6 +284,17 @@ func (c *Client) onRead(k *conn, x *wire.ReadAnswer, ended []*Call) []*Call {
 		}
 	}
 	return ended
+}
+
+// finishRead ends a read with its result, which is that as of batch n if the caller has asked for the batch.
+func (c *Client) finishRead(r *reading, n uint64, result []byte, ended []*Call) []*Call {
+	delete(c.reads, r.id)
+	defer r.release()
+	r.call.Result = Result{View: c.view, Value: result}
+	if r.goal.namesBatch() {
+		r.call.Result.N = n
+	}
+	return append(ended, r.call)
 }
 
 func (r *reading) answered(replica int) bool {
@@ -309,12 +336,12 @@ func (c *Client) unanswered(r *reading) (count int) {
 	return count
 }
 
-// order falls back on ordering a read, or ends it if it came from TryRead. Ordering happens on a new goroutine,
+// order falls back on ordering a read, or ends it if its goal forbids that. Ordering happens on a new goroutine,
 // because it may have to wait for room in the window.
 func (c *Client) order(r *reading, ended []*Call) []*Call {
 	delete(c.reads, r.id)
-	if r.only {
-		r.call.Err = errOrder
+	if r.goal.kind != orOrder {
+		r.call.Err = c.failure(r)
 		return append(ended, r.call)
 	}
 	c.wg.Go(func() { finished(r.s.order(r.ctx, nil, []*Call{r.call})) })
@@ -335,7 +362,7 @@ func (c *Client) lookAtReads(now int64, ended []*Call) []*Call {
 			c.markSlow(r, now)
 			c.askOthers(r)
 		}
-		if age > c.lateAfter() || r.through != nil && !r.through.up {
+		if age > c.lateAfter()+r.goal.slack || r.through != nil && !r.through.up {
 			ended = c.order(r, ended)
 		}
 	}

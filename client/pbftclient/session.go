@@ -67,7 +67,7 @@ func (s *Session) start(ctx context.Context, number *uint64, calls []*Call) (end
 	c.clock = c.now()
 	var rest []*Call
 	for _, call := range calls {
-		if !call.Read || !s.tryRead(ctx, call, false) {
+		if !call.Read || !s.tryRead(ctx, call, readGoal{kind: orOrder}) {
 			rest = append(rest, call)
 		}
 	}

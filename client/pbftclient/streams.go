@@ -71,6 +71,9 @@ type streams struct {
 	hold    time.Duration // the minimum time to stay in the direct phase
 	lost    time.Duration // the total time that callers have waited before giving up
 
+	// needsAll is set once the client has made a read that one stream cannot answer; see preparePinned.
+	needsAll bool
+
 	// served is set once through has forwarded a valid voucher, which shows that it has read the tickets and
 	// everything that was sent before them.
 	served bool
@@ -109,6 +112,9 @@ func (c *Client) chooseStreams(now, oldest int64) {
 
 // wantsOneStream reports whether the client should switch to one stream. load is the number of calls in flight.
 func (c *Client) wantsOneStream(load int) bool {
+	if c.streams.needsAll {
+		return false
+	}
 	k, isPrimary := c.target()
 	if !c.settled || !isPrimary || !k.vouches() || c.questions > 0 || len(c.sessions) > maxVouchedSessions {
 		return false

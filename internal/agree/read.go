@@ -59,6 +59,9 @@ func (r *Read[S]) From(v Voters, floor uint64) (n uint64, result S, ok bool) {
 	return 0, result, false
 }
 
+// Heard returns the replicas that have answered from their current state.
+func (r *Read[S]) Heard() Set { return r.first.Heard() }
+
 // Answered returns the replicas that have given a result as of batch n.
 func (r *Read[S]) Answered(n uint64) (s Set) {
 	for _, a := range r.answers {

@@ -98,7 +98,9 @@ type Entry struct {
 const entryOverhead = 192
 
 // Bytes returns the approximate size of the entry, in bytes.
-func (e *Entry) Bytes() int { return entryOverhead + len(e.Client) + len(e.Op) + len(e.Topic) + len(e.Value) }
+func (e *Entry) Bytes() int {
+	return entryOverhead + len(e.Client) + len(e.Op) + len(e.Topic) + len(e.Value)
+}
 
 // sameSubject reports whether two entries are equal, apart from their values.
 func (e *Entry) sameSubject(o *Entry) bool {

@@ -38,7 +38,7 @@ func (s *saver) chooseEntries(w *save) {
 	}
 	w.entries, w.added = slices.Concat(s.unsaved, later), int64(w.bytes)
 	if keep := s.e.cfg.HistoryKeep; keep >= 0 && w.added > keep {
-		size := func(x *LogEntry) int64 { return batchOverhead + int64(x.Header.Bytes) }
+		size := func(x *LogEntry) int64 { return batchOverhead + int64(x.Header.Bytes) + int64(x.outputsCharge()) }
 		if last := len(w.entries) - 1; last >= 0 {
 			keep = max(keep, size(w.entries[last]))
 		}
@@ -74,6 +74,8 @@ func (s *saver) trimTo(history []span) *PendingSave {
 		p.err = cmp.Or(
 			p.save.DeleteRange(keyOf(nil, tableHistory, from), keyOf(nil, tableHistory, to)),
 			p.save.DeleteRange(keyOf(nil, tableBodies, from), keyOf(nil, tableBodies, to)),
+			// An older program does not trim this table, so there may be outputs from before the history.
+			p.save.DeleteRange(keyOf(nil, tableOutputs, 0), keyOf(nil, tableOutputs, to)),
 			p.disk.put(p.save, &s.e.cfg),
 		)
 	}

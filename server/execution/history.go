@@ -1,6 +1,7 @@
 package execution
 
 import (
+	"cmp"
 	"iter"
 	"math"
 
@@ -15,6 +16,8 @@ type history struct {
 	limit, bytes int
 	unsavedFrom  uint64      // entries from this batch on are not on disk yet and must be kept
 	spillFrom    uint64      // the first batch that saver.spill has not looked at
+	outputs      int         // the part of bytes that is charged for results and events
+	shedFrom     uint64      // the first batch that shedOutputs has not looked at
 	entries      []*LogEntry // in ascending order of N, without gaps
 	byDigest     map[crypto.Digest]*LogEntry
 }
@@ -29,6 +32,7 @@ type LogEntry struct {
 
 	batch    *message.Batch // nil for the null batch
 	outcomes []byte         // one for each request; see outcomeOf
+	outputs  []byte         // the results and events, or nil if they are not in memory; see history_outputs.go
 	place    logPlace       // the body's location in the log, if the entry is from disk or spilled (see disk_spill.go)
 }
 
@@ -45,7 +49,7 @@ const (
 )
 
 func (x *LogEntry) size() int {
-	s := entryOverhead + 2*len(x.outcomes)
+	s := entryOverhead + 2*len(x.outcomes) + x.outputsCharge()
 	if x.batch != nil {
 		s += len(x.batch.Body) + 128*len(x.batch.Groups)
 	}
@@ -56,7 +60,9 @@ func (h *history) add(x *LogEntry) {
 	h.entries = append(h.entries, x)
 	h.byDigest[x.Digest] = x
 	h.bytes += x.size()
+	h.outputs += x.outputsCharge()
 	h.trim()
+	h.shedOutputs()
 }
 
 // trim removes the oldest entries while the history exceeds its limit.
@@ -73,6 +79,7 @@ func (h *history) trim() {
 func (h *history) dropOldest() {
 	old := takeFirst(&h.entries)
 	h.bytes -= old.size()
+	h.outputs -= old.outputsCharge()
 	delete(h.byDigest, old.Digest)
 }
 
@@ -98,10 +105,11 @@ func (e *Engine) batches(from uint64, bodies bool) iter.Seq[*LogEntry] {
 				to = min(to, held[0].Header.N)
 			}
 			if from < to {
-				s.readErr = s.scan(from, to, bodies, func(x *LogEntry) bool {
+				err := s.scan(from, to, bodies, func(x *LogEntry) bool {
 					more = yield(x)
 					return more
 				})
+				s.readErr = cmp.Or(s.readErr, err) // The caller may have failed to read as well.
 			}
 		}
 		for i := 0; more && i < len(held); i++ {

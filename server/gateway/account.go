@@ -12,6 +12,7 @@ type account struct {
 	handles atomic.Int64 // handles counts the sessions on its streams.
 	bodies  atomic.Int64 // bodies is the size of its requests that are being handled, in bytes.
 	replies atomic.Int64 // replies is the size of the replies that are queued for it, in bytes.
+	pages   atomic.Int64 // pages is the size of the large pages that its followers have yet to take, in bytes.
 }
 
 // accounts holds an account for each client name that has made a call. Their number is bounded by the grants.

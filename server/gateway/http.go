@@ -23,6 +23,7 @@ import (
 	"github.com/pbft-go/pbft/docs"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/crowd"
+	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
 )
@@ -42,6 +43,7 @@ type route struct {
 	method string
 	rpc    string            // rpc is the gRPC method whose policy applies to a POST.
 	plain  http.HandlerFunc  // plain is the handler, or nil if the route calls a service method.
+	stream http.HandlerFunc  // stream is like plain, but is called only after the checks of a service call.
 	legacy bool              // legacy is set if any Content-Type and any query are accepted.
 	params map[string]uint64 // params maps each path or query parameter to its maximum, or to anyText.
 }
@@ -66,6 +68,8 @@ func (s *Server) newHTTPHandler() (*httpHandler, error) {
 			legacy: true},
 		"/v1/submit":           {method: http.MethodPost, rpc: pbftv1.ClientService_Submit_FullMethodName},
 		"/v1/read":             {method: http.MethodPost, rpc: pbftv1.ReadService_Read_FullMethodName},
+		"/v1/follow/log":       s.following.route(feed.Log),
+		"/v1/follow/events":    s.following.route(feed.Events),
 		"/v1/configuration":    get(nil),
 		"/v1/status":           get(nil),
 		"/v1/log":              get(map[string]uint64{"from": math.MaxUint64, "limit": math.MaxUint32}),
@@ -183,6 +187,10 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if err := rt.checkParams(r.URL, params); err != nil {
 		writeError(w, err)
+		return
+	}
+	if rt.stream != nil {
+		rt.stream(w, r)
 		return
 	}
 	u := *r.URL

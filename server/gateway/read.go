@@ -15,39 +15,81 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// read answers a read from a client that compares the answers of a quorum itself. It does not block.
+// A queryAnswerer is a Backend that can tell the application who is reading, and can answer as of a given batch.
+type queryAnswerer interface {
+	// AnswerQuery is like Backend.AnswerReads for a single read. The answer has the result, never just its digest.
+	AnswerQuery(caller string, q wire.ReadQuery, answer func(wire.ReadAnswer))
+}
+
+// smallResult is the size, in bytes, up to which a pinned read gets the result even if it asks for the digest. That
+// costs little, and spares the client from waiting for one particular replica.
+const smallResult = 4 << 10
+
+// read answers a read from a client that compares the replicas' answers itself. It blocks only to catch up before it
+// denies a pinned read.
 func (t *stream) read(q *wire.ReadQuery) {
-	out := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true}
+	refusal := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true, N: q.At, Pinned: q.Pinned}
 	h := t.handles[q.Handle]
+	if h == nil || t.s.checkOp("op", len(q.Op)) != nil {
+		t.out.addRead(refusal) // When the client submits it for ordering, the refusal gives the reason.
+		return
+	}
 	// Check the right for each read, because no later execution would notice that it has been revoked.
-	if h == nil || t.mayListen(h.key.client) != nil || t.s.checkOp("op", len(q.Op)) != nil {
-		t.out.addRead(out) // When the client submits it for ordering, the refusal gives the reason.
-		return
+	err := t.mayListen(h.key.client)
+	if err != nil && q.Pinned { // A pinned read is never ordered, so this is the client's only explanation.
+		var reason pbftv1.RefusalReason
+		reason, err = t.authorize(func() error { return t.mayListen(h.key.client) })
+		refusal.Denied = err != nil && reason == pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED
 	}
-	if q.Vouched {
-		t.s.reads.begin(slices.Clone(q.Op), q.ID, h.tickets, func(r *quorumRead, ok bool) {
-			if !ok {
-				t.out.addRead(out)
-				return
-			}
-			out.Epoch, out.Result, out.Order = r.epoch, r.result, false
-			for i := range r.vouchers {
-				r.vouchers[i].Handle, r.vouchers[i].Read = out.Handle, out.ID
-			}
-			t.out.addRead(out, r.vouchers...)
-		})
-		return
+	backend, answersQueries := t.s.backend.(queryAnswerer)
+	query := *q
+	query.Op = slices.Clone(q.Op)
+	switch {
+	case err != nil, q.Pinned && (q.Vouched || !answersQueries):
+		t.out.addRead(refusal)
+	case q.Vouched:
+		t.readVouched(&query, h.tickets)
+	case answersQueries:
+		digestOnly := q.Digest
+		backend.AnswerQuery(request.NameOf(h.key.client), query, func(a wire.ReadAnswer) { t.sendRead(a, digestOnly) })
+	default:
+		t.readPlain(&query)
 	}
-	t.s.backend.AnswerReads(t.s.index, [][]byte{slices.Clone(q.Op)}, func(_ int, epoch uint64, result []byte, ok bool) {
+}
+
+// sendRead queues the answer to a read, with the digest in place of the result if that is all the client needs.
+func (t *stream) sendRead(a wire.ReadAnswer, digestOnly bool) {
+	if digestOnly && !a.Order && (!a.Pinned || len(a.Result) > smallResult) {
+		a.Digest, a.Result = t.s.cluster.ValueDigest(a.Result), nil
+	}
+	t.out.addRead(a)
+}
+
+// readPlain answers a read through a backend that is not a queryAnswerer. It retains q.Op.
+func (t *stream) readPlain(q *wire.ReadQuery) {
+	out, digestOnly := wire.ReadAnswer{Handle: q.Handle, ID: q.ID}, q.Digest
+	t.s.backend.AnswerReads(t.s.index, [][]byte{q.Op}, func(_ int, epoch uint64, result []byte, ok bool) {
 		out.Epoch, out.Order = epoch, !ok
-		switch {
-		case !ok:
-		case q.Digest:
-			out.Digest = t.s.cluster.ValueDigest(result)
-		default:
+		if ok {
 			out.Result = result
 		}
-		t.out.addRead(out)
+		t.sendRead(out, digestOnly)
+	})
+}
+
+// readVouched answers a read together with the vouchers of the other replicas. It retains q.Op.
+func (t *stream) readVouched(q *wire.ReadQuery, tickets []wire.Ticket) {
+	out := wire.ReadAnswer{Handle: q.Handle, ID: q.ID, Order: true}
+	t.s.reads.begin(q.Op, q.ID, tickets, func(r *quorumRead, ok bool) {
+		if !ok {
+			t.out.addRead(out)
+			return
+		}
+		out.Epoch, out.Result, out.Order = r.epoch, r.result, false
+		for i := range r.vouchers {
+			r.vouchers[i].Handle, r.vouchers[i].Read = out.Handle, out.ID
+		}
+		t.out.addRead(out, r.vouchers...)
 	})
 }
 

@@ -94,6 +94,7 @@ type Server struct {
 	vouching      *vouching             // vouching issues vouchers for the clients of other replicas.
 	subscriptions *subscriptions        // subscriptions collects vouchers for this replica's clients.
 	reads         *quorumReads
+	following     *followService
 
 	accounts        accounts
 	passes          passes
@@ -140,6 +141,7 @@ func New(o Options, b Backend) (*Server, error) {
 	s.setConfig(o.Config)
 	s.members.Store(&[]int{o.Index})
 	s.vouching, s.subscriptions, s.reads = newVouching(s), newSubscriptions(s), newQuorumReads(s)
+	s.following = &followService{s: s}
 	s.lastRead.Store(uint64(time.Now().UnixMicro()))
 	if err := s.newGRPC(); err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
@@ -216,6 +218,7 @@ func (s *Server) newGRPC() error {
 	pbftv1.RegisterReceiptServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterReadServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterTraceServiceServer(s.grpc, traceService{s: s})
+	pbftv1.RegisterFollowServiceServer(s.grpc, s.following)
 	pbftv1.RegisterHandoverServiceServer(s.grpc, &handoverService{s: s})
 	return s.registerGeneric()
 }

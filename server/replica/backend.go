@@ -28,6 +28,8 @@ func (b backend) Info() wire.ServerInfo {
 		MaxOperationBytes: b.gateway.MaxOperationBytes(),
 		Normal:            status == message.Normal,
 		Reads:             b.hasReads,
+		ReadsAt:           true,
+		PastReads:         b.readsPast,
 	}
 }
 

@@ -121,3 +121,19 @@ func (c *recorder) Read(op []byte, st statemachine.View, b []byte) (result []byt
 	}
 	return c.application.Read(op, st, b)
 }
+
+// ReadAt implements statemachine.PastReader.
+func (c *recorder) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
+	if c.stale {
+		return b, false
+	}
+	return c.application.ReadAt(n, op, st, b)
+}
+
+// Emit implements statemachine.Emitter. Events are among the effects, so that followers still get them after a restart.
+func (s *recordingState) Emit(topic string, data []byte) {
+	if s.begin(effectEmit, []byte(topic), len(data)) {
+		s.buf = appendSized(s.buf, data)
+	}
+	statemachine.Emit(s.State, topic, data)
+}

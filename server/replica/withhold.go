@@ -13,7 +13,7 @@ import (
 
 // A replica whose state may be wrong serves nothing that is derived from that state. Only the executor has the state,
 // and every way out of it checks withheld: both what the executor sends through its outlet, and what callers fetch
-// through askExecutor and AnswerReads.
+// through askExecutor, AnswerReads, AnswerQuery and Follow.
 
 // sealRemedy tells the operator how to recover if no quorum of replicas has the same state.
 const sealRemedy = "stop all replicas, correct the program, and continue with \"pbftd seal\" (docs/recovery.md)"
@@ -112,22 +112,38 @@ type guardedReader struct {
 type hosted interface {
 	statemachine.StateMachine
 	statemachine.Restorer
-	statemachine.Reader
+	statemachine.PastReader
 	statemachine.Versioned
 }
 
 // Read implements statemachine.Reader.
 func (g *guardedReader) Read(op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	defer func() {
-		v := recover()
-		if v == nil {
-			return
-		}
-		result, ok = append(b, failedRead...), true
-		if now := time.Now(); now.Sub(g.logged) >= logInterval {
-			g.logged = now
-			g.log.Error("the application panicked in a read", "panic", fmt.Sprint(v), "stack", string(debug.Stack()))
+		if g.report(recover()) {
+			result, ok = append(b, failedRead...), true
 		}
 	}()
 	return g.hosted.Read(op, st, b)
+}
+
+// ReadAt implements statemachine.PastReader.
+func (g *guardedReader) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
+	defer func() {
+		if g.report(recover()) {
+			result, ok = append(b, failedRead...), true
+		}
+	}()
+	return g.hosted.ReadAt(n, op, st, b)
+}
+
+// report logs what a read has panicked with, and returns false if it has not panicked.
+func (g *guardedReader) report(panicked any) bool {
+	if panicked == nil {
+		return false
+	}
+	if now := time.Now(); now.Sub(g.logged) >= logInterval {
+		g.logged = now
+		g.log.Error("the application panicked in a read", "panic", fmt.Sprint(panicked), "stack", string(debug.Stack()))
+	}
+	return true
 }

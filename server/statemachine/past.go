@@ -13,8 +13,8 @@ type PastReader interface {
 	// batches without operations, so n may be a number that the application has never seen.
 	//
 	// ReadAt reports false if it no longer knows the answer, or cannot answer op at all. How far back it can answer
-	// may differ between replicas, but all replicas that report true must give the same bytes. If Apply has not
-	// been called since batch n, the replica may call Read instead.
+	// may differ between replicas, but all replicas that report true must give the same bytes. If ReadAt reports
+	// false and Apply has not been called since batch n, the replica calls Read instead.
 	ReadAt(n uint64, op []byte, st View, b []byte) (result []byte, ok bool)
 }
 
@@ -26,14 +26,15 @@ type Emitter interface {
 }
 
 // Emit publishes an event, which clients receive by following the application's events. The topic says what the
-// event is about, such as "transfer". Emit copies data, and does nothing unless st is an [Emitter].
+// event is about, such as "transfer". Emit copies data, and does nothing unless st is an [Emitter]. Only Apply may
+// emit events, and a call of [Atomically] that fails takes back those that it has emitted.
 //
 // Events are not part of the state. Replicas keep them with the history of executed batches, and a client accepts
 // an event only if f+1 replicas report it. Like results, events must therefore be deterministic. If a topic is
 // longer than MaxTopic, followers receive its first MaxTopic bytes. If data is longer than MaxFollowed, they receive
-// only its size and digest.
+// only its size and digest. Topics must be UTF-8; invalid bytes become U+FFFD.
 func Emit(st State, topic string, data []byte) {
-	if e, ok := st.(Emitter); ok {
+	if e, ok := find[Emitter](st); ok {
 		e.Emit(topic, data)
 	}
 }

@@ -1,0 +1,139 @@
+package pbftclient
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/feed"
+)
+
+// A Position is a place in the log or among the application's events. It means the same at every replica, so a
+// follower can store it and resume there later, with any client. The zero value is the beginning.
+type Position struct {
+	Batch uint64 // Batch is the sequence number of a batch.
+	Index uint32 // Index counts the batch's operations, or its events, from 0.
+}
+
+// ParsePosition parses the result of [Position.String], such as "12.3". A batch number alone stands for the
+// beginning of that batch.
+func ParsePosition(text string) (Position, error) {
+	p, err := feed.ParsePosition(text)
+	return Position(p), err
+}
+
+// String returns the position in the form "12.3".
+func (p Position) String() string { return feed.Position(p).String() }
+
+// Next returns the position from which to resume after the entry or event at p.
+func (p Position) Next() Position { return Position(feed.Position(p).Next()) }
+
+// Compare returns -1, 0 or 1, depending on whether p is before, at or after o.
+func (p Position) Compare(o Position) int { return feed.Position(p).Compare(feed.Position(o)) }
+
+// An Entry is an executed operation with its result. Its slices are shared with other followers, and must not be
+// modified.
+type Entry struct {
+	Position Position
+	Time     time.Time // Time is the agreed time of the batch.
+	Client   string
+	Number   uint64
+	Op       []byte
+	Result   []byte
+
+	// NoResult is set if the operation was executed, but too few replicas know its result. That is so for operations
+	// that an earlier release has executed.
+	NoResult bool
+	// Omitted describes a result that is larger than 4 MiB, and is otherwise nil. Result is then empty.
+	Omitted *Omitted
+}
+
+// An Event is something that the application has published with statemachine.Emit. Data is shared with other
+// followers, and must not be modified.
+type Event struct {
+	Position Position
+	Time     time.Time // Time is the agreed time of the batch.
+	Topic    string
+	Data     []byte
+
+	// Omitted describes data that is larger than 4 MiB, and is otherwise nil. Data is then empty.
+	Omitted *Omitted
+}
+
+// Omitted stands for a value that was too large for the history.
+type Omitted struct {
+	Size   uint64        // Size is the size of the value in bytes.
+	Digest crypto.Digest // Digest is the value digest, as in Result.Digest.
+}
+
+func omitted(e *feed.Entry) *Omitted {
+	if e.Size == 0 {
+		return nil
+	}
+	return &Omitted{e.Size, e.Digest}
+}
+
+// FollowLog returns an iterator over the executed operations and their results, in order, from the given position
+// on. At the end of the log, it waits for more. If the client has a key, it needs [RightRead].
+//
+// Every entry is yielded exactly once, after f+1 replicas have confirmed it, so a faulty replica can neither add,
+// drop nor delay one. The iterator carries on through restarts, view changes and changes of the members. It fetches
+// only a bounded amount ahead of its caller, who may be as slow as it likes.
+//
+// If the replicas no longer retain some batches, the iterator yields a [*GapError] and continues after them. Any
+// other error ends the iteration: it is the context's error, [ErrClosed], or a [*RefusedError]. To resume, call
+// FollowLog again with the last entry's Position.Next().
+func (c *Client) FollowLog(ctx context.Context, from Position) iter.Seq2[Entry, error] {
+	return followFeed(ctx, c, feed.Log, from, func(e *feed.Entry) Entry {
+		return Entry{
+			Position: Position(e.Position), Time: time.UnixMicro(e.TimeUS), Client: e.Client, Number: e.Number,
+			Op: e.Op, Result: e.Value, NoResult: e.NoResult, Omitted: omitted(e),
+		}
+	})
+}
+
+// FollowEvents is like [Client.FollowLog] for the events that the application emits. Batches that an earlier release
+// has executed count as a gap, because it did not record events.
+func (c *Client) FollowEvents(ctx context.Context, from Position) iter.Seq2[Event, error] {
+	return followFeed(ctx, c, feed.Events, from, func(e *feed.Entry) Event {
+		return Event{
+			Position: Position(e.Position), Time: time.UnixMicro(e.TimeUS), Topic: e.Topic, Data: e.Value,
+			Omitted: omitted(e),
+		}
+	})
+}
+
+// followFeed yields the entries of a feed, converted to T.
+func followFeed[T any](
+	ctx context.Context, c *Client, kind feed.Kind, from Position, convert func(*feed.Entry) T,
+) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		var none T
+		for page, err := range c.feeds.Pages(ctx, kind, feed.Position(from)) {
+			if err == nil && page.Gap {
+				err = &GapError{First: page.From.Batch, Last: page.Next.Batch - 1}
+			}
+			if err != nil && !yield(none, err) {
+				return
+			}
+			for i := range page.Entries {
+				if !yield(convert(&page.Entries[i]), nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// AwaitBatch waits until f+1 replicas have executed batch n, and returns the newest batch of which that is true. With
+// an n of 0, it returns such a batch as soon as f+1 replicas have answered. That batch is not necessarily the
+// cluster's latest; [Client.ReadLatest] finds one that is. All callers share one stream to each replica.
+func (c *Client) AwaitBatch(ctx context.Context, n uint64) (head uint64, err error) {
+	head, err = c.feeds.AwaitHead(ctx, n)
+	if err != nil {
+		return 0, fmt.Errorf("waiting for batch %d: %w", n, err)
+	}
+	return head, nil
+}

@@ -1,0 +1,102 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/wire"
+)
+
+// streamBytes is the amount of data after which a replica ends a stream of pages, so that the client has to ask for
+// more. gRPC would otherwise buffer a whole flow-control window from each replica for a follower that is slow.
+const streamBytes = 2 << 20
+
+var errNotConfirmed = errors.New("the replica is not connected, or has not been confirmed as a member")
+
+// feedSource connects a feed.Hub to the client's replicas.
+type feedSource struct{ c *Client }
+
+// Members implements feed.Source.
+func (s feedSource) Members(ctx context.Context) (feed.Members, error) {
+	c := s.c
+	if err := c.awaitTerms(ctx); err != nil {
+		return feed.Members{}, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.checkRefusal(ctx); err != nil {
+		return feed.Members{}, err
+	}
+	if c.outdated {
+		return feed.Members{}, invalid("the cluster's members have changed, and a client without a key cannot follow " +
+			"that; create a new client from a current configuration")
+	}
+	return feed.Members{Voters: c.voters, Epoch: c.epoch, Recheck: c.arrived}, nil
+}
+
+// Stream implements feed.Source.
+func (s feedSource) Stream(
+	ctx context.Context, m feed.Members, replica int, kind feed.Kind, from feed.Position, take func(feed.Page) bool,
+) error {
+	link, err := s.link(m.Epoch, replica)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := pbftv1.NewFollowServiceClient(link).Follow(ctx, wire.FollowRequest(kind, from, streamBytes))
+	for err == nil {
+		var raw wire.Raw
+		var page feed.Page
+		err = stream.RecvMsg(&raw)
+		if err == nil {
+			page, err = wire.ParsePage(raw.Data, from)
+		}
+		if err == nil && !take(page) {
+			break
+		}
+		from = page.Next
+	}
+	return err
+}
+
+// link returns the connection to a replica. As with replies, pages count only if the replica's session stream shows
+// that a quorum has confirmed the members since the client last lost touch with it.
+func (s feedSource) link(epoch uint64, replica int) (grpc.ClientConnInterface, error) {
+	c := s.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	k := c.conns[replica]
+	if epoch != c.epoch || k.absent() || c.membersCanChange() && !k.up && !k.suspended {
+		return nil, errNotConfirmed
+	}
+	return k.grpc, nil
+}
+
+// Verdict implements feed.Source.
+func (feedSource) Verdict(voters agree.Voters, failures map[int]error) error {
+	var denials agree.Tally[string]
+	var unable agree.Set
+	for replica, err := range failures {
+		if denied(err) {
+			denials.Add(replica, membership.Describe(err))
+		} else if status.Code(err) == codes.Unimplemented {
+			unable = unable.With(replica)
+		}
+	}
+	switch {
+	case voters.Decide(denials.Heard()):
+		return &RefusedError{Reason: "UNAUTHENTICATED", Message: agree.Explain(&denials, voters)}
+	case voters.Decide(unable):
+		return invalid("the replicas run a release that cannot be followed; upgrade them first")
+	}
+	return nil
+}

@@ -1,0 +1,220 @@
+package pbftclient
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/wire"
+)
+
+// While writes go on, the replicas' first answers to a read differ, because each reflects a different batch. The
+// client then pins the read to one batch, and asks all replicas again (docs/protocol.md section 10). agree.Read
+// decides which batch that is, and when a result can be believed.
+
+// A readGoal says what a read must find out, and what happens if it cannot.
+type readGoal struct {
+	kind  readKind
+	at    uint64        // the batch, if kind is givenBatch
+	slack time.Duration // how much longer than usual the read may take
+}
+
+type readKind uint8
+
+const (
+	orOrder     readKind = iota // a current result; otherwise the operation is ordered
+	orFail                      // a current result; otherwise the call ends with errOrder
+	latestBatch                 // a current result, and the batch that it reflects
+	givenBatch                  // the result as of a given batch
+)
+
+// namesBatch reports whether the caller gets the batch along with the result.
+func (g *readGoal) namesBatch() bool { return g.kind >= latestBatch }
+
+// errForgotten ends an attempt at a read that the application cannot answer as of its batch.
+var errForgotten = errors.New("pbftclient: the application cannot answer as of that batch")
+
+// pinning is the state of a read that counts its answers by batch.
+type pinning struct {
+	count   agree.Read[crypto.Digest]
+	counted int          // the number of the read's first answers that are in count
+	values  []readAnswer // the answers to pinned queries that included the result
+	pending []pinnedQuery
+
+	pinned  bool      // set once the replicas have been asked about batch at
+	at      uint64    // the batch that they were asked about last
+	inFull  agree.Set // the replicas that were asked for the result as of at, and not just its digest
+	unknown agree.Set // the replicas whose application cannot answer as of at
+	denied  agree.Set // the replicas that deny the client the right to read
+}
+
+// A pinnedQuery is a query that a replica has yet to answer.
+type pinnedQuery struct {
+	replica int
+	at      uint64
+	inFull  bool
+}
+
+// canPin reports whether it is worth asking about one batch if the first answers to a read differ.
+func (c *Client) canPin(r *reading) bool {
+	return r.goal.namesBatch() ||
+		c.voters.Vouch(c.voters.Where(func(i int) bool { return c.conns[i].up && c.conns[i].info.PastReads }))
+}
+
+// pin asks every replica that has not answered as of batch n yet. It asks f+1 of them for the result, so that one of
+// those is correct, and the others for its digest. It reports whether it has asked any replica.
+func (c *Client) pin(r *reading, n uint64) bool {
+	p := r.pinning
+	p.pinned, p.at, p.inFull, p.unknown = true, n, 0, 0
+	before, answered := len(p.pending), p.count.Answered(n)
+	for rank := range slowRank + 1 {
+		for i := range c.members {
+			k := c.conns[c.members[(int(c.spread%64)+i)%len(c.members)]]
+			if !answered.Has(k.index) && k.rank() == rank {
+				c.askPinned(r, k, n, !c.voters.Vouch(p.inFull))
+			}
+		}
+	}
+	return len(p.pending) > before
+}
+
+// askPinned asks one replica about batch n, if it is available.
+func (c *Client) askPinned(r *reading, k *conn, n uint64, inFull bool) {
+	if !k.up || !k.info.ReadsAt {
+		return
+	}
+	p := r.pinning
+	p.pending = append(p.pending, pinnedQuery{k.index, n, inFull})
+	if inFull {
+		p.inFull = p.inFull.With(k.index)
+	}
+	k.reads = append(k.reads, wire.ReadQuery{Handle: r.s.handle, ID: r.id, Op: r.op, Digest: !inFull, Pinned: true, At: n})
+	k.wakeUp()
+}
+
+// onPinned counts a replica's answer to a pinned query. It ignores an answer that was not asked for.
+func (c *Client) onPinned(k *conn, r *reading, x *wire.ReadAnswer, ended []*Call) []*Call {
+	p := r.pinning
+	i := slices.IndexFunc(p.pending, func(q pinnedQuery) bool { return q.replica == k.index && q.at == x.N })
+	if i < 0 {
+		return ended
+	}
+	p.pending = slices.Delete(p.pending, i, i+1)
+	switch {
+	case x.Order && x.Denied:
+		p.denied = p.denied.With(k.index)
+	case x.Order && x.Unknown && x.N == p.at:
+		p.unknown = p.unknown.With(k.index)
+	case x.Order:
+	case x.Digest.IsZero():
+		a := readAnswer{digest: c.cluster.ValueDigest(x.Result), result: x.Result, full: true}
+		p.values = append(p.values, a)
+		p.count.AddPast(k.index, x.N, a.digest)
+	default:
+		p.count.AddPast(k.index, x.N, x.Digest)
+	}
+	return c.settlePinned(r, ended)
+}
+
+// settlePinned ends a read if its answers suffice or can no longer suffice, and otherwise asks for what it lacks.
+func (c *Client) settlePinned(r *reading, ended []*Call) []*Call {
+	if r.pinning == nil {
+		r.pinning = new(pinning)
+	}
+	p := r.pinning
+	for _, a := range r.answers[p.counted:] {
+		if a.hasN {
+			p.count.AddCurrent(a.replica, a.n, a.digest)
+		}
+	}
+	p.counted = len(r.answers)
+	n, digest, agreed := p.count.Latest(c.voters)
+	if r.goal.kind == givenBatch {
+		n, digest, agreed = p.count.From(c.voters, r.goal.at)
+	}
+	if full := r.withDigest(digest); agreed && full != nil {
+		return c.finishRead(r, n, full.result, ended)
+	}
+	if !r.hedged {
+		c.askOthers(r)
+	}
+	floor, known := p.count.Batch(c.voters)
+	switch {
+	case agreed:
+		c.fetchResult(r, n)
+	case known && (!p.pinned || floor < p.at):
+		c.pin(r, floor)
+	}
+	if !c.mayStillSettle(r, agreed) {
+		return c.order(r, ended)
+	}
+	return ended
+}
+
+// withDigest returns an answer that includes the result with the given digest, or nil.
+func (r *reading) withDigest(d crypto.Digest) *readAnswer {
+	for _, list := range [...][]readAnswer{r.answers, r.pinning.values} {
+		for i := range list {
+			if list[i].full && list[i].digest == d {
+				return &list[i]
+			}
+		}
+	}
+	return nil
+}
+
+// fetchResult asks for a result of which only the digest is known, unless a correct replica is sure to send it.
+func (c *Client) fetchResult(r *reading, n uint64) {
+	p := r.pinning
+	if !p.pinned || n != p.at {
+		p.pinned, p.at, p.inFull, p.unknown = true, n, 0, 0
+	}
+	for i := range (p.count.Answered(n) &^ p.inFull).All() {
+		if !c.voters.Vouch(c.awaited(p, true)) {
+			c.askPinned(r, c.conns[i], n, true)
+		}
+	}
+}
+
+// awaited returns the connected replicas that have yet to answer as of p.at, or to send the result in full.
+func (c *Client) awaited(p *pinning, inFull bool) (s agree.Set) {
+	for _, q := range p.pending {
+		if q.at == p.at && c.conns[q.replica].up && (q.inFull || !inFull) {
+			s = s.With(q.replica)
+		}
+	}
+	return s
+}
+
+// mayStillSettle reports whether a read should wait for more answers. agreed says that it lacks only the result.
+func (c *Client) mayStillSettle(r *reading, agreed bool) bool {
+	p, unanswered := r.pinning, c.unanswered(r)
+	most, _ := r.agreed()
+	switch {
+	case c.voters.Decide(p.denied), !agreed && c.voters.Decide(p.unknown):
+		return false
+	case !r.goal.namesBatch() && unanswered > 0 && most+unanswered >= c.quorum():
+		return true // A quorum may still give equal first answers.
+	case !p.pinned:
+		return p.count.Heard().Len()+unanswered >= c.quorum()
+	case !agreed && r.goal.kind != givenBatch && c.voters.Vouch(p.unknown):
+		return false // The read has other ways to succeed, so it need not wait for a replica that may be faulty.
+	}
+	return unanswered > 0 || c.awaited(p, false) != 0
+}
+
+// failure returns the error for a read that must not be ordered, and has found no result.
+func (c *Client) failure(r *reading) error {
+	p := r.pinning
+	switch {
+	case p == nil || !r.goal.namesBatch():
+	case c.voters.Decide(p.denied):
+		return &RefusedError{Reason: "UNAUTHENTICATED",
+			Message: "reading needs a key with the right to submit as client " + r.s.id}
+	case c.voters.Vouch(p.unknown) && c.voters.Decide(p.unknown|p.count.Answered(p.at)):
+		return errForgotten
+	}
+	return errOrder
+}

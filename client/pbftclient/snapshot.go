@@ -1,0 +1,163 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+)
+
+// A Snapshot is the result of a read as of the end of one batch.
+type Snapshot struct {
+	// N is the sequence number of the batch.
+	N uint64
+	// Value is the application's result. It shares its memory with other results, so clone it if you keep it for a
+	// long time.
+	Value []byte
+}
+
+// ErrNoAnswer means that the replicas cannot answer a read as of the requested batch. The batch may be too old, the
+// operation may not be a read, or the application may not be a statemachine.PastReader.
+var ErrNoAnswer = errors.New("pbftclient: the replicas cannot answer this read as of that batch")
+
+const (
+	// latestAttempts is how often ReadLatest tries to do without ordering.
+	latestAttempts = 3
+	// A read that the replicas could not answer yet is repeated after a pause, which doubles up to maxReadPause.
+	firstReadPause = 5 * time.Millisecond
+	maxReadPause   = 500 * time.Millisecond
+	// maxReadSlack limits the extra time that a repeated read gets, in case its result is large and the links are slow.
+	maxReadSlack = time.Minute
+)
+
+// ReadLatest is like [Session.Read], but also says which batch the result reflects. Pass that batch to
+// [Session.ReadAt] to read more of the same state, or to [Session.Follow] to follow it from there.
+//
+// While writes go on, this needs an application that is a statemachine.PastReader, and otherwise ReadLatest may
+// return [ErrNoAnswer]. As a last resort, ReadLatest orders the operation and reads as of the batch that executed it.
+func (s *Session) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
+	for range latestAttempts {
+		got, err := s.readOnce(ctx, op, readGoal{kind: latestBatch})
+		if !errors.Is(err, errOrder) && !errors.Is(err, errForgotten) {
+			return got, err
+		}
+	}
+	w := s.c.newWaiter()
+	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
+	finished(s.order(ctx, nil, []*Call{&w.Call}))
+	ordered, err := s.await(ctx, w)
+	if err != nil {
+		return Snapshot{}, err
+	}
+	return s.ReadAt(ctx, ordered.N, op)
+}
+
+// ReadAt returns the result that a read-only operation had at the end of batch n, once f+1 replicas agree on it. It
+// waits until that batch has been executed, and never orders the operation. If the application no longer knows the
+// answer, the error matches [ErrNoAnswer].
+func (s *Session) ReadAt(ctx context.Context, n uint64, op []byte) (Snapshot, error) {
+	goal := readGoal{kind: givenBatch, at: n}
+	for pause := firstReadPause; ; pause = min(2*pause, maxReadPause) {
+		began := time.Now()
+		got, err := s.readOnce(ctx, op, goal)
+		if errors.Is(err, errForgotten) {
+			return got, fmt.Errorf("%w (batch %d)", ErrNoAnswer, n)
+		}
+		if !errors.Is(err, errOrder) {
+			return got, err
+		}
+		goal.slack = min(goal.slack+time.Since(began), maxReadSlack)
+		if err := s.c.pause(ctx, pause); err != nil {
+			return Snapshot{}, fmt.Errorf("%w: too few replicas have answered as of batch %d: %w", ErrNotSent, n, err)
+		}
+	}
+}
+
+// Follow returns an iterator that reads from the application each time the cluster has executed further batches,
+// beginning with those after the given one. It yields what [Session.ReadAt] returns for the operation that query
+// returns, as of the newest batch that f+1 replicas have executed. A caller that is slow therefore skips batches.
+//
+// This follows any statemachine.PastReader without gaps, if its operations can ask for everything since a cursor:
+// the loop's body advances the cursor, and query encodes it. [Client.FollowEvents] is simpler for most applications.
+// The iteration ends after the first error.
+func (s *Session) Follow(ctx context.Context, after uint64, query func() []byte) iter.Seq2[Snapshot, error] {
+	return func(yield func(Snapshot, error) bool) {
+		for last := after; ; {
+			var got Snapshot
+			head, err := s.c.AwaitBatch(ctx, last+1)
+			if err == nil {
+				got, err = s.ReadAt(ctx, head, query())
+			}
+			if !yield(got, err) || err != nil {
+				return
+			}
+			last = head
+		}
+	}
+}
+
+// ReadLatest reads in the default session. See [Session.ReadLatest].
+func (c *Client) ReadLatest(ctx context.Context, op []byte) (Snapshot, error) {
+	return c.first.ReadLatest(ctx, op)
+}
+
+// ReadAt reads in the default session. See [Session.ReadAt].
+func (c *Client) ReadAt(ctx context.Context, n uint64, op []byte) (Snapshot, error) {
+	return c.first.ReadAt(ctx, n, op)
+}
+
+// Follow follows the application in the default session. See [Session.Follow].
+func (c *Client) Follow(ctx context.Context, after uint64, query func() []byte) iter.Seq2[Snapshot, error] {
+	return c.first.Follow(ctx, after, query)
+}
+
+// readOnce makes one attempt at a read that must name its batch. It returns errOrder if another attempt may succeed.
+func (s *Session) readOnce(ctx context.Context, op []byte, goal readGoal) (Snapshot, error) {
+	c := s.c
+	if err := c.awaitTerms(ctx); err != nil {
+		return Snapshot{}, err
+	}
+	c.awaitReplicas(ctx)
+	c.mu.Lock()
+	if err := c.preparePinned(ctx, op); err != nil {
+		c.mu.Unlock()
+		return Snapshot{}, err
+	}
+	w := c.newWaiter()
+	w.Op, w.Read, w.Result, w.Err = op, true, Result{}, nil
+	c.clock = c.now()
+	if !s.tryRead(ctx, &w.Call, goal) {
+		w.Err = errOrder
+		w.done <- struct{}{}
+	}
+	c.sendAndUnlock()
+	got, err := s.await(ctx, w)
+	return Snapshot{N: got.N, Value: got.Value}, err
+}
+
+// preparePinned returns an error if a read that names its batch cannot succeed. Vouchers name no batch, so it also
+// makes the client keep a stream to every replica from now on, and waits a little for those that are reopening.
+func (c *Client) preparePinned(ctx context.Context, op []byte) error {
+	c.streams.needsAll = true
+	if c.streams.phase != direct {
+		c.useAllStreams("a read names its batch")
+		reopening, cancel := context.WithTimeout(ctx, c.patience())
+		defer cancel()
+		for c.upMembers() < c.quorum() && c.awaitNews(reopening) {
+		}
+	}
+	if err := c.checkRefusal(ctx); err != nil {
+		return err
+	}
+	unable := c.voters.Where(func(i int) bool { return c.conns[i].up && !c.conns[i].info.ReadsAt })
+	switch {
+	case c.closed:
+		return errUnsent
+	case c.settled && len(op) > c.terms.operation:
+		return invalid("an operation must not be larger than %d bytes, got %d", c.terms.operation, len(op))
+	case c.voters.Decide(unable):
+		return fmt.Errorf("%w: they run an earlier release, or this client is connected to \"pbft serve\"", ErrNoAnswer)
+	}
+	return nil
+}

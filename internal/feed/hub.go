@@ -1,0 +1,236 @@
+package feed
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// maxRuns limits the runs of one hub. Each has a stream to every replica, and a connection carries only 256.
+	maxRuns = 32
+	// recentBytes is the size of the pages that a run keeps for those of its followers that are a little behind.
+	recentBytes = 2 << 20
+	// crowdedPause is how long a follower waits if all runs are in use, and none of them is at its position.
+	crowdedPause = 50 * time.Millisecond
+)
+
+// A Hub serves any number of followers from a bounded number of streams.
+//
+// Followers at about the same position share a run: one set of streams, and the last few pages that they have
+// confirmed. A run has no goroutine of its own. Whichever follower first needs its next page pulls it, so nothing is
+// fetched that nobody is ready for. A follower that falls behind its run starts another, and rejoins the older one
+// when it has caught up.
+//
+// A Hub is safe for concurrent use. mu guards the list of runs and their fields, but is not held during a pull.
+type Hub struct {
+	ctx    context.Context //nolint:containedctx // the streams outlive the calls that open them
+	src    Source
+	closed error // closed is what followers get once ctx has ended.
+
+	mu      sync.Mutex
+	runs    []*run // runs is ordered by age, oldest first.
+	heads   *headWatch
+	streams sync.WaitGroup
+}
+
+// A run follows one feed from some position on.
+type run struct {
+	puller *puller
+	recent []Page   // recent holds the last confirmed pages, without holes, up to end.
+	bytes  int      // bytes is their total size.
+	end    Position // end is the first position that has not been confirmed.
+	users  int
+	pulled time.Time     // pulled is when the last pull ended.
+	busy   chan struct{} // busy is nil unless a follower is pulling, and is closed when that pull ends.
+}
+
+// NewHub returns a hub that works until ctx ends. From then on, its followers end with the error closed.
+func NewHub(ctx context.Context, src Source, closed error) *Hub {
+	return &Hub{ctx: ctx, src: src, closed: closed}
+}
+
+// Wait waits for the hub's goroutines, once its context has ended.
+func (h *Hub) Wait() {
+	h.mu.Lock() // Any call of start has either finished, or will see that the context has ended.
+	h.runs = nil
+	h.mu.Unlock()
+	h.streams.Wait()
+}
+
+// start runs f on a new goroutine, unless the hub's context has ended. The caller must not hold h.mu.
+func (h *Hub) start(f func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.ctx.Err() == nil {
+		h.streams.Go(f)
+	}
+}
+
+// gapDelay is how long a gap is held back, so that the gaps that follow it at once are reported together with it.
+const gapDelay = 250 * time.Millisecond
+
+// Pages yields the confirmed pages of a feed, without holes, from the given position on. It ends only after an error.
+func (h *Hub) Pages(ctx context.Context, kind Kind, from Position) iter.Seq2[Page, error] {
+	return func(yield func(Page, error) bool) {
+		f := follower{hub: h, kind: kind, at: from.Start()}
+		defer func() {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			f.join(nil)
+		}()
+		for {
+			page, err := f.next(ctx)
+			if err == nil && page.Gap {
+				page.Next = f.skipGaps(ctx)
+			}
+			if !yield(page, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// A follower is the state of one call of Pages.
+type follower struct {
+	hub  *Hub
+	kind Kind
+	at   Position
+	run  *run // run is the run that served it last, or nil.
+}
+
+// skipGaps moves past any further gaps that follow at once, and returns the new position.
+func (f *follower) skipGaps(ctx context.Context) Position {
+	ctx, cancel := context.WithTimeout(ctx, gapDelay)
+	defer cancel()
+	for {
+		at := f.at
+		page, err := f.next(ctx)
+		if err != nil || !page.Gap {
+			f.at = at // The run still has the page, and any error will recur.
+			return at
+		}
+	}
+}
+
+// next returns the page at the follower's position, and moves on.
+func (f *follower) next(ctx context.Context) (Page, error) {
+	h := f.hub
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for {
+		if h.ctx.Err() != nil {
+			return Page{}, h.closed
+		}
+		if err := ctx.Err(); err != nil {
+			return Page{}, err
+		}
+		f.join(h.runAt(f.kind, f.at))
+		r := f.run
+		switch {
+		case r == nil:
+			h.await(ctx, nil, time.After(crowdedPause))
+		case f.at.Before(r.end):
+			page := r.pageAt(f.at)
+			f.at = page.Next
+			return page, nil
+		case r.busy != nil:
+			h.await(ctx, r.busy, nil)
+		default:
+			if err := h.pull(ctx, r); err != nil {
+				return Page{}, err
+			}
+		}
+	}
+}
+
+// join makes the follower a user of r, which may be nil, and closes its previous run if nobody else uses that.
+func (f *follower) join(r *run) {
+	old := f.run
+	if r == old {
+		return
+	}
+	f.run = r
+	if r != nil {
+		r.users++
+	}
+	if old != nil {
+		old.users--
+		if old.users == 0 {
+			f.hub.remove(old)
+		}
+	}
+}
+
+// runAt returns the oldest run that has, or is about to get, the page at a position. If there is none, it starts one.
+// It returns nil if there is no room for that.
+func (h *Hub) runAt(kind Kind, at Position) *run {
+	var idlest *run
+	for _, r := range h.runs {
+		if r.puller.kind == kind && (at == r.end || len(r.recent) > 0 && at.Before(r.end) && !at.Before(r.recent[0].From)) {
+			return r
+		}
+		if r.busy == nil && (idlest == nil || r.pulled.Before(idlest.pulled)) {
+			idlest = r
+		}
+	}
+	if len(h.runs) == maxRuns {
+		if idlest == nil {
+			return nil
+		}
+		h.remove(idlest) // Its followers start another run when they next need one.
+	}
+	r := &run{puller: newPuller(h, kind, at), end: at}
+	h.runs = append(h.runs, r)
+	return r
+}
+
+// remove closes a run that is not being pulled.
+func (h *Hub) remove(r *run) {
+	r.puller.close()
+	r.recent = nil
+	h.runs = slices.DeleteFunc(h.runs, func(o *run) bool { return o == r })
+}
+
+// await releases h.mu until one of the channels is ready, or ctx or the hub's context ends.
+func (h *Hub) await(ctx context.Context, signal <-chan struct{}, timeout <-chan time.Time) {
+	h.mu.Unlock()
+	defer h.mu.Lock()
+	select {
+	case <-signal:
+	case <-timeout:
+	case <-ctx.Done():
+	case <-h.ctx.Done():
+	}
+}
+
+// pull adds the next page to a run. It releases h.mu while it waits for the replicas.
+func (h *Hub) pull(ctx context.Context, r *run) error {
+	r.busy = make(chan struct{})
+	h.mu.Unlock()
+	page, err := r.puller.next(ctx)
+	h.mu.Lock()
+	close(r.busy)
+	r.busy, r.pulled = nil, time.Now()
+	if err != nil {
+		return err
+	}
+	r.recent, r.bytes, r.end = append(r.recent, page), r.bytes+page.Bytes(), page.Next
+	for r.bytes > recentBytes && len(r.recent) > 1 {
+		r.bytes -= r.recent[0].Bytes()
+		r.recent[0] = Page{}
+		r.recent = r.recent[1:]
+	}
+	return nil
+}
+
+// pageAt returns the rest of the recent page that covers a position.
+func (r *run) pageAt(at Position) Page {
+	i, found := slices.BinarySearchFunc(r.recent, at, func(p Page, at Position) int { return p.From.Compare(at) })
+	if !found {
+		i--
+	}
+	return r.recent[i].Since(at)
+}

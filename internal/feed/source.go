@@ -1,0 +1,105 @@
+package feed
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/agree"
+)
+
+// A Source connects a [Hub] to the replicas. Its methods must be safe for concurrent use.
+type Source interface {
+	// Members returns the replicas whose pages count. It may wait until they are known. An error ends the follower.
+	Members(ctx context.Context) (Members, error)
+	// Stream passes one replica's pages to take, from the given position on, until take returns false or the stream
+	// ends. The pages must be consecutive, and must have passed Page.Check. Stream returns io.EOF if the replica has
+	// ended the stream in good order.
+	Stream(ctx context.Context, m Members, replica int, kind Kind, from Position, take func(Page) bool) error
+	// Verdict returns an error if the latest failures of the replicas' streams show that retrying is useless.
+	Verdict(voters agree.Voters, failures map[int]error) error
+}
+
+// Members describes the voters of one epoch.
+type Members struct {
+	Voters agree.Voters
+	Epoch  uint64
+	// Recheck is closed when the members may have changed, or a replica may have become reachable.
+	Recheck <-chan struct{}
+}
+
+func (m *Members) equal(o *Members) bool { return m.Voters == o.Voters && m.Epoch == o.Epoch }
+
+// A stream that has failed is opened again after a pause, which doubles up to maxPause.
+const (
+	firstPause = 10 * time.Millisecond
+	maxPause   = time.Second
+)
+
+// A report is a replica's next page, or the error with which its stream has failed.
+type report struct {
+	replica int
+	page    *Page
+	err     error
+}
+
+// keepStreaming passes one replica's pages and failures to deliver, and reopens its stream whenever it ends, until ctx
+// ends or deliver returns false. start returns the first position that is still of interest.
+func keepStreaming(
+	ctx context.Context, src Source, m Members, replica int, kind Kind, start func() Position, deliver func(report) bool,
+) {
+	var next Position
+	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, maxPause) {
+		if wanted := start(); next.Before(wanted) {
+			next = wanted
+		}
+		from := next
+		err := src.Stream(ctx, m, replica, kind, from, func(p Page) bool {
+			next = p.Next
+			return deliver(report{replica: replica, page: &p})
+		})
+		if next != from {
+			pause = firstPause / 2
+		}
+		if err == nil || errors.Is(err, io.EOF) && next != from {
+			continue
+		}
+		if !deliver(report{replica: replica, err: err}) {
+			return
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// failureLife is how long a failure counts. A stream that keeps failing is retried more often than that, whereas a
+// stream that has recovered may have nothing to send for a long time.
+const failureLife = 3 * maxPause
+
+// failures holds the latest failure of each replica's stream.
+type failures map[int]failure
+
+type failure struct {
+	err error
+	at  time.Time
+}
+
+// note records a report, and returns the source's verdict if it is a failure.
+func (f failures) note(src Source, voters agree.Voters, r *report) error {
+	if r.err == nil {
+		delete(f, r.replica)
+		return nil
+	}
+	now := time.Now()
+	f[r.replica] = failure{r.err, now}
+	recent := make(map[int]error)
+	for replica, x := range f {
+		if now.Sub(x.at) <= failureLife {
+			recent[replica] = x.err
+		}
+	}
+	return src.Verdict(voters, recent)
+}
