@@ -78,7 +78,7 @@ func ParsePage(message []byte, from feed.Position) (feed.Page, error) {
 }
 
 // AppendFeedLines appends one line of JSON for each entry of a page, or a single line if the page is a gap
-// (docs/clients.md). As in a dump, the lines are ASCII, and bytes that are not UTF-8 become {"base64":"…"}.
+// (docs/clients.md). The lines are printable ASCII, so they are safe to show on a terminal.
 func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 	if p.Gap {
 		return fmt.Appendf(b, `{"gap":{"first":%d,"last":%d},"next":"%v"}`+"\n", p.From.Batch, p.Next.Batch-1, p.Next)
@@ -92,7 +92,7 @@ func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 		} else {
 			b = appendASCII(append(b, `","client":`...), e.Client)
 			b = strconv.AppendUint(append(b, `,"number":`...), e.Number, 10)
-			b, name = appendTextOrBase64(append(b, `,"op":`...), e.Op), "result"
+			b, name = appendBytesFields(b, "op", e.Op), "result"
 		}
 		switch {
 		case e.NoResult:
@@ -100,16 +100,17 @@ func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 		case e.Size > 0:
 			b = fmt.Appendf(b, `,"omitted":{"size":%d,"digest":"%s"}`, e.Size, e.Digest.Hex())
 		default:
-			b = appendTextOrBase64(fmt.Appendf(b, `,"%s":`, name), e.Value)
+			b = appendBytesFields(b, name, e.Value)
 		}
 		b = append(b, "}\n"...)
 	}
 	return b
 }
 
-func appendTextOrBase64(b, data []byte) []byte {
+// appendBytesFields appends data as the field name, if it is UTF-8, and in any case as the field name_base64.
+func appendBytesFields(b []byte, name string, data []byte) []byte {
 	if utf8.Valid(data) {
-		return appendASCII(b, string(data))
+		b = appendASCII(fmt.Appendf(b, `,"%s":`, name), string(data))
 	}
-	return append(base64.StdEncoding.AppendEncode(append(b, `{"base64":"`...), data), `"}`...)
+	return append(base64.StdEncoding.AppendEncode(fmt.Appendf(b, `,"%s_base64":"`, name), data), '"')
 }

@@ -16,12 +16,7 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-func (p *program) dumpCommand() *cobra.Command {
-	var replica int
-	cmd := &cobra.Command{
-		Use:   "dump",
-		Short: "Print what was ordered, as one line of JSON",
-		Long: `dump prints every executed request that f+1 replicas still hold and agree on, in
+const dumpHelp = `dump prints every executed request that f+1 replicas still hold and agree on, in
 order, as the original program wrote its dump files: [[[client, number], "data"], …].
 Client ids that are not numbers are strings; data that is not UTF-8 is
 {"base64": "…"}. Standard error names the batches that are missing, and the
@@ -31,23 +26,55 @@ If too few replicas answer to confirm the rest of the history, it prints the cla
 a single replica, and says on standard error where that begins. With --replica, the
 whole output is one replica's claim, which nobody has checked.
 
-Exit codes: 0 done, 1 no replica answers, or those that have more stop answering.`,
-		Args: cli.Args(0, 0, "no argument"),
+With --json, --follow, --events or --from, it prints one JSON object per line instead,
+which includes the result, and only what f+1 replicas confirm. To resume, pass the last
+line's "next" to --from. docs/clients.md describes the lines.
+
+Exit codes: 0 done, 1 no replica answers, or those that have more stop answering.`
+
+func (p *program) dumpCommand() *cobra.Command {
+	var f dumpFlags
+	cmd := &cobra.Command{
+		Use:   "dump",
+		Short: "Print or follow the executed requests, as JSON",
+		Long:  dumpHelp,
+		Args:  cli.Args(0, 0, "no argument"),
 	}
-	cmd.Flags().IntVar(&replica, "replica", 0,
+	cmd.Flags().IntVar(&f.replica, "replica", 0,
 		"the only replica to ask and believe, `INDEX` from 0 (default: compare all voters)")
-	cmd.RunE = p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
-		if replica < 0 || replica >= c.n() {
-			return cli.Misused(fmt.Errorf("--replica is %d, there are replicas 0 to %d", replica, c.n()-1))
+	cmd.Flags().BoolVar(&f.follow, "follow", false, "at the end, keep printing new entries until interrupted")
+	cmd.Flags().BoolVar(&f.events, "events", false, "print the application's events instead of the requests")
+	cmd.Flags().StringVar(&f.from, "from", "", "start at this `POSITION`, such as 12 or 12.3 (default: the beginning)")
+	f.json = cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		f.oneReplica = cmd.Flags().Changed("replica")
+		if !f.printsLines() {
+			return p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+				return p.printDump(ctx, c, &f)
+			})(cmd, args)
 		}
-		if !cmd.Flags().Changed("replica") {
-			return p.printHistory(ctx, c, c.voters())
+		kind, from, err := f.feed()
+		if err != nil {
+			return err
 		}
-		p.names.Notef(p.stderr, "this is the claim of replica %d alone; without --replica, f+1 replicas must agree",
-			replica)
-		return p.printHistory(ctx, c, agree.NewVoters(replica))
-	})
+		return p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+			return p.printFeed(ctx, c, kind, from, f.follow)
+		})(cmd, args)
+	}
 	return cmd
+}
+
+// printDump prints the history in the format of the original program.
+func (p *program) printDump(ctx context.Context, c *cluster, f *dumpFlags) error {
+	if f.replica < 0 || f.replica >= c.n() {
+		return cli.Misused(fmt.Errorf("--replica is %d, there are replicas 0 to %d", f.replica, c.n()-1))
+	}
+	if !f.oneReplica {
+		return p.printHistory(ctx, c, c.voters())
+	}
+	p.names.Notef(p.stderr, "this is the claim of replica %d alone; without --replica, f+1 replicas must agree",
+		f.replica)
+	return p.printHistory(ctx, c, agree.NewVoters(f.replica))
 }
 
 // A dump is a history that is being printed.

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -371,9 +370,7 @@ func (d *proxy) Log(ctx context.Context, from uint64, limit int) (*pbftv1.ListLo
 	out, err := d.o.Log(ctx, from, limit)
 	for _, e := range out.GetEntries() {
 		for _, r := range e.GetRequests() {
-			if id, own := strings.CutPrefix(r.GetClient(), d.o.Name+"/"); own { // Restore the caller's own client id.
-				r.Client = id
-			}
+			r.Client = d.callersID(r.GetClient())
 		}
 	}
 	return out, err

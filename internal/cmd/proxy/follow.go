@@ -1,0 +1,46 @@
+package proxy
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/pbft-go/pbft/internal/feed"
+)
+
+// Follow passes on the pages of a feed that f+1 replicas have confirmed, until send fails or ctx ends.
+func (d *proxy) Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error {
+	if kind == feed.Heads {
+		return d.followHeads(ctx, from, send)
+	}
+	for page, err := range feed.HubOf(d.o.Client).Pages(ctx, kind, from) {
+		if err != nil {
+			return explain(err)
+		}
+		page.Entries = slices.Clone(page.Entries) // Other followers share them.
+		for i := range page.Entries {
+			page.Entries[i].Client = d.callersID(page.Entries[i].Client)
+		}
+		if err := send(&page); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *proxy) followHeads(ctx context.Context, from feed.Position, send func(*feed.Page) error) error {
+	for {
+		head, err := d.o.Client.AwaitBatch(ctx, from.Batch)
+		if err != nil {
+			return explain(err)
+		}
+		page := feed.Page{From: from, Next: feed.Position{Batch: head + 1}}
+		if err := send(&page); err != nil {
+			return err
+		}
+		from = page.Next
+	}
+}
+
+// callersID returns the id under which the proxy's callers know a client of the cluster.
+func (d *proxy) callersID(client string) string { return strings.TrimPrefix(client, d.o.Name+"/") }

@@ -1,0 +1,124 @@
+package kv
+
+import (
+	"bytes"
+
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// A client asks about an earlier batch only if a write has interfered with its read, which happens mostly to a few
+// busy keys. So the store keeps the recent values of just the keys that it has been asked about. The first such read
+// of a key fails and is ordered, but later ones are not, and writes cost next to nothing while nobody asks.
+
+const (
+	maxWatched    = 1024     // the maximum number of keys whose recent values are kept
+	maxPastBytes  = 16 << 20 // the maximum total size of those values
+	versionBytes  = 64       // the size charged for each of them on top of its bytes
+	recentBatches = 256      // values are kept for this many batches
+	watchBatches  = 8192     // a key is no longer watched if nobody has asked about it for this many batches
+)
+
+// past holds the recent values of the watched keys. It is local to a replica, and affects no result of Apply.
+type past struct {
+	last    uint64 // last is the latest batch that may have changed the state.
+	watched map[string]*watchedKey
+	bytes   int
+	sweptAt uint64
+}
+
+// A watchedKey holds the values that a key has had at the end of each batch from since on.
+type watchedKey struct {
+	since, askedAt uint64
+	earlier        []version // earlier is ordered by batch.
+}
+
+// A version is the value that a key had before batch until wrote it.
+type version struct {
+	until  uint64
+	value  []byte
+	exists bool
+}
+
+// Get implements statemachine.View for the version's own key.
+func (v *version) Get([]byte) ([]byte, bool) { return v.value, v.exists }
+
+// ReadAt implements statemachine.PastReader.
+func (kv *KV) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
+	var c command
+	c.parse(op)
+	w := kv.past.watch(c.key)
+	if w == nil || n < w.since {
+		return b, false
+	}
+	for i := range w.earlier {
+		if v := &w.earlier[i]; v.until > n {
+			return kv.Read(op, v, b)
+		}
+	}
+	return kv.Read(op, st, b)
+}
+
+// Restored implements statemachine.Restorer.
+func (kv *KV) Restored(n uint64, _ statemachine.State) error {
+	kv.past = past{last: n, sweptAt: n}
+	return nil
+}
+
+// watch starts or continues to keep the values of a key. It returns nil if too many keys are watched.
+func (p *past) watch(key []byte) *watchedKey {
+	w := p.watched[string(key)]
+	if w == nil {
+		if len(p.watched) == maxWatched || len(key) > MaxKey {
+			return nil
+		}
+		if p.watched == nil {
+			p.watched = make(map[string]*watchedKey)
+		}
+		w = &watchedKey{since: p.last}
+		p.watched[string(key)] = w
+	}
+	w.askedAt = p.last
+	return w
+}
+
+// remember keeps the current value of a key, if it is watched, before a command of the latest batch may change it.
+func (p *past) remember(c *command, st statemachine.View) {
+	w := p.watched[string(c.key)]
+	if w == nil || string(c.name) == "get" || len(w.earlier) > 0 && w.earlier[len(w.earlier)-1].until == p.last {
+		return
+	}
+	value, exists := st.Get(c.key)
+	if p.bytes+versionBytes+len(value) > maxPastBytes {
+		p.forget(w, p.last)
+		return
+	}
+	w.earlier = append(w.earlier, version{p.last, bytes.Clone(value), exists})
+	p.bytes += versionBytes + len(value)
+}
+
+// forget drops the values that a key had before the end of batch n.
+func (p *past) forget(w *watchedKey, n uint64) {
+	for len(w.earlier) > 0 && w.earlier[0].until <= n {
+		p.bytes -= versionBytes + len(w.earlier[0].value)
+		w.earlier[0] = version{}
+		w.earlier = w.earlier[1:]
+	}
+	w.since = max(w.since, n)
+}
+
+// begin records that batch n is about to be applied, and now and then drops what has become too old.
+func (p *past) begin(n uint64) {
+	p.last = n
+	if n < p.sweptAt+recentBatches {
+		return
+	}
+	p.sweptAt = n
+	for key, w := range p.watched {
+		if n < w.askedAt+watchBatches {
+			p.forget(w, n-recentBatches)
+			continue
+		}
+		p.forget(w, n)
+		delete(p.watched, key)
+	}
+}
