@@ -104,9 +104,9 @@ If the replicas have keys, INDEX may be omitted, and is then derived from the ke
 A flag that is marked [$NAME] can also be set with that environment variable.
 
 Exit codes:
-  0    stopped by SIGINT or SIGTERM
-  1    a port or data directory was in use, a replica had to halt, or its state
-       differs from the others'
+  0    stopped by SIGINT or SIGTERM, or removed from the cluster while running
+  1    a port or data directory was in use, or a replica had to halt, has left
+       its cluster, or has a state that differs from the others'
   2    the command line or the configuration is wrong
   130  a second signal arrived before the stop was complete`
 
