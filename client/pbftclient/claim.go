@@ -98,7 +98,7 @@ func (c *Client) isFree(ctx context.Context, id string, session uint64, opened b
 			case a.Err != nil:
 			case a.Value.OthersOpen == nil:
 				old = old.With(a.Replica)
-			case a.Value.GetOthersOpen():
+			case a.Value.GetOthersOpen(), a.Value.GetNext() > request.MaxNumber: // The id is in use, or retired.
 				taken = taken.With(a.Replica)
 			case a.Value.GetSessionOpen() || !opened:
 				free = free.With(a.Replica)

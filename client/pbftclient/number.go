@@ -88,7 +88,7 @@ func (c *Client) freeNumber(ctx context.Context, id string, spread uint64) (uint
 	c.mu.Unlock()
 	next += rand.N(spread)
 	if next > request.MaxNumber {
-		return 0, invalid("client %q has used up its numbers: use another client id", id)
+		return 0, invalid("client %q has used up its numbers or has been retired: use another client id", id)
 	}
 	return next, nil
 }

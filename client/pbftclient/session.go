@@ -124,7 +124,7 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 		return invalid("operation of %d bytes, the most allowed is %d", len(call.Op), c.terms.operation)
 	}
 	if x > request.MaxNumber {
-		return invalid("client %q has used up its numbers: use another client id", s.id)
+		return invalid("client %q has used up its numbers or has been retired: use another client id", s.id)
 	}
 	call.Number = x
 	r := s.out.add(x)

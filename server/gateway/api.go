@@ -83,6 +83,9 @@ func (a api) GetClientInfo(ctx context.Context,
 		own, others := a.sessions.areOpen(sessionKey{in.GetClient(), in.GetSession()})
 		out.SessionOpen, out.OthersOpen = &own, &others
 	}
+	if err := a.listIDs(ctx, in, out); err != nil {
+		return nil, err
+	}
 	return out, nil
 }
 

@@ -25,9 +25,14 @@ const (
 	maxLeap = 1 << 20
 )
 
-// checkLeap refuses a number that would close almost all numbers of its client.
-func (s *Server) checkLeap(ctx context.Context, client string, number uint64) error {
+// checkLeap refuses a number that would close almost all numbers of its client, unless the request asks to retire
+// the client id.
+func (s *Server) checkLeap(ctx context.Context, client string, number uint64, op []byte) error {
 	if number < leapsEnd {
+		return nil
+	}
+	r := request.Request{Number: number, Kind: request.KindOperation, Op: op}
+	if r.Retires() && s.auth != nil && request.CheckRetirable(client) == nil {
 		return nil
 	}
 	_, next, _, err := s.backend.ClientInfo(ctx, client)
@@ -63,6 +68,8 @@ func (s *Server) freeNumbers(ctx context.Context, client string, used uint64) st
 	switch {
 	case err != nil || next <= used: // This replica is lagging.
 		return "GetClientInfo (GET /v1/clients/CLIENT) tells the next number"
+	case low > request.MaxNumber:
+		return "the client id has been retired, so use another one"
 	case next > request.MaxNumber:
 		return fmt.Sprintf("free are only those from %d on that were never used, then use another client id", low)
 	}

@@ -158,7 +158,7 @@ func (s *Server) checkOp(field string, size int) error {
 
 // admit submits an order to the core and waits for its decision.
 func (s *Server) admit(ctx context.Context, o *order) error {
-	if err := s.checkLeap(ctx, o.client, o.number); err != nil {
+	if err := s.checkLeap(ctx, o.client, o.number, o.op); err != nil {
 		return err
 	}
 	decided := make(chan error, 1)

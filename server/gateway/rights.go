@@ -32,7 +32,7 @@ func (s *Server) checkSigned(ctx context.Context, g *request.GroupView) (known u
 
 // tooManyIDs returns the error for a new client id whose owner has used up its quota.
 func tooManyIDs(id string, most int) error {
-	remedy := "an administrator can grant it more (pbft grant --ids)"
+	remedy := "give one back (pbft ids, pbft retire), or ask an administrator for more (pbft grant --ids)"
 	if request.NameOf(id) == request.AdminClient {
 		remedy = "use one of those again, or grant the program a name of its own (pbft grant)"
 	}

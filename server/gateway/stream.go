@@ -314,7 +314,7 @@ func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 		size += requestOverhead + len(r.Op) + len(r.ReplyURL)
 	}
 	if n := len(in.Requests); n > 0 { // Numbers ascend, so only the last one needs checking.
-		err := t.s.checkLeap(t.g.Context(), h.key.client, in.Requests[n-1].Number)
+		err := t.s.checkLeap(t.g.Context(), h.key.client, in.Requests[n-1].Number, in.Requests[n-1].Op)
 		// Other errors can be ignored, because the core then refuses the group with a reason of its own.
 		if status.Code(err) == codes.InvalidArgument {
 			return request.GroupView{}, plain(err)

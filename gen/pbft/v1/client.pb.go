@@ -1799,7 +1799,9 @@ type GetClientInfoRequest struct {
 	// Client id.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	// If this is not 0, the response says whether this session is open, and whether others are.
-	Session       uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
+	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
+	// If this is set, the response lists the ids that the client's name is using, from this client id on.
+	ListIds       bool `protobuf:"varint,3,opt,name=list_ids,json=listIds,proto3" json:"list_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1848,6 +1850,13 @@ func (x *GetClientInfoRequest) GetSession() uint64 {
 	return 0
 }
 
+func (x *GetClientInfoRequest) GetListIds() bool {
+	if x != nil {
+		return x.ListIds
+	}
+	return false
+}
+
 // GetClientInfoResponse is what this replica knows about a client. A single replica can
 // lag or lie, so compare several.
 type GetClientInfoResponse struct {
@@ -1863,7 +1872,13 @@ type GetClientInfoResponse struct {
 	// Whether the session in the request is open on a stream to this replica. It is absent if the request names none.
 	SessionOpen *bool `protobuf:"varint,5,opt,name=session_open,json=sessionOpen,proto3,oneof" json:"session_open,omitempty"`
 	// Whether any other session of the client id is open there. It is absent if the request names no session.
-	OthersOpen    *bool `protobuf:"varint,6,opt,name=others_open,json=othersOpen,proto3,oneof" json:"others_open,omitempty"`
+	OthersOpen *bool `protobuf:"varint,6,opt,name=others_open,json=othersOpen,proto3,oneof" json:"others_open,omitempty"`
+	// Up to 1024 client ids in ascending order, if the request asks for them.
+	Ids []string `protobuf:"bytes,7,rep,name=ids,proto3" json:"ids,omitempty"`
+	// The client id to ask about for the next part of the list, or empty if the list is complete.
+	MoreIdsFrom string `protobuf:"bytes,8,opt,name=more_ids_from,json=moreIdsFrom,proto3" json:"more_ids_from,omitempty"`
+	// The version of the rules in force. It is present only if the response lists ids.
+	RulesVersion  *uint64 `protobuf:"varint,9,opt,name=rules_version,json=rulesVersion,proto3,oneof" json:"rules_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1938,6 +1953,27 @@ func (x *GetClientInfoResponse) GetOthersOpen() bool {
 		return *x.OthersOpen
 	}
 	return false
+}
+
+func (x *GetClientInfoResponse) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *GetClientInfoResponse) GetMoreIdsFrom() string {
+	if x != nil {
+		return x.MoreIdsFrom
+	}
+	return ""
+}
+
+func (x *GetClientInfoResponse) GetRulesVersion() uint64 {
+	if x != nil && x.RulesVersion != nil {
+		return *x.RulesVersion
+	}
+	return 0
 }
 
 // GetOutcomeRequest names a request.
@@ -2256,10 +2292,11 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"lastNumber\x12.\n" +
 	"\x06reason\x18\x04 \x01(\x0e2\x16.pbft.v1.RefusalReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12$\n" +
-	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"H\n" +
+	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"c\n" +
 	"\x14GetClientInfoRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
-	"\asession\x18\x02 \x01(\x06R\asession\"\xe9\x01\n" +
+	"\asession\x18\x02 \x01(\x06R\asession\x12\x19\n" +
+	"\blist_ids\x18\x03 \x01(\bR\alistIds\"\xdb\x02\n" +
 	"\x15GetClientInfoResponse\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x10\n" +
 	"\x03low\x18\x02 \x01(\x04R\x03low\x12\x12\n" +
@@ -2267,9 +2304,13 @@ const file_pbft_v1_client_proto_rawDesc = "" +
 	"\rlast_executed\x18\x04 \x01(\x04R\flastExecuted\x12&\n" +
 	"\fsession_open\x18\x05 \x01(\bH\x00R\vsessionOpen\x88\x01\x01\x12$\n" +
 	"\vothers_open\x18\x06 \x01(\bH\x01R\n" +
-	"othersOpen\x88\x01\x01B\x0f\n" +
+	"othersOpen\x88\x01\x01\x12\x10\n" +
+	"\x03ids\x18\a \x03(\tR\x03ids\x12\"\n" +
+	"\rmore_ids_from\x18\b \x01(\tR\vmoreIdsFrom\x12(\n" +
+	"\rrules_version\x18\t \x01(\x04H\x02R\frulesVersion\x88\x01\x01B\x0f\n" +
 	"\r_session_openB\x0e\n" +
-	"\f_others_open\"]\n" +
+	"\f_others_openB\x10\n" +
+	"\x0e_rules_version\"]\n" +
 	"\x11GetOutcomeRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +

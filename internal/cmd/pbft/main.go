@@ -159,7 +159,7 @@ func (p *program) command() *cobra.Command {
 		p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
 		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.proposalsCommand(),
 		p.approveCommand(), p.withdrawCommand(), p.handoverCommand(), p.serveCommand(),
-		p.certsCommand(), p.tokenCommand(), p.benchCommand())
+		p.idsCommand(), p.retireCommand(), p.certsCommand(), p.tokenCommand(), p.benchCommand())
 	return cmd
 }
 

@@ -1,0 +1,114 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// ErrStillCounted means that [Client.RetireID] has closed a client id, but has not freed its place. The cluster
+// remembers every retired id, and charges the name one id for every 1024 of them.
+var ErrStillCounted = errors.New("the id is closed, but still counts towards its name's limit, as one retired id in " +
+	"every 1024 does: retire another one, or ask an administrator for more (pbft grant --ids)")
+
+// IDs returns the client ids that count towards the limit of a name, in ascending order, as f+1 replicas report them.
+// If clients have keys, the client needs the name's own key or [RightRead].
+func (c *Client) IDs(ctx context.Context, name string) (ids []string, err error) {
+	for first := request.NameOf(name); first != ""; {
+		page, err := c.describeID(ctx, first, true)
+		if err != nil {
+			return nil, err
+		}
+		ids, first = append(ids, page.GetIds()...), page.GetMoreIdsFrom()
+	}
+	return ids, nil
+}
+
+// RetireID gives back a client id of the form "name/...", so that the name can start using another one. The client
+// must have the name's key, and the cluster must have rules_version 2 or later.
+//
+// An id is retired for good. No request under it is ever executed again, whenever it was signed, and the outcomes of
+// its past requests are reported as expired. So stop the program that uses the id first, and settle any request whose
+// outcome is unknown. Retiring an id that is already retired is not an error.
+func (c *Client) RetireID(ctx context.Context, id string) error {
+	if c.o.Key == nil {
+		return invalid("client ids need no retiring in a cluster whose clients have no keys, because it forgets idle ones")
+	}
+	if err := errors.Join(request.CheckClient(id), request.CheckRetirable(id)); err != nil {
+		return invalid("%v", err)
+	}
+	info, err := c.describeID(ctx, id, false)
+	if err != nil {
+		return err
+	}
+	// Under older rules, the request would close the id without freeing it.
+	if v := info.GetRulesVersion(); v < rules.RetiringSince {
+		return invalid("retiring a client id needs rules_version %d, but the cluster has %d: "+
+			"an administrator can raise it with \"pbft member set rules_version=%[1]d\"", rules.RetiringSince, v)
+	}
+	s, release, err := c.Borrow(id)
+	if err != nil {
+		return err
+	}
+	defer release()
+	switch next, err := s.NextNumber(ctx); {
+	case err != nil:
+		return err
+	case next == 0:
+		return invalid("client id %q has never been used, so it does not count towards any limit", id)
+	}
+	r, err := s.SubmitNumber(ctx, request.MaxNumber, []byte(request.RetireOp))
+	switch {
+	case errors.Is(err, ErrExpired): // Only a retired id has closed the last number.
+		return nil
+	case err != nil:
+		return err
+	case string(r.Value) == rules.RetiredButKept.With():
+		return fmt.Errorf("client id %q: %w", id, ErrStillCounted)
+	}
+	return nil
+}
+
+// describeID returns an answer about a client id on whose rules version and list of ids f+1 replicas agree.
+func (c *Client) describeID(ctx context.Context, id string, list bool) (*pbftv1.GetClientInfoResponse, error) {
+	if err := request.CheckClient(id); err != nil {
+		return nil, invalid("%v", err)
+	}
+	ask := func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetClientInfoResponse, error) {
+		return pbftv1.NewClientServiceClient(g).GetClientInfo(ctx, &pbftv1.GetClientInfoRequest{Client: id, ListIds: true})
+	}
+	statement := func(x *pbftv1.GetClientInfoResponse) string {
+		s := fmt.Sprint(x.RulesVersion != nil, x.GetRulesVersion())
+		if list {
+			s += fmt.Sprintf("%q %q", x.GetIds(), x.GetMoreIdsFrom())
+		}
+		return s
+	}
+	for backoff := redialFirst; ; backoff = min(2*backoff, time.Second) {
+		p, err := c.panel()
+		if err != nil {
+			return nil, err
+		}
+		x, err := agree.Ask(ctx, p.voters, asking(p, ask), statement)
+		d, unsettled := errors.AsType[*agree.Disagreement](err)
+		switch {
+		case err == nil && x.RulesVersion == nil:
+			return nil, errors.New("pbftclient: the replicas are too old to list or retire client ids: upgrade them")
+		case !unsettled:
+			return x, err
+		case p.voters.Decide(d.Failed(denied)):
+			return nil, &RefusedError{Reason: "UNAUTHENTICATED", Message: d.Error()}
+		}
+		if cause := c.pause(ctx, backoff); cause != nil {
+			return nil, fmt.Errorf("%w: %w: %w", ErrNotSent, cause, d)
+		}
+	}
+}

@@ -1,0 +1,89 @@
+package pbft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+func (p *program) idsCommand() *cobra.Command {
+	return p.clientIDCommand(&cobra.Command{
+		Use:   "ids [NAME]",
+		Short: "List the client ids that a name is using",
+		Long: `ids prints the client ids that count towards the limit of NAME, one on each line.
+NAME defaults to the name in the key file. Listing the ids of another name needs
+the right read. "` + p.names.Self + ` retire" gives an id back.`,
+		Args: cli.Args(0, 1, "at most one name"),
+	}, func(ctx context.Context, c *cluster, client *pbftclient.Client, args []string) error {
+		name := c.name
+		if len(args) > 0 {
+			name = args[0]
+		}
+		if name == "" {
+			return cli.Misused(errors.New("there is no key file with a name in it, so give the name as an argument"))
+		}
+		ids, err := client.IDs(ctx, name)
+		var text []byte
+		for _, id := range ids {
+			text = fmt.Appendln(text, escape.Printable(id))
+		}
+		return errors.Join(err, p.print(text))
+	})
+}
+
+func (p *program) retireCommand() *cobra.Command {
+	return p.clientIDCommand(&cobra.Command{
+		Use:   "retire ID...",
+		Short: "Give client ids back for good, so that their name can use new ones",
+		Long: `retire gives back client ids of the form NAME/..., which then no longer count
+towards the limit of NAME. It needs the key of NAME, and rules_version 2.
+
+This cannot be undone. No request under a retired id is ever executed again, and
+the outcomes of its past requests are reported as expired. Stop the program that
+uses the id first. "` + p.names.Self + ` ids" lists the ids that are in use.`,
+		Args: cli.Args(1, math.MaxInt, "one or more client ids"),
+	}, func(ctx context.Context, _ *cluster, client *pbftclient.Client, ids []string) error {
+		for _, id := range ids {
+			if err := client.RetireID(ctx, id); err != nil {
+				return err
+			}
+			if err := p.print(fmt.Appendln(nil, "retired", escape.Printable(id))); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// clientIDCommand completes a command that runs with a client of the cluster and a timeout.
+func (p *program) clientIDCommand(
+	cmd *cobra.Command, run func(context.Context, *cluster, *pbftclient.Client, []string) error,
+) *cobra.Command {
+	var timeout time.Duration
+	cmd.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "how long to wait for the replicas, `DURATION`")
+	cmd.PreRunE = func(*cobra.Command, []string) error { return checkTimeout(timeout) }
+	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+		o := c.clientOptions()
+		o.ClientID = c.name
+		if c.name == "" && len(args) > 0 {
+			o.ClientID = request.NameOf(args[0])
+		}
+		client, err := c.client(o)
+		if err != nil {
+			return err
+		}
+		ctx, cancel := c.withTimeout(ctx, timeout)
+		defer cancel()
+		return run(ctx, c, client, args)
+	})
+	return cmd
+}

@@ -1,0 +1,20 @@
+package replica
+
+import (
+	"context"
+
+	"github.com/pbft-go/pbft/server/execution"
+)
+
+// IDsFrom lists the client ids of a name for the gateway, and returns the version of the rules in force.
+func (b backend) IDsFrom(ctx context.Context, first string, limit int) ([]string, uint64, error) {
+	type answer struct {
+		ids     []string
+		version uint64
+	}
+	a, err := inspectExecutor(ctx, b.exec, func(e *execution.Engine) answer {
+		version, _ := e.Versions()
+		return answer{e.IDsFrom(first, limit), version}
+	})
+	return a.ids, a.version, err
+}
