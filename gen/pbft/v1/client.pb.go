@@ -2045,7 +2045,10 @@ type GetOutcomeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Client id.
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	// The session of the executed request. If the query named a session, this repeats it.
+	// If the query named a session, this repeats it. Otherwise it is the id under which the replicas
+	// store the executed request. For a request from Submit, that id is derived from both its session
+	// and its operation, so it differs from the session that was sent. Either one identifies the
+	// request in GetOutcome, but a retry of Submit must use the original.
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
 	// Number of the request.
 	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
