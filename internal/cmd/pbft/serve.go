@@ -23,28 +23,40 @@ import (
 
 func (p *program) serveCommand() *cobra.Command {
 	var listen, name string
+	var etcd etcdOptions
 	cmd := &cobra.Command{
 		Use:   "serve",
-		Short: "Let curl and programs without keys order through this one",
-		Long: `serve answers like a replica, by JSON and gRPC, at an address of this machine, and
-orders under this client's key. What it answers, f+1 replicas have agreed on.
-Client id 7 is NAME/7 in the cluster, where NAME is that of the key.
+		Short: "Run a local proxy for curl, programs without keys, or etcd's clients",
+		Long: `serve runs a proxy that offers the JSON and gRPC API of a replica, and signs requests
+with this client's key. It passes on only results that f+1 replicas agree on. A
+caller with client id 7 appears in the cluster as NAME/7, where NAME is the key's name.
 
-Whoever reaches the address acts with this key, without TLS or a password. Keep
-it on loopback: serve warns about any other address.`,
-		Args: cli.Args(0, 0, "no arguments"),
+Anyone who can reach the proxy acts with this key, without TLS or a password, so keep
+it on a loopback address. serve prints a warning for any other address.
+
+With --etcd, the proxy offers etcd's v3 API instead, for etcdctl and etcd's client
+libraries. The cluster must run state_machine: etcd, with or without keys. The address
+must be on loopback or a Unix socket, unless --tls-cert, --tls-key and --client-ca
+make the proxy require client certificates. See docs/etcd.md.`,
+		Args:    cli.Args(0, 0, "no arguments"),
+		PreRunE: etcd.check,
 		RunE: p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
+			if etcd.given {
+				return p.serveEtcd(ctx, c, &etcd, name)
+			}
 			return p.serve(ctx, c, listen, name)
 		}),
 	}
-	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8080", "`ADDRESS` to listen at")
+	cmd.Flags().StringVar(&listen, "listen", "127.0.0.1:8080", "the `ADDRESS` to listen on")
 	cmd.Flags().StringVar(&name, "client", "", "the `NAME` that was granted to the key (default: the one in the key file)")
+	etcd.define(cmd.Flags())
 	return cmd
 }
 
 func (p *program) serve(ctx context.Context, c *cluster, listen, name string) error {
 	if c.key == nil {
-		return cli.Misused(errors.New("clients have no keys in this cluster: programs can ask its replicas themselves"))
+		return cli.Misused(errors.New("clients have no keys in this cluster, so programs can use its replicas directly " +
+			"and need no proxy; to serve etcd's API, add --etcd"))
 	}
 	c.preferOwnID() // The cluster may have a higher admin_quorum than the file.
 	name, err := c.id(name)
@@ -61,9 +73,10 @@ func (p *program) serve(ctx context.Context, c *cluster, listen, name string) er
 	p.warnIfPublic(listen, name)
 	ln, err := p.listen("tcp", listen)
 	if err != nil {
-		return fmt.Errorf("%w (--listen names another address)", err)
+		return fmt.Errorf("%w (choose another address with --listen)", err)
 	}
-	fmt.Fprintf(p.stdout, "Programs without keys order at http://%s, as client %q.\nStop with ctrl-c.\n", ln.Addr(), name)
+	fmt.Fprintf(p.stdout, "Programs without keys can submit requests at http://%s, as client %q.\nStop with ctrl-c.\n",
+		ln.Addr(), name)
 	replicas := &proxiedCluster{c: c}
 	return proxy.Serve(ctx, ln, proxy.Options{
 		Client: client, Name: name, Config: c.cfg, Version: cli.Version(programName), Logger: log,
@@ -81,8 +94,8 @@ func (p *program) warnIfPublic(listen, name string) {
 	p.names.Notef(p.stderr, "WARNING: anyone who reaches it can submit and read as client %q, "+
 		"without a key and without TLS.", name)
 	if request.NameOf(name) == request.AdminClient {
-		p.names.Notef(p.stderr,
-			"WARNING: this is an administrator's key, which reads the requests of all clients; --key names another one.")
+		p.names.Notef(p.stderr, "WARNING: this is an administrator's key, which can read the requests of all clients; "+
+			"choose another one with --key.")
 	}
 	p.names.Notef(p.stderr, "WARNING: use --listen 127.0.0.1:PORT unless a firewall protects the address.")
 }

@@ -1,0 +1,145 @@
+package etcdproxy
+
+import (
+	"context"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
+)
+
+const (
+	// workers is the number of goroutines that gRPC keeps for calls. Reusing them saves growing a stack for each call.
+	workers = 512
+	// The flow-control windows are static, because gRPC's estimate of the right size costs a ping for each read.
+	streamWindow     = 256 << 10
+	connectionWindow = 4 << 20
+	// pingAfter is how long a connection may be idle before it is pinged, and pingTimeout is how long the answer may
+	// take. Without pings, the watches of a caller whose machine has failed would stay for ever.
+	pingAfter   = 5 * time.Minute
+	pingTimeout = time.Minute
+)
+
+// newGRPCServer returns a server for the calls that the proxy supports. All others fail with advice.
+func (p *proxy) newGRPCServer() *grpc.Server {
+	s := grpc.NewServer(
+		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.MaxSendMsgSize(maxResponseBytes),
+		grpc.MaxHeaderListSize(maxHeaderBytes), grpc.MaxConcurrentStreams(maxCalls+maxStreams),
+		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
+		grpc.NumStreamWorkers(workers), grpc.WaitForHandlers(true),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
+		grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+			method, _ := grpc.MethodFromServerStream(stream)
+			return unsupported(strings.TrimPrefix(method, "/"), adviceFor(method))
+		}),
+	)
+	p.register(s, pb.KV_ServiceDesc, "Range", "RangeStream", "Put", "DeleteRange", "Txn", "Compact")
+	p.register(s, pb.Watch_ServiceDesc, "Watch")
+	p.register(s, pb.Lease_ServiceDesc, "LeaseGrant", "LeaseRevoke", "LeaseKeepAlive", "LeaseTimeToLive", "LeaseLeases")
+	p.register(s, pb.Cluster_ServiceDesc, "MemberList")
+	p.register(s, pb.Maintenance_ServiceDesc, "Alarm", "Status", "Defragment")
+	p.register(s, pb.Auth_ServiceDesc, "AuthStatus", "Authenticate")
+	healthv1.RegisterHealthServer(s, p.quorum.health)
+	return s
+}
+
+// register registers the named methods of a service. Unlike an interceptor, the wrappers that it adds run before a
+// request is read, so a call beyond the limit takes no memory.
+func (p *proxy) register(s *grpc.Server, all grpc.ServiceDesc, names ...string) {
+	some := all
+	some.Methods, some.Streams = nil, nil
+	for _, m := range all.Methods {
+		if slices.Contains(names, m.MethodName) {
+			m.Handler = p.admitCall(m.Handler)
+			some.Methods = append(some.Methods, m)
+		}
+	}
+	for _, m := range all.Streams {
+		if slices.Contains(names, m.StreamName) {
+			m.Handler = p.admitStream(m.Handler)
+			some.Streams = append(some.Streams, m)
+		}
+	}
+	s.RegisterService(&some, p)
+}
+
+func (p *proxy) admitCall(handle grpc.MethodHandler) grpc.MethodHandler {
+	return func(srv any, ctx context.Context, decode func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
+		if p.quorum.lost.Load() && requiresLeader(ctx) {
+			return nil, rpctypes.ErrGRPCNoLeader
+		}
+		if !p.calls.take(1) {
+			return nil, rpctypes.ErrGRPCRequestTooManyRequests
+		}
+		defer p.calls.release(1)
+		return handle(srv, ctx, decode, i)
+	}
+}
+
+// admitStream also ends a stream's context when the proxy stops, and when the cluster loses its quorum if the caller
+// has asked for that. The context's cause is then the stream's error.
+func (p *proxy) admitStream(handle grpc.StreamHandler) grpc.StreamHandler {
+	return func(srv any, stream grpc.ServerStream) error {
+		if !p.streams.take(1) {
+			return rpctypes.ErrGRPCRequestTooManyRequests
+		}
+		defer p.streams.release(1)
+		ctx, end := context.WithCancelCause(stream.Context())
+		defer end(nil)
+		defer context.AfterFunc(p.stopping, func() { end(rpctypes.ErrGRPCStopped) })()
+		if requiresLeader(ctx) {
+			present := p.quorum.present()
+			if present.Err() != nil {
+				return rpctypes.ErrGRPCNoLeader
+			}
+			defer context.AfterFunc(present, func() { end(rpctypes.ErrGRPCNoLeader) })()
+		}
+		return handle(srv, streamWithContext{stream, ctx})
+	}
+}
+
+type streamWithContext struct {
+	grpc.ServerStream
+	ctx context.Context //nolint:containedctx // it replaces the context of the embedded stream
+}
+
+func (s streamWithContext) Context() context.Context { return s.ctx }
+
+// requiresLeader reports whether a caller prefers an error to waiting while the cluster is unavailable.
+func requiresLeader(ctx context.Context) bool {
+	values := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
+	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader
+}
+
+const useRecipes = "use the locks and elections that clients build from transactions, leases and watches, " +
+	"such as those of clientv3's concurrency package and of etcdctl"
+
+// adviceFor says what to use instead of an unsupported method, which is given as "/package.Service/Method".
+func adviceFor(method string) string {
+	service, name := path.Split(method)
+	switch {
+	case service == "/etcdserverpb.Auth/":
+		return `there are no users or roles; give each proxy a key with "pbft grant", and limit it with --read-only`
+	case service == "/etcdserverpb.Cluster/":
+		return `change the replicas with "pbft member"`
+	case service == "/v3lockpb.Lock/", service == "/v3electionpb.Election/":
+		return useRecipes
+	case name == "Snapshot":
+		return `take a backup with "pbft backup"`
+	case name == "Hash", name == "HashKV":
+		return `the replicas compare their states at every checkpoint, and "pbft status" shows the result`
+	case name == "MoveLeader":
+		return `move the primary with "pbft handover"`
+	case name == "Downgrade":
+		return "see docs/upgrade.md for the versions of a cluster"
+	}
+	return "docs/etcd.md lists the supported calls"
+}

@@ -1,0 +1,165 @@
+package etcdproxy
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+)
+
+const (
+	// maxBodyBytes limits the body of a JSON request. It leaves room for the largest request in base64.
+	maxBodyBytes = 2 * maxMessageBytes
+	// headerTimeout is how long a caller may take to send the headers of a request.
+	headerTimeout = 10 * time.Second
+	// idleTimeout is how long an HTTP connection stays open between two requests.
+	idleTimeout = 10 * time.Minute
+	// healthTimeout is how long a health check waits for the cluster.
+	healthTimeout = 5 * time.Second
+)
+
+// newHTTPServer returns the server of etcd's JSON paths. It translates each request into a gRPC call on conn, because
+// the generated handlers support streams in no other way. It has no write timeout, since a watch never ends.
+func (p *proxy) newHTTPServer(ctx context.Context, conn *grpc.ClientConn, checkHost bool) (*http.Server, error) {
+	api := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.JSONPb{
+		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
+		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
+	}))
+	err := errors.Join(
+		gw.RegisterKVHandler(ctx, api, conn), gw.RegisterWatchHandler(ctx, api, conn),
+		gw.RegisterLeaseHandler(ctx, api, conn), gw.RegisterClusterHandler(ctx, api, conn),
+		gw.RegisterMaintenanceHandler(ctx, api, conn), gw.RegisterAuthHandler(ctx, api, conn),
+	)
+	if err != nil {
+		return nil, err
+	}
+	mux := http.NewServeMux()
+	for _, prefix := range []string{"/v3/", "/v3beta/", "/v3alpha/"} { // Older clients still use the last two.
+		mux.HandleFunc(prefix, func(w http.ResponseWriter, r *http.Request) {
+			r.URL.Path, r.URL.RawPath = "/v3/"+strings.TrimPrefix(r.URL.Path, prefix), ""
+			serveAPI(api, w, r)
+		})
+	}
+	mux.HandleFunc("/v2/", refuse("etcd's v2 API", "configure the client for the v3 API"))
+	mux.HandleFunc("/metrics", refuse("/metrics", "read the metrics of the replicas"))
+	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version})
+	})
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	mux.HandleFunc("GET /readyz", p.serveReady)
+	mux.HandleFunc("GET /health", p.serveHealth)
+	guard := siteGuard{next: mux}
+	if checkHost {
+		own, _ := os.Hostname() // Without a name, the other ones must do.
+		guard.hosts = append([]string{"localhost", own}, p.o.Config.PublicHosts...)
+	}
+	return &http.Server{
+		Handler: guard, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
+	}, nil
+}
+
+// serveAPI serves a request for a path that begins with /v3/.
+func serveAPI(api http.Handler, w http.ResponseWriter, r *http.Request) {
+	switch path := r.URL.Path; {
+	case strings.HasPrefix(path, "/v3/lock/"), strings.HasPrefix(path, "/v3/election/"):
+		refuse(path, useRecipes)(w, r)
+		return
+	case r.ContentLength > maxBodyBytes:
+		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
+		return
+	case path == "/v3/watch", path == "/v3/lease/keepalive":
+		// The caller may send more requests after the first response. This fails only for HTTP/2, which always allows it.
+		_ = http.NewResponseController(w).EnableFullDuplex()
+		w.Header().Set("Connection", "close") // The generated handler may still be reading the body when it returns.
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
+	api.ServeHTTP(w, r)
+}
+
+// checkHealth returns nil if the cluster answers a read.
+func (p *proxy) checkHealth(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	defer cancel()
+	_, err := p.store.status(ctx)
+	return err
+}
+
+func (p *proxy) serveHealth(w http.ResponseWriter, r *http.Request) {
+	code, health := http.StatusOK, map[string]string{"health": "true", "reason": ""}
+	if err := p.checkHealth(r.Context()); err != nil {
+		code, health["health"], health["reason"] = http.StatusServiceUnavailable, "false", status.Convert(err).Message()
+	}
+	writeJSON(w, code, health)
+}
+
+func (p *proxy) serveReady(w http.ResponseWriter, r *http.Request) {
+	if err := p.checkHealth(r.Context()); err != nil {
+		http.Error(w, status.Convert(err).Message(), http.StatusServiceUnavailable)
+		return
+	}
+	fmt.Fprintln(w, "ok")
+}
+
+func refuse(what, instead string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) { writeError(w, unsupported(what, instead)) }
+}
+
+// writeError writes a gRPC status in the same form as the generated handlers.
+func writeError(w http.ResponseWriter, err error) {
+	s := status.Convert(err)
+	writeJSON(w, runtime.HTTPStatusFromCode(s.Code()), map[string]any{"code": s.Code(), "message": s.Message()})
+}
+
+func writeJSON(w http.ResponseWriter, code int, value any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	_ = json.NewEncoder(w).Encode(value) // An error means that the caller has gone.
+}
+
+// A siteGuard keeps web pages away from the proxy. A page of any site can make a browser on this machine send a request
+// to a loopback address, and that request would be signed with the proxy's key.
+type siteGuard struct {
+	next http.Handler
+	// hosts lists the names that the Host header may contain, which defeats DNS rebinding. It is nil if the header
+	// needs no check, because the listener is a Unix socket or proves its name with a certificate.
+	hosts []string
+}
+
+func (g siteGuard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if err := g.check(r); err != nil {
+		writeError(w, err)
+		return
+	}
+	g.next.ServeHTTP(w, r)
+}
+
+func (g siteGuard) check(r *http.Request) error {
+	// The proxy serves no pages, so every page is of another site. "none" means that the user has typed the address.
+	if site := r.Header.Get("Sec-Fetch-Site"); r.Header.Get("Origin") != "" || site != "" && site != "none" {
+		return status.Error(codes.PermissionDenied, "pbft: requests from web pages are not allowed, "+
+			"and this one has the header Origin or Sec-Fetch-Site")
+	}
+	host := strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), ".")
+	_, err := netip.ParseAddr(host)
+	known := slices.ContainsFunc(g.hosts, func(name string) bool { return strings.EqualFold(name, host) })
+	if g.hosts == nil || err == nil || known { // An IP address cannot be rebound.
+		return nil
+	}
+	return status.Errorf(codes.PermissionDenied, "pbft: the header Host must be an IP address, localhost, "+
+		"this machine's name, or a name under public_hosts in the configuration, got %.100q", r.Host)
+}

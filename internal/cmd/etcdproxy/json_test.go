@@ -1,0 +1,71 @@
+package etcdproxy
+
+import (
+	"bufio"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/testport"
+)
+
+// send sends a POST if there is a body, and otherwise a GET. header holds pairs of name and value.
+func (r *running) send(path, body string, header ...string) *http.Response {
+	method := http.MethodGet
+	if body != "" {
+		method = http.MethodPost
+	}
+	q := must(http.NewRequestWithContext(r.t.Context(), method, "http://"+r.addr+path, strings.NewReader(body)))(r.t)
+	for i := 0; i < len(header); i += 2 {
+		q.Header.Set(header[i], header[i+1])
+	}
+	q.Host = q.Header.Get("Host")
+	answer := must(testport.Transport().RoundTrip(q))(r.t)
+	r.t.Cleanup(func() { answer.Body.Close() })
+	return answer
+}
+
+func (r *running) want(status int, text, path, body string, header ...string) {
+	r.t.Helper()
+	answer := r.send(path, body, header...)
+	got := string(must(io.ReadAll(answer.Body))(r.t))
+	if answer.StatusCode != status || !strings.Contains(got, text) {
+		r.t.Errorf("%s with %q: got %d %s, want %d with %s", path, header, answer.StatusCode, got, status, text)
+	}
+}
+
+func TestEtcdsJSONPaths(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		p := l.start()
+		events := bufio.NewReader(p.send("/v3/watch", `{"create_request":{"key":"aw=="}}`).Body)
+		p.want(200, `"revision":"2"`, "/v3/kv/put", `{"key":"aw==","value":"dg==","unknown":1}`)
+		for _, want := range []string{`"created":true`, `"value":"dg=="`} {
+			if line := must(events.ReadString('\n'))(t); !strings.Contains(line, want) {
+				t.Errorf("the watch sent %s, want %s", line, want)
+			}
+		}
+		p.want(200, `"mod_revision":"2"`, "/v3beta/kv/range", `{"key":"aw=="}`)
+		p.want(400, "etcdserver: key is not provided", "/v3/kv/range", `{}`)
+		p.want(200, `"TTL":"60"`, "/v3/lease/grant", `{"ID":7,"TTL":60}`)
+		p.want(200, `"TTL":"60"`, "/v3/lease/keepalive", `{"ID":7}`)
+		p.want(200, "http://"+p.addr, "/v3/cluster/member/list", `{}`)
+		p.want(501, "pbft grant", "/v3/auth/user/list", `{}`)
+		p.want(501, "concurrency package", "/v3/lock/lock", `{}`)
+		p.want(200, `"etcdserver":"3.7.0"`, "/version", "")
+		p.want(200, `"health":"true"`, "/health", "")
+	})
+}
+
+func TestWebPagesCannotUseTheProxy(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		const put = `{"key":"aw=="}`
+		p := l.start()
+		p.want(403, "web pages", "/v3/kv/put", put, "Origin", "https://other.example")
+		p.want(403, "web pages", "/v3/kv/put", put, "Origin", "null")
+		p.want(403, "web pages", "/health", "", "Sec-Fetch-Site", "cross-site")
+		p.want(403, "rebound.example", "/v3/kv/put", put, "Host", "rebound.example")
+		p.want(200, `"revision":"2"`, "/v3/kv/put", put, "Host", "LocalHost:2379")
+		p.want(200, "true", "/health", "", "Sec-Fetch-Site", "none")
+	})
+}

@@ -1,0 +1,77 @@
+package etcdproxy
+
+import (
+	"context"
+	"fmt"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+// To its callers, the proxy is the only member of a cluster, and always the leader.
+
+// Status implements pb.MaintenanceServer. The revision stands in for Raft's index, which tools expect to grow.
+func (p *proxy) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
+	s, err := p.store.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.StatusResponse{
+		Header: p.header(s.Revision), Version: version, StorageVersion: version, Leader: p.memberID,
+		DbSize: s.Used, DbSizeInUse: s.Used, DbSizeQuota: s.Limit, DowngradeInfo: new(pb.DowngradeInfo),
+		RaftTerm: 1, RaftIndex: uint64(s.Revision), RaftAppliedIndex: uint64(s.Revision),
+	}
+	for _, alarm := range p.alarms(s) {
+		out.Errors = append(out.Errors, fmt.Sprintf("memberID:%d alarm:%v", alarm.GetMemberID(), alarm.GetAlarm()))
+	}
+	return out, nil
+}
+
+func (p *proxy) alarms(status *op.Result) []*pb.AlarmMember {
+	if !status.Full {
+		return nil
+	}
+	return []*pb.AlarmMember{{MemberID: p.memberID, Alarm: pb.AlarmType_NOSPACE}}
+}
+
+// Alarm implements pb.MaintenanceServer. NOSPACE lasts for as long as the store is full, so disarming has no effect.
+func (p *proxy) Alarm(ctx context.Context, in *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+	if in.GetAction() != pb.AlarmRequest_GET && in.GetAction() != pb.AlarmRequest_DEACTIVATE {
+		return nil, unsupported("raising an alarm", "to stop writes, restart the proxies with --read-only")
+	}
+	s, err := p.store.status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.AlarmResponse{Header: p.header(s.Revision)}
+	if in.GetAction() == pb.AlarmRequest_GET && in.GetAlarm() != pb.AlarmType_CORRUPT {
+		out.Alarms = p.alarms(s)
+	}
+	return out, nil
+}
+
+// Defragment implements pb.MaintenanceServer. It has nothing to do, because a compaction frees the space by itself.
+func (p *proxy) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+	return &pb.DefragmentResponse{Header: p.header(p.revision.Load())}, nil
+}
+
+// MemberList implements pb.ClusterServer. It must not list the replicas, because clients connect to what it lists.
+func (p *proxy) MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	urls := []string{p.o.URL}
+	return &pb.MemberListResponse{
+		Header:  p.header(0), // etcd leaves this revision out too.
+		Members: []*pb.Member{{ID: p.memberID, Name: "pbft", PeerURLs: urls, ClientURLs: urls}},
+	}, nil
+}
+
+// AuthStatus implements pb.AuthServer.
+func (p *proxy) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
+	return &pb.AuthStatusResponse{Header: p.header(p.revision.Load()), AuthRevision: 1}, nil
+}
+
+// Authenticate implements pb.AuthServer. Clients that have a password take this error as permission to go on without.
+func (p *proxy) Authenticate(context.Context, *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	return nil, rpctypes.ErrGRPCAuthNotEnabled
+}

@@ -1,0 +1,182 @@
+package etcdproxy
+
+import (
+	"bytes"
+	"context"
+	"math"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+const (
+	// maxFilterBytes limits the keys by which the replicas are asked to filter events, since they are sent with every
+	// read. If the watches have more, the proxy fetches the events of all keys.
+	maxFilterBytes = 8 << 10
+	// responseBytes is the size above which the events of several revisions are divided among several responses. It is
+	// far below the 4 MiB that many gRPC clients accept by default.
+	responseBytes = 1 << 20
+	// eventOverhead is an upper bound on the encoded size of an event, not counting its keys and values.
+	eventOverhead = 128
+)
+
+// A filter selects at least the events that a group of watches needs.
+type filter struct {
+	spans  []op.Span
+	prevKV bool
+}
+
+func filterOf(watches []*watch) filter {
+	var f filter
+	seen, size := make(map[[2]string]bool), 0
+	for _, w := range watches {
+		f.prevKV = f.prevKV || w.prevKV
+		if size > maxFilterBytes {
+			continue
+		}
+		if id := [2]string{string(w.Key), string(w.End)}; !seen[id] {
+			seen[id], f.spans, size = true, append(f.spans, w.Span), size+len(w.Key)+len(w.End)
+		}
+	}
+	if size > maxFilterBytes || len(f.spans) > op.MaxSpans {
+		f.spans = []op.Span{{Key: []byte{0}, End: []byte{0}}}
+	}
+	return f
+}
+
+// A page holds all events that pass a filter, for a run of whole revisions.
+type page struct {
+	from, next int64 // The page covers the revisions from from up to, but not including, next.
+	more       bool  // more is set if the store has later revisions.
+	// compacted is not 0 if the events of revision from no longer exist. It is then the first revision that can be
+	// watched, and the page is empty.
+	compacted int64
+
+	events   []op.Event
+	byKey    []int              // byKey lists the indexes of the events in the order of their keys.
+	messages [][2]*mvccpb.Event // messages caches each converted event, without and with the previous pair.
+}
+
+// fetch reads the page that starts at the earliest revision that one of the watches needs. See store.readAt for batch.
+func (s *store) fetch(ctx context.Context, batch uint64, from int64, f filter) (*page, error) {
+	p := &page{from: from}
+	read := op.Op{Kind: op.KindEvents, At: op.Position{Revision: from}, Spans: f.spans, PrevKV: f.prevKV}
+	for {
+		r, err := s.readAt(ctx, batch, &read)
+		switch {
+		case err != nil:
+			return nil, err
+		case r.Error == op.ErrCompacted:
+			return &page{from: from, compacted: r.Compacted}, nil
+		case r.Error != op.OK:
+			return nil, statusOf(r.Error)
+		}
+		p.events, read.At = append(p.events, r.Events...), r.Next
+		if r.More && r.Next.Revision == from { // The first revision is not complete yet.
+			continue
+		}
+		// If the last revision is incomplete, the next page reads it again.
+		p.events = slices.DeleteFunc(p.events, func(e op.Event) bool { return e.Pair.Mod >= r.Next.Revision })
+		p.next, p.more = r.Next.Revision, r.More
+		p.index()
+		return p, nil
+	}
+}
+
+// firstNeeded returns the earliest revision that one of the watches has not been sent.
+func firstNeeded(watches []*watch) int64 {
+	first := int64(math.MaxInt64)
+	for _, w := range watches {
+		first = min(first, w.next)
+	}
+	return first
+}
+
+func (p *page) index() {
+	p.byKey, p.messages = make([]int, len(p.events)), make([][2]*mvccpb.Event, len(p.events))
+	for i := range p.byKey {
+		p.byKey[i] = i
+	}
+	slices.SortFunc(p.byKey, func(a, b int) int { return bytes.Compare(p.events[a].Pair.Key, p.events[b].Pair.Key) })
+}
+
+// eventsFor returns the events that w has yet to be sent, in the order in which they happened.
+func (p *page) eventsFor(w *watch) []*mvccpb.Event {
+	start, _ := slices.BinarySearchFunc(p.byKey, w.Key, func(i int, key []byte) int {
+		return bytes.Compare(p.events[i].Pair.Key, key)
+	})
+	var chosen []int
+	for _, i := range p.byKey[start:] {
+		e := &p.events[i]
+		if !w.Contains(e.Pair.Key) {
+			break
+		}
+		if e.Pair.Mod >= w.next && (e.Deleted() && !w.noDelete || !e.Deleted() && !w.noPut) {
+			chosen = append(chosen, i)
+		}
+	}
+	slices.Sort(chosen)
+	events := make([]*mvccpb.Event, len(chosen))
+	for k, i := range chosen {
+		events[k] = p.message(i, w.prevKV)
+	}
+	return events
+}
+
+// message returns event i in etcd's form. All watches share it.
+func (p *page) message(i int, prevKV bool) *mvccpb.Event {
+	e, cached := &p.events[i], &p.messages[i][0]
+	prevKV = prevKV && e.Prev != nil
+	if prevKV {
+		cached = &p.messages[i][1]
+	}
+	if *cached != nil {
+		return *cached
+	}
+	m := &mvccpb.Event{Kv: copyOf(&e.Pair)}
+	if e.Deleted() {
+		m.Type = mvccpb.Event_DELETE
+	}
+	if prevKV {
+		m.PrevKv = copyOf(e.Prev)
+	}
+	*cached = m
+	return m
+}
+
+// copyOf converts a pair. It copies the key and the value, so that a queued event does not keep its whole page in memory.
+func copyOf(p *op.Pair) *mvccpb.KeyValue {
+	return &mvccpb.KeyValue{
+		Key: bytes.Clone(p.Key), Value: bytes.Clone(p.Value), Lease: p.Lease,
+		CreateRevision: p.Create, ModRevision: p.Mod, Version: p.Version,
+	}
+}
+
+func eventSize(e *mvccpb.Event) int {
+	return eventOverhead + len(e.GetKv().GetKey()) + len(e.GetKv().GetValue()) +
+		len(e.GetPrevKv().GetKey()) + len(e.GetPrevKv().GetValue())
+}
+
+// firstResponse returns a response with as many of the events as belong into one, and its size. It divides a revision
+// only if the watch accepts fragments.
+func firstResponse(w *watch, events []*mvccpb.Event) (r *pb.WatchResponse, size int) {
+	count := 0
+	for count < len(events) {
+		end, more := count, 0
+		for end < len(events) && events[end].Kv.ModRevision == events[count].Kv.ModRevision {
+			next := eventSize(events[end])
+			if w.fragment && count == 0 && end > 0 && more+next > maxMessageBytes {
+				return &pb.WatchResponse{WatchId: w.id, Events: events[:end], Fragment: true}, more
+			}
+			end, more = end+1, more+next
+		}
+		if count > 0 && size+more > responseBytes {
+			break
+		}
+		count, size = end, size+more
+	}
+	return &pb.WatchResponse{WatchId: w.id, Events: events[:count]}, size
+}

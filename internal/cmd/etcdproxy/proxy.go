@@ -1,0 +1,201 @@
+// Package etcdproxy serves etcd's v3 API, over gRPC and JSON, on behalf of a cluster that runs the etcd application. It
+// implements "pbft serve --etcd", which docs/etcd.md describes.
+//
+// The proxy is an ordinary client of the cluster. It translates each call into an operation of package op, and passes
+// on only results and events that enough replicas have confirmed. It stores nothing, so any number of proxies can serve
+// one cluster, and a caller can move from one to another at any time. Its callers must trust it, and it trusts them.
+//
+// A call passes through grpc.go, then through the file of its service (kv.go, lease.go, watch.go or maintenance.go),
+// and reaches the cluster in store.go. A JSON request becomes a gRPC call in json.go. The events of all watches are
+// fetched in feed.go.
+//
+// This is the only package that imports etcd's API module. That module registers protobuf files whose names could
+// collide with those of a user's program, so no importable package may depend on this one.
+package etcdproxy
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/wire/oneport"
+)
+
+const (
+	// Application is the value of state_machine that the proxy needs.
+	Application = "etcd"
+	// version is the release of etcd that the proxy reports. Clients decide by it which features they may use.
+	version = "3.7.0"
+	// stopTimeout is how long calls may take to finish once the proxy is stopping.
+	stopTimeout = 5 * time.Second
+	// pipeBytes is the size of the buffer between the JSON handlers and the gRPC server.
+	pipeBytes = 256 << 10
+)
+
+// Options configure a proxy.
+type Options struct {
+	// Client is the client of the cluster. It must use pbftclient.AllStreams.
+	Client *pbftclient.Client
+	// Name is the name that was granted to the client's key, with the right to submit. It is empty if clients have no
+	// keys.
+	Name string
+	// Config is the cluster's configuration.
+	Config *config.Config
+	// URL is the endpoint at which callers reach the proxy. The proxy lists it as the cluster's only member.
+	URL string
+	// TLS, if it is not nil, secures every connection. See [LoadTLS].
+	TLS *tls.Config
+	// ReadOnly makes the proxy refuse every call that could change the store.
+	ReadOnly bool
+	// Logger receives warnings about the cluster.
+	Logger *slog.Logger
+	// Ready, if it is not nil, is called once the proxy has begun to serve.
+	Ready func()
+}
+
+// A proxy implements etcd's services. Its methods are called concurrently, by the gRPC server.
+type proxy struct {
+	pb.UnimplementedKVServer
+	pb.UnimplementedWatchServer
+	pb.UnimplementedLeaseServer
+	pb.UnimplementedClusterServer
+	pb.UnimplementedMaintenanceServer
+	pb.UnimplementedAuthServer
+
+	o      Options
+	store  *store
+	quorum *quorum
+	feed   *feed
+
+	clusterID, memberID uint64
+	stopping            context.Context //nolint:containedctx // it ends the streams, which have contexts of their own
+
+	calls, streams limit
+	joined         limit // joined counts the bytes of the responses that are being assembled from pages.
+
+	// revision is the highest revision that the proxy has reported.
+	revision atomic.Int64
+}
+
+// Serve serves etcd's API on ln until ctx ends, and closes ln. It fails if the cluster runs another application or
+// refuses the client's key. If the cluster is unreachable, Serve waits for it.
+func Serve(ctx context.Context, ln net.Listener, o Options) error {
+	defer ln.Close()
+	s := newStore(o)
+	if err := s.connect(ctx); err != nil || ctx.Err() != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	var background sync.WaitGroup
+	defer background.Wait()
+	defer stop()
+	p := newProxy(ctx, s, o)
+	background.Go(func() { p.quorum.monitor(ctx, s, o) })
+	background.Go(func() { p.feed.run(ctx) })
+	background.Go(func() { p.feed.trackHead(ctx) })
+	return p.serve(ctx, ln, stop)
+}
+
+func newProxy(stopping context.Context, s *store, o Options) *proxy {
+	host, _ := os.Hostname() // It only helps to tell proxies apart.
+	member := fnv.New64a()
+	fmt.Fprint(member, host, " ", o.URL)
+	p := &proxy{
+		o: o, store: s, quorum: newQuorum(), stopping: stopping,
+		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]), memberID: member.Sum64(),
+		calls: limit{max: maxCalls}, streams: limit{max: maxStreams}, joined: limit{max: maxJoinedBytes},
+	}
+	p.feed = newFeed(s, p.header)
+	return p
+}
+
+// serve runs the gRPC and HTTP servers until ctx ends or one of them fails, in which case it calls stop.
+func (p *proxy) serve(ctx context.Context, ln net.Listener, stop func()) error {
+	pipe := bufconn.Listen(pipeBytes)
+	conn, err := grpc.NewClient("passthrough:///json", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return pipe.DialContext(ctx) }),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)), grpc.WithDisableRetry())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	web, err := p.newHTTPServer(ctx, conn, p.o.TLS == nil && ln.Addr().Network() != "unix")
+	if err != nil {
+		return err
+	}
+	rpc, port := p.newGRPCServer(), oneport.New(ln, p.portOptions(ctx))
+	servers := []func() error{
+		port.Serve,
+		func() error { return rpc.Serve(port.GRPC) },
+		func() error { return rpc.Serve(pipe) },
+		func() error { return web.Serve(port.HTTP) },
+	}
+	errs := make([]error, len(servers))
+	var running sync.WaitGroup
+	for i, run := range servers {
+		running.Go(func() {
+			defer stop()
+			if err := run(); ctx.Err() == nil {
+				errs[i] = err
+			}
+		})
+	}
+	if p.o.Ready != nil {
+		p.o.Ready()
+	}
+	<-ctx.Done()
+	_ = port.Close() // Nothing can be done about an error.
+	shutDown(web, rpc)
+	running.Wait()
+	return errors.Join(errs...)
+}
+
+// shutDown gives the calls in progress stopTimeout to finish, and then ends them.
+func shutDown(web *http.Server, rpc *grpc.Server) {
+	late, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	defer context.AfterFunc(late, rpc.Stop)()
+	if web.Shutdown(late) != nil {
+		_ = web.Close() // Nothing can be done about an error.
+	}
+	rpc.GracefulStop()
+}
+
+func (p *proxy) portOptions(ctx context.Context) oneport.Options {
+	o := oneport.Options{
+		MaxOpen: maxConnections, MaxSource: oneport.DefaultMax, // Usually all callers have the same address.
+		AcceptFailed: func(err error) { p.o.Logger.Warn("cannot accept a connection", "err", err) },
+	}
+	if p.o.TLS != nil {
+		o.Secure = func(raw net.Conn) (net.Conn, error) {
+			conn := tls.Server(raw, p.o.TLS)
+			return conn, conn.HandshakeContext(ctx)
+		}
+	}
+	return o
+}
+
+// header returns the header of a response that reflects the given revision.
+func (p *proxy) header(revision int64) *pb.ResponseHeader {
+	for seen := p.revision.Load(); revision > seen && !p.revision.CompareAndSwap(seen, revision); {
+		seen = p.revision.Load()
+	}
+	return &pb.ResponseHeader{ClusterId: p.clusterID, MemberId: p.memberID, Revision: revision, RaftTerm: 1}
+}

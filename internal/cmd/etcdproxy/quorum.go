@@ -1,0 +1,83 @@
+package etcdproxy
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/health"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+)
+
+const (
+	// probeInterval is the time between two checks that the cluster answers.
+	probeInterval = time.Second
+	// probeTimeouts is how long a check may take, in multiples of view_change_timeout. It allows for a view change.
+	probeTimeouts = 3
+)
+
+// A quorum tracks whether the cluster answers, which is what etcd's clients mean when they ask whether there is a
+// leader. It is safe for concurrent use.
+type quorum struct {
+	lost   atomic.Bool
+	health *health.Server // health is gRPC's standard health service.
+
+	mu    sync.Mutex
+	until context.Context //nolint:containedctx // it ends when the quorum is lost, and is replaced when it is back
+	lose  context.CancelFunc
+}
+
+func newQuorum() *quorum {
+	q := &quorum{health: health.NewServer()}
+	q.until, q.lose = context.WithCancel(context.Background())
+	return q
+}
+
+// present returns a context that ends once the cluster does not answer. It may have ended already.
+func (q *quorum) present() context.Context {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.until
+}
+
+// monitor reads from the cluster at intervals until ctx ends.
+func (q *quorum) monitor(ctx context.Context, s *store, o Options) {
+	for sleep(ctx, probeInterval) {
+		probe, cancel := context.WithTimeout(ctx, probeTimeouts*o.Config.ViewChangeTimeout)
+		_, err := s.exchange(probe, statusOp, true)
+		cancel()
+		if ctx.Err() != nil || (err != nil) == q.lost.Load() {
+			continue
+		}
+		q.set(err != nil)
+		if err != nil {
+			o.Logger.Warn("the cluster does not answer", "err", err)
+		} else {
+			o.Logger.Info("the cluster answers again")
+		}
+	}
+}
+
+func (q *quorum) set(lost bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.lost.Store(lost)
+	if lost {
+		q.lose()
+		q.health.SetServingStatus("", healthv1.HealthCheckResponse_NOT_SERVING)
+		return
+	}
+	q.until, q.lose = context.WithCancel(context.Background())
+	q.health.SetServingStatus("", healthv1.HealthCheckResponse_SERVING)
+}
+
+// sleep waits for d. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,127 @@
+package etcdproxy
+
+import (
+	"math"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+// This file converts etcd's requests to the application's. op.Op.Validate makes all checks that are not made here.
+
+func putRequest(q *pb.PutRequest) op.Request {
+	return op.Request{
+		Kind: op.Put, Span: op.Span{Key: q.GetKey()}, Value: q.GetValue(), Lease: q.GetLease(),
+		IgnoreValue: q.GetIgnoreValue(), IgnoreLease: q.GetIgnoreLease(), PrevKV: q.GetPrevKv(),
+	}
+}
+
+func deleteRequest(q *pb.DeleteRangeRequest) op.Request {
+	return op.Request{Kind: op.Delete, Span: op.Span{Key: q.GetKey(), End: q.GetRangeEnd()}, PrevKV: q.GetPrevKv()}
+}
+
+// rangeRequest returns the range that finds the pairs from which the response to q is made. The application returns
+// pairs in the order of their keys, so for any other order it must return them all.
+func rangeRequest(q *pb.RangeRequest) (op.Request, error) {
+	_, knownOrder := pb.RangeRequest_SortOrder_name[int32(q.GetSortOrder())]
+	_, knownTarget := pb.RangeRequest_SortTarget_name[int32(q.GetSortTarget())]
+	if len(q.GetKey()) > 0 && !(knownOrder && knownTarget) { // etcd complains about a missing key first.
+		return op.Request{}, rpctypes.ErrGRPCInvalidSortOption
+	}
+	r := op.Request{
+		Kind: op.Range, Span: op.Span{Key: q.GetKey(), End: q.GetRangeEnd()}, Revision: q.GetRevision(),
+		MinMod: q.GetMinModRevision(), MaxMod: q.GetMaxModRevision(),
+		MinCreate: q.GetMinCreateRevision(), MaxCreate: q.GetMaxCreateRevision(),
+		KeysOnly: q.GetKeysOnly() && q.GetSortTarget() != pb.RangeRequest_VALUE, CountOnly: q.GetCountOnly(),
+	}
+	// If a request has a sort target but no order and no filter, etcd applies the limit before it sorts.
+	cutFirst := inKeyOrder(q) || q.GetSortOrder() == pb.RangeRequest_NONE && !hasFilters(q)
+	if limit := q.GetLimit(); cutFirst && limit > 0 && limit < math.MaxInt64 {
+		r.Limit = limit + 1 // The extra pair shows whether there are more.
+	}
+	return r, nil
+}
+
+func inKeyOrder(q *pb.RangeRequest) bool {
+	return q.GetSortTarget() == pb.RangeRequest_KEY && q.GetSortOrder() != pb.RangeRequest_DESCEND
+}
+
+func hasFilters(q *pb.RangeRequest) bool {
+	return q.GetMinModRevision()|q.GetMaxModRevision()|q.GetMinCreateRevision()|q.GetMaxCreateRevision() != 0
+}
+
+// txnRequest converts a transaction. entries counts its comparisons and requests, so that the conversion stops before a
+// transaction that is far too large has taken much memory.
+func txnRequest(q *pb.TxnRequest, entries *int) (r op.Request, err error) {
+	if max(len(q.GetCompare()), len(q.GetSuccess()), len(q.GetFailure())) > op.MaxTxnOps {
+		return r, rpctypes.ErrGRPCTooManyOps
+	}
+	*entries += len(q.GetCompare()) + len(q.GetSuccess()) + len(q.GetFailure())
+	if *entries > op.MaxTxnEntries {
+		return r, statusOf(op.ErrTxnTooLarge)
+	}
+	r = op.Request{Kind: op.Txn, Compares: make([]op.Compare, len(q.GetCompare()))}
+	for i, c := range q.GetCompare() {
+		r.Compares[i], err = comparison(c)
+		if err != nil {
+			return r, err
+		}
+	}
+	r.Success, err = branch(q.GetSuccess(), entries)
+	if err != nil {
+		return r, err
+	}
+	r.Failure, err = branch(q.GetFailure(), entries)
+	return r, err
+}
+
+func branch(steps []*pb.RequestOp, entries *int) (requests []op.Request, err error) {
+	requests = make([]op.Request, len(steps))
+	for i, step := range steps {
+		switch q := step.GetRequest().(type) {
+		case *pb.RequestOp_RequestRange:
+			requests[i], err = rangeRequest(q.RequestRange)
+		case *pb.RequestOp_RequestPut:
+			requests[i] = putRequest(q.RequestPut)
+		case *pb.RequestOp_RequestDeleteRange:
+			requests[i] = deleteRequest(q.RequestDeleteRange)
+		case *pb.RequestOp_RequestTxn:
+			requests[i], err = txnRequest(q.RequestTxn, entries)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return requests, nil
+}
+
+func comparison(c *pb.Compare) (op.Compare, error) {
+	out := op.Compare{
+		Span:   op.Span{Key: c.GetKey(), End: c.GetRangeEnd()},
+		Target: op.Target(c.GetTarget()), Relation: op.Relation(c.GetResult()),
+	}
+	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known {
+		return out, status.Errorf(codes.InvalidArgument,
+			"pbft: the result of a comparison must be EQUAL, GREATER, LESS or NOT_EQUAL, got %d", c.GetResult())
+	}
+	switch c.GetTarget() {
+	case pb.Compare_VERSION:
+		out.Number = c.GetVersion()
+	case pb.Compare_CREATE:
+		out.Number = c.GetCreateRevision()
+	case pb.Compare_MOD:
+		out.Number = c.GetModRevision()
+	case pb.Compare_LEASE:
+		out.Number = c.GetLease()
+	case pb.Compare_VALUE:
+		out.Value = c.GetValue()
+	default:
+		return out, status.Errorf(codes.InvalidArgument,
+			"pbft: the target of a comparison must be VERSION, CREATE, MOD, VALUE or LEASE, got %d", c.GetTarget())
+	}
+	return out, nil
+}

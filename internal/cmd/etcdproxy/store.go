@@ -1,0 +1,171 @@
+package etcdproxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+const (
+	// minTimeout is the least time for which the proxy waits for the cluster before it fails a call, and callTimeouts is
+	// that time in multiples of view_change_timeout. A caller's own deadline may be earlier.
+	minTimeout   = 30 * time.Second
+	callTimeouts = 8
+	// connectInterval is the time between two warnings that the proxy is still waiting for the cluster.
+	connectInterval = 10 * time.Second
+)
+
+var (
+	statusOp = (&op.Op{Kind: op.KindStatus}).Encode()
+
+	errOtherApplication = errors.New("the cluster does not run the etcd application")
+	errResultGone       = errors.New("the operation was executed, but the replicas no longer have its result")
+)
+
+// A store executes operations on the cluster. It is safe for concurrent use. All callers share one session, so their
+// requests are signed and sent together.
+type store struct {
+	client  *pbftclient.Client
+	session *sessions
+	config  *config.Config
+	log     *slog.Logger
+	timeout time.Duration
+	pending limit // pending counts the bytes of the operations in progress.
+}
+
+func newStore(o Options) *store {
+	timeout := max(minTimeout, callTimeouts*o.Config.ViewChangeTimeout)
+	return &store{
+		client: o.Client, session: &sessions{client: o.Client, name: o.Name, log: o.Logger, linger: 2 * timeout},
+		config: o.Config, log: o.Logger, timeout: timeout, pending: limit{max: maxPendingBytes},
+	}
+}
+
+// CheckApplication returns an error unless name, the cluster's state_machine, is the application that the proxy needs.
+func CheckApplication(name string) error {
+	if name == Application {
+		return nil
+	}
+	return fmt.Errorf("etcd's API needs state_machine: %[1]s, but this cluster runs %[2]q, and a cluster cannot change "+
+		`its application; create another one with "pbftd init --app %[1]s DIR"`, Application, name)
+}
+
+// connect waits until the proxy has a client id that the cluster accepts. It returns nil if ctx ends first.
+func (s *store) connect(ctx context.Context) error {
+	for ctx.Err() == nil {
+		attempt, cancel := context.WithTimeout(ctx, connectInterval)
+		// Only an ordered request shows whether the key's name has an id left. It also lets later reads that must be
+		// ordered use this id, instead of taking another.
+		_, err := s.exchange(attempt, statusOp, false)
+		cancel()
+		switch {
+		case err == nil, errors.Is(err, errOtherApplication), errors.As(err, new(*pbftclient.RefusedError)):
+			return err
+		case ctx.Err() == nil:
+			s.log.Warn("waiting for the cluster", "err", err)
+			sleep(ctx, probeInterval)
+		}
+	}
+	return nil
+}
+
+// do executes o, without ordering it if it changes nothing. Its error is a gRPC status, and includes the operation's
+// own failure.
+func (s *store) do(ctx context.Context, o *op.Op) (*op.Result, error) {
+	if e := o.Validate(); e != op.OK {
+		return nil, statusOf(e)
+	}
+	r, err := s.try(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	return r, statusOf(r.Error)
+}
+
+// try is like do, but leaves the operation's own failure in the result.
+func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
+	encoded := o.Encode()
+	if len(encoded) > maxRequestBytes {
+		return nil, rpctypes.ErrGRPCRequestTooLarge
+	}
+	if !s.pending.take(len(encoded)) {
+		return nil, rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	defer s.pending.release(len(encoded))
+	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > s.timeout {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, rpctypes.ErrGRPCTimeout)
+		defer cancel()
+	}
+	readOnly := o.ReadOnly()
+	repeatable := readOnly || o.Kind == op.KindKeepAlive || o.Kind == op.KindTimeToLive || o.Kind == op.KindLeases
+	for {
+		r, err := s.exchange(ctx, encoded, readOnly)
+		switch {
+		case err == nil && r.Error != op.ErrAgain:
+			return r, nil
+		case err == nil, errors.Is(err, pbftclient.ErrNumberReused): // The operation had no effect.
+		case repeatable && (errors.Is(err, errResultGone) || errors.Is(err, pbftclient.ErrExpired)):
+		default:
+			return nil, explain(ctx, err)
+		}
+	}
+}
+
+// exchange sends an encoded operation to the cluster once, and decodes its result.
+func (s *store) exchange(ctx context.Context, encoded []byte, readOnly bool) (*op.Result, error) {
+	session, err := s.session.get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var r pbftclient.Result
+	if readOnly {
+		r, err = session.Read(ctx, encoded)
+	} else {
+		r, err = session.Submit(ctx, encoded)
+	}
+	if err != nil {
+		if errors.Is(err, pbftclient.ErrExpired) || errors.Is(err, pbftclient.ErrNumberReused) {
+			s.session.giveUp(session)
+		}
+		return nil, err
+	}
+	if r.Gone {
+		return nil, errResultGone
+	}
+	return decode(r.Value)
+}
+
+func decode(value []byte) (*op.Result, error) {
+	r, err := op.DecodeResult(value)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errOtherApplication, err)
+	}
+	return r, nil
+}
+
+// status returns the state of the store. Its revision covers every write that was answered before the call.
+func (s *store) status(ctx context.Context) (*op.Result, error) {
+	return s.do(ctx, &op.Op{Kind: op.KindStatus})
+}
+
+// readAt executes a read as of the end of a batch, which needs only f+1 replicas. If batch is 0, or if the replicas
+// cannot answer for that batch, for example because they have restarted since, it reads the latest state instead.
+func (s *store) readAt(ctx context.Context, batch uint64, o *op.Op) (*op.Result, error) {
+	if batch > 0 {
+		attempt, cancel := context.WithTimeout(ctx, s.config.ViewChangeTimeout)
+		defer cancel()
+		if snapshot, err := s.client.ReadAt(attempt, batch, o.Encode()); err == nil {
+			return decode(snapshot.Value)
+		}
+	}
+	return s.try(ctx, o)
+}

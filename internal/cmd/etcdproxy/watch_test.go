@@ -1,0 +1,159 @@
+package etcdproxy
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+func create(q *pb.WatchCreateRequest) *pb.WatchRequest {
+	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: q}}
+}
+
+var progress = &pb.WatchRequest{
+	RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}},
+}
+
+// watch opens a stream, and waits until a watch has been created on it.
+func (r *running) watch(ctx context.Context, q *pb.WatchCreateRequest) pb.Watch_WatchClient {
+	r.t.Helper()
+	stream := must(pb.NewWatchClient(r.conn).Watch(ctx))(r.t)
+	must(0, stream.Send(create(q)))(r.t)
+	if first := must(stream.Recv())(r.t); !first.Created || first.Canceled {
+		r.t.Fatalf("the first response is %v", first)
+	}
+	return stream
+}
+
+// wantRevisions receives the events of consecutive revisions, one for each.
+func wantRevisions(t *testing.T, stream pb.Watch_WatchClient, first, last int64) {
+	t.Helper()
+	for next := first; next <= last; {
+		for _, e := range must(stream.Recv())(t).Events {
+			if e.Kv.ModRevision != next {
+				t.Fatalf("got an event of revision %d, want %d", e.Kv.ModRevision, next)
+			}
+			next++
+		}
+	}
+}
+
+func TestASlowWatcherDelaysNobodyAndMissesNothing(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		p, q := l.start(), &pb.WatchCreateRequest{Key: []byte("k")}
+		slow, prompt, last := p.watch(t.Context(), q), p.watch(t.Context(), q), int64(0)
+		for range 16 {
+			last = p.put("k", strings.Repeat("x", maxQueuedBytes/8))
+			wantRevisions(t, prompt, last, last)
+		}
+		wantRevisions(t, slow, 2, last)
+		last = p.put("k", "again")
+		wantRevisions(t, slow, last, last)
+	})
+}
+
+func TestAFullStreamGetsNoMoreEvents(t *testing.T) {
+	f := newFeed(nil, func(int64) *pb.ResponseHeader { return nil })
+	s := &watchStream{feed: f, behind: make(map[*watch]struct{})}
+	w := &watch{Span: op.Span{Key: []byte("k")}, stream: s, next: 2}
+	f.attach(w)
+	for revision := int64(2); revision < 100; revision++ {
+		pair := op.Pair{Key: w.Key, Value: make([]byte, maxQueuedBytes/4), Mod: revision, Version: 1}
+		p := &page{from: revision, next: revision + 1, events: []op.Event{{Pair: pair}}}
+		p.index()
+		f.deliver(groupOf(f.attached), p)
+	}
+	if _, behind := s.behind[w]; len(s.queue) != 4 || w.next != 6 || !behind {
+		t.Errorf("%d responses are queued, and the watch is at revision %d (behind: %v)", len(s.queue), w.next, behind)
+	}
+}
+
+func TestProgressNeverOvertakesAnEvent(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		p, other := l.start(), l.start()
+		for range 6 {
+			p.put("old", strings.Repeat("x", 400<<10))
+		}
+		stream := p.watch(t.Context(), &pb.WatchCreateRequest{Key: []byte("quiet")})
+		last := other.put("unwatched", "")
+		must(0, stream.Send(create(&pb.WatchCreateRequest{Key: []byte("old"), StartRevision: 2})))(t)
+		must(0, stream.Send(progress))(t)
+		events := 0
+		r := must(stream.Recv())(t)
+		for ; r.WatchId != noWatch; r = must(stream.Recv())(t) {
+			events += len(r.Events)
+		}
+		if events != 6 || r.Header.Revision != last {
+			t.Errorf("progress to revision %d came after %d events, want %d after 6", r.Header.Revision, events, last)
+		}
+	})
+}
+
+func TestAWatchOfTheFutureGetsNothingEarlier(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		p := l.start()
+		stream := p.watch(t.Context(), &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 4, ProgressNotify: true})
+		must(0, stream.Send(progress))(t)
+		p.put("k", "2")
+		time.Sleep(3 * notifyInterval)
+		p.put("k", "3")
+		p.put("k", "4")
+		if r := must(stream.Recv())(t); len(r.Events) != 1 || r.Events[0].Kv.ModRevision != 4 {
+			t.Fatalf("the first response is %v", r)
+		}
+		last := p.put("unwatched", "")
+		if r := must(stream.Recv())(t); len(r.Events) != 0 || r.WatchId != 0 || r.Header.Revision != last {
+			t.Errorf("the notification is %v", r)
+		}
+	})
+}
+
+func TestAWatchThatFallsBehindACompactionIsToldSo(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		p, last := l.start(), int64(0)
+		slow := p.watch(t.Context(), &pb.WatchCreateRequest{Key: []byte("k")})
+		for range 16 {
+			last = p.put("k", strings.Repeat("x", maxQueuedBytes/8))
+		}
+		must(p.Compact(t.Context(), &pb.CompactionRequest{Revision: last}))(t)
+		time.Sleep(30 * time.Second) // The history is removed with a delay.
+		next := int64(2)
+		r := must(slow.Recv())(t)
+		for ; !r.Canceled; r = must(slow.Recv())(t) {
+			for _, e := range r.Events {
+				if e.Kv.ModRevision != next {
+					t.Fatalf("got an event of revision %d, want %d", e.Kv.ModRevision, next)
+				}
+				next++
+			}
+		}
+		if r.CompactRevision != last {
+			t.Errorf("the watch ended with %v", r)
+		}
+	})
+}
+
+func TestARevisionIsDividedOnlyIntoFragments(t *testing.T) {
+	var events []*mvccpb.Event
+	for _, revision := range []int64{2, 3, 3, 3, 4, 5} {
+		events = append(events, &mvccpb.Event{Kv: &mvccpb.KeyValue{ModRevision: revision, Value: make([]byte, 900<<10)}})
+	}
+	for fragment, want := range map[bool]string{false: "1 3 1 1 ", true: "1 2+ 1 1 1 "} {
+		got := ""
+		for rest := events; len(rest) > 0; {
+			r, _ := firstResponse(&watch{fragment: fragment}, rest)
+			got += fmt.Sprint(len(r.Events), map[bool]string{false: " ", true: "+ "}[r.Fragment])
+			rest = rest[len(r.Events):]
+		}
+		if got != want {
+			t.Errorf("with fragment %v, the responses have %q events, want %q", fragment, got, want)
+		}
+	}
+}

@@ -1,0 +1,182 @@
+package pbft
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/etcdproxy"
+	"github.com/pbft-go/pbft/internal/etcd/op"
+)
+
+// usualViewChangeTimeout is assumed for a cluster that is given by --replicas, without a configuration file.
+const usualViewChangeTimeout = 2 * time.Second
+
+// etcdOptions are the flags of serve that concern etcd's API.
+type etcdOptions struct {
+	listen                    string
+	certFile, keyFile, caFile string
+	readOnly                  bool
+
+	// check sets the remaining fields.
+	given   bool
+	address etcdproxy.Address
+	tls     *tls.Config
+}
+
+func (o *etcdOptions) define(fs *pflag.FlagSet) {
+	fs.SortFlags = false
+	fs.StringVar(&o.listen, "etcd", "", "serve etcd's API at `ADDRESS`, which is HOST:PORT or unix:PATH")
+	fs.BoolVar(&o.readOnly, "read-only", false, "with --etcd: refuse all calls that could change the store")
+	fs.StringVar(&o.certFile, "tls-cert", "", "with --etcd: the `FILE` with the proxy's certificate")
+	fs.StringVar(&o.keyFile, "tls-key", "", "with --etcd: the `FILE` with that certificate's private key")
+	fs.StringVar(&o.caFile, "client-ca", "", "with --etcd: the `FILE` with the authorities that issue client certificates")
+}
+
+// check validates the flags without the cluster, and loads the certificates.
+func (o *etcdOptions) check(cmd *cobra.Command, _ []string) (err error) {
+	o.given = cmd.Flags().Changed("etcd")
+	if !o.given {
+		for _, name := range []string{"read-only", "tls-cert", "tls-key", "client-ca"} {
+			if cmd.Flags().Changed(name) {
+				return cli.Misused(fmt.Errorf("--%s works only together with --etcd", name))
+			}
+		}
+		return nil
+	}
+	secure := o.certFile != "" || o.keyFile != "" || o.caFile != ""
+	switch {
+	case cmd.Flags().Changed("listen"):
+		return cli.Misused(errors.New("--etcd and --listen cannot be combined; run one proxy for each API"))
+	case secure && (o.certFile == "" || o.keyFile == "" || o.caFile == ""):
+		return cli.Misused(errors.New("--tls-cert, --tls-key and --client-ca must be given together"))
+	}
+	o.address, err = etcdproxy.ParseAddress(o.listen, secure)
+	if err != nil {
+		return cli.Misused(fmt.Errorf("--etcd: %w", err))
+	}
+	if secure {
+		o.tls, err = etcdproxy.LoadTLS(o.certFile, o.keyFile, o.caFile)
+		if err != nil {
+			return cli.BadConfig(err)
+		}
+	}
+	return nil
+}
+
+func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, name string) error {
+	if c.key == nil && name != "" {
+		return cli.Misused(errors.New("--client names the holder of a key, but clients have no keys in this cluster"))
+	}
+	if err := c.needsEtcd(ctx); err != nil {
+		return err
+	}
+	c.preferOwnID() // The cluster may have a higher admin_quorum than the file.
+	name, err := c.id(name)
+	if err != nil {
+		return err
+	}
+	log := slog.New(slog.NewTextHandler(p.stderr, nil))
+	options := c.clientOptions()
+	options.Logger, options.ClientID, options.Streams = log, name, pbftclient.AllStreams
+	client, err := c.client(options)
+	if err != nil {
+		return err
+	}
+	ln, err := o.address.Listen(p.listen)
+	if err != nil {
+		return fmt.Errorf("%w (choose another address with --etcd)", err)
+	}
+	cfg := c.cfg
+	if cfg == nil {
+		cfg = &config.Config{ViewChangeTimeout: usualViewChangeTimeout}
+	}
+	url := o.address.URL(ln, o.tls != nil)
+	return etcdproxy.Serve(ctx, ln, etcdproxy.Options{
+		Client: client, Name: name, Config: cfg, URL: url, TLS: o.tls, ReadOnly: o.readOnly, Logger: log,
+		Ready: func() { fmt.Fprintf(p.stdout, "Serving etcd's API at %s.\nStop with ctrl-c.\n", url) },
+	})
+}
+
+// needsEtcd returns an error unless the cluster runs the etcd application. If the replicas do not say what they run,
+// because they are down or the key lacks the right to read, it relies on the configuration.
+func (c *cluster) needsEtcd(ctx context.Context) error {
+	status, err := askAgreedOn(ctx, c, getStatus, (*pbftv1.GetStatusResponse).GetStateMachine)
+	machine := status.GetStateMachine()
+	if err != nil {
+		if c.cfg == nil {
+			return err
+		}
+		machine = c.cfg.StateMachine
+	}
+	if err := etcdproxy.CheckApplication(machine); err != nil {
+		return cli.BadConfig(err)
+	}
+	return nil
+}
+
+func (p *program) bumpCommand() *cobra.Command {
+	o := submitOptions{}
+	cmd := &cobra.Command{
+		Use:   "bump-revision AMOUNT",
+		Short: "Raise the revision of a restored store (state_machine: etcd)",
+		Long: `bump-revision adds AMOUNT to the store's revision, and compacts its whole history.
+
+Run it after restoring a backup, before etcd's clients connect again. Clients that
+cache keys, such as Kubernetes, would otherwise mistake the restored data for changes
+that they have already seen. Choose more than the number of writes since the backup,
+for example 1000000000.`,
+		Args:    cli.Args(1, 1, "one number"),
+		PreRunE: o.check,
+	}
+	o.define(cmd.Flags())
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = p.withCluster(func(ctx context.Context, c *cluster, args []string) error {
+		amount, err := strconv.ParseInt(args[0], 10, 64)
+		raise := op.Op{Kind: op.KindRaise, Revision: amount}
+		if err != nil || raise.Validate() != op.OK {
+			return cli.Misused(fmt.Errorf("AMOUNT must be between 1 and %d, got %q", int64(op.MaxRaisedRevision), args[0]))
+		}
+		ctx, cancel := c.withTimeout(ctx, o.timeout)
+		defer cancel()
+		revision, err := p.bump(ctx, c, &o, &raise)
+		switch {
+		case err != nil:
+			return err
+		case *asJSON:
+			return cli.WriteJSON(p.stdout, map[string]int64{"revision": revision})
+		}
+		return p.print(fmt.Appendf(nil, "The revision is now %d.\n", revision))
+	})
+	return cmd
+}
+
+// bump orders raise, and returns the new revision.
+func (p *program) bump(ctx context.Context, c *cluster, o *submitOptions, raise *op.Op) (int64, error) {
+	if err := c.needsEtcd(ctx); err != nil {
+		return 0, err
+	}
+	client, answer, err := o.order(ctx, c, raise.Encode())
+	if err != nil {
+		return 0, p.whatToDo(err, client, o.number)
+	}
+	r, err := op.DecodeResult(answer.Value)
+	if err != nil {
+		return 0, err
+	}
+	if r.Error != op.OK {
+		return 0, coded{r.Error, exitApplication}
+	}
+	return r.Revision, nil
+}
