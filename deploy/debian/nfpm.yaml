@@ -24,7 +24,7 @@ scripts:
 contents:
   - {src: "${PROGRAMS}/pbftd", dst: /usr/bin/pbftd, expand: true, file_info: &program {mode: 0755}}
   - {src: "${PROGRAMS}/pbft", dst: /usr/bin/pbft, expand: true, file_info: *program}
-  - {src: deploy/systemd/pbftd.service, dst: /lib/systemd/system/pbftd.service, file_info: &text {mode: 0644}}
+  - {src: deploy/systemd/pbftd.service, dst: /usr/lib/systemd/system/pbftd.service, file_info: &text {mode: 0644}}
   - {src: deploy/systemd/pbftd.env, dst: /etc/default/pbftd, type: config|noreplace, file_info: *text}
 
   - src: ${COMPLETIONS}/pbftd.bash
