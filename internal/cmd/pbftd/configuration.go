@@ -16,10 +16,6 @@ import (
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
-// loadConfig reads a configuration as starting a replica would, but without any overrides. It does not require this
-// program to contain the application.
-func loadConfig(file string) (*config.Config, error) { return (&options{config: file}).loadConfig() }
-
 // readConfig is like config.Load, but gives advice if the default file is missing.
 func readConfig(file string) (*config.Config, error) {
 	cfg, err := config.Load(file)
@@ -74,7 +70,8 @@ The exit code is 0 if the file is valid, and 2 if it is not.`,
 }
 
 func (p *program) printConfig(file string) error {
-	cfg, err := loadConfig(file)
+	o := options{config: file}
+	cfg, err := o.loadConfig()
 	if err != nil {
 		return err
 	}

@@ -134,8 +134,8 @@ func (p *program) open(o *options, cfg *config.Config, app apps.App, indices []i
 	var runners []runner
 	for k, i := range indices {
 		options := o.of(cfg, i)
-		options.Logger, options.Version, options.Together = logs.replicas[k], cli.Version(p.title), len(indices)
-		options.StateMachine = app.New()
+		options.Logger, options.Version = logs.replicas[k], cli.Version(p.title)
+		options.StateMachine, options.ReplicasInProcess = app.New(), len(indices)
 		r, err := p.start(options)
 		if err != nil && o.host.dataDir != "" && strings.Contains(err.Error(), "data_dir") {
 			return nil, fmt.Errorf("%w (note that --data-dir or PBFT_DATA_DIR overrides data_dir with %s)", err, o.host.dataDir)
