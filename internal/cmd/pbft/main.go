@@ -132,7 +132,7 @@ func (p *program) command() *cobra.Command {
 			if len(args) > 0 {
 				return cli.Misused(fmt.Errorf("unknown command %q, there are submit, sign, get, outcome, receipt, verify, "+
 					"status, dump, backup, key, grant, revoke, grants, member, proposals, approve, withdraw, handover, serve, "+
-					"certs, token, bench and completion", args[0]))
+					"certs, token, bump-revision, bench and completion", args[0]))
 			}
 			return nil
 		},
@@ -159,7 +159,7 @@ func (p *program) command() *cobra.Command {
 		p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
 		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.proposalsCommand(),
 		p.approveCommand(), p.withdrawCommand(), p.handoverCommand(), p.serveCommand(),
-		p.idsCommand(), p.retireCommand(), p.certsCommand(), p.tokenCommand(), p.benchCommand())
+		p.idsCommand(), p.retireCommand(), p.certsCommand(), p.tokenCommand(), p.bumpCommand(), p.benchCommand())
 	return cmd
 }
 

@@ -20,7 +20,7 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 		t.Fatalf("exit code %d: %s", code, b.stderr.String())
 	}
 	file := filepath.Join(dir, "pbft.yaml")
-	if out := b.stdout.String(); !strings.Contains(out, "private key of replica 3, for localhost alone") ||
+	if out := b.stdout.String(); !strings.Contains(out, "private key of replica 3, which only localhost may have") ||
 		!strings.Contains(out, "--all -c "+file) {
 		t.Errorf("it says %s", out)
 	}
@@ -54,7 +54,7 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 	}
 	again := newTestbed(0, untilEnd)
 	if code := again.main([]string{"init", dir}); code != exitFailed ||
-		!strings.Contains(again.stderr.String(), "is there already") {
+		!strings.Contains(again.stderr.String(), "already exists") {
 		t.Errorf("made again: exit code %d, %s", code, again.stderr.String())
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
@@ -33,23 +34,40 @@ const (
 
 func (p *program) initCommand() *cobra.Command {
 	var hosts []string
+	var appName string
 	cmd := &cobra.Command{
 		Use:   "init DIR",
-		Short: "Make the files of a new cluster whose replicas have keys",
-		Long: `init makes DIR with the configuration of a new cluster, a private key for each
-replica, and their certificates for programs such as curl. Nothing there is
-overwritten. The replicas run on this machine, and keep their data in DIR.
+		Short: "Create the configuration and the keys of a new cluster",
+		Long: `init creates DIR and writes the configuration of a new cluster to it, along with a
+private key for each replica, and the replicas' certificates for programs such as
+curl. It never overwrites a file. By default, the replicas run on this machine and
+keep their data in DIR.
 
-With --hosts they run on those hosts: give each host ` + defaultConfig + ` and its own key
-file, and delete that file here. If several organisations run the replicas, and no
-key may leave its host, use the commands describe and assemble instead.
+With --hosts, they run on those hosts instead. Copy ` + defaultConfig + ` and one replica's key
+file to each host, and then delete the key file here. If several organisations run
+the replicas and no key may leave its host, use describe and assemble instead.
 
-Clients need keys, too: ` + adminKey + ` is that of the first one, who lets others in.`,
+Clients need keys too. ` + adminKey + ` is the key of the administrator, who grants access
+to other clients. The application that --app selects cannot be changed later.`,
 		Args: cli.Args(1, 1, "one directory"),
-		RunE: func(_ *cobra.Command, args []string) error { return p.initCluster(args[0], hosts, p.apps[0]) },
+		RunE: func(_ *cobra.Command, args []string) error {
+			app, err := p.apps.Find(appName)
+			if err != nil {
+				return cli.Misused(fmt.Errorf("--app must be one of %s, got %q", strings.Join(p.apps.Names(), ", "), appName))
+			}
+			return p.initCluster(args[0], hosts, app)
+		},
 	}
 	cmd.Flags().StringSliceVar(&hosts, "hosts", nil,
 		"one `HOST[:PORT],…` for each replica (default: four on this machine)")
+	cmd.Flags().StringVar(&appName, "app", p.apps[0].Name,
+		"the `NAME` of the application, which becomes state_machine: "+strings.Join(p.apps.Names(), ", "))
+	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "state-machine" || name == "state_machine" { // People who know the configuration key try these.
+			name = "app"
+		}
+		return pflag.NormalizedName(name)
+	})
 	return cmd
 }
 
@@ -59,12 +77,14 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 		return cli.Misused(err)
 	}
 	file := filepath.Join(dir, defaultConfig)
-	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s is there already: name another directory (%w)", file, fs.ErrExist)
+	_, err = os.Stat(file)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s: %w; choose another directory", file, fs.ErrExist)
 	}
 	data := "" // stays empty for other hosts, whose paths are unknown
 	if hosts == nil {
-		if data, err = filepath.Abs(filepath.Join(dir, "data")); err != nil {
+		data, err = filepath.Abs(filepath.Join(dir, "data"))
+		if err != nil {
 			return err
 		}
 	}
@@ -85,10 +105,11 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 	}
 	text := configOf(nodes, crypto.FormatPublicKey(admin.Public().(ed25519.PublicKey)), data)
 	text = append(text, app.YAML()...)
-	if err = identity.WriteNew(file, text, 0o644); err == nil {
-		p.printMade(dir, nodes, soleAdmin, hosts != nil)
+	if err := identity.WriteNew(file, text, 0o644); err != nil {
+		return err
 	}
-	return err
+	p.printMade(dir, nodes, soleAdmin, hosts != nil, app.Name)
+	return nil
 }
 
 // makeKeys creates the private keys and certificates of all replicas next to the configuration file, and stores the
@@ -163,27 +184,38 @@ func configOf(nodes []config.Node, admin, data string) []byte {
 }
 
 // soleAdmin describes the key of an administrator who needs no approval from others.
-const soleAdmin = "the first client, who lets others in"
+const soleAdmin = "the administrator, who grants access to other clients"
 
 // printMade lists the new files and the next steps. admin describes the holder of the administrator's key, and is
-// empty if there is none.
-func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts bool) {
-	fmt.Fprintf(p.stdout, "Made in %s:\n\n", escape.ShellWord(dir))
+// empty if there is none. app is the name of the cluster's application.
+func (p *program) printMade(dir string, nodes []config.Node, admin string, hosts bool, app string) {
+	fmt.Fprintf(p.stdout, "Created these files in %s:\n\n", escape.ShellWord(dir))
 	line := func(name, what string) { fmt.Fprintf(p.stdout, "  %-16s %s\n", name, what) }
-	line(defaultConfig, fmt.Sprintf("%d replicas with their public keys, for every host", len(nodes)))
+	line(defaultConfig, fmt.Sprintf("configuration of %d replicas, which every host needs", len(nodes)))
 	for i, n := range nodes {
-		line(filepath.Base(keyFile("", i)), fmt.Sprintf("private key of replica %d, for %s alone", i, n.Host))
+		line(filepath.Base(keyFile("", i)), fmt.Sprintf("private key of replica %d, which only %s may have", i, n.Host))
 	}
 	if admin != "" {
 		line(adminKey, "private key of "+admin)
 	}
-	line(certificates, "for curl --cacert and the like")
+	line(certificates, "certificates of the replicas, for curl --cacert and similar tools")
 	if !hosts {
 		file := escape.ShellWord(filepath.Join(dir, defaultConfig))
-		fmt.Fprintf(p.stdout, "\nStart it: %s --all -c %s\nUse it:   %s -c %s submit hello\n",
-			p.names.Self, file, p.names.Other, file)
+		fmt.Fprintf(p.stdout, "\nStart it: %s --all -c %s\nUse it:   %s -c %s %s\n",
+			p.names.Self, file, p.names.Other, file, firstCommand(app))
 		return
 	}
-	fmt.Fprintf(p.stdout, "\nStart replica 0 on its host, beside %s and its key file: %s -i 0\n",
+	fmt.Fprintf(p.stdout, "\nTo start replica 0, run this on its host, in the directory with %s and its key:\n  %s -i 0\n",
 		defaultConfig, p.names.Self)
+}
+
+// firstCommand returns the arguments of a pbft command that suits the application.
+func firstCommand(app string) string {
+	switch app {
+	case "kv":
+		return "submit 'put colour green'"
+	case "etcd":
+		return "serve --etcd 127.0.0.1:2379"
+	}
+	return "submit hello"
 }

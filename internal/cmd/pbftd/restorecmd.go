@@ -195,7 +195,7 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 	case next.Signed():
 		admin = soleAdmin
 	}
-	p.printMade(dir, next.Nodes, admin, r.hosts != nil)
+	p.printMade(dir, next.Nodes, admin, r.hosts != nil, next.StateMachine)
 	fmt.Fprintf(p.stdout, "\nIt begins with %s.\nThese settings come from the backup:\n\n%s", done.Backup,
 		b.head.Header.DescribeSettings())
 	if next.Signed() {
