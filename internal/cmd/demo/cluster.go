@@ -1,0 +1,182 @@
+package demo
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/apps"
+	"github.com/pbft-go/pbft/internal/cmd/ui"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+const (
+	replicas     = 4
+	host         = "127.0.0.1"
+	startTimeout = 2 * time.Minute // startTimeout only turns a hang into an error.
+
+	// The replicas' ports come from this range. The system's own choice of a free port would lie among those that it
+	// gives to outgoing connections, one of which could take the port while its replica is stopped.
+	firstPort, portRange = 23000, 500
+)
+
+// A cluster is the demo's temporary directory and the processes that run in it. It implements ui.Controls.
+type cluster struct {
+	dir       string
+	file      string // file is the path of the configuration.
+	config    *config.Config
+	admin     ed25519.PrivateKey
+	processes []*process
+}
+
+// newCluster creates the keys and the configuration. Unless it fails, the caller must call remove.
+func newCluster(app apps.App) (*cluster, error) {
+	dir, err := os.MkdirTemp("", "pbft-demo-")
+	if err != nil {
+		return nil, err
+	}
+	c := &cluster{dir: dir}
+	err = c.create(app)
+	if err != nil {
+		return nil, errors.Join(err, c.remove())
+	}
+	return c, nil
+}
+
+func (c *cluster) create(app apps.App) error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	c.dir, err = filepath.Abs(c.dir)
+	if err != nil {
+		return err
+	}
+	c.file = filepath.Join(c.dir, "pbft.yaml")
+	ports, err := freePorts(2 * replicas)
+	if err != nil {
+		return err
+	}
+	c.admin, err = identity.MakeClient(filepath.Join(c.dir, "admin.pem"), request.AdminClient)
+	if err != nil {
+		return err
+	}
+	var id crypto.ClusterID
+	_, _ = rand.Read(id[:]) // It never fails.
+	text := fmt.Appendf(app.YAML(), "cluster_id: %x\n%s: %d\ndata_dir: %q\nclient_auth: %s\nadmins:\n  - %s\nnodes:\n",
+		id[:], rules.RulesVersionName, rules.Latest, filepath.Join(c.dir, "data"), config.Signature,
+		crypto.FormatPublicKey(identity.Public(c.admin)))
+	for i := range replicas {
+		key, err := identity.MakeReplicaKey(filepath.Join(c.dir, identity.ReplicaKey(i)))
+		if err != nil {
+			return err
+		}
+		text = fmt.Appendf(text, "  - {host: %s, port: %d, peer_port: %d, key: %s}\n",
+			host, ports[i], ports[replicas+i], crypto.FormatPublicKey(identity.Public(key)))
+	}
+	c.config, err = config.Parse(c.file, text)
+	if err != nil {
+		return err
+	}
+	for i := range replicas {
+		c.processes = append(c.processes, &process{
+			command: []string{program, "-i", strconv.Itoa(i), "-c", c.file},
+			dir:     c.dir, data: c.config.ReplicaDir(i), log: filepath.Join(c.dir, fmt.Sprintf("replica-%d.log", i)),
+		})
+	}
+	return identity.WriteNew(c.file, text, 0o644)
+}
+
+// freePorts returns n ports that nothing listens on. It starts at a place that depends on the process, so that demos
+// that start at the same time do not choose the same ports.
+func freePorts(n int) ([]int, error) {
+	var ports []int
+	for i := range portRange {
+		port := firstPort + (os.Getpid()*n+i)%portRange
+		ln, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+		if err != nil {
+			continue
+		}
+		_ = ln.Close()
+		ports = append(ports, port)
+		if len(ports) == n {
+			return ports, nil
+		}
+	}
+	return nil, fmt.Errorf("the demo needs %d free ports between %d and %d on %s, but found only %d",
+		n, firstPort, firstPort+portRange-1, host, len(ports))
+}
+
+// clientOptions returns the options for a client with the administrator's key. Its client id is "admin" or, if suffix
+// is not empty, "admin/" and the suffix.
+func (c *cluster) clientOptions(suffix string) pbftclient.Options {
+	o := pbftclient.FromConfig(c.config)
+	o.Key, o.ClientID = c.admin, request.AdminClient
+	if suffix != "" {
+		o.ClientID += "/" + suffix
+	}
+	return o
+}
+
+// start starts the replicas, and waits until all of them are healthy.
+func (c *cluster) start(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	failed := make(chan error, len(c.processes))
+	for i, p := range c.processes {
+		exited, err := p.start()
+		if err != nil {
+			return fmt.Errorf("starting replica %d: %w", i, err)
+		}
+		go func() {
+			select {
+			case <-exited:
+				failed <- fmt.Errorf("replica %d could not start: %s", i, p.lastWords())
+				cancel()
+			case <-ctx.Done():
+			}
+		}()
+	}
+	client, err := pbftclient.New(c.clientOptions(""))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	_, err = client.WaitHealthy(ctx)
+	select {
+	case err = <-failed:
+	default:
+	}
+	return err
+}
+
+// remove kills the replicas and deletes the directory.
+func (c *cluster) remove() error {
+	for _, p := range c.processes {
+		p.retire()
+	}
+	return os.RemoveAll(c.dir)
+}
+
+// Condition implements ui.Controls.
+func (c *cluster) Condition(replica int) string {
+	if replica < 0 || replica >= len(c.processes) { // The user has added a replica, and runs it.
+		return ""
+	}
+	return c.processes[replica].condition()
+}
+
+// Do implements ui.Controls.
+func (c *cluster) Do(replica int, a ui.Action) error { return c.processes[replica].do(a) }

@@ -1,0 +1,159 @@
+// Package demo implements "pbftd demo", which runs a throwaway cluster with keys, a light load and the page of package
+// ui. Each replica is a child process that runs this same program, so stopping one is a real crash.
+//
+// This package is an implementation detail of the pbftd command, not a supported API.
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/apps"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/ui"
+	"github.com/pbft-go/pbft/internal/escape"
+)
+
+// maxRate is the highest rate of the load, in requests per second.
+const maxRate = 1000
+
+// options holds the flags, and what follows from them.
+type options struct {
+	listen   string
+	app      string
+	rate     float64
+	services []service
+}
+
+// A service is something that runs beside the cluster. It opens its ports and returns; run then serves until ctx ends.
+// hint is a line for the user.
+type service func(ctx context.Context, c *cluster) (run func() error, hint string, err error)
+
+// Command returns the demo command.
+func Command(names cli.Names) *cobra.Command {
+	var o options
+	cmd := &cobra.Command{
+		Use:   "demo",
+		Short: "Run a throwaway cluster, and watch it on a web page",
+		Long: `demo starts four replicas with keys on free loopback ports, sends them a light load,
+and prints the URL of a web page that shows them at work. The page has buttons to
+stop, restart, slow down or wipe a replica.
+
+The keys, the data and the replicas' logs are in a temporary directory. Ctrl-C stops
+the replicas and deletes that directory.`,
+		Args: cli.Args(0, 0, "no arguments"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			// A closed pipe must not end the process either, or nothing would be cleaned up.
+			signal.Ignore(syscall.SIGPIPE)
+			ctx, stop := signal.NotifyContext(cmd.Context(), endingSignals()...)
+			defer stop()
+			return o.run(ctx, names, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		},
+	}
+	cmd.Flags().SortFlags = false
+	cmd.Flags().StringVar(&o.listen, "listen", ui.DefaultAddress,
+		"serve the page at this `ADDRESS`; port 0 is any free port")
+	cmd.Flags().StringVar(&o.app, "app", "kv", "the `NAME` of the application")
+	cmd.Flags().Float64Var(&o.rate, "rate", 4, "send `N` requests per second; 0 sends none")
+	return cmd
+}
+
+func endingSignals() []os.Signal {
+	signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT}
+	if !signal.Ignored(syscall.SIGHUP) { // Under nohup, it must stay ignored.
+		signals = append(signals, syscall.SIGHUP)
+	}
+	return signals
+}
+
+// run runs the demo until ctx ends.
+func (o *options) run(ctx context.Context, names cli.Names, stdout, stderr io.Writer) (err error) {
+	addr, host, err := ui.ParseAddress(o.listen)
+	if err != nil {
+		return cli.Misused(err)
+	}
+	app, err := apps.Builtin.Find(o.app)
+	if err != nil {
+		return cli.Misused(fmt.Errorf("--app must be one of %q, got %q", apps.Builtin.Names(), o.app))
+	}
+	if !(o.rate >= 0 && o.rate <= maxRate) { // This also refuses NaN.
+		return cli.Misused(fmt.Errorf("--rate must be between 0 and %d, got %v; use \"%s bench\" for a heavier load",
+			maxRate, o.rate, names.Other))
+	}
+	ln, err := net.Listen("tcp", addr)
+	if err != nil {
+		return fmt.Errorf("%w; use --listen to choose another address", err)
+	}
+	defer ln.Close()
+	if !config.IsLoopback(host) {
+		names.Notef(stderr, "%s", ui.PublicWarning)
+	}
+	c, err := newCluster(app)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.remove()) }()
+	err = c.start(ctx)
+	if ctx.Err() != nil {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	page, err := ui.New(ui.Options{Client: c.clientOptions(""), Host: host, Controls: c})
+	if err != nil {
+		return err
+	}
+	return o.serve(ctx, c, page, ln, func(hints []string) { o.printBanner(stdout, names, c, page.URL(ln.Addr()), hints) })
+}
+
+// serve runs the page, the load and the services until ctx ends or one of them fails.
+func (o *options) serve(
+	ctx context.Context, c *cluster, page *ui.Server, ln net.Listener, ready func(hints []string),
+) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	ended := make(chan error, 1+len(o.services))
+	wg.Go(func() { ended <- page.Serve(ctx, ln) })
+	var hints []string
+	for _, open := range o.services {
+		run, hint, err := open(ctx, c)
+		if err != nil {
+			return err
+		}
+		wg.Go(func() { ended <- run() })
+		hints = append(hints, hint)
+	}
+	wg.Go(func() { sendLoad(ctx, page, o.app, o.rate) })
+	ready(hints)
+	return <-ended
+}
+
+func (o *options) printBanner(w io.Writer, names cli.Names, c *cluster, url string, hints []string) {
+	fmt.Fprintf(w, "Four replicas are running the %s application. Watch them at\n\n  %s\n\n", o.app, url)
+	fmt.Fprintf(w, "To use the cluster from another terminal:\n\n")
+	client := names.Other + " -c " + escape.ShellWord(c.file)
+	fmt.Fprintf(w, "  %s status\n", client)
+	switch o.app {
+	case "kv":
+		fmt.Fprintf(w, "  %[1]s submit 'put colour green'\n  %[1]s get colour\n", client)
+	case "log":
+		fmt.Fprintf(w, "  %s submit hello\n", client)
+	}
+	for _, hint := range hints {
+		fmt.Fprintf(w, "\n%s\n", hint)
+	}
+	fmt.Fprintf(w, "\nThe keys, data and logs are in %s.\nCtrl-C stops the cluster and deletes them.\n", c.dir)
+}

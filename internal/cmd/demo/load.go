@@ -1,0 +1,46 @@
+package demo
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/cmd/ui"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// sendLoad submits one request at a time, at up to the given rate, until ctx ends. It goes through the page's client,
+// so that the diagrams can show when the requests were sent and when the replies arrived.
+func sendLoad(ctx context.Context, page *ui.Server, app string, rate float64) {
+	if rate == 0 {
+		return
+	}
+	const longestPause = 24 * 60 * 60 // in seconds
+	ticker := time.NewTicker(time.Duration(min(1/rate, longestPause) * float64(time.Second)))
+	defer ticker.Stop()
+	for i := 0; ctx.Err() == nil; i++ {
+		// The client retries for as long as it takes, and the page shows why a cluster does not answer.
+		_ = page.Submit(ctx, request.AdminClient+"/load", operation(app, i))
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
+var (
+	cities  = []string{"lisbon", "nairobi", "osaka", "quito", "tromso"}
+	weather = []string{"sunny", "cloudy", "windy", "rainy", "foggy", "clear", "stormy"}
+)
+
+// operation returns the load's ith operation for an application.
+func operation(app string, i int) []byte {
+	city, report := cities[i%len(cities)], weather[i%len(weather)]
+	switch {
+	case app != "kv":
+		return fmt.Appendf(nil, "%s is %s", city, report)
+	case i%3 == 2:
+		return fmt.Appendf(nil, "get weather/%s", city)
+	}
+	return fmt.Appendf(nil, "put weather/%s %s", city, report)
+}

@@ -1,0 +1,139 @@
+package ui
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/agree"
+)
+
+const (
+	keptEntries = 60 // keptEntries bounds the journal.
+	// maxEntriesEach bounds the entries about one replica, so that one that keeps changing its story cannot push
+	// everything else out of the journal.
+	maxEntriesEach = 12
+)
+
+// An entry says what happened at one moment.
+type entry struct {
+	Time  time.Time `json:"time"`
+	Level string    `json:"level"`
+	Text  string    `json:"text"`
+	// ViewChange is set for the last view change, which the page has a diagram of.
+	ViewChange bool `json:"viewChange"`
+
+	about agree.Set // about holds the replica whose claim this is, or is empty.
+}
+
+// A journal lists the changes that were seen while the server ran, oldest first.
+type journal struct {
+	entries []entry
+
+	states   map[int]string // states holds each member's last state.
+	position *position      // position is the last one that f+1 voters agreed on.
+	stopped  bool           // stopped is set while there is no quorum.
+}
+
+func (j *journal) add(e entry) {
+	alike := func(old entry) bool { return e.about != 0 && old.about == e.about }
+	n := 0
+	for _, old := range j.entries {
+		if alike(old) {
+			n++
+		}
+	}
+	if n >= maxEntriesEach {
+		i := slices.IndexFunc(j.entries, alike)
+		j.entries = slices.Delete(j.entries, i, i+1)
+	}
+	j.entries = appendBounded(j.entries, e, keptEntries)
+}
+
+func (j *journal) say(s *snapshot, level, format string, args ...any) {
+	j.add(entry{Time: s.at, Level: level, Text: fmt.Sprintf(format, args...)})
+}
+
+// update compares a snapshot with the previous one.
+func (j *journal) update(s *snapshot) {
+	j.updateStates(s)
+	j.updateQuorum(s)
+	j.updatePosition(s)
+}
+
+func (j *journal) updateStates(s *snapshot) {
+	states := make(map[int]string)
+	for i := range s.replicas {
+		r := &s.replicas[i]
+		state, _ := s.state(r)
+		old, known := j.states[r.index]
+		if state == stateChanging { // A view change gets an entry of its own.
+			state = stateNormal
+		}
+		if !known && len(j.states) > 0 {
+			j.say(s, levelInfo, "Replica %d has become a member.", r.index)
+		}
+		states[r.index] = state
+		if state == old || state == stateUnknown || state == stateNormal && (!known || old == stateUnknown) {
+			continue
+		}
+		e := entry{Time: s.at, Level: levelGood, about: agree.SetOf(r.index)}
+		if p, ok := stateProblem(s, r); ok && state != stateNormal {
+			e.Level, e.Text = p.Level, p.Text
+		} else if old == stateLearner || old == stateStarting {
+			e.Text = fmt.Sprintf("Replica %d votes.", r.index)
+		} else {
+			e.Text = fmt.Sprintf("Replica %d answers again.", r.index)
+		}
+		j.add(e)
+	}
+	for index := range j.states {
+		if _, still := states[index]; !still {
+			j.say(s, levelInfo, "Replica %d is no longer a member.", index)
+		}
+	}
+	j.states = states
+}
+
+func (j *journal) updateQuorum(s *snapshot) {
+	stopped := !s.voters.Decide(s.inState(stateNormal) | s.inState(stateChanging))
+	if j.position == nil || stopped == j.stopped {
+		return
+	}
+	j.stopped = stopped
+	if stopped {
+		j.say(s, levelBad, "Fewer than %d replicas can be seen to vote, which is not a quorum.", s.voters.Quorum())
+	} else {
+		j.say(s, levelGood, "A quorum votes again.")
+	}
+}
+
+func (j *journal) updatePosition(s *snapshot) {
+	at, ok := agreed(s, positionOf)
+	if !ok {
+		return
+	}
+	old := j.position
+	switch {
+	case old == nil:
+		j.say(s, levelInfo, "The page started to watch the cluster. Replica %d is the primary of view %d.",
+			at.Primary, at.View)
+	case at.Epoch > old.Epoch:
+		j.say(s, levelInfo, "Epoch %d began, with replica %d as the primary. "+
+			"A new epoch lets a replica join, or puts new members or settings into effect.", at.Epoch, at.Primary)
+	case at.Epoch == old.Epoch && at.View > old.View:
+		for i := range j.entries {
+			j.entries[i].ViewChange = false
+		}
+		j.add(entry{Time: s.at, Level: levelWarning, ViewChange: true, Text: fmt.Sprintf(
+			"View %d began, with replica %d as the primary in place of replica %d.", at.View, at.Primary, old.Primary)})
+	case at != *old:
+		return // Replicas that lag are in the majority for a moment.
+	}
+	j.position = &at
+	// The reasons come from the traces, which may arrive later than the statuses.
+	i := slices.IndexFunc(j.entries, func(e entry) bool { return e.ViewChange })
+	if c := lastChange(s); i >= 0 && c != nil && !c.open && c.epoch == at.Epoch && c.newView == at.View {
+		j.entries[i].Text = fmt.Sprintf("View %d began. %s", at.View, c.summary())
+	}
+}

@@ -1,0 +1,121 @@
+package ui
+
+import (
+	"encoding/hex"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+)
+
+// An overview is everything on the page except the diagrams and the log. page/types.js describes the same format.
+type overview struct {
+	Cluster     string `json:"cluster"`
+	Application string `json:"application"`
+	Client      string `json:"client"`
+	Keys        bool   `json:"keys"`
+	Demo        bool   `json:"demo"`
+
+	Verdict  problem   `json:"verdict"`
+	Problems []problem `json:"problems"`
+
+	// These fields are nil unless f+1 voters vouch for them.
+	Position *position `json:"position"`
+	Executed *uint64   `json:"executed"`
+	Latest   *uint64   `json:"latest"` // Latest is the last batch that held a request, as far as the traces say.
+
+	Voters    int           `json:"voters"`
+	Quorum    int           `json:"quorum"`
+	Tolerated int           `json:"tolerated"`
+	Replicas  []replicaView `json:"replicas"`
+	Proposals proposalsView `json:"proposals"`
+	Samples   []sample      `json:"samples"`
+	Journal   []entry       `json:"journal"`
+}
+
+// A replicaView is one replica's card.
+type replicaView struct {
+	Index   int    `json:"index"`
+	Address string `json:"address"`
+	Votes   bool   `json:"votes"`
+	State   string `json:"state"`
+	Process string `json:"process"` // Process is what Controls.Condition says, or empty.
+	Claim   *claim `json:"claim"`   // Claim is nil if the replica is not answering.
+}
+
+// A claim is what a replica says about itself.
+type claim struct {
+	position
+	Executed   uint64  `json:"executed"`
+	Lag        uint64  `json:"lag"`
+	Pending    uint64  `json:"pending"`
+	Checkpoint uint64  `json:"checkpoint"`
+	Links      int     `json:"links"`
+	Peers      int     `json:"peers"`
+	RoundTrip  float64 `json:"roundTrip"` // RoundTrip is how long the answer took, in milliseconds.
+	Version    string  `json:"version"`
+	Differs    bool    `json:"differs"` // Differs is set if the position is not the one that f+1 voters agree on.
+}
+
+func (s *Server) overview() *overview {
+	o := summarise(s.watcher.snapshot())
+	o.Client, o.Keys, o.Demo = quote(s.client.ID()), s.o.Client.Key != nil, s.o.Controls != nil
+	o.Samples, o.Journal = s.watcher.history()
+	o.Proposals = s.proposals.get()
+	if o.Demo {
+		for i := range o.Replicas {
+			o.Replicas[i].Process = s.o.Controls.Condition(o.Replicas[i].Index)
+		}
+	}
+	return o
+}
+
+// summarise returns the parts of the overview that follow from the replicas' answers.
+func summarise(s *snapshot) *overview {
+	o := &overview{
+		Voters: s.voters.Len(), Quorum: s.voters.Quorum(), Tolerated: s.members.F(),
+		Problems: findProblems(s), Replicas: []replicaView{},
+	}
+	o.Verdict = verdict(s, o.Problems)
+	if id, known := s.members.ID(); known {
+		o.Cluster = hex.EncodeToString(id[:4])
+	}
+	if name, ok := agreed(s, (*pbftv1.GetStatusResponse).GetStateMachine); ok {
+		o.Application = quote(name)
+	}
+	o.Position, o.Executed = optional(agreed(s, positionOf)), optional(s.executed())
+	o.Latest = optional(s.reached(func(r *replica) (uint64, bool) {
+		n := r.last().report.trace.GetLatestBatch()
+		return n, n != 0
+	}))
+	for i := range s.replicas {
+		r := &s.replicas[i]
+		v := replicaView{Index: r.index, Address: quote(r.address), Votes: s.voters.Has(r.index)}
+		v.State, _ = s.state(r)
+		if s.status(r.index) != nil {
+			v.Claim = claimOf(r.last())
+			v.Claim.Differs = o.Position != nil && v.Claim.position != *o.Position
+		}
+		o.Replicas = append(o.Replicas, v)
+	}
+	return o
+}
+
+func optional[T any](value T, ok bool) *T {
+	if !ok {
+		return nil
+	}
+	return &value
+}
+
+func claimOf(x reading) *claim {
+	c := &claim{
+		position: positionOf(x.status), Executed: x.status.GetLastExecuted(), Lag: x.lag(),
+		Pending: x.status.GetPendingRequests(), Checkpoint: x.status.GetLowWatermark(), Peers: len(x.status.GetPeers()),
+		RoundTrip: x.answered.Sub(x.asked).Seconds() * 1e3, Version: quote(x.status.GetVersion()),
+	}
+	for _, p := range x.status.GetPeers() {
+		if p.GetConnected() {
+			c.Links++
+		}
+	}
+	return c
+}

@@ -1,0 +1,195 @@
+// The state of the cluster: the verdict, the figures, the replicas, the journal and the proposals.
+
+import { explain, post } from "./api.js";
+import { byId, clock, html, number, refresh, setText, span } from "./dom.js";
+
+/** @import {Entry, Level, Overview, Proposal, ReplicaView} from "./types.js" */
+
+/** How long a view change is mentioned at the top of the page. */
+const newsMs = 60000;
+
+/** @param {Overview} o */
+export function showCluster(o) {
+  byId("content").hidden = false;
+  byId("content").classList.remove("stale");
+  const identity = [o.demo ? "demo" : "cluster", o.cluster, o.application && `· ${o.application}`];
+  setText(byId("identity"), identity.filter(Boolean).join(" "));
+  byId("state").className = `state ${o.verdict.level}`;
+  setText(byId("verdict"), o.verdict.text);
+  refresh(byId("problems"), o.problems, () =>
+    o.problems.map((p) => html("li", { class: p.level }, p.text, " ", p.quote && html("q", {}, p.quote))),
+  );
+  const now = Date.parse(o.samples.at(-1)?.time ?? "");
+  const news = o.journal.find((e) => e.viewChange && now - Date.parse(e.time) < newsMs);
+  byId("invitation").hidden = !o.demo || o.verdict.level !== "good" || news !== undefined;
+  refresh(byId("news"), news ?? null, () => (news ? story(news) : []));
+  showFigures(o);
+  showReplicas(o);
+  refresh(byId("journal"), o.journal, () => o.journal.map(journalEntry).reverse());
+  showProposals(o);
+}
+
+/**
+ * Says that the page has lost its source, and dims what it still shows.
+ * @param {string} text
+ */
+export function showFailure(text) {
+  byId("state").className = "state bad";
+  setText(byId("verdict"), text);
+  byId("invitation").hidden = true;
+  for (const id of ["problems", "news"]) refresh(byId(id), null, () => []);
+  byId("content").classList.add("stale");
+}
+
+/** @param {Overview} o */
+function showFigures(o) {
+  const unknown = "unknown";
+  const figures = {
+    primary: o.position ? `Replica ${o.position.primary}` : unknown,
+    view: o.position ? number(o.position.view) : unknown,
+    epoch: o.position ? number(o.position.epoch) : unknown,
+    executed: o.executed === null ? unknown : number(o.executed),
+    witnesses: `confirmed by at least ${o.tolerated + 1}`,
+    quorum: `${o.quorum} of ${o.voters}`,
+    tolerated: `tolerates ${o.tolerated} faulty ${o.tolerated === 1 ? "replica" : "replicas"}`,
+  };
+  for (const [id, text] of Object.entries(figures)) setText(byId(id), text);
+}
+
+/** @type {Record<string, [string, Level]>} */
+const states = {
+  normal: ["Voting", "good"],
+  changing: ["Changing view", "warning"],
+  learner: ["Catching up", "warning"],
+  starting: ["Starting", "warning"],
+  connecting: ["Connecting", "info"],
+  refuses: ["Refuses the key", "warning"],
+  unreachable: ["No answer", "bad"],
+  stranger: ["Wrong replica", "bad"],
+  halted: ["Halted", "bad"],
+};
+
+/** The card of one replica. It is updated in place, so that its buttons keep the keyboard's focus. */
+class Card {
+  /** @param {number} index */
+  constructor(index) {
+    this.index = index;
+    this.process = "";
+    this.role = html("span", { class: "role" });
+    this.badge = html("span");
+    this.address = html("p", { class: "hint address" });
+    this.facts = html("dl");
+    this.power = this.button(() => (this.process === "stopped" ? "restart" : "stop"));
+    this.speed = this.button(() => (this.process === "slowed" ? "restore" : "slow"));
+    this.wipe = this.button(() => "wipe");
+    this.buttons = html("div", { class: "buttons" }, this.power, this.speed, this.wipe);
+    const title = html("h3", {}, `Replica ${index}`);
+    this.element = html("li", {}, html("div", { class: "top" }, title, this.role), this.address, this.badge, this.facts);
+  }
+
+  /** @param {() => string} action */
+  button(action) {
+    const button = html("button", { type: "button" });
+    button.addEventListener("click", () => {
+      setText(byId("action-error"), "");
+      post(`replicas/${this.index}/${action()}`).catch((error) => setText(byId("action-error"), explain(error)));
+    });
+    return button;
+  }
+
+  /**
+   * @param {ReplicaView} r
+   * @param {boolean} primary
+   */
+  update(r, primary) {
+    let [word, level] = states[r.state] ?? ["Unknown", "warning"];
+    if (r.process === "stopped") [word, level] = ["Stopped", "bad"];
+    if (r.process === "slowed") [word, level] = [`${word}, slowly`, "warning"];
+    this.element.className = `replica ${level}${primary ? " primary" : ""}`;
+    this.badge.className = `badge ${level}`;
+    setText(this.badge, word);
+    setText(this.role, primary ? "primary" : r.votes ? "backup" : "no vote");
+    setText(this.address, r.address);
+    this.address.title = r.claim?.version ?? "";
+    refresh(this.facts, r.claim, () => facts(r));
+    this.process = r.process;
+    if (r.process) this.updateButtons();
+  }
+
+  updateButtons() {
+    /** @type {[HTMLButtonElement, string][]} */
+    const labels = [
+      [this.power, this.process === "stopped" ? "Restart" : "Stop"],
+      [this.speed, this.process === "slowed" ? "Speed up" : "Slow down"],
+      [this.wipe, "Wipe"],
+    ];
+    for (const [button, label] of labels) {
+      setText(button, label);
+      button.ariaLabel = `${label} replica ${this.index}`;
+    }
+    this.speed.disabled = this.process === "stopped";
+    if (!this.buttons.isConnected) this.element.append(this.buttons);
+  }
+}
+
+/** @param {ReplicaView} r */
+function facts({ claim: c }) {
+  /** @type {[string, string | null, boolean | null][]} */
+  const rows = [
+    ["View, epoch", c && `${number(c.view)}, ${number(c.epoch)}`, c && c.differs],
+    ["Executed", c && number(c.executed), false],
+    ["Lag", c && (c.lag ? `${number(c.lag)} behind` : "none"), c && c.lag > 0],
+    ["Waiting", c && number(c.pending), false],
+    ["Links", c && `${c.links} of ${c.peers}`, c && c.links < c.peers],
+    ["Answers in", c && span(c.roundTrip * 1e3), false],
+  ];
+  return rows.map(([name, value, odd]) =>
+    html("div", {}, html("dt", {}, name), html("dd", {}, odd ? html("mark", {}, value) : (value ?? "–"))),
+  );
+}
+
+/** @type {Map<number, Card>} */
+const cards = new Map();
+
+/** @param {Overview} o */
+function showReplicas(o) {
+  const elements = o.replicas.map((r) => {
+    const card = cards.get(r.index) ?? new Card(r.index);
+    cards.set(r.index, card);
+    card.update(r, r.index === o.position?.primary);
+    return card.element;
+  });
+  refresh(byId("replicas"), o.replicas.map((r) => r.index), () => elements);
+}
+
+/** @param {Entry} e */
+function story(e) {
+  return [e.text, " ", e.viewChange && html("a", { href: "#change-title" }, "See how it happened.")];
+}
+
+/** @param {Entry} e */
+function journalEntry(e) {
+  return html("li", { class: e.level }, html("time", { datetime: e.time }, clock(e.time)), html("p", {}, ...story(e)));
+}
+
+/** @param {Overview} o */
+function showProposals(o) {
+  byId("proposals-panel").hidden = !o.keys;
+  const none = o.proposals.known ? "There are none." : "Too few replicas have listed their proposals.";
+  refresh(byId("proposals"), o.proposals, () =>
+    o.proposals.open.length ? o.proposals.open.map(proposal) : [html("p", { class: "empty" }, none)],
+  );
+}
+
+/** @param {Proposal} p */
+function proposal(p) {
+  const expiry = new Date(p.expires).toLocaleString("en-GB");
+  return html(
+    "article",
+    { class: "proposal" },
+    html("h3", {}, `${p.approvals.length} of ${p.needed} approvals`),
+    html("ul", {}, ...p.changes.map((line) => html("li", {}, line))),
+    html("p", { class: "hint" }, `Approved by ${p.approvals.join(", ")}. It expires on ${expiry}.`),
+    html("p", { class: "hint" }, "To approve it, run ", html("code", {}, `pbft approve ${p.id}`)),
+  );
+}

@@ -1,0 +1,117 @@
+// Helpers that build the page. They only ever create elements and text nodes, so no string can become markup.
+
+/** @typedef {Node | string | null | undefined | false} Child */
+/** @typedef {Record<string, string | number>} Attributes */
+
+/**
+ * @template {Element} E
+ * @param {E} element
+ * @param {Attributes} attributes
+ * @param {Child[]} children
+ */
+function build(element, attributes, children) {
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
+  fill(element, ...children);
+  return element;
+}
+
+/**
+ * Replaces the children of an element, skipping those that are absent.
+ * @param {Element} element
+ * @param {Child[]} children
+ */
+export function fill(element, ...children) {
+  element.replaceChildren(...children.flatMap((child) => (child ? [child] : [])));
+}
+
+/**
+ * @template {keyof HTMLElementTagNameMap} T
+ * @param {T} tag
+ * @param {Attributes} attributes
+ * @param {Child[]} children
+ */
+export function html(tag, attributes = {}, ...children) {
+  return build(document.createElement(tag), attributes, children);
+}
+
+/**
+ * @template {keyof SVGElementTagNameMap} T
+ * @param {T} tag
+ * @param {Attributes} attributes
+ * @param {Child[]} children
+ */
+export function svg(tag, attributes = {}, ...children) {
+  return build(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
+}
+
+/** @param {string} id */
+export function byId(id) {
+  const element = document.getElementById(id);
+  if (!element) throw new Error(`the page has no element #${id}`);
+  return element;
+}
+
+/** @param {string} id */
+export function inputById(id) {
+  return /** @type {HTMLInputElement} */ (byId(id));
+}
+
+/**
+ * Sets an element's text unless it is unchanged, which keeps selections and does not make screen readers repeat it.
+ * @param {Element} element
+ * @param {string} text
+ */
+export function setText(element, text) {
+  if (element.textContent !== text) element.textContent = text;
+}
+
+/** @type {WeakMap<Element, string>} */
+const shown = new WeakMap();
+
+/**
+ * Rebuilds an element's children if the data behind them has changed.
+ * @param {Element} element
+ * @param {unknown} data
+ * @param {() => Child[]} children
+ */
+export function refresh(element, data, children) {
+  const key = JSON.stringify(data);
+  if (shown.get(element) === key) return;
+  shown.set(element, key);
+  fill(element, ...children());
+}
+
+/**
+ * Moves the keyboard's focus to a heading, and brings its section into view.
+ * @param {string} id
+ */
+export function goTo(id) {
+  byId(id).focus({ preventScroll: true });
+  byId(id).scrollIntoView();
+}
+
+/** @param {number} n */
+export function number(n) {
+  return n.toLocaleString("en-GB", { maximumFractionDigits: n < 100 ? 1 : 0 });
+}
+
+/**
+ * Formats a duration with about three significant digits.
+ * @param {number} micros
+ */
+export function span(micros) {
+  const size = Math.abs(micros);
+  if (size < 1e6) return `${(micros / 1e3).toFixed(size < 1e4 ? 2 : size < 1e5 ? 1 : 0)} ms`;
+  if (size < 1e8) return `${(micros / 1e6).toFixed(2)} s`;
+  return size < 6e9 ? `${number(micros / 6e7)} min` : `${number(micros / 36e8)} h`;
+}
+
+/** @param {string} time */
+export function clock(time) {
+  return new Date(time).toLocaleTimeString("en-GB");
+}
+
+/** @param {number} ms */
+export function sleep(ms) {
+  return new Promise((resolve) => setTimeout(resolve, ms));
+}

@@ -1,0 +1,86 @@
+// Starts the page, and keeps it up to date.
+
+import { explain, get, readSecret } from "./api.js";
+import { drawChart } from "./chart.js";
+import { showCluster, showFailure } from "./cluster.js";
+import { DiagramPanel } from "./diagram.js";
+import { byId, goTo, number, setText, sleep, span } from "./dom.js";
+import { Log } from "./log.js";
+
+/** @import {Diagram, Overview} from "./types.js" */
+
+const request = new DiagramPanel(byId("request"));
+const change = new DiagramPanel(byId("change"));
+const log = new Log((batch) => {
+  goTo("request-title");
+  void showRequest(batch);
+});
+
+/** Counts the calls of showRequest, so that a slow answer does not replace a later one. */
+let requestsShown = 0;
+
+/**
+ * Draws a batch, or the latest one. It asks a few more times if a slow replica has not finished with the batch.
+ * @param {number} [batch]
+ */
+async function showRequest(batch) {
+  const turn = ++requestsShown;
+  for (let attempt = 0; attempt < 4 && turn === requestsShown; attempt++) {
+    try {
+      const diagram = /** @type {Diagram | null} */ (await get(`request?batch=${batch ?? ""}`));
+      if (turn !== requestsShown) return;
+      request.show(diagram, noRequest);
+      if (!diagram?.partial) return;
+      batch = diagram.batch;
+    } catch (error) {
+      if (turn === requestsShown && attempt === 0) request.show(null, explain(error));
+      return;
+    }
+    await sleep(500);
+  }
+}
+
+const noRequest = "The replicas report no recent request. Submit one below to see how it is ordered.";
+
+async function update() {
+  const o = /** @type {Overview} */ (await get("overview"));
+  showCluster(o);
+  drawChart("throughput", o.samples, (value) => `${number(value)} requests/s`);
+  drawChart("latency", o.samples, (value) => span(value * 1e3));
+  log.update(o);
+  if (o.latest !== null && requestsShown === 0) void showRequest();
+  const hint = o.demo ? "Stop the primary to cause one." : "“pbft handover” causes a harmless one.";
+  const diagram = /** @type {Diagram | null} */ (await get("view-change"));
+  change.show(diagram, `The replicas report no view change since they started. ${hint}`);
+}
+
+function setUpTheme() {
+  const system = matchMedia("(prefers-color-scheme: dark)");
+  const root = document.documentElement;
+  const isDark = () => (root.dataset.theme ? root.dataset.theme === "dark" : system.matches);
+  const label = () => setText(byId("theme"), isDark() ? "Light mode" : "Dark mode");
+  byId("theme").addEventListener("click", () => {
+    root.dataset.theme = isDark() ? "light" : "dark";
+    label();
+  });
+  system.addEventListener("change", label);
+  label();
+}
+
+async function run() {
+  readSecret();
+  addEventListener("hashchange", readSecret);
+  setUpTheme();
+  request.show(null, noRequest);
+  byId("latest").addEventListener("click", () => void showRequest());
+  for (;;) {
+    try {
+      if (!document.hidden || byId("content").hidden) await update();
+    } catch (error) {
+      showFailure(explain(error));
+    }
+    await sleep(500);
+  }
+}
+
+void run();

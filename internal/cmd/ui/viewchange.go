@@ -1,0 +1,236 @@
+package ui
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+)
+
+// lateAfter is how long after the start of a view its diagram ends, in microseconds. A replica that was down learns of
+// the view when it returns, which is no longer part of the change.
+const lateAfter = 3e6
+
+// causes explains why a replica asked for a new view. Each text completes the sentence "Replica 1 says that …".
+var causes = map[string]string{
+	"no_progress":   "a request was waiting and nothing was executed before the timeout",
+	"starved":       "the primary kept ordering requests but left one client waiting",
+	"bad_proposal":  "the primary sent an invalid proposal",
+	"bad_new_view":  "the primary announced a view that did not follow from the votes",
+	"new_view_late": "the next primary did not start its view in time",
+	"abdication":    "the primary stepped down",
+	"draining":      "it gave up the lead, because it was stopping, had restarted or was asked to",
+	"too_slow":      "the primary was much slower than the network can explain",
+	"passed_over":   "the primary had only just rejoined or been replaced, and so lost its turn",
+	causeJoined:     "enough others had asked that one of them had to be correct",
+}
+
+// causeJoined is the cause of a replica that only followed the others.
+const causeJoined = "joined"
+
+// A change is the sketch of a view change that f+1 voters report.
+type change struct {
+	*sketch
+	open                   bool // open is set if the new view has not begun.
+	epoch, newView         uint64
+	oldPrimary, newPrimary int
+	knowsOld               bool // knowsOld is set if f+1 voters agree on oldPrimary.
+}
+
+// lastChange returns the view change that is in progress or else the last one, or nil if f+1 voters report neither.
+func lastChange(s *snapshot) *change {
+	return cmp.Or(
+		findChange(s, true, (*pbftv1.GetTraceResponse).GetOpenViewChange),
+		findChange(s, false, (*pbftv1.GetTraceResponse).GetLastViewChange))
+}
+
+func findChange(s *snapshot, open bool, of func(*pbftv1.GetTraceResponse) *pbftv1.ViewChangeTrace) *change {
+	var targets agree.Tally[position]
+	for _, r := range s.replicas {
+		// What a replica said about a completed change remains true after it has stopped answering.
+		if x := of(r.last().report.trace); x != nil && (!open || s.status(r.index) != nil) {
+			targets.Add(r.index, position{x.GetEpoch(), x.GetNewView(), int(x.GetNewPrimary())})
+		}
+	}
+	target, ok := targets.Agreed(s.voters)
+	if !ok {
+		return nil
+	}
+	c := &change{sketch: newSketch(s), open: open, epoch: target.Epoch, newView: target.View, newPrimary: target.Primary}
+	var old agree.Tally[int]
+	for i := range targets.Saying(target).All() {
+		r := s.find(i).last().report
+		c.addTrack(i, r, of(r.trace).GetEvents())
+		old.Add(i, int(of(r.trace).GetOldPrimary()))
+	}
+	c.oldPrimary, c.knowsOld = old.Agreed(s.voters)
+	c.dropLateEvents()
+	return c
+}
+
+func (c *change) dropLateEvents() {
+	began, ok := c.byWitnesses(is(kindInstalled))
+	if !ok {
+		return
+	}
+	for id, t := range c.tracks {
+		if e, ok := c.first(id, is(kindInstalled)); ok && e.at > began+lateAfter {
+			c.notef("Replica %d learnt of the new view %s after it began.", id, span(e.at-began))
+		}
+		t.events = slices.DeleteFunc(t.events, func(e event) bool { return e.at+t.offset > began+lateAfter })
+		if len(t.events) == 0 {
+			delete(c.tracks, id)
+		}
+	}
+	slices.Sort(c.Notes)
+}
+
+// summary says in a few sentences what changed and why.
+func (c *change) summary() string {
+	old := "its predecessor"
+	if c.knowsOld {
+		old = fmt.Sprintf("replica %d", c.oldPrimary)
+	}
+	text := fmt.Sprintf("Replica %d took over as the primary from %s.", c.newPrimary, old)
+	switch {
+	case c.open:
+		text = "The replicas have asked for this view, but it has not begun yet."
+	case c.knowsOld && c.oldPrimary == c.newPrimary:
+		text = fmt.Sprintf("Replica %d became the primary again.", c.newPrimary)
+	}
+	return strings.TrimSpace(text + " " + c.reasons(false))
+}
+
+// reasons quotes the replicas' reasons for asking. It includes those that only followed if followers is set.
+func (c *change) reasons(followers bool) string {
+	var order []string
+	saying := make(map[string]agree.Set)
+	for _, l := range c.Lanes {
+		e, ok := c.first(l.ID, is(kindAsked))
+		if _, known := causes[e.cause]; !ok || !known {
+			continue
+		}
+		if saying[e.cause] == 0 && e.cause != causeJoined {
+			order = append(order, e.cause)
+		}
+		saying[e.cause] = saying[e.cause].With(l.ID)
+	}
+	var sentences []string
+	for _, cause := range order {
+		who := saying[cause]
+		sentences = append(sentences, subject(who)+pick(who.Len(), " says that ", " say that ")+causes[cause]+".")
+	}
+	if who := saying[causeJoined]; followers && who != 0 {
+		sentences = append(sentences, fmt.Sprintf("%s followed, because %s.", subject(who), causes[causeJoined]))
+	}
+	return strings.Join(sentences, " ")
+}
+
+// viewChangeDiagram draws the last view change, or returns nil if there is none.
+func viewChangeDiagram(s *snapshot) *diagram {
+	c := lastChange(s)
+	if c == nil {
+		return nil
+	}
+	c.Title, c.Summary, c.Partial = fmt.Sprintf("View %d", c.newView), c.summary(), c.open
+	if at, ok := agreed(s, positionOf); ok && at.Epoch > c.epoch {
+		c.Title += fmt.Sprintf(" of epoch %d", c.epoch)
+	}
+	if c.knowsOld {
+		c.setRole(c.oldPrimary, "old primary")
+	}
+	if !c.open {
+		c.setRole(c.newPrimary, "new primary")
+	}
+	c.drawArrows()
+	c.drawMarks(kindLastHeard, "heard", func(event) string { return "hears from the primary for the last time" })
+	c.drawMarks(kindRequest, "waiting", func(event) string { return "learns of a waiting request, and starts a timer" })
+	c.drawMarks(kindAsked, "asked", func(e event) string {
+		return fmt.Sprintf("asks for view %d, because %s", e.view, cmp.Or(causes[e.cause], "of an unknown reason"))
+	})
+	c.drawMarks(kindInstalled, "installed", func(e event) string { return fmt.Sprintf("enters view %d", e.view) })
+	c.drawMarks(kindExecuted, "executed", func(e event) string { return fmt.Sprintf("has executed batch %d", e.value) })
+	c.explain()
+	if len(c.Phases) == 0 {
+		return nil
+	}
+	if silent := c.silent(); silent != 0 {
+		c.notef("%s reported no part in this view change.", subject(silent))
+	}
+	return c.finish()
+}
+
+// explain adds the phases.
+func (c *change) explain() {
+	asked, ok := c.byWitnesses(is(kindAsked))
+	if ok {
+		c.explainSuspicion(asked)
+	}
+	votes := fmt.Sprintf("%s Each of them stops voting in the old view, and sends the others a signed list of the "+
+		"batches that it has prepared. It takes %d of %d replicas to change the view.",
+		c.reasons(true), c.voters.Quorum(), c.voters.Len())
+	if c.skippedViews() {
+		votes += " The first view that they asked for did not come about, so they moved on to a later one."
+	}
+	installed, done := c.byQuorum(is(kindInstalled))
+	if !done {
+		if end, found := c.byQuorum(is(kindAsked)); found {
+			c.addPhase("view-change", "View change", asked, end, "%s", votes)
+		}
+		return
+	}
+	announced, found := c.first(c.newPrimary, func(e event) bool { return e.kind == kindNewView && e.view == c.newView })
+	if !found || announced.at > installed {
+		announced.at = installed
+	}
+	if ok {
+		c.addPhase("view-change", "View change", min(asked, announced.at), announced.at, "%s", strings.TrimSpace(votes))
+	}
+	c.addPhase("new-view", "New view", announced.at, installed,
+		"The replicas take turns as the primary, and view %d falls to replica %d. It works out from the lists which batches "+
+			"must keep their numbers, and announces the view. The others check its work, so nothing committed is lost.",
+		c.newView, c.newPrimary)
+	if at, ok := c.byWitnesses(is(kindExecuted)); ok {
+		c.addPhase("reply", "Back to work", at, at, "The new primary orders the requests that were waiting. "+
+			"Their clients see a delay, but each request is executed only once.")
+	}
+}
+
+// skippedViews reports whether f+1 voters first asked for a view before the one that came about.
+func (c *change) skippedViews() bool {
+	_, skipped := c.byWitnesses(func(e event) bool { return e.kind == kindAsked && e.view < c.newView })
+	return skipped
+}
+
+// explainSuspicion adds the phases that lead up to a timeout. Other view changes have none.
+func (c *change) explainSuspicion(asked int64) {
+	waiting, ok := c.earliestOf(kindRequest)
+	if !ok || waiting > asked {
+		return
+	}
+	heard, ok := c.byWitnesses(is(kindLastHeard))
+	if ok && heard < waiting {
+		c.addPhase("silence", "Silence", heard, waiting, "The primary sends its last message. The others do not act on "+
+			"silence alone. A client that gets no reply sends its request again, to the other replicas.")
+	}
+	c.addPhase("timeout", "Timeout", waiting, asked, "The backups know of a waiting request and start a timer. They "+
+		"cannot tell whether the primary is dead, slow or lying, and they need not: it is enough that nothing is executed.")
+}
+
+// earliestOf returns the time by which f+1 voters had reported an event. If only fewer did, because the rest followed
+// them before their own timers expired, it returns the latest time that was reported.
+func (c *change) earliestOf(kind pbftv1.TraceKind) (at int64, ok bool) {
+	if at, ok = c.byWitnesses(is(kind)); ok {
+		return at, true
+	}
+	at = 0
+	for i := range c.voters.All() {
+		if e, found := c.first(i, is(kind)); found {
+			at, ok = max(at, e.at), true
+		}
+	}
+	return at, ok
+}
