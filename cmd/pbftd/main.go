@@ -6,7 +6,11 @@ import (
 	"os"
 
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/demo"
 	"github.com/pbft-go/pbft/internal/cmd/pbftd"
 )
 
-func main() { os.Exit(pbftd.Main(cli.As(os.Args[0], "cmd/pbftd", "cmd/pbft"))) }
+func main() {
+	names := cli.As(os.Args[0], "cmd/pbftd", "cmd/pbft")
+	os.Exit(pbftd.Main(names, demo.Command(names)))
+}

@@ -12,7 +12,7 @@
 //   - admin.go, grant.go, proposals.go, describe.go, approve.go: grants and proposals.
 //   - member*.go, change.go, editfile.go, owner_*.go: changing the members, and updating the configuration file.
 //   - backup*.go: taking and verifying backups.
-//   - handover.go, certs.go, token.go, serve.go: the commands of the same names.
+//   - handover.go, certs.go, token.go, serve.go, ui.go: the commands of the same names.
 //   - bench.go, series.go, load.go, worker.go, workload.go, report.go, results.go, plot.go, usage_*.go: the benchmark.
 //   - messages.go, post.go, replies.go: the original client.
 //
@@ -158,7 +158,7 @@ func (p *program) command() *cobra.Command {
 	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(),
 		p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
 		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.proposalsCommand(),
-		p.approveCommand(), p.withdrawCommand(), p.handoverCommand(), p.serveCommand(),
+		p.approveCommand(), p.withdrawCommand(), p.handoverCommand(), p.serveCommand(), p.uiCommand(),
 		p.idsCommand(), p.retireCommand(), p.certsCommand(), p.tokenCommand(), p.bumpCommand(), p.benchCommand())
 	return cmd
 }
