@@ -49,7 +49,9 @@ func requestPB(m *SessionRequest) *pbftv1.SessionRequest {
 	}
 	for _, q := range m.Reads {
 		pb.Reads = append(pb.Reads,
-			&pbftv1.ReadQuery{Handle: q.Handle, Id: q.ID, Op: q.Op, Digest: q.Digest, Vouched: q.Vouched})
+			&pbftv1.ReadQuery{
+				Handle: q.Handle, Id: q.ID, Op: q.Op, Digest: q.Digest, Vouched: q.Vouched, Pinned: q.Pinned, At: q.At,
+			})
 	}
 	return pb
 }
@@ -62,6 +64,7 @@ func responsePB(m *SessionResponse) *pbftv1.SessionResponse {
 			ClusterId: i.Cluster[:], ClientWindow: i.ClientWindow, MaxGroup: uint32(i.MaxGroup),
 			MaxGroupBytes: uint32(i.MaxGroupBytes), MaxOperationBytes: uint32(i.MaxOperationBytes), Normal: i.Normal, Reads: i.Reads,
 			Ticket: unlessZero(i.Ticket[:]), VoucherKey: unlessZero(i.VoucherKey[:]), ManyClients: i.ManyClients,
+			ReadsAt: i.ReadsAt, PastReads: i.PastReads,
 		}
 	}
 	for _, k := range m.Blocks {
@@ -99,7 +102,10 @@ func responsePB(m *SessionResponse) *pbftv1.SessionResponse {
 		})
 	}
 	for _, a := range m.Reads {
-		answer := &pbftv1.ReadAnswer{Handle: a.Handle, Id: a.ID, Epoch: a.Epoch, Result: a.Result, Order: a.Order}
+		answer := &pbftv1.ReadAnswer{
+			Handle: a.Handle, Id: a.ID, Epoch: a.Epoch, Result: a.Result, Order: a.Order,
+			N: a.N, Pinned: a.Pinned, Unknown: a.Unknown, Denied: a.Denied,
+		}
 		if !a.Digest.IsZero() {
 			answer.Digest = append([]byte(nil), a.Digest[:]...)
 		}

@@ -72,14 +72,14 @@ func (s feedSource) Stream(
 	return err
 }
 
-// link returns the connection to a replica. As with replies, pages count only if the replica's session stream shows
-// that a quorum has confirmed the members since the client last lost touch with it.
+// link returns the connection to a replica. As with replies, pages count only once the replica's session stream has
+// been admitted, which shows that it belongs to this cluster and that a quorum has confirmed the members.
 func (s feedSource) link(epoch uint64, replica int) (grpc.ClientConnInterface, error) {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k := c.conns[replica]
-	if epoch != c.epoch || k.absent() || c.membersCanChange() && !k.up && !k.suspended {
+	if epoch != c.epoch || k.absent() || !k.up && !k.suspended {
 		return nil, errNotConfirmed
 	}
 	return k.grpc, nil

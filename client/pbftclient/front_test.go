@@ -16,6 +16,8 @@ import (
 // A front is a proxy between clients and a real replica, which can lie in that replica's name.
 type front struct {
 	pbftv1.UnimplementedClientServiceServer
+	pbftv1.UnimplementedFollowServiceServer
+	feeds   pbftv1.FollowServiceClient
 	addr    string
 	server  *grpc.Server
 	replica pbftv1.ClientServiceClient
@@ -27,10 +29,11 @@ type front struct {
 	lies frontLies
 }
 
-// frontLies holds functions that modify messages in place. Either may be nil.
+// frontLies holds functions that modify messages in place. Any of them may be nil.
 type frontLies struct {
 	request  func(*pbftv1.SessionRequest)
 	response func(*pbftv1.SessionResponse)
+	page     func(*pbftv1.FollowResponse)
 }
 
 func startFronts(t *testing.T, c *replicatest.Cluster) (all []*front) {
@@ -38,7 +41,9 @@ func startFronts(t *testing.T, c *replicatest.Cluster) (all []*front) {
 		ln := testport.Listen(t)
 		f := &front{addr: ln.Addr().String(), server: grpc.NewServer(), replica: pbftv1.NewClientServiceClient(c.Conn(i))}
 		f.lock = make(chan struct{}, 1)
+		f.feeds = pbftv1.NewFollowServiceClient(c.Conn(i))
 		pbftv1.RegisterClientServiceServer(f.server, f)
+		pbftv1.RegisterFollowServiceServer(f.server, f)
 		go func() { _ = f.server.Serve(ln) }()
 		t.Cleanup(f.server.Stop)
 		all = append(all, f)
@@ -61,6 +66,14 @@ func (f *front) Session(client grpc.BidiStreamingServer[pbftv1.SessionRequest, p
 	}
 	go func() { _ = pass(f, client.Recv, &f.lies.request, replica.Send) }()
 	return pass(f, replica.Recv, &f.lies.response, client.Send)
+}
+
+func (f *front) Follow(in *pbftv1.FollowRequest, client grpc.ServerStreamingServer[pbftv1.FollowResponse]) error {
+	replica, err := f.feeds.Follow(client.Context(), in)
+	if err != nil {
+		return err
+	}
+	return pass(f, replica.Recv, &f.lies.page, client.Send)
 }
 
 func pass[M any](f *front, receive func() (M, error), change *func(M), send func(M) error) error {

@@ -297,7 +297,7 @@ func TestWhatIsNotAsItWasSavedIsNotLoaded(t *testing.T) {
 	}
 	names := map[byte]string{
 		tableBuckets: "application", tableValues: "application", tableClients: "clients", tablePages: "clients",
-		tableHistory: "history", tableBodies: "history", tablePosition: "",
+		tableHistory: "history", tableBodies: "history", tableOutputs: "history", tablePosition: "",
 	}
 	seen := map[byte]bool{}
 	for _, e := range entries {
@@ -322,13 +322,16 @@ func TestWhatIsNotAsItWasSavedIsNotLoaded(t *testing.T) {
 			if e.key[0] == tablePosition && at < 0 {
 				continue // Without a position there is no state at all.
 			}
+			if e.key[0] == tableOutputs && at < 0 {
+				continue // A batch that an earlier release has saved looks the same.
+			}
 			db := h.altered(change)
 			_, _, err := Open(h.cfg, kv.New(), db)
 			_, inspected := Inspect(h.cfg, db)
 			if inspected == nil {
 				t.Fatalf("key %x, byte %d of %d: nobody sees it", e.key, at, len(e.value))
 			}
-			isHistory := e.key[0] == tableHistory || e.key[0] == tableBodies
+			isHistory := names[e.key[0]] == "history"
 			if err == nil && !isHistory {
 				t.Fatalf("key %x, byte %d of %d: it is loaded", e.key, at, len(e.value))
 			}

@@ -58,6 +58,7 @@ func (w *world) startReaders() {
 		}
 		w.after(r.delay(), r.issue)
 	}
+	w.startPinnedReader()
 }
 
 // delay draws the latency of a message. Some messages take much longer than others.
@@ -95,6 +96,7 @@ func (w *world) readAtOnce(c *client, op []byte) {
 	for _, h := range w.hosts {
 		h.read(r, r.id, []byte("get "+r.key))
 	}
+	w.readPinned(c.node, r.key, r.delay)
 }
 
 // read answers a reader, as package gateway does.
@@ -121,18 +123,23 @@ func (h *host) read(r *reader, id int, op []byte) {
 
 // readStale answers a read for a liar, using the state of the correct replica that is furthest behind (B33).
 func (h *host) readStale(op []byte, answer func(uint64, string)) {
-	var last *host
-	for _, o := range h.w.hosts {
-		if o.liar == nil && !o.down && (last == nil || o.engine.LastExecuted() < last.engine.LastExecuted()) {
-			last = o
-		}
-	}
+	last := h.w.furthestBehind()
 	if last == nil {
 		return
 	}
 	if result, ok := last.engine.Answer(op); ok {
 		answer(last.core.Epoch(), string(result))
 	}
+}
+
+// furthestBehind returns the running correct replica that has executed the least, or nil if there is none.
+func (w *world) furthestBehind() (last *host) {
+	for _, h := range w.hosts {
+		if h.liar == nil && !h.down && (last == nil || h.engine.LastExecuted() < last.engine.LastExecuted()) {
+			last = h
+		}
+	}
+	return last
 }
 
 // ReadFrom records the floor that later reads must wait for.

@@ -295,6 +295,15 @@ var mutations = []mutation{
 	{id: "m48", what: "a client believes f+1 equal answers to a read", patches: []patch{
 		{readsFile, "count >= r.w.quorum(a.epoch)", "count > r.w.plan.F()"},
 	}},
+	{id: "m140", what: "a read is pinned to a batch that only f+1 replicas do not exceed", patches: []patch{
+		{"internal/agree/voters.go", "return numbers[v.Quorum()-1], true", "return numbers[v.Witnesses()-1], true"},
+	}},
+	{id: "m141", what: "a client believes f equal answers as of a batch", patches: []patch{
+		{"internal/agree/read.go", "v.Vouch(a.from)", "v.Count(a.from) >= max(v.Witnesses()-1, 1)"},
+	}},
+	{id: "m142", what: "a read as of a batch is answered from the current state", patches: []patch{
+		{"server/driver/read.go", "x.Engine.AnswerAt(r.At, r.Caller, r.Op)", "x.Engine.AnswerFor(r.Caller, r.Op)"},
+	}},
 	{id: "m49", what: "a client believes f equal replies", patches: []patch{
 		{"server/sim/client_replies.go", "len(equal) <= c.w.plan.maxF()", "len(equal) < c.w.plan.maxF()"},
 	}},

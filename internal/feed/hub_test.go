@@ -1,0 +1,106 @@
+package feed
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pbft-go/pbft/internal/agree"
+)
+
+// endless is a source of four replicas. Each batch has one entry of 64 KiB, and there are batches up to last.
+type endless struct {
+	last        uint64
+	open, pages atomic.Int64 // the number of open streams, and of the pages that they have sent
+}
+
+var largeValue = make([]byte, 64<<10)
+
+func (*endless) Members(context.Context) (Members, error) {
+	return Members{Voters: agree.Everybody(4)}, nil
+}
+
+func (*endless) Verdict(agree.Voters, map[int]error) error { return nil }
+
+func (s *endless) Stream(ctx context.Context, _ Members, _ int, _ Kind, at Position, take func(Page) bool) error {
+	s.open.Add(1)
+	defer s.open.Add(-1)
+	for ; at.Batch <= s.last; at = (Position{Batch: at.Batch + 1}) {
+		p := Page{From: at, Next: Position{Batch: at.Batch + 1}}
+		if at.Index == 0 {
+			p.Entries = []Entry{{Position: at, Value: largeValue}}
+		}
+		s.pages.Add(1)
+		if !take(p) {
+			return nil
+		}
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+var errHubClosed = errors.New("closed")
+
+// followAll checks that a follower gets every batch from the given one on, pausing after each, until the hub closes.
+func followAll(t *testing.T, h *Hub, s *endless, from uint64, pause time.Duration) {
+	next := from
+	for page, err := range h.Pages(context.Background(), Log, Position{Batch: from}) {
+		if err != nil && (!errors.Is(err, errHubClosed) || next != s.last+1) {
+			t.Errorf("the follower from %d ends before batch %d: %v", from, next, err)
+		}
+		for _, e := range page.Entries {
+			if e.Batch != next {
+				t.Errorf("the follower from %d gets batch %d, want %d", from, e.Batch, next)
+			}
+			next++
+			time.Sleep(pause)
+		}
+	}
+}
+
+func TestManyFollowersEndUpSharingOneStreamToEachReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		s := &endless{last: 100}
+		h := NewHub(ctx, s, errHubClosed)
+		var wg sync.WaitGroup
+		for i := range 2 * maxRuns {
+			wg.Go(func() { followAll(t, h, s, uint64(1+i), time.Duration(i%5)*time.Second) })
+		}
+		for range 500 {
+			time.Sleep(time.Second)
+			synctest.Wait()
+			if open := s.open.Load(); open > 4*maxRuns {
+				t.Fatalf("%d streams are open", open)
+			}
+		}
+		if open := s.open.Load(); open != 4 {
+			t.Errorf("%d streams are open once all followers have caught up, want 4", open)
+		}
+		cancel()
+		wg.Wait()
+		h.Wait()
+	})
+}
+
+func TestNothingIsFetchedForAFollowerThatDoesNotRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &endless{last: 1 << 40}
+		h := NewHub(t.Context(), s, errHubClosed)
+		for range h.Pages(t.Context(), Log, First) {
+			time.Sleep(time.Hour)
+			if pages := s.pages.Load(); pages > 2*4 {
+				t.Errorf("the replicas have sent %d pages for a follower that has taken one", pages)
+			}
+			break
+		}
+		synctest.Wait()
+		if open := s.open.Load(); open != 0 {
+			t.Errorf("%d streams are open after the follower has left", open)
+		}
+	})
+}

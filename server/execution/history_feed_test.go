@@ -1,0 +1,146 @@
+package execution
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/server/consensus"
+	"github.com/pbft-go/pbft/server/statemachine"
+)
+
+// emitter answers a number with that many bytes, and anything else with itself. It emits each result as an event.
+type emitter struct{}
+
+func newEmitter() statemachine.StateMachine { return emitter{} }
+
+func (emitter) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	for _, op := range b.Ops {
+		result := op.Data
+		if size, err := strconv.Atoi(string(op.Data)); err == nil {
+			result = []byte(text(size))
+		}
+		_ = statemachine.Atomically(st, func(st statemachine.State) error {
+			statemachine.Emit(st, "undone", nil)
+			return errors.New("undo")
+		})
+		statemachine.Emit(st, "topic\xff", result)
+		st.Put([]byte("last"), op.Data)
+		r.Add(result)
+	}
+}
+
+func (emitter) Read(_ []byte, st statemachine.View, b []byte) ([]byte, bool) {
+	statemachine.Emit(st.(statemachine.State), "read", nil)
+	value, _ := st.Get([]byte("last"))
+	return append(b, value...), true
+}
+
+func emitterHost(t *testing.T) *host {
+	cfg := persistConfig()
+	cfg.ClientWindow, cfg.HistoryKeep = 1024, -1
+	return newHost(t, cfg, newEmitter)
+}
+
+// followed describes everything that an engine's feed has from a position on.
+func followed(t *testing.T, e *Engine, kind feed.Kind, from feed.Position) (list []string) {
+	t.Helper()
+	for p, ok := e.Page(kind, from); ok; p, ok = e.Page(kind, p.Next) {
+		if err := p.Check(); err != nil || len(p.Entries) > feed.MaxEntries {
+			t.Fatalf("a page of %d entries: %v", len(p.Entries), err)
+		}
+		if p.Gap {
+			list = append(list, fmt.Sprintf("gap to %v", p.Next))
+		}
+		for _, x := range p.Entries {
+			value := string(x.Value)
+			switch {
+			case x.NoResult:
+				value = "unknown"
+			case x.Size > 0 && x.Digest == e.cfg.Cluster.ValueDigest([]byte(text(int(x.Size)))):
+				value = fmt.Sprint("omitted ", x.Size)
+			case len(value) > 10:
+				value = fmt.Sprint(len(value), " bytes")
+			}
+			list = append(list, fmt.Sprintf("%v %s%s: %s", x.Position, x.Op, x.Topic, value))
+		}
+	}
+	return list
+}
+
+func wantFollowed(t *testing.T, e *Engine, kind feed.Kind, from feed.Position, want ...string) {
+	t.Helper()
+	if got := followed(t, e, kind, from); !slices.Equal(got, want) {
+		t.Errorf("feed %d from %v is\n%s\nwant\n%s", kind, from, strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}
+
+func TestResultsAndEventsAreFollowedFromMemoryAndFromDisk(t *testing.T) {
+	h := emitterHost(t)
+	h.execute(h.batch(false, group(t, "a", 1, op{1, "x"}, op{2, "y"})))
+	h.Answer(nil)
+	h.execute(&consensus.Exec{N: 2, Stable: 1})
+	h.execute(h.batch(false, group(t, "a", 1, op{2, "y"}, op{3, "0"}))) // Number 2 is a duplicate.
+	h.SaveSoon()
+	h.run("b", 1, "600000", "600000", fmt.Sprint(statemachine.MaxFollowed+1))
+	for range 2 {
+		wantFollowed(t, h.Engine, feed.Log, feed.Position{Batch: 1, Index: 1}, "1.1 y: y", "3.0 0: ",
+			"4.0 600000: 600000 bytes", "4.1 600000: 600000 bytes", "4.2 4194305: omitted 4194305")
+		wantFollowed(t, h.Engine, feed.Events, feed.First, "1.0 topic\uFFFD: x", "1.1 topic\uFFFD: y", "3.0 topic\uFFFD: ",
+			"4.0 topic\uFFFD: 600000 bytes", "4.1 topic\uFFFD: 600000 bytes", "4.2 topic\uFFFD: omitted 4194305")
+		wantFollowed(t, h.Engine, feed.Log, feed.Position{Batch: 4, Index: 9})
+		h.reload()
+	}
+}
+
+func TestBatchesOfAnEarlierReleaseLackResultsAndEvents(t *testing.T) {
+	h := emitterHost(t)
+	for i, data := range []string{"w", "x", "y", "z"} {
+		h.SaveSoon()
+		h.run("a", uint64(i), data)
+	}
+	db := h.altered(func(s Save) error {
+		return errors.Join(s.DeleteRange(keyOf(nil, tableOutputs, 0), keyOf(nil, tableOutputs, 3)),
+			s.Delete(keyOf(nil, tableHistory, 3)))
+	})
+	defer closed(t, db)
+	e, _, err := Open(h.cfg, emitter{}, db)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantFollowed(t, e, feed.Log, feed.First, "1.0 w: unknown", "2.0 x: unknown", "gap to 4.0", "4.0 z: z")
+	wantFollowed(t, e, feed.Events, feed.First, "gap to 3.0", "gap to 4.0", "4.0 topic\uFFFD: z")
+}
+
+func TestOutputsAreTrimmedWithTheirBatches(t *testing.T) {
+	h := emitterHost(t)
+	h.Engine.cfg.HistoryKeep = 100_000
+	for i := range uint64(20) {
+		h.SaveSoon()
+		h.run("a", i, "10000")
+	}
+	size := 0
+	if err := scanTable(h.db, tableOutputs, func(_, value []byte) error {
+		size += len(value)
+		return nil
+	}); err != nil || size == 0 || size > 100_000 {
+		t.Errorf("the outputs on disk have %d bytes, want at most 100000: %v", size, err)
+	}
+}
+
+func TestAnyReaderAnswersAsOfTheBatchesSinceItsLastChange(t *testing.T) {
+	h := emitterHost(t)
+	h.run("a", 1, "old")
+	h.run("a", 2, "new")
+	h.execute(&consensus.Exec{N: 3, Stable: 2})
+	h.run("a", 2, "new") // This is a duplicate.
+	for n, want := range []bool{false, false, true, true, true, false} {
+		if got, ok := h.AnswerAt(uint64(n), "", nil); ok != want || ok && string(got) != "new" {
+			t.Errorf("as of batch %d: %q, %v", n, got, ok)
+		}
+	}
+}

@@ -1,0 +1,189 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/server/driver"
+)
+
+// pinnedStream is the random stream of the reads that name their batch.
+const pinnedStream = 413
+
+// A pinnedRead is one read that finds out which batch its result reflects, as pbftclient's ReadLatest does. It decides
+// with agree.Read, which is the rule that the real client uses.
+type pinnedRead struct {
+	w     *world
+	delay func() int64 // delay draws the latency of a message.
+	node  int          // node is the client whose links the read shares.
+	key   string
+	after uint64    // after is the value of checker.answeredUpTo when the read began.
+	lie   readerLie // lie is how the liars treat this read.
+
+	epochs map[uint64]*pinnedCount // epochs holds the answers, by the epoch of the first answers.
+	done   bool
+}
+
+// pinnedCount holds the answers that count towards the members of one epoch.
+type pinnedCount struct {
+	agree.Read[string]
+	pinned bool
+	at     uint64 // at is the batch that the replicas were last asked about, if pinned is set.
+}
+
+// A readerLie is a way in which the liars answer a pinned read (B33).
+type readerLie int
+
+const (
+	answerEarly readerLie = iota // they claim the oldest state of any correct replica, and confirm whatever is true
+	answerLate                   // they claim a batch that has not been executed, and invent its value
+	answerShort                  // they claim their real batch, but cut every value short
+	answerNever
+	readerLies
+)
+
+var readerLieNames = [readerLies]string{"early", "late", "short", "never"}
+
+// startPinnedReader starts a client that makes one pinned read after another. It does not wait for their results.
+func (w *world) startPinnedReader() {
+	pace := &reader{w: w, rnd: rand.New(rand.NewPCG(w.plan.Seed, pinnedStream))}
+	var issue func()
+	issue = func() {
+		w.readPinned(w.plan.slots(), fmt.Sprintf("k%d", pace.rnd.IntN(6)), pace.delay)
+		w.after(8*pace.delay()+8*w.plan.Exec, issue)
+	}
+	w.after(pace.delay(), issue)
+}
+
+// readPinned begins a read by asking all replicas for their current state.
+func (w *world) readPinned(node int, key string, delay func() int64) {
+	draw := rand.NewPCG(w.plan.Seed, pinnedStream+uint64(w.now)<<16).Uint64()
+	r := &pinnedRead{
+		w: w, delay: delay, node: node, key: key, after: w.check.answeredUpTo,
+		lie: readerLie(draw % uint64(readerLies)), epochs: map[uint64]*pinnedCount{},
+	}
+	for _, h := range w.hosts {
+		r.ask(h, driver.Read{}, func(epoch, n uint64, value string) {
+			if r.epochs[epoch] == nil {
+				r.epochs[epoch] = new(pinnedCount)
+			}
+			r.epochs[epoch].AddCurrent(h.id, n, value)
+			r.settle(epoch)
+		})
+	}
+}
+
+// ask sends a query to a replica, and calls receive when its answer arrives, if it ever does.
+func (r *pinnedRead) ask(h *host, q driver.Read, receive func(epoch, n uint64, value string)) {
+	answer := func(epoch, n uint64, value string) {
+		r.w.after(r.delay(), func() {
+			if !r.done {
+				receive(epoch, n, value)
+			}
+		})
+	}
+	r.w.after(r.delay(), func() {
+		switch {
+		case r.done || h.down || h.pauses > 0 || r.w.net.cut(r.node, h.id):
+		case h.liar != nil:
+			r.answerFalsely(h, &q, answer)
+		default:
+			r.answerTruly(h, &q, answer)
+		}
+	})
+}
+
+// answerTruly answers a query as package replica does.
+func (r *pinnedRead) answerTruly(h *host, q *driver.Read, answer func(epoch, n uint64, value string)) {
+	engine := h.engine
+	q.From, q.Op = h.readFrom, []byte("get "+r.key)
+	q.Answer = func(result []byte, ok bool) {
+		switch {
+		case !ok:
+		case q.Pinned:
+			answer(q.From.Epoch, q.At, string(result))
+		default:
+			answer(q.From.Epoch, engine.LastExecuted(), string(result))
+		}
+	}
+	h.exec.Read(q)
+}
+
+// answerFalsely answers a query for a liar.
+func (r *pinnedRead) answerFalsely(h *host, q *driver.Read, answer func(epoch, n uint64, value string)) {
+	last := r.w.furthestBehind()
+	if last == nil || r.lie == answerNever {
+		return
+	}
+	n := h.engine.LastExecuted()
+	switch {
+	case q.Pinned:
+		n = q.At
+	case r.lie == answerEarly:
+		n = last.engine.LastExecuted()
+	case r.lie == answerLate:
+		n += 1000
+	}
+	value := r.w.check.history.valueAt(r.key, n)
+	switch r.lie {
+	case answerLate:
+		value = "invented"
+	case answerShort:
+		value = value[:len(value)/2]
+	default:
+	}
+	answer(last.core.Epoch(), n, value)
+}
+
+// settle accepts a result if the answers for an epoch allow it, and otherwise asks about the batch that they name.
+func (r *pinnedRead) settle(epoch uint64) {
+	count, voters := r.epochs[epoch], agree.NewVoters(r.w.members(epoch)...)
+	if n, value, ok := count.Latest(voters); ok {
+		r.done = true
+		r.w.check.pinnedRead(r.key, value, n, r.after)
+		if count.pinned {
+			r.w.cover.add("reads as of a batch")
+		}
+		if count.pinned && len(r.w.plan.Liars) > 0 {
+			r.w.cover.add("reads as of a batch, liars " + readerLieNames[r.lie])
+		}
+		return
+	}
+	n, known := count.Batch(voters)
+	if !known || count.pinned && n >= count.at {
+		return
+	}
+	count.pinned, count.at = true, n
+	for _, h := range r.w.hosts {
+		r.ask(h, driver.Read{Pinned: true, At: n}, func(_, n uint64, value string) {
+			count.AddPast(h.id, n, value)
+			r.settle(epoch)
+		})
+	}
+}
+
+// valueAt returns the value that a key had at the end of batch n, or its latest value if n has not been executed.
+func (h *history) valueAt(key string, n uint64) string {
+	all := h.values[key[1]-'0']
+	for i := len(all) - 1; i > 0; i-- {
+		if all[i].n <= n {
+			return all[i].value
+		}
+	}
+	return all[0].value
+}
+
+// pinnedRead checks a read that was accepted as of batch n (I18). A correct replica must have executed that batch, it
+// must include every request that was answered before the read began, and the key must have had the value at its end.
+func (k *checker) pinnedRead(key, value string, n, after uint64) {
+	switch want := k.history.valueAt(key, n); {
+	case n > uint64(len(k.history.entries)):
+		k.fail("I18", "a read of %s gives %q as of batch %d, which no correct replica has executed", key, value, n)
+	case n < after>>20:
+		k.fail("I18", "a read of %s reflects batch %d, although batch %d was answered before it began", key, n, after>>20)
+	case value != want:
+		k.fail("I18", "a read of %s gives %q as of batch %d, when its value was %q", key, value, n, want)
+	}
+	k.answeredUpTo = max(k.answeredUpTo, n<<20|(1<<20-1))
+}
