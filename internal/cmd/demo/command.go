@@ -32,7 +32,9 @@ type options struct {
 	listen   string
 	app      string
 	rate     float64
+	etcd     string
 	services []service
+	describe func(op, result []byte) (opText, resultText string, ok bool)
 }
 
 // A service is something that runs beside the cluster. It opens its ports and returns; run then serves until ctx ends.
@@ -50,9 +52,14 @@ and prints the URL of a web page that shows them at work. The page has buttons t
 stop, restart, slow down or wipe a replica.
 
 The keys, the data and the replicas' logs are in a temporary directory. Ctrl-C stops
-the replicas and deletes that directory.`,
-		Args: cli.Args(0, 0, "no arguments"),
+the replicas and deletes that directory.
+
+With --etcd, the cluster also serves etcd's API, so that "etcdctl put colour green"
+works. See docs/etcd.md.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := o.addEtcd(cmd); err != nil {
+				return err
+			}
 			// A closed pipe must not end the process either, or nothing would be cleaned up.
 			signal.Ignore(syscall.SIGPIPE)
 			ctx, stop := signal.NotifyContext(cmd.Context(), endingSignals()...)
@@ -65,6 +72,7 @@ the replicas and deletes that directory.`,
 		"serve the page at this `ADDRESS`; port 0 is any free port")
 	cmd.Flags().StringVar(&o.app, "app", "kv", "the `NAME` of the application")
 	cmd.Flags().Float64Var(&o.rate, "rate", 4, "send `N` requests per second; 0 sends none")
+	o.defineEtcd(cmd)
 	return cmd
 }
 
@@ -110,7 +118,7 @@ func (o *options) run(ctx context.Context, names cli.Names, stdout, stderr io.Wr
 	if err != nil {
 		return err
 	}
-	page, err := ui.New(ui.Options{Client: c.clientOptions(""), Host: host, Controls: c})
+	page, err := ui.New(ui.Options{Client: c.clientOptions(""), Host: host, Controls: c, Describe: o.describe})
 	if err != nil {
 		return err
 	}

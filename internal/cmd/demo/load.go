@@ -37,6 +37,8 @@ var (
 func operation(app string, i int) []byte {
 	city, report := cities[i%len(cities)], weather[i%len(weather)]
 	switch {
+	case app == "etcd":
+		return etcdPut("weather/"+city, report)
 	case app != "kv":
 		return fmt.Appendf(nil, "%s is %s", city, report)
 	case i%3 == 2:

@@ -9,7 +9,9 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/cmd/etcdproxy"
 	"github.com/pbft-go/pbft/internal/cmd/ui"
+	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
 func (p *program) uiCommand() *cobra.Command {
@@ -41,6 +43,9 @@ func (p *program) serveUI(ctx context.Context, c *cluster, listen, name string) 
 		return cli.Misused(err)
 	}
 	o := ui.Options{Client: c.clientOptions(), Host: host}
+	if c.cfg != nil && c.cfg.StateMachine == etcdproxy.Application {
+		o.Describe = op.Describe
+	}
 	o.Client.ClientID, err = c.id(name)
 	if err != nil {
 		return err
