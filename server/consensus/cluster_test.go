@@ -30,6 +30,8 @@ type cluster struct {
 // node is one replica with the simplest possible host: a log in memory, and an application whose state is the list
 // of executed batches.
 type node struct {
+	appTimers Executed // appTimers holds what execution reports about timers after each batch.
+
 	*Replica
 	c        *cluster
 	out      Effects
@@ -250,7 +252,7 @@ func (n *node) execute(x Exec) {
 	if x.N <= uint64(len(n.executed)) {
 		return // An installed state already covers this batch.
 	}
-	e := &Executed{N: x.N}
+	e := &Executed{N: x.N, WakeUS: n.appTimers.WakeUS, Fired: n.appTimers.Fired}
 	for _, name := range n.apply(x) {
 		e.Windows = append(e.Windows, Window{Client: name, Low: n.low[name].low, Bits: n.low[name].bits})
 	}

@@ -13,7 +13,7 @@ import (
 
 // Where clients have keys, an entry of the client table is what keeps an id's old signed requests from being executed
 // again. A client can therefore give an id back only for good: the entry is replaced by a mark in the store, and every
-// later request under that id is answered as expired (docs/protocol.md section 4.9).
+// later request under that id is answered as expired (docs/protocol.md section 4.13).
 
 // retiredKey returns the key of the mark for a retired id. The digest does not involve the cluster's id, because the
 // mark has to remain valid in a cluster that is restored from a backup.

@@ -76,11 +76,27 @@ func TestTheQuotaBoundsTheNumberOfRetiredIDs(t *testing.T) {
 		x.Checkpoint = i%256 == 0
 		out = a.Execute(x)
 	}
-	wantOutcome(t, out.Blocks[0].Results[0], request.StatusOK, a.lastN, string(rules.RetiredButKept))
+	wantOutcome(t, out.Blocks[0].Results[0], request.StatusOK, a.lastN,
+		"retired, but the id still counts towards its name's limit, as one in every 1024 does")
 	if a.order(1, "alice/more") {
 		t.Error("alice can go on retiring ids for ever")
 	}
 	if low, _ := a.ClientInfo("alice/1023"); low != request.MaxNumber {
 		t.Errorf("the numbers of the kept id are open from %d on", low)
+	}
+}
+
+// The digests pin how version 2 stores timers and retired ids. Never regenerate them.
+func TestTheStateOfVersion2IsFrozen(t *testing.T) {
+	a := &authority{lab: newLab(t, &alarms{}, retiring)}
+	a.ask(0, grantFor("alice", 1, request.RightSubmit, 2))
+	for number, op := range []string{"soon 2000000", "later 9000000"} {
+		a.exec(signedBy(t, 1, "alice/x", request.KindOperation, uint64(number), []byte(op)))
+	}
+	a.exec(retirement(t, 1, "alice/x"))
+	s := a.at(3_000_000).State
+	got := fmt.Sprint(s.AppRoot, " ", s.ClientsRoot, " ", s.HistoryRoot, " ", s.LastTimeUS)
+	if want := "fc3ca513 47337161 4d0166f2 3000000"; got != want {
+		t.Errorf("the state is %s, want %s", got, want)
 	}
 }

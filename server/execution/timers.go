@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/server/statemachine"
 )
 
-// This file fires the application's timers (docs/protocol.md section 4.8). The store holds them.
+// This file fires the application's timers (docs/protocol.md section 4.12). The store holds them.
 
 // settleTime corrects x.TimeUS for the batches that have fired timers, and reports whether x advances the agreed
 // time.

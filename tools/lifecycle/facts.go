@@ -64,6 +64,9 @@ func (n *names) facts(m *model) facts {
 	maps.Copy(want, n.defaults)
 	want["replicas"], want["state_machine"] = strconv.Itoa(len(m.members)), m.machine
 	want["rules_version"], want["app_version"] = "0", "0"
+	if m.halfway {
+		want["rules_version"] = "1"
+	}
 	if m.raised {
 		want["rules_version"] = strconv.Itoa(n.newest)
 	}

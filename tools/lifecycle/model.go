@@ -25,6 +25,7 @@ type model struct {
 	dataDir  string
 	released bool // released is true while the replicas run the programs of the release.
 	raised   bool // raised is true if rules_version is the newest one, and false if it is 0.
+	halfway  bool // halfway is true while rules_version is 1, on the way from 0 to the newest.
 
 	// firstFile is the oldest file from which a newcomer can reach the current epoch. Older files are useless after a seal
 	// or a restore, which begin a new chain of proofs, after an upgrade, because the old release kept no proofs, and after

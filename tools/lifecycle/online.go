@@ -229,18 +229,32 @@ func (r *run) upgrade(ctx context.Context, s *step) error {
 	return r.publish(ctx, s)
 }
 
+// raise switches to the newest rules. In odd steps it goes by way of version 1.
 func (r *run) raise(ctx context.Context, s *step) error {
-	args := []string{"set", fmt.Sprint("rules_version=", r.newest)}
+	var force []string
+	if len(s.down) > 0 {
+		force = []string{"--force"} // A replica that is down cannot confirm that it supports the new rules.
+	}
+	from := s.before
+	if s.number%2 == 1 {
+		from = s.before.clone()
+		from.halfway = true
+		args := append([]string{"member", "set", "rules_version=1"}, force...)
+		if err := r.change(ctx, s, s.before, from, args...); err != nil {
+			return err
+		}
+	}
+	args := append([]string{"member", "set", fmt.Sprint("rules_version=", r.newest)}, force...)
 	if s.after.partners != nil {
 		if err := r.makePartners(ctx, s.after); err != nil {
 			return err
 		}
 		args = append(args, "admins="+strings.Join(r.adminKeys(s.after), ","), fmt.Sprint("admin_quorum=", adminQuorum))
 	}
-	if len(s.down) > 0 {
-		args = append(args, "--force") // A replica that is down cannot confirm that it supports the new rules.
+	if err := r.change(ctx, s, from, s.after, args...); err != nil {
+		return err
 	}
-	if err := r.member(ctx, s, args...); err != nil {
+	if err := r.publish(ctx, s); err != nil {
 		return err
 	}
 	return r.leaveProposalOpen(ctx, s.after, r.file(s.number))
