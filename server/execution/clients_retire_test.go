@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/rules"
 )
@@ -65,6 +66,15 @@ func TestRetiringIsAnOrdinaryOperationWhereItDoesNotApply(t *testing.T) {
 		if !slices.Contains(a.IDsFrom("alice", 10), id) {
 			t.Errorf("%s has been retired", id)
 		}
+	}
+}
+
+func TestARetirementDoesNotShiftTheResultsThatFollowersSee(t *testing.T) {
+	a, _ := withAlice(t, retiring)
+	a.exec(retirement(t, 1, "alice/old"), signedBy(t, 1, "alice", request.KindOperation, 1, []byte("pay")))
+	page, _ := a.Page(feed.Log, feed.Position{Batch: a.lastN})
+	if x := page.Entries; len(x) != 1 || string(x[0].Op) != "pay" || string(x[0].Value) != "pay" {
+		t.Errorf("the entries are %+v", x)
 	}
 }
 

@@ -335,8 +335,10 @@ func (e *Engine) storeResults(x *consensus.Exec, entry *LogEntry, out *Output) {
 		case k.original >= 0:
 			*k.result = *r.requests[k.original].result
 		}
-		executed := k.operation || k.config != nil || k.retires
-		if executed {
+		// The history does not list a retirement as executed, because its readers would take it for an operation that
+		// the application has seen.
+		executed := k.operation || k.config != nil
+		if executed || k.retires {
 			e.clients.storeResult(k.client, k.result.Number, k.result.Value)
 		}
 		entry.outcomes[i] = outcomeOf(k.result.Status, executed)

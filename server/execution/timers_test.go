@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/consensus"
 	"github.com/pbft-go/pbft/server/message"
@@ -18,6 +19,7 @@ func (a *alarms) Apply(b *statemachine.Batch, st statemachine.State, r *statemac
 	call := fmt.Sprint(b.TimeUS)
 	for _, t := range b.Timers {
 		call += fmt.Sprintf(" %s@%d", t.Key, t.AtUS)
+		statemachine.Emit(st, "alarm", t.Key)
 	}
 	a.calls = append(a.calls, call)
 	for _, op := range b.Ops {
@@ -58,6 +60,16 @@ func TestATimerFiresOnceAndNotEarly(t *testing.T) {
 	l.at(550)
 	if got, want := strings.Join(app.calls, "; "), "100; 600 a@500 b@500; 601; 602 past@7"; got != want {
 		t.Errorf("the calls are %q, want %q", got, want)
+	}
+}
+
+func TestFollowersSeeWhatATimerEmitsInAnIdleCluster(t *testing.T) {
+	l := newLab(t, &alarms{}, version2)
+	l.exec(group(t, "c", 1, op{1, "a 5000000"}))
+	l.at(5_000_001)
+	page, _ := l.Page(feed.Events, feed.Position{Batch: 1})
+	if x := page.Entries; len(x) != 1 || x[0].Batch != 2 || x[0].TimeUS != 5_000_001 || string(x[0].Value) != "a" {
+		t.Errorf("the events are %+v", x)
 	}
 }
 
