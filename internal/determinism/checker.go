@@ -157,7 +157,6 @@ func (c *Checker) check(b *statemachine.Batch, st statemachine.State, r *statema
 	for i := range c.Records {
 		record := &c.Records[i]
 		if o := try(record.Name, b, st, record.Repeat); o != nil {
-			o.recorded = true
 			recorded, final = append(recorded, o), record
 		}
 	}

@@ -67,10 +67,10 @@ func varies[T comparable](list []*outcome, what func(*outcome) T) bool {
 	return slices.ContainsFunc(list, func(o *outcome) bool { return what(o) != what(list[0]) })
 }
 
-// list writes a heading, and then a line for each of the outcomes.
-func (r *report) list(heading string, outcomes []*outcome, what func(*outcome) string) {
+// list writes a heading, and then a line for each outcome.
+func (r *report) list(heading string, what func(*outcome) string) {
 	fmt.Fprintf(&r.text, "%s:\n", heading)
-	for _, o := range outcomes {
+	for _, o := range r.all {
 		fmt.Fprintf(&r.text, "  %s: %s\n", o.source, what(o))
 	}
 }
@@ -79,7 +79,7 @@ func (r *report) describeFailures() {
 	if !varies(r.all, func(o *outcome) string { return o.failure }) {
 		return
 	}
-	r.list("the application does not always complete the batch", r.all, func(o *outcome) string {
+	r.list("the application does not always complete the batch", func(o *outcome) string {
 		return quote(cmp.Or(o.failure, "completed it"))
 	})
 }
@@ -108,7 +108,7 @@ func (r *report) describeSlot(s slot) {
 	if s.timer {
 		heading = fmt.Sprintf("timer %s differs", quote(s.key))
 	}
-	r.list(heading, r.all, func(o *outcome) string {
+	r.list(heading, func(o *outcome) string {
 		switch c, changed := o.changes[s]; {
 		case !changed:
 			return "unchanged"
@@ -137,40 +137,48 @@ func (r *report) describeSlot(s slot) {
 
 func (r *report) describeResults() {
 	for i := range r.batch.Ops {
-		result := func(o *outcome) string {
-			if i >= len(o.results) {
-				return "no result"
-			}
-			return quote(o.results[i])
-		}
-		whole := func(o *outcome) content {
-			if i >= len(o.results) {
-				return content{}
-			}
-			return content{o.results[i], true}
-		}
-		if varies(r.compared, whole) {
-			r.list("the result differs for "+r.request(i), r.all, result)
+		if varies(r.compared, func(o *outcome) optional[string] { return at(o.results, i) }) {
+			r.list("the result differs for "+r.request(i), func(o *outcome) string {
+				if i >= len(o.results) {
+					return "no result"
+				}
+				return quote(o.results[i])
+			})
 			return
 		}
 	}
 }
 
 func (r *report) describeEvents() {
-	if len(r.runs) < 2 || slices.Equal(r.runs[0].events, r.runs[1].events) {
-		return
+	most := 0
+	for _, o := range r.compared {
+		most = max(most, len(o.events))
 	}
-	a, b := r.runs[0].events, r.runs[1].events
-	i := 0
-	for i < len(a) && i < len(b) && a[i] == b[i] {
-		i++
-	}
-	r.list(fmt.Sprintf("event %d of the batch differs", i), r.runs, func(o *outcome) string {
-		if i >= len(o.events) {
-			return "not emitted"
+	for i := range most {
+		if varies(r.compared, func(o *outcome) optional[event] { return at(o.events, i) }) {
+			r.list(fmt.Sprintf("event %d of the batch differs", i), func(o *outcome) string {
+				if i >= len(o.events) {
+					return "not emitted"
+				}
+				return quote(o.events[i].topic) + " " + quote(o.events[i].data)
+			})
+			return
 		}
-		return quote(o.events[i].topic) + " " + quote(o.events[i].data)
-	})
+	}
+}
+
+// An optional is a value that may be absent.
+type optional[T comparable] struct {
+	value   T
+	present bool
+}
+
+// at returns element i of a list, which may be shorter than that.
+func at[T comparable](list []T, i int) optional[T] {
+	if i >= len(list) {
+		return optional[T]{}
+	}
+	return optional[T]{list[i], true}
 }
 
 func (r *report) request(i int) string {

@@ -14,12 +14,11 @@ import (
 
 // An outcome is everything that one execution of a batch has done.
 type outcome struct {
-	source   string // source names the replica or the instance that executed the batch.
-	recorded bool   // recorded is set if the outcome comes from a Record, which may lack the events.
-	changes  map[slot]change
-	results  []string
-	events   []event
-	failure  string // failure describes a panic or a wrong number of results.
+	source  string // source names the replica or the instance that executed the batch.
+	changes map[slot]change
+	results []string
+	events  []event
+	failure string // failure describes a panic or a wrong number of results.
 }
 
 // A slot is the place of an entry or a timer in the state.
@@ -44,8 +43,7 @@ type change struct {
 type event struct{ topic, data string }
 
 func (o *outcome) equal(other *outcome) bool {
-	return o.failure == other.failure && slices.Equal(o.results, other.results) &&
-		(o.recorded || other.recorded || slices.Equal(o.events, other.events)) &&
+	return o.failure == other.failure && slices.Equal(o.results, other.results) && slices.Equal(o.events, other.events) &&
 		maps.EqualFunc(o.changes, other.changes, func(a, b change) bool { return a.after == b.after })
 }
 
@@ -119,7 +117,10 @@ type watcher struct {
 func (w *watcher) read(s slot) content {
 	if s.timer {
 		atUS, ok := statemachine.TimerAt(w.State, []byte(s.key))
-		return content{strconv.FormatInt(atUS, 10), ok}
+		if !ok {
+			return content{}
+		}
+		return content{strconv.FormatInt(atUS, 10), true}
 	}
 	value, ok := w.State.Get([]byte(s.key))
 	return content{string(value), ok}

@@ -72,6 +72,8 @@ func CheckDeterminism(t testing.TB, newApp func() statemachine.StateMachine, bat
 // CheckDeterminism stops the cluster, and checks the batches in its data directories as [replica.Compare] does. If
 // they do not always have the same outcome, the test fails with the first batch and key that differ. It uses the
 // application that a replica was last started with. The cluster's durability must be disk, as it is after [StartApp].
+//
+// Batches before the last saved state are not checked, and [Cluster.SetAppVersion] causes a save.
 func (c *Cluster) CheckDeterminism() {
 	c.t.Helper()
 	c.Stop()
