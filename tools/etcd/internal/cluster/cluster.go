@@ -84,9 +84,19 @@ func Start(t testing.TB, o Options) *Cluster {
 	public, err := c.command("pbft", "key", "proxy.pem").Output()
 	c.check(err)
 	c.AwaitHealthy()
-	Output(t, c.command("pbft", "grant", "proxy", strings.TrimSpace(string(public)),
-		"--rights", "submit", "--timeout", Patience.String()))
+	c.administer("grant", "proxy", strings.TrimSpace(string(public)), "--rights", "submit")
 	return c
+}
+
+// administer repeats a command of pbft until it succeeds, because it may time out on a slow machine.
+func (c *Cluster) administer(args ...string) {
+	c.t.Helper()
+	Await(c.t, func() error {
+		if out, err := c.command("pbft", args...).CombinedOutput(); err != nil {
+			return fmt.Errorf("pbft %s: %w: %s", args[0], err, out)
+		}
+		return nil
+	})
 }
 
 func (c *Cluster) check(err error) {
@@ -156,7 +166,7 @@ func (c *Cluster) Lead() (view uint64, primary int) {
 // HandOver makes the primary give up its view.
 func (c *Cluster) HandOver() {
 	c.t.Helper()
-	Await(c.t, func() error { return c.command("pbft", "handover").Run() })
+	c.administer("handover")
 }
 
 // Metric returns the value of a replica's metric that has no labels.
