@@ -67,6 +67,7 @@ var policies = map[string]policy{
 
 	pbftv1.CompatService_Order_FullMethodName:             {unsigned: true, large: true},
 	pbftv1.CompatService_RequestViewChange_FullMethodName: {right: request.RightSubmit, large: true},
+	pbftv1.RehearsalService_Rehearse_FullMethodName:       {right: request.RightAdmin, large: true},
 	pbftv1.ReadService_Read_FullMethodName:                {right: request.RightSubmit, large: true},
 }
 

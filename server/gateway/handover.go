@@ -106,19 +106,25 @@ func (h *handoverService) HandOver(ctx context.Context, in *pbftv1.HandOverReque
 
 // admit limits the rate of handovers that administrators request. Repeating a call for the same view is free.
 func (h *handoverService) admit(view uint64) error {
-	pause := time.Duration(h.s.config().Present()) * handoverPause
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.lastAt.IsZero() {
-		if view == h.lastView {
-			return nil
-		}
-		if wait := pause - time.Since(h.lastAt); wait > 0 {
-			wait = wait.Truncate(time.Second) + time.Second
-			return later(codes.ResourceExhausted, wait,
-				"this replica hands over for administrators once in %v: try again in %v, or use the replica's own key", pause, wait)
-		}
+	if err := h.checkRate(view); err != nil {
+		return err
 	}
-	h.lastAt, h.lastView = time.Now(), view
+	if h.lastAt.IsZero() || view != h.lastView {
+		h.lastAt, h.lastView = time.Now(), view
+	}
 	return nil
+}
+
+// checkRate returns an error if it is too soon for administrators to ask for another handover. h.mu must be held.
+func (h *handoverService) checkRate(view uint64) error {
+	pause := time.Duration(h.s.config().Present()) * handoverPause
+	wait := pause - time.Since(h.lastAt)
+	if h.lastAt.IsZero() || view == h.lastView || wait <= 0 {
+		return nil
+	}
+	wait = wait.Truncate(time.Second) + time.Second
+	return later(codes.ResourceExhausted, wait,
+		"this replica hands over for administrators once in %v: try again in %v, or use the replica's own key", pause, wait)
 }

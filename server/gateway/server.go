@@ -219,7 +219,9 @@ func (s *Server) newGRPC() error {
 	pbftv1.RegisterReadServiceServer(s.grpc, api{Server: s})
 	pbftv1.RegisterTraceServiceServer(s.grpc, traceService{s: s})
 	pbftv1.RegisterFollowServiceServer(s.grpc, s.following)
-	pbftv1.RegisterHandoverServiceServer(s.grpc, &handoverService{s: s})
+	handover := &handoverService{s: s}
+	pbftv1.RegisterHandoverServiceServer(s.grpc, handover)
+	pbftv1.RegisterRehearsalServiceServer(s.grpc, rehearsalService{s: s, handover: handover})
 	return s.registerGeneric()
 }
 

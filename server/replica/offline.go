@@ -20,14 +20,32 @@ import (
 
 // Check verifies the data directory of a stopped replica and prints a summary of its contents. It does not modify the
 // directory. If anything is damaged, the error says what.
-func Check(dir string, out io.Writer) (err error) {
+func Check(dir string, out io.Writer) error {
+	_, err := Examine(dir, out)
+	return err
+}
+
+// An Examination holds the main figures of a data directory.
+type Examination struct {
+	Replica       int
+	Cluster       crypto.ClusterID
+	Epoch         uint64
+	Voters        []int
+	Saved         uint64 // Saved is the last batch in the saved state.
+	Keys, Clients int    // Keys and Clients count the entries of the saved state.
+	View          uint64
+	Committed     uint64 // Committed is the last batch that is known to be committed.
+}
+
+// Examine is like Check, but also returns the main figures. They may be incomplete if there is an error.
+func Examine(dir string, out io.Writer) (found Examination, err error) {
 	i, err := storage.Inspect(dir, execution.Expendable)
 	if err != nil {
-		return err
+		return found, err
 	}
 	defer func() { err = errors.Join(err, i.Close()) }()
 	var details bytes.Buffer // printed after the line about the members, which needs the log to be read first
-	start, err := checkContent(dir, i, &details)
+	start, err := checkContent(dir, i, &details, &found)
 	var now *message.Epoch
 	epoch, members := i.Config.Epoch, membersOf(i.Config, nil)
 	if start != nil {
@@ -43,7 +61,8 @@ func Check(dir string, out io.Writer) (err error) {
 	fmt.Fprintf(out, "configuration: epoch %d, with the members %v\n", epoch, members)
 	err = errors.Join(err, checkProofs(dir, out), checkEffects(i, out))
 	_, _ = details.WriteTo(out)
-	return err
+	found.Replica, found.Cluster, found.Epoch, found.Voters = i.Replica, i.Cluster, epoch, members
+	return found, err
 }
 
 // checkProofs verifies the checksum and the encoding of the file of proofs.
@@ -82,7 +101,9 @@ func checkEffects(i *storage.Inspection, out io.Writer) error {
 
 // checkContent verifies the state and the log. It returns the proof of the epoch in which the log ends, or nil if that
 // is the epoch that the data began with.
-func checkContent(dir string, i *storage.Inspection, out io.Writer) (start *message.EpochStart, err error) {
+func checkContent(
+	dir string, i *storage.Inspection, out io.Writer, found *Examination,
+) (start *message.EpochStart, err error) {
 	c := engineConfig(i.Config, i.Replica)
 	c.Bodies = i.Bodies
 	sum, lost := execution.Inspect(c, i.State)
@@ -91,6 +112,7 @@ func checkContent(dir string, i *storage.Inspection, out io.Writer) (start *mess
 	}
 	fmt.Fprintf(out, "state: after batch %d, %d keys in %d bytes, %d clients; its digests are correct\n",
 		sum.N, sum.Keys, sum.KeyBytes, sum.Clients)
+	found.Saved, found.Committed, found.Keys, found.Clients = sum.N, sum.N, sum.Keys, sum.Clients
 	if len(sum.History) > 0 {
 		fmt.Fprint(out, "history: batches ")
 		for _, r := range sum.History {
@@ -125,6 +147,7 @@ func checkContent(dir string, i *storage.Inspection, out io.Writer) (start *mess
 		stats.Segments, stats.Bytes, records, stats.First, stats.Last, clean)
 	start = y.Replica().EpochStart()
 	p := y.Position()
+	found.View, found.Committed = p.View, max(p.LastCommitted, sum.N)
 	fmt.Fprintf(out, "position: view %d, asked for view %d, low watermark %d, committed up to %d, accepted up to %d\n",
 		p.View, p.Asked, p.LowWatermark, p.LastCommitted, p.Highest)
 	if p.Saved > sum.N {

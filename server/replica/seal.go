@@ -80,8 +80,8 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s already exists: give the next epoch a data_dir of its own (%w)", dir, fs.ErrExist)
+	if err := checkAbsent(dir); err != nil {
+		return nil, err
 	}
 	work := dir + ".new"
 	// A failed attempt may have left the working directory behind.
@@ -96,6 +96,14 @@ func Seal(o SealOptions) (s *Sealed, err error) {
 		return nil, errors.Join(err, os.RemoveAll(work))
 	}
 	return s, os.Rename(work, dir)
+}
+
+// checkAbsent returns an error if the data directory for the next epoch exists already.
+func checkAbsent(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s already exists: give the next epoch a data_dir of its own (%w)", dir, fs.ErrExist)
+	}
+	return nil
 }
 
 // checkNextEpoch returns an error if the new configuration cannot continue from the old data directory.

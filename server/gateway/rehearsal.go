@@ -1,0 +1,76 @@
+package gateway
+
+import (
+	"context"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/server/execution"
+)
+
+// A rehearser is a Backend that can check an administrative operation without executing it.
+type rehearser interface {
+	Rehearse(ctx context.Context, op *request.ConfigOp, signer request.Key) (execution.Rehearsal, error)
+}
+
+// rehearsalService implements pbftv1.RehearsalServiceServer.
+type rehearsalService struct {
+	pbftv1.UnimplementedRehearsalServiceServer
+	s        *Server
+	handover *handoverService
+}
+
+// Rehearse reports what an administrative operation would do if the caller submitted it now.
+func (r rehearsalService) Rehearse(ctx context.Context, in *pbftv1.RehearseRequest) (*pbftv1.RehearseResponse, error) {
+	backend, ok := r.s.backend.(rehearser)
+	if !ok {
+		return nil, status.Error(codes.Unimplemented, "this server is not a replica: ask the replicas themselves")
+	}
+	key := r.s.caller(ctx).key
+	if key == nil {
+		return nil, status.Error(codes.FailedPrecondition, "this cluster has no administrators, because clients have no keys")
+	}
+	op, err := request.ParseConfigOp(in.GetOperation())
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	r.s.refresh(ctx)
+	x, err := answer(ctx, func(ctx context.Context) (*execution.Rehearsal, error) {
+		x, err := backend.Rehearse(ctx, &op, request.Key(key))
+		return &x, err
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case x.Unauthorized:
+		return nil, status.Error(codes.PermissionDenied, x.Rejection.Error())
+	case x.Rejection != nil: // The reason may quote the caller's settings, and protobuf strings must be UTF-8.
+		return &pbftv1.RehearseResponse{Rejection: strings.ToValidUTF8(x.Rejection.Error(), "\uFFFD")}, nil
+	}
+	return &pbftv1.RehearseResponse{Approvals: uint32(x.Approvals), Needed: uint32(x.Needed)}, nil
+}
+
+// RehearseHandOver makes the checks of HandOver, without handing over and without using up the caller's allowance.
+func (r rehearsalService) RehearseHandOver(
+	ctx context.Context, in *pbftv1.RehearseHandOverRequest,
+) (*pbftv1.RehearseHandOverResponse, error) {
+	l, err := r.handover.leader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.CanHandOver(in.GetView()); err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	if !r.s.caller(ctx).operator {
+		r.handover.mu.Lock()
+		defer r.handover.mu.Unlock()
+		if err := r.handover.checkRate(in.GetView()); err != nil {
+			return nil, err
+		}
+	}
+	return &pbftv1.RehearseHandOverResponse{}, nil
+}
