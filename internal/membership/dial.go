@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/resolver"
@@ -140,6 +141,9 @@ func (d Dialer) dial(addrs []string, secure *tls.Config) (*channel, error) {
 func (l *Link) SetAddrs(addrs []string) {
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()
+	if !slices.Equal(l.channel.to.Addrs, addrs) {
+		l.channel.redirected = l.GetState() != connectivity.Ready
+	}
 	l.channel.to.Addrs = addrs
 	l.channel.resolve(addrs)
 }

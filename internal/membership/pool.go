@@ -33,6 +33,10 @@ type channel struct {
 	// The other fields are guarded by the pool's mutex.
 	to    Endpoint
 	links int // links is the number of open Links that share the channel.
+
+	// redirected is set if the addresses were replaced while the channel was not connected. gRPC then keeps failing
+	// calls with the old addresses' error until it has connected to a new one.
+	redirected bool
 }
 
 // link returns a link to an endpoint. It calls dial unless it can share a channel.
@@ -59,7 +63,8 @@ func (ch *channel) reaches(e Endpoint) bool {
 	if ch.to.Index != e.Index || ch.to.Key != e.Key {
 		return false
 	}
-	return slices.Equal(ch.to.Addrs, e.Addrs) || e.Key != "" && ch.conn.GetState() == connectivity.Ready
+	ready := ch.conn.GetState() == connectivity.Ready
+	return slices.Equal(ch.to.Addrs, e.Addrs) && (ready || !ch.redirected) || e.Key != "" && ready
 }
 
 // release drops one link's reference to a channel, and closes the channel if that was the last one.

@@ -32,7 +32,11 @@ func BadConfig(err error) error { return Invalid{err, false} }
 func Args(least, most int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if n := len(args); n < least || n > most {
-			return Misused(fmt.Errorf("%s takes %s, not %d arguments", cmd.Name(), what, n))
+			noun := "arguments"
+			if n == 1 {
+				noun = "argument"
+			}
+			return Misused(fmt.Errorf("%s takes %s, but got %d %s", cmd.Name(), what, n, noun))
 		}
 		return nil
 	}

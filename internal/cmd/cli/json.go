@@ -7,6 +7,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"github.com/pbft-go/pbft/config"
 )
 
 // JSONFlag adds the flag --json to a command, and returns its value.
@@ -45,4 +47,25 @@ func List[T any](s []T) []T {
 		return []T{}
 	}
 	return s
+}
+
+// Settings returns values by name, for JSON output.
+func Settings(values []config.Value) map[string]string {
+	byName := make(map[string]string, len(values))
+	for _, v := range values {
+		byName[v.Name] = v.Value
+	}
+	return byName
+}
+
+// KeyJSON is the output of the key commands of both programs with --json.
+type KeyJSON struct {
+	Key     string `json:"key"`
+	File    string `json:"file"`
+	Created bool   `json:"created"`
+}
+
+// AlwaysJSON adds --json to a command that prints JSON in any case, so that scripts can pass it to every command.
+func AlwaysJSON(cmd *cobra.Command) {
+	cmd.Flags().Bool("json", false, "has no effect, because the output is always JSON")
 }

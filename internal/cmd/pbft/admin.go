@@ -1,15 +1,16 @@
 package pbft
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
-	"fmt"
-	"strings"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
@@ -18,14 +19,40 @@ import (
 var errNoAdmins = cli.Misused(errors.New("clients have no keys in this cluster: set client_auth: " +
 	"signature in its configuration"))
 
-// adminClient returns a client for the requests of an administrator.
-func (c *cluster) adminClient() (*pbftclient.Client, error) {
+// admin returns the client for inspecting and administering the cluster. It shares the command's view, so its calls
+// must not run concurrently.
+func (c *cluster) admin() (*pbftclient.Client, error) {
+	if c.adminClient != nil {
+		return c.adminClient, nil
+	}
+	o := c.separateOptions()
+	clusterview.Share(&o, clusterview.Shared{Pool: &c.pool, View: &c.View})
+	if c.key != nil {
+		o.ClientID = request.AdminClient
+	}
+	var err error
+	c.adminClient, err = c.client(o)
+	return c.adminClient, err
+}
+
+// keyedAdmin is like admin, but fails if the cluster has no administrators.
+func (c *cluster) keyedAdmin() (*pbftclient.Client, error) {
 	if c.key == nil {
 		return nil, errNoAdmins
 	}
-	o := c.clientOptions()
-	o.ClientID = request.AdminClient
-	return c.client(o)
+	return c.admin()
+}
+
+// publicKey returns this client's public key in the format of the configuration file.
+func (c *cluster) publicKey() string { return crypto.FormatPublicKey(identity.Public(c.key)) }
+
+// refusedIfDenied gives an error the exit code of a refusal if the replicas do not accept this client's key. The
+// commands of the first releases exit with 1 in that case, and still do.
+func refusedIfDenied(err error) error {
+	if errors.Is(err, pbftclient.ErrRefused) {
+		return coded{err, exitRefused}
+	}
+	return err
 }
 
 // isAdmin reports whether the name in the key file is the one under which administrators submit requests.
@@ -52,7 +79,7 @@ func (c *cluster) learnOwnID(ctx context.Context) {
 		return
 	}
 	defer func() { _ = client.Close() }()
-	ctx, cancel := clusterview.WithTrips(ctx, askTimeout, askTrips, c.pool.RoundTrip)
+	ctx, cancel := clusterview.WithTrips(ctx, clusterview.AskTimeout, clusterview.AskTrips, c.pool.RoundTrip)
 	defer cancel()
 	if id, err := client.AdminID(ctx); err == nil {
 		c.name = id
@@ -61,32 +88,14 @@ func (c *cluster) learnOwnID(ctx context.Context) {
 
 // submitAsAdmin submits an operation under whichever client id the cluster assigns to this administrator.
 func (c *cluster) submitAsAdmin(ctx context.Context, op []byte) (pbftclient.Result, error) {
-	client, err := c.adminClient()
+	client, err := c.keyedAdmin()
 	if err != nil {
 		return pbftclient.Result{}, err
 	}
-	return client.SubmitAsAdmin(ctx, op)
-}
-
-// checkResult returns an error unless an administrator's request has taken effect. If the request has become a
-// proposal, checkResult prints the proposal's id, which is then all that the command writes to standard output.
-func (p *program) checkResult(r pbftclient.Result, err error) error {
-	if err != nil {
-		return p.whatToDo(err, request.AdminClient, r.Number)
+	r, err := client.SubmitAsAdmin(ctx, op)
+	if err == nil {
+		id, _ := client.AdminID(ctx) // The client knows the id by now, so this does not wait.
+		c.name = cmp.Or(id, c.name)
 	}
-	if w, waiting := r.Waiting(); waiting {
-		fmt.Fprintln(p.stdout, w.ID)
-		return coded{fmt.Errorf("nothing has changed yet: this is proposal %s, "+
-			"which has %d of %d approvals\nthe other administrators can read it with \"%s proposals\", "+
-			"and approve it with \"%[4]s approve %[1]s\"",
-			w.ID, w.Approvals, w.Needed, p.names.Self), exitProposed}
-	}
-	if r.Gone {
-		return fmt.Errorf("the request was executed, but its result is longer than max_cached_result: "+
-			"\"%s\" shows what became of it", p.line("proposals", "--all"))
-	}
-	if why, failed := strings.CutPrefix(string(r.Value), kvError); failed {
-		return coded{errors.New(why), exitApplication}
-	}
-	return nil
+	return r, err
 }

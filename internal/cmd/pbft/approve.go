@@ -1,166 +1,93 @@
 package pbft
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
 func (p *program) approveCommand() *cobra.Command {
-	var write, force bool
 	cmd := &cobra.Command{
 		Use:   "approve ID",
 		Short: "Approve another administrator's proposal",
-		Long: `approve shows the proposal ID and approves it. Read it first, with "` + p.names.Self + ` proposals":
-an approval cannot be taken back. ID is a digest of the proposal's content, so the
-approval counts for nothing else.
+		Long: `approve shows the proposal ID and approves it. An approval cannot be taken back, so
+read the proposal first, with "` + p.names.Self + ` proposals" or --dry-run. ID is a digest of the
+proposal's content, so the approval cannot count for anything else.
 
 The approval that completes admin_quorum puts the proposal into effect. It is refused
 if the change would stop the cluster, or if a voter does not support it.
 
-Exit codes: 0 the approval counts, 3 the cluster refuses this key, 8 it refuses the
-approval, or there is no such open proposal.`,
+Exit codes: 0 the approval was counted; 3 the cluster refuses this key; 8 the cluster
+refuses the approval, or there is no such open proposal.`,
 		Args: cli.Args(1, 1, "the id of a proposal"),
-		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-			id, err := pbftclient.ParseProposalID(args[0])
-			if err != nil {
-				return cli.Misused(err)
-			}
-			if err := p.checkWrite(write); err != nil {
-				return err
-			}
-			return p.approve(ctx, c, id, write, force)
-		}),
 	}
-	cmd.Flags().BoolVar(&write, "write", false, "update the configuration file if the change takes effect")
-	cmd.Flags().BoolVar(&force, "force", false,
-		"approve a change if a quorum of the voters supports it, even if others do not")
+	o := defineMemberChange(cmd)
+	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+		id, err := parseProposalID(args[0])
+		if err := cmp.Or(err, p.checkWrite(o.write)); err != nil {
+			return err
+		}
+		return p.approve(ctx, c, id, o)
+	})
 	return cmd
 }
 
-func (p *program) approve(ctx context.Context, c *cluster, id pbftclient.ProposalID, write, force bool) error {
-	a, err := c.agenda(ctx, true)
+func parseProposalID(arg string) (pbftclient.ProposalID, error) {
+	id, err := pbftclient.ParseProposalID(arg)
 	if err != nil {
-		return err
+		return id, cli.Misused(err)
 	}
-	x, err := p.findProposal(a, id)
-	if err != nil {
-		return err
-	}
-	shown, err := a.show(ctx, []pbftclient.Proposal{*x})
-	if err != nil {
-		return err
-	}
-	fmt.Fprint(p.stdout, shown[0].text(c.publicKey()))
-	if x.State == pbftclient.ProposalEnacted {
-		err := p.print([]byte("it has already taken effect\n"))
-		if err != nil || !write {
-			return err
-		}
-		return p.refreshFile(c, a.Config, a.Config, true)
-	}
-	change, err := patiently(ctx, func() (*plan, error) {
-		change, err := a.checkProposal(x, force)
-		if errors.As(err, &notYetError{}) {
-			copy(a.status, askAll(ctx, c, getStatus))
-		}
-		return change, err
-	})
-	if err != nil {
-		return err
-	}
-	ordering, cancel := c.withTimeout(ctx, changeTimeout)
-	defer cancel()
-	r, err := a.client.Approve(ordering, id)
-	if w, waiting := r.Waiting(); waiting {
-		if write && x.Change != nil {
-			p.noteNothingWritten()
-		}
-		format := "approved; it has %d of %d approvals now\n"
-		if slices.Contains(x.Approvals, c.publicKey()) {
-			format = "you had already approved it; it still has %d of %d approvals\n"
-		}
-		return p.print(fmt.Appendf(nil, format, w.Approvals, w.Needed))
-	}
-	if err := p.checkResult(r, err); err != nil {
-		return err
-	}
-	if x.Grant != nil {
-		return p.printGrant(x.Grant.Name, r)
-	}
-	return p.completeChange(ctx, c, change, r, write)
+	return id, nil
 }
 
-// checkProposal repeats, for an open proposal to change the configuration, the checks that its author's command
-// performed. They must be repeated because they depend on the state of the replicas, and because the author may have
-// skipped them. For any other proposal, checkProposal returns a plan that changes nothing.
-func (a *agenda) checkProposal(x *pbftclient.Proposal, force bool) (*plan, error) {
-	if x.Change == nil || x.State != pbftclient.ProposalOpen {
-		return &plan{from: a.members, next: a.Config}, nil
-	}
-	if x.Change.From != a.Digest {
-		return nil, errors.New("the configuration has just changed: try again")
-	}
-	next, err := a.parse(x.Change.Settings)
+func (p *program) approve(ctx context.Context, c *cluster, id pbftclient.ProposalID, o *changeOptions) error {
+	client, err := c.keyedAdmin()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := a.checkSupport(next, force); err != nil {
-		return nil, err
+	plan, err := client.PlanApproval(ctx, id, o.force)
+	if err != nil {
+		return refusedIfDenied(err)
 	}
-	approvals := len(x.Approvals)
-	if !slices.Contains(x.Approvals, a.c.publicKey()) {
-		approvals++
+	if !*o.json {
+		fmt.Fprint(p.stdout, showProposal(plan.Proposal).text(c.publicKey()))
 	}
-	if approvals >= a.Config.AdminQuorum {
-		err = a.checkRemaining(next)
-	}
-	return &plan{from: a.members, next: next}, err
-}
-
-// checkRemaining refuses a change that takes a replica out of service, unless the remaining replicas form a quorum.
-func (m *members) checkRemaining(next *config.Config) error {
-	for i, old := range m.Config.Nodes {
-		n, s := next.Nodes[i], m.status[i].value
-		staysUp := n.Addr() == old.Addr() && n.PeerPort == old.PeerPort && n.Key == s.GetNextKey() && m.takesPart(i)
-		if old.Removed || n == old || staysUp {
-			continue
+	text := func(e pbftclient.Effect) string {
+		switch {
+		case plan.Unneeded:
+			return "it has already taken effect"
+		case plan.Grant != nil:
+			return plan.Grant.Name + ": " + e.Message
 		}
-		if err := m.checkWithout(i, n.Removed && m.votes(i)); err != nil {
-			return err
-		}
+		return e.Message
 	}
-	return nil
+	return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: changeTimeout, text: text})
 }
 
 func (p *program) withdrawCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "withdraw ID",
 		Short: "Withdraw a proposal of your own",
 		Args:  cli.Args(1, 1, "the id of a proposal"),
-		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-			id, err := pbftclient.ParseProposalID(args[0])
-			if err != nil {
-				return cli.Misused(err)
-			}
-			client, err := c.adminClient()
-			if err != nil {
-				return err
-			}
-			ctx, cancel := c.withTimeout(ctx, grantTimeout)
-			defer cancel()
-			r, err := client.Withdraw(ctx, id)
-			if err := p.checkResult(r, err); err != nil {
-				return err
-			}
-			return p.print(fmt.Appendf(nil, "proposal %s: withdrawn\n", id))
-		}),
 	}
+	o := defineChange(cmd)
+	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+		id, err := parseProposalID(args[0])
+		if err != nil {
+			return err
+		}
+		if _, err := c.keyedAdmin(); err != nil {
+			return err
+		}
+		return p.carryOut(ctx, c, &change{
+			Plan: pbftclient.PlanWithdrawal(id), changeOptions: o, timeout: grantTimeout,
+			text: func(pbftclient.Effect) string { return fmt.Sprintf("proposal %s: withdrawn", id) },
+		})
+	})
+	return cmd
 }

@@ -4,108 +4,66 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
-	"sync"
+	"slices"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/clusterview"
-	"github.com/pbft-go/pbft/internal/membership"
 )
 
-// query is a call to one replica.
-type query[T any] func(context.Context, grpc.ClientConnInterface) (T, error)
-
-// answer is one replica's response.
-type answer[T any] struct {
-	value T
-	err   error
+// askAll queries all replicas concurrently, and returns their answers by index.
+func askAll[T any](ctx context.Context, c *cluster, ask clusterview.Query[T]) []clusterview.Answer[T] {
+	return clusterview.AskAll(ctx, &c.View, ask)
 }
 
-// askAll queries all replicas concurrently, each as askOne does, and returns their answers by index.
-func askAll[T any](ctx context.Context, c *cluster, ask query[T]) []answer[T] {
-	answers := make([]answer[T], c.n())
-	var wg sync.WaitGroup
-	for i := range answers {
-		wg.Go(func() { answers[i].value, answers[i].err = askOne(ctx, c, i, ask) })
-	}
-	wg.Wait()
-	return answers
+// askOne queries replica i.
+func askOne[T any](ctx context.Context, c *cluster, i int, ask clusterview.Query[T]) (T, error) {
+	return clusterview.AskOne(ctx, &c.View, i, ask)
 }
 
-var errRemoved = errors.New("it was removed from the cluster")
-
-// A deniedError is a replica's refusal of this client's key.
-type deniedError struct{ error }
-
-// askOne queries replica i. It waits for askTimeout, plus an allowance for network round trips.
-func askOne[T any](ctx context.Context, c *cluster, i int, ask query[T]) (T, error) {
-	if c.conns[i] == nil {
-		var none T
-		return none, errRemoved
-	}
-	ctx, cancel := clusterview.WithTrips(ctx, askTimeout, askTrips, c.conns[i].RoundTrip)
-	defer cancel()
-	v, err := ask(ctx, c.conns[i])
-	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
-		return v, deniedError{errors.New(short(err))}
-	}
-	if err != nil && ctx.Err() == nil {
-		return v, errors.New(short(err))
-	}
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return v, fmt.Errorf("no answer within %v", askTimeout)
-	}
-	return v, err
+// askAgreed queries the voters, and returns an answer as soon as f+1 of them have given it.
+func askAgreed[T proto.Message](ctx context.Context, c *cluster, ask clusterview.Query[T]) (T, error) {
+	return clusterview.AskAgreed(ctx, &c.View, ask)
 }
 
 // voters returns the replicas whose answers count towards agreement.
 func (c *cluster) voters() agree.Voters {
-	if c.known == nil {
+	if c.Known == nil {
 		return agree.Everybody(c.n())
 	}
-	return c.known.Voters()
+	return c.Voters()
 }
 
-// askAgreed queries the voters, and returns an answer as soon as f+1 of them have given it.
-func askAgreed[T proto.Message](ctx context.Context, c *cluster, ask query[T]) (T, error) {
-	return askAgreedOn(ctx, c, ask, func(m T) string {
-		b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(m) // m was just unmarshalled, so this cannot fail.
-		return string(b)
+// A statusAnswer is one replica's answer to a query for its status.
+type statusAnswer = clusterview.Answer[*pbftv1.GetStatusResponse]
+
+// withoutRemoved returns the answers of the replicas that are still members.
+func withoutRemoved(answers []statusAnswer) []statusAnswer {
+	return slices.DeleteFunc(slices.Clone(answers),
+		func(a statusAnswer) bool { return errors.Is(a.Err, clusterview.ErrRemoved) })
+}
+
+// checkQuorum fails unless a quorum has answered. It uses a larger quorum than the number of answers implies only if
+// f+1 replicas report one, which means that the command does not know all the replicas.
+func checkQuorum(answers []statusAnswer) error {
+	answers = withoutRemoved(answers)
+	voters := agree.Everybody(len(answers))
+	got := voters.Where(func(i int) bool { return answers[i].Err == nil }).Len()
+	denied := voters.Where(func(i int) bool { return errors.Is(answers[i].Err, clusterview.ErrDenied) }).Len()
+	claimed, _ := voters.Reached(func(i int) (uint64, bool) {
+		return uint64(answers[i].Value.GetQuorum()), answers[i].Err == nil
 	})
-}
-
-// askAgreedOn is like askAgreed, but compares only the part of each answer that statement extracts. The rest of the
-// returned answer comes from a single replica, and is not confirmed.
-func askAgreedOn[T any, S comparable](ctx context.Context, c *cluster, ask query[T], statement func(T) S) (T, error) {
-	one := func(ctx context.Context, i int) (T, error) { return askOne(ctx, c, i, ask) }
-	value, err := agree.Ask(ctx, c.voters(), one, statement)
-	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
-		return value, context.Cause(ctx)
+	quorum := max(uint64(voters.Quorum()), claimed)
+	switch {
+	case got == 0 && denied > 0:
+		return fmt.Errorf("%d of %d replicas refuse this client's key, and none reported its status: "+
+			"use a key with the read right", denied, len(answers))
+	case got == 0:
+		return fmt.Errorf("none of the %d replicas answered", len(answers))
+	case got < int(quorum):
+		return fmt.Errorf("only %d of %d replicas answered, and a quorum is %d", got, len(answers), quorum)
 	}
-	return value, err
-}
-
-// tallyOf tallies the statements in the answers, skipping errors.
-func tallyOf[T any, S comparable](answers []answer[T], statement func(T) S) *agree.Tally[S] {
-	var t agree.Tally[S]
-	for i, a := range answers {
-		if a.err == nil {
-			t.Add(i, statement(a.value))
-		}
-	}
-	return &t
-}
-
-// short returns the text of a gRPC error without gRPC's own prefixes.
-func short(err error) string {
-	text := membership.Describe(err)
-	if strings.Contains(text, "this port speaks TLS") {
-		return "it speaks TLS, and only the configuration has its key: name that file by -c"
-	}
-	return text
+	return nil
 }

@@ -107,7 +107,7 @@ func TestABackupHasAllThatWasAnswered(t *testing.T) {
 		if got := r.contents(t, b); len(got) != 1 || got["colour"] != "green" {
 			t.Errorf("it has %v", got)
 		}
-		if out := r.want(t, exitFailed, "backup", file); !strings.Contains(out, "is there already: name another file") {
+		if out := r.want(t, exitFailed, "backup", file); !strings.Contains(out, "already exists: name another file") {
 			t.Errorf("the same file again: %q", out)
 		}
 		piped := newTestbed("")
@@ -197,7 +197,7 @@ func TestAFailedBackupLeavesNoFile(t *testing.T) {
 		}
 		b := newTestbed("")
 		b.want(t, exitUsage, "backup", "x", "--replicas", strings.Join(addrs, ","))
-		if !strings.Contains(b.stderr.String(), "name that file by -c") {
+		if !strings.Contains(b.stderr.String(), "name that file with -c") {
 			t.Errorf("without a configuration, it says %q", b.stderr.String())
 		}
 	})

@@ -3,60 +3,61 @@ package pbft
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pbft-go/pbft/client/pbftbackup"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/server/backup"
 )
 
 func (p *program) backupVerifyCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "verify FILE",
-		Short: "Check a backup, without the cluster",
-		Long: `verify checks all of a backup, as "` + p.names.Other + ` restore" would with the configuration as
-its --from file. It prints what the backup holds, and which keys were trusted. The
-command connects to nobody and writes nothing. FILE - is standard input.
+		Short: "Check a backup without contacting the cluster",
+		Long: `verify checks a whole backup, as "` + p.names.Other + ` restore" would with the configuration as
+its --from file. It prints what the backup holds, and which keys were trusted. It
+makes no connections and writes no files. If FILE is -, it reads standard input.
 
-Exit codes: 0 valid, 1 damaged or not proved by the configuration, 2 the command line
-or the configuration is wrong.`,
+Exit codes: 0 the backup is valid; 1 it is damaged, or the configuration does not
+prove it; 2 the command line or the configuration is wrong.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			// Do not fall back to taking a backup named "verify": a script with an empty variable would then conclude that its
 			// backup is valid.
 			if len(args) == 0 {
-				return cli.Misused(errors.New(`which backup should be verified? Name its file; to write a backup named "verify", name it ./verify`))
+				return cli.Misused(errors.New(`name the backup that should be verified; ` +
+					`to write a backup to a file called "verify", name it ./verify`))
 			}
 			return cli.Args(1, 1, "one file")(cmd, args)
 		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			cfg, err := p.options.loadConfig()
-			if err != nil {
-				return cli.BadConfig(err)
-			}
-			name := args[0]
-			if name == "-" {
-				name = "the backup"
-			}
-			r, err := unlessStopped(cmd.Context(), func() (*backup.Reader, error) { return p.readWholeBackup(args[0], cfg) })
-			if err != nil {
-				return fmt.Errorf("%s: %w", name, err)
-			}
-			h := r.Header
-			fmt.Fprintf(p.stdout, "%s is valid: %s\n", name, r.Describe())
-			fmt.Fprintf(p.stdout, "It is of cluster %x, epoch %d, in format %d.\n", h.Cluster[:], h.State.Epoch, h.Format)
-			fmt.Fprintf(p.stdout, "It holds %s.\nTrusted: %s.\n", r.DescribeContents(), r.DescribeTrust(p.options.config))
-			fmt.Fprintf(p.stdout, "A restored cluster gets these settings:\n%s", h.DescribeSettings())
-			p.warnOfBackup(r.Warnings(p.options.config))
-			return nil
-		},
 	}
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		cfg, err := p.options.loadConfig()
+		if err != nil {
+			return cli.BadConfig(err)
+		}
+		name := args[0]
+		if name == "-" {
+			name = "the backup"
+		}
+		info, err := unlessStopped(cmd.Context(), func() (*pbftbackup.Info, error) { return p.verifyBackup(args[0], cfg) })
+		if err != nil && cmd.Context().Err() != nil {
+			return err
+		}
+		if err != nil {
+			return p.reportInvalid(*asJSON, fmt.Errorf("%s: %w", name, err))
+		}
+		defer p.warnOfBackup(info.Warnings)
+		text := fmt.Appendf(nil, "%s is valid: %s\n%s", name, info.Summary, info.Details)
+		return p.report(*asJSON, backupAsJSON(args[0], info), text)
+	}
+	return cmd
 }
 
-// readWholeBackup reads a backup to its end, which verifies it.
-func (p *program) readWholeBackup(name string, trusted *config.Config) (*backup.Reader, error) {
+// verifyBackup verifies the backup in the named file, or on standard input.
+func (p *program) verifyBackup(name string, trusted *config.Config) (*pbftbackup.Info, error) {
 	in := p.stdin
 	if name != "-" {
 		f, err := os.Open(name)
@@ -66,15 +67,5 @@ func (p *program) readWholeBackup(name string, trusted *config.Config) (*backup.
 		defer func() { _ = f.Close() }()
 		in = f
 	}
-	r, err := backup.NewReader(in, trusted)
-	if err != nil {
-		return nil, err
-	}
-	for {
-		if _, err := r.Next(); errors.Is(err, io.EOF) {
-			return r, nil
-		} else if err != nil {
-			return nil, err
-		}
-	}
+	return pbftbackup.Verify(in, trusted, pbftbackup.Options{ConfigName: p.options.config})
 }

@@ -63,7 +63,7 @@ func (p *program) bench(ctx context.Context, c *cluster, points []*bench.Options
 		return cli.Misused(err)
 	}
 	defer b.Close()
-	answers := askAll(ctx, c, getStatus)
+	answers := askAll(ctx, c, clusterview.GetStatus)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -84,11 +84,10 @@ func checkWorkload(o *bench.Options, answers []statusAnswer) error {
 type benchCluster struct{ *cluster }
 
 func (c benchCluster) NewClient(i int) (*pbftclient.Client, error) {
-	options := c.clientOptions()
-	if i > 0 {
-		clusterview.Share(&options, clusterview.Shared{}) // Only the first client shares the connections.
+	if i > 0 { // Only the first client shares the command's connections.
+		return pbftclient.New(c.separateOptions())
 	}
-	return pbftclient.New(options)
+	return pbftclient.New(c.clientOptions())
 }
 
 func (c benchCluster) IDPrefix(ctx context.Context) string {
@@ -102,20 +101,20 @@ func (c benchCluster) IDPrefix(ctx context.Context) string {
 }
 
 func (c benchCluster) Replicas(ctx context.Context) []bench.Replica {
-	return benchReplicas(c.addrs, askAll(ctx, c.cluster, getStatus))
+	return benchReplicas(c.addrs, askAll(ctx, c.cluster, clusterview.GetStatus))
 }
 
 // benchReplicas pairs the members' hosts with their answers. It leaves out replicas that have been removed.
 func benchReplicas(addrs []string, answers []statusAnswer) []bench.Replica {
 	var replicas []bench.Replica
 	for i, a := range answers {
-		if errors.Is(a.err, errRemoved) {
+		if errors.Is(a.Err, clusterview.ErrRemoved) {
 			continue
 		}
 		host, _, _ := net.SplitHostPort(addrs[i]) // The address has already been validated.
 		r := bench.Replica{Host: host}
-		if a.err == nil {
-			r.Status = a.value
+		if a.Err == nil {
+			r.Status = a.Value
 		}
 		replicas = append(replicas, r)
 	}

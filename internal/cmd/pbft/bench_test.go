@@ -7,14 +7,16 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/bench"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
 
 func TestRemovedReplicasAreNotMissed(t *testing.T) {
-	up := statusAnswer{value: &pbftv1.GetStatusResponse{}}
-	answers := []statusAnswer{up, {err: errRemoved}, up, {err: errors.New("down")}, up}
+	up := statusAnswer{Value: &pbftv1.GetStatusResponse{}}
+	answers := []statusAnswer{up, {Err: clusterview.ErrRemoved}, up, {Err: errors.New("down")}, up}
 	replicas := benchReplicas([]string{"a:1", "", "c:1", "d:1", "e:1"}, answers)
 	if len(replicas) != 4 || replicas[1].Host != "c" || replicas[1].Status == nil || replicas[2].Status != nil {
 		t.Errorf("got replicas %v, want a, c, d without a status, and e", replicas)
@@ -34,8 +36,8 @@ func workloadOptions(t *testing.T, name string) *bench.Options {
 }
 
 func TestAKeyValueWorkloadNeedsAKeyValueStore(t *testing.T) {
-	up := statusAnswer{value: &pbftv1.GetStatusResponse{StateMachine: "log", Quorum: 3}}
-	answers := []statusAnswer{up, up, up, {err: errors.New("down")}}
+	up := statusAnswer{Value: &pbftv1.GetStatusResponse{StateMachine: "log", Quorum: 3}}
+	answers := []statusAnswer{up, up, up, {Err: errors.New("down")}}
 	if err := checkWorkload(workloadOptions(t, "kv-put"), answers); !errors.As(err, &cli.Invalid{}) {
 		t.Errorf("error %v", err)
 	}
@@ -45,24 +47,27 @@ func TestAKeyValueWorkloadNeedsAKeyValueStore(t *testing.T) {
 }
 
 func TestStatusTellsHowManyAnswered(t *testing.T) {
-	up := statusAnswer{value: &pbftv1.GetStatusResponse{Quorum: 3, StatusReason: "a\x1b[31m\nb"}}
-	down := statusAnswer{err: errors.New("connection refused")}
-	denied := statusAnswer{err: deniedError{errors.New("unknown key")}}
+	up := statusAnswer{Value: &pbftv1.GetStatusResponse{Quorum: 3, StatusReason: "a\x1b[31m\nb"}}
+	down := statusAnswer{Err: errors.New("connection refused")}
+	denied := statusAnswer{Err: clusterview.ErrDenied}
 	for _, tt := range []struct {
 		answers []statusAnswer
 		want    string
 	}{
 		{[]statusAnswer{up, up, up, down}, ""},
-		{[]statusAnswer{up, up, down, down}, "2 of 4 replicas answered, a quorum is 3"},
+		{[]statusAnswer{up, up, down, down}, "only 2 of 4 replicas answered, and a quorum is 3"},
 		{[]statusAnswer{denied, denied, denied, down},
-			"3 of 4 replicas refuse this client's key, and none gave its status: that needs a key with the right read"},
-		{[]statusAnswer{down, down, down, down}, "none of 4 replicas answered"},
+			"3 of 4 replicas refuse this client's key, and none reported its status: use a key with the read right"},
+		{[]statusAnswer{down, down, down, down}, "none of the 4 replicas answered"},
 	} {
 		if err := checkQuorum(tt.answers); (err == nil) != (tt.want == "") || err != nil && err.Error() != tt.want {
 			t.Errorf("error %v, want %q", err, tt.want)
 		}
 	}
-	table := statusTable(&cluster{addrs: []string{"a:1", "b:1"}}, []statusAnswer{up, down}, nil)
+	table := statusTable(&pbftclient.Status{Replicas: []pbftclient.ReplicaStatus{
+		{Index: 0, Addr: "a:1", State: "normal", Claim: up.Value},
+		{Index: 1, Addr: "b:1", State: "unreachable", Err: down.Err},
+	}}, nil)
 	if bytes.Count(table, []byte("\n")) != 3 || bytes.ContainsRune(table, '\x1b') ||
 		!bytes.Contains(table, []byte("unreachable")) {
 		t.Errorf("table:\n%s", table)

@@ -32,6 +32,7 @@ again after a replica was added, has moved or has changed its key. All voters mu
 answer, unless --partial or --replica is given.`,
 		Args: cli.Args(0, 1, "one file"),
 	}
+	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = p.withQuorum(func(ctx context.Context, c *cluster, args []string) error {
 		if c.cfg == nil || !c.cfg.Keyed() {
 			return cli.Misused(errors.New("the replicas have no certificates: the configuration names no keys"))
@@ -47,14 +48,23 @@ answer, unless --partial or --replica is given.`,
 			return err
 		}
 		if len(args) == 0 {
-			return p.print(all)
+			return p.report(*asJSON, certsJSON{PEM: string(all)}, all)
 		}
-		return os.WriteFile(args[0], all, 0o644)
+		if err := os.WriteFile(args[0], all, 0o644); err != nil {
+			return err
+		}
+		return p.report(*asJSON, certsJSON{string(all), args[0]}, nil)
 	})
 	cmd.Flags().BoolVar(&partial, "partial", false,
 		"leave out the replicas that do not answer, or whose certificates are refused")
 	cmd.Flags().IntVar(&only, "replica", 0, "write only the certificates of the replica with this `INDEX`")
 	return cmd
+}
+
+// certsJSON is the output of certs --json.
+type certsJSON struct {
+	PEM  string `json:"pem"`
+	File string `json:"file,omitempty"`
 }
 
 // certificates returns the certificates of all replicas, in PEM format.
@@ -128,7 +138,7 @@ func (c *cluster) fetchCertificates(ctx context.Context, i int) (identity.Stored
 
 // checkCertificates checks that the certificates make replica i an authority for its own host and no other.
 func (p *program) checkCertificates(c *cluster, i int, shown identity.Stored) error {
-	key, err := crypto.ParsePublicKey(c.known.Endpoint(i).Key)
+	key, err := crypto.ParsePublicKey(c.Known.Endpoint(i).Key)
 	if err != nil {
 		return err
 	}
@@ -159,13 +169,13 @@ func (c *cluster) hostsOf(i int) (hosts []string) {
 	if i < len(c.cfg.Nodes) {
 		hosts = append(hosts, c.cfg.Nodes[i].Host)
 	}
-	for _, addr := range c.known.Endpoint(i).Addrs {
+	for _, addr := range c.Known.Endpoint(i).Addrs {
 		host, _, _ := net.SplitHostPort(addr) // This cannot fail, because addr was joined from a host and a port.
 		hosts = append(hosts, host)
 	}
 	var reported agree.Tally[string]
 	name := fmt.Sprintf("nodes[%d].host", i)
-	for from, r := range c.found.Responses {
+	for from, r := range c.Found.Responses {
 		for _, v := range r.GetPresent().GetValues() {
 			if v.GetName() == name {
 				reported.Add(from, v.GetValue())

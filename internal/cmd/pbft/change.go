@@ -1,9 +1,11 @@
 package pbft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"time"
 
@@ -11,92 +13,204 @@ import (
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/escape"
-	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/request"
 )
-
-// A command changes the cluster in three steps. It edits a copy of the cluster's latest configuration, submits the
-// copy, and waits for it to take effect. The request includes the digest of the original, so the cluster refuses it if
-// somebody else has made a change in the meantime. No values are taken from the local configuration file.
 
 const (
-	changeTimeout = time.Minute      // changeTimeout bounds the wait for the epoch of a change.
-	quorumTimeout = 10 * time.Second // quorumTimeout bounds the wait for replicas that are starting.
-	changePause   = 100 * time.Millisecond
+	// changeTimeout bounds the wait for a change to be ordered, and then again the wait for its epoch.
+	changeTimeout = time.Minute
+
+	// lookupTimeout bounds the check that the names of new hosts resolve.
+	lookupTimeout = 2 * time.Second
 )
 
-// A memberChange edits next, and returns instructions for what the administrator must do afterwards.
-type memberChange func(m *members, next *config.Config, args []string) (then string, err error)
+// changeOptions are the flags of the commands that change the cluster.
+type changeOptions struct {
+	json, dryRun *bool
+	write, force bool // write and force exist only for changes of members and settings.
+}
 
-// A plan is a change that is ready to be ordered.
-type plan struct {
-	from *members
-	next *config.Config
+// defineChange adds the flags that every change has to cmd.
+func defineChange(cmd *cobra.Command) *changeOptions {
+	return &changeOptions{json: cli.JSONFlag(cmd), dryRun: cli.DryRunFlag(cmd)}
+}
+
+// defineMemberChange is like defineChange, for a command that may change the members or the settings.
+func defineMemberChange(cmd *cobra.Command) *changeOptions {
+	o := defineChange(cmd)
+	cmd.Flags().BoolVar(&o.write, "write", false, "update the configuration file once the change has taken effect")
+	cmd.Flags().BoolVar(&o.force, "force", false,
+		"go ahead if a quorum of the voters supports the change, even if others do not")
+	return o
+}
+
+// changeJSON is the output of every change with --json.
+type changeJSON struct {
+	Status    string   `json:"status"` // Status is done, waiting, unchanged, rejected, ordered or unknown.
+	DryRun    bool     `json:"dry_run"`
+	Changes   []string `json:"changes"`
+	Unchecked bool     `json:"unchecked,omitempty"`
+	Reason    string   `json:"reason,omitempty"`
+	Proposal  string   `json:"proposal,omitempty"`
+	Approvals int      `json:"approvals,omitempty"`
+	Needed    int      `json:"needed,omitempty"`
+	Epoch     uint64   `json:"epoch,omitempty"`
+	Replica   *int     `json:"replica,omitempty"`
+	Client    string   `json:"client,omitempty"`
+	Number    *uint64  `json:"number,omitempty"`
+}
+
+// A change is a plan that a command carries out.
+type change struct {
+	*pbftclient.Plan
+	*changeOptions
+	timeout time.Duration // timeout bounds the wait for the request to be ordered.
+
+	// text returns the line that reports a request which has been carried out, or which was unneeded.
+	text func(pbftclient.Effect) string
+
+	// then tells the administrator what to do once the change has taken effect. It may be empty.
 	then string
 }
 
-// A notYetError is an error that may go away if the command waits a little.
-type notYetError struct{ error }
-
-func (p *program) changeCommand(
-	use, short, long string, args cobra.PositionalArgs, change memberChange,
-) *cobra.Command {
-	var write, force bool
-	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: args}
-	cmd.Flags().BoolVar(&write, "write", false, "update the configuration file afterwards")
-	cmd.Flags().BoolVar(&force, "force", false,
-		"make the change if a quorum of the voters supports it, even if others do not")
-	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-		if !c.canChange() {
-			return errCannotChange
-		}
-		if err := p.checkWrite(write); err != nil {
-			return err
-		}
-		x, err := patiently(ctx, func() (*plan, error) { return c.plan(ctx, change, args) })
-		if err != nil {
-			return err
-		}
-		r, err := p.change(ctx, c, x, force)
-		_, waiting := r.Waiting()
-		if waiting && write {
-			p.noteNothingWritten()
-		}
-		if waiting && x.then != "" {
-			fmt.Fprintf(p.stderr, "Once the proposal has taken effect:\n%s\n\n", x.then)
-		}
-		if err != nil {
-			return err
-		}
-		return p.completeChange(ctx, c, x, r, write)
-	})
-	return cmd
-}
-
-// noteNothingWritten explains why --write does nothing while a change is only proposed.
-func (p *program) noteNothingWritten() {
-	p.names.Notef(p.stderr, "--write has not changed %s; once the proposal has taken effect, run \"%s\"",
-		p.options.config, p.line("member", "list", "--write"))
-}
-
-// completeChange waits for an ordered change to take effect, and updates the configuration file if write is set.
-func (p *program) completeChange(ctx context.Context, c *cluster, x *plan, r pbftclient.Result, write bool) error {
-	fmt.Fprintln(p.stdout, escape.Printable(string(r.Value)))
-	var epoch uint64
-	if _, err := fmt.Sscanf(string(r.Value), "epoch %d", &epoch); err != nil {
-		epoch = x.from.Epoch + 1
-	}
-	if err := c.awaitEpoch(ctx, epoch); err != nil {
+// carryOut applies a change, or rehearses it in a dry run, and reports the outcome.
+func (p *program) carryOut(ctx context.Context, c *cluster, x *change) error {
+	client, err := c.admin()
+	if err != nil {
 		return err
 	}
-	now := x.next
-	if latest, err := c.found.Latest(); err == nil && latest.Epoch >= epoch {
+	send := client.Apply
+	if *x.dryRun {
+		send = client.DryRun
+	}
+	limited, cancel := c.withTimeout(ctx, x.timeout)
+	defer cancel()
+	e, err := send(limited, x.Plan)
+	report := x.report(e, err)
+	switch {
+	case err != nil:
+		err = p.whatToDo(err, request.AdminClient, 0)
+	case *x.dryRun:
+		err = p.showDryRun(x, e)
+	case e.Waiting != nil:
+		err = p.showWaiting(c, x, e.Waiting)
+	default:
+		err = p.complete(ctx, c, x, e, &report)
+	}
+	if *x.json && report.Status != "" {
+		return cmp.Or(cli.WriteJSON(p.stdout, report), err)
+	}
+	return err
+}
+
+// report returns the JSON output for the outcome of a change. Its Status is empty if the request was never executed.
+func (x *change) report(e pbftclient.Effect, err error) changeJSON {
+	r := changeJSON{DryRun: *x.dryRun, Changes: cli.List(x.Changes), Unchecked: e.Unchecked, Epoch: e.Epoch}
+	if x.Replica >= 0 {
+		r.Replica = &x.Replica
+	}
+	if x.Proposal != nil {
+		r.Proposal = x.Proposal.ID.String()
+	}
+	var rejected *pbftclient.RejectedError
+	var unknown *pbftclient.UnknownError
+	switch {
+	case errors.As(err, &rejected):
+		r.Status, r.Reason = "rejected", rejected.Reason
+	case errors.As(err, &unknown):
+		r.Status, r.Client, r.Number = "unknown", unknown.Client, &unknown.Number
+	case err != nil:
+	case x.Unneeded:
+		r.Status = "unchanged"
+	case e.Waiting != nil:
+		r.Status, r.Approvals, r.Needed = "waiting", e.Waiting.Approvals, e.Waiting.Needed
+		if e.Waiting.ID != (pbftclient.ProposalID{}) {
+			r.Proposal = e.Waiting.ID.String()
+		}
+	default:
+		r.Status = "done"
+	}
+	return r
+}
+
+// say prints a line for people. With --json it prints nothing, because standard output then holds only JSON.
+func (p *program) say(o *changeOptions, format string, args ...any) error {
+	if *o.json {
+		return nil
+	}
+	return p.print(fmt.Appendf(nil, format+"\n", args...))
+}
+
+// showDryRun prints what a change would do.
+func (p *program) showDryRun(x *change, e pbftclient.Effect) error {
+	if x.Unneeded {
+		return p.say(x.changeOptions, "dry run: nothing would change")
+	}
+	if e.Unchecked {
+		p.names.Notef(p.stderr, "warning: the replicas run a release that cannot check a change in advance, "+
+			"so only this program has checked it")
+	}
+	head := "dry run: this would take effect, and would:"
+	if w := e.Waiting; w != nil {
+		head = fmt.Sprintf("dry run: the proposal would have %d of %d approvals. Once it has all of them, it would:",
+			w.Approvals, w.Needed)
+	}
+	for _, line := range x.Changes {
+		head += "\n  " + printable(line)
+	}
+	return p.say(x.changeOptions, "%s", head)
+}
+
+// showWaiting reports a proposal that needs more approvals. For its author that is an error, and the proposal's id is
+// all that goes to standard output.
+func (p *program) showWaiting(c *cluster, x *change, w *pbftclient.Waiting) error {
+	if x.write && x.After != nil {
+		p.names.Notef(p.stderr, "--write has not changed %s; once the proposal has taken effect, run \"%s\"",
+			p.options.config, p.line("member", "list", "--write"))
+	}
+	switch {
+	case x.Proposal != nil && slices.Contains(x.Proposal.Approvals, c.publicKey()):
+		return p.say(x.changeOptions, "you had already approved it; it still has %d of %d approvals", w.Approvals, w.Needed)
+	case x.Proposal != nil:
+		return p.say(x.changeOptions, "approved; it has %d of %d approvals now", w.Approvals, w.Needed)
+	case x.then != "":
+		fmt.Fprintf(p.stderr, "Once the proposal has taken effect:\n%s\n\n", x.then)
+	}
+	err := fmt.Errorf("nothing has changed yet: this is proposal %s, "+
+		"which has %d of %d approvals\nthe other administrators can read it with \"%s proposals\", "+
+		"and approve it with \"%[4]s approve %[1]s\"", w.ID, w.Approvals, w.Needed, p.names.Self)
+	return cmp.Or(p.say(x.changeOptions, "%s", w.ID), error(coded{err, exitProposed}))
+}
+
+// complete reports a request that the cluster has accepted. For a change of members or settings, it then waits for the
+// new epoch and updates the configuration file.
+func (p *program) complete(ctx context.Context, c *cluster, x *change, e pbftclient.Effect, report *changeJSON) error {
+	if err := p.say(x.changeOptions, "%s", printable(x.text(e))); err != nil {
+		return err
+	}
+	if x.Unneeded && x.write {
+		latest, err := c.Found.Latest()
+		if err != nil {
+			return err
+		}
+		return p.refreshFile(c, latest.Config, latest.Config, true)
+	}
+	if x.After == nil || x.Unneeded {
+		return nil
+	}
+	if err := c.awaitEpoch(ctx, e.Epoch); err != nil {
+		report.Status = "ordered"
+		return err
+	}
+	now := x.After
+	if latest, err := c.Found.Latest(); err == nil && latest.Epoch >= e.Epoch {
 		now = latest.Config // This includes any changes that others have made since.
 	}
-	err := p.refreshFile(c, now, x.from.Config, write)
-	if x.then != "" {
+	err := p.refreshFile(c, now, x.Before, x.write)
+	if x.then != "" && *x.json {
+		fmt.Fprintln(p.stderr, x.then)
+	} else if x.then != "" {
 		fmt.Fprintln(p.stdout, x.then)
 	}
 	if err != nil {
@@ -105,116 +219,38 @@ func (p *program) completeChange(ctx context.Context, c *cluster, x *plan, r pbf
 	return nil
 }
 
-// patiently calls try until it succeeds or fails permanently. It keeps retrying for a while if replicas may still be
-// starting, or if an earlier change has been ordered but has not yet taken effect.
-func patiently(ctx context.Context, try func() (*plan, error)) (*plan, error) {
-	for began := time.Now(); ; {
-		x, err := try()
-		var patience time.Duration
-		switch {
-		case errors.Is(err, errPending):
-			patience = changeTimeout
-		case errors.As(err, &notYetError{}), errors.Is(err, membership.ErrUnconfirmed):
-			patience = quorumTimeout
-		}
-		if time.Since(began) >= patience {
-			return x, err
-		}
-		select {
-		case <-time.After(changePause):
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%w; nothing was changed", context.Cause(ctx))
-		}
-	}
-}
-
-var errPending = errors.New("an earlier change is ordered but has not taken effect; " +
-	"\"pbft status\" shows which replicas hold it up")
-
-// plan applies change to a copy of the cluster's latest configuration.
-func (c *cluster) plan(ctx context.Context, change memberChange, args []string) (*plan, error) {
-	m, err := c.members(ctx, resolveTimeout)
-	switch {
-	case err != nil:
-		return nil, err
-	case c.unconfirmed != nil:
-		return nil, c.needQuorum()
-	case m.Pending && m.Config.AdminQuorum > 1 && c.found.InForce(m.Digest):
-		// The pending change is only a rejoin. A faulty replica can request one rejoin after another, so a proposal must not
-		// wait for them.
-	case m.Pending:
-		return nil, errPending
-	}
-	next := *m.Config
-	next.Nodes, next.Admins = slices.Clone(next.Nodes), slices.Clone(next.Admins)
-	then, err := change(m, &next, args)
-	return &plan{m, &next, then}, err
-}
-
-// change submits a plan. It returns an error unless the cluster has accepted the change. A change that has only become
-// a proposal also counts as an error.
-func (p *program) change(ctx context.Context, c *cluster, x *plan, force bool) (r pbftclient.Result, err error) {
-	asked := x.next.RulesVersion
-	settings, err := membership.Settings(x.next)
-	if err != nil {
-		return r, cli.Misused(err)
-	}
-	if slices.Equal(x.next.Shared(), x.from.Config.Shared()) {
-		return r, errors.New("nothing would change")
-	}
-	if x.next.RulesVersion > asked {
-		p.names.Notef(p.stderr, "this change needs newer rules, so it also raises rules_version to %d", x.next.RulesVersion)
-	}
-	if err := x.from.checkSupport(x.next, force); err != nil {
-		return r, err
-	}
-	p.warnUnknownHosts(ctx, x)
-	client, err := c.adminClient()
-	if err != nil {
-		return r, err
-	}
-	ctx, cancel := c.withTimeout(ctx, changeTimeout)
-	defer cancel()
-	r, err = client.Reconfigure(ctx, pbftclient.Change{From: x.from.Digest, Settings: settings})
-	return r, p.checkResult(r, err)
-}
-
 // awaitEpoch waits until a quorum has entered the given epoch or a later one.
 func (c *cluster) awaitEpoch(ctx context.Context, epoch uint64) error {
-	for deadline := time.Now().Add(changeTimeout); time.Now().Before(deadline); {
-		err := c.resolve(ctx, askTimeout)
-		if err == nil && c.hasEntered(epoch) {
-			return nil
-		}
-		if err != nil && ctx.Err() == nil {
-			return err
-		}
-		select {
-		case <-time.After(changePause):
-		case <-ctx.Done():
-			return fmt.Errorf("%w; the change is ordered, and takes effect nevertheless", context.Cause(ctx))
-		}
+	client, err := c.admin()
+	if err != nil {
+		return err
 	}
-	return fmt.Errorf("the change is ordered, but has not taken effect within %v; "+
-		"\"pbft status\" shows which replicas hold it up", changeTimeout)
+	limited, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	switch err := client.AwaitEpoch(limited, epoch); {
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("%w; the change has been ordered, and will still take effect", context.Cause(ctx))
+	case err != nil && limited.Err() != nil:
+		return fmt.Errorf("the change has been ordered, but has not taken effect within %v; "+
+			"\"pbft status\" shows which replicas are holding it up", changeTimeout)
+	default:
+		return err
+	}
 }
 
-// hasEntered reports whether the last call to resolve found the cluster in the given epoch or a later one.
-func (c *cluster) hasEntered(epoch uint64) bool {
-	entered := 0
-	for _, i := range c.known.Anchor().Voters {
-		if c.found.Responses[i].GetPresent().GetEpoch() >= epoch {
-			entered++
+// warnUnknownHosts warns about each new host name that does not resolve. This is not an error, because the replicas may
+// be able to resolve names that this host cannot.
+func (p *program) warnUnknownHosts(ctx context.Context, x *pbftclient.Plan) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	for _, n := range x.After.Nodes {
+		known := slices.ContainsFunc(x.Before.Nodes, func(o config.Node) bool { return o.Host == n.Host })
+		if n.Removed || known {
+			continue
+		}
+		if _, err := net.DefaultResolver.LookupHost(ctx, n.Host); err != nil {
+			p.names.Notef(p.stderr, "warning: the name %s does not resolve on this host; if it is wrong, "+
+				"correct it with \"member replace\"", n.Host)
 		}
 	}
-	// If the replicas run a release that keeps no proofs, too few of them may remain to confirm the epoch once one has
-	// left. But a quorum confirmed these members a moment ago, so any f+1 of them still include a correct one.
-	if c.unconfirmed != nil && len(c.known.Chain()) == 0 {
-		return entered >= c.voters().Witnesses()
-	}
-	return entered >= c.known.Anchor().Quorum
 }
-
-// keepsProofs reports whether a replica runs a release that keeps the chain of proofs. Such a replica stays available
-// while it changes its key.
-func keepsProofs(s *pbftv1.GetStatusResponse) bool { return s.GetMaxRulesVersion() > 0 }

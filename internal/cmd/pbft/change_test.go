@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/config"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/membership"
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
@@ -117,23 +115,6 @@ func TestVersionsAndPeerPortsWithAReplicaDown(t *testing.T) {
 			t.Errorf("the peer port is %d, want %d as before", got, want)
 		}
 	})
-}
-
-func TestAnOldReleaseSupportsOnlyChangesThatRaiseNoVersion(t *testing.T) {
-	now := &config.Config{Nodes: make([]config.Node, 4)}
-	upgraded, old := statusAnswer{value: &pbftv1.GetStatusResponse{Version: "b", MaxRulesVersion: 1}}, statusAnswer{
-		value: &pbftv1.GetStatusResponse{Version: "a"},
-	}
-	m := &members{
-		&membership.Latest{Config: now, Voters: []int{0, 1, 2, 3}}, &cluster{}, []statusAnswer{upgraded, upgraded, old, old},
-	}
-	if err := m.checkSupport(&config.Config{Nodes: now.Nodes, MaxClients: 7}, false); err != nil {
-		t.Errorf("a new limit: %v", err)
-	}
-	if err := m.checkSupport(&config.Config{Nodes: now.Nodes, RulesVersion: 1}, true); err == nil ||
-		!strings.Contains(err.Error(), "needs a quorum of 3") {
-		t.Errorf("a new version: %v", err)
-	}
 }
 
 func TestWritingAFileKeepsItsCommentsItsModeAndItsID(t *testing.T) {

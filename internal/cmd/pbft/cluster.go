@@ -11,7 +11,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
@@ -24,60 +23,46 @@ import (
 // maxMessage is the maximum size of a response, in bytes. A page of a dump holds at most 1 MiB plus one batch.
 const maxMessage = 16 << 20
 
-// askTimeout limits one query to one replica. Time for network round trips is added to it (see withTrips).
-const askTimeout = 5 * time.Second
-
 // A cluster is a command's view of the cluster: who the members are, the connections to them, and this client's
 // identity. withFile creates one for each command, and closes it when the command returns.
 //
-// It starts out from the configuration file or --replicas. resolve then follows the cluster's proofs to the current
-// members, which may replace known, cfg, addrs and conns, so a command must not hold on to those across a call to
-// resolve. addrs and conns always have the same length, and are indexed by replica.
+// It starts out from the configuration file or --replicas. Resolve, and every administrative call of the client that
+// admin returns, then follow the cluster's proofs to the current members. That may replace cfg, addrs and the fields of
+// the View, so a command must not hold on to those across such a call.
 //
 // A cluster has no lock. Several goroutines may query replicas at once, as askAll does, but only the command's own
 // goroutine may call methods that modify it. The proxy, which serves requests concurrently, wraps it in a
 // proxiedCluster.
 type cluster struct {
+	clusterview.View
+
 	file *config.Config     // file is the configuration file, or nil if only --replicas is given.
 	own  []string           // own holds the addresses from the file or from --replicas, by index.
 	key  ed25519.PrivateKey // key is this client's key, if the cluster requires one.
 	name string             // name is the client's name from the key file.
 	open []io.Closer        // open holds the clients that must be closed when the command ends.
 
-	pool         membership.Pool // pool holds the connections, which conns shares with the clients.
+	pool         membership.Pool // pool holds the connections, which the View shares with the clients.
 	timeoutGiven bool            // timeoutGiven is set if the command line has --timeout.
 
-	// These fields are initialised from the configuration file, and resolve brings them up to date.
-	known *membership.Cluster // known has the epoch, its keys and voters, and the chain of proofs.
-	cfg   *config.Config      // cfg is the file with the cluster's id and shared values, or nil.
-	addrs []string            // addrs holds the preferred address of each replica, or "" if it was removed.
-	conns []*membership.Link  // conns holds the connection to each replica, or nil if it was removed.
+	adminClient *pbftclient.Client // adminClient is the client that admin returns, once it has been created.
 
-	found       membership.Resolution // found is the result of the last call of resolve.
-	unconfirmed error                 // unconfirmed says why no quorum has confirmed known; nil if one has.
+	// These fields are initialised from the configuration file, and resolved brings them up to date.
+	cfg   *config.Config // cfg is the file with the cluster's id and shared values, or nil.
+	addrs []string       // addrs holds the preferred address of each replica, or "" if it was removed.
 }
 
 func (c *cluster) n() int { return len(c.addrs) }
-
-// present returns the number of replicas that have not been removed.
-func (c *cluster) present() (count int) {
-	for _, addr := range c.addrs {
-		if addr != "" {
-			count++
-		}
-	}
-	return count
-}
 
 // votes reports whether replica i is a voter. Up to f voters may be faulty, and so may any replica that is not a voter.
 func (c *cluster) votes(i int) bool { return c.voters().Has(i) }
 
 // knowsID reports whether c.cfg holds the cluster's actual id, rather than one derived from its addresses.
 func (c *cluster) knowsID() bool {
-	if c.known == nil || c.cfg == nil {
+	if c.Known == nil || c.cfg == nil {
 		return false
 	}
-	_, known := c.known.ID()
+	_, known := c.Known.ID()
 	return known
 }
 
@@ -140,10 +125,13 @@ func (o *options) cluster() (*cluster, error) {
 			return nil, err
 		}
 	}
+	c.Dialer = membership.Dialer{Key: c.key, Name: c.name, Options: wire.DialOptions(maxMessage), Pool: &c.pool}
+	c.Fixed, c.Resolved = c.file == nil, c.resolved // With --replicas alone, there is nothing more to learn.
 	first, err := c.first()
 	if err == nil {
-		err = c.adopt(first)
+		err = c.Adopt(first)
 	}
+	c.addrs = c.Addrs
 	return c, err
 }
 
@@ -223,19 +211,15 @@ func checkReplicas(addrs []string) error {
 	return nil
 }
 
-func (c *cluster) dialer() membership.Dialer {
-	return membership.Dialer{Key: c.key, Name: c.name, Options: wire.DialOptions(maxMessage), Pool: &c.pool}
-}
-
 // dialTLS opens a TLS connection to replica i for HTTP/1.1, with the replica's key pinned.
 func (c *cluster) dialTLS(ctx context.Context, i int) (conn net.Conn, err error) {
-	e := c.known.Endpoint(i)
-	pinned, err := c.dialer().TLS(e.Key)
+	e := c.Known.Endpoint(i)
+	pinned, err := c.Dialer.TLS(e.Key)
 	if err != nil {
 		return nil, err
 	}
 	pinned.NextProtos = []string{"http/1.1"}
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: askTimeout}, Config: pinned}
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: clusterview.AskTimeout}, Config: pinned}
 	for _, addr := range e.Addrs {
 		if conn, err = dialer.DialContext(ctx, "tcp", addr); err == nil {
 			break
@@ -248,9 +232,5 @@ func (c *cluster) close() {
 	for _, x := range c.open {
 		_ = x.Close()
 	}
-	for _, l := range c.conns {
-		if l != nil {
-			_ = l.Close()
-		}
-	}
+	c.View.Close()
 }

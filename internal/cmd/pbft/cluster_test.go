@@ -225,7 +225,7 @@ func TestDeadReplicasAreShown(t *testing.T) {
 			"x"); !strings.Contains(out, `"client -c `+r.file+` outcome me 3"`) {
 			t.Errorf("output %q", out)
 		}
-		if out := r.want(t, exitFailed, "status"); !strings.Contains(out, "2 of 4 replicas answered, a quorum is 3") {
+		if out := r.want(t, exitFailed, "status"); !strings.Contains(out, "2 of 4 replicas answered, and a quorum") {
 			t.Errorf("status:\n%s", out)
 		}
 	})

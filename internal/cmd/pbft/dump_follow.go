@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/wire"
@@ -46,7 +47,7 @@ func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, fro
 }
 
 // headTimeout is how long the replicas get to say how far they have executed.
-const headTimeout = 3 * askTimeout
+const headTimeout = 3 * clusterview.AskTimeout
 
 // lastAnswered returns a batch that is at or after every operation that has been answered so far, or the highest
 // possible batch if ends is false. In either case it fails unless f+1 replicas can be followed.

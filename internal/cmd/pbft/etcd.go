@@ -15,6 +15,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/cmd/etcdproxy"
 	"github.com/pbft-go/pbft/internal/etcd/op"
@@ -112,7 +113,7 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 // needsEtcd returns an error unless the cluster runs the etcd application. If the replicas do not say what they run,
 // because they are down or the key lacks the right to read, it relies on the configuration.
 func (c *cluster) needsEtcd(ctx context.Context) error {
-	status, err := askAgreedOn(ctx, c, getStatus, (*pbftv1.GetStatusResponse).GetStateMachine)
+	status, err := clusterview.AskAgreedOn(ctx, &c.View, clusterview.GetStatus, (*pbftv1.GetStatusResponse).GetStateMachine)
 	machine := status.GetStateMachine()
 	if err != nil {
 		if c.cfg == nil {

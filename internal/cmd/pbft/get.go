@@ -2,18 +2,19 @@ package pbft
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
 )
@@ -38,6 +39,7 @@ func isError(op, result []byte) bool {
 
 func (p *program) getCommand() *cobra.Command {
 	var timeout time.Duration
+	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print the value of a key (state_machine: kv)",
@@ -57,14 +59,22 @@ error; the others as "` + p.names.Self + ` --help" has them.`,
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			ctx, cancel := c.withTimeout(ctx, timeout)
 			defer cancel()
-			return p.get(ctx, c, args[0])
+			return p.get(ctx, c, args[0], *asJSON)
 		}),
 	}
 	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "how long to wait for the value, `DURATION`")
+	asJSON = cli.JSONFlag(cmd)
 	return cmd
 }
 
-func (p *program) get(ctx context.Context, c *cluster, key string) error {
+// valueJSON is the output of get --json. The text is omitted unless the value is valid UTF-8.
+type valueJSON struct {
+	Found  bool    `json:"found"`
+	Text   *string `json:"value,omitempty"`
+	Base64 *string `json:"value_base64,omitempty"`
+}
+
+func (p *program) get(ctx context.Context, c *cluster, key string, asJSON bool) error {
 	if err := c.needsKV(ctx); err != nil {
 		return err
 	}
@@ -75,8 +85,13 @@ func (p *program) get(ctx context.Context, c *cluster, key string) error {
 		return err
 	}
 	value, err := valueOf(key, &r)
-	if err != nil {
+	switch {
+	case asJSON && string(r.Value) == kvNotFound:
+		return cmp.Or(cli.WriteJSON(p.stdout, valueJSON{}), err)
+	case err != nil:
 		return err
+	case asJSON:
+		return cli.WriteJSON(p.stdout, valueJSON{true, cli.Text(value), new(base64.StdEncoding.EncodeToString(value))})
 	}
 	return p.printResult(value)
 }
@@ -110,7 +125,7 @@ func (c *cluster) needsKV(ctx context.Context) error {
 		}
 		return nil
 	}
-	return checkMachine(askAll(ctx, c, getStatus), func(machine string) bool { return machine == "kv" }, "get", "")
+	return checkMachine(askAll(ctx, c, clusterview.GetStatus), func(machine string) bool { return machine == "kv" }, "get", "")
 }
 
 // checkMachine checks that a quorum has answered, and that suits accepts the cluster's state machine. In the error,
@@ -119,8 +134,14 @@ func checkMachine(answers []statusAnswer, suits func(machine string) bool, what,
 	if err := checkQuorum(answers); err != nil {
 		return err
 	}
-	present := slices.DeleteFunc(slices.Clone(answers), func(a statusAnswer) bool { return errors.Is(a.err, errRemoved) })
-	machine, ok := tallyOf(present, (*pbftv1.GetStatusResponse).GetStateMachine).Agreed(agree.Everybody(len(present)))
+	present := withoutRemoved(answers)
+	var machines agree.Tally[string]
+	for i, a := range present {
+		if a.Err == nil {
+			machines.Add(i, a.Value.GetStateMachine())
+		}
+	}
+	machine, ok := machines.Agreed(agree.Everybody(len(present)))
 	if ok && !suits(machine) {
 		return cli.Misused(fmt.Errorf("%s needs a key-value store, and the cluster runs state machine %q: "+
 			"set state_machine: kv in the configuration%s", what, machine, instead))

@@ -8,167 +8,141 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
-	"github.com/pbft-go/pbft/crypto"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
-	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-const (
-	// grantTimeout limits how long a command waits for a grant, a revocation or a withdrawal.
-	grantTimeout = 10 * time.Second
-
-	// grantCheckTimeout limits the part of that time that is spent checking for an identical existing grant.
-	grantCheckTimeout = 2 * time.Second
-
-	// holderIDs is the default for --ids when the right admin is granted and admin_quorum is above 1. In that case the
-	// number is also the holder's quota for its own grants, and its first client would use up the usual default.
-	holderIDs = 256
-)
+// grantTimeout limits how long a command waits for a grant, a revocation or a withdrawal.
+const grantTimeout = 10 * time.Second
 
 func (p *program) grantCommand() *cobra.Command {
-	var rights string
-	var ids uint32
-	var cmd *cobra.Command
-	cmd = &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "grant NAME KEY",
-		Short: "Let the holder of a key order and read",
-		Long: `grant lets the holder of the public key KEY use the client id NAME, and those that
-begin with NAME and a slash. KEY is what "` + p.names.Self + ` key FILE" prints. A name that has a key
-gets the new one instead. It holds at once, and needs an administrator's key.
+		Short: "Give rights to the holder of a key",
+		Long: `grant lets the holder of the public key KEY use the client id NAME, and all ids that
+begin with NAME and a slash. KEY is what "` + p.names.Self + ` key FILE" prints. If the name already
+has a key, the new key replaces it. A grant takes effect at once, and needs an
+administrator's key.
 
-Rights are submit (order operations), read (status, log, history, figures) and
-admin (grant and revoke).
+The rights are submit (order operations), read (see the status, log, history and
+metrics) and admin (grant and revoke).
 
 If admin_quorum is above 1, an administrator's grant is a proposal: the command prints
-its id, and exits with code 10. A holder of the right admin needs no approval. It can
-grant submit and read to new names, and change only those. They may have as many client
-ids in all as the holder itself, for whom --ids defaults to 256.`,
+its id, and exits with code 10. A holder of the admin right needs no approval, but can
+only grant submit and read to new names, and change the names that it has granted.
+Together, those may have as many client ids as the holder itself, for whom --ids
+defaults to 256.`,
 		Args: cli.Args(2, 2, "a name and a key"),
-		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-			g := request.Grant{Name: args[0], IDs: ids}
-			key, err := crypto.ParsePublicKey(args[1])
-			if err != nil {
-				return cli.Misused(fmt.Errorf("KEY is %w", err))
-			}
-			copy(g.Key[:], key)
-			if g.Rights, err = request.ParseRights(rights); err != nil {
-				return cli.Misused(fmt.Errorf("--rights: %w", err))
-			}
-			return p.grant(ctx, c, g, !cmd.Flags().Changed("ids"))
-		}),
 	}
-	cmd.Flags().StringVar(&rights, "rights", "submit,read", "what the client may do: `LIST` of submit, read, admin")
-	cmd.Flags().Uint32Var(&ids, "ids", 16,
-		"client ids that it may use, `NUMBER`: one for each of its programs that run at the same time")
+	list := cmd.Flags().String("rights", "submit,read", "what the client may do, as a `LIST` of submit, read and admin")
+	ids := cmd.Flags().Uint32("ids", 16,
+		"the `NUMBER` of client ids that it may use: one for each of its programs that run at the same time")
+	o := defineChange(cmd)
+	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+		rights, err := request.ParseRights(*list)
+		if err != nil {
+			return cli.Misused(fmt.Errorf("--rights: %w", err))
+		}
+		g, err := pbftclient.NewGrant(args[0], args[1], rights)
+		if err != nil {
+			return err
+		}
+		if cmd.Flags().Changed("ids") {
+			g.IDs = *ids
+			if _, err := request.ParseGrant(g.AppendOp(nil)); err != nil { // PlanGrant would take 0 to mean the default.
+				return cli.Misused(err)
+			}
+		}
+		return p.grant(ctx, c, g, o)
+	})
 	return cmd
 }
 
 func (p *program) revokeCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "revoke NAME",
 		Short: "Take all rights from a client",
-		Long: `revoke takes all rights from NAME. It holds at once. What its holder has ordered
-stays, and so do its client ids and the names that it has granted. If admin_quorum is
-above 1, an administrator's revocation is a proposal, like a grant.`,
+		Long: `revoke takes all rights from NAME, with immediate effect. The requests that its holder
+has ordered remain, as do its client ids and the names that it has granted. If
+admin_quorum is above 1, an administrator's revocation is a proposal, like a grant.`,
 		Args: cli.Args(1, 1, "a name"),
-		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-			return p.grant(ctx, c, request.Grant{Name: args[0]}, false)
-		}),
 	}
+	o := defineChange(cmd)
+	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
+		return p.grant(ctx, c, pbftclient.Grant{Name: args[0]}, o)
+	})
+	return cmd
 }
 
-// grant submits a grant or a revocation. defaultIDs is true if g.IDs is only the default, because --ids was not given.
-func (p *program) grant(ctx context.Context, c *cluster, g request.Grant, defaultIDs bool) error {
-	if _, err := request.ParseGrant(g.AppendOp(nil)); err != nil {
-		return cli.Misused(err)
-	}
-	client, err := c.adminClient()
+// grant makes a grant or a revocation.
+func (p *program) grant(ctx context.Context, c *cluster, g pbftclient.Grant, o *changeOptions) error {
+	client, err := c.keyedAdmin()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.withTimeout(ctx, grantTimeout)
+	planning, cancel := c.withTimeout(ctx, grantTimeout)
 	defer cancel()
-	id, err := client.AdminID(ctx)
-	if err == nil && id != request.AdminClient { // If AdminID fails, Grant will report the problem below.
-		if defaultIDs && g.Rights&request.RightAdmin != 0 {
-			g.IDs = holderIDs
-		}
-		if g.Rights != 0 && c.hasGrant(ctx, g) {
-			return p.print(fmt.Appendf(nil, "%s: already granted, so there is nothing to propose\n", escape.Printable(g.Name)))
-		}
-	}
-	r, err := client.Grant(ctx, g)
-	if err := p.checkResult(r, err); err != nil {
+	plan, err := client.PlanGrant(planning, g)
+	if err != nil {
 		return err
 	}
-	return p.printGrant(g.Name, r)
-}
-
-// hasGrant reports whether this client is an administrator and a quorum confirms that the administrators have already
-// made exactly this grant. If finding out takes too long, it reports false, since a needless proposal does no harm.
-func (c *cluster) hasGrant(ctx context.Context, g request.Grant) bool {
-	ctx, cancel := clusterview.WithTrips(ctx, grantCheckTimeout, askTrips, c.pool.RoundTrip)
-	defer cancel()
-	if c.resolve(ctx, askTimeout) != nil || !slices.Contains(c.cfg.Admins, c.publicKey()) {
-		return false
-	}
-	isSame := func(x *pbftv1.Grant) bool {
-		rights, _ := request.ParseRights(strings.Join(x.GetRights(), ",")) // An invalid list gives no rights.
-		return x.GetName() == g.Name && x.GetKey() == crypto.FormatPublicKey(g.Key[:]) && rights == g.Rights &&
-			x.GetClientIds() == g.IDs && x.GetManager() == ""
-	}
-	_, last := utf8.DecodeLastRuneInString(g.Name)
-	page := &pbftv1.ListGrantsRequest{After: g.Name[:len(g.Name)-last]} // Start listing shortly before the name.
-	list := func(ctx context.Context, conn grpc.ClientConnInterface) (*pbftv1.ListGrantsResponse, error) {
-		return pbftv1.NewAccessServiceClient(conn).ListGrants(ctx, page)
-	}
-	ask := func(ctx context.Context, i int) (*pbftv1.ListGrantsResponse, error) { return askOne(ctx, c, i, list) }
-	var same, other agree.Set
-	for a := range agree.Poll(ctx, c.voters(), ask) {
-		if slices.ContainsFunc(a.Value.GetGrants(), isSame) {
-			same = same.With(a.Replica)
-		} else {
-			other = other.With(a.Replica)
+	text := func(e pbftclient.Effect) string {
+		if plan.Unneeded {
+			return g.Name + ": already granted, so there is nothing to propose"
 		}
-		if c.voters().Decide(same) || c.voters().Vouch(other) {
-			break
-		}
+		return g.Name + ": " + e.Message
 	}
-	return c.voters().Decide(same)
-}
-
-func (p *program) printGrant(name string, r pbftclient.Result) error {
-	return p.print(fmt.Appendf(nil, "%s: %s\n", escape.Printable(name), escape.Printable(string(r.Value))))
+	return p.carryOut(ctx, c, &change{Plan: plan, changeOptions: o, timeout: grantTimeout, text: text})
 }
 
 func (p *program) grantsCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "grants",
-		Short: "List what clients may do",
-		Args:  cli.Args(0, 0, "no arguments"),
-		RunE: p.withQuorum(func(ctx context.Context, c *cluster, _ []string) error {
-			all, err := c.grants(ctx)
-			if err != nil {
-				return err
-			}
-			return p.printGrants(all)
-		}),
+	cmd := &cobra.Command{Use: "grants", Short: "List the clients and their rights", Args: cli.Args(0, 0, "no arguments")}
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, _ []string) error {
+		client, err := c.admin()
+		if err != nil {
+			return err
+		}
+		all, err := client.Grants(ctx)
+		switch {
+		case err != nil:
+			return err
+		case *asJSON:
+			return cli.WriteJSON(p.stdout, grantsAsJSON(all))
+		}
+		return p.printGrants(all)
+	})
+	return cmd
+}
+
+// grantJSON is an element of the output of grants --json.
+type grantJSON struct {
+	Name      string   `json:"name"`
+	Key       string   `json:"key"`
+	Rights    []string `json:"rights"`
+	ClientIDs uint32   `json:"client_ids"`
+	Manager   string   `json:"manager,omitempty"`
+}
+
+func grantsAsJSON(all []pbftclient.GrantInfo) []grantJSON {
+	out := make([]grantJSON, len(all))
+	for i, g := range all {
+		out[i] = grantJSON{g.Name, g.Key, []string{}, g.IDs, g.Manager}
+		if g.Rights != 0 {
+			out[i].Rights = strings.Split(g.Rights.String(), ",")
+		}
 	}
+	return out
 }
 
 // printGrants prints a table of grants. It has a column for managers only if there are any.
-func (p *program) printGrants(all []*pbftv1.Grant) error {
-	managed := slices.ContainsFunc(all, func(g *pbftv1.Grant) bool { return g.GetManager() != "" })
+func (p *program) printGrants(all []pbftclient.GrantInfo) error {
+	managed := slices.ContainsFunc(all, func(g pbftclient.GrantInfo) bool { return g.Manager != "" })
 	w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	row := func(cells ...string) {
 		if !managed {
@@ -180,26 +154,8 @@ func (p *program) printGrants(all []*pbftv1.Grant) error {
 		fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
 	row("NAME", "RIGHTS", "CLIENT IDS", "KEY", "MANAGED BY")
-	for _, g := range all {
-		row(g.GetName(), cmp.Or(strings.Join(g.GetRights(), ","), "none"), fmt.Sprint(g.GetClientIds()), g.GetKey(),
-			g.GetManager())
+	for _, g := range grantsAsJSON(all) {
+		row(g.Name, cmp.Or(strings.Join(g.Rights, ","), "none"), fmt.Sprint(g.ClientIDs), g.Key, g.Manager)
 	}
 	return w.Flush()
-}
-
-// grants returns the grants that f+1 replicas agree on.
-func (c *cluster) grants(ctx context.Context) (all []*pbftv1.Grant, err error) {
-	for after := ""; ; after = all[len(all)-1].GetName() {
-		page, err := askAgreed(ctx, c,
-			func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListGrantsResponse, error) {
-				return pbftv1.NewAccessServiceClient(g).ListGrants(ctx, &pbftv1.ListGrantsRequest{After: after})
-			})
-		if err != nil {
-			return nil, err
-		}
-		if len(page.GetGrants()) == 0 {
-			return all, nil
-		}
-		all = append(all, page.GetGrants()...)
-	}
 }

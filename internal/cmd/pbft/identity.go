@@ -2,11 +2,9 @@ package pbft
 
 import (
 	"cmp"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -16,7 +14,6 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/identity"
-	"github.com/pbft-go/pbft/internal/request"
 )
 
 // adminKey is the name of the default key file, which is looked for next to the configuration file.
@@ -52,33 +49,33 @@ func (c *cluster) id(given string) (string, error) {
 }
 
 func (p *program) keyCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "key FILE",
-		Short: "Print the public key of a client, and make its key file if there is none",
-		Long: `key prints the public half of the private key in FILE: what an administrator needs
-for "` + p.names.Self + ` grant". If FILE does not exist, it makes a new key there first, for the
-client that the file is called after: alice.pem is alice's. curl --cert FILE takes
-it, too.`,
+		Short: "Print a client's public key, creating its key file if necessary",
+		Long: `key prints the public half of the private key in FILE, which an administrator needs
+for "` + p.names.Self + ` grant". If FILE does not exist, it first creates a new key there, for the
+client that the file is named after: alice.pem belongs to alice. The file also works
+with curl --cert.`,
 		Args: cli.Args(1, 1, "one file"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			key, err := identity.ReadKey(args[0])
-			if errors.Is(err, fs.ErrNotExist) {
-				name := strings.TrimSuffix(filepath.Base(args[0]), filepath.Ext(args[0]))
-				if err := request.CheckClient(name); err != nil {
-					return cli.Misused(err)
-				}
-				if err := os.MkdirAll(filepath.Dir(args[0]), 0o700); err != nil {
-					return err
-				}
-				if key, err = identity.MakeClient(args[0], name); err == nil {
-					fmt.Fprintf(p.stderr, "%s: made %s, the key of client %q\n", p.names.Short, args[0], name)
-				}
-			}
-			if err != nil {
-				return err
-			}
-			fmt.Fprintln(p.stdout, crypto.FormatPublicKey(key.Public().(ed25519.PublicKey)))
-			return nil
-		},
 	}
+	asJSON := cli.JSONFlag(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		out := cli.KeyJSON{File: args[0]}
+		key, err := identity.ReadKey(out.File)
+		name := strings.TrimSuffix(filepath.Base(out.File), filepath.Ext(out.File))
+		if errors.Is(err, fs.ErrNotExist) {
+			out.Created = true
+			out.Key, err = pbftclient.NewKey(out.File, name)
+		} else if err == nil {
+			out.Key = crypto.FormatPublicKey(identity.Public(key))
+		}
+		if err != nil {
+			return err
+		}
+		if out.Created {
+			p.names.Notef(p.stderr, "created %s, the key of client %q", out.File, name)
+		}
+		return p.report(*asJSON, out, []byte(out.Key+"\n"))
+	}
+	return cmd
 }

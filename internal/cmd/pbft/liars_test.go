@@ -13,12 +13,14 @@ import (
 
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/backup"
 	"github.com/pbft-go/pbft/server/execution"
 	"github.com/pbft-go/pbft/server/message"
 )
+
+// partTimeout is how long package pbftbackup waits for the next part of a backup.
+const partTimeout = 20 * time.Second
 
 // withFake starts a fake replica, and returns the flag that substitutes it for the given replica.
 func (r *running) withFake(t *testing.T, replica int, register func(*grpc.Server)) string {
@@ -99,20 +101,4 @@ func TestOneReplicaSpoilsNoBackup(t *testing.T) {
 			t.Errorf("max_state_bytes is 1 MiB, and the command has read all %d MiB that the replica sent", most)
 		}
 	})
-}
-
-func TestALiarAndALaggingReplicaCannotLowerTheCheckpointOfABackup(t *testing.T) {
-	c := &cluster{addrs: make([]string, 4)}
-	var named agree.Tally[uint64]
-	for i, n := range []uint64{16, 8, 8} { // Only replica 0 admits that it has the answered request.
-		named.Add(i, n)
-	}
-	if n := c.covering(&named); n != 16 {
-		t.Errorf("the checkpoint is %d, want 16", n)
-	}
-	named.Add(1, 1<<60)
-	named.Add(3, 16)
-	if n := c.covering(&named); n != 16 {
-		t.Errorf("with a liar who names a high one, the checkpoint is %d, want 16", n)
-	}
 }

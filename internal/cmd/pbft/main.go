@@ -4,16 +4,16 @@
 //
 // Each subcommand is a method of program that returns a cobra command. Most of them run with a cluster, which knows the
 // members and holds the connections to them. The files are organised as follows:
-//   - main.go, flags.go, timeout.go: the root command, shared flags, exit codes and timeouts.
+//   - main.go, flags.go, timeout.go, output.go: the root command, shared flags, exit codes, timeouts and output.
 //   - cluster.go, resolve.go, ask.go, identity.go, operator.go: finding the current members, querying them, and this
 //     client's key.
 //   - submit.go, get.go, sign.go, outcome.go, receipt.go, verify.go: requests and their receipts.
-//   - status.go, watch.go, dump.go: inspecting the cluster.
-//   - admin.go, grant.go, proposals.go, describe.go, approve.go: grants and proposals.
+//   - status*.go, watch.go, dump.go: inspecting the cluster.
+//   - admin.go, grant.go, proposals.go, approve.go: grants and proposals.
 //   - member*.go, change.go, editfile.go, owner_*.go: changing the members, and updating the configuration file.
 //   - backup*.go: taking and verifying backups.
 //   - handover.go, certs.go, token.go, serve.go, ui.go: the commands of the same names.
-//   - bench.go, series.go, load.go, worker.go, workload.go, report.go, results.go, plot.go, usage_*.go: the benchmark.
+//   - bench.go: the command around package bench.
 //   - messages.go, post.go, replies.go: the original client.
 //
 // This package is an implementation detail of the pbft command, not a supported API.
@@ -27,6 +27,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -79,6 +80,9 @@ func (p *program) main(args []string) int {
 	cmd.SetOut(p.stdout)
 	cmd.SetErr(p.stderr)
 	err := cmd.ExecuteContext(ctx)
+	if errors.Is(err, pbftclient.ErrInvalid) {
+		err = cli.Misused(err)
+	}
 	if err != nil {
 		fmt.Fprint(p.stderr, p.names.Describe(err))
 	}
@@ -128,11 +132,9 @@ func (p *program) command() *cobra.Command {
 		Use:   "(-id ID [-nm COUNT] | COMMAND) [-c FILE]",
 		Short: "Order operations on a PBFT cluster",
 		Long:  longHelp,
-		Args: func(_ *cobra.Command, args []string) error {
+		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return cli.Misused(fmt.Errorf("unknown command %q, there are submit, sign, get, outcome, receipt, verify, "+
-					"status, dump, backup, key, grant, revoke, grants, member, proposals, approve, withdraw, handover, serve, "+
-					"certs, token, bump-revision, bench and completion", args[0]))
+				return cli.Misused(fmt.Errorf("unknown command %q; the commands are %s", args[0], commandNames(cmd)))
 			}
 			return nil
 		},
@@ -159,8 +161,20 @@ func (p *program) command() *cobra.Command {
 		p.verifyCommand(), p.statusCommand(), p.dumpCommand(), p.backupCommand(),
 		p.keyCommand(), p.grantCommand(), p.revokeCommand(), p.grantsCommand(), p.memberCommand(), p.proposalsCommand(),
 		p.approveCommand(), p.withdrawCommand(), p.handoverCommand(), p.serveCommand(), p.uiCommand(),
-		p.idsCommand(), p.retireCommand(), p.certsCommand(), p.tokenCommand(), p.bumpCommand(), p.benchCommand())
+		p.idsCommand(), p.retireCommand(), p.certsCommand(), p.tokenCommand(), p.bumpCommand(), p.benchCommand(),
+		cli.VersionCommand(programName))
 	return cmd
+}
+
+// commandNames lists the subcommands of cmd for an error message.
+func commandNames(cmd *cobra.Command) string {
+	var names []string
+	for _, sub := range cmd.Commands() {
+		if sub.IsAvailableCommand() {
+			names = append(names, sub.Name())
+		}
+	}
+	return strings.Join(names, ", ")
 }
 
 // Exit codes. The help text lists them.
@@ -204,6 +218,8 @@ func exitCode(ctx context.Context, err error) int {
 		return exitUsage
 	case errors.As(err, new(*pbftclient.RefusedError)):
 		return exitRefused
+	case errors.As(err, new(*pbftclient.RejectedError)):
+		return exitApplication
 	case errors.Is(err, pbftclient.ErrOutcomeUnknown):
 		return exitUnknown
 	case errors.Is(err, pbftclient.ErrExpired):

@@ -10,6 +10,9 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
+// peerPortOffset is the default distance between the public port and the peer port.
+const peerPortOffset = 100
+
 // freeAddr returns an address on 127.0.0.1 whose port and peer port are both free.
 func freeAddr(t *testing.T) string {
 	t.Helper()
@@ -40,10 +43,10 @@ func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
 		r := startSigned(t)
 		r.wants(t, exitOK, "4 replicas vote, 1 of them may be faulty", "member", "list")
 		r.wants(t, exitFailed, "3 replicas would be left", "member", "remove", "1")
-		r.wants(t, exitUsage, "which is no replica", "member", "remove", "4")
+		r.wants(t, exitUsage, "has no replica 4", "member", "remove", "4")
 		r.wants(t, exitFailed, "replica 2 has no next key", "member", "key", "2")
 		r.wants(t, exitUsage, "not one of the values that all replicas agree on", "member", "set", "data_dir=/tmp")
-		r.wants(t, exitUsage, "agreed values: nodes[4].port",
+		r.wants(t, exitUsage, "nodes[4].port is",
 			"member", "add", r.Addr(1), keyFile(t, filepath.Join(t.TempDir(), "x.pem")))
 		r.wants(t, exitFailed, "nothing would change", "member", "set", "max_clients=10000")
 
@@ -65,7 +68,7 @@ func TestMembersChangeWhileTheClusterRuns(t *testing.T) {
 		r.wants(t, exitOK, "5 replicas vote, 1 of them may be faulty", "member", "list")
 
 		next := keyFile(t, r.Keys[1]+".next")
-		r.wants(t, exitOK, "Replica 1 uses its next key now", "member", "key", "1")
+		r.wants(t, exitOK, "Replica 1 now uses its next key", "member", "key", "1")
 		r.wants(t, exitOK, next, "member", "list")
 		if err := os.Rename(r.Keys[1]+".next", r.Keys[1]); err != nil {
 			t.Fatal(err)

@@ -25,19 +25,15 @@ func withShared(file, shared *config.Config) (*config.Config, error) {
 	return next, nil
 }
 
-// printFile prints a configuration file with which a new host can join. The file lists the addresses that the cluster
-// has recorded, rather than the caller's own.
-func (p *program) printFile(c *cluster, shared *config.Config) error {
+// fileForNewHost returns a configuration file with which a new host can join. The file lists the addresses that the
+// cluster has recorded, rather than the caller's own.
+func (c *cluster) fileForNewHost(shared *config.Config) ([]byte, error) {
 	next, err := withShared(c.file, shared)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	next.ClusterState, next.Sealed = config.Existing, nil
-	text, err := next.YAML()
-	if err != nil {
-		return err
-	}
-	return p.print(text)
+	return next.YAML()
 }
 
 // updatedFile returns what the caller's own file should say. Unlike the file for a new host, it
@@ -48,7 +44,7 @@ func (c *cluster) updatedFile(shared, before *config.Config) (*config.Config, er
 		return nil, err
 	}
 	for i, own := range c.file.Nodes[:min(len(c.file.Nodes), len(next.Nodes))] {
-		routes, n := c.known.Routes(i), &next.Nodes[i]
+		routes, n := c.Known.Routes(i), &next.Nodes[i]
 		wasShared := i < len(before.Nodes) && before.Nodes[i].Addr() == own.Addr() && before.Nodes[i].PeerPort == own.PeerPort
 		// If the replica has moved, the caller's own address, such as a tunnel, still leads to the old host.
 		moved := i < len(before.Nodes) && before.Nodes[i].Addr() != n.Addr()

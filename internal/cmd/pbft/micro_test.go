@@ -17,7 +17,7 @@ import (
 var microSizes = map[string]int{"0/0": 11, "4/0": 4096, "0/4": 9}
 
 func TestOnlyAGetOf4KBNeedsAKeyValueStore(t *testing.T) {
-	answers := []statusAnswer{{value: &pbftv1.GetStatusResponse{StateMachine: "log", Quorum: 1}}}
+	answers := []statusAnswer{{Value: &pbftv1.GetStatusResponse{StateMachine: "log", Quorum: 1}}}
 	for kind := range microSizes {
 		err := checkWorkload(workloadOptions(t, kind), answers)
 		if kind != "0/4" && err != nil {

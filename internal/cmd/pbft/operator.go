@@ -1,17 +1,12 @@
 package pbft
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/spf13/cobra"
-
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
@@ -28,56 +23,23 @@ func (c *cluster) ownReplica() int {
 	return slices.IndexFunc(c.cfg.Nodes, func(n config.Node) bool { return n.Key == line })
 }
 
-// withClusterOrOwn is like withCluster, but also supports a replica's own key, which usually has no grant. If the other
-// replicas do not show their status to that key, the command runs with a connection to that replica only.
-func (p *program) withClusterOrOwn(run clusterCommand) func(*cobra.Command, []string) error {
-	return p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-		if err := c.resolve(ctx, askTimeout); err != nil {
-			return err
-		}
-		own := c.ownReplica()
-		if own < 0 || c.unconfirmed == nil && c.seesOthers(ctx, own) {
-			p.warnUnconfirmed(c)
-			return run(ctx, c, args)
-		}
-		for i, conn := range c.conns {
-			if i != own && conn != nil {
-				_ = conn.Close() // Nothing is left to send.
-				c.conns[i] = nil
-			}
-		}
-		c.file = nil // This keeps the command from resolving the members again.
-		return run(ctx, c, args)
-	})
+// restrictToOwn reduces a status to the operator's own replica if the key is a replica's, and the other replicas do not
+// show their status to it. It reports whether it has done so.
+func (c *cluster) restrictToOwn(s *pbftclient.Status) bool {
+	own := c.ownReplica()
+	at := slices.IndexFunc(s.Replicas, func(r pbftclient.ReplicaStatus) bool { return r.Index == own })
+	others := c.voters().Where(func(i int) bool { return i != own && claimOf(s, i) != nil })
+	if at < 0 || s.Unconfirmed == nil && c.voters().Vouch(others) {
+		return false
+	}
+	s.Replicas = s.Replicas[at : at+1]
+	return true
 }
 
-// seesOthers reports whether f+1 replicas other than the operator's own show their status to its key.
-func (c *cluster) seesOthers(ctx context.Context, own int) bool {
-	allowed, err := agree.Ask(ctx, c.voters(), func(ctx context.Context, i int) (bool, error) {
-		if i == own {
-			return false, errors.New("it is the operator's own")
-		}
-		_, err := askOne(ctx, c, i, getStatus)
-		return err == nil, nil
-	}, func(allowed bool) bool { return allowed })
-	return allowed && err == nil
-}
-
-// onlyOwn reports whether withClusterOrOwn has restricted the command to the operator's own replica.
-func (c *cluster) onlyOwn() bool { return c.file == nil && c.ownReplica() >= 0 }
-
-// ownStatus prints the status of the operator's own replica, and fails if that replica does not answer.
-func (p *program) ownStatus(ctx context.Context, c *cluster, show statusView) error {
-	answers := askAll(ctx, c, getStatus)
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
+// checkOwn fails unless the operator's own replica has answered.
+func checkOwn(r *pbftclient.ReplicaStatus) error {
+	if r.Err != nil {
+		return fmt.Errorf("this is the key of replica %d, which did not report its status", r.Index)
 	}
-	out, err := show(answers, nil)
-	if err == nil {
-		err = p.print(out)
-	}
-	if own := c.ownReplica(); answers[own].err != nil {
-		return cmp.Or(err, fmt.Errorf("replica %d, whose key this is, did not give its status", own))
-	}
-	return err
+	return nil
 }

@@ -15,6 +15,7 @@ import (
 
 func (p *program) outcomeCommand() *cobra.Command {
 	var timeout time.Duration
+	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "outcome CLIENT NUMBER",
 		Short: "Tell what became of a request",
@@ -36,14 +37,15 @@ the others as "` + p.names.Self + ` --help" has them.`,
 			}
 			ctx, cancel := c.withTimeout(ctx, timeout)
 			defer cancel()
-			return p.outcome(ctx, c, id, number)
+			return p.outcome(ctx, c, id, number, *asJSON)
 		}),
 	}
 	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "how long to wait for the replicas, `DURATION`")
+	asJSON = cli.JSONFlag(cmd)
 	return cmd
 }
 
-func (p *program) outcome(ctx context.Context, c *cluster, id string, number uint64) error {
+func (p *program) outcome(ctx context.Context, c *cluster, id string, number uint64, asJSON bool) error {
 	s, err := c.session(id)
 	if err != nil {
 		return err
@@ -53,7 +55,13 @@ func (p *program) outcome(ctx context.Context, c *cluster, id string, number uin
 	if err != nil && !expired {
 		return err
 	}
-	if err := p.print(describeOutcome(&o)); err != nil {
+	out := requestJSON{Status: "not_executed", Client: id, Number: &number}
+	if expired {
+		out.Status = "expired"
+	} else if o.Executed {
+		out.Status, out.N, out.resultJSON = "executed", o.N, resultAsJSON(o.Value, o.Gone, o.Digest[:])
+	}
+	if err := p.report(asJSON, out, describeOutcome(&o)); err != nil {
 		return err
 	}
 	switch {

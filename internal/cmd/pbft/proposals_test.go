@@ -219,41 +219,6 @@ func TestProgramsAdministerAClusterWithPublicNames(t *testing.T) {
 	})
 }
 
-func TestADescriptionMentionsEveryValueThatDiffers(t *testing.T) {
-	key := func(i int) string {
-		return crypto.FormatPublicKey(crypto.DevelopmentSigner(crypto.ClusterID{1}, i).Public())
-	}
-	text := fmt.Sprintf("client_auth: signature\nadmin_quorum: 2\napp_version: 1\nadmins: [%s, %s, %s]\nnodes:\n",
-		key(7), key(8), key(9))
-	for i := range 4 {
-		text += fmt.Sprintf("- {host: h%d, port: 30000, key: %s}\n", i, key(i))
-	}
-	from, err := config.Parse("pbft.yaml", []byte(text))
-	if err != nil {
-		t.Fatal(err)
-	}
-	checked := 0
-	for i, v := range from.Shared() {
-		for _, other := range []string{"3", "64", "4096", "8 KiB", "512 KiB", "512 MiB", "elsewhere", key(20)} {
-			values := from.Shared()
-			values[i].Value = other
-			to, err := config.ParseShared(from.ClusterID, config.EncodeValues(values))
-			if err != nil || other == v.Value || v.Name == "replicas" {
-				continue
-			}
-			if checked++; !strings.Contains(strings.Join(describeChange(from, to), "\n"), other) {
-				t.Errorf("%s=%s is described as %q", v.Name, other, describeChange(from, to))
-			}
-		}
-	}
-	if checked < len(from.Shared()) {
-		t.Errorf("only %d changes were valid", checked)
-	}
-	if got := quoteName("\u0430lice\n"); got != `"`+"\u0430"+`lice\n" ("\u0430lice\n")` {
-		t.Errorf("a name that imitates another is shown as %s", got)
-	}
-}
-
 // A pretender is a fake replica that claims to run a release that supports neither versions nor changes of members.
 type pretender struct {
 	pbftv1.UnimplementedAdminServiceServer

@@ -2,6 +2,7 @@ package pbft
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/wire"
@@ -43,6 +45,7 @@ a receipt, 7 not executed so far; the others as "` + p.names.Self + ` --help" ha
 		}),
 	}
 	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "how long to wait for the replicas, `DURATION`")
+	cli.AlwaysJSON(cmd)
 	return cmd
 }
 
@@ -82,11 +85,11 @@ func (p *program) receipt(ctx context.Context, c *cluster, client string, number
 	if err != nil {
 		return err
 	}
-	return p.print(cli.ForOutput(p.stdout, append(text, '\n')))
+	return cli.WriteJSON(p.stdout, json.RawMessage(text))
 }
 
 // hasOtherKeys reports whether the replicas' keys have changed since the file was written.
 func (c *cluster) hasOtherKeys(ctx context.Context) bool {
-	own := c.known.Anchor().Keys
-	return c.resolve(ctx, askTimeout) == nil && !slices.EqualFunc(own, c.known.Anchor().Keys, slices.Equal)
+	own := c.Known.Anchor().Keys
+	return c.Resolve(ctx, clusterview.AskTimeout) == nil && !slices.EqualFunc(own, c.Known.Anchor().Keys, slices.Equal)
 }

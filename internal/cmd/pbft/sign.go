@@ -32,6 +32,7 @@ replica that answers; submit believes f+1.`,
 		RunE:    p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.sign(ctx, c, &o, args) }),
 	}
 	o.define(cmd.Flags())
+	cli.AlwaysJSON(cmd)
 	return cmd
 }
 

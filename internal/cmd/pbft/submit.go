@@ -28,6 +28,7 @@ type submitOptions struct {
 	number      uint64
 	numberGiven bool
 	read        bool
+	json        *bool
 	timeout     time.Duration
 }
 
@@ -59,6 +60,7 @@ result begins with ERROR; the others as "` + p.names.Self + ` --help" has them.`
 		}),
 	}
 	o.define(cmd.Flags())
+	o.json = cli.JSONFlag(cmd)
 	cmd.Flags().BoolVar(&o.read, "read", false, "OP changes nothing: answer it without ordering, if the replicas agree")
 	return cmd
 }
@@ -96,6 +98,11 @@ func checkTimeout(d time.Duration) error {
 
 func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op []byte) error {
 	client, r, err := o.order(ctx, c, op)
+	if *o.json {
+		if err := p.printSubmitted(client, o.read, &r, err); err != nil {
+			return err
+		}
+	}
 	if errors.As(err, new(*pbftclient.RefusedError)) && c.key != nil && request.NameOf(client) != request.AdminClient &&
 		slices.Contains(c.cfg.Admins, c.publicKey()) {
 		return fmt.Errorf("%w\nthis is an administrator's key, which needs no grant with --client %s",
@@ -108,16 +115,39 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 		return fmt.Errorf("request %d of client %q was executed as part of batch %d, but its result is not kept any more",
 			r.Number, client, r.N)
 	}
-	if err := p.printResult(r.Value); err != nil {
-		return err
+	if !*o.json {
+		if err := p.printResult(r.Value); err != nil {
+			return err
+		}
 	}
 	if isError(op, r.Value) {
-		if !cli.IsTerminal(p.stdout) && !bytes.HasSuffix(r.Value, []byte("\n")) && sameFile(p.stdout, p.stderr) {
+		if !*o.json && !cli.IsTerminal(p.stdout) && !bytes.HasSuffix(r.Value, []byte("\n")) && sameFile(p.stdout, p.stderr) {
 			fmt.Fprintln(p.stderr) // Otherwise the message would continue the result's line.
 		}
 		return coded{errors.New("the operation was executed, and the application answered with an error"), exitApplication}
 	}
 	return nil
+}
+
+// printSubmitted prints the outcome of a submission as JSON. It prints nothing if the request was certainly not
+// executed.
+func (p *program) printSubmitted(client string, read bool, r *pbftclient.Result, err error) error {
+	out := requestJSON{Client: client}
+	var unknown *pbftclient.UnknownError
+	switch {
+	case errors.As(err, &unknown):
+		out.Status, out.Client, out.Number = "unknown", unknown.Client, &unknown.Number
+	case errors.Is(err, pbftclient.ErrExpired):
+		out.Status = "expired"
+	case err != nil:
+		return nil
+	case read:
+		out.Status, out.resultJSON = "read", resultAsJSON(r.Value, r.Gone, r.Digest[:])
+	default:
+		out.Status, out.Number, out.N = "executed", &r.Number, r.N
+		out.resultJSON = resultAsJSON(r.Value, r.Gone, r.Digest[:])
+	}
+	return cli.WriteJSON(p.stdout, out)
 }
 
 // order submits the operation with the given number, or with a free one. It also returns
@@ -211,12 +241,4 @@ func sameFile(a, b io.Writer) bool {
 		return info
 	}
 	return os.SameFile(stat(a), stat(b))
-}
-
-// print writes to standard output.
-func (p *program) print(b []byte) error {
-	if _, err := p.stdout.Write(b); err != nil {
-		return fmt.Errorf("standard output: %w", err)
-	}
-	return nil
 }

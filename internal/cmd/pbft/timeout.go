@@ -9,15 +9,10 @@ import (
 	"github.com/pbft-go/pbft/internal/clusterview"
 )
 
-// The commands' own timeouts say how long a replica may take to do its work. The time that messages spend in transit is
-// added to them, so that they suit any network latency.
-const (
-	// askTrips is the number of round trips for connecting and asking one question, with one to spare.
-	askTrips = 5
-
-	// orderTrips is the corresponding number for connecting, confirming the members and ordering a request.
-	orderTrips = 10
-)
+// orderTrips is the number of round trips for connecting, confirming the members and ordering a request, with some to
+// spare. The commands' own timeouts say how long a replica may take to do its work. The time that messages spend in
+// transit is added to them, so that they suit any network latency.
+const orderTrips = 10
 
 // withTimeout returns a context that expires after timeout. Time for network round trips is added, unless the user has
 // set --timeout explicitly.

@@ -12,12 +12,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/identity"
 )
 
 func (p *program) tokenCommand() *cobra.Command {
 	var valid time.Duration
+	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "token REPLICA",
 		Short: "Print a short-lived proof of this client's key for one replica",
@@ -33,14 +35,22 @@ Until it expires, whoever has the token can read at that replica whatever the ke
 read. Other replicas refuse it, and it signs no request.`,
 		Args: cli.Args(1, 1, "one replica, by index or address"),
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
-			return p.token(ctx, c, args[0], valid)
+			return p.token(ctx, c, args[0], valid, *asJSON)
 		}),
 	}
 	cmd.Flags().DurationVar(&valid, "valid", 10*time.Minute, "how long the token is valid, a `DURATION` of at most 1h")
+	asJSON = cli.JSONFlag(cmd)
 	return cmd
 }
 
-func (p *program) token(ctx context.Context, c *cluster, replica string, valid time.Duration) error {
+// tokenJSON is the output of token --json.
+type tokenJSON struct {
+	Token   string    `json:"token"`
+	Replica int       `json:"replica"`
+	Expires time.Time `json:"expires"`
+}
+
+func (p *program) token(ctx context.Context, c *cluster, replica string, valid time.Duration, asJSON bool) error {
 	if c.key == nil {
 		return cli.Misused(errors.New("this cluster needs no tokens, because its clients have no keys; if they do, " +
 			"name its configuration by -c"))
@@ -48,7 +58,7 @@ func (p *program) token(ctx context.Context, c *cluster, replica string, valid t
 	if valid < time.Second || valid > identity.MaxTokenLife {
 		return cli.Misused(fmt.Errorf("--valid must be between 1s and 1h, got %v", valid))
 	}
-	if err := c.resolve(ctx, askTimeout); err != nil {
+	if err := c.Resolve(ctx, clusterview.AskTimeout); err != nil {
 		return err
 	}
 	if c.ownReplica() < 0 { // An operator does not need a quorum to know their own replica's key.
@@ -58,11 +68,13 @@ func (p *program) token(ctx context.Context, c *cluster, replica string, valid t
 	if err != nil {
 		return err
 	}
-	key, err := crypto.ParsePublicKey(c.known.Endpoint(i).Key)
+	key, err := crypto.ParsePublicKey(c.Known.Endpoint(i).Key)
 	if err != nil {
 		return err
 	}
-	return p.print([]byte(identity.MakeToken(c.key, c.cfg.ClusterID, key, time.Now().Add(valid)) + "\n"))
+	expires := time.Now().Add(valid)
+	token := identity.MakeToken(c.key, c.cfg.ClusterID, key, expires)
+	return p.report(asJSON, tokenJSON{token, i, expires.UTC().Truncate(time.Second)}, []byte(token+"\n"))
 }
 
 // indexOf returns the index of the replica that the user has named by index, address, host or URL.
@@ -74,7 +86,7 @@ func (c *cluster) indexOf(replica string) (int, error) {
 	meant := func(a string) bool { return a == addr || strings.HasPrefix(a, addr+":") }
 	var found []int
 	for i := range c.addrs {
-		if slices.ContainsFunc(c.known.Endpoint(i).Addrs, meant) {
+		if slices.ContainsFunc(c.Known.Endpoint(i).Addrs, meant) {
 			found = append(found, i)
 		}
 	}

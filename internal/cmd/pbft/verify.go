@@ -22,7 +22,8 @@ import (
 )
 
 func (p *program) verifyCommand() *cobra.Command {
-	return &cobra.Command{
+	var asJSON *bool
+	cmd := &cobra.Command{
 		Use:   "verify FILE",
 		Short: "Check a receipt, without the cluster",
 		Long: `verify checks a receipt against the replicas' keys in the configuration, and prints
@@ -54,11 +55,36 @@ no keys.`,
 			}
 			signers, err := pbftclient.VerifyReceipt(cfg, r)
 			if err != nil {
-				return fmt.Errorf("%s is not valid: %w%s", args[0], err, p.hintAtOtherKeys(cfg, r))
+				return p.reportInvalid(*asJSON, fmt.Errorf("%s is not valid: %w%s", args[0], err, p.hintAtOtherKeys(cfg, r)))
 			}
 			p.warnOfNewcomers(cfg, len(signers))
-			return p.print(describeReceipt(r, signers))
+			return p.report(*asJSON, receiptAsJSON(r, signers), describeReceipt(r, signers))
 		},
+	}
+	asJSON = cli.JSONFlag(cmd)
+	return cmd
+}
+
+// receiptJSON is the output of verify --json for a valid receipt.
+type receiptJSON struct {
+	Valid     bool    `json:"valid"`
+	Signers   []int   `json:"signers"`
+	Client    string  `json:"client"`
+	Number    uint64  `json:"number"`
+	N         uint64  `json:"n"`
+	Epoch     uint64  `json:"epoch"`
+	Kind      string  `json:"kind"`
+	Operation *string `json:"operation,omitempty"`
+	Base64    string  `json:"operation_base64"`
+	resultJSON
+}
+
+func receiptAsJSON(r *pbftv1.Receipt, signers []int) receiptJSON {
+	return receiptJSON{
+		true, signers, r.GetClient(), r.GetNumber(), r.GetN(), r.GetEpoch(),
+		strings.ToLower(strings.TrimPrefix(r.GetKind().String(), "REQUEST_KIND_")),
+		cli.Text(r.GetOp()), base64.StdEncoding.EncodeToString(r.GetOp()),
+		resultAsJSON(r.GetResult(), r.GetTombstone() != nil, r.GetTombstone().GetDigest()),
 	}
 }
 

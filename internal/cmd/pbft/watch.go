@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 )
@@ -15,37 +16,37 @@ const clearScreen = "\x1b[H\x1b[2J"
 // watchStatus prints the status immediately and then after each tick, until ctx ends. It carries on if replicas do not
 // answer, since the table shows that.
 func (p *program) watchStatus(ctx context.Context, c *cluster, ticks <-chan time.Time, show statusView) error {
-	var before []statusAnswer
+	client, err := c.admin()
+	if err != nil {
+		return err
+	}
+	var before *pbftclient.Status
 	for {
-		answers := askAll(ctx, c, getStatus)
+		s, err := client.Status(ctx)
 		if ctx.Err() != nil {
 			return nil
-		}
-		out, err := show(answers, before)
-		if err == nil {
-			if cli.IsTerminal(p.stdout) {
-				out = append([]byte(clearScreen), out...)
-			}
-			err = p.print(out)
 		}
 		if err != nil {
 			return err
 		}
-		before = answers
+		if !c.restrictToOwn(s) && (before == nil || before.Unconfirmed == nil) {
+			p.warnUnconfirmed(c)
+		}
+		out, err := show(s, before)
+		if err != nil {
+			return err
+		}
+		if cli.IsTerminal(p.stdout) {
+			out = append([]byte(clearScreen), out...)
+		}
+		if err := p.print(out); err != nil {
+			return err
+		}
+		before = s
 		select {
 		case <-ticks:
 		case <-ctx.Done():
 			return nil
-		}
-		if !c.canChange() {
-			continue
-		}
-		confirmed := c.unconfirmed == nil
-		if err := c.resolve(ctx, time.Second); err != nil && ctx.Err() == nil {
-			return err
-		}
-		if confirmed {
-			p.warnUnconfirmed(c)
 		}
 	}
 }

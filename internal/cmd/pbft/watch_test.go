@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testport"
 )
@@ -37,7 +38,8 @@ func TestStatusTellsHowFarAReplicaThatFetchesAStateIs(t *testing.T) {
 	}
 	s := said(128, 400, 0, 2e6, 100)
 	s.StatusReason = "it is late"
-	if got := statusRemark(&cluster{}, 0, s, nil); got != "it is late; fetches the state at 128: 0 %, 2.0 MB" {
+	whole := &pbftclient.Status{Replicas: []pbftclient.ReplicaStatus{{Claim: s}}}
+	if got := statusRemark(whole, nil, 0); got != "it is late; fetches the state at 128: 0 %, 2.0 MB" {
 		t.Errorf("remark %q", got)
 	}
 }
@@ -61,9 +63,9 @@ func TestWatchRepeatsTheTableUntilItIsInterrupted(t *testing.T) {
 			interrupt()
 		}()
 		var withLast []bool
-		err = b.watchStatus(ctx, c, ticks, func(answers, before []statusAnswer) ([]byte, error) {
+		err = b.watchStatus(ctx, c, ticks, func(s, before *pbftclient.Status) ([]byte, error) {
 			withLast = append(withLast, before != nil)
-			return statusTable(c, answers, before), nil
+			return statusTable(s, before), nil
 		})
 		if tables := strings.Count(b.stdout.String(), "INDEX"); err != nil || tables < 2 || withLast[0] || !withLast[1] {
 			t.Errorf("%d tables, error %v", tables, err)

@@ -56,6 +56,9 @@ func (p *program) compare(dirs []string, runs int) error {
 	}
 	app, missing := p.apps.Find(name)
 	c, err := replica.Compare(replica.CompareOptions{Dirs: dirs, New: app.New, Runs: runs})
+	if err == nil {
+		err = p.emitComparison(c)
+	}
 	switch {
 	case err != nil:
 		return err

@@ -90,5 +90,5 @@ func (p *program) printConfig(file string) error {
 		fmt.Fprintf(&b, "# refused without --insecure: %v\n", err)
 	}
 	_, err = fmt.Fprintf(p.stdout, "%s%s", &b, out)
-	return err
+	return cmp.Or(err, p.emitConfig(cfg, out))
 }

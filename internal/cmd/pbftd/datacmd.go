@@ -27,13 +27,13 @@ Exit codes: 0 the data is intact, 1 it is damaged or in use.`,
 				return fmt.Errorf("%s is a backup, not a data directory: check it with \"%s backup verify\"",
 					args[0], p.names.Other)
 			}
-			return replica.Check(args[0], p.stdout)
+			return p.check(args[0])
 		},
 	}
 }
 
 func (p *program) dumpCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "dump DIR",
 		Short: "Print the history in a data directory, as one line of JSON",
 		Long: `dump prints all executed requests in the data directory of a stopped replica, in
@@ -49,11 +49,14 @@ error. It changes nothing.`,
 			return err
 		},
 	}
+	cli.AlwaysJSON(cmd)
+	return cmd
 }
 
 func (p *program) sealCommand() *cobra.Command {
 	var o options
 	var replay, borrowed bool
+	var dryRun *bool
 	cmd := &cobra.Command{
 		Use:   "seal DIR -i INDEX -c FILE",
 		Short: "Carry a stopped replica's data over into the next epoch",
@@ -81,17 +84,20 @@ batches that are dropped, and the settings that differ from the cluster's.`,
 			if _, err := o.indices(len(cfg.Nodes)); err != nil {
 				return err
 			}
-			s, err := replica.Seal(replica.SealOptions{
+			seal := replica.Seal
+			if *dryRun {
+				seal = replica.RehearseSeal
+			}
+			s, err := seal(replica.SealOptions{
 				Dir: args[0], Config: cfg, Index: o.Index, KeyFile: o.of(cfg, o.Index).KeyFile,
 				StateMachine: p.appOrStandIn(cfg.StateMachine), Replay: replay, Borrowed: borrowed,
 			})
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(p.stderr, "sealed at %d %s in %s\n", s.N, s.State.Hex(), s.Dir)
+			p.printState("sealed", s, *dryRun)
 			p.reportSeal(s)
-			fmt.Fprintf(p.stdout, "  - %s\n", s.Vote)
-			return nil
+			return p.emitSealed(s, *dryRun)
 		},
 	}
 	fs := cmd.Flags()
@@ -100,6 +106,7 @@ batches that are dropped, and the settings that differ from the cluster's.`,
 	fs.StringVar(&o.KeyFile, "key", "",
 		"`FILE` with the replica's private key in that epoch (default: replica-INDEX.pem beside the configuration)")
 	o.host.defineDataDir(fs)
+	dryRun = cli.DryRunFlag(cmd)
 	fs.BoolVar(&replay, "replay", false,
 		"execute the batches after the last stable checkpoint again, even if an orderly stop saved them")
 	fs.BoolVar(&borrowed, "borrowed", false, "DIR holds the data of another replica, which you trust")

@@ -1,6 +1,7 @@
 package pbftd
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -69,7 +70,7 @@ func (p *program) describe(dir, addr string, peerPort int) error {
 		return err
 	}
 	_, err = p.stdout.Write(d.Text())
-	return err
+	return cmp.Or(err, p.emitDescription(d))
 }
 
 type keyMaker func(file string) (ed25519.PrivateKey, error)

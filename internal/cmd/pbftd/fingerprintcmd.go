@@ -2,6 +2,7 @@ package pbftd
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -176,7 +177,7 @@ func (p *program) printFingerprint(file string, c *config.Config, own ownKeys) e
 		p.names.Notef(p.stderr, "warning: %s", warning)
 	}
 	_, err = p.stdout.Write(b.Bytes())
-	return err
+	return cmp.Or(err, p.emitFingerprint(file, c, own))
 }
 
 // startLine returns the command that starts this organisation's replica.

@@ -109,7 +109,7 @@ func (p *program) initCluster(dir string, hosts []string, app apps.App) error {
 		return err
 	}
 	p.printMade(dir, nodes, soleAdmin, hosts != nil, app.Name)
-	return nil
+	return p.emitCluster(file)
 }
 
 // makeKeys creates the private keys and certificates of all replicas next to the configuration file, and stores the

@@ -27,7 +27,8 @@ key there. Keep the file on the replica's host; the printed line is not secret.`
 		Args: cli.Args(1, 1, "one file"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			key, err := identity.ReadKey(args[0])
-			if errors.Is(err, fs.ErrNotExist) {
+			created := errors.Is(err, fs.ErrNotExist)
+			if created {
 				key, err = identity.MakeReplicaKey(args[0])
 				if err == nil {
 					fmt.Fprintf(p.stderr, "%s: made %s: keep it on this host, and back it up where nobody else can read it\n",
@@ -37,8 +38,9 @@ key there. Keep the file on the replica's host; the printed line is not secret.`
 			if err != nil {
 				return err
 			}
-			fmt.Fprintln(p.stdout, crypto.FormatPublicKey(key.Public().(ed25519.PublicKey)))
-			return nil
+			public := crypto.FormatPublicKey(key.Public().(ed25519.PublicKey))
+			fmt.Fprintln(p.stdout, public)
+			return p.emit(cli.KeyJSON{Key: public, File: args[0], Created: created})
 		},
 	}
 }

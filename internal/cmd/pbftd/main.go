@@ -51,6 +51,7 @@ type program struct {
 	extra          []*cobra.Command // extra holds the commands that only pbftd itself has.
 	stdin          io.Reader
 	stdout, stderr io.Writer
+	json           io.Writer               // json is standard output while a command runs with --json, and otherwise nil.
 	signals        func() <-chan os.Signal // signals starts catching the signals that a replica handles.
 	exit           func(code int)          // exit ends the process at once, without a graceful stop.
 	start          func(replica.Options) (runner, error)
@@ -145,9 +146,10 @@ func (p *program) command() *cobra.Command {
 	}
 	p.names.Root(cmd, p.title, examples)
 	o.define(cmd.Flags())
-	cmd.AddCommand(p.initCommand(), p.describeCommand(), p.assembleCommand(), p.fingerprintCommand(),
-		p.keyCommand(), p.configCommand(), p.checkCommand(), p.compareCommand(), p.dumpCommand(),
-		p.sealCommand(), p.restoreCommand())
+	cmd.AddCommand(p.reporting(p.initCommand(), p.describeCommand(), p.assembleCommand(), p.fingerprintCommand(),
+		p.keyCommand(), p.configCommand(), p.checkCommand(), p.compareCommand(),
+		p.sealCommand(), p.restoreCommand())...)
+	cmd.AddCommand(p.dumpCommand(), cli.VersionCommand(p.title))
 	cmd.AddCommand(p.extra...)
 	return cmd
 }

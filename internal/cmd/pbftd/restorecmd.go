@@ -28,6 +28,7 @@ type restoration struct {
 	file    string
 	from    string
 	hosts   []string
+	dryRun  *bool
 }
 
 func (p *program) restoreCommand() *cobra.Command {
@@ -73,10 +74,14 @@ Finally, list the votes that this prints under "sealed" in every copy of NEW.`,
 				if one {
 					return p.restoreReplica(r, b)
 				}
+				if *r.dryRun {
+					return p.rehearseCluster(r, b, args[1])
+				}
 				return p.restoreCluster(r, b, args[1])
 			})
 		},
 	}
+	r.dryRun = cli.DryRunFlag(cmd)
 	fs := cmd.Flags()
 	fs.StringVar(&r.from, "from", "", "configuration `OLD` of the cluster that was backed up")
 	fs.StringSliceVar(&r.hosts, "hosts", nil, "one `HOST[:PORT],…` for each replica (default: all on this machine)")
@@ -130,8 +135,12 @@ func (p *program) warnAll(warnings []string) {
 }
 
 // restore creates the data directories of the replicas in keys, which maps their indices to their key files.
-func (b *openBackup) restore(next *config.Config, keys map[int]string) (*replica.Restored, error) {
-	done, err := replica.Restore(replica.RestoreOptions{Backup: b.whole, From: b.from, Config: next, KeyFiles: keys})
+func (b *openBackup) restore(next *config.Config, keys map[int]string, dryRun bool) (*replica.Restored, error) {
+	restore := replica.Restore
+	if dryRun {
+		restore = replica.RehearseRestore
+	}
+	done, err := restore(replica.RestoreOptions{Backup: b.whole, From: b.from, Config: next, KeyFiles: keys})
 	if err != nil {
 		return nil, b.explain(err)
 	}
@@ -155,19 +164,18 @@ func (p *program) restoreReplica(r *restoration, b *openBackup) error {
 	if _, err := r.indices(len(next.Nodes)); err != nil {
 		return err
 	}
-	done, err := b.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile})
+	done, err := b.restore(next, map[int]string{r.Index: r.of(next, r.Index).KeyFile}, *r.dryRun)
 	if err != nil {
 		return err
 	}
 	s := done.Replicas[0]
 	fmt.Fprintf(p.stderr, "%s\nThe backup has these settings:\n%s", done.Backup, b.head.Header.DescribeSettings())
 	p.warnAll(done.Differences)
-	if len(done.Differences) > 0 {
+	if len(done.Differences) > 0 && !*r.dryRun {
 		fmt.Fprintf(p.stderr, "If that is not intended, correct %s, delete %s, and restore again.\n", r.config, s.Dir)
 	}
-	fmt.Fprintf(p.stderr, "restored at %d %s in %s\n", s.N, s.State.Hex(), s.Dir)
-	fmt.Fprintf(p.stdout, "  - %s\n", s.Vote)
-	return nil
+	p.printState("restored", s, *r.dryRun)
+	return p.emitRestored(r, b, done, nil)
 }
 
 // restoreCluster creates all the files of a new cluster in dir.
@@ -205,7 +213,7 @@ func (p *program) restoreCluster(r *restoration, b *openBackup, dir string) erro
 		fmt.Fprintf(p.stdout, "\nAlso give each host its own subdirectory of %s, such as data/0 for replica 0.\n",
 			escape.ShellWord(filepath.Join(dir, dataName)))
 	}
-	return nil
+	return p.emitRestored(r, b, done, new(clusterAsJSON(filepath.Join(dir, defaultConfig), next)))
 }
 
 // warnOfOneParty tells whoever restores a cluster of several organisations that it now depends on one of them.
@@ -270,7 +278,7 @@ func (r *restoration) fillCluster(
 	for i := range next.Nodes {
 		keys[i] = keyFile(file, i)
 	}
-	done, err = b.restore(next, keys)
+	done, err = b.restore(next, keys, false)
 	if err != nil {
 		return nil, nil, err
 	}

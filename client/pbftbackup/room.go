@@ -1,4 +1,4 @@
-package pbft
+package pbftbackup
 
 import (
 	"math"
@@ -8,21 +8,21 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A backupRoom is the number of bytes and of clients that the rest of a backup may still contain. The pieces of a
+// A room is the number of bytes and of clients that the rest of a backup may still contain. The pieces of a
 // backup can be verified only once all of them have arrived, so without a limit a faulty replica could fill the disk.
-type backupRoom struct{ bytes, clients int }
+type room struct{ bytes, clients int }
 
 // roomOf returns the limits in a verified header.
-func roomOf(h *backup.Header) *backupRoom {
+func roomOf(h *backup.Header) *room {
 	limits, err := config.ParseShared(h.Cluster, config.EncodeValues(h.Agreed))
 	if err != nil { // The header comes from a release with different settings.
-		return &backupRoom{math.MaxInt, math.MaxInt}
+		return &room{math.MaxInt, math.MaxInt}
 	}
-	return &backupRoom{limits.MaxStateBytes, limits.MaxClients}
+	return &room{limits.MaxStateBytes, limits.MaxClients}
 }
 
 // take counts a piece, and reports whether it fits.
-func (r *backupRoom) take(kind message.Component, size int) bool {
+func (r *room) take(kind message.Component, size int) bool {
 	switch kind {
 	case message.Application:
 		r.bytes -= size

@@ -1,4 +1,4 @@
-package pbft
+package pbftclient
 
 import (
 	"cmp"
@@ -7,44 +7,45 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
 // This file describes proposals in words. Administrators base their decisions on these descriptions, and the author of
 // a proposal may be hostile, so a description must mention everything that the proposal would change.
 
-// describeGrant describes a grant or a revocation. now is the name's current grant, or nil if it has none.
-func describeGrant(g *pbftclient.Grant, now *pbftv1.Grant) []string {
+// unknownGrant completes the description of a grant if the name's current grant could not be found out.
+const unknownGrant = "replace the name's current grant, if it has one: the replicas have not confirmed that"
+
+// describeGrant describes a grant or a revocation. now is the name's current grant, or zero if it has none.
+func describeGrant(g *Grant, now GrantInfo) []string {
 	key := crypto.FormatPublicKey(g.Key[:])
 	lines := []string{"revoke all rights of " + quoteName(g.Name)}
 	if g.Rights != 0 {
 		lines[0] = fmt.Sprintf("grant %s the rights %s and %d client ids, with the key %s",
 			quoteName(g.Name), g.Rights, g.IDs, key)
 	}
-	if g.Rights&pbftclient.RightAdmin != 0 {
+	if g.Rights&RightAdmin != 0 {
 		lines = append(lines, fmt.Sprintf("let it grant submit and read to names of its own, "+
 			"with up to %d further client ids", g.IDs))
-		if now != nil {
+		if now.Name != "" {
 			lines = append(lines, "let it act as any client that this name has granted before")
 		}
 	}
 	switch {
-	case now == nil || g.Rights == 0:
-	case now.GetKey() == "":
+	case now.Name == "" || g.Rights == 0:
+	case now.Key == "":
 		lines = append(lines, "reuse a name that was revoked: the holder of the key could act as that client")
-	case now.GetKey() != key:
+	case now.Key != key:
 		lines = append(lines, fmt.Sprintf("replace the name's present key %s: "+
-			"the holder of the new one could act as that client", now.GetKey()))
+			"the holder of the new one could act as that client", now.Key))
 	default:
 		lines = append(lines, fmt.Sprintf("replace its present rights %s and %d client ids",
-			strings.Join(now.GetRights(), ","), now.GetClientIds()))
+			now.Rights, now.IDs))
 	}
-	if manager := now.GetManager(); manager != "" {
-		lines = append(lines, "take the name away from "+quoteName(manager)+", which has managed it so far")
+	if now.Manager != "" {
+		lines = append(lines, "take the name away from "+quoteName(now.Manager)+", which has managed it so far")
 	}
 	return lines
 }

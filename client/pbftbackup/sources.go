@@ -1,4 +1,4 @@
-package pbft
+package pbftbackup
 
 import (
 	"cmp"
@@ -11,8 +11,10 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
 )
 
 const (
@@ -30,7 +32,9 @@ const (
 )
 
 // withoutQuorum says what to do if a cluster cannot make a checkpoint.
-const withoutQuorum = `If the replicas cannot be brought back, "pbftd seal" recovers the cluster from the data that is left, and loses nothing: see docs/recovery.md. "pbft backup --stable" needs only one replica, but may lack the newest requests`
+const withoutQuorum = `If the replicas cannot be brought back, "pbftd seal" recovers the cluster from the data that ` +
+	`is left, and loses nothing: see docs/recovery.md. "pbft backup --stable" needs only one replica, but may lack the ` +
+	`newest requests`
 
 // A source is a replica to ask for a backup, together with the lowest sequence number that is acceptable for its state.
 type source struct {
@@ -49,44 +53,41 @@ type sources struct {
 }
 
 // prepared is a replica's answer to PrepareBackup.
-type prepared = answer[*pbftv1.PrepareBackupResponse]
+type prepared = clusterview.Answer[*pbftv1.PrepareBackupResponse]
 
 // prepare returns a query that asks a replica to work towards the checkpoint at n, or towards the next one if n is 0.
-func prepare(n uint64) query[*pbftv1.PrepareBackupResponse] {
+func prepare(n uint64) clusterview.Query[*pbftv1.PrepareBackupResponse] {
 	return func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.PrepareBackupResponse, error) {
 		return pbftv1.NewBackupServiceClient(g).PrepareBackup(ctx, &pbftv1.PrepareBackupRequest{N: n})
 	}
 }
 
-func askProgress(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.GetStatusResponse, error) {
-	return pbftv1.NewAdminServiceClient(g).GetStatus(ctx, &pbftv1.GetStatusRequest{})
-}
-
 // prepareAll asks all replicas for the next checkpoint. It fails if they refuse this client, since
 // waiting for a quorum or recovering the cluster would not help then.
-func (c *cluster) prepareAll(ctx context.Context) ([]prepared, error) {
-	answers := askAll(ctx, c, prepare(0))
+func (j *job) prepareAll(ctx context.Context) ([]prepared, error) {
+	answers := clusterview.AskAll(ctx, j.View, prepare(0))
 	var refusals agree.Tally[string]
 	for i, a := range answers {
-		if errors.As(a.err, &deniedError{}) {
-			refusals.Add(i, a.err.Error())
+		if errors.Is(a.Err, clusterview.ErrDenied) {
+			refusals.Add(i, a.Err.Error())
 		}
 	}
-	served := slices.ContainsFunc(answers, func(a prepared) bool { return a.err == nil })
-	if voters := c.voters(); voters.Decide(refusals.Heard()) || voters.Vouch(refusals.Heard()) && !served {
-		return nil, errors.New(agree.Explain(&refusals, voters))
+	served := slices.ContainsFunc(answers, func(a prepared) bool { return a.Err == nil })
+	if voters := j.Voters(); voters.Decide(refusals.Heard()) || voters.Vouch(refusals.Heard()) && !served {
+		return nil, refusal(agree.Explain(&refusals, voters))
 	}
 	return answers, nil
 }
 
 // askAnswering sends a query only to the replicas that answered before, so that an unresponsive replica costs one
 // timeout rather than one per query. The other replicas keep their earlier errors.
-func askAnswering[T any](ctx context.Context, c *cluster, before []prepared, ask query[T]) []answer[T] {
-	answers := make([]answer[T], len(before))
+func askAnswering[T any](ctx context.Context, v *clusterview.View, before []prepared, ask clusterview.Query[T]) []clusterview.Answer[T] {
+	answers := make([]clusterview.Answer[T], len(before))
 	var wg sync.WaitGroup
 	for i := range answers {
-		if answers[i].err = before[i].err; answers[i].err == nil {
-			wg.Go(func() { answers[i].value, answers[i].err = askOne(ctx, c, i, ask) })
+		answers[i].Err = before[i].Err
+		if answers[i].Err == nil {
+			wg.Go(func() { answers[i].Value, answers[i].Err = clusterview.AskOne(ctx, v, i, ask) })
 		}
 	}
 	wg.Wait()
@@ -94,64 +95,66 @@ func askAnswering[T any](ctx context.Context, c *cluster, before []prepared, ask
 }
 
 // stableStates returns the replicas that have a stable checkpoint, the newest first.
-func (c *cluster) stableStates(ctx context.Context) (at sources, err error) {
-	answers, err := c.prepareAll(ctx)
+func (j *job) stableStates(ctx context.Context) (at sources, err error) {
+	answers, err := j.prepareAll(ctx)
 	if err != nil {
 		return at, err
 	}
 	var errs []error
 	for i, a := range answers {
 		switch {
-		case c.addrs[i] == "":
-		case a.err != nil:
-			errs = append(errs, fmt.Errorf("replica %d at %s: %w", i, c.addrs[i], a.err))
+		case j.Addrs[i] == "":
+		case a.Err != nil:
+			errs = append(errs, fmt.Errorf("replica %d at %s: %w", i, j.Addrs[i], a.Err))
 		// Hold the replica to the number that it claims. Otherwise it could claim a high one in order to be asked first, and
 		// then send an old state.
-		case a.value.GetStable() > 0:
-			at.replicas = append(at.replicas, source{i, a.value.GetStable()})
+		case a.Value.GetStable() > 0:
+			at.replicas = append(at.replicas, source{i, a.Value.GetStable()})
 		}
 	}
 	if len(at.replicas) == 0 {
 		return at, errors.Join(append(errs,
-			errors.New(`no replica that answers has a stable checkpoint; "pbftd seal" recovers a cluster from its data directories: see docs/recovery.md`))...)
+			errors.New(`no replica that answers has a stable checkpoint; `+
+				`"pbftd seal" recovers a cluster from its data directories: see docs/recovery.md`))...)
 	}
 	slices.SortStableFunc(at.replicas, func(a, b source) int { return cmp.Compare(b.n, a.n) })
-	statuses := askAnswering(ctx, c, answers, askProgress)
+	statuses := askAnswering(ctx, j.View, answers, clusterview.GetStatus)
 	progress := func(i int) (uint64, bool) {
 		s := statuses[i]
-		return max(s.value.GetLastExecuted(), s.value.GetLastCommitted()), s.err == nil
+		return max(s.Value.GetLastExecuted(), s.Value.GetLastCommitted()), s.Err == nil
 	}
 	// If no quorum has answered, the highest claim is the only evidence available.
 	var covered bool
-	at.reached, covered = c.voters().Covering(progress)
-	for i := range c.voters().All() {
+	at.reached, covered = j.Voters().Covering(progress)
+	for i := range j.Voters().All() {
 		if n, _ := progress(i); !covered {
 			at.reached = max(at.reached, n)
 		}
 	}
-	at.claimants = c.voters().Where(func(i int) bool { n, _ := progress(i); return n >= at.reached })
+	at.claimants = j.Voters().Where(func(i int) bool { n, _ := progress(i); return n >= at.reached })
 	return at, nil
 }
 
 // currentStates waits until f+1 voters have a stable checkpoint that includes every request answered so far. It returns
 // those voters with the primary last, because the primary is the busiest.
-func (c *cluster) currentStates(ctx context.Context) (at sources, err error) {
+func (j *job) currentStates(ctx context.Context) (at sources, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, checkpointTimeout,
 		fmt.Errorf("no checkpoint became stable for %v; \"pbft status\" shows why. %s", checkpointTimeout, withoutQuorum))
 	defer cancel()
 	var named agree.Tally[uint64] // named holds the first checkpoint that each replica named.
-	answers, err := c.prepareAll(ctx)
+	answers, err := j.prepareAll(ctx)
 	if err != nil {
 		return at, err
 	}
 	for checked, hadQuorum := time.Now(), time.Now(); ; {
 		for i, a := range answers {
-			if a.err == nil && !named.Heard().Has(i) {
-				named.Add(i, a.value.GetN())
+			if a.Err == nil && !named.Heard().Has(i) {
+				named.Add(i, a.Value.GetN())
 			}
 		}
-		n := c.covering(&named) // n is 0 until a quorum has answered.
-		if at.replicas = c.stableAt(answers, n); n > 0 && len(at.replicas) >= c.voters().Witnesses() {
+		n := j.covering(&named) // n is 0 until a quorum has answered.
+		at.replicas = j.stableAt(answers, n)
+		if n > 0 && len(at.replicas) >= j.Voters().Witnesses() {
 			return at, nil
 		}
 		select {
@@ -160,16 +163,16 @@ func (c *cluster) currentStates(ctx context.Context) (at sources, err error) {
 			return at, context.Cause(ctx)
 		}
 		if time.Since(checked) < quorumPause {
-			answers = askAnswering(ctx, c, answers, prepare(n))
+			answers = askAnswering(ctx, j.View, answers, prepare(n))
 			continue
 		}
 		// Go back to asking all replicas if the silent ones are needed, either for a quorum or to outvote a replica that
 		// named too high a checkpoint.
-		if !c.voters().Decide(c.voters().Where(func(i int) bool { return answers[i].err == nil })) ||
-			!c.othersReach(answers, n) {
-			answers = askAll(ctx, c, prepare(n))
+		if !j.Voters().Decide(j.Voters().Where(func(i int) bool { return answers[i].Err == nil })) ||
+			!j.othersReach(answers, n) {
+			answers = clusterview.AskAll(ctx, j.View, prepare(n))
 		}
-		switch err := c.checkQuorum(ctx, answers); {
+		switch err := j.checkQuorum(ctx, answers); {
 		case err == nil:
 			hadQuorum = time.Now()
 		case ctx.Err() == nil && time.Since(hadQuorum) > quorumGrace:
@@ -180,35 +183,35 @@ func (c *cluster) currentStates(ctx context.Context) (at sources, err error) {
 }
 
 // othersReach reports whether f+1 voters are on their way to the checkpoint at n.
-func (c *cluster) othersReach(answers []prepared, n uint64) bool {
-	reached, _ := c.voters().Reached(func(i int) (uint64, bool) { return answers[i].value.GetN(), answers[i].err == nil })
+func (j *job) othersReach(answers []prepared, n uint64) bool {
+	reached, _ := j.Voters().Reached(func(i int) (uint64, bool) { return answers[i].Value.GetN(), answers[i].Err == nil })
 	return reached >= n
 }
 
 // covering returns a checkpoint that includes every answered request, or 0 if fewer than a quorum have named one. It
 // takes the highest checkpoint named within a quorum, because a quorum is only guaranteed to contain one replica that
 // is both correct and up to date.
-func (c *cluster) covering(named *agree.Tally[uint64]) uint64 {
-	n, ok := c.voters().Covering(named.Of)
+func (j *job) covering(named *agree.Tally[uint64]) uint64 {
+	n, ok := j.Voters().Covering(named.Of)
 	if !ok {
 		return 0
 	}
-	for _, r := range c.found.Responses {
+	for _, r := range j.Found.Responses {
 		// Earlier releases cannot back up the state with which an epoch begins, so use the next checkpoint.
 		if r.GetPresent().GetBeginsAfter() == n {
-			return n + uint64(c.cfg.CheckpointInterval)
+			return n + uint64(j.cfg.CheckpointInterval)
 		}
 	}
 	return n
 }
 
 // stableAt returns the voters that have a stable checkpoint at n or above, with the primary last.
-func (c *cluster) stableAt(answers []prepared, n uint64) []source {
+func (j *job) stableAt(answers []prepared, n uint64) []source {
 	var backups, primaries []source
-	for _, i := range c.known.Anchor().Voters {
+	for _, i := range j.Known.Anchor().Voters {
 		switch a := answers[i]; {
-		case a.err != nil || a.value.GetStable() < n:
-		case a.value.GetPrimary():
+		case a.Err != nil || a.Value.GetStable() < n:
+		case a.Value.GetPrimary():
 			primaries = append(primaries, source{i, n})
 		default:
 			backups = append(backups, source{i, n})
@@ -218,21 +221,22 @@ func (c *cluster) stableAt(answers []prepared, n uint64) []source {
 }
 
 // checkQuorum returns an error unless a quorum of the voters answer and are able to vote for a checkpoint.
-func (c *cluster) checkQuorum(ctx context.Context, answers []prepared) error {
+func (j *job) checkQuorum(ctx context.Context, answers []prepared) error {
 	var errs []error
-	voters, statuses, verb := c.known.Anchor().Voters, askAnswering(ctx, c, answers, askProgress), "answer"
+	voters, statuses, verb := j.Known.Anchor().Voters, askAnswering(ctx, j.View, answers, clusterview.GetStatus), "answer"
 	for _, i := range voters {
-		err := answers[i].err
+		err := answers[i].Err
 		if err == nil {
-			if err = whyIdle(statuses[i].value); err != nil {
+			err = whyIdle(statuses[i].Value)
+			if err != nil {
 				verb = "take part"
 			}
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("replica %d at %s: %w", i, c.addrs[i], err))
+			errs = append(errs, fmt.Errorf("replica %d at %s: %w", i, j.Addrs[i], err))
 		}
 	}
-	up, quorum := len(voters)-len(errs), c.voters().Quorum()
+	up, quorum := len(voters)-len(errs), j.Voters().Quorum()
 	if up >= quorum {
 		return nil
 	}
@@ -250,3 +254,10 @@ func whyIdle(s *pbftv1.GetStatusResponse) error {
 	}
 	return nil
 }
+
+// A refusal is the replicas' reason for refusing the client's key. It matches pbftclient.ErrRefused.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+func (refusal) Is(target error) bool { return target == pbftclient.ErrRefused }

@@ -1,0 +1,120 @@
+package pbftclient
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/internal/protocol"
+	"github.com/pbft-go/pbft/internal/rules"
+)
+
+// This file holds the checks that keep a change from stopping the cluster. They depend on which replicas are running,
+// so the cluster cannot make them itself.
+
+// checkWithout refuses a change unless the voters that take part would still form a quorum without replica i. If
+// removed is set, i ceases to be a voter, so the quorum is that of the smaller cluster.
+func (m *members) checkWithout(i int, removed bool) error {
+	n := len(m.Voters)
+	if removed {
+		n--
+	}
+	var silent []string
+	up := 0
+	for _, k := range m.Voters {
+		switch {
+		case k == i:
+		case m.status[k].takesPart():
+			up++
+		default:
+			silent = append(silent, strconv.Itoa(k))
+		}
+	}
+	if n < 4 {
+		return fmt.Errorf("%d replicas would be left, and fewer than 4 tolerate no faulty one: add one first", n)
+	}
+	if q := protocol.Quorum(n); up < q {
+		return notYetError{
+			fmt.Errorf("without replica %d, %d replicas take part, and a quorum needs %d: start replica %s first",
+				i, up, q, strings.Join(silent, " and ")),
+		}
+	}
+	return nil
+}
+
+// checkAdmins refuses a new list of administrators that omits the caller, since nothing would show that anybody holds
+// the listed keys. If several administrators must approve changes, it is enough that a quorum of the current ones
+// remains.
+func (m *members) checkAdmins(next *config.Config) error {
+	if slices.Equal(next.Admins, m.Config.Admins) || slices.Contains(next.Admins, m.own) {
+		return nil
+	}
+	staying := slices.DeleteFunc(slices.Clone(next.Admins), func(key string) bool {
+		return !slices.Contains(m.Config.Admins, key)
+	})
+	if m.Config.AdminQuorum > 1 && rules.CountAdmins(staying) >= next.AdminQuorum {
+		return nil
+	}
+	return fmt.Errorf("admins lacks your own key %s: add the new key first, and use that one to remove yours", m.own)
+}
+
+// checkSupport refuses a change that some voters could not execute. With force, the support of a quorum is enough.
+//
+// The voters need not run the same release: given the same rules_version and app_version, all releases execute a change
+// identically.
+func (m *members) checkSupport(next *config.Config, force bool) error {
+	var lacking []string
+	for _, i := range m.Voters {
+		if why := m.lacksSupport(i, next); why != "" {
+			lacking = append(lacking, fmt.Sprintf("replica %d %s", i, why))
+		}
+	}
+	supporting, quorum := len(m.Voters)-len(lacking), protocol.Quorum(len(m.Voters))
+	switch list := strings.Join(lacking, "; "); {
+	case len(lacking) == 0, force && supporting >= quorum:
+		return nil
+	case supporting >= quorum:
+		return fmt.Errorf("every voter must support this change, but %s\nupgrade and start them first, or pass --force, "+
+			"after which a replica without support stops working until it is upgraded", list)
+	default:
+		return fmt.Errorf("%d voters support this change, and even --force needs a quorum of %d: "+
+			"%s\nupgrade and start them first", supporting, quorum, list)
+	}
+}
+
+// lacksSupport returns why a voter may be unable to execute a change, or "" if it can.
+func (m *members) lacksSupport(i int, next *config.Config) string {
+	newRules, newApp := next.RulesVersion > m.Config.RulesVersion, next.AppVersion > m.Config.AppVersion
+	switch s := m.status[i]; {
+	case next.Nodes[i].Key != m.Config.Nodes[i].Key: // A liar must not be able to block its own removal.
+		return ""
+	// Under any later version of the rules, a replica that makes this claim is lying.
+	case slices.Contains(m.unchanging, i) && m.Config.RulesVersion == 0:
+		return "runs a release that cannot change its members"
+	case (newRules || newApp) && s.Err != nil:
+		return "does not answer (" + escape.Printable(s.Err.Error()) + ")"
+	case newRules && s.Claim.GetMaxRulesVersion() < next.RulesVersion:
+		return fmt.Sprintf("supports rules_version %d, not %d", s.Claim.GetMaxRulesVersion(), next.RulesVersion)
+	case newApp && s.Claim.GetMaxAppVersion() < next.AppVersion:
+		return fmt.Sprintf("supports app_version %d, not %d", s.Claim.GetMaxAppVersion(), next.AppVersion)
+	}
+	return ""
+}
+
+// checkRemaining refuses a change that takes a replica out of service, unless the remaining replicas form a quorum.
+func (m *members) checkRemaining(next *config.Config) error {
+	for i, old := range m.Config.Nodes {
+		n, s := next.Nodes[i], m.status[i].Claim
+		staysUp := n.Addr() == old.Addr() && n.PeerPort == old.PeerPort && n.Key == s.GetNextKey() && m.status[i].takesPart()
+		if old.Removed || n == old || staysUp {
+			continue
+		}
+		if err := m.checkWithout(i, n.Removed && m.votes(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,170 @@
+package pbftclient
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/escape"
+)
+
+const (
+	defaultPort    = 30000 // defaultPort is the public port of a replica whose address has none.
+	peerPortOffset = 100   // peerPortOffset is added to the public port to get the default peer port.
+)
+
+// An Edit is a change to a cluster's members or settings, for [Client.PlanEdit]. It is created by [AddReplica],
+// [RemoveReplica], [ReplaceReplica], [ChangeKey] or [SetValues].
+type Edit struct {
+	// apply modifies p.After, and checks that the cluster can cope with the change.
+	apply func(m *members, p *Plan) error
+}
+
+// AddReplica adds the replica with the given public key at addr, which is HOST or HOST:PORT. A peerPort of 0 stands for
+// the port plus 100. The replica takes the lowest free index, and gets its vote once it has fetched the state.
+func AddReplica(addr, key string, peerPort int) Edit {
+	return Edit{func(m *members, p *Plan) error {
+		if i := m.joining(); i >= 0 {
+			return fmt.Errorf("replica %d has no vote yet: start it, and wait until \"pbft member list\" shows that it votes", i)
+		}
+		next := p.After
+		node, err := parseNode(next, addr, key, peerPort)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(next.Nodes, func(n config.Node) bool { return n.Removed })
+		if i < 0 {
+			i = len(next.Nodes)
+			next.Nodes = append(next.Nodes, config.Node{})
+		}
+		next.Nodes[i], p.Replica, p.NeedsStart = node, i, true
+		return nil
+	}}
+}
+
+// RemoveReplica removes a replica, which then stops by itself. The others keep their indexes.
+func RemoveReplica(index int) Edit {
+	return editReplica(index, func(m *members, p *Plan) error {
+		p.After.Nodes[index] = config.Node{Removed: true}
+		return m.checkWithout(index, m.votes(index))
+	})
+}
+
+// ReplaceReplica gives a replica's place to the one with the given address and public key. To move a replica with its
+// data, pass the key that it has. A peerPort of 0 keeps the peer port if the port stays the same, and otherwise stands
+// for the port plus 100.
+func ReplaceReplica(index int, addr, key string, peerPort int) Edit {
+	return editReplica(index, func(m *members, p *Plan) error {
+		next := p.After
+		old := next.Nodes[index]
+		next.Nodes[index] = config.Node{Removed: true} // Free the old key, which is kept if the replica moves with its disk.
+		node, err := parseNode(next, addr, key, peerPort)
+		if err != nil {
+			return err
+		}
+		if peerPort == 0 && node.Port == old.Port {
+			node.PeerPort = old.PeerPort
+		}
+		next.Nodes[index], p.NeedsStart = node, true
+		return m.checkWithout(index, false)
+	})
+}
+
+// ChangeKey gives a replica another public key. If key is empty, it takes the next key that the replica itself reports,
+// which is the one in its key file with the suffix ".next".
+func ChangeKey(index int, key string) Edit {
+	return editReplica(index, func(m *members, p *Plan) error {
+		s := &m.status[index]
+		reported := s.Claim.GetNextKey()
+		switch {
+		case s.Claim.GetNextKeyError() != "":
+			return fmt.Errorf("replica %d cannot read its next key: %s", index, escape.Printable(s.Claim.GetNextKeyError()))
+		case key != "":
+		case s.Err != nil:
+			return fmt.Errorf("replica %d does not answer, so its next key is unknown: %s\nstart it; "+
+				"if it has lost its key, make a new one on its host and run \"pbft member key %[1]d KEY\"",
+				index, escape.Printable(s.Err.Error()))
+		case reported == "":
+			return fmt.Errorf("replica %d has no next key: run \"pbftd key replica-%[1]d.pem.next\" on its host, "+
+				"next to its current key file", index)
+		}
+		next, err := parseKey(p.After, cmp.Or(key, reported))
+		if err != nil {
+			return err
+		}
+		if reported != "" && reported != next {
+			return fmt.Errorf("the next key of replica %d is %s, not %s", index, escape.Printable(reported), next)
+		}
+		p.After.Nodes[index].Key, p.NeedsStart = next, reported == ""
+		if !p.NeedsStart && s.takesPart() && keepsProofs(s.Claim) {
+			return nil
+		}
+		return m.checkWithout(index, false)
+	})
+}
+
+// keepsProofs reports whether a replica runs a release that keeps the chain of proofs. Such a replica stays available
+// while it changes its key.
+func keepsProofs(s *pbftv1.GetStatusResponse) bool { return s.GetMaxRulesVersion() > 0 }
+
+// SetValues changes values on which all replicas agree, such as max_clients or admin_quorum. Names and values are
+// written as in the configuration file, except that the keys in admins are separated by commas.
+func SetValues(values ...config.Value) Edit {
+	return Edit{func(m *members, p *Plan) error {
+		for _, v := range values {
+			if err := p.After.SetAgreed(v.Name, v.Value); err != nil {
+				return markedError{err, ErrInvalid}
+			}
+		}
+		return m.checkAdmins(p.After)
+	}}
+}
+
+// editReplica returns an Edit of an existing replica.
+func editReplica(index int, apply func(*members, *Plan) error) Edit {
+	return Edit{func(m *members, p *Plan) error {
+		if nodes := p.After.Nodes; index < 0 || index >= len(nodes) || nodes[index].Removed {
+			return invalidf("the cluster has no replica %d; \"pbft member list\" shows the indexes", index)
+		}
+		p.Replica = index
+		return apply(m, p)
+	}}
+}
+
+// parseNode parses the address and the key of a new replica. A peerPort of 0 selects the default.
+func parseNode(c *config.Config, addr, key string, peerPort int) (n config.Node, err error) {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		host, port = strings.Trim(addr, "[]"), strconv.Itoa(defaultPort)
+	}
+	n.Port, err = strconv.Atoi(port)
+	if err != nil || host == "" {
+		return n, invalidf("the address must be HOST or HOST:PORT, got %q", addr)
+	}
+	n.Host, n.PeerPort = strings.TrimSuffix(strings.ToLower(host), "."), cmp.Or(peerPort, n.Port+peerPortOffset)
+	if ip, err := netip.ParseAddr(host); err == nil {
+		n.Host = ip.Unmap().String()
+	}
+	n.Key, err = parseKey(c, key)
+	return n, err
+}
+
+// parseKey parses a key for a replica, which no other replica may have.
+func parseKey(c *config.Config, text string) (string, error) {
+	public, err := crypto.ParsePublicKey(text)
+	if err != nil {
+		return "", invalidf("the key is %w", err)
+	}
+	key := crypto.FormatPublicKey(public)
+	if i := slices.IndexFunc(c.Nodes, func(n config.Node) bool { return n.Key == key }); i >= 0 {
+		return "", fmt.Errorf("the key already belongs to replica %d, and every replica needs a key of its own", i)
+	}
+	return key, nil
+}

@@ -1,0 +1,199 @@
+package pbftclient
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/grpc"
+
+	"github.com/pbft-go/pbft/crypto"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/agree"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+const (
+	// defaultIDs is the number of client ids that PlanGrant gives a name by default.
+	defaultIDs = 16
+
+	// holderIDs replaces defaultIDs for a grant of RightAdmin while admin_quorum is above 1. In that case the number is
+	// also the holder's quota for its own grants, and its first client would use up the usual default.
+	holderIDs = 256
+
+	// lookupTimeout limits the time that PlanGrant spends on finding the name's current grant.
+	lookupTimeout = 2 * time.Second
+
+	// grantsPerPage is the number of grants in a full page of a replica's list.
+	grantsPerPage = 1000
+)
+
+// A GrantInfo describes a name that has, or once had, a grant.
+type GrantInfo struct {
+	Name   string
+	Key    string // Key is the public key as "pbft key" prints it. It is empty if the grant has been revoked.
+	Rights Rights // Rights is 0 if the grant has been revoked.
+	IDs    uint32 // IDs is the maximum number of client ids, including the name itself.
+
+	// Manager is the holder of [RightAdmin] who granted the name and may change it. It is set only while admin_quorum is
+	// above 1.
+	Manager string
+}
+
+// NewGrant returns a grant of rights to the holder of a public key, which is written as "pbft key" prints it. Its IDs
+// field is 0, for which [Client.PlanGrant] chooses a default.
+func NewGrant(name, key string, rights Rights) (Grant, error) {
+	public, err := crypto.ParsePublicKey(key)
+	if err != nil {
+		return Grant{}, invalidf("the key is %w", err)
+	}
+	return Grant{Name: name, Key: request.Key(public), Rights: rights}, nil
+}
+
+// NewKey creates a private key for the client with the given name, and saves it in a new file for [ReadKey]. It returns
+// the public key, which an administrator needs for [NewGrant]. It never overwrites a file.
+func NewKey(file, name string) (public string, err error) {
+	if err := request.CheckClient(name); err != nil {
+		return "", markedError{err, ErrInvalid}
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		return "", err
+	}
+	key, err := identity.MakeClient(file, name)
+	if err != nil {
+		return "", err
+	}
+	return publicKey(key), nil
+}
+
+// Grants returns the grants on which f+1 replicas agree, sorted by name. It includes the names whose grants have been
+// revoked. If the client has a key, it needs [RightRead].
+func (c *Client) Grants(ctx context.Context) ([]GrantInfo, error) {
+	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) ([]GrantInfo, error) {
+		if err := v.Confirm(ctx); err != nil {
+			return nil, cmp.Or(needQuorum(v), err)
+		}
+		return askGrants(ctx, v)
+	})
+}
+
+func askGrants(ctx context.Context, v *clusterview.View) (all []GrantInfo, err error) {
+	for after := ""; ; after = all[len(all)-1].Name {
+		page, err := clusterview.AskAgreed(ctx, v, listGrants(after))
+		d, disagreed := errors.AsType[*agree.Disagreement](err)
+		if disagreed && v.Voters().Decide(d.Failed(func(err error) bool { return errors.Is(err, clusterview.ErrDenied) })) {
+			err = markedError{err, ErrRefused}
+		}
+		if err != nil {
+			return nil, err
+		}
+		if len(page.GetGrants()) == 0 {
+			return all, nil
+		}
+		for _, x := range page.GetGrants() {
+			all = append(all, grantInfo(x))
+		}
+	}
+}
+
+// listGrants returns the query for the page of grants that follows a name.
+func listGrants(after string) clusterview.Query[*pbftv1.ListGrantsResponse] {
+	return func(ctx context.Context, g grpc.ClientConnInterface) (*pbftv1.ListGrantsResponse, error) {
+		return pbftv1.NewAccessServiceClient(g).ListGrants(ctx, &pbftv1.ListGrantsRequest{After: after})
+	}
+}
+
+func grantInfo(x *pbftv1.Grant) GrantInfo {
+	rights, _ := request.ParseRights(strings.Join(x.GetRights(), ",")) // An empty or invalid list gives no rights.
+	return GrantInfo{x.GetName(), x.GetKey(), rights, x.GetClientIds(), x.GetManager()}
+}
+
+// PlanGrant prepares a grant or, if g.Rights is 0, the revocation of g.Name. If g.IDs is 0, the name gets 16 client
+// ids, or 256 if it is granted [RightAdmin] while admin_quorum is above 1.
+//
+// While admin_quorum is above 1, the plan is unneeded if the administrators have already made exactly this grant.
+func (c *Client) PlanGrant(ctx context.Context, g Grant) (*Plan, error) {
+	if c.o.Key == nil {
+		return nil, errNoKey
+	}
+	useDefault := g.IDs == 0 && g.Rights != 0
+	if useDefault {
+		g.IDs = defaultIDs
+	}
+	if _, err := request.ParseGrant(g.AppendOp(nil)); err != nil {
+		return nil, markedError{err, ErrInvalid}
+	}
+	id, err := c.AdminID(ctx)
+	if err != nil {
+		return nil, err
+	}
+	several := id != request.AdminClient
+	if several && useDefault && g.Rights&RightAdmin != 0 {
+		g.IDs = holderIDs
+	}
+	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
+		ctx, cancel := clusterview.WithTrips(ctx, lookupTimeout, clusterview.AskTrips, v.Dialer.Pool.RoundTrip)
+		defer cancel()
+		p := &Plan{Grant: &g, Replica: -1}
+		wanted := GrantInfo{Name: g.Name, Key: crypto.FormatPublicKey(g.Key[:]), Rights: g.Rights, IDs: g.IDs}
+		now, witnesses := lookUpGrant(ctx, v, wanted)
+		if several && g.Rights != 0 && now == wanted && v.Voters().Decide(witnesses) && isAdmin(v) {
+			p.Unneeded = true
+			return p, nil
+		}
+		p.Changes, p.op = describeGrant(&g, now), g.AppendOp(nil)
+		if witnesses == 0 && g.Rights != 0 {
+			p.Changes = append(p.Changes, unknownGrant)
+		}
+		return p, nil
+	})
+}
+
+// isAdmin reports whether the view's last resolution lists the client's key under admins.
+func isAdmin(v *clusterview.View) bool {
+	latest, err := v.Found.Latest()
+	return err == nil && slices.Contains(latest.Config.Admins, publicKey(v.Dialer.Key))
+}
+
+// lookUpGrant returns the current grant of wanted's name, which is zero if there is none, and the f+1 or more voters
+// that report it. If the grant equals wanted, it waits for a quorum of them. witnesses is empty if the grant could not
+// be found out, for example because the key lacks RightRead.
+func lookUpGrant(ctx context.Context, v *clusterview.View, wanted GrantInfo) (now GrantInfo, witnesses agree.Set) {
+	if v.Resolve(ctx, clusterview.AskTimeout) != nil {
+		return now, 0
+	}
+	_, last := utf8.DecodeLastRuneInString(wanted.Name)
+	query := listGrants(wanted.Name[:len(wanted.Name)-last]) // Start listing shortly before the name.
+	ask := func(ctx context.Context, i int) (GrantInfo, error) {
+		page, err := clusterview.AskOne(ctx, v, i, query)
+		list := page.GetGrants()
+		if k := slices.IndexFunc(list, func(x *pbftv1.Grant) bool { return x.GetName() == wanted.Name }); k >= 0 {
+			return grantInfo(list[k]), nil
+		}
+		if len(list) >= grantsPerPage && list[len(list)-1].GetName() < wanted.Name {
+			err = errors.New("the name is not on the first page")
+		}
+		return GrantInfo{}, err
+	}
+	var tally agree.Tally[GrantInfo]
+	for a := range agree.Poll(ctx, v.Voters(), ask) {
+		if a.Err != nil {
+			continue
+		}
+		if same := tally.Add(a.Replica, a.Value); v.Voters().Vouch(same) {
+			now, witnesses = a.Value, same
+		}
+		if witnesses != 0 && (now != wanted || v.Voters().Decide(witnesses)) {
+			break
+		}
+	}
+	return now, witnesses
+}

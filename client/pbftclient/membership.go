@@ -1,0 +1,193 @@
+package pbftclient
+
+import (
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/identity"
+	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/protocol"
+)
+
+// A Membership is the latest configuration that a cluster has ordered, as confirmed by f+1 voters.
+type Membership struct {
+	Epoch       uint64
+	BeginsAfter uint64 // BeginsAfter is the batch after which the epoch begins, or 0 for the first epoch.
+	Pending     bool   // Pending is set if the epoch has been ordered, but has not begun yet.
+
+	Voters    []int // Voters lists the replicas that vote. A member that has just been added is not among them.
+	MaxFaulty int   // MaxFaulty is f, the number of faulty voters that the epoch tolerates.
+
+	// Config holds the members, the administrators and the agreed values. Its local settings, such as timeouts and
+	// directories, are meaningless.
+	Config *config.Config
+
+	// Replicas holds each member's own claim about its state, in the order of their indexes. Removed replicas are left
+	// out, and Lag is not set.
+	Replicas []ReplicaStatus
+
+	// Unconfirmed is nil if a quorum has confirmed that the voters who were asked are the current ones. Otherwise it
+	// says why not, and the Membership may be out of date.
+	Unconfirmed error
+}
+
+// members is what the replicas say about the configuration and about themselves.
+type members struct {
+	*membership.Latest
+	status     []ReplicaStatus // status has an entry for each index of the configuration.
+	unchanging []int           // unchanging lists the replicas whose release cannot change its members.
+	own        string          // own is this client's public key, or empty if it has none.
+}
+
+// Membership returns the cluster's members and settings, whatever the client's own options say. Any key with a grant
+// may call it, but the replicas report their states only to a key with [RightRead].
+//
+// If no quorum answers within five seconds, or within half the time until the deadline of ctx if it has one, Membership
+// returns what f+1 voters report, and sets Unconfirmed.
+func (c *Client) Membership(ctx context.Context) (*Membership, error) {
+	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Membership, error) {
+		timeout := clusterview.AskTimeout
+		if deadline, ok := ctx.Deadline(); ok {
+			timeout = time.Until(deadline) / 2
+		}
+		m, err := askMembers(ctx, v, timeout)
+		if err != nil {
+			return nil, err
+		}
+		x := &Membership{
+			Epoch: m.Epoch, BeginsAfter: m.BeginsAfter, Pending: m.Pending, Voters: m.Voters,
+			MaxFaulty: protocol.MaxFaulty(len(m.Voters)), Config: m.Config, Unconfirmed: v.Unconfirmed,
+		}
+		for i, n := range m.Config.Nodes {
+			if !n.Removed {
+				x.Replicas = append(x.Replicas, m.status[i])
+			}
+		}
+		return x, nil
+	})
+}
+
+// askMembers asks the replicas for their configuration and status, and waits up to timeout for a quorum. It also
+// succeeds without a quorum if f+1 voters agree, so the caller must check v.Unconfirmed.
+func askMembers(ctx context.Context, v *clusterview.View, timeout time.Duration) (*members, error) {
+	if err := v.Resolve(ctx, timeout); err != nil {
+		return nil, err
+	}
+	m := &members{status: askReplicas(ctx, v), own: publicKey(v.Dialer.Key)}
+	// Until the first change, the addresses come from the configuration files of all running replicas. If a running
+	// replica was too slow for the first attempt, ask again and wait for it.
+	for i, x := range v.Found.Responses {
+		if x == nil && m.status[i].Err == nil && !v.Known.Changed() && v.Unconfirmed == nil {
+			if err := v.ResolveWith(ctx, timeout, clusterview.AskTimeout); err != nil {
+				return nil, err
+			}
+			break
+		}
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return nil, context.Cause(ctx)
+	}
+	latest, err := v.Found.Latest()
+	if err != nil {
+		return nil, cmp.Or(needQuorum(v), err)
+	}
+	m.Latest, m.unchanging = latest, v.Found.Unchanging
+	for i, n := range m.Config.Nodes {
+		absent := ReplicaStatus{
+			Index: i, Addr: n.Addr(), Key: n.Key, State: "unreachable", Err: errors.New("its epoch has not begun"),
+		}
+		switch {
+		case i >= len(m.status):
+			m.status = append(m.status, absent)
+		case errors.Is(m.status[i].Err, clusterview.ErrRemoved) && !n.Removed:
+			m.status[i] = absent
+		}
+		m.status[i].Votes = m.votes(i)
+	}
+	return m, nil
+}
+
+// confirmedMembers is like askMembers, but fails unless a quorum confirms the members.
+func confirmedMembers(ctx context.Context, v *clusterview.View) (*members, error) {
+	if !v.CanChange() {
+		return nil, errNoKey
+	}
+	m, err := askMembers(ctx, v, clusterview.ResolveTimeout)
+	if err != nil {
+		return nil, err
+	}
+	return m, needQuorum(v)
+}
+
+var errNoKey = invalidf("only a cluster whose clients have keys has administrators: set Options.Key")
+
+// needQuorum returns an error unless a quorum has confirmed the view's members.
+func needQuorum(v *clusterview.View) error {
+	err := v.NeedQuorum()
+	if err != nil && v.Found.Refused {
+		return markedError{err, ErrRefused}
+	}
+	return err
+}
+
+// publicKey returns the public half of a key in the format of the configuration file, or "" if key is nil.
+func publicKey(key ed25519.PrivateKey) string {
+	if key == nil {
+		return ""
+	}
+	return crypto.FormatPublicKey(identity.Public(key))
+}
+
+// votes reports whether a replica has a vote.
+func (m *members) votes(i int) bool { return slices.Contains(m.Voters, i) }
+
+// joining returns the index of a member that does not have a vote yet, or -1 if there is none.
+func (m *members) joining() int {
+	for i, n := range m.Config.Nodes {
+		if !n.Removed && !m.votes(i) {
+			return i
+		}
+	}
+	return -1
+}
+
+// AwaitEpoch waits until a quorum of the replicas has entered the given epoch or a later one. After [Client.Apply] has
+// ordered a change, this is when the change takes effect. AwaitEpoch fails if ctx ends first.
+func (c *Client) AwaitEpoch(ctx context.Context, epoch uint64) error {
+	ctx, v, done, err := c.openView(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	for {
+		err := v.Resolve(ctx, clusterview.AskTimeout)
+		if err == nil && hasEntered(v, epoch) {
+			return nil
+		}
+		if err != nil && ctx.Err() == nil {
+			return err
+		}
+		if err := sleep(ctx, changePause); err != nil {
+			return err
+		}
+	}
+}
+
+// hasEntered reports whether the view's last resolution found the cluster in the given epoch or a later one.
+func hasEntered(v *clusterview.View, epoch uint64) bool {
+	voters := v.Voters()
+	entered := voters.Where(func(i int) bool { return v.Found.Responses[i].GetPresent().GetEpoch() >= epoch })
+	// If the replicas run a release that keeps no proofs, too few of them may remain to confirm the epoch once one has
+	// left. But a quorum confirmed these members a moment ago, so any f+1 of them still include a correct one.
+	if v.Unconfirmed != nil && len(v.Known.Chain()) == 0 {
+		return voters.Vouch(entered)
+	}
+	return voters.Decide(entered)
+}

@@ -1,0 +1,208 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// A client changes a cluster in three steps. It edits a copy of the cluster's latest configuration, submits the copy,
+// and waits for it to take effect. The request includes the digest of the original, so the cluster refuses it if
+// somebody else has made a change in the meantime. No values are taken from the client's own configuration.
+
+const (
+	pendingTimeout = time.Minute      // pendingTimeout bounds the wait for an earlier change to take effect.
+	quorumTimeout  = 10 * time.Second // quorumTimeout bounds the wait for replicas that are starting.
+	changePause    = 100 * time.Millisecond
+)
+
+// ErrInvalid matches the error for an argument that cannot be used, such as a malformed key or an unknown setting.
+var ErrInvalid = errors.New("pbftclient: invalid argument")
+
+// invalidf returns an error that matches ErrInvalid.
+func invalidf(format string, args ...any) error {
+	return markedError{fmt.Errorf(format, args...), ErrInvalid}
+}
+
+// A RejectedError means that the cluster's rules do not allow an administrator's request, which therefore has no
+// effect.
+type RejectedError struct{ Reason string }
+
+// Error implements error.
+func (e *RejectedError) Error() string { return e.Reason }
+
+// A Plan is an administrator's request that has been prepared, but not sent. [Client.DryRun] asks the cluster what the
+// request would do, and [Client.Apply] sends it.
+//
+// Plans are created by [Client.PlanEdit], [Client.PlanGrant], [Client.PlanApproval] and [PlanWithdrawal]. The fields
+// only describe the request: modifying them does not change it.
+type Plan struct {
+	// Changes describes in words everything that the request would change, one line for each difference.
+	Changes []string
+
+	// Unneeded is set if the cluster is known to be as the request would leave it. Apply and DryRun then send nothing.
+	Unneeded bool
+
+	// Before and After hold the shared values before and after a change of members or settings. They are nil for other
+	// requests. After has a higher rules_version than was asked for if the change needs newer rules.
+	Before, After *config.Config
+
+	// Replica is the index of the replica that an [Edit] adds, removes or changes, and otherwise -1. NeedsStart is set
+	// if that replica's operator has to start it once the change has taken effect.
+	Replica    int
+	NeedsStart bool
+
+	Grant    *Grant  // Grant is the grant or revocation that the request makes or approves, or nil.
+	Proposal *Review // Proposal is the proposal that the request approves, or nil.
+
+	op    []byte // op is the encoded operation.
+	epoch uint64 // epoch is the latest epoch that had been ordered when a change was planned.
+}
+
+// An Effect says what an administrator's request has done or, after [Client.DryRun], would do.
+type Effect struct {
+	// Waiting is not nil if nothing has changed yet, because a proposal needs more approvals. After a dry run, its ID is
+	// zero unless the proposal already exists.
+	Waiting *Waiting
+
+	// Epoch is the epoch with which a change of members or settings takes effect; see [Client.AwaitEpoch]. It is 0 for
+	// other requests, which take effect at once, and after a dry run.
+	Epoch uint64
+
+	// Message is the cluster's own answer, such as "granted". It is empty if Waiting is set, and after a dry run.
+	Message string
+
+	// Unchecked is set by a dry run if too few replicas run a release that can check requests in advance. The plan has
+	// then only passed the client's own checks.
+	Unchecked bool
+}
+
+// PlanEdit prepares a change of the cluster's members or settings. It refuses a change that would leave the cluster
+// without a quorum, or that some voter could not execute. With force, the support of a quorum of the voters is enough.
+//
+// If replicas are still starting or an earlier change has not taken effect yet, PlanEdit waits for a while.
+func (c *Client) PlanEdit(ctx context.Context, edit Edit, force bool) (*Plan, error) {
+	if edit.apply == nil {
+		return nil, invalidf("the Edit is empty: create it with a function such as AddReplica")
+	}
+	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
+		return patiently(ctx, func() (*Plan, error) { return planEdit(ctx, v, edit, force) })
+	})
+}
+
+var errPending = errors.New("an earlier change has been ordered but has not taken effect; " +
+	"\"pbft status\" shows which replicas are holding it up")
+
+func planEdit(ctx context.Context, v *clusterview.View, edit Edit, force bool) (*Plan, error) {
+	m, err := confirmedMembers(ctx, v)
+	switch {
+	case err != nil:
+		return nil, err
+	case m.Pending && m.Config.AdminQuorum > 1 && v.Found.InForce(m.Digest):
+		// The pending change is only a rejoin. A faulty replica can request one rejoin after another, so a proposal must not
+		// wait for them.
+	case m.Pending:
+		return nil, errPending
+	}
+	next := *m.Config
+	next.Nodes, next.Admins = slices.Clone(next.Nodes), slices.Clone(next.Admins)
+	p := &Plan{Before: m.Config, After: &next, Replica: -1, epoch: m.Epoch}
+	if err := edit.apply(m, p); err != nil {
+		return nil, err
+	}
+	settings, err := membership.Settings(&next)
+	if err != nil {
+		return nil, markedError{err, ErrInvalid}
+	}
+	if slices.Equal(next.Shared(), m.Config.Shared()) {
+		p.Unneeded = true
+		return p, nil
+	}
+	if err := m.checkSupport(&next, force); err != nil {
+		return nil, err
+	}
+	p.Changes, p.op = describeChange(m.Config, &next), (&Change{From: m.Digest, Settings: settings}).AppendOp(nil)
+	return p, nil
+}
+
+// A notYetError is an error that may go away if the client waits a little.
+type notYetError struct{ error }
+
+// patiently calls try until it succeeds or fails permanently. It keeps retrying for a while if replicas may still be
+// starting, or if an earlier change has been ordered but has not yet taken effect.
+func patiently(ctx context.Context, try func() (*Plan, error)) (*Plan, error) {
+	for began := time.Now(); ; {
+		p, err := try()
+		var patience time.Duration
+		switch {
+		case errors.Is(err, errPending):
+			patience = pendingTimeout
+		case errors.As(err, &notYetError{}), errors.Is(err, membership.ErrUnconfirmed):
+			patience = quorumTimeout
+		}
+		if time.Since(began) >= patience {
+			return p, err
+		}
+		if stopped := sleep(ctx, changePause); stopped != nil {
+			return nil, fmt.Errorf("%w; nothing was changed: %w", stopped, err)
+		}
+	}
+}
+
+// PlanWithdrawal prepares the withdrawal of a proposal. Only the proposal's author can apply it.
+func PlanWithdrawal(id ProposalID) *Plan {
+	return &Plan{
+		Changes: []string{"withdraw proposal " + id.String()}, Replica: -1,
+		op: (&request.Vote{Proposal: id, Withdraw: true}).AppendOp(nil),
+	}
+}
+
+var errNoPlan = invalidf("the Plan is empty: create it with a method such as PlanEdit")
+
+// Apply sends the request of a plan, and waits until it has been executed. If the cluster's rules do not allow it, the
+// error is a [*RejectedError]. Apply can also return the errors of [Session.Submit].
+//
+// A nil error does not mean that anything has changed yet: see [Effect.Waiting] and [Effect.Epoch].
+func (c *Client) Apply(ctx context.Context, p *Plan) (Effect, error) {
+	if done, err := c.checkPlan(p); done {
+		return Effect{}, err
+	}
+	r, err := c.submitAsAdmin(ctx, p.op, request.KindConfig)
+	if err != nil {
+		return Effect{}, err
+	}
+	if w, waiting := r.Waiting(); waiting {
+		return Effect{Waiting: &w}, nil
+	}
+	if r.Gone {
+		return Effect{}, errors.New("the request was executed, but its result is longer than max_cached_result; " +
+			"\"pbft proposals --all\" shows what became of it")
+	}
+	e := Effect{Message: string(r.Value)}
+	if reason, rejected := strings.CutPrefix(e.Message, "ERROR "); rejected {
+		return Effect{}, &RejectedError{reason}
+	}
+	if _, err := fmt.Sscanf(e.Message, "epoch %d", &e.Epoch); err != nil && p.After != nil {
+		e.Epoch = p.epoch + 1
+	}
+	return e, nil
+}
+
+// checkPlan reports whether nothing must be sent for a plan. The error is nil if that is because the plan is unneeded.
+func (c *Client) checkPlan(p *Plan) (done bool, err error) {
+	switch {
+	case c.o.Key == nil:
+		return true, errNoKey
+	case p.op == nil && !p.Unneeded:
+		return true, errNoPlan
+	}
+	return p.op == nil, nil
+}

@@ -1,0 +1,228 @@
+package pbftclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/clusterview"
+	"github.com/pbft-go/pbft/internal/membership"
+	"github.com/pbft-go/pbft/internal/request"
+)
+
+// listTimeout bounds the wait for the list of proposals.
+const listTimeout = 30 * time.Second
+
+// A Review is a proposal together with what an administrator needs to know in order to decide on it. Unlike in
+// [Client.Proposals], its State takes the client's clock into account, so an open proposal has not expired.
+type Review struct {
+	Proposal
+
+	// Changes describes in words everything that the proposal changes, one line for each difference. The lines include
+	// names that the proposal's author has chosen.
+	Changes []string
+
+	Needed int    // Needed is the number of approvals that an open proposal needs. It is 0 for other proposals.
+	Reason string // Reason says why a void proposal has become void.
+}
+
+// ReviewProposals is like [Client.Proposals], but also describes each proposal. The client needs a key.
+func (c *Client) ReviewProposals(ctx context.Context, enacted bool) ([]Review, error) {
+	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) ([]Review, error) {
+		a, err := c.agenda(ctx, v, enacted)
+		if err != nil {
+			return nil, err
+		}
+		return a.review(ctx, a.proposals), nil
+	})
+}
+
+// An agenda holds the proposals of a cluster, and the configuration that the open ones would change.
+type agenda struct {
+	*members
+	view      *clusterview.View
+	formerIDs []crypto.ClusterID
+	proposals []Proposal
+}
+
+// agenda asks the replicas for their proposals. If enacted is set, it includes those that have already taken effect.
+func (c *Client) agenda(ctx context.Context, v *clusterview.View, enacted bool) (*agenda, error) {
+	m, err := confirmedMembers(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	a := &agenda{members: m, view: v, formerIDs: c.o.FormerIDs}
+	if m.Config.RulesVersion == 0 { // Version 0 has no proposals.
+		return a, nil
+	}
+	ctx, cancel := clusterview.WithTrips(ctx, listTimeout, 2*clusterview.AskTrips, v.Dialer.Pool.RoundTrip)
+	defer cancel()
+	a.proposals, err = c.Proposals(ctx, enacted)
+	for i, x := range a.proposals {
+		// The agreed time stands still in an idle cluster, so the replicas may not have noticed the expiry.
+		if x.State == ProposalOpen && time.Now().After(x.Expires) {
+			a.proposals[i].State = ProposalExpired
+		}
+	}
+	return a, err
+}
+
+// review describes the chosen proposals.
+func (a *agenda) review(ctx context.Context, chosen []Proposal) []Review {
+	grants, grantsErr := a.currentGrants(ctx, chosen)
+	history := a.history()
+	all := make([]Review, len(chosen))
+	for i, x := range chosen {
+		r := &all[i]
+		r.Proposal = x
+		if x.State == ProposalOpen {
+			r.Needed = a.Config.AdminQuorum
+		}
+		if x.State == ProposalVoid {
+			r.Reason = a.whyVoid(&x, history)
+		}
+		switch {
+		case x.Change != nil:
+			next, err := a.parse(x.Change.Settings)
+			if err != nil {
+				r.Changes = []string{fmt.Sprintf("make a change that this program does not understand: %v", err)}
+			} else {
+				r.Changes = describeChange(a.base(x.Change, history), next)
+			}
+		case x.State != ProposalOpen:
+			r.Changes = describeGrant(x.Grant, GrantInfo{})
+		case grantsErr != nil:
+			r.Changes = append(describeGrant(x.Grant, GrantInfo{}), unknownGrant)
+		default:
+			r.Changes = describeGrant(x.Grant, grants[x.Grant.Name])
+		}
+	}
+	return all
+}
+
+// currentGrants returns the cluster's grants by name. It fetches them only if one of the chosen proposals is an open
+// grant or revocation, and otherwise returns an empty map.
+func (a *agenda) currentGrants(ctx context.Context, chosen []Proposal) (map[string]GrantInfo, error) {
+	byName := make(map[string]GrantInfo)
+	if !slices.ContainsFunc(chosen, func(x Proposal) bool { return x.Grant != nil && x.State == ProposalOpen }) {
+		return byName, nil
+	}
+	all, err := askGrants(ctx, a.view)
+	for _, g := range all {
+		byName[g.Name] = g
+	}
+	return byName, err
+}
+
+// PlanApproval prepares the approval of a proposal, which [Plan.Proposal] describes. Read that description first,
+// because an approval cannot be taken back. The plan is unneeded if the proposal has already taken effect. If there is
+// no such proposal, the error is a [*RejectedError].
+//
+// PlanApproval repeats the checks of [Client.PlanEdit], because they depend on the state of the replicas, and because
+// the author may have skipped them.
+func (c *Client) PlanApproval(ctx context.Context, id ProposalID, force bool) (*Plan, error) {
+	return withView(ctx, c, func(ctx context.Context, v *clusterview.View) (*Plan, error) {
+		return patiently(ctx, func() (*Plan, error) {
+			a, err := c.agenda(ctx, v, true)
+			if err != nil {
+				return nil, err
+			}
+			return a.planApproval(ctx, id, force)
+		})
+	})
+}
+
+func (a *agenda) planApproval(ctx context.Context, id ProposalID, force bool) (*Plan, error) {
+	i := slices.IndexFunc(a.proposals, func(x Proposal) bool { return x.ID == id })
+	if i < 0 {
+		return nil, &RejectedError{fmt.Sprintf("there is no proposal %s; \"pbft proposals\" lists the open ones", id)}
+	}
+	r := &a.review(ctx, a.proposals[i:i+1])[0]
+	p := &Plan{Proposal: r, Grant: r.Grant, Replica: -1, Unneeded: r.State == ProposalEnacted, epoch: a.Epoch}
+	if p.Unneeded {
+		return p, nil
+	}
+	p.Changes, p.op = r.Changes, (&request.Vote{Proposal: id}).AppendOp(nil)
+	if r.Change == nil || r.State != ProposalOpen {
+		return p, nil
+	}
+	if r.Change.From != a.Digest {
+		return nil, errors.New("the configuration has just changed: try again")
+	}
+	next, err := a.parse(r.Change.Settings)
+	if err != nil {
+		return nil, fmt.Errorf("this program does not understand proposal %s, and may need an upgrade: %w", id, err)
+	}
+	if err := a.checkSupport(next, force); err != nil {
+		return nil, err
+	}
+	approvals := len(r.Approvals)
+	if !slices.Contains(r.Approvals, a.own) {
+		approvals++
+	}
+	if approvals >= a.Config.AdminQuorum {
+		if err := a.checkRemaining(next); err != nil {
+			return nil, err
+		}
+	}
+	p.Before, p.After = a.Config, next
+	return p, nil
+}
+
+// whyVoid explains what made a proposal void. The replicas do not record the reason, so it is inferred from the current
+// configuration and the record of past changes.
+func (a *agenda) whyVoid(x *Proposal, history membership.SettingsIndex) string {
+	if !slices.Contains(a.Config.Admins, x.Author) {
+		return "its author is no longer an administrator"
+	}
+	for _, later := range a.proposals {
+		switch {
+		case later.State != ProposalEnacted || later.Enacted.Before(x.Created):
+		case x.Grant != nil && later.Grant != nil && later.Grant.Name == x.Grant.Name:
+			return fmt.Sprintf("proposal %s has granted or revoked %q since", later.ID, x.Grant.Name)
+		case x.Change != nil && later.Change != nil && later.Change.From == x.Change.From:
+			reason := fmt.Sprintf("proposal %s has changed the members or settings since", later.ID)
+			if next, err := a.parse(later.Change.Settings); err == nil {
+				reason += " (" + strings.Join(describeChange(a.base(later.Change, history), next), "; ") + ")"
+			}
+			return reason
+		}
+	}
+	if x.Change != nil {
+		return "the members or settings have changed since, or the cluster was sealed or restored"
+	}
+	return "the name was granted or revoked since, or its author was not an administrator for a while"
+}
+
+func (a *agenda) parse(settings []byte) (*config.Config, error) {
+	return config.ParseShared(a.Config.ClusterID, settings)
+}
+
+// history returns all the settings that the cluster is known to have had, including those from before it was restored
+// from a backup.
+func (a *agenda) history() membership.SettingsIndex {
+	index := a.view.Known.History()
+	for _, x := range a.proposals {
+		if x.Change == nil || x.State != ProposalEnacted {
+			continue
+		}
+		for _, id := range append(slices.Clone(a.formerIDs), a.Config.ClusterID) {
+			index.Add(id, x.Change.Settings)
+		}
+	}
+	return index
+}
+
+// base returns the configuration that a change is based on, or nil if it is no longer known.
+func (a *agenda) base(change *Change, history membership.SettingsIndex) *config.Config {
+	if change.From == a.Digest {
+		return a.Config
+	}
+	base, _ := a.parse(history[change.From]) // If the settings are missing, parsing fails and base is nil.
+	return base
+}

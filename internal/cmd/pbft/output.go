@@ -1,0 +1,60 @@
+package pbft
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+)
+
+// print writes to standard output.
+func (p *program) print(b []byte) error {
+	if _, err := p.stdout.Write(b); err != nil {
+		return fmt.Errorf("standard output: %w", err)
+	}
+	return nil
+}
+
+// report prints a command's result: value as JSON if asJSON is set, and text otherwise.
+func (p *program) report(asJSON bool, value any, text []byte) error {
+	if asJSON {
+		return cli.WriteJSON(p.stdout, value)
+	}
+	return p.print(text)
+}
+
+// reportInvalid returns err, the reason why a file has failed verification. If asJSON is set, it also prints the
+// verdict.
+func (p *program) reportInvalid(asJSON bool, err error) error {
+	verdict := struct {
+		Valid bool   `json:"valid"`
+		Error string `json:"error"`
+	}{Error: err.Error()}
+	return cmp.Or(p.report(asJSON, verdict, nil), err)
+}
+
+// resultJSON holds an application's result in JSON output. The text is omitted unless the result is valid UTF-8.
+type resultJSON struct {
+	Text   *string `json:"result,omitempty"`
+	Base64 *string `json:"result_base64,omitempty"`
+	Digest string  `json:"result_digest,omitempty"` // Digest replaces the others if the result is no longer kept.
+}
+
+// resultAsJSON returns a result for JSON output. If the result is gone, its digest is shown instead.
+func resultAsJSON(value []byte, gone bool, digest []byte) resultJSON {
+	if gone {
+		return resultJSON{Digest: hex.EncodeToString(digest)}
+	}
+	return resultJSON{Text: cli.Text(value), Base64: new(base64.StdEncoding.EncodeToString(value))}
+}
+
+// requestJSON is the output of submit --json and outcome --json.
+type requestJSON struct {
+	Status string  `json:"status"` // Status is executed, read, unknown, expired or not_executed.
+	Client string  `json:"client"`
+	Number *uint64 `json:"number,omitempty"`
+	N      uint64  `json:"n,omitempty"`
+	resultJSON
+}

@@ -1,0 +1,142 @@
+package pbft
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"text/tabwriter"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
+	"github.com/pbft-go/pbft/wire"
+)
+
+func statusTable(s, before *pbftclient.Status) []byte {
+	var b bytes.Buffer
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "INDEX\tADDRESS\tSTATUS\tVIEW\tPRIMARY\tH\tEXECUTED\tCOMMITTED\tPENDING\t"+
+		"PEERS\tCLIENTS\tRULES\tAPP\tREASON")
+	for _, r := range s.Replicas {
+		if r.Err != nil {
+			fmt.Fprintf(w, "%d\t%s\t%s\t-\t-\t-\t-\t-\t-\t-\t-\t-\t-\t%s\n", r.Index, r.Addr, r.State, printable(r.Err.Error()))
+			continue
+		}
+		x, connected := r.Claim, 0
+		for _, peer := range x.GetPeers() {
+			if peer.GetConnected() {
+				connected++
+			}
+		}
+		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d/%d\t%d\t%d/%d\t%d/%d\t%s\n", r.Index, r.Addr, r.State,
+			x.GetView(), x.GetPrimary(), x.GetLowWatermark(), x.GetLastExecuted(), x.GetLastCommitted(),
+			x.GetPendingRequests(), connected, len(x.GetPeers()), x.GetClients(),
+			x.GetRulesVersion(), x.GetMaxRulesVersion(), x.GetAppVersion(), x.GetMaxAppVersion(),
+			statusRemark(s, before, r.Index))
+	}
+	_ = w.Flush() // Writing to memory cannot fail.
+	return trailing.ReplaceAll(b.Bytes(), []byte("\n"))
+}
+
+// trailing matches the spaces that an empty last column leaves at the end of a line.
+var trailing = regexp.MustCompile(` +\n`)
+
+// statusRemark returns the last column of replica i's row. If the answer names the wrong cluster or index, it says so.
+// Otherwise it holds the replica's own reason for its status, and the progress of any state transfer.
+func statusRemark(s, before *pbftclient.Status, i int) string {
+	for _, problem := range s.Problems {
+		if problem.Replica == i && problem.Kind == "misconfigured" {
+			return problem.Text
+		}
+	}
+	claim := claimOf(s, i)
+	remark, transfer := printable(claim.GetStatusReason()), transferText(claim, claimOf(before, i))
+	if remark != "" && transfer != "" {
+		remark += "; "
+	}
+	return remark + transfer
+}
+
+// claimOf returns the answer of replica i in a status, or nil if there is no such answer or no status.
+func claimOf(s *pbftclient.Status, i int) *pbftv1.GetStatusResponse {
+	if s == nil {
+		return nil
+	}
+	for _, r := range s.Replicas {
+		if r.Index == i {
+			return r.Claim
+		}
+	}
+	return nil
+}
+
+// replicaJSON is one line of status --json. The first release printed one line for each replica and nothing else, so
+// every line repeats what is known about the whole cluster.
+type replicaJSON struct {
+	Index    int             `json:"index"`
+	Address  string          `json:"address"`
+	State    string          `json:"state"`
+	Votes    bool            `json:"votes"`
+	Lag      uint64          `json:"lag"`
+	Problems []problemJSON   `json:"problems"`
+	Cluster  clusterJSON     `json:"cluster"`
+	Status   json.RawMessage `json:"status,omitempty"`
+	Error    string          `json:"error,omitempty"`
+}
+
+type clusterJSON struct {
+	Healthy   bool          `json:"healthy"`
+	Epoch     uint64        `json:"epoch"`
+	Confirmed bool          `json:"confirmed"`
+	Agreed    *agreedJSON   `json:"agreed"`
+	Problems  []problemJSON `json:"problems"`
+}
+
+type agreedJSON struct {
+	View       uint64 `json:"view"`
+	Primary    int    `json:"primary"`
+	Executed   uint64 `json:"executed"`
+	Checkpoint uint64 `json:"checkpoint"`
+}
+
+type problemJSON struct {
+	Kind string `json:"kind"`
+	Text string `json:"text"`
+}
+
+// problemsOf returns the problems of one replica, or those of the whole cluster if replica is -1.
+func problemsOf(s *pbftclient.Status, replica int) []problemJSON {
+	list := []problemJSON{}
+	for _, problem := range s.Problems {
+		if problem.Replica == replica {
+			list = append(list, problemJSON{problem.Kind, problem.Text})
+		}
+	}
+	return list
+}
+
+func statusJSON(s, _ *pbftclient.Status) ([]byte, error) {
+	whole := clusterJSON{Healthy: s.Healthy(), Epoch: s.Epoch, Confirmed: s.Unconfirmed == nil, Problems: problemsOf(s, -1)}
+	if a := s.Agreed; a != nil {
+		whole.Agreed = &agreedJSON{a.View, a.Primary, a.Executed, a.Checkpoint}
+	}
+	var b bytes.Buffer
+	for _, r := range s.Replicas {
+		line := replicaJSON{
+			Index: r.Index, Address: r.Addr, State: r.State, Votes: r.Votes, Lag: r.Lag,
+			Problems: problemsOf(s, r.Index), Cluster: whole,
+		}
+		var err error
+		if r.Err != nil {
+			line.Error = r.Err.Error()
+		} else {
+			line.Status, err = wire.Marshaler{}.Marshal(r.Claim)
+		}
+		if err := cmp.Or(err, cli.WriteJSON(&b, line)); err != nil {
+			return nil, fmt.Errorf("status of replica %d: %w", r.Index, err)
+		}
+	}
+	return b.Bytes(), nil
+}

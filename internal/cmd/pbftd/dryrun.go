@@ -1,0 +1,57 @@
+package pbftd
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/pbft-go/pbft/internal/escape"
+	"github.com/pbft-go/pbft/server/replica"
+)
+
+// printState prints the state with which a replica begins and, unless this is a dry run, the replica's vote for it.
+// verb says how the state was made.
+func (p *program) printState(verb string, s *replica.Sealed, dryRun bool) {
+	if dryRun {
+		fmt.Fprintf(p.stdout, "dry run: the replica would be %s at %d %s in %s\n", verb, s.N, s.State.Hex(), s.Dir)
+		return
+	}
+	fmt.Fprintf(p.stderr, "%s at %d %s in %s\n", verb, s.N, s.State.Hex(), s.Dir)
+	fmt.Fprintf(p.stdout, "  - %s\n", s.Vote)
+}
+
+// rehearseCluster does the work of restoreCluster in a temporary directory, and reports what dir would hold.
+func (p *program) rehearseCluster(r *restoration, b *openBackup, dir string) (err error) {
+	if _, err := (&clusterDir{path: dir}).leftovers(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	scratch, err := os.MkdirTemp("", "pbftd-dry-run-*")
+	if err != nil {
+		return fmt.Errorf("a dry run needs a temporary directory, which TMPDIR can name: %w", err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+	next, err := r.newConfig(b, scratch)
+	if err != nil {
+		return err
+	}
+	// Describe the cluster before it gets its keys, since the real ones, like the real id, will be different.
+	cluster := clusterAsJSON(filepath.Join(dir, defaultConfig), next)
+	cluster.ClusterID = ""
+	done, _, err := r.fillCluster(b, scratch, next)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(p.stdout, "dry run: %s would hold a new cluster with new keys, and these replicas:\n\n",
+		escape.ShellWord(dir))
+	for _, m := range cluster.Members {
+		fmt.Fprintf(p.stdout, "  %d  %s\n", m.Index, m.Address)
+	}
+	fmt.Fprintf(p.stdout, "\nIt would begin with %s.\nThese settings would come from the backup:\n\n%s", done.Backup,
+		b.head.Header.DescribeSettings())
+	if next.Signed() {
+		fmt.Fprintf(p.stdout, "\n%s would be the key of an additional administrator.\n", adminKey)
+	}
+	return p.emitRestored(r, b, done, &cluster)
+}
