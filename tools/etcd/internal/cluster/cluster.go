@@ -169,6 +169,12 @@ func (c *Cluster) HandOver() {
 	c.administer("handover")
 }
 
+// Set changes a setting, given as NAME=VALUE, while the cluster runs. That begins a new epoch.
+func (c *Cluster) Set(assignment string) {
+	c.t.Helper()
+	c.administer("member", "set", assignment, "--write")
+}
+
 // Metric returns the value of a replica's metric that has no labels.
 func (c *Cluster) Metric(i int, name string) (float64, error) {
 	node := c.config.Nodes[i]
