@@ -45,10 +45,11 @@ func (r *Replica) collectPace(ctx context.Context, to scrape) {
 		return
 	}
 	gauge(to, "pbft_primary_turnaround_seconds",
-		"Mean time that the primary takes to answer a probe and deliver its proposals, or 0.",
+		"Mean time that the primary takes to answer a probe and deliver its proposals, or 0 if it has not been measured.",
 		pace.Turnaround*tick.Seconds())
 	gauge(to, "pbft_primary_allowance_seconds",
-		"Turnaround that the delays between the backups allow, or 0 if it is unknown.",
+		"Longest turnaround of the primary that the delays between the backups can explain, or 0 if it is unknown.",
 		pace.Allowed*tick.Seconds())
-	gauge(to, "pbft_primary_accused", "Whether this replica wants the primary replaced as too slow.", truth(pace.Accused))
+	gauge(to, "pbft_primary_accused", "Whether this replica wants the primary replaced for being too slow.",
+		truth(pace.Accused))
 }

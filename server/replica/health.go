@@ -95,22 +95,23 @@ func (r *Replica) stalled() error {
 	if p == nil {
 		return nil // the event loop has not started yet
 	}
-	if d := now.Sub(p.at); d > limit {
-		return fmt.Errorf("replica %d stands still: its main loop did nothing for %s, allowed is %s; "+
-			"if that lasts, send the process SIGUSR2 for a list of what it waits for, and restart it",
-			r.o.Index, round(d), limit)
+	idle, writing, applying := now.Sub(p.at), r.writing.age(), r.applying.age()
+	if idle > limit {
+		return fmt.Errorf("the event loop of replica %d has made no progress for %s (the limit is %s); if this continues, "+
+			"send the process SIGUSR2 to log its stack traces, and then restart it",
+			r.o.Index, round(idle), limit)
 	}
-	if d := r.writing.age(); d > limit {
-		return fmt.Errorf("the disk of replica %d hangs: a write to %s takes %s so far, allowed is %s; "+
-			"it cannot vote until that ends", r.o.Index, r.config().ReplicaDir(r.o.Index), round(d), limit)
+	if writing > limit {
+		return fmt.Errorf("the disk of replica %d is not responding: a write to %s has been running for %s (the limit is "+
+			"%s), and the replica cannot vote until it finishes", r.o.Index, r.config().ReplicaDir(r.o.Index), round(writing), limit)
 	}
-	if d := r.applying.age(); d > limit {
-		return fmt.Errorf("the application of replica %d works on one batch for %s, allowed is %s",
-			r.o.Index, round(d), limit)
+	if applying > limit {
+		return fmt.Errorf("the application of replica %d has been executing a single batch for %s (the limit is %s)",
+			r.o.Index, round(applying), limit)
 	}
 	if !p.full.IsZero() && now.Sub(p.full) > limit {
-		return fmt.Errorf("replica %d waits for a checkpoint above %d for %s: "+
-			"too few replicas take part, or their states differ", r.o.Index, p.info.LowWatermark, round(now.Sub(p.full)))
+		return fmt.Errorf("replica %d has been waiting for a checkpoint after batch %d for %s; either too few replicas are "+
+			"voting, or their states differ", r.o.Index, p.info.LowWatermark, round(now.Sub(p.full)))
 	}
 	return nil
 }
@@ -142,8 +143,11 @@ func lastStatus(info *consensus.Info, peer int) (s message.Status) {
 }
 
 // A stopwatch times an operation that is in progress. One goroutine calls run, and any goroutine may call age.
-type stopwatch struct{ since atomic.Int64 } // the start in nanoseconds after epoch, or 0 if stopped
+type stopwatch struct {
+	since atomic.Int64 // since is the start, in nanoseconds after epoch, or 0 if the stopwatch is not running.
+}
 
+// epoch is the origin of all stopwatches. It is unrelated to the cluster's epochs.
 var epoch = time.Now()
 
 // run starts the stopwatch if yes is true, and stops it otherwise.

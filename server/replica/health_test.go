@@ -18,17 +18,17 @@ func started(t *testing.T) *Replica {
 	return r
 }
 
-func TestAReplicaSaysWhatOfItStandsStill(t *testing.T) {
+func TestAReplicaSaysWhichPartHasStalled(t *testing.T) {
 	long := 61 * time.Second // The others would replace a primary after 60 seconds.
 	for want, harm := range map[string]func(*Replica, *loopState){
-		"":              func(*Replica, *loopState) {},
-		"its main loop": func(_ *Replica, p *loopState) { p.at = p.at.Add(-long) },
-		"the disk":      func(r *Replica, _ *loopState) { r.writing.since.Store(int64(time.Since(epoch)-long) | 1) },
+		"":               func(*Replica, *loopState) {},
+		"the event loop": func(_ *Replica, p *loopState) { p.at = p.at.Add(-long) },
+		"the disk":       func(r *Replica, _ *loopState) { r.writing.since.Store(int64(time.Since(epoch)-long) | 1) },
 		"the application": func(r *Replica,
 			_ *loopState) {
 			r.applying.since.Store(int64(time.Since(epoch)-long) | 1)
 		},
-		"waits for a checkpoint": func(_ *Replica, p *loopState) { p.full = p.at.Add(-long) },
+		"waiting for a checkpoint": func(_ *Replica, p *loopState) { p.full = p.at.Add(-long) },
 	} {
 		epoch = time.Now().Add(-2 * long) // A stopwatch cannot have started before the epoch.
 		r := started(t)

@@ -101,31 +101,37 @@ func (m *metrics) Collect(to chan<- prometheus.Metric) {
 	m.r.collectDisk(to)
 	m.r.collectEvents(to)
 	for part, answered := range map[string]bool{"loop": m.collectLoop(to), "executor": m.collectExecutor(to)} {
-		gauge(to, "pbft_scrape_answered", "Whether the loop and the executor answered this scrape in time. "+
-			"The figures of one that did not are left out.", truth(answered), "part", part)
+		gauge(to, "pbft_scrape_answered", "Whether the event loop and the executor answered this scrape in time. If one "+
+			"did not, its metrics are omitted.", truth(answered), "part", part)
 	}
 }
 
 func (r *Replica) collectStatus(to scrape) {
-	gauge(to, "pbft_build_info", "1, labelled by the program's version and Go's.", 1,
+	gauge(to, "pbft_build_info", "Always 1. The labels give the versions of the program and of Go.", 1,
 		"version", r.o.Version, "goversion", runtime.Version())
-	gauge(to, "pbft_replicas", "Replicas of the cluster, n.", len(r.members()))
-	gauge(to, "pbft_quorum", "Replicas that must take part for anything to be ordered.", r.quorum())
-	gauge(to, "pbft_ready", "Whether the replica orders requests now, as /readyz says.", truth(backend{r}.Ready() == nil))
-	gauge(to, "pbft_epoch", "The replica's epoch.", r.epochNumber())
-	gauge(to, "pbft_view", "The replica's view.", r.view.Load())
+	gauge(to, "pbft_replicas", "Number of replicas that vote in the current epoch.", len(r.members()))
+	gauge(to, "pbft_quorum", "Number of replicas that must take part for requests to be ordered.", r.quorum())
+	gauge(to, "pbft_ready", "Whether the replica is ready to order requests, as reported by /readyz.",
+		truth(backend{r}.Ready() == nil))
+	gauge(to, "pbft_epoch", "Current epoch of the replica.", r.epochNumber())
+	gauge(to, "pbft_view", "Current view of the replica.", r.view.Load())
 	status, _ := r.effectiveStatus()
 	for s := message.Starting; s <= message.Halted; s++ {
-		gauge(to, "pbft_status", "1 for the replica's status, 0 for the others.", truth(s == status), "status", s.String())
+		gauge(to, "pbft_status", "1 for the replica's current status, and 0 for every other status.",
+			truth(s == status), "status", s.String())
 	}
 	counter(to, "pbft_log_lines_dropped_total",
-		"Log lines that were not written: nobody read the log, or it could not be written.", r.logs.Dropped())
-	counter(to, "pbft_complaints_total", "Complaints about the primary that clients sent here.", r.complaints.Load())
+		"Number of log lines that were dropped because the log could not be written quickly enough, or at all.",
+		r.logs.Dropped())
+	counter(to, "pbft_complaints_total", "Number of complaints about the primary that clients have sent to this replica.",
+		r.complaints.Load())
 	counter(to, "pbft_skipped_groups_total",
-		"Groups of ordered batches that did not count: their clients may not do this.", r.skipped.Load())
+		"Number of ordered groups of requests that were skipped because their clients lacked the necessary right.",
+		r.skipped.Load())
 	valid, known, invalid := r.auth.Signatures()
 	for outcome, n := range map[string]uint64{"valid": valid, "known": known, "invalid": invalid} {
-		counter(to, "pbft_signatures_total", "Signatures of clients that were verified, known from before, or invalid.",
+		counter(to, "pbft_signatures_total", "Number of client signatures checked, by outcome: "+
+			"valid, known (verified earlier) or invalid.",
 			n, "outcome", outcome)
 	}
 }
@@ -133,17 +139,20 @@ func (r *Replica) collectStatus(to scrape) {
 func (r *Replica) collectQueues(to scrape) {
 	in := r.inbox.waiting()
 	for class, waiting := range map[string]driver.Load{"peers": in.Peers, "clients": in.Clients, "own": {Items: in.Own}} {
-		gauge(to, "pbft_inbox_items", "What waits for the loop, by where it came from: "+
-			"frames of peers, groups of clients, own inputs.", waiting.Items, "class", class)
+		gauge(to, "pbft_inbox_items", "Number of items waiting for the event loop, by source: "+
+			"frames from peers, groups from clients, and the replica's own inputs.", waiting.Items, "class", class)
 		if class != "own" {
-			gauge(to, "pbft_inbox_bytes", "Bytes that wait for the loop, by where they came from.",
+			gauge(to, "pbft_inbox_bytes", "Size of the items waiting for the event loop, in bytes, by source.",
 				waiting.Bytes, "class", class)
 		}
 	}
 	tasks, queries := r.exec.waiting()
-	gauge(to, "pbft_executor_tasks", "Batches and queries that wait for the executor, what it works on left out.", tasks)
-	gauge(to, "pbft_executor_queries", "Queries of clients and peers among these.", queries)
-	histogram(to, "pbft_event_loop_duration_seconds", "Iterations of the event loop.", snapshot(r.iterations.Histogram))
+	gauge(to, "pbft_executor_tasks", "Number of batches and queries waiting for the executor, not counting the one in "+
+		"progress.", tasks)
+	gauge(to, "pbft_executor_queries", "Number of queries from clients and peers that are waiting for the executor.",
+		queries)
+	histogram(to, "pbft_event_loop_duration_seconds", "Duration of the event loop's iterations.",
+		snapshot(r.iterations.Histogram))
 	histogram(to, "pbft_commit_duration_seconds", "Time from proposing or accepting a batch to committing it.",
 		snapshot(r.commits.Histogram))
 }
@@ -153,42 +162,50 @@ func (r *Replica) collectDisk(to scrape) {
 	if r.disk != nil {
 		log, state = r.disk.store.Usage()
 	}
-	gauge(to, "pbft_wal_size_bytes", "Bytes of the write-ahead log on disk.", log)
-	gauge(to, "pbft_state_bytes", "Bytes of the state and the history on disk.", state)
-	gauge(to, "pbft_disk_free_bytes", "Free bytes on the file system of the data directory; with durability memory 0.",
+	gauge(to, "pbft_wal_size_bytes", "Size of the write-ahead log on disk, in bytes.", log)
+	gauge(to, "pbft_state_bytes", "Size of the state and the history on disk, in bytes.", state)
+	gauge(to, "pbft_disk_free_bytes", "Free space on the data directory's file system, in bytes, or 0 if durability is "+
+		"memory.",
 		r.lastSpace().Free)
-	gauge(to, "pbft_disk_least_bytes", "Free bytes below which new requests are refused; with durability memory 0.",
+	gauge(to, "pbft_disk_least_bytes", "Free space below which new requests are refused, in bytes, or 0 if durability "+
+		"is memory.",
 		r.lastSpace().Required)
 	gauge(to, "pbft_sync_running_seconds",
-		"Age of the write to the write-ahead log that is in progress, 0 if there is none.", r.writing.age().Seconds())
-	histogram(to, "pbft_wal_fsync_duration_seconds", "Appends to the write-ahead log, with their syncs.",
+		"Time for which the current write to the write-ahead log has been running, or 0 if there is none.",
+		r.writing.age().Seconds())
+	histogram(to, "pbft_wal_fsync_duration_seconds", "Duration of appends to the write-ahead log, including their syncs.",
 		snapshot(r.syncs.Histogram))
 }
 
-// collectEvents collects what eventLog and the transport counted.
+// collectEvents collects the counters of the event log and of the transport.
 func (r *Replica) collectEvents(to scrape) {
 	totals, rejectedFrom, equivocations := r.events.counters()
-	counter(to, "pbft_state_transfers_total", "States of checkpoints that were taken over from other replicas.",
+	counter(to, "pbft_state_transfers_total", "Number of times that this replica has fetched and installed a state from "+
+		"other replicas.",
 		totals["states_installed"])
-	counter(to, "pbft_stable_checkpoints_total", "Checkpoints that became stable.", totals["stable_checkpoints"])
-	counter(to, "pbft_new_views_total", "Views installed.", totals["new_views"])
+	counter(to, "pbft_stable_checkpoints_total", "Number of checkpoints that have become stable.",
+		totals["stable_checkpoints"])
+	counter(to, "pbft_new_views_total", "Number of new views that this replica has entered.", totals["new_views"])
 	counter(to, "pbft_stalls_total",
-		"Times that nothing was executed for half of view_change_timeout while something waited.", totals["soft_expiries"])
+		"Number of times that requests were waiting and nothing was executed for half of view_change_timeout.",
+		totals["soft_expiries"])
 	counter(to, "pbft_state_mismatches_total",
-		"Checkpoints at which this replica's state differed from what a quorum certified.", totals["diverged"])
+		"Number of checkpoints at which this replica's state differed from the one that a quorum certified.",
+		totals["diverged"])
 	counter(to, "pbft_checkpoint_disagreements_total",
-		"Checkpoints at which n-f replicas voted and no quorum voted alike.", totals["splits"])
-	counter(to, "pbft_clock_skews_total", "Proposals whose time was further than max_drift from this replica's clock.",
+		"Number of checkpoints at which n-f replicas voted but no quorum agreed on the state.", totals["splits"])
+	counter(to, "pbft_clock_skews_total", "Number of proposals whose time differed from this replica's clock by more "+
+		"than max_drift.",
 		totals["clock_skew"])
 	for c := consensus.NoProgress; c.String() != "unknown"; c++ {
-		counter(to, "pbft_view_changes_total", "View changes that this replica asked for, by cause.",
+		counter(to, "pbft_view_changes_total", "Number of view changes that this replica has asked for, by cause.",
 			totals["view_changes:"+c.String()], "cause", c.String())
 	}
 	rejected := make(map[string]uint64) // the core and the transport use some of the same reason names
 	for why := consensus.NotReady; why.String() != "unknown"; why++ {
 		rejected[why.String()] = totals["rejected:"+why.String()]
 		if n := totals["refused:"+why.String()]; n > 0 || why <= consensus.BadRequest { // the other reasons are rare
-			counter(to, "pbft_client_groups_rejected_total", "Groups of clients' requests that were not admitted, by reason.",
+			counter(to, "pbft_client_groups_rejected_total", "Number of groups of client requests that were refused, by reason.",
 				n, "reason", why.String())
 		}
 	}
@@ -198,19 +215,22 @@ func (r *Replica) collectEvents(to scrape) {
 	for _, p := range r.transport.Load().Peers() {
 		peer := []string{"peer", strconv.Itoa(p.Index)}
 		gauge(to, "pbft_peer_connected", "Whether there is a link to the peer.", truth(p.Connected), peer...)
-		gauge(to, "pbft_peer_outbox_bytes", "Bytes of the messages that wait to be sent to the peer.", p.QueuedBytes, peer...)
+		gauge(to, "pbft_peer_outbox_bytes", "Size of the messages waiting to be sent to the peer, in bytes.",
+			p.QueuedBytes, peer...)
 		counter(to, "pbft_peer_dropped_messages_total",
-			"Messages for the peer that were dropped: its outbox was full, or they were too large to send.", p.Dropped, peer...)
-		counter(to, "pbft_peer_rejected_messages_total", "Messages that were rejected, by the peer that sent them.",
+			"Number of messages to the peer that were dropped because its send queue was full or they were too large.",
+			p.Dropped, peer...)
+		counter(to, "pbft_peer_rejected_messages_total", "Number of messages from the peer that were rejected.",
 			rejectedFrom[p.Index]+p.Rejected, peer...)
-		counter(to, "pbft_peer_equivocations_total", "Times that a peer contradicted itself.",
+		counter(to, "pbft_peer_equivocations_total", "Number of times that the peer has contradicted itself.",
 			equivocations[p.Index], peer...)
 		for why, n := range p.Reasons {
 			rejected[why.String()] += n
 		}
 	}
 	for why, n := range rejected {
-		counter(to, "pbft_rejected_messages_total", "Messages of peers that were rejected, by reason.", n, "reason", why)
+		counter(to, "pbft_rejected_messages_total", "Number of messages from peers that were rejected, by reason.",
+			n, "reason", why)
 	}
 }
 
@@ -224,19 +244,23 @@ func (m *metrics) collectLoop(to scrape) bool {
 	if err != nil {
 		return false
 	}
-	gauge(to, "pbft_low_watermark", "Number of the last stable checkpoint, h.", info.LowWatermark)
-	gauge(to, "pbft_high_watermark", "Highest number that may be proposed, h + L.",
+	gauge(to, "pbft_low_watermark", "Sequence number of the last stable checkpoint.", info.LowWatermark)
+	gauge(to, "pbft_high_watermark", "Highest sequence number that may currently be proposed.",
 		info.LowWatermark+uint64(r.config().Window()))
-	gauge(to, "pbft_last_committed", "Everything up to this number is known to be committed.", info.LastCommitted)
-	gauge(to, "pbft_last_executed", "Number of the last executed batch.", info.LastExecuted)
-	gauge(to, "pbft_lag_batches", "Batches that f+1 peers say they executed, or a certificate covers, "+
-		"and that are not executed here.", lag(&info, r.o.Index, r.config().F()))
+	gauge(to, "pbft_last_committed", "Sequence number up to which all batches are known to be committed.",
+		info.LastCommitted)
+	gauge(to, "pbft_last_executed", "Sequence number of the last executed batch.", info.LastExecuted)
+	gauge(to, "pbft_lag_batches", "Number of batches that this replica has yet to execute, although f+1 peers report "+
+		"them as executed or a certificate covers them.", lag(&info, r.o.Index, r.config().F()))
 	counter(to, "pbft_window_full_seconds_total",
-		"Time in which requests waited while all numbers up to the high watermark were used up.", full.Seconds())
-	gauge(to, "pbft_installing_checkpoint", "Checkpoint whose state is being fetched from other replicas, 0: none.",
+		"Time that requests have spent waiting because all sequence numbers up to the high watermark were in use.",
+		full.Seconds())
+	gauge(to, "pbft_installing_checkpoint", "Sequence number of the checkpoint whose state is being fetched from other "+
+		"replicas, or 0 if there is none.",
 		info.Installing)
-	gauge(to, "pbft_pending_requests", "Requests admitted here or relayed to here that are not executed.", info.Pending)
-	gauge(to, "pbft_pending_bytes", "Bytes of the groups of these requests.", info.PendingBytes)
+	gauge(to, "pbft_pending_requests", "Number of requests that were admitted by this replica or relayed to it, and "+
+		"have not been executed yet.", info.Pending)
+	gauge(to, "pbft_pending_bytes", "Size of the pending requests, in bytes.", info.PendingBytes)
 	r.collectPace(ctx, to)
 	return true
 }
@@ -258,15 +282,17 @@ func (m *metrics) collectExecutor(to scrape) bool {
 	if err != nil {
 		return false
 	}
-	counter(to, "pbft_executed_requests_total", "Requests executed, duplicates left out.", a.requests)
-	counter(to, "pbft_executed_batches_total", "Batches executed since the start.", a.sizes.GetSampleCount())
-	histogram(to, "pbft_batch_size_requests", "Requests of the batches executed since the start, duplicates among them.",
+	counter(to, "pbft_executed_requests_total", "Number of requests executed, not counting duplicates.", a.requests)
+	counter(to, "pbft_executed_batches_total", "Number of batches executed since the replica started.",
+		a.sizes.GetSampleCount())
+	histogram(to, "pbft_batch_size_requests", "Number of requests in each executed batch, including duplicates.",
 		a.sizes)
-	gauge(to, "pbft_clients", "Clients that the client table remembers.", a.clients)
-	gauge(to, "pbft_history_first", "Number of the oldest batch kept in the history.", a.first)
-	gauge(to, "pbft_application_bytes", "Bytes of the application's keys and values in memory.", a.bytes)
-	counter(to, "pbft_state_transfer_bytes_total", "Bytes of other replicas' states that were received.", a.received)
-	gauge(to, "pbft_persisted_checkpoint", "Number of the newest state on disk; with durability memory 0.", a.saved)
+	gauge(to, "pbft_clients", "Number of client ids in the client table.", a.clients)
+	gauge(to, "pbft_history_first", "Sequence number of the oldest batch in the history.", a.first)
+	gauge(to, "pbft_application_bytes", "Size of the application's keys and values in memory, in bytes.", a.bytes)
+	counter(to, "pbft_state_transfer_bytes_total", "Number of bytes received in state transfers.", a.received)
+	gauge(to, "pbft_persisted_checkpoint", "Sequence number of the newest state on disk, or 0 if durability is memory.",
+		a.saved)
 	return true
 }
 
@@ -274,7 +300,7 @@ func (m *metrics) collectExecutor(to scrape) bool {
 // duration. One goroutine calls observe, and any goroutine may read.
 type durations struct {
 	prometheus.Histogram
-	longest atomic.Int64 // in nanoseconds
+	longest atomic.Int64 // longest is in nanoseconds.
 }
 
 func newDurations() durations {
