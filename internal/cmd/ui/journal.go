@@ -119,8 +119,8 @@ func (j *journal) updatePosition(s *snapshot) {
 		j.say(s, levelInfo, "The page started to watch the cluster. Replica %d is the primary of view %d.",
 			at.Primary, at.View)
 	case at.Epoch > old.Epoch:
-		j.say(s, levelInfo, "Epoch %d began, with replica %d as the primary. "+
-			"A new epoch lets a replica join, or puts new members or settings into effect.", at.Epoch, at.Primary)
+		j.say(s, levelInfo, "Epoch %d began in view %d, with replica %d as the primary. A new epoch lets a replica join, "+
+			"or puts new members or settings into effect. The view may jump when it does.", at.Epoch, at.View, at.Primary)
 	case at.Epoch == old.Epoch && at.View > old.View:
 		for i := range j.entries {
 			j.entries[i].ViewChange = false

@@ -133,7 +133,9 @@ func (b *batchSketch) explainProposal() int64 {
 		proposal.at, _ = b.byWitnesses(is(kindPrePrepare))
 	}
 	sent, ok := b.first(clientLane, is(kindRequest))
-	if !ok {
+	if ok { // No primary can have proposed the request before this program sent it.
+		proposal.at = max(proposal.at, sent.at)
+	} else {
 		sent, ok = b.first(b.primary, is(kindRequest))
 	}
 	if ok {

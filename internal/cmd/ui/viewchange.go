@@ -22,7 +22,7 @@ var causes = map[string]string{
 	"bad_new_view":  "the primary announced a view that did not follow from the votes",
 	"new_view_late": "the next primary did not start its view in time",
 	"abdication":    "the primary stepped down",
-	"draining":      "it gave up the lead, because it was stopping, had restarted or was asked to",
+	"draining":      "it gave up the lead of its own accord, or on an operator's request",
 	"too_slow":      "the primary was much slower than the network can explain",
 	"passed_over":   "the primary had only just rejoined or been replaced, and so lost its turn",
 	causeJoined:     "enough others had asked that one of them had to be correct",
