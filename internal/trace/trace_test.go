@@ -33,9 +33,9 @@ type host struct {
 }
 
 func newHost(t testing.TB, pause time.Duration) *host {
-	g, err := request.ParseGroup(request.AppendGroup(nil, &request.Group{
+	g, err := request.ParseGroup((&request.Group{
 		Client: "alice", Session: 1, Requests: []request.Request{{Number: 7, Kind: request.KindOperation}},
-	}))
+	}).Append(nil))
 	if err != nil {
 		t.Fatal(err)
 	}

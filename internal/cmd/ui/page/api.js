@@ -1,6 +1,6 @@
 // Calls to the program that serves the page.
 
-/** The secret from the page's URL. It is kept in storage, which only this origin can read, and not in the address bar. */
+/** The secret from the page's URL. It moves from the address bar to storage that only this origin can read. */
 let secret = "";
 
 export function readSecret() {

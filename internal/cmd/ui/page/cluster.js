@@ -83,8 +83,8 @@ class Card {
     this.speed = this.button(() => (this.process === "slowed" ? "restore" : "slow"));
     this.wipe = this.button(() => "wipe");
     this.buttons = html("div", { class: "buttons" }, this.power, this.speed, this.wipe);
-    const title = html("h3", {}, `Replica ${index}`);
-    this.element = html("li", {}, html("div", { class: "top" }, title, this.role), this.address, this.badge, this.facts);
+    const top = html("div", { class: "top" }, html("h3", {}, `Replica ${index}`), this.role);
+    this.element = html("li", {}, top, this.address, this.badge, this.facts);
   }
 
   /** @param {() => string} action */

@@ -1,7 +1,7 @@
 // A space-time diagram with its explanation. drawing.js draws the picture itself.
 
 import { fill, html, span } from "./dom.js";
-import { arrowTime, draw, laneName, legend } from "./drawing.js";
+import { arrowName, arrowTime, draw, laneName, legend } from "./drawing.js";
 
 /** @import {Diagram, Phase} from "./types.js" */
 
@@ -29,7 +29,8 @@ export class DiagramPanel {
    */
   show(d, otherwise) {
     // The alignment of the clocks varies a little from one answer to the next, which is no reason to start afresh.
-    const key = JSON.stringify(d ? [d.title, d.summary, d.marks.length, d.arrows.map((a) => a.doubt).sort()] : otherwise);
+    const doubts = d?.arrows.filter((a) => a.doubt).length;
+    const key = d ? JSON.stringify([d.title, d.summary, d.marks.length, d.arrows.length, doubts]) : otherwise;
     if (key === this.key) return;
     this.key = key;
     this.diagram = d;
@@ -88,7 +89,7 @@ function table(d) {
   const rows = [
     ...d.arrows.map((a) => ({
       at: a.start,
-      text: `${a.kind} from ${laneName(a.from).toLowerCase()} to ${laneName(a.to).toLowerCase()}`,
+      text: arrowName(a),
       took: arrowTime(a),
     })),
     ...d.marks.map((m) => ({ at: m.at, text: `${laneName(m.lane).toLowerCase()} ${m.text}`, took: "" })),

@@ -24,6 +24,11 @@ export function laneName(id) {
 }
 
 /** @param {Arrow} a */
+export function arrowName(a) {
+  return `${a.kind} from ${laneName(a.from)} to ${laneName(a.to)}`.toLowerCase();
+}
+
+/** @param {Arrow} a */
 export function arrowTime(a) {
   if (!a.doubt) return span(a.end - a.start);
   return {
@@ -197,8 +202,9 @@ function drawLanes(d, f) {
     const role = roomy ? lane.role : lane.role.replace(/ primary$|this program/, "");
     const anchor = { "text-anchor": f.upright ? "middle" : "start" };
     const first = f.upright ? f.point(16, at) : f.point(0, at + (role ? -2 : 4));
+    const line = f.path([f.start - guess, at], [f.end + guess, at]);
     return [
-      svg("path", { class: lane.silent ? "lane silent" : "lane", d: f.path([f.start - guess, at], [f.end + guess, at]) }),
+      svg("path", { class: lane.silent ? "lane silent" : "lane", d: line }),
       svg("text", { class: "name", ...first, ...anchor }, name),
       svg("text", { class: "role", x: first.x, y: first.y + 14, ...anchor }, role),
     ];
@@ -238,7 +244,7 @@ function drawArrow(a, f) {
   return svg(
     "g",
     { class: `arrow kind-${a.kind}${a.doubt ? " doubtful" : ""}` },
-    svg("title", {}, `${a.kind} from ${laneName(a.from).toLowerCase()} to ${laneName(a.to).toLowerCase()}: ${arrowTime(a)}`),
+    svg("title", {}, `${arrowName(a)}: ${arrowTime(a)}`),
     svg("line", { x1: from.x, y1: from.y, x2: to.x, y2: to.y }),
     svg("path", tip),
   );

@@ -21,6 +21,7 @@ export class Log {
     this.shown = [];
     this.from = 1; // the batch at which the current page begins
     this.head = 0; // the last batch that is known to hold a request
+    this.step = 0; // how far back the current page went, if "Older" led to it
     this.following = true;
     this.submitting = false;
     /** @type {AbortController | undefined} */
@@ -64,6 +65,7 @@ export class Log {
     this.reading?.abort();
     this.reading = new AbortController();
     this.following = following;
+    this.step = 0;
     byId("follow").ariaPressed = String(following);
     return this.reading.signal;
   }
@@ -101,11 +103,16 @@ export class Log {
     }
   }
 
-  /** Goes back by as many batches as the page shows, or by a whole page's worth if it is not full. */
+  /**
+   * Goes back by as many batches as a full page shows. If the last step found nothing older, it goes further, because
+   * an epoch ends with hundreds of empty batches.
+   */
   older() {
     const batches = this.shown.filter((line) => !line.notice).map((line) => line.batch);
-    const step = batches.length === pageSize ? new Set(batches).size : pageSize;
+    const fruitless = this.step > 0 && !batches.some((batch) => batch < this.from + this.step);
+    const step = fruitless ? 2 * this.step : batches.length === pageSize ? new Set(batches).size : pageSize;
     void this.browse(`${Math.max(this.from - step, 1)}`);
+    this.step = step;
   }
 
   /** @param {string} position */
@@ -166,7 +173,7 @@ export class Log {
    * @param {string} text
    */
   diagramButton(batch, text) {
-    const button = html("button", { type: "button", class: "link", title: `Draw how batch ${batch} was ordered` }, text);
+    const button = html("button", { type: "button", class: "link", title: `Draw batch ${batch}` }, text);
     button.addEventListener("click", () => this.draw(batch));
     return button;
   }

@@ -69,7 +69,8 @@ function setUpTheme() {
 
 async function run() {
   readSecret();
-  addEventListener("hashchange", readSecret);
+  // A program that is restarted on the same port prints a URL that differs only after the #.
+  addEventListener("hashchange", () => location.hash.startsWith("#key=") && location.reload());
   setUpTheme();
   request.show(null, noRequest);
   byId("latest").addEventListener("click", () => void showRequest());
