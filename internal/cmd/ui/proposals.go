@@ -48,7 +48,7 @@ func (s *Server) watchProposals(ctx context.Context) {
 	every(ctx, proposalInterval, func() {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		all, err := s.client.Proposals(ctx, false)
+		all, err := s.client.ReviewProposals(ctx, false)
 		view := proposalsView{Known: err == nil}
 		for i := range all {
 			if all[i].State == pbftclient.ProposalOpen {
@@ -61,8 +61,13 @@ func (s *Server) watchProposals(ctx context.Context) {
 	})
 }
 
-func viewOf(r *pbftclient.Proposal) proposalView {
-	v := proposalView{ID: r.ID.String(), Approvals: r.Approvals, Expires: r.Expires}
-	v.Changes = []string{"“pbft proposals” describes this proposal."}
+func viewOf(r *pbftclient.Review) proposalView {
+	v := proposalView{ID: r.ID.String(), Approvals: r.Approvals, Needed: r.Needed, Expires: r.Expires}
+	for _, line := range r.Changes[:min(len(r.Changes), maxChanges)] {
+		v.Changes = append(v.Changes, show([]byte(line)))
+	}
+	if more := len(r.Changes) - maxChanges; more > 0 {
+		v.Changes = append(v.Changes, "and "+count(more, "more change", "more changes")+", which “pbft proposals” lists")
+	}
 	return v
 }
