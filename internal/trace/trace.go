@@ -213,7 +213,7 @@ func (r *Recorder) report(events []event) []*pbftv1.TraceEvent {
 	out := make([]*pbftv1.TraceEvent, len(events))
 	for i, e := range events {
 		out[i] = &pbftv1.TraceEvent{
-			Kind: e.kind, TimeUs: r.micros(e.at), Sent: e.sent, Peer: int32(e.peer), View: e.view, Value: e.value,
+			Kind: e.kind, TimeUs: r.micros(e.at), Sent: e.sent, Peer: int64(e.peer), View: e.view, Value: e.value,
 		}
 		if e.kind == kindAsked {
 			out[i].Cause = e.cause.String()

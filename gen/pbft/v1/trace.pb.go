@@ -449,7 +449,7 @@ type TraceEvent struct {
 	Sent bool `protobuf:"varint,3,opt,name=sent,proto3" json:"sent,omitempty"`
 	// The index of the other replica. It is -1 for a message to all replicas, for a request from a
 	// client, and for a step that involves no message.
-	Peer int32 `protobuf:"zigzag32,4,opt,name=peer,proto3" json:"peer,omitempty"`
+	Peer int64 `protobuf:"varint,4,opt,name=peer,proto3" json:"peer,omitempty"`
 	// The view that the message or step belongs to.
 	View uint64 `protobuf:"varint,5,opt,name=view,proto3" json:"view,omitempty"`
 	// A value whose meaning depends on the kind.
@@ -511,7 +511,7 @@ func (x *TraceEvent) GetSent() bool {
 	return false
 }
 
-func (x *TraceEvent) GetPeer() int32 {
+func (x *TraceEvent) GetPeer() int64 {
 	if x != nil {
 		return x.Peer
 	}
@@ -575,7 +575,7 @@ const file_pbft_v1_trace_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\x0e2\x12.pbft.v1.TraceKindR\x04kind\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x03R\x06timeUs\x12\x12\n" +
 	"\x04sent\x18\x03 \x01(\bR\x04sent\x12\x12\n" +
-	"\x04peer\x18\x04 \x01(\x11R\x04peer\x12\x12\n" +
+	"\x04peer\x18\x04 \x01(\x03R\x04peer\x12\x12\n" +
 	"\x04view\x18\x05 \x01(\x04R\x04view\x12\x14\n" +
 	"\x05value\x18\x06 \x01(\x06R\x05value\x12\x14\n" +
 	"\x05cause\x18\a \x01(\tR\x05cause*\xd6\x02\n" +

@@ -78,7 +78,7 @@ func honestReports(random *rand.Rand, skew [4]int64) map[int]report {
 		var events []*pbftv1.TraceEvent
 		add := func(kind pbftv1.TraceKind, ms int64, sent bool, peer int) {
 			at := epochStart + 1000*ms + skew[i]
-			events = append(events, &pbftv1.TraceEvent{Kind: kind, TimeUs: at, Sent: sent, Peer: int32(peer)})
+			events = append(events, &pbftv1.TraceEvent{Kind: kind, TimeUs: at, Sent: sent, Peer: int64(peer)})
 		}
 		if i == 0 {
 			add(kindPrePrepare, 0, true, -1)
@@ -126,7 +126,7 @@ func nonsense(random *rand.Rand) (events []*pbftv1.TraceEvent) {
 	for range random.IntN(200) {
 		events = append(events, &pbftv1.TraceEvent{
 			Kind: pbftv1.TraceKind(random.IntN(16) - 2), TimeUs: times[random.IntN(len(times))], Sent: random.IntN(2) == 0,
-			Peer: random.Int32N(10) - 4, View: random.Uint64N(3), Value: random.Uint64N(2), Cause: "<script>",
+			Peer: random.Int64N(10) - 4, View: random.Uint64N(3), Value: random.Uint64N(2), Cause: "<script>",
 		})
 	}
 	return events
