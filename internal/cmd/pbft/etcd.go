@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"strconv"
 	"time"
 
@@ -23,6 +24,12 @@ import (
 
 // usualViewChangeTimeout is assumed for a cluster that is given by --replicas, without a configuration file.
 const usualViewChangeTimeout = 2 * time.Second
+
+// ballastBytes is the size of an allocation that the proxy never touches, and that only makes the garbage collector run
+// less often. The proxy's own heap is so small that it would be collected many times a second, and each collection
+// shrinks the stacks of the gRPC workers, which must then grow again. A higher GOGC would also multiply the memory that
+// a large response needs.
+const ballastBytes = 32 << 20
 
 // etcdOptions are the flags of serve that concern etcd's API.
 type etcdOptions struct {
@@ -103,6 +110,7 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 	if cfg == nil {
 		cfg = &config.Config{ViewChangeTimeout: usualViewChangeTimeout}
 	}
+	defer runtime.KeepAlive(make([]byte, ballastBytes))
 	url := o.address.URL(ln, o.tls != nil)
 	return etcdproxy.Serve(ctx, ln, etcdproxy.Options{
 		Client: client, Name: name, Config: cfg, URL: url, TLS: o.tls, ReadOnly: o.readOnly, Logger: log,
