@@ -86,7 +86,7 @@ func (c *Client) PlanChange(ctx context.Context, edit func(next *config.Config) 
 // 1, the id is "admin". With a higher admin_quorum, it is an id that belongs to this key alone, as do all ids
 // that begin with it and a slash.
 func (c *Client) AdminID(ctx context.Context) (string, error) {
-	if err := c.awaitTerms(ctx); err != nil {
+	if err := c.awaitLimits(ctx); err != nil {
 		return "", err
 	}
 	return c.adminID(), nil

@@ -102,7 +102,7 @@ const (
 // Each proposal is confirmed separately, so an administrator who keeps making and withdrawing proposals cannot
 // prevent the replicas from agreeing on the others.
 func (c *Client) Proposals(ctx context.Context, enacted bool) ([]Proposal, error) {
-	if err := c.awaitTerms(ctx); err != nil {
+	if err := c.awaitLimits(ctx); err != nil {
 		return nil, err
 	}
 	for round := 1; ; round++ {

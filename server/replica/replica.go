@@ -309,9 +309,9 @@ func (r *Replica) buildServices(engine *execution.Engine, start *message.EpochSt
 	r.transport.Store(links)
 	r.gateway, err = gateway.New(gateway.Options{
 		Config: r.config(), Index: r.o.Index, Logger: r.log, Version: r.o.Version,
-		Together: cmp.Or(r.o.ReplicasInProcess, r.o.Together),
-		Metrics:  &metrics{r: r, timeout: askTimeout},
-		Key:      r.key, Certificate: r.o.TLSCert, CertificateKey: r.o.TLSKey, Auth: r.auth, Send: r.sendToGateway,
+		ReplicasInProcess: cmp.Or(r.o.ReplicasInProcess, r.o.Together),
+		Metrics:           &metrics{r: r, timeout: askTimeout},
+		Key:               r.key, Certificate: r.o.TLSCert, CertificateKey: r.o.TLSKey, Auth: r.auth, Send: r.sendToGateway,
 	}, backend{r})
 	if err != nil {
 		return err
