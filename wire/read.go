@@ -132,7 +132,8 @@ func (v *Voucher) parse(b []byte) error {
 			mac = f.Data()
 		}
 	}
-	if v.Replica = int(replica); replica > maxIndex {
+	v.Replica = int(replica)
+	if replica > maxIndex {
 		f.Fail("replica is %d, but must be between 0 and %d", replica, maxIndex)
 	}
 	copyExactly(&f, "digest", v.Digest[:], digest)

@@ -95,7 +95,8 @@ func refusalFields(c *protobuf.Coder, r *Refusal) {
 	c.String(5, "message", &r.Message)
 	// Round up, because 0 means that the client should not retry.
 	retry := uint32(min((max(r.RetryAfter, 0)+time.Millisecond-1)/time.Millisecond, math.MaxUint32))
-	if protobuf.Int(c, 6, &retry); c.Decoding() {
+	protobuf.Int(c, 6, &retry)
+	if c.Decoding() {
 		r.RetryAfter = time.Duration(retry) * time.Millisecond
 	}
 }

@@ -355,7 +355,7 @@ func TestSessionMessagesAreBounded(t *testing.T) {
 			want:     "session response: results of all blocks: 65537 exceeds the limit of 65536",
 		},
 		"index": {response: SessionResponse{Info: &ServerInfo{Index: 65536}},
-			want: "session response: info: index 65536, allowed are 0 to 65535"},
+			want: "session response: info: index is 65536, but must be between 0 and 65535"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := new(SessionRequest).Parse(c.request.Append(nil))

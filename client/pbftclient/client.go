@@ -108,16 +108,17 @@ func FromConfig(c *config.Config) Options {
 //     after a quorum has confirmed the current members.
 type Client struct {
 	// Goroutines. Each conn has a reader (conn.run), which also reconnects, and a sender (conn.send). The retry
-	// loop (watch) checks the outstanding calls for timeouts and ended contexts, and follow confirms the cluster's
+	// loop checks the outstanding calls for timeouts and ended contexts, and trackMembers confirms the cluster's
 	// members. Callers queue their requests and wake a sender. Close cancels ctx and waits for wg.
 	//
 	// Locks. mu guards the mutable state of the Client, its sessions and its conns. An unexported method that
 	// touches this state either locks mu itself or expects its caller to hold it. mu is not held during network
 	// I/O, while groups are signed or blocks are hashed, or while Call.Done runs: functions collect the calls that
 	// they end in a slice named ended, which is passed to finished after unlocking. The only other lock in this
-	// package is conn.sending, which is acquired before mu.
+	// package is conn.sending, which is acquired before mu. Followers are served by a feed.Hub, which has goroutines
+	// and a lock of its own, and never holds that lock while it calls the client.
 	//
-	// Invariants. No request is sent until settled is set. A session's outstanding numbers fit into terms.window
+	// Invariants. No request is sent until settled is set. A session's outstanding numbers fit into limits.window
 	// when they are added. conns never shrinks, has no nil entries, and connects only to voters. Until Close,
 	// outstanding and questions are the totals of Session.out.count and len(Session.queries) over all sessions.
 	//
@@ -125,55 +126,47 @@ type Client struct {
 	//
 	// Files. A request passes through call.go, session.go, send.go, receive.go and tally.go. When and where to
 	// send it again is decided in retry.go, loss.go, budget.go, throttle.go and detour.go. The streams are managed
-	// in conn.go and streams.go, and the members are tracked in confirm.go and follow.go. Reads are in read.go
+	// in conn.go and streams.go, and the members are tracked in confirm.go and members.go. Reads are in read.go
 	// and pinned.go, and outcome queries in query.go.
 
-	o        Options
-	log      *slog.Logger
-	began    time.Time // the origin of the client's clock
-	spread   uint64    // a random offset that spreads different clients over the replicas
-	ctx      context.Context
-	cancel   context.CancelFunc
-	wg       sync.WaitGroup
-	first    *Session      // the default session
-	stirred  chan struct{} // starts the retry loop; see stir
-	lookNow  chan struct{} // cuts the retry loop's wait short; see lookSoon
-	contexts atomic.Bool   // set once Start has been called with a context that can end
-	waited   atomic.Bool   // set once reads no longer wait for the first connections; see awaitReplicas
-	asking   chan struct{} // a semaphore that limits the concurrent calls of nextNumber
-	waiters  sync.Pool     // idle *waiter values
-	feeds    *feed.Hub     // serves the followers; it has a lock of its own
+	o       Options
+	log     *slog.Logger
+	began   time.Time // the origin of the client's clock
+	spread  uint64    // a random offset that spreads different clients over the replicas
+	ctx     context.Context
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
+	first   *Session      // the default session
+	waited  atomic.Bool   // set once reads no longer wait for the first connections; see awaitReplicas
+	asking  chan struct{} // a semaphore that limits the concurrent calls of nextNumber
+	waiters sync.Pool     // idle *waiter values
+	feeds   *feed.Hub     // serves the followers; it has a lock of its own
+
+	retryLoop retryLoop
 
 	// mu guards the fields below, and the mutable fields of all sessions and conns.
-	mu          sync.Mutex
-	conns       []*conn             // the connections, by replica index
-	members     []int               // the indexes of the replicas that vote
-	voters      agree.Voters        // the same replicas as members, for counting answers
-	n           int                 // len(members)
-	outdated    bool                // set if the members have changed and the client cannot follow
-	epoch       uint64              // the latest epoch that the client knows
-	known       *membership.Cluster // the source of members, voters, n and epoch
+	mu sync.Mutex
+
+	// These parts are embedded, because the whole package uses their fields.
+	roster
+	sessionTable
+
+	conns       []*conn // the connections, by replica index
 	confirm     confirmation
 	closed      bool
 	arrived     chan struct{} // closed and replaced when a replica connects or the client learns about the cluster
-	settled     bool          // set once f+1 replicas agree on terms and cluster
-	terms       terms
+	settled     bool          // set once f+1 replicas agree on limits and cluster
+	limits      clusterLimits
 	cluster     crypto.ClusterID
-	view        uint64                 // the highest view that f+1 replicas have reported
-	sessions    []*Session             // the permanent sessions, by handle
-	reader      *Session               // the session for ordered reads, or nil; see readSession
-	byID        map[string]*Session    // the permanent sessions, by client id
-	singles     map[uint32]*Session    // the temporary sessions, by handle; see single.go
-	singleOf    map[singleKey]*Session // the temporary sessions, by client id and session number
-	single      uint32                 // the handle of the latest temporary session
-	waiting     []*Session             // the sessions that have queued requests
-	clock       int64                  // a cached reading of now, shared by requests that are handled together
-	oldest      int64                  // when the oldest call in flight began, as of the last check
-	gaveUp      int64                  // when a caller first abandoned a sent request since the last answer, or 0
-	longWait    bool                   // set while the retry loop waits for longLookInterval
-	outstanding int                    // the number of outstanding requests in all sessions
-	questions   int                    // the number of pending outcome queries in all sessions
-	reads       map[uint64]*reading    // the pending reads, by id
+	view        uint64              // the highest view that f+1 replicas have reported
+	reader      *Session            // the session for ordered reads, or nil; see readSession
+	waiting     []*Session          // the sessions that have queued requests
+	clock       int64               // a cached reading of now, shared by requests that are handled together
+	oldest      int64               // when the oldest call in flight began, as of the last check
+	gaveUp      int64               // when a caller first abandoned a sent request since the last answer, or 0
+	outstanding int                 // the number of outstanding requests in all sessions
+	questions   int                 // the number of pending outcome queries in all sessions
+	reads       map[uint64]*reading // the pending reads, by id
 	streams     streams
 	pace        pacing
 }
@@ -191,9 +184,8 @@ func New(o Options) (*Client, error) {
 	}
 	c := &Client{
 		o: o, log: o.Logger, began: time.Now(), spread: random(),
-		stirred: make(chan struct{}, 1), byID: make(map[string]*Session), singles: make(map[uint32]*Session),
-		singleOf: make(map[singleKey]*Session), reads: make(map[uint64]*reading), arrived: make(chan struct{}),
-		asking: make(chan struct{}, maxAsking), lookNow: make(chan struct{}, 1),
+		retryLoop: newRetryLoop(), sessionTable: newSessionTable(), reads: make(map[uint64]*reading),
+		arrived: make(chan struct{}), asking: make(chan struct{}, maxAsking),
 	}
 	if o.Streams == AutoStreams {
 		c.streams.hold = firstHold
@@ -215,8 +207,8 @@ func New(o Options) (*Client, error) {
 	for _, k := range c.conns {
 		k.start()
 	}
-	c.wg.Go(c.watch)
-	c.wg.Go(c.follow)
+	c.wg.Go(c.runRetryLoop)
+	c.wg.Go(c.trackMembers)
 	return c, nil
 }
 
@@ -363,9 +355,6 @@ func (c *Client) Session(id string) (*Session, error) {
 	return c.session(id), nil
 }
 
-// maxSessions is the number of sessions that replicas allow per stream.
-const maxSessions = 65536
-
 // session returns the permanent session for a client id, creating it if necessary.
 func (c *Client) session(id string) *Session {
 	if s := c.byID[id]; s != nil {
@@ -392,22 +381,4 @@ func (c *Client) open(s *Session) {
 			k.open(s)
 		}
 	}
-}
-
-// each calls f for every session, permanent or temporary.
-func (c *Client) each(f func(*Session)) {
-	for _, s := range c.sessions {
-		f(s)
-	}
-	for _, s := range c.singles {
-		f(s)
-	}
-}
-
-// at returns the session with the given handle, or nil if there is none.
-func (c *Client) at(handle uint32) *Session {
-	if int(handle) < len(c.sessions) {
-		return c.sessions[handle]
-	}
-	return c.singles[handle]
 }

@@ -56,7 +56,7 @@ func (c *Client) confirmations() uint64 {
 	return c.confirm.confirmed
 }
 
-// confirmSoon wakes follow, which checks whether another round is needed.
+// confirmSoon wakes trackMembers, which checks whether another round is needed.
 func (c *Client) confirmSoon() {
 	select {
 	case c.confirm.wake <- struct{}{}:
@@ -90,8 +90,8 @@ func (c *Client) holdsStreams() bool {
 	return slices.ContainsFunc(c.conns, func(k *conn) bool { return k.unconfirmed })
 }
 
-// follow runs a round whenever one is needed, until the client is closed.
-func (c *Client) follow() {
+// trackMembers runs a round whenever one is needed, until the client is closed.
+func (c *Client) trackMembers() {
 	var again <-chan time.Time
 	for pause := confirmGrace; ; {
 		c.mu.Lock()
@@ -113,7 +113,8 @@ func (c *Client) follow() {
 			if stop {
 				return
 			}
-			if pause = min(2*pause, maxRecheck); settled {
+			pause = min(2*pause, maxRecheck)
+			if settled {
 				pause = confirmGrace
 			} else {
 				again = time.After(pause)
@@ -198,7 +199,7 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 		c.useAllStreams("the cluster has two histories")
 		for _, k := range c.conns {
 			if k.up {
-				k.cancel() // follow stops, so the next stream is never confirmed
+				k.cancel() // trackMembers stops, so the next stream is never confirmed
 			}
 		}
 	case x.refusal == nil:

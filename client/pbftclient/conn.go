@@ -57,7 +57,7 @@ type conn struct {
 	info   *wire.ServerInfo    // the replica's latest description of itself
 	cancel context.CancelFunc  // ends the current stream
 	view   uint64              // the highest view that the replica has reported
-	terms  terms               // the limits that the replica reports; zero before its first message
+	limits clusterLimits       // the limits that the replica reports; zero before its first message
 	held   int                 // the size of the replica's results that await confirmation, in bytes
 	opens  []*Session          // queued sessions to open
 	closes []uint32            // queued handles of sessions to close
@@ -110,7 +110,8 @@ func newConn(c *Client, e membership.Endpoint) (*conn, error) {
 	if e.Addrs != nil {
 		var err error
 		k.addr = e.Addrs[0]
-		if k.grpc, err = c.dialer().Dial(e); err != nil {
+		k.grpc, err = c.dialer().Dial(e)
+		if err != nil {
 			return nil, fmt.Errorf("pbftclient: replica %d at %s: %w", e.Index, k.addr, err)
 		}
 	}
@@ -207,7 +208,8 @@ func (k *conn) stream() error {
 		_ = k.send(ctx, g) // the reader sees the same error, unless the stream was cancelled
 	}()
 	for err == nil {
-		if in, err = k.read(g); err == nil {
+		in, err = k.read(g)
+		if err == nil {
 			err = k.receive(in)
 		}
 	}
@@ -255,7 +257,7 @@ func (k *conn) admit(info *wire.ServerInfo) error {
 	if !c.settled {
 		c.pace.reachedAt = c.now()
 	}
-	if err := c.introduce(k, info); err != nil {
+	if err := c.onServerInfo(k, info); err != nil {
 		return err
 	}
 	if k.wasUp {

@@ -17,10 +17,10 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// earlier handles a request whose number was already used under another session. If that was for the same
+// resultOfReusedNumber handles a request whose number was already used under another session. If that was for the same
 // operation, it returns the stored result. This happens when Submit chose the number, and the program crashed
 // before the reply arrived.
-func (s *Session) earlier(ctx context.Context, number uint64, op []byte) (Result, error) {
+func (s *Session) resultOfReusedNumber(ctx context.Context, number uint64, op []byte) (Result, error) {
 	o, err := s.Outcome(ctx, number)
 	if refusal, ok := errors.AsType[*RefusedError](err); ok {
 		return Result{}, s.unknownAfter(number, refusal)

@@ -31,7 +31,7 @@ type feedSource struct{ c *Client }
 // Members implements feed.Source.
 func (s feedSource) Members(ctx context.Context) (feed.Members, error) {
 	c := s.c
-	if err := c.awaitTerms(ctx); err != nil {
+	if err := c.awaitLimits(ctx); err != nil {
 		return feed.Members{}, err
 	}
 	c.mu.Lock()

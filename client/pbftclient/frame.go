@@ -8,7 +8,7 @@ import (
 
 // A frame is a message under construction. Its slices are reused for the next message.
 type frame struct {
-	terms    *terms
+	limits   *clusterLimits
 	out      wire.SessionRequest
 	requests []request.Request // the requests of all groups, in order
 	owners   []*Session        // the session of each group
@@ -26,12 +26,12 @@ type frame struct {
 	bytes int
 }
 
-func (f *frame) reset(t *terms) {
+func (f *frame) reset(t *clusterLimits) {
 	clear(f.requests) // so that operations can be freed
 	clear(f.out.Groups)
 	clear(f.owners)
 	*f = frame{
-		terms:    t,
+		limits:   t,
 		out:      wire.SessionRequest{Opens: f.out.Opens[:0], Groups: f.out.Groups[:0]},
 		requests: f.requests[:0], owners: f.owners[:0], signed: f.signed,
 		cluster: t.cluster,
@@ -50,7 +50,7 @@ func (f *frame) add(s *Session, r *slot) bool {
 	if n > 0 && f.size+need > maxFrame || n >= wire.MaxRequests {
 		return false
 	}
-	if f.last != s || len(f.group().Requests) >= f.terms.group || f.bytes+need > f.terms.groupBytes ||
+	if f.last != s || len(f.group().Requests) >= f.limits.group || f.bytes+need > f.limits.groupBytes ||
 		f.requests[n-1].Number >= r.number {
 		if len(f.out.Groups) >= wire.MaxItems {
 			return false

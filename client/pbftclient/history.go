@@ -52,7 +52,7 @@ func (c *Client) History(ctx context.Context, from uint64) iter.Seq2[Executed, e
 }
 
 func (c *Client) readHistory(ctx context.Context, from uint64, emit func(Executed, error) error) error {
-	if err := c.awaitTerms(ctx); err != nil {
+	if err := c.awaitLimits(ctx); err != nil {
 		return err
 	}
 	p, err := c.panel()

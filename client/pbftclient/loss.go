@@ -37,7 +37,7 @@ type pacing struct {
 	budget   budget
 	throttle throttle
 	detour   detour
-	lost     []outstanding // lost is a scratch buffer for Client.look.
+	lost     []outstanding // lost is a scratch buffer for Client.checkDeadlines.
 }
 
 // progress is what one session has observed. It is guarded by the client's mutex.

@@ -65,7 +65,7 @@ func (s *Session) takeOver() {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
 	if next > s.next {
-		s.next = next + 2*s.c.terms.window
+		s.next = next + 2*s.c.limits.window
 	}
 }
 
@@ -84,7 +84,7 @@ func (c *Client) freeNumber(ctx context.Context, id string, spread uint64) (uint
 	}
 	c.mu.Lock()
 	// A larger step could move the window past numbers that other programs have in flight.
-	spread = max(1, min(spread, c.terms.window/8))
+	spread = max(1, min(spread, c.limits.window/8))
 	c.mu.Unlock()
 	next += rand.N(spread)
 	if next > request.MaxNumber {
@@ -108,7 +108,7 @@ func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
 	for pause, doubts := redialFirst, 0; ; pause = min(2*pause, redialMost) {
 		numbers, voters, err := c.askNext(ctx, id)
 		if err == nil {
-			err = c.awaitTerms(ctx)
+			err = c.awaitLimits(ctx)
 		}
 		if err != nil {
 			return 0, err
@@ -130,9 +130,9 @@ func (c *Client) nextNumber(ctx context.Context, id string) (uint64, error) {
 	}
 }
 
-// awaitTerms waits until the client has confirmed the cluster's members for the first time and knows its
+// awaitLimits waits until the client has confirmed the cluster's members for the first time and knows its
 // limits. It returns immediately if the members cannot change.
-func (c *Client) awaitTerms(ctx context.Context) error {
+func (c *Client) awaitLimits(ctx context.Context) error {
 	c.mu.Lock()
 	var err error
 	for err == nil && c.membersCanChange() && !c.settled && !c.closed && ctx.Err() == nil {
@@ -158,7 +158,7 @@ func (c *Client) awaitTerms(ctx context.Context) error {
 func (c *Client) closes(high, next uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return high-next > c.terms.window/2
+	return high-next > c.limits.window/2
 }
 
 // notAsked returns the error for a call whose context ended while it was waiting for a free number or for the

@@ -71,8 +71,8 @@ func (s *Session) Outcome(ctx context.Context, number uint64) (Outcome, error) {
 	q.first, s.queries = s.owed.next, append(s.queries, q)
 	c.questions++
 	c.useAllStreams("nobody vouches for a stored result")
-	s.lookAtQueries(c.now())
-	c.stir()
+	s.checkQueries(c.now())
+	c.retryLoop.wake()
 	c.mu.Unlock()
 	select {
 	case <-q.done:
@@ -92,8 +92,8 @@ func (s *Session) forget(q *query) {
 	}
 }
 
-// lookAtQueries sends the queries that are new, or that were not answered in time.
-func (s *Session) lookAtQueries(now int64) {
+// checkQueries sends the queries that are new, or that were not answered in time.
+func (s *Session) checkQueries(now int64) {
 	if !s.c.settled {
 		return
 	}

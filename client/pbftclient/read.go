@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/protocol"
 	"github.com/pbft-go/pbft/wire"
 )
 
@@ -151,14 +150,11 @@ func (c *Client) announce() {
 	c.arrived = make(chan struct{})
 }
 
-// quorum returns the size of a quorum, which is the number of matching answers that a read needs.
-func (c *Client) quorum() int { return protocol.Quorum(c.n) }
-
 // tryRead starts a read, preferring the nearest replicas that have not been late recently. It returns false if
 // the read cannot be started, for example because too few replicas are available.
 func (s *Session) tryRead(ctx context.Context, call *Call, goal readGoal) bool {
 	c := s.c
-	if !c.settled || c.closed || len(call.Op) > c.terms.operation {
+	if !c.settled || c.closed || len(call.Op) > c.limits.operation {
 		return false
 	}
 	r := readings.Get().(*reading)
@@ -348,9 +344,9 @@ func (c *Client) order(r *reading, ended []*Call) []*Call {
 	return ended
 }
 
-// lookAtReads ends the reads whose context has ended. If a read is taking too long, it first asks more
+// checkReads ends the reads whose context has ended. If a read is taking too long, it first asks more
 // replicas, and later has the operation ordered.
-func (c *Client) lookAtReads(now int64, ended []*Call) []*Call {
+func (c *Client) checkReads(now int64, ended []*Call) []*Call {
 	for _, r := range c.reads {
 		age := time.Duration(now - r.begun)
 		if err := r.ctx.Err(); err != nil {

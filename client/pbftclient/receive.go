@@ -28,7 +28,7 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 		return nil, nil
 	}
 	if in.Info != nil {
-		if err := c.introduce(k, in.Info); err != nil {
+		if err := c.onServerInfo(k, in.Info); err != nil {
 			return nil, err
 		}
 	}
@@ -74,7 +74,7 @@ func (k *conn) count(in *wire.SessionResponse) ([]*Call, error) {
 func (k *conn) digest(in *wire.SessionResponse) {
 	k.owners, k.digests = k.owners[:0], k.digests[:0]
 	k.c.mu.Lock()
-	cluster := k.terms.cluster
+	cluster := k.limits.cluster
 	for i := range in.Blocks {
 		k.owners = append(k.owners, k.c.at(in.Blocks[i].Handle))
 	}

@@ -3,39 +3,52 @@ package pbftclient
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/pbft-go/pbft/wire"
 )
 
 const (
-	// lookInterval is how often the retry loop checks the outstanding requests, unless Options.Retry is very short.
-	lookInterval = 20 * time.Millisecond
+	// checkInterval is how often the retry loop checks the outstanding requests, unless Options.Retry is very short.
+	checkInterval = 20 * time.Millisecond
 
-	// longLookInterval replaces lookInterval while a client with one stream has nothing to detect but a late
-	// answer. There can be very many such clients, and at lookInterval they would check more often than they send.
-	longLookInterval = 100 * time.Millisecond
+	// longCheckInterval replaces checkInterval while a client with one stream has nothing to detect but a late
+	// answer. There can be very many such clients, and at checkInterval they would check more often than they send.
+	longCheckInterval = 100 * time.Millisecond
 
 	// maxBackoff bounds the exponential backoff, as a multiple of Client.patience.
 	maxBackoff = 8
 )
 
-// stir starts the retry loop if it is idle. It never blocks.
-func (c *Client) stir() {
+// A retryLoop holds the signals that pace the goroutine which checks the pending calls (see Client.runRetryLoop).
+type retryLoop struct {
+	woken    chan struct{} // woken starts the loop if it is idle.
+	hurried  chan struct{} // hurried cuts a long wait short.
+	contexts atomic.Bool   // contexts is set once Start has been called with a context that can end.
+	longWait bool          // longWait is set while the loop waits for longCheckInterval. The client's mutex guards it.
+}
+
+func newRetryLoop() retryLoop {
+	return retryLoop{woken: make(chan struct{}, 1), hurried: make(chan struct{}, 1)}
+}
+
+// wake starts the loop if it is idle. It never blocks.
+func (l *retryLoop) wake() {
 	select {
-	case c.stirred <- struct{}{}:
+	case l.woken <- struct{}{}:
 	default:
 	}
 }
 
-// lookSoon wakes the retry loop if it is waiting for longLookInterval. The client's mutex must be held.
-func (c *Client) lookSoon() {
-	if !c.longWait {
+// hurry ends the loop's wait if it is waiting for longCheckInterval. The client's mutex must be held.
+func (l *retryLoop) hurry() {
+	if !l.longWait {
 		return
 	}
-	c.longWait = false
+	l.longWait = false
 	select {
-	case c.lookNow <- struct{}{}:
+	case l.hurried <- struct{}{}:
 	default:
 	}
 }
@@ -43,27 +56,27 @@ func (c *Client) lookSoon() {
 // watchContexts keeps the retry loop at its short interval from now on. Start calls it for a context that can
 // end, because only the retry loop watches such a context.
 func (c *Client) watchContexts() {
-	if !c.contexts.Load() {
+	if !c.retryLoop.contexts.Load() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.contexts.Store(true)
-		c.lookSoon()
+		c.retryLoop.contexts.Store(true)
+		c.retryLoop.hurry()
 	}
 }
 
 // interval returns the normal time between two checks of the retry loop.
 func (c *Client) interval() time.Duration {
-	return max(time.Millisecond, min(lookInterval, c.o.Retry/4))
+	return max(time.Millisecond, min(checkInterval, c.o.Retry/4))
 }
 
-// watch is the retry loop. It calls look periodically while any call is pending, and otherwise sleeps until
-// stir wakes it. It returns when the client is closed.
-func (c *Client) watch() {
+// runRetryLoop calls checkDeadlines periodically while any call is pending, and otherwise sleeps until it is woken.
+// It returns when the client is closed.
+func (c *Client) runRetryLoop() {
 	t := time.NewTimer(c.interval())
 	defer t.Stop()
 	for {
 		select {
-		case <-c.stirred:
+		case <-c.retryLoop.woken:
 		case <-c.ctx.Done():
 			return
 		}
@@ -71,20 +84,20 @@ func (c *Client) watch() {
 			t.Reset(next)
 			select {
 			case <-t.C:
-			case <-c.lookNow:
+			case <-c.retryLoop.hurried:
 			case <-c.ctx.Done():
 				return
 			}
 			var ended []*Call
-			ended, next = c.look()
+			ended, next = c.checkDeadlines()
 			finished(ended)
 		}
 	}
 }
 
-// look ends the calls whose context has ended, and retries requests that are taking too long. It returns the
+// checkDeadlines ends the calls whose context has ended, and retries requests that are taking too long. It returns the
 // ended calls and the time until the next check, which is 0 if no call is left.
-func (c *Client) look() (ended []*Call, next time.Duration) {
+func (c *Client) checkDeadlines() (ended []*Call, next time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
@@ -92,34 +105,34 @@ func (c *Client) look() (ended []*Call, next time.Duration) {
 		// A replica that has not accepted the previous retransmissions yet is not sent any more.
 		k.behind = !k.up || len(k.resend) > 0
 	}
-	c.oldest, c.longWait = now, c.streams.phase == vouched && c.questions == 0 && !c.contexts.Load()
+	c.oldest, c.retryLoop.longWait = now, c.streams.phase == vouched && c.questions == 0 && !c.retryLoop.contexts.Load()
 	t := c.timeouts(now)
 	c.renewBudget(now)
-	c.each(func(s *Session) { ended = s.look(&t, ended) })
+	c.each(func(s *Session) { ended = s.checkDeadlines(&t, ended) })
 	c.retryLost(&t)
 	c.probe(now)
-	c.longWait = c.longWait && now >= c.pace.throttle.pausedUntil
+	c.retryLoop.longWait = c.retryLoop.longWait && now >= c.pace.throttle.pausedUntil
 	for _, k := range c.conns {
 		if k.up && len(k.resend) > 0 {
 			k.wakeUp()
 		}
 	}
 	c.wakeTarget()
-	ended = c.lookAtReads(now, ended)
+	ended = c.checkReads(now, ended)
 	c.chooseStreams(now, c.oldest)
 	switch {
 	case c.outstanding+c.questions+len(c.reads) == 0:
 		return ended, 0
-	case c.longWait:
-		return ended, max(c.interval(), min(longLookInterval, c.o.Retry/10))
+	case c.retryLoop.longWait:
+		return ended, max(c.interval(), min(longCheckInterval, c.o.Retry/10))
 	}
 	return ended, c.interval()
 }
 
-// look checks the calls of one session. It adds the requests that should be sent to all replicas to pacing.lost.
-func (s *Session) look(t *timeouts, ended []*Call) []*Call {
+// checkDeadlines checks the calls of one session. It adds the requests that should be sent to all replicas to pacing.lost.
+func (s *Session) checkDeadlines(t *timeouts, ended []*Call) []*Call {
 	c := s.c
-	s.lookAtQueries(t.now)
+	s.checkQueries(t.now)
 	if s.out.count == 0 {
 		return ended
 	}

@@ -25,15 +25,15 @@ func TestOneStreamIsCheckedSeldomUntilSomethingIsDue(t *testing.T) {
 		}, true},
 	} {
 		k, s := settled(t, 4)
-		k.began, k.o.Retry, k.lookNow, s.drawn, s.next = time.Now(), time.Hour, make(chan struct{}, 1), true, 1
+		k.began, k.o.Retry, k.retryLoop.hurried, s.drawn, s.next = time.Now(), time.Hour, make(chan struct{}, 1), true, 1
 		k.members, k.streams = []int{0, 1, 2, 3}, streams{phase: vouched, through: k.conns[0]}
 		s.testCall(t, 1)
-		if _, next := k.look(); next != longLookInterval {
-			t.Fatalf("the next check is in %v, want %v", next, longLookInterval)
+		if _, next := k.checkDeadlines(); next != longCheckInterval {
+			t.Fatalf("the next check is in %v, want %v", next, longCheckInterval)
 		}
 		c.event(s)
-		woken := len(k.lookNow) > 0
-		if _, next := k.look(); woken != c.due || (next == lookInterval) != c.due {
+		woken := len(k.retryLoop.hurried) > 0
+		if _, next := k.checkDeadlines(); woken != c.due || (next == checkInterval) != c.due {
 			t.Errorf("%s: checked at once: %v, and then in %v", name, woken, next)
 		}
 	}

@@ -61,7 +61,8 @@ func (c *Client) yieldToCallers() {
 func (k *conn) sendMessage() (more bool, err error) {
 	b, more := k.gather()
 	if len(b) > 0 {
-		if err = k.out.SendMsg(&wire.Segments{Parts: [][]byte{b}}); err != nil {
+		err = k.out.SendMsg(&wire.Segments{Parts: [][]byte{b}})
+		if err != nil {
 			k.c.wakeOther(k)
 		}
 	}
@@ -74,7 +75,7 @@ func (k *conn) sendMessage() (more bool, err error) {
 // the sender. That does not block the caller: gRPC only makes it wait behind earlier messages, and the replica
 // must have read those, because it has answered all earlier calls.
 func (c *Client) sendAndUnlock() {
-	c.stir()
+	c.retryLoop.wake()
 	s, k := &c.streams, c.streams.through
 	alone := s.phase == vouched && s.served && s.lost == 0 && c.outstanding+len(c.reads) == 1
 	if target, _ := c.target(); alone && k == target {
@@ -85,7 +86,8 @@ func (c *Client) sendAndUnlock() {
 		return
 	}
 	defer c.mu.Unlock()
-	if c.wakeTarget(); k != nil && len(k.reads) > 0 {
+	c.wakeTarget()
+	if k != nil && len(k.reads) > 0 {
 		k.wakeUp()
 	}
 }
@@ -140,9 +142,10 @@ func (k *conn) fill(f *frame) (more, some bool) {
 	if !c.settled || !k.up {
 		return false, false
 	}
-	f.reset(&c.terms)
+	f.reset(&c.limits)
 	f.to, f.now = k.index, c.now()
-	if k.gatherOpens(f); len(k.opens) > 0 {
+	k.gatherOpens(f)
+	if len(k.opens) > 0 {
 		return true, !f.empty() // later items may need a session that is not open yet
 	}
 	n := min(len(k.asks), wire.MaxItems)
@@ -171,7 +174,8 @@ func (k *conn) gatherReads(f *frame) {
 		n++
 	}
 	f.out.Reads = k.reads[:n]
-	if k.reads = k.reads[n:]; len(k.reads) == 0 {
+	k.reads = k.reads[n:]
+	if len(k.reads) == 0 {
 		k.reads = nil
 	}
 }
@@ -191,7 +195,8 @@ func (k *conn) gatherOpens(f *frame) {
 			s.askAll(k) // the request may have been executed before the session was opened here
 		}
 	}
-	if k.opens = k.opens[n:]; len(k.opens) == 0 {
+	k.opens = k.opens[n:]
+	if len(k.opens) == 0 {
 		k.opens = nil
 	}
 }
@@ -208,7 +213,8 @@ func (k *conn) gatherResends(f *frame) {
 		}
 		n++
 	}
-	if k.resend = k.resend[n:]; len(k.resend) == 0 {
+	k.resend = k.resend[n:]
+	if len(k.resend) == 0 {
 		k.resend = nil
 	}
 }

@@ -82,7 +82,8 @@ func (s *Session) start(ctx context.Context, number *uint64, calls []*Call) (end
 // session's next numbers. It returns the calls that ended immediately.
 func (s *Session) order(ctx context.Context, number *uint64, calls []*Call) (ended []*Call) {
 	if number == nil {
-		if calls = s.setReadsAside(ctx, calls); len(calls) == 0 {
+		calls = s.setReadsAside(ctx, calls)
+		if len(calls) == 0 {
 			return nil
 		}
 	}
@@ -120,8 +121,8 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 	if err != nil {
 		return err
 	}
-	if len(call.Op) > c.terms.operation {
-		return invalid("operation of %d bytes, the most allowed is %d", len(call.Op), c.terms.operation)
+	if len(call.Op) > c.limits.operation {
+		return invalid("operation of %d bytes, the most allowed is %d", len(call.Op), c.limits.operation)
 	}
 	if x > request.MaxNumber {
 		return invalid("client %q has used up its numbers or has been retired: use another client id", s.id)
@@ -165,14 +166,14 @@ func (s *Session) waitForRoom(ctx context.Context, number *uint64) (uint64, erro
 			}
 			c.clock = c.now()
 			continue
-		case c.settled && s.out.fits(x, c.terms.window):
+		case c.settled && s.out.fits(x, c.limits.window):
 			return x, nil
 		}
 		if s.room == nil {
 			s.room = make(chan struct{})
 		}
 		room := s.room
-		c.stir() // the calls that were already placed must make progress while this one waits
+		c.retryLoop.wake() // the calls that were already placed must make progress while this one waits
 		c.wakeTarget()
 		c.mu.Unlock()
 		select {

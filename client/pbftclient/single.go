@@ -50,7 +50,7 @@ func (s *Session) SubmitUnder(ctx context.Context, number, session uint64, op []
 	}
 	r, err := s.submitAlone(ctx, number, op, session, request.KindOperation)
 	if errors.Is(err, ErrNumberReused) {
-		return s.earlier(ctx, number, op)
+		return s.resultOfReusedNumber(ctx, number, op)
 	}
 	return r, err
 }
@@ -114,10 +114,7 @@ func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Sess
 		return nil, fmt.Errorf("%w: %d requests with numbers of their own are outstanding, the most allowed: wait for some",
 			ErrNotSent, maxSingles)
 	}
-	for c.single = max(c.single+1, maxSessions); c.singles[c.single] != nil; { // handles wrap around at 2^32
-		c.single = max(c.single+1, maxSessions)
-	}
-	s = newSession(c, id, c.single)
+	s = newSession(c, id, c.nextSingleHandle())
 	s.session, s.kind, s.users = session, kind, 1
 	c.singles[s.handle], c.singleOf[key] = s, s
 	c.open(s)
@@ -127,7 +124,8 @@ func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Sess
 func (c *Client) closeSingle(s *Session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.users--; s.users > 0 {
+	s.users--
+	if s.users > 0 {
 		return
 	}
 	delete(c.singles, s.handle)

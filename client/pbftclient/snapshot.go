@@ -115,7 +115,7 @@ func (c *Client) Follow(ctx context.Context, after uint64, query func() []byte) 
 // readOnce makes one attempt at a read that must name its batch. It returns errOrder if another attempt may succeed.
 func (s *Session) readOnce(ctx context.Context, op []byte, goal readGoal) (Snapshot, error) {
 	c := s.c
-	if err := c.awaitTerms(ctx); err != nil {
+	if err := c.awaitLimits(ctx); err != nil {
 		return Snapshot{}, err
 	}
 	c.awaitReplicas(ctx)
@@ -154,8 +154,8 @@ func (c *Client) preparePinned(ctx context.Context, op []byte) error {
 	switch {
 	case c.closed:
 		return errUnsent
-	case c.settled && len(op) > c.terms.operation:
-		return invalid("an operation must not be larger than %d bytes, got %d", c.terms.operation, len(op))
+	case c.settled && len(op) > c.limits.operation:
+		return invalid("an operation must not be larger than %d bytes, got %d", c.limits.operation, len(op))
 	case c.voters.Decide(unable):
 		return fmt.Errorf("%w: they run an earlier release, or this client is connected to \"pbft serve\"", ErrNoAnswer)
 	}

@@ -163,7 +163,8 @@ func (c *Client) reopen(k *conn) {
 // countLost adds up the time that callers have waited before giving up, and returns to all streams once the
 // total is too long. A call with a short deadline would never count as late on its own.
 func (c *Client) countLost(begun int64) {
-	if c.streams.lost += time.Duration(c.now() - begun); c.streams.lost > c.lateAfter() {
+	c.streams.lost += time.Duration(c.now() - begun)
+	if c.streams.lost > c.lateAfter() {
 		c.useAllStreams("callers have given up")
 	}
 }
@@ -186,8 +187,8 @@ func (c *Client) useAllStreams(why string) {
 			close(k.resume)
 		}
 	}
-	c.stir()
-	c.lookSoon()
+	c.retryLoop.wake()
+	c.retryLoop.hurry()
 }
 
 // suspend closes the replica's stream until the next call of useAllStreams.

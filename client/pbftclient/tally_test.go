@@ -22,7 +22,8 @@ func settled(t testing.TB, n int) (*Client, *Session) {
 		t.Fatal(err)
 	}
 	c := &Client{
-		o: o, voters: agree.Everybody(n), log: o.Logger, byID: map[string]*Session{}, stirred: make(chan struct{}, 1),
+		o: o, roster: roster{voters: agree.Everybody(n)}, log: o.Logger,
+		sessionTable: newSessionTable(), retryLoop: newRetryLoop(),
 	}
 	c.ctx, c.cancel = context.WithCancel(t.Context())
 	t.Cleanup(c.cancel)
@@ -31,7 +32,7 @@ func settled(t testing.TB, n int) (*Client, *Session) {
 		c.conns = append(c.conns, k)
 	}
 	s := c.session("me")
-	c.settle(terms{window: 1024, group: 256, groupBytes: 256 << 10, operation: 1 << 20})
+	c.settle(clusterLimits{window: 1024, group: 256, groupBytes: 256 << 10, operation: 1 << 20})
 	return c, s
 }
 

@@ -93,7 +93,7 @@ func (s *Session) onRefusal(k *conn, x *wire.Refusal, ended []*Call) []*Call {
 	if s.out.count == 0 {
 		return ended
 	}
-	s.c.lookSoon()
+	s.c.retryLoop.hurry()
 	for number := max(x.First, s.out.low); number <= x.Last && number < s.out.high; number++ {
 		r := s.out.at(number)
 		switch {

@@ -117,7 +117,8 @@ func (x *reading) run(ctx context.Context) error {
 			return nil
 		}
 		var pause <-chan time.Time
-		if x.ask(ctx); x.where(func(s *source) bool { return s.busy }) == 0 {
+		x.ask(ctx)
+		if x.where(func(s *source) bool { return s.busy }) == 0 {
 			switch ahead, behind := x.sides(); {
 			case ahead != 0 && behind != 0 && x.rounds < lagRounds:
 				pause = time.After(lagPause)

@@ -175,14 +175,16 @@ func (s *saver) verifyBody(x *LogEntry, outcomes, body []byte) (err error) {
 		place = fmt.Sprintf(", at %d in segment %d of the log,", p.offset, p.segment)
 	}
 	limits := message.Limits{MaxBatch: math.MaxInt, MaxBatchBytes: math.MaxInt, Past: true}
-	if x.batch, err = message.ParseBatch(s.e.cfg.Cluster, limits, x.Header, body); err != nil {
+	x.batch, err = message.ParseBatch(s.e.cfg.Cluster, limits, x.Header, body)
+	if err != nil {
 		return damagedHistory("batch %d%s: %w", n, place, err)
 	}
 	if x.batch.Digest != x.Digest {
 		return damagedHistory("batch %d%s hashes to %s, it was executed as %s",
 			n, place, x.batch.Digest.Hex(), x.Digest.Hex())
 	}
-	if x.outcomes = bytes.Clone(outcomes); len(outcomes) == 0 {
+	x.outcomes = bytes.Clone(outcomes)
+	if len(outcomes) == 0 {
 		x.outcomes = bytes.Repeat([]byte{executedOK}, int(x.Header.Count))
 	}
 	if len(x.outcomes) != int(x.Header.Count) {
@@ -230,7 +232,8 @@ func (e *Engine) CopyBodies() error {
 			s.disk.segments = nil
 			failed = cmp.Or(failed, s.disk.put(out, &e.cfg))
 		}
-		if err = cmp.Or(err, failed); err != nil {
+		err = cmp.Or(err, failed)
+		if err != nil {
 			out.Abort()
 			return err
 		}

@@ -79,7 +79,8 @@ func (s *saver) checkHistory() {
 	}
 	next := min(from+checkBatches, part.Last+1)
 	s.readErr = s.scan(from, next, true, func(x *LogEntry) bool {
-		if bytes += int(x.Header.Bytes); bytes >= checkBytes {
+		bytes += int(x.Header.Bytes)
+		if bytes >= checkBytes {
 			next = x.Header.N + 1
 		}
 		return bytes < checkBytes

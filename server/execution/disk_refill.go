@@ -102,11 +102,13 @@ func (r *refill) expire(e *Engine) {
 // nextSource moves on to the next replica, and ends the round after the last one.
 func (r *refill) nextSource(e *Engine) {
 	r.below, r.offered = math.MaxUint64, nil
-	if r.source = (r.source + 1) % e.cfg.N; r.source != int(e.cfg.Self) {
+	r.source = (r.source + 1) % e.cfg.N
+	if r.source != int(e.cfg.Self) {
 		return
 	}
 	r.source = (r.source + 1) % e.cfg.N
-	if r.failures++; r.found {
+	r.failures++
+	if r.found {
 		r.failures = 0
 	}
 	r.found, r.resumeAt = false, e.tick+refillPause<<r.failures
@@ -183,7 +185,8 @@ func (r *refill) takeOffered() (digests []crypto.Digest) {
 	for len(r.offered) > 0 && len(digests) < refillBatches {
 		x := r.offered[0]
 		if i, ok := r.find(x.N); ok {
-			if bytes += r.batches[i].bytes; bytes > refillBytes && len(digests) > 0 {
+			bytes += r.batches[i].bytes
+			if bytes > refillBytes && len(digests) > 0 {
 				break
 			}
 		}
@@ -230,7 +233,8 @@ func (s *saver) restore(b *message.Batch) {
 	i, ok := s.refill.find(n)
 	key := keyOf(nil, tableHistory, n)
 	value, held, err := s.db.Get(key)
-	if s.readErr = cmp.Or(s.readErr, err); !ok || !held || err != nil {
+	s.readErr = cmp.Or(s.readErr, err)
+	if !ok || !held || err != nil {
 		return
 	}
 	x, outcomes, err := parseEntry(key, value)

@@ -70,7 +70,8 @@ func (s *saver) trimTo(history []span) *PendingSave {
 	}
 	p.disk.history = history
 	p.disk.segments = slices.DeleteFunc(slices.Clone(s.disk.segments), func(x segment) bool { return x.last < to })
-	if p.save, p.err = s.db.NewSave(); p.err == nil {
+	p.save, p.err = s.db.NewSave()
+	if p.err == nil {
 		p.err = cmp.Or(
 			p.save.DeleteRange(keyOf(nil, tableHistory, from), keyOf(nil, tableHistory, to)),
 			p.save.DeleteRange(keyOf(nil, tableBodies, from), keyOf(nil, tableBodies, to)),

@@ -150,7 +150,8 @@ func (e *Engine) Committed(peer int, from, to uint64, limit int) (out []message.
 // its digest. That suffices, because a peer that lacks a batch first asks for the digest.
 func (e *Engine) Body(d crypto.Digest) (b *message.Batch) {
 	if x := e.history.byDigest[d]; x != nil {
-		if x = e.saver.withBody(x); x == nil {
+		x = e.saver.withBody(x)
+		if x == nil {
 			return nil
 		}
 		return x.batch

@@ -3,7 +3,22 @@ package gateway
 import (
 	"sync"
 	"sync/atomic"
+
+	"golang.org/x/time/rate"
 )
+
+// memory tracks what all callers together make the server hold. Known clients are also charged to their accounts, and
+// strangers have separate, smaller limits. It is safe for concurrent use.
+type memory struct {
+	accounts accounts
+	bodies   atomic.Int64 // bodies is the size of known clients' requests in progress, in bytes.
+	replies  atomic.Int64 // replies is the size of the replies queued for known clients, in bytes.
+	kept     atomic.Int64 // kept is the size of the receive buffers that streams reuse, in bytes.
+
+	lobby           lobby
+	strangerReplies atomic.Int64  // strangerReplies is the size of the replies queued for strangers, in bytes.
+	unpacking       *rate.Limiter // unpacking limits the bytes per second that are decompressed for strangers.
+}
 
 // An account tracks the resources that one client holds across all of its connections, so that it cannot get around a
 // limit by opening more streams. Most limits let a client use only as much as it leaves free for others.

@@ -170,7 +170,8 @@ func (a api) ListLog(ctx context.Context, in *pbftv1.ListLogRequest) (*pbftv1.Li
 	// Truncate the response at maxLogBytes. The caller continues after the last entry that it gets.
 	size := 0
 	for i, e := range out.GetEntries() {
-		if size += proto.Size(e); size > maxLogBytes && i > 0 {
+		size += proto.Size(e)
+		if size > maxLogBytes && i > 0 {
 			out.Entries = out.Entries[:i]
 			break
 		}
@@ -264,7 +265,8 @@ func (a api) Order(ctx context.Context, in *pbftv1.OrderRequest) (*pbftv1.OrderR
 	}
 	if !got.result.Tombstone { // A tombstone means that the result is no longer kept.
 		var other []byte
-		if out.Result, other = textOrBytes(got.result.Value); other != nil {
+		out.Result, other = textOrBytes(got.result.Value)
+		if other != nil {
 			out.ResultBase64 = proto.String(base64.StdEncoding.EncodeToString(other))
 		}
 	}

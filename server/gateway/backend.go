@@ -92,7 +92,9 @@ type Options struct {
 	// is a link to that replica. It must not block. It is nil if there are no other replicas to ask.
 	Send func(to int, m message.Message) bool
 
-	// Together is the number of replicas in this process, which share its file descriptors. Zero means one.
+	// ReplicasInProcess is the number of replicas in this process, which share its file descriptors. Zero means one.
+	ReplicasInProcess int
+	// Together is the former name of ReplicasInProcess, and is used if that is zero.
 	Together int
 
 	// Metrics are the replica's own metrics for /metrics, or nil. They must be safe for

@@ -43,7 +43,8 @@ func (a api) ReadBackup(in *pbftv1.ReadBackupRequest, out grpc.ServerStreamingSe
 	})
 	var err, revoked error
 	send := func(part []byte) error {
-		if revoked = a.mayNow(ctx, request.RightRead); revoked != nil {
+		revoked = a.mayNow(ctx, request.RightRead)
+		if revoked != nil {
 			return revoked
 		}
 		return out.Send(&pbftv1.ReadBackupResponse{Data: part})

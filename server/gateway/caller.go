@@ -86,7 +86,7 @@ func (s *Server) holderOf(key crypto.PublicKey) principal {
 	if s.auth == nil {
 		return principal{rights: anyRight}
 	}
-	c := principal{key: key, operator: s.isOwnKey(key)}
+	c := principal{key: key, operator: s.tls.isOwnKey(key)}
 	c.name, c.rights = s.auth.Rights(key)
 	// A key with rights but no name is an administrator's, from the configuration. Each administrator gets a name,
 	// and so separate limits, so that one cannot crowd out the others.
@@ -98,6 +98,15 @@ func (s *Server) holderOf(key crypto.PublicKey) principal {
 
 // mayRead returns nil if the caller has the right to read.
 func (s *Server) mayRead(ctx context.Context) error { return s.may(ctx, request.RightRead) }
+
+// mayWatch returns nil if the caller may read this replica's status and metrics. The replica's own
+// key needs no grant for that, so that no administrator can lock an operator out.
+func (s *Server) mayWatch(ctx context.Context) error {
+	if s.caller(ctx).operator {
+		return nil
+	}
+	return s.mayRead(ctx)
+}
 
 // mayFollow returns nil if the caller may read the configuration and its proofs. Besides known clients, that includes
 // the key of any replica: every replica has this data anyway, and its operator needs it to keep a configuration file

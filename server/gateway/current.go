@@ -3,8 +3,10 @@ package gateway
 import (
 	"context"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -31,6 +33,12 @@ const (
 	// peerRoundTimeout bounds the wait for the peers' answers.
 	peerRoundTimeout = time.Second
 )
+
+// A catchUpLimit keeps callers without rights from making the replica wait, or query its peers, too often.
+type catchUpLimit struct {
+	waiting    atomic.Int32  // waiting is the number of refusals that are waiting for the replica to catch up.
+	peerRounds *rate.Limiter // peerRounds limits how often the peers are queried.
+}
 
 // A catcher is a Backend whose state can lag behind that of the cluster.
 type catcher interface {
@@ -67,12 +75,12 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 	if !ok {
 		return nil
 	}
-	defer s.rechecks.Add(-1)
-	if s.rechecks.Add(1) > maxRechecks {
+	defer s.catchUps.waiting.Add(-1)
+	if s.catchUps.waiting.Add(1) > maxRechecks {
 		return later(codes.Unavailable, time.Second,
 			"%d callers without rights are waiting at this replica: try again", maxRechecks)
 	}
-	if askPeers && s.backend.Accepts() == nil && s.peerRounds.Allow() {
+	if askPeers && s.backend.Accepts() == nil && s.catchUps.peerRounds.Allow() {
 		// Any query will do. A peer answers only after it has sent its votes for the batches that it has executed.
 		round, cancel := context.WithTimeout(ctx, peerRoundTimeout)
 		_, _ = s.outcome(round, request.AdminClient, 0, rand.N[uint64](request.MaxNumber))
@@ -139,7 +147,8 @@ func (s *Server) refresh(ctx context.Context) {
 // checkSigner is like checkSigned for a single call. It catches up before refusing, and its error is a gRPC status.
 func (s *Server) checkSigner(ctx context.Context, g *request.GroupView) (known uint64, err error) {
 	err = s.recheck(ctx, func() (err error) {
-		if known, err = s.checkSigned(ctx, g); err != nil {
+		known, err = s.checkSigned(ctx, g)
+		if err != nil {
 			return status.Error(codes.Unauthenticated, err.Error())
 		}
 		return nil

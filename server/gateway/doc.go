@@ -16,7 +16,7 @@
 //
 // The files, by subject:
 //   - Set-up: server.go, backend.go, secure.go (TLS), health.go and metrics.go.
-//   - Service methods: api.go, backup.go, handover.go, proposals.go, read.go and receipt.go.
+//   - Service methods: api.go, backup.go, follow.go, handover.go, proposals.go, read.go and receipt.go.
 //   - Single requests: order.go submits them, collector.go counts the replies, and numbers.go handles request numbers
 //     and session ids.
 //   - Session streams: stream.go reads them, handles.go and sessions.go track their sessions, and outbox.go queues

@@ -130,7 +130,7 @@ func (d coreRefusal) err() error {
 
 // errNotReady returns the error that explains why the replica is not ordering requests.
 func errNotReady(why error) error {
-	if errors.As(why, new(lastingError)) {
+	if errors.As(why, new(permanentError)) {
 		return status.Errorf(codes.Unavailable, "the replica does not order requests any more, ask another one: %v", why)
 	}
 	return later(codes.Unavailable, time.Second, "the replica cannot order requests now: %v", why)
@@ -167,12 +167,17 @@ func errUnknown(cause error, client string, number uint64) error {
 
 var errStopping = errors.New("the replica is stopping")
 
-// lastingError is an error that a retry does not fix.
-type lastingError struct{ error }
+// permanentError is an error that a retry does not fix.
+type permanentError struct{ error }
 
-// Lasting marks an error of Backend.Ready from which the replica does not recover by
-// itself, so callers are not asked to retry.
-func Lasting(err error) error { return lastingError{err} }
+// Permanent marks an error of Backend.Ready from which the replica does not recover by itself, so callers are not
+// asked to retry.
+func Permanent(err error) error { return permanentError{err} }
+
+// Lasting is the former name of [Permanent].
+//
+// Deprecated: Use Permanent.
+func Lasting(err error) error { return Permanent(err) }
 
 // errorBody is the body of every response other than 2xx.
 type errorBody struct {

@@ -74,7 +74,8 @@ func (s *Server) watch() {
 		s.RightsChanged()
 		info := s.backend.Info()
 		streams, _ := s.sessions.size()
-		if info.ManyClients = streams >= manyClients; info != last {
+		info.ManyClients = streams >= manyClients
+		if info != last {
 			last = info
 			s.sessions.announce(&info)
 		}

@@ -211,7 +211,7 @@ func TestBodiesInOtherForms(t *testing.T) {
 
 func TestOnlyWhatPassesIsToBeTriedAgain(t *testing.T) {
 	p := start(t)
-	p.locked(func() { p.ready = Lasting(errors.New("replica 2 is learner")) })
+	p.locked(func() { p.ready = Permanent(errors.New("replica 2 is learner")) })
 	for _, a := range []answered{p.curl(t, "/request", `{"id":[1,1],"data":"x"}`), p.send(t, "GET", "/readyz", nil)} {
 		if a.status != 503 || a.header.Get("Retry-After") != "" || !strings.Contains(a.body, "ask another one") {
 			t.Errorf("%d, Retry-After %q: %s", a.status, a.header.Get("Retry-After"), a.body)

@@ -75,8 +75,8 @@ func (p portFigures) Collect(to chan<- prometheus.Metric) {
 	outcome("pbft_reply_posts_total", posts, "failed", failed)
 	outcome("pbft_reply_posts_total", posts, "dropped", dropped)
 	const handshakes = "TLS handshakes on the public port, by outcome."
-	outcome("pbft_client_handshakes_total", handshakes, "done", s.handshakesDone.Load())
-	outcome("pbft_client_handshakes_total", handshakes, "failed", s.handshakesFailed.Load())
+	outcome("pbft_client_handshakes_total", handshakes, "done", s.tls.done.Load())
+	outcome("pbft_client_handshakes_total", handshakes, "failed", s.tls.failed.Load())
 	streams, open := s.sessions.size()
 	gauge("pbft_sessions", "Open client sessions.", open)
 	gauge("pbft_client_streams", "Open client streams.", streams)

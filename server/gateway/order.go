@@ -81,7 +81,8 @@ func (s *Server) newOrder(ctx context.Context, in *pbftv1.SubmitRequest, names f
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	o := &order{group: view, client: in.GetClient(), named: in.GetSession(), number: r.Number, op: r.Op}
-	if o.known, err = s.checkSigner(ctx, &view); err != nil {
+	o.known, err = s.checkSigner(ctx, &view)
+	if err != nil {
 		return nil, err
 	}
 	if err := s.verify(ctx, []request.GroupView{view}); err != nil {

@@ -126,7 +126,8 @@ func (q *quorumReads) admit(r *quorumRead) bool {
 	}
 	q.last++
 	r.query.ID, q.byID[q.last] = q.last, r
-	if q.ask(r, q.fastest); !r.possible() || !q.measured || q.probe() {
+	q.ask(r, q.fastest)
+	if !r.possible() || !q.measured || q.probe() {
 		q.ask(r, allPeers)
 		r.probes = true
 	}
@@ -144,7 +145,8 @@ func (q *quorumReads) ask(r *quorumRead, peers uint64) {
 			continue
 		}
 		m := r.query
-		if m.Ticket = t.Ticket; q.s.send(t.Replica, &m) {
+		m.Ticket = t.Ticket
+		if q.s.send(t.Replica, &m) {
 			r.open |= 1 << t.Replica
 		}
 	}

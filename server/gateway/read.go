@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -177,7 +178,7 @@ func (s *Server) orderRead(ctx context.Context, op []byte) (*pbftv1.ReadResponse
 		return nil, errUnavailable(ctx, err)
 	}
 	// A fresh session ensures that the read is never answered with the stored result of an earlier one.
-	in := &pbftv1.SubmitRequest{Client: client, Session: rand.Uint64() | 1, Number: s.nextRead(free), Op: op}
+	in := &pbftv1.SubmitRequest{Client: client, Session: rand.Uint64() | 1, Number: s.readNumbers.next(free), Op: op}
 	o, err := s.newOrder(ctx, in, fieldNames{number: "number", op: "op"})
 	if err != nil {
 		return nil, err
@@ -193,12 +194,16 @@ func (s *Server) orderRead(ctx context.Context, op []byte) (*pbftv1.ReadResponse
 	return &pbftv1.ReadResponse{Result: got.result.Value}, nil
 }
 
-// nextRead returns the request number for the next read that this replica orders. It is at least free. The numbers are
-// otherwise consecutive, because a gap could close the numbers of reads that are still in flight.
-func (s *Server) nextRead(free uint64) uint64 {
+// readNumbers assigns the request numbers of the reads that this replica orders. It is safe for concurrent use.
+type readNumbers struct{ last atomic.Uint64 }
+
+// next returns a number that is at least free. The numbers are otherwise consecutive, because a gap could close the
+// numbers of reads that are still in flight.
+func (r *readNumbers) next(free uint64) uint64 {
 	for {
-		last := s.lastRead.Load()
-		if next := max(last+1, free); s.lastRead.CompareAndSwap(last, next) {
+		last := r.last.Load()
+		next := max(last+1, free)
+		if r.last.CompareAndSwap(last, next) {
 			return next
 		}
 	}

@@ -119,7 +119,8 @@ func (u *recvLimit) enforce(p *pool, r *resource, share func(*recvConn) (weight,
 			if c.pool == p {
 				claim.Weight, claim.Rank = share(c)
 			}
-			if claim.Party.name = c.owner.name; c.owner.stranger() {
+			claim.Party.name = c.owner.name
+			if c.owner.stranger() {
 				claim.Party.source = c.source
 			}
 			return claim

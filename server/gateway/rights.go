@@ -19,7 +19,8 @@ func (s *Server) checkSigned(ctx context.Context, g *request.GroupView) (known u
 		return 0, err
 	}
 	id := string(g.Client)
-	if known, err = s.auth.Admits(g); err != nil {
+	known, err = s.auth.Admits(g)
+	if err != nil {
 		return known, err
 	}
 	if most, full := s.auth.Full(id); full {

@@ -20,7 +20,6 @@ import (
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
 	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
-	"github.com/pbft-go/pbft/internal/identity"
 	"github.com/pbft-go/pbft/server/auth"
 	"github.com/pbft-go/pbft/wire"
 	"github.com/pbft-go/pbft/wire/oneport"
@@ -34,9 +33,9 @@ const messageBytes = 4 << 20
 // streams with their reply queues, the callers that are waiting for outcomes, and the webhook queues. It holds no
 // replicated state: it gets that from its Backend, and a client that misses a reply asks again.
 //
-// Each gRPC call and HTTP request runs on its own goroutine. A session stream adds a reader and a sender, and each
-// webhook in flight has a worker. Serve also runs two watchers, one for changes in the replica's state and one for late
-// reads.
+// Each gRPC call and HTTP request runs on its own goroutine. A session stream adds a reader and a sender, a
+// follower adds a sender, and each webhook in flight has a worker. Serve also runs two watchers, one for changes in the
+// replica's state and one for late reads.
 //
 // The exported methods may be called from any goroutine, but Serve at most once, and calls of Reconfigure must not
 // overlap. The replica's event loop, executor and peer readers call DeliverBlock, DeliverReply, PostReply, Receive,
@@ -61,9 +60,6 @@ const messageBytes = 4 << 20
 //     this replica's own replies, and its client does the comparing.
 //   - If a key loses the right to submit, its streams receive no results of later batches (see RightsChanged).
 type Server struct {
-	rechecks   atomic.Int32  // rechecks is the number of refusals that are waiting in catchUp.
-	peerRounds *rate.Limiter // peerRounds limits how often catchUp asks the peers.
-
 	o       Options
 	present atomic.Pointer[config.Config] // present is the current configuration. Reconfigure replaces it.
 	backend Backend
@@ -71,12 +67,11 @@ type Server struct {
 	index   int
 	cluster crypto.ClusterID
 
-	auth      *auth.Auth                            // auth is nil if clients have no keys.
-	handshake func(net.Conn) (net.Conn, error)      // handshake performs the TLS handshake. It is nil for plaintext.
-	own       atomic.Pointer[identity.Certificates] // own holds the replica's certificates, or nil for plaintext.
-	late      chan struct{}                         // late holds one token for each delayed error response.
-	receipts  *turns                                // receipts limits the rate at which receipts are signed.
-	lastRead  atomic.Uint64                         // lastRead is the request number that nextRead last returned.
+	auth     *auth.Auth // auth is nil if clients have no keys.
+	tls      tlsPort
+	catchUps catchUpLimit
+	late     chan struct{} // late holds one token for each delayed error response.
+	receipts *turns        // receipts limits the rate at which receipts are signed.
 
 	maxMessage int // maxMessage is the size limit for received gRPC messages, in bytes.
 	maxOpen    int // maxOpen is the limit on open connections. Serve sets it.
@@ -95,26 +90,20 @@ type Server struct {
 	subscriptions *subscriptions        // subscriptions collects vouchers for this replica's clients.
 	reads         *quorumReads
 	following     *followService
+	readNumbers   readNumbers
 
-	accounts        accounts
-	passes          passes
-	lobby           lobby
-	unpacking       *rate.Limiter // unpacking limits the bytes per second that are decompressed for strangers.
-	strangerReplies atomic.Int64  // strangerReplies is the size of the replies queued for strangers, in bytes.
+	memory // The limits on memory are embedded, because most of the package charges something to them.
 
-	metrics          http.Handler
-	scrapes          atomic.Int32   // scrapes is the number of scrapes in progress.
-	bodies           atomic.Int64   // bodies is the size of known clients' requests in progress, in bytes.
-	replies          atomic.Int64   // replies is the size of the replies queued for known clients, in bytes.
-	kept             atomic.Int64   // kept is the size of the receive buffers that streams reuse, in bytes.
-	recvLimit        recvLimit      // recvLimit bounds the buffers and calls that gRPC holds for connections.
-	crossSite        atomic.Uint64  // crossSite counts the cross-site requests that were refused.
-	handshakesDone   atomic.Uint64  // handshakesDone counts the TLS handshakes that succeeded.
-	handshakesFailed atomic.Uint64  // handshakesFailed counts the TLS handshakes that failed.
-	changed          chan struct{}  // changed signals that the replica's view or readiness may have changed.
-	streams          sync.WaitGroup // streams tracks the goroutines that streaming calls start.
-	stopping         chan struct{}
-	stopOnce         sync.Once
+	passes passes
+
+	metrics   http.Handler
+	scrapes   atomic.Int32   // scrapes is the number of scrapes in progress.
+	recvLimit recvLimit      // recvLimit bounds the buffers and calls that gRPC holds for connections.
+	crossSite atomic.Uint64  // crossSite counts the cross-site requests that were refused.
+	changed   chan struct{}  // changed signals that the replica's view or readiness may have changed.
+	streams   sync.WaitGroup // streams tracks the goroutines that streaming calls start.
+	stopping  chan struct{}
+	stopOnce  sync.Once
 }
 
 // New creates a server; Serve starts it. New does not call the backend.
@@ -131,10 +120,9 @@ func New(o Options, b Backend) (*Server, error) {
 		stopping:  make(chan struct{}),
 		late:      make(chan struct{}, maxLate),
 		passes:    passes{all: map[*pass]struct{}{}},
-		lobby:     lobby{loads: map[*load]struct{}{}},
+		memory:    memory{lobby: lobby{loads: map[*load]struct{}{}}},
+		catchUps:  catchUpLimit{peerRounds: rate.NewLimiter(maxPeerRounds, maxPeerRounds)},
 		receipts:  newTurns(maxReceipts),
-
-		peerRounds: rate.NewLimiter(maxPeerRounds, maxPeerRounds),
 
 		recvLimit: recvLimit{log: log, conns: make(map[*recvConn]struct{})},
 	}
@@ -142,17 +130,18 @@ func New(o Options, b Backend) (*Server, error) {
 	s.members.Store(&[]int{o.Index})
 	s.vouching, s.subscriptions, s.reads = newVouching(s), newSubscriptions(s), newQuorumReads(s)
 	s.following = &followService{s: s}
-	s.lastRead.Store(uint64(time.Now().UnixMicro()))
+	s.readNumbers.last.Store(uint64(time.Now().UnixMicro()))
 	if err := s.newGRPC(); err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
-	var err error
-	if s.handshake, err = s.secure(); err != nil {
+	if err := s.tls.setUp(&s.o, log); err != nil {
 		return nil, fmt.Errorf("public port: %w", err)
 	}
-	if s.metrics, err = s.newMetrics(o.Metrics); err != nil {
+	metrics, err := s.newMetrics(o.Metrics)
+	if err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
 	}
+	s.metrics = metrics
 	handler, err := s.newHTTPHandler()
 	if err != nil {
 		return nil, fmt.Errorf("gateway: %w", err)
@@ -185,10 +174,10 @@ func (s *Server) Reconfigure(c *config.Config, members []int, key ed25519.Privat
 	s.setConfig(c)
 	s.collector.resize(len(c.Nodes), len(members))
 	s.members.Store(&members)
-	if s.own.Load() == nil {
+	if s.tls.own.Load() == nil {
 		return nil
 	}
-	return s.setKey(key, c.Nodes[s.index].Host)
+	return s.tls.setKey(key, c.Nodes[s.index].Host)
 }
 
 // MaxOperationBytes returns the size of the largest operation that a stream accepts. This can be less than the
@@ -228,12 +217,12 @@ func (s *Server) newGRPC() error {
 // Serve accepts connections on ln until Stop is called, and then closes ln and returns nil. If the listener fails,
 // Serve returns the error, and Stop must still be called. Serve must be called at most once.
 func (s *Server) Serve(ln net.Listener) error {
-	open, silent := maxConns(openFiles(), max(s.o.Together, 1))
+	open, silent := maxConns(openFiles(), max(cmp.Or(s.o.ReplicasInProcess, s.o.Together), 1))
 	s.maxOpen = open
 	// One address may use all the room for new connections, because a proxy or a busy program opens hundreds at once.
 	// It gives way as soon as another address needs room.
 	mux := oneport.New(ln, oneport.Options{
-		MaxOpen: open, Max: silent, MaxSource: silent, Secure: s.handshake, Owner: s.owner(open),
+		MaxOpen: open, Max: silent, MaxSource: silent, Secure: s.tls.handshake, Owner: s.owner(open),
 		AcceptFailed: func(err error) {
 			s.log.Warn("public port: a connection was not accepted", "addr", ln.Addr().String(), "error", err)
 		},

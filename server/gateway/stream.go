@@ -136,7 +136,8 @@ func (t *stream) receive() error {
 		if t.stranger {
 			raw.Data = nil
 		}
-		if raw.Data = t.keep(raw.Data); raw.Data == nil {
+		raw.Data = t.keep(raw.Data)
+		if raw.Data == nil {
 			in = wire.SessionRequest{} // Drop the references to the old buffer.
 		}
 		err := t.g.RecvMsg(&raw)

@@ -66,7 +66,7 @@ func (s *Server) withToken(ctx context.Context, headers []string, shown *tokens)
 func (s *Server) checkToken(text string, shown *tokens) (crypto.PublicKey, error) {
 	t, err := identity.ParseToken(text)
 	if err == nil {
-		err = t.Check(s.own.Load().Key(), time.Now())
+		err = t.Check(s.tls.own.Load().Key(), time.Now())
 	}
 	if err != nil {
 		return nil, status.Error(codes.Unauthenticated, err.Error())

@@ -117,7 +117,8 @@ func (v *vouching) read(peer int, reads []*message.Read) {
 	}
 	var answered atomic.Int32
 	v.s.backend.AnswerReads(peer, ops, func(i int, epoch uint64, result []byte, ok bool) {
-		if out[i].ID, out[i].Epoch = reads[i].ID, epoch; ok {
+		out[i].ID, out[i].Epoch = reads[i].ID, epoch
+		if ok {
 			out[i].Digest = v.s.cluster.ValueDigest(result)
 		}
 		if int(answered.Add(1)) == len(reads) {

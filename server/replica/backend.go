@@ -60,7 +60,7 @@ func (r *Replica) ordering() error {
 		}
 		err := fmt.Errorf("replica %d is %s: %s", r.o.Index, s, why)
 		if s == message.Learner || s == message.Halted {
-			return gateway.Lasting(err)
+			return gateway.Permanent(err)
 		}
 		return err
 	}
@@ -165,7 +165,8 @@ func (b backend) Lookup(
 	}
 	a, err := askExecutor(ctx, b.exec, look)
 	if err == nil && session == 0 && a.res.Status == request.StatusNotExecuted {
-		if err = b.CatchUp(ctx); err == nil {
+		err = b.CatchUp(ctx)
+		if err == nil {
 			a, err = askExecutor(ctx, b.exec, look)
 		}
 	}
@@ -242,7 +243,8 @@ func askLoop[T any](ctx context.Context, r *Replica, f func() T) (answer T, err 
 func askExecutor[T any](ctx context.Context, x *executor, f func(*execution.Engine) T) (answer T, err error) {
 	var withheld error
 	answer, err = inspectExecutor(ctx, x, func(e *execution.Engine) (answer T) {
-		if withheld = x.r.withheld(); withheld == nil {
+		withheld = x.r.withheld()
+		if withheld == nil {
 			answer = f(e)
 		}
 		return answer

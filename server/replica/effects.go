@@ -76,7 +76,8 @@ func (c *recorder) Apply(b *statemachine.Batch, st statemachine.State, r *statem
 	if at < len(c.effects) && c.effects[at].N == b.N {
 		if c.effects[at].Batch == b.Seed {
 			repeat(&c.effects[at], b.Ops, st, r)
-			if c.stale = true; at == len(c.effects)-1 {
+			c.stale = true
+			if at == len(c.effects)-1 {
 				c.refresh(b.N, st)
 			}
 			return

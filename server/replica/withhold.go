@@ -21,7 +21,7 @@ const sealRemedy = "stop all replicas, correct the program, and continue with \"
 // withheld returns why the replica must not serve anything, or nil if it may.
 func (r *Replica) withheld() error {
 	if s, why := r.effectiveStatus(); s == message.Halted {
-		return gateway.Lasting(fmt.Errorf("replica %d is %s: %s", r.o.Index, s, why))
+		return gateway.Permanent(fmt.Errorf("replica %d is %s: %s", r.o.Index, s, why))
 	}
 	return nil
 }
@@ -66,7 +66,8 @@ func (r *Replica) judge() {
 	}
 	r.verdict = v
 	r.confirmed.Store(v.Confirmed)
-	if old.Confirmed = v.Confirmed; v == old {
+	old.Confirmed = v.Confirmed
+	if v == old {
 		return
 	}
 	// The executor may have installed a state just before the core gave up on the previous one. The core then continues

@@ -104,7 +104,8 @@ func (s *Storage) OpenAnswers() (*AnswerLog, map[uint64]Answers, error) {
 		if err != nil {
 			return nil, nil, errors.Join(fmt.Errorf("record of answers: %w", err), l.Close())
 		}
-		if l.last[i] = last; last > l.last[l.current] {
+		l.last[i] = last
+		if last > l.last[l.current] {
 			l.current = i
 		}
 	}

@@ -86,7 +86,8 @@ func readEffects(name string) (list []Effects, err error) {
 		payload, rest, ok = cutFrame(rest)
 		r := crypto.NewReader(payload)
 		e := Effects{N: r.U64(), Batch: r.Digest()}
-		if ok = ok && r.Err() == nil; ok {
+		ok = ok && r.Err() == nil
+		if ok {
 			e.Data = payload[len(payload)-r.Len():]
 			list = append(list, e)
 		}

@@ -46,7 +46,8 @@ func Inspect(dir string, expendable []byte) (i *Inspection, err error) {
 	if err := i.identify(m); err != nil {
 		return i, fmt.Errorf("%s: %w", filepath.Join(dir, markerName), err)
 	}
-	if i.lock, err = lock(dir, file.LockToLook); err != nil {
+	i.lock, err = lock(dir, file.LockToLook)
+	if err != nil {
 		return i, err
 	}
 	i.State, err = state.Open(state.Options{Dir: filepath.Join(dir, stateName), ReadOnly: true, Expendable: expendable,
@@ -60,10 +61,12 @@ func Inspect(dir string, expendable []byte) (i *Inspection, err error) {
 // identify fills in the identity and the configuration from the marker.
 func (i *Inspection) identify(m *marker) (err error) {
 	i.Replica, i.Incarnation = m.Replica, m.Incarnation
-	if i.Cluster, err = m.cluster(); err != nil {
+	i.Cluster, err = m.cluster()
+	if err != nil {
 		return err
 	}
-	if i.Config, err = config.Offline(i.Cluster, m.Agreed); err != nil {
+	i.Config, err = config.Offline(i.Cluster, m.Agreed)
+	if err != nil {
 		return err
 	}
 	c := i.Config

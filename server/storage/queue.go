@@ -226,7 +226,8 @@ func recordsPerAppend(records []consensus.Record) int {
 	bytes := 0
 	for i := range records {
 		if b := records[i].Batch; b != nil {
-			if bytes += len(b.Body); bytes > maxAppend && i > 0 {
+			bytes += len(b.Body)
+			if bytes > maxAppend && i > 0 {
 				return i
 			}
 		}

@@ -105,13 +105,15 @@ func Open(o Options) (s *Storage, err error) {
 	if err := s.disk.MkdirAll(o.Dir); err != nil {
 		return s, fmt.Errorf("data directory %s: %w", o.Dir, err)
 	}
-	if s.lock, err = lock(o.Dir, file.Lock); err != nil {
+	s.lock, err = lock(o.Dir, file.Lock)
+	if err != nil {
 		return s, err
 	}
 	if err := finishAside(s.disk, o.Dir); err != nil {
 		return s, err
 	}
-	if s.New, err = claim(o.Dir, &o.Identity); err != nil {
+	s.New, err = claim(o.Dir, &o.Identity)
+	if err != nil {
 		return s, err
 	}
 	if err := recordNodes(o.Dir, o.Nodes); err != nil {

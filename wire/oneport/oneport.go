@@ -171,7 +171,8 @@ func (m *Mux) classify(raw net.Conn, e *entry) (*conn, *half, error) {
 	c, first := raw, make([]byte, len(preface))
 	if m.options.Secure != nil {
 		var err error
-		if c, err = m.secure(raw, e); err != nil {
+		c, err = m.secure(raw, e)
+		if err != nil {
 			return nil, nil, err
 		}
 	}

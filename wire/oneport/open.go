@@ -111,7 +111,8 @@ func (o *open) forget(c *conn) {
 		return
 	}
 	delete(o.conns, c)
-	if o.owners[c.owner]--; o.owners[c.owner] == 0 {
+	o.owners[c.owner]--
+	if o.owners[c.owner] == 0 {
 		delete(o.owners, c.owner)
 	}
 }

@@ -34,7 +34,8 @@ func (m *Mux) secure(raw net.Conn, e *entry) (net.Conn, error) {
 	answer := []byte(useHTTPS)
 	if bytes.Equal(first, preface) {
 		var err error
-		if answer, err = refuseHTTP2(raw); err != nil {
+		answer, err = refuseHTTP2(raw)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -108,7 +108,8 @@ func (w *waiting) drop(e *entry) {
 		return
 	}
 	w.order = slices.Delete(w.order, i, i+1)
-	if w.sources[e.source]--; w.sources[e.source] == 0 {
+	w.sources[e.source]--
+	if w.sources[e.source] == 0 {
 		delete(w.sources, e.source)
 	}
 }

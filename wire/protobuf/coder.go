@@ -130,7 +130,8 @@ func Int[T ~uint32 | ~uint64 | ~int64](c *Coder, num int, v *T) {
 // Int32 describes a uint32 or an enum.
 func Int32[T ~int | ~int32](c *Coder, num int, v *T) {
 	n := uint64(*v)
-	if Int(c, num, &n); c.decoding {
+	Int(c, num, &n)
+	if c.decoding {
 		*v = T(uint32(n))
 	}
 }
@@ -138,10 +139,12 @@ func Int32[T ~int | ~int32](c *Coder, num int, v *T) {
 // Range describes a uint32 or an enum that must be between least and most, inclusive.
 func Range[T ~int | ~int32 | ~uint8 | ~uint16](c *Coder, num int, name string, v *T, least, most T) {
 	n := uint64(*v)
-	if Int(c, num, &n); !c.decoding {
+	Int(c, num, &n)
+	if !c.decoding {
 		return
 	}
-	if n = uint64(uint32(n)); n < uint64(least) || n > uint64(most) {
+	n = uint64(uint32(n))
+	if n < uint64(least) || n > uint64(most) {
 		c.fail(fmt.Errorf("%s is %d, but must be between %d and %d", name, n, least, most))
 	}
 	*v = T(n)
@@ -295,7 +298,8 @@ func Messages[T any](c *Coder, num int, name string, list *[]T, most int, descri
 	}
 	n := 0
 	c.each(num, Bytes, func(uint64, []byte) { n++ })
-	if c.Limit(name, n, most); c.err != nil || n == 0 {
+	c.Limit(name, n, most)
+	if c.err != nil || n == 0 {
 		return
 	}
 	*list = make([]T, n)
@@ -334,7 +338,8 @@ func OneOf[T any](
 			*v, *isMessage, all = nil, true, c.merge(all, f.Data())
 		}
 	}
-	if c.fail(f.Err); *isMessage {
+	c.fail(f.Err)
+	if *isMessage {
 		c.in(name, Decode(all, m, describe))
 	}
 }
@@ -347,7 +352,8 @@ func Numbers[T uint32 | uint64](c *Coder, num, wireType int, name string, list *
 		for f.Next() {
 			if f.Key == num<<3|wireType || f.Key == num<<3|Bytes {
 				f.numbers(wireType, func(v uint64) {
-					if n++; n <= most {
+					n++
+					if n <= most {
 						*list = append(*list, T(v))
 					}
 				})

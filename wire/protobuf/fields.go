@@ -54,7 +54,8 @@ func (f *Fields) Next() bool {
 		pos = skip(f.b, pos, f.Num)
 	case Fixed64:
 		f.from = pos
-		if pos = skip(f.b, pos, 8); pos >= 0 {
+		pos = skip(f.b, pos, 8)
+		if pos >= 0 {
 			f.Num = binary.LittleEndian.Uint64(f.b[f.from:])
 		}
 	default:

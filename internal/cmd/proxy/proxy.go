@@ -62,11 +62,11 @@ type Options struct {
 // Serve serves ln until ctx ends.
 func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	d := &proxy{o: o, ctx: ctx, began: time.Now(), places: make(chan struct{}, maxOrders)}
-	var err error
-	if d.server, err = gateway.New(gateway.Options{Config: alone(o.Config, ln.Addr()),
-		Logger: o.Logger, Version: o.Version}, d); err != nil {
+	server, err := gateway.New(gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}, d)
+	if err != nil {
 		return err
 	}
+	d.server = server
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	d.orders.Go(func() { d.watchKey(watching) })

@@ -36,7 +36,8 @@ func (d *Disk) Stream(name string) (*Stream, error) {
 	}
 	s := &Stream{f: f, buf: Aligned(streamBytes)[:0]}
 	if method, _ := d.SyncMethod(filepath.Dir(name)); method == Direct {
-		if s.direct, err = openDirect(name, false); err != nil {
+		s.direct, err = openDirect(name, false)
+		if err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
 	}

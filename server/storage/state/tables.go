@@ -34,7 +34,8 @@ func (l lookFS) Lock(name string) (io.Closer, error) {
 	_, err := l.Stat(name)
 	if err == nil {
 		var held io.Closer
-		if held, err = l.FS.Lock(name); err == nil {
+		held, err = l.FS.Lock(name)
+		if err == nil {
 			return held, nil
 		}
 	}
@@ -72,7 +73,8 @@ type tableFile struct {
 
 func (f *tableFile) Write(b []byte) (int, error) {
 	n, err := f.stream.Write(b)
-	if f.since += n; f.since >= paceBytes {
+	f.since += n
+	if f.since >= paceBytes {
 		f.since = 0
 		time.Sleep(pace)
 	}

@@ -115,7 +115,8 @@ func (b *Bodies) open(segment uint64) (err error) {
 	b.close()
 	o := Options{Dir: b.dir}
 	for _, suffix := range []string{suffixLog, suffixHistory} {
-		if b.f, err = b.fs.Open(o.path(nameOf(segment, suffix))); err == nil {
+		b.f, err = b.fs.Open(o.path(nameOf(segment, suffix)))
+		if err == nil {
 			b.of = segment
 			return nil
 		}

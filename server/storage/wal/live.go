@@ -101,7 +101,8 @@ func (s *liveRecords) stable(r *consensus.Record) {
 				s.remove(i)
 			}
 		case consensus.RecStable:
-			if count++; count > stableKept {
+			count++
+			if count > stableKept {
 				s.remove(i)
 			}
 		}

@@ -103,7 +103,8 @@ func (l *Log) resume(leftover []string, tail int64) error {
 		return err
 	}
 	if len(l.segs) == 0 {
-		if l.id = l.o.ID; l.id == (id{}) {
+		l.id = l.o.ID
+		if l.id == (id{}) {
 			_, _ = rand.Read(l.id[:]) // never fails
 		}
 		l.stats.Clean = true

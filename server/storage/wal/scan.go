@@ -75,7 +75,8 @@ func (s *scan) run() error {
 		if err != nil {
 			return err
 		}
-		if why = reason; seg.used == 0 {
+		why = reason
+		if seg.used == 0 {
 			break
 		}
 		l.segs, rest = append(l.segs, *seg), rest[1:]

@@ -5,11 +5,31 @@ import (
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
+	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/membership"
 )
 
 // A cluster's members, and their addresses and keys, can change while it runs. confirm.go detects such changes,
 // and this file updates the client's connections to match.
+
+// A roster is what a client knows about the cluster's members. The client's mutex guards it.
+type roster struct {
+	known    *membership.Cluster // known is the source of epoch, members, voters and n.
+	epoch    uint64              // epoch is the latest epoch that the client knows.
+	members  []int               // members holds the indexes of the replicas that vote.
+	voters   agree.Voters        // voters holds the same replicas as members, for counting answers.
+	n        int                 // n is the number of members.
+	outdated bool                // outdated is set if the members have changed and the client cannot follow.
+}
+
+// know records what the client knows about the cluster.
+func (r *roster) know(known *membership.Cluster) {
+	r.known, r.epoch, r.members = known, known.Epoch(), known.Anchor().Voters
+	r.n, r.voters = len(r.members), known.Voters()
+}
+
+// quorum returns the size of a quorum, which is the number of matching answers that a read needs.
+func (r *roster) quorum() int { return r.voters.Quorum() }
 
 var errReplaced = errors.New("another replica has taken this one's place")
 
@@ -50,12 +70,6 @@ func (c *Client) endpoint(i int) membership.Endpoint {
 	return c.known.Endpoint(i)
 }
 
-// know records what the client knows about the cluster.
-func (c *Client) know(known *membership.Cluster) {
-	c.known, c.epoch, c.members = known, known.Epoch(), known.Anchor().Voters
-	c.n, c.voters = len(c.members), known.Voters()
-}
-
 // adopt switches the client to a later state of the cluster, and updates its connections to match.
 func (c *Client) adopt(known *membership.Cluster) {
 	if known.Epoch() != c.epoch {
@@ -82,7 +96,7 @@ func (c *Client) adopt(known *membership.Cluster) {
 	}
 	for _, k := range c.conns {
 		if k.up && k.info != nil {
-			if err := c.introduce(k, k.info); err != nil {
+			if err := c.onServerInfo(k, k.info); err != nil {
 				k.cancel() // the next stream fails with an error that explains why
 			}
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// terms holds the cluster's id and limits as one replica reports them. The client sends nothing until f+1
-// replicas report the same terms.
-type terms struct {
+// clusterLimits holds the cluster's id and limits as one replica reports them. The client sends nothing until f+1
+// replicas report the same limits.
+type clusterLimits struct {
 	cluster           crypto.ClusterID
 	window            uint64 // the maximum span of a client id's outstanding numbers
 	group, groupBytes int    // the maximum size of a group, in requests and in bytes
@@ -21,16 +21,16 @@ type terms struct {
 // maxWindow is the largest window that the client accepts from a replica. It bounds the memory of a session.
 const maxWindow = 1 << 20
 
-// termsOf validates a replica's description of itself, and returns its terms. It fails if this is not the
-// replica or the cluster that the client expects. It returns zero terms if the replica is in a later epoch with
+// limitsOf validates a replica's description of itself, and returns its limits. It fails if this is not the
+// replica or the cluster that the client expects. It returns zero limits if the replica is in a later epoch with
 // a different number of members.
-func (k *conn) termsOf(info *wire.ServerInfo) (terms, error) {
-	t := terms{info.Cluster, info.ClientWindow, info.MaxGroup, info.MaxGroupBytes, info.MaxOperationBytes}
+func (k *conn) limitsOf(info *wire.ServerInfo) (clusterLimits, error) {
+	t := clusterLimits{info.Cluster, info.ClientWindow, info.MaxGroup, info.MaxGroupBytes, info.MaxOperationBytes}
 	switch n := len(k.c.members); {
 	case info.Replicas != n && info.Epoch <= k.c.epoch:
 		return t, fmt.Errorf("it says that its cluster has %d replicas, not %d", info.Replicas, n)
 	case info.Replicas != n:
-		return terms{}, nil // adopt checks again once the client has caught up with the epoch
+		return clusterLimits{}, nil // adopt checks again once the client has caught up with the epoch
 	case info.Index != k.index:
 		return t, fmt.Errorf("it says that it is replica %d: the addresses are mixed up", info.Index)
 	case k.c.o.ClusterID != nil && *k.c.o.ClusterID != info.Cluster:
@@ -43,43 +43,43 @@ func (k *conn) termsOf(info *wire.ServerInfo) (terms, error) {
 	return t, nil
 }
 
-// introduce handles a replica's description of itself, which it sends at the start of a stream and after every
+// onServerInfo handles a replica's description of itself, which it sends at the start of a stream and after every
 // change. An error ends the stream.
-func (c *Client) introduce(k *conn, info *wire.ServerInfo) error {
+func (c *Client) onServerInfo(k *conn, info *wire.ServerInfo) error {
 	if old := k.info; k == c.streams.through && (info.View != old.View || info.Epoch != old.Epoch || !info.Normal) {
 		c.useAllStreams("the primary changes")
 	}
 	k.info = info
 	c.noticeEpoch()
 	c.noticeOutdated()
-	t, err := k.termsOf(info)
-	if err == nil && c.settled && t != (terms{}) && t.cluster != c.cluster {
+	t, err := k.limitsOf(info)
+	if err == nil && c.settled && t != (clusterLimits{}) && t.cluster != c.cluster {
 		err = fmt.Errorf("it belongs to cluster %s, others to %s", t.cluster, c.cluster)
 	}
 	if err != nil {
-		k.terms = terms{}
+		k.limits = clusterLimits{}
 		return err
 	}
-	k.terms, k.normal = t, info.Normal
-	if t == (terms{}) {
+	k.limits, k.normal = t, info.Normal
+	if t == (clusterLimits{}) {
 		return nil
 	}
 	c.learn(k, info.View)
 	c.wakeTarget()
-	equal := c.voters.Where(func(i int) bool { return c.conns[i].terms == t })
-	if c.voters.Vouch(equal) && (!c.settled || c.terms != t) {
+	equal := c.voters.Where(func(i int) bool { return c.conns[i].limits == t })
+	if c.voters.Vouch(equal) && (!c.settled || c.limits != t) {
 		c.settle(t)
 	}
 	return nil
 }
 
-// settle adopts the terms that f+1 replicas agree on, and wakes everything that was waiting for them.
-func (c *Client) settle(t terms) {
-	c.settled, c.terms, c.cluster = true, t, t.cluster
+// settle adopts the limits that f+1 replicas agree on, and wakes everything that was waiting for them.
+func (c *Client) settle(t clusterLimits) {
+	c.settled, c.limits, c.cluster = true, t, t.cluster
 	c.each((*Session).moved)
 	c.announce()
 	for _, k := range c.conns {
-		if k.up && k.terms != (terms{}) && k.terms.cluster != t.cluster {
+		if k.up && k.limits != (clusterLimits{}) && k.limits.cluster != t.cluster {
 			k.cancel() // the next stream fails with an error that explains why
 		}
 		k.wakeUp()

@@ -1,0 +1,49 @@
+package pbftclient
+
+// maxSessions is the number of sessions that replicas allow per stream.
+const maxSessions = 65536
+
+// A sessionTable holds a client's sessions, and assigns the handles by which the replicas refer to them. Permanent
+// sessions have the handles below maxSessions, and temporary ones (see single.go) have the rest. The client's mutex
+// guards the table.
+type sessionTable struct {
+	sessions []*Session             // sessions holds the permanent sessions, by handle.
+	byID     map[string]*Session    // byID holds the permanent sessions, by client id.
+	singles  map[uint32]*Session    // singles holds the temporary sessions, by handle.
+	singleOf map[singleKey]*Session // singleOf holds the temporary sessions, by client id and session number.
+	single   uint32                 // single is the handle of the latest temporary session.
+}
+
+func newSessionTable() sessionTable {
+	return sessionTable{
+		byID: make(map[string]*Session), singles: make(map[uint32]*Session), singleOf: make(map[singleKey]*Session),
+	}
+}
+
+// each calls f for every session, permanent or temporary.
+func (t *sessionTable) each(f func(*Session)) {
+	for _, s := range t.sessions {
+		f(s)
+	}
+	for _, s := range t.singles {
+		f(s)
+	}
+}
+
+// at returns the session with the given handle, or nil if there is none.
+func (t *sessionTable) at(handle uint32) *Session {
+	if int(handle) < len(t.sessions) {
+		return t.sessions[handle]
+	}
+	return t.singles[handle]
+}
+
+// nextSingleHandle returns an unused handle for a temporary session. The handles wrap around at 2^32.
+func (t *sessionTable) nextSingleHandle() uint32 {
+	for {
+		t.single = max(t.single+1, maxSessions)
+		if t.singles[t.single] == nil {
+			return t.single
+		}
+	}
+}
