@@ -14,7 +14,6 @@ import (
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/crypto"
-	"github.com/pbft-go/pbft/internal/agree"
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/membership"
@@ -226,10 +225,12 @@ func (o *Options) check() error {
 		index[addr] = i
 	}
 	if present := len(index); present != 1 && present < 4 || n > config.MaxNodes {
-		return fmt.Errorf("pbftclient: %d replicas, allowed are 1 and 4 to %d", present, config.MaxNodes)
+		return fmt.Errorf("pbftclient: got %d replicas, but a cluster must have 1, or between 4 and %d",
+			present, config.MaxNodes)
 	}
 	if o.Keys != nil && len(o.Keys) != n {
-		return fmt.Errorf("pbftclient: %d keys for %d replicas, need one for each, or none", len(o.Keys), n)
+		return fmt.Errorf("pbftclient: got %d keys for %d replicas; give one key for each replica, or none at all",
+			len(o.Keys), n)
 	}
 	for i, key := range o.Keys {
 		if key == "" && o.Replicas[i] != "" {
@@ -238,12 +239,12 @@ func (o *Options) check() error {
 	}
 	switch {
 	case o.Streams < AutoStreams || o.Streams > AllStreams:
-		return fmt.Errorf("pbftclient: Options.Streams is %d, allowed are AutoStreams, OneStream and AllStreams", o.Streams)
+		return fmt.Errorf("pbftclient: Options.Streams must be AutoStreams, OneStream or AllStreams, got %d", o.Streams)
 	case o.Signed && o.Key == nil:
 		return errors.New("pbftclient: clients sign their requests in this cluster: " +
 			"set Options.Key, and ClientID to a name that was granted to it")
 	case o.Key != nil && o.Keys == nil:
-		return errors.New("pbftclient: a client's key needs those of the replicas: set Options.Keys")
+		return errors.New("pbftclient: a client with a key also needs the replicas' keys: set Options.Keys")
 	case o.Key != nil && o.ClientID == "":
 		return errors.New("pbftclient: a key needs the name that was granted to it: set Options.ClientID")
 	}
@@ -349,7 +350,7 @@ func (c *Client) Session(id string) (*Session, error) {
 		return nil, ErrClosed
 	}
 	if len(c.sessions) >= maxSessions && c.byID[id] == nil {
-		return nil, fmt.Errorf("pbftclient: client %q: %d sessions are open, the most allowed: make another Client",
+		return nil, fmt.Errorf("pbftclient: client %q: the limit of %d open sessions has been reached; create another Client",
 			id, maxSessions)
 	}
 	return c.session(id), nil

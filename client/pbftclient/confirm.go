@@ -193,7 +193,7 @@ func (c *Client) conclude(err error, before *membership.Cluster, urgent bool) (s
 	case !c.membersCanChange():
 		c.log.Warn("the cluster's epoch is not confirmed", "err", err)
 	case errors.Is(err, membership.ErrConflict):
-		c.log.Error("the client stops believing the cluster", "err", err)
+		c.log.Error("the client no longer trusts the cluster", "err", err)
 		ended, stop = c.refuseAll(fmt.Errorf("%w: %w", ErrNotSent, err)), true
 		x.refusedIn = math.MaxUint64
 		c.useAllStreams("the cluster has two histories")

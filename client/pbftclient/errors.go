@@ -22,11 +22,11 @@ var (
 	// executed. If the request's number is below the client's window, it cannot be executed in future.
 	// Session.Outcome also returns ErrExpired if the cluster may have forgotten the client (see max_clients in the
 	// configuration). In that case, sending the request again can execute it twice.
-	ErrExpired = errors.New("pbftclient: number expired, the operation may have been executed: " +
-		"the number lies below the client's window, or the cluster has forgotten the client")
+	ErrExpired = errors.New("pbftclient: number expired, so the operation may have been executed: " +
+		"the number is below the client's window, or the cluster has forgotten the client")
 
 	// ErrNotExecuted means that there is no receipt because the request has not been executed so far.
-	ErrNotExecuted = errors.New("was not executed so far")
+	ErrNotExecuted = errors.New("has not been executed yet")
 
 	// ErrNumberReused means that the request's number was already used for another operation. The request was not
 	// executed.

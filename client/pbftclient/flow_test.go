@@ -243,7 +243,7 @@ func TestOperationsThatNoReplicaTakesAreRefusedAtOnce(t *testing.T) {
 		k := c.client(nil)
 		var refused *pbftclient.RefusedError
 		if _, err := k.Submit(deadline(t), make([]byte, 10_001)); !errors.As(err, &refused) ||
-			refused.Message != "operation of 10001 bytes, the most allowed is 10000" {
+			refused.Message != "operation of 10001 bytes exceeds the limit of 10000" {
 			t.Errorf("error %v", err)
 		}
 		s, _ := k.Session("a")
@@ -434,8 +434,8 @@ func TestNothingIsSentWithoutMoreThanFReplicas(t *testing.T) {
 
 func TestOptionsThatCannotWorkAreRefused(t *testing.T) {
 	for want, o := range map[string]pbftclient.Options{
-		"0 replicas, allowed are 1 and 4 to 64":      {},
-		"3 replicas, allowed are 1 and 4 to 64":      {Replicas: []string{"a:1", "b:1", "c:1"}},
+		"got 0 replicas, but a cluster must have 1, or between 4 and 64":      {},
+		"got 3 replicas, but a cluster must have 1, or between 4 and 64":      {Replicas: []string{"a:1", "b:1", "c:1"}},
 		"replicas 1 and 3 have the same address b:1": {Replicas: []string{"a:1", "b:1", "c:1", "b:1"}},
 		"client id of 65 bytes, allowed are 1 to 64": {Replicas: []string{"a:1"}, ClientID: strings.Repeat("x", 65)},
 	} {

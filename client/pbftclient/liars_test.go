@@ -304,7 +304,7 @@ func TestWhoIsNotTheReplicaIsNotTalkedTo(t *testing.T) {
 			"it says that it is replica 2":              func(i *wire.ServerInfo) { i.Index = 2 },
 			"it says that its cluster has 7 replicas":   func(i *wire.ServerInfo) { i.Replicas = 7 },
 			"it belongs to cluster 09000000":            func(i *wire.ServerInfo) { i.Cluster = crypto.ClusterID{9} },
-			"its limits make no sense: window 16777216": func(i *wire.ServerInfo) { i.ClientWindow = 1 << 24 },
+			"it reports invalid limits: a window of 16777216": func(i *wire.ServerInfo) { i.ClientWindow = 1 << 24 },
 		} {
 			c := startFakes(t, 4)
 			c.do(func() { c.replicas[0].introduce = change })

@@ -37,7 +37,8 @@ func (k *conn) limitsOf(info *wire.ServerInfo) (clusterLimits, error) {
 		return t, fmt.Errorf("it belongs to cluster %s, not %s: its configuration differs", info.Cluster, *k.c.o.ClusterID)
 	case t.window < 1 || t.window > maxWindow || t.group < 1 || t.group > request.MaxGroup ||
 		t.groupBytes < 1 || t.operation < 1:
-		return t, fmt.Errorf("its limits make no sense: window %d, group of %d requests and %d bytes, operation of %d bytes",
+		return t, fmt.Errorf("it reports invalid limits: a window of %d, groups of %d requests and %d bytes, and "+
+			"operations of %d bytes",
 			t.window, t.group, t.groupBytes, t.operation)
 	}
 	return t, nil
@@ -47,14 +48,14 @@ func (k *conn) limitsOf(info *wire.ServerInfo) (clusterLimits, error) {
 // change. An error ends the stream.
 func (c *Client) onServerInfo(k *conn, info *wire.ServerInfo) error {
 	if old := k.info; k == c.streams.through && (info.View != old.View || info.Epoch != old.Epoch || !info.Normal) {
-		c.useAllStreams("the primary changes")
+		c.useAllStreams("the primary has changed")
 	}
 	k.info = info
 	c.noticeEpoch()
 	c.noticeOutdated()
 	t, err := k.limitsOf(info)
 	if err == nil && c.settled && t != (clusterLimits{}) && t.cluster != c.cluster {
-		err = fmt.Errorf("it belongs to cluster %s, others to %s", t.cluster, c.cluster)
+		err = fmt.Errorf("it belongs to cluster %s, but the other replicas belong to %s", t.cluster, c.cluster)
 	}
 	if err != nil {
 		k.limits = clusterLimits{}
@@ -149,7 +150,7 @@ func (c *Client) stateFor(needed int) string {
 		s = fmt.Sprintf("%d of %d replicas connected, %d needed to confirm the cluster's members", up, c.n, c.quorum())
 	}
 	if c.outdated {
-		s += "; the cluster has other members now, so this client needs a current configuration"
+		s += "; the cluster's members have changed, so this client needs a current configuration"
 	}
 	if len(errs) > 0 {
 		s += "; " + strings.Join(errs, "; ")

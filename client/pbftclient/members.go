@@ -74,7 +74,7 @@ func (c *Client) endpoint(i int) membership.Endpoint {
 func (c *Client) adopt(known *membership.Cluster) {
 	if known.Epoch() != c.epoch {
 		c.log.Info("the cluster has a new configuration", "epoch", known.Epoch(), "replicas", len(known.Anchor().Voters))
-		c.useAllStreams("an epoch begins")
+		c.useAllStreams("a new epoch has begun")
 		if c.streams.hold > firstHold { // changes often come in series, and each one would force the client to reconnect
 			c.streams.hold = max(c.streams.hold, longHold)
 			c.streams.since = c.now()

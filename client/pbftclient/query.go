@@ -55,7 +55,7 @@ func (q *query) fail(err error) {
 // client is closed first, it returns an [*UnknownError], which in the latter case matches [ErrClosed].
 func (s *Session) Outcome(ctx context.Context, number uint64) (Outcome, error) {
 	if number > request.MaxNumber {
-		return Outcome{}, invalid("number %d, the largest allowed is %d", number, uint64(request.MaxNumber))
+		return Outcome{}, invalid("request number %d exceeds the maximum of %d", number, uint64(request.MaxNumber))
 	}
 	c := s.c
 	q := &query{number: number, done: make(chan struct{})}
@@ -70,7 +70,7 @@ func (s *Session) Outcome(ctx context.Context, number uint64) (Outcome, error) {
 	}
 	q.first, s.queries = s.owed.next, append(s.queries, q)
 	c.questions++
-	c.useAllStreams("nobody vouches for a stored result")
+	c.useAllStreams("a stored result has no vouchers")
 	s.checkQueries(c.now())
 	c.retryLoop.wake()
 	c.mu.Unlock()

@@ -115,14 +115,14 @@ func (s *Session) place(ctx context.Context, number *uint64, call *Call) error {
 	c := s.c
 	call.Result, call.Err = Result{}, nil
 	if number != nil && *number > request.MaxNumber {
-		return invalid("number %d, the largest allowed is %d", *number, uint64(request.MaxNumber))
+		return invalid("request number %d exceeds the maximum of %d", *number, uint64(request.MaxNumber))
 	}
 	x, err := s.waitForRoom(ctx, number)
 	if err != nil {
 		return err
 	}
 	if len(call.Op) > c.limits.operation {
-		return invalid("operation of %d bytes, the most allowed is %d", len(call.Op), c.limits.operation)
+		return invalid("the operation of %d bytes exceeds the limit of %d", len(call.Op), c.limits.operation)
 	}
 	if x > request.MaxNumber {
 		return invalid("client %q has used up its numbers or has been retired: use another client id", s.id)
@@ -256,7 +256,7 @@ func (s *Session) abandon(call *Call, cause error) []*Call {
 // endAll ends all outstanding calls and queries of a client that is being closed.
 func (s *Session) endAll(ended []*Call) []*Call {
 	unknown := func(number uint64) error {
-		return &UnknownError{Client: s.id, Number: number, Cause: ErrClosed, state: "the client no longer listens"}
+		return &UnknownError{Client: s.id, Number: number, Cause: ErrClosed, state: "the client is no longer listening"}
 	}
 	s.out.each(func(r *slot) {
 		err := errUnsent

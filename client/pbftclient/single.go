@@ -38,7 +38,7 @@ func (s *Session) SubmitNumber(ctx context.Context, number uint64, op []byte) (R
 // operation.
 func (s *Session) SubmitUnder(ctx context.Context, number, session uint64, op []byte) (Result, error) {
 	if number > request.MaxNumber {
-		return Result{}, invalid("number %d, the largest allowed is %d", number, uint64(request.MaxNumber))
+		return Result{}, invalid("request number %d exceeds the maximum of %d", number, uint64(request.MaxNumber))
 	}
 	place, err := s.reserve(ctx, number)
 	if err != nil {
@@ -111,7 +111,8 @@ func (c *Client) openSingle(id string, session uint64, kind request.Kind) (*Sess
 		s.users++
 		return s, nil
 	case len(c.singles) >= maxSingles:
-		return nil, fmt.Errorf("%w: %d requests with numbers of their own are outstanding, the most allowed: wait for some",
+		return nil, fmt.Errorf("%w: the limit of %d outstanding requests with caller-chosen numbers has been reached; wait "+
+			"for some of them to finish",
 			ErrNotSent, maxSingles)
 	}
 	s = newSession(c, id, c.nextSingleHandle())

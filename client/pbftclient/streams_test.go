@@ -409,7 +409,7 @@ func TestAClientChoosesItsStreamsByTheLoad(t *testing.T) {
 
 func TestUnknownStreamsAreRefused(t *testing.T) {
 	_, err := pbftclient.New(pbftclient.Options{Replicas: []string{"127.0.0.1:1"}, Streams: 7})
-	if err == nil || !strings.Contains(err.Error(), "Options.Streams is 7") {
+	if err == nil || !strings.Contains(err.Error(), "OneStream or AllStreams, got 7") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -79,7 +79,7 @@ func (s *Session) onSingle(k *conn, x *wire.Single, ended []*Call) []*Call {
 	}
 	s.answerQueries(k, x)
 	if s.c.streams.phase == vouched && x.Result.Status != request.StatusNotExecuted && s.out.at(x.Result.Number) != nil {
-		s.c.useAllStreams("nobody vouches for a stored result")
+		s.c.useAllStreams("a stored result has no vouchers")
 	}
 	return s.vote(k, x.Session, &x.Result, ended)
 }

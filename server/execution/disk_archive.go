@@ -79,7 +79,7 @@ func appendEntry(b []byte, x *LogEntry, in logPlace) []byte {
 }
 
 // ErrHistory is wrapped by the errors of batches that cannot be read back as they were saved.
-var ErrHistory = errors.New("the history on disk is damaged: the replica goes on without this part")
+var ErrHistory = errors.New("the history on disk is damaged: the replica continues without this part")
 
 func damagedHistory(format string, args ...any) error {
 	return fmt.Errorf("execution: history: %w: %w", fmt.Errorf(format, args...), ErrHistory)
@@ -130,7 +130,7 @@ func parseEntry(key, value []byte) (x *LogEntry, outcomes []byte, err error) {
 	switch {
 	case k.Done() != nil || r.Err() != nil || x.Header.N != n || kind > outcomesEach ||
 		kind != outcomesEach && len(rest) > 0:
-		return &LogEntry{}, nil, damagedHistory("batch %d is not one", n)
+		return &LogEntry{}, nil, damagedHistory("the entry of batch %d is malformed", n)
 	case kind == outcomesNone:
 		return x, nil, nil
 	}
@@ -141,7 +141,7 @@ func (s *saver) readBody(x *LogEntry) ([]byte, error) {
 	n, log := x.Header.N, s.e.cfg.Bodies
 	switch {
 	case x.place.segment != 0 && log == nil:
-		return nil, damagedHistory("batch %d is in the log, which is not there", n)
+		return nil, damagedHistory("the body of batch %d is in the write-ahead log, which is missing", n)
 	case x.place.segment != 0:
 		body := make([]byte, x.Header.Bytes)
 		if err := log.Read(x.place.segment, x.place.offset, body); err != nil {
@@ -180,7 +180,7 @@ func (s *saver) verifyBody(x *LogEntry, outcomes, body []byte) (err error) {
 		return damagedHistory("batch %d%s: %w", n, place, err)
 	}
 	if x.batch.Digest != x.Digest {
-		return damagedHistory("batch %d%s hashes to %s, it was executed as %s",
+		return damagedHistory("batch %d%s hashes to %s, but was executed as %s",
 			n, place, x.batch.Digest.Hex(), x.Digest.Hex())
 	}
 	x.outcomes = bytes.Clone(outcomes)

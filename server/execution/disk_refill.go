@@ -262,7 +262,7 @@ func (s *saver) saveRefill(more bool) {
 		}
 	}
 	if p.err != nil {
-		p.err = fmt.Errorf("execution: refill of the history on disk: %w", p.err)
+		p.err = fmt.Errorf("execution: restoring damaged batches of the history on disk: %w", p.err)
 	}
 	s.pending = p
 }

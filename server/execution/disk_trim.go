@@ -81,7 +81,7 @@ func (s *saver) trimTo(history []span) *PendingSave {
 		)
 	}
 	if p.err != nil {
-		p.err = fmt.Errorf("execution: trim of the history on disk: %w", p.err)
+		p.err = fmt.Errorf("execution: trimming the history on disk: %w", p.err)
 	}
 	return p
 }

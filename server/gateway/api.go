@@ -221,7 +221,7 @@ func (a api) mayList(ctx context.Context, field string, v uint32, usual, most in
 		return 0, err
 	}
 	if v > uint32(most) {
-		return 0, invalid(field, "is %d, allowed are 1 to %d, or 0 for %d", v, most, usual)
+		return 0, invalid(field, "is %d, but must be between 1 and %d, or 0 for the default of %d", v, most, usual)
 	}
 	if v == 0 {
 		return usual, nil
@@ -295,16 +295,16 @@ func (a api) accept(ctx context.Context, in *pbftv1.OrderRequest, o *order) (*pb
 // order validates a request and builds its group.
 func (a api) order(ctx context.Context, in *pbftv1.OrderRequest) (*order, error) {
 	if n := len(in.GetId()); n != 2 {
-		return nil, invalid("id", "%d numbers, needs exactly two: [client, number]", n)
+		return nil, invalid("id", "has %d numbers, but must have exactly two: [client, number]", n)
 	}
 	if err := checkNumber("id[0]", in.GetId()[0]); err != nil {
 		return nil, err
 	}
 	if in.Data == nil {
-		return nil, invalid("data", "is missing, needs a string: the operation")
+		return nil, invalid("data", "is missing; it must be a string that holds the operation")
 	}
 	if in.ClientUrl != nil && in.GetClientUrl() == "" {
-		return nil, invalid("client_url", "is empty, give one like http://localhost:20001/reply or none")
+		return nil, invalid("client_url", "is empty; leave it out, or give a URL such as http://localhost:20001/reply")
 	}
 	return a.newOrder(ctx, &pbftv1.SubmitRequest{
 		Client: strconv.FormatUint(in.GetId()[0], 10), Number: in.GetId()[1], Op: []byte(in.GetData()),
@@ -317,7 +317,7 @@ func (a api) RequestViewChange(ctx context.Context,
 	in *pbftv1.RequestViewChangeRequest) (*pbftv1.RequestViewChangeResponse, error) {
 	const action = "view change"
 	if in.GetAction() != action {
-		return nil, invalid("action", "is %q, allowed is %q", in.GetAction(), action)
+		return nil, invalid("action", "is %q, but must be %q", in.GetAction(), action)
 	}
 	if err := a.may(ctx, request.RightSubmit); err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ func readBody(w http.ResponseWriter, r *http.Request, l *load, limit int) ([]byt
 	if !packed && encoding != "" && encoding != "identity" {
 		w.Header().Set("Accept-Encoding", "gzip")
 		refuse(w, http.StatusUnsupportedMediaType,
-			status.Newf(codes.InvalidArgument, "Content-Encoding is %q, allowed are gzip and none",
+			status.Newf(codes.InvalidArgument, "Content-Encoding must be gzip or absent, got %q",
 				clip(encoding, maxErrorText)))
 		return nil, false
 	}
@@ -37,7 +37,7 @@ func readBody(w http.ResponseWriter, r *http.Request, l *load, limit int) ([]byt
 		return data, true
 	case errors.Is(err, errTooLarge):
 		refuse(w, http.StatusRequestEntityTooLarge,
-			status.Newf(codes.InvalidArgument, "the body is too large, the most allowed is %d bytes", limit))
+			status.Newf(codes.InvalidArgument, "the body is too large; the limit is %d bytes", limit))
 	case isStatus:
 		writeError(w, err)
 	case errors.Is(err, os.ErrDeadlineExceeded):

@@ -140,17 +140,18 @@ func (s *Server) mayNow(ctx context.Context, right request.Rights) error {
 	case c.rights&right != 0:
 		return nil
 	case c.key == nil:
-		return status.Errorf(codes.Unauthenticated, "this is for clients with the right %s: "+
-			"show a key, as in: curl --cert FILE, or a token from \"pbft token\"", right)
+		return status.Errorf(codes.Unauthenticated, "this needs a client with the right %s: "+
+			"show a key with \"curl --cert FILE\", or send a token from \"pbft token\"", right)
 	case c.rights == 0 && s.isReplica(c):
 		return status.Errorf(codes.Unauthenticated, "this needs a client's key with the right %s; a replica's key "+
 			"reads only the configuration, and the status and metrics of that replica", right)
 	case c.rights == 0:
 		line := crypto.FormatPublicKey(c.key)
-		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: it was revoked, removed or replaced, "+
-			"or was never granted; an administrator lets its client in by: pbft grant NAME %s", line, line)
+		return status.Errorf(codes.Unauthenticated, "the key %s is not known here: it was revoked, removed or replaced, or "+
+			"was never granted; an administrator can admit its client with: pbft grant NAME %s", line, line)
 	default:
-		return status.Errorf(codes.PermissionDenied, "client %q has the rights %s, this needs %s", c.name, c.rights, right)
+		return status.Errorf(codes.PermissionDenied, "client %q has the rights %s, but this needs %s",
+			c.name, c.rights, right)
 	}
 }
 

@@ -134,7 +134,7 @@ func (s *Server) admitCall(ctx context.Context, method string) (context.Context,
 	if c.account.calls.Add(1) > most {
 		c.end()
 		return nil, nil, later(codes.ResourceExhausted, time.Second,
-			"client %q has %d calls open at this replica, the most allowed: wait for some", who.name, most)
+			"client %q has reached its limit of %d open calls at this replica; wait for some of them to finish", who.name, most)
 	}
 	return withLoad(ctx, c.load), c, nil
 }
@@ -158,7 +158,7 @@ func (c *call) receive(recv func(any) error, raw *wire.Raw) error {
 	}
 	if errors.Is(err, errTooLarge) {
 		return status.Errorf(codes.ResourceExhausted,
-			"the message is too large, the most allowed for this method is %d bytes", c.limit)
+			"the message is too large; the limit for this method is %d bytes", c.limit)
 	}
 	return err
 }
@@ -194,7 +194,7 @@ func checkOrderID(message []byte) error {
 			size += n
 		}
 		if size > mostBytes {
-			return invalid("id", "too many numbers, needs exactly two: [client, number]")
+			return invalid("id", "has too many numbers; it must have exactly two: [client, number]")
 		}
 		message = message[n:]
 	}

@@ -78,7 +78,7 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 	defer s.catchUps.waiting.Add(-1)
 	if s.catchUps.waiting.Add(1) > maxRechecks {
 		return later(codes.Unavailable, time.Second,
-			"%d callers without rights are waiting at this replica: try again", maxRechecks)
+			"%d callers without rights are already waiting at this replica; try again later", maxRechecks)
 	}
 	if askPeers && s.backend.Accepts() == nil && s.catchUps.peerRounds.Allow() {
 		// Any query will do. A peer answers only after it has sent its votes for the batches that it has executed.
@@ -88,7 +88,7 @@ func (s *Server) catchUp(ctx context.Context, askPeers bool) error {
 	}
 	if err := backend.CatchUp(ctx); err != nil {
 		return later(codes.Unavailable, time.Second,
-			"the replica knows no such right, but cannot tell whether it was granted lately: %v", err)
+			"the replica does not know of this right, but cannot tell whether it was granted recently: %v", err)
 	}
 	return nil
 }

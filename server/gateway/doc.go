@@ -22,7 +22,8 @@
 //   - Session streams: stream.go reads them, handles.go and sessions.go track their sessions, and outbox.go queues
 //     their replies.
 //   - Clients with one connection: subscriptions.go and quorumread.go collect vouchers, and vouch.go issues them.
-//   - HTTP: http.go, body.go, hosts.go (allowed hosts) and webhook.go. errors.go builds the errors of all protocols.
+//   - HTTP: http.go, body.go, followlines.go, hosts.go (allowed hosts) and webhook.go. errors.go builds the errors of
+//     all protocols.
 //   - Access: caller.go and token.go identify callers, calls.go admits calls, rights.go checks signed groups,
 //     current.go catches up before refusing, and revoke.go ends the streams of keys that lose their rights.
 //   - Limits: account.go, load.go (requests in memory), unpack.go (gzip), recvlimit.go, recvconn.go,

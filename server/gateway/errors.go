@@ -82,14 +82,15 @@ func (s *Server) refusalFor(r consensus.Reason) coreRefusal {
 	switch r {
 	case consensus.NotReady:
 		return coreRefusal{codes.Unavailable, pbftv1.RefusalReason_REFUSAL_REASON_NOT_READY,
-			"the replica does not take part at present", time.Second}
+			"the replica is not taking part in ordering at the moment", time.Second}
 	case consensus.WindowExceeded:
 		return coreRefusal{codes.ResourceExhausted, pbftv1.RefusalReason_REFUSAL_REASON_WINDOW,
-			fmt.Sprintf("the client's outstanding numbers must span less than %d: wait for the oldest",
+			fmt.Sprintf("the client's outstanding request numbers must span less than %d; wait for the oldest request to finish",
 				s.config().ClientWindow), aBatch}
 	case consensus.ClientQuota:
 		return coreRefusal{codes.ResourceExhausted, pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA,
-			"the client has too many requests or bytes waiting (client_window, client_pending_bytes): wait for some", aBatch}
+			"the client has too many requests or bytes waiting (client_window, client_pending_bytes); wait for some of them " +
+				"to finish", aBatch}
 	case consensus.Overloaded, consensus.PeerQuota:
 		return coreRefusal{codes.ResourceExhausted, pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED,
 			"more requests are waiting than the cluster can order in good time, " +
@@ -97,13 +98,13 @@ func (s *Server) refusalFor(r consensus.Reason) coreRefusal {
 			s.overloadPause()}
 	case consensus.BadSignature:
 		return coreRefusal{codes.Unauthenticated, pbftv1.RefusalReason_REFUSAL_REASON_UNAUTHENTICATED,
-			"the signature does not verify, or its client may not do this", 0}
+			"the signature does not verify, or the client lacks the right to make this request", 0}
 	case consensus.NotSupported:
 		return coreRefusal{codes.Unimplemented, pbftv1.RefusalReason_REFUSAL_REASON_INVALID,
-			"requests of this kind are not served yet", 0}
+			"requests of this kind are not supported", 0}
 	default:
 		return coreRefusal{codes.InvalidArgument, pbftv1.RefusalReason_REFUSAL_REASON_INVALID,
-			"the request breaks a rule of validity: " + r.String(), 0}
+			"the request is invalid: " + r.String(), 0}
 	}
 }
 
@@ -131,7 +132,7 @@ func (d coreRefusal) err() error {
 // errNotReady returns the error that explains why the replica is not ordering requests.
 func errNotReady(why error) error {
 	if errors.As(why, new(permanentError)) {
-		return status.Errorf(codes.Unavailable, "the replica does not order requests any more, ask another one: %v", why)
+		return status.Errorf(codes.Unavailable, "the replica no longer orders requests, so ask another one: %v", why)
 	}
 	return later(codes.Unavailable, time.Second, "the replica cannot order requests now: %v", why)
 }
@@ -144,7 +145,7 @@ func errUnavailable(ctx context.Context, err error) error {
 	case isStatus && ctx.Err() == nil:
 		return err
 	case errors.Is(ctx.Err(), context.Canceled):
-		return status.Error(codes.Canceled, "the caller went away")
+		return status.Error(codes.Canceled, "the caller cancelled the call")
 	case ctx.Err() != nil:
 		return status.Error(codes.DeadlineExceeded, "the deadline passed before the replica answered")
 	}
@@ -159,10 +160,10 @@ func errUnknown(cause error, client string, number uint64) error {
 	case errors.Is(cause, errStopping):
 		what = "the replica is stopping"
 	case errors.Is(cause, context.Canceled):
-		code, what = codes.Canceled, "the caller went away"
+		code, what = codes.Canceled, "the caller cancelled the call"
 	}
-	return status.Errorf(code, "request %d of client %q: %s, the outcome is unknown: "+
-		"ask GetOutcome (GET /v1/clients/CLIENT/outcomes/NUMBER) or send the same request again", number, client, what)
+	return status.Errorf(code, "request %d of client %q: %s, so the outcome is unknown; call GetOutcome (GET "+
+		"/v1/clients/CLIENT/outcomes/NUMBER) or send the same request again", number, client, what)
 }
 
 var errStopping = errors.New("the replica is stopping")

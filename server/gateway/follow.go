@@ -2,14 +2,10 @@ package gateway
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"net/http"
-	"strings"
 	"sync/atomic"
 	"time"
 
-	rpccode "google.golang.org/genproto/googleapis/rpc/code"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -27,8 +23,6 @@ const (
 
 	// recheckFollowers is how often the rights of a follower are checked while it receives nothing.
 	recheckFollowers = time.Second
-	// lastLineTimeout is how long a follower gets to read why its stream ends.
-	lastLineTimeout = time.Second
 )
 
 var (
@@ -155,81 +149,4 @@ func (f *followService) sendCounted(a *account, p *feed.Page, send func(*feed.Pa
 		return errSlowFollowers
 	}
 	return send(p)
-}
-
-// route returns the HTTP route that streams a feed.
-func (f *followService) route(kind feed.Kind) route {
-	params := map[string]uint64{"from": anyText}
-	if kind == feed.Events {
-		params["topic"] = anyText
-	}
-	return route{method: http.MethodGet, params: params, stream: func(w http.ResponseWriter, r *http.Request) {
-		f.serveLines(w, r, kind)
-	}}
-}
-
-// serveLines streams a feed as one JSON object per line. If the stream fails, its last line is the error.
-func (f *followService) serveLines(w http.ResponseWriter, r *http.Request, kind feed.Kind) {
-	query, from := r.URL.Query(), feed.First
-	err := f.admit(r.Context(), kind)
-	if err == nil && query.Has("from") {
-		from, err = feed.ParsePosition(query.Get("from"))
-		if err != nil {
-			err = invalid("from", "%v", err)
-		}
-	}
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	w.Header().Set("Content-Type", "application/x-ndjson")
-	out := lineWriter{w, http.NewResponseController(w)}
-	if out.write(nil, answerTimeout) != nil || r.Method == http.MethodHead {
-		return
-	}
-	prefix := query.Get("topic")
-	err = f.serve(r.Context(), kind, from, out.interrupt, func(p *feed.Page) error {
-		return out.write(wire.AppendFeedLines(nil, kind, withTopic(p, prefix)), answerTimeout)
-	})
-	failure := status.Convert(err)
-	last, _ := json.Marshal(map[string]errorBody{ // This cannot fail.
-		"error": {Code: rpccode.Code(failure.Code()).String(), Message: failure.Message()},
-	})
-	_ = out.write(append(last, '\n'), lastLineTimeout) // The caller may have gone.
-}
-
-// withTopic returns the page without the events whose topics do not begin with prefix.
-func withTopic(p *feed.Page, prefix string) *feed.Page {
-	if prefix == "" {
-		return p
-	}
-	out := &feed.Page{From: p.From, Next: p.Next, Gap: p.Gap}
-	for i := range p.Entries {
-		if strings.HasPrefix(p.Entries[i].Topic, prefix) {
-			out.Entries = append(out.Entries, p.Entries[i])
-		}
-	}
-	return out
-}
-
-// A lineWriter writes a response that has no end, and so cannot have the server's deadline for a whole response.
-type lineWriter struct {
-	w       http.ResponseWriter
-	control *http.ResponseController
-}
-
-// write sends lines at once. It fails if the caller does not read them in time.
-func (l lineWriter) write(lines []byte, timeout time.Duration) error {
-	if err := l.control.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
-		return err
-	}
-	if _, err := l.w.Write(lines); err != nil {
-		return err
-	}
-	return l.control.Flush()
-}
-
-// interrupt makes a write that is blocked fail.
-func (l lineWriter) interrupt() {
-	_ = l.control.SetWriteDeadline(time.Now()) // This fails only if the connection is already closed.
 }

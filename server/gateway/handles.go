@@ -40,9 +40,9 @@ func (t *stream) open(in *wire.Open) error {
 	case err != nil:
 		text = err.Error()
 	case in.Session == 0:
-		text = "session is 0, draw a random number when the program starts"
+		text = "the session must not be 0; choose a random number when the program starts"
 	case n != 0 && n != crypto.SignatureSize:
-		text = fmt.Sprintf("signature of %d bytes, allowed are none or %d", n, crypto.SignatureSize)
+		text = fmt.Sprintf("the signature has %d bytes, but must be absent or have %d", n, crypto.SignatureSize)
 	case !isNew && closed:
 		return nil // The key was just revoked. The session stays as it is for its last replies.
 	case isNew && t.stranger && len(t.handles) >= maxStrangerHandles:
@@ -51,16 +51,16 @@ func (t *stream) open(in *wire.Open) error {
 			maxStrangerHandles, t.mayListen(in.Client))
 	case isNew && len(t.handles) >= maxHandles:
 		reason = pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA
-		text = fmt.Sprintf("%d sessions are open on this stream, the most allowed: close some", maxHandles)
+		text = fmt.Sprintf("this stream has reached its limit of %d open sessions; close some of them", maxHandles)
 	case isNew && t.account.handles.Load() >= maxClientHandles:
 		reason = pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA
-		text = fmt.Sprintf("%d sessions are open with this key at this replica, the most allowed: close some",
+		text = fmt.Sprintf("this key has reached its limit of %d open sessions at this replica; close some of them",
 			maxClientHandles)
 	case t.add(in.Handle, &handle{key: key, digests: in.Digests, tickets: t.s.ofMembers(in.Tickets), closed: closed}):
 		return nil
 	default:
 		reason = pbftv1.RefusalReason_REFUSAL_REASON_OVERLOADED
-		text = fmt.Sprintf("too many sessions are open at this replica, the most allowed is %d: try another replica",
+		text = fmt.Sprintf("this replica has reached its limit of %d open sessions; try another replica",
 			maxSessions)
 	}
 	t.out.addRefusal(wire.Refusal{Handle: in.Handle, Reason: reason, Message: "open: " + text})

@@ -126,5 +126,6 @@ func (h *handoverService) checkRate(view uint64) error {
 	}
 	wait = wait.Truncate(time.Second) + time.Second
 	return later(codes.ResourceExhausted, wait,
-		"this replica hands over for administrators once in %v: try again in %v, or use the replica's own key", pause, wait)
+		"administrators may make this replica hand over only once every %v; try again in %v, or use the replica's own key",
+		pause, wait)
 }

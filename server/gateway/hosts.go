@@ -58,21 +58,21 @@ func (h hosts) allows(host string) bool {
 // value and what is allowed.
 func (h hosts) parse(field, raw string) (*url.URL, error) {
 	if len(raw) > request.MaxReplyURL {
-		return nil, invalid(field, "%d bytes, the most allowed is %d", len(raw), request.MaxReplyURL)
+		return nil, invalid(field, "%d bytes exceed the limit of %d", len(raw), request.MaxReplyURL)
 	}
 	u, err := url.Parse(raw)
 	switch {
 	case err != nil || u.Opaque != "":
-		return nil, invalid(field, "%q is no URL, give one like http://localhost:20001/reply", raw)
+		return nil, invalid(field, "%q is not a valid URL; use one such as http://localhost:20001/reply", raw)
 	case u.Scheme != "http" && u.Scheme != "https":
-		return nil, invalid(field, "%q has scheme %q, allowed are http and https", raw, u.Scheme)
+		return nil, invalid(field, "%q has the scheme %q, but only http and https are supported", raw, u.Scheme)
 	case u.User != nil:
-		return nil, invalid(field, "%q carries a user name, which is not allowed", u.Redacted())
+		return nil, invalid(field, "%q contains a user name, which is not allowed", u.Redacted())
 	case u.Hostname() == "":
-		return nil, invalid(field, "%q has no host, give one like http://localhost:20001/reply", raw)
+		return nil, invalid(field, "%q has no host; use a URL such as http://localhost:20001/reply", raw)
 	case !h.allows(u.Hostname()):
-		text := fmt.Sprintf("host %q is not allowed; allowed are loopback, the hosts under clients "+
-			"and those under allow_reply_hosts in the configuration of the replicas", u.Hostname())
+		text := fmt.Sprintf("host %q is not allowed; it must be a loopback address, or be listed under clients or "+
+			"allow_reply_hosts in the replicas' configuration", u.Hostname())
 		return nil, violation(codes.PermissionDenied, field, text)
 	}
 	return u, nil
@@ -99,16 +99,16 @@ func (s *Server) checkSite(r *http.Request) error {
 	host := hostKey(strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), "."))
 	// An IP address cannot be rebound, so only names need to be on the list.
 	if _, err := netip.ParseAddr(host); err != nil && !(*s.ownHosts.Load())[host] {
-		return fmt.Errorf("header Host is %q, allowed for browsers are IP addresses, localhost, "+
-			"the hosts of the configuration file, and those under public_hosts in it", clip(r.Host, maxErrorText/4))
+		return fmt.Errorf("the Host header is %q, but a browser must use an IP address, localhost, a replica's host, or a "+
+			"name that is listed under public_hosts in the configuration", clip(r.Host, maxErrorText/4))
 	}
 	// The standard check lets every GET through. But even a GET causes work, and is served with the rights of the user's
 	// key or proxy, so check it as if it were a POST.
 	asPost := *r
 	asPost.Method = http.MethodPost
 	if new(http.CrossOriginProtection).Check(&asPost) != nil {
-		return fmt.Errorf("header Origin is %q and Sec-Fetch-Site %q, but Host is %q: "+
-			"requests from pages of other sites are not allowed",
+		return fmt.Errorf("the Origin header is %q and Sec-Fetch-Site is %q, but Host is %q; requests from pages of other "+
+			"sites are not allowed",
 			clip(r.Header.Get("Origin"), maxErrorText/4), clip(r.Header.Get("Sec-Fetch-Site"), maxErrorText/4), r.Host)
 	}
 	return nil

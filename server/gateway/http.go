@@ -161,7 +161,7 @@ func (h *httpHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	rt, ok, params, escaped := h.find(r.URL)
 	if !ok {
-		writeError(w, status.Errorf(codes.NotFound, "nothing at %q; GET /openapi.json lists the paths",
+		writeError(w, status.Errorf(codes.NotFound, "there is no route %q; GET /openapi.json lists the paths",
 			clip(r.URL.Path, maxErrorText)))
 		return
 	}
@@ -239,7 +239,8 @@ func (h *httpHandler) serveCall(w http.ResponseWriter, r *http.Request, rt *rout
 func (h *httpHandler) admitBody(w http.ResponseWriter, r *http.Request, rt *route, p policy, l *load) ([]byte, bool) {
 	if ct := r.Header.Get("Content-Type"); !rt.legacy && !isJSON(ct) {
 		refuse(w, http.StatusUnsupportedMediaType, status.Newf(codes.InvalidArgument,
-			"Content-Type is %q, allowed are application/json, text/plain, the type of forms, which curl sends, and none",
+			"Content-Type is %q, but must be application/json, text/plain, application/x-www-form-urlencoded (curl's default) "+
+				"or absent",
 			clip(ct, maxErrorText)))
 		return nil, false
 	}
@@ -300,14 +301,14 @@ func (rt *route) checkParams(u *url.URL, params url.Values) error {
 	for _, name := range slices.Sorted(maps.Keys(params)) {
 		most, ok := rt.params[name]
 		if !ok {
-			return invalid(name, "unknown parameter, allowed are %q", slices.Sorted(maps.Keys(rt.params)))
+			return invalid(name, "unknown parameter; this route accepts %q", slices.Sorted(maps.Keys(rt.params)))
 		}
 		if n := len(params[name]); n > 1 {
-			return invalid(name, "given %d times, allowed is once", n)
+			return invalid(name, "is given %d times, but may be given only once", n)
 		}
 		text := params[name][0]
 		if x, err := strconv.ParseUint(text, 10, 64); most != anyText && (err != nil || x > most) {
-			return invalid(name, "%q, need a whole number from 0 to %d", clip(text, maxErrorText/4), most)
+			return invalid(name, "%q is not a whole number between 0 and %d", clip(text, maxErrorText/4), most)
 		}
 	}
 	return nil
@@ -325,7 +326,7 @@ func wrongMethod(w http.ResponseWriter, r *http.Request, method string) {
 		return
 	}
 	refuse(w, http.StatusMethodNotAllowed,
-		status.Newf(codes.Unimplemented, "method %q at %s, allowed is %s", clip(r.Method, 64), r.URL.Path, allowed))
+		status.Newf(codes.Unimplemented, "method %q is not allowed at %s; use %s", clip(r.Method, 64), r.URL.Path, allowed))
 }
 
 // isJSON reports whether a body of this type may be JSON: curl --data declares a form,

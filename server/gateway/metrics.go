@@ -49,7 +49,7 @@ func (s *Server) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	defer s.scrapes.Add(-1)
 	if s.scrapes.Add(1) > maxScrapes {
 		writeError(w, later(codes.ResourceExhausted, time.Second,
-			"%d scrapes of this replica are under way, the most allowed: try again", maxScrapes))
+			"this replica has reached its limit of %d concurrent scrapes; try again later", maxScrapes))
 		return
 	}
 	s.metrics.ServeHTTP(w, r)

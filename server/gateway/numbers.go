@@ -40,8 +40,8 @@ func (s *Server) checkLeap(ctx context.Context, client string, number uint64, op
 		return errUnavailable(ctx, err)
 	}
 	if most := max(next+maxLeap, leapsEnd) - 1; number > most {
-		return invalid("number", "%d would close all numbers below it and leave client %q too few: "+
-			"allowed are up to %d now, its next one is %d", number, client, most, next)
+		return invalid("number", "%d would close all lower numbers and leave client %q with too few; the highest number "+
+			"allowed now is %d, and its next one is %d", number, client, most, next)
 	}
 	return nil
 }
@@ -53,11 +53,11 @@ func (s *Server) outcomeError(ctx context.Context, r *request.Result, client str
 		return nil
 	case request.StatusRejected:
 		return status.Errorf(codes.AlreadyExists, "request %d of client %q was not executed: "+
-			"the number was used before by another request, executed at sequence number %d: %s",
+			"the number was already used by another request, which was executed at sequence number %d; %s",
 			r.Number, client, r.N, s.freeNumbers(ctx, client, r.Number))
 	default: // StatusExpired
-		return status.Errorf(codes.OutOfRange, "request %d of client %q may have been executed before, and was not now: "+
-			"the number lies below the client's window: %s",
+		return status.Errorf(codes.OutOfRange, "request %d of client %q was not executed now, but may have been executed "+
+			"before: the number is below the client's window; %s",
 			r.Number, client, s.freeNumbers(ctx, client, r.Number))
 	}
 }
@@ -67,13 +67,13 @@ func (s *Server) freeNumbers(ctx context.Context, client string, used uint64) st
 	low, next, _, err := s.backend.ClientInfo(ctx, client)
 	switch {
 	case err != nil || next <= used: // This replica is lagging.
-		return "GetClientInfo (GET /v1/clients/CLIENT) tells the next number"
+		return "GetClientInfo (GET /v1/clients/CLIENT) returns the next number"
 	case low > request.MaxNumber:
 		return "the client id has been retired, so use another one"
 	case next > request.MaxNumber:
-		return fmt.Sprintf("free are only those from %d on that were never used, then use another client id", low)
+		return fmt.Sprintf("only unused numbers from %d on are left, and after those you need another client id", low)
 	}
-	return fmt.Sprintf("free are %d and above, and those from %d on that were never used", next, low)
+	return fmt.Sprintf("use %d or higher, or an unused number from %d on", next, low)
 }
 
 // A used number returns its stored outcome under the session that used it, and is refused under any other. Callers that
@@ -172,9 +172,9 @@ func (s *Server) asOnStream(ctx context.Context, o *order, refused error) (agree
 			return agreement{}, refused
 		}
 	}
-	return agreement{}, status.Errorf(codes.OutOfRange, "request %d of client %q may have been executed: "+
-		"the number was used at sequence number %d, and this replica does not hold the operation any more: "+
-		"GetOutcome (GET /v1/clients/CLIENT/outcomes/NUMBER) tells its result",
+	return agreement{}, status.Errorf(codes.OutOfRange, "request %d of client %q may have been executed: the number was "+
+		"used at sequence number %d, and this replica no longer has the operation; GetOutcome (GET "+
+		"/v1/clients/CLIENT/outcomes/NUMBER) returns its result",
 		o.number, o.client, a.result.N)
 }
 

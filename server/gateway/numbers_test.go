@@ -20,7 +20,7 @@ func TestARefusedNumberSaysWhichOnesAreFree(t *testing.T) {
 		} {
 			a := p.curl(t, "/request", fmt.Sprintf(`{"id":[900,%d],%s"data":"y"}`, number, url))
 			if !strings.Contains(a.body, want) ||
-				!strings.Contains(a.body, "free are 8 and above, and those from 5 on that were never used") {
+				!strings.Contains(a.body, "use 8 or higher, or an unused number from 5 on") {
 				t.Errorf("number %d: %d %s", number, a.status, a.body)
 			}
 		}
@@ -43,7 +43,7 @@ func TestNoRequestUsesUpItsClientsNumbers(t *testing.T) {
 		{half + 1<<20, 200},
 	} {
 		a := p.curl(t, "/request", fmt.Sprintf(`{"id":[900,%d],"data":"x"}`, x.number))
-		if a.status != x.status || x.status == 400 && !strings.Contains(a.body, "allowed are up to") {
+		if a.status != x.status || x.status == 400 && !strings.Contains(a.body, "the highest number allowed now is") {
 			t.Errorf("number %d: %d %s", x.number, a.status, a.body)
 		}
 	}
@@ -58,7 +58,7 @@ func TestNoStreamUsesUpItsClientsNumbers(t *testing.T) {
 			ClientTime: request.NoClientTime}}}},
 	})
 	s.receive()
-	if len(s.in.Refusals) != 1 || !strings.Contains(s.in.Refusals[0].Message, "allowed are up to 4503599627370495") {
+	if len(s.in.Refusals) != 1 || !strings.Contains(s.in.Refusals[0].Message, "the highest number allowed now is 4503599627370495") {
 		t.Errorf("got %+v", s.in)
 	}
 }

@@ -104,7 +104,7 @@ func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r requ
 		return r, invalid("client", "%v", err)
 	}
 	if s.auth == nil && message.Reserved(in.GetClient()) {
-		return r, invalid("client", "%q is reserved for the cluster's own requests, choose another client id", in.GetClient())
+		return r, invalid("client", "%q is reserved for the cluster's own requests; choose another client id", in.GetClient())
 	}
 	if err := checkNumber(names.number, r.Number); err != nil {
 		return r, err
@@ -118,11 +118,11 @@ func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r requ
 		return r, err
 	}
 	if n := len(in.GetSignature()); s.auth == nil && n != 0 && n != crypto.SignatureSize {
-		return r, invalid("signature", "%d bytes, allowed are none or %d", n, crypto.SignatureSize)
+		return r, invalid("signature", "has %d bytes, but must be absent or have %d", n, crypto.SignatureSize)
 	}
 	if t := in.GetClientTime(); in.ClientTime != nil {
 		if math.IsNaN(t) || math.IsInf(t, 0) { // A JSON reply could not echo such a value.
-			return r, invalid(names.clientTime, "%v is no number that JSON can say", t)
+			return r, invalid(names.clientTime, "%v cannot be represented in JSON", t)
 		}
 		r.ClientTime = math.Float64bits(t)
 	}
@@ -134,7 +134,7 @@ func (s *Server) checkSubmit(in *pbftv1.SubmitRequest, names fieldNames) (r requ
 
 func checkNumber(field string, n uint64) error {
 	if n > request.MaxNumber {
-		return invalid(field, "%d is too large, allowed are 0 to %d", n, uint64(request.MaxNumber))
+		return invalid(field, "%d is too large; it must be between 0 and %d", n, uint64(request.MaxNumber))
 	}
 	return nil
 }
@@ -145,14 +145,14 @@ func checkKind(field string, k pbftv1.RequestKind) error {
 		return nil
 	case pbftv1.RequestKind_REQUEST_KIND_READ, pbftv1.RequestKind_REQUEST_KIND_CONFIG,
 		pbftv1.RequestKind_REQUEST_KIND_REJOIN:
-		return violation(codes.Unimplemented, field, k.String()+" is not served yet, allowed is REQUEST_KIND_OPERATION")
+		return violation(codes.Unimplemented, field, k.String()+" is not supported; use REQUEST_KIND_OPERATION")
 	}
-	return invalid(field, "%d is unknown, allowed is REQUEST_KIND_OPERATION", int32(k))
+	return invalid(field, "%d is unknown; use REQUEST_KIND_OPERATION", int32(k))
 }
 
 func (s *Server) checkOp(field string, size int) error {
 	if most := s.config().MaxOperationBytes(); size > most {
-		return invalid(field, "%d bytes, the most allowed is %d", size, most)
+		return invalid(field, "%d bytes exceed the limit of %d", size, most)
 	}
 	return nil
 }
@@ -206,7 +206,8 @@ func (s *Server) collect(ctx context.Context, key waitKey, session uint64,
 	w, ok := s.collector.wait(key.client, session, key.number, session == 0)
 	if !ok {
 		return agreement{}, later(codes.ResourceExhausted, time.Second,
-			"too many callers wait for outcomes: %d in all and %d for one request are allowed", maxWaiters, maxSameWaiters)
+			"too many callers are waiting for outcomes; the limits are %d in total and %d for one request",
+			maxWaiters, maxSameWaiters)
 	}
 	defer s.collector.leave(w) // The waiter is registered before begin, so that no fast reply is missed.
 	if err := begin(); err != nil {

@@ -100,12 +100,12 @@ func TestRefusalsByTheCore(t *testing.T) {
 		retry  string
 		want   string
 	}{
-		{consensus.NotReady, 503, "UNAVAILABLE", "1", "does not take part"},
+		{consensus.NotReady, 503, "UNAVAILABLE", "1", "is not taking part"},
 		{consensus.WindowExceeded, 429, "RESOURCE_EXHAUSTED", "1", "1024"},
 		{consensus.ClientQuota, 429, "RESOURCE_EXHAUSTED", "1", "client_pending_bytes"},
 		{consensus.Overloaded, 429, "RESOURCE_EXHAUSTED", "1", "max_pending"},
 		{consensus.BadSignature, 401, "UNAUTHENTICATED", "", "signature"},
-		{consensus.NotSupported, 501, "UNIMPLEMENTED", "", "not served"},
+		{consensus.NotSupported, 501, "UNIMPLEMENTED", "", "not supported"},
 		{consensus.BadRequest, 400, "INVALID_ARGUMENT", "", "bad_request"},
 	} {
 		p.locked(func() { p.admit = func(request.GroupView) consensus.Reason { return c.reason } })
@@ -239,7 +239,7 @@ func TestStopTellsCallersThatWait(t *testing.T) {
 	if err := p.server.Stop(context.Background()); err != nil {
 		t.Fatal(err)
 	}
-	if a := <-got; a.status != 504 || !strings.Contains(a.body, "stopping, the outcome is unknown") {
+	if a := <-got; a.status != 504 || !strings.Contains(a.body, "stopping, so the outcome is unknown") {
 		t.Errorf("%d %s", a.status, a.body)
 	}
 }

@@ -144,8 +144,8 @@ func (o *outbox) queue(size, results int, item *wire.SessionResponse) {
 	q := &o.quota
 	onOtherStreams := int(q.client.Load()) - o.bytes
 	if most := min(q.mostEach, q.most-int(q.all.Load())-onOtherStreams); o.bytes+size > most {
-		o.end(status.Errorf(codes.ResourceExhausted, "more than %d bytes of replies wait "+
-			"because the client does not read: open another stream and ask again", max(most, 0)))
+		o.end(status.Errorf(codes.ResourceExhausted, "more than %d bytes of replies are queued because the client is not "+
+			"reading them; open another stream and ask again", max(most, 0)))
 		return
 	}
 	items := max(1, len(item.Vouchers)) // The answer to a read may carry several vouchers.

@@ -188,7 +188,7 @@ func (s *Server) orderRead(ctx context.Context, op []byte) (*pbftv1.ReadResponse
 		return nil, err
 	}
 	if got.result.Tombstone {
-		return nil, status.Errorf(codes.Unavailable, "the result of %d bytes is not kept any more: read again",
+		return nil, status.Errorf(codes.Unavailable, "the result of %d bytes is no longer stored; repeat the read",
 			got.result.Size)
 	}
 	return &pbftv1.ReadResponse{Result: got.result.Value}, nil

@@ -34,14 +34,14 @@ func (a api) GetReceipt(ctx context.Context, in *pbftv1.GetReceiptRequest) (*pbf
 	defer cancel()
 	if !a.receipts.take(ctx, turnOwner(ctx, in.GetClient())) {
 		return nil, later(codes.ResourceExhausted, time.Second/maxReceipts,
-			"this replica signs %d receipts per second", maxReceipts)
+			"this replica signs at most %d receipts per second", maxReceipts)
 	}
 	r, result, err := a.backend.Receipt(ctx, in.GetClient(), in.GetNumber())
 	switch {
 	case err != nil:
 		return nil, errUnavailable(ctx, err)
 	case result.Status == request.StatusNotExecuted:
-		return nil, status.Errorf(codes.NotFound, "request %d of client %q was not executed so far",
+		return nil, status.Errorf(codes.NotFound, "request %d of client %q has not been executed yet",
 			in.GetNumber(), in.GetClient())
 	case result.Status != request.StatusOK:
 		return nil, a.outcomeError(ctx, &result, in.GetClient())

@@ -37,7 +37,7 @@ func tooManyIDs(id string, most int) error {
 	if request.NameOf(id) == request.AdminClient {
 		remedy = "use one of those again, or grant the program a name of its own (pbft grant)"
 	}
-	return fmt.Errorf("client id %q is one too many: %q may have %d, and has used them; %s",
+	return fmt.Errorf("client id %q is one too many: %q has already used all of its %d client ids; %s",
 		id, request.OwnerOf(id), most, remedy)
 }
 

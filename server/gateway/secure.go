@@ -27,7 +27,7 @@ func (p *tlsPort) setUp(o *Options, log *slog.Logger) error {
 	p.asksForKeys = o.Auth != nil
 	if o.Key == nil {
 		if o.Certificate != "" {
-			return fmt.Errorf("certificate %s: the port speaks no TLS, since the configuration has no keys",
+			return fmt.Errorf("cannot use the certificate %s: the port does not use TLS, because the configuration has no keys",
 				o.Certificate)
 		}
 		return nil
@@ -38,7 +38,7 @@ func (p *tlsPort) setUp(o *Options, log *slog.Logger) error {
 	choose := func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return p.own.Load().For(h), nil }
 	if o.Certificate != "" {
 		others, err := identity.NewRenewed(o.Certificate, o.CertificateKey, func(err error) {
-			log.Warn("the certificate of the public port stays as it was", "err", err)
+			log.Warn("cannot reload the certificate of the public port; keeping the previous one", "err", err)
 		})
 		if err != nil {
 			return err

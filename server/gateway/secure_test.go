@@ -116,7 +116,7 @@ func TestACertificateNeedsAKeyedReplica(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := New(Options{Config: c, Certificate: "tls.crt", CertificateKey: "tls.key"}, nil); err == nil ||
-		!strings.Contains(err.Error(), "speaks no TLS, since the configuration has no keys") {
+		!strings.Contains(err.Error(), "does not use TLS, because the configuration has no keys") {
 		t.Errorf("%v", err)
 	}
 }

@@ -30,7 +30,7 @@ func TestOnlyTheSameOperationGetsTheStoredOutcome(t *testing.T) {
 		}
 		in.Session, in.Op = session, []byte("pay 700")
 		if out, err := c.Submit(t.Context(), in); status.Code(err) != codes.AlreadyExists ||
-			!strings.Contains(err.Error(), "free are 2 and above") {
+			!strings.Contains(err.Error(), "use 2 or higher") {
 			t.Errorf("session %d: another operation under the number: %v, %v", session, out, err)
 		}
 		p.locked(func() {

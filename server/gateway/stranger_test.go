@@ -238,7 +238,7 @@ func TestCallsOfOneKeyAreBounded(t *testing.T) {
 	p.grant("reader", "reader", request.RightRead)
 	p.server.accounts.of(principal{name: "reader"}).calls.Add(minClientCalls)
 	_, err := pbftv1.NewAdminServiceClient(p.dialAs(t, "reader")).GetStatus(t.Context(), &pbftv1.GetStatusRequest{})
-	wantCode(t, err, codes.ResourceExhausted, "1024 calls open")
+	wantCode(t, err, codes.ResourceExhausted, "limit of 1024 open calls")
 }
 
 func TestResponsesThatNobodyReadsAreBounded(t *testing.T) {

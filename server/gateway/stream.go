@@ -295,16 +295,17 @@ func (t *stream) offer(o *offer) {
 func (t *stream) group(in *wire.Group) (request.GroupView, error) {
 	h := t.handles[in.Handle]
 	if h == nil {
-		return request.GroupView{}, fmt.Errorf("handle %d is not open: open a session under it first", in.Handle)
+		return request.GroupView{}, fmt.Errorf("handle %d is not open; open a session with it first", in.Handle)
 	}
 	signed := t.s.auth != nil // If so, checkSigned applies the rules for kinds and client ids.
 	if !signed && len(in.Signature) > crypto.SignatureSize {
-		return request.GroupView{}, fmt.Errorf("signature of %d bytes, but clients have no keys in this cluster",
+		return request.GroupView{}, fmt.Errorf("the group has a signature of %d bytes, but clients have no keys in this "+
+			"cluster",
 			len(in.Signature))
 	}
 	if !signed && message.Reserved(h.key.client) {
-		return request.GroupView{}, fmt.Errorf("client %q is reserved for the cluster's own requests, "+
-			"choose another client id", h.key.client)
+		return request.GroupView{}, fmt.Errorf("client %q is reserved for the cluster's own requests; choose another "+
+			"client id", h.key.client)
 	}
 	size := groupOverhead + len(h.key.client) + len(in.Signature)
 	for i := range in.Requests {
@@ -357,12 +358,13 @@ func (t *stream) lookUp(ctx context.Context, q *wire.OutcomeQuery) error {
 		Reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID}
 	h := t.handles[q.Handle]
 	if h == nil {
-		refusal.Message = fmt.Sprintf("outcome of number %d: handle %d is not open: open a session under it first",
+		refusal.Message = fmt.Sprintf("outcome of number %d: handle %d is not open; open a session with it first",
 			q.Number, q.Handle)
 	} else if reason, err := t.authorize(func() error { return t.mayAsk(q.Handle, h) }); err != nil {
 		refusal.Reason, refusal.Message = reason, err.Error()
 	} else if q.Number > request.MaxNumber {
-		refusal.Message = fmt.Sprintf("outcome of number %d: allowed are 0 to %d", q.Number, uint64(request.MaxNumber))
+		refusal.Message = fmt.Sprintf("outcome of number %d: the number must be between 0 and %d",
+			q.Number, uint64(request.MaxNumber))
 	} else {
 		if !t.answerLater(ctx, *q, h.key.client) {
 			t.answer(ctx, q, h.key.client)

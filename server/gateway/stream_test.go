@@ -263,7 +263,7 @@ func TestSessionRefusals(t *testing.T) {
 		{"signature", wire.SessionRequest{Groups: []wire.Group{{Handle: 1, Requests: group(1, 7).Requests,
 			Signature: make([]byte, 5)}}}, 7, 7, "5 bytes"},
 		{"open without client", wire.SessionRequest{Opens: []wire.Open{{Handle: 3, Session: 1}}}, 0, 0, "0 bytes"},
-		{"open without session", wire.SessionRequest{Opens: []wire.Open{{Handle: 3, Client: "x"}}}, 0, 0, "session is 0"},
+		{"open without session", wire.SessionRequest{Opens: []wire.Open{{Handle: 3, Client: "x"}}}, 0, 0, "must not be 0"},
 		{"open with odd signature", wire.SessionRequest{Opens: []wire.Open{{Handle: 3, Client: "x", Session: 1,
 			Signature: []byte("s")}}}, 0, 0, "1 bytes"},
 	} {

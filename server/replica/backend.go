@@ -52,7 +52,7 @@ func (r *Replica) ordering() error {
 			break // the view change has just begun
 		}
 		if d := time.Since(p.changing); d > r.stallTimeout() {
-			return fmt.Errorf("replica %d is changing for %s: %s", r.o.Index, round(d), why)
+			return fmt.Errorf("replica %d has been changing views for %s: %s", r.o.Index, round(d), why)
 		}
 	default:
 		if why == "" {

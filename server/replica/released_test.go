@@ -126,11 +126,11 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 				t.Errorf("%s: %v", filepath.Base(name), err)
 			}
 			if err != nil &&
-				strings.Count(err.Error(), "the replica goes on without")+strings.Count(err.Error(), "replace the disk") != 1 {
+				strings.Count(err.Error(), "the replica continues without")+strings.Count(err.Error(), "replace the disk") != 1 {
 				t.Errorf("%s: what to do is not told once: %v", filepath.Base(name), err)
 			}
 		}
-		if err != nil && strings.Contains(err.Error(), "the replica goes on without") {
+		if err != nil && strings.Contains(err.Error(), "the replica continues without") {
 			history++
 			next := nextEpoch(t, lines, released[0].config+"epoch: 1\n")
 			if _, err := replica.Seal(replica.SealOptions{Dir: dir, Config: next, Index: 0, KeyFile: files[0]}); err != nil {

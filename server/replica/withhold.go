@@ -38,9 +38,9 @@ func (r *Replica) distrust() string {
 	switch {
 	case p == nil:
 	case p.info.Diverged:
-		return "its state is not the one that a quorum certified: " +
-			"its memory is faulty, its program is another one, or the application is not deterministic. " +
-			"It fetches the certified state from the others. If none of them has that, start the previous program, or " +
+		return "its state is not the one that a quorum certified: its memory is faulty, it runs a different program, or " +
+			"the application is not deterministic. It fetches the certified state from the others. If none of them has that, " +
+			"start the previous program, or " +
 			sealRemedy
 	case p.info.Split > 0:
 		return fmt.Sprintf("the replicas have different states at checkpoint %d and no quorum agrees: "+

@@ -121,7 +121,7 @@ func TestSubmitOutcomeAndStatus(t *testing.T) {
 			t.Errorf("result %q", out)
 		}
 		if out := r.want(t, exitExpired, "submit", "--client", "me", "--number", "6", "x"); !strings.Contains(out,
-			"expired, the operation may have been executed") || !strings.Contains(out, "dump\" shows whether it was; if not,") {
+			"expired, so the operation may have been executed") || !strings.Contains(out, "dump\" shows whether it was; if not,") {
 			t.Errorf("output %q", out)
 		}
 		if out := r.want(t, exitExpired, "outcome", "me", "7"); !strings.HasPrefix(out, "status: EXPIRED\n") ||

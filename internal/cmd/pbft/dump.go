@@ -67,7 +67,7 @@ func (p *program) dumpCommand() *cobra.Command {
 // printDump prints the history in the format of the original program.
 func (p *program) printDump(ctx context.Context, c *cluster, f *dumpFlags) error {
 	if f.replica < 0 || f.replica >= c.n() {
-		return cli.Misused(fmt.Errorf("--replica is %d, there are replicas 0 to %d", f.replica, c.n()-1))
+		return cli.Misused(fmt.Errorf("--replica is %d, but must be between 0 and %d", f.replica, c.n()-1))
 	}
 	if !f.oneReplica {
 		return p.printHistory(ctx, c, c.voters())
@@ -123,7 +123,7 @@ func (p *program) printHistory(ctx context.Context, c *cluster, voters agree.Vot
 // readClaims continues a dump from the point where too few replicas confirm it, taking the unconfirmed word of one
 // replica at a time. It is meant for an operator who has only a single replica left.
 func (d *dump) readClaims(ctx context.Context, voters agree.Voters, before *history.Report) (history.Report, error) {
-	d.p.names.Notef(d.p.stderr, "warning: too few replicas answer alike to confirm the history: that takes %d",
+	d.p.names.Notef(d.p.stderr, "warning: too few replicas give the same answer to confirm the history, which takes %d",
 		voters.Witnesses())
 	next, reached := before.Next, before.Next
 	for i := range before.Ahead.All() {

@@ -114,7 +114,7 @@ func TestWrongCommandLinesSayWhatIsAllowed(t *testing.T) {
 		{"outcome a", "outcome takes a client id and a number, but got 1 argument"},
 		{"outcome a -c " + sample + " x", `number "x": allowed are 0 to 9007199254740991`},
 		{"status now", "status takes no arguments, but got 1 argument"},
-		{"dump -c " + sample + " --replica 4", "--replica is 4, there are replicas 0 to 3"},
+		{"dump -c " + sample + " --replica 4", "--replica is 4, but must be between 0 and 3"},
 		{"bench --workload put", `--workload must be log, kv-put, kv-get, kv-mixed, 0/0, 4/0 or 0/4, got "put"`},
 		{"bench --outstanding 10 --clients 11", "--clients must be between 1 and 10"},
 		{"bench --clients 2 --connections 3", "--connections must be between 1 and 2"},

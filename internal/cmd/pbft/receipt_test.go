@@ -23,7 +23,7 @@ func TestAReceiptProvesAnOperationOffline(t *testing.T) {
 		r := startSigned(t)
 		r.want(t, exitOK, "submit", "--client", "admin", "--number", "7", "put colour green")
 		text := r.want(t, exitOK, "receipt", "admin", "7")
-		r.wants(t, exitNotExecuted, "request 8 of client \"admin\" was not executed so far", "receipt", "admin", "8")
+		r.wants(t, exitNotExecuted, "request 8 of client \"admin\" has not been executed yet", "receipt", "admin", "8")
 		r.wants(t, exitUsage, `number "x"`, "receipt", "admin", "x")
 
 		r.StopReplica(3) // The remaining replicas can still sign.

@@ -39,6 +39,20 @@ func TestTheProxyListensOnThisMachineOnly(t *testing.T) {
 	})
 }
 
+// serveProxy runs "pbft serve" with a key file until the test ends, and returns its address.
+func (r *running) serveProxy(t *testing.T, key string) string {
+	t.Helper()
+	ln, signals, ended := testport.Listen(t), make(chan os.Signal, 1), make(chan int)
+	b := newTestbed("")
+	b.signals, b.listen = signals, func(string, string) (net.Listener, error) { return ln, nil }
+	go func() { ended <- b.main([]string{"serve", "--key", key, "-c", r.file}) }()
+	t.Cleanup(func() {
+		signals <- syscall.SIGTERM
+		<-ended
+	})
+	return ln.Addr().String()
+}
+
 // startProxy runs "pbft serve" with a key that may submit under two client ids. It returns a function that sends a
 // request to the proxy: a POST if there is a body, and otherwise a GET.
 func (r *running) startProxy(t *testing.T) func(path, body string) string {
@@ -46,15 +60,7 @@ func (r *running) startProxy(t *testing.T) func(path, body string) string {
 	web := filepath.Join(t.TempDir(), "web.pem")
 	line, _, _ := strings.Cut(r.want(t, exitOK, "key", web), "\n")
 	r.want(t, exitOK, "grant", "web", line, "--ids", "2", "--rights", "submit")
-	ln, signals, ended := testport.Listen(t), make(chan os.Signal, 1), make(chan int)
-	b := newTestbed("")
-	b.signals, b.listen = signals, func(string, string) (net.Listener, error) { return ln, nil }
-	go func() { ended <- b.main([]string{"serve", "--key", web, "-c", r.file}) }()
-	t.Cleanup(func() {
-		signals <- syscall.SIGTERM
-		<-ended
-	})
-	client, url := &http.Client{Transport: testport.Transport()}, "http://"+ln.Addr().String()
+	client, url := &http.Client{Transport: testport.Transport()}, "http://"+r.serveProxy(t, web)
 	return func(path, body string) string {
 		if body != "" {
 			return post(t, client, url+path, body)
@@ -85,6 +91,8 @@ func TestTheProxyReportsTheRealCause(t *testing.T) {
 		want("/request", `{"id":[3,0],"data":"a"}`, "401", "--ids")
 		want("/v1/submit", `{"client":"`+strings.Repeat("x", 62)+`"}`, "400", "in the cluster")
 		want("/v1/log", "", "403", "this needs read")
+		want("/v1/follow/events", "", "401", "this needs read")
+		want("/v1/follow/log?from=x", "", "400", "such as 12.3")
 		for _, path := range []string{"/v1/grants", "/v1/status", "/v1/dump", "/v1/configuration",
 			"/v1/clients/1/receipts/0"} {
 			want(path, "", "501", "this is a proxy")

@@ -195,7 +195,7 @@ func (d *proxy) Ready() error {
 func (d *proxy) connected() error {
 	n := d.o.Client.Members()
 	if up, need := d.o.Client.Connected(), protocol.Quorum(n); up < need {
-		return fmt.Errorf("%d of %d replicas are connected, %d are needed", up, n, need)
+		return fmt.Errorf("%d of %d replicas are connected, but %d are needed", up, n, need)
 	}
 	return nil
 }
@@ -264,7 +264,7 @@ func (d *proxy) order(s *pbftclient.Session, g *request.GroupView, r request.Req
 	case errors.Is(err, pbftclient.ErrExpired):
 		result = request.Result{Number: r.Number, Status: request.StatusExpired}
 	case errors.As(err, new(*pbftclient.RefusedError)):
-		d.o.Logger.Warn("the cluster refuses a request", "client", s.ID(), "number", r.Number, "err", err)
+		d.o.Logger.Warn("the cluster refused a request", "client", s.ID(), "number", r.Number, "err", err)
 		return explain(err)
 	case errors.Is(err, pbftclient.ErrNotSent):
 		return status.Error(codes.Unavailable, err.Error())

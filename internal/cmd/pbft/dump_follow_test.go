@@ -1,0 +1,116 @@
+package pbft
+
+import (
+	"bufio"
+	"encoding/json"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/wire"
+)
+
+// A feedLine is one line of a feed.
+type feedLine struct {
+	Position, Next, Client string
+	Op, Result             *string
+	OpBase64               []byte `json:"op_base64"`
+	Error                  struct{ Code string }
+}
+
+func nextFeedLine(t *testing.T, lines *bufio.Reader) (l feedLine) {
+	t.Helper()
+	text, err := lines.ReadBytes('\n')
+	if err == nil {
+		err = json.Unmarshal(text, &l)
+	}
+	if err != nil {
+		t.Fatalf("line %q: %v", text, err)
+	}
+	return l
+}
+
+func TestDumpFollowsTheLogAndResumes(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "")
+		if out := r.want(t, exitOK, "dump", "--json"); out != "" {
+			t.Errorf("an empty log gives %q", out)
+		}
+		r.want(t, exitOK, "submit", "grüße\x1b")
+		out, in := io.Pipe()
+		b, signals, ended := newTestbed(""), make(chan os.Signal, 1), make(chan int)
+		b.signals, b.program.stdout = signals, in
+		go func() { ended <- b.main([]string{"dump", "--follow", "-c", r.file}) }()
+		lines := bufio.NewReader(out)
+		first := nextFeedLine(t, lines)
+		r.want(t, exitOK, "submit", "\xff")
+		second := nextFeedLine(t, lines)
+		if *first.Op != "grüße\x1b" || *first.Result != "0" || second.Op != nil || string(second.OpBase64) != "\xff" {
+			t.Errorf("the lines are %+v and %+v", first, second)
+		}
+		signals <- syscall.SIGINT
+		_ = out.Close()
+		if code := <-ended; code != exitOK {
+			t.Errorf("an interrupt gives exit code %d: %s", code, &b.stderr)
+		}
+		rest := r.want(t, exitOK, "dump", "--from", first.Next)
+		if strings.Count(rest, "\n") != 1 || !strings.HasPrefix(rest, `{"position":"`+second.Position+`"`) {
+			t.Errorf("from %s on, the log is %q", first.Next, rest)
+		}
+		if out := r.want(t, exitUsage, "dump", "--from", "latest"); !strings.Contains(out, `such as 12.3, got "latest"`) {
+			t.Errorf("a bad position gives %q", out)
+		}
+	})
+}
+
+func TestTheProxyStreamsTheLogUntilItsKeyIsRevoked(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t)
+		web := filepath.Join(t.TempDir(), "web.pem")
+		key, _, _ := strings.Cut(r.want(t, exitOK, "key", web), "\n")
+		r.want(t, exitOK, "grant", "web", key, "--rights", "submit,read")
+		addr, client := r.serveProxy(t, web), &http.Client{Transport: testport.Transport()}
+		answer, err := client.Get("http://" + addr + "/v1/follow/log")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer answer.Body.Close()
+		post(t, client, "http://"+addr+"/request", `{"id":[7,0],"data":"a"}`)
+		lines := bufio.NewReader(answer.Body)
+		if l := nextFeedLine(t, lines); l.Client != "7" || *l.Op != "a" || *l.Result != "0" {
+			t.Errorf("the first line is %+v", l)
+		}
+
+		conn, err := grpc.NewClient(wire.Target(addr),
+			append(wire.DialOptions(maxMessage), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		stream, err := pbftv1.NewFollowServiceClient(conn).Follow(t.Context(), &pbftv1.FollowRequest{})
+		var page *pbftv1.FollowResponse
+		for err == nil && len(page.GetEntries()) == 0 {
+			page, err = stream.Recv()
+		}
+		if err != nil || string(page.GetEntries()[0].GetValue()) != "0" {
+			t.Errorf("gRPC gives %v, %v", page, err)
+		}
+
+		r.want(t, exitOK, "revoke", "web")
+		r.want(t, exitOK, "submit", "secret")
+		if l := nextFeedLine(t, lines); l.Error.Code != "UNAUTHENTICATED" {
+			t.Errorf("after the revocation, the next line is %+v", l)
+		}
+	})
+}

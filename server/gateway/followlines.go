@@ -1,0 +1,128 @@
+package gateway
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+	"time"
+
+	rpccode "google.golang.org/genproto/googleapis/rpc/code"
+	"google.golang.org/grpc/status"
+
+	"github.com/pbft-go/pbft/internal/feed"
+	"github.com/pbft-go/pbft/wire"
+)
+
+const (
+	// headerDelay is how long the header of a feed without entries is held back. If the cluster refuses a proxy in that
+	// time, the caller gets a proper HTTP status.
+	headerDelay = time.Second
+	// lastLineTimeout is how long a follower gets to read why its stream ends.
+	lastLineTimeout = time.Second
+)
+
+// route returns the HTTP route that streams a feed.
+func (f *followService) route(kind feed.Kind) route {
+	params := map[string]uint64{"from": anyText}
+	if kind == feed.Events {
+		params["topic"] = anyText
+	}
+	return route{method: http.MethodGet, params: params, stream: func(w http.ResponseWriter, r *http.Request) {
+		f.serveLines(w, r, kind)
+	}}
+}
+
+// serveLines streams a feed as one JSON object per line.
+func (f *followService) serveLines(w http.ResponseWriter, r *http.Request, kind feed.Kind) {
+	query, from := r.URL.Query(), feed.First
+	if query.Has("from") {
+		var err error
+		from, err = feed.ParsePosition(query.Get("from"))
+		if err != nil {
+			writeError(w, invalid("from", "%v", err))
+			return
+		}
+	}
+	if err := f.admit(r.Context(), kind); err != nil {
+		writeError(w, err)
+		return
+	}
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	if r.Method == http.MethodHead {
+		return
+	}
+	out := &lineWriter{w: w, control: http.NewResponseController(w), turn: make(chan struct{}, 1)}
+	header := time.AfterFunc(headerDelay, func() { _ = out.write(nil) }) // A failure also ends the next write.
+	defer header.Stop()
+	prefix := query.Get("topic")
+	out.end(f.serve(r.Context(), kind, from, out.interrupt, func(p *feed.Page) error {
+		return out.write(wire.AppendFeedLines(nil, kind, withTopic(p, prefix)))
+	}))
+}
+
+// withTopic returns the page without the events whose topics do not begin with prefix.
+func withTopic(p *feed.Page, prefix string) *feed.Page {
+	if prefix == "" {
+		return p
+	}
+	out := &feed.Page{From: p.From, Next: p.Next, Gap: p.Gap}
+	for i := range p.Entries {
+		if strings.HasPrefix(p.Entries[i].Topic, prefix) {
+			out.Entries = append(out.Entries, p.Entries[i])
+		}
+	}
+	return out
+}
+
+// A lineWriter writes a response that has no end, and so cannot have the server's deadline for a whole response. It is
+// safe for concurrent use.
+type lineWriter struct {
+	w       http.ResponseWriter
+	control *http.ResponseController
+
+	turn         chan struct{} // turn holds a token while w, begun and ended are in use.
+	begun, ended bool
+}
+
+// write sends lines at once. It fails if the caller does not read them in time.
+func (l *lineWriter) write(lines []byte) error {
+	l.turn <- struct{}{}
+	defer func() { <-l.turn }()
+	if l.ended {
+		return http.ErrAbortHandler
+	}
+	l.begun = true
+	return l.flush(lines, answerTimeout)
+}
+
+// end tells the caller why the stream ends: with the HTTP status if that is still possible, or else in a last line.
+func (l *lineWriter) end(cause error) {
+	l.turn <- struct{}{}
+	defer func() { <-l.turn }()
+	l.ended = true
+	if !l.begun {
+		_ = l.control.SetWriteDeadline(time.Now().Add(lastLineTimeout)) // The caller may have gone.
+		writeError(l.w, cause)
+		return
+	}
+	failure := status.Convert(cause)
+	last, _ := json.Marshal(map[string]errorBody{ // This cannot fail.
+		"error": {Code: rpccode.Code(failure.Code()).String(), Message: failure.Message()},
+	})
+	_ = l.flush(append(last, '\n'), lastLineTimeout) // The caller may have gone.
+}
+
+func (l *lineWriter) flush(lines []byte, timeout time.Duration) error {
+	if err := l.control.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
+		return err
+	}
+	if _, err := l.w.Write(lines); err != nil {
+		return err
+	}
+	return l.control.Flush()
+}
+
+// interrupt makes a write that is blocked fail.
+func (l *lineWriter) interrupt() {
+	_ = l.control.SetWriteDeadline(time.Now()) // This fails only if the connection is already closed.
+}
