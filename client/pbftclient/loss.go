@@ -19,7 +19,7 @@ const (
 // pacing is what the client has observed of the cluster's speed. It is guarded by the client's mutex.
 type pacing struct {
 	roundTrip time.Duration // see Client.roundTrip
-	reachedAt int64         // reachedAt is when the client settled on the cluster's terms, if it has.
+	reachedAt int64         // reachedAt is when the client settled on the cluster's limits, if it has.
 
 	sends      uint64 // sends counts the requests that were sent to a single replica.
 	answeredAt int64  // answeredAt is when the last request was answered.

@@ -38,7 +38,10 @@ func TestReflectionListsServicesWithComments(t *testing.T) {
 		names = append(names, x.GetName())
 	}
 	want := []string{"grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection",
-		"grpc.reflection.v1alpha.ServerReflection", "pbft.v1.AccessService", "pbft.v1.AdminService", "pbft.v1.BackupService", "pbft.v1.ClientService", "pbft.v1.CompatService", "pbft.v1.ConfigurationService", "pbft.v1.HandoverService", "pbft.v1.ProposalService", "pbft.v1.ReadService", "pbft.v1.ReceiptService",
+		"grpc.reflection.v1alpha.ServerReflection", "pbft.v1.AccessService", "pbft.v1.AdminService",
+		"pbft.v1.BackupService", "pbft.v1.ClientService", "pbft.v1.CompatService", "pbft.v1.ConfigurationService",
+		"pbft.v1.FollowService", "pbft.v1.HandoverService", "pbft.v1.ProposalService", "pbft.v1.ReadService",
+		"pbft.v1.ReceiptService",
 		"pbft.v1.RehearsalService", "pbft.v1.TraceService"}
 	if slices.Sort(names); !slices.Equal(names, want) {
 		t.Errorf("services %q, want %q", names, want)

@@ -58,7 +58,7 @@ func (h hosts) allows(host string) bool {
 // value and what is allowed.
 func (h hosts) parse(field, raw string) (*url.URL, error) {
 	if len(raw) > request.MaxReplyURL {
-		return nil, invalid(field, "%d bytes exceed the limit of %d", len(raw), request.MaxReplyURL)
+		return nil, invalid(field, "has %d bytes, but the limit is %d", len(raw), request.MaxReplyURL)
 	}
 	u, err := url.Parse(raw)
 	switch {

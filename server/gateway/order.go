@@ -152,7 +152,7 @@ func checkKind(field string, k pbftv1.RequestKind) error {
 
 func (s *Server) checkOp(field string, size int) error {
 	if most := s.config().MaxOperationBytes(); size > most {
-		return invalid(field, "%d bytes exceed the limit of %d", size, most)
+		return invalid(field, "has %d bytes, but the limit is %d", size, most)
 	}
 	return nil
 }

@@ -119,7 +119,7 @@ func TestSessionsOfOneKeyAreBoundedAcrossItsStreams(t *testing.T) {
 		t.Fatal(err, first.in.Refusals)
 	}
 	second.send(opens("somebody", 0, 1))
-	if r := second.refusal(); !strings.Contains(r.Message, "open with this key") {
+	if r := second.refusal(); !strings.Contains(r.Message, "this key has reached its limit") {
 		t.Errorf("got %+v", r)
 	}
 }
