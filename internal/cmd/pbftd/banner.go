@@ -31,6 +31,10 @@ func printBanner(w io.Writer, cfg *config.Config, file, made, client string) {
 	}
 	fmt.Fprintf(w, "%d %s in this process; %d may be faulty. %s\nTry these commands in another terminal:\n\n",
 		cfg.NumReplicas(), noun, cfg.F(), describeStorage(cfg))
+	if cfg.StateMachine == "etcd" {
+		fmt.Fprintf(w, "  %s serve --etcd 127.0.0.1:2379 &\n  etcdctl put colour green\n\nPress Ctrl-C to stop.\n", client)
+		return
+	}
 	if cfg.Signed() {
 		fmt.Fprintf(w, "  %s submit '%s'\n  %s status\n", client, write, client)
 		fmt.Fprintf(w, "  %s serve\n\nThe last one starts a proxy at http://127.0.0.1:8080 "+
