@@ -6,7 +6,7 @@ FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
 .PHONY: help build release test long race lint generate breaking vuln fuzz sim mutations faults
-.PHONY: platforms lifecycle wan examples compare ci run
+.PHONY: browser pictures platforms lifecycle wan examples compare ci run
 
 help: ## list these targets
 	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -62,6 +62,12 @@ lifecycle: ## take SEEDS=8 real clusters through random operations, starting at 
 
 wan: ## measure a cluster across emulated links; SCENARIOS="overload catchup" selects scenarios (needs Linux and root)
 	go -C tools run ./wan $(SCENARIOS)
+
+browser: ## type-check and lint the web page, and test it in headless Chromium
+	bash .ci/run browser
+
+pictures: ## draw the screenshot and the diagrams in docs again, from a running demo (needs npm and Chromium)
+	bash tools/browser/run pictures
 
 examples: ## run the clients in Python and Node.js against a cluster with keys (needs python3 and npm)
 	bash examples/run
