@@ -1,10 +1,8 @@
 package replica_test
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -188,29 +186,22 @@ func TestAnswersAboveAFetchedStateAreStillCompared(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := adderLab(t, steps(1))
 		l.count(0, 2)
-		time.Sleep(time.Second) // The database is idle afterwards.
-		database, unsaved := filepath.Join(l.file.ReplicaDir(3), "state"), t.TempDir()
-		if err := os.CopyFS(unsaved, os.DirFS(database)); err != nil {
-			t.Fatal(err)
-		}
+		// Crashing just before the transfer leaves the same files, and does not race with the save.
 		crash := l.crashPoint(3)
+		var behind atomic.Bool
 		l.pass(func(to int, in *consensus.Input) bool {
-			switch m := in.Msg.(type) {
-			case *message.Committed:
+			switch in.Msg.(type) {
+			case *message.Commit, *message.Committed:
 				return to != 3
-			case *message.Commit:
-				return to != 3 || m.N > 4
 			}
-			return crash.passes(to, in.Kind == consensus.InStateInstalled)
+			return crash.passes(to, behind.Load())
 		})
 		l.count(2, 6)
+		l.await("replica 3 is behind", func() bool { return l.info(3).LowWatermark == 4 })
+		behind.Store(true)
 		crash.await()
-		// The next batch can reach the executor just before the crash, and start the save. Undo that.
-		if err := errors.Join(os.RemoveAll(database), os.CopyFS(database, os.DirFS(unsaved))); err != nil {
-			t.Fatal(err)
-		}
 		l.wantSavedState(3, 0)
-		// A state this small is saved with the next batch, so copy the later answers from a peer instead.
+		// Copy the answers that it would have given after the transfer from a peer.
 		if b, err := os.ReadFile(l.logFile(0, "answers.0")); err != nil ||
 			os.WriteFile(l.logFile(3, "answers.0"), b, 0o600) != nil {
 			t.Fatal("cannot copy the answers", err)
