@@ -113,6 +113,7 @@ test("stopping the primary by keyboard leads to a view change, which the page ex
   await page.getByRole("button", { name: `Restart replica ${primary}` }).press("Enter");
   await see(page, "#journal", `Replica ${primary} answers again`);
   await healthy(page);
+  await page.locator("#problems li").first().waitFor({ state: "detached" });
   assert.equal(await page.evaluate(() => document.activeElement?.ariaLabel), `Stop replica ${primary}`);
 });
 

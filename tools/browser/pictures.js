@@ -58,7 +58,7 @@ const directory = process.argv[2] ?? ".";
 const browser = await launch();
 const demo = await serve("pbftd", "demo");
 try {
-  const { page } = await open(browser, demo.url, { viewport: { width: 1120, height: 1400 } });
+  const { page } = await open(browser, demo.url, { viewport: { width: 1120, height: 1600 } });
   const primary = await healthy(page);
   await page.waitForTimeout(10000); // The charts need something to show.
   await submit(page, "put colour green");
@@ -70,12 +70,10 @@ try {
   await page.waitForTimeout(1000);
   await saveDiagram(page, "#change", "view-change.svg");
 
-  await press(page, `Restart replica ${primary}`);
-  await healthy(page);
   await page.waitForTimeout(5000);
   await page.evaluate(() => scrollTo(0, 0));
   const panel = await page.locator("#request .phases").boundingBox();
-  const clip = { x: 0, y: 0, width: 1120, height: (panel?.y ?? 1400) - 4 };
+  const clip = { x: 0, y: 0, width: 1120, height: (panel?.y ?? 1600) - 4 };
   await page.locator("h1").click(); // This takes the focus off the button.
   await page.screenshot({ path: join(directory, "ui.png"), clip });
 } finally {

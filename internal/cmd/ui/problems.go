@@ -66,7 +66,7 @@ func verdict(s *snapshot, problems []problem) problem {
 
 // findProblems lists what is wrong with the replicas, and where they disagree.
 func findProblems(s *snapshot) []problem {
-	all := []problem{}
+	all := []problem{} // The page expects a list, even an empty one.
 	switch answering := s.voters.Where(func(i int) bool { return s.status(i) != nil }); {
 	case errors.Is(s.doubt, membership.ErrConflict):
 		all = append(all, problem{levelBad, "The replicas have proofs of two conflicting lists of members.",
@@ -83,7 +83,8 @@ func findProblems(s *snapshot) []problem {
 			all = append(all, claimProblems(s, r)...)
 		}
 	}
-	return slices.Concat(all, checkpointProblems(s), peerProblems(s))
+	all = append(all, checkpointProblems(s)...)
+	return append(all, peerProblems(s)...)
 }
 
 // stateProblem describes a replica that is not simply working.

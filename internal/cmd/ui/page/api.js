@@ -1,5 +1,16 @@
 // Calls to the program that serves the page.
 
+/** An error that is worded for the user. */
+class CallError extends Error {}
+
+/**
+ * @param {unknown} cause
+ * @returns {never}
+ */
+function cutOff(cause) {
+  throw new CallError("The program that serves this page does not answer. It may have been stopped.", { cause });
+}
+
 /** The secret from the page's URL. It moves from the address bar to storage that only this origin can read. */
 let secret = "";
 
@@ -20,15 +31,11 @@ export function readSecret() {
  * @param {RequestInit} options
  */
 async function call(path, options) {
-  let response;
-  try {
-    response = await fetch(`api/${path}`, { ...options, headers: { Authorization: `Bearer ${secret}` } });
-  } catch (cause) {
-    throw new Error("The program that serves this page does not answer. It may have been stopped.", { cause });
-  }
+  const headers = { Authorization: `Bearer ${secret}` };
+  const response = await fetch(`api/${path}`, { ...options, headers }).catch(cutOff);
   if (response.ok) return response;
   const body = await response.json().catch(() => ({}));
-  throw new Error(body.error ?? `The server answered with status ${response.status}.`);
+  throw new CallError(body.error ?? `The server answered with status ${response.status}.`);
 }
 
 /**
@@ -36,7 +43,7 @@ async function call(path, options) {
  * @returns {Promise<unknown>}
  */
 export async function get(path) {
-  return (await call(path, { signal: AbortSignal.timeout(20000) })).json();
+  return (await call(path, { signal: AbortSignal.timeout(20000) })).json().catch(cutOff);
 }
 
 /**
@@ -45,7 +52,7 @@ export async function get(path) {
  * @returns {Promise<unknown>}
  */
 export async function post(path, body = "") {
-  return (await call(path, { method: "POST", body })).json();
+  return (await call(path, { method: "POST", body })).json().catch(cutOff);
 }
 
 /**
@@ -58,7 +65,7 @@ export async function* lines(path, signal) {
   const reader = (await call(path, { signal })).body?.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   while (reader) {
-    const { value, done } = await reader.read();
+    const { value, done } = await reader.read().catch(cutOff);
     if (done) return;
     const parts = (rest + value).split("\n");
     rest = parts.pop() ?? "";
@@ -66,7 +73,12 @@ export async function* lines(path, signal) {
   }
 }
 
-/** @param {unknown} error */
+/**
+ * Returns the text for an error. Anything but a failed call is a bug in the page, and also goes to the console.
+ * @param {unknown} error
+ */
 export function explain(error) {
-  return error instanceof Error ? error.message : String(error);
+  if (error instanceof CallError) return error.message;
+  reportError(error);
+  return `The page has run into a bug: ${error}`;
 }
