@@ -18,14 +18,26 @@ func (p *proxy) execute(ctx context.Context, q op.Request) (*op.Response, *pb.Re
 	if j.wrote && p.o.ReadOnly {
 		return nil, nil, errReadOnly
 	}
-	r, err := p.store.do(ctx, &o)
+	r, revision, err := p.firstPage(ctx, &o)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := j.complete(ctx, &o.Request, &r.Response); err != nil {
+	if err := j.complete(ctx, &o.Request, r); err != nil {
 		return nil, nil, err
 	}
-	return &r.Response, p.header(r.Revision), nil
+	return r, p.header(revision), nil
+}
+
+// firstPage executes a key-value request. It returns the response, which may be incomplete, and the store's revision.
+func (p *proxy) firstPage(ctx context.Context, o *op.Op) (*op.Response, int64, error) {
+	if canGather(&o.Request) {
+		return p.reads.read(ctx, &o.Request)
+	}
+	r, err := p.store.do(ctx, o)
+	if err != nil {
+		return nil, 0, err
+	}
+	return &r.Response, r.Revision, nil
 }
 
 // change executes an operation that is not a key-value request, and that may change the store.

@@ -4,16 +4,25 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/internal/etcd/op"
+	"github.com/pbft-go/pbft/internal/request"
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
 
 // The differential test in tools/etcd compares responses with etcd's. These tests cover what is the proxy's own.
@@ -111,4 +120,68 @@ func TestKeepAlivesShareARoundTripAndLeasesEndInAnIdleCluster(t *testing.T) {
 			t.Errorf("got %v, %v after the renewal of a lease of 5 s", e, took)
 		}
 	})
+}
+
+func TestConcurrentReadsGetTheirOwnAnswers(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		p := l.start()
+		values := []string{"small", strings.Repeat("a", 700<<10), strings.Repeat("b", 700<<10), "after the page is full"}
+		for i, value := range values {
+			p.put(fmt.Sprint(i), value)
+		}
+		var readers sync.WaitGroup
+		for i := range 2 * op.MaxTxnOps {
+			readers.Go(func() {
+				r, err := p.Range(t.Context(), &pb.RangeRequest{Key: fmt.Append(nil, i), Revision: int64(i % 7 / 6 * 99)})
+				switch {
+				case i%7 == 6: // Its error must not affect the others.
+					wantError(t, err, codes.OutOfRange, "future revision")
+				case err != nil || r.Header.Revision != 5 || (r.Count == 1) != (i < len(values)):
+					t.Errorf("key %d: count %d at %v, %v", i, r.GetCount(), r.GetHeader(), err)
+				case i < len(values) && string(r.Kvs[0].Value) != values[i]:
+					t.Errorf("key %d has the value %.20q", i, r.Kvs[0].Value)
+				}
+			})
+		}
+		readers.Wait()
+	})
+}
+
+// BenchmarkCalls measures the callers, the proxy and four replicas with keys together, without disks.
+func BenchmarkCalls(b *testing.B) {
+	c := replicatest.StartSigned(b, 4, "state_machine: etcd")
+	o := pbftclient.FromConfig(c.Config)
+	o.Key, o.ClientID, o.Streams = c.Admin, request.AdminClient, pbftclient.AllStreams
+	client, err := pbftclient.New(o)
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer client.Close()
+	ln := testport.Listen(b)
+	go func() {
+		_ = Serve(b.Context(), ln, Options{Client: client, Name: o.ClientID, Config: c.Config, Logger: slog.New(slog.DiscardHandler)})
+	}()
+	conn, err := grpc.NewClient(ln.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer conn.Close()
+	kv, key, value := pb.NewKVClient(conn), []byte("key"), make([]byte, 64)
+	for _, name := range []string{"put", "get"} {
+		b.Run(name, func(b *testing.B) {
+			b.SetParallelism(200 / runtime.GOMAXPROCS(0))
+			b.RunParallel(func(each *testing.PB) {
+				for err := error(nil); each.Next(); {
+					if name == "put" {
+						_, err = kv.Put(b.Context(), &pb.PutRequest{Key: key, Value: value})
+					} else {
+						_, err = kv.Range(b.Context(), &pb.RangeRequest{Key: key})
+					}
+					if err != nil {
+						b.Error(err)
+					}
+				}
+			})
+		})
+	}
 }

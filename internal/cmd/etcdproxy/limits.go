@@ -22,8 +22,10 @@ const (
 	// maxCalls and maxStreams limit the unary calls and the streams in progress. Further ones are refused.
 	maxCalls   = 8192
 	maxStreams = 8192
-	// maxPendingBytes limits the total size of the operations that wait for the cluster. Further ones are refused.
+	// maxPendingBytes limits the total size of the operations that wait for the cluster, each of which also
+	// counts for pendingOverhead. Further ones are refused.
 	maxPendingBytes = 256 << 20
+	pendingOverhead = 4 << 10
 	// maxJoinedBytes limits the total size of the responses that are being assembled from pages. The call that would
 	// exceed it fails.
 	maxJoinedBytes = maxResponseBytes - 16<<20

@@ -81,6 +81,7 @@ type proxy struct {
 
 	o      Options
 	store  *store
+	reads  *gatherer
 	quorum *quorum
 	feed   *feed
 
@@ -118,7 +119,7 @@ func newProxy(stopping context.Context, s *store, o Options) *proxy {
 	member := fnv.New64a()
 	fmt.Fprint(member, host, " ", o.URL)
 	p := &proxy{
-		o: o, store: s, quorum: newQuorum(), stopping: stopping,
+		o: o, store: s, reads: &gatherer{store: s}, quorum: newQuorum(), stopping: stopping,
 		clusterID: binary.BigEndian.Uint64(o.Config.ClusterID[:]), memberID: member.Sum64(),
 		calls: limit{max: maxCalls}, streams: limit{max: maxStreams}, joined: limit{max: maxJoinedBytes},
 	}

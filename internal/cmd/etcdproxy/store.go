@@ -96,10 +96,10 @@ func (s *store) try(ctx context.Context, o *op.Op) (*op.Result, error) {
 	if len(encoded) > maxRequestBytes {
 		return nil, rpctypes.ErrGRPCRequestTooLarge
 	}
-	if !s.pending.take(len(encoded)) {
+	if !s.pending.take(pendingOverhead + len(encoded)) {
 		return nil, rpctypes.ErrGRPCRequestTooManyRequests
 	}
-	defer s.pending.release(len(encoded))
+	defer s.pending.release(pendingOverhead + len(encoded))
 	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > s.timeout {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, s.timeout, rpctypes.ErrGRPCTimeout)

@@ -6,7 +6,7 @@ Usage: client.py HOST:PORT PREFIX
 import sys
 
 import etcd3
-import etcd3gw.client
+from etcd3gw.client import Etcd3Client
 
 TIMEOUT = 120
 
@@ -40,7 +40,7 @@ def use_grpc(host: str, port: int, prefix: str) -> None:
 
 
 def use_json(host: str, port: int, prefix: str) -> None:
-    client = etcd3gw.client.Etcd3Client(host, port, timeout=TIMEOUT)
+    client = Etcd3Client(host, port, timeout=TIMEOUT)
     key = prefix + "colour"
     check(client.create(key, "green"), True)
     check(client.create(key, "blue"), False)
