@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pbft-go/pbft/config"
+	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/rules"
 )
 
@@ -56,6 +57,24 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 	if code := again.main([]string{"init", dir}); code != exitFailed ||
 		!strings.Contains(again.stderr.String(), "already exists") {
 		t.Errorf("made again: exit code %d, %s", code, again.stderr.String())
+	}
+}
+
+func TestInitChoosesTheApplication(t *testing.T) {
+	for _, flag := range []string{"--app", "--state-machine"} {
+		dir, b := t.TempDir(), newTestbed(0, untilEnd)
+		if code := b.main([]string{"init", dir, flag, "etcd"}); code != exitOK || !strings.Contains(b.stdout.String(), "serve --etcd") {
+			t.Fatalf("%s: exit code %d: %s%s", flag, code, b.stdout.String(), b.stderr.String())
+		}
+		cfg, err := config.Load(filepath.Join(dir, "pbft.yaml"))
+		if err != nil || cfg.StateMachine != "etcd" || cfg.MaxOperationBytes() < 1536<<10 {
+			t.Errorf("%s: the cluster is not ready for etcd's largest request: %+v, %v", flag, cfg, err)
+		}
+	}
+	dir, b := filepath.Join(t.TempDir(), "c"), newTestbed(0, untilEnd)
+	code := b.main([]string{"init", dir, "--app", "redis"})
+	if code != cli.ExitInvalid || !strings.Contains(b.stderr.String(), `etcd, kv, log, got "redis"`) || exists(dir) {
+		t.Errorf("an unknown application gave exit code %d: %s", code, b.stderr.String())
 	}
 }
 

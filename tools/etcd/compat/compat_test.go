@@ -35,18 +35,10 @@ func underEachFault(t *testing.T, test func(*testing.T, target)) {
 	t.Run("liar", func(t *testing.T) {
 		c := cluster.Start(t, cluster.Options{Lie: "replies"}) // The liar is the primary.
 		test(t, target{c.StartProxy().Addr, func() {}})
-		t.Logf("the liar %s", strings.Join(liesIn(c.Replica(0).Log()), ", "))
-	})
-}
-
-func liesIn(log string) []string {
-	lies := []string{"falsified every reply"}
-	for line := range strings.Lines(log) {
-		if lie, ok := strings.CutPrefix(line, "liar: "); ok {
-			lies = append(lies, strings.TrimSpace(lie))
+		if !strings.Contains(c.Replica(0).Log(), "liar: ") {
+			t.Error("the liar was never asked for a value or an event")
 		}
-	}
-	return lies
+	})
 }
 
 func skipUnlessAsked(t *testing.T) {

@@ -44,7 +44,9 @@ async function leasesAndLocks(store) {
   await first.wait();
   const second = store.election('president').campaign('bob');
   const elected = once(second, 'elected');
-  assert.equal(await store.election('president').getLeader(), 'alice');
+  const observer = await store.election('president').observe();
+  assert.equal(observer.leader(), 'alice');
+  await observer.cancel();
   await first.resign();
   await elected;
   await second.resign();

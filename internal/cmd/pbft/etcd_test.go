@@ -1,0 +1,63 @@
+package pbft
+
+import (
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/testport"
+)
+
+func TestServeRefusesToStartAnEtcdProxyThatWouldBeUnsafeOrUseless(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		r := startSigned(t, "state_machine: kv")
+		for flags, want := range map[string]string{
+			"--etcd 127.0.0.1:0":                      `this cluster runs "kv"`,
+			"--etcd 0.0.0.0:0":                        "require client certificates",
+			"--etcd 0.0.0.0:0 --tls-cert a":           "must be given together",
+			"--etcd 127.0.0.1:0 --listen 127.0.0.1:0": "cannot be combined",
+			"--read-only":                             "only together with --etcd",
+		} {
+			b := newTestbed("")
+			b.listen = func(string, string) (net.Listener, error) {
+				t.Errorf("%s: the proxy listens", flags)
+				return nil, net.ErrClosed
+			}
+			code := b.main(append([]string{"serve", "-c", r.file}, strings.Fields(flags)...))
+			if code != exitUsage || !strings.Contains(b.stderr.String(), want) {
+				t.Errorf("%s: exit code %d and %q, want %q", flags, code, &b.stderr, want)
+			}
+		}
+	})
+}
+
+func TestTheEtcdProxySeesABumpedRevision(t *testing.T) {
+	for name, start := range map[string]func(*testing.T) *running{
+		"with keys":    func(t *testing.T) *running { return startSigned(t, "state_machine: etcd") },
+		"without keys": func(t *testing.T) *running { return startCluster(t, "state_machine: etcd") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			testport.Simulate(t, func(t *testing.T) {
+				r, b := start(t), newTestbed("")
+				ln, signals, ended := testport.Listen(t), make(chan os.Signal, 1), make(chan int)
+				b.signals, b.listen = signals, func(string, string) (net.Listener, error) { return ln, nil }
+				go func() { ended <- b.main([]string{"serve", "--etcd", "127.0.0.1:0", "-c", r.file}) }()
+				if out := r.want(t, exitOK, "bump-revision", "1000"); !strings.Contains(out, "1001") {
+					t.Errorf("bump-revision printed %q", out)
+				}
+				client := &http.Client{Transport: testport.Transport()}
+				got := post(t, client, "http://"+ln.Addr().String()+"/v3/kv/put", `{"key":"aw=="}`)
+				if !strings.Contains(got, `"revision":"1002"`) {
+					t.Errorf("a put gave %s", got)
+				}
+				signals <- syscall.SIGTERM
+				if code := <-ended; code != exitOK {
+					t.Errorf("the proxy ended with exit code %d: %s", code, &b.stderr)
+				}
+			})
+		})
+	}
+}
