@@ -42,10 +42,15 @@ func TestTheEtcdProxySeesABumpedRevision(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			testport.Simulate(t, func(t *testing.T) {
 				r, b := start(t), newTestbed("")
+				var as []string
+				if r.Admin != nil {
+					as = []string{"--client", "admin"}
+				}
 				ln, signals, ended := testport.Listen(t), make(chan os.Signal, 1), make(chan int)
 				b.signals, b.listen = signals, func(string, string) (net.Listener, error) { return ln, nil }
-				go func() { ended <- b.main([]string{"serve", "--etcd", "127.0.0.1:0", "-c", r.file}) }()
-				if out := r.want(t, exitOK, "bump-revision", "1000"); !strings.Contains(out, "1001") {
+				go func() { ended <- b.main(append([]string{"serve", "--etcd", "127.0.0.1:0", "-c", r.file}, as...)) }()
+				out := r.want(t, exitOK, append([]string{"bump-revision", "1000"}, as...)...)
+				if !strings.Contains(out, "1001") {
 					t.Errorf("bump-revision printed %q", out)
 				}
 				client := &http.Client{Transport: testport.Transport()}
