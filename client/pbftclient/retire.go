@@ -38,12 +38,23 @@ func (c *Client) IDs(ctx context.Context, name string) (ids []string, err error)
 // An id is retired for good. No request under it is ever executed again, whenever it was signed, and the outcomes of
 // its past requests are reported as expired. So stop the program that uses the id first, and settle any request whose
 // outcome is unknown. Retiring an id that is already retired is not an error.
-func (c *Client) RetireID(ctx context.Context, id string) error {
+func (c *Client) RetireID(ctx context.Context, id string) error { return c.retireID(ctx, id, false) }
+
+// DryRunRetireID makes the checks that [Client.RetireID] makes before it sends its request, and changes nothing. It
+// cannot foresee [ErrStillCounted].
+func (c *Client) DryRunRetireID(ctx context.Context, id string) error {
+	return c.retireID(ctx, id, true)
+}
+
+func (c *Client) retireID(ctx context.Context, id string, dryRun bool) error {
 	if c.o.Key == nil {
 		return invalid("client ids need no retiring in a cluster whose clients have no keys, because it forgets idle ones")
 	}
 	if err := errors.Join(request.CheckClient(id), request.CheckRetirable(id)); err != nil {
 		return invalid("%v", err)
+	}
+	if name := request.NameOf(c.o.ClientID); dryRun && request.NameOf(id) != name {
+		return invalid("client id %q does not belong to the name %q, whose key this client has", id, name)
 	}
 	info, err := c.describeID(ctx, id, false)
 	if err != nil {
@@ -64,6 +75,8 @@ func (c *Client) RetireID(ctx context.Context, id string) error {
 		return err
 	case next == 0:
 		return invalid("client id %q has never been used, so it does not count towards any limit", id)
+	case dryRun:
+		return nil
 	}
 	r, err := s.SubmitNumber(ctx, request.MaxNumber, []byte(request.RetireOp))
 	switch {

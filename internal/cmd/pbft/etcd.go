@@ -121,8 +121,9 @@ func (p *program) serveEtcd(ctx context.Context, c *cluster, o *etcdOptions, nam
 // needsEtcd returns an error unless the cluster runs the etcd application. If the replicas do not say what they run,
 // because they are down or the key lacks the right to read, it relies on the configuration.
 func (c *cluster) needsEtcd(ctx context.Context) error {
-	status, err := clusterview.AskAgreedOn(ctx, &c.View, clusterview.GetStatus, (*pbftv1.GetStatusResponse).GetStateMachine)
-	machine := status.GetStateMachine()
+	machineOf := (*pbftv1.GetStatusResponse).GetStateMachine
+	answer, err := clusterview.AskAgreedOn(ctx, &c.View, clusterview.GetStatus, machineOf)
+	machine := machineOf(answer)
 	if err != nil {
 		if c.cfg == nil {
 			return err
@@ -150,7 +151,7 @@ for example 1000000000.`,
 		PreRunE: o.check,
 	}
 	o.define(cmd.Flags())
-	asJSON := cli.JSONFlag(cmd)
+	asJSON, dryRun := cli.JSONFlag(cmd), cli.DryRunFlag(cmd)
 	cmd.RunE = p.withCluster(func(ctx context.Context, c *cluster, args []string) error {
 		amount, err := strconv.ParseInt(args[0], 10, 64)
 		raise := op.Op{Kind: op.KindRaise, Revision: amount}
@@ -159,6 +160,9 @@ for example 1000000000.`,
 		}
 		ctx, cancel := c.withTimeout(ctx, o.timeout)
 		defer cancel()
+		if *dryRun {
+			return p.rehearseBump(ctx, c, &o, amount, *asJSON)
+		}
 		revision, err := p.bump(ctx, c, &o, &raise)
 		switch {
 		case err != nil:
@@ -169,6 +173,20 @@ for example 1000000000.`,
 		return p.print(fmt.Appendf(nil, "The revision is now %d.\n", revision))
 	})
 	return cmd
+}
+
+// rehearseBump reads the store's revision, and prints the one that it would have after rising by amount.
+func (p *program) rehearseBump(ctx context.Context, c *cluster, o *submitOptions, amount int64, asJSON bool) error {
+	o.read = true
+	now, err := p.bump(ctx, c, o, &op.Op{Kind: op.KindStatus})
+	if err != nil {
+		return err
+	}
+	if most := op.MaxRaisedRevision - now; amount > most {
+		return coded{fmt.Errorf("the revision is %d, and can rise by at most %d", now, most), exitApplication}
+	}
+	text := fmt.Appendf(nil, "dry run: the revision would rise from %d to %d\n", now, now+amount)
+	return p.report(asJSON, map[string]any{"revision": now + amount, "dry_run": true}, text)
 }
 
 // bump orders raise, and returns the new revision.
