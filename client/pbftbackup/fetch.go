@@ -92,7 +92,7 @@ func (j *job) fetchFromSources(ctx context.Context, out output, bounded bool) er
 			return outputError{w.failed}
 		case w.longest > partTimeout/2:
 			return outputError{
-				fmt.Errorf("the output took no data for %v, and a replica keeps its state for a reader only so long: "+
+				fmt.Errorf("the output accepted no data for %v, and a replica does not wait that long for a reader: "+
 					"write to a file first", w.longest.Round(time.Second)),
 			}
 		}
@@ -120,7 +120,7 @@ func (j *job) read(ctx context.Context, from source, to io.Writer, bounded bool)
 	}
 	h := r.Header
 	if h.State.N < from.n {
-		return fmt.Errorf("it is of the state at %d, there is one at %d", h.State.N, from.n)
+		return fmt.Errorf("it holds the state at %d, although there is a newer one at %d", h.State.N, from.n)
 	}
 	h.Reached = j.at.reached
 	warnings := append(j.checkFile(h), h.Warnings()...)

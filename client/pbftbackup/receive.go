@@ -28,9 +28,9 @@ func (j *job) openBackup(ctx context.Context, cancel context.CancelCauseFunc, fr
 	var waited time.Duration
 	late := time.AfterFunc(partTimeout, func() {
 		if n := received.Load(); n > 0 {
-			cancel(fmt.Errorf("only %d bytes came in %v", n, partTimeout))
+			cancel(fmt.Errorf("only %d bytes arrived in %v", n, partTimeout))
 		}
-		cancel(fmt.Errorf("nothing came for %v", partTimeout)) // This has no effect if a cause was set above.
+		cancel(fmt.Errorf("nothing arrived for %v", partTimeout)) // This has no effect if a cause was set above.
 	})
 	defer late.Stop()
 	stream, err := pbftv1.NewBackupServiceClient(j.Conns[from.index]).ReadBackup(ctx, &pbftv1.ReadBackupRequest{
@@ -75,7 +75,8 @@ type parts struct {
 func (p *parts) Read(b []byte) (int, error) {
 	for len(p.rest) == 0 {
 		var err error
-		if p.rest, err = p.next(); err != nil {
+		p.rest, err = p.next()
+		if err != nil {
 			return 0, err
 		}
 	}

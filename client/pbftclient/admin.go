@@ -59,7 +59,7 @@ func (c *Client) Reconfigure(ctx context.Context, change Change) (Result, error)
 // change for [Client.Reconfigure]. Only the values that all replicas share are meaningful in that
 // configuration. The cluster refuses the change if somebody else makes another one first.
 //
-// Unlike "pbft member", PlanChange does not check that enough replicas are running and support the change.
+// Unlike [Client.PlanEdit], PlanChange does not check that enough replicas are running and support the change.
 func (c *Client) PlanChange(ctx context.Context, edit func(next *config.Config) error) (Change, error) {
 	c.mu.Lock()
 	known := c.known

@@ -34,7 +34,7 @@ func (m *members) checkWithout(i int, removed bool) error {
 		}
 	}
 	if n < 4 {
-		return fmt.Errorf("%d replicas would be left, and fewer than 4 tolerate no faulty one: add one first", n)
+		return fmt.Errorf("%d replicas would be left, and it takes 4 to tolerate a faulty one: add a replica first", n)
 	}
 	if q := protocol.Quorum(n); up < q {
 		return notYetError{
@@ -58,7 +58,8 @@ func (m *members) checkAdmins(next *config.Config) error {
 	if m.Config.AdminQuorum > 1 && rules.CountAdmins(staying) >= next.AdminQuorum {
 		return nil
 	}
-	return fmt.Errorf("admins lacks your own key %s: add the new key first, and use that one to remove yours", m.own)
+	return fmt.Errorf("admins must include your own key %s: add the new key first, and use that one to remove yours",
+		m.own)
 }
 
 // checkSupport refuses a change that some voters could not execute. With force, the support of a quorum is enough.

@@ -38,10 +38,10 @@ func describeGrant(g *Grant, now GrantInfo) []string {
 	case now.Key == "":
 		lines = append(lines, "reuse a name that was revoked: the holder of the key could act as that client")
 	case now.Key != key:
-		lines = append(lines, fmt.Sprintf("replace the name's present key %s: "+
-			"the holder of the new one could act as that client", now.Key))
+		lines = append(lines, fmt.Sprintf("replace the name's current key %s: the holder of the new one could act as that "+
+			"client", now.Key))
 	default:
-		lines = append(lines, fmt.Sprintf("replace its present rights %s and %d client ids",
+		lines = append(lines, fmt.Sprintf("replace its current rights %s and %d client ids",
 			now.Rights, now.IDs))
 	}
 	if now.Manager != "" {
@@ -85,7 +85,7 @@ func describeNodes(from, to []config.Node) (lines []string) {
 		var line string
 		switch {
 		case i >= len(from) && n.Removed:
-			line = fmt.Sprintf("add an empty place for a replica %d", i)
+			line = fmt.Sprintf("add an empty place with the index %d", i)
 		case n == old:
 			continue
 		case n.Removed:

@@ -30,6 +30,22 @@
 // proves to have succeeded them. If the cluster also requires clients to sign their requests, the Client needs
 // a key of its own; see [Options.Key].
 //
+// # Following
+//
+// [Client.FollowLog] and [Client.FollowEvents] stream what the cluster executes, confirmed by f+1 replicas.
+// [Client.ReadLatest] and [Client.ReadAt] read as of one batch.
+//
+// # Administration
+//
+// The client can do what the pbft command can. [Client.Status] and [Client.WaitHealthy] report on every replica, and
+// [Client.Membership], [Client.Grants] and [Client.ReviewProposals] list the members, the rights and the proposals.
+// [Client.HandOver] moves the lead. [Session.Receipt] obtains a proof that a request was executed, which
+// [VerifyReceipt] checks offline. Backups are in the package [github.com/pbft-go/pbft/client/pbftbackup].
+//
+// Every change begins as a [Plan], which describes it in words. [Client.DryRun] asks the replicas what a plan would do,
+// and [Client.Apply] carries it out. [Client.Grant], [Client.Reconfigure], [Client.Approve] and [Client.Withdraw] send
+// the same requests without the checks and descriptions of a plan.
+//
 // # Connections
 //
 // A Client starts with a stream to every replica. All of its sessions share these streams, and requests that

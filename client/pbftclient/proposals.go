@@ -245,7 +245,8 @@ func decodeProposals(confirmed []*pbftv1.AdminProposal) ([]Proposal, error) {
 	all := make([]Proposal, len(confirmed))
 	for i, x := range confirmed {
 		var err error
-		if all[i], err = decodeProposal(x); err != nil {
+		all[i], err = decodeProposal(x)
+		if err != nil {
 			return nil, fmt.Errorf("pbftclient: this program does not understand proposal %q, and may need an upgrade: %w",
 				x.GetId(), err)
 		}

@@ -165,7 +165,7 @@ func checkSignature(
 // replicas may be faulty in addition to f voters.
 func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err error) {
 	if !cfg.Keyed() {
-		return nil, errors.New("the configuration has no keys of replicas, by which receipts are verified")
+		return nil, errors.New("the configuration does not list the replicas' keys, which are needed to verify a receipt")
 	}
 	if n := len(x.GetSignatures()); n > config.MaxNodes {
 		return nil, fmt.Errorf("it has %d signatures, but a cluster has at most %d replicas", n, config.MaxNodes)
@@ -199,7 +199,8 @@ func VerifyReceipt(cfg *config.Config, x *pbftv1.Receipt) (signers []int, err er
 // receiptOf converts a receipt to the form that the replicas sign.
 func receiptOf(cluster crypto.ClusterID, x *pbftv1.Receipt) (*request.Receipt, error) {
 	if !bytes.Equal(x.GetClusterId(), cluster[:]) {
-		return nil, fmt.Errorf("it is of cluster %.64x, the configuration describes %x", x.GetClusterId(), cluster[:])
+		return nil, fmt.Errorf("it belongs to cluster %.64x, but the configuration describes cluster %x",
+			x.GetClusterId(), cluster[:])
 	}
 	if kind := x.GetKind(); kind < 0 || kind > math.MaxUint8 { // only one byte of it is signed
 		return nil, fmt.Errorf("there are no requests of kind %d", kind)
@@ -210,7 +211,7 @@ func receiptOf(cluster crypto.ClusterID, x *pbftv1.Receipt) (*request.Receipt, e
 	}
 	if t := x.GetTombstone(); t != nil {
 		if len(t.GetDigest()) != len(r.Result) || len(x.GetResult()) > 0 {
-			return nil, errors.New("it needs either a result, or the digest of one with 32 bytes")
+			return nil, errors.New("it must have either a result or a 32-byte digest of one")
 		}
 		r.Result = crypto.Digest(t.GetDigest())
 	}

@@ -129,7 +129,8 @@ func publicKeys(id crypto.ClusterID, replicas []Replica) ([]crypto.PublicKey, er
 		case r.Key == "":
 			keys[i] = crypto.DevelopmentSigner(id, i).Public()
 		default:
-			if keys[i], err = crypto.ParsePublicKey(r.Key); err != nil {
+			keys[i], err = crypto.ParsePublicKey(r.Key)
+			if err != nil {
 				return nil, fmt.Errorf("the key of replica %d is %w", i, err)
 			}
 		}

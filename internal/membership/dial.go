@@ -34,7 +34,8 @@ type Endpoint struct {
 func (c *Cluster) Endpoint(i int) Endpoint {
 	e := Endpoint{Index: i}
 	for _, r := range c.Attempts(i) {
-		if e.Key = r.Key; !slices.Contains(e.Addrs, r.Addr) {
+		e.Key = r.Key
+		if !slices.Contains(e.Addrs, r.Addr) {
 			e.Addrs = append(e.Addrs, r.Addr)
 		}
 	}
@@ -131,7 +132,8 @@ func (d Dialer) dial(addrs []string, secure *tls.Config) (*channel, error) {
 	options = append(options, grpc.WithTransportCredentials(measuring{transport, ch}), grpc.WithResolvers(ch.resolver))
 	target := url.URL{Scheme: ch.resolver.Scheme(), Path: "/" + withoutZone(addrs[0])}
 	var err error
-	if ch.conn, err = grpc.NewClient(target.String(), options...); err != nil {
+	ch.conn, err = grpc.NewClient(target.String(), options...)
+	if err != nil {
 		return nil, err
 	}
 	return ch, nil

@@ -60,7 +60,8 @@ func (r Resolution) Latest() (*Latest, error) {
 		settings := s.settings
 		if settings == nil {
 			var err error
-			if settings, err = c.firstSettings(SettingsOf(s.x), witnesses); err != nil {
+			settings, err = c.firstSettings(SettingsOf(s.x), witnesses)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -76,7 +77,7 @@ func (r Resolution) Latest() (*Latest, error) {
 		}
 		return &Latest{s.epoch, s.x.GetBeginsAfter(), s.epoch > c.Epoch(), s.voters, crypto.Digest(s.x.GetDigest()), cfg}, nil
 	}
-	return nil, fmt.Errorf("%w: no %d voters report the same configuration for epoch %d",
+	return nil, fmt.Errorf("%w: fewer than %d voters report the same configuration for epoch %d",
 		ErrUnconfirmed, c.Voters().Witnesses(), c.Epoch())
 }
 
@@ -94,7 +95,8 @@ func Settings(next *config.Config) ([]byte, error) {
 			next.RulesVersion = try.RulesVersion
 			return settings, nil
 		}
-		if first = cmp.Or(first, err); try.RulesVersion >= rules.Latest {
+		first = cmp.Or(first, err)
+		if try.RulesVersion >= rules.Latest {
 			return nil, first
 		}
 	}
@@ -111,7 +113,8 @@ func (c *Cluster) firstSettings(reported []byte, witnesses map[int]*claim) ([]by
 		if r == (Replica{}) {
 			continue
 		}
-		if r = c.commonAddress(i, witnesses); r == (Replica{}) {
+		r = c.commonAddress(i, witnesses)
+		if r == (Replica{}) {
 			return nil, fmt.Errorf("%w: the replicas' files disagree on the address of replica %d, "+
 				"which does not answer; start it, or correct the files", ErrUnconfirmed, i)
 		}

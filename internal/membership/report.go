@@ -45,7 +45,8 @@ func readClaim(clusterID []byte, x *pbftv1.Configuration) (*claim, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cl.keys, err = publicKeys(cl.id, replicas); err != nil {
+	cl.keys, err = publicKeys(cl.id, replicas)
+	if err != nil {
 		return nil, err
 	}
 	if slices.ContainsFunc(replicas, func(r Replica) bool { return r.Key != "" && r.Addr == "" }) {

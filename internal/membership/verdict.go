@@ -98,7 +98,7 @@ func (s *search) verdict() error {
 	if answering := s.count(c.answered); answering < quorum {
 		return fmt.Errorf("%w: %d of %d voters answer, and a quorum is %d%s", ErrUnconfirmed, answering, voters, quorum, &b)
 	}
-	return fmt.Errorf("%w: no %d of the %d voters agree on them%s", ErrUnconfirmed, quorum, voters, &b)
+	return fmt.Errorf("%w: fewer than %d of the %d voters agree on them%s", ErrUnconfirmed, quorum, voters, &b)
 }
 
 // objection returns why a source does not confirm the epoch, or "" if it has no objection.
@@ -118,7 +118,7 @@ func (s *search) objection(src *source) string {
 	case !r.present.sameMembers(c.named(r.id).anchor):
 		return fmt.Sprintf("it is in epoch %d, with other members", r.present.epoch)
 	case c.established() && r.present.epoch > c.Epoch():
-		return fmt.Sprintf("it is in epoch %d, and sends no proof of that", r.present.epoch)
+		return fmt.Sprintf("it claims to be in epoch %d, but sends no proof", r.present.epoch)
 	}
 	return ""
 }

@@ -49,7 +49,7 @@ func (n Names) Describe(err error) string {
 		fmt.Fprintf(&b, "%s: %s\n", n.Short, line)
 	}
 	if i := (Invalid{}); errors.As(err, &i) && i.misused {
-		fmt.Fprintf(&b, "%s --help shows what is possible\n", n.Self)
+		fmt.Fprintf(&b, "run \"%s --help\" for usage\n", n.Self)
 	}
 	return b.String()
 }

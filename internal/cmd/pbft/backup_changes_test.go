@@ -146,10 +146,10 @@ func TestAReplicaCannotHoldBackAStableBackup(t *testing.T) {
 		r.verified(t) // This creates a checkpoint.
 
 		for want, send := range map[string]func(grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error{ //maporder: each by itself
-			"it is of the state at": func(to grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error {
+			"it holds the state at": func(to grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error {
 				return to.Send(&pbftv1.ReadBackupResponse{Data: old})
 			},
-			"nothing came for": func(to grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error {
+			"nothing arrived for": func(to grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error {
 				for to.Send(&pbftv1.ReadBackupResponse{}) == nil {
 					select {
 					case <-time.After(time.Second):

@@ -262,7 +262,7 @@ func TestOnlyWhoMayReadGetsABackup(t *testing.T) {
 		made.want(t, exitOK, "key", writer)
 		r.want(t, exitOK, "grant", "writer", "--rights", "submit", strings.TrimSpace(made.stdout.String()))
 		if out := r.want(t, exitFailed, "backup", file, "--key", writer); !strings.Contains(out,
-			`client "writer" has the rights submit, this needs read`) {
+			`client "writer" has the rights submit, but this needs read`) {
 			t.Errorf("a client without the right: %s", out)
 		}
 		r.want(t, exitOK, "backup", file)

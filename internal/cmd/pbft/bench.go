@@ -43,7 +43,7 @@ starts, and needs state_machine: kv. A result of any other size is an error.
 bench exits with 0 after a measurement, with 1 if no replica or no request was
 answered, and with 3 if requests were refused. "` + p.names.Self + ` --help" lists the
 other exit codes.`,
-		Args: cli.Args(0, 0, "no argument"),
+		Args: cli.Args(0, 0, "no arguments"),
 		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
 			points, err = o.Points(cmd.Flags())
 			if err != nil {

@@ -24,18 +24,18 @@ func (p *program) certsCommand() *cobra.Command {
 	var only int
 	cmd := &cobra.Command{
 		Use:   "certs [FILE]",
-		Short: "Write the replicas' certificates into a file for curl and other programs",
+		Short: "Write the replicas' certificates to a file for curl and other programs",
 		Long: `certs asks every replica for its certificates and writes them all into FILE (default:
 standard output): curl --cacert FILE, grpcurl -cacert FILE. It accepts only
 certificates that come from the replica's key and are restricted to its host. Run it
-again after a replica was added, has moved or has changed its key. All voters must
-answer, unless --partial or --replica is given.`,
+again whenever a replica is added, moves or changes its key. All voters must answer,
+unless --partial or --replica is given.`,
 		Args: cli.Args(0, 1, "one file"),
 	}
 	asJSON := cli.JSONFlag(cmd)
 	cmd.RunE = p.withQuorum(func(ctx context.Context, c *cluster, args []string) error {
 		if c.cfg == nil || !c.cfg.Keyed() {
-			return cli.Misused(errors.New("the replicas have no certificates: the configuration names no keys"))
+			return cli.Misused(errors.New("the replicas have no certificates, because the configuration lists no keys"))
 		}
 		var all []byte
 		var err error
@@ -95,7 +95,7 @@ func (p *program) certificates(ctx context.Context, c *cluster, partial bool) (a
 		}
 	}
 	if len(all) == 0 {
-		return nil, errors.New("no replica has shown a valid certificate")
+		return nil, errors.New("no replica has presented a valid certificate")
 	}
 	return all, nil
 }

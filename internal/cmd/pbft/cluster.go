@@ -159,7 +159,7 @@ func (c *cluster) load(o *options) error {
 	file := o.config
 	cfg, err := o.loadConfig()
 	if errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("%w: name the file by -c, or all replicas by --replicas", err)
+		err = fmt.Errorf("%w: specify the file with -c, or all replicas with --replicas", err)
 	}
 	if err != nil {
 		return cli.BadConfig(err)
@@ -169,7 +169,7 @@ func (c *cluster) load(o *options) error {
 		c.own = addrsOf(cfg)
 	}
 	if len(c.own) != len(cfg.Nodes) {
-		return cli.Misused(fmt.Errorf("--replicas names %d addresses, %s has %d nodes: name one for each",
+		return cli.Misused(fmt.Errorf("--replicas lists %d addresses, but %s has %d nodes: list one address for each",
 			len(c.own), file, len(cfg.Nodes)))
 	}
 	c.own = slices.Clone(c.own)
@@ -194,17 +194,18 @@ func addrsOf(cfg *config.Config) []string {
 
 func checkReplicas(addrs []string) error {
 	if n := len(addrs); n != 1 && n < 4 || n > config.MaxNodes {
-		return fmt.Errorf("--replicas names %d addresses, allowed are 1 and 4 to %d: all replicas, by index",
+		return fmt.Errorf("--replicas must list all replicas in the order of their indexes, so either 1 address or between "+
+			"4 and %[2]d, got %[1]d",
 			n, config.MaxNodes)
 	}
 	seen := map[string]int{}
 	for i, a := range addrs {
 		host, port, err := net.SplitHostPort(a)
 		if p, perr := strconv.ParseUint(port, 10, 16); err != nil || host == "" || perr != nil || p == 0 {
-			return fmt.Errorf("--replicas: address %d is %q, allowed is HOST:PORT with a port of 1 to 65535", i, a)
+			return fmt.Errorf("--replicas: address %d must be HOST:PORT with a port between 1 and 65535, got %q", i, a)
 		}
 		if j, twice := seen[a]; twice {
-			return fmt.Errorf("--replicas: %s stands for replica %d and for replica %d", a, j, i)
+			return fmt.Errorf("--replicas: %s is listed for both replica %d and replica %d", a, j, i)
 		}
 		seen[a] = i
 	}
@@ -221,7 +222,8 @@ func (c *cluster) dialTLS(ctx context.Context, i int) (conn net.Conn, err error)
 	pinned.NextProtos = []string{"http/1.1"}
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: clusterview.AskTimeout}, Config: pinned}
 	for _, addr := range e.Addrs {
-		if conn, err = dialer.DialContext(ctx, "tcp", addr); err == nil {
+		conn, err = dialer.DialContext(ctx, "tcp", addr)
+		if err == nil {
 			break
 		}
 	}

@@ -121,7 +121,7 @@ func TestSubmitOutcomeAndStatus(t *testing.T) {
 			t.Errorf("result %q", out)
 		}
 		if out := r.want(t, exitExpired, "submit", "--client", "me", "--number", "6", "x"); !strings.Contains(out,
-			"expired, so the operation may have been executed") || !strings.Contains(out, "dump\" shows whether it was; if not,") {
+			"expired, so the operation may have been executed") || !strings.Contains(out, "dump\" shows whether it was executed;") {
 			t.Errorf("output %q", out)
 		}
 		if out := r.want(t, exitExpired, "outcome", "me", "7"); !strings.HasPrefix(out, "status: EXPIRED\n") ||
@@ -133,7 +133,7 @@ func TestSubmitOutcomeAndStatus(t *testing.T) {
 			t.Errorf("outcome %q", out)
 		}
 		if out := r.want(t, exitNotExecuted, "outcome", "me", "8999"); !strings.HasPrefix(out, "status: NOT_EXECUTED\n") ||
-			!strings.Contains(out, "it may be yet") {
+			!strings.Contains(out, "it may still be") {
 			t.Errorf("outcome %q", out)
 		}
 		if out := r.want(t, exitRefused, "submit", strings.Repeat("x", 2<<20)); !strings.Contains(out, "2097152 bytes") {

@@ -109,7 +109,8 @@ func editFile(name string, text []byte, keys []string, next *config.Config) ([]b
 		if got.ClusterID == next.ClusterID && slices.Equal(got.Shared(), next.Shared()) {
 			return out.Bytes(), nil
 		}
-		if keys, err = changedKeys(got, next); err != nil {
+		keys, err = changedKeys(got, next)
+		if err != nil {
 			return nil, err
 		}
 	}

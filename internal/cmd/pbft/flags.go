@@ -37,9 +37,9 @@ func (o *options) define(fs *pflag.FlagSet) {
 	fs.SortFlags = false
 	fs.StringVarP(&o.config, "config", "c", defaultConfig, "configuration `FILE`")
 	fs.StringVar(&o.key, "key", "",
-		"`FILE` with this client's private key, where clients need one (default: "+adminKey+" beside the configuration)")
+		"the `FILE` with this client's private key, if the cluster requires one (default: "+adminKey+" beside the configuration)")
 	fs.StringSliceVar(&o.replicas, "replicas", nil,
-		"public addresses of all replicas by index, `HOST:PORT,…`, instead of the configuration's")
+		"use these public addresses, `HOST:PORT,…` in the order of the indexes, instead of the configured ones")
 	cli.MentionEnv(fs, "config", "key")
 	_ = cli.ReadEnv(fs, "config", "key") // It cannot fail, because these flags accept any string.
 }

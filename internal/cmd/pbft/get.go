@@ -43,16 +43,16 @@ func (p *program) getCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print the value of a key (state_machine: kv)",
-		Long: `get prints the value of KEY: the bytes themselves, and a newline behind them on
-a terminal. Unlike "submit 'get KEY'", whose result is NOT_FOUND in both cases, it
-tells a key that does not exist from one whose value is NOT_FOUND.
+		Long: `get prints the value of KEY byte for byte, followed by a newline only on a terminal.
+It distinguishes a key that does not exist from one whose value is NOT_FOUND, unlike
+"submit 'get KEY'", whose result is NOT_FOUND in both cases.
 
-Exit codes: 0 the key exists, 9 it does not, 8 the application answered with an
-error; the others as "` + p.names.Self + ` --help" has them.`,
+Exit codes: 0 the key exists; 9 it does not; 8 the application answered with an
+error. "` + p.names.Self + ` --help" lists the others.`,
 		Args: cli.Args(1, 1, "a key"),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			if key := args[0]; key == "" || strings.Contains(key, " ") {
-				return cli.Misused(fmt.Errorf("key %q: a key has 1 byte or more, and no space", key))
+				return cli.Misused(fmt.Errorf("a key must not be empty or contain a space, got %q", key))
 			}
 			return checkTimeout(timeout)
 		},
@@ -62,7 +62,7 @@ error; the others as "` + p.names.Self + ` --help" has them.`,
 			return p.get(ctx, c, args[0], *asJSON)
 		}),
 	}
-	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "how long to wait for the value, `DURATION`")
+	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "wait this `DURATION` for the value")
 	asJSON = cli.JSONFlag(cmd)
 	return cmd
 }
@@ -99,8 +99,8 @@ func (p *program) get(ctx context.Context, c *cluster, key string, asJSON bool) 
 // valueOf interprets the result of swapping NOT_FOUND for itself.
 func valueOf(key string, r *pbftclient.Result) ([]byte, error) {
 	if r.Gone {
-		return nil, fmt.Errorf("the value of key %q has %d bytes, which no replica keeps as a result (max_cached_result, "+
-			"reply_bytes)", key, r.Size-uint64(len(kvMismatch)))
+		return nil, fmt.Errorf("the value of key %q has %d bytes, which is more than the replicas keep as a result (see "+
+			"max_cached_result and reply_bytes)", key, r.Size-uint64(len(kvMismatch)))
 	}
 	if value, ok := bytes.CutPrefix(r.Value, []byte(kvMismatch)); ok {
 		return value, nil
@@ -120,7 +120,7 @@ func (c *cluster) needsKV(ctx context.Context) error {
 	// This key may lack the right to read the status, so rely on the configuration, which all replicas share.
 	if c.key != nil {
 		if c.cfg.StateMachine != "kv" {
-			return cli.Misused(fmt.Errorf("get needs a key-value store, and state_machine is %q in the configuration",
+			return cli.Misused(fmt.Errorf("get needs a key-value store, but state_machine is %q in the configuration",
 				c.cfg.StateMachine))
 		}
 		return nil
@@ -143,7 +143,7 @@ func checkMachine(answers []statusAnswer, suits func(machine string) bool, what,
 	}
 	machine, ok := machines.Agreed(agree.Everybody(len(present)))
 	if ok && !suits(machine) {
-		return cli.Misused(fmt.Errorf("%s needs a key-value store, and the cluster runs state machine %q: "+
+		return cli.Misused(fmt.Errorf("%s needs a key-value store, but the cluster runs the state machine %q: "+
 			"set state_machine: kv in the configuration%s", what, machine, instead))
 	}
 	return nil

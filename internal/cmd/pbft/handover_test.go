@@ -19,7 +19,7 @@ func TestAnAdministratorMovesTheLeadButCannotKeepItMoving(t *testing.T) {
 				t.Fatalf("got %q, want %q", got, want)
 			}
 		}
-		if out := r.want(t, exitRefused, "handover"); !strings.Contains(out, "once in 1m0s: try again in") {
+		if out := r.want(t, exitRefused, "handover"); !strings.Contains(out, "once every 1m0s; try again in") {
 			t.Errorf("the fifth handover: %s", out)
 		}
 		r.want(t, exitOK, "submit", "--client", "admin", "between")

@@ -23,7 +23,8 @@ const adminKey = "admin.pem"
 func (c *cluster) identify(o *options) error {
 	if !c.cfg.Signed() {
 		if o.key != "" {
-			return cli.Misused(fmt.Errorf("--key: clients have no keys in this cluster (client_auth in %s)", o.config))
+			return cli.Misused(fmt.Errorf("a key was given with --key or PBFT_KEY, but clients have no keys in this cluster "+
+				"(see client_auth in %s)", o.config))
 		}
 		return nil
 	}
@@ -31,7 +32,7 @@ func (c *cluster) identify(o *options) error {
 	var err error
 	c.key, c.name, err = pbftclient.ReadKey(file)
 	if errors.Is(err, fs.ErrNotExist) && o.key == "" {
-		err = fmt.Errorf("clients need a key in this cluster, and there is no %s: name yours by --key", file)
+		err = fmt.Errorf("clients need a key in this cluster, but %s does not exist: specify your key file with --key", file)
 	}
 	if err != nil {
 		return cli.BadConfig(err)
@@ -43,7 +44,8 @@ func (c *cluster) identify(o *options) error {
 // cluster has no keys.
 func (c *cluster) id(given string) (string, error) {
 	if given == "" && c.key != nil && c.name == "" {
-		return "", cli.Misused(errors.New("the key file does not say which name was granted to it: give it by --client"))
+		return "", cli.Misused(errors.New("the key file does not say which name was granted to it: " +
+			"specify the name with --client"))
 	}
 	return cmp.Or(given, c.name), nil
 }

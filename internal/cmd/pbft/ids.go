@@ -16,14 +16,16 @@ import (
 )
 
 func (p *program) idsCommand() *cobra.Command {
-	return p.clientIDCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "ids [NAME]",
 		Short: "List the client ids that a name is using",
 		Long: `ids prints the client ids that count towards the limit of NAME, one on each line.
 NAME defaults to the name in the key file. Listing the ids of another name needs
-the right read. "` + p.names.Self + ` retire" gives an id back.`,
+the read right. "` + p.names.Self + ` retire" gives an id back.`,
 		Args: cli.Args(0, 1, "at most one name"),
-	}, func(ctx context.Context, c *cluster, client *pbftclient.Client, args []string) error {
+	}
+	asJSON := cli.JSONFlag(cmd)
+	return p.clientIDCommand(cmd, func(ctx context.Context, c *cluster, client *pbftclient.Client, args []string) error {
 		name := c.name
 		if len(args) > 0 {
 			name = args[0]
@@ -32,16 +34,19 @@ the right read. "` + p.names.Self + ` retire" gives an id back.`,
 			return cli.Misused(errors.New("there is no key file with a name in it, so give the name as an argument"))
 		}
 		ids, err := client.IDs(ctx, name)
+		if err != nil {
+			return err
+		}
 		var text []byte
 		for _, id := range ids {
 			text = fmt.Appendln(text, escape.Printable(id))
 		}
-		return errors.Join(err, p.print(text))
+		return p.report(*asJSON, cli.List(ids), text)
 	})
 }
 
 func (p *program) retireCommand() *cobra.Command {
-	return p.clientIDCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "retire ID...",
 		Short: "Give client ids back for good, so that their name can use new ones",
 		Long: `retire gives back client ids of the form NAME/..., which then no longer count
@@ -51,12 +56,19 @@ This cannot be undone. No request under a retired id is ever executed again, and
 the outcomes of its past requests are reported as expired. Stop the program that
 uses the id first. "` + p.names.Self + ` ids" lists the ids that are in use.`,
 		Args: cli.Args(1, math.MaxInt, "one or more client ids"),
-	}, func(ctx context.Context, _ *cluster, client *pbftclient.Client, ids []string) error {
+	}
+	o := defineChange(cmd)
+	return p.clientIDCommand(cmd, func(ctx context.Context, _ *cluster, client *pbftclient.Client, ids []string) error {
+		retire, verb := client.RetireID, "retired"
+		if *o.dryRun {
+			retire, verb = client.DryRunRetireID, "dry run: would retire"
+		}
 		for _, id := range ids {
-			if err := client.RetireID(ctx, id); err != nil {
+			if err := retire(ctx, id); err != nil {
 				return err
 			}
-			if err := p.print(fmt.Appendln(nil, "retired", escape.Printable(id))); err != nil {
+			out := map[string]any{"id": id, "dry_run": *o.dryRun}
+			if err := p.report(*o.json, out, fmt.Appendln(nil, verb, escape.Printable(id))); err != nil {
 				return err
 			}
 		}
@@ -69,7 +81,7 @@ func (p *program) clientIDCommand(
 	cmd *cobra.Command, run func(context.Context, *cluster, *pbftclient.Client, []string) error,
 ) *cobra.Command {
 	var timeout time.Duration
-	cmd.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "how long to wait for the replicas, `DURATION`")
+	cmd.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "wait this `DURATION` for the replicas")
 	cmd.PreRunE = func(*cobra.Command, []string) error { return checkTimeout(timeout) }
 	cmd.RunE = p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 		o := c.clientOptions()

@@ -79,7 +79,7 @@ func TestOneReplicaSpoilsNoBackup(t *testing.T) {
 				}
 				return err
 			},
-			"bytes came in": func(to stream) error {
+			"bytes arrived in": func(to stream) error {
 				for i := 0; i < len(newest) && to.Send(&pbftv1.ReadBackupResponse{Data: newest[i : i+1]}) == nil; i++ {
 					select {
 					case <-time.After(partTimeout / 3):

@@ -89,40 +89,42 @@ func (p *program) main(args []string) int {
 	return exitCode(ctx, err)
 }
 
-const longHelp = `Orders operations on the cluster that FILE describes.
+const longHelp = `Submits operations to the cluster that FILE describes, and inspects and
+administers that cluster. Commands that report something accept --json, and
+changes accept --dry-run; see docs/scripting.md.
 
-Without a command, and with -id, it is the original client: it
-listens for replies at entry ID of the configuration's clients, sends COUNT
-messages one after the other to POST /request, each with its own number as
-data, and ends when f+1 replicas have replied to every one of them. Whoever
-reaches its port can pose as a replica; the commands below have no such port.
+With -id and no command, this program acts as the original client. It listens
+for replies at the address of entry ID under clients in the configuration, and
+sends COUNT messages in turn to POST /request, each with its own number as data.
+It exits once f+1 replicas have replied to every message. Anybody who can reach
+its port can pose as a replica. The commands below open no such port.
 
 Exit codes:
-  0    done
-  1    failed: no connection, a port in use, fewer than a quorum answer
+  0    success
+  1    failure: no connection, a port in use, or fewer than a quorum answer
   2    the command line or the configuration is wrong
-  3    the request was refused for good
-  4    the outcome is unknown: the request may have been executed, or may be yet
-  5    expired: the number lies below the client's window, and the request may
-       have been executed before
+  3    the request was refused, and retrying will not help
+  4    the outcome is unknown: the request may have been executed, or may still be
+  5    expired: the number is below the client's window, and the request may
+       have been executed earlier
   6    the number was used by another request, and this one was not executed
-  7    the request asked for was not executed so far
-  8    executed, and the application answered with an error
-  9    the key asked for does not exist
-  10   proposed: the change waits for other administrators to approve it
-  130  SIGINT (143: SIGTERM); what was sent may have been executed
+  7    the request that was asked about has not been executed so far
+  8    the request was executed, and the application answered with an error
+  9    the key that was asked for does not exist
+  10   the change is a proposal, and is waiting for other administrators
+  130  SIGINT (143 for SIGTERM); what had been sent may be executed
 
-"completion --help" tells how a shell completes these commands.`
+"completion --help" explains how to set up completion in your shell.`
 
 // examples holds the command lines for the help text, without the program's name, each with its description.
 var examples = [][2]string{
 	{"submit 'put colour green'", "order one operation and print its result"},
 	{"get colour", "print the value of a key"},
-	{"status", "a table of all replicas"},
-	{"dump", "what was ordered, as one line of JSON"},
-	{"backup state.pbft", "everything that the cluster keeps, for a new one"},
-	{"bench --outstanding 1000", "how fast the cluster is"},
-	{"-id 0 -nm 5", "as the original client"},
+	{"status", "show the state of every replica"},
+	{"dump", "print the executed requests as JSON"},
+	{"backup state.pbft", "save the cluster's state to a file"},
+	{"bench --outstanding 1000", "measure how fast the cluster is"},
+	{"-id 0 -nm 5", "act as the original client"},
 }
 
 func (p *program) command() *cobra.Command {
@@ -140,11 +142,10 @@ func (p *program) command() *cobra.Command {
 		},
 		PreRunE: func(cmd *cobra.Command, _ []string) error {
 			if !cmd.Flags().Changed("client_id") {
-				return cli.Misused(errors.New("which client? Give -id ID to send messages as that client of the configuration, " +
-					"or a command"))
+				return cli.Misused(errors.New("specify a command, or -id ID to send messages as that client of the configuration"))
 			}
 			if count < 0 {
-				return cli.Misused(fmt.Errorf("-nm is %d, allowed are 0 and more", count))
+				return cli.Misused(fmt.Errorf("-nm must not be negative, got %d", count))
 			}
 			return nil
 		},
@@ -153,8 +154,9 @@ func (p *program) command() *cobra.Command {
 		}),
 	}
 	cmd.Flags().SortFlags = false
-	cmd.Flags().IntVar(&id, "client_id", 0, "also -id: which entry of the configuration's clients to be, `ID` from 0")
-	cmd.Flags().IntVar(&count, "num_messages", 10, "also -nm: how many messages to send, `COUNT`")
+	cmd.Flags().IntVar(&id, "client_id", 0, "act as the entry with this `ID` under clients in the configuration, "+
+		"counting from 0 (also -id)")
+	cmd.Flags().IntVar(&count, "num_messages", 10, "send this `COUNT` of messages (also -nm)")
 	p.options.define(cmd.PersistentFlags())
 	p.names.Root(cmd, programName, examples)
 	cmd.AddCommand(p.submitCommand(), p.getCommand(), p.signCommand(), p.outcomeCommand(), p.receiptCommand(),

@@ -111,9 +111,11 @@ func (p *program) writeFile(name string, changed []string, next *config.Config) 
 	if err != nil {
 		return err
 	}
-	if text, err = editFile(name, text, changed, next); err != nil {
-		fmt.Fprintf(p.stderr, "%s: warning: writing %s anew, without its comments: %v\n", p.names.Short, name, err)
-		if text, err = next.YAML(); err != nil {
+	text, err = editFile(name, text, changed, next)
+	if err != nil {
+		fmt.Fprintf(p.stderr, "%s: warning: rewriting %s from scratch, without its comments: %v\n", p.names.Short, name, err)
+		text, err = next.YAML()
+		if err != nil {
 			return err
 		}
 		if _, err := config.Parse(name, text); err != nil {
@@ -126,7 +128,8 @@ func (p *program) writeFile(name string, changed []string, next *config.Config) 
 // replaceFile replaces the contents of a file atomically. It follows symbolic links, and keeps the
 // file's mode and, if the caller may set it, its owner.
 func replaceFile(name string, text []byte) (err error) {
-	if name, err = filepath.EvalSymlinks(name); err != nil {
+	name, err = filepath.EvalSymlinks(name)
+	if err != nil {
 		return err
 	}
 	info, err := os.Stat(name)
@@ -142,7 +145,8 @@ func replaceFile(name string, text []byte) (err error) {
 	}
 	copyOwner(f, info)
 	_, err = f.Write(text)
-	if err = errors.Join(err, f.Chmod(info.Mode().Perm()), f.Sync(), f.Close()); err == nil {
+	err = errors.Join(err, f.Chmod(info.Mode().Perm()), f.Sync(), f.Close())
+	if err == nil {
 		err = os.Rename(f.Name(), name)
 	}
 	if err != nil {

@@ -21,8 +21,8 @@ import (
 // sendMessages acts as the original client.
 func (p *program) sendMessages(ctx context.Context, c *cluster, id, count int) error {
 	if c.cfg.Signed() {
-		return cli.Misused(errors.New("clients sign their requests in this cluster, which the original client cannot: " +
-			"use submit"))
+		return cli.Misused(errors.New("clients must sign their requests in this cluster, which the original client cannot " +
+			"do: use the submit command"))
 	}
 	if id < 0 || id >= len(c.cfg.Clients) {
 		has := "no clients"
@@ -80,7 +80,7 @@ func (m *messenger) logf(format string, args ...any) {
 func (m *messenger) sendFrom(ctx context.Context, number uint64, count int) error {
 	for ; count > 0; number++ {
 		if number > request.MaxNumber {
-			return fmt.Errorf("client %s has used up its numbers: the next one is %d, the largest allowed %d",
+			return fmt.Errorf("client %s has used up its numbers: the next one would be %d, and the maximum is %d",
 				m.client, number, uint64(request.MaxNumber))
 		}
 		err := m.sendOne(ctx, number)
@@ -90,7 +90,7 @@ func (m *messenger) sendFrom(ctx context.Context, number uint64, count int) erro
 		case ctx.Err() == nil && exitCode(ctx, err) == exitReused:
 			// Another program uses the same id, so the message was not executed. Send
 			// it again with the next number.
-			m.logf("message %d was not executed, its number is in use: going on with the next one", number)
+			m.logf("message %d was not executed because its number is in use; continuing with the next one", number)
 		default:
 			return err
 		}
@@ -131,7 +131,8 @@ func (m *messenger) sendOne(ctx context.Context, number uint64) error {
 			}
 			continue
 		}
-		if failures++; failures >= m.c.cfg.RetryTimesBeforeViewChange {
+		failures++
+		if failures >= m.c.cfg.RetryTimesBeforeViewChange {
 			m.complain(ctx)
 			failures, target = 0, (target+1)%m.c.n()
 		}
@@ -166,7 +167,7 @@ func (m *messenger) try(ctx context.Context, target int, number uint64, data str
 	case <-ctx.Done():
 		return word{}, context.Cause(ctx)
 	case <-t.C:
-		return word{}, fmt.Errorf("%w: no %d equal replies within %v",
+		return word{}, fmt.Errorf("%w: fewer than %d matching replies arrived within %v",
 			errNoQuorum, m.c.voters().Witnesses(), m.c.cfg.NetworkTimeout)
 	}
 }

@@ -214,7 +214,7 @@ func TestPortInUseIsNamed(t *testing.T) {
 	b := newTestbed("")
 	b.listen = func(_, addr string) (net.Listener, error) { return nil, errors.New("listen tcp " + addr + ": in use") }
 	b.want(t, exitFailed, "-c", sample, "-id", "1")
-	if !strings.Contains(b.stderr.String(), "localhost:20002: in use (is this client running already?") {
+	if !strings.Contains(b.stderr.String(), "localhost:20002: in use (is this client already running?") {
 		t.Errorf("stderr %q", &b.stderr)
 	}
 }

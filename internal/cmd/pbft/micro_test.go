@@ -57,7 +57,7 @@ func TestBenchMeasuresTheMicroBenchmarks(t *testing.T) {
 			}
 			if tt.machine == "log" {
 				if out := r.want(t, exitUsage, "bench", "--workload", "0/4"); !strings.Contains(out,
-					`--workload 0/4 needs a key-value store, and the cluster runs state machine "log"`) {
+					`--workload 0/4 needs a key-value store, but the cluster runs the state machine "log"`) {
 					t.Errorf("output %q", out)
 				}
 			}

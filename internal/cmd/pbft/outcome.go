@@ -18,16 +18,18 @@ func (p *program) outcomeCommand() *cobra.Command {
 	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "outcome CLIENT NUMBER",
-		Short: "Tell what became of a request",
-		Long: `outcome asks all replicas what became of request NUMBER of a client, and prints
-what f+1 of them agree on: its status, the number n of the batch that executed
-it, and its result (result_base64 unless it is one line of printable text). That
-a request was not executed takes a quorum. It orders nothing. Where clients have
-keys, it needs the client's own key or the right read.
+		Short: "Show what became of a request",
+		Long: `outcome asks all replicas what became of request NUMBER of a client, and prints what
+f+1 of them agree on: its status, the number n of the batch that executed it, and
+its result. The result is shown as result_base64 unless it is one line of printable
+text. It takes a quorum to confirm that a request has not been executed.
 
-Exit codes: 0 executed, 3 refused, 5 expired: may have been executed, and nobody
-knows any more, 7 not executed so far, 4 too few replicas agree within the timeout;
-the others as "` + p.names.Self + ` --help" has them.`,
+The command orders nothing. If clients have keys, it needs the client's own key or
+the read right.
+
+Exit codes: 0 executed; 3 refused; 4 too few replicas agree within the timeout;
+5 expired, so the replicas no longer know whether it was executed; 7 not executed so
+far. "` + p.names.Self + ` --help" lists the others.`,
 		Args:    cli.Args(2, 2, "a client id and a number"),
 		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(timeout) },
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
@@ -40,7 +42,7 @@ the others as "` + p.names.Self + ` --help" has them.`,
 			return p.outcome(ctx, c, id, number, *asJSON)
 		}),
 	}
-	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "how long to wait for the replicas, `DURATION`")
+	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "wait this `DURATION` for the replicas")
 	asJSON = cli.JSONFlag(cmd)
 	return cmd
 }
@@ -66,12 +68,12 @@ func (p *program) outcome(ctx context.Context, c *cluster, id string, number uin
 	}
 	switch {
 	case expired:
-		return fmt.Errorf("request %d of client %q: %w\n\"%s\" shows whether it was, unless its batch is missing there; "+
-			"sending it again can execute it twice",
+		return fmt.Errorf("request %d of client %q: %w\n\"%s\" shows whether it was executed, unless its batch is missing "+
+			"there; sending it again can execute it twice",
 			number, id, err, p.line("dump"))
 	case !o.Executed:
-		return coded{fmt.Errorf("request %d of client %q was not executed so far; if it was sent it may be yet\n"+
-			"\"%s\" with the same operation settles it: only one of the two is executed",
+		return coded{fmt.Errorf("request %d of client %q has not been executed so far; if it was sent, it may still "+
+			"be\n\"%s\" with the same operation settles the matter, because only one of the two can be executed",
 			number, id, p.line("submit", "--client", id, "--number", number)), exitNotExecuted}
 	}
 	return nil

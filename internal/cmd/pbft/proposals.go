@@ -21,10 +21,10 @@ func (p *program) proposalsCommand() *cobra.Command {
 		Long: `proposals shows the open proposals: what each would change, and who has approved it.
 With --all it also shows those that were withdrawn, have expired or are void, and the
 record of past changes with the administrators who approved them. With ID it shows
-that proposal, whatever has become of it.
+that one proposal, in whichever state it is.
 
-Everything that it shows is confirmed by f+1 replicas. It needs the right read.`,
-		Args: cli.Args(0, 1, "at most the id of a proposal"),
+Everything that it shows is confirmed by f+1 replicas. It needs the read right.`,
+		Args: cli.Args(0, 1, "at most one proposal id"),
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
 			return p.listProposals(ctx, c, args, all, asJSON)
 		}),

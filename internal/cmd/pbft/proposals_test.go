@@ -97,7 +97,7 @@ func TestThreeAdministratorsRemoveAFourthWhoResists(t *testing.T) {
 		theft := rogue.propose(t, "grant", "alice", r.newActor(t, "thief").key)
 		rogue.wants(t, exitOK, "you had already approved it; it still has 1 of 3", "approve", coup)
 		b.wants(t, exitOK, "so that any one administrator can change everything", "proposals")
-		b.wants(t, exitOK, "replace the name's present key "+alice.key, "proposals", theft)
+		b.wants(t, exitOK, "replace the name's current key "+alice.key, "proposals", theft)
 
 		removal := a.propose(t, "member", "set", setAdmins(a, b, c))
 		rogue.wants(t, exitApplication, "only its author", "withdraw", removal)

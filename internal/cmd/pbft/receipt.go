@@ -15,7 +15,6 @@ import (
 	"github.com/pbft-go/pbft/internal/clusterview"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/request"
-	"github.com/pbft-go/pbft/wire"
 )
 
 func (p *program) receiptCommand() *cobra.Command {
@@ -23,15 +22,16 @@ func (p *program) receiptCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "receipt CLIENT NUMBER",
 		Short: "Print a signed receipt of a request",
-		Long: `receipt asks the replicas to sign what request NUMBER of a client was, and what
-its result is. It prints the signatures with both, as one line of JSON. Whoever
-has the replicas' keys can check that later, without the cluster:
-"` + p.names.Self + ` verify FILE". It needs replicas with keys. They answer as long as they
-know the outcome of the request, and have its batch in their history. A key with
-the right read gets the receipts of any client.
+		Long: `receipt asks the replicas to sign request NUMBER of a client together with its
+result, and prints all of that as one line of JSON. Anybody who knows the replicas'
+public keys can check it later with "` + p.names.Self + ` verify FILE", without the cluster.
 
-Exit codes: 0 signed by f+1 replicas or more, 3 refused, 5 expired: too old for
-a receipt, 7 not executed so far; the others as "` + p.names.Self + ` --help" has them.`,
+Receipts need replicas with keys. A replica signs one as long as it knows the outcome
+of the request, and has its batch in its history. A key with the read right can get
+the receipts of any client.
+
+Exit codes: 0 signed by at least f+1 replicas; 3 refused; 5 expired, so too old for
+a receipt; 7 not executed so far. "` + p.names.Self + ` --help" lists the others.`,
 		Args:    cli.Args(2, 2, "a client id and a number"),
 		PreRunE: func(*cobra.Command, []string) error { return checkTimeout(timeout) },
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
@@ -44,7 +44,7 @@ a receipt, 7 not executed so far; the others as "` + p.names.Self + ` --help" ha
 			return p.receipt(ctx, c, client, number)
 		}),
 	}
-	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "how long to wait for the replicas, `DURATION`")
+	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "wait this `DURATION` for the replicas")
 	cli.AlwaysJSON(cmd)
 	return cmd
 }
@@ -56,7 +56,8 @@ func parseRequestID(args []string) (client string, number uint64, err error) {
 	}
 	number, err = strconv.ParseUint(args[1], 10, 64)
 	if err != nil || number > request.MaxNumber {
-		return "", 0, cli.Misused(fmt.Errorf("number %q: allowed are 0 to %d", args[1], uint64(request.MaxNumber)))
+		return "", 0, cli.Misused(fmt.Errorf("the number must be between 0 and %[2]d, got %[1]q",
+			args[1], uint64(request.MaxNumber)))
 	}
 	return args[0], number, nil
 }
@@ -64,7 +65,7 @@ func parseRequestID(args []string) (client string, number uint64, err error) {
 // receipt prints a receipt with the signatures of f+1 replicas or more.
 func (p *program) receipt(ctx context.Context, c *cluster, client string, number uint64) error {
 	if c.cfg == nil || !c.cfg.Keyed() {
-		return cli.Misused(errors.New("a receipt needs replicas with keys, and the configuration that names them (-c)"))
+		return cli.Misused(errors.New("a receipt needs replicas with keys, and the configuration file that lists them (-c)"))
 	}
 	s, err := c.session(client)
 	if err != nil {
@@ -81,7 +82,7 @@ func (p *program) receipt(ctx context.Context, c *cluster, client string, number
 		p.names.Notef(p.stderr, "%s is out of date, and may not verify this receipt; keep it with what \"%s\" prints",
 			p.options.config, p.line("member", "list", "--file"))
 	}
-	text, err := wire.Marshaler{}.Marshal(r)
+	text, err := pbftclient.MarshalReceipt(r)
 	if err != nil {
 		return err
 	}

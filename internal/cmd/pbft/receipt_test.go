@@ -24,7 +24,7 @@ func TestAReceiptProvesAnOperationOffline(t *testing.T) {
 		r.want(t, exitOK, "submit", "--client", "admin", "--number", "7", "put colour green")
 		text := r.want(t, exitOK, "receipt", "admin", "7")
 		r.wants(t, exitNotExecuted, "request 8 of client \"admin\" has not been executed yet", "receipt", "admin", "8")
-		r.wants(t, exitUsage, `number "x"`, "receipt", "admin", "x")
+		r.wants(t, exitUsage, `the number must be`, "receipt", "admin", "x")
 
 		r.StopReplica(3) // The remaining replicas can still sign.
 		r.want(t, exitOK, "receipt", "admin", "7")

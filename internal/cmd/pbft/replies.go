@@ -38,17 +38,17 @@ type verdict struct {
 func parseReply(body []byte) (*reply, error) {
 	r := new(reply)
 	if err := json.Unmarshal(body, r); err != nil {
-		return nil, fmt.Errorf("reply is not as it must be: %w", err)
+		return nil, fmt.Errorf("the reply is malformed: %w", err)
 	}
 	switch {
 	case r.Index == nil:
-		return nil, errors.New("reply lacks index, needs the replica's number")
+		return nil, errors.New("the reply lacks index, which must be the replica's index")
 	case r.View == nil:
-		return nil, errors.New("reply lacks view, needs the replica's view")
+		return nil, errors.New("the reply lacks view, which must be the replica's view")
 	case r.Proposal == nil || r.Proposal.Data == nil:
-		return nil, errors.New("reply lacks proposal or its data, needs the request as it was sent")
+		return nil, errors.New("the reply lacks proposal or its data, which must be the request as it was sent")
 	case len(r.Proposal.ID) != 2:
-		return nil, fmt.Errorf("proposal.id has %d numbers, needs two: [client, number]", len(r.Proposal.ID))
+		return nil, fmt.Errorf("proposal.id must have two numbers, [client, number], got %d", len(r.Proposal.ID))
 	}
 	return r, nil
 }
@@ -115,8 +115,8 @@ const (
 func (p *program) serveReplies(addr string, t *tally) (*http.Server, error) {
 	ln, err := p.listen("tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("port for replies: %w (is this client running already? its port stands under clients in "+
-			"the configuration)", err)
+		return nil, fmt.Errorf("cannot listen for replies: %w (is this client already running? Its port is set under "+
+			"clients in the configuration)", err)
 	}
 	s := &http.Server{
 		Handler: replyHandler(t), ReadHeaderTimeout: replyTimeout, ReadTimeout: replyTimeout,

@@ -18,15 +18,16 @@ func (p *program) signCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sign [OP]",
 		Short: "Sign one operation and print it as JSON, for POST /v1/submit",
-		Long: `sign signs the operation OP, or standard input as it is if OP is - or missing, and
-prints what any replica takes at POST /v1/submit:
+		Long: `sign signs the operation OP, and prints a body that any replica accepts at
+POST /v1/submit. If OP is - or missing, the operation is all of standard input.
 
   ` + p.names.Self + ` sign 'put colour green' |
       curl --cacert cluster.crt -d @- https://HOST:PORT/v1/submit
 
-Whoever has the line can have it executed, but once and as it is. With --number no
-replica is asked: the key may be on a machine without a network. curl believes the
-replica that answers; submit believes f+1.`,
+Anybody who has that line can have the operation executed, but only once and only
+unchanged. With --number, sign contacts no replica, so the key may be kept on a
+machine without a network. Note that curl trusts the one replica that answers,
+whereas submit waits for f+1.`,
 		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
 		PreRunE: o.check,
 		RunE:    p.withFile(func(ctx context.Context, c *cluster, args []string) error { return p.sign(ctx, c, &o, args) }),
@@ -47,17 +48,19 @@ type signedRequest struct {
 func (p *program) sign(ctx context.Context, c *cluster, o *submitOptions, args []string) error {
 	if c.key == nil {
 		return cli.Misused(errors.New("requests are not signed in this cluster: set client_auth: " +
-			"signature in its configuration, and name it by -c"))
+			"signature in its configuration, and specify that file with -c"))
 	}
 	op, err := p.operation(ctx, args)
 	if err != nil {
 		return err
 	}
-	if o.client, err = c.id(o.client); err != nil {
+	o.client, err = c.id(o.client)
+	if err != nil {
 		return err
 	}
 	if !o.numberGiven {
-		if o.number, err = c.freeNumber(ctx, o); err != nil {
+		o.number, err = c.freeNumber(ctx, o)
+		if err != nil {
 			return err
 		}
 		// The file derives the cluster's id from the addresses, which may have changed since the cluster was created, so ask
@@ -92,7 +95,7 @@ func (c *cluster) freeNumber(ctx context.Context, o *submitOptions) (uint64, err
 	defer cancel()
 	next, err := s.NextNumber(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("no free number for client %q, name one by --number: %w", o.client, err)
+		return 0, fmt.Errorf("cannot find a free number for client %q, so specify one with --number: %w", o.client, err)
 	}
 	return next, nil
 }

@@ -37,16 +37,16 @@ func (p *program) submitCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "submit [OP]",
 		Short: "Order one operation and print its result",
-		Long: `submit orders the operation OP, or standard input as it is (newlines included)
-if OP is - or missing, and prints the result that f+1 replicas agree on: the
-bytes themselves, and a newline behind them on a terminal.
+		Long: `submit orders the operation OP, and prints the result on which f+1 replicas agree.
+If OP is - or missing, the operation is all of standard input, including newlines.
+The result is printed byte for byte, and followed by a newline only on a terminal.
 
-Several programs may use one client ID at the same time. With --number, the same
-operation again gets the result of the first time, and is not executed twice.
+Several programs may use one client ID at the same time. With --number, repeating
+an operation returns its first result, and does not execute it twice.
 
-Exit codes: 0 executed, 3 refused, 4 outcome unknown, 5 expired: may have been
-executed, 6 number used by another request: not executed, 8 executed, but the
-result begins with ERROR; the others as "` + p.names.Self + ` --help" has them.`,
+Exit codes: 0 executed; 3 refused; 4 the outcome is unknown; 5 expired, and may
+have been executed; 6 not executed, because another request has used the number;
+8 executed, but the result begins with ERROR. "` + p.names.Self + ` --help" lists the others.`,
 		Args:    cli.Args(0, 1, "one operation, quoted if it has spaces"),
 		PreRunE: o.check,
 		RunE: p.withFile(func(ctx context.Context, c *cluster, args []string) error {
@@ -61,15 +61,18 @@ result begins with ERROR; the others as "` + p.names.Self + ` --help" has them.`
 	}
 	o.define(cmd.Flags())
 	o.json = cli.JSONFlag(cmd)
-	cmd.Flags().BoolVar(&o.read, "read", false, "OP changes nothing: answer it without ordering, if the replicas agree")
+	cmd.Flags().BoolVar(&o.read, "read", false, "treat OP as a read, which is answered without being ordered if the "+
+		"replicas agree")
 	return cmd
 }
 
 func (o *submitOptions) define(fs *pflag.FlagSet) {
 	fs.SortFlags = false
-	fs.StringVar(&o.client, "client", "", "client `ID` (default: the name of the key, or without one drawn at random)")
-	fs.Uint64Var(&o.number, "number", 0, "`NUMBER` of the request, used once by this client (default: a free one)")
-	fs.DurationVar(&o.timeout, "timeout", 10*time.Second, "how long to wait for the replicas, `DURATION`")
+	fs.StringVar(&o.client, "client", "", "the client `ID` (default: the name in the key file, or a random id if there "+
+		"is no key)")
+	fs.Uint64Var(&o.number, "number", 0, "the request's `NUMBER`, which this client may use only once (default: "+
+		"a free one)")
+	fs.DurationVar(&o.timeout, "timeout", 10*time.Second, "wait this `DURATION` for the replicas")
 }
 
 // check validates the flags without the cluster.
@@ -81,7 +84,7 @@ func (o *submitOptions) check(cmd *cobra.Command, _ []string) error {
 		}
 	}
 	if o.number > request.MaxNumber {
-		return cli.Misused(fmt.Errorf("--number: %d is too large, allowed are 0 to %d", o.number, uint64(request.MaxNumber)))
+		return cli.Misused(fmt.Errorf("--number must be between 0 and %[2]d, got %[1]d", o.number, uint64(request.MaxNumber)))
 	}
 	if o.read && o.numberGiven {
 		return cli.Misused(errors.New("--read orders nothing, so it takes no --number"))
@@ -91,7 +94,7 @@ func (o *submitOptions) check(cmd *cobra.Command, _ []string) error {
 
 func checkTimeout(d time.Duration) error {
 	if d <= 0 {
-		return cli.Misused(fmt.Errorf("--timeout is %v, allowed is more than 0", d))
+		return cli.Misused(fmt.Errorf("--timeout must be positive, got %v", d))
 	}
 	return nil
 }
@@ -112,7 +115,7 @@ func (p *program) submit(ctx context.Context, c *cluster, o *submitOptions, op [
 		return p.whatToDo(err, client, o.number)
 	}
 	if r.Gone {
-		return fmt.Errorf("request %d of client %q was executed as part of batch %d, but its result is not kept any more",
+		return fmt.Errorf("request %d of client %q was executed as part of batch %d, but its result is no longer kept",
 			r.Number, client, r.N)
 	}
 	if !*o.json {
@@ -183,10 +186,11 @@ func (p *program) whatToDo(err error, client string, number uint64) error {
 	case errors.As(err, &unknown):
 		return fmt.Errorf("%w\n\"%s\" asks what became of it", err, p.line("outcome", unknown.Client, unknown.Number))
 	case errors.Is(err, pbftclient.ErrExpired):
-		return fmt.Errorf("%w\n\"%s\" shows whether it was; if not, send it without --number, which takes a free one\n"+
-			"if the dump lacks batches, it may be in those, and sending it again can execute it twice", err, p.line("dump"))
+		return fmt.Errorf("%w\n\"%s\" shows whether it was executed; if not, send it without --number to use a free "+
+			"number\nif the dump lacks batches, it may be in those, and sending it again can execute it twice",
+			err, p.line("dump"))
 	case errors.Is(err, pbftclient.ErrNumberReused):
-		return fmt.Errorf("%w, and this one was not executed\n\"%s\" shows what that one gave",
+		return fmt.Errorf("%w, and this one was not executed\n\"%s\" shows the result of the other request",
 			err, p.line("outcome", client, number))
 	}
 	return err
@@ -214,7 +218,7 @@ func (p *program) operation(ctx context.Context, args []string) ([]byte, error) 
 	}
 	if len(op) > maxStdin {
 		return nil, coded{
-			fmt.Errorf("standard input has more than %d bytes, the most that is read as one operation", maxStdin), exitRefused,
+			fmt.Errorf("standard input has more than %d bytes, which is the limit for one operation", maxStdin), exitRefused,
 		}
 	}
 	return op, nil

@@ -52,8 +52,8 @@ type tokenJSON struct {
 
 func (p *program) token(ctx context.Context, c *cluster, replica string, valid time.Duration, asJSON bool) error {
 	if c.key == nil {
-		return cli.Misused(errors.New("this cluster needs no tokens, because its clients have no keys; if they do, " +
-			"name its configuration by -c"))
+		return cli.Misused(errors.New("this cluster needs no tokens, because its clients have no keys; if they do, specify " +
+			"its configuration with -c"))
 	}
 	if valid < time.Second || valid > identity.MaxTokenLife {
 		return cli.Misused(fmt.Errorf("--valid must be between 1s and 1h, got %v", valid))

@@ -18,24 +18,23 @@ import (
 	"github.com/pbft-go/pbft/internal/cmd/cli"
 	"github.com/pbft-go/pbft/internal/escape"
 	"github.com/pbft-go/pbft/server/backup"
-	"github.com/pbft-go/pbft/wire"
 )
 
 func (p *program) verifyCommand() *cobra.Command {
 	var asJSON *bool
 	cmd := &cobra.Command{
 		Use:   "verify FILE",
-		Short: "Check a receipt, without the cluster",
+		Short: "Check a receipt without contacting the cluster",
 		Long: `verify checks a receipt against the replicas' keys in the configuration, and prints
 what it proves. A valid receipt is signed by f+1 voters, so at least one signer is
-correct. The command connects to nobody. If FILE is -, it reads standard input. An
+correct. The command makes no connections. If FILE is -, it reads standard input. An
 operation or a result that is not one line of printable text is shown in base64.
 
 After a change of the cluster's members or keys, use a configuration from the time
 when the receipt was made: "` + p.names.Self + ` member list --file" prints the current one.
 
-Exit codes: 0 valid, 1 not valid, 2 FILE is no receipt, or the configuration has
-no keys.`,
+Exit codes: 0 the receipt is valid; 1 it is not; 2 FILE is not a receipt, or the
+configuration has no keys.`,
 		Args: cli.Args(1, 1, "one file"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			cfg, err := p.options.loadConfig()
@@ -51,7 +50,8 @@ no keys.`,
 				return cli.BadConfig(fmt.Errorf("%s: %w", args[0], err))
 			}
 			if !cfg.Keyed() {
-				return cli.BadConfig(errors.New("the configuration has no keys of replicas, by which receipts are verified"))
+				return cli.BadConfig(errors.New("the configuration does not list the replicas' keys, which are needed to verify " +
+					"a receipt"))
 			}
 			signers, err := pbftclient.VerifyReceipt(cfg, r)
 			if err != nil {
@@ -112,16 +112,6 @@ func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 	}
 }
 
-const (
-	// maxReceipt is the maximum size of a receipt file, in bytes. It exceeds the JSON encoding of the largest answer that
-	// a client accepts from a replica.
-	maxReceipt = 96 << 20
-
-	// maxCommas is the maximum number of commas in a receipt file, and is enough for the signatures of the largest
-	// cluster. It limits the number of JSON values, each of which takes far more memory than its text.
-	maxCommas = 8 * config.MaxNodes
-)
-
 func (p *program) readReceipt(name string) (*pbftv1.Receipt, error) {
 	in := p.stdin
 	if name != "-" {
@@ -132,18 +122,11 @@ func (p *program) readReceipt(name string) (*pbftv1.Receipt, error) {
 		defer func() { _ = f.Close() }()
 		in = f
 	}
-	text, err := io.ReadAll(io.LimitReader(in, maxReceipt+1))
+	text, err := io.ReadAll(io.LimitReader(in, pbftclient.MaxReceipt+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(text) > maxReceipt {
-		return nil, fmt.Errorf("more than %d bytes, which no receipt has", maxReceipt)
-	}
-	if n := bytes.Count(text, []byte(",")); n > maxCommas {
-		return nil, fmt.Errorf("it has about %d values, but a receipt has at most %d signatures", n, config.MaxNodes)
-	}
-	r := &pbftv1.Receipt{}
-	return r, wire.Marshaler{}.Unmarshal(text, r)
+	return pbftclient.ParseReceipt(text)
 }
 
 func describeReceipt(r *pbftv1.Receipt, signers []int) []byte {

@@ -60,10 +60,10 @@ func transferText(s, before *pbftv1.GetStatusResponse) string {
 		return ""
 	}
 	if x.GetPieces() == 0 {
-		return fmt.Sprintf("fetches the state at %d: compares it with its own", n)
+		return fmt.Sprintf("fetching the state at %d: comparing it with its own", n)
 	}
 	done, bytes, ms := x.GetPiecesDone(), x.GetBytes(), x.GetElapsedMs()
-	text := fmt.Sprintf("fetches the state at %d: %d %%, %s", n, 100*done/x.GetPieces(), megabytes(float64(bytes)))
+	text := fmt.Sprintf("fetching the state at %d: %d %%, %s", n, 100*done/x.GetPieces(), megabytes(float64(bytes)))
 	if old := before.GetStateTransfer(); before.GetInstalling() == n && old.GetElapsedMs() < ms &&
 		old.GetBytes() < bytes && old.GetPiecesDone() < done {
 		done, bytes, ms = done-old.GetPiecesDone(), bytes-old.GetBytes(), ms-old.GetElapsedMs()

@@ -24,13 +24,13 @@ func TestStatusTellsHowFarAReplicaThatFetchesAStateIs(t *testing.T) {
 	}{
 		{&pbftv1.GetStatusResponse{}, nil, ""},
 		{&pbftv1.GetStatusResponse{Installing: 128}, nil, ""}, // as an earlier release reports it
-		{said(128, 0, 0, 0, 100), nil, "fetches the state at 128: compares it with its own"},
-		{said(128, 400, 0, 2e6, 100), nil, "fetches the state at 128: 0 %, 2.0 MB"},
-		{said(128, 400, 100, 10e6, 4000), nil, "fetches the state at 128: 25 %, 10.0 MB at 2.5 MB/s, 12s left"},
+		{said(128, 0, 0, 0, 100), nil, "fetching the state at 128: comparing it with its own"},
+		{said(128, 400, 0, 2e6, 100), nil, "fetching the state at 128: 0 %, 2.0 MB"},
+		{said(128, 400, 100, 10e6, 4000), nil, "fetching the state at 128: 25 %, 10.0 MB at 2.5 MB/s, 12s left"},
 		{said(128, 400, 200, 22e6, 5000), said(128, 400, 100, 10e6, 4000),
-			"fetches the state at 128: 50 %, 22.0 MB at 12.0 MB/s, 2s left"},
+			"fetching the state at 128: 50 %, 22.0 MB at 12.0 MB/s, 2s left"},
 		{said(256, 400, 100, 10e6, 4000), said(128, 400, 50, 1e6, 3000),
-			"fetches the state at 256: 25 %, 10.0 MB at 2.5 MB/s, 12s left"},
+			"fetching the state at 256: 25 %, 10.0 MB at 2.5 MB/s, 12s left"},
 	} {
 		if got := transferText(tt.now, tt.before); got != tt.want {
 			t.Errorf("%v: %q, want %q", tt.now, got, tt.want)
@@ -39,7 +39,7 @@ func TestStatusTellsHowFarAReplicaThatFetchesAStateIs(t *testing.T) {
 	s := said(128, 400, 0, 2e6, 100)
 	s.StatusReason = "it is late"
 	whole := &pbftclient.Status{Replicas: []pbftclient.ReplicaStatus{{Claim: s}}}
-	if got := statusRemark(whole, nil, 0); got != "it is late; fetches the state at 128: 0 %, 2.0 MB" {
+	if got := statusRemark(whole, nil, 0); got != "it is late; fetching the state at 128: 0 %, 2.0 MB" {
 		t.Errorf("remark %q", got)
 	}
 }

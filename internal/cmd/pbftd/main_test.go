@@ -335,7 +335,7 @@ func TestWrongUseIsRefusedWithCode2(t *testing.T) {
 				`:3: unknown key "los"`},
 		{[]string{"config", bad}, "server: " + bad + ":2: loss% must be a number between 0 and 100, got 101"},
 		{[]string{"config", "absent.yaml"}, "server: cannot read the configuration: open absent.yaml: no such file"},
-		{[]string{"config", "a", "b"}, "server: config takes one file, not 2"},
+		{[]string{"config", "a", "b"}, "server: config takes one file, but got 2"},
 	} {
 		b := newTestbed(1, untilEnd)
 		if code := b.main(tt.args); code != exitUsage {
