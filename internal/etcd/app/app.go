@@ -43,7 +43,9 @@ type App struct {
 	written    int // the number of records that the batch has added
 	keepAlives int
 
-	// These fields are scratch space.
+	// These fields are scratch space, which saves allocations.
+	op      op.Op
+	reader  reader
 	changes []change
 	buf     []byte
 	key     recordKey
@@ -59,6 +61,7 @@ func New() statemachine.StateMachine {
 // Apply implements statemachine.StateMachine. It revokes the leases that have run out, executes the operations, and
 // then continues the sweep.
 func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	defer a.release()
 	a.work, a.written, a.keepAlives = 0, 0, 0
 	if a.meta.timeUS == 0 {
 		a.saveMeta(st) // Claim the room for this entry before the operations can use it up.
@@ -77,6 +80,9 @@ func (a *App) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 	a.past.add(b.N, a.snapshot(st))
 }
 
+// release drops the references to the last operation and the state, which an application must not retain.
+func (a *App) release() { a.op, a.reader = op.Op{}, reader{} }
+
 // execute runs one ordered operation. The result may refer to the state, so it is valid only until the next write.
 func (a *App) execute(data []byte, st statemachine.State) op.Result {
 	if len(data) == 0 {
@@ -86,7 +92,7 @@ func (a *App) execute(data []byte, st statemachine.State) op.Result {
 		return op.Result{Kind: kind, Error: op.ErrAgain, Revision: a.meta.revision}
 	}
 	a.work += visitCost + len(data)/bytesPerUnit
-	var o op.Op
+	o := &a.op
 	if err := o.Decode(data); err != op.OK {
 		a.work += min(len(data), op.MaxTxnEntries) // The decoder may have allocated this many requests.
 		return op.Result{Kind: op.KindOf(data), Error: err, Revision: a.meta.revision}
@@ -95,13 +101,13 @@ func (a *App) execute(data []byte, st statemachine.State) op.Result {
 	a.work += entries * (getCost + depth)
 	if o.ReadOnly() {
 		rd := a.newReader(st, a.snapshot(st))
-		result := rd.answer(&o)
+		result := rd.answer(o)
 		a.work += rd.work
 		return result
 	}
 	result := op.Result{Kind: o.Kind, Error: o.Validate()}
 	if result.Error == op.OK {
-		result.Error = a.update(&o, st, &result)
+		result.Error = a.update(o, st, &result)
 	}
 	result.Revision = a.meta.revision
 	if result.Error == op.ErrCompacted {
@@ -161,12 +167,13 @@ func (a *App) ReadAt(n uint64, data []byte, st statemachine.View, b []byte) (res
 }
 
 func (a *App) read(data []byte, st statemachine.View, at snapshot, b []byte) ([]byte, bool) {
-	var o op.Op
+	defer a.release()
+	o := &a.op
 	if o.Decode(data) != op.OK || !o.ReadOnly() {
 		return b, false
 	}
 	rd := a.newReader(st, at)
-	result := rd.answer(&o)
+	result := rd.answer(o)
 	if rd.unknown {
 		return b, false
 	}

@@ -47,8 +47,10 @@ type reader struct {
 	unknown bool
 }
 
-func (a *App) newReader(st statemachine.View, at snapshot) reader {
-	return reader{app: a, st: st, at: at, left: pageAllowance}
+// newReader returns a reader that is valid until the next call.
+func (a *App) newReader(st statemachine.View, at snapshot) *reader {
+	a.reader = reader{app: a, st: st, at: at, left: pageAllowance}
+	return &a.reader
 }
 
 // answer executes an operation that only reads.

@@ -25,7 +25,7 @@ func (s space) exhausted(size int) bool { return s.used+size > s.limit-timerSize
 func (a *App) write(q *op.Request, st statemachine.State, response *op.Response) op.Error {
 	r := a.newReader(st, a.snapshot(st))
 	r.left, r.writes = writeAllowance, true
-	p := plan{reader: &r, changes: a.changes[:0]}
+	p := plan{reader: r, changes: a.changes[:0]}
 	before := op.After(a.meta.revision)
 	err := p.prepare(q, response)
 	if err == op.OK {
