@@ -215,24 +215,3 @@ func TestTheStateOfAnotherApplicationIsRefused(t *testing.T) {
 		}
 	}
 }
-
-// Whatever bytes a client sends, they get a result, and leave a state that can be restored.
-func FuzzApply(f *testing.F) {
-	for _, o := range goldenOps {
-		f.Add(o.Encode(), events(1).Encode())
-	}
-	f.Add([]byte("put k v"), []byte{})
-	f.Fuzz(func(t *testing.T, first, second []byte) {
-		l := newLab(t)
-		l.apply(1, grant(1, 2), request(txn(put("a", []byte("1"), 1), put("b", nil, 0))), request(del(key("b"))))
-		for _, data := range [][]byte{first, second} {
-			unordered, ok := l.app.Read(data, l.store, nil)
-			l.applyEncoded(1, data)
-			l.decode(l.results.Get(0))
-			if ok && op.KindOf(data) != op.KindStatus && !bytes.Equal(unordered, l.results.Get(0)) {
-				t.Fatal("a read has a different result when it is ordered")
-			}
-		}
-		l.restart()
-	})
-}

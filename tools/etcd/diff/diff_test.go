@@ -1,0 +1,73 @@
+//go:build linux
+
+package diff
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os/exec"
+	"slices"
+	"testing"
+
+	"github.com/pbft-go/pbft/internal/testport"
+	"github.com/pbft-go/pbft/tools/etcd/internal/cluster"
+)
+
+var (
+	firstSeed = flag.Uint64("seed", 1, "the first seed; 0 draws a new one")
+	seeds     = flag.Uint64("seeds", 1, "the number of consecutive seeds")
+	ops       = flag.Int("ops", 1500, "the number of random requests per seed")
+	outcomes  = flag.Bool("outcomes", false, "with -v, print how often each kind of call had each outcome")
+)
+
+func TestMain(m *testing.M) { cluster.Main(m) }
+
+// startEtcd starts a new etcd of one node, and returns its endpoint.
+func startEtcd(t *testing.T) string {
+	client, peer := testport.Addr(testport.Reserve(t)), "http://"+testport.Addr(testport.Reserve(t))
+	cluster.Background(t, exec.Command(cluster.Program(t, "etcd"),
+		"--data-dir", t.TempDir(), "--unsafe-no-fsync", "--log-level", "error",
+		"--listen-client-urls", "http://"+client, "--advertise-client-urls", "http://"+client,
+		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer))
+	return client
+}
+
+func TestTheProxyBehavesLikeEtcd(t *testing.T) {
+	first := *firstSeed
+	if first == 0 {
+		first = 1 + rand.Uint64N(1e9)
+	}
+	for seed := first; seed < first+*seeds; seed++ {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			reference := startEtcd(t)
+			c := cluster.Start(t, cluster.Options{})
+			s := newSession(seed, connect(t, reference), connect(t, c.StartProxy().Addr))
+			// The replicas rebuild their indexes when they restart, which must make no difference either.
+			restart := func(*session) {
+				for i := range cluster.Replicas {
+					c.Replica(i).Kill()
+					c.StartReplica(i)
+					c.AwaitHealthy()
+				}
+			}
+			half := func(s *session) { s.random(*ops / 2) }
+			parts := []func(*session){half, restart, half, (*session).streams, (*session).many}
+			if seed == first { // These parts draw nothing, so one seed is enough.
+				parts = append(parts, (*session).large, (*session).fresh, (*session).locks, (*session).expiry)
+			}
+			for _, part := range parts {
+				if found := s.run(part); found != "" {
+					t.Fatalf("%s\nto repeat this: go -C tools/etcd test ./diff -run Proxy -seed %d -ops %d", found, seed, *ops)
+				}
+			}
+			t.Logf("no difference in %d calls and %d events", s.step, s.seen["events"])
+			if *outcomes {
+				for _, kind := range slices.Sorted(maps.Keys(s.seen)) {
+					t.Logf("%6d %s", s.seen[kind], kind)
+				}
+			}
+		})
+	}
+}
