@@ -1,10 +1,18 @@
 package pbft
 
 import (
+	"os"
 	"testing"
 
 	"github.com/spf13/pflag"
 )
+
+// The tests of this package must never use the files of a cluster that the developer's shell points to.
+func init() {
+	for _, name := range []string{"PBFT_CONFIG", "PBFT_KEY"} {
+		_ = os.Unsetenv(name) // It cannot fail for these names.
+	}
+}
 
 func TestTheEnvironmentSuppliesFlagsThatAreNotGiven(t *testing.T) {
 	t.Setenv("PBFT_CONFIG", "/etc/pbft/pbft.yaml")

@@ -11,6 +11,13 @@ import (
 	"github.com/pbft-go/pbft/server/replica"
 )
 
+// The tests of this package must never use the files of a cluster that the developer's shell points to.
+func init() {
+	for _, name := range []string{"PBFT_CONFIG", "PBFT_KEY", "PBFT_INDEX", "PBFT_DATA_DIR", "PBFT_LISTEN"} {
+		_ = os.Unsetenv(name) // It cannot fail for these names.
+	}
+}
+
 // enterHost changes to a new directory with the configuration of a cluster with keys, and with the given key files.
 // keys maps each file's name to the file of the cluster that it is copied from, or to "" for an unknown key.
 func enterHost(t *testing.T, keys map[string]string) {
