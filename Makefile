@@ -6,10 +6,10 @@ FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
 .PHONY: help build release test long race lint generate breaking vuln fuzz sim mutations faults
-.PHONY: browser pictures platforms lifecycle wan examples compare ci run
+.PHONY: browser pictures platforms lifecycle wan examples etcd-diff compare ci run
 
 help: ## list these targets
-	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
+	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
 
 build: ## compile everything
 	go build ./...
@@ -71,6 +71,9 @@ pictures: ## draw the screenshot and the diagrams in docs again, from a running 
 
 examples: ## run the clients in Python and Node.js against a cluster with keys (needs python3 and npm)
 	bash examples/run
+
+etcd-diff: ## compare the answers of etcd's API with those of etcd, for SEEDS=10 new seeds (needs Linux)
+	go -C tools/etcd test -count=1 -v -timeout 0 ./diff -run Proxy -seed 0 -seeds $(or $(SEEDS),10) -ops 4000
 
 compare: ## run the same loads against this service and etcd, both with keys and TLS (needs Linux)
 	go -C tools/compare run .
