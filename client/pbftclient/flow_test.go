@@ -434,10 +434,10 @@ func TestNothingIsSentWithoutMoreThanFReplicas(t *testing.T) {
 
 func TestOptionsThatCannotWorkAreRefused(t *testing.T) {
 	for want, o := range map[string]pbftclient.Options{
-		"got 0 replicas, but a cluster must have 1, or between 4 and 64":      {},
-		"got 3 replicas, but a cluster must have 1, or between 4 and 64":      {Replicas: []string{"a:1", "b:1", "c:1"}},
-		"replicas 1 and 3 have the same address b:1": {Replicas: []string{"a:1", "b:1", "c:1", "b:1"}},
-		"client id of 65 bytes, allowed are 1 to 64": {Replicas: []string{"a:1"}, ClientID: strings.Repeat("x", 65)},
+		"got 0 replicas, but a cluster must have 1, or between 4 and 64": {},
+		"got 3 replicas, but a cluster must have 1, or between 4 and 64": {Replicas: []string{"a:1", "b:1", "c:1"}},
+		"replicas 1 and 3 have the same address b:1":                     {Replicas: []string{"a:1", "b:1", "c:1", "b:1"}},
+		"the client id is 65 bytes long":                                 {Replicas: []string{"a:1"}, ClientID: strings.Repeat("x", 65)},
 	} {
 		if _, err := pbftclient.New(o); err == nil || err.Error() != "pbftclient: "+want {
 			t.Errorf("error %v, want %s", err, want)

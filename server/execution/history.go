@@ -232,7 +232,7 @@ func (e *Engine) Log(from uint64, limit int) (out []LogEntry) {
 			break
 		}
 		out = append(out, *x)
-		out[len(out)-1].Requests = x.decode()
+		out[len(out)-1].Requests, out[len(out)-1].outputs = x.decode(), nil // Only Page returns the outputs.
 	}
 	return out
 }

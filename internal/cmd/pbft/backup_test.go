@@ -147,7 +147,7 @@ func TestAReplicaThatLiesInABackupIsNoticed(t *testing.T) {
 			{"a byte", func(b []byte) []byte { b[len(b)/2] ^= 1; return b }, ": at byte "},
 			{"a value", rewrite, "the keys and values hash to "},
 			{"half of it", func(b []byte) []byte { return b[:len(b)/2] }, "it is cut short here"},
-			{"nothing", func([]byte) []byte { return nil }, "it is no backup"},
+			{"nothing", func([]byte) []byte { return nil }, "it is not a backup"},
 		} {
 			liar := &forger{real: pbftv1.NewBackupServiceClient(r.Conn(0)), forge: test.forge}
 			addr := serve(t, func(s *grpc.Server) { pbftv1.RegisterBackupServiceServer(s, liar) })

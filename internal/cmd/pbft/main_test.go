@@ -104,7 +104,7 @@ func TestWrongCommandLinesSayWhatIsAllowed(t *testing.T) {
 		{"submit a b", "submit takes one operation, quoted if it has spaces, but got 2 arguments"},
 		{"submit --timeout 0 x", "--timeout must be positive, got 0s"},
 		{"submit --number 9007199254740992 x", "--number must be between 0 and 9007199254740991, got 9007199254740992"},
-		{"submit --client " + strings.Repeat("x", 65) + " x", "--client: client id of 65 bytes, allowed are 1 to 64"},
+		{"submit --client " + strings.Repeat("x", 65) + " x", "--client: the client id is 65 bytes long"},
 		{"submit --replicas a:1,b:1,c:1 x", "either 1 address or between 4 and 64, got 3"},
 		{"submit --replicas a:1,b:1,c:1,d x", `address 3 must be HOST:PORT with a port between 1 and 65535, got "d"`},
 		{"submit --replicas a:1,b:1,c:1,d:70000 x", `between 1 and 65535, got "d:70000"`},

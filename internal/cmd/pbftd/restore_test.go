@@ -151,7 +151,7 @@ func TestRestoreRefusesWhatItCannotProve(t *testing.T) {
 		}{
 			{[]string{file, next}, exitUsage, "restore needs --from"},
 			{[]string{file, "--from", from}, exitUsage, "either a directory for the new cluster, or -c and -i"},
-			{[]string{file, next, "--from", other}, exitFailed, "the configuration is that of cluster abab"},
+			{[]string{file, next, "--from", other}, exitFailed, "the configuration is for cluster abab"},
 			{[]string{write("cut.pbft", whole[:1000]), next, "--from", from}, exitFailed,
 				"cut.pbft: at byte 1000: it is cut short here; use another copy of it, or another backup"},
 			{[]string{write("changed.pbft", changed), next, "--from", from}, exitFailed,

@@ -51,6 +51,8 @@ const (
 	relayFile      = "server/consensus/relay.go"
 	flightFile     = "server/consensus/flight.go"
 	statusFile     = "server/consensus/status.go"
+	wakeFile       = "server/consensus/wake.go"
+	timersFile     = "server/execution/timers.go"
 	bodiesFile     = "server/consensus/bodies.go"
 	readsFile      = "server/sim/reads.go"
 )
@@ -67,7 +69,7 @@ var mutations = []mutation{
 	}},
 	{id: "m8", what: "a second digest accepted at one number in one view", patches: []patch{
 		{acceptFile, "		if s.digest != b.Digest {\n			return Equivocation // rule 4\n		}\n		return StaleVote\n", "		if s.digest == b.Digest {\n			return StaleVote\n		}\n"},
-		{acceptFile, "	assertf(!s.accepted, \"second acceptance at %d in view %d\", n, r.view)\n", ""},
+		{acceptFile, "	assertf(!s.accepted, \"a second batch was accepted at sequence number %d in view %d\", n, r.view)\n", ""},
 		{acceptFile, "	s.freshSize = len(b.Body)\n", "	r.freshBytes -= s.freshSize\n	s.prepared, s.prepareOK, s.commitOK = false, false, false\n	s.freshSize = len(b.Body)\n"},
 	}},
 	{id: "m9", what: "a prepare is sent before its record is durable", patches: []patch{
@@ -137,7 +139,7 @@ var mutations = []mutation{
 	{id: "m30", what: "a fresh batch accepted at a number that the new view decided", patches: []patch{
 		{acceptFile, "	case n <= r.maxS:\n		return BelowTop // rule 3\n", ""},
 		{acceptFile, "	if s.accepted {\n		if s.digest != b.Digest {", "	if s.accepted && s.body(s.digest) != nil {\n		if s.digest != b.Digest {"},
-		{acceptFile, "	assertf(!s.accepted, \"second acceptance at %d in view %d\", n, r.view)\n", ""},
+		{acceptFile, "	assertf(!s.accepted, \"a second batch was accepted at sequence number %d in view %d\", n, r.view)\n", ""},
 	}},
 	{id: "m34", what: "executed requests are executed again", patches: []patch{
 		{windowFile, "	case c.executed(x):\n		*r = c.outcome(x, session)\n		return false\n", ""},
@@ -309,5 +311,26 @@ var mutations = []mutation{
 	}},
 	{id: "m74", what: "a replica votes for a checkpoint before a fetched state is on its disk", patches: []patch{
 		{transferFile, "	x.Engine.RequireSave(c.N())\n", ""},
+	}},
+	{id: "m200", what: "a timer fires early", scenario: "TestTimersFirePromptlyInAnIdleCluster", patches: []patch{
+		{timersFile, "TakeTimers(timeUS, ", "TakeTimers(timeUS+1_000_000, "},
+	}},
+	{id: "m201", what: "a timer that has fired stays in the state", scenario: "TestTimersFirePromptlyInAnIdleCluster", patches: []patch{
+		{"server/execution/merkle/timers.go", "	return due\n", "	for _, t := range due {\n		_ = s.SetTimer(t.Key, timeUS+1_000_000)\n	}\n	return due\n"},
+	}},
+	{id: "m202", what: "the primary waits for the backups to ask about a timer", scenario: "TestTimersFirePromptlyInAnIdleCluster", patches: []patch{
+		{wakeFile, "return r.wake.atUS != 0 && ", "return false && "},
+	}},
+	{id: "m203", what: "backups do not wait for an overdue timer", scenario: "TestAPrimaryThatIgnoresTimersIsReplaced", patches: []patch{
+		{wakeFile, "overdue := w.atUS != 0 && ", "overdue := false && "},
+	}},
+	{id: "m204", what: "a timer is overdue without regard to max_drift", scenario: "TestTimersDoNotDeposeAPrimaryWhoseClockIsBehind", patches: []patch{
+		{wakeFile, "r.wallUS-r.c.MaxDriftUS >= w.atUS", "r.wallUS >= w.atUS"},
+	}},
+	{id: "m205", what: "a backlog of timers counts against the primary", scenario: "TestABacklogOfTimersAfterAnOutageDeposesNobody", patches: []patch{
+		{wakeFile, "	if fired {", "	if false {"},
+	}},
+	{id: "m206", what: "the timers in a fetched state never fire", scenario: "TestTimersFireAfterAStateTransfer", patches: []patch{
+		{"server/execution/merkle/fill.go", "			s.indexTimer(i, key)\n", ""},
 	}},
 }
