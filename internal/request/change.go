@@ -72,9 +72,11 @@ func ParseConfigOp(op []byte) (x ConfigOp, err error) {
 		return x, fmt.Errorf("change of the configuration: %w", err)
 	}
 	if n := len(x.Change.Settings); n == 0 || n > MaxSettings {
-		return x, fmt.Errorf("change of the configuration: settings of %d bytes, allowed are 1 to %d", n, MaxSettings)
+		return x, fmt.Errorf("change of the configuration: the settings are %d bytes long, but must have between 1 and %d "+
+			"bytes", n, MaxSettings)
 	}
-	if x.Versioned = op[0] == opVersionedChange; x.Versioned && !namesVersion(x.Change.Settings) {
+	x.Versioned = op[0] == opVersionedChange
+	if x.Versioned && !namesVersion(x.Change.Settings) {
 		return x, fmt.Errorf("change of the configuration: operation %d requires settings with a rules_version",
 			opVersionedChange)
 	}

@@ -18,9 +18,9 @@ func TestAnOperationOfAnAdministratorIsAGrantOrAChange(t *testing.T) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	for want, op := range map[string][]byte{
-		"settings of 0 bytes":     (&Change{}).AppendOp(nil),
-		"settings of 32769 bytes": (&Change{Settings: make([]byte, MaxSettings+1)}).AppendOp(nil),
-		"change of the":           change.AppendOp(nil)[:20],
+		"settings are 0 bytes":     (&Change{}).AppendOp(nil),
+		"settings are 32769 bytes": (&Change{Settings: make([]byte, MaxSettings+1)}).AppendOp(nil),
+		"change of the":            change.AppendOp(nil)[:20],
 	} {
 		if _, err := ParseConfigOp(op); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)

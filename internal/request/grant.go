@@ -49,7 +49,7 @@ func ParseRights(list string) (r Rights, err error) {
 			}
 		}
 		if !found {
-			return 0, fmt.Errorf("right %q is unknown, allowed are %s", name, strings.Join(rightNames, ", "))
+			return 0, fmt.Errorf("unknown right %q: the rights are %s", name, strings.Join(rightNames, ", "))
 		}
 	}
 	return r, nil
@@ -120,20 +120,22 @@ func ParseGrant(op []byte) (g Grant, err error) {
 	}
 	switch {
 	case kind != opGrant && kind != opRevoke:
-		return g, fmt.Errorf("grant: operation %d is unknown, allowed are %d and %d", kind, opGrant, opRevoke)
+		return g, fmt.Errorf("grant: unknown operation %d: it must be %d or %d", kind, opGrant, opRevoke)
 	case CheckClient(g.Name) != nil:
 		return g, fmt.Errorf("grant: %w", CheckClient(g.Name))
 	case strings.Contains(g.Name, "/"):
-		return g, fmt.Errorf("grant: name %q has a slash: it may use every client id that begins with its name and a slash",
+		return g, fmt.Errorf("grant: the name %q must not contain a slash; a name already covers every client id that "+
+			"consists of it, a slash and a suffix",
 			g.Name)
 	case g.Name == AdminClient || g.Name == MemberClient:
-		return g, fmt.Errorf("grant: name %q is the cluster's own, choose another one", g.Name)
+		return g, fmt.Errorf("grant: the name %q is reserved for the cluster itself: choose another one", g.Name)
 	case kind == opRevoke:
 		return g, nil
 	case g.Rights == 0 || g.Rights&^allRights != 0:
-		return g, fmt.Errorf("grant to %q: rights are %d, allowed are %s and sums of them", g.Name, g.Rights, allRights)
+		return g, fmt.Errorf("grant to %q: the rights %d are not a combination of %s", g.Name, g.Rights, allRights)
 	case g.IDs < 1 || g.IDs > MaxIDs:
-		return g, fmt.Errorf("grant to %q: %d client ids, allowed are 1 to %d", g.Name, g.IDs, MaxIDs)
+		return g, fmt.Errorf("grant to %q: cannot grant %d client ids: the number must be between 1 and %d",
+			g.Name, g.IDs, MaxIDs)
 	}
 	if err := crypto.CheckPublicKey(g.Key[:]); err != nil {
 		return g, fmt.Errorf("grant to %q: the key is %w", g.Name, err)
@@ -149,7 +151,7 @@ func (g *Grant) Append(b []byte) []byte {
 	return crypto.AppendU32(append(append(b, g.Key[:]...), byte(g.Rights)), g.IDs)
 }
 
-var errGrant = errors.New("grant: not one that was granted")
+var errGrant = errors.New("grant: the stored grant is malformed")
 
 // ReadGrant decodes the output of Grant.Append. It also validates the grant, because the state may come from a faulty
 // replica.

@@ -32,11 +32,11 @@ func TestGrantsThatWouldMeanNothingAreRefused(t *testing.T) {
 		want   string
 	}{
 		{func(g *Grant) { g.Name = "" }, "0 bytes"},
-		{func(g *Grant) { g.Name = "alice/1" }, "has a slash"},
-		{func(g *Grant) { g.Name = "admin" }, "the cluster's own"},
-		{func(g *Grant) { g.Name = "member" }, "the cluster's own"},
-		{func(g *Grant) { g.Rights = 8 }, "rights are 8, allowed are submit,read,admin"},
-		{func(g *Grant) { g.IDs = 0 }, "0 client ids, allowed are 1 to 65536"},
+		{func(g *Grant) { g.Name = "alice/1" }, "must not contain a slash"},
+		{func(g *Grant) { g.Name = "admin" }, "reserved for the cluster"},
+		{func(g *Grant) { g.Name = "member" }, "reserved for the cluster"},
+		{func(g *Grant) { g.Rights = 8 }, "rights 8 are not a combination of submit,read,admin"},
+		{func(g *Grant) { g.IDs = 0 }, "0 client ids: the number must be between 1 and 65536"},
 		{func(g *Grant) { g.IDs = MaxIDs + 1 }, "65537 client ids"},
 		{func(g *Grant) { g.Key = [32]byte{1} }, "small order"},
 		{func(g *Grant) { g.Key = [32]byte{2} }, "not on the curve"},
@@ -62,7 +62,7 @@ func TestRightsAreWrittenAsTheyAreRead(t *testing.T) {
 		}
 	}
 	if _, err := ParseRights("submit,write"); err == nil ||
-		!strings.Contains(err.Error(), `"write" is unknown, allowed are submit, read, admin`) {
+		!strings.Contains(err.Error(), `unknown right "write": the rights are submit, read, admin`) {
 		t.Error(err)
 	}
 }

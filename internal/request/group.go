@@ -109,7 +109,8 @@ func ParseGroup(b []byte) (GroupView, error) {
 		return g, err
 	}
 	if count < 1 || count > MaxGroup {
-		return g, fmt.Errorf("group of client %q: %d requests, allowed are 1 to %d", g.Client, count, MaxGroup)
+		return g, fmt.Errorf("the group of client %q has %d requests, but must have between 1 and %d",
+			g.Client, count, MaxGroup)
 	}
 	g.Count = int(count)
 	g.requests = b[len(b)-r.Len():]
@@ -124,11 +125,11 @@ func ParseGroup(b []byte) (GroupView, error) {
 		return g, fmt.Errorf("group of client %q: %w", g.Client, err)
 	}
 	if n := len(g.Signature); n != 0 && n != crypto.SignatureSize && n != GroupSignatureSize {
-		return g, fmt.Errorf("group of client %q: signature of %d bytes, allowed are 0, %d and %d",
+		return g, fmt.Errorf("the group of client %q has a signature of %d bytes, but the size must be 0, %d or %d",
 			g.Client, n, crypto.SignatureSize, GroupSignatureSize)
 	}
 	if g.Count > 1 && len(b) > MaxGroupBytes {
-		return g, fmt.Errorf("group of client %q: %d bytes in %d requests, allowed are %d",
+		return g, fmt.Errorf("the group of client %q has %d bytes in %d requests, which exceeds the limit of %d bytes",
 			g.Client, len(b), count, MaxGroupBytes)
 	}
 	return g, nil
@@ -147,16 +148,18 @@ func checkRequests(b, client []byte, count int) (rest []byte, err error) {
 		number, kind := binary.BigEndian.Uint64(b), Kind(b[8])
 		switch {
 		case number > MaxNumber:
-			return nil, fmt.Errorf("group of client %q: number %d, the largest allowed is %d", client, number, uint64(MaxNumber))
+			return nil, fmt.Errorf("the group of client %q has request number %d, but the largest allowed is %d",
+				client, number, uint64(MaxNumber))
 		case i > 0 && number <= last:
-			return nil, fmt.Errorf("group of client %q: number %d behind %d, numbers must increase", client, number, last)
+			return nil, fmt.Errorf("the group of client %q has request number %d after %d, but the numbers must increase",
+				client, number, last)
 		case kind < KindOperation || kind > KindRejoin:
 			return nil, fmt.Errorf("group of client %q: request %d has unknown kind %d", client, number, kind)
 		case len(url) > MaxReplyURL:
-			return nil, fmt.Errorf("group of client %q: reply_url of %d bytes, the most allowed is %d",
+			return nil, fmt.Errorf("the group of client %q has a reply_url of %d bytes, which exceeds the limit of %d",
 				client, len(url), MaxReplyURL)
 		case len(url) > 0 && !utf8.Valid(url):
-			return nil, fmt.Errorf("group of client %q: reply_url of request %d is no valid UTF-8", client, number)
+			return nil, fmt.Errorf("group of client %q: the reply_url of request %d is not valid UTF-8", client, number)
 		}
 		last, b = number, next
 	}
@@ -177,10 +180,10 @@ func cutBytes(b []byte, at int) (v, rest []byte, ok bool) {
 // CheckClient validates a client id.
 func CheckClient(id string) error {
 	if id == "" || len(id) > MaxClientName {
-		return fmt.Errorf("client id of %d bytes, allowed are 1 to %d", len(id), MaxClientName)
+		return fmt.Errorf("the client id is %d bytes long, but must have between 1 and %d bytes", len(id), MaxClientName)
 	}
 	if !utf8.ValidString(id) {
-		return fmt.Errorf("client id %q is no valid UTF-8", id)
+		return fmt.Errorf("client id %q is not valid UTF-8", id)
 	}
 	return nil
 }

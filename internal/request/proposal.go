@@ -22,7 +22,7 @@ func (id ProposalID) String() string { return hex.EncodeToString(id[:]) }
 func ParseProposalID(text string) (id ProposalID, err error) {
 	b, err := hex.DecodeString(strings.TrimSpace(text))
 	if err != nil || len(b) != len(id) {
-		return id, fmt.Errorf("the id of a proposal must be all of its %d hexadecimal digits, got %q", 2*len(id), text)
+		return id, fmt.Errorf("the id of a proposal must be given in full, as %d hexadecimal digits, got %q", 2*len(id), text)
 	}
 	return ProposalID(b), nil
 }

@@ -54,7 +54,7 @@ func (r *Receipt) Verify(
 	var errs []error
 	for _, s := range list {
 		if s.Replica < 0 || s.Replica >= len(keys) || keys[s.Replica] == nil {
-			errs = append(errs, fmt.Errorf("replica %d is none of the configuration", s.Replica))
+			errs = append(errs, fmt.Errorf("replica %d is not in the configuration", s.Replica))
 		} else if err := crypto.Verify(keys[s.Replica], c, crypto.TagReply, signed, s.Signature); err != nil {
 			errs = append(errs, fmt.Errorf("replica %d: the %w", s.Replica, err))
 		} else {
@@ -63,7 +63,7 @@ func (r *Receipt) Verify(
 	}
 	signers = slices.Collect(valid.All())
 	if all := KeyHolders(keys); !all.Vouch(valid) {
-		errs = append(errs, fmt.Errorf("%d valid signatures of different replicas, %d are needed",
+		errs = append(errs, fmt.Errorf("there are valid signatures from %d different replicas, but %d are needed",
 			len(signers), all.Witnesses()))
 		return signers, errors.Join(errs...)
 	}

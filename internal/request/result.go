@@ -81,7 +81,8 @@ func (b *BlockHasher) Reset(c crypto.ClusterID) {
 // Add adds the next outcome.
 func (b *BlockHasher) Add(session uint64, r *Result) {
 	if r.Tombstone || len(r.Value) < directValue {
-		if b.small = AppendResult(b.small, session, r); len(b.small) >= 64*directValue {
+		b.small = AppendResult(b.small, session, r)
+		if len(b.small) >= 64*directValue {
 			b.flush()
 		}
 		return

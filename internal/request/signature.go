@@ -50,8 +50,9 @@ func VerifyGroups(c crypto.ClusterID, groups []GroupView) error {
 	}
 	g := &groups[invalid]
 	if g.Signer() == nil {
-		return fmt.Errorf("group of client %q: signature of %d bytes, need %d",
+		return fmt.Errorf("the group of client %q has a signature of %d bytes instead of %d",
 			g.Client, len(g.Signature), GroupSignatureSize)
 	}
-	return fmt.Errorf("group of client %q, numbers from %d: its signature does not verify", g.Client, g.FirstNumber())
+	return fmt.Errorf("the group of client %q that starts at number %d has a signature that does not verify",
+		g.Client, g.FirstNumber())
 }

@@ -14,7 +14,8 @@ var hostName = regexp.MustCompile(`^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?(\.|$)
 func host(to *string) func(text string) error {
 	return func(text string) error {
 		if ip, ok := parseIP(strings.Trim(text, "[]")); ok {
-			if ip = ip.Unmap(); ip.IsUnspecified() {
+			ip = ip.Unmap()
+			if ip.IsUnspecified() {
 				return anyHost.Err(ip.String())
 			}
 			*to = ip.String()

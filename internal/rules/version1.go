@@ -110,7 +110,8 @@ func (r *strictReader) nodes(nodes []Node) {
 	}
 	for i := range nodes {
 		n := &nodes[i]
-		if n.Removed = keyed && !r.has(nodeName(i, "key")); n.Removed {
+		n.Removed = keyed && !r.has(nodeName(i, "key"))
+		if n.Removed {
 			continue
 		}
 		if keyed {

@@ -70,7 +70,7 @@ func fileIn(t testing.TB, c *config.Config, signers []crypto.Signer, epoch *mess
 	for e.HasWork() {
 		e.Advance()
 	}
-	r := e.Read(1)
+	r := e.OpenSnapshot(1)
 	h := &Header{Cluster: c.ClusterID, Agreed: c.Agreed(), State: *r.State(), Epoch: epoch}
 	if epoch != nil {
 		h.State.Epoch, h.State.ConfigDigest = epoch.Number, epoch.ConfigDigest(c.ClusterID, c.Digest())
@@ -179,13 +179,14 @@ func TestAShortFileIsNoticed(t *testing.T) {
 	for _, i := range places(b) {
 		want := fmt.Sprintf("at byte %d: it is cut short here", i)
 		if i < startSize {
-			want = "it is no backup"
+			want = "it is not a backup"
 		}
 		if _, err := read(b[:i], c); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%d of %d bytes: %v, want %q", i, len(b), err, want)
 		}
 	}
-	if _, err := read(append(b, 0), c); err == nil || !strings.Contains(err.Error(), "there is more after the end") {
+	if _, err := read(append(b, 0), c); err == nil || !strings.Contains(err.Error(), "there is data after the final "+
+		"record") {
 		t.Errorf("one byte more: %v", err)
 	}
 }
@@ -238,36 +239,36 @@ func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 		"a client": {"clients hash to", func(_ *Header, l []execution.Piece) []execution.Piece {
 			return append(l[:4], l[5])
 		}},
-		"an order": {"not in order", func(_ *Header, l []execution.Piece) []execution.Piece {
+		"an order": {"out of order", func(_ *Header, l []execution.Piece) []execution.Piece {
 			l[0], l[1] = l[1], l[0]
 			return l
 		}},
-		"twice": {"not in order", func(_ *Header, l []execution.Piece) []execution.Piece { l[1] = l[0]; return l }},
+		"twice": {"out of order", func(_ *Header, l []execution.Piece) []execution.Piece { l[1] = l[0]; return l }},
 		"history": {"the history's frontier is missing", func(_ *Header, l []execution.Piece) []execution.Piece {
 			return l[:5]
 		}},
-		"a number": {"it has no signatures of its state", func(h *Header, l []execution.Piece) []execution.Piece {
+		"a number": {"no replica has signed its state", func(h *Header, l []execution.Piece) []execution.Piece {
 			h.State.N++
 			return l
 		}},
-		"a root": {"it has no signatures of its state", func(h *Header, l []execution.Piece) []execution.Piece {
+		"a root": {"no replica has signed its state", func(h *Header, l []execution.Piece) []execution.Piece {
 			h.State.AppRoot[0]++
 			return l
 		}},
-		"a setting": {"its settings are not those of its state", func(h *Header, l []execution.Piece) []execution.Piece {
+		"a setting": {"its settings do not match its state", func(h *Header, l []execution.Piece) []execution.Piece {
 			h.Agreed[0].Name = "x"
 			h.Agreed = append(h.Agreed, config.Value{Name: "replicas", Value: "4"})
 			return l
 		}},
-		"two signatures": {"2 votes, need 3", func(h *Header, l []execution.Piece) []execution.Piece {
+		"two signatures": {"2 votes, but needs between 3", func(h *Header, l []execution.Piece) []execution.Piece {
 			h.Certificate.Votes = h.Certificate.Votes[:2]
 			return l
 		}},
-		"no signature": {"it has no signatures of its state", func(h *Header, l []execution.Piece) []execution.Piece {
+		"no signature": {"no replica has signed its state", func(h *Header, l []execution.Piece) []execution.Piece {
 			h.Certificate.Votes = nil
 			return l
 		}},
-		"one signature three times": {"behind that of", func(h *Header, l []execution.Piece) []execution.Piece {
+		"one signature three times": {"after that of", func(h *Header, l []execution.Piece) []execution.Piece {
 			v := h.Certificate.Votes
 			v[1], v[2] = v[0], v[0]
 			return l
@@ -284,7 +285,7 @@ func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 		"other keys": {parse(t, others, ""), "has the keys of 0 of the replicas that signed it, and 2 are needed"},
 		"no keys":    {parse(t, nil, ""), "has the keys of 0 of the replicas that signed it, and 2 are needed"},
 		"another cluster": {parse(t, keys, "cluster_id: "+strings.Repeat("ab", 32)),
-			"the configuration is that of cluster abab"},
+			"the configuration is for cluster abab"},
 	} {
 		if _, err := read(b, test.trusted); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: %v, want %q", name, err, test.want)
@@ -332,7 +333,7 @@ func TestAStateOfALaterEpochIsProven(t *testing.T) {
 		h.Epoch.Replicas[1].Number = 1
 		return l
 	})
-	if _, err := read(forged, c); err == nil || !strings.Contains(err.Error(), "its settings are not those of its state") {
+	if _, err := read(forged, c); err == nil || !strings.Contains(err.Error(), "its settings do not match its state") {
 		t.Errorf("with another incarnation: %v", err)
 	}
 }

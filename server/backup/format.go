@@ -105,7 +105,8 @@ func AppendHeader(b []byte, h *Header) []byte {
 func newest(c trust.Chain) trust.Chain {
 	size := 0
 	for i, m := range slices.Backward(c) {
-		if size += 4 + len(m.Append(nil)); size > trust.MaxChainBytes {
+		size += 4 + len(m.Append(nil))
+		if size > trust.MaxChainBytes {
 			return c[i+1:]
 		}
 	}

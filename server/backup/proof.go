@@ -54,7 +54,7 @@ type Proof struct {
 // the replicas have no keys, nothing is proved, since anyone can sign for any replica.
 func (h *Header) Verify(trusted *config.Config) (*Proof, error) {
 	if !trusted.Derived() && h.Cluster != trusted.ClusterID {
-		return nil, fmt.Errorf("it is of cluster %s, the configuration is that of cluster %s: "+
+		return nil, fmt.Errorf("it belongs to cluster %s, but the configuration is for cluster %s: "+
 			"use a configuration file of the cluster that was backed up",
 			crypto.Digest(h.Cluster).Hex(), crypto.Digest(trusted.ClusterID).Hex())
 	}
@@ -102,14 +102,14 @@ const minVoters = 4
 func (h *Header) checkCertificate() ([]crypto.PublicKey, error) {
 	agreed := config.DigestOf(h.Cluster, h.Agreed)
 	if e := h.Epoch; e.ConfigDigest(h.Cluster, agreed) != h.State.ConfigDigest || e != nil && e.Config != agreed {
-		return nil, errors.New("its settings are not those of its state")
+		return nil, errors.New("its settings do not match its state")
 	}
 	if h.Format >= 2 && h.Next.ConfigDigest(h.Cluster, crypto.Digest{}) != h.State.NextConfigDigest {
 		return nil, errors.New("its next epoch is not the one that its state names")
 	}
 	if votes := h.Certificate.Votes; len(votes) == 0 || votes[0].N != h.State.N ||
 		votes[0].Digest != message.CheckpointDigest(h.Cluster, &h.State) {
-		return nil, errors.New("it has no signatures of its state")
+		return nil, errors.New("no replica has signed its state")
 	}
 	keys, err := h.keys()
 	if err != nil {
@@ -187,12 +187,12 @@ func (h *Header) passedThrough(c *config.Config) bool {
 // errUntrusted explains which configuration would prove the state.
 func (h *Header) errUntrusted(known, needed int) error {
 	if !h.keyed() {
-		return errors.New("it is of a cluster without keys, so the keys in the configuration cannot prove it: " +
+		return errors.New("it comes from a cluster without keys, so the keys in the configuration cannot prove it: " +
 			"use the configuration file that the cluster had then")
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "the configuration has the keys of %d of the replicas that signed it, and %d are needed. "+
-		"Use the configuration file of the time of the backup (epoch %d, %s)",
+	fmt.Fprintf(&b, "the configuration has the keys of %d of the replicas that signed it, and %d are needed. Use the "+
+		"configuration file from the time of the backup (epoch %d, %s)",
 		known, needed, h.State.Epoch, h.when())
 	if len(h.Chain) > 0 && h.Chain.Complete() {
 		b.WriteString(", or any earlier one since the cluster was created or last sealed")

@@ -62,7 +62,7 @@ func NewReaderFunc(in io.Reader, verify func(*Header) (*Proof, error)) (*Reader,
 	}
 	version, ok := bytes.CutPrefix(r.record.Bytes(), []byte(magic))
 	if !ok || len(version) != 2 {
-		return nil, errors.New("it is no backup: \"pbft backup\" makes one")
+		return nil, errors.New("it is not a backup: use \"pbft backup\" to make one")
 	}
 	format := uint32(binary.BigEndian.Uint16(version))
 	if format < 1 || format > latestFormat {
@@ -75,7 +75,7 @@ func NewReaderFunc(in io.Reader, verify func(*Header) (*Proof, error)) (*Reader,
 		return nil, err
 	}
 	if kind != kindHeader {
-		return nil, r.fail(errors.New("there should be the header"))
+		return nil, r.fail(errors.New("the header is missing"))
 	}
 	if r.Header, err = readHeader(format, data); err != nil {
 		return nil, r.fail(err)
@@ -104,11 +104,11 @@ func (r *Reader) Next() (*execution.Piece, error) {
 			return nil, r.fail(err)
 		}
 		if index != 0 || len(data) != 0 {
-			return nil, r.fail(errors.New("the end has content"))
+			return nil, r.fail(errors.New("the final record is not empty"))
 		}
 		if _, err := r.in.ReadByte(); err == nil {
 			r.at = r.size
-			return nil, r.fail(errors.New("there is more after the end"))
+			return nil, r.fail(errors.New("there is data after the final record"))
 		} else if !errors.Is(err, io.EOF) {
 			return nil, err
 		}
@@ -171,7 +171,7 @@ func (r *Reader) next() (kind message.Component, index uint32, data []byte, err 
 		most = maxHeader
 	}
 	if kind > message.History && kind != kindEnd || size > most {
-		return 0, 0, nil, r.fail(fmt.Errorf("no record is of kind %d and has %d bytes: it was changed or damaged",
+		return 0, 0, nil, r.fail(fmt.Errorf("a record of kind %d cannot have %d bytes: it was changed or damaged",
 			kind, size))
 	}
 	if err := read(int64(size) + recordSum); err != nil {

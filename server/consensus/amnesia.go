@@ -58,7 +58,7 @@ func (r *Replica) checkForgottenVotes(p *peer, m *message.Status) {
 	}
 	p.hasForgotten = r.hasForgottenVote(m)
 	if r.countPeers(func(p *peer) bool { return p.hasForgotten }) >= r.f+1 {
-		r.becomeLearner("peers hold votes of this replica that its disk has lost")
+		r.becomeLearner("peers hold votes from this replica that are missing from its disk")
 	}
 }
 
@@ -81,8 +81,8 @@ func (r *Replica) checkOwnSignature(c *message.Certificate) {
 	n := c.N()
 	if r.hasSigned(c) && n > max(r.ckpt.highestVote, r.c.First) && (r.status != message.Learner || r.restart.undecided) {
 		r.becomeLearner(
-			fmt.Sprintf("checkpoint %d is certified with this replica's signature, "+
-				"and it knows of no vote above %d: its disk or memory was lost, or is an old copy",
+			fmt.Sprintf("checkpoint %d is certified with this replica's signature, but the replica remembers no vote above "+
+				"%d: its disk or memory was lost, or is an old copy",
 				n, r.ckpt.highestVote))
 	}
 }

@@ -106,7 +106,8 @@ func (r *Replica) compareWithCertificate(n uint64, own crypto.Digest) {
 		default:
 			r.Distrust(n)
 			r.event(Event{Kind: EvDiverged, N: n,
-				Text: fmt.Sprintf("own state at %d is %s, a quorum certified %s", n, own.Hex(), p.digest.Hex())})
+				Text: fmt.Sprintf("this replica's state after batch %d is %s, but a quorum certified %s",
+					n, own.Hex(), p.digest.Hex())})
 		}
 	}
 }

@@ -219,7 +219,8 @@ func (r *Replica) onStateInstalled(s *message.State, e *Executed) {
 	if s.N <= r.lastExec {
 		return
 	}
-	assertf(s.N <= r.h || r.inWindow(s.N), "state of %d installed, stable is %d", s.N, r.h)
+	assertf(s.N <= r.h || r.inWindow(s.N), "the state after batch %d was installed, but the stable checkpoint is at %d",
+		s.N, r.h)
 	for i := range r.tail {
 		if t := &r.tail[i]; t.n != 0 && t.n <= s.N {
 			r.freeSlot(t)

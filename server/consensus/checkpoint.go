@@ -72,11 +72,10 @@ func (r *Replica) onCheckpointReady(s *message.State) {
 	m.Signature = r.sign(crypto.TagCheckpoint, m.AppendSigned(nil))
 	v := r.ckpt.at(s.N)
 	if v.own != nil && v.own.Digest != digest { // The batches were executed again after a restart.
-		r.halt(fmt.Sprintf("the state at %d, executed again, is %s; this replica voted for %s: "+
-			"its program was replaced, its disk is damaged, or the application is not deterministic. "+
-			"If the other replicas go on, start this one with an empty data directory. "+
-			"If they say the same, start the previous program, or continue with the corrected one "+
-			"through \"pbftd seal\" (docs/recovery.md)",
+		r.halt(fmt.Sprintf("the state at %d, executed again, is %s, but this replica voted for %s: its program was "+
+			"replaced, its disk is damaged, or the application is not deterministic. If the other replicas go on, start this "+
+			"one with an empty data directory. If they say the same, start the previous program, or continue with the "+
+			"corrected one through \"pbftd seal\" (docs/recovery.md)",
 			v.n, digest.Hex(), v.own.Digest.Hex()))
 		return
 	}

@@ -86,7 +86,8 @@ func (p *pending) client(id []byte) *client {
 		return c
 	}
 	name := request.OwnerOf(c.id)
-	if c.owner = p.owners[name]; c.owner == nil {
+	c.owner = p.owners[name]
+	if c.owner == nil {
 		c.owner = &owner{name: name}
 		p.owners[name] = c.owner
 	}
@@ -101,7 +102,8 @@ func (p *pending) removeIdle(c *client) {
 	}
 	if p.clients[c.id] == c {
 		delete(p.clients, c.id)
-		if c.owner.clients--; c.owner.clients == 0 {
+		c.owner.clients--
+		if c.owner.clients == 0 {
 			delete(p.owners, c.owner.name)
 		}
 	}

@@ -49,8 +49,8 @@ func (r *Replica) onCommitted(from message.ReplicaID, m *message.Committed) {
 func (r *Replica) markCommitted(s *slot, d crypto.Digest, view uint64) {
 	if s.committed {
 		if s.committedDigest != d {
-			r.halt(fmt.Sprintf("agreement violated at %d: %s committed in view %d, %s in view %d; "+
-				"more than %d replicas are faulty",
+			r.halt(fmt.Sprintf("agreement violated at batch %d: %s was committed in view %d, and %s in view %d; more than %d "+
+				"replicas are faulty",
 				s.n, s.committedDigest.Hex(), s.committedView, d.Hex(), view, r.f))
 		}
 		return

@@ -74,21 +74,22 @@ type Config struct {
 func (c *Config) Validate() error {
 	switch n := len(c.Members(c.Current)); {
 	case n != 1 && n < 4:
-		return fmt.Errorf("%d replicas tolerate no fault: use 1 to try things out, or at least 4", n)
+		return fmt.Errorf("%d replicas cannot tolerate a fault: use 1 to try things out, or at least 4", n)
 	case c.N > protocol.MaxReplicas:
-		return fmt.Errorf("%d replicas, the most allowed is %d", c.N, protocol.MaxReplicas)
+		return fmt.Errorf("there are %d replicas, but a cluster can have at most %d", c.N, protocol.MaxReplicas)
 	case int(c.Self) >= c.N:
-		return fmt.Errorf("replica index %d, allowed are 0 to %d", c.Self, c.N-1)
+		return fmt.Errorf("the replica index is %d, but must be between 0 and %d", c.Self, c.N-1)
 	case c.Interval < 1 || c.Window < 2*c.Interval || c.Window%c.Interval != 0:
-		return fmt.Errorf("window of %d batches, must be a multiple of the checkpoint interval %d and at least twice it",
+		return fmt.Errorf("the window is %d batches, but must be a multiple of the checkpoint interval %d, and at least "+
+			"twice as large",
 			c.Window, c.Interval)
 	case c.ClientWindow < 64 || c.ClientWindow%64 != 0:
-		return fmt.Errorf("client window %d, must be a positive multiple of 64", c.ClientWindow)
+		return fmt.Errorf("client window must be a positive multiple of 64, got %d", c.ClientWindow)
 	case c.Pipeline < 1 || c.Depth < 1 || uint64(c.Pipeline) > c.Window-c.Interval:
-		return fmt.Errorf("pipeline %d and depth %d, must be at least 1, and pipeline at most %d",
+		return fmt.Errorf("the pipeline is %d and the depth %d, but both must be at least 1, and the pipeline at most %d",
 			c.Pipeline, c.Depth, c.Window-c.Interval)
 	case c.Timeout < 4 || c.SyncInterval < 1 || c.RetryFirst < 1:
-		return fmt.Errorf("timeout %d, sync interval %d, first retry %d ticks: too short",
+		return fmt.Errorf("the timeout (%d ticks), the sync interval (%d) or the first retry (%d) is too short",
 			c.Timeout, c.SyncInterval, c.RetryFirst)
 	}
 	return nil

@@ -36,7 +36,7 @@ type choice struct {
 var errUndecided = errors.New("more view changes are needed")
 
 // errTwoCertificates means that two different states were certified at one number, so more than f replicas are faulty.
-var errTwoCertificates = errors.New("two certificates of different states at one number")
+var errTwoCertificates = errors.New("two certificates prove different states at the same sequence number")
 
 // decider runs the decision procedure on one set of view changes.
 type decider struct {
@@ -99,14 +99,15 @@ func (d *decider) decideAs(want crypto.Digest) (*decision, error) {
 		return x, err
 	}
 	d.firstVersion = true
-	if x, err = d.decide(); err == nil && x.digest(d.c.Cluster) != want {
+	x, err = d.decide()
+	if err == nil && x.digest(d.c.Cluster) != want {
 		err = errDecisionDiffers
 	}
 	return x, err
 }
 
 // errDecisionDiffers means that a new view does not follow from its view changes.
-var errDecisionDiffers = errors.New("the view changes of the new view decide otherwise")
+var errDecisionDiffers = errors.New("the new view's view changes lead to a different decision")
 
 // highestCheckpoint starts the decision at the highest certified checkpoint. The paper counts claims of a
 // checkpoint, whereas here a certificate proves it. [differs]

@@ -44,7 +44,8 @@ type deferred struct {
 // record adds a record to the batch of this event-loop iteration and returns the batch's number.
 func (r *Replica) record(rec Record) PersistID {
 	if r.epoch.start != nil { // A restart would attribute any other record to the next epoch.
-		assertf(rec.Kind == RecEpoch, "record of kind %d after that of epoch %d", rec.Kind, r.epoch.start.Number())
+		assertf(rec.Kind == RecEpoch, "a record of kind %d was written after the record of epoch %d",
+			rec.Kind, r.epoch.start.Number())
 	}
 	if r.out.K == 0 {
 		r.recorded++
@@ -66,7 +67,7 @@ func (r *Replica) whenDurable(k PersistID, action deferredAction, n uint64) {
 
 // onDurable runs the actions whose records are durable now.
 func (r *Replica) onDurable(k PersistID) {
-	assertf(k <= r.recorded, "batch %d durable, newest is %d", k, r.recorded)
+	assertf(k <= r.recorded, "batch %d of records was reported as durable, but the newest is %d", k, r.recorded)
 	r.durable = max(r.durable, k)
 	i := 0
 	for ; i < len(r.deferred) && r.deferred[i].k <= r.durable; i++ {

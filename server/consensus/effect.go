@@ -106,6 +106,17 @@ type Record struct {
 	Replica     message.ReplicaID
 }
 
+// Some kinds of records use View and Selected for other things. These methods name them.
+
+// epoch returns the number of the epoch that a RecEpoch begins.
+func (r *Record) epoch() uint64 { return r.View }
+
+// votes reports whether the replica has a vote in the epoch that a RecEpoch begins.
+func (r *Record) votes() bool { return r.Selected }
+
+// nonce returns the nonce with which the replica has asked to rejoin.
+func (r *Record) nonce() uint64 { return r.View }
+
 // Everyone addresses all other replicas.
 const Everyone = -1
 

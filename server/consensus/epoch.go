@@ -156,10 +156,10 @@ func (r *Replica) enterNextEpoch() {
 		r.setStatus(message.Learner, fmt.Sprintf("epoch %d began, and this replica has no vote in it", m.Number()))
 	case !votes && r.mayBeNew():
 		r.setStatus(message.Starting, fmt.Sprintf("epoch %d began, and this replica has never taken part: "+
-			"it asks whether its peers hold votes of it", m.Number()))
+			"it is asking whether its peers hold any votes from it", m.Number()))
 	case !votes:
 		r.setStatus(message.Learner, fmt.Sprintf("epoch %d began, and this replica is new or has lost its data: "+
-			"it votes once it has the state and has rejoined", m.Number()))
+			"it will vote once it has the state and has rejoined", m.Number()))
 	case wasVoting && r.hasFirstState():
 		r.joinEpoch()
 	default:

@@ -99,9 +99,9 @@ func TestAVoteBehindTheRecordOfTheNextEpochIsVoid(t *testing.T) {
 		"view change": {
 			Record{Kind: RecViewChange, View: 900, Msg: &message.ViewChange{Replica: 1, NewView: 900}}, "",
 		},
-		"checkpoint of another replica": {checkpoint(0, 63, 2), "the log is that of replica 2"},
+		"checkpoint of another replica": {checkpoint(0, 63, 2), "the log belongs to replica 2"},
 		"checkpoint of the new epoch": {
-			checkpoint(1, 67, 1), "record of checkpoint 67, but epoch 1 has one every 4 batches",
+			checkpoint(1, 67, 1), "there is a record of checkpoint 67, but epoch 1 has a checkpoint every 4 batches",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

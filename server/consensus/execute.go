@@ -64,7 +64,8 @@ func (r *Replica) agreedTime(b *message.Batch) int64 {
 // progress timer.
 func (r *Replica) onExecuted(e *Executed) {
 	assertf(e.N == r.lastExec+1 && e.N <= r.execSent,
-		"executed %d behind %d, handed out up to %d", e.N, r.lastExec, r.execSent)
+		"batch %d was reported as executed after batch %d, and batches up to %d were handed to execution",
+		e.N, r.lastExec, r.execSent)
 	for i := range e.Windows {
 		r.pend.setWindow(&e.Windows[i])
 	}

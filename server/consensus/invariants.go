@@ -12,13 +12,14 @@ func (r *Replica) CheckInvariants() error {
 	L := r.c.Window
 	switch {
 	case r.lastExec > r.execSent || r.execSent > r.lastCommitted:
-		return fmt.Errorf("I2: lastExec=%d execSent=%d lastCommitted=%d", r.lastExec, r.execSent, r.lastCommitted)
+		return fmt.Errorf("I2: the counters are out of order: lastExec=%d execSent=%d lastCommitted=%d",
+			r.lastExec, r.execSent, r.lastCommitted)
 	case r.h > r.lastCommitted || r.lastCommitted > r.h+L || r.h%r.c.Interval != 0:
-		return fmt.Errorf("I15: lastCommitted=%d h=%d", r.lastCommitted, r.h)
+		return fmt.Errorf("I15: lastCommitted=%d does not fit h=%d, or h is not a checkpoint", r.lastCommitted, r.h)
 	case r.h > r.ckpt.stable.N():
-		return fmt.Errorf("I14: h=%d, proven is %d", r.h, r.ckpt.stable.N())
+		return fmt.Errorf("I14: the low watermark is %d, but the certificate proves %d", r.h, r.ckpt.stable.N())
 	case r.durable > r.recorded:
-		return fmt.Errorf("I7: durable k%d beyond k%d", r.durable, r.recorded)
+		return fmt.Errorf("I7: records are durable up to k%d, but were written only up to k%d", r.durable, r.recorded)
 	}
 	fresh, wants := 0, 0
 	for i := range r.slots {
@@ -56,7 +57,8 @@ func (r *Replica) CheckInvariants() error {
 		}
 	}
 	if fresh != r.freshBytes || wants != r.missingBodies {
-		return fmt.Errorf("I15: %d fresh bytes counted as %d, %d wants as %d", fresh, r.freshBytes, wants, r.missingBodies)
+		return fmt.Errorf("I15: %d fresh bytes are counted as %d, and %d missing bodies as %d",
+			fresh, r.freshBytes, wants, r.missingBodies)
 	}
 	return r.pend.checkInvariants()
 }
@@ -67,7 +69,7 @@ func (p *pending) checkInvariants() error {
 	for e := p.all.Front(); e != nil; e = e.Next() {
 		g := e.Value.(*group)
 		if g.open <= 0 {
-			return fmt.Errorf("I15: group of %q waits for %d requests", g.client.id, g.open)
+			return fmt.Errorf("I15: a group of client %q is pending with %d open requests", g.client.id, g.open)
 		}
 		requests += g.open
 		bytes += len(g.view.Raw)
@@ -79,7 +81,8 @@ func (p *pending) checkInvariants() error {
 		}
 	}
 	if requests != p.requests || bytes != p.bytes || watched != p.watched.Len() || ready != p.ready.requests {
-		return fmt.Errorf("I15: pending requests %d counted as %d, bytes %d as %d, watched %d as %d, ready %d as %d",
+		return fmt.Errorf("I15: %d pending requests are counted as %d, %d bytes as %d, %d watched groups as %d, and %d "+
+			"ready requests as %d",
 			requests, p.requests, bytes, p.bytes, watched, p.watched.Len(), ready, p.ready.requests)
 	}
 	return nil

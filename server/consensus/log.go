@@ -109,7 +109,7 @@ func (r *Replica) slotFor(n uint64) *slot {
 func (r *Replica) slot(n uint64) *slot {
 	s := r.slotFor(n)
 	if s.n != n {
-		assertf(s.n == 0, "slot of %d still holds %d", n, s.n)
+		assertf(s.n == 0, "the slot for batch %d still holds batch %d", n, s.n)
 		s.n = n
 	}
 	return s
@@ -150,7 +150,7 @@ func (r *Replica) truncate(h uint64) {
 		if s.n == 0 || s.n > h {
 			continue
 		}
-		assertf(s.n > old, "slot of %d below the watermark %d", s.n, old)
+		assertf(s.n > old, "a slot was requested for batch %d, which is below the watermark %d", s.n, old)
 		r.freshBytes -= s.freshSize
 		if !r.inTail(s.n) {
 			r.freeSlot(s)

@@ -75,7 +75,8 @@ func (t *numbers) remove(x uint64, spare *[][]numbered) {
 	} else {
 		return
 	}
-	if t.count--; t.count == 0 {
+	t.count--
+	if t.count == 0 {
 		if len(*spare) < maxSpareSlots {
 			*spare = append(*spare, t.slots)
 		}

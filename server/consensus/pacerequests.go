@@ -58,7 +58,8 @@ func (r *Replica) chooseRequest() {
 	start := timedRequest{
 		open: true, executed: r.lastExec, startedAt: r.tick, before: r.pace.delivered, newerThan: t.newerThan,
 	}
-	if start.group = r.newestForwarded(); start.group != nil && start.group.since >= t.newerThan {
+	start.group = r.newestForwarded()
+	if start.group != nil && start.group.since >= t.newerThan {
 		start.newerThan = start.group.since + 1
 		*t = start
 		// Have all replicas watch the group. If its client uses no other replica, this one would otherwise be alone in

@@ -92,7 +92,7 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 func (r *Replica) acceptBatch(b *message.Batch, fresh bool) {
 	n := b.Header.N
 	s := r.slot(n)
-	assertf(!s.accepted, "second acceptance at %d in view %d", n, r.view)
+	assertf(!s.accepted, "a second batch was accepted at sequence number %d in view %d", n, r.view)
 	s.accepted, s.acceptedAt, s.digest = true, r.tick+1, b.Digest
 	s.addToQ(b.Digest, r.view, fresh)
 	s.addBody(b)

@@ -63,12 +63,11 @@ func (r *Replica) othersCanOrder() bool {
 	lost := 1 + r.countPeers(func(p *peer) bool { return p.status.Status == message.Learner })
 	if r.hasVote(r.c.Self) && lost > r.f && able < r.q && !r.restart.tooMany {
 		r.restart.tooMany = true
-		r.setStatus(message.Learner, fmt.Sprintf("%d of %d replicas lost their data, this one included, "+
-			"and only %d may: the others are no quorum of %d, and nothing can be ordered; "+
-			"stop all replicas and continue with \"pbftd seal\", "+
-			"which keeps what the others have executed (docs/recovery.md); "+
-			"or put the data of one of them back if it is still there, "+
-			"or begin a new cluster from a backup or a dump", lost, len(r.members), r.f, r.q))
+		r.setStatus(message.Learner, fmt.Sprintf("%d of %d replicas lost their data, including this one, but the cluster "+
+			"tolerates only %d. The others do not form a quorum of %d, so nothing can be ordered. Stop all replicas and "+
+			"continue with \"pbftd seal\", which keeps what the others have executed (docs/recovery.md). Alternatively, put "+
+			"back the data of one replica if it still exists, or begin a new cluster from a backup or a dump",
+			lost, len(r.members), r.f, r.q))
 	}
 	return able >= r.q
 }

@@ -355,7 +355,8 @@ func (r *Replica) primaryOf(view uint64) int {
 // nextMember returns the first voting peer after index i, wrapping around.
 func (r *Replica) nextMember(i int) int {
 	for range r.peers {
-		if i = (i + 1) % r.c.N; i != int(r.c.Self) && r.peers[i].votes {
+		i = (i + 1) % r.c.N
+		if i != int(r.c.Self) && r.peers[i].votes {
 			return i
 		}
 	}

@@ -99,7 +99,8 @@ func (r *Replica) relayForAnswers(in *Input, c *client) {
 		c.answers, c.answersAt = 0, r.tick
 	}
 	size := len(in.Group.Raw)
-	if c.answers++; c.answers <= maxAnswersPerSecond && (size <= smallBytes || r.mayRelay()) {
+	c.answers++
+	if c.answers <= maxAnswersPerSecond && (size <= smallBytes || r.mayRelay()) {
 		r.chargeRelay(size, r.c.N-1)
 		r.send(Everyone, &message.Relay{Group: in.Group, Answer: true})
 	}

@@ -37,10 +37,10 @@ func (r *Replica) onStart() {
 		return
 	}
 	if r.status == message.Learner {
-		why := "this replica lost what it promised, and must not vote again"
+		why := "this replica has lost its votes, and must not vote again"
 		if r.isInvited() && !r.rejoin.lost {
 			r.restart.undecided = r.hasVote(r.c.Self) && !r.c.SetAside
-			why = "this replica has no data of its running cluster: it fetches the state, and then asks for its vote"
+			why = "this replica has no data, but its cluster is running: it will fetch the state, and then ask for its vote"
 		}
 		r.setStatus(message.Learner, why)
 	}
@@ -71,7 +71,7 @@ func (r *Replica) resumeVoting() {
 func (r *Replica) resumeFromRecords() {
 	r.timers.progressed(r.tick)
 	if r.views.asked > r.view {
-		r.setStatus(message.Changing, fmt.Sprintf("restarted while it asked for view %d", r.views.asked))
+		r.setStatus(message.Changing, fmt.Sprintf("restarted while asking for view %d", r.views.asked))
 		r.timers.repeat, r.timers.repeatEvery = r.tick+r.retransmitAfter(), r.retransmitAfter()
 		r.sendOwnCheckpoints()
 		r.storeViewChange(r.views.own, r.views.own.Digest(r.c.Cluster))
@@ -111,20 +111,20 @@ func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 	fresh := r.countUnseen()
 	switch {
 	case seen >= r.f+1:
-		r.becomeLearner("this replica started empty, but its peers hold votes of it")
+		r.becomeLearner("this replica started empty, but its peers hold votes from it")
 	case fresh >= r.q && r.ckpt.stable.N() >= r.c.First && r.hasFirstState() && !r.needsState() && !r.awaitsCertificate():
 		r.restart.undecided = false
 		r.timers.progressed(r.tick)
 		r.record(Record{Kind: RecJoined}) // This must precede the record of any vote.
-		r.setStatus(message.Normal, "a quorum holds no vote of this replica: it is new")
+		r.setStatus(message.Normal, "this replica is new, because a quorum has seen no vote from it")
 		r.sendOwnCheckpoints()
 		r.sendStatus(true)
 		r.processHeldViewChanges()
 	case seen > 0 && fresh+seen >= r.q && r.tick >= r.restart.startedAt+r.timeout() && !r.restart.undecided:
 		r.restart.undecided = true
-		r.setStatus(message.Learner, fmt.Sprintf("this replica started empty: %d others hold votes of it (%d prove a loss), "+
-			"%d replicas hold none, itself included (%d prove that it is new): "+
-			"it does not vote before the others answer",
+		r.setStatus(message.Learner, fmt.Sprintf("this replica started empty, and will not vote until more peers answer. "+
+			"So far %d others hold votes from it (%d would prove a loss of data), and %d replicas, including itself, hold "+
+			"none (%d would prove that it is new)",
 			seen, r.f+1, fresh, r.q))
 	}
 }

@@ -65,8 +65,8 @@ func (y *Recovery) begin(r *Replica) {
 // takeEpoch applies the record of a later epoch. Votes before it are void.
 func (y *Recovery) takeEpoch(rec *Record) error {
 	m, ok := rec.Msg.(*message.EpochStart)
-	if !ok || m.Number() != rec.View || m.State.N != rec.N {
-		return fmt.Errorf("record of epoch %d holds %T", rec.View, rec.Msg)
+	if !ok || m.Number() != rec.epoch() || m.State.N != rec.N {
+		return fmt.Errorf("the record of epoch %d holds an unexpected %T", rec.epoch(), rec.Msg)
 	}
 	if rec.Replica != y.r.c.Self {
 		return foreign(rec.Replica)
@@ -84,7 +84,7 @@ func (y *Recovery) takeEpoch(rec *Record) error {
 	}
 	y.begin(r)
 	y.r.adoptStart(m)
-	y.joined, y.lost = rec.Selected, y.lost && !rec.Selected
+	y.joined, y.lost = rec.votes(), y.lost && !rec.votes()
 	return nil
 }
 
@@ -114,7 +114,7 @@ func (y *Recovery) Take(rec *Record) error {
 	case RecViewChange:
 		m, ok := rec.Msg.(*message.ViewChange)
 		if !ok || m.NewView != rec.View {
-			return fmt.Errorf("record of a view change to %d holds %T", rec.View, rec.Msg)
+			return fmt.Errorf("the record of a view change to view %d holds an unexpected %T", rec.View, rec.Msg)
 		}
 		if m.Replica != y.r.c.Self {
 			return foreign(m.Replica)
@@ -141,7 +141,7 @@ func (y *Recovery) Take(rec *Record) error {
 		y.r.started = 1
 	case RecSeen:
 		if int(rec.Replica) >= y.r.c.N {
-			return fmt.Errorf("record of replica %d, there are %d", rec.Replica, y.r.c.N)
+			return fmt.Errorf("a record names replica %d, but there are only %d replicas", rec.Replica, y.r.c.N)
 		}
 		p := &y.r.peers[rec.Replica]
 		p.hasVoted = true
@@ -157,23 +157,23 @@ func (y *Recovery) Take(rec *Record) error {
 	case RecEpoch:
 		return y.takeEpoch(rec)
 	case RecRejoin:
-		y.r.rejoin.nonce = rec.View
+		y.r.rejoin.nonce = rec.nonce()
 	default:
-		return fmt.Errorf("record of unknown kind %d", rec.Kind)
+		return fmt.Errorf("a record has the unknown kind %d", rec.Kind)
 	}
 	return nil
 }
 
 // foreign returns the error for a log whose own votes were signed by replica id, which is not this replica.
 func foreign(id message.ReplicaID) error {
-	return fmt.Errorf("the log is that of replica %d", id)
+	return fmt.Errorf("the log belongs to replica %d", id)
 }
 
 // takeNumbered applies a record about one sequence number.
 func (y *Recovery) takeNumbered(rec *Record) error {
 	r := y.r
 	if rec.N > r.h+r.c.Window {
-		return fmt.Errorf("record of number %d, the window ends at %d", rec.N, r.h+r.c.Window)
+		return fmt.Errorf("a record has sequence number %d, but the window ends at %d", rec.N, r.h+r.c.Window)
 	}
 	y.keepForReplay(rec)
 	if !r.inLog(rec.N) {
@@ -187,7 +187,8 @@ func (y *Recovery) takeNumbered(rec *Record) error {
 	switch {
 	case rec.Kind == RecCommitted:
 		if s.committed && s.committedDigest != rec.Digest {
-			return fmt.Errorf("number %d is committed as %s and as %s", rec.N, s.committedDigest.Hex(), rec.Digest.Hex())
+			return fmt.Errorf("batch %d is recorded as committed with both digest %s and digest %s",
+				rec.N, s.committedDigest.Hex(), rec.Digest.Hex())
 		}
 		s.committed, s.committedDigest, s.committedView = true, rec.Digest, rec.View
 	case !r.inWindow(rec.N):
@@ -257,7 +258,8 @@ func (y *Recovery) takeNewView(rec *Record) error {
 	r := y.r
 	m, ok := rec.Msg.(*message.NewView)
 	if !ok || m.View != rec.View || len(rec.Set) != len(m.ViewChanges) {
-		return fmt.Errorf("record of new view %d holds %T with %d view changes", rec.View, rec.Msg, len(rec.Set))
+		return fmt.Errorf("the record of new view %d holds an unexpected %T with %d view changes",
+			rec.View, rec.Msg, len(rec.Set))
 	}
 	if y.isOver(m.Epoch) {
 		return nil
@@ -267,7 +269,7 @@ func (y *Recovery) takeNewView(rec *Record) error {
 		return fmt.Errorf("record of new view %d: %w", rec.View, err)
 	}
 	if rec.View < r.view {
-		return fmt.Errorf("record of new view %d behind that of view %d", rec.View, r.view)
+		return fmt.Errorf("the record of new view %d comes after that of view %d", rec.View, r.view)
 	}
 	r.view, r.views.asked, r.maxS = rec.View, max(r.views.asked, rec.View), x.maxS
 	r.views.last, r.views.lastSet = m, rec.Set
@@ -286,13 +288,14 @@ func (y *Recovery) takeCheckpoint(rec *Record) error {
 	m, ok := rec.Msg.(*message.Checkpoint)
 	switch {
 	case !ok || m.N != rec.N:
-		return fmt.Errorf("record of checkpoint %d holds %T", rec.N, rec.Msg)
+		return fmt.Errorf("the record of checkpoint %d holds an unexpected %T", rec.N, rec.Msg)
 	case m.Replica != r.c.Self:
 		return foreign(m.Replica)
 	case y.isOver(m.Epoch):
 		return nil
 	case m.N%r.c.Interval != 0:
-		return fmt.Errorf("record of checkpoint %d, but epoch %d has one every %d batches", m.N, r.c.Epoch, r.c.Interval)
+		return fmt.Errorf("there is a record of checkpoint %d, but epoch %d has a checkpoint every %d batches",
+			m.N, r.c.Epoch, r.c.Interval)
 	}
 	if r.inWindow(m.N) {
 		v := r.ckpt.at(m.N)

@@ -270,7 +270,7 @@ func TestSection5_7_ADamagedLogIsRefused(t *testing.T) {
 		"beyond the window": {[]Record{{Kind: RecAccept, N: cfg.Window + 1, Digest: d(1)}}, "window"},
 		"two commits": {
 			[]Record{{Kind: RecCommitted, N: 1, Digest: d(1)}, {Kind: RecCommitted, N: 1, Digest: d(2)}},
-			"committed as",
+			"committed with both",
 		},
 		"unknown kind":    {[]Record{{Kind: 99}}, "kind 99"},
 		"unknown replica": {[]Record{{Kind: RecSeen, Replica: 4}}, "replica 4"},

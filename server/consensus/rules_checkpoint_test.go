@@ -115,7 +115,7 @@ func TestSection5_6_WhoMayHaveForgottenIsALearnerUntilTheOthersAnswer(t *testing
 		seen bool
 		want string
 	}{
-		{"it remembers", true, "event status learner: this replica started empty, but its peers hold votes of it"},
+		{"it remembers", true, "event status learner: this replica started empty, but its peers hold votes from it"},
 		{"it does not", false, "event status normal"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -129,7 +129,7 @@ func TestSection5_6_WhoMayHaveForgottenIsALearnerUntilTheOthersAnswer(t *testing
 			}
 			l.wantNone(hear(), "event status")
 			l.ticks(int(l.Replica.c.Timeout))
-			l.want(hear(), "event status learner", "does not vote before the others answer")
+			l.want(hear(), "event status learner", "will not vote until more peers answer")
 			l.wantNone(hear(), "event status")
 			b := l.batch(1, "a", 1)
 			l.wantNone(l.hear(0, &message.PrePrepare{Batch: b}), "send", "persist")

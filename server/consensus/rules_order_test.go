@@ -235,7 +235,7 @@ func TestSection4_5_ContradictionHalts(t *testing.T) {
 	other := &message.Committed{Entries: []message.NDigest{{N: 1, Digest: crypto.Digest{9}}}}
 	l.hear(2, other)
 	out := l.hear(3, other)
-	l.want(out, "halt: agreement violated at 1")
+	l.want(out, "halt: agreement violated at batch 1")
 	l.wantNone(l.hear(0, &message.PrePrepare{Batch: l.batch(2, "a", 2)}), "send")
 }
 

@@ -82,7 +82,7 @@ type served struct {
 // state already covers.
 func (x *Executor) Execute(e *consensus.Exec) {
 	if x.Engine.Discarded() {
-		panic("driver: a batch for a state that was discarded (a bug: please report it)")
+		panic("driver: a batch arrived for execution after the state was discarded (a bug: please report it)")
 	}
 	if e.N <= x.Engine.LastExecuted() {
 		return
@@ -171,7 +171,8 @@ func (x *Executor) Reply(to int, client string, session, number uint64) request.
 // Resend prepares a query that answers a retransmission from the client table. It returns the replica that is
 // asking, the number of request bytes that the query retains, and the query itself, ready for Queue.Ask.
 func (x *Executor) Resend(s *consensus.Resend) (from, bytes int, answer func()) {
-	if from = s.Peer; from < 0 {
+	from = s.Peer
+	if from < 0 {
 		from = x.Self
 	}
 	client, session, number := string(s.Group.Client), s.Group.Session, s.Request.Number

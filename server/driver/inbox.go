@@ -147,7 +147,8 @@ func (b *Inbox) refill(p *peerQueue) {
 		b.add(p.later[k])
 	}
 	clear(p.later[:k])
-	if p.later = p.later[k:]; len(p.later) == 0 {
+	p.later = p.later[k:]
+	if len(p.later) == 0 {
 		p.later = nil
 	}
 }

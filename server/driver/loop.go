@@ -209,7 +209,8 @@ func (l *Loop) report() {
 		if l.refused == nil {
 			l.refused = make(map[message.ReplicaID]int)
 		}
-		if l.refused[e.Replica]++; l.refused[e.Replica]%maxRefused == 0 {
+		l.refused[e.Replica]++
+		if l.refused[e.Replica]%maxRefused == 0 {
 			l.Env.PauseRelays(e.Replica, relayPause)
 		}
 	}

@@ -129,7 +129,8 @@ func (q *Queue) Next() (t Task, ok bool) {
 	}
 	t, q.tasks[q.first] = q.tasks[q.first], Task{}
 	q.done++
-	if q.first++; q.first == len(q.tasks) {
+	q.first++
+	if q.first == len(q.tasks) {
 		q.tasks, q.first = q.tasks[:0], 0
 	}
 	return t, true

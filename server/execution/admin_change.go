@@ -88,7 +88,8 @@ func (e *Engine) readChange(
 	version uint64, asked []byte, old *message.Params,
 ) (settings []byte, p message.Params, err error) {
 	if version == 0 {
-		if err = rules.RefuseVersions(e.cfg.Cluster, asked); err == nil {
+		err = rules.RefuseVersions(e.cfg.Cluster, asked)
+		if err == nil {
 			p, err = e.cfg.Settle(asked)
 		}
 		return asked, p, err
@@ -97,7 +98,8 @@ func (e *Engine) readChange(
 	if len(settings) > request.MaxSettings {
 		return nil, p, rules.SettingsTooLarge.Err(request.MaxSettings, len(settings))
 	}
-	if p, err = e.cfg.Settle(settings); err != nil && !rules.WellFormed(settings) {
+	p, err = e.cfg.Settle(settings)
+	if err != nil && !rules.WellFormed(settings) {
 		err = rules.Malformed.Err()
 	}
 	return rules.Canonical(settings), p, err

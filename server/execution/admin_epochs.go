@@ -65,7 +65,8 @@ func (s *epochs) append(b []byte) []byte {
 }
 
 func readEpochs(r *crypto.Reader) (s epochs, err error) {
-	if s.now, err = message.ReadOptionalEpoch(r); err == nil {
+	s.now, err = message.ReadOptionalEpoch(r)
+	if err == nil {
 		s.next, err = message.ReadOptionalEpoch(r)
 	}
 	return s, err
@@ -87,7 +88,7 @@ func parseEpochs(c *Config, of *message.State, piece []byte) (epochs, error) {
 		got.ConfigDigest = of.ConfigDigest
 	}
 	if got.Epoch != of.Epoch || got.ConfigDigest != of.ConfigDigest || got.NextConfigDigest != of.NextConfigDigest {
-		return s, errors.New("configuration: it is not the certified one")
+		return s, errors.New("the configuration does not match the certified one")
 	}
 	return s, nil
 }
@@ -160,7 +161,8 @@ func (e *Engine) paramsOf(x *message.Epoch) message.Params {
 		p.RulesVersion, p.AppVersion, p.ConfigDigest = v.Rules, v.App, x.Config
 	}
 	if err != nil {
-		panic(fmt.Sprintf("execution: the settings of epoch %d: %v: run the version that the others run", x.Number, err))
+		panic(fmt.Sprintf("execution: cannot read the settings of epoch %d: %v: run the same release as the other replicas",
+			x.Number, err))
 	}
 	return p
 }
@@ -189,7 +191,8 @@ func (e *Engine) endEpoch(n uint64) {
 	if e.epochs.endAt(n) {
 		before := e.cfg.Admins
 		// No primary would order a former administrator's pending requests, so the replicas must stop waiting for them.
-		if e.adoptParams(); !slices.Equal(before, e.cfg.Admins) {
+		e.adoptParams()
+		if !slices.Equal(before, e.cfg.Admins) {
 			e.out.Executed.Revoked = append(e.out.Executed.Revoked, request.AdminClient)
 		}
 		e.SaveSoon()

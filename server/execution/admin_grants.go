@@ -173,7 +173,8 @@ func (e *Engine) authorizeBatch(b *message.Batch) (skipped []int) {
 		ok := e.authorize(g)
 		if ok && e.clients.find(g.Client) == nil && !known[string(g.Client)] && !e.isRetired(string(g.Client)) {
 			name := string(request.NameOf(g.Client))
-			if ok = e.takeID(g, name, added[name]); ok {
+			ok = e.takeID(g, name, added[name])
+			if ok {
 				added[name]++
 				known[string(g.Client)] = true
 			}

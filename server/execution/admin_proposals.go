@@ -192,7 +192,8 @@ func (r *register) moveToRecord(done *proposal) {
 	r.record = append(r.record, done)
 	size := 0
 	for i, p := range slices.Backward(r.record) {
-		if size += p.Size(); size > rules.MaxRecordBytes {
+		size += p.Size()
+		if size > rules.MaxRecordBytes {
 			r.record = slices.Delete(r.record, 0, i+1)
 			return
 		}

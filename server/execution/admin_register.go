@@ -89,7 +89,7 @@ func loadRegister(c *client) register {
 		r.managers[name] = string(in.Bytes())
 	}
 	if err := in.Done(); err != nil {
-		panic(fmt.Sprintf("execution: the register of proposals: %v (a bug: please report it)", err))
+		panic(fmt.Sprintf("execution: cannot decode the register of proposals: %v (a bug: please report it)", err))
 	}
 	return r
 }

@@ -33,7 +33,7 @@ func (a *Adoption) Add(p *Piece) error {
 		})
 	case message.Clients:
 		if len(a.clients) == e.cfg.MaxClients {
-			return fmt.Errorf("there are more clients than max_clients, %d", e.cfg.MaxClients)
+			return fmt.Errorf("there are more clients than max_clients allows, which is %d", e.cfg.MaxClients)
 		}
 		c, err := e.clients.decodeClient(p.Data)
 		a.clients = append(a.clients, c)

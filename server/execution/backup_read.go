@@ -43,8 +43,9 @@ const (
 	readPieces = 512       // Next looks at no more than this many pieces, most of which may be empty
 )
 
-// Read starts reading the checkpoint at n. It returns nil if that checkpoint is not retained or not yet digested.
-func (e *Engine) Read(n uint64) *Reading {
+// OpenSnapshot starts reading the checkpoint at n. It returns nil if that checkpoint is not retained or not yet
+// digested.
+func (e *Engine) OpenSnapshot(n uint64) *Reading {
 	c := e.checkpointAt(n)
 	if c == nil {
 		return nil
@@ -75,7 +76,7 @@ func (r *Reading) Release() {
 }
 
 var errReadingOver = errors.New(
-	"the checkpoint is gone: it was read too slowly, or the replica got its state from others meanwhile")
+	"the checkpoint is gone: it was read too slowly, or the replica has since replaced its state with one from its peers")
 
 // Next returns the next non-empty pieces of the state. done is true if there are no more after these.
 func (r *Reading) Next() (list []Piece, done bool, err error) {
@@ -111,3 +112,6 @@ func (r *Reading) size(c message.Component) int {
 		return 1
 	}
 }
+
+// Read is the former name of OpenSnapshot.
+func (e *Engine) Read(n uint64) *Reading { return e.OpenSnapshot(n) }

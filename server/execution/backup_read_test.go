@@ -34,8 +34,8 @@ func TestACheckpointIsReadAsItWasWhileBatchesGoOn(t *testing.T) {
 	l.exec() // From now on the engine retains two checkpoints at a time.
 	n := l.lastN
 	before := l.store.Held()
-	r := l.Read(n)
-	if l.Read(n+1) != nil {
+	r := l.OpenSnapshot(n)
+	if l.OpenSnapshot(n+1) != nil {
 		t.Error("a checkpoint that is not there can be read")
 	}
 	check, err := NewPieceChecker(testCluster, 128, r.State())

@@ -39,13 +39,13 @@ func (k *PieceChecker) Add(p *Piece) error {
 		}
 	}
 	if p.Component != k.next.Component || p.Index < k.next.Index || len(p.Data) == 0 {
-		return errors.New("a piece that is empty, or not in order")
+		return errors.New("a piece is empty or out of order")
 	}
 	k.next.Index = p.Index + 1
 	switch p.Component {
 	case message.Application:
 		if p.Index >= merkle.NumBuckets {
-			return fmt.Errorf("bucket %d, there are %d", p.Index, merkle.NumBuckets)
+			return fmt.Errorf("a piece names bucket %d, but there are only %d buckets", p.Index, merkle.NumBuckets)
 		}
 		d, err := merkle.PieceDigest(k.clients.cfg.Cluster, int(p.Index), p.Data)
 		k.buckets[p.Index] = d
@@ -80,7 +80,7 @@ func (k *PieceChecker) complete() error {
 		}
 	}
 	if got != want {
-		return fmt.Errorf("the %s hash to %s, certified are %s", what, got, want)
+		return fmt.Errorf("the %s hash to %s, but the certified digest is %s", what, got, want)
 	}
 	k.next = Piece{Component: k.next.Component + 1}
 	return nil

@@ -29,6 +29,31 @@ type checkpoint struct {
 	private bool
 }
 
+// A checkpointList holds an engine's last stable checkpoint, all later ones, and the one that is being digested.
+type checkpointList struct {
+	// checkpoints holds the checkpoints whose digests are complete, oldest first, starting at the last stable one.
+	checkpoints []*checkpoint
+	// hashing is the checkpoint whose digest is in progress, or nil. Its AppRoot and ClientsRoot are not yet set.
+	hashing     *checkpoint
+	hashPiece   int    // the number of buckets to digest with each batch
+	checkpointN uint64 // the sequence number of the checkpoint that was started last
+}
+
+func (l *checkpointList) newestCheckpoint() *checkpoint {
+	if l.hashing != nil {
+		return l.hashing
+	}
+	return l.checkpoints[len(l.checkpoints)-1]
+}
+
+// takeSuperseded removes and returns the oldest checkpoint if a later one is stable, and otherwise returns nil.
+func (l *checkpointList) takeSuperseded(stable uint64) *checkpoint {
+	if len(l.checkpoints) < 2 || l.checkpoints[1].state.N > stable {
+		return nil
+	}
+	return takeFirst(&l.checkpoints)
+}
+
 // cachedDigests returns the digests [first, end) out of a total of size. It computes each digest on demand and
 // caches it, because computing all of them costs as much as many batches.
 func cachedDigests(cache *[]crypto.Digest, size, first, end int, digest func(i int) crypto.Digest) []crypto.Digest {
@@ -79,13 +104,6 @@ func (e *Engine) beginDigest(h *checkpoint, pieces int) {
 	work := e.store.Changed() + leaves*bucketsPerClient
 	e.hashing, e.hashPiece = h, max(minPiece, work/max(1, pieces))
 	h.snapshot, h.clients = e.store.Checkpoint(), clients
-}
-
-func (e *Engine) newestCheckpoint() *checkpoint {
-	if e.hashing != nil {
-		return e.hashing
-	}
-	return e.checkpoints[len(e.checkpoints)-1]
 }
 
 // Advance does about 100 µs of background work: a step of the digest in progress or, if there is none, of the save
@@ -147,13 +165,8 @@ func (e *Engine) finishCheckpoint() (s *message.State) {
 // its own lease on one checkpoint, so a faulty peer cannot displace another's. Checkpoints above the stable one are
 // kept because they may become stable; the window limits their number.
 func (e *Engine) releaseBelow(stable uint64) {
-	for len(e.checkpoints) > 1 && e.checkpoints[1].state.N <= stable {
-		old := takeFirst(&e.checkpoints)
-		if e.checkpoints[0].offerable {
-			e.offer = e.checkpoints[0]
-		}
-		old.supersededAt = e.tick
-		e.leased = append(e.leased, old)
-		e.expireLeases()
+	for old := e.takeSuperseded(stable); old != nil; old = e.takeSuperseded(stable) {
+		e.supersede(old, e.checkpoints[0], e.tick)
+		e.expireLeases(e.clients, e.tick)
 	}
 }

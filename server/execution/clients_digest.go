@@ -33,7 +33,8 @@ func (t *clientTable) firstChange(c *client) {
 func (t *clientTable) beginDigest() (v *clientVersion, work int) {
 	work = t.updateTree() / nodesPerLeaf
 	for _, c := range t.changed {
-		if c.changed = false; !c.evicted && !c.clean {
+		c.changed = false
+		if !c.evicted && !c.clean {
 			c.unhashed = &c.clientState
 			t.unhashed = append(t.unhashed, c)
 			work += c.hashWork()

@@ -81,7 +81,8 @@ func (t *clientTable) add(name string, n uint64) *client {
 	c := newClient(name, uint64(t.cfg.ClientWindow))
 	c.lastN, c.age, c.version = n, n, t.version
 	t.byName[name] = c
-	if t.added = append(t.added, c); len(t.added) > t.cfg.MaxClients {
+	t.added = append(t.added, c)
+	if len(t.added) > t.cfg.MaxClients {
 		t.sortedClients() // This drops the evicted clients, which keeps added from growing without bound.
 	}
 	if t.cfg.Limits.Signed {

@@ -123,7 +123,7 @@ func (p *position) put(out Save, c *Config) error {
 }
 
 // ErrDamaged is wrapped by the errors that report a damaged saved state.
-var ErrDamaged = errors.New("it is not as it was saved")
+var ErrDamaged = errors.New("it has been damaged since it was saved")
 
 func damaged(format string, args ...any) error {
 	return fmt.Errorf("execution: saved state: %w: %w", fmt.Errorf(format, args...), ErrDamaged)
@@ -142,15 +142,16 @@ func readPosition(cfg *Config, db StateStore) (*position, error) {
 	version := r.U16()
 	if version == 0 || version > layoutVersion {
 		return nil, fmt.Errorf(
-			"execution: the saved state has layout %d, this program reads up to %d: use the one that wrote it",
+			"execution: the saved state has layout %d, but this program reads only layouts up to %d: "+
+				"use the release that wrote it",
 			version, layoutVersion)
 	}
 	if c := crypto.ClusterID(r.Digest()); c != cfg.Cluster {
-		return nil, fmt.Errorf("execution: the saved state is one of cluster %s, this one is %s", c, cfg.Cluster)
+		return nil, fmt.Errorf("execution: the saved state belongs to cluster %s, but this is cluster %s", c, cfg.Cluster)
 	}
 	end := len(b) - len(crypto.Digest{})
 	if end < 0 || cfg.Cluster.ValueDigest(b[:end]) != crypto.Digest(b[end:]) {
-		return nil, damaged("the position is not what was written")
+		return nil, damaged("the record of the saved position is corrupt")
 	}
 	p := &position{state: message.ReadState(&r)}
 	peaks := r.Bytes()
@@ -175,7 +176,8 @@ func readPosition(cfg *Config, db StateStore) (*position, error) {
 	}
 	if window != uint64(cfg.ClientWindow) {
 		return nil, fmt.Errorf(
-			"execution: the saved state has a client window of %d, the configuration says %d: all replicas must have kept it",
+			"execution: the saved state has a client window of %d, but the configuration says %d: "+
+				"restore the previous value on all replicas",
 			window, cfg.ClientWindow)
 	}
 	if p.frontier, err = parseFrontier(cfg.Cluster, p.state.HistoryRoot, p.state.HistorySize, peaks); err != nil {

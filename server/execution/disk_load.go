@@ -94,7 +94,7 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 	}
 	at := &checkpoint{state: &p.state, snapshot: e.store.Checkpoint(), frontier: p.frontier, epochs: p.epochs}
 	if got := e.store.Root(); got != p.state.AppRoot {
-		return nil, damaged("application: batch %d left root %s, what is there has %s",
+		return nil, damaged("the application's state after batch %d had root %s, but the data on disk has root %s",
 			p.state.N, p.state.AppRoot.Hex(), got.Hex())
 	}
 	clients, err := s.loadClients(p.nextID)
@@ -106,7 +106,7 @@ func load(c Config, sm statemachine.StateMachine, db StateStore) (*Engine, error
 		leaves[i] = c.leaf
 	}
 	if got := e.cfg.Cluster.MerkleRoot(leaves); got != p.state.ClientsRoot {
-		return nil, damaged("clients: batch %d left root %s, what is there has %s",
+		return nil, damaged("the client table after batch %d had root %s, but the data on disk has root %s",
 			p.state.N, p.state.ClientsRoot.Hex(), got.Hex())
 	}
 	e.replaceState(at, clients)
@@ -122,7 +122,7 @@ func (s *saver) loadStore() error {
 	load := func(table byte, size int, add func(bucket int, key, value []byte) error) error {
 		return scanTable(s.db, table, func(key, value []byte) error {
 			if len(key) != size {
-				return damaged("application: key %x", key)
+				return damaged("the application's state has the malformed database key %x", key)
 			}
 			if err := add(bucketOfKey(key), key, value); err != nil {
 				return damaged("application: %w", err)
@@ -160,12 +160,12 @@ func (s *saver) loadClients(lastID uint64) (clients []*client, err error) {
 		if rest := value[len(value)-r.Len():]; r.Err() == nil && len(rest) > 0 {
 			g, err := request.ReadGrant(c.name, rest)
 			if err != nil {
-				return damaged("clients: client %d: %w", c.id, err)
+				return damaged("entry %d of the client table: %w", c.id, err)
 			}
 			c.grant = &g
 		}
 		if k.Done() != nil || r.Err() != nil || c.low > request.MaxNumber || c.id > lastID {
-			return damaged("clients: client %d cannot be as it is", c.id)
+			return damaged("entry %d of the client table is malformed", c.id)
 		}
 		c.age, c.onDisk, c.saved = c.lastN, c.low+1, true
 		clients = append(clients, c)
@@ -183,10 +183,10 @@ func (s *saver) loadClients(lastID uint64) (clients []*client, err error) {
 			rest = rest[1:]
 		}
 		if r.Done() != nil || len(rest) == 0 || rest[0].id != id {
-			return damaged("clients: page %d of client %d, which is not there", index, id)
+			return damaged("the client table has page %d of entry %d, but lacks that entry", index, id)
 		}
 		if err := rest[0].addPage(value); err != nil || rest[0].pages.find(index) == nil {
-			return damaged("clients: page %d of %q cannot be as it is", index, rest[0].name)
+			return damaged("page %d of client %q is malformed", index, rest[0].name)
 		}
 		rest[0].pages.find(index).saved = true
 		return nil
@@ -197,13 +197,14 @@ func (s *saver) loadClients(lastID uint64) (clients []*client, err error) {
 	slices.SortFunc(clients, byID)
 	for i, c := range clients {
 		if i > 0 && c.name == clients[i-1].name {
-			return nil, damaged("clients: %q is there twice", c.name)
+			return nil, damaged("client %q appears twice in the client table", c.name)
 		}
 		c.leaf, c.clean = t.hashClient(&c.clientState), true
 	}
 	if len(clients) > t.cfg.mostClients() {
 		return nil, fmt.Errorf(
-			"execution: the saved state has %d clients, the configuration allows %d: all replicas must have kept it",
+			"execution: the saved state has %d clients, but the configuration allows only %d: "+
+				"restore the previous max_clients on all replicas",
 			len(clients), t.cfg.mostClients())
 	}
 	return clients, nil
@@ -262,7 +263,7 @@ func Inspect(c Config, db StateStore) (s Summary, err error) {
 		want = Range{saved[0].first, saved[len(saved)-1].last}
 	}
 	if got != want {
-		return s, damagedHistory("batches %d to %d are there, %d to %d were saved",
+		return s, damagedHistory("it holds batches %d to %d, but batches %d to %d were saved",
 			got.First, got.Last, want.First, want.Last)
 	}
 	return s, nil

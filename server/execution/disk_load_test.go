@@ -296,7 +296,7 @@ func TestWhatIsNotAsItWasSavedIsNotLoaded(t *testing.T) {
 		t.Fatal(err)
 	}
 	names := map[byte]string{
-		tableBuckets: "application", tableValues: "application", tableClients: "clients", tablePages: "clients",
+		tableBuckets: "application", tableValues: "application", tableClients: "client", tablePages: "client",
 		tableHistory: "history", tableBodies: "history", tableOutputs: "history", tablePosition: "",
 	}
 	seen := map[byte]bool{}
@@ -374,14 +374,14 @@ func TestWhatDoesNotBelongThereIsNotLoaded(t *testing.T) {
 		"application: bucket 77": func(s Save) error {
 			return s.Put(append(bucketKey(nil, tableValues, 77), digestOf(text(999))...), []byte(text(999)))
 		},
-		"application: long value": func(s Save) error {
+		"long values for bucket 78": func(s Save) error {
 			return s.Put(append(bucketKey(nil, tableValues, 78), digestOf(text(999))...), []byte(text(999)))
 		},
-		"application: batch": func(s Save) error {
+		"application's state after batch": func(s Save) error {
 			return s.Put(bucketKey(nil, tableBuckets, 3), crypto.AppendString(crypto.AppendString(nil, "k"), "v"))
 		},
-		"clients: page":      func(s Save) error { return s.Put(pageKey(nil, 99, 0), nil) },
-		"clients: client 99": func(s Save) error { return s.Put(keyOf(nil, tableClients, 99), nil) },
+		"page 0 of entry 99":           func(s Save) error { return s.Put(pageKey(nil, 99, 0), nil) },
+		"entry 99 of the client table": func(s Save) error { return s.Put(keyOf(nil, tableClients, 99), nil) },
 	} {
 		db := h.altered(change)
 		if _, _, err := Open(h.cfg, kv.New(), db); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), name) {

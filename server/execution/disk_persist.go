@@ -127,7 +127,7 @@ func (p *PendingSave) Commit() error {
 		return p.err
 	}
 	if err := p.save.Commit(); err != nil {
-		return fmt.Errorf("execution: save of the state at %d: %w", p.N(), err)
+		return fmt.Errorf("execution: saving the state after batch %d: %w", p.N(), err)
 	}
 	return nil
 }

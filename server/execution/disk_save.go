@@ -88,7 +88,7 @@ func (s *saver) gather(units int) {
 		w.err = w.disk.put(w.save, &s.e.cfg)
 	}
 	if w.err != nil {
-		w.err = fmt.Errorf("execution: save of the state at %d: %w", w.checkpoint.state.N, w.err)
+		w.err = fmt.Errorf("execution: saving the state after batch %d: %w", w.checkpoint.state.N, w.err)
 	}
 	w.required = s.requiredN > s.disk.state.N
 	s.pending = new(w.PendingSave)

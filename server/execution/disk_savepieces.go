@@ -67,11 +67,11 @@ func (s *saver) valuesOnDisk(i int) ([]crypto.Digest, error) {
 		return nil, err
 	}
 	if !ok {
-		return nil, damaged("application: bucket %d is missing", i)
+		return nil, damaged("bucket %d of the application's state is missing", i)
 	}
 	list, err := merkle.ValueDigests(data)
 	if err != nil {
-		return nil, damaged("application: bucket %d: %w", i, err)
+		return nil, damaged("bucket %d of the application's state: %w", i, err)
 	}
 	slices.SortFunc(list, func(a, b crypto.Digest) int { return bytes.Compare(a[:], b[:]) })
 	return slices.Compact(list), nil

@@ -66,6 +66,7 @@
 //	transfer_discard.go     replacing a state that is up to date but wrong
 //	transfer_resume.go      keeping fetched pieces across a restart
 //	transfer_serve.go       serving other replicas
+//	transfer_leases.go      retaining the checkpoints that other replicas are fetching
 //
 // Backups, which also consist of the state of a checkpoint:
 //

@@ -51,25 +51,27 @@ const maxReplyBytes = 1 << 30
 func (c *Config) check() error {
 	switch {
 	case c.ClientWindow < pageSize || c.ClientWindow%pageSize != 0:
-		return fmt.Errorf("execution: client window %d, allowed are positive multiples of %d", c.ClientWindow, pageSize)
+		return fmt.Errorf("execution: the client window is %d, but must be a positive multiple of %d",
+			c.ClientWindow, pageSize)
 	case c.MaxClients < 1:
-		return fmt.Errorf("execution: max clients %d, at least 1 is needed", c.MaxClients)
+		return fmt.Errorf("execution: max clients must be at least 1, got %d", c.MaxClients)
 	case c.ReplyBytes < 0 || c.ReplyBytes > maxReplyBytes:
-		return fmt.Errorf("execution: %d reply bytes per client, allowed are 0 to %d", c.ReplyBytes, maxReplyBytes)
+		return fmt.Errorf("execution: reply bytes per client is %d, but must be between 0 and %d",
+			c.ReplyBytes, maxReplyBytes)
 	case c.SaveBytes < 0:
-		return fmt.Errorf("execution: a save every %d bytes, it must not be negative", c.SaveBytes)
+		return fmt.Errorf("execution: the number of bytes between saves must not be negative, got %d", c.SaveBytes)
 	case c.MaxStateBytes < 0:
-		return fmt.Errorf("execution: a state of at most %d bytes, it must not be negative", c.MaxStateBytes)
+		return fmt.Errorf("execution: the size limit of the state must not be negative, got %d", c.MaxStateBytes)
 	case c.MaxCachedResult < 0:
-		return fmt.Errorf("execution: max cached result %d bytes, it must not be negative", c.MaxCachedResult)
+		return fmt.Errorf("execution: max cached result must not be negative, got %d", c.MaxCachedResult)
 	}
 	return nil
 }
 
 // Engine executes committed batches in order and holds the state that results from them.
 //
-// An Engine owns the replicated state: the application's keys and values, the client table, the frontier of the
-// history tree and the epochs. It also owns the local state that supports them: the retained checkpoints, the
+// An Engine owns the replicated state: the application's entries and timers, the client table, the frontier of
+// the history tree and the epochs. It also owns the local state that supports them: the retained checkpoints, the
 // history of executed batches, the save in progress and the state transfer in progress.
 //
 // # Concurrency
@@ -118,30 +120,12 @@ type Engine struct {
 	readBuffer []byte     // holds the result of the last read
 	unchanged  quietRange // the latest batches that left the application's state as it was
 
-	// checkpoints holds the checkpoints whose digests are complete, oldest first, starting at the last stable one.
-	checkpoints []*checkpoint
-	// hashing is the checkpoint whose digest is in progress, or nil. Its AppRoot and ClientsRoot are not yet set.
-	hashing     *checkpoint
-	hashPiece   int    // the number of buckets to digest with each batch
-	checkpointN uint64 // the sequence number of the checkpoint that was started last
-	saver       *saver // nil if the state is kept only in memory
+	checkpointList // the checkpoints from the last stable one on
+	lender         // the older checkpoints that peers are fetching
+	fetcher        // this replica's own state transfer
 
-	tick uint64 // the highest tick passed to Tick
-
-	// These fields serve peers that fetch a state from this replica.
-	leased      []*checkpoint // checkpoints older than the stable one that peers still need
-	leases      []lease       // indexed by peer
-	offer       *checkpoint   // offered to peers whose checkpoint is gone (see serveManifest), or nil
-	searchedAt  uint64        // the tick at which a peer last looked for a state, plus one; 0 if none has
-	cachedPiece cachedPiece
-
-	// discardedTo is 0 unless the state is known to be wrong. It is then the lowest sequence number of a state that may
-	// replace it.
-	discardedTo  uint64
-	transfer     *transfer // the state transfer in progress, or nil
-	fetched      *staged   // pieces fetched before a restart, kept for the next transfer, or nil
-	received     uint64    // the total number of bytes received by state transfers
-	sourceErrors []error
+	saver *saver // nil if the state is kept only in memory
+	tick  uint64 // the highest tick passed to Tick
 }
 
 // New returns an engine with an empty state that is kept only in memory. Use Open for an engine that saves its state.
@@ -162,15 +146,15 @@ func limitOf(c *Config) int { return cmp.Or(c.MaxStateBytes, math.MaxInt) }
 // replaceState switches the engine to the verified state of checkpoint c. The caller has already replaced the
 // application's keys and values.
 func (e *Engine) replaceState(c *checkpoint, clients []*client) {
-	e.leased, e.offer, e.hashing, e.discardedTo = nil, nil, nil, 0
+	e.leased, e.offer, e.discardedTo = nil, nil, 0
 	e.frontier = c.frontier.Clone()
-	e.lastN, e.lastTimeUS, e.checkpointN = c.state.N, c.state.LastTimeUS, c.state.N
+	e.lastN, e.lastTimeUS = c.state.N, c.state.LastTimeUS
 	e.epochs = c.epochs
 	e.epochs.endAt(e.lastN)
 	e.adoptParams()
 	e.clients.replace(clients)
 	c.clients = e.clients.beginVersion()
-	e.checkpoints = []*checkpoint{c}
+	e.checkpointList = checkpointList{checkpoints: []*checkpoint{c}, checkpointN: c.state.N}
 }
 
 // notifyRestored passes the state to the application, if it implements Restorer.

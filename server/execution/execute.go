@@ -47,7 +47,7 @@ type Single struct {
 // If timers have advanced the agreed time, Execute corrects x.TimeUS.
 func (e *Engine) Execute(x *consensus.Exec) *Output {
 	if x.N != e.lastN+1 {
-		panic(fmt.Sprintf("execution: batch %d after %d (a bug: please report it)", x.N, e.lastN))
+		panic(fmt.Sprintf("execution: asked to execute batch %d after batch %d (a bug: please report it)", x.N, e.lastN))
 	}
 	e.lastN = x.N
 	e.releaseBelow(x.Stable)

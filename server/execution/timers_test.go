@@ -100,7 +100,7 @@ func TestVersion2ChangesNothingWithoutTimers(t *testing.T) {
 func restoredFrom(l *lab, sm statemachine.StateMachine, edit func(*Config)) *lab {
 	l.t.Helper()
 	next := newLab(l.t, sm, func(c *Config) { edit(c); c.Cluster[1] = 9 })
-	adoption, r := next.Adopt(), l.Read(l.lastN)
+	adoption, r := next.Adopt(), l.OpenSnapshot(l.lastN)
 	defer r.Release()
 	for done := false; !done; {
 		var pieces []Piece

@@ -144,7 +144,7 @@ func TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece(t *testing.T) {
 	r.same(51, manyPerBucket)
 	s := source{offer: offer{differences: true}}
 	for range 10 {
-		s.misfits += misfitWeight
+		s.failedDeltas += failedDeltaWeight
 	}
 	if s.sendsDifferences() {
 		t.Error("a source whose differences never fit is asked for more of them")

@@ -61,7 +61,7 @@ func (t *transfer) onNodes(from int, m *message.Nodes) {
 
 func (t *transfer) addClients(w want, m *message.Nodes) error {
 	if len(t.clientLeaves)+len(m.Digests) > t.e.cfg.mostClients() {
-		return errors.New("more clients than there may be")
+		return errors.New("the state has more clients than the limit allows")
 	}
 	t.clientLeaves = append(t.clientLeaves, m.Digests...)
 	if len(m.Digests) == clientChunk { // A full chunk may be followed by another.
@@ -77,7 +77,7 @@ func (t *transfer) addClients(w want, m *message.Nodes) error {
 func (t *transfer) addNodes(from int, w want, m *message.Nodes) error {
 	all, ok := addSame(m, t.ownNodes)
 	if !ok || merkle.RootOf(t.e.cfg.Cluster, all) != t.state.AppRoot {
-		if t.misfit(from, w) {
+		if t.noteFailedDelta(from, w) {
 			return nil
 		}
 		return errors.New("its nodes do not hash to the certified root")
@@ -104,13 +104,13 @@ func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
 	own := make([]crypto.Digest, 0, len(list)*merkle.Fanout)
 	for _, i := range list {
 		if i >= merkle.NumBuckets/merkle.Fanout {
-			return errors.New("digests of no node")
+			return errors.New("it sent digests for a node that does not exist")
 		}
 		own = append(own, t.leaves[i*merkle.Fanout:(i+1)*merkle.Fanout]...)
 	}
 	all, ok := addSame(m, own)
 	if !ok || len(list) == 0 {
-		return errors.New("digests of half a node")
+		return errors.New("it sent an incomplete list of digests")
 	}
 	var nodes []crypto.Digest
 	if t.nodes != nil {
@@ -123,7 +123,7 @@ func (t *transfer) addLeaves(from int, w want, m *message.Nodes) error {
 		case nodes == nil || nodes[k] == t.nodes[i]:
 			copy(t.leaves[i*merkle.Fanout:], all[k*merkle.Fanout:(k+1)*merkle.Fanout])
 			t.complete(w)
-		case !t.misfit(from, w):
+		case !t.noteFailedDelta(from, w):
 			return errors.New("its digests do not hash to those of their nodes")
 		}
 	}
@@ -142,30 +142,31 @@ func (t *transfer) verifyDigests() error {
 	return nil
 }
 
-// A misfit is a difference that does not produce the expected digest. Even correct sources cause a few, because two
-// fingerprints collide once in 2^16 times. Each misfit adds misfitWeight to the source's score, and each completed
-// want subtracts one. While the score is at least maxMisfits, the source is asked only for whole pieces.
+// A failed delta is a difference that does not produce the expected digest. Even correct sources cause a few, because
+// two fingerprints collide once in 2^16 times. Each one adds failedDeltaWeight to the source's score, and each
+// completed want subtracts one. While the score is at least maxFailedDeltas, the source is asked only for whole pieces.
 const (
-	misfitWeight = 16
-	maxMisfits   = 8 * misfitWeight
+	failedDeltaWeight = 16
+	maxFailedDeltas   = 8 * failedDeltaWeight
 )
 
 // sendsDifferences reports whether the source should be asked for differences rather than whole pieces.
-func (s *source) sendsDifferences() bool { return s.differences && s.misfits < maxMisfits }
+func (s *source) sendsDifferences() bool { return s.differences && s.failedDeltas < maxFailedDeltas }
 
-// misfit handles an answer for w that failed verification. If the request allowed differences, the cause may be a
-// collision of fingerprints, so misfit queues w to be fetched whole. Otherwise it returns false: the sender is faulty.
-func (t *transfer) misfit(from int, w want) bool {
+// noteFailedDelta handles an answer for w that failed verification. If the request allowed differences, the cause may
+// be a collision of fingerprints, so it queues w to be fetched whole. Otherwise it returns false: the sender is faulty.
+func (t *transfer) noteFailedDelta(from int, w want) bool {
 	f := t.waiting[w]
 	if !f.differences {
 		return false
 	}
-	t.sources[from].misfits += misfitWeight
+	t.sources[from].failedDeltas += failedDeltaWeight
 	t.whole[w] = true
 	delete(t.waiting, w)
 	t.dropPart(w)
 	t.todo = append(t.todo, w)
-	if f.left--; f.left == 0 {
+	f.left--
+	if f.left == 0 {
 		t.endFetch(f)
 	}
 	return true

@@ -1,5 +1,16 @@
 package execution
 
+// A fetcher holds what an engine knows about its own state transfers, including what outlives a single one.
+type fetcher struct {
+	// discardedTo is 0 unless the state is known to be wrong. It is then the lowest sequence number of a state that may
+	// replace it.
+	discardedTo  uint64
+	transfer     *transfer // the state transfer in progress, or nil
+	fetched      *staged   // pieces fetched before a restart, kept for the next transfer, or nil
+	received     uint64    // the total number of bytes received by state transfers
+	sourceErrors []error   // what was wrong with the sources' answers since the last call to SourceErrors
+}
+
 // Discard declares that the engine's state is wrong. The next transfer replaces it with a state at or above floor,
 // even if the engine has executed beyond that, and nothing may be executed until then. floor must not be below the
 // engine's last checkpoint. The parts of the state that are correct are not fetched again. A floor of 0 withdraws

@@ -48,7 +48,8 @@ func (t *transfer) stage() {
 	}
 	s.clients = make([]*client, len(t.clientLeaves))
 	for i := len(s.clients) - 1; i >= 0; i-- {
-		if s.clients[i] = old[t.clientLeaves[i]]; s.clients[i] == nil {
+		s.clients[i] = old[t.clientLeaves[i]]
+		if s.clients[i] == nil {
 			t.todo = append(t.todo, want{message.Clients, 0, uint32(i)})
 		}
 	}
@@ -110,7 +111,7 @@ func (t *transfer) install() *Installed {
 	t.staged.buckets.Install(t.own.snapshot)
 	snapshot := e.store.Checkpoint()
 	if e.store.Root() != t.state.AppRoot {
-		panic("execution: the verified buckets have another root (a bug: please report it)")
+		panic("execution: the installed buckets do not have the verified root (a bug: please report it)")
 	}
 	e.history.clear()
 	c := &checkpoint{state: t.state, snapshot: snapshot, frontier: t.frontier, epochs: t.epochs}
@@ -123,7 +124,7 @@ func (t *transfer) install() *Installed {
 		e.saver.begin(c, true)
 	}
 	if err := e.notifyRestored(); err != nil {
-		panic(fmt.Sprintf("%v: a quorum certified it", err))
+		panic(fmt.Sprintf("%v, although a quorum certified that state", err))
 	}
 	e.transfer = nil
 	return &Installed{State: t.state, Windows: e.clients.windows(), Next: c.epochs.next, WakeUS: e.wakeUS()}
@@ -137,12 +138,13 @@ func (t *transfer) takeClients() []*client {
 		if m := table.clientAt(t.own.clients, c); m != &c.clientState {
 			old, err := table.parseClientPiece(m.leaf, clientPiece(m))
 			if err != nil {
-				panic(fmt.Sprintf("execution: a client is not what it was (a bug: please report it): %v", err))
+				panic(fmt.Sprintf("execution: the checkpoint's copy of a client has changed (a bug: please report it): %v", err))
 			}
 			list[i] = old
 		}
-		if c = list[i]; c.leaf != t.clientLeaves[i] {
-			panic("execution: a staged client has another leaf than the verified one (a bug: please report it)")
+		c = list[i]
+		if c.leaf != t.clientLeaves[i] {
+			panic("execution: the leaf of a staged client differs from the verified one (a bug: please report it)")
 		}
 		c.changed, c.unhashed, c.saved, c.onDisk = false, nil, false, 0
 	}

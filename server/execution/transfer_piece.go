@@ -42,7 +42,7 @@ func appendClient(b []byte, m *clientState, since uint64) []byte {
 	return b
 }
 
-var errClientPiece = errors.New("client: the piece has impossible numbers")
+var errClientPiece = errors.New("a client's piece has impossible request numbers")
 
 // parseClientPiece decodes a client and verifies it against its leaf.
 func (t *clientTable) parseClientPiece(leaf crypto.Digest, piece []byte) (*client, error) {
@@ -72,7 +72,7 @@ func (t *clientTable) parseClientDifference(
 
 func (t *clientTable) verifyClient(leaf crypto.Digest, c *client) (*client, error) {
 	if got := t.hashClient(&c.clientState); got != leaf {
-		return nil, fmt.Errorf("client %q hashes to %s, the certified state has %s", c.name, got, leaf)
+		return nil, fmt.Errorf("client %q hashes to %s, but the certified state has %s", c.name, got, leaf)
 	}
 	c.leaf, c.clean = leaf, true
 	return c, nil
@@ -171,7 +171,8 @@ func parseFrontier(c crypto.ClusterID, root crypto.Digest, size uint64, piece []
 		return f, fmt.Errorf("history: %w", err)
 	}
 	if f.Size != size || !f.Valid() || f.Root(c) != root {
-		return f, fmt.Errorf("history of %d leaves, %d peaks: it is not the certified one", f.Size, len(f.Peaks))
+		return f, fmt.Errorf("the history, with %d leaves and %d peaks, does not match the certified one",
+			f.Size, len(f.Peaks))
 	}
 	return f, nil
 }

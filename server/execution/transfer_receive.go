@@ -62,8 +62,9 @@ func (t *transfer) complete(w want) {
 		t.digestsLeft--
 	}
 	s := &t.sources[f.to]
-	s.misfits = max(s.misfits-1, 0)
-	if f.left--; f.left == 0 {
+	s.failedDeltas = max(s.failedDeltas-1, 0)
+	f.left--
+	if f.left == 0 {
 		t.endFetch(f)
 		s.late = 0
 	}
@@ -87,7 +88,7 @@ func (t *transfer) onPiece(from int, m *message.Piece) {
 		return // The fragment is a duplicate, or an earlier one was lost.
 	case m.Size > maxPiece || m.Difference && m.Size > fragment || t.sources[from].bytes+len(m.Data) > maxParts ||
 		m.Offset > m.Size || uint64(len(m.Data)) != min(fragment, m.Size-m.Offset):
-		t.ban(from, errors.New("a piece with an impossible size"))
+		t.ban(from, errors.New("a piece has an impossible size"))
 		return
 	}
 	f.bytes += len(m.Data) + pieceOverhead
@@ -100,7 +101,7 @@ func (t *transfer) onPiece(from int, m *message.Piece) {
 	} else if size, err := t.stagePiece(w, data, m.Difference); err == nil {
 		f.bytes += size - len(data)
 		t.complete(w)
-	} else if !m.Difference || !t.misfit(from, w) {
+	} else if !m.Difference || !t.noteFailedDelta(from, w) {
 		t.dropPart(w)
 		t.ban(from, err)
 		return

@@ -56,15 +56,15 @@ type download struct {
 
 // source holds what a transfer knows about one replica.
 type source struct {
-	absent  bool   // whether it is this replica, or is not a voting member
-	banned  bool   // whether it has sent wrong data or withdrawn its offer
-	late    int    // the number of consecutive timeouts
-	lateAt  uint64 // the tick of the last timeout
-	delay   uint64 // how many ticks it has been seen to take to answer; see patience
-	excused uint64 // the value of lateAt when an answer last arrived after its timeout
-	fetches int    // the number of requests to it that are in flight
-	bytes   int    // the total size of its incomplete pieces
-	misfits int    // a weighted count of its differences that failed verification; see misfit
+	absent       bool   // whether it is this replica, or is not a voting member
+	banned       bool   // whether it has sent wrong data or withdrawn its offer
+	late         int    // the number of consecutive timeouts
+	lateAt       uint64 // the tick of the last timeout
+	delay        uint64 // how many ticks it has been seen to take to answer; see patience
+	excused      uint64 // the value of lateAt when an answer last arrived after its timeout
+	fetches      int    // the number of requests to it that are in flight
+	bytes        int    // the total size of its incomplete pieces
+	failedDeltas int    // a weighted count of its differences that failed verification; see noteFailedDelta
 	offer
 }
 
@@ -126,7 +126,8 @@ func (e *Engine) Install(c *message.Certificate, members []int) {
 		e: e, began: e.tick, search: search{cert: c, since: e.tick}, lastSource: int(e.cfg.Self),
 		staged: e.fetched,
 	}
-	if e.fetched = nil; e.transfer.staged == nil {
+	e.fetched = nil
+	if e.transfer.staged == nil {
 		e.transfer.staged = newStaged(e)
 	}
 	e.transfer.setSources(members)
@@ -163,7 +164,7 @@ func (e *Engine) Transferring() uint64 {
 // transfer in progress, which includes repeating requests that have timed out.
 func (e *Engine) Tick(tick uint64, post Post) {
 	e.tick = max(e.tick, tick)
-	e.expireLeases()
+	e.expireLeases(e.clients, e.tick)
 	if e.tick-e.cachedPiece.tick > answerTicks {
 		e.cachedPiece = cachedPiece{}
 	}
@@ -318,7 +319,8 @@ func (t *transfer) ban(source int, why error) {
 	if len(t.e.sourceErrors) == maxSourceErrors {
 		t.e.sourceErrors = t.e.sourceErrors[:0]
 	}
-	t.e.sourceErrors = append(t.e.sourceErrors, fmt.Errorf("state %d of replica %d: %w", t.e.Transferring(), source, why))
+	t.e.sourceErrors = append(t.e.sourceErrors, fmt.Errorf("fetching the state after batch %d from replica %d: %w",
+		t.e.Transferring(), source, why))
 	t.reassign(source)
 }
 

@@ -131,7 +131,7 @@ func (s *saver) openProgress(write func(out Save) error) {
 		p.open.err = write(p.open.save)
 	}
 	if p.open.err != nil {
-		p.open.err = fmt.Errorf("execution: save of pieces of another replica's state: %w", p.open.err)
+		p.open.err = fmt.Errorf("execution: saving pieces of a fetched state: %w", p.open.err)
 	}
 }
 
@@ -195,7 +195,8 @@ func (s *saver) writeFetched(out Save) error {
 		}
 		p.next, p.size, p.written, left = p.next+1, p.size+int64(len(b)), p.written+len(b), left-len(b)
 	}
-	if p.bytes = 0; len(p.waiting) > 0 {
+	p.bytes = 0
+	if len(p.waiting) > 0 {
 		p.bytes = s.progressBytes()
 	}
 	return nil

@@ -2,7 +2,6 @@ package execution
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
 	"github.com/pbft-go/pbft/server/execution/merkle"
@@ -22,12 +21,6 @@ const (
 	pieceOverhead = 64
 	// clientChunk is the number of client leaves that are sent for one requested index.
 	clientChunk = 4096
-
-	// leaseTicks is how long an old checkpoint is retained after the last request for it. maxLeaseTicks limits how long
-	// it is retained once a newer one is stable, because a peer could otherwise keep it for ever by asking for it again
-	// and again. A tick is 10 ms.
-	leaseTicks    = 1000
-	maxLeaseTicks = 60_000
 
 	// offerUS is how long, in microseconds of agreed time, a replica keeps offering the same checkpoint to peers that
 	// are searching for a state. It is longer than the usual lag in execution between replicas.
@@ -65,7 +58,7 @@ func (e *Engine) serveManifest(from message.ReplicaID, n uint64, post Post) {
 		c = e.checkpoints[0]
 	}
 	if c != nil {
-		e.renewLease(from, c)
+		e.renewLease(from, c, e.tick)
 		post(from, &message.Manifest{State: *c.state, Differences: true})
 	}
 }
@@ -82,12 +75,6 @@ func (e *Engine) checkpointAt(n uint64) *checkpoint {
 	return nil
 }
 
-// lease records a peer's most recent request.
-type lease struct {
-	n    uint64 // the checkpoint that it asked for
-	tick uint64 // when it asked
-}
-
 // leaseCheckpoint returns the checkpoint at n, and retains it for a while. If the checkpoint is gone, it offers the
 // peer another one and returns nil.
 func (e *Engine) leaseCheckpoint(from message.ReplicaID, n uint64, post Post) *checkpoint {
@@ -96,40 +83,8 @@ func (e *Engine) leaseCheckpoint(from message.ReplicaID, n uint64, post Post) *c
 		e.serveManifest(from, n, post)
 		return nil
 	}
-	e.renewLease(from, c)
+	e.renewLease(from, c, e.tick)
 	return c
-}
-
-func (e *Engine) renewLease(from message.ReplicaID, c *checkpoint) {
-	for len(e.leases) <= int(from) {
-		e.leases = append(e.leases, lease{})
-	}
-	e.leases[from] = lease{c.state.N, e.tick}
-}
-
-// isLeased reports whether a peer is fetching, or may be about to fetch, a checkpoint that is older than the stable
-// one. The offer is retained only while peers are searching, because it may cost a full copy of the state.
-func (e *Engine) isLeased(c *checkpoint) bool {
-	if c == e.offer && e.searchedAt != 0 && e.tick-(e.searchedAt-1) < leaseTicks {
-		return true
-	}
-	return e.tick-c.supersededAt < maxLeaseTicks && slices.ContainsFunc(e.leases, func(l lease) bool {
-		return l.n == c.state.N && e.tick-l.tick < leaseTicks
-	})
-}
-
-// expireLeases releases the old checkpoints that no peer is fetching any more.
-func (e *Engine) expireLeases() {
-	e.leased = slices.DeleteFunc(e.leased, func(c *checkpoint) bool {
-		if e.isLeased(c) {
-			return false
-		}
-		if c == e.offer {
-			e.offer = nil
-		}
-		c.release(e.clients)
-		return true
-	})
 }
 
 // serveNodes sends the digests of the children of the requested inner nodes, or the leaves of a chunk of clients.
@@ -138,7 +93,8 @@ func (e *Engine) serveNodes(from message.ReplicaID, c *checkpoint, m *message.Fe
 	switch m.Component {
 	case message.Application:
 		for k, i := range m.Indexes {
-			if out.Digests = e.appendChildren(out.Digests, c, m.Level, int(i)); out.Digests == nil {
+			out.Digests = e.appendChildren(out.Digests, c, m.Level, int(i))
+			if out.Digests == nil {
 				return
 			}
 			if i != out.First+uint32(k) {
@@ -183,7 +139,7 @@ func (e *Engine) servePieces(from message.ReplicaID, c *checkpoint, m *message.F
 		if sent >= answerBytes {
 			return
 		}
-		var has merkle.Prints
+		var has merkle.Fingerprints
 		has, prints = merkle.NextPrints(prints)
 		if d, cost := e.difference(c, m, i, has); d != nil && offset == 0 {
 			post(from, &message.Piece{N: m.N, Component: m.Component, Index: i, Size: uint64(len(d)), Data: d, Difference: true})

@@ -73,21 +73,22 @@ const MaxSignedGroups = 1024
 // valid.
 func ParseBatch(c crypto.ClusterID, lim Limits, h Header, body []byte) (*Batch, error) {
 	if len(body) > lim.MaxBatchBytes {
-		return nil, fmt.Errorf("batch %d: body of %d bytes, the most allowed is %d", h.N, len(body), lim.MaxBatchBytes)
+		return nil, fmt.Errorf("batch %d has a body of %d bytes, which exceeds the limit of %d",
+			h.N, len(body), lim.MaxBatchBytes)
 	}
 	if int(h.Bytes) != len(body) {
-		return nil, fmt.Errorf("batch %d: header says %d bytes, the body has %d", h.N, h.Bytes, len(body))
+		return nil, fmt.Errorf("batch %d: the header says %d bytes, but the body has %d", h.N, h.Bytes, len(body))
 	}
 	groups, count, err := parseBody(body, lim)
 	if err != nil {
 		return nil, fmt.Errorf("batch %d: %w", h.N, err)
 	}
 	if count > lim.MaxBatch || count != int(h.Count) {
-		return nil, fmt.Errorf("batch %d: %d requests, header says %d, the most allowed is %d",
+		return nil, fmt.Errorf("batch %d has %d requests, but its header says %d, and the limit is %d",
 			h.N, count, h.Count, lim.MaxBatch)
 	}
 	if root := groupsRoot(c, groups); root != h.GroupsRoot {
-		return nil, fmt.Errorf("batch %d: groups hash to %s, header says %s", h.N, root, h.GroupsRoot)
+		return nil, fmt.Errorf("batch %d: the groups hash to %s, but the header says %s", h.N, root, h.GroupsRoot)
 	}
 	return &Batch{Header: h, Digest: h.Digest(c), Body: body, Groups: groups}, nil
 }
@@ -103,12 +104,13 @@ func parseBody(body []byte, lim Limits) (groups []request.GroupView, count int, 
 		return nil, 0, fmt.Errorf("%d groups do not fit into %d bytes", k, len(body))
 	}
 	if lim.Signed && k > MaxSignedGroups {
-		return nil, 0, fmt.Errorf("%d signed groups, the most allowed are %d", k, MaxSignedGroups)
+		return nil, 0, fmt.Errorf("there are %d signed groups, which exceeds the limit of %d", k, MaxSignedGroups)
 	}
 	groups = make([]request.GroupView, 0, k)
 	for range k {
 		g, err := request.ParseGroup(r.Bytes())
-		if err = cmp.Or(r.Err(), err); err == nil && !lim.Past {
+		err = cmp.Or(r.Err(), err)
+		if err == nil && !lim.Past {
 			err = CheckGroup(&g, lim.Signed)
 		}
 		if err != nil {

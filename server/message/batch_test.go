@@ -81,11 +81,11 @@ func TestParseBatchRefuses(t *testing.T) {
 	}{
 		{"more bytes than the header says", nil, testLimits, func(b *Batch) { b.Header.Bytes-- }, "header says"},
 		{"fewer bytes than the header says", nil, testLimits, func(b *Batch) { b.Header.Bytes++ }, "header says"},
-		{"another count", nil, testLimits, func(b *Batch) { b.Header.Count = 2 }, "3 requests, header says 2"},
+		{"another count", nil, testLimits, func(b *Batch) { b.Header.Count = 2 }, "3 requests, but its header says 2"},
 		{"another root", nil, testLimits, func(b *Batch) { b.Header.GroupsRoot[0]++ }, "groups hash to"},
 		{"a changed request", nil, testLimits, func(b *Batch) { b.Body[len(b.Body)-1]++ }, "groups hash to"},
-		{"too many requests", nil, Limits{MaxBatch: 2, MaxBatchBytes: 1 << 20}, nil, "the most allowed is 2"},
-		{"too many bytes", nil, Limits{MaxBatch: 100, MaxBatchBytes: 64}, nil, "the most allowed is 64"},
+		{"too many requests", nil, Limits{MaxBatch: 2, MaxBatchBytes: 1 << 20}, nil, "the limit is 2"},
+		{"too many bytes", nil, Limits{MaxBatch: 100, MaxBatchBytes: 64}, nil, "the limit of 64"},
 		{"no body at all", nil, testLimits, func(b *Batch) { b.Body, b.Header.Bytes = nil, 0 }, "batch 9"},
 		{
 			"more groups than fit", nil, testLimits, func(b *Batch) { binary.BigEndian.PutUint32(b.Body, 1<<32-1) },

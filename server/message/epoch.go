@@ -72,7 +72,7 @@ func ReadEpoch(r *crypto.Reader) (e Epoch, err error) {
 	count := r.U32()
 	n := count &^ withSettings
 	if r.Err() == nil && (n > protocol.MaxReplicas || int(n)*incarnationBytes > r.Len()) {
-		return e, fmt.Errorf("epoch %d: %d replicas in %d bytes", e.Number, n, r.Len())
+		return e, fmt.Errorf("epoch %d cannot list %d replicas in %d bytes", e.Number, n, r.Len())
 	}
 	for range n {
 		e.Replicas = append(e.Replicas, Incarnation{Number: r.U32(), Nonce: r.U64(), BeganUS: int64(r.U64())})
@@ -80,7 +80,7 @@ func ReadEpoch(r *crypto.Reader) (e Epoch, err error) {
 	if count != n {
 		e.Settings = append([]byte{}, r.Bytes()...)
 		if len(e.Settings) > request.MaxSettings {
-			return e, fmt.Errorf("epoch %d: settings of %d bytes, allowed are %d",
+			return e, fmt.Errorf("epoch %d has settings of %d bytes, which exceeds the limit of %d",
 				e.Number, len(e.Settings), request.MaxSettings)
 		}
 	}
@@ -104,7 +104,7 @@ func ReadOptionalEpoch(r *crypto.Reader) (*Epoch, error) {
 		e, err := ReadEpoch(r)
 		return &e, err
 	}
-	return nil, errors.New("epoch: neither there nor missing")
+	return nil, errors.New("the byte that says whether an epoch follows is neither 0 nor 1")
 }
 
 // ConfigDigest returns the digest by which a checkpoint identifies the epoch's configuration. If e is nil, the epoch

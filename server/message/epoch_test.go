@@ -78,18 +78,18 @@ func TestSection12_AnEpochIsProvenByTheReplicasOfTheOneBefore(t *testing.T) {
 
 func TestSection12_AFalseProofOfAnEpochIsRefused(t *testing.T) {
 	for want, change := range map[string]func(m *EpochStart){
-		"2 votes":                     func(m *EpochStart) { m.certify(0, 3) },
-		"certificate of its boundary": func(m *EpochStart) { m.Certificate = Certificate{} },
-		"names another one":           func(m *EpochStart) { m.Epoch.Replicas[1].Nonce++ },
-		"does not follow the state":   func(m *EpochStart) { m.Epoch.Number++ },
-		"not that of the boundary":    func(m *EpochStart) { m.State.LastTimeUS++ },
-		"another configuration": func(m *EpochStart) {
+		"2 votes":                      func(m *EpochStart) { m.certify(0, 3) },
+		"certificate of its boundary":  func(m *EpochStart) { m.Certificate = Certificate{} },
+		"names a different next epoch": func(m *EpochStart) { m.Epoch.Replicas[1].Nonce++ },
+		"does not follow the state":    func(m *EpochStart) { m.Epoch.Number++ },
+		"not for the boundary":         func(m *EpochStart) { m.State.LastTimeUS++ },
+		"does not have the configuration": func(m *EpochStart) {
 			m.Before = &Epoch{Replicas: make([]Incarnation, 4)}
 			m.certify(0, 2, 3)
 		},
-		"it has 3 replicas, its settings 4":  func(m *EpochStart) { m.Epoch.Replicas = m.Epoch.Replicas[:3] },
-		"replica 2: signature":               func(m *EpochStart) { m.Certificate.Votes[1].Signature[0]++ },
-		"does not follow the state at 64 of": func(m *EpochStart) { m.Epoch.Config[0]++ },
+		"it has 3 replicas, but its settings list 4": func(m *EpochStart) { m.Epoch.Replicas = m.Epoch.Replicas[:3] },
+		"replica 2: signature":                       func(m *EpochStart) { m.Certificate.Votes[1].Signature[0]++ },
+		"does not follow the state at 64 of":         func(m *EpochStart) { m.Epoch.Config[0]++ },
 	} {
 		m := testEpochStart(nil, 1, 64)
 		change(m)
@@ -182,7 +182,7 @@ func TestSection12_AnEpochWithOtherMembers(t *testing.T) {
 		t.Errorf("six replicas: %+v", last)
 	}
 	// A verifier that knows only the first four replicas cannot tell whether the seven are members.
-	if _, err := settling(epochVerifier()).EpochStart(second); !errors.Is(err, ErrStrangers) {
+	if _, err := settling(epochVerifier()).EpochStart(second); !errors.Is(err, ErrUnknownSigners) {
 		t.Errorf("a proof by unknown members: %v", err)
 	}
 	few := changed(&first.Epoch, 2, 192, "-123456", 0, 3, 4, 5)

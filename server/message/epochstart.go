@@ -70,7 +70,7 @@ func ReadEpochStart(r *crypto.Reader) (*EpochStart, error) {
 	m.State = ReadState(r)
 	n := r.U32()
 	if r.Err() == nil && n > protocol.MaxReplicas {
-		return nil, fmt.Errorf("epoch %d: certificate of %d votes, there are at most %d replicas",
+		return nil, fmt.Errorf("the certificate of epoch %d has %d votes, but there can be at most %d replicas",
 			m.Epoch.Number, n, protocol.MaxReplicas)
 	}
 	for i := uint32(0); i < n && r.Err() == nil; i++ {
@@ -84,19 +84,22 @@ func ReadEpochStart(r *crypto.Reader) (*EpochStart, error) {
 		m.File = append([]byte{}, r.Bytes()...)
 	}
 	if len(m.File) > request.MaxSettings {
-		return nil, fmt.Errorf("epoch %d: settings of %d bytes, allowed are %d",
+		return nil, fmt.Errorf("epoch %d has settings of %d bytes, which exceeds the limit of %d",
 			m.Epoch.Number, len(m.File), request.MaxSettings)
 	}
 	return m, r.Err()
 }
 
-// ErrStrangers means that a proof was signed by members that the verifier does not know, because the members or their
+// ErrUnknownSigners means that a proof was signed by members that the verifier does not know, because the members or their
 // settings changed between the verifier's epoch and the one that signed the proof. Such a proof is valid if a correct
 // replica vouches for its content.
-var ErrStrangers = errors.New("the members that certified it are not those that this replica knows")
+var ErrUnknownSigners = errors.New("the members that certified it are not those that this replica knows")
+
+// ErrStrangers is the former name of ErrUnknownSigners.
+var ErrStrangers = ErrUnknownSigners
 
 // EpochStart verifies the proof that an epoch has begun, and returns the verifier for that epoch. If the error is
-// [ErrStrangers], it returns the verifier as well. v may belong to any earlier epoch.
+// [ErrUnknownSigners], it returns the verifier as well. v may belong to any earlier epoch.
 func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
 	s := &m.State
 	fail := func(format string, args ...any) (*Verifier, error) {
@@ -118,12 +121,12 @@ func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
 	case m.Epoch.Number != s.Epoch+1 || m.Epoch.Boundary != s.N || m.Epoch.Config != next.Config:
 		return fail("it does not follow the state at %d of epoch %d", s.N, s.Epoch)
 	case first.N != s.N || first.Boundary != s.N || first.Digest != CheckpointDigest(v.Cluster, s):
-		return fail("its certificate is not that of the boundary %d", s.N)
+		return fail("its certificate is not for the boundary, batch %d", s.N)
 	case s.ConfigDigest != m.Before.ConfigDigest(v.Cluster, before.Config) ||
 		m.Before != nil && m.Before.Config != before.Config:
-		return fail("the state at %d has another configuration than the epoch before", s.N)
+		return fail("the state at %d does not have the configuration of the previous epoch", s.N)
 	case s.NextConfigDigest != m.Epoch.ConfigDigest(v.Cluster, next.Config):
-		return fail("the state at %d names another one", s.N)
+		return fail("the state at %d names a different next epoch", s.N)
 	}
 	if err := before.Certificate(&m.Certificate); err != nil {
 		return fail("%w", err)
@@ -131,7 +134,7 @@ func (v *Verifier) EpochStart(m *EpochStart) (*Verifier, error) {
 	next.before, next.first = before, *first
 	if before.Config != v.Config ||
 		!slices.EqualFunc(before.Members, v.Members, func(a, b Member) bool { return a.Mute == b.Mute }) {
-		return next, fmt.Errorf("epoch %d: %w", m.Epoch.Number, ErrStrangers)
+		return next, fmt.Errorf("epoch %d: %w", m.Epoch.Number, ErrUnknownSigners)
 	}
 	return next, nil
 }
@@ -155,12 +158,13 @@ func (v *Verifier) of(number uint64, e *Epoch, file []byte) (*Verifier, error) {
 		other.adopt(&p)
 	}
 	if e != nil && len(e.Replicas) != len(other.Members) {
-		return nil, fmt.Errorf("it has %d replicas, its settings %d", len(e.Replicas), len(other.Members))
+		return nil, fmt.Errorf("it has %d replicas, but its settings list %d", len(e.Replicas), len(other.Members))
 	}
 	members, votes := make([]Member, len(other.Members)), 0
 	for i := range members {
 		members[i] = Member{Key: other.Members[i].Key, Incarnation: e.Incarnation(i).Number}
-		if members[i].Mute = members[i].Incarnation == 0 || members[i].Key == nil; !members[i].Mute {
+		members[i].Mute = members[i].Incarnation == 0 || members[i].Key == nil
+		if !members[i].Mute {
 			votes++
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // that fails these checks comes from a faulty replica and is ignored.
 func (m *ViewChange) CheckSets(window uint64, perNumber int) error {
 	if m.NewView == 0 {
-		return fmt.Errorf("view change of replica %d: to view 0, which needs none", m.Replica)
+		return fmt.Errorf("view change of replica %d: it asks for view 0, which needs no view change", m.Replica)
 	}
 	if err := cmp.Or(m.checkSet("P", m.P, window, 1), m.checkSet("Q", m.Q, window, perNumber)); err != nil {
 		return err
@@ -23,7 +23,8 @@ func (m *ViewChange) CheckSets(window uint64, perNumber int) error {
 			q = q[1:]
 		}
 		if len(q) == 0 || order(q[0], p) != 0 || q[0].View < p.View {
-			return fmt.Errorf("view change of replica %d: prepared %s at %d in view %d, but not pre-prepared it there",
+			return fmt.Errorf("view change of replica %d: it claims to have prepared %s at %d in view %d without having "+
+				"pre-prepared it",
 				m.Replica, p.Digest, p.N, p.View)
 		}
 	}
@@ -38,15 +39,16 @@ func (m *ViewChange) checkSet(what string, set []PQ, window uint64, perNumber in
 			return fmt.Errorf("view change of replica %d: %s is not sorted, or holds an entry twice, at %d",
 				m.Replica, what, e.N)
 		}
-		if at++; i == 0 || set[i-1].N != e.N {
+		at++
+		if i == 0 || set[i-1].N != e.N {
 			at = 1
 		}
 		switch {
 		case e.N <= m.H || e.N-m.H > window:
-			return fmt.Errorf("view change of replica %d: %s has an entry at %d, allowed are %d to %d",
+			return fmt.Errorf("view change of replica %d: %s has an entry at %d, which is outside the window from %d to %d",
 				m.Replica, what, e.N, m.H+1, m.H+window)
 		case e.View >= m.NewView:
-			return fmt.Errorf("view change of replica %d: %s has an entry of view %d, asked for is %d",
+			return fmt.Errorf("view change of replica %d: %s has an entry from view %d, although it asks for view %d",
 				m.Replica, what, e.View, m.NewView)
 		case at > perNumber:
 			return fmt.Errorf("view change of replica %d: %s has more than %d entries at %d", m.Replica, what, perNumber, e.N)

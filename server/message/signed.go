@@ -55,7 +55,7 @@ func (m *Checkpoint) AppendSigned(b []byte) []byte {
 // ReadCheckpoint decodes the signed bytes of a checkpoint vote and the signature that follows them.
 func ReadCheckpoint(r *crypto.Reader) (m Checkpoint, err error) {
 	if v := r.U16(); v != Version && r.Err() == nil {
-		return m, fmt.Errorf("message of version %d, this program knows %d", v, Version)
+		return m, fmt.Errorf("the message has version %d, but this program supports version %d", v, Version)
 	}
 	m.Epoch, m.Replica, m.Incarnation = r.U64(), ReplicaID(r.U16()), r.U32()
 	m.N, m.Digest, m.Boundary = r.U64(), r.Digest(), r.U64()
@@ -150,13 +150,13 @@ type Verifier struct {
 func (v *Verifier) verify(tag crypto.Tag, from ReplicaID, epoch uint64, incarnation uint32, signed, sig []byte) error {
 	switch {
 	case epoch != v.Epoch:
-		return fmt.Errorf("epoch %d, ours is %d", epoch, v.Epoch)
+		return fmt.Errorf("the message belongs to epoch %d, but this replica is in epoch %d", epoch, v.Epoch)
 	case int(from) >= len(v.Members):
-		return fmt.Errorf("replica %d of %d", from, len(v.Members))
+		return fmt.Errorf("there is no replica %d among the %d replicas", from, len(v.Members))
 	case v.Members[from].Mute:
 		return fmt.Errorf("replica %d has no vote in epoch %d", from, epoch)
 	case incarnation != v.Members[from].Incarnation:
-		return fmt.Errorf("replica %d: incarnation %d, configured is %d",
+		return fmt.Errorf("replica %d has incarnation %d, but the epoch expects %d",
 			from, incarnation, v.Members[from].Incarnation)
 	}
 	check := v.Check
@@ -194,13 +194,15 @@ func (v *Verifier) Certificate(c *Certificate) error {
 		return before.Certificate(c)
 	}
 	if len(c.Votes) < v.Quorum || len(c.Votes) > len(v.Members) {
-		return fmt.Errorf("certificate %d: %d votes, need %d to %d", c.N(), len(c.Votes), v.Quorum, len(v.Members))
+		return fmt.Errorf("certificate %d has %d votes, but needs between %d and %d",
+			c.N(), len(c.Votes), v.Quorum, len(v.Members))
 	}
 	first := &c.Votes[0]
 	for i := range c.Votes {
 		m := &c.Votes[i]
 		if i > 0 && m.Replica <= c.Votes[i-1].Replica {
-			return fmt.Errorf("certificate %d: vote of replica %d behind that of %d", c.N(), m.Replica, c.Votes[i-1].Replica)
+			return fmt.Errorf("certificate %d: the vote of replica %d comes after that of replica %d, which is out of order",
+				c.N(), m.Replica, c.Votes[i-1].Replica)
 		}
 		if m.N != first.N || m.Digest != first.Digest || m.Boundary != first.Boundary {
 			return fmt.Errorf("certificate %d: replicas %d and %d do not agree", c.N(), first.Replica, m.Replica)
@@ -218,7 +220,8 @@ func (v *Verifier) Certificate(c *Certificate) error {
 // ViewChange verifies the signature, the sets and the certificate.
 func (v *Verifier) ViewChange(m *ViewChange) error {
 	if m.Certificate.N() != m.H {
-		return fmt.Errorf("view change of replica %d: certificate proves %d, h is %d", m.Replica, m.Certificate.N(), m.H)
+		return fmt.Errorf("view change of replica %d: the certificate proves checkpoint %d, but the low watermark is %d",
+			m.Replica, m.Certificate.N(), m.H)
 	}
 	if err := v.verify(crypto.TagViewChange, m.Replica, m.Epoch, m.Incarnation,
 		m.AppendSigned(nil), m.Signature[:]); err != nil {
@@ -238,7 +241,7 @@ func (v *Verifier) NewView(m *NewView) error {
 	}
 	for i := 1; i < len(m.ViewChanges); i++ {
 		if m.ViewChanges[i].Replica <= m.ViewChanges[i-1].Replica {
-			return fmt.Errorf("new view %d: references are not in rising order", m.View)
+			return fmt.Errorf("new view %d: the references are not in ascending order", m.View)
 		}
 	}
 	return nil

@@ -24,14 +24,14 @@ func CheckGroup(g *request.GroupView, signed bool) error {
 	admin := false
 	switch name := request.NameOf(g.Client); {
 	case !signed && len(g.Signature) > crypto.SignatureSize:
-		return fmt.Errorf("group of client %q: signature of %d bytes, but clients have no keys in this cluster",
+		return fmt.Errorf("the group of client %q has a signature of %d bytes, but clients have no keys in this cluster",
 			g.Client, len(g.Signature))
 	case !signed && Reserved(string(g.Client)):
-		return fmt.Errorf("client %q is reserved for signed requests of the cluster, "+
-			"which one without clients' keys does not serve", g.Client)
+		return fmt.Errorf("client id %q is reserved for signed requests, and clients have no keys in this cluster", g.Client)
 	case !signed:
 	case len(g.Signature) != request.GroupSignatureSize:
-		return fmt.Errorf("group of client %q: signature of %d bytes, need %d: clients have keys in this cluster",
+		return fmt.Errorf("the group of client %q has a signature of %d bytes instead of %d: "+
+			"clients must sign their requests in this cluster",
 			g.Client, len(g.Signature), request.GroupSignatureSize)
 	case string(name) == request.MemberClient:
 		return fmt.Errorf("client %q is reserved for the replicas", g.Client)
@@ -47,10 +47,10 @@ func CheckGroup(g *request.GroupView, signed bool) error {
 				return fmt.Errorf("request %d of client %q: %w", r.Number, g.Client, err)
 			}
 		case r.Kind == request.KindConfig && signed:
-			return fmt.Errorf("request %d of client %q changes the configuration, which only client %q may",
+			return fmt.Errorf("request %d of client %q changes the configuration, which only client %q may do",
 				r.Number, g.Client, request.AdminClient)
 		default:
-			return fmt.Errorf("request %d of client %q is of kind %d, served is only %d",
+			return fmt.Errorf("request %d of client %q is of kind %d, but only kind %d is supported",
 				r.Number, g.Client, r.Kind, request.KindOperation)
 		}
 	}

@@ -48,9 +48,9 @@ func TestVerifierRefusesCheckpoint(t *testing.T) {
 		again  bool // again signs the message again after the change.
 		want   string
 	}{
-		{"another epoch", func(m *Checkpoint) { m.Epoch = 2 }, true, "epoch 2, ours is 1"},
-		{"no member", func(m *Checkpoint) { m.Replica = 4 }, true, "replica 4 of 4"},
-		{"another incarnation", func(m *Checkpoint) { m.Incarnation = 1 }, true, "incarnation 1, configured is 0"},
+		{"another epoch", func(m *Checkpoint) { m.Epoch = 2 }, true, "epoch 2, but this replica is in epoch 1"},
+		{"no member", func(m *Checkpoint) { m.Replica = 4 }, true, "no replica 4 among the 4"},
+		{"another incarnation", func(m *Checkpoint) { m.Incarnation = 1 }, true, "incarnation 1, but the epoch expects 0"},
 		{"another member's name", func(m *Checkpoint) { m.Replica = 2 }, false, "does not verify"},
 		{"another number", func(m *Checkpoint) { m.N++ }, false, "does not verify"},
 		{"another digest", func(m *Checkpoint) { m.Digest[0]++ }, false, "does not verify"},
@@ -82,13 +82,13 @@ func TestVerifierRefusesCertificate(t *testing.T) {
 		change func(*Certificate)
 		want   string
 	}{
-		{"too few votes", func(c *Certificate) { c.Votes = c.Votes[:2] }, "2 votes, need 3 to 4"},
+		{"too few votes", func(c *Certificate) { c.Votes = c.Votes[:2] }, "2 votes, but needs between 3 and 4"},
 		{
 			"more votes than members", func(c *Certificate) { c.Votes = slices.Concat(c.Votes, c.Votes) },
-			"6 votes, need 3 to 4",
+			"6 votes, but needs between 3 and 4",
 		},
-		{"one vote twice", func(c *Certificate) { c.Votes[2] = c.Votes[1] }, "behind that of 1"},
-		{"votes out of order", func(c *Certificate) { slices.Reverse(c.Votes) }, "behind that of"},
+		{"one vote twice", func(c *Certificate) { c.Votes[2] = c.Votes[1] }, "after that of replica 1"},
+		{"votes out of order", func(c *Certificate) { slices.Reverse(c.Votes) }, "after that of"},
 		{"another number", func(c *Certificate) { c.Votes[1].N++; sign(&c.Votes[1]) }, "do not agree"},
 		{"another digest", func(c *Certificate) { c.Votes[1].Digest[0]++; sign(&c.Votes[1]) }, "do not agree"},
 		{"another boundary", func(c *Certificate) { c.Votes[1].Boundary++; sign(&c.Votes[1]) }, "do not agree"},
@@ -107,10 +107,10 @@ func TestVerifierRefusesViewChange(t *testing.T) {
 		again  bool
 		want   string
 	}{
-		{"h above the certificate", func(m *ViewChange) { m.H++ }, true, "certificate proves 128, h is 129"},
+		{"h above the certificate", func(m *ViewChange) { m.H++ }, true, "checkpoint 128, but the low watermark is 129"},
 		{
 			"h without a certificate", func(m *ViewChange) { m.Certificate = Certificate{} }, true,
-			"certificate proves 0, h is 128",
+			"checkpoint 0, but the low watermark is 128",
 		},
 		{"another view", func(m *ViewChange) { m.NewView++ }, false, "does not verify"},
 		{"another P", func(m *ViewChange) { m.P = m.P[:1] }, false, "does not verify"},
@@ -125,18 +125,18 @@ func TestVerifierRefusesViewChange(t *testing.T) {
 			"a forged vote in the certificate", func(m *ViewChange) { m.Certificate.Votes[0].Signature[0]++ }, true,
 			"does not verify",
 		},
-		{"another epoch", func(m *ViewChange) { m.Epoch = 0 }, true, "epoch 0, ours is 1"},
-		{"view 0", func(m *ViewChange) { m.NewView, m.P, m.Q = 0, nil, nil }, true, "to view 0"},
-		{"P at h", func(m *ViewChange) { m.P[0].N = 128 }, true, "P has an entry at 128, allowed are 129 to 384"},
-		{"Q above the window", func(m *ViewChange) { m.Q[1].N = 385 }, true, "Q has an entry at 385, allowed are 129 to 384"},
-		{"Q at the end of numbers", func(m *ViewChange) { m.Q[1].N = 1<<64 - 1 }, true, "allowed are 129 to 384"},
+		{"another epoch", func(m *ViewChange) { m.Epoch = 0 }, true, "epoch 0, but this replica is in epoch 1"},
+		{"view 0", func(m *ViewChange) { m.NewView, m.P, m.Q = 0, nil, nil }, true, "asks for view 0"},
+		{"P at h", func(m *ViewChange) { m.P[0].N = 128 }, true, "P has an entry at 128, which is outside the window from 129 to 384"},
+		{"Q above the window", func(m *ViewChange) { m.Q[1].N = 385 }, true, "Q has an entry at 385, which is outside the window from 129 to 384"},
+		{"Q at the end of numbers", func(m *ViewChange) { m.Q[1].N = 1<<64 - 1 }, true, "window from 129 to 384"},
 		{
 			"P of the view asked for", func(m *ViewChange) { m.P[0].View, m.Q[0].View = 6, 6 }, true,
-			"P has an entry of view 6, asked for is 6",
+			"P has an entry from view 6, although it asks for view 6",
 		},
 		{
 			"Q of the view asked for", func(m *ViewChange) { m.Q[0].View = 6 }, true,
-			"Q has an entry of view 6, asked for is 6",
+			"Q has an entry from view 6, although it asks for view 6",
 		},
 		{
 			"two in P at one number", func(m *ViewChange) { m.P[1].N = 129; m.Q[1].N = 129; sortSets(m) }, true,
@@ -152,14 +152,14 @@ func TestVerifierRefusesViewChange(t *testing.T) {
 			}
 			sortSets(m)
 		}, true, "Q has more than 9 entries at 131"},
-		{"prepared what Q lacks", func(m *ViewChange) { m.Q = m.Q[1:] }, true, "at 129 in view 3, but not pre-prepared"},
+		{"prepared what Q lacks", func(m *ViewChange) { m.Q = m.Q[1:] }, true, "at 129 in view 3 without having pre-prepared"},
 		{
 			"prepared another digest than Q has", func(m *ViewChange) { m.Q[0].Digest[0]++ }, true,
-			"at 129 in view 3, but not pre-prepared",
+			"at 129 in view 3 without having pre-prepared",
 		},
 		{
 			"prepared in a later view than Q says", func(m *ViewChange) { m.Q[1].View = 3 }, true,
-			"at 130 in view 4, but not pre-prepared",
+			"at 130 in view 4 without having pre-prepared",
 		},
 	} {
 		m := testViewChange(128)
@@ -193,9 +193,9 @@ func TestVerifierRefusesNewView(t *testing.T) {
 	}{
 		{"another decision", func(m *NewView) { m.DecisionDigest[0]++ }, false, "does not verify"},
 		{"another reference", func(m *NewView) { m.ViewChanges[0].Digest[0]++ }, false, "does not verify"},
-		{"references out of order", func(m *NewView) { slices.Reverse(m.ViewChanges) }, true, "rising order"},
-		{"one reference twice", func(m *NewView) { m.ViewChanges[1] = m.ViewChanges[0] }, true, "rising order"},
-		{"no member", func(m *NewView) { m.Replica = 9 }, true, "replica 9 of 4"},
+		{"references out of order", func(m *NewView) { slices.Reverse(m.ViewChanges) }, true, "ascending order"},
+		{"one reference twice", func(m *NewView) { m.ViewChanges[1] = m.ViewChanges[0] }, true, "ascending order"},
+		{"no member", func(m *NewView) { m.Replica = 9 }, true, "no replica 9 among the 4"},
 	} {
 		m := testNewView()
 		test.change(m)

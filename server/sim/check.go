@@ -203,7 +203,8 @@ func (k *checker) afterIteration(h *host) {
 	if view < s.currentView {
 		k.fail("I14", "replica %d was in view %d and is in view %d", h.id, s.currentView, view)
 	}
-	if k.iterations++; view > s.currentView || k.iterations%32 == 0 {
+	k.iterations++
+	if view > s.currentView || k.iterations%32 == 0 {
 		if err := h.core.CheckInvariants(); err != nil {
 			k.fail("I15", "replica %d: %v", h.id, err)
 		}

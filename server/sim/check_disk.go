@@ -235,7 +235,8 @@ func (k *checker) checkRestorable(h *host, n uint64) {
 	if h.disk == nil || s.saved >= n {
 		return
 	}
-	if s.released = max(s.released, h.disk.queue.Released()); s.released > s.saved {
+	s.released = max(s.released, h.disk.queue.Released())
+	if s.released > s.saved {
 		k.fail("I16", "replica %d votes for checkpoint %d; its disk has the state at %d, and its log begins above %d",
 			h.id, n, s.saved, s.released)
 		return

@@ -164,7 +164,7 @@ func (k *checker) installed(h *host, st *message.State) {
 
 // checkPieces rehashes the state of checkpoint n, if the replica has it, and compares the result with its digest.
 func (h *host) checkPieces(n uint64) error {
-	r := h.engine.Read(n)
+	r := h.engine.OpenSnapshot(n)
 	if r == nil {
 		return nil
 	}

@@ -108,7 +108,8 @@ func (c *client) onSingle(from int, a *Answer) {
 	}
 	var senders int
 	var result *request.Result
-	if r.replies, senders, result = r.replies.addResult(from, a.Results[0]); senders > c.w.plan.maxF() {
+	r.replies, senders, result = r.replies.addResult(from, a.Results[0])
+	if senders > c.w.plan.maxF() {
 		c.accept(result, a.Session, senders, -1)
 	}
 }

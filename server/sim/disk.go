@@ -141,7 +141,8 @@ func (d *disk) restore() (c contents, err error) {
 // beforeOp decides whether an operation on the log's files fails.
 func (d *disk) beforeOp(op crashfs.Op) error {
 	if d.opsLeft > 0 {
-		if d.opsLeft--; d.opsLeft == 0 {
+		d.opsLeft--
+		if d.opsLeft == 0 {
 			d.h.w.cover.add("power failed: " + strings.SplitN(op.String(), " ", 2)[0])
 			return crashfs.ErrCrash
 		}

@@ -151,7 +151,8 @@ func (h *host) endFault(f *Fault) {
 	case SlowDisk:
 		h.diskSlowdown /= f.Amount
 	case Pause:
-		if h.pauses--; h.pauses == 0 {
+		h.pauses--
+		if h.pauses == 0 {
 			h.resume()
 		}
 	case Slow:

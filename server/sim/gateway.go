@@ -151,7 +151,8 @@ func (h *host) deliverReply(from int, m *message.Reply) {
 	}
 	var senders int
 	var result *request.Result
-	if c.replies, senders, result = c.replies.addResult(from, m.Result); senders > h.w.plan.maxF() {
+	c.replies, senders, result = c.replies.addResult(from, m.Result)
+	if senders > h.w.plan.maxF() {
 		h.removeCaller(c)
 		agreed := *a
 		agreed.Results, agreed.Agreed = []request.Result{*result}, true

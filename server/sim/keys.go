@@ -104,7 +104,8 @@ func (k *keys) groupSigned(g *request.GroupView) bool {
 	signer, signature := string(g.Client), g.Signature
 	if k.signed {
 		var known bool
-		if signer, known = k.owner[[32]byte(signature[:32])]; !known {
+		signer, known = k.owner[[32]byte(signature[:32])]
+		if !known {
 			return false
 		}
 		signature = signature[32:]

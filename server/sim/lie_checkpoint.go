@@ -39,7 +39,8 @@ func forgeCertificate(l *Liar, m *message.ViewChange) {
 func (l *Liar) falseCertificate(genuine *message.Certificate) (c message.Certificate, n uint64) {
 	c.Votes = slices.Clone(genuine.Votes)
 	kind := l.Rand.IntN(6)
-	if n = c.N(); n == 0 || kind == 0 { // a state that nobody has; only the liars' votes are signed
+	n = c.N()
+	if n == 0 || kind == 0 { // a state that nobody has; only the liars' votes are signed
 		n += l.Plan.Interval
 		c.Votes = nil
 		for i := range l.Q {

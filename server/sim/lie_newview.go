@@ -202,7 +202,8 @@ func (x *newViewPair) release(l *Liar) {
 		if nv == nil {
 			break
 		}
-		if x.views[1] = nv; nv.DecisionDigest != first.DecisionDigest {
+		x.views[1] = nv
+		if nv.DecisionDigest != first.DecisionDigest {
 			l.countLie("B28 second new view with another decision")
 			break
 		}

@@ -51,7 +51,8 @@ func (w *world) forgeProof(to settings, held []int) *message.EpochStart {
 		if to[i] == 0 {
 			continue
 		}
-		if voters[i].Number = message.FirstIncarnation; !slices.Contains(held, i) {
+		voters[i].Number = message.FirstIncarnation
+		if !slices.Contains(held, i) {
 			from[i] = forgedKey
 		}
 	}

@@ -68,7 +68,8 @@ func (f *falseRequests) propose(l *Liar, m *message.PrePrepare) *message.Batch {
 	default:
 		return nil
 	}
-	if groups = l.fitting(groups); len(groups) == 0 {
+	groups = l.fitting(groups)
+	if len(groups) == 0 {
 		return nil
 	}
 	l.countLie("B09 proposal with false requests")

@@ -127,7 +127,8 @@ func (l *Liar) falsePiece(m *message.Piece) *message.Piece {
 	case 5:
 		x.Difference = !m.Difference
 	case 6, 7: // another value
-		if x.Data = slices.Clone(m.Data); k > 0 {
+		x.Data = slices.Clone(m.Data)
+		if k > 0 {
 			x.Data[k-1] ^= 0x40
 		}
 	default:

@@ -167,7 +167,8 @@ func (q *expensiveQueries) Tick(l *Liar) {
 			l.Send(q.victim, m)
 		}
 	}
-	if q.ticks++; q.ticks%floodTicks == 0 {
+	q.ticks++
+	if q.ticks%floodTicks == 0 {
 		l.pauseEnd = q.next
 	}
 }

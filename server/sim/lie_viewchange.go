@@ -189,7 +189,8 @@ func uncover(l *Liar, m *message.ViewChange) {
 	if i < 0 {
 		return // another behaviour has removed it
 	}
-	if p.View = m.NewView - 1; p.View > 0 && l.Rand.IntN(2) == 0 {
+	p.View = m.NewView - 1
+	if p.View > 0 && l.Rand.IntN(2) == 0 {
 		m.Q[i].View = p.View - 1
 		return
 	}

@@ -159,7 +159,8 @@ func (e *earlyVotes) Receive(l *Liar, _ int, m message.Message) []message.Messag
 	l.countLie("B17 votes without grounds")
 	v.Commit = true
 	l.Broadcast(v.message())
-	if v.Commit = false; !e.mute || v.N%2 == 1 {
+	v.Commit = false
+	if !e.mute || v.N%2 == 1 {
 		l.Broadcast(v.message())
 	}
 	return in

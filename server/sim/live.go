@@ -176,7 +176,8 @@ func (l *liveness) endCalm() {
 
 // endQuiet ends a quiet phase, and repeats it if the view changed.
 func (l *liveness) endQuiet() {
-	if l.rested = l.viewsRest("without requests"); l.rested {
+	l.rested = l.viewsRest("without requests")
+	if l.rested {
 		l.beginCalm()
 		return
 	}
@@ -203,7 +204,8 @@ func (l *liveness) viewsRest(when string) bool {
 		return true
 	}
 	l.w.cover.add("phases disturbed " + when)
-	if l.attempts++; l.attempts > 3*l.w.plan.N {
+	l.attempts++
+	if l.attempts > 3*l.w.plan.N {
 		l.w.check.fail("L2", "views still change %s: %d at present%s", when, l.highestView(), l.w.describe())
 		l.w.done = true
 	}

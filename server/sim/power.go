@@ -53,7 +53,8 @@ func (h *host) endOutage() {
 
 // releasePower restarts the replica if no other fault keeps it off.
 func (h *host) releasePower() {
-	if h.power.outages--; h.power.outages == 0 {
+	h.power.outages--
+	if h.power.outages == 0 {
 		h.restart()
 	}
 }
@@ -175,7 +176,8 @@ func (h *host) stopPowerFailures() {
 // the replica is without power.
 func (h *host) failpoint() bool {
 	if !h.down && h.power.effectsLeft > 0 {
-		if h.power.effectsLeft--; h.power.effectsLeft == 0 {
+		h.power.effectsLeft--
+		if h.power.effectsLeft == 0 {
 			h.crash()
 			return true
 		}

@@ -71,7 +71,8 @@ func (v *verifier) check(m message.Message, signatures *message.Verifier) verdic
 	case *message.StableCertificate:
 		err = signatures.Certificate(&x.Certificate)
 	case *message.ViewChange:
-		if err = signatures.ViewChange(x); err == nil {
+		err = signatures.ViewChange(x)
+		if err == nil {
 			v.changes[x.Digest(clusterID)] = x
 		}
 	case *message.NewView:

@@ -173,7 +173,8 @@ const maxDeliveries = 4_000_000
 // deliver hands a message to its receiver. epoch is the proof of the epoch in which it was sent, or nil for
 // the first epoch.
 func (w *world) deliver(from int, to *host, epoch *message.EpochStart, m message.Message) {
-	if w.deliveries++; w.deliveries == maxDeliveries {
+	w.deliveries++
+	if w.deliveries == maxDeliveries {
 		w.check.fail("L1", "no end after %d messages%s", maxDeliveries, w.describe())
 		w.done = true
 	}

@@ -52,7 +52,8 @@ func (s *service) Bulk(call grpc.BidiStreamingServer[pbftv1.BulkRequest, pbftv1.
 	}
 	l := p.held()
 	if l == nil || l.epoch != e || l.remote != remote || !l.claimBulk() {
-		err := status.Errorf(codes.FailedPrecondition, "replica %d needs Connect first, then one Bulk on the same connection",
+		err := status.Errorf(codes.FailedPrecondition, "replica %d must call Connect first, and then Bulk once on the same "+
+			"connection",
 			p.index)
 		t.turnedAway(remote, p, err)
 		return err
@@ -94,10 +95,11 @@ func (t *Transport) identify(s stream, e *epoch) (*peer, error) {
 		return nil, err
 	}
 	if wait := p.banned(); wait > 0 {
-		return p, status.Errorf(codes.ResourceExhausted, "replica %d sent too much that is invalid: come back in %s",
+		return p, status.Errorf(codes.ResourceExhausted, "replica %d sent too many invalid messages: try again in %s",
 			p.index, wait.Round(time.Millisecond))
 	}
-	if err = t.checkEpoch(e, h, p.index); err == nil {
+	err = t.checkEpoch(e, h, p.index)
+	if err == nil {
 		err = t.checkConfig(e, h, p.index)
 	}
 	if err != nil {
@@ -123,7 +125,7 @@ func (t *Transport) awaitHello(s stream) (*pbftv1.Hello, error) {
 	case <-read:
 		return h, err
 	case <-time.After(helloTimeout):
-		return nil, status.Errorf(codes.DeadlineExceeded, "no hello within %s", helloTimeout)
+		return nil, status.Errorf(codes.DeadlineExceeded, "no hello arrived within %s", helloTimeout)
 	case <-t.ctx.Done():
 		return nil, errStopping
 	}
@@ -138,13 +140,14 @@ func (t *Transport) turnedAway(remote string, p *peer, err error) {
 		return
 	}
 	p.failed(err)
-	p.links.say(t.log, levelOf(err), "link of a peer refused", "peer", int(p.index), "remote", remote, "err", err)
+	p.links.say(t.log, levelOf(err), "refused a peer's link", "peer", int(p.index), "remote", remote, "err", err)
 }
 
 // refuseClients answers calls to unknown services with an error that names the port for clients.
 func (t *Transport) refuseClients(_ any, call grpc.ServerStream) error {
 	method, _ := grpc.MethodFromServerStream(call)
-	err := status.Errorf(codes.Unimplemented, "%s is not served here: this port is for replicas, clients use port %d",
+	err := status.Errorf(codes.Unimplemented, "%s is not served here: this port is for replicas, and clients must use "+
+		"port %d",
 		method, t.o.Config.Nodes[t.o.Index].Port)
 	t.turnedAway(remoteAddr(call.Context()), nil, err)
 	return err

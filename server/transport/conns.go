@@ -93,7 +93,8 @@ func (s *conns) add(c net.Conn) *conn {
 	var victim *conn
 	if len(s.open) >= s.limit {
 		var ok bool
-		if victim, ok = crowd.Choose(maps.Values(s.open), (*conn).claim); !ok {
+		victim, ok = crowd.Choose(maps.Values(s.open), (*conn).claim)
+		if !ok {
 			s.mu.Unlock()
 			return nil
 		}
@@ -142,7 +143,8 @@ func (s *conns) linked(remote string, yes bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.open[remote]; c != nil {
-		if c.known = true; yes {
+		c.known = true
+		if yes {
 			c.links++
 			c.introduced.Store(true)
 		} else {
@@ -177,13 +179,14 @@ func (c *conn) Read(p []byte) (int, error) {
 	if c.introduced.Load() {
 		return n, err
 	}
-	if c.heard += n; c.heard > maxIntroduction {
+	c.heard += n
+	if c.heard > maxIntroduction {
 		return 0, errTalkative
 	}
 	return n, err
 }
 
-var errTalkative = fmt.Errorf("more than %d bytes without a link", maxIntroduction)
+var errTalkative = fmt.Errorf("the connection sent more than %d bytes without establishing a link", maxIntroduction)
 
 // Close implements net.Conn.
 func (c *conn) Close() error {

@@ -64,8 +64,10 @@ func (d *decoder) frame(b []byte) ([]message.Message, error) {
 	for f.Next() {
 		switch {
 		case f.Key == fieldFrameMessages<<3|protobuf.Bytes:
-			if begun = true; epoch != d.verifier.Epoch {
-				return nil, d.refuse(reject(WrongEpoch, "frame of epoch %d, ours is %d", epoch, d.verifier.Epoch))
+			begun = true
+			if epoch != d.verifier.Epoch {
+				return nil, d.refuse(reject(WrongEpoch, "the frame belongs to epoch %d, but this replica is in epoch %d",
+					epoch, d.verifier.Epoch))
 			}
 			m, err := d.message(f.Data())
 			if err != nil {
@@ -78,7 +80,7 @@ func (d *decoder) frame(b []byte) ([]message.Message, error) {
 				continue
 			}
 			if len(msgs) == maxMessages {
-				return nil, d.broken(reject(TooLarge, "frame of more than %d messages", maxMessages))
+				return nil, d.broken(reject(TooLarge, "the frame has more than %d messages", maxMessages))
 			}
 			msgs = append(msgs, m)
 		case f.Key == fieldFrameEpoch<<3|protobuf.Varint && !begun:
@@ -123,7 +125,7 @@ func outerFrame(b []byte) (frame []byte, err error) {
 		}
 	}
 	if f.Err == nil && found != 1 {
-		return nil, reject(Malformed, "%d frames in one message", found)
+		return nil, reject(Malformed, "one gRPC message holds %d frames", found)
 	}
 	return frame, f.Err
 }
@@ -136,7 +138,7 @@ func (d *decoder) message(b []byte) (message.Message, error) {
 		return nil, err
 	}
 	if limit := maxSize(kind, d.limits); len(v) > limit {
-		return nil, reject(TooLarge, "message of kind %d has %d bytes, the most allowed is %d", kind, len(v), limit)
+		return nil, reject(TooLarge, "a message of kind %d has %d bytes, which exceeds the limit of %d", kind, len(v), limit)
 	}
 	switch kind {
 	case kindPrePrepare:
@@ -170,7 +172,7 @@ func (d *decoder) message(b []byte) (message.Message, error) {
 		}
 	}
 	if kind >= len(kinds) {
-		return nil, reject(NotSupported, "messages of kind %d are not served by this version", kind)
+		return nil, reject(NotSupported, "this release does not support messages of kind %d", kind)
 	}
 	m := kinds[kind].blank()
 	if err := protobuf.Decode(bytes.Clone(v), m, kinds[kind].describe); err != nil {
@@ -191,11 +193,11 @@ func kindOf(b []byte) (kind int, v []byte, err error) {
 		case kind == 0 || kind > kindLast:
 			kind, v = num, f.Data()
 		default:
-			return 0, nil, reject(Malformed, "kinds %d and %d in one message", kind, num)
+			return 0, nil, reject(Malformed, "a message has both kind %d and kind %d", kind, num)
 		}
 	}
 	if f.Err == nil && kind == 0 {
-		return 0, nil, reject(Malformed, "message without a kind")
+		return 0, nil, reject(Malformed, "a message has no kind")
 	}
 	return kind, v, f.Err
 }
@@ -229,7 +231,7 @@ func vote(b []byte, view, n *uint64, digest *crypto.Digest) error {
 		}
 	}
 	if f.Err == nil && len(v) != len(digest) {
-		return reject(Malformed, "vote: digest of %d bytes, need %d", len(v), len(digest))
+		return reject(Malformed, "a vote has a digest of %d bytes instead of %d", len(v), len(digest))
 	}
 	copy(digest[:], v)
 	return f.Err
@@ -259,7 +261,7 @@ func (d *decoder) batch(b []byte, num batchFields) (view uint64, _ *message.Batc
 	case f.Err != nil:
 		return view, nil, f.Err
 	case headers != 1:
-		return view, nil, reject(Malformed, "batch with %d headers", headers)
+		return view, nil, reject(Malformed, "a batch has %d headers instead of one", headers)
 	case err != nil:
 		return view, nil, err
 	}
@@ -300,7 +302,7 @@ func (d *decoder) check(m message.Message) error {
 		return d.relay(m)
 	case *message.Reply:
 		if m.Replica != d.from { // Replies are not signed, so only the link authenticates them.
-			return reject(WrongSender, "reply of replica %d from replica %d", m.Replica, d.from)
+			return reject(WrongSender, "a reply in the name of replica %d came from replica %d", m.Replica, d.from)
 		}
 	}
 	if err != nil {
@@ -328,7 +330,8 @@ func (d *decoder) relay(m *message.Relay) error {
 	if err == nil {
 		known, may := d.auth.Admits(&g)
 		if may != nil {
-			return reject(NotAllowed, "relay for client %q, which has no such right as far as this replica has executed",
+			return reject(NotAllowed, "relay: client %q lacks the right to submit this request, as of the last batch that "+
+				"this replica executed",
 				g.Client)
 		}
 		m.Group, m.Known = g, known

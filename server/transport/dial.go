@@ -36,7 +36,8 @@ func (p *peer) redial() {
 		if err == nil {
 			began := time.Now()
 			<-l.ended
-			if err = l.cause(); time.Since(began) > redialMost {
+			err = l.cause()
+			if time.Since(began) > redialMost {
 				pause = redialFirst
 			}
 		} else if p.t.ctx.Err() == nil {
@@ -98,7 +99,7 @@ func (p *peer) dial(e *epoch) (*link, error) {
 	timeout := time.AfterFunc(helloTimeout, cancel)
 	connect, bulk, err := p.open(ctx, e, pbftv1.NewPeerServiceClient(p.conn))
 	if !timeout.Stop() && p.t.ctx.Err() == nil {
-		err = status.Errorf(codes.DeadlineExceeded, "%s does not say hello within %s", p.addr(), helloTimeout)
+		err = status.Errorf(codes.DeadlineExceeded, "%s did not send a hello within %s", p.addr(), helloTimeout)
 	}
 	if err == nil {
 		err = p.hold(ctx, l) // This does not block, because no other dial is in progress.

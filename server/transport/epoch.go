@@ -48,8 +48,9 @@ func (t *Transport) newEpoch(start *message.EpochStart) (*epoch, error) {
 		if err != nil {
 			return nil, err
 		}
-		// ErrStrangers is no obstacle here, because this replica already trusts the proof.
-		if e.verifier, err = t.o.Verifier.EpochStart(start); err != nil && !errors.Is(err, message.ErrStrangers) {
+		// ErrUnknownSigners is no obstacle here, because this replica already trusts the proof.
+		e.verifier, err = t.o.Verifier.EpochStart(start)
+		if err != nil && !errors.Is(err, message.ErrUnknownSigners) {
 			return nil, err
 		}
 	}
@@ -142,7 +143,7 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 			"which needs a release that supports epochs", from, number(theirs), own)
 	}
 	if want := e.verifier.Members[from].Incarnation; h.GetIncarnation() != want {
-		return status.Errorf(codes.PermissionDenied, "incarnation of replica %d is %d, configured is %d",
+		return status.Errorf(codes.PermissionDenied, "replica %d has incarnation %d, but the epoch expects %d",
 			from, h.GetIncarnation(), want)
 	}
 	return nil

@@ -40,7 +40,7 @@ func newHello(o *Options, to int) *pbftv1.Hello {
 func helloFrame(h *pbftv1.Hello) ([]byte, error) {
 	b, err := proto.Marshal(&pbftv1.ConnectRequest{Frame: &pbftv1.PeerFrame{Hello: h}})
 	if err == nil && len(b) > maxHello {
-		err = fmt.Errorf("%d bytes, the most allowed is %d", len(b), maxHello)
+		err = fmt.Errorf("its size is %d bytes, which exceeds the limit of %d", len(b), maxHello)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("transport: encoding the hello: %w", err)
@@ -66,7 +66,8 @@ func readHello(s stream) (*pbftv1.Hello, error) {
 
 func parseHello(b []byte) (*pbftv1.Hello, error) {
 	if len(b) > maxHello {
-		return nil, status.Errorf(codes.InvalidArgument, "first frame of %d bytes, a hello has at most %d", len(b), maxHello)
+		return nil, status.Errorf(codes.InvalidArgument, "the first frame has %d bytes, but a hello has at most %d",
+			len(b), maxHello)
 	}
 	m := &pbftv1.ConnectRequest{}
 	if err := proto.Unmarshal(b, m); err != nil {
@@ -84,7 +85,7 @@ func (t *Transport) checkIdentity(h *pbftv1.Hello) error {
 	members := t.o.Verifier.Members
 	switch i := h.GetIndex(); {
 	case h.GetVersion() != message.Version:
-		return status.Errorf(codes.FailedPrecondition, "version is %d, this replica speaks %d",
+		return status.Errorf(codes.FailedPrecondition, "the peer uses protocol version %d, but this replica uses version %d",
 			h.GetVersion(), message.Version)
 	case !bytes.Equal(h.GetClusterId(), t.o.Config.ClusterID[:]):
 		return status.Errorf(codes.PermissionDenied,
@@ -92,11 +93,12 @@ func (t *Transport) checkIdentity(h *pbftv1.Hello) error {
 			i, h.GetClusterId(), t.self, crypto.Digest(t.o.Config.ClusterID).Hex())
 	case h.GetTo() != uint32(t.self):
 		return status.Errorf(codes.PermissionDenied,
-			"to is %d, this is replica %d: host or peer_port of the two are mixed up", h.GetTo(), t.self)
+			"the peer wants replica %d, but this is replica %d: their hosts or peer ports are mixed up", h.GetTo(), t.self)
 	case i < uint32(len(members)) && i != uint32(t.self) && t.peers[i] == nil:
 		return status.Errorf(codes.PermissionDenied, "replica %d was removed from the cluster: stop it", i)
 	case i >= uint32(len(members)) || i == uint32(t.self):
-		return status.Errorf(codes.PermissionDenied, "index is %d, peers of replica %d have the others below %d",
+		return status.Errorf(codes.PermissionDenied, "the peer claims index %d, but a peer of replica %d must have a "+
+			"different index below %d",
 			i, t.self, len(members))
 	}
 	return nil
@@ -108,7 +110,8 @@ func (t *Transport) checkCaller(h *pbftv1.Hello) (*peer, error) {
 		return nil, err
 	}
 	if h.GetIndex() < uint32(t.self) {
-		return nil, status.Errorf(codes.PermissionDenied, "index is %d, this is replica %d: the larger index dials",
+		return nil, status.Errorf(codes.PermissionDenied, "replica %d dialled replica %d, but the replica with the larger "+
+			"index must dial",
 			h.GetIndex(), t.self)
 	}
 	return t.peers[h.GetIndex()], nil
@@ -121,7 +124,7 @@ func (t *Transport) checkAnswer(e *epoch, h *pbftv1.Hello, want message.ReplicaI
 	}
 	if h.GetIndex() != uint32(want) {
 		return status.Errorf(codes.PermissionDenied,
-			"index is %d where replica %d should answer: host or peer_port of the two are mixed up", h.GetIndex(), want)
+			"replica %d answered instead of replica %d: their hosts or peer ports are mixed up", h.GetIndex(), want)
 	}
 	if err := t.checkEpoch(e, h, want); err != nil {
 		return err
@@ -132,7 +135,7 @@ func (t *Transport) checkAnswer(e *epoch, h *pbftv1.Hello, want message.ReplicaI
 // checkConfig checks that the peer agrees on the configuration values that must be equal on all replicas.
 func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaID) error {
 	if len(h.GetConfigDigest()) != len(t.digest) {
-		return status.Errorf(codes.InvalidArgument, "config_digest of %d bytes, need %d",
+		return status.Errorf(codes.InvalidArgument, "config_digest has %d bytes instead of %d",
 			len(h.GetConfigDigest()), len(t.digest))
 	}
 	d := crypto.Digest(h.GetConfigDigest())
@@ -145,6 +148,6 @@ func (t *Transport) checkConfig(e *epoch, h *pbftv1.Hello, from message.ReplicaI
 	if e.votes(from) {
 		t.mismatch.differs(from, d, differing, e.weak)
 	}
-	return status.Errorf(codes.FailedPrecondition, "config_digest of replica %d is %s, that of replica %d is %s: %v",
+	return status.Errorf(codes.FailedPrecondition, "config_digest of replica %d is %s, but that of replica %d is %s: %v",
 		from, d, t.self, t.digest, differing)
 }

@@ -198,7 +198,7 @@ func relay(c *protobuf.Coder, m *message.Relay) {
 func requestID(c *protobuf.Coder, client string, number uint64) {
 	err := request.CheckClient(client)
 	c.Check(err == nil, "%w", err)
-	c.Check(number <= request.MaxNumber, "number %d of client %q, the largest allowed is %d",
+	c.Check(number <= request.MaxNumber, "request number %d of client %q exceeds the limit of %d",
 		number, client, uint64(request.MaxNumber))
 }
 
@@ -216,7 +216,7 @@ func reply(c *protobuf.Coder, m *message.Reply) {
 	var signature []byte // The signature is ignored, but a later version may use it.
 	c.Bytes(10, &signature)
 	c.Check(len(signature) == 0 || len(signature) == crypto.SignatureSize,
-		"reply: signature of %d bytes, allowed are 0 or %d", len(signature), crypto.SignatureSize)
+		"a reply has a signature of %d bytes, but the size must be 0 or %d", len(signature), crypto.SignatureSize)
 }
 
 func fetchBody(c *protobuf.Coder, m *message.FetchBody) {
@@ -231,7 +231,7 @@ func fetchViewChange(c *protobuf.Coder, m *message.FetchViewChange) {
 func fetchCommitted(c *protobuf.Coder, m *message.FetchCommitted) {
 	protobuf.Int(c, 1, &m.From)
 	protobuf.Int(c, 2, &m.To)
-	c.Check(m.From <= m.To, "fetch of committed batches from %d to %d", m.From, m.To)
+	c.Check(m.From <= m.To, "a query for committed batches has the invalid range %d to %d", m.From, m.To)
 }
 
 func committed(c *protobuf.Coder, m *message.Committed) {

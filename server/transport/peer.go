@@ -138,7 +138,8 @@ func (p *peer) hold(ctx context.Context, l *link) error {
 	}
 	if p.deciding {
 		p.mu.Unlock()
-		return status.Errorf(codes.Unavailable, "replica %d has a connection from %s, and another one is being decided on",
+		return status.Errorf(codes.Unavailable, "replica %d has a connection from %s, and another one is already waiting "+
+			"to replace it",
 			p.index, old.remote)
 	}
 	p.deciding = true
@@ -156,10 +157,11 @@ func (p *peer) hold(ctx context.Context, l *link) error {
 
 func (p *peer) displace(ctx context.Context, old *link) error {
 	if old.answers() {
-		return status.Errorf(codes.AlreadyExists, "replica %d is connected from %s already, and that connection lives",
+		return status.Errorf(codes.AlreadyExists, "replica %d is already connected from %s, and that connection is still "+
+			"alive",
 			p.index, old.remote)
 	}
-	old.close(status.Errorf(codes.Aborted, "the connection from %s did not answer a ping: another one takes its place",
+	old.close(status.Errorf(codes.Aborted, "the connection from %s did not answer a ping, so a new one replaces it",
 		old.remote))
 	select {
 	case <-old.ended:
@@ -199,13 +201,14 @@ func (p *peer) disconnect(why error) {
 func (p *peer) refuse(err error) error {
 	reason := reasonOf(err)
 	ban := p.count(reason, err.Error(), time.Now())
-	p.refusals.say(p.t.log, slog.LevelWarn, "message of a peer refused",
+	p.refusals.say(p.t.log, slog.LevelWarn, "refused a message from a peer",
 		"peer", int(p.index), "reason", reason.String(), "err", err)
 	if ban == 0 {
 		return nil
 	}
-	p.t.log.Warn("peer is kept out: it sent too much that is invalid", "peer", int(p.index), "for", ban)
-	return status.Errorf(codes.ResourceExhausted, "replica %d sent too much that is invalid, last: %v: come back in %s",
+	p.t.log.Warn("peer is temporarily banned because it sent too many invalid messages", "peer", int(p.index), "for", ban)
+	return status.Errorf(codes.ResourceExhausted, "replica %d sent too many invalid messages (most recently: %v): "+
+		"try again in %s",
 		p.index, err, ban)
 }
 

@@ -116,7 +116,7 @@ func (t *Transport) exchangeWith(index int) {
 			case errors.Is(err, errGap) && pause == redialMost: // Warn late, since more witnesses may yet answer.
 				t.gaps.say(t.log, slog.LevelWarn, gapWarning, "peer", index, "addr", addr, "epoch", t.o.Cluster.Cluster().Epoch())
 			case err != nil && t.ctx.Err() == nil:
-				t.log.Debug("no exchange of proofs", "peer", index, "addr", addr, "err", err)
+				t.log.Debug("could not exchange proofs", "peer", index, "addr", addr, "err", err)
 			}
 		}
 	}

@@ -72,28 +72,28 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 	status := &message.Status{Status: message.Normal}
 	short := make([]byte, 31)
 	for want, frame := range map[string][]byte{
-		"malformed: vote: digest of 31 bytes": changed(t, &message.Prepare{}, func(w *pbftv1.Prepare) { w.Digest = short }),
-		"malformed: vote: digest of 0 bytes":  changed(t, &message.Commit{}, func(w *pbftv1.Commit) { w.Digest = nil }),
-		"malformed: batch with 0 headers": changed(t, &message.PrePrepare{Batch: batch}, func(w *pbftv1.PrePrepare) {
+		"malformed: a vote has a digest of 31 bytes": changed(t, &message.Prepare{}, func(w *pbftv1.Prepare) { w.Digest = short }),
+		"malformed: a vote has a digest of 0 bytes":  changed(t, &message.Commit{}, func(w *pbftv1.Commit) { w.Digest = nil }),
+		"malformed: a batch has 0 headers": changed(t, &message.PrePrepare{Batch: batch}, func(w *pbftv1.PrePrepare) {
 			w.Header = nil
 		}),
 		"malformed: header: groups_root has 31 bytes": changed(t, &message.Body{Batch: batch}, func(w *pbftv1.Body) {
 			w.Header.GroupsRoot = short
 		}),
-		"bad_batch: batch 5: 2 requests, header says 3": changed(t, &message.PrePrepare{Batch: batch},
+		"bad_batch: batch 5 has 2 requests, but its header says 3": changed(t, &message.PrePrepare{Batch: batch},
 			func(w *pbftv1.PrePrepare) {
 				w.Header.Count++
 			}),
-		"bad_batch: batch 5: header says": changed(t, &message.Body{Batch: batch}, func(w *pbftv1.Body) {
+		"bad_batch: batch 5: the header says": changed(t, &message.Body{Batch: batch}, func(w *pbftv1.Body) {
 			w.Body = w.GetBody()[1:]
 		}),
-		"bad_batch: batch 5: groups hash to": changed(t, &message.PrePrepare{Batch: batch}, func(w *pbftv1.PrePrepare) {
+		"bad_batch: batch 5: the groups hash to": changed(t, &message.PrePrepare{Batch: batch}, func(w *pbftv1.PrePrepare) {
 			w.Header.GroupsRoot = make([]byte, 32)
 		}),
 		"bad_group: relay: group": changed(t, &message.Relay{Group: testGroup("c", "")}, func(w *pbftv1.Relay) {
 			w.Group = w.GetGroup()[1:]
 		}),
-		"bad_group: relay: client \"admin\"": changed(t, &message.Relay{Group: testGroup("c", "")}, func(w *pbftv1.Relay) {
+		"bad_group: relay: client id \"admin\"": changed(t, &message.Relay{Group: testGroup("c", "")}, func(w *pbftv1.Relay) {
 			g := testGroup("admin", "")
 			w.Group = g.Raw
 		}),
@@ -101,7 +101,7 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 		"malformed: signature has 31 bytes": changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Signature = short }),
 		"malformed: replica is 64":          changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.Replica = 64 }),
 		"bad_signature: checkpoint 129":     changed(t, &checkpoint, func(w *pbftv1.Checkpoint) { w.N++ }),
-		"bad_signature: certificate 128: 2 v": changed(t, &message.StableCertificate{Certificate: testCertificate()},
+		"bad_signature: certificate 128 has 2 v": changed(t, &message.StableCertificate{Certificate: testCertificate()},
 			func(w *pbftv1.Certificate) { w.Votes = w.GetVotes()[1:] }),
 		"bad_signature: certificate: checkp": changed(t, &message.StableCertificate{Certificate: testCertificate()},
 			func(w *pbftv1.Certificate) {
@@ -141,31 +141,31 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 				w.ViewChanges[i] = &pbftv1.ViewChangeRef{}
 			}
 		}),
-		"malformed: fetch of committed batches from 6 to 5": changed(t, &message.FetchCommitted{To: 5},
+		"malformed: a query for committed batches has the invalid range 6 to 5": changed(t, &message.FetchCommitted{To: 5},
 			func(w *pbftv1.FetchCommitted) { w.From = 6 }),
-		"malformed: client id of 0 bytes": frameOf(testEpoch, &message.FetchReply{Number: 1}),
-		"malformed: client id of 65 bytes": frameOf(testEpoch, &message.FetchReply{
+		"malformed: the client id is 0 bytes": frameOf(testEpoch, &message.FetchReply{Number: 1}),
+		"malformed: the client id is 65 bytes": frameOf(testEpoch, &message.FetchReply{
 			Client: strings.Repeat("c", 65),
 		}),
-		"malformed: number 9007199254740992 of client \"c\"": frameOf(testEpoch, &message.FetchReply{
+		"malformed: request number 9007199254740992 of client \"c\"": frameOf(testEpoch, &message.FetchReply{
 			Client: "c", Number: 1 << 53,
 		}),
 		"malformed: reply: status is 5, but must be between 1 and 4": frameOf(testEpoch, &message.Reply{
 			Client: "c", Replica: 3, Result: request.Result{Status: 5},
 		}),
-		"malformed: reply: signature of 31 bytes": changed(t,
+		"malformed: a reply has a signature of 31 bytes": changed(t,
 			&message.Reply{Client: "c", Replica: 3, Result: request.Result{Status: 1}}, func(w *pbftv1.Reply) {
 				w.Signature = short
 			}),
-		"wrong_sender: reply of replica 2 from replica 3": frameOf(testEpoch, &message.Reply{
+		"wrong_sender: a reply in the name of replica 2 came from replica 3": frameOf(testEpoch, &message.Reply{
 			Client: "c", Replica: 2, Result: request.Result{Status: 1},
 		}),
 		"malformed: client is not valid UTF-8": frameOfFields(field(17, field(1, []byte("\xff")))),
-		"malformed: message without a kind":    frameOfFields(nil),
-		"malformed: kinds 2 and 3 in one message": frameOfFields(append(field(kindPrepare, nil),
+		"malformed: a message has no kind":     frameOfFields(nil),
+		"malformed: a message has both kind 2 and kind 3": frameOfFields(append(field(kindPrepare, nil),
 			field(kindCommit, nil)...)),
 		"malformed: malformed protobuf": frameOfFields([]byte{2<<3 | 2, 9}),
-		"malformed: batch with 2 headers": frameOfFields(field(kindBody,
+		"malformed: a batch has 2 headers": frameOfFields(field(kindBody,
 			append(field(1, nil), field(1, nil)...))),
 		"malformed: digest has 1 bytes": frameOfGenerated(t, &pbftv1.PeerMessage{
 			Message: &pbftv1.PeerMessage_FetchManifest{FetchManifest: &pbftv1.FetchManifest{Digest: []byte{1}}},
@@ -176,8 +176,8 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 		"malformed: no indexes": frameOf(testEpoch, &message.FetchPieces{
 			N: 1, Component: message.Clients,
 		}),
-		"not_supported: messages of kind 30":       frameOfFields(field(30, nil)),
-		"wrong_epoch: frame of epoch 6, ours is 7": frameOf(testEpoch-1, &message.Prepare{}, &message.Prepare{}),
+		"not_supported: this release does not support messages of kind 30":          frameOfFields(field(30, nil)),
+		"wrong_epoch: the frame belongs to epoch 6, but this replica is in epoch 7": frameOf(testEpoch-1, &message.Prepare{}, &message.Prepare{}),
 	} {
 		r := refusal(t, frame)
 		if got := fmt.Sprintf("%s: %v", r.reason, r.err); !strings.HasPrefix(got, want) {
@@ -198,7 +198,7 @@ func TestMessagesAboveTheSizeOfTheirKindAreRefused(t *testing.T) {
 		limit := maxSize(kind, testLimits)
 		frame := frameOfFields(field(protowire.Number(kind), make([]byte, limit+1)))
 		if r := refusal(t, frame); r.reason != TooLarge ||
-			!strings.Contains(r.err.Error(), fmt.Sprintf("the most allowed is %d", limit)) {
+			!strings.Contains(r.err.Error(), fmt.Sprintf("the limit of %d", limit)) {
 			t.Errorf("kind %d: %v: %v", kind, r.reason, r.err)
 		}
 	}
@@ -233,8 +233,8 @@ func TestBrokenFramesEndTheStream(t *testing.T) {
 		frame []byte
 		want  string
 	}{
-		"empty":           {nil, "0 frames in one message"},
-		"two frames":      {append(append([]byte{}, vote...), epoch...), "2 frames in one message"},
+		"empty":           {nil, "holds 0 frames"},
+		"two frames":      {append(append([]byte{}, vote...), epoch...), "holds 2 frames"},
 		"cut off":         {vote[:len(vote)-1], cutOff},
 		"second hello":    {frameWith(helloOf(t, 1)), "field 2 is out of place"},
 		"late epoch":      {late, "field 1 is out of place"},

@@ -64,10 +64,11 @@ func (t *Transport) admitKey(key crypto.PublicKey) error {
 	}
 	switch i := t.ownerOf(key); i {
 	case len(t.peers):
-		return fmt.Errorf("its key %s is of no replica in this one's configuration", crypto.FormatPublicKey(key))
+		return fmt.Errorf("its key %s does not belong to any replica in this replica's configuration",
+			crypto.FormatPublicKey(key))
 	case t.o.Index:
-		return errors.New("it has the key of this replica: two processes run as the same one, " +
-			"or a copy of the key file is where another one belongs")
+		return errors.New("it has this replica's own key: either two processes are running as the same replica, or the key " +
+			"file was copied to another replica")
 	}
 	return nil
 }
@@ -96,7 +97,7 @@ func (t *Transport) checkChannel(ctx context.Context, i message.ReplicaID) error
 		return status.Errorf(codes.PermissionDenied, "replica %d: %v", i, err)
 	}
 	if owner := t.ownerOf(key); owner != int(i) {
-		return status.Errorf(codes.PermissionDenied, "index is %d, but the key is that of replica %d", i, owner)
+		return status.Errorf(codes.PermissionDenied, "the peer claims index %d, but has the key of replica %d", i, owner)
 	}
 	return nil
 }
@@ -124,7 +125,8 @@ func (c *channel) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	waits := c.throttle.Conn(open)
 	conn, info, err := c.TransportCredentials.ServerHandshake(waits)
 	waits.End()
-	if open.done.Store(true); err != nil {
+	open.done.Store(true)
+	if err != nil {
 		c.t.turnedAway(raw.RemoteAddr().String(), nil, fmt.Errorf("TLS: %w", err))
 		// A caller that does not speak TLS, or that timed out, is not sent an alert, so there is nothing to wait for.
 		if !errors.As(err, new(tls.RecordHeaderError)) && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -178,13 +180,14 @@ func (p *peer) explain(err error) error {
 		return err
 	case strings.Contains(text, "remote error: tls: "):
 		return status.Errorf(codes.PermissionDenied,
-			"replica %d refuses the key of this replica, %s: its configuration has another one for replica %d, or none",
+			"replica %d refuses the key of this replica, %s: its configuration has a different key for replica %d, or none",
 			p.index, p.t.o.Config.Nodes[p.t.o.Index].Key, p.t.o.Index)
 	case strings.Contains(text, "first record does not look like a TLS handshake"):
-		return status.Errorf(codes.PermissionDenied, "replica %d speaks no TLS: its configuration has no keys", p.index)
+		return status.Errorf(codes.PermissionDenied, "replica %d does not use TLS, because its configuration has no keys",
+			p.index)
 	case strings.Contains(text, "authentication handshake failed: "):
 		_, why, _ := strings.Cut(text, "authentication handshake failed: ")
-		return status.Errorf(codes.PermissionDenied, "who answers as replica %d is refused: %s",
+		return status.Errorf(codes.PermissionDenied, "refused the peer that answers as replica %d: %s",
 			p.index, strings.TrimSuffix(why, "\""))
 	}
 	return err

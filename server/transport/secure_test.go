@@ -86,7 +86,7 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 		shown      []tls.Certificate
 		version    uint16
 	}{
-		{"an unknown key", "its key " + crypto.FormatPublicKey(publicOf(5)) + " is of no replica",
+		{"an unknown key", "its key " + crypto.FormatPublicKey(publicOf(5)) + " does not belong to any replica",
 			[]tls.Certificate{certificateOf(t, 5)}, 0},
 		{"no certificate", "client didn't provide a certificate", nil, 0},
 		{"a key of another kind", "its certificate has an ECDSA key instead of an Ed25519 key",
@@ -94,7 +94,7 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 		{"a certificate without its key", "invalid signature by the client certificate", []tls.Certificate{stolen}, 0},
 		{"an old version", "client offered only unsupported versions",
 			[]tls.Certificate{certificateOf(t, 1)}, tls.VersionTLS12},
-		{"the replica's own key", "it has the key of this replica", []tls.Certificate{certificateOf(t, 0)}, 0},
+		{"the replica's own key", "it has this replica's own key", []tls.Certificate{certificateOf(t, 0)}, 0},
 	} {
 		c, err := tls.Dial("tcp", n.addr, &tls.Config{
 			InsecureSkipVerify: true, NextProtos: []string{"h2"}, MaxVersion: test.version,
@@ -139,7 +139,7 @@ func TestAReplicaCannotSpeakAsAnother(t *testing.T) {
 	s := &stranger{t: t, conn: conn, client: pbftv1.NewPeerServiceClient(conn), ctx: t.Context()}
 	o := &Options{Config: testConfig(t, "")}
 	keyed(o, nil)
-	for as, want := range map[int]string{1: "", 2: "index is 2, but the key is that of replica 1"} {
+	for as, want := range map[int]string{1: "", 2: "the peer claims index 2, but has the key of replica 1"} {
 		o.Index = as
 		call := s.open(false, frameWith(newHello(o, 0)))
 		if want == "" {
@@ -164,13 +164,13 @@ func TestARefusedReplicaIsToldWhy(t *testing.T) {
 			{"another key", keyed, func(o *Options, n *node) {
 				keyed(o, n)
 				o.Key = keyOf(5)
-			}, "is of no replica in this one's configuration", "replica 0 refuses the key of this replica"},
+			}, "does not belong to any replica in this replica's configuration", "replica 0 refuses the key of this replica"},
 			{"mixed up addresses", keyed, func(o *Options, n *node) {
 				keyed(o, n)
 				o.Verifier.Members[0].Key = publicOf(3)
-			}, "", "who answers as replica 0 is refused: it presented the key " + crypto.FormatPublicKey(publicOf(0))},
+			}, "", "refused the peer that answers as replica 0: it presented the key " + crypto.FormatPublicKey(publicOf(0))},
 			{"no keys where it dials from", keyed, plain, "first record does not look like a TLS handshake", "no link to peer"},
-			{"no keys where it dials to", plain, keyed, "", "replica 0 speaks no TLS: its configuration has no keys"},
+			{"no keys where it dials to", plain, keyed, "", "replica 0 does not use TLS, because its configuration has no keys"},
 		} {
 			lns, addrs := addrsOf(t, 2)
 			addrs = append(addrs, "", "")
@@ -199,7 +199,7 @@ func TestASlowCallerLearnsWhyItIsRefused(t *testing.T) {
 		if err := c.Handshake(); err != nil {
 			t.Fatal(err)
 		}
-		a.log.await(t, "the refusal", "is of no replica in this one's configuration")
+		a.log.await(t, "the refusal", "does not belong to any replica in this replica's configuration")
 		time.Sleep(lingerTime / 2)
 		for i := 0; i < 3 && err == nil; i++ { // The first write to a closed connection succeeds, so write several times.
 			_, err = c.Write([]byte("preface"))

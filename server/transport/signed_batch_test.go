@@ -49,7 +49,7 @@ func TestAProposalWithOneBadSignatureIsInvalid(t *testing.T) {
 	}{
 		{"as many as a batch may have", full, ""},
 		{"one of them forged", forged, "does not verify"},
-		{"one too many", groups, "the most allowed are 1024"},
+		{"one too many", groups, "the limit of 1024"},
 	} {
 		d, refused := testDecoder()
 		d.limits.MaxBatch, d.limits.MaxBatchBytes = len(groups), 1<<20

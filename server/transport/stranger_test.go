@@ -37,17 +37,17 @@ func TestStrangersAreRefusedByValue(t *testing.T) {
 		want   string
 	}{
 		"version": {func(h *pbftv1.Hello) { h.Version = 2 }, codes.FailedPrecondition,
-			"version is 2, this replica speaks 1"},
+			"version 2, but this replica uses version 1"},
 		"cluster": {func(h *pbftv1.Hello) { h.ClusterId = []byte{0xab} }, codes.PermissionDenied,
 			"has cluster_id ab, but replica 0 has 010203"},
-		"receiver": {func(h *pbftv1.Hello) { h.To = 2 }, codes.PermissionDenied, "to is 2, this is replica 0"},
+		"receiver": {func(h *pbftv1.Hello) { h.To = 2 }, codes.PermissionDenied, "wants replica 2, but this is replica 0"},
 		"index out of range": {func(h *pbftv1.Hello) { h.Index = 4 }, codes.PermissionDenied,
-			"index is 4, peers of replica 0 have the others below 4"},
-		"index of itself": {func(h *pbftv1.Hello) { h.Index = 0 }, codes.PermissionDenied, "index is 0"},
+			"claims index 4, but a peer of replica 0 must have a different index below 4"},
+		"index of itself": {func(h *pbftv1.Hello) { h.Index = 0 }, codes.PermissionDenied, "claims index 0"},
 		"incarnation": {func(h *pbftv1.Hello) { h.Incarnation = 9 }, codes.PermissionDenied,
-			"incarnation of replica 1 is 9, configured is 0"},
+			"replica 1 has incarnation 9, but the epoch expects 0"},
 		"length of digest": {func(h *pbftv1.Hello) { h.ConfigDigest = []byte{1} }, codes.InvalidArgument,
-			"config_digest of 1 bytes"},
+			"config_digest has 1 bytes"},
 		"configuration": {func(h *pbftv1.Hello) {
 			h.ConfigDigest = make([]byte, 32)
 			h.Values[0].Value = "7"
@@ -76,7 +76,7 @@ func TestTheLargerIndexDials(t *testing.T) {
 	n := serve(t, 2, lns[0], append([]string{"", ""}, addrs[0], ""))
 	h := helloOf(t, 1)
 	h.To = 2
-	wantStatus(t, end(dialStranger(t, n.addr).open(false, frameWith(h))), codes.PermissionDenied, "the larger index dials")
+	wantStatus(t, end(dialStranger(t, n.addr).open(false, frameWith(h))), codes.PermissionDenied, "larger index must dial")
 }
 
 func TestFirstFrameMustBeAHello(t *testing.T) {
@@ -132,14 +132,14 @@ func TestClientsAreToldTheirPort(t *testing.T) {
 	n := alone(t)
 	conn := dialStranger(t, n.addr)
 	_, err := pbftv1.NewClientServiceClient(conn.conn).GetOutcome(t.Context(), &pbftv1.GetOutcomeRequest{})
-	wantStatus(t, err, codes.Unimplemented, "this port is for replicas, clients use port 30000")
+	wantStatus(t, err, codes.Unimplemented, "this port is for replicas, and clients must use port 30000")
 }
 
 func TestSecondConnectionIsRefusedWhileTheFirstLives(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		nodes := cluster(t, 2)
 		err := end(dialStranger(t, nodes[0].addr).open(false, frameWith(helloOf(t, 1))))
-		wantStatus(t, err, codes.AlreadyExists, "replica 1 is connected from 127.0.0.1:")
+		wantStatus(t, err, codes.AlreadyExists, "replica 1 is already connected from 127.0.0.1:")
 		nodes[1].Send(0, &message.Prepare{N: 7})
 		var pending []message.Message
 		if m := nodes[0].next(t, &pending, 1); m.(*message.Prepare).N != 7 || len(nodes[0].downs) > 0 {
@@ -154,7 +154,7 @@ func TestSecondConnectionReplacesOneThatDoesNotAnswer(t *testing.T) {
 		dead := dialStranger(t, n.addr).connect(false, helloOf(t, 1)) // never reads the ping
 		second := dialStranger(t, n.addr)
 		call := second.connect(false, helloOf(t, 1))
-		wantStatus(t, end(dead), codes.Aborted, "another one takes its place")
+		wantStatus(t, end(dead), codes.Aborted, "a new one replaces it")
 		second.send(call, frameOf(testEpoch, &message.Prepare{N: 7}))
 		var pending []message.Message
 		n.next(t, &pending, 1)
@@ -189,7 +189,7 @@ func TestPingIsAnsweredBeforeEverythingElse(t *testing.T) {
 
 func TestBulkBelongsToTheConnectionOfItsLink(t *testing.T) {
 	n := alone(t)
-	const want = "needs Connect first, then one Bulk on the same connection"
+	const want = "must call Connect first, and then Bulk once on the same connection"
 	first, other := dialStranger(t, n.addr), dialStranger(t, n.addr)
 	wantStatus(t, end(first.open(true, frameWith(helloOf(t, 1)))), codes.FailedPrecondition, want)
 	first.connect(false, helloOf(t, 1))
@@ -228,7 +228,7 @@ func TestReplyOfAnotherReplicaEndsTheLink(t *testing.T) {
 	s.send(call, frameOf(testEpoch, &message.Reply{
 		Client: "c", Replica: 2, Result: request.Result{Status: request.StatusOK},
 	}))
-	wantStatus(t, end(call), codes.ResourceExhausted, "reply of replica 2 from replica 1")
+	wantStatus(t, end(call), codes.ResourceExhausted, "a reply in the name of replica 2 came from replica 1")
 }
 
 func TestPeerThatSendsTooMuchInvalidIsKeptOut(t *testing.T) {
@@ -242,11 +242,11 @@ func TestPeerThatSendsTooMuchInvalidIsKeptOut(t *testing.T) {
 		for range maxInvalid + 1 {
 			s.send(call, bad)
 		}
-		wantStatus(t, end(call), codes.ResourceExhausted, "come back in 1s")
+		wantStatus(t, end(call), codes.ResourceExhausted, "try again in 1s")
 		<-n.downs
-		wantStatus(t, end(s.open(false, frameWith(helloOf(t, 1)))), codes.ResourceExhausted, "come back in")
+		wantStatus(t, end(s.open(false, frameWith(helloOf(t, 1)))), codes.ResourceExhausted, "try again in")
 		if p := n.Peers()[0]; p.Rejected != maxInvalid+1 || p.Reasons[Malformed] != maxInvalid+1 ||
-			!strings.Contains(p.LastError, "come back") {
+			!strings.Contains(p.LastError, "try again") {
 			t.Errorf("state: %+v", p)
 		}
 		s.connect(false, helloOf(t, 2)) // Other peers are still admitted.
@@ -298,7 +298,7 @@ func TestHelloMustComeInTime(t *testing.T) {
 		r, w := io.Pipe()
 		tr := &Transport{ctx: t.Context()}
 		_, err := tr.awaitHello(&silent{r: r})
-		wantStatus(t, err, codes.DeadlineExceeded, "no hello within 5s")
+		wantStatus(t, err, codes.DeadlineExceeded, "no hello arrived within 5s")
 		_ = w.Close()
 		tr.wg.Wait()
 	})

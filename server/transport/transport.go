@@ -118,7 +118,8 @@ type Transport struct {
 func New(o Options, h Handler) (*Transport, error) {
 	n := len(o.Config.Nodes)
 	if o.Index < 0 || o.Index >= n || n != len(o.Verifier.Members) {
-		return nil, fmt.Errorf("transport: index %d, %d replicas, %d members", o.Index, n, len(o.Verifier.Members))
+		return nil, fmt.Errorf("transport: index %d does not fit a cluster of %d replicas with %d members",
+			o.Index, n, len(o.Verifier.Members))
 	}
 	if o.Cluster == nil {
 		c, err := membership.FromFile(o.Config)
@@ -128,7 +129,7 @@ func New(o Options, h Handler) (*Transport, error) {
 		o.Cluster = membership.NewKeeper(c, o.Verifier.Config, nil)
 	}
 	if o.Addrs != nil && len(o.Addrs) != n {
-		return nil, fmt.Errorf("transport: %d addresses for %d replicas", len(o.Addrs), n)
+		return nil, fmt.Errorf("transport: there are %d addresses for %d replicas", len(o.Addrs), n)
 	}
 	if o.Seed == 0 {
 		o.Seed = rand.Uint64()

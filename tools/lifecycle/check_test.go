@@ -200,7 +200,7 @@ func TestOnlyATimeoutIsRepeated(t *testing.T) {
 		{&commandError{code: exitUnknown}, true},
 		{&commandError{code: exitFailed, stderr: "the change is ordered, and has not begun within 1m0s"}, true},
 		{&commandError{code: exitFailed, stderr: "context deadline exceeded"}, true},
-		{&commandError{code: exitFailed, stderr: "its settings are not those of its state"}, false},
+		{&commandError{code: exitFailed, stderr: "its settings do not match its state"}, false},
 		{&commandError{code: 3, stderr: "refused within 1s"}, false},
 	} {
 		if got := timedOut(c.err); got != c.want {

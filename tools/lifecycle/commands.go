@@ -71,7 +71,8 @@ func (r *run) execute(ctx context.Context, dir string, line ...string) (string, 
 // insist runs a command, and repeats it for as long as it times out. The command must be safe to repeat.
 func (r *run) insist(ctx context.Context, line ...string) (out string, err error) {
 	err = process.Poll(ctx, pollInterval, r.patience, func() (string, error) {
-		if out, err = r.execute(ctx, r.dir, line...); timedOut(err) {
+		out, err = r.execute(ctx, r.dir, line...)
+		if timedOut(err) {
 			r.timeouts.Add(1)
 			return err.Error(), nil
 		}
@@ -174,7 +175,8 @@ func (r *run) settleOutcome(ctx context.Context, m *model, want facts, line []st
 		}
 		if timedOut(last) {
 			r.timeouts.Add(1)
-			if _, last = r.execute(ctx, r.dir, line...); last == nil {
+			_, last = r.execute(ctx, r.dir, line...)
+			if last == nil {
 				return "", nil
 			}
 		}

@@ -37,7 +37,8 @@ const (
 func leaseSubnet() (subnet string, lease io.Closer, err error) {
 	for range 100 {
 		subnet = fmt.Sprintf("127.%d.%d", 64+rand.IntN(128), rand.IntN(256))
-		if lease, err = net.Listen("tcp", fmt.Sprintf("%s.1:%d", subnet, leasePort)); err == nil {
+		lease, err = net.Listen("tcp", fmt.Sprintf("%s.1:%d", subnet, leasePort))
+		if err == nil {
 			return subnet, lease, nil
 		}
 	}

@@ -94,7 +94,8 @@ func (p *planner) chooseTarget(s *step) *member {
 }
 
 func planAdd(p *planner, s *step) {
-	if s.target = slices.Index(s.after.members, member{}); s.target < 0 {
+	s.target = slices.Index(s.after.members, member{})
+	if s.target < 0 {
 		s.target, s.after.members = len(s.after.members), append(s.after.members, member{})
 	}
 	s.after.members[s.target] = p.newMember(s.number)

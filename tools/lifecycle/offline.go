@@ -135,7 +135,8 @@ func (r *run) renumber(ctx context.Context, s *step) error {
 		if err != nil {
 			return err
 		}
-		if _, err = r.execute(ctx, r.dir, line...); timedOut(err) {
+		_, err = r.execute(ctx, r.dir, line...)
+		if timedOut(err) {
 			err = r.settleOutcome(ctx, s.after, r.facts(recorded), line, err)
 		}
 		if err != nil {

@@ -43,7 +43,8 @@ func findPrograms(ctx context.Context, ready, into string, source func() (string
 			if found[name], err = filepath.Abs(filepath.Join(ready, name)); err != nil {
 				return nil, err
 			}
-			if _, err = os.Stat(found[name]); err == nil {
+			_, err = os.Stat(found[name])
+			if err == nil {
 				continue
 			} else if name != "loader" {
 				return nil, err

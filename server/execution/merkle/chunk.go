@@ -162,7 +162,8 @@ func (b *chunk) split(c *chunk, i int) {
 			if end > 0 && end+size > partSize {
 				break
 			}
-			if end += size; isLarge {
+			end += size
+			if isLarge {
 				longs++
 			}
 		}

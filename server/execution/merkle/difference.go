@@ -62,27 +62,32 @@ func AppendPrints(b []byte, seed uint64, piece []byte) []byte {
 	return b
 }
 
-// Prints holds the fingerprints of the entries that a peer has.
-type Prints struct {
+// Fingerprints holds the fingerprints of the entries that a peer has.
+type Fingerprints struct {
 	list []byte
 	size int // the size of each fingerprint, in bytes
 }
 
+// Prints is the former name of Fingerprints.
+type Prints = Fingerprints
+
 // Empty reports whether the peer sent no fingerprints.
-func (p Prints) Empty() bool { return len(p.list) == 0 }
+func (p Fingerprints) Empty() bool { return len(p.list) == 0 }
 
 // NextPrints parses the output of one AppendPrints call from the start of b, and returns the rest of b. Malformed
 // input is treated as an empty list.
-func NextPrints(b []byte) (p Prints, rest []byte) {
+func NextPrints(b []byte) (p Fingerprints, rest []byte) {
 	if len(b) < 2 {
 		return p, nil
 	}
 	count := int(binary.BigEndian.Uint16(b))
-	if p.size = 2; count > shortPrints {
+	p.size = 2
+	if count > shortPrints {
 		p.size = 4
 	}
-	if b = b[2:]; len(b) < count*p.size {
-		return Prints{}, nil
+	b = b[2:]
+	if len(b) < count*p.size {
+		return Fingerprints{}, nil
 	}
 	p.list = b[:count*p.size]
 	return p, b[count*p.size:]
@@ -90,7 +95,7 @@ func NextPrints(b []byte) (p Prints, rest []byte) {
 
 // Difference encodes what a peer with these entries lacks of piece, which must be well formed. It returns false if
 // the difference would be no smaller than the piece, or larger than most bytes.
-func (p Prints) Difference(seed uint64, piece []byte, most int) (d []byte, ok bool) {
+func (p Fingerprints) Difference(seed uint64, piece []byte, most int) (d []byte, ok bool) {
 	if p.Empty() {
 		return nil, false
 	}
@@ -136,7 +141,7 @@ func appendStep(d []byte, leaveOut, takeOver int, entries []byte) []byte {
 	return append(d, entries...)
 }
 
-var errDifference = errors.New("a difference that does not fit to the piece")
+var errDifference = errors.New("the difference does not apply to the piece")
 
 // Apply applies a difference to a piece and returns the resulting piece. piece must be well formed, but difference
 // may be untrusted.

@@ -60,7 +60,8 @@ func NewLoader(s *Store) *Loader { return &Loader{store: s} }
 // AddValue verifies a long value against its digest, and adds it to the values of the given bucket.
 func (l *Loader) AddValue(bucket int, digest crypto.Digest, value []byte) error {
 	if got := l.store.tree.c.ValueDigest(value); got != digest {
-		return fmt.Errorf("a long value of bucket %d hashes to %s, it was saved as %s", bucket, got.Hex(), digest.Hex())
+		return fmt.Errorf("a long value of bucket %d hashes to %s, but was saved with digest %s",
+			bucket, got.Hex(), digest.Hex())
 	}
 	l.values = append(l.values, loadedValue{bucket: bucket, LongValue: LongValue{digest, l.store.values.add(value)}})
 	return nil
@@ -93,7 +94,7 @@ func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
 		own[at].used = true
 	}
 	if missing || slices.ContainsFunc(own, func(v loadedValue) bool { return !v.used }) {
-		return false, fmt.Errorf("bucket %d and its long values do not fit together", i)
+		return false, fmt.Errorf("bucket %d does not match its long values", i)
 	}
 	l.store.fillBucket(i, bytes.Clone(entries), refs)
 	return len(refs) > 0, nil
@@ -102,7 +103,7 @@ func (l *Loader) AddBucket(i int, entries []byte) (large bool, err error) {
 // Done returns an error if a long value was added but its bucket was not.
 func (l *Loader) Done() error {
 	if len(l.values) > 0 {
-		return fmt.Errorf("long values of bucket %d, which is not there", l.values[0].bucket)
+		return fmt.Errorf("there are long values for bucket %d, but the bucket is missing", l.values[0].bucket)
 	}
 	return nil
 }

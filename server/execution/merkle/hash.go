@@ -190,7 +190,8 @@ func (t *bucketTree) nodes(level, below []crypto.Digest, at []int) {
 			empty = empty && d.IsZero()
 			b = append(b, d[:]...)
 		}
-		if level[i] = (crypto.Digest{}); !empty {
+		level[i] = crypto.Digest{}
+		if !empty {
 			filled[n], bodies[n] = i, b[start:]
 			n++
 		}
@@ -208,7 +209,8 @@ func Parents(c crypto.ClusterID, children []crypto.Digest) []crypto.Digest {
 	nodes := make([]crypto.Digest, (len(children)+Fanout-1)/Fanout)
 	at := make([]int, 0, batchSize)
 	for i := range nodes {
-		if at = append(at, i); len(at) == batchSize || i == len(nodes)-1 {
+		at = append(at, i)
+		if len(at) == batchSize || i == len(nodes)-1 {
 			t.nodes(nodes, children, at)
 			at = at[:0]
 		}

@@ -44,7 +44,8 @@ func (s *Snapshot) Bucket(i int, scratch *Bucket) Bucket {
 func (s *Snapshot) copied(i int) *change {
 	later := false
 	for _, v := range s.store.versions.list {
-		if later = later || v == s.version; !later {
+		later = later || v == s.version
+		if !later {
 			continue
 		}
 		if b := v.find(i); b != nil {

@@ -35,7 +35,7 @@ func (g *Staged) Put(i int, leaf crypto.Digest, piece []byte) error {
 		return fmt.Errorf("bucket %d: %w", i, err)
 	}
 	if got := t.bucket(i, &chunk{data: data}); got != leaf {
-		return fmt.Errorf("bucket %d hashes to %s, the certified state has %s", i, got, leaf)
+		return fmt.Errorf("bucket %d hashes to %s, but the certified state has %s", i, got, leaf)
 	}
 	b := &Bucket{index: i, Entries: data, leaf: leaf}
 	for _, v := range large {

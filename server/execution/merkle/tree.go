@@ -52,7 +52,8 @@ func (t *Tree) Resize(size int) {
 		for len(t.stale[k])*64 < n {
 			t.stale[k] = append(t.stale[k], 0)
 		}
-		if k++; n <= 1 {
+		k++
+		if n <= 1 {
 			break
 		}
 	}
@@ -86,7 +87,8 @@ func (t *Tree) Step(limit int) (done bool) {
 				}
 			}
 			t.next = t.batch[len(t.batch)-1]
-			if limit -= len(t.batch); limit <= 0 {
+			limit -= len(t.batch)
+			if limit <= 0 {
 				return false
 			}
 		}

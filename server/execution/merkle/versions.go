@@ -52,7 +52,8 @@ const segmentSize = 1 << 20
 
 func (v *versions) begin(s *Store) *Snapshot {
 	next := v.unused
-	if v.unused = nil; next == nil {
+	v.unused = nil
+	if next == nil {
 		next = &version{}
 	}
 	next.held = 1
