@@ -18,6 +18,13 @@ const (
 	keptArrivals = 512
 	// tracedGroups is the number of groups at the start of a batch whose arrival is traced.
 	tracedGroups = 4
+
+	// A replica that accepts more than busyBatches batches in one tick, which is 1,000 a second, traces only the
+	// multiples of busyStride for the next busyTicks ticks. All replicas thus choose the same batches. Batches that follow
+	// each other so quickly are so cheap that tracing all of them would add about 1 % to their cost.
+	busyBatches = 10
+	busyStride  = 8
+	busyTicks   = 100
 )
 
 // batches holds the events of recent batches.
@@ -25,6 +32,9 @@ type batches struct {
 	slots    [keptBatches]slot // slots holds batch n at index n modulo its length.
 	reached  uint64            // reached is the highest number that this replica has accepted or executed.
 	arrivals [keptArrivals]arrival
+
+	recent int // recent counts the batches with requests that were accepted in this tick.
+	busy   int // busy is the number of ticks for which only some batches are traced.
 
 	latest uint64        // latest is the last executed batch that held a request.
 	timed  uint64        // timed counts the executed batches that held a request.
@@ -64,6 +74,17 @@ func (b *batches) arrived(g *request.GroupView, from int, now time.Duration) {
 		*a = arrival{session: g.Session, number: g.FirstNumber(), at: now, from: int16(from)}
 	}
 }
+
+func (b *batches) tick() {
+	b.busy = max(b.busy-1, 0)
+	if b.recent > busyBatches {
+		b.busy = busyTicks
+	}
+	b.recent = 0
+}
+
+// skips reports whether batch n is left out because the replica is busy.
+func (b *batches) skips(n uint64) bool { return b.busy > 0 && n%busyStride != 0 }
 
 func (b *batches) reach(n uint64) { b.reached = max(b.reached, n) }
 
@@ -108,6 +129,12 @@ func (s *slot) add(e event) {
 // accepted notes that the replica has accepted a batch for n in a view. The batch is nil if it was accepted before.
 func (b *batches) accepted(n, view uint64, batch *message.Batch) {
 	b.reach(n)
+	if batch != nil && batch.Header.Count > 0 {
+		b.recent++
+	}
+	if b.skips(n) {
+		return
+	}
 	s := b.claim(n)
 	if s == nil || s.done {
 		return
@@ -143,6 +170,9 @@ func (s *slot) enter(view uint64) {
 
 func (b *batches) executed(n uint64, at time.Duration) {
 	b.reach(n)
+	if b.skips(n) {
+		return
+	}
 	s := b.find(n)
 	if s == nil || s.done || len(s.events) == 0 {
 		return

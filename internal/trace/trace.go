@@ -2,9 +2,10 @@
 // change, so that "pbft ui" can draw them. It watches the consensus core's inputs and effects from the outside, and has
 // no influence on them.
 //
-// The trace is always on, so it must be cheap. It takes no locks, allocates nothing once its buffers have grown, and
-// reads the clock at most twice in an iteration of the event loop. Its size is bounded whatever the peers send, and a
-// faulty peer cannot displace what was recorded about the others.
+// The trace is always on, so it must be cheap. It takes no locks, allocates nothing once its buffers have grown,
+// reads the clock at most twice in an iteration of the event loop, and leaves out most batches while they follow each
+// other very quickly. Its size is bounded whatever the peers send, and a faulty peer cannot displace what was recorded
+// about the others.
 //
 // This package is an implementation detail of the replica, not a supported API.
 package trace
@@ -52,6 +53,14 @@ func (r *Recorder) clock(p phase) time.Duration {
 	return r.now
 }
 
+// roughClock is like clock, except that a busy replica makes do with its last reading, which is a few batches old.
+func (r *Recorder) roughClock() time.Duration {
+	if r.batches.busy > 0 {
+		return r.now
+	}
+	return r.clock(taking)
+}
+
 // An event is the compact form of a pbftv1.TraceEvent.
 type event struct {
 	at          time.Duration
@@ -93,10 +102,10 @@ func (r *Recorder) Stepped(in *consensus.Input, _ *consensus.Effects) {
 		r.batches.arrived(&in.Group, nobody, now)
 		r.views.requested(now)
 	case consensus.InMessage:
-		if int(in.From) == r.views.position.Primary {
-			r.views.lastHeard = r.clock(taking)
-		}
 		r.message(in.Msg, int(in.From), false)
+		if int(in.From) == r.views.position.Primary {
+			r.views.lastHeard = r.roughClock()
+		}
 	case consensus.InExecuted:
 		n := in.Executed.N
 		at := time.Duration(r.executedAt[n%keptBatches].Load())
@@ -121,14 +130,19 @@ func (r *Recorder) message(m message.Message, peer int, sent bool) {
 	of := func(kind pbftv1.TraceKind, view, value uint64) event {
 		return event{at: r.clock(p), kind: kind, peer: int16(peer), sent: sent, view: view, value: value}
 	}
+	ordering := func(kind pbftv1.TraceKind, view, n uint64, d *crypto.Digest) {
+		if !r.batches.skips(n) {
+			r.batches.add(n, of(kind, view, prefix(d)))
+		}
+	}
 	switch m := m.(type) {
 	case *message.Prepare:
-		r.batches.add(m.N, of(kindPrepare, m.View, prefix(&m.Digest)))
+		ordering(kindPrepare, m.View, m.N, &m.Digest)
 	case *message.Commit:
-		r.batches.add(m.N, of(kindCommit, m.View, prefix(&m.Digest)))
+		ordering(kindCommit, m.View, m.N, &m.Digest)
 	case *message.PrePrepare:
 		if m.Batch != nil {
-			r.batches.add(m.Batch.Header.N, of(kindPrePrepare, m.View, prefix(&m.Batch.Digest)))
+			ordering(kindPrePrepare, m.View, m.Batch.Header.N, &m.Batch.Digest)
 		}
 	case *message.Relay:
 		if !sent {
@@ -149,14 +163,14 @@ func (r *Recorder) Persisted(records []consensus.Record) {
 		step := func(kind pbftv1.TraceKind) event {
 			return event{at: r.clock(performing), kind: kind, peer: nobody, view: rec.View, value: prefix(&rec.Digest)}
 		}
-		switch rec.Kind {
-		case consensus.RecAccept:
+		switch {
+		case rec.Kind == consensus.RecAccept:
 			r.batches.accepted(rec.N, rec.View, rec.Batch)
-		case consensus.RecPrepared:
+		case r.batches.skips(rec.N):
+		case rec.Kind == consensus.RecPrepared:
 			r.batches.add(rec.N, step(kindPrepared))
-		case consensus.RecCommitted:
+		case rec.Kind == consensus.RecCommitted:
 			r.batches.add(rec.N, step(kindCommitted))
-		default:
 		}
 	}
 }
@@ -173,7 +187,10 @@ type Position struct {
 }
 
 // Tick tells the recorder where the replica stands. The event loop calls it at every tick.
-func (r *Recorder) Tick(p Position) { r.views.moveTo(p) }
+func (r *Recorder) Tick(p Position) {
+	r.batches.tick()
+	r.views.moveTo(p)
+}
 
 // Asked records that the replica has asked for a view.
 func (r *Recorder) Asked(view uint64, why consensus.Cause) {

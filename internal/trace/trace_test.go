@@ -217,6 +217,33 @@ func TestAFaultyPeerCanNeitherEmptyTheTraceNorMakeItGrow(t *testing.T) {
 	}
 }
 
+func TestABusyReplicaTracesEveryEighthBatchUntilItCalmsDown(t *testing.T) {
+	h, n := newHost(t, 0), uint64(0)
+	traced := func(batches int) (list []uint64) {
+		for range batches {
+			n++
+			h.order(0, n)
+			if h.report(n).GetBatch() != nil {
+				list = append(list, n)
+			}
+		}
+		h.Tick(Position{})
+		return list
+	}
+	if got := len(traced(busyBatches)) + len(traced(busyBatches+1)); got != 21 {
+		t.Errorf("%d of the first 21 batches were traced", got)
+	}
+	if got := traced(20); !slices.Equal(got, []uint64{24, 32, 40}) || h.report(0).GetLatestBatch() != 40 {
+		t.Errorf("the busy replica traced the batches %v, want 24, 32 and 40", got)
+	}
+	for range busyTicks {
+		traced(0)
+	}
+	if got := traced(2); !slices.Equal(got, []uint64{42, 43}) {
+		t.Errorf("the idle replica traced the batches %v, want 42 and 43", got)
+	}
+}
+
 func TestTracingABatchAllocatesNothing(t *testing.T) {
 	h, n := newHost(t, 0), uint64(0)
 	next := func() { n++; h.order(0, n) }
@@ -231,14 +258,20 @@ func TestTracingABatchAllocatesNothing(t *testing.T) {
 // BenchmarkBatch measures what one replica of four spends on tracing a batch with one request. That is the worst case,
 // because every message has an iteration of the event loop, and so a reading of the clock, to itself.
 func BenchmarkBatch(b *testing.B) {
-	h, n := newHost(b, 0), uint64(0)
-	h.in.Group = h.batch.Groups[0]
-	for b.Loop() {
-		n++
-		h.in.Group.Session = n
-		h.batch.Groups[0].Session = n
-		h.iterate(consensus.InRequest, 0, nil)
-		h.order(0, n)
+	for _, perTick := range []uint64{busyBatches, 3 * busyBatches} {
+		b.Run(fmt.Sprint(100*perTick, "-per-second"), func(b *testing.B) {
+			h, n := newHost(b, 0), uint64(0)
+			h.in.Group = h.batch.Groups[0]
+			for b.Loop() {
+				n++
+				h.in.Group.Session, h.batch.Groups[0].Session = n, n
+				h.iterate(consensus.InRequest, 0, nil)
+				h.order(0, n)
+				if n%perTick == 0 {
+					h.Tick(Position{})
+				}
+			}
+		})
 	}
 }
 

@@ -34,7 +34,8 @@ func requestDiagram(s *snapshot, n uint64, reports map[int]report, own *ownReque
 	digest, ok := digests.Agreed(k.voters)
 	if !ok {
 		return nil, failure{http.StatusNotFound, fmt.Sprintf("Too few replicas have a trace of batch %d. "+
-			"A replica traces only its last few hundred batches, and forgets them when it restarts.", n)}
+			"A replica traces only its last few hundred batches, skips most of them while it orders more than "+
+			"1,000 a second, and forgets them when it restarts.", n)}
 	}
 	b := batchSketch{sketch: k, n: n, own: own}
 	b.requests, _ = sizes.Agreed(k.voters)
