@@ -21,8 +21,8 @@ var causes = map[string]string{
 	"bad_proposal":  "the primary sent an invalid proposal",
 	"bad_new_view":  "the primary announced a view that did not follow from the votes",
 	"new_view_late": "the next primary did not start its view in time",
-	"abdication":    "the primary stepped down",
-	"draining":      "it gave up the lead of its own accord, or on an operator's request",
+	"abdication":    "the primary stepped down, as it does when it shuts down, restarts or is asked to",
+	"draining":      "it gave up the lead",
 	"too_slow":      "the primary was much slower than the network can explain",
 	"passed_over":   "the primary had only just rejoined or been replaced, and so lost its turn",
 	causeJoined:     "enough others had asked that one of them had to be correct",
@@ -146,7 +146,6 @@ func viewChangeDiagram(s *snapshot) *diagram {
 		c.setRole(c.newPrimary, "new primary")
 	}
 	c.drawArrows()
-	c.drawMarks(kindLastHeard, "heard", func(event) string { return "hears from the primary for the last time" })
 	c.drawMarks(kindRequest, "waiting", func(event) string { return "learns of a waiting request, and starts a timer" })
 	c.drawMarks(kindAsked, "asked", func(e event) string {
 		return fmt.Sprintf("asks for view %d, because %s", e.view, cmp.Or(causes[e.cause], "of an unknown reason"))
@@ -213,11 +212,13 @@ func (c *change) explainSuspicion(asked int64) {
 	}
 	heard, ok := c.byWitnesses(is(kindLastHeard))
 	if ok && heard < waiting {
+		c.drawMarks(kindLastHeard, "heard", func(event) string { return "hears from the primary for the last time" })
 		c.addPhase("silence", "Silence", heard, waiting, "The primary sends its last message. The others do not act on "+
 			"silence alone. A client that gets no reply sends its request again, to the other replicas.")
 	}
 	c.addPhase("timeout", "Timeout", waiting, asked, "The backups know of a waiting request and start a timer. They "+
-		"cannot tell whether the primary is dead, slow or lying, and they need not: it is enough that nothing is executed.")
+		"cannot tell whether the primary is dead, slow or lying, and they need not: it is enough that nothing is executed. "+
+		"One timer may expire before the rest, but a single replica cannot force a change.")
 }
 
 // earliestOf returns the time by which f+1 voters had reported an event. If only fewer did, because the rest followed
