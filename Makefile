@@ -6,7 +6,7 @@ FUZZTIME ?= 500000x
 
 .DEFAULT_GOAL := help
 .PHONY: help build release test long race lint generate breaking vuln fuzz sim mutations faults
-.PHONY: browser pictures platforms lifecycle wan examples etcd-diff compare ci run
+.PHONY: browser pictures platforms lifecycle wan examples etcd-diff etcd-faults etcd-compat compare ci run
 
 help: ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -74,6 +74,12 @@ examples: ## run the clients in Python and Node.js against a cluster with keys (
 
 etcd-diff: ## compare the answers of etcd's API with those of etcd, for SEEDS=10 new seeds (needs Linux)
 	go -C tools/etcd test -count=1 -v -timeout 0 ./diff -run Proxy -seed 0 -seeds $(or $(SEEDS),10) -ops 4000
+
+etcd-faults: ## check long histories of etcd's calls and watches while replicas crash or lie; SEED=1 selects the calls (needs Linux)
+	PBFT_LONG=1 go -C tools/etcd test -count=1 -v -timeout 0 ./faults -seed $(or $(SEED),1)
+
+etcd-compat: ## run etcdctl, clients in Python and Node.js, Patroni and kube-apiserver on etcd's API; RUN=Patroni selects one (see docs/etcd.md)
+	PBFT_COMPAT=1 go -C tools/etcd test -count=1 -v -timeout 0 ./compat -run '$(RUN)'
 
 compare: ## run the same loads against this service and etcd, both with keys and TLS (needs Linux)
 	go -C tools/compare run .
