@@ -2,6 +2,7 @@ package pbftbackup_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/ed25519"
 	"errors"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"github.com/pbft-go/pbft/client/pbftbackup"
 	"github.com/pbft-go/pbft/client/pbftclient"
 	"github.com/pbft-go/pbft/config"
+	pbftv1 "github.com/pbft-go/pbft/gen/pbft/v1"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
 )
@@ -72,7 +74,8 @@ func TestAnotherModuleCanAdministerACluster(t *testing.T) {
 		if got := must(first.Grants(ctx)); !slices.Equal(got, want) {
 			t.Errorf("the grants are %+v", got)
 		}
-		if _, err := first.Apply(ctx, pbftclient.PlanWithdrawal(waiting.ID)); !errors.As(err, new(*pbftclient.RejectedError)) {
+		_, err := first.Apply(ctx, pbftclient.PlanWithdrawal(waiting.ID))
+		if !errors.As(err, new(*pbftclient.RejectedError)) {
 			t.Errorf("withdrawing a proposal that has taken effect: %v", err)
 		}
 		if _, err := first.PlanEdit(ctx, pbftclient.RemoveReplica(9), false); !errors.Is(err, pbftclient.ErrInvalid) {
@@ -88,6 +91,7 @@ func TestAnotherModuleCanAdministerACluster(t *testing.T) {
 		if s := must(archive.WaitHealthy(ctx)); s.Agreed.Primary != lead.Primary || s.Epoch != 1 {
 			t.Errorf("after a handover to %+v, the status is %+v", lead, s.Agreed)
 		}
+		checkReplicaConn(t, archive)
 		down := (lead.Primary + 2) % 4
 		cluster.StopReplica(down)
 		if p := must(archive.Status(ctx)).Problems; len(p) != 1 || p[0].Replica != down || p[0].Kind != "unreachable" {
@@ -95,6 +99,20 @@ func TestAnotherModuleCanAdministerACluster(t *testing.T) {
 		}
 		checkBackups(t, archive, cfg, filepath.Join(dir, "state.pbft"))
 	})
+}
+
+func checkReplicaConn(t *testing.T, c *pbftclient.Client) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	if s := must(pbftv1.NewAdminServiceClient(c.ReplicaConn(2)).GetStatus(ctx, nil)); s.GetIndex() != 2 {
+		t.Errorf("replica %d answers on the connection to replica 2", s.GetIndex())
+	}
+	must(must(pbftv1.NewClientServiceClient(c.ReplicaConn(2)).Session(ctx)).Recv())
+	for _, absent := range []int{-1, 4} {
+		if _, err := pbftv1.NewAdminServiceClient(c.ReplicaConn(absent)).GetStatus(ctx, nil); err == nil {
+			t.Errorf("replica %d answers, although it does not exist", absent)
+		}
+	}
 }
 
 func checkBackups(t *testing.T, c *pbftclient.Client, cfg *config.Config, file string) {

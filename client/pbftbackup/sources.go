@@ -81,7 +81,9 @@ func (j *job) prepareAll(ctx context.Context) ([]prepared, error) {
 
 // askAnswering sends a query only to the replicas that answered before, so that an unresponsive replica costs one
 // timeout rather than one per query. The other replicas keep their earlier errors.
-func askAnswering[T any](ctx context.Context, v *clusterview.View, before []prepared, ask clusterview.Query[T]) []clusterview.Answer[T] {
+func askAnswering[T any](
+	ctx context.Context, v *clusterview.View, before []prepared, ask clusterview.Query[T],
+) []clusterview.Answer[T] {
 	answers := make([]clusterview.Answer[T], len(before))
 	var wg sync.WaitGroup
 	for i := range answers {

@@ -145,7 +145,8 @@ func TestAReplicaCannotHoldBackAStableBackup(t *testing.T) {
 		r.want(t, exitOK, "submit", "put colour blue")
 		r.verified(t) // This creates a checkpoint.
 
-		for want, send := range map[string]func(grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error{ //maporder: each by itself
+		type sender = func(grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error
+		for want, send := range map[string]sender{ //maporder: each by itself
 			"it holds the state at": func(to grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]) error {
 				return to.Send(&pbftv1.ReadBackupResponse{Data: old})
 			},

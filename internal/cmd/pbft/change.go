@@ -151,7 +151,7 @@ func (p *program) showDryRun(x *change, e pbftclient.Effect) error {
 		p.names.Notef(p.stderr, "warning: the replicas run a release that cannot check a change in advance, "+
 			"so only this program has checked it")
 	}
-	head := "dry run: this would take effect, and would:"
+	head := "dry run: the cluster would accept this. It would:"
 	if w := e.Waiting; w != nil {
 		head = fmt.Sprintf("dry run: the proposal would have %d of %d approvals. Once it has all of them, it would:",
 			w.Approvals, w.Needed)

@@ -121,11 +121,13 @@ func TestSubmitOutcomeAndStatus(t *testing.T) {
 			t.Errorf("result %q", out)
 		}
 		if out := r.want(t, exitExpired, "submit", "--client", "me", "--number", "6", "x"); !strings.Contains(out,
-			"expired, so the operation may have been executed") || !strings.Contains(out, "dump\" shows whether it was executed;") {
+			"expired, so the operation may have been executed") ||
+			!strings.Contains(out, "dump\" shows whether it was executed;") {
 			t.Errorf("output %q", out)
 		}
 		if out := r.want(t, exitExpired, "outcome", "me", "7"); !strings.HasPrefix(out, "status: EXPIRED\n") ||
-			!strings.Contains(out, "may have been executed") || !strings.Contains(out, "dump\" shows") {
+			!strings.Contains(out, "may have been executed") ||
+			!strings.Contains(out, "dump\" shows") {
 			t.Errorf("outcome of an executed request that nobody remembers: %q", out)
 		}
 		if out := r.want(t, exitOK, "outcome", "me", "9000"); !strings.HasPrefix(out, "status: OK\nn: ") ||

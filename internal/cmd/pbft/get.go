@@ -125,7 +125,8 @@ func (c *cluster) needsKV(ctx context.Context) error {
 		}
 		return nil
 	}
-	return checkMachine(askAll(ctx, c, clusterview.GetStatus), func(machine string) bool { return machine == "kv" }, "get", "")
+	isKV := func(machine string) bool { return machine == "kv" }
+	return checkMachine(askAll(ctx, c, clusterview.GetStatus), isKV, "get", "")
 }
 
 // checkMachine checks that a quorum has answered, and that suits accepts the cluster's state machine. In the error,

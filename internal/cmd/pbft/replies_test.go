@@ -59,7 +59,8 @@ func TestNextNumberIsVouchedForByACorrectReplica(t *testing.T) {
 
 // replyBody returns a replica's reply to message 3 of client 0, with the JSON fields in more appended.
 func replyBody(index int, more string) string {
-	return fmt.Sprintf(`{"index": %d, "view": 0, "proposal": {"id": [0, 3], "client_url": "http://x/reply", "timestamp": %d.5, "data": "3"}, "type": "reply"%s}`, index, index, more)
+	return fmt.Sprintf(`{"index": %d, "view": 0, "proposal": {"id": [0, 3], "client_url": "http://x/reply", `+
+		`"timestamp": %d.5, "data": "3"}, "type": "reply"%s}`, index, index, more)
 }
 
 func TestRepliesCountOnceAlikeAndFromReplicasThatExist(t *testing.T) {

@@ -118,7 +118,9 @@ func problemsOf(s *pbftclient.Status, replica int) []problemJSON {
 }
 
 func statusJSON(s, _ *pbftclient.Status) ([]byte, error) {
-	whole := clusterJSON{Healthy: s.Healthy(), Epoch: s.Epoch, Confirmed: s.Unconfirmed == nil, Problems: problemsOf(s, -1)}
+	whole := clusterJSON{
+		Healthy: s.Healthy(), Epoch: s.Epoch, Confirmed: s.Unconfirmed == nil, Problems: problemsOf(s, -1),
+	}
 	if a := s.Agreed; a != nil {
 		whole.Agreed = &agreedJSON{a.View, a.Primary, a.Executed, a.Checkpoint}
 	}

@@ -106,7 +106,7 @@ func (p *program) hintAtOtherKeys(cfg *config.Config, r *pbftv1.Receipt) string 
 // that the configuration file does not mark as such.
 func (p *program) warnOfNewcomers(cfg *config.Config, signatures int) {
 	unmarked := cfg.Signed() && (cfg.Epoch > 0 || cfg.ClusterState == config.Existing) && len(cfg.Joining) == 0
-	if unmarked && signatures < agree.Everybody(cfg.Present()).WitnessesWithNewcomer() {
+	if unmarked && signatures < agree.Everybody(cfg.NumReplicas()).WitnessesWithNewcomer() {
 		p.names.Notef(p.stderr, "warning: the receipt has no signature to spare, so it proves nothing "+
 			"if one of its signers had no vote yet; files from earlier releases do not mark such replicas")
 	}

@@ -4,8 +4,8 @@
 //
 // embedded.go is the entry point for users' programs. main.go defines the flags, and serve.go runs the replicas,
 // with the help of host.go, signals.go, logging.go, pprof.go and banner.go. The subcommands are in the files named
-// *cmd.go, in configuration.go and in restoredir.go. memory.go, cgroup.go, gc.go and hugepages_*.go adapt the process
-// to the memory that it may use.
+// *cmd.go, in configuration.go and in restoredir.go, and json.go and dryrun.go add their flags for scripts. memory.go,
+// cgroup.go, gc.go and hugepages_*.go adapt the process to the memory that it may use.
 package pbftd
 
 import (
