@@ -16,8 +16,9 @@ const maxGatheredKey = 1 << 10
 // A gatherer combines reads of single keys that arrive together into one transaction, so that the replicas look up,
 // hash and send one result instead of many. It is safe for concurrent use.
 //
-// It never waits for more reads or for an earlier answer, so it adds no delay at a distance: reads gather only while the
-// proxy is too busy to send them. They stay linearizable, because a transaction is sent after all its reads have begun.
+// It never waits for more reads or for an earlier answer, so it adds no delay at a distance: reads gather only while
+// the proxy is too busy to send them. They stay linearizable, because a transaction is sent only after all of its reads
+// have begun.
 type gatherer struct {
 	store *store
 

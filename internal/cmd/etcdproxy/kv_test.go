@@ -158,9 +158,8 @@ func BenchmarkCalls(b *testing.B) {
 	}
 	defer client.Close()
 	ln := testport.Listen(b)
-	go func() {
-		_ = Serve(b.Context(), ln, Options{Client: client, Name: o.ClientID, Config: c.Config, Logger: slog.New(slog.DiscardHandler)})
-	}()
+	options := Options{Client: client, Name: o.ClientID, Config: c.Config, Logger: slog.New(slog.DiscardHandler)}
+	go func() { _ = Serve(b.Context(), ln, options) }() // If it fails, so do the calls.
 	conn, err := grpc.NewClient(ln.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		b.Fatal(err)

@@ -147,7 +147,7 @@ func (p *page) message(i int, prevKV bool) *mvccpb.Event {
 	return m
 }
 
-// copyOf converts a pair. It copies the key and the value, so that a queued event does not keep its whole page in memory.
+// copyOf converts a pair. It copies the key and the value, so that a queued event does not keep its page in memory.
 func copyOf(p *op.Pair) *mvccpb.KeyValue {
 	return &mvccpb.KeyValue{
 		Key: bytes.Clone(p.Key), Value: bytes.Clone(p.Value), Lease: p.Lease,

@@ -228,7 +228,8 @@ func TestAReadOnlyProxyChangesNothing(t *testing.T) {
 		for _, err := range []error{
 			errorOf(p.Put(ctx, &pb.PutRequest{Key: key})), errorOf(p.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: key})),
 			errorOf(p.Txn(ctx, nested)), errorOf(p.Compact(ctx, &pb.CompactionRequest{Revision: 2})),
-			errorOf(p.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 9})), errorOf(p.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 1})),
+			errorOf(p.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 9})),
+			errorOf(p.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 1})),
 			errors.Join(renewals.Send(&pb.LeaseKeepAliveRequest{ID: 1}), errorOf(renewals.Recv())),
 		} {
 			wantError(t, err, codes.PermissionDenied, "--read-only")
@@ -248,7 +249,8 @@ func TestUnsupportedCallsSayWhatToUseInstead(t *testing.T) {
 			"/etcdserverpb.Maintenance/Snapshot": "pbft backup", "/etcdserverpb.Maintenance/MoveLeader": "pbft handover",
 			"/etcdserverpb.Maintenance/HashKV": "pbft status", "/v3lockpb.Lock/Lock": "concurrency package",
 		} {
-			wantError(t, p.conn.Invoke(t.Context(), method, &pb.StatusRequest{}, &pb.StatusResponse{}), codes.Unimplemented, advice)
+			err := p.conn.Invoke(t.Context(), method, &pb.StatusRequest{}, &pb.StatusResponse{})
+			wantError(t, err, codes.Unimplemented, advice)
 		}
 	})
 }

@@ -63,7 +63,8 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 func TestInitChoosesTheApplication(t *testing.T) {
 	for _, flag := range []string{"--app", "--state-machine"} {
 		dir, b := t.TempDir(), newTestbed(0, untilEnd)
-		if code := b.main([]string{"init", dir, flag, "etcd"}); code != exitOK || !strings.Contains(b.stdout.String(), "serve --etcd") {
+		code := b.main([]string{"init", dir, flag, "etcd"})
+		if code != exitOK || !strings.Contains(b.stdout.String(), "serve --etcd") {
 			t.Fatalf("%s: exit code %d: %s%s", flag, code, b.stdout.String(), b.stderr.String())
 		}
 		cfg, err := config.Load(filepath.Join(dir, "pbft.yaml"))

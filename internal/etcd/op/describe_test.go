@@ -7,7 +7,8 @@ import (
 )
 
 func TestDescribeShowsKeysAsEscapedText(t *testing.T) {
-	put := op.Op{Kind: op.KindRequest, Request: op.Request{Kind: op.Put, Span: op.Span{Key: []byte("a\n")}, Value: []byte("b")}}
+	q := op.Request{Kind: op.Put, Span: op.Span{Key: []byte("a\n")}, Value: []byte("b")}
+	put := op.Op{Kind: op.KindRequest, Request: q}
 	done := op.Result{Kind: op.KindRequest, Revision: 2, Response: op.Response{Kind: op.Put, Revision: 2}}
 	if a, b, ok := op.Describe(put.Encode(), done.Append(nil)); a != `put "a\n" "b"` || b != "OK, revision 2" || !ok {
 		t.Errorf("got %q, %q, %v", a, b, ok)

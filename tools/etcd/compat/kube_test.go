@@ -74,13 +74,15 @@ func (k *kube) start(compactionInterval string) {
 	check(k.t, err)
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(certificate)
-	k.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trusted}}, Timeout: cluster.Patience}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trusted}}
+	k.client = &http.Client{Transport: transport, Timeout: cluster.Patience}
 	k.awaitStatus("/readyz", http.StatusOK)
 }
 
 func (k *kube) send(method, path, body string) *http.Response {
 	k.t.Helper()
-	q, err := http.NewRequestWithContext(k.t.Context(), method, "https://"+testport.Addr(k.port)+path, strings.NewReader(body))
+	target := "https://" + testport.Addr(k.port) + path
+	q, err := http.NewRequestWithContext(k.t.Context(), method, target, strings.NewReader(body))
 	check(k.t, err)
 	q.Header.Set("Authorization", "Bearer "+k.token)
 	q.Header.Set("Content-Type", "application/json")
@@ -210,7 +212,9 @@ func TestKubeAPIServer(t *testing.T) {
 		}
 
 		largest := bytes.Repeat([]byte("12345678"), 1<<17)
-		body, err := json.Marshal(map[string]any{"metadata": map[string]string{"name": "large"}, "data": map[string][]byte{"k": largest}})
+		body, err := json.Marshal(map[string]any{
+			"metadata": map[string]string{"name": "large"}, "data": map[string][]byte{"k": largest},
+		})
 		check(t, err)
 		k.want(http.StatusCreated, "POST", secrets, string(body))
 		if !bytes.Equal(k.want(http.StatusOK, "GET", secrets+"/large", "").Data["k"], largest) {

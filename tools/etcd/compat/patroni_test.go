@@ -4,6 +4,7 @@ package compat
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -54,7 +55,8 @@ func startPatroni(t *testing.T, patroni, bin, name, endpoint string) *patroniNod
 	dir, err := os.MkdirTemp("", "patroni-") // The parent of t.TempDir is closed to other users.
 	check(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	n := &patroniNode{t: t, dir: dir, bin: bin, api: testport.Addr(testport.Reserve(t)), addr: testport.Addr(testport.Reserve(t))}
+	n := &patroniNode{t: t, dir: dir, bin: bin}
+	n.api, n.addr = testport.Addr(testport.Reserve(t)), testport.Addr(testport.Reserve(t))
 	file := filepath.Join(dir, "patroni.yml")
 	check(t, os.WriteFile(file, fmt.Appendf(nil, patroniConfig, name, endpoint, n.api, n.addr, dir, bin), 0o644))
 	cmd := exec.Command(patroni, file)
@@ -142,7 +144,7 @@ func TestPatroniFailsOver(t *testing.T) {
 		before := renewals()
 		cluster.Await(t, func() error {
 			if renewals() < before+2 {
-				return fmt.Errorf("the first node has not renewed its lock")
+				return errors.New("the first node has not renewed its lock")
 			}
 			return nil
 		})

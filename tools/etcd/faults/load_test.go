@@ -128,14 +128,14 @@ func (h *history) record(client *clientv3.Client, id int, c call) answer {
 }
 
 func perform(ctx context.Context, client *clientv3.Client, c call) (a answer, err error) {
-	name := nameOf(c.key)
+	name, next := nameOf(c.key), nameOf((c.key+1)%keyCount)
 	r, err := client.Do(ctx, map[kind]clientv3.Op{
 		get:    clientv3.OpGet(name),
 		list:   clientv3.OpGet(prefix, clientv3.WithPrefix()),
 		put:    clientv3.OpPut(name, c.value, clientv3.WithPrevKV()),
 		remove: clientv3.OpDelete(name, clientv3.WithPrevKV()),
 		swap: clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(name), "=", c.expected)},
-			[]clientv3.Op{clientv3.OpGet(name), clientv3.OpPut(name, c.value), clientv3.OpPut(nameOf((c.key+1)%keyCount), c.value)},
+			[]clientv3.Op{clientv3.OpGet(name), clientv3.OpPut(name, c.value), clientv3.OpPut(next, c.value)},
 			[]clientv3.Op{clientv3.OpGet(name)}),
 	}[c.kind])
 	if err != nil {

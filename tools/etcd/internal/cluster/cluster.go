@@ -185,7 +185,8 @@ func (c *Cluster) Metric(i int, name string) (float64, error) {
 	pinned := identity.Pinned(key)
 	pinned.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil }
 	pinned.NextProtos = []string{"http/1.1"}
-	client := http.Client{Transport: &http.Transport{TLSClientConfig: pinned, DisableKeepAlives: true}, Timeout: time.Minute}
+	transport := &http.Transport{TLSClientConfig: pinned, DisableKeepAlives: true}
+	client := http.Client{Transport: transport, Timeout: time.Minute}
 	r, err := client.Get("https://" + node.Addr() + "/metrics")
 	if err != nil {
 		return 0, err
