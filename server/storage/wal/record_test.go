@@ -137,7 +137,7 @@ func TestABatchAboveTheLimitsIsRefused(t *testing.T) {
 	o := Options{Cluster: testCluster, Limits: message.Limits{MaxBatch: 10, MaxBatchBytes: 1000}}
 	d := decoder{Reader: crypto.NewReader(payload), o: &o}
 	err := d.records(func(*consensus.Record) error { return nil })
-	if err == nil || !strings.Contains(err.Error(), "the most allowed is 1000") {
+	if err == nil || !strings.Contains(err.Error(), "the limit of 1000") {
 		t.Errorf("got %v", err)
 	}
 }
