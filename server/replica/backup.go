@@ -178,7 +178,7 @@ func (b backend) openCheckpoint(ctx context.Context, n uint64) (c certified, err
 			c := certified{proof: b.core.Certificate()}
 			b.exec.do(func() { // queued ahead of any batch that would release this checkpoint
 				if at := c.proof.N(); at > 0 && at >= n {
-					c.read = b.exec.Engine.Read(at)
+					c.read = b.exec.Engine.OpenSnapshot(at)
 				}
 				if c.read != nil {
 					context.AfterFunc(ctx, func() { b.exec.do(c.read.Release) })

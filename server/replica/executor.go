@@ -166,7 +166,10 @@ func (x *executor) run() {
 			x.mu.Unlock()
 			if !t.Query {
 				worked, wait, answered = now, digestDelay, 0
-			} else if answered++; answered%maxQueriesAtOnce == 0 && x.Engine.HasWork() && now.Sub(worked) > digestDelay {
+				continue
+			}
+			answered++
+			if answered%maxQueriesAtOnce == 0 && x.Engine.HasWork() && now.Sub(worked) > digestDelay {
 				x.Advance()
 			}
 			continue

@@ -124,7 +124,7 @@ func TestHostileRequestsAreRefusedByReason(t *testing.T) {
 			want string
 		}{
 			{"unsigned", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature = nil }), codes.Unauthenticated,
-				"signature of 0 bytes, need 96"},
+				"signature of 0 bytes instead of 96"},
 			{"a signature without its key", alice, changed(func(r *pbftv1.SubmitRequest) { r.Signature = r.Signature[32:] }),
 				codes.Unauthenticated, "signature of 64 bytes"},
 			{"a flipped bit",

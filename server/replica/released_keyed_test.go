@@ -36,6 +36,7 @@ type keyedSample struct {
 	archive    string
 	checkpoint uint64 // checkpoint is the stable checkpoint, which follows all requests with receipts.
 	receipts   []sampleReceipt
+	retired    string // retired is a client id that alice has retired, or empty.
 }
 
 // A sampleReceipt names a receipt in an archive, and the result that it proves.
@@ -76,6 +77,29 @@ func TestAClusterOfRulesVersion1GoesOn(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) { testKeyedCluster(t, sample) })
 }
 
+// The replicas also replay the retirement of a client id, whose mark is in the backup.
+func TestAClusterOfRulesVersion2GoesOn(t *testing.T) {
+	t.Parallel()
+	sample := keyedSample{archive: "version2.tgz", checkpoint: 92, retired: "alice/old", receipts: []sampleReceipt{
+		{"put-colour", "OK"},
+		{"refused-put", "ERROR put needs a value: put K V"},
+	}}
+	testport.Simulate(t, func(t *testing.T) { testKeyedCluster(t, sample) })
+}
+
+// checkRetired checks that all numbers of one of alice's client ids are closed.
+func (c *keyedCluster) checkRetired(id string) {
+	c.t.Helper()
+	c.call("alice", c.members[0], func(conn *grpc.ClientConn) error {
+		query := &pbftv1.GetClientInfoRequest{Client: id}
+		info, err := pbftv1.NewClientServiceClient(conn).GetClientInfo(c.t.Context(), query)
+		if err == nil && info.GetLow() <= request.MaxNumber {
+			return fmt.Errorf("the retired id %s can use the numbers from %d on", id, info.GetLow())
+		}
+		return err
+	})
+}
+
 func testKeyedCluster(t *testing.T, sample keyedSample) {
 	c := unpackKeyedCluster(t, sample.archive)
 	c.verifyBackup(sample.checkpoint)
@@ -96,6 +120,9 @@ func testKeyedCluster(t *testing.T, sample keyedSample) {
 	c.submit(7, "put city Bern", "OK")
 	c.awaitCheckpoint(sample.checkpoint + uint64(c.current.CheckpointInterval))
 	c.checkAnswers(receipts)
+	if sample.retired != "" {
+		c.checkRetired(sample.retired)
+	}
 }
 
 // keyedCluster is the cluster in a keyedSample. The test speaks plain gRPC to it, because
