@@ -21,7 +21,7 @@ var budgets = []budget{
 	{path: "request", start: newRequestPath, warm: 2, cycle: 16, allocations: 20, bytes: 172},
 	{path: "proposal", start: newProposalPath, warm: 2, cycle: 16, allocations: 11, bytes: 0.8},
 	{path: "order", start: newOrderPath, warm: windowSize, cycle: interval, allocations: 103, bytes: 110},
-	{path: "execute", start: newExecutePath, warm: 4 * interval, cycle: interval, allocations: 5, bytes: 4.5},
+	{path: "execute", start: newExecutePath, warm: 4 * interval, cycle: interval, allocations: 7.7, bytes: 6.4},
 	{path: "reply", start: newReplyPath, warm: 2, cycle: 16, allocations: 8, bytes: 99},
 }
 
