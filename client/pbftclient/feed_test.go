@@ -245,7 +245,8 @@ func TestFollowingNeedsTheRightToReadAndEndsWithIt(t *testing.T) {
 		w.write(1)
 		refused := func(when string, l *tail, before int) {
 			t.Helper()
-			if got := l.within(time.Minute, before+1); len(got) != before+1 || !strings.Contains(got[before], "UNAUTHENTICATED") {
+			got := l.within(time.Minute, before+1)
+			if len(got) != before+1 || !strings.Contains(got[before], "UNAUTHENTICATED") {
 				t.Fatalf("%s: the follower has %q, want a refusal after %d entries", when, got, before)
 			}
 		}
@@ -289,7 +290,8 @@ func TestAFollowerEndsWithItsContextOrItsClient(t *testing.T) {
 }
 
 // BenchmarkFollowers measures how long after its reply an entry reaches 100 followers. They either share one client,
-// as they do behind "pbft serve", or have a client each.
+// as they do behind "pbft serve", or have a client each. A follower can get an entry before the writer gets its reply,
+// so the benchmark also reports the time from submitting until all followers have the entry.
 func BenchmarkFollowers(b *testing.B) {
 	const followers = 100
 	for _, clients := range []int{1, followers} {
@@ -306,8 +308,9 @@ func BenchmarkFollowers(b *testing.B) {
 					}
 				}()
 			}
-			var each, last []time.Duration
+			var each, last, whole []time.Duration
 			round := func() {
+				sent := time.Now()
 				if _, err := cluster.Client("writer").Submit(b.Context(), []byte("op")); err != nil {
 					b.Fatal(err)
 				}
@@ -316,13 +319,16 @@ func BenchmarkFollowers(b *testing.B) {
 					each = append(each, (<-arrivals).Sub(replied))
 				}
 				last = append(last, slices.Max(each[len(each)-followers:]))
+				whole = append(whole, time.Since(sent))
 				time.Sleep(10 * time.Millisecond) // Let the slower replicas finish.
 			}
 			round()
-			for each, last = nil, nil; b.Loop(); {
+			for each, last, whole = nil, nil, nil; b.Loop(); {
 				round()
 			}
-			for unit, list := range map[string][]time.Duration{"median-ms": each, "all-reached-ms": last} {
+			for unit, list := range map[string][]time.Duration{
+				"median-ms": each, "all-reached-ms": last, "since-submit-ms": whole,
+			} {
 				slices.Sort(list)
 				b.ReportMetric(list[len(list)/2].Seconds()*1000, unit)
 			}

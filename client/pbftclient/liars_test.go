@@ -301,9 +301,9 @@ func TestWhoIsNotTheReplicaIsNotTalkedTo(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		for want, change := range map[string]func(*wire.ServerInfo){
-			"it says that it is replica 2":              func(i *wire.ServerInfo) { i.Index = 2 },
-			"it says that its cluster has 7 replicas":   func(i *wire.ServerInfo) { i.Replicas = 7 },
-			"it belongs to cluster 09000000":            func(i *wire.ServerInfo) { i.Cluster = crypto.ClusterID{9} },
+			"it says that it is replica 2":                    func(i *wire.ServerInfo) { i.Index = 2 },
+			"it says that its cluster has 7 replicas":         func(i *wire.ServerInfo) { i.Replicas = 7 },
+			"it belongs to cluster 09000000":                  func(i *wire.ServerInfo) { i.Cluster = crypto.ClusterID{9} },
 			"it reports invalid limits: a window of 16777216": func(i *wire.ServerInfo) { i.ClientWindow = 1 << 24 },
 		} {
 			c := startFakes(t, 4)

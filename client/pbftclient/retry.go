@@ -129,7 +129,8 @@ func (c *Client) checkDeadlines() (ended []*Call, next time.Duration) {
 	return ended, c.interval()
 }
 
-// checkDeadlines checks the calls of one session. It adds the requests that should be sent to all replicas to pacing.lost.
+// checkDeadlines checks the calls of one session. It adds the requests that should be sent to all replicas to
+// pacing.lost.
 func (s *Session) checkDeadlines(t *timeouts, ended []*Call) []*Call {
 	c := s.c
 	s.checkQueries(t.now)

@@ -57,7 +57,7 @@ func TestReadsStayUnorderedBesideALiarAndALaggingReplica(t *testing.T) {
 	lies := map[string]func(*pbftv1.SessionResponse){
 		"never answers":  func(m *pbftv1.SessionResponse) { m.Reads = nil },
 		"refuses":        eachRead(func(a *pbftv1.ReadAnswer) { a.Order, a.Unknown, a.Denied = true, true, true }),
-		"answers early":  eachRead(func(a *pbftv1.ReadAnswer) { a.N, a.Digest, a.Result = a.GetN()-1, nil, []byte(dated(a.GetN()-1, "")) }),
+		"answers early":  eachRead(func(a *pbftv1.ReadAnswer) { a.N, a.Digest, a.Result = 4, nil, []byte("4") }),
 		"answers late":   eachRead(func(a *pbftv1.ReadAnswer) { a.N, a.Digest, a.Result = 1000, nil, []byte("1000") }),
 		"answers short":  eachRead(func(a *pbftv1.ReadAnswer) { a.Digest, a.Result = nil, nil }),
 		"swaps the kind": eachRead(func(a *pbftv1.ReadAnswer) { a.Pinned, a.Digest, a.Result = !a.GetPinned(), nil, nil }),

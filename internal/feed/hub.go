@@ -101,7 +101,8 @@ type follower struct {
 	hub  *Hub
 	kind Kind
 	at   Position
-	run  *run // run is the run that served it last, or nil.
+	due  Position // due is the last position that execution was found to have reached.
+	run  *run     // run is the run that served it last, or nil.
 }
 
 // skipGaps moves past any further gaps that follow at once, and returns the new position.
@@ -130,9 +131,17 @@ func (f *follower) next(ctx context.Context) (Page, error) {
 		if err := ctx.Err(); err != nil {
 			return Page{}, err
 		}
-		f.join(h.runAt(f.kind, f.at))
-		r := f.run
+		r := h.runAt(f.kind, f.at)
+		early := r == nil && len(h.runs) >= maxRuns/2 && f.due != f.at
+		if r == nil && !early {
+			r = h.startRun(f.kind, f.at)
+		}
+		f.join(r)
 		switch {
+		case early:
+			if err := f.awaitDue(ctx); err != nil {
+				return Page{}, err
+			}
 		case r == nil:
 			h.await(ctx, nil, time.After(crowdedPause))
 		case f.at.Before(r.end):
@@ -147,6 +156,22 @@ func (f *follower) next(ctx context.Context) (Page, error) {
 			}
 		}
 	}
+}
+
+// awaitDue releases the hub's mutex until execution has reached the follower's position. Followers that wait for
+// distant positions would otherwise take up all runs, and keep them.
+func (f *follower) awaitDue(ctx context.Context) error {
+	f.hub.mu.Unlock()
+	defer f.hub.mu.Lock()
+	before := f.at.Batch
+	if f.at.Index == 0 {
+		before--
+	}
+	_, err := f.hub.AwaitHead(ctx, before)
+	if err == nil {
+		f.due = f.at
+	}
+	return err
 }
 
 // join makes the follower a user of r, which may be nil, and closes its previous run if nobody else uses that.
@@ -167,14 +192,20 @@ func (f *follower) join(r *run) {
 	}
 }
 
-// runAt returns the oldest run that has, or is about to get, the page at a position. If there is none, it starts one.
-// It returns nil if there is no room for that.
+// runAt returns the oldest run that has, or is about to get, the page at a position, or nil.
 func (h *Hub) runAt(kind Kind, at Position) *run {
-	var idlest *run
 	for _, r := range h.runs {
 		if r.puller.kind == kind && (at == r.end || len(r.recent) > 0 && at.Before(r.end) && !at.Before(r.recent[0].From)) {
 			return r
 		}
+	}
+	return nil
+}
+
+// startRun starts a run at a position. It returns nil if there is no room for another run.
+func (h *Hub) startRun(kind Kind, at Position) *run {
+	var idlest *run
+	for _, r := range h.runs {
 		if r.busy == nil && (idlest == nil || r.pulled.Before(idlest.pulled)) {
 			idlest = r
 		}

@@ -15,7 +15,8 @@ import (
 // endless is a source of four replicas. Each batch has one entry of 64 KiB, and there are batches up to last.
 type endless struct {
 	last        uint64
-	open, pages atomic.Int64 // the number of open streams, and of the pages that they have sent
+	finish      chan struct{} // if it is not nil, the last batch is executed only once it is closed
+	open, pages atomic.Int64  // the number of open streams, and of the pages that they have sent
 }
 
 var largeValue = make([]byte, 64<<10)
@@ -26,13 +27,21 @@ func (*endless) Members(context.Context) (Members, error) {
 
 func (*endless) Verdict(agree.Voters, map[int]error) error { return nil }
 
-func (s *endless) Stream(ctx context.Context, _ Members, _ int, _ Kind, at Position, take func(Page) bool) error {
+func (s *endless) Stream(ctx context.Context, _ Members, _ int, kind Kind, at Position, take func(Page) bool) error {
+	if kind == Heads {
+		take(Page{From: at, Next: Position{Batch: s.last + 1}})
+		<-ctx.Done()
+		return ctx.Err()
+	}
 	s.open.Add(1)
 	defer s.open.Add(-1)
 	for ; at.Batch <= s.last; at = (Position{Batch: at.Batch + 1}) {
 		p := Page{From: at, Next: Position{Batch: at.Batch + 1}}
 		if at.Index == 0 {
 			p.Entries = []Entry{{Position: at, Value: largeValue}}
+		}
+		if at.Batch == s.last && s.finish != nil && !receive(ctx, s.finish) {
+			break
 		}
 		s.pages.Add(1)
 		if !take(p) {
@@ -65,19 +74,21 @@ func followAll(t *testing.T, h *Hub, s *endless, from uint64, pause time.Duratio
 func TestManyFollowersEndUpSharingOneStreamToEachReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		s := &endless{last: 100}
+		s := &endless{last: 100, finish: make(chan struct{})}
 		h := NewHub(ctx, s, errHubClosed)
 		var wg sync.WaitGroup
 		for i := range 2 * maxRuns {
-			wg.Go(func() { followAll(t, h, s, uint64(1+i), time.Duration(i%5)*time.Second) })
+			wg.Go(func() { followAll(t, h, s, uint64(1+i), time.Duration(1+i%5)*time.Second) })
 		}
-		for range 500 {
+		for range 600 {
 			time.Sleep(time.Second)
 			synctest.Wait()
 			if open := s.open.Load(); open > 4*maxRuns {
 				t.Fatalf("%d streams are open", open)
 			}
 		}
+		close(s.finish) // Runs that have reached the same position merge after the next batch.
+		time.Sleep(time.Minute)
 		if open := s.open.Load(); open != 4 {
 			t.Errorf("%d streams are open once all followers have caught up, want 4", open)
 		}
@@ -101,6 +112,28 @@ func TestNothingIsFetchedForAFollowerThatDoesNotRead(t *testing.T) {
 		synctest.Wait()
 		if open := s.open.Load(); open != 0 {
 			t.Errorf("%d streams are open after the follower has left", open)
+		}
+	})
+}
+
+func TestFollowersOfTheFutureLeaveRoomForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &endless{last: 3}
+		h := NewHub(t.Context(), s, errHubClosed)
+		for i := range uint64(2 * maxRuns) {
+			go func() {
+				for range h.Pages(t.Context(), Log, Position{Batch: 1000 + i}) {
+				}
+			}()
+		}
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for _, err := range h.Pages(ctx, Log, Position{Batch: 2}) {
+			if err != nil {
+				t.Error(err)
+			}
+			break
 		}
 	})
 }

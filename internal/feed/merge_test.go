@@ -110,7 +110,8 @@ var liars = map[string]*copyOfLog{
 	"skips to the future":  {falsify: func(p *Page) { p.Entries, p.Next = nil, Position{Batch: 1 << 60} }},
 	"omits all the values": {falsify: eachEntry(func(e *Entry) { e.Value, e.Size = nil, 1<<30 })},
 	"adds entries": {falsify: func(p *Page) {
-		p.Entries = append(p.Entries, Entry{Position: Position{p.Next.Batch - 1, uint32((p.Next.Batch - 1) % 3)}, Client: "c"})
+		last := p.Next.Batch - 1
+		p.Entries = append(p.Entries, Entry{Position: Position{last, uint32(last % 3)}, Client: "c"})
 	}},
 }
 
@@ -154,9 +155,10 @@ func TestWhatTooFewReplicasHaveIsMarked(t *testing.T) {
 			[]*copyOfLog{{first: 5}, {first: 5}, {first: 9}, {first: 1 << 60}}, 5, 0, 0},
 		"all were upgraded": {
 			[]*copyOfLog{{firstResult: 4}, {firstResult: 5}, {firstResult: 8}, {firstResult: 8}}, 0, 5, 0},
-		"all were upgraded, and one is down": {[]*copyOfLog{{firstResult: 8}, {firstResult: 8}, {firstResult: 8}, nil}, 0, 8, 0},
-		"one has results, and one is down":   {[]*copyOfLog{{}, {firstResult: 8}, {firstResult: 8}, nil}, 0, 8, 1},
-		"one has batches, and one is down":   {[]*copyOfLog{{}, {first: 8}, {first: 8}, nil}, 8, 0, 1},
+		"all were upgraded, and one is down": {
+			[]*copyOfLog{{firstResult: 8}, {firstResult: 8}, {firstResult: 8}, nil}, 0, 8, 0},
+		"one has results, and one is down": {[]*copyOfLog{{}, {firstResult: 8}, {firstResult: 8}, nil}, 0, 8, 1},
+		"one has batches, and one is down": {[]*copyOfLog{{}, {first: 8}, {first: 8}, nil}, 8, 0, 1},
 	} {
 		want := slices.DeleteFunc(trueLog(), func(e Entry) bool { return e.Batch < test.first })
 		for i := range want {
@@ -166,7 +168,8 @@ func TestWhatTooFewReplicasHaveIsMarked(t *testing.T) {
 		}
 		for seed := range uint64(longtest.Pick(20, 2000)) {
 			got, gaps, waits := merge(t, rand.New(rand.NewPCG(seed, 3)), test.copies)
-			covered := test.first == 0 && gaps == nil || len(gaps) > 0 && gaps[0] == First && gaps[len(gaps)-1].Batch == test.first
+			covered := test.first == 0 && gaps == nil ||
+				len(gaps) > 0 && gaps[0] == First && gaps[len(gaps)-1].Batch == test.first
 			if !reflect.DeepEqual(got, want) || !covered || waits != test.waits {
 				t.Fatalf("%s, seed %d: %d waits, gaps %v, entries %v", name, seed, waits, gaps, got)
 			}

@@ -18,6 +18,7 @@ import (
 const (
 	outputsFormat = 1
 	checksumBytes = 4
+	oneByteLength = 128 // Lengths below this are encoded in one byte.
 
 	// freeOutputs is the size, in bytes, up to which the fixed charge for a batch also covers its outputs.
 	freeOutputs = 256
@@ -82,15 +83,20 @@ func (e *Engine) recordOutputs(x *LogEntry, out *Output) {
 	if x.batch == nil {
 		return
 	}
-	size := 1 + binary.MaxVarintLen32 + len(events.data) + results.Size() + results.Len() + results.Size()/128
-	if results.Size() > statemachine.MaxFollowed {
-		size = 0 // Some results may be omitted, and the entry must not hold the room for them.
+	size := checksumBytes + 1 + binary.MaxVarintLen32 + len(events.data)
+	if results.Size() <= statemachine.MaxFollowed { // Otherwise some results may be omitted, and need no room.
+		size += results.Size() + results.Len() + results.Size()/oneByteLength
 	}
-	b := append(make([]byte, 0, size), outputsFormat)
+	b := append(make([]byte, checksumBytes, size), outputsFormat)
 	b = append(binary.AppendUvarint(b, uint64(len(events.data))), events.data...)
 	for i := range results.Len() {
-		b = appendOutput(b, &e.cfg.Cluster, results.Get(i))
+		if result := results.Get(i); len(result) < oneByteLength { // This case saves a call for each operation.
+			b = append(append(b, byte(len(result))), result...)
+		} else {
+			b = appendOutput(b, &e.cfg.Cluster, result)
+		}
 	}
+	binary.BigEndian.PutUint32(b, outputsChecksum(x, b[checksumBytes:]))
 	x.outputs, events.data = b, events.data[:0]
 	if cap(events.data) > maxEventsBuffer {
 		events.data = nil
@@ -109,7 +115,7 @@ func (h *history) shedOutputs() {
 	}
 }
 
-// outputsChecksum returns the checksum of an entry's outputs on disk. It also ties them to the batch.
+// outputsChecksum returns the checksum that precedes an entry's outputs. It also ties them to the batch.
 func outputsChecksum(x *LogEntry, outputs []byte) uint32 {
 	return crc32.Update(crc32.Checksum(x.Digest[:], castagnoli), castagnoli, outputs)
 }
@@ -120,15 +126,17 @@ func (s *saver) saveOutputs(w *save, x *LogEntry) (units int, err error) {
 		return 0, nil
 	}
 	s.key = keyOf(s.key, tableOutputs, x.Header.N)
-	s.value = append(crypto.AppendU32(s.value[:0], outputsChecksum(x, x.outputs)), x.outputs...)
-	return len(x.outputs) / unitBytes, w.save.Put(s.key, s.value)
+	return len(x.outputs) / unitBytes, w.save.Put(s.key, x.outputs)
 }
 
 // outputsOf returns the encoded outputs of a batch, from memory or from disk, or nil if they are not known.
 func (e *Engine) outputsOf(x *LogEntry) []byte {
 	s := e.saver
-	if x.outputs != nil || s == nil {
-		return x.outputs
+	if x.outputs != nil {
+		return x.outputs[checksumBytes:]
+	}
+	if s == nil {
+		return nil
 	}
 	value, ok, err := s.db.Get(keyOf(nil, tableOutputs, x.Header.N))
 	s.readErr = cmp.Or(s.readErr, err)

@@ -58,7 +58,8 @@ func TestNoStreamUsesUpItsClientsNumbers(t *testing.T) {
 			ClientTime: request.NoClientTime}}}},
 	})
 	s.receive()
-	if len(s.in.Refusals) != 1 || !strings.Contains(s.in.Refusals[0].Message, "the highest number allowed now is 4503599627370495") {
+	if len(s.in.Refusals) != 1 ||
+		!strings.Contains(s.in.Refusals[0].Message, "the highest number allowed now is 4503599627370495") {
 		t.Errorf("got %+v", s.in)
 	}
 }

@@ -108,7 +108,7 @@ func TestTheProxyStreamsTheLogUntilItsKeyIsRevoked(t *testing.T) {
 		}
 
 		r.want(t, exitOK, "revoke", "web")
-		r.want(t, exitOK, "submit", "secret")
+		r.want(t, exitOK, "submit", "--client", "admin", "secret")
 		if l := nextFeedLine(t, lines); l.Error.Code != "UNAUTHENTICATED" {
 			t.Errorf("after the revocation, the next line is %+v", l)
 		}

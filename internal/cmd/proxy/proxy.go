@@ -62,7 +62,8 @@ type Options struct {
 // Serve serves ln until ctx ends.
 func Serve(ctx context.Context, ln net.Listener, o Options) error {
 	d := &proxy{o: o, ctx: ctx, began: time.Now(), places: make(chan struct{}, maxOrders)}
-	server, err := gateway.New(gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}, d)
+	options := gateway.Options{Config: alone(o.Config, ln.Addr()), Logger: o.Logger, Version: o.Version}
+	server, err := gateway.New(options, d)
 	if err != nil {
 		return err
 	}
