@@ -46,7 +46,7 @@ func Inspect(dir string, expendable []byte) (i *Inspection, err error) {
 	if err := i.identify(m); err != nil {
 		return i, fmt.Errorf("%s: %w", filepath.Join(dir, markerName), err)
 	}
-	i.lock, err = lock(dir, file.LockToLook)
+	i.lock, err = lock(dir, file.LockReadOnly)
 	if err != nil {
 		return i, err
 	}

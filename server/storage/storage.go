@@ -137,7 +137,7 @@ func Open(o Options) (s *Storage, err error) {
 	return s, nil
 }
 
-// lock locks a data directory using take, which is file.Lock or file.LockToLook.
+// lock locks a data directory using take, which is file.Lock or file.LockReadOnly.
 func lock(dir string, take func(name string) (io.Closer, error)) (io.Closer, error) {
 	l, err := take(filepath.Join(dir, lockName))
 	switch {

@@ -13,7 +13,7 @@ import (
 	"syscall"
 )
 
-// ErrLocked is returned by Lock and LockToLook if somebody else holds a conflicting lock.
+// ErrLocked is returned by Lock and LockReadOnly if somebody else holds a conflicting lock.
 var ErrLocked = errors.New("locked")
 
 // Lock takes an exclusive lock on a file, creating the file if necessary, and writes the process ID to it. The
@@ -44,10 +44,10 @@ func Lock(name string) (io.Closer, error) {
 	return heldLock{f}, nil
 }
 
-// LockToLook takes a shared lock for a process that only reads. Lock fails while it is held. LockToLook changes
+// LockReadOnly takes a shared lock for a process that only reads. Lock fails while it is held. LockReadOnly changes
 // nothing on disk: if the file does not exist or does not support locking, or if this user may not open it, it
 // succeeds without taking a lock.
-func LockToLook(name string) (io.Closer, error) {
+func LockReadOnly(name string) (io.Closer, error) {
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return io.NopCloser(nil), nil
@@ -100,3 +100,8 @@ type heldLock struct{ f *os.File }
 func (l heldLock) Close() error {
 	return errors.Join(l.f.Truncate(0), l.f.Close())
 }
+
+// LockToLook is the former name of [LockReadOnly].
+//
+// Deprecated: Use LockReadOnly.
+func LockToLook(name string) (io.Closer, error) { return LockReadOnly(name) }

@@ -108,7 +108,7 @@ func TestALockEndsWithItsProcess(t *testing.T) {
 
 func TestManyMayLookAtWhatNobodyUses(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "LOCK")
-	if l, err := LockToLook(name); err != nil || l.Close() != nil {
+	if l, err := LockReadOnly(name); err != nil || l.Close() != nil {
 		t.Errorf("a file that is missing: %v", err)
 	}
 	if _, err := os.Stat(name); !errors.Is(err, os.ErrNotExist) {
@@ -118,14 +118,14 @@ func TestManyMayLookAtWhatNobodyUses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := LockToLook(name); !errors.Is(err, ErrLocked) {
+	if _, err := LockReadOnly(name); !errors.Is(err, ErrLocked) {
 		t.Errorf("while it is in use: %v", err)
 	}
 	if err := user.Close(); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		l, err := LockToLook(name)
+		l, err := LockReadOnly(name)
 		if err != nil {
 			t.Fatal(err)
 		}
