@@ -40,7 +40,15 @@ function standalone(panel) {
       `<text x="13" y="4" font-size="11" fill="#596275">${item.textContent}</text></g>`);
     x += Math.round(36 + 5.2 * (item.textContent?.length ?? 0));
   }
-  const box = `-12 -6 ${Math.max(width, x) + 24} ${height + 40}`;
+  // The band of a short phase has room only for its number.
+  const phases = [...panel.querySelectorAll(".phases h3")].map((heading) => {
+    const [step, took] = [".step", ".took"].map((selector) => heading.querySelector(selector));
+    const colour = getComputedStyle(step ?? heading).backgroundColor;
+    const name = `${step?.textContent} ${step?.nextSibling?.textContent}`;
+    return `<tspan fill="${colour}">${name}: ${took?.textContent}\u2003\u2003</tspan>`;
+  });
+  parts.push(`<text y="${height + 44}" font-size="12" font-weight="600">${phases.join("")}</text>`);
+  const box = `-12 -6 ${Math.max(width, x) + 24} ${height + 62}`;
   return `<svg xmlns="${ns}" viewBox="${box}" font-family="Helvetica, Arial, sans-serif">\n` +
     `<rect x="-12" y="-6" width="100%" height="100%" rx="8" fill="#fff"/>\n${parts.join("\n")}\n</svg>\n`;
 }

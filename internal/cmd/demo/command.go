@@ -34,7 +34,6 @@ type options struct {
 	rate     float64
 	etcd     string
 	services []service
-	describe func(op, result []byte) (opText, resultText string, ok bool)
 }
 
 // A service is something that runs beside the cluster. It opens its ports and returns; run then serves until ctx ends.
@@ -118,7 +117,7 @@ func (o *options) run(ctx context.Context, names cli.Names, stdout, stderr io.Wr
 	if err != nil {
 		return err
 	}
-	page, err := ui.New(ui.Options{Client: c.clientOptions(""), Host: host, Controls: c, Describe: o.describe})
+	page, err := ui.New(ui.Options{Client: c.clientOptions(""), Host: host, Controls: c})
 	if err != nil {
 		return err
 	}

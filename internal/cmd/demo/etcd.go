@@ -47,7 +47,7 @@ func (o *options) addEtcd(cmd *cobra.Command) error {
 		return cli.Misused(fmt.Errorf("--etcd must be a loopback address such as %s, or unix:PATH, got %q",
 			defaultEtcdAddress, o.etcd))
 	}
-	o.app, o.describe = etcdproxy.Application, op.Describe
+	o.app = etcdproxy.Application
 	o.services = append(o.services, func(ctx context.Context, c *cluster) (func() error, string, error) {
 		return openEtcd(ctx, c, address, cmd.ErrOrStderr())
 	})

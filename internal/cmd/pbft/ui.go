@@ -3,15 +3,12 @@ package pbft
 import (
 	"context"
 	"fmt"
-	"net"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/cmd/cli"
-	"github.com/pbft-go/pbft/internal/cmd/etcdproxy"
 	"github.com/pbft-go/pbft/internal/cmd/ui"
-	"github.com/pbft-go/pbft/internal/etcd/op"
 )
 
 func (p *program) uiCommand() *cobra.Command {
@@ -32,7 +29,8 @@ with every start. Whoever has the URL can read and submit with the key.`,
 			return p.serveUI(ctx, c, listen, name)
 		}),
 	}
-	cmd.Flags().StringVar(&listen, "listen", ui.DefaultAddress, "serve the page at this `ADDRESS`; port 0 is any free port")
+	cmd.Flags().StringVar(&listen, "listen", ui.DefaultAddress,
+		"serve the page at this `ADDRESS`; port 0 is any free port")
 	cmd.Flags().StringVar(&name, "client", "", "submit under this client `ID` (default: the name in the key file)")
 	return cmd
 }
@@ -43,15 +41,11 @@ func (p *program) serveUI(ctx context.Context, c *cluster, listen, name string) 
 		return cli.Misused(err)
 	}
 	o := ui.Options{Client: c.clientOptions(), Host: host}
-	if c.cfg != nil && c.cfg.StateMachine == etcdproxy.Application {
-		o.Describe = op.Describe
-	}
 	o.Client.ClientID, err = c.id(name)
 	if err != nil {
 		return err
 	}
-	var ln net.Listener
-	ln, err = p.listen("tcp", addr)
+	ln, err := p.listen("tcp", addr)
 	if err != nil {
 		return fmt.Errorf("%w; use --listen to choose another address", err)
 	}

@@ -10,6 +10,7 @@
 //   - overview.go, problems.go, journal.go, proposals.go: the state of the cluster, in figures and in words.
 //   - diagram.go, clocks.go, request.go, viewchange.go, traces.go, stopwatch.go: the space-time diagrams.
 //   - log.go, submit.go, controls.go: the log, the form, and the buttons of the demo.
+//   - words.go: helpers for sentences and for untrusted text.
 //   - page/: the page itself, which is embedded as it is written.
 //
 // This package is an implementation detail of the commands, not a supported API.
@@ -43,9 +44,6 @@ type Options struct {
 	Client pbftclient.Options
 	// Host is a host name, other than localhost, under which browsers may ask for the page. It may be empty.
 	Host string
-	// Describe, if it is not nil, turns an operation and its result into text. It returns false for those that it does
-	// not understand.
-	Describe func(op, result []byte) (opText, resultText string, ok bool)
 	// Controls, if it is not nil, adds buttons that act on the replicas' processes. Only the demo sets it.
 	Controls Controls
 }
@@ -71,10 +69,11 @@ func New(o Options) (*Server, error) {
 	// With a stream to every replica, the diagrams can show when each reply arrived.
 	s.o.Client.Streams = pbftclient.AllStreams
 	clusterview.Share(&s.o.Client, clusterview.Shared{Pool: &s.pool})
-	var err error
-	if s.client, err = pbftclient.New(s.o.Client); err != nil {
+	client, err := pbftclient.New(s.o.Client)
+	if err != nil {
 		return nil, err
 	}
+	s.client = client
 	_, view, done, err := clusterview.Open(context.Background(), s.client)
 	if err != nil {
 		_ = s.client.Close()

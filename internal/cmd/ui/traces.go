@@ -27,7 +27,8 @@ func (s *Server) getRequest(r *http.Request) (any, error) {
 	var n uint64
 	if text := r.URL.Query().Get("batch"); text != "" {
 		var err error
-		if n, err = strconv.ParseUint(text, 10, 64); err != nil || n == 0 {
+		n, err = strconv.ParseUint(text, 10, 64)
+		if err != nil || n == 0 {
 			return nil, failure{http.StatusBadRequest, "The batch must be a positive number, got " + quote(text) + "."}
 		}
 	}

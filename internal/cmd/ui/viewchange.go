@@ -206,7 +206,7 @@ func (c *change) skippedViews() bool {
 
 // explainSuspicion adds the phases that lead up to a timeout. Other view changes have none.
 func (c *change) explainSuspicion(asked int64) {
-	waiting, ok := c.earliestOf(kindRequest)
+	waiting, ok := c.byThoseWhoReport(kindRequest)
 	if !ok || waiting > asked {
 		return
 	}
@@ -221,10 +221,11 @@ func (c *change) explainSuspicion(asked int64) {
 		"One timer may expire before the rest, but a single replica cannot force a change.")
 }
 
-// earliestOf returns the time by which f+1 voters had reported an event. If only fewer did, because the rest followed
-// them before their own timers expired, it returns the latest time that was reported.
-func (c *change) earliestOf(kind pbftv1.TraceKind) (at int64, ok bool) {
-	if at, ok = c.byWitnesses(is(kind)); ok {
+// byThoseWhoReport is like byWitnesses. If fewer than f+1 voters report the event, because the rest followed them
+// before their own timers expired, it returns the latest time that was reported.
+func (c *change) byThoseWhoReport(kind pbftv1.TraceKind) (at int64, ok bool) {
+	at, ok = c.byWitnesses(is(kind))
+	if ok {
 		return at, true
 	}
 	at = 0

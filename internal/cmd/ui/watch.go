@@ -164,7 +164,7 @@ func judgeAnswer(c *membership.Cluster, index int, s *pbftv1.GetStatusResponse, 
 	case err != nil:
 		return stateUnreachable, quote(membership.Describe(err))
 	case known && !bytes.Equal(s.GetClusterId(), id[:]):
-		return stateStranger, fmt.Sprintf("it says that it belongs to cluster %.4x…, not to %.4x…", s.GetClusterId(), id[:])
+		return stateStranger, fmt.Sprintf("it says that its cluster is %.4x…, not %.4x…", s.GetClusterId(), id[:])
 	case s.GetIndex() != uint32(index):
 		return stateStranger, fmt.Sprintf("it says that it is replica %d", s.GetIndex())
 	}
