@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -102,6 +103,9 @@ func (e *Entry) Bytes() int {
 	return entryOverhead + len(e.Client) + len(e.Op) + len(e.Topic) + len(e.Value)
 }
 
+// isEvent reports whether the entry is an event. An operation always has a client.
+func (e *Entry) isEvent() bool { return e.Client == "" }
+
 // sameSubject reports whether two entries are equal, apart from their values.
 func (e *Entry) sameSubject(o *Entry) bool {
 	return e.Position == o.Position && e.TimeUS == o.TimeUS && e.Client == o.Client && e.Number == o.Number &&
@@ -113,10 +117,12 @@ func (e *Entry) sameValue(o *Entry) bool {
 	return !e.NoResult && !o.NoResult && e.Size == o.Size && e.Digest == o.Digest && bytes.Equal(e.Value, o.Value)
 }
 
-// A page is complete once it has reached PageBytes, so it never has more than MaxEntries entries.
+// A page is complete once it has reached PageBytes, so it never has more than MaxEntries entries. A replica also ends
+// a page after MaxBatches batches, so that a follower who is far behind never holds up execution for long.
 const (
 	PageBytes  = 512 << 10
 	MaxEntries = PageBytes/entryOverhead + 1
+	MaxBatches = 512
 )
 
 // A Page holds all entries from the position From up to, but not including, Next. If Gap is set, those entries are
@@ -134,6 +140,11 @@ func (p *Page) Bytes() int {
 		size += p.Entries[i].Bytes()
 	}
 	return size
+}
+
+// complete reports whether the page lacks neither entries nor results.
+func (p *Page) complete() bool {
+	return !p.Gap && !slices.ContainsFunc(p.Entries, func(e Entry) bool { return e.NoResult })
 }
 
 // Since returns the part of the page that begins at a position between From and Next.

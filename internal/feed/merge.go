@@ -13,21 +13,16 @@ import (
 //     replicas have their history, they suffice, so it cannot delay one either.
 //   - Otherwise it waits until a quorum has reported on the position. A quorum includes f+1 correct replicas, so
 //     if it does not confirm anything, at least one correct replica has lost the entry or its result.
-//   - It then waits for the remaining voters if they could still make up f+1, until its caller runs out of patience.
+//   - It then waits for the remaining voters if they could still make up f+1, unless its caller excuses them.
 //     Finally it passes the entry on without its result, or reports a gap.
 //
 // A Merger reads no clock, and is not safe for concurrent use.
 type Merger struct {
-	voters agree.Voters
-	at     Position // at is the first position that has not been decided.
-	pages  [protocol.MaxReplicas]Page
-	heard  agree.Set // heard holds the voters whose pages cover at.
-
-	// impatient is set by GiveUp. It stays set until the lost part of the feed has ended, so that a voter that is down
-	// costs one wait, rather than one for each entry.
-	impatient bool
-	// bare is set if the last entry lacked its result.
-	bare bool
+	voters  agree.Voters
+	at      Position // at is the first position that has not been decided.
+	pages   [protocol.MaxReplicas]Page
+	heard   agree.Set // heard holds the voters whose pages cover at.
+	excused agree.Set // excused holds the voters that are not waited for.
 }
 
 // NewMerger returns a merger that starts at the given position.
@@ -46,11 +41,17 @@ func (m *Merger) Add(replica int, p Page) {
 	}
 }
 
-// Stalled reports whether GiveUp would let the merger go on, given that Next has just reported false.
-func (m *Merger) Stalled() bool { return m.voters.Decide(m.heard) }
+// Stragglers returns the voters that the merger is waiting for although a quorum has reported, given that Next has
+// just reported false. Excusing them lets the merger go on.
+func (m *Merger) Stragglers() agree.Set {
+	if !m.voters.Decide(m.heard) {
+		return 0
+	}
+	return m.awaited()
+}
 
-// GiveUp stops waiting for the voters that might still confirm what too few others have.
-func (m *Merger) GiveUp() { m.impatient = true }
+// Excuse sets the voters that are not waited for, even if they might still confirm what too few others have.
+func (m *Merger) Excuse(s agree.Set) { m.excused = s }
 
 // Next returns the positions that can be decided now as one page, or false if there are none.
 func (m *Merger) Next() (Page, bool) {
@@ -58,22 +59,19 @@ func (m *Merger) Next() (Page, bool) {
 	for size := 0; size < PageBytes; {
 		if e := m.confirmed(true); e != nil {
 			p.Entries, size = append(p.Entries, *e), size+e.Bytes()
-			m.impatient, m.bare = false, false
 			m.advance(m.at.Next())
 			continue
 		}
 		if to := m.emptyUpTo(); m.at.Before(to) {
-			m.impatient = m.impatient && m.bare
 			m.advance(to)
 			continue
 		}
-		if !m.Stalled() || m.worthWaiting() {
+		if !m.voters.Decide(m.heard) || m.worthWaiting() {
 			break
 		}
 		if e := m.confirmed(false); e != nil {
 			bare := Entry{Position: e.Position, TimeUS: e.TimeUS, Client: e.Client, Number: e.Number, Op: e.Op, NoResult: true}
 			p.Entries, size = append(p.Entries, bare), size+bare.Bytes()
-			m.bare = true
 			m.advance(m.at.Next())
 			continue
 		}
@@ -120,7 +118,7 @@ func (m *Merger) alike(e *Entry, whole bool) (s agree.Set) {
 // not agree on its value, but it must be an operation: an event means nothing without its data.
 func (m *Merger) confirmed(whole bool) *Entry {
 	for i := range m.heard.All() {
-		if e := m.entry(i); e != nil && (whole || e.Client != "") && m.voters.Vouch(m.alike(e, whole)) {
+		if e := m.entry(i); e != nil && (whole || !e.isEvent()) && m.voters.Vouch(m.alike(e, whole)) {
 			return e
 		}
 	}
@@ -155,16 +153,20 @@ func (m *Merger) emptyUpTo() Position {
 	return best
 }
 
-// awaited returns the voters that have not reported on the current position, unless patience has run out.
+// awaited returns the voters that have not reported on the current position, and are not excused.
 func (m *Merger) awaited() agree.Set {
-	return m.voters.Where(func(i int) bool { return !m.impatient && !m.heard.Has(i) })
+	return m.voters.Where(func(i int) bool { return !m.excused.Has(i) && !m.heard.Has(i) })
 }
 
 // worthWaiting reports whether the awaited voters could confirm more than is confirmed now.
 func (m *Merger) worthWaiting() bool {
-	awaited, lacksOnlyResult := m.awaited(), m.confirmed(false) != nil
+	awaited := m.awaited()
+	if awaited == 0 {
+		return false
+	}
+	lacksOnlyResult := m.confirmed(false) != nil
 	for i := range m.heard.All() {
-		if e := m.entry(i); e != nil && m.voters.Vouch(awaited|m.alike(e, lacksOnlyResult)) {
+		if e := m.entry(i); e != nil && m.voters.Vouch(awaited|m.alike(e, lacksOnlyResult || e.isEvent())) {
 			return true
 		}
 	}

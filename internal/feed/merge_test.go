@@ -81,8 +81,8 @@ func merge(t *testing.T, rnd *rand.Rand, copies []*copyOfLog) (got []Entry, gaps
 			i := ready[0]
 			m.Add(i, queues[i][0])
 			queues[i] = queues[i][1:]
-		case m.Stalled() && !m.impatient:
-			m.GiveUp()
+		case m.Stragglers() != 0:
+			m.Excuse(m.excused | m.Stragglers())
 			waits++
 		default:
 			t.Fatalf("the merger is stuck at %v", at)

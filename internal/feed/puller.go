@@ -4,10 +4,9 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
-)
 
-// patience is how long a follower waits for the last voters, if only they could still confirm an entry or its result.
-const patience = 5 * time.Second
+	"github.com/pbft-go/pbft/internal/agree"
+)
 
 // A puller gets the confirmed pages of one feed, from a stream to each voter. It reads at most one page ahead on each
 // stream, so flow control holds back a replica that is faster than the others, or than the follower. Only one
@@ -23,9 +22,10 @@ type puller struct {
 	stop     context.CancelFunc // stop ends the streams. It is nil while there are none.
 	reports  chan report
 	proceed  map[int]chan struct{} // proceed lets a replica's stream deliver its next page.
-	held     map[int]bool          // held marks the replicas whose streams wait for proceed.
+	held     agree.Set             // held holds the replicas whose streams wait for proceed.
 	failures failures
-	stalled  time.Time // stalled is when the merger began to wait for the last voters, or zero.
+	debts    debts
+	opened   time.Time // opened is when the streams were started.
 }
 
 func newPuller(h *Hub, kind Kind, from Position) *puller {
@@ -48,7 +48,7 @@ func (p *puller) open(m Members) {
 	ctx, stop := context.WithCancel(p.hub.ctx)
 	reports := make(chan report, m.Voters.Len())
 	p.members, p.merger, p.stop, p.reports = m, NewMerger(m.Voters, *p.at.Load()), stop, reports
-	p.proceed, p.held, p.failures, p.stalled = map[int]chan struct{}{}, map[int]bool{}, failures{}, time.Time{}
+	p.proceed, p.held, p.failures, p.debts, p.opened = map[int]chan struct{}{}, 0, failures{}, debts{}, time.Now()
 	for replica := range m.Voters.All() {
 		proceed := make(chan struct{}, 1)
 		p.proceed[replica] = proceed
@@ -78,7 +78,6 @@ func receive(ctx context.Context, signal <-chan struct{}) bool {
 
 // next waits for the next confirmed page. After an error, it may be called again.
 func (p *puller) next(ctx context.Context) (Page, error) {
-	p.stalled = time.Time{} // The streams were held back while nobody called next, so that time does not count.
 	for {
 		m, err := p.hub.src.Members(ctx)
 		if err != nil {
@@ -87,7 +86,11 @@ func (p *puller) next(ctx context.Context) (Page, error) {
 		if p.stop == nil || !m.equal(&p.members) {
 			p.open(m)
 		}
+		p.merger.Excuse(p.debts.exhausted())
 		page, ok := p.merger.Next()
+		if ok {
+			p.debts.repay(&page, p.held)
+		}
 		p.release()
 		if ok {
 			p.at.Store(&page.Next)
@@ -101,9 +104,9 @@ func (p *puller) next(ctx context.Context) (Page, error) {
 
 // release lets the streams go on whose pages the merger has used up.
 func (p *puller) release() {
-	for replica := range p.held {
+	for replica := range p.held.All() {
 		if p.merger.Needs(replica) {
-			delete(p.held, replica)
+			p.held = p.held.Without(replica)
 			p.proceed[replica] <- struct{}{}
 		}
 	}
@@ -112,17 +115,15 @@ func (p *puller) release() {
 // wait returns once there is any reason to try the merger again.
 func (p *puller) wait(ctx context.Context, recheck <-chan struct{}) error {
 	var expired <-chan time.Time
-	if p.merger.Stalled() {
-		if p.stalled.IsZero() {
-			p.stalled = time.Now()
-		}
-		expired = time.After(time.Until(p.stalled.Add(patience)))
+	if stragglers := p.merger.Stragglers(); stragglers != 0 {
+		began := time.Now()
+		expired = time.After(p.debts.left(stragglers))
+		defer func() { p.debts.charge(stragglers, time.Since(began)) }()
 	}
 	select {
 	case r := <-p.reports:
 		return p.take(&r)
 	case <-expired:
-		p.merger.GiveUp()
 	case <-recheck:
 	case <-ctx.Done():
 		return ctx.Err()
@@ -132,14 +133,31 @@ func (p *puller) wait(ctx context.Context, recheck <-chan struct{}) error {
 	return nil
 }
 
+// take handles a stream's report.
 func (p *puller) take(r *report) error {
 	if r.page != nil {
 		p.merger.Add(r.replica, *r.page)
-		p.held[r.replica] = true
+		p.held = p.held.With(r.replica)
 	}
 	err := p.failures.note(p.hub.src, p.members.Voters, r)
-	if err != nil {
-		p.close() // Whoever tries again must not be refused for the same failures.
+	// After a verdict, whoever tries again must not be refused for the same failures.
+	if err != nil || r.err != nil && p.mayHideVerdict(r.err) {
+		p.close()
 	}
 	return err
+}
+
+// mayHideVerdict reports whether the streams should be opened again, because there would be a verdict if the held ones
+// had failed with err too. A stream reports nothing while it is held, so a follower whose right has been revoked could
+// otherwise wait for ever with a page that no other replica will confirm.
+func (p *puller) mayHideVerdict(err error) bool {
+	failed := p.failures.recent()
+	vouched := p.members.Voters.Vouch(p.members.Voters.Where(func(i int) bool { return failed[i] != nil }))
+	if !vouched || time.Since(p.opened) < failureLife {
+		return false
+	}
+	for replica := range p.held.All() {
+		failed[replica] = err
+	}
+	return p.hub.src.Verdict(p.members.Voters, failed) != nil
 }

@@ -93,13 +93,17 @@ func (f failures) note(src Source, voters agree.Voters, r *report) error {
 		delete(f, r.replica)
 		return nil
 	}
-	now := time.Now()
-	f[r.replica] = failure{r.err, now}
+	f[r.replica] = failure{r.err, time.Now()}
+	return src.Verdict(voters, f.recent())
+}
+
+// recent returns the failures that still count.
+func (f failures) recent() map[int]error {
 	recent := make(map[int]error)
 	for replica, x := range f {
-		if now.Sub(x.at) <= failureLife {
+		if time.Since(x.at) <= failureLife {
 			recent[replica] = x.err
 		}
 	}
-	return src.Verdict(voters, recent)
+	return recent
 }
