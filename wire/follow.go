@@ -15,6 +15,10 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
+// MaxPageMessage bounds the size of a pbft.v1.FollowResponse, in bytes. The last entry of a page may have an operation
+// of almost 64 MiB, which is the highest max_batch_bytes, and a result of 4 MiB.
+const MaxPageMessage = 70 << 20
+
 // FollowRequest returns the request for a feed from the given position. If limit is not 0, the stream ends after
 // about that many bytes.
 func FollowRequest(kind feed.Kind, from feed.Position, limit uint32) *pbftv1.FollowRequest {

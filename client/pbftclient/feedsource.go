@@ -56,7 +56,8 @@ func (s feedSource) Stream(
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := pbftv1.NewFollowServiceClient(link).Follow(ctx, wire.FollowRequest(kind, from, streamBytes))
+	stream, err := pbftv1.NewFollowServiceClient(link).Follow(ctx, wire.FollowRequest(kind, from, streamBytes),
+		grpc.MaxCallRecvMsgSize(wire.MaxPageMessage))
 	for err == nil {
 		var raw wire.Raw
 		var page feed.Page

@@ -280,6 +280,11 @@ func (s *saver) report(state *message.State) *message.State {
 func (s *saver) abortSave(n uint64) {
 	s.unsaved = append(s.unsaved, s.e.history.from(s.disk.state.N+1)...)
 	s.unsaved = slices.DeleteFunc(s.unsaved, func(x *LogEntry) bool { return x.Header.N > n })
+	if s.e.Discarded() { // The results and events came from a wrong state, so followers must not get them later.
+		for _, x := range s.unsaved {
+			x.outputs = nil
+		}
+	}
 	if s.gathering != nil {
 		s.bytes += s.gathering.bytes
 		if s.gathering.save != nil {

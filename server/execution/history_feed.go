@@ -1,14 +1,16 @@
 package execution
 
 import (
+	"bytes"
+
 	"github.com/pbft-go/pbft/internal/feed"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// maxPageBatches limits the batches that one page covers, so that a follower who is far behind never holds up
-// execution for long, however few entries those batches have.
-const maxPageBatches = 512
+// maxPageRead is the size of the bodies and outputs, in bytes, after which a page ends however few entries it has.
+// Execution waits while they are read, and the page may keep them in memory.
+const maxPageRead = 2 * feed.PageBytes
 
 // Page returns the next page of a feed, starting at the given position, or false if the position's batch has not been
 // executed yet. The page stays valid, because it aliases only memory that is never modified.
@@ -23,7 +25,7 @@ func (e *Engine) Page(kind feed.Kind, from feed.Position) (feed.Page, bool) {
 			end.Batch = x.Header.N
 			break
 		}
-		if !b.add(e, kind, x) || x.Header.N-from.Batch >= maxPageBatches {
+		if !b.add(e, kind, x) || b.read >= maxPageRead || x.Header.N-from.Batch >= feed.MaxBatches {
 			break
 		}
 	}
@@ -36,21 +38,24 @@ func (e *Engine) Page(kind feed.Kind, from feed.Position) (feed.Page, bool) {
 // A pageBuilder fills a page, batch by batch.
 type pageBuilder struct {
 	feed.Page
-	bytes int // bytes is the size of the entries, and of any bodies that were read to find them.
+	bytes int // bytes is the size of the entries.
+	read  int // read is the size of the bodies and outputs in which they were found.
 }
 
 // add adds the entries of the batch at b.Next. It reports false if the page is complete.
 func (b *pageBuilder) add(e *Engine, kind feed.Kind, x *LogEntry) bool {
-	switch isNull := x.Header == (message.Header{Epoch: x.Header.Epoch, N: x.Header.N}); {
-	case isNull: // The application was not called.
+	if x.Header == (message.Header{Epoch: x.Header.Epoch, N: x.Header.N}) { // A null batch has no entries.
 		b.Next = feed.Position{Batch: x.Header.N + 1}
 		return true
-	case kind == feed.Log:
-		_, results := splitOutputs(e.outputsOf(x))
+	}
+	outputs := e.outputsOf(x)
+	b.read += len(outputs)
+	events, results := splitOutputs(outputs)
+	if kind == feed.Log {
+		b.read += int(x.Header.Bytes)
 		return b.addOperations(x, &results)
 	}
 	// A page is either a gap or not, so it ends where the events begin or cease to be known.
-	events, _ := splitOutputs(e.outputsOf(x))
 	if b.Next != b.From && b.Gap != events.failed {
 		return false
 	}
@@ -76,7 +81,6 @@ func (b *pageBuilder) addOperations(x *LogEntry, results *outputsReader) bool {
 		client := string(g.Client)
 		for cur := g.Cursor(); cur.Next(&r); outcomes = outcomes[1:] {
 			if outcomes[0] != executedOK || r.Kind != request.KindOperation {
-				b.bytes += len(r.Op)
 				continue
 			}
 			entry := feed.Entry{
@@ -102,6 +106,9 @@ func (b *pageBuilder) addEntry(entry *feed.Entry) bool {
 	case b.bytes >= feed.PageBytes && len(b.Entries) > 0:
 		return false
 	default:
+		if b.read > maxPageRead { // A slow follower must not keep all outputs of a large batch in memory.
+			entry.Value = bytes.Clone(entry.Value)
+		}
 		b.Entries, b.Next = append(b.Entries, *entry), entry.Next()
 		b.bytes += entry.Bytes()
 	}

@@ -40,11 +40,13 @@ func (emitter) Read(_ []byte, st statemachine.View, b []byte) ([]byte, bool) {
 	return append(b, value...), true
 }
 
-func emitterHost(t *testing.T) *host {
+func emitterConfig() Config {
 	cfg := persistConfig()
 	cfg.ClientWindow, cfg.HistoryKeep = 1024, -1
-	return newHost(t, cfg, newEmitter)
+	return cfg
 }
+
+func emitterHost(t *testing.T) *host { return newHost(t, emitterConfig(), newEmitter) }
 
 // followed describes everything that an engine's feed has from a position on.
 func followed(t *testing.T, e *Engine, kind feed.Kind, from feed.Position) (list []string) {
@@ -142,5 +144,59 @@ func TestAnyReaderAnswersAsOfTheBatchesSinceItsLastChange(t *testing.T) {
 		if got, ok := h.AnswerAt(uint64(n), "", nil); ok != want || ok && string(got) != "new" {
 			t.Errorf("as of batch %d: %q, %v", n, got, ok)
 		}
+	}
+}
+
+// quiet is like emitter, but its events are tiny, however large its results are.
+type quiet struct{}
+
+func (quiet) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	for _, op := range b.Ops {
+		size, _ := strconv.Atoi(string(op.Data))
+		statemachine.Emit(st, "topic", op.Data)
+		r.AddString(text(size))
+	}
+}
+
+// Execution waits while a page is read, and a batch's events are stored together with its results.
+func TestAPageOfEventsReadsOnlyAFewLargeResults(t *testing.T) {
+	const batches, size = 8, feed.PageBytes
+	h := newHost(t, emitterConfig(), func() statemachine.StateMachine { return quiet{} })
+	for i := range uint64(batches) {
+		h.SaveSoon()
+		h.run("a", i, strconv.Itoa(size))
+	}
+	h.reload()
+	if p, _ := h.Page(feed.Events, feed.First); len(p.Entries) == 0 || len(p.Entries) > maxPageRead/size {
+		t.Errorf("the first page has the events of %d batches, each with a result of %d bytes", len(p.Entries), size)
+	}
+	if got := followed(t, h.Engine, feed.Events, feed.First); len(got) != batches {
+		t.Errorf("the events are %q, want %d of them", got, batches)
+	}
+}
+
+func TestAPageDoesNotKeepTheOtherResultsOfALargeBatchInMemory(t *testing.T) {
+	h := newHost(t, emitterConfig(), func() statemachine.StateMachine { return quiet{} })
+	h.run("a", 1, strconv.Itoa(2*maxPageRead))
+	p, _ := h.Page(feed.Events, feed.First)
+	clear(h.history.entries[0].outputs)
+	if got := string(p.Entries[0].Value); got != strconv.Itoa(2*maxPageRead) {
+		t.Errorf("the event has become %q, so the page refers to the outputs of the whole batch", got)
+	}
+}
+
+func TestAReplicaWhoseStateWasWrongDoesNotVouchForItsResultsAfterwards(t *testing.T) {
+	r := newRing(t, 4, 0, puts)
+	cfg := labConfig()
+	cfg.Self = 3
+	h := newHost(t, cfg, func() statemachine.StateMachine { return wrong{} })
+	r.engines[3] = h.Engine
+	r.replay(3)
+	h.Discard(4)
+	r.install(4)
+	h.settle()
+	p, _ := h.Page(feed.Log, feed.First)
+	if len(p.Entries) == 0 || slices.ContainsFunc(p.Entries, func(e feed.Entry) bool { return !e.NoResult }) {
+		t.Errorf("the log has %d entries, want some, and all without their results", len(p.Entries))
 	}
 }

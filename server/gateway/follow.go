@@ -58,7 +58,7 @@ func (f *followService) Follow(in *pbftv1.FollowRequest, out grpc.ServerStreamin
 		return err
 	}
 	sent, limit := 0, int(in.GetLimitBytes())
-	// The call must be able to end while Send is blocked, and only returning from this method unblocks it.
+	// There is no way to interrupt Send, except by returning from this method.
 	err := f.serve(out.Context(), kind, wire.PositionOf(in.GetFrom()), nil, func(p *feed.Page) error {
 		if err := out.Send(wire.FollowResponse(p)); err != nil {
 			return err

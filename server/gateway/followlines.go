@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"encoding/json"
+	"net"
 	"net/http"
 	"strings"
 	"time"
@@ -47,6 +48,7 @@ func (f *followService) serveLines(w http.ResponseWriter, r *http.Request, kind 
 		writeError(w, err)
 		return
 	}
+	f.s.claimConn(r.Context().Value(connKey{}).(net.Conn), f.s.caller(r.Context()))
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	if r.Method == http.MethodHead {
 		return
