@@ -193,8 +193,8 @@ func (s *Server) newGRPC() error {
 	options := wire.ServerOptions(s.maxMessage)
 	// A response holds at least one block, which may have many large results. A page of the log holds at least one
 	// operation with its result.
-	options = append(options, grpc.MaxSendMsgSize(max(outboxBytes+responseBytes, s.maxMessage)), grpc.InTapHandle(countCall),
-		grpc.StatsHandler(sendStats{}),
+	options = append(options, grpc.MaxSendMsgSize(max(outboxBytes+responseBytes, s.maxMessage)),
+		grpc.InTapHandle(countCall), grpc.StatsHandler(sendStats{}),
 		grpc.ReadBufferSize(0),              // recvConn.open relies on gRPC not reading ahead.
 		grpc.RPCDecompressor(leavePacked{})) //nolint:staticcheck // its successor would affect the whole process
 	s.grpc = guardedServer{grpc.NewServer(options...), s}
