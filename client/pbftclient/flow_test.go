@@ -243,7 +243,7 @@ func TestOperationsThatNoReplicaTakesAreRefusedAtOnce(t *testing.T) {
 		k := c.client(nil)
 		var refused *pbftclient.RefusedError
 		if _, err := k.Submit(deadline(t), make([]byte, 10_001)); !errors.As(err, &refused) ||
-			refused.Message != "operation of 10001 bytes exceeds the limit of 10000" {
+			refused.Message != "the operation of 10001 bytes exceeds the limit of 10000" {
 			t.Errorf("error %v", err)
 		}
 		s, _ := k.Session("a")
@@ -437,7 +437,9 @@ func TestOptionsThatCannotWorkAreRefused(t *testing.T) {
 		"got 0 replicas, but a cluster must have 1, or between 4 and 64": {},
 		"got 3 replicas, but a cluster must have 1, or between 4 and 64": {Replicas: []string{"a:1", "b:1", "c:1"}},
 		"replicas 1 and 3 have the same address b:1":                     {Replicas: []string{"a:1", "b:1", "c:1", "b:1"}},
-		"the client id is 65 bytes long":                                 {Replicas: []string{"a:1"}, ClientID: strings.Repeat("x", 65)},
+		"the client id is 65 bytes long, but must have between 1 and 64 bytes": {
+			Replicas: []string{"a:1"}, ClientID: strings.Repeat("x", 65),
+		},
 	} {
 		if _, err := pbftclient.New(o); err == nil || err.Error() != "pbftclient: "+want {
 			t.Errorf("error %v, want %s", err, want)
