@@ -102,8 +102,9 @@ func (r *Replica) stalled() error {
 			r.o.Index, round(idle), limit)
 	}
 	if writing > limit {
-		return fmt.Errorf("the disk of replica %d is not responding: a write to %s has been running for %s (the limit is "+
-			"%s), and the replica cannot vote until it finishes", r.o.Index, r.config().ReplicaDir(r.o.Index), round(writing), limit)
+		return fmt.Errorf("the disk of replica %d is not responding: a write to %s has been running for %s "+
+			"(the limit is %s), and the replica cannot vote until it finishes",
+			r.o.Index, r.config().ReplicaDir(r.o.Index), round(writing), limit)
 	}
 	if applying > limit {
 		return fmt.Errorf("the application of replica %d has been executing a single batch for %s (the limit is %s)",
