@@ -96,7 +96,7 @@ func (ls *leases) move(key string, from, to int64) {
 }
 
 // checkRoom returns an error if the changes would make a lease too large to revoke, either within the time of a batch
-// or within the space that a state with the given limit keeps for deletions. It does not count the keys that they detach.
+// or within the space that a state with the given limit keeps for deletions. It ignores the keys that they detach.
 func (ls *leases) checkRoom(changes []change, limit int) op.Error {
 	type size struct{ keys, keyBytes int }
 	added := make(map[int64]size)
