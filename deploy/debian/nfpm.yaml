@@ -4,7 +4,7 @@ version: ${VERSION}
 arch: ${ARCH}
 section: net
 priority: optional
-maintainer: The pbft maintainers <pbft-go@users.noreply.github.com>
+maintainer: The pbft maintainers
 homepage: https://github.com/pbft-go/pbft
 license: Apache-2.0
 description: |-
