@@ -117,3 +117,16 @@ func TestARevokedClientReadsNoMoreOnItsOpenStreams(t *testing.T) {
 		}
 	})
 }
+
+func TestSubmitDoesNotReuseTheNumberOfAGrant(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		cluster := replicatest.StartSigned(t, 4, "")
+		admin := join(t, cluster, "admin", cluster.Admin)
+		admin.mustSubmit(t, "before the grant")
+		admin.grant(t, "shop", join(t, cluster, "shop", nil), request.RightSubmit)
+		for range 16 { // The grant has taken one of the next 16 numbers.
+			admin.mustSubmit(t, "after the grant")
+		}
+	})
+}

@@ -91,7 +91,18 @@ func (s *Session) submitAlone(
 		return Result{}, err
 	}
 	defer s.c.closeSingle(one)
+	s.skipNumber(number)
 	return one.wait(ctx, op, &number)
+}
+
+// skipNumber keeps Submit from using a number that was picked for another request of the session's client id, such as
+// a grant. Before the first call of Submit, takeOver sees to that instead.
+func (s *Session) skipNumber(number uint64) {
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	if s.counted {
+		s.next = max(s.next, number+1)
+	}
 }
 
 // isSingle reports whether s is a temporary session.
