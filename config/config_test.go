@@ -121,10 +121,10 @@ func TestSixtyFourNodesWorkWithDefaults(t *testing.T) {
 	}
 	explicit := nodesOnly(64) + "ckpt_interval: " + strconv.Itoa(c.CheckpointInterval)
 	if d := parse(t, explicit); d.CheckpointInterval != c.CheckpointInterval {
-		t.Error("the lowered default is refused as a value")
+		t.Error("the lowered default was refused when it was set explicitly")
 	}
 	if _, err := Parse("f", []byte(nodesOnly(64)+"ckpt_interval: "+strconv.Itoa(c.CheckpointInterval+1))); err == nil {
-		t.Error("one more than the lowered default is accepted")
+		t.Error("a value just above the lowered default was accepted")
 	}
 }
 
@@ -214,10 +214,10 @@ func TestDigestChangesWithEveryAgreedValueOnly(t *testing.T) {
 func TestClusterIDFollowsTheNodesUnlessGiven(t *testing.T) {
 	a := parse(t, nodesOnly(4))
 	if b := parse(t, nodesOnly(4)+"loss%: 1\nclients: [{host: a, port: 1}]"); b.ClusterID != a.ClusterID {
-		t.Error("the id depends on more than the nodes")
+		t.Error("the cluster id depends on more than the nodes")
 	}
 	if b := parse(t, strings.Replace(nodesOnly(4), "30003", "30004", 1)); b.ClusterID == a.ClusterID {
-		t.Error("other nodes have the same id")
+		t.Error("different nodes give the same cluster id")
 	}
 	if b := parse(t, strings.Replace(nodesOnly(4), "localhost", "LOCALHOST.", 1)); b.ClusterID != a.ClusterID {
 		t.Error("the spelling of a host changes the id")
@@ -264,7 +264,7 @@ func TestLoadNamesTheFileItCannotRead(t *testing.T) {
 		t.Errorf("error %v", err)
 	}
 	if _, err := Load(t.TempDir()); err == nil {
-		t.Error("a directory was read")
+		t.Error("a directory was accepted as a configuration file")
 	}
 	path = filepath.Join(t.TempDir(), "pbft.yaml")
 	if err := os.WriteFile(path, []byte(sample), 0o600); err != nil {
@@ -294,7 +294,7 @@ func TestOfflineIsTheConfigurationThatWroteADirectory(t *testing.T) {
 	}
 	agreed["shoe_size"] = "42"
 	if _, err := Offline(c.ClusterID, agreed); err == nil || !strings.Contains(err.Error(), "shoe_size") {
-		t.Errorf("a value of another version: %v", err)
+		t.Errorf("a value from a different version: %v", err)
 	}
 	delete(agreed, "shoe_size")
 	agreed["replicas"] = "2"

@@ -38,14 +38,14 @@ func TestKeysAreAgreedValues(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c.Digest() == other.Digest() || c.ClusterID != other.ClusterID {
-		t.Error("other keys make another digest, and the same cluster")
+		t.Error("different keys must change the digest, but not the cluster id")
 	}
 	text, err := c.YAML()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if again, err := Parse("printed", text); err != nil || again.Digest() != c.Digest() {
-		t.Errorf("the printed configuration is another one: %v\n%s", err, text)
+		t.Errorf("the printed configuration differs from the original: %v\n%s", err, text)
 	}
 	agreed := map[string]string{}
 	for _, v := range c.Agreed() {
@@ -55,7 +55,7 @@ func TestKeysAreAgreedValues(t *testing.T) {
 		t.Errorf("agreed values are %v", agreed)
 	}
 	if offline, err := Offline(c.ClusterID, agreed); err != nil || offline.Digest() != c.Digest() {
-		t.Errorf("the configuration of a data directory is another one: %v", err)
+		t.Errorf("the data directory's configuration differs from the original: %v", err)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestKeysThatAreNoIdentityAreRefused(t *testing.T) {
 			t.Errorf("%s: %v, want %q", test.name, err, test.want)
 		}
 		if err != nil && strings.Contains(err.Error(), private) {
-			t.Errorf("the error tells a private key: %v", err)
+			t.Errorf("the error reveals a private key: %v", err)
 		}
 	}
 }
@@ -111,14 +111,14 @@ func TestSignedClientsNeedSomebodyWhoLetsThemIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again, err := Parse("printed", text); err != nil || again.Digest() != c.Digest() {
-		t.Errorf("the printed configuration is another one: %v\n%s", err, text)
+		t.Errorf("the printed configuration differs from the original: %v\n%s", err, text)
 	}
 	agreed := map[string]string{}
 	for _, v := range c.Agreed() {
 		agreed[v.Name] = v.Value
 	}
 	if offline, err := Offline(c.ClusterID, agreed); err != nil || offline.Digest() != c.Digest() {
-		t.Errorf("the configuration of a data directory is another one: %v", err)
+		t.Errorf("the data directory's configuration differs from the original: %v", err)
 	}
 	for _, test := range []struct{ text, want string }{
 		{base + "client_auth: signature\n", "client_auth is signature, which requires an administrator " +

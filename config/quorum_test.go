@@ -49,7 +49,7 @@ func TestAdminQuorumIsASharedValue(t *testing.T) {
 		t.Errorf("YAML loses admin_quorum: %v", err)
 	}
 	if err := old.SetAgreed("admin_quorum", "2"); err != nil || old.RulesVersion != 1 || old.Digest() != raised.Digest() {
-		t.Errorf("SetAgreed gives rules_version %d and another digest: %v", old.RulesVersion, err)
+		t.Errorf("SetAgreed gives rules_version %d and a different digest: %v", old.RulesVersion, err)
 	}
 }
 

@@ -58,7 +58,7 @@ func TestTheReferenceHasEveryKey(t *testing.T) {
 		delete(others, name)
 	}
 	for name := range others {
-		t.Errorf("%s has %s, which is no key with several values", referenceName, name)
+		t.Errorf("%s lists %s, which is not a key with several values", referenceName, name)
 	}
 }
 

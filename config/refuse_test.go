@@ -46,10 +46,10 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 
 		{"no nodes", "loss%: 3\n", `f: nodes is missing; it must list the replicas, each with a host and a port`},
 		{"nodes empty", "nodes:\n", `f:1: nodes must be a list, got nothing`},
-		{"nodes a mapping", "nodes:\n  host: a\n", `f:2: nodes must be a list, got a mapping`},
-		{"nodes an empty list", "nodes: []\n",
+		{"nodes is a mapping", "nodes:\n  host: a\n", `f:2: nodes must be a list, got a mapping`},
+		{"nodes is an empty list", "nodes: []\n",
 			`f:1: nodes must list between 4 and 64 replicas, or 1 for experiments, got none`},
-		{"node a scalar", "nodes:\n- localhost:3000\n",
+		{"node is a scalar", "nodes:\n- localhost:3000\n",
 			`f:2: nodes[0] must be a mapping, got "localhost:3000"; the valid keys are host, key, peer_port, port`},
 		{"two replicas", nodesOnly(2),
 			`f:1: nodes must list between 4 and 64 replicas, or 1 for experiments, got 2; fewer than 4 cannot ` +
@@ -72,14 +72,14 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 		{"port with commas", "nodes:\n- host: a\n  port: 8,080\n",
 			`f:3: nodes[0].port must be a whole number between 1 and 65535, got "8,080"; write it in plain ` +
 				`digits, without separators or leading zeros`},
-		{"peer port beyond", "nodes:\n- host: a\n  port: 65500\n",
+		{"peer port out of range", "nodes:\n- host: a\n  port: 65500\n",
 			`f:2: nodes[0].peer_port must be set, because its default of port + 100 would be 65600, and the ` +
 				`highest port is 65535`},
 		{"host with port", "nodes:\n- host: a:80\n  port: 1\n",
 			`f:2: nodes[0].host must be a host name or an IP address, without a port or brackets, got "a:80"`},
-		{"host a number", "nodes:\n- host: 12\n  port: 1\n",
+		{"host is a number", "nodes:\n- host: 12\n  port: 1\n",
 			`f:2: nodes[0].host must be a host name or an IP address, without a port or brackets, got 12`},
-		{"host no address", "nodes:\n- host: 1.2.3\n  port: 1\n",
+		{"host is not an address", "nodes:\n- host: 1.2.3\n  port: 1\n",
 			`f:2: nodes[0].host must be a host name or an IP address, without a port or brackets, got "1.2.3"`},
 		{"host empty", "nodes:\n- host: ''\n  port: 1\n",
 			`f:2: nodes[0].host must be a host name or an IP address, without a port or brackets, got ""`},
@@ -90,7 +90,7 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 				`addresses, set listen to 0.0.0.0`},
 		{"host in brackets", "nodes:\n- host: [::1]\n  port: 1\n",
 			`f:2: invalid YAML: an IPv6 address must be written without brackets`},
-		{"host a list", "nodes:\n- host: [a]\n  port: 1\n",
+		{"host is a list", "nodes:\n- host: [a]\n  port: 1\n",
 			`f:2: nodes[0].host must be a host name or an IP address, got a list; write an IPv6 address without ` +
 				`brackets`},
 		{"listen with a port", four + "listen: 0.0.0.0:80\n",
@@ -114,7 +114,7 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 		{"list for a number", four + "ckpt_interval: [10]\n", `f:6: ckpt_interval must be a single value, got a list`},
 		{"mapping for a number", four + "ckpt_interval:\n  a: 1\n",
 			`f:7: ckpt_interval must be a single value, got a mapping`},
-		{"nothing for a number", four + "ckpt_interval:\n",
+		{"missing number", four + "ckpt_interval:\n",
 			`f:6: ckpt_interval must have a value, got nothing; if it has a default, omit the line to use that`},
 		{"alias", four + "depth: &x 1\nckpt_interval: *x\n",
 			`f:7: ckpt_interval must be a single value, got the alias *x`},
@@ -136,7 +136,7 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 			`f:6: client_window must be a multiple of 64 between 64 and 65536, got 100`},
 		{"loss below", four + "loss%: -0.5\n", `f:6: loss% must be a number between 0 and 100, got -0.5`},
 		{"loss above", four + "loss%: 100.1\n", `f:6: loss% must be a number between 0 and 100, got 100.1`},
-		{"loss not a number", four + "loss%: .nan\n", `f:6: loss% must be a number between 0 and 100, got .nan`},
+		{"loss is not a number", four + "loss%: .nan\n", `f:6: loss% must be a number between 0 and 100, got .nan`},
 		{"loss infinite", four + "loss%: .inf\n", `f:6: loss% must be a number between 0 and 100, got .inf`},
 		{"no time", four + "sync_interval: 0\n",
 			`f:6: sync_interval must be between 0.01 and 3600 seconds, got 0; write a number of seconds, or add a ` +
@@ -150,7 +150,7 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 		{"time too long", four + "view_change_timeout: 61\n",
 			`f:6: view_change_timeout must be between 0.1 and 60 seconds, got 61; write a number of seconds, or ` +
 				`add a unit, as in 500 ms, 2 s or 1 min`},
-		{"misc a list", four + "misc: []\n",
+		{"misc is a list", four + "misc: []\n",
 			`f:6: misc must be a mapping, got a list; the valid keys are network_timeout`},
 		{"bytes below", four + "max_batch_bytes: 4 KiB\n",
 			`f:6: max_batch_bytes must be between 260 KiB and 64 MiB, got "4 KiB"`},
@@ -185,10 +185,10 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 			`f:6: cluster_id must consist of 64 hexadecimal digits that are not all zero, got "abcd"`},
 		{"cluster id zero", four + "cluster_id: " + strings.Repeat("0", 64) + "\n",
 			`f:6: cluster_id must consist of 64 hexadecimal digits that are not all zero, got ` + strings.Repeat("0", 64)},
-		{"reply host a URL", four + "allow_reply_hosts:\n- a\n- http://b\n",
+		{"reply host is a URL", four + "allow_reply_hosts:\n- a\n- http://b\n",
 			`f:8: allow_reply_hosts[1] must be a host name or an IP address, without a port or brackets, got ` +
 				`"http://b"`},
-		{"reply hosts no list", four + "allow_reply_hosts: a\n", `f:6: allow_reply_hosts must be a list, got "a"`},
+		{"reply hosts is not a list", four + "allow_reply_hosts: a\n", `f:6: allow_reply_hosts must be a list, got "a"`},
 
 		{"window too large for a view change", nodesOnly(16) + "ckpt_interval: 128\n",
 			`f:18: ckpt_interval must be at most 120 while window_checkpoints is 4, got 128; a view change among ` +
@@ -208,7 +208,7 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 				`max_batch_bytes (1 MiB)`},
 		{"too few bytes per client", four + "client_pending_bytes: 512 KiB\n",
 			`f:6: client_pending_bytes must be at least max_batch_bytes (1 MiB), got 512 KiB`},
-		{"repair below a batch", four + "status_budget: 512 KiB\n",
+		{"repair budget smaller than a batch", four + "status_budget: 512 KiB\n",
 			`f:6: status_budget must be at least max_batch_bytes (1 MiB), got 512 KiB; otherwise a lost batch ` +
 				`could not be sent again`},
 	} {
@@ -218,7 +218,7 @@ func TestBadFilesAreRefusedByLineKeyAndValue(t *testing.T) {
 				t.Fatalf("accepted: %+v", c)
 			}
 			if c != nil {
-				t.Error("a configuration beside an error")
+				t.Error("got both a configuration and an error")
 			}
 			if !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("got\n%v\nwant\n%s", err, tt.want)
@@ -257,7 +257,7 @@ func FuzzParse(f *testing.F) {
 			t.Fatalf("%s\nis refused when printed as\n%s\n%v", data, out, err)
 		}
 		if c.Digest() != d.Digest() || c.ClusterID != d.ClusterID {
-			t.Fatalf("%s\nreads back as another configuration:\n%s", data, out)
+			t.Fatalf("%s\nreads back as a different configuration:\n%s", data, out)
 		}
 	})
 }

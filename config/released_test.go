@@ -28,7 +28,7 @@ func TestTheFirstReleasesKeysMeanTheSame(t *testing.T) {
 	}
 	for line := range strings.Lines(string(old)) {
 		if !lines[line] {
-			t.Errorf("%q is not in force any more:\n%s", line, now)
+			t.Errorf("%q no longer takes effect:\n%s", line, now)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func TestSharedValuesReplaceThoseOfAFile(t *testing.T) {
 		t.Fatalf("%v:\n%s", err, text)
 	}
 	if left := read.Differs(settings); len(left) > 0 || read.ClusterID != file.ClusterID {
-		t.Errorf("written and read, it differs in %s:\n%s", left, text)
+		t.Errorf("after a round trip, the configuration differs in %s:\n%s", left, text)
 	}
 }
 
@@ -94,7 +94,7 @@ func TestSharedValuesThatNoClusterCanHaveAreRefused(t *testing.T) {
 		}
 	}
 	if _, err := DecodeValues([]byte{0xff, 0xff, 0xff, 0xff}); err == nil {
-		t.Error("four billion values are read from four bytes")
+		t.Error("four bytes were accepted as four billion values")
 	}
 	if err := file.SetAgreed("log_level", "debug"); err == nil ||
 		!strings.Contains(err.Error(), "not one of the values that all replicas agree on") {

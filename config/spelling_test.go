@@ -55,19 +55,19 @@ func TestAFileMeansTheSameHoweverItIsSaved(t *testing.T) {
 	}
 	want := parse(t, sample)
 	for how, text := range map[string]string{
-		"with a byte-order mark":           "\ufeff" + sample,
-		"by Windows":                       strings.ReplaceAll(sample, "\n", "\r\n"),
-		"in UTF-16":                        encode(unicode.LittleEndian),
-		"in UTF-16, big endian":            encode(unicode.BigEndian),
-		"with a version of YAML":           "# ours\n%YAML 1.2\n---\n" + sample,
-		"between lines of three hyphens":   "---\n" + sample + "---\n",
-		"with an end":                      sample + "...\n",
-		"with another encoding in remarks": sample + "# caf\xe9\n",
-		"with a list of remarks only":      sample + "allow_reply_hosts:\n# - example.com\n",
-		"with odd characters in remarks":   sample + "#\t“as\u00a0is”\n",
+		"with a byte-order mark":              "\ufeff" + sample,
+		"by Windows":                          strings.ReplaceAll(sample, "\n", "\r\n"),
+		"in UTF-16":                           encode(unicode.LittleEndian),
+		"in UTF-16, big endian":               encode(unicode.BigEndian),
+		"with a YAML version directive":       "# ours\n%YAML 1.2\n---\n" + sample,
+		"between lines of three hyphens":      "---\n" + sample + "---\n",
+		"with an end-of-document marker":      sample + "...\n",
+		"with comments in another encoding":   sample + "# caf\xe9\n",
+		"with a list that has only comments":  sample + "allow_reply_hosts:\n# - example.com\n",
+		"with unusual characters in comments": sample + "#\t“as\u00a0is”\n",
 	} {
 		if c := parse(t, text); !reflect.DeepEqual(c, want) {
-			t.Errorf("saved %s it gives %+v", how, c)
+			t.Errorf("when saved %s, the file gives %+v", how, c)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func TestACharacterThatIsHardToSeeIsNamedWithItsPlace(t *testing.T) {
 			`f:3: invalid YAML: column 1 contains a tab, but YAML must be indented with spaces`},
 		{"no-break space for indentation", "nodes:\n  - host: a\n\u00a0\u00a0  port: 1\n",
 			`f:3: the key "\u00a0\u00a0  port" contains a no-break space (U+00A0); replace it with a plain space`},
-		{"no-break space behind a key", "nodes:\n- host: a\n  port:\u00a01\n",
+		{"no-break space after a key", "nodes:\n- host: a\n  port:\u00a01\n",
 			`f:3: invalid YAML: column 8 contains a no-break space (U+00A0); replace it with a plain space`},
 		{"zero-width space", "\u200bnodes:\n",
 			`f:1: the key "\u200bnodes" contains an invisible character (U+200B); delete it`},
@@ -98,7 +98,7 @@ func TestACharacterThatIsHardToSeeIsNamedWithItsPlace(t *testing.T) {
 			"f:1: invalid YAML: ``` marks a code block in Markdown; delete the lines that begin with it"},
 		{"Markdown at the end", four + "```\n",
 			"f:6: invalid YAML: ``` marks a code block in Markdown; delete the lines that begin with it"},
-		{"UTF-16 without a mark", "n\x00o\x00d\x00e\x00s\x00",
+		{"UTF-16 without a byte-order mark", "n\x00o\x00d\x00e\x00s\x00",
 			`f: byte 2 is zero, which suggests UTF-16 without a byte-order mark; save the file as UTF-8`},
 		{"another encoding", four + "data_dir: caf\xe9\n",
 			`f:6: data_dir is "caf�", which contains bytes that are not valid UTF-8; save the file as UTF-8`},

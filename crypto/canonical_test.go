@@ -22,7 +22,7 @@ func TestReaderReadsWhatWasAppended(t *testing.T) {
 	r := NewReader(b)
 	if r.U8() != 7 || r.U16() != 0x0102 || r.U32() != 0x03040506 || r.U64() != 0x0708090a0b0c0d0e ||
 		len(r.Bytes()) != 0 || string(r.Bytes()) != "text" || r.Len() != len(d) || r.Digest() != d {
-		t.Error("read something else")
+		t.Error("the values read differ from those written")
 	}
 	if err := r.Done(); err != nil {
 		t.Error(err)
@@ -36,7 +36,7 @@ func TestReaderFailureSticks(t *testing.T) {
 	}
 	first := r.Err()
 	if r.U8() != 0 || r.U16() != 0 || r.U32() != 0 || r.U64() != 0 || r.Bytes() != nil || !r.Digest().IsZero() {
-		t.Error("read on after a failure")
+		t.Error("reading continued after a failure")
 	}
 	if !errors.Is(r.Done(), first) {
 		t.Errorf("%v, want %v", r.Done(), first)

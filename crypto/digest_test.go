@@ -68,10 +68,10 @@ func TestDigestText(t *testing.T) {
 		t.Errorf("%s, %s, %s", d, d.Hex(), ClusterID(d))
 	}
 	if d.IsZero() || !(Digest{}).IsZero() {
-		t.Error("only the zero digest is zero")
+		t.Error("IsZero must be true only for the zero digest")
 	}
 	if !d.Less(Digest{0x01, 0x24}) || d.Less(d) || d.Less(Digest{}) {
-		t.Error("digests are ordered by their bytes")
+		t.Error("digests must be ordered by their bytes")
 	}
 }
 

@@ -31,13 +31,13 @@ func TestSignaturesOfAnythingElseDoNotVerify(t *testing.T) {
 		"another cluster": Verify(s.Public(), ClusterID{}, TagCheckpoint, message, sig[:]),
 		"another replica": Verify(DevelopmentSigner(testCluster, 3).Public(), testCluster, TagCheckpoint, message,
 			sig[:]),
-		"a flipped bit":       Verify(s.Public(), testCluster, TagCheckpoint, message, flipped[:]),
-		"no signature":        Verify(s.Public(), testCluster, TagCheckpoint, message, nil),
-		"a short signature":   Verify(s.Public(), testCluster, TagCheckpoint, message, sig[:63]),
-		"a long signature":    Verify(s.Public(), testCluster, TagCheckpoint, message, append(sig[:], 0)),
-		"a short public key":  Verify(s.Public()[:31], testCluster, TagCheckpoint, message, sig[:]),
-		"no public key":       Verify(nil, testCluster, TagCheckpoint, message, sig[:]),
-		"no point on a curve": Verify(bytes.Repeat([]byte{2}, 32), testCluster, TagCheckpoint, message, sig[:]),
+		"a flipped bit":            Verify(s.Public(), testCluster, TagCheckpoint, message, flipped[:]),
+		"no signature":             Verify(s.Public(), testCluster, TagCheckpoint, message, nil),
+		"a short signature":        Verify(s.Public(), testCluster, TagCheckpoint, message, sig[:63]),
+		"a long signature":         Verify(s.Public(), testCluster, TagCheckpoint, message, append(sig[:], 0)),
+		"a short public key":       Verify(s.Public()[:31], testCluster, TagCheckpoint, message, sig[:]),
+		"no public key":            Verify(nil, testCluster, TagCheckpoint, message, sig[:]),
+		"not a point on the curve": Verify(bytes.Repeat([]byte{2}, 32), testCluster, TagCheckpoint, message, sig[:]),
 	} {
 		if err == nil {
 			t.Errorf("%s: verifies", name)
@@ -101,7 +101,7 @@ func TestVerifyFollowsZIP215(t *testing.T) {
 		}
 	}
 	if differ == 0 {
-		t.Error("crypto/ed25519 agrees on all of them, so this test shows nothing")
+		t.Error("crypto/ed25519 agrees on every case, so this test proves nothing")
 	}
 }
 

@@ -61,11 +61,11 @@ func TestPublicKeysThatCannotStandForSomebodyAreRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := ParsePublicKey(FormatPublicKey(raw)); err == nil {
-			t.Errorf("%s, a point of small order, is a key", point)
+			t.Errorf("%s has small order, but was accepted as a key", point)
 		}
 	}
 	if err := CheckPublicKey(bytes.Repeat([]byte{2}, 32)); err == nil || !strings.Contains(err.Error(), "curve") {
-		t.Errorf("no point: %v", err)
+		t.Errorf("not a point on the curve: %v", err)
 	}
 }
 

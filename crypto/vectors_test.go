@@ -13,7 +13,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-var update = flag.Bool("update", false, "write testdata/vectors.json anew")
+var update = flag.Bool("update", false, "rewrite testdata/vectors.json")
 
 const vectorsFile = "testdata/vectors.json"
 
@@ -289,11 +289,11 @@ func TestGoldenVectors(t *testing.T) {
 	gotLines, wantLines := strings.Split(string(got), "\n"), strings.Split(string(want), "\n")
 	for i, line := range gotLines {
 		if i >= len(wantLines) || line != wantLines[i] {
-			t.Fatalf("%s:%d differs: computed is\n%s\nA change here is a new version of the wire; if it is meant: "+
+			t.Fatalf("%s:%d differs from the computed line:\n%s\nThis changes the wire format. If that is intended, run: "+
 				"go test ./crypto -run Golden -update", vectorsFile, i+1, line)
 		}
 	}
-	t.Fatalf("%s has %d lines more than what is computed", vectorsFile, len(wantLines)-len(gotLines))
+	t.Fatalf("%s has %d more lines than the computed vectors", vectorsFile, len(wantLines)-len(gotLines))
 }
 
 // The file must be consistent in itself: each group's canonical bytes must decode to the fields listed beside them.

@@ -37,7 +37,7 @@ func correct(document []byte) ([]byte, error) {
 	}
 	paths, errorFields := at(d, "paths"), at(d, "definitions", "googleRpcStatus", "properties")
 	if paths == nil || errorFields == nil {
-		return nil, errors.New("no paths, or no schema of errors")
+		return nil, errors.New("it has no paths, or no schema for errors")
 	}
 	errorFields["code"] = map[string]any{"type": "string", "description": "Name of a gRPC code, such as INVALID_ARGUMENT."}
 	delete(paths, "/reply")

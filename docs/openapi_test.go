@@ -23,14 +23,14 @@ func TestOpenAPISaysWhatTheServiceDoes(t *testing.T) {
 	}
 	if id := d.Definitions["v1OrderRequest"].Properties["id"]; id.Type != "array" || id.Items.Type != "integer" ||
 		id.Items.Format != "uint64" {
-		t.Errorf("id of a request is described as %+v: it is a list of JSON numbers", id)
+		t.Errorf("a request's id is described as %+v, want a list of JSON numbers", id)
 	}
 	if bytes.Contains(OpenAPI(), []byte(`"format": "uint64",
           "type": "string"`)) {
 		t.Error("a 64-bit number is described as a string")
 	}
 	if code := d.Definitions["googleRpcStatus"].Properties["code"]; code.Type != "string" || code.Format != "" {
-		t.Errorf("code of an error is described as %+v: it is a text", code)
+		t.Errorf("an error's code is described as %+v, want a string", code)
 	}
 	if d.Info.Title != "pbft" || d.Info.Version != "v1" {
 		t.Errorf("title and version are %+v", d.Info)
@@ -44,7 +44,7 @@ func TestOpenAPISaysWhatTheServiceDoes(t *testing.T) {
 		}
 	}
 	if d.Paths["/reply"] != nil {
-		t.Error("/reply is described: clients serve it, not replicas")
+		t.Error("/reply is described, although clients serve it and replicas do not")
 	}
 }
 

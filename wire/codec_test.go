@@ -25,7 +25,7 @@ func TestSegmentsAreMarshalledWithoutCopying(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(out) != 2 || out.Len() != 5 {
-		t.Fatalf("%d buffers of %d bytes: want 2 of 5", len(out), out.Len())
+		t.Fatalf("got %d buffers with %d bytes, want 2 with 5", len(out), out.Len())
 	}
 	for i, part := range [][]byte{parts[0], parts[2]} {
 		if unsafe.SliceData(out[i].ReadOnlyData()) != unsafe.SliceData(part) {
@@ -70,10 +70,10 @@ func TestCodecTakesGeneratedMessages(t *testing.T) {
 
 func TestCodecRefusesWhatItCannotTake(t *testing.T) {
 	if err := Codec().Unmarshal(nil, new(Segments)); err == nil {
-		t.Error("received into Segments")
+		t.Error("Unmarshal accepted Segments")
 	}
 	if _, err := Codec().Marshal(42); err == nil {
-		t.Error("marshalled an int")
+		t.Error("Marshal accepted an int")
 	}
 }
 

@@ -348,7 +348,7 @@ func TestMessagesUseWhatJSONKnows(t *testing.T) {
 				}
 				if !slices.Contains(known, fd.Kind()) || fd.IsMap() ||
 					fd.Message() != nil && fd.Message().ParentFile().Package() != "pbft.v1" {
-					t.Errorf("%s: the JSON marshaler has no form for it", fd.FullName())
+					t.Errorf("%s: the JSON marshaler cannot represent it", fd.FullName())
 				}
 			}
 			check(messages.Get(i).Messages())
@@ -361,7 +361,7 @@ func TestMessagesUseWhatJSONKnows(t *testing.T) {
 		return true
 	})
 	if files == 0 {
-		t.Error("no files of pbft.v1")
+		t.Error("found no files in package pbft.v1")
 	}
 }
 

@@ -203,7 +203,7 @@ func TestSessionRequestIsProtobuf(t *testing.T) {
 		}
 		sameMessage(t, fmt.Sprintf("seed %d", seed), pb, requestPB(m))
 		if !bytes.Equal(b, encode(t, pb)) {
-			t.Errorf("seed %d: the generated code writes other bytes", seed)
+			t.Errorf("seed %d: the generated code writes different bytes", seed)
 		}
 		checkRequest(t, b)
 	}
@@ -219,7 +219,7 @@ func TestSessionResponseIsProtobuf(t *testing.T) {
 		}
 		sameMessage(t, fmt.Sprintf("seed %d", seed), pb, responsePB(m))
 		if !bytes.Equal(b, encode(t, pb)) {
-			t.Errorf("seed %d: the generated code writes other bytes", seed)
+			t.Errorf("seed %d: the generated code writes different bytes", seed)
 		}
 		checkResponse(t, b)
 	}

@@ -126,7 +126,7 @@ func (j *job) read(ctx context.Context, from source, to io.Writer, bounded bool)
 	warnings := append(j.checkFile(h), h.Warnings()...)
 	if h.Reached > h.State.N && !j.Voters().Vouch(j.at.claimants) {
 		warnings = append(warnings,
-			fmt.Sprintf("batch %d is only the claim of the replicas %v, which are too few to prove it",
+			fmt.Sprintf("batch %d is claimed only by replicas %v, which are too few to prove it",
 				h.Reached, slices.Collect(j.at.claimants.All())))
 	}
 	out, room, info := bufio.NewWriterSize(to, 1<<18), roomOf(h), &Info{Warnings: warnings, Failures: j.problems}

@@ -124,7 +124,7 @@ func checkBackups(t *testing.T, c *pbftclient.Client, cfg *config.Config, file s
 		t.Errorf("saved %+v, and verified %+v", saved, got)
 	}
 	if _, err := pbftbackup.Verify(bytes.NewReader(data[:len(data)-1]), cfg, o); err == nil {
-		t.Error("a truncated backup is valid")
+		t.Error("a truncated backup passed verification")
 	}
 	if _, err := pbftbackup.Save(t.Context(), c, cfg, file, o); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("saving over a file: %v", err)

@@ -26,6 +26,6 @@ func TestALiarAndALaggingReplicaCannotLowerTheCheckpointOfABackup(t *testing.T) 
 	named.Add(1, 1<<60)
 	named.Add(3, 16)
 	if n := j.covering(&named); n != 16 {
-		t.Errorf("with a liar who names a high one, the checkpoint is %d, want 16", n)
+		t.Errorf("with a liar that names a high checkpoint, the checkpoint is %d, want 16", n)
 	}
 }

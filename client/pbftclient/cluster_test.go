@@ -94,7 +94,7 @@ func sameDumps(t *testing.T, c *replicatest.Cluster, live []int, want int) {
 			time.Sleep(5 * time.Millisecond) // The replica is catching up.
 		}
 		if len(lines) != want || len(seen) != want {
-			t.Fatalf("replica %d lists %d requests, %d of them different; %d were submitted", i, len(lines), len(seen), want)
+			t.Fatalf("replica %d lists %d requests, %d of them distinct; %d were submitted", i, len(lines), len(seen), want)
 		}
 		if first == nil {
 			first = append([]string(nil), lines...)
@@ -197,7 +197,7 @@ func TestNumberReusedAndOutcome(t *testing.T) {
 		}
 		again, err := s.SubmitNumber(deadline(t), 7, []byte("first"))
 		if err != nil || again.N != r.N || string(again.Value) != string(r.Value) {
-			t.Fatalf("again: %+v %v, first %+v", again, err, r)
+			t.Fatalf("the repeated request returned %+v, %v; the first returned %+v", again, err, r)
 		}
 		other, _ := two.Session("shared")
 		if _, err := other.SubmitNumber(deadline(t), 7, []byte("second")); !errors.Is(err, pbftclient.ErrNumberReused) {
@@ -208,7 +208,7 @@ func TestNumberReusedAndOutcome(t *testing.T) {
 			t.Fatalf("outcome %+v %v", o, err)
 		}
 		if o, err = other.Outcome(deadline(t), 8); err != nil || o.Executed || o.Status != "NOT_EXECUTED" {
-			t.Fatalf("outcome of a number never used: %+v %v", o, err)
+			t.Fatalf("outcome of an unused number: %+v, %v", o, err)
 		}
 		if _, err := s.SubmitNumber(deadline(t), 7000, []byte("far ahead")); err != nil {
 			t.Fatal(err)

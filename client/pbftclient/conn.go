@@ -197,7 +197,7 @@ func (k *conn) stream() error {
 		return err
 	}
 	if in.Info == nil {
-		return errors.New("its first message does not describe it")
+		return errors.New("its first message lacks the server's information")
 	}
 	if err := k.begin(in.Info, cancel, confirmations, time.Since(opened)); err != nil {
 		return err

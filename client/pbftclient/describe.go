@@ -85,7 +85,7 @@ func describeNodes(from, to []config.Node) (lines []string) {
 		var line string
 		switch {
 		case i >= len(from) && n.Removed:
-			line = fmt.Sprintf("add an empty place with the index %d", i)
+			line = fmt.Sprintf("add an empty slot with index %d", i)
 		case n == old:
 			continue
 		case n.Removed:

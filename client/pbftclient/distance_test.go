@@ -161,7 +161,7 @@ func TestADistantReadWaitsForTheBatchesInFlight(t *testing.T) {
 		defer wait()
 		time.Sleep(2*d + d/10) // the read arrives just after the replicas have prepared the write
 		if _, ok, err := k.TryRead(deadline(t), []byte("get k")); !ok {
-			t.Errorf("the read has to be ordered, error %v", err)
+			t.Errorf("the read had to be ordered (error: %v)", err)
 		}
 	})
 }

@@ -368,7 +368,7 @@ func (f *fake) next(ctx context.Context, want func(*wire.SessionRequest) bool) w
 				return m
 			}
 		case <-ctx.Done():
-			f.c.t.Fatalf("replica %d never got it", f.index)
+			f.c.t.Fatalf("replica %d never received the request", f.index)
 		}
 	}
 }

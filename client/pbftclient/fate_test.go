@@ -33,7 +33,7 @@ func TestAChosenNumberIsForOneOperation(t *testing.T) {
 			for range 2 {
 				r, err := s.SubmitNumber(deadline(t), 1, []byte("pay 5"))
 				if err != nil || string(r.Value) != "0" {
-					t.Errorf("program %d: result %q, %v, want that of the first time", program, r.Value, err)
+					t.Errorf("program %d: got %q, %v; want the original result", program, r.Value, err)
 				}
 			}
 			if r, err := s.SubmitNumber(deadline(t), 1, []byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
@@ -59,7 +59,7 @@ func TestTheResultOfSubmitIsStoredUnderItsNumber(t *testing.T) {
 		}
 		if r, err := s.SubmitNumber(deadline(t), first.Number,
 			[]byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
-			t.Errorf("another one: %q, %v", r.Value, err)
+			t.Errorf("a different operation: %q, %v", r.Value, err)
 		}
 	})
 }
@@ -198,7 +198,7 @@ func TestWhatWasGivenUpIsSentAgain(t *testing.T) {
 		}
 		if r, err := s.SubmitNumber(deadline(t), unknown.Number,
 			[]byte("pay 700")); !errors.Is(err, pbftclient.ErrNumberReused) {
-			t.Errorf("another one: %q, %v", r.Value, err)
+			t.Errorf("a different operation: %q, %v", r.Value, err)
 		}
 		c.do(func() {
 			for _, f := range c.replicas[1:] { // a single replica that remembers is not enough, since it may lie
@@ -206,7 +206,7 @@ func TestWhatWasGivenUpIsSentAgain(t *testing.T) {
 			}
 		})
 		if r, err := s.SubmitNumber(deadline(t), unknown.Number, []byte("pay 5")); !errors.Is(err, pbftclient.ErrExpired) {
-			t.Errorf("nobody knows the operation any more: %q, %v", r.Value, err)
+			t.Errorf("after the operation was forgotten: %q, %v", r.Value, err)
 		}
 	})
 }

@@ -115,7 +115,7 @@ func TestAReplicaThatComesBackGetsWhatIsOutstanding(t *testing.T) {
 			return hasRetry(m)
 		})
 		if !opened {
-			t.Error("a group came before its session was opened again")
+			t.Error("a group arrived before its session was reopened")
 		}
 		c.do(func() {
 			for _, f := range c.replicas {
@@ -203,7 +203,7 @@ func TestGroupsKeepTheClustersLimits(t *testing.T) {
 			}
 			for i := 1; i < len(g.Requests); i++ {
 				if g.Requests[i].Number <= g.Requests[i-1].Number {
-					t.Errorf("number %d behind %d", g.Requests[i].Number, g.Requests[i-1].Number)
+					t.Errorf("number %d follows %d", g.Requests[i].Number, g.Requests[i-1].Number)
 				}
 			}
 			return nil
@@ -281,7 +281,7 @@ func TestOutstandingNumbersStayWithinTheWindow(t *testing.T) {
 			return hasRetry(m) && len(m.Groups[0].Requests) == 4
 		})
 		if n := c.executed(); n != 4 {
-			t.Errorf("%d requests were sent, the window is 4", n)
+			t.Errorf("%d requests were sent, but the window is 4", n)
 		}
 		c.do(func() { hold = false })
 		for range 10 {
@@ -342,7 +342,7 @@ func TestAnUnknownOutcomeUsesItsNumberUp(t *testing.T) {
 		}
 		c.do(func() { silent = false })
 		if r := submit(t, k, "second"); r.Number <= unknown.Number {
-			t.Errorf("number %d behind %d", r.Number, unknown.Number)
+			t.Errorf("number %d follows %d", r.Number, unknown.Number)
 		}
 		s, _ := k.Session("me")
 		o, err := s.Outcome(deadline(t), unknown.Number)

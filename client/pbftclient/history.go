@@ -38,7 +38,7 @@ func (e *GapError) Error() string {
 // error, it has reached every request that was answered before it began.
 func (c *Client) History(ctx context.Context, from uint64) iter.Seq2[Executed, error] {
 	return func(yield func(Executed, error) bool) {
-		errStopped := errors.New("the caller has left the loop")
+		errStopped := errors.New("the caller stopped iterating")
 		err := c.readHistory(ctx, from, func(x Executed, err error) error {
 			if !yield(x, err) {
 				return errStopped

@@ -162,7 +162,7 @@ func TestDigestsWithoutResultsMoveToAnotherSource(t *testing.T) {
 		next := c.replicas[(source+1)%4]
 		m := next.next(deadline(t), func(m *wire.SessionRequest) bool { return len(m.Opens) > 0 && !m.Opens[0].Digests })
 		if len(m.Outcomes) == 0 {
-			t.Error("results that came before are not asked for")
+			t.Error("the client asked for results that had already arrived")
 		}
 	})
 }
@@ -235,7 +235,7 @@ func TestRefusalsThatPassAreTriedAgain(t *testing.T) {
 					return nil
 				}
 				if g.Retry {
-					t.Errorf("%v: sent to all before the primary had a chance", reason)
+					t.Errorf("%v: the request was broadcast before the primary had a chance to answer", reason)
 				}
 				return &wire.Refusal{Reason: reason, RetryAfter: 1}
 			}
@@ -319,7 +319,7 @@ func TestWhoIsNotTheReplicaIsNotTalkedTo(t *testing.T) {
 				}
 			}
 			if n := len(c.replicas[0].got); n > 0 {
-				t.Errorf("%s: it got %d messages", want, n)
+				t.Errorf("%s: the replica received %d messages", want, n)
 			}
 		}
 	})

@@ -73,10 +73,10 @@ func TestReadsNeedAQuorumOfEqualAnswers(t *testing.T) {
 				}
 				c.do(func() { c.replicas[0].read, c.replicas[3].read = lie, lie })
 				if got := ask(); got != "done x" {
-					t.Errorf("two replicas lie: %q, want that of an ordered operation", got)
+					t.Errorf("two replicas lie: got %q, want the result of an ordered operation", got)
 				}
 				if _, ok, err := k.TryRead(deadline(t), []byte("x")); ok || err != nil {
-					t.Errorf("two replicas lie: it need not be ordered, %v", err)
+					t.Errorf("two replicas lie, but the read did not ask to be ordered: %v", err)
 				}
 			})
 		})

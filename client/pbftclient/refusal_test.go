@@ -153,7 +153,7 @@ func TestARefusalAfterAnExecutionLeavesTheOutcomeUnknown(t *testing.T) {
 			err := <-got
 			if isRefusal(err) || !errors.Is(err, pbftclient.ErrOutcomeUnknown) ||
 				!strings.Contains(err.Error(), "not known here") {
-				t.Errorf("%s: it was executed, and the client says: %v", name, err)
+				t.Errorf("%s: the request was executed, but the client reports: %v", name, err)
 			}
 		}
 	})
@@ -196,11 +196,11 @@ func TestNoRequestOfARevokedKeyIsBothExecutedAndRefused(t *testing.T) {
 					t.Fatal(err)
 				}
 				if i := slices.Index(last[:], string(x.Op)); i >= 0 && !errors.Is(errs[i], pbftclient.ErrOutcomeUnknown) {
-					t.Errorf("%q was executed, and the client says: %v", x.Op, errs[i])
+					t.Errorf("%q was executed, but the client reports: %v", x.Op, errs[i])
 				}
 			}
 			if streams == pbftclient.AllStreams && !slices.ContainsFunc(errs[:], isRefusal) {
-				t.Errorf("no request is refused: %v", errs)
+				t.Errorf("no request was refused: %v", errs)
 			}
 		}
 	})

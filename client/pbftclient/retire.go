@@ -48,7 +48,7 @@ func (c *Client) DryRunRetireID(ctx context.Context, id string) error {
 
 func (c *Client) retireID(ctx context.Context, id string, dryRun bool) error {
 	if c.o.Key == nil {
-		return invalid("client ids need no retiring in a cluster whose clients have no keys, because it forgets idle ones")
+		return invalid("client ids need not be retired in a cluster whose clients have no keys, because it forgets idle ones")
 	}
 	if err := errors.Join(request.CheckClient(id), request.CheckRetirable(id)); err != nil {
 		return invalid("%v", err)

@@ -15,9 +15,9 @@ func TestOneStreamIsCheckedSeldomUntilSomethingIsDue(t *testing.T) {
 		event func(*Session)
 		due   bool
 	}{
-		"a call without an end":  {func(s *Session) { start(context.WithoutCancel(t.Context()), s) }, false},
-		"a context that can end": {func(s *Session) { start(t.Context(), s) }, true},
-		"a fault":                {func(s *Session) { s.c.useAllStreams("a test") }, true},
+		"a call without a deadline": {func(s *Session) { start(context.WithoutCancel(t.Context()), s) }, false},
+		"a cancellable context":     {func(s *Session) { start(t.Context(), s) }, true},
+		"a fault":                   {func(s *Session) { s.c.useAllStreams("a test") }, true},
 		"a refusal": {func(s *Session) {
 			x := wire.Refusal{First: 1, Last: 1, Reason: pbftv1.RefusalReason_REFUSAL_REASON_CLIENT_QUOTA, RetryAfter: time.Hour}
 			s.c.launched(s.out.at(1), 0, 0)

@@ -42,7 +42,7 @@ func TestAReplacedKeyLearnsNoMoreOutcomes(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			o, err := stolen.Outcome(ctx, 3)
 			if err == nil {
-				t.Fatalf("the replaced key reads %+v", o)
+				t.Fatalf("the replaced key could still read %+v", o)
 			}
 			<-ctx.Done()
 			cancel()

@@ -111,7 +111,8 @@ func TestOneStreamServesWritesAndReads(t *testing.T) {
 			k.expect(k.Submit, "get large", large)
 			k.expect(k.Read, "get large", large)
 			if k.log.returns.Load() != before || k.Connected() != n {
-				t.Errorf("%d replicas: it needed all streams, or only %d count as connected", n, k.Connected())
+				t.Errorf("%d replicas: the client fell back to all streams, or only %d replicas count as connected",
+					n, k.Connected())
 			}
 		}
 	})
@@ -359,7 +360,7 @@ func TestOneStreamServesRequestsWithNumbersOfTheirOwn(t *testing.T) {
 			put()
 		}
 		if k.log.returns.Load() != before {
-			t.Error("it needed all streams")
+			t.Error("the client fell back to all streams")
 		}
 	})
 }

@@ -112,7 +112,7 @@ func TestBlocksCountOncePerReplica(t *testing.T) {
 			c.say(t, i, full(5, 7, "x"), false)
 		}
 		if s.tally.starved != 0 || c.conns[0].held != 0 {
-			t.Errorf("n = %d: late digests starve batch %d, %d bytes are held", n, s.tally.starved, c.conns[0].held)
+			t.Errorf("n = %d: batch %d is starved by late digests, with %d bytes held", n, s.tally.starved, c.conns[0].held)
 		}
 	}
 }
@@ -124,16 +124,16 @@ func TestAReplicaThatChangesItsMindHasOneVote(t *testing.T) {
 	c.say(t, 0, full(5, 7, "x"), true)
 	c.say(t, 0, full(5, 7, "y"), true)
 	if c.say(t, 1, full(5, 7, "x"), false) != 0 {
-		t.Error("a word that was taken back counts")
+		t.Error("a retracted answer was counted")
 	}
 	if s.tally.starved != 0 {
-		t.Error("one digest starves")
+		t.Error("a single digest marked the batch as starved")
 	}
 	if c.say(t, 2, full(5, 7, "x"), false) != 0 || s.tally.starved != 5 {
-		t.Errorf("digests of f+1 without results: starved %d", s.tally.starved)
+		t.Errorf("with f+1 digests and no results, the starved batch is %d", s.tally.starved)
 	}
 	if c.say(t, 0, full(5, 7, "x"), true) != 1 || s.tally.starved != 0 {
-		t.Error("the results came, and are not believed")
+		t.Error("the results arrived, but were not accepted")
 	}
 }
 
@@ -148,7 +148,7 @@ func TestHeldResultsAreBounded(t *testing.T) {
 		s.testCall(t, n)
 		c.say(t, 3, full(n+1, n, big), true)
 		if held := c.conns[3].held; held > maxHeld {
-			t.Fatalf("%d bytes are held, the most allowed is %d", held, maxHeld)
+			t.Fatalf("%d bytes are held, want at most %d", held, maxHeld)
 		}
 	}
 	if c.conns[3].held < maxHeld/2 {
@@ -167,18 +167,18 @@ func TestBlocksOfNoBatchOrNoSessionCountForNothing(t *testing.T) {
 	c.first = s
 	s.testCall(t, 0)
 	if c.say(t, 0, full(0, 0, "x"), true) != 0 {
-		t.Error("a block of batch 0 is believed")
+		t.Error("a block for batch 0 was accepted")
 	}
 	stray := full(1, 0, "x")
 	stray.Handle = 77
 	if c.say(t, 0, stray, true) != 0 {
-		t.Error("a block of a session that is not open is believed")
+		t.Error("a block for a closed session was accepted")
 	}
 	if c.say(t, 0, wire.Block{N: 1}, true) != 0 {
-		t.Error("a block that says nothing is believed")
+		t.Error("an empty block was accepted")
 	}
 	if c.say(t, 0, full(1, 0, "x"), true) != 1 {
-		t.Error("the right block is not believed")
+		t.Error("the correct block was not accepted")
 	}
 }
 
@@ -216,7 +216,7 @@ func TestRequestsCostNoAllocations(t *testing.T) {
 		b := wire.Block{N: n, Results: results}
 		c.say(t, 1, b, false)
 		if c.say(t, 0, b, true) != batch {
-			t.Fatal("the block does not answer all")
+			t.Fatal("the block did not answer all requests")
 		}
 	})
 	if perBatch > batch/4 {

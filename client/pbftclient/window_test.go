@@ -48,11 +48,11 @@ func TestWindowFindsWhatIsOutstanding(t *testing.T) {
 			t.Fatalf("bounds %d and %d of %v", w.low, w.high, want)
 		}
 		if w.at(w.low-1) != nil || w.at(w.high) != nil || w.at(w.low+uint64(len(w.slots))) != nil {
-			t.Fatal("a number that is not outstanding is found")
+			t.Fatal("found a number that is not outstanding")
 		}
 	}
 	if len(w.slots) > 128 {
-		t.Errorf("a ring of %d for a span of %d", len(w.slots), span)
+		t.Errorf("the ring has %d slots for a span of %d", len(w.slots), span)
 	}
 }
 

@@ -42,7 +42,7 @@ func TestTheSizeOfAResultThatIsGoneIsConfirmed(t *testing.T) {
 		c.replicas[2].say = gone(5000, func() bool { return asked > 10 })
 		c.replicas[3].say = c.replicas[2].say
 		if o, err := session(t, c.client(nil), "shop").Outcome(deadline(t), 1); err != nil || o.Size != 5000 {
-			t.Errorf("size %d, %v; three replicas say 5000", o.Size, err)
+			t.Errorf("got size %d, %v; want 5000, which three replicas report", o.Size, err)
 		}
 	})
 }

@@ -67,7 +67,7 @@ func TestSumAllAllocatesNothing(t *testing.T) {
 func TestAStartAboveOneBlockPanics(t *testing.T) {
 	defer func() {
 		if recover() == nil {
-			t.Error("65 bytes before a body were hashed")
+			t.Error("a prefix of 65 bytes was accepted")
 		}
 	}()
 	SumAll(make([][32]byte, 2), make([]byte, 60), [][]byte{nil, make([]byte, 5)}, make([][]byte, 2))

@@ -16,7 +16,7 @@ func TestWithoutTheInstructionsTheSumsAreTheSame(t *testing.T) {
 	hasSHA = false
 	da, db := Sum(prefix, a, prefix, b)
 	if da != reference(prefix, a) || db != reference(prefix, b) {
-		t.Errorf("right are %v and %v", da == reference(prefix, a), db == reference(prefix, b))
+		t.Errorf("the two sums are correct: %v and %v", da == reference(prefix, a), db == reference(prefix, b))
 	}
 	if n := testing.AllocsPerRun(100, func() { Sum(prefix, a, prefix, b) }); n != 0 {
 		t.Errorf("%v allocations, want none", n)

@@ -25,7 +25,7 @@ func TestOnlyVotersCount(t *testing.T) {
 		}
 	}
 	if everybody := ^Set(0); (Voters{}).Vouch(everybody) || (Voters{}).Decide(everybody) {
-		t.Error("the zero Voters believe somebody")
+		t.Error("the zero Voters accepted an answer")
 	}
 }
 

@@ -173,7 +173,7 @@ func TestNobodyFoundsAClusterTwiceOver(t *testing.T) {
 		{"the same description", all[0], "are the same description"},
 		{"a corrected address", describe(t, "z.example", 0, 100), "a.example.txt and z.example.txt both have the key"},
 		{"the same administrator", describe(t, "z.example", 9, 100), "both have the key"},
-		{"a replica's key as administrator", describe(t, "z.example", 9, 0), "both have the key"},
+		{"the same administrator", describe(t, "z.example", 9, 0), "both have the key"},
 		{"the same address", describe(t, "A.example.", 8, 9), "both have the address a.example:30000"},
 	} {
 		_, err := Assemble(append(slices.Clone(all), test.last), nil)

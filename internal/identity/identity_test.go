@@ -31,7 +31,7 @@ func TestAKeyFileIsReadBackAndNeverOverwritten(t *testing.T) {
 		t.Errorf("read back: %v", err)
 	}
 	if _, err := MakeKey(name); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("made again: %v", err)
+		t.Errorf("creating the key again: %v", err)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestACertificateIsForItsHostAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		if again, err := Certificate(key, test.host); err != nil || !bytes.Equal(again.Certificate[0], c.Certificate[0]) {
-			t.Errorf("%s: the certificate has other bytes the second time, %v", test.host, err)
+			t.Errorf("%s: the certificate differs when it is created again: %v", test.host, err)
 		}
 		roots := x509.NewCertPool()
 		if !roots.AppendCertsFromPEM(PEM(c.Certificate[0])) {
@@ -142,7 +142,7 @@ func TestACertificateIsForItsHostAlone(t *testing.T) {
 		}
 		for _, name := range test.notNames {
 			if _, err := c.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: name}); err == nil {
-				t.Errorf("%s is taken for %s", test.host, name)
+				t.Errorf("%s was accepted as %s", test.host, name)
 			}
 			if err := vouch(t, key, c, roots, name); err == nil {
 				t.Errorf("%s vouches for %s", test.host, name)
@@ -218,7 +218,7 @@ func TestAPinnedKeyIsAllThatCounts(t *testing.T) {
 	stolen := c
 	stolen.PrivateKey = other
 	if err := handshake(t, &tls.Config{Certificates: []tls.Certificate{stolen}}, Pinned(public(server))); err == nil {
-		t.Error("a certificate without its key is taken")
+		t.Error("a certificate was accepted without its private key")
 	}
 }
 
@@ -278,7 +278,7 @@ func TestARenewedCertificateIsReadAgain(t *testing.T) {
 		}
 		second := write(2)
 		if !bytes.Equal(r.Get().Certificate[0], first) {
-			t.Error("files are looked at for every connection")
+			t.Error("the files are checked for every connection")
 		}
 		time.Sleep(lookEvery) // This advances synctest's fake clock.
 		if !bytes.Equal(r.Get().Certificate[0], second) || len(failures) > 0 {

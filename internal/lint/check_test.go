@@ -96,10 +96,11 @@ func checkSequential(sources []source) (problems []string) {
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			switch n.(type) {
 			case *ast.GoStmt:
-				problems = append(problems, s.problem(n.Pos(), "a go statement: the host owns the goroutines, give it an effect"))
+				problems = append(problems, s.problem(n.Pos(), "a go statement: the host owns the goroutines, so return an "+
+					"effect instead"))
 			case *ast.SelectStmt:
 				problems = append(problems, s.problem(n.Pos(),
-					"a select picks at random: the host owns the channels, take an input"))
+					"a select chooses at random: the host owns the channels, so accept an input instead"))
 			}
 			return true
 		})
@@ -237,7 +238,7 @@ func checkDocument(name, text string, root fs.FS, names map[string]bool) (proble
 		for _, word := range words {
 			if !leadsSomewhere(word, root, names) || len(words) == 1 && !isDeclared(word, names) {
 				line := 1 + strings.Count(text[:at[0]], "\n")
-				problems = append(problems, fmt.Sprintf("%s:%d: %s does not exist: name what took its place", name, line, word))
+				problems = append(problems, fmt.Sprintf("%s:%d: %s does not exist: refer to its replacement", name, line, word))
 			}
 		}
 	}

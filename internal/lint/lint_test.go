@@ -27,7 +27,7 @@ func TestTheCoreIsDeterministic(t *testing.T) {
 	for _, dir := range deterministic {
 		files := production(tree(t), dir)
 		if len(files) == 0 {
-			t.Errorf("%s has no Go file, so this test checks nothing: mend the list deterministic", dir)
+			t.Errorf("%s has no Go files, so this test checks nothing: correct the list named deterministic", dir)
 			continue
 		}
 		report(t, checkSequential(files))
@@ -38,14 +38,14 @@ func TestTheCoreIsDeterministic(t *testing.T) {
 // foreign lists the names that documents may use even though nothing in the repository declares them. Each value says
 // what the name refers to.
 var foreign = map[string]string{
-	"admin.pem":            "a file that pbftd init makes",
+	"admin.pem":            "a file that pbftd init creates",
 	"alice.pem":            "a user's",
-	"cluster.crt":          "a file that pbftd init makes",
-	"replica.pem":          "a file that pbftd describe makes",
+	"cluster.crt":          "a file that pbftd init creates",
+	"replica.pem":          "a file that pbftd describe creates",
 	"run.log":              "a file that the lifecycle test writes",
 	"loader.log":           "a file that the lifecycle test writes",
-	"ACCEPTED":             "a text in JSON",
-	"misc.network_timeout": "a key of pbft.yaml in another one",
+	"ACCEPTED":             "a JSON string",
+	"misc.network_timeout": "a nested key of pbft.yaml",
 }
 
 func TestDocumentsNameWhatExists(t *testing.T) {
@@ -71,7 +71,7 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 	}
 	for name := range foreign {
 		if !strings.Contains(all, "`"+name+"`") {
-			t.Errorf("no document names %s: take it out of the list foreign", name)
+			t.Errorf("no document mentions %s: remove it from the list named foreign", name)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write the golden file again")
+var update = flag.Bool("update", false, "rewrite the golden file")
 
 const plotFile = "testdata/curve.svg"
 

@@ -50,7 +50,7 @@ func TestGrantsThatWouldMeanNothingAreRefused(t *testing.T) {
 	g := testGrant()
 	for _, op := range [][]byte{nil, {3}, append(g.AppendOp(nil), 0), g.AppendOp(nil)[:20]} {
 		if _, err := ParseGrant(op); err == nil {
-			t.Errorf("%x is a grant", op)
+			t.Errorf("%x was accepted as a grant", op)
 		}
 	}
 }

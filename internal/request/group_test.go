@@ -66,7 +66,7 @@ func TestGroupsComeBackAsAppended(t *testing.T) {
 			t.Fatalf("seed %d: count %d, cursor gave %d, want %d", seed, v.Count, len(back.Requests), len(g.Requests))
 		}
 		if !bytes.Equal(back.Append(nil), raw) || !bytes.Equal(v.Raw, raw) {
-			t.Fatalf("seed %d: another group came back", seed)
+			t.Fatalf("seed %d: the group changed in a round trip", seed)
 		}
 		if !bytes.Equal(v.Signed(), g.AppendSigned(nil)) {
 			t.Fatalf("seed %d: signed part differs", seed)
@@ -83,7 +83,7 @@ func TestEveryTruncationOfAGroupIsRefused(t *testing.T) {
 		raw := g.Append(nil)
 		for n := range raw {
 			if _, err := ParseGroup(raw[:n:n]); err == nil {
-				t.Fatalf("seed %d: the first %d of %d bytes are taken for a group", seed, n, len(raw))
+				t.Fatalf("seed %d: the first %d of %d bytes were accepted as a group", seed, n, len(raw))
 			}
 		}
 	}
@@ -158,7 +158,7 @@ func TestGroupLimits(t *testing.T) {
 		"most bytes": {func(g *Group) { g.Requests[1].Op = make([]byte, MaxGroupBytes-overhead) }, ""},
 		"too many bytes": {func(g *Group) { g.Requests[1].Op = make([]byte, MaxGroupBytes-overhead+1) },
 			`the group of client "alice" has 262145 bytes in 2 requests, which exceeds the limit of 262144 bytes`},
-		"many bytes in one": {func(g *Group) {
+		"one oversized request": {func(g *Group) {
 			g.Requests = g.Requests[:1]
 			g.Requests[0].Op = make([]byte, 2*MaxGroupBytes)
 		}, ""},
@@ -202,7 +202,7 @@ func TestOriginIsReplacedInACopy(t *testing.T) {
 			t.Fatal(err)
 		}
 		if same := v.WithOrigin(g.Origin); &same[0] != &raw[0] {
-			t.Error("copied without need")
+			t.Error("the group was copied unnecessarily")
 		}
 		g.Origin ^= 1
 		if got := v.WithOrigin(g.Origin); !bytes.Equal(got, g.Append(nil)) || !bytes.Equal(raw, before) {
@@ -225,7 +225,7 @@ func TestRebasedGroupLivesInTheCopy(t *testing.T) {
 		back := ungroup(moved)
 		if !bytes.Equal(back.Append(nil), clone) || !bytes.Equal(moved.Signed(), g.AppendSigned(nil)) ||
 			moved.Count != v.Count {
-			t.Errorf("seed %d: the view does not live in the copy", seed)
+			t.Errorf("seed %d: the view does not point into the copy", seed)
 		}
 	}
 }
@@ -257,7 +257,7 @@ func FuzzParseGroup(f *testing.F) {
 		}
 		g := ungroup(v)
 		if len(g.Requests) != v.Count || !bytes.Equal(g.Append(nil), b) {
-			t.Fatalf("another group came back: %+v", g)
+			t.Fatalf("the group changed in a round trip: %+v", g)
 		}
 		if moved := v.Rebase(bytes.Clone(b)); !bytes.Equal(moved.Signed(), g.AppendSigned(nil)) {
 			t.Fatal("rebased group differs")

@@ -44,7 +44,7 @@ func TestSignedGroupsVerifyAloneAndTogether(t *testing.T) {
 	}
 	origin, err := ParseGroup(all[3].WithOrigin(2))
 	if err != nil || VerifyGroups(testCluster, []GroupView{origin}) != nil {
-		t.Error("the replica that a group came by changes its signature")
+		t.Error("the signature depends on the replica that relayed the group")
 	}
 }
 
@@ -62,17 +62,17 @@ func TestABadSignatureIsFoundAmongGoodOnes(t *testing.T) {
 	}
 	other := signedGroup(t, 6, "op")
 	for name, bad := range map[string]GroupView{
-		"another operation":        change(func(g *Group) { g.Requests[0].Op = []byte("ox") }),
-		"another number":           change(func(g *Group) { g.Requests[0].Number++ }),
-		"another client":           change(func(g *Group) { g.Client = "c6" }),
-		"another session":          change(func(g *Group) { g.Session++ }),
-		"another reply URL":        change(func(g *Group) { g.Requests[0].ReplyURL = []byte("http://x") }),
-		"a flipped bit":            change(func(g *Group) { g.Signature[40] ^= 1 }),
-		"another's key":            change(func(g *Group) { copy(g.Signature, other.Signature[:32]) }),
-		"another's signature":      change(func(g *Group) { g.Signature = other.Signature }),
-		"a scalar above the order": change(func(g *Group) { g.Signature[95] |= 0xf0 }),
-		"no signature":             change(func(g *Group) { g.Signature = nil }),
-		"one without its key":      change(func(g *Group) { g.Signature = g.Signature[32:] }),
+		"another operation":           change(func(g *Group) { g.Requests[0].Op = []byte("ox") }),
+		"another number":              change(func(g *Group) { g.Requests[0].Number++ }),
+		"another client":              change(func(g *Group) { g.Client = "c6" }),
+		"another session":             change(func(g *Group) { g.Session++ }),
+		"another reply URL":           change(func(g *Group) { g.Requests[0].ReplyURL = []byte("http://x") }),
+		"a flipped bit":               change(func(g *Group) { g.Signature[40] ^= 1 }),
+		"another's key":               change(func(g *Group) { copy(g.Signature, other.Signature[:32]) }),
+		"another's signature":         change(func(g *Group) { g.Signature = other.Signature }),
+		"a scalar above the order":    change(func(g *Group) { g.Signature[95] |= 0xf0 }),
+		"no signature":                change(func(g *Group) { g.Signature = nil }),
+		"a signature without its key": change(func(g *Group) { g.Signature = g.Signature[32:] }),
 	} {
 		for _, groups := range [][]GroupView{{bad}, {signedGroup(t, 1, "x"), bad, signedGroup(t, 2, "y")}} {
 			if err := VerifyGroups(testCluster, groups); err == nil || !strings.Contains(err.Error(), "signature") {

@@ -44,7 +44,7 @@ func TestTheKernelGivesAReservedPortToNobodyElse(t *testing.T) {
 		_, _ = ln.Close(), conn.Close() // Closing in this order leaves no port in TIME_WAIT.
 		for _, a := range []net.Addr{ln.Addr(), conn.LocalAddr()} {
 			if reserved[a.(*net.TCPAddr).Port] {
-				t.Fatalf("%v is reserved, and was given away", a)
+				t.Fatalf("%v was handed out although it is reserved", a)
 			}
 		}
 	}

@@ -14,7 +14,7 @@ func TestOnlyItsIssuerKnowsTheKeyOfATicket(t *testing.T) {
 	i := NewIssuer()
 	ticket, key := i.Issue()
 	if i.Key(ticket) != key {
-		t.Error("the issuer derives another key")
+		t.Error("the issuer derives a different key")
 	}
 	if next, nextKey := i.Issue(); next == ticket || nextKey == key || NewIssuer().Key(ticket) == key {
 		t.Error("another client or replica has the same key")
@@ -25,7 +25,7 @@ func TestTicketsThatShareAPlaceKeepTheirKeys(t *testing.T) {
 	i := NewIssuer()
 	for _, ticket := range []Ticket{{}, {15: 1}, {15: 1}, {}, {15: 2}} {
 		if want := Key(i.secret.sum(ticket[:], nil)); i.Key(ticket) != want {
-			t.Errorf("ticket %x has the key of another one, or none", ticket)
+			t.Errorf("ticket %x has no key, or the same key as another ticket", ticket)
 		}
 	}
 }

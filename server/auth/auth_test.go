@@ -61,7 +61,7 @@ func TestALaterGrantTakesTheKeyOfANameAway(t *testing.T) {
 	}
 	a.Change(3, []request.Grant{{Name: "alice"}}, nil)
 	if _, r := a.Rights(signer(2).Public()); r != 0 {
-		t.Errorf("revoked, and has %s", r)
+		t.Errorf("the revoked client still has the rights %s", r)
 	}
 	if _, err := a.Speaks(signer(2).Public(), "alice/7"); err == nil || !strings.Contains(err.Error(), "was revoked") {
 		t.Errorf("the revoked client is told: %v", err)
@@ -123,14 +123,14 @@ func TestASignatureIsVerifiedOnce(t *testing.T) {
 	bad.Signature[50] ^= 1
 	for range 2 { // The second round checks that an invalid signature is not cached.
 		if a.Verify([]request.GroupView{first, bad}) == nil {
-			t.Error("a bad signature is taken")
+			t.Error("a bad signature was accepted")
 		}
 	}
 	if valid, known, invalid := a.Signatures(); valid != 2 || known != 3 || invalid != 2 {
 		t.Errorf("%d valid, %d known, %d invalid", valid, known, invalid)
 	}
 	if err := (*Auth)(nil).Verify([]request.GroupView{bad}); err != nil {
-		t.Errorf("where clients have no keys: %v", err)
+		t.Errorf("in a cluster without client keys: %v", err)
 	}
 }
 

@@ -133,7 +133,7 @@ func TestABackupIsReadAsItWasWritten(t *testing.T) {
 		copied = append(copied, r.Raw()...)
 	}
 	if !bytes.Equal(copied, b) {
-		t.Error("the records read one by one are not the file")
+		t.Error("the records, read one by one, do not add up to the file")
 	}
 	if got, want := r.Describe(), fmt.Sprintf("the state after batch 1, of 2023-11-14T22:13:20Z, in %d bytes; "+
 		"3 replicas signed it", len(b)); got != want {
@@ -165,9 +165,9 @@ func TestAChangedByteIsNoticed(t *testing.T) {
 	for _, i := range places(b) {
 		b[i] ^= 1 << (i % 8)
 		if _, err := read(b, c); err == nil {
-			t.Errorf("byte %d of %d was changed, and nobody noticed", i, len(b))
+			t.Errorf("a change to byte %d of %d went undetected", i, len(b))
 		} else if i >= startSize && !strings.HasPrefix(err.Error(), "at byte ") {
-			t.Errorf("byte %d was changed, and the error names no place: %v", i, err)
+			t.Errorf("byte %d was changed, but the error gives no position: %v", i, err)
 		}
 		b[i] ^= 1 << (i % 8)
 	}
@@ -187,7 +187,7 @@ func TestAShortFileIsNoticed(t *testing.T) {
 	}
 	if _, err := read(append(b, 0), c); err == nil || !strings.Contains(err.Error(), "there is data after the final "+
 		"record") {
-		t.Errorf("one byte more: %v", err)
+		t.Errorf("with a trailing byte: %v", err)
 	}
 }
 
@@ -222,7 +222,7 @@ func TestOnlyTheCertifiedStateIsAccepted(t *testing.T) {
 	b := file(t, c, keys)
 	keep := func(_ *Header, list []execution.Piece) []execution.Piece { return list }
 	if got := rewrite(t, b, c, keep); !bytes.Equal(got, b) {
-		t.Fatal("written again without a change, the file is another one")
+		t.Fatal("rewriting the file without changes gave different bytes")
 	}
 	for name, test := range map[string]struct { //maporder: each by itself
 		want string

@@ -34,8 +34,8 @@ func (c *cluster) begin(i int) {
 // fourth remembers their votes, and it might be lying, but a certificate carries their signatures. They must not
 // order different batches at numbers that clients have been answered for.
 func TestSection5_4_ACertificateProvesThatTheMemoryWasLost(t *testing.T) {
-	t.Run("the fourth goes on", func(t *testing.T) { loseThree(t, false) })
-	t.Run("the fourth starts again from its disk", func(t *testing.T) { loseThree(t, true) })
+	t.Run("the fourth replica keeps running", func(t *testing.T) { loseThree(t, false) })
+	t.Run("the fourth replica restarts from its disk", func(t *testing.T) { loseThree(t, true) })
 }
 
 func loseThree(t *testing.T, again bool) {
@@ -71,7 +71,7 @@ func loseThree(t *testing.T, again bool) {
 		}
 	}
 	if votes >= 3 {
-		t.Errorf("%d replicas vote, of which one remembers", votes)
+		t.Errorf("%d replicas vote, although only one has kept its data", votes)
 	}
 }
 
@@ -163,7 +163,7 @@ func TestSection5_7_AnOldCopyIsNoticedAfterAllStartedAgain(t *testing.T) {
 			c.settle("an end", func() bool { return c.nodes[old].status != message.Starting })
 			c.drain()
 			if got := c.nodes[old].status; got != tt.want && (got != message.Changing || tt.want != message.Normal) {
-				t.Errorf("it is %s, want %s", got, tt.want)
+				t.Errorf("the status is %s, want %s", got, tt.want)
 			}
 		})
 	}

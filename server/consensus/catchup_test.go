@@ -89,7 +89,7 @@ func TestSection9_1_AGapThatGrowsIsTransferred(t *testing.T) {
 			break
 		}
 		if n == 15 {
-			t.Fatalf("executed %d, stable is %d: still replaying", l.lastExec, l.h)
+			t.Fatalf("executed %d, stable checkpoint %d: the replica is still replaying", l.lastExec, l.h)
 		}
 	}
 	l.wantNone(l.ticks(20), "install n") // The state is requested only once.
@@ -129,7 +129,7 @@ func TestSection9_3_AfterTheTransferTheReplicaGoesOn(t *testing.T) {
 	l.want(l.ticks(int(l.Replica.c.Timeout)), "install n20")
 	l.commit(21, b)
 	if l.lastExec != 0 {
-		t.Fatal("executed before the state was there")
+		t.Fatal("a batch was executed before the state arrived")
 	}
 	l.want(l.do(Input{
 		Kind: InStateInstalled, State: &message.State{N: 20, LastTimeUS: 77},
@@ -139,7 +139,7 @@ func TestSection9_3_AfterTheTransferTheReplicaGoesOn(t *testing.T) {
 		t.Fatalf("executed %d, time %d", l.lastExec, l.lastTimeUS)
 	}
 	if l.pend.requests != 1 || l.pend.clients["b"] == nil {
-		t.Fatalf("%d requests are pending; b's alone was not executed elsewhere", l.pend.requests)
+		t.Fatalf("%d requests are pending, want only b's, which was not executed elsewhere", l.pend.requests)
 	}
 }
 
@@ -207,12 +207,12 @@ func TestSection9_1_ANewerCertificateIsAlwaysOnItsWayToTheDisk(t *testing.T) {
 		})
 		if lines := l.ticks(1); has(lines, "install n") {
 			if c := l.catchUp; c.installing > l.h || c.installing+8 < l.h {
-				t.Fatalf("the state at %d is asked for, h is %d", c.installing, l.h)
+				t.Fatalf("the state at %d was requested, although h is %d", c.installing, l.h)
 			}
 			return
 		}
 		if n > 20+8*l.Replica.c.Timeout {
-			t.Fatal("the state is not asked for")
+			t.Fatal("the state was not requested")
 		}
 	}
 }

@@ -387,7 +387,7 @@ func (c *cluster) checkAgreement() {
 		}
 		for k := range n.executed {
 			if n.executed[k].Digest != longest[k].Digest || n.executed[k].N != uint64(k+1) {
-				c.t.Fatalf("replica %d executed %s at %d, another one %s",
+				c.t.Fatalf("replica %d executed %s at %d, but another replica executed %s",
 					i, n.executed[k].Digest, n.executed[k].N, longest[k].Digest)
 			}
 		}
@@ -422,7 +422,7 @@ func runRandom(t *testing.T, seed uint64, n int) {
 				t.Logf("replica %d: %s h=%d exec=%d committed=%d pending=%d",
 					i, nd.status, nd.h, nd.lastExec, nd.lastCommitted, nd.pend.requests)
 			}
-			t.Fatalf("no end after %d steps, loss %.2f", step, loss)
+			t.Fatalf("not finished after %d steps, with loss %.2f", step, loss)
 		}
 		if sent < requests && rng.IntN(4) == 0 {
 			src := Source{Alone: rng.IntN(2) == 0, Retry: rng.IntN(8) == 0}

@@ -355,7 +355,7 @@ func TestSection7_5_NoForkAndNoBlockedView(t *testing.T) {
 			}
 		}
 		if commits < decideSets()/100 || views < decideSets()/200 {
-			t.Errorf("n %d: %d commits and %d new views: the traces test too little", n, commits, views)
+			t.Errorf("n %d: only %d commits and %d new views, so the traces cover too little", n, commits, views)
 		}
 	}
 }

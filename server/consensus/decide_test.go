@@ -167,11 +167,11 @@ func TestSection7_3_DecisionAgreesWithTheOracle(t *testing.T) {
 			rnd.Shuffle(len(set), func(i, j int) { set[i], set[j] = set[j], set[i] })
 			again, err := d.decide()
 			if err != nil || again.digest(c.Cluster) != got.digest(c.Cluster) {
-				t.Fatalf("n %d, set %d: another order decides otherwise", n, k)
+				t.Fatalf("n %d, set %d: the decision depends on the order of the view changes", n, k)
 			}
 		}
 		if decided < decideSets()/20 || undecided < decideSets()/20 || selected < decideSets()/20 {
-			t.Errorf("n %d: %d sets decided, %d not, %d numbers selected: the sets test too little",
+			t.Errorf("n %d: %d sets decided, %d undecided, %d numbers selected, so the sets cover too little",
 				n, decided, undecided, selected)
 		}
 	}

@@ -52,7 +52,7 @@ func TestSection7_2_LiveAtAnyDelayBelowTheLongestTimeout(t *testing.T) {
 				}
 				if c.ticks(1); c.tick > 300_000 {
 					c.dump()
-					t.Fatal("nothing is ordered in 3000 seconds")
+					t.Fatal("nothing was ordered in 3000 seconds")
 				}
 			}
 		})

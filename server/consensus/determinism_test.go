@@ -221,6 +221,6 @@ func TestI24_SameInputsSameEffects(t *testing.T) {
 		}
 	}
 	if views < scripts/10 {
-		t.Errorf("%d of %d scripts came to another view: they test too little", views, scripts)
+		t.Errorf("only %d of %d scripts reached another view, so they cover too little", views, scripts)
 	}
 }

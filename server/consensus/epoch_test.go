@@ -32,8 +32,8 @@ func TestSection5_6_OnlyTheDiskThatAskedVotesAsTheNextIncarnation(t *testing.T) 
 		nonce   uint64 // nonce is that of the replica's incarnation in the new epoch.
 		votes   bool
 	}{
-		"it asked for this one":                       {[]Record{{Kind: RecLost}, {Kind: RecRejoin, View: 7}}, 7, true},
-		"an earlier disk asked for this one":          {[]Record{{Kind: RecLost}, {Kind: RecRejoin, View: 7}}, 8, false},
+		"it asked for this epoch":                     {[]Record{{Kind: RecLost}, {Kind: RecRejoin, View: 7}}, 7, true},
+		"an earlier disk asked for this epoch":        {[]Record{{Kind: RecLost}, {Kind: RecRejoin, View: 7}}, 8, false},
 		"it lost votes, and another replica rejoined": {[]Record{{Kind: RecLost}}, 0, false},
 		"it has all votes, and another one rejoined":  {[]Record{{Kind: RecJoined}}, 0, true},
 		"it has all votes, and a copy of it rejoined": {[]Record{{Kind: RecJoined}}, 9, false},

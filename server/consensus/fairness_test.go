@@ -19,7 +19,7 @@ func TestSection7_2_AWindowThatIsFullNowAndThenExcusesNobody(t *testing.T) {
 		l.ticks(1)
 		l.hear(0, l.proof(n, l.ckpt.own.digest))
 		if l.ticks(99); l.tick > 5*l.Replica.c.Timeout {
-			t.Fatalf("one client waits for %d ticks, and nobody is suspected", l.tick)
+			t.Fatalf("a client waited for %d ticks, but the primary was not suspected", l.tick)
 		}
 	}
 	if l.tick < 4*l.Replica.c.Timeout {

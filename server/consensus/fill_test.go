@@ -33,7 +33,7 @@ func TestSection4_9_AnIdleClusterMakesACheckpointWhenItIsWanted(t *testing.T) {
 	c.want(0)
 	c.settle("checkpoint 4", c.stableAt(4))
 	if got := c.nodes[0].CoveringCheckpoint(); got != 4 {
-		t.Errorf("checkpoint %d covers what was executed, want the one that is stable", got)
+		t.Errorf("checkpoint %d covers the executed batches, want the stable checkpoint", got)
 	}
 	c.want(0)
 	c.drain()
@@ -55,7 +55,7 @@ func TestSection4_9_ACheckpointThatIsNamedIsMadeOnceASecond(t *testing.T) {
 	c.settle("the end of the window", c.stableAt(24))
 	c.ticks(300)
 	if n := c.nodes[0].lastProposed; n != 24 {
-		t.Errorf("empty batches go on up to %d", n)
+		t.Errorf("empty batches continued up to %d", n)
 	}
 }
 

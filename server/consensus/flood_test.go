@@ -139,11 +139,11 @@ func TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers(t *testing.T) {
 				}
 				defer func() {
 					if err := recover(); err != nil {
-						t.Errorf("a message looked at entries that it does not name: %v\n%s", err, debug.Stack())
+						t.Errorf("a message accessed entries that it does not name: %v\n%s", err, debug.Stack())
 					}
 				}()
 				r.sign = func(crypto.Tag, []byte) (signature [crypto.SignatureSize]byte) {
-					t.Fatal("the flood makes the replica sign")
+					t.Fatal("the flood made the replica create signatures")
 					return signature
 				}
 				var before, after runtime.MemStats

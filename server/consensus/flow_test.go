@@ -96,7 +96,7 @@ func TestSection8_1_RetriesCostABoundedNumberOfBytes(t *testing.T) {
 	}
 	for e := l.pend.watched.Front(); e != nil; e = e.Next() {
 		if !e.Value.(*group).forwarded {
-			t.Fatal("a group is watched that the primary was never sent")
+			t.Fatal("a group is being watched although it was never sent to the primary")
 		}
 	}
 	l.want(l.ticks(int(l.timeout())), "view-change v1")
@@ -133,7 +133,7 @@ func TestSection8_1_BodiesAreFetchedWithinAWindow(t *testing.T) {
 		l.hear(2, &message.Body{Batch: b})
 	}
 	if s := l.peek(13); s.fetch.tries != 1 || s.fetch.source != 2 {
-		t.Errorf("a body that waits behind others was asked for %d times, last of replica %d", s.fetch.tries, s.fetch.source)
+		t.Errorf("a queued body was requested %d times, most recently from replica %d", s.fetch.tries, s.fetch.source)
 	}
 	l.want(l.ticks(int(l.timeout())), "install n64")
 	l.wantNone(l.ticks(int(l.timeout())), "fetch-body")

@@ -21,7 +21,7 @@ func TestSection7_2_ANewPrimaryHearsOfAllThatIsWatched(t *testing.T) {
 		}
 		if c.ticks(1); c.tick > 20*c.nodes[1].Replica.c.Timeout {
 			c.dump()
-			t.Fatalf("%d requests still wait", c.nodes[3].pend.watched.Len())
+			t.Fatalf("%d requests are still waiting", c.nodes[3].pend.watched.Len())
 		}
 		if c.tick > at+4 && c.nodes[1].view > 0 {
 			at = c.tick
@@ -29,6 +29,6 @@ func TestSection7_2_ANewPrimaryHearsOfAllThatIsWatched(t *testing.T) {
 		}
 	}
 	if v := c.nodes[1].view; v != 1 {
-		t.Errorf("view %d: nothing was wrong with view 1", v)
+		t.Errorf("the view is %d, although nothing was wrong with view 1", v)
 	}
 }

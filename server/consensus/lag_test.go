@@ -70,7 +70,7 @@ func TestSection8_1_ACommittedBodyIsFetchedFromABackup(t *testing.T) {
 		l.ticks(1)
 	}
 	if f := l.peek(1).fetch; f.tries != 1 || f.source == l.primary() {
-		t.Errorf("the body was asked for %d times, last of replica %d", f.tries, f.source)
+		t.Errorf("the body was requested %d times, most recently from replica %d", f.tries, f.source)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestSection9_1_TheCheaperWayIsChosenEarly(t *testing.T) {
 			t.Errorf("with a state of %d bytes, fetching the state is %t, want %t", stateSize, got, wantState)
 		}
 		if asked := l.Replica.fetching.turns; wantState && asked*size > fetchWindow {
-			t.Errorf("%d bodies were asked for in vain", asked)
+			t.Errorf("%d bodies were requested unnecessarily", asked)
 		}
 	}
 }

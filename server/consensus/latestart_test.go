@@ -36,7 +36,7 @@ func (s *restartable) start() {
 		err = y.Take(&s.records[i])
 	}
 	if err != nil {
-		s.t.Fatalf("the replica does not start: %v", err)
+		s.t.Fatalf("the replica failed to start: %v", err)
 	}
 	s.Replica = y.Replica()
 	s.step(Input{Kind: InStart})
@@ -152,7 +152,7 @@ func TestSection5_6_AnInvitedReplicaBelievesOnlyPeersThatTakePart(t *testing.T) 
 	} {
 		s := startWith(t, func(c *Config) { c.Invited, c.SetAside = true, tt.setAside }, Restored{N: tt.executed})
 		if s.hear(message.Status{Status: tt.peers}, 0, 2, 3); s.status != tt.want {
-			t.Errorf("%s: it is %s, want %s", name, s.status, tt.want)
+			t.Errorf("%s: the status is %s, want %s", name, s.status, tt.want)
 		}
 	}
 }
@@ -182,7 +182,7 @@ func TestSection5_5_ACopyFromBeforeARejoinChecksItsVotes(t *testing.T) {
 	s.step(Input{Kind: InEpochStart, Epoch: signedStart(1, 7, 0, 2, 3)})
 	s.hear(message.Status{Status: message.Normal, HighestVote: message.PQ{N: 65, View: 401}}, 0, 2)
 	if s.status != message.Learner {
-		t.Errorf("f+1 peers hold a vote that it has lost, and it is %s", s.status)
+		t.Errorf("f+1 peers hold a vote that the replica has lost, but its status is %s", s.status)
 	}
 }
 
@@ -240,6 +240,6 @@ func TestPendingRequestsAreForwardedInAnEpochThatIsEnteredWithoutItsState(t *tes
 	sends := s.step(Input{Kind: InMessage, From: 2, Msg: &message.Status{Status: message.Normal}})
 	if !slices.ContainsFunc(sends,
 		func(x Send) bool { _, relay := x.Msg.(*message.Relay); return relay && x.To == s.primary() }) {
-		t.Errorf("it is %s, and has not forwarded the request to replica %d", s.status, s.primary())
+		t.Errorf("the replica has status %s and has not forwarded the request to replica %d", s.status, s.primary())
 	}
 }

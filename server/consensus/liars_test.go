@@ -56,7 +56,7 @@ func TestSection7_1_CheckpointVotesGoOnBetweenTwoViews(t *testing.T) {
 	l.hear(2, &message.Commit{N: 4, Digest: b.Digest})
 	l.want(l.hear(3, &message.Commit{N: 4, Digest: b.Digest}), "send all: checkpoint n4")
 	if l.ckpt.at(4).votes[1] == nil {
-		t.Fatal("the own vote does not count")
+		t.Fatal("the replica's own vote was not counted")
 	}
 }
 

@@ -71,6 +71,6 @@ func TestTablesOfIdleClientsAreBounded(t *testing.T) {
 		many[i].remove(1, &spare)
 	}
 	if len(spare) != maxSpareSlots {
-		t.Fatalf("%d spare tables, allowed are %d", len(spare), maxSpareSlots)
+		t.Fatalf("%d spare tables, want at most %d", len(spare), maxSpareSlots)
 	}
 }

@@ -92,11 +92,11 @@ func TestSection8_2_RoundTripsAreMeasuredWithStatus(t *testing.T) {
 	s.delay = func(envelope) uint64 { return 20 }
 	s.run(1000, false)
 	if got, _ := s.nodes[0].RoundTrip(1); got.Least != 6 || got.Mean < 35 {
-		t.Errorf("with a queue the round trip is %+v, want the old least value and a mean of 40", got)
+		t.Errorf("with a queue the round trip is %+v, want the old minimum and a mean of 40", got)
 	}
 	s.run(2*leastSpan*100, false)
 	if got, _ := s.nodes[0].RoundTrip(1); got.Least != 40 {
-		t.Errorf("a minute later the round trip is %+v, want a least value of 40", got)
+		t.Errorf("a minute later the round trip is %+v, want a minimum of 40", got)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestSection8_2_ASingleAccuserGoesOnVoting(t *testing.T) {
 	s.wantView(0)
 	s.slowFrom(func(envelope) bool { return false })
 	if s.run(1500, true); s.nodes[2].Pace().Accused {
-		t.Error("it still accuses a primary that has become punctual")
+		t.Error("the backup still accuses a primary that has become punctual")
 	}
 }
 

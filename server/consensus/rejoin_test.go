@@ -53,7 +53,7 @@ func TestSection5_6_OnlyTheNonceMustBeDurable(t *testing.T) {
 				}
 			}
 			if !asked {
-				t.Error("it does not ask")
+				t.Error("the replica did not ask to rejoin")
 			}
 		})
 	}

@@ -66,7 +66,7 @@ func TestSection5_5_AMissingBodyIsAskedFor(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("nobody is asked for the body: %v", out.Sends)
+	t.Errorf("the body was not requested from any peer: %v", out.Sends)
 }
 
 // Either all replicas were killed and the others are slower to start, or this replica kept running while the others
@@ -97,16 +97,16 @@ func TestSection9_1_NobodyIsLateWhoIsNotThere(t *testing.T) {
 			return false
 		}
 		if installs() {
-			t.Errorf("%s: fetches a state, and nobody is there", own)
+			t.Errorf("%s: the replica fetches a state although no peer is reachable", own)
 		}
 		if installs(message.Starting, 0, message.Starting, message.Learner) {
-			t.Errorf("%s: fetches a state, and the others are starting", own)
+			t.Errorf("%s: the replica fetches a state although its peers are still starting", own)
 		}
 		if installs(message.Normal) {
-			t.Errorf("%s: fetches a state because of one that may lie", own)
+			t.Errorf("%s: the replica fetches a state on the word of one peer, which may be lying", own)
 		}
 		if !installs(message.Normal, 0, message.Changing) {
-			t.Errorf("%s: never fetches the state that nobody gives the way to", own)
+			t.Errorf("%s: the replica never fetches the state, although no peer can supply the batches that lead to it", own)
 		}
 	}
 }
@@ -139,7 +139,7 @@ func TestSection6_1_TheLogAloneGivesAStateBack(t *testing.T) {
 		n := uint64(3 + i)
 		if x.N != n || x.Answer || (x.Batch == nil) != (n == 7) || n != 7 && x.TimeUS != int64(n) ||
 			x.Checkpoint != (n%cfg.Interval == 0) {
-			t.Errorf("execution %d is of %d: %+v", i, x.N, x)
+			t.Errorf("execution %d is for batch %d: %+v", i, x.N, x)
 		}
 	}
 	if got, want := uint64(len(out.Execs)), last-2; got != want {

@@ -96,7 +96,7 @@ func runRestarts(t *testing.T, seed uint64, n int) {
 				t.Logf("replica %d: %s v%d h=%d exec=%d committed=%d pending=%d",
 					i, nd.status, nd.view, nd.h, nd.lastExec, nd.lastCommitted, nd.pend.requests)
 			}
-			t.Fatalf("no end after %d steps, loss %.2f", step, loss)
+			t.Fatalf("not finished after %d steps, with loss %.2f", step, loss)
 		}
 		if rng.IntN(4) == 0 && (sent < requests || rng.IntN(200) == 0) { // Retry requests, since a crash may have lost them.
 			x := sent % requests
@@ -188,7 +188,8 @@ func TestSection5_5_TheOwnLogComesBeforeOthersStates(t *testing.T) {
 	c.restart(1, 4, nil)
 	nd := c.nodes[1]
 	if nd.h < 20 || nd.lastExec != 30 || nd.fetching != nil {
-		t.Errorf("h=%d, executed %d, fetching %v; want all 30 from the own log", nd.h, nd.lastExec, nd.fetching)
+		t.Errorf("h=%d, executed %d, fetching %v; want all 30 batches from the replica's own log",
+			nd.h, nd.lastExec, nd.fetching)
 	}
 }
 
@@ -240,7 +241,7 @@ func TestSection5_7_VoteEcho(t *testing.T) {
 	}
 	c.restart(2, 0, nil) // The loss was recorded, so the peers need not report it again.
 	if got := c.nodes[2].status; got != message.Learner {
-		t.Errorf("started again it is %s, want learner", got)
+		t.Errorf("after another restart the status is %s, want learner", got)
 	}
 
 	c.restart(3, 0, nil)

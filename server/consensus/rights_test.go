@@ -35,12 +35,12 @@ func TestSection3_2_AnImpostorTakesNoRequestAway(t *testing.T) {
 		[]request.GroupView{signedBy(2, "alice", 7, "steal")})
 	l.removeExecuted(batch, []int{0})
 	if l.pend.requests != 1 || l.pend.watched.Len() != 1 {
-		t.Errorf("%d requests wait, %d are watched, want alice's", l.pend.requests, l.pend.watched.Len())
+		t.Errorf("%d requests are waiting and %d are watched, want only alice's", l.pend.requests, l.pend.watched.Len())
 	}
 	own := message.NewBatch(l.Replica.c.Cluster, message.Header{N: 2}, []request.GroupView{signedBy(1, "alice", 7, "pay")})
 	l.removeExecuted(own, []int{0}) // This is skipped too, as if alice had since lost the right.
 	if l.pend.requests != 0 || l.pend.watched.Len() != 0 || len(l.pend.clients) != 0 || len(l.pend.owners) != 0 {
-		t.Errorf("%d requests of %d clients still wait", l.pend.requests, len(l.pend.clients))
+		t.Errorf("%d requests from %d clients are still waiting", l.pend.requests, len(l.pend.clients))
 	}
 }
 
@@ -52,7 +52,7 @@ func TestSection3_2_NobodyAwaitsWhatARevokedClientSent(t *testing.T) {
 	}
 	l.dropRevoked(5, []string{"alice"})
 	if l.pend.requests != 1 || l.pend.clients["bob"] == nil || l.pend.watched.Len() != 1 {
-		t.Errorf("%d requests wait, want bob's", l.pend.requests)
+		t.Errorf("%d requests are waiting, want only bob's", l.pend.requests)
 	}
 	for _, known := range []uint64{4, 5} { // The rights were checked before and after the revocation, respectively.
 		l.do(Input{Kind: InRequest, Group: signedBy(1, "alice", 9+known, "late"), Source: Source{Known: known}})
@@ -61,7 +61,7 @@ func TestSection3_2_NobodyAwaitsWhatARevokedClientSent(t *testing.T) {
 		})
 	}
 	if c := l.pend.clients["alice"]; c == nil || c.pending.count != 2 {
-		t.Errorf("alice has %+v waiting, want what was judged after the revocation", c)
+		t.Errorf("alice has %+v waiting, want only what was admitted after the revocation", c)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestARevocationTurnsNoOtherNameAway(t *testing.T) {
 	l.do(Input{Kind: InRequest, Group: signedBy(1, "bob", 1, "x"), Source: Source{Known: 4}})
 	l.do(Input{Kind: InMessage, From: 2, Msg: &message.Relay{Group: signedBy(1, "bob", 2, "x"), Known: 4}})
 	if l.pend.requests != 2 {
-		t.Errorf("%d of bob's 2 requests wait", l.pend.requests)
+		t.Errorf("%d of bob's 2 requests are waiting", l.pend.requests)
 	}
 }
 

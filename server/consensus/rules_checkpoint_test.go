@@ -15,7 +15,7 @@ func TestSection6_1_CheckpointVoteAtEachInterval(t *testing.T) {
 	l.commit(4, l.batch(4, "a", 4))
 	v := l.ckpt.at(4)
 	if v.own == nil || v.votes[1] != v.own {
-		t.Fatalf("no own vote at 4: %v", lines)
+		t.Fatalf("the replica did not vote for checkpoint 4: %v", lines)
 	}
 }
 
@@ -27,7 +27,7 @@ func TestSection6_2_StableAtAQuorumOfEqualVotes(t *testing.T) {
 	l.hear(2, l.vote(2, 4, d))
 	l.hear(0, l.vote(0, 4, crypto.Digest{8}))
 	if l.h != 0 {
-		t.Fatal("stable without a quorum of equal votes")
+		t.Fatal("the checkpoint became stable without a quorum of matching votes")
 	}
 	l.want(l.hear(3, l.vote(3, 4, d)), "persist", "stable n4")
 	if l.h != 4 || l.peek(4) != nil || l.peek(5) == nil {
@@ -52,7 +52,7 @@ func TestSection6_3_OwnStateThatDiffersStopsAnswersAndVotes(t *testing.T) {
 	l.want(l.hear(3, l.vote(3, 4, crypto.Digest{7})), "diverged")
 	l.commit(5, l.batch(5, "a", 5))
 	if len(l.executed) > 4 {
-		t.Fatal("a diverged replica goes on executing")
+		t.Fatal("a diverged replica kept executing")
 	}
 	if s := l.slot(5); !s.committed {
 		t.Fatal("a diverged replica stopped learning")
@@ -97,7 +97,7 @@ func TestSection5_6_ReplicaThatWasSeenVotingStaysSilent(t *testing.T) {
 	l.wantNone(l.hear(0, &message.PrePrepare{Batch: b}), "send", "persist")
 	l.commit(1, b)
 	if len(l.executed) != 1 || l.executed[0].Answer {
-		t.Fatal("a learner follows, and answers nobody")
+		t.Fatal("a learner must follow the others without answering them")
 	}
 }
 

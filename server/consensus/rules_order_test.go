@@ -42,7 +42,7 @@ func TestSection4_2_AWrongReadingOfTheClockPasses(t *testing.T) {
 		l.do(Input{Kind: InRequest, Group: makeGroup("a", uint64(x))})
 		n := uint64(x + 1)
 		if b := l.slot(n).body(l.slot(n).digest); b.Header.WallUS != wall {
-			t.Errorf("batch %d is of %d, the clock says %d", n, b.Header.WallUS, wall)
+			t.Errorf("batch %d has time %d, but the clock reads %d", n, b.Header.WallUS, wall)
 		}
 	}
 }
@@ -57,12 +57,12 @@ func TestSection4_2_PrimaryVotesExplicitlyOnceDurable(t *testing.T) {
 	l.want(lines, "send all: pre-prepare v0 n1", "send all: prepare v0 n1")
 	for _, s := range out.Sends {
 		if _, vote := s.Msg.(*message.Prepare); vote && (s.After != out.K || s.Gen == 0) {
-			t.Fatalf("prepare leaves after k%d, the record is k%d", s.After, out.K)
+			t.Fatalf("the prepare is sent after k%d, but its record is k%d", s.After, out.K)
 		}
 	}
 	l.slot(1).prepares[1], l.slot(1).prepares[2] = vote{1, l.slot(1).digest}, vote{1, l.slot(1).digest}
 	if l.isPrepared(l.slot(1)) {
-		t.Fatal("own prepare counts before its record is durable")
+		t.Fatal("the replica's own prepare was counted before its record was durable")
 	}
 }
 
@@ -119,7 +119,7 @@ func TestSection4_2_AFloodingClientDelaysNobodyElse(t *testing.T) {
 		t.Fatalf("the next batch holds %d of the flood and %d clients, want all 21", batches[0]["flood"], len(batches[0]))
 	}
 	if batches[1]["flood"] != 300 {
-		t.Fatalf("then %v, want what is left of the flood", batches[1])
+		t.Fatalf("then got %v, want the rest of the flood", batches[1])
 	}
 }
 
@@ -158,7 +158,7 @@ func TestSection4_4_OwnCommitCountsOnceDurable(t *testing.T) {
 	l.step(Input{Kind: InMessage, From: 0, Msg: &message.Commit{N: 1, Digest: b.Digest}})
 	l.step(Input{Kind: InMessage, From: 2, Msg: &message.Commit{N: 1, Digest: b.Digest}})
 	if l.slot(1).committed {
-		t.Fatal("committed with an own commit that a crash could undo")
+		t.Fatal("the batch was committed using the replica's own commit, which a crash could still undo")
 	}
 	l.step(Input{Kind: InDurable, K: l.out.K})
 	if !l.slot(1).committed {
@@ -213,7 +213,7 @@ func TestSection4_4_CommittedB_NeedsFPlus1DistinctReplicas(t *testing.T) {
 	}
 	l.hear(2, claim)
 	if !l.slot(1).committed {
-		t.Fatal("not committed on f+1 statements")
+		t.Fatal("the batch was not committed despite f+1 statements")
 	}
 }
 
@@ -221,7 +221,7 @@ func TestSection4_5_StrictlyInOrder(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.commit(2, l.batch(2, "a", 2))
 	if len(l.executed) != 0 {
-		t.Fatal("executed over a gap")
+		t.Fatal("execution skipped a gap")
 	}
 	l.commit(1, l.batch(1, "a", 1))
 	if len(l.executed) != 2 || l.executed[0].N != 1 || l.executed[1].N != 2 {

@@ -98,7 +98,7 @@ func TestSection0_Quorums(t *testing.T) {
 		}
 		f, q := protocol.MaxFaulty(n), protocol.Quorum(n)
 		if n < 3*f+1 || 2*q-n < f+1 || q > n-f || q-f < f+1 || 2*(q-f) <= n-f {
-			t.Errorf("n=%d: f=%d q=%d break Q1 to Q4", n, f, q)
+			t.Errorf("n=%d: f=%d and q=%d violate Q1 to Q4", n, f, q)
 		}
 		if protocol.WeakQuorum(n) != f+1 {
 			t.Errorf("n=%d: weak quorum %d", n, protocol.WeakQuorum(n))
@@ -203,7 +203,7 @@ func TestSection3_3_Rule8_WhatFPlus1PreparedHasRoom(t *testing.T) {
 	l.ticks(11)
 	l.want(l.hear(3, &message.Body{Batch: b}), "prepare v0 n1")
 	if k := l.slot(1).countFresh(); k != protocol.M {
-		t.Fatalf("%d fresh digests: what others vouch for counts at them", k)
+		t.Fatalf("%d fresh digests, so digests that other replicas vouch for were counted as fresh", k)
 	}
 }
 
@@ -327,7 +327,7 @@ func TestSection4_1_4_GroupThatFitsNoBatchIsRefused(t *testing.T) {
 	l.want(l.hear(2, &message.Relay{Group: large}), "bad_request")
 	l.want(l.do(Input{Kind: InRequest, Group: large, Ticket: 1}), "admitted ticket=1 bad_request")
 	if l.lastProposed != 0 {
-		t.Fatal("proposed what every backup must refuse")
+		t.Fatal("the primary proposed a request that every backup must refuse")
 	}
 	l.want(l.hear(2, &message.Relay{Group: makeGroup("a", 1)}), "pre-prepare v0 n1")
 }

@@ -260,7 +260,7 @@ func (c *cluster) starved(t *testing.T) {
 	for at := uint64(0); c.nodes[1].done["v#1"] == 0; {
 		if c.tick > 50_000 {
 			c.dump()
-			t.Fatalf("not executed in 500 seconds, beside %d others", c.nodes[1].lastExec)
+			t.Fatalf("not executed within 500 seconds, while %d other requests were", c.nodes[1].lastExec)
 		}
 		if c.tick > at && c.tick%100 == 0 {
 			at = c.tick
@@ -307,7 +307,7 @@ func TestSection7_6_ANewViewThatCannotBeCompletedKeepsNobodyOutForLong(t *testin
 				c.deliver(0)
 			} else if c.ticks(1); c.tick > begin+10_000 {
 				c.dump()
-				t.Fatal("nothing is ordered beside the replica that is kept out")
+				t.Fatal("nothing is ordered while the replica is excluded")
 			}
 		}
 	}
@@ -343,7 +343,7 @@ func TestSection4_1_5_ALostRelayCostsNoView(t *testing.T) {
 		}
 	}
 	if nd := c.nodes[1]; nd.view != 0 || nd.views.asked != 0 {
-		t.Errorf("view %d, asked for %d, after %d ticks: the primary had no fault", nd.view, nd.views.asked, c.tick)
+		t.Errorf("view %d, asked for %d, after %d ticks, although the primary was correct", nd.view, nd.views.asked, c.tick)
 	}
 }
 
@@ -364,6 +364,6 @@ func TestSection4_1_4_WhatABackupWatchesFindsRoomAtThePrimary(t *testing.T) {
 		}
 	}
 	if held, watched := primary.peers[1].requests, b.pend.watched.Len(); held != watched || held < 100 {
-		t.Errorf("the backup watches %d requests, the primary took %d of them", watched, held)
+		t.Errorf("the backup watches %d requests, but the primary accepted %d of them", watched, held)
 	}
 }

@@ -101,7 +101,7 @@ func TestSection7_2_TheNewViewTimerWaitsForAQuorum(t *testing.T) {
 	l.hear(0, l.viewChange(0, 1, nil)) // Now three of the four have asked.
 	timeout := l.timeout()
 	if timeout != 400 {
-		t.Fatalf("timeout %d ticks, want twice 200: the first view brought nothing", timeout)
+		t.Fatalf("the timeout is %d ticks, want twice 200, because the first view made no progress", timeout)
 	}
 	l.wantNone(l.ticks(int(timeout)-1), "new_view_late")
 	l.want(l.ticks(1), "send all: view-change v2 by=2", "new_view_late")
@@ -114,7 +114,7 @@ func TestSection7_2_TheTimeoutFallsAgainAndIsBounded(t *testing.T) {
 	l := newLab(t, 4, 2, func(c *Config) { c.MaxTimeout = 1000 })
 	l.views.backoff = maxBackoff
 	if got := l.timeout(); got != 1000 {
-		t.Fatalf("timeout %d, want the most, 1000", got)
+		t.Fatalf("the timeout is %d, want the maximum of 1000", got)
 	}
 	l.views.backoff = 2
 	for _, want := range []uint64{800, 400, 200, 200} {
@@ -143,7 +143,7 @@ func TestSection7_1_NoVoteInAViewThatWasGivenUp(t *testing.T) {
 		l.hear(from, &message.Commit{N: 1, Digest: b.Digest})
 	}
 	if l.lastExec != 1 {
-		t.Fatal("what a quorum committed is not executed")
+		t.Fatal("a batch that a quorum committed was not executed")
 	}
 }
 

@@ -59,7 +59,8 @@ func (w *watcher) sent(from int, m message.Message) {
 
 func (w *watcher) once(rule string, said map[voteKey]crypto.Digest, v voteKey, d crypto.Digest) {
 	if v.view < w.asked[v.from] {
-		w.t.Fatalf("I6: replica %d speaks in view %d at %d, it asked for view %d", v.from, v.view, v.n, w.asked[v.from])
+		w.t.Fatalf("I6: replica %d voted in view %d for batch %d after asking for view %d",
+			v.from, v.view, v.n, w.asked[v.from])
 	}
 	if old, ok := said[v]; ok && old != d {
 		w.t.Fatalf("%s: replica %d said %s and %s at %d in view %d", rule, v.from, old, d, v.n, v.view)
@@ -191,7 +192,7 @@ func runViewChanges(t *testing.T, seed uint64, n int) {
 	for step := 0; ; step++ {
 		if step > 400_000 {
 			c.dump()
-			t.Fatalf("no end after %d steps, loss %.2f", step, loss)
+			t.Fatalf("not finished after %d steps, with loss %.2f", step, loss)
 		}
 		if step >= until {
 			clear(cut)

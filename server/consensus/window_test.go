@@ -45,7 +45,7 @@ func TestSection6_6_AFullWindowOpensSoon(t *testing.T) {
 			c.nodes[0].flush()
 		}
 		if c.tick > 3000 {
-			t.Fatal("the window does not fill")
+			t.Fatal("the window did not fill up")
 		}
 	}
 	begin := c.tick
@@ -55,7 +55,7 @@ func TestSection6_6_AFullWindowOpensSoon(t *testing.T) {
 	for c.nodes[1].done["a#1"] == 0 {
 		if next(); c.tick > begin+30_000 {
 			c.dump()
-			t.Fatal("nothing is ordered any more")
+			t.Fatal("ordering has stopped")
 		}
 	}
 	if took := c.tick - begin; took > 2*c.nodes[1].Replica.c.Timeout {

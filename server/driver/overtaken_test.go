@@ -55,7 +55,7 @@ func TestAnOvertakenTransferNamesNoStateToTheCore(t *testing.T) {
 		source.Serve(3, q.Msg, func(_ message.ReplicaID, m message.Message) { x.ReceiveState(message.ReplicaID(q.To), m) })
 	}
 	if out.installed == nil || !out.installed.Overtaken {
-		t.Fatalf("the transfer ended with %+v, want it overtaken", out.installed)
+		t.Fatalf("the transfer ended with %+v, want it to be overtaken", out.installed)
 	}
 	if in := out.input; in.Kind != consensus.InStateInstalled || in.State.N != 0 {
 		t.Errorf("the core got %+v with the state %+v, want the end of the transfer and no state", in, in.State)

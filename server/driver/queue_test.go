@@ -20,11 +20,11 @@ func TestAPeerThatFloodsQueriesFillsOnlyItsOwnQueue(t *testing.T) {
 				all++
 			}
 			if all-before < maxQueries/2/replicas {
-				t.Errorf("%d replicas: only %d queries of replica %d find room", replicas, all-before, from)
+				t.Errorf("%d replicas: there was room for only %d queries from replica %d", replicas, all-before, from)
 			}
 		}
 		if all > maxQueries {
-			t.Errorf("%d replicas: %d queries wait, the bound is %d", replicas, all, maxQueries)
+			t.Errorf("%d replicas: %d queries are waiting, want at most %d", replicas, all, maxQueries)
 		}
 	}
 }
@@ -37,7 +37,7 @@ func TestQueriesHoldABoundedNumberOfRequestBytes(t *testing.T) {
 		held += size
 	}
 	if held > queryBytes/6 {
-		t.Errorf("one of three peers makes %d bytes wait, of %d in all", held, queryBytes)
+		t.Errorf("one of three peers has %d bytes queued, out of a total of %d", held, queryBytes)
 	}
 	if !q.Ask(3, queryBytes, func() {}) {
 		t.Error("another peer's first query is refused")
@@ -109,14 +109,14 @@ func TestTheQueueReusesItsMemory(t *testing.T) {
 	for i := range 1000 {
 		q.Put(Task{Do: func() {
 			if done++; done != i+2 {
-				t.Errorf("task %d is done as number %d", i+2, done)
+				t.Errorf("task %d finished in position %d", i+2, done)
 			}
 		}})
 		x, _ := q.Next()
 		x.Do()
 	}
 	if cap(q.tasks) > 16 {
-		t.Errorf("there is room for %d tasks, and two waited", cap(q.tasks))
+		t.Errorf("there is room for %d tasks, but two had to wait", cap(q.tasks))
 	}
 }
 
@@ -131,7 +131,7 @@ func TestQueriesAreAnsweredRoundRobin(t *testing.T) {
 	q.Ask(0, 0, func() { own = answered })
 	work(q)
 	if own > 2 {
-		t.Errorf("the own caller waited for %d queries of two peers", own)
+		t.Errorf("the local caller waited behind %d queries from two peers", own)
 	}
 }
 
@@ -148,6 +148,6 @@ func TestAQuerySeesTheBatchesBeforeIt(t *testing.T) {
 	q.allowed = 1 << 40 // Queries have time to spare, even though a batch is waiting.
 	work(q)
 	if executed != 1 || q.waiting != 0 {
-		t.Errorf("%d batches were executed, %d queries wait", executed, q.waiting)
+		t.Errorf("%d batches were executed, and %d queries are waiting", executed, q.waiting)
 	}
 }

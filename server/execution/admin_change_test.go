@@ -107,11 +107,11 @@ func TestSection12_AnEpochBeginsWithACheckpointOfItsInterval(t *testing.T) {
 	}
 	if got, again := a.change(a.SettingsDigest(), "1234 59"); !strings.Contains(got, "ask again when it has begun") ||
 		again.Boundary != next.Boundary {
-		t.Errorf("another interval meanwhile: %s", got)
+		t.Errorf("changing the interval in the meantime: %s", got)
 	}
 	if got, again := a.change(a.SettingsDigest(), "1234 78"); again == nil || again.Number != 1 ||
 		string(again.Settings) != "1234 78" {
-		t.Errorf("another limit meanwhile: %s: %+v", got, again)
+		t.Errorf("changing a limit in the meantime: %s: %+v", got, again)
 	}
 }
 

@@ -57,14 +57,14 @@ func TestSection12_AReplicaRejoinsBehindTheNextCheckpointAndAWindow(t *testing.T
 		t.Fatalf("%+v", next)
 	}
 	if len(out.Executed.Skipped) != 1 || len(out.Blocks) != 1 || l.Clients() != 1 {
-		t.Errorf("the request is one of a client: %+v", out)
+		t.Errorf("the request was treated as a client's: %+v", out)
 	}
 	if out = l.runTo(12); out.State.Epoch != 0 ||
 		out.State.NextConfigDigest != next.ConfigDigest(l.cfg.Cluster, l.cfg.ConfigDigest) {
 		t.Errorf("the checkpoint does not name the next epoch: %+v", out.State)
 	}
 	if out = l.runTo(16); out.State.Epoch != 0 || out.State.NextConfigDigest.IsZero() {
-		t.Errorf("the boundary belongs to the epoch before: %+v", out.State)
+		t.Errorf("the boundary belongs to the previous epoch: %+v", out.State)
 	}
 	out = l.runTo(20)
 	if out.State.Epoch != 1 || out.State.ConfigDigest != next.ConfigDigest(l.cfg.Cluster, l.cfg.ConfigDigest) ||
@@ -76,13 +76,13 @@ func TestSection12_AReplicaRejoinsBehindTheNextCheckpointAndAWindow(t *testing.T
 func TestSection12_OtherRequestsToRejoinChangeNothing(t *testing.T) {
 	l := newLab(t, &echo{}, epochConfig)
 	for name, g := range map[string]request.GroupView{
-		"signed by another replica":    rejoinOf(t, 2, 1, 2, 77),
-		"for an incarnation too early": rejoinOf(t, 2, 2, 3, 77),
-		"without a nonce":              rejoinOf(t, 2, 2, 2, 0),
-		"of a replica that is not one": rejoinOf(t, 4, 4, 2, 77),
+		"signed by another replica":          rejoinOf(t, 2, 1, 2, 77),
+		"for an incarnation too early":       rejoinOf(t, 2, 2, 3, 77),
+		"without a nonce":                    rejoinOf(t, 2, 2, 2, 0),
+		"from a replica that does not exist": rejoinOf(t, 4, 4, 2, 77),
 	} {
 		if out := l.runTo(l.lastN+1, g); out.Executed.Next != nil {
-			t.Errorf("a request %s is granted", name)
+			t.Errorf("a request %s was granted", name)
 		}
 	}
 	first := rejoinOf(t, 2, 2, 2, 77)

@@ -245,7 +245,7 @@ func TestClientsOfBeforeTheKeysMakeRoom(t *testing.T) {
 	}
 	if result := resultOf(x.changeGrant(grantFor("more", 9, request.RightSubmit, 1), "", 5000,
 		idLimit{x.cfg.MaxClients, AdminIDs}, &Output{})); !strings.Contains(result, "max_clients") {
-		t.Errorf("a name too many: %s", result)
+		t.Errorf("one name too many: %s", result)
 	}
 	for i := range AdminIDs {
 		x.open(fmt.Appendf(nil, "admin/%d", i), nil, 6000)

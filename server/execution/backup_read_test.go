@@ -36,7 +36,7 @@ func TestACheckpointIsReadAsItWasWhileBatchesGoOn(t *testing.T) {
 	before := l.store.Held()
 	r := l.OpenSnapshot(n)
 	if l.OpenSnapshot(n+1) != nil {
-		t.Error("a checkpoint that is not there can be read")
+		t.Error("a missing checkpoint could be read")
 	}
 	check, err := NewPieceChecker(testCluster, 128, r.State())
 	if err != nil {
@@ -69,7 +69,7 @@ func TestACheckpointIsReadAsItWasWhileBatchesGoOn(t *testing.T) {
 	}
 	l.exec()
 	if held := l.store.Held(); held.Versions > before.Versions {
-		t.Errorf("after the reading %d versions are held, there were %d", held.Versions, before.Versions)
+		t.Errorf("%d versions are held after the read, but %d were held before", held.Versions, before.Versions)
 	}
 }
 
@@ -125,11 +125,11 @@ func TestAStateNeedsRoomInTheNewCluster(t *testing.T) {
 			return nil
 		})
 		if failed == nil {
-			t.Errorf("with a small %s, all of the state is taken", name)
+			t.Errorf("with a small %s, the whole state was still accepted", name)
 		}
 		r.Release()
 	}
 	if _, err := NewPieceChecker(testCluster, 0, &message.State{}); err == nil {
-		t.Error("a client window of 0 is taken")
+		t.Error("a client window of 0 was accepted")
 	}
 }

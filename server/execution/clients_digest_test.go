@@ -61,7 +61,7 @@ func TestTheClientsRootIsThatOfTheirLeaves(t *testing.T) {
 		for i, want := range pieces {
 			m := l.clients.clientAt(before, before.clients[i])
 			if got := clientPiece(m); string(got) != string(want) {
-				t.Fatalf("round %d: client %q was another one at the checkpoint", round, m.name)
+				t.Fatalf("round %d: client %q differs from what it was at the checkpoint", round, m.name)
 			}
 		}
 		if !x.Checkpoint {
@@ -78,7 +78,7 @@ func TestTheClientsRootIsThatOfTheirLeaves(t *testing.T) {
 			pieces = append(pieces, clientPiece(&c.clientState))
 		}
 		if got := l.clients.leavesOf(before, 0, len(leaves)); !slices.Equal(got, leaves) {
-			t.Fatalf("round %d: peers would get other leaves", round)
+			t.Fatalf("round %d: peers would receive different leaves", round)
 		}
 		if want := l.cfg.Cluster.MerkleRoot(leaves); out.State.ClientsRoot != want {
 			t.Fatalf("round %d, %d clients: root %s, want %s", round, len(pieces), out.State.ClientsRoot, want)

@@ -101,7 +101,7 @@ func TestARestartChangesNothingAfterAnEviction(t *testing.T) {
 			}
 			maps.DeleteFunc(counted, func(_ string, n int) bool { return n == 0 })
 			if reload(restarting); !maps.Equal(counted, restarting.IDs()) {
-				t.Errorf("eviction %s, step %d: admission counts other ids than a restarted replica", name, i)
+				t.Errorf("eviction %s, step %d: admission counts different ids than a restarted replica does", name, i)
 			}
 		}
 	}

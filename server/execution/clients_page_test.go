@@ -21,7 +21,7 @@ func TestPagesGiveTheRoomOfClosedAndBuriedResultsBack(t *testing.T) {
 			}
 		}
 		if size > 2*limit || live > l.cfg.ReplyBytes+l.cfg.ClientWindow*tombstoneSize || c.bytes > l.cfg.ReplyBytes {
-			t.Fatalf("after %d: %d bytes of buffers, %d in use, %d of results; allowed are %d in use",
+			t.Fatalf("after %d: %d bytes of buffers, %d in use, %d of results; want at most %d in use",
 				x, size, live, c.bytes, limit)
 		}
 	}

@@ -37,7 +37,7 @@ func TestARetiredIDIsFreedAndNeverExecutesAgain(t *testing.T) {
 	out := a.exec(retirement(t, 1, "alice/old"))
 	wantOutcome(t, out.Blocks[0].Results[0], request.StatusOK, a.lastN, "retired")
 	if !slices.Equal(out.GoneIDs, []string{"alice"}) || len(app.batches) != 1 || a.StateBytes() != 0 {
-		t.Errorf("gone are %q, after %d calls of the application and with %d bytes of its state",
+		t.Errorf("the removed ids are %q, after %d calls to the application, whose state has %d bytes",
 			out.GoneIDs, len(app.batches), a.StateBytes())
 	}
 	if !a.order(1, "alice/new") {

@@ -18,6 +18,6 @@ func TestANumberUsedUpByAnotherKindEntersTheRoot(t *testing.T) {
 		b = once.Execute(x)
 	}
 	if *a.State != *b.State {
-		t.Errorf("state %+v, digested at once %+v", a.State, b.State)
+		t.Errorf("the state is %+v, but digesting it in one step gives %+v", a.State, b.State)
 	}
 }

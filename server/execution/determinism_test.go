@@ -94,7 +94,7 @@ func TestCheckpointsOfAnyIntervalAgree(t *testing.T) {
 	}
 	for _, c := range seldom.checkpoints {
 		if got := snapshotRoot(seldom.Engine, c.state.N); got != c.state.AppRoot {
-			t.Fatalf("snapshot at %d has root %s, its state says %s", c.state.N, got, c.state.AppRoot)
+			t.Fatalf("the snapshot at %d has root %s, but its state says %s", c.state.N, got, c.state.AppRoot)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func TestACheckpointIsOfTheStateWhenItBegan(t *testing.T) {
 		note(slow.finishCheckpoint())
 		for n, s := range want {
 			if got[n] == nil || *got[n] != *s {
-				t.Fatalf("seed %d: checkpoint %d is %+v, digested at once %+v", seed, n, got[n], s)
+				t.Fatalf("seed %d: checkpoint %d is %+v, but digesting it in one step gives %+v", seed, n, got[n], s)
 			}
 		}
 	}

@@ -35,7 +35,7 @@ func (l *bodyLog) Find(d crypto.Digest) (segment uint64, offset int64, ok bool) 
 
 func (l *bodyLog) Read(segment uint64, offset int64, body []byte) error {
 	if l.gone == nil && !slices.Contains(l.kept, segment) {
-		return errors.New("the log was not asked to keep it")
+		return errors.New("the log was not asked to keep the segment")
 	}
 	if slices.Contains(l.lost, segment) {
 		return fs.ErrNotExist
@@ -79,7 +79,7 @@ func TestBodiesThatTheLogHasAreWrittenOnce(t *testing.T) {
 	}
 	whole()
 	if !slices.Equal(log.kept, []uint64{1, 2, 3}) || log.saved != 40 {
-		t.Errorf("segments %v are kept, saved is %d", log.kept, log.saved)
+		t.Errorf("segments %v are kept, although the state at %d is saved", log.kept, log.saved)
 	}
 	run(40, 100)
 	whole()
@@ -92,7 +92,7 @@ func TestBodiesThatTheLogHasAreWrittenOnce(t *testing.T) {
 	log.gone = errors.New("the log is gone")
 	whole()
 	if len(log.kept) != 0 {
-		t.Errorf("segments %v are kept for nothing", log.kept)
+		t.Errorf("segments %v are kept unnecessarily", log.kept)
 	}
 }
 

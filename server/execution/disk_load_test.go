@@ -67,7 +67,7 @@ func TestSection5_2_NoVoteRestsOnAStateThatThisDiskCannotGiveBack(t *testing.T) 
 	}
 	h.advance()
 	if len(h.reported) > 0 || h.HasWork() {
-		t.Fatalf("reported before the state is durable: %v, and more is to do: %v", h.reported, h.HasWork())
+		t.Fatalf("reported %v before the state was durable; more work is pending: %v", h.reported, h.HasWork())
 	}
 	p := h.TakeSave()
 	if p == nil || p.N() != 20 {
@@ -77,7 +77,7 @@ func TestSection5_2_NoVoteRestsOnAStateThatThisDiskCannotGiveBack(t *testing.T) 
 		t.Fatal(err)
 	}
 	if s := h.Advance(); s != nil {
-		t.Fatalf("reported before the engine knows: %+v", s)
+		t.Fatalf("reported before the engine knew of it: %+v", s)
 	}
 	h.Saved(p)
 	var order []uint64
@@ -140,13 +140,13 @@ func TestACrashBeforeATransferredStateIsSavedGivesTheOldOneBack(t *testing.T) {
 func TestATransferredStateIsSavedWhole(t *testing.T) {
 	for name, prepare := range map[string]func(h *host){
 		"with nothing in progress": func(h *host) { h.settle() },
-		"while one is gathered": func(h *host) {
+		"while a save is being gathered": func(h *host) {
 			if h.saver.gathering == nil || h.saver.gathering.save == nil {
 				t.Fatal("none is")
 			}
 		},
-		"while one is on its way": func(h *host) { h.advance() },
-		"while one is on its way too": func(h *host) {
+		"while a save is being written": func(h *host) { h.advance() },
+		"while another save is also being written": func(h *host) {
 			h.settle()
 			h.execute(ringExec(11, false))
 			h.execute(ringExec(12, true))
@@ -178,7 +178,7 @@ func TestATransferredStateIsSavedWhole(t *testing.T) {
 				t.Fatalf("loaded %+v", h.loaded)
 			}
 			if len(h.Log(20, 10)) != 0 {
-				t.Fatal("the batch at 20 came from nowhere")
+				t.Fatal("the history has an unexpected batch at 20")
 			}
 			for n := 21; n <= 30; n++ {
 				h.execute(ringExec(n, n == 24))
@@ -329,11 +329,11 @@ func TestWhatIsNotAsItWasSavedIsNotLoaded(t *testing.T) {
 			_, _, err := Open(h.cfg, kv.New(), db)
 			_, inspected := Inspect(h.cfg, db)
 			if inspected == nil {
-				t.Fatalf("key %x, byte %d of %d: nobody sees it", e.key, at, len(e.value))
+				t.Fatalf("key %x: a change to byte %d of %d went undetected", e.key, at, len(e.value))
 			}
 			isHistory := names[e.key[0]] == "history"
 			if err == nil && !isHistory {
-				t.Fatalf("key %x, byte %d of %d: it is loaded", e.key, at, len(e.value))
+				t.Fatalf("key %x: the state loaded despite a change to byte %d of %d", e.key, at, len(e.value))
 			}
 			want := ErrDamaged
 			if isHistory {

@@ -57,7 +57,7 @@ func (h *host) start() {
 		h.t.Fatal(err)
 	}
 	if n := h.SavedN(); n != h.loaded.N || h.LastExecuted() != n || (h.loaded.State == nil) != (n == 0) {
-		h.t.Fatalf("loaded %+v, saved is %d, executed %d", h.loaded, n, h.LastExecuted())
+		h.t.Fatalf("loaded %+v, but saved %d and executed %d", h.loaded, n, h.LastExecuted())
 	}
 }
 
@@ -220,7 +220,7 @@ func (r *reference) sameHistory(h *host, from uint64) {
 	for _, x := range committed { // A peer that was sent a digest must get the body, even from disk.
 		if got, want := h.Body(x.Digest), r.Body(x.Digest); (got == nil) != (want == nil) ||
 			got != nil && !bytes.Equal(got.Body, want.Body) {
-			h.t.Fatalf("body of %d: %t, or another one, want %t", x.N, got != nil, want != nil)
+			h.t.Fatalf("body of batch %d: found %t (or it differs), want %t", x.N, got != nil, want != nil)
 		}
 	}
 }
@@ -339,7 +339,7 @@ func TestACrashedReplicaComesBackAsOneThatNeverCrashed(t *testing.T) {
 			h.crash()
 			crashes++
 			if h.loaded.N != durable {
-				t.Fatalf("seed %d: state %d after a crash, %d was durable", seed, h.loaded.N, durable)
+				t.Fatalf("seed %d: the state is at %d after a crash, but %d was durable", seed, h.loaded.N, durable)
 			}
 			if want := r.windows[durable]; !reflect.DeepEqual(h.loaded.Windows, want) && len(want) > 0 {
 				t.Fatalf("seed %d: windows at %d: %v, want %v", seed, durable, h.loaded.Windows, want)

@@ -47,7 +47,7 @@ func TestAReplicaThatAnswersWronglyIsPassedOver(t *testing.T) {
 			l.Dump(8, 1)
 			l.pass(20)
 			if left := l.missing(); len(left) > 0 {
-				t.Errorf("missing are %v", left)
+				t.Errorf("the missing batches are %v", left)
 			}
 		})
 	}
@@ -74,7 +74,7 @@ func TestBatchesThatNobodyHasAreGivenUp(t *testing.T) {
 	l.pass(2 * 3600)
 	want := []Refilled{{Range{45, 45}, 1, true, 2}, {Range{3, 4}, 2, false, 0}}
 	if !slices.Equal(l.told, want) {
-		t.Errorf("reported is %v, want %v", l.told, want)
+		t.Errorf("reported %v, want %v", l.told, want)
 	}
 	asked := l.queries["*message.FetchCommitted"]
 	if asked > 100 {
@@ -82,14 +82,14 @@ func TestBatchesThatNobodyHasAreGivenUp(t *testing.T) {
 	}
 	l.Dump(3, 1)
 	if l.pass(60); l.queries["*message.FetchCommitted"] != asked {
-		t.Error("they are asked again after that")
+		t.Error("the peers were asked again afterwards")
 	}
 	l.crash()
 	l.lie = nil
 	l.Dump(3, 1)
 	l.tick = 0
 	if l.pass(20); len(l.missing()) > 0 {
-		t.Errorf("missing after a restart are %v", l.missing())
+		t.Errorf("the missing batches after a restart are %v", l.missing())
 	}
 }
 
@@ -101,7 +101,7 @@ func TestTheWholeHistoryIsCheckedOnDemand(t *testing.T) {
 	l.CheckHistory()
 	l.pass(5)
 	if want := []Refilled{{Range{21, 22}, 2, true, 0}}; !slices.Equal(l.told, want) || len(l.missing()) > 0 {
-		t.Errorf("reported is %v, want %v; missing are %v", l.told, want, l.missing())
+		t.Errorf("reported %v, want %v; the missing batches are %v", l.told, want, l.missing())
 	}
 }
 
@@ -119,12 +119,12 @@ func TestARestartGoesOnWithTheRefill(t *testing.T) {
 	l.pass(60)
 	l.crash()
 	if left := l.missing(); !slices.Equal(left, numbers(1, 20)) {
-		t.Fatalf("missing after a restart are %v", left)
+		t.Fatalf("the missing batches after a restart are %v", left)
 	}
 	l.lie, l.queries, l.tick = nil, map[string]int{}, 0
 	l.pass(10)
 	if left := l.missing(); len(left) > 0 || l.queries["*message.FetchBody"] != 2 {
-		t.Errorf("missing are %v after %v", left, l.queries)
+		t.Errorf("the missing batches are %v after %v", left, l.queries)
 	}
 }
 
@@ -147,11 +147,11 @@ func TestATrimmedBatchIsNotRefilled(t *testing.T) {
 			l.Dump(2, 1)
 			l.pass(20)
 			if first := l.HistoryFirst(); first < 10 || first > 49 {
-				t.Fatalf("the history begins with %d: the test shows nothing", first)
+				t.Fatalf("the history begins with %d, so the test proves nothing", first)
 			}
 			l.crash()
 			if left := l.missing(); len(left) > 0 {
-				t.Errorf("missing are %v", left)
+				t.Errorf("the missing batches are %v", left)
 			}
 			if s, err := Inspect(l.cfg, l.db); err != nil || len(s.History) != 1 || s.History[0].First != l.HistoryFirst() {
 				t.Errorf("%+v, %v; the history begins with %d", s, err, l.HistoryFirst())
@@ -180,7 +180,7 @@ func TestOnlyWhatWasAskedForIsKept(t *testing.T) {
 		}
 	}
 	if left := l.missing(); len(left) > 0 || l.queries["*message.FetchBody"] != 1 {
-		t.Errorf("missing are %v after %v", left, l.queries)
+		t.Errorf("the missing batches are %v after %v", left, l.queries)
 	}
 }
 
@@ -213,7 +213,7 @@ func TestABatchWithoutItsEntryStaysLost(t *testing.T) {
 	l.missing()
 	l.pass(20)
 	if left := l.missing(); !slices.Equal(left, numbers(20, 22)) || l.queries["*message.FetchBody"] != 1 {
-		t.Errorf("missing are %v after %v", left, l.queries)
+		t.Errorf("the missing batches are %v after %v", left, l.queries)
 	}
 }
 
@@ -227,6 +227,6 @@ func TestABusyReplicaRefillsSlowly(t *testing.T) {
 		t.Errorf("only %d batches are missing after 2 s", len(l.missing()))
 	}
 	if l.pass(10); len(l.missing()) > 0 {
-		t.Errorf("missing are %v", l.missing())
+		t.Errorf("the missing batches are %v", l.missing())
 	}
 }

@@ -139,22 +139,22 @@ func TestDamagedBatchesComeBackFromOtherReplicas(t *testing.T) {
 			l := newRefillLab(t, nil)
 			tt.harm(l)
 			if l.pass(5); len(l.queries) > 0 {
-				t.Errorf("nobody has found any damage, and the others are asked: %v", l.queries)
+				t.Errorf("the peers were asked although no damage was found: %v", l.queries)
 			}
 			if p := l.Dump(tt.lost[0], 1); p.Begin == tt.lost[0] {
-				t.Fatalf("batch %d is read", p.Begin)
+				t.Fatalf("batch %d could still be read", p.Begin)
 			}
 			l.pass(5)
 			l.crash()
 			if left := l.missing(); len(left) > 0 {
-				t.Errorf("missing are %v, and %v", left, l.told)
+				t.Errorf("the missing batches are %v and %v", left, l.told)
 			}
 			found := 0
 			for _, r := range l.told {
 				found += r.Batches
 			}
 			if found != len(tt.lost) || !l.told[0].Found || l.told[0].Last != tt.lost[len(tt.lost)-1] {
-				t.Errorf("%d batches were lost, reported is %v", len(tt.lost), l.told)
+				t.Errorf("%d batches were lost, but the report is %v", len(tt.lost), l.told)
 			}
 			if s, err := Inspect(l.cfg, l.db); err != nil || !slices.Equal(s.History, []Range{{1, 50}}) {
 				t.Errorf("%+v, %v", s, err)

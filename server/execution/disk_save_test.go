@@ -112,7 +112,7 @@ func TestASaveWritesWhatChanged(t *testing.T) {
 		t.Fatalf("key7 is %q", v)
 	}
 	if _, ok := h.store.Get([]byte("key8")); ok {
-		t.Fatal("key8 is there")
+		t.Fatal("key8 still exists")
 	}
 }
 
@@ -141,7 +141,7 @@ func TestALongValueIsWrittenOnce(t *testing.T) {
 	run(0, 1, "delete "+keys[1])
 	run(0, 0, "put "+keys[5]+" 1")
 	if h.saver.large[merkle.BucketOf([]byte(keys[0]))] {
-		t.Fatal("the bucket counts as one with long values")
+		t.Fatal("the bucket is marked as having long values")
 	}
 }
 
@@ -179,7 +179,7 @@ func TestOnlyPagesThatChangedAreWritten(t *testing.T) {
 	h.run("a", 1_000_000, "get k")
 	h.reload()
 	if got := h.clients.byName["a"].pages.find(1_000_000 / pageSize); got == nil {
-		t.Fatal("the page is not there")
+		t.Fatal("the page is missing")
 	}
 	pages := 0
 	if err := scanTable(h.db, tablePages, func(_, _ []byte) error { pages++; return nil }); err != nil || pages != 1 {
@@ -309,7 +309,7 @@ func TestASaveIsOfTheStateWhenItBegan(t *testing.T) {
 		t.Fatal(err)
 	}
 	if h.LastExecuted() < at+10 {
-		t.Fatalf("%d batches while it was gathered", h.LastExecuted()-at)
+		t.Fatalf("%d batches were executed while the save was being gathered", h.LastExecuted()-at)
 	}
 	want := *h.CheckpointState(at)
 	h.Saved(p)
@@ -332,7 +332,7 @@ func TestASaveWaitsForItsDigest(t *testing.T) {
 		h.saver.gather(1 << 20)
 	}
 	if h.saver.pending != nil || h.hashing == nil {
-		t.Fatal("it did not wait")
+		t.Fatal("the save did not wait")
 	}
 	h.settle()
 	if h.SavedN() != 1 {
@@ -363,7 +363,7 @@ func TestASaveReleasesItsMemory(t *testing.T) {
 	h.execute(h.batch(true))
 	h.settle()
 	if live := h.store.Held().Values; live != 9 {
-		t.Fatalf("%d long values are held, 9 are there", live)
+		t.Fatalf("%d long values are held, but only 9 exist", live)
 	}
 }
 
@@ -403,7 +403,7 @@ func TestWithoutADiskNothingIsSaved(t *testing.T) {
 		}
 	}
 	if l.clients.nextID > 0 || l.store.TakeUnsaved(false) != nil {
-		t.Fatal("notes are taken for saves")
+		t.Fatal("changes are still being tracked for saves")
 	}
 }
 

@@ -77,10 +77,10 @@ func TestTheHistoryOnDiskIsNeverLargerThanItMayBe(t *testing.T) {
 				h.settle()
 			}
 			if m.most > max(keep, body) {
-				t.Errorf("%d bytes of bodies were on disk, allowed are %d", m.most, keep)
+				t.Errorf("%d bytes of bodies were on disk, want at most %d", m.most, keep)
 			}
 			if m.most < min(keep, 15_000)/2 || h.saves < 10 {
-				t.Errorf("%d bytes at most in %d saves: the test shows nothing", m.most, h.saves)
+				t.Errorf("at most %d bytes in %d saves, so the test proves nothing", m.most, h.saves)
 			}
 			if _, ok := m.held[h.SavedN()]; !ok {
 				t.Errorf("the newest batch is missing")

@@ -91,7 +91,7 @@ func TestSection4_7_Rule2_RepetitionsGetTheStoredReplyWithItsN(t *testing.T) {
 	wantOutcome(t, out.Blocks[0].Results[0], request.StatusOK, 1, "first")
 	wantOutcome(t, out.Blocks[0].Results[1], request.StatusOK, 2, "six")
 	if ran := l.ran(); ran[0] || !ran[1] {
-		t.Fatal("only the second was executed now")
+		t.Fatal("only the second request should have been executed now")
 	}
 }
 
@@ -220,7 +220,7 @@ func TestSection4_7_LowestNumbersBecomeTombstonesFirst(t *testing.T) {
 	l.one("a", 7, 1, text(100)) // The new result has the lowest number, so it becomes the tombstone.
 	tombs(2)
 	if r, _ := l.Lookup("a", 7, 1); !r.Tombstone {
-		t.Error("1 is kept above its client's bytes")
+		t.Error("result 1 is kept although it exceeds its client's byte limit")
 	}
 	l.one("a", 7, 100, text(100)) // 30 becomes a tombstone, and 70 is kept.
 	tombs(2, 30)
@@ -269,7 +269,7 @@ func TestSection4_7_AnEvictedClientStartsAnew(t *testing.T) {
 		t.Fatalf("windows %q, want %q", got, want)
 	}
 	if !l.ran()[2] {
-		t.Fatal("not executed again")
+		t.Fatal("the request was not executed again")
 	}
 }
 

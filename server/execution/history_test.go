@@ -16,7 +16,7 @@ import (
 func TestHistoryTellsWhatIsCommitted(t *testing.T) {
 	l := newLab(t, &echo{}, nil)
 	if l.HistoryFirst() != 0 || l.Committed(0, 1, 9, 9) != nil || l.Body(crypto.Digest{}) != nil {
-		t.Fatal("an empty history holds something")
+		t.Fatal("a new history is not empty")
 	}
 	var want []message.NDigest
 	var batches []*message.Batch
@@ -39,11 +39,11 @@ func TestHistoryTellsWhatIsCommitted(t *testing.T) {
 	}
 	for i, d := range want {
 		if l.Body(d.Digest) != batches[i] {
-			t.Errorf("body of %d is another", d.N)
+			t.Errorf("the body of batch %d differs", d.N)
 		}
 	}
 	if l.Body(crypto.Digest{1}) != nil {
-		t.Error("a body of nothing")
+		t.Error("got a body for an unknown digest")
 	}
 }
 
@@ -147,7 +147,7 @@ func TestNothingPinsABatchThatTheHistoryDropped(t *testing.T) {
 	l.exec()
 	runtime.GC()
 	if batch.Value() != nil {
-		t.Fatal("the batch is still referred to")
+		t.Fatal("the batch is still referenced")
 	}
 	runtime.KeepAlive(l)
 }
@@ -224,6 +224,6 @@ func TestAPeerThatAsksWithoutEndTakesNobodysNotes(t *testing.T) {
 		s.add(3, []message.NDigest{{N: 1 + k, Digest: crypto.Digest{1, byte(k), byte(k >> 8), byte(k >> 16)}}})
 	}
 	if s.find(crypto.Digest{7}) != 7 || len(s[3]) > maxAnnounced {
-		t.Errorf("7 is at %d, the flood left %d notes", s.find(crypto.Digest{7}), len(s[3]))
+		t.Errorf("7 is at %d, and the flood left %d entries", s.find(crypto.Digest{7}), len(s[3]))
 	}
 }

@@ -163,7 +163,8 @@ func (l *lives) crash() {
 	l.queue, l.target = nil, 0
 	n := l.loaded.N
 	if l.voted > l.gone && l.gone > n {
-		l.t.Fatalf("voted for %d, the log up to %d is gone, and the disk has %d", l.voted, l.gone, n)
+		l.t.Fatalf("the replica voted for %d and the log up to %d is gone, but the disk has only the state at %d",
+			l.voted, l.gone, n)
 	}
 	if n > 0 && *l.loaded.State != l.r.states[n] {
 		l.t.Fatalf("loaded %+v, want %+v", l.loaded.State, l.r.states[n])
@@ -208,12 +209,12 @@ func (l *lives) finish() {
 	}
 	want.Checkpoint()
 	if got := l.store.Root(); got != want.Root() {
-		l.t.Fatalf("root %s, that of the map is %s", got.Hex(), want.Root().Hex())
+		l.t.Fatalf("the root is %s, but the map's root is %s", got.Hex(), want.Root().Hex())
 	}
 	l.releaseBelow(n)
 	if live := l.store.Held().Values; live != long || len(l.saver.unsaved)+len(l.saver.deferred) > 0 ||
 		l.store.Held().Versions > 1 || len(l.clients.versions) > 1 {
-		l.t.Fatalf("%d long values are held, %d are there; %+v", live, long, l.saver)
+		l.t.Fatalf("%d long values are held, but %d exist; %+v", live, long, l.saver)
 	}
 }
 
@@ -241,7 +242,7 @@ func TestWhateverAReplicaWentThroughItIsLikeTheOthers(t *testing.T) {
 	}
 	for _, what := range []string{"save", "crash", "transfer"} {
 		if did[what] < int(seeds) {
-			t.Errorf("too little was tried: %v", did)
+			t.Errorf("the test covered too little: %v", did)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func TestRecentAnswersForOneExecutionOnly(t *testing.T) {
 	r := resultCache{limit: resultOverhead + 10, results: map[resultKey]*recentResult{}}
 	r.add("a", 1, 7, 10, []byte("small"))
 	// This result is too large to cache, and must not be confused with the older one.
-	r.add("a", 1, 7, 20, []byte("larger than all the room"))
+	r.add("a", 1, 7, 20, []byte("larger than the whole cache"))
 	for _, c := range []struct {
 		client             string
 		number, session, n uint64

@@ -134,12 +134,13 @@ func TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece(t *testing.T) {
 	r.install(50)
 	for w, times := range wrong {
 		if times > 1 {
-			t.Errorf("%+v: %d differences that do not fit", w, times)
+			t.Errorf("%+v: %d differences did not apply", w, times)
 		}
 	}
 	// The whole pieces are at most ten buckets, seven clients and the history's frontier.
 	if len(e.sourceErrors) > 0 || len(wrong) == 0 || whole > 10+7+1 {
-		t.Errorf("%d differences do not fit, %d whole pieces: %v", len(wrong), whole, errors.Join(e.sourceErrors...))
+		t.Errorf("%d differences did not apply, and %d whole pieces were sent: %v",
+			len(wrong), whole, errors.Join(e.sourceErrors...))
 	}
 	r.same(51, manyPerBucket)
 	s := source{offer: offer{differences: true}}
@@ -147,7 +148,7 @@ func TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece(t *testing.T) {
 		s.failedDeltas += failedDeltaWeight
 	}
 	if s.sendsDifferences() {
-		t.Error("a source whose differences never fit is asked for more of them")
+		t.Error("a source whose differences never apply was asked for more of them")
 	}
 }
 
@@ -197,6 +198,6 @@ func TestSection9_AClientFollowsFromItsPastAndTheLatestOutcomes(t *testing.T) {
 		}
 	}
 	if shorter == 0 {
-		t.Error("no difference was shorter than the client")
+		t.Error("no difference was smaller than the client's whole entry")
 	}
 }

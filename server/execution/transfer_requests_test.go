@@ -261,7 +261,7 @@ func TestSection9_ACheckpointThatIsBeingFetchedIsKept(t *testing.T) {
 	}
 	for _, e := range r.engines[:3] {
 		if len(e.leased) > 0 || e.store.Held().Versions > 2 || len(e.clients.versions) > 2 {
-			t.Fatal("the checkpoint is kept although nobody fetches it any more")
+			t.Fatal("the checkpoint is kept although no peer is still fetching it")
 		}
 	}
 }

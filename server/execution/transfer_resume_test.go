@@ -96,7 +96,7 @@ func TestSection9_PiecesOfEarlierStatesDoNotPileUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	if p := &h.saver.progress; count != 14 || p.next-p.first != 14 {
-		t.Errorf("%d pieces are on disk, %+v; 14 came", count, p)
+		t.Errorf("%d pieces are on disk (%+v), but 14 arrived", count, p)
 	}
 	r.install(50)
 	if left := 17 - 14; r.sent["*message.Piece"] > left+1 {

@@ -119,11 +119,11 @@ func TestSection9_FLiarsNameNoState(t *testing.T) {
 		e.Receive(0, &message.Manifest{State: false19}, r.post(3))
 	}
 	if e.transfer.state != nil {
-		t.Fatalf("one source named %+v, and it is fetched", e.transfer.state)
+		t.Fatalf("the state %+v is being fetched although only one source named it", e.transfer.state)
 	}
 	e.Receive(1, &message.Manifest{State: false19}, r.post(3))
 	if e.transfer.state == nil {
-		t.Fatal("two sources named a state, and it is not fetched")
+		t.Fatal("two sources named a state, but it is not being fetched")
 	}
 }
 
@@ -151,7 +151,7 @@ func TestSection6_5_NobodyKeepsACheckpointForEver(t *testing.T) {
 	}
 	wait(2, maxLeaseTicks-leaseTicks)
 	if e.CheckpointState(20) == nil {
-		t.Fatal("who began to fetch the state later lost it early")
+		t.Fatal("the peer that began fetching later lost the checkpoint too early")
 	}
 	wait(1, 2*leaseTicks)
 	if e.CheckpointState(20) != nil || len(e.leased) > 0 {

@@ -31,7 +31,7 @@ func TestACheckpointThatIsBeingFetchedCostsACopyOfTheState(t *testing.T) {
 		t.Errorf("held: %+v of %d buckets, %d clients of %d", held, buckets, pages, len(e.clients.sortedClients()))
 	}
 	if got := snapshotRoot(e, 20); got != want.AppRoot {
-		t.Fatalf("the checkpoint at 20 is not as it was: its root is %s", got)
+		t.Fatalf("the checkpoint at 20 has changed: its root is %s", got)
 	}
 	r.engines[3].Install(old, four)
 	r.engines[1], r.engines[2] = e, e

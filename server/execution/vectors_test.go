@@ -21,7 +21,7 @@ import (
 )
 
 var update = flag.Bool("update", false,
-	"write testdata/vectors.json anew: a change of it is a new version of the protocol")
+	"rewrite testdata/vectors.json (any change to it is a new protocol version)")
 
 const vectorsFile = "testdata/vectors.json"
 
@@ -188,5 +188,5 @@ func firstDifference(got, want []byte) string {
 			return fmt.Sprintf("line %d: %s, want %s", i+1, g[i], w[i])
 		}
 	}
-	return fmt.Sprintf("line %d: the end of one", min(len(g), len(w))+1)
+	return fmt.Sprintf("line %d: one of the two files ends here", min(len(g), len(w))+1)
 }

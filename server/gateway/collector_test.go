@@ -57,15 +57,15 @@ func TestCollector(t *testing.T) {
 		{"rejected", 5, false, []*message.Reply{say(0, rejected, ""), say(1, rejected, "")}, "5 REJECTED  [0 1]"},
 		{"any session, beside a refused request", 0, true,
 			[]*message.Reply{say(0, rejected, ""), say(1, rejected, ""), say(1, ok, "x"), say(0, ok, "x")}, "5 OK x [1 0]"},
-		{"not executed is no answer yet", 5, false, []*message.Reply{say(0, missing, ""), say(1, missing, "")}, ""},
+		{"not executed is not a final answer", 5, false, []*message.Reply{say(0, missing, ""), say(1, missing, "")}, ""},
 		{"two that have not executed it may lag", 5, true, []*message.Reply{say(0, missing, ""), say(1, missing, "")}, ""},
 		{"a quorum answers a query", 5, true, []*message.Reply{say(0, missing, ""), say(1, missing, ""), say(2, missing, "")},
 			"5 NOT_EXECUTED  [0 1 2]"},
 		{"tombstone with another size", 5, false, []*message.Reply{tombstone(0, "x"), larger}, ""},
-		{"newer word replaces", 5, true,
+		{"a newer reply replaces an older one", 5, true,
 			[]*message.Reply{say(0, missing, ""), say(0, ok, "x"), say(1, missing, ""), say(2, ok, "x")}, "5 OK x [0 2]"},
 		{"value beats tombstone", 5, false, []*message.Reply{tombstone(0, "x"), say(1, ok, "x")}, "5 OK x [0 1]"},
-		{"tombstone behind value", 5, false, []*message.Reply{say(1, ok, "x"), tombstone(0, "x")}, "5 OK x [1 0]"},
+		{"tombstone after value", 5, false, []*message.Reply{say(1, ok, "x"), tombstone(0, "x")}, "5 OK x [1 0]"},
 		{"tombstones alone", 5, false, []*message.Reply{tombstone(0, "x"), tombstone(1, "x")}, "5 OK tombstone of 1 [0 1]"},
 		{"tombstone of another value", 5, false, []*message.Reply{tombstone(0, "y"), say(1, ok, "x")}, ""},
 	} {
@@ -151,7 +151,7 @@ func TestResultsOfALiarTakeNobodysPlace(t *testing.T) {
 		k.deliver(lie)
 	}
 	if k.values > maxWaitingValues {
-		t.Errorf("one replica makes %d bytes wait, allowed are %d", k.values, maxWaitingValues)
+		t.Errorf("one replica has %d bytes queued, want at most %d", k.values, maxWaitingValues)
 	}
 	w, _ := k.wait("a", 5, 7, false)
 	k.deliver(say(0, request.StatusOK, "41"))
@@ -169,7 +169,7 @@ func TestCollectorIsBounded(t *testing.T) {
 		}
 	}
 	if _, ok := k.wait("a", 5, 7, false); ok {
-		t.Error("one request has too many callers")
+		t.Error("too many callers were accepted for one request")
 	}
 	for i := maxSameWaiters; i < maxWaiters; i++ {
 		if _, ok := k.wait("a", 5, uint64(i), false); !ok {

@@ -141,6 +141,6 @@ func TestAStopEndsABackup(t *testing.T) {
 	}
 	p.server.beginStop()
 	if _, err := s.Recv(); status.Code(err) != codes.Unavailable {
-		t.Errorf("%v, want that the replica cannot answer now", err)
+		t.Errorf("got %v, want an error that the replica cannot answer now", err)
 	}
 }

@@ -109,7 +109,7 @@ func TestBadRequestsAreRefusedByNameAndTheServerLives(t *testing.T) {
 		{"no data", `{"id":[1,2]}`, 400, "INVALID_ARGUMENT", []string{"data", "missing"}},
 		{"one number", `{"id":[1],"data":"x"}`, 400, "INVALID_ARGUMENT", []string{"id", "1 numbers", "two"}},
 		{"three numbers", `{"id":[1,2,3],"data":"x"}`, 400, "INVALID_ARGUMENT", []string{"id", "3 numbers", "two"}},
-		{"id no list", `{"id":7,"data":"x"}`, 400, "INVALID_ARGUMENT", []string{"id", "7", "list"}},
+		{"id is not a list", `{"id":7,"data":"x"}`, 400, "INVALID_ARGUMENT", []string{"id", "7", "list"}},
 		{"negative", `{"id":[1,-2],"data":"x"}`, 400, "INVALID_ARGUMENT", []string{"id[1]", "-2"}},
 		{"fraction", `{"id":[1,1.5],"data":"x"}`, 400, "INVALID_ARGUMENT", []string{"id[1]", "1.5"}},
 		{"string id", `{"id":["a",2],"data":"x"}`, 400, "INVALID_ARGUMENT", []string{"id[0]", `"a"`}},
@@ -328,7 +328,7 @@ func TestPagesOfOtherSitesAreRefused(t *testing.T) {
 	}
 	p.locked(func() {
 		if p.blamed != 0 {
-			t.Error("a foreign page's complaint counted")
+			t.Error("a complaint from a foreign web page was counted")
 		}
 	})
 	if got := p.server.Counters()[0]; got.GetValue() != 7 {
@@ -375,14 +375,14 @@ func TestUnaryCallsAsJSON(t *testing.T) {
 		t.Errorf("outcome: %d %s", a.status, a.body)
 	}
 	if a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/007", nil); a.status != 200 || fmt.Sprint(a.field(t, "number")) != "7" {
-		t.Errorf("outcome of a number with zeros in front: %d %s", a.status, a.body)
+		t.Errorf("outcome of a number with leading zeros: %d %s", a.status, a.body)
 	}
 	if a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/010", nil); fmt.Sprint(a.field(t, "number")) != "10" {
-		t.Errorf("a number is decimal: %d %s", a.status, a.body)
+		t.Errorf("a number must be read as decimal: %d %s", a.status, a.body)
 	}
 	a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/8?session=5", nil)
 	if a.status != 200 || a.field(t, "status") != "REPLY_STATUS_NOT_EXECUTED" {
-		t.Errorf("outcome of nothing: %d %s", a.status, a.body)
+		t.Errorf("outcome of an unknown request: %d %s", a.status, a.body)
 	}
 	a = p.send(t, "GET", "/v1/dump?from=3&limit_bytes=77", nil)
 	if a.status != 200 || fmt.Sprint(a.field(t, "first")) != "3" || fmt.Sprint(a.field(t, "next")) != "77" {

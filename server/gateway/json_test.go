@@ -190,14 +190,14 @@ func TestBodiesInOtherForms(t *testing.T) {
 		status         int
 		want           string
 	}{
-		"byte-order mark":         {"\xef\xbb\xbf" + order, "", 200, "OK"},
-		"UTF-16":                  {"\xff\xfe{\x00}\x00", "", 400, "UTF-8"},
-		"gzip":                    {whole, "gzip", 200, "OK"},
-		"gzip without header":     {whole, "", 400, "Content-Encoding: gzip"},
-		"header without gzip":     {order, "gzip", 400, "cannot be unpacked"},
-		"gzip that ends early":    {whole[:len(whole)-9], "gzip", 400, "cannot be unpacked"},
-		"another encoding":        {order, "br", 415, "br"},
-		"small, but a large text": {packed(t, strings.Repeat(" ", 2<<20+1)), "gzip", 413, "2097152"},
+		"byte-order mark":      {"\xef\xbb\xbf" + order, "", 200, "OK"},
+		"UTF-16":               {"\xff\xfe{\x00}\x00", "", 400, "UTF-8"},
+		"gzip":                 {whole, "gzip", 200, "OK"},
+		"gzip without header":  {whole, "", 400, "Content-Encoding: gzip"},
+		"header without gzip":  {order, "gzip", 400, "cannot be unpacked"},
+		"gzip that ends early": {whole[:len(whole)-9], "gzip", 400, "cannot be unpacked"},
+		"another encoding":     {order, "br", 415, "br"},
+		"small body that expands to a large text": {packed(t, strings.Repeat(" ", 2<<20+1)), "gzip", 413, "2097152"},
 	} {
 		a := p.curl(t, "/request", c.body, "Content-Encoding", c.encoding)
 		if a.status != c.status || !strings.Contains(a.body, c.want) {

@@ -48,10 +48,10 @@ func TestStreamsKeepMessagesWithinABound(t *testing.T) {
 	a, b := &stream{s: s}, &stream{s: s}
 	message := make([]byte, maxKept/4*3)
 	if a.keep(message) == nil || b.keep(message) != nil {
-		t.Error("one stream may keep three quarters of the bound, and no second one")
+		t.Error("one stream must be able to keep three quarters of the limit, but a second one must not")
 	}
 	if a.keep(message) == nil || a.keep(nil) != nil || b.keep(message) == nil {
-		t.Error("what one stream gives up another one may keep")
+		t.Error("a stream must be able to keep what another one has released")
 	}
 	if b.keep(nil); s.kept.Load() != 0 {
 		t.Errorf("%d bytes are still counted", s.kept.Load())

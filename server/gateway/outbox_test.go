@@ -119,7 +119,7 @@ func TestStreamsThatAreNotReadLeaveRoomForOthers(t *testing.T) {
 		}
 	}
 	if all.Load() > maxOutboxes {
-		t.Errorf("%d bytes wait, the most allowed is %d", all.Load(), maxOutboxes)
+		t.Errorf("%d bytes are queued, want at most %d", all.Load(), maxOutboxes)
 	}
 	o := newOutbox(&all)
 	o.addBlock(wire.Block{Results: []request.Result{{Status: request.StatusOK, Value: make([]byte, 1000)}}})
@@ -130,6 +130,6 @@ func TestStreamsThatAreNotReadLeaveRoomForOthers(t *testing.T) {
 		o.ended(errors.New("over"))
 	}
 	if n := all.Load(); n != 0 {
-		t.Errorf("%d bytes are left of ended streams", n)
+		t.Errorf("ended streams still hold %d bytes", n)
 	}
 }

@@ -32,7 +32,7 @@ func TestReadsOnAStream(t *testing.T) {
 		t.Errorf("digest: %+v", a)
 	}
 	if !got[9].Order || !got[10].Order {
-		t.Errorf("a write, and one of no session: %+v and %+v, want them to be ordered", got[9], got[10])
+		t.Errorf("a write and a read without a session gave %+v and %+v, want both to be ordered", got[9], got[10])
 	}
 }
 

@@ -87,6 +87,6 @@ func TestACallRepeatsWhatItsProgramSentOnAStream(t *testing.T) {
 	p.locked(func() { p.forgets = true })
 	if _, err := c.Submit(t.Context(), in); status.Code(err) != codes.OutOfRange ||
 		!strings.Contains(err.Error(), "may have been executed") {
-		t.Errorf("nobody knows the operation any more: %v", err)
+		t.Errorf("after the operation was forgotten: %v", err)
 	}
 }

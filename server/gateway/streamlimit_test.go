@@ -64,7 +64,7 @@ func TestInfoComesAgainWhenTheViewChanges(t *testing.T) {
 		c.receive()
 	}
 	if c.in.Info.Normal {
-		t.Error("the replica is said to take part")
+		t.Error("the replica is reported as taking part")
 	}
 }
 

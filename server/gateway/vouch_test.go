@@ -72,7 +72,7 @@ func TestVouchersForBatchesThatNeverComeAreBounded(t *testing.T) {
 		s.Receive(0, &message.Voucher{ID: x.id, N: n + 1})
 	}
 	if out.bytes > maxAhead*voucherSize || out.cause() != nil {
-		t.Errorf("%d bytes wait, %v", out.bytes, out.cause())
+		t.Errorf("%d bytes are queued: %v", out.bytes, out.cause())
 	}
 }
 

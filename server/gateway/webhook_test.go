@@ -71,11 +71,11 @@ func TestPostingAsJSON(t *testing.T) {
 	}{
 		{"plain", func(*Posting) {},
 			`{"index":2,"view":1,"proposal":{"id":[12,3],"client_url":"http://localhost/","data":"op"},"type":"reply","seq":9,"status":"OK","result":"r"}`},
-		{"client that is no number", func(p *Posting) { p.Client = `al"ice` }, `"id":["al\"ice",3]`},
-		{"client with zeros", func(p *Posting) { p.Client = "007" }, `"id":["007",3]`},
+		{"client id that is not a number", func(p *Posting) { p.Client = `al"ice` }, `"id":["al\"ice",3]`},
+		{"client id with leading zeros", func(p *Posting) { p.Client = "007" }, `"id":["007",3]`},
 		{"client beyond 2^53", func(p *Posting) { p.Client = "9007199254740992" }, `"id":["9007199254740992",3]`},
-		{"operation that is no text", func(p *Posting) { p.Op = []byte{0xff} }, `"data_base64":"/w=="},`},
-		{"result that is no text", func(p *Posting) { p.Result.Value = []byte{0xff} },
+		{"operation that is not text", func(p *Posting) { p.Op = []byte{0xff} }, `"data_base64":"/w=="},`},
+		{"result that is not text", func(p *Posting) { p.Result.Value = []byte{0xff} },
 			`"status":"OK","result_base64":"/w=="}`},
 		{"no result", func(p *Posting) { p.Result.Tombstone = true }, `"status":"OK"}`},
 		{"rejected", func(p *Posting) { p.Result.Status = request.StatusRejected }, `"status":"REJECTED"}`},
@@ -86,7 +86,7 @@ func TestPostingAsJSON(t *testing.T) {
 		p := base
 		c.change(&p)
 		if got := string(p.body(2)); !strings.Contains(got, c.want) {
-			t.Errorf("%s: %s does not hold %s", c.name, got, c.want)
+			t.Errorf("%s: %s does not contain %s", c.name, got, c.want)
 		}
 	}
 }
@@ -166,7 +166,7 @@ func TestFullQueueDropsTheOldest(t *testing.T) {
 	oldest := p.hosts[postKey(mk(host, 0).url)].queue[0].url.Path
 	p.mu.Unlock()
 	if want := fmt.Sprint("/", maxHostPosts+more); oldest != want {
-		t.Errorf("oldest that waits is %s, want %s", oldest, want)
+		t.Errorf("the oldest queued reply is %s, want %s", oldest, want)
 	}
 	close(block)
 }
@@ -185,7 +185,7 @@ func TestAllQueuesTogetherAreBounded(t *testing.T) {
 	}
 	p.mu.Lock()
 	if p.bytes > maxPostBytes || len(p.hosts["localhost:1"].queue) != 1 || p.dropped != 6 {
-		t.Errorf("%d bytes wait, %d dropped", p.bytes, p.dropped)
+		t.Errorf("%d bytes are queued, %d dropped", p.bytes, p.dropped)
 	}
 	p.active = 0
 	p.mu.Unlock()

@@ -49,7 +49,7 @@ func TestNobodyWaitsForALogThatNobodyReads(t *testing.T) {
 	q.Flush(time.Minute)
 	text := p.text.String()
 	if !strings.Contains(text, "i=0\n") || !strings.Contains(text, "i=4095\n") || strings.Contains(text, "i=4097\n") {
-		t.Error("the oldest lines are not those that were kept")
+		t.Error("the queue did not keep the oldest lines")
 	}
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	if last := lines[len(lines)-2:]; !strings.Contains(last[0], "log lines were dropped") ||

@@ -55,7 +55,7 @@ func TestBatchDigestIsThatOfItsHeader(t *testing.T) {
 		change(&other)
 		d := other.Digest(testCluster)
 		if seen[d] {
-			t.Errorf("change %d leaves the digest as it was", i)
+			t.Errorf("change %d does not affect the digest", i)
 		}
 		seen[d] = true
 	}
@@ -138,7 +138,7 @@ func FuzzParseBatch(f *testing.F) {
 		}
 		again := NewBatch(testCluster, Header{N: 1}, got.Groups)
 		if again.Digest != got.Digest || !bytes.Equal(again.Body, body) {
-			t.Errorf("%x parses, but made anew it is %x", body, again.Body)
+			t.Errorf("%x parses, but is re-encoded as %x", body, again.Body)
 		}
 	})
 }

@@ -110,7 +110,7 @@ func FuzzReadEpochStart(f *testing.F) {
 			return
 		}
 		if string(m.Append(nil)) != string(b) {
-			t.Errorf("%x is read, and written as %x", b, m.Append(nil))
+			t.Errorf("%x parses, but is re-encoded as %x", b, m.Append(nil))
 		}
 		_, _ = settling(epochVerifier()).EpochStart(m)
 	})

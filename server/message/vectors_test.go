@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-var update = flag.Bool("update", false, "write testdata/vectors.json anew")
+var update = flag.Bool("update", false, "rewrite testdata/vectors.json")
 
 const vectorsFile = "testdata/vectors.json"
 
@@ -120,9 +120,9 @@ func TestGoldenVectors(t *testing.T) {
 	wantLines := strings.Split(string(want), "\n")
 	for i, line := range strings.Split(string(got), "\n") {
 		if i >= len(wantLines) || line != wantLines[i] {
-			t.Fatalf("%s:%d differs: computed is\n%s\nA change here is a new version of the wire; if it is meant: "+
+			t.Fatalf("%s:%d differs from the computed line:\n%s\nThis changes the wire format. If that is intended, run: "+
 				"go test ./server/message -run Golden -update", vectorsFile, i+1, line)
 		}
 	}
-	t.Fatalf("%s has more lines than what is computed", vectorsFile)
+	t.Fatalf("%s has more lines than the computed vectors", vectorsFile)
 }

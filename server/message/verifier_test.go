@@ -129,13 +129,13 @@ func TestVerifierRefusesViewChange(t *testing.T) {
 		{"view 0", func(m *ViewChange) { m.NewView, m.P, m.Q = 0, nil, nil }, true, "asks for view 0"},
 		{"P at h", func(m *ViewChange) { m.P[0].N = 128 }, true, "P has an entry at 128, which is outside the window from 129 to 384"},
 		{"Q above the window", func(m *ViewChange) { m.Q[1].N = 385 }, true, "Q has an entry at 385, which is outside the window from 129 to 384"},
-		{"Q at the end of numbers", func(m *ViewChange) { m.Q[1].N = 1<<64 - 1 }, true, "window from 129 to 384"},
+		{"Q at the largest sequence number", func(m *ViewChange) { m.Q[1].N = 1<<64 - 1 }, true, "window from 129 to 384"},
 		{
-			"P of the view asked for", func(m *ViewChange) { m.P[0].View, m.Q[0].View = 6, 6 }, true,
+			"P from the requested view", func(m *ViewChange) { m.P[0].View, m.Q[0].View = 6, 6 }, true,
 			"P has an entry from view 6, although it asks for view 6",
 		},
 		{
-			"Q of the view asked for", func(m *ViewChange) { m.Q[0].View = 6 }, true,
+			"Q from the requested view", func(m *ViewChange) { m.Q[0].View = 6 }, true,
 			"Q has an entry from view 6, although it asks for view 6",
 		},
 		{
@@ -152,9 +152,10 @@ func TestVerifierRefusesViewChange(t *testing.T) {
 			}
 			sortSets(m)
 		}, true, "Q has more than 9 entries at 131"},
-		{"prepared what Q lacks", func(m *ViewChange) { m.Q = m.Q[1:] }, true, "at 129 in view 3 without having pre-prepared"},
+		{"prepared a batch that Q lacks",
+			func(m *ViewChange) { m.Q = m.Q[1:] }, true, "at 129 in view 3 without having pre-prepared"},
 		{
-			"prepared another digest than Q has", func(m *ViewChange) { m.Q[0].Digest[0]++ }, true,
+			"prepared a different digest than Q has", func(m *ViewChange) { m.Q[0].Digest[0]++ }, true,
 			"at 129 in view 3 without having pre-prepared",
 		},
 		{
@@ -181,7 +182,7 @@ func TestViewChangeSetsAreSortedByNumberThenDigest(t *testing.T) {
 		t.Error(err)
 	}
 	m.Q[0], m.Q[1] = m.Q[1], m.Q[0]
-	refused(t, "digests in falling order", testVerifier().ViewChange(signViewChange(m)), "not sorted")
+	refused(t, "digests in descending order", testVerifier().ViewChange(signViewChange(m)), "not sorted")
 }
 
 func TestVerifierRefusesNewView(t *testing.T) {

@@ -18,10 +18,10 @@ func TestAFigureFailsAboveItsBudgetAndFarBelowIt(t *testing.T) {
 		{"twice the budget", cost{figure: 200, budget: 100, slack: 2}, above},
 		{"half the budget", cost{figure: 50, budget: 100, slack: 2}, ""},
 		{"below half the budget", cost{figure: 49, budget: 100, slack: 2}, below},
-		{"nothing left of the budget", cost{figure: 0, budget: 1, slack: 2}, below},
-		{"nothing of nothing", cost{figure: 0, budget: 0, slack: 2}, ""},
-		{"slack of a budget of nothing", cost{figure: 2, budget: 0, slack: 2}, ""},
-		{"more than the slack of nothing", cost{figure: 3, budget: 0, slack: 2}, above},
+		{"no cost, with a budget", cost{figure: 0, budget: 1, slack: 2}, below},
+		{"no cost and no budget", cost{figure: 0, budget: 0, slack: 2}, ""},
+		{"within the slack of a zero budget", cost{figure: 2, budget: 0, slack: 2}, ""},
+		{"beyond the slack of a zero budget", cost{figure: 3, budget: 0, slack: 2}, above},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.what = "allocations"
@@ -31,7 +31,7 @@ func TestAFigureFailsAboveItsBudgetAndFarBelowIt(t *testing.T) {
 				t.Errorf("got error %q, want none", err)
 			case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want) ||
 				!strings.HasPrefix(err.Error(), "allocations: ")):
-				t.Errorf("got error %v, want one of allocations that says %q", err, c.want)
+				t.Errorf("got error %v, want an error about allocations that contains %q", err, c.want)
 			}
 		})
 	}

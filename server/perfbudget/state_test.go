@@ -28,7 +28,7 @@ func TestALargeState(t *testing.T) {
 		t.Skip("the race detector allocates too, and takes a minute for a million keys")
 	}
 	keys := longtest.Pick(sampleKeys, fullKeys)
-	t.Run("a transfer costs what differs", func(t *testing.T) { checkBytes(t, keys) })
+	t.Run("a transfer sends only what differs", func(t *testing.T) { checkBytes(t, keys) })
 	t.Run("no call takes long", func(t *testing.T) { checkCalls(t, keys) })
 }
 

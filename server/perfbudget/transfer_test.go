@@ -153,7 +153,7 @@ func wireSize(tb testing.TB, m message.Message) int {
 			Size: m.Size, Data: m.Data, Difference: m.Difference,
 		}}
 	default:
-		tb.Fatalf("%T is no message of the state transfer", m)
+		tb.Fatalf("%T is not a state transfer message", m)
 	}
 	return proto.Size(&pbftv1.PeerFrame{Messages: []*pbftv1.PeerMessage{w}})
 }

@@ -29,6 +29,6 @@ func TestConfigAgreesWithTheCore(t *testing.T) {
 		}
 	}
 	for name := range want {
-		t.Errorf("%s is no agreed value", name)
+		t.Errorf("%s is not an agreed value", name)
 	}
 }

@@ -28,7 +28,7 @@ func (b backend) CatchUp(ctx context.Context) error {
 		return err
 	}
 	if !floor.OK {
-		return fmt.Errorf("replica %d is not taking part at present, so its state may be out of date", b.o.Index)
+		return fmt.Errorf("replica %d is not currently taking part, so its state may be out of date", b.o.Index)
 	}
 	for {
 		reached := make(chan bool, 1)

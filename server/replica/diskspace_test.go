@@ -62,7 +62,7 @@ func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 	before := r.inbox.waiting()
 	backend{r}.RelayAll(request.GroupView{})
 	if r.inbox.waiting() == before {
-		t.Error("what was admitted before is not passed on")
+		t.Error("the replica did not pass on what it had admitted earlier")
 	}
 }
 
@@ -74,12 +74,12 @@ func TestAPrimaryWhoseDiskIsLowGivesItsViewUp(t *testing.T) {
 		looks string // one character per check; c means that a batch was committed since the previous one
 		want  bool
 	}{
-		"a low one":                    {free: 1, looks: "cccccccc", want: true},
-		"a low one with little to do":  {free: 1, looks: "c---c--c--c", want: true},
-		"one with room":                {free: 3, looks: "cccccccccccc"},
-		"a low one that does not lead": {free: 1, view: 1, looks: "cccccccccccc"},
-		"all are low":                  {free: 1, looks: "ccccc----------"},
-		"a batch now and then":         {free: 1, looks: "c-----c-----c-----c-----c"},
+		"a primary that is low on space":             {free: 1, looks: "cccccccc", want: true},
+		"a nearly idle primary that is low on space": {free: 1, looks: "c---c--c--c", want: true},
+		"a primary with enough space":                {free: 3, looks: "cccccccccccc"},
+		"a backup that is low on space":              {free: 1, view: 1, looks: "cccccccccccc"},
+		"all replicas are low on space":              {free: 1, looks: "ccccc----------"},
+		"a batch now and then":                       {free: 1, looks: "c-----c-----c-----c-----c"},
 	} {
 		r, _ := low(t)
 		r.view.Store(tt.view)

@@ -99,7 +99,7 @@ func TestAClusterKeepsItsDataWhenAnAddressChanges(t *testing.T) {
 		})
 		line := "cluster_id: " + crypto.Digest(old).Hex()
 		if err == nil || !strings.Contains(err.Error(), line) {
-			t.Fatalf("all addresses are others, and the way to keep the data is not told: %v", err)
+			t.Fatalf("all addresses have changed, but the error does not say how to keep the data: %v", err)
 		}
 		move(0, line)
 		c.RestartAll()
@@ -134,7 +134,7 @@ func TestADataDirectoryIsExaminedAndDumped(t *testing.T) {
 	}
 	for _, name := range locks {
 		if _, err := os.Stat(name); err == nil {
-			t.Errorf("check made %s", name)
+			t.Errorf("check created %s", name)
 		}
 	}
 	for _, want := range []string{"replica 0 of 1", "orderly stop", "committed up to 6"} {

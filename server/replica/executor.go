@@ -313,5 +313,5 @@ func (o *outlet) Installed(s *execution.Installed) {
 }
 
 func (o *outlet) StateRejected(from message.ReplicaID, why error) {
-	o.r.log.Warn("state of another replica refused", "peer", int(from), "err", why)
+	o.r.log.Warn("refused a state from another replica", "peer", int(from), "err", why)
 }

@@ -51,7 +51,7 @@ func TestAFullWindowIsTroubleOnlyWhileItLasts(t *testing.T) {
 	}
 	if !look(0, 0, window-1).IsZero() || look(1, 0, window).IsZero() || !look(2, 0, window).Equal(now.Add(1)) ||
 		!look(3, 8, window).IsZero() {
-		t.Error("the time since which no number is free is wrong")
+		t.Error("the time at which the window became full is wrong")
 	}
 }
 
@@ -70,7 +70,7 @@ func TestAReplicaWithAnotherStateThanTheOthersIsNotNormal(t *testing.T) {
 			t.Errorf("ready: %v", err)
 		}
 		if (backend{r}).Info().Normal {
-			t.Error("clients are told that it is normal")
+			t.Error("clients are told that the replica's status is normal")
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestAPanicOfTheApplicationIsTracedToItsLine(t *testing.T) {
 			}
 		}
 		if w.age() != 0 {
-			t.Error("it is taken for at work still")
+			t.Error("the application is still considered busy")
 		}
 	}()
 	application{careless{}, &w}.Apply(&statemachine.Batch{N: 812, Ops: make([]statemachine.Op, 2)},

@@ -138,7 +138,7 @@ func TestHostileRequestsAreRefusedByReason(t *testing.T) {
 			{"signed for another cluster", alice, elsewhere(), codes.Unauthenticated, "does not verify"},
 			{"another's name", eve, eve.sign("alice", 2, request.KindOperation, op), codes.Unauthenticated,
 				`client "alice" is registered with a key other than`},
-			{"an id of another's name", bob, bob.sign("alice/x", 2, request.KindOperation, op), codes.Unauthenticated,
+			{"an id under another client's name", bob, bob.sign("alice/x", 2, request.KindOperation, op), codes.Unauthenticated,
 				`client "alice/x" is not yours`},
 			{"a stranger", eve, eve.sign("eve", 1, request.KindOperation, op), codes.Unauthenticated,
 				`client "eve" is not known here`},
@@ -152,7 +152,7 @@ func TestHostileRequestsAreRefusedByReason(t *testing.T) {
 				codes.Unauthenticated, `only client "admin" may`},
 			{"a grant to a key of small order", admin, admin.sign("admin", 9, request.KindConfig, weak.AppendOp(nil)),
 				codes.Unauthenticated, "small order"},
-			{"a grant that is none",
+			{"a malformed grant",
 				admin, admin.sign("admin", 9, request.KindConfig, []byte("me")), codes.Unauthenticated, "grant"},
 			{"another operation under a used number", alice, alice.sign("alice", 1, request.KindOperation, []byte("pay bob 2")),
 				codes.AlreadyExists, "was not executed"},
@@ -163,7 +163,7 @@ func TestHostileRequestsAreRefusedByReason(t *testing.T) {
 			}
 		}
 		if r, err := eve.submit(good); err != nil || r.GetN() != 3 { // someone else replays what Alice signed
-			t.Errorf("a replayed request: %v, %v, want what the first one got", r, err)
+			t.Errorf("a replayed request: got %v, %v; want the original result", r, err)
 		}
 		for i := range 4 {
 			until(t, "all have executed alice's request, and no other", func() bool { return len(c.Dump(i)) == 1 })

@@ -15,7 +15,7 @@ func TestSmallFramesCountForWhatTheyTake(t *testing.T) {
 		(*handler)(r).Receive(3, 0, []message.Message{&message.Status{Status: message.Normal}}, bytes)
 	}
 	if got := r.inbox.waiting().Peers.Bytes; got < frames*driver.MessageCost {
-		t.Errorf("%d bytes count for %d messages", got, frames)
+		t.Errorf("%d bytes are counted for %d messages", got, frames)
 	}
 }
 
@@ -49,14 +49,14 @@ func TestNobodyWaitsBehindAFloodOfAnotherPeer(t *testing.T) {
 			}
 			for _, m := range items[i].Messages {
 				if n := m.(*message.Prepare).N; n != got {
-					t.Fatalf("turn %d: message %d comes where %d should", turn, n, got)
+					t.Fatalf("turn %d: got message %d, want %d", turn, n, got)
 				}
 				got++
 				taken++
 			}
 		}
 		if taken == 0 || taken > driver.PeerWork {
-			t.Fatalf("turn %d takes %d messages of the flood, at most %d are allowed", turn, taken, driver.PeerWork)
+			t.Fatalf("turn %d took %d messages of the flood, want at most %d", turn, taken, driver.PeerWork)
 		}
 		if turn == 1 {
 			if others != 1 {
@@ -66,7 +66,7 @@ func TestNobodyWaitsBehindAFloodOfAnotherPeer(t *testing.T) {
 		}
 	}
 	if f := r.inbox.waiting(); f.Peers != (driver.Load{}) {
-		t.Errorf("%+v are left of an empty inbox", f.Peers)
+		t.Errorf("an empty inbox still has %+v", f.Peers)
 	}
 }
 
@@ -96,10 +96,10 @@ func TestAPeerWithoutRoomIsReadNoFurther(t *testing.T) {
 	for total < 5 {
 		items, _ := b.take(nil)
 		if total += len(items); len(items) > 1 {
-			t.Fatalf("a turn takes %d turns' work", len(items))
+			t.Fatalf("one turn did the work of %d turns", len(items))
 		}
 		if f := b.waiting(); f.Peers.Bytes > driver.PeerShare {
-			t.Fatalf("%d bytes wait, the share is %d", f.Peers.Bytes, driver.PeerShare)
+			t.Fatalf("%d bytes are queued, but the share is %d", f.Peers.Bytes, driver.PeerShare)
 		}
 	}
 	if !<-done {

@@ -55,7 +55,7 @@ func TestAReplicaListensWhereItsPeersCanReachIt(t *testing.T) {
 	delete(hosts, "localhost")
 	if addrs, err := listenAddresses("", "localhost", lookup, slog.New(slog.DiscardHandler)); err != nil ||
 		!reflect.DeepEqual(texts(addrs), []string{"127.0.0.1"}) {
-		t.Errorf("localhost that the machine does not know: %v, %v", addrs, err)
+		t.Errorf("localhost, on a machine that cannot resolve it: %v, %v", addrs, err)
 	}
 }
 
@@ -76,8 +76,8 @@ func TestOneWorkingAddressIsEnough(t *testing.T) {
 		{"both", nil, nil, nil},
 		{"no IPv6", nil, syscall.EADDRNOTAVAIL, nil},
 		{"another machine's", syscall.EADDRNOTAVAIL, nil, nil},
-		{"the second taken", nil, syscall.EADDRINUSE, nil},
-		{"the first taken", syscall.EADDRINUSE, nil, syscall.EADDRINUSE},
+		{"the second address is in use", nil, syscall.EADDRINUSE, nil},
+		{"the first address is in use", syscall.EADDRINUSE, nil, syscall.EADDRINUSE},
 		{"none here", syscall.EADDRNOTAVAIL, syscall.EADDRNOTAVAIL, syscall.EADDRNOTAVAIL},
 	} {
 		errs := []error{tt.first, tt.second}
@@ -97,7 +97,7 @@ func TestOneWorkingAddressIsEnough(t *testing.T) {
 		}
 	}
 	if text := hint(syscall.EADDRNOTAVAIL, "taken"); !strings.Contains(text, "listen: 0.0.0.0") {
-		t.Errorf("the way out is missing: %s", text)
+		t.Errorf("the error suggests no remedy: %s", text)
 	}
 }
 

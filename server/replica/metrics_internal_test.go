@@ -38,12 +38,12 @@ func TestLagIsWhatFPlusOnePeersSayOrACertificateProves(t *testing.T) {
 		want uint64
 	}{
 		{"all alike", words(7, 0, 7, 7, 7), 1, 0},
-		{"one liar raises nothing", words(7, 0, lie, 7, 7), 1, 0},
-		{"two tell of 9", words(7, 0, 9, 3, 9), 1, 2},
-		{"one liar hides nothing", words(7, 0, 0, 9, 9), 1, 2},
+		{"one liar cannot raise the lag", words(7, 0, lie, 7, 7), 1, 0},
+		{"two replicas report 9", words(7, 0, 9, 3, 9), 1, 2},
+		{"one liar cannot hide the lag", words(7, 0, 0, 9, 9), 1, 2},
 		{"the lower of the two highest counts", words(7, 0, 8, lie, 0), 1, 1},
-		{"two liars of seven raise nothing", words(7, 0, lie, lie, 7, 7, 7, 7), 2, 0},
-		{"three of seven tell of 9", words(7, 0, 9, 9, 9, 0, 0, 0), 2, 2},
+		{"two liars out of seven cannot raise the lag", words(7, 0, lie, lie, 7, 7, 7, 7), 2, 0},
+		{"three out of seven report 9", words(7, 0, 9, 9, 9, 0, 0, 0), 2, 2},
 		{"the others are behind", words(7, 0, 1, 1, 1), 1, 0},
 		{"nothing was heard", words(7, 0, 0, 0, 0), 1, 0},
 		{"a certificate", words(7, 20, 7, 7, 7), 1, 13},

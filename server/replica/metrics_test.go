@@ -56,7 +56,7 @@ func (f figures) value(t *testing.T, name string, labels ...string) float64 {
 			return m.GetGauge().GetValue() + m.GetCounter().GetValue() + float64(m.GetHistogram().GetSampleCount())
 		}
 	}
-	t.Fatalf("no figure %s%v", name, labels)
+	t.Fatalf("the metric %s%v is missing", name, labels)
 	return 0
 }
 
@@ -104,7 +104,7 @@ func TestAScrapeTellsWhatGetStatusTells(t *testing.T) {
 		f.want(t, 0, "pbft_peer_equivocations_total", "peer", "0")
 		f.want(t, 0, "pbft_reply_posts_total", "outcome", "dropped")
 		if f.value(t, "process_start_time_seconds") == 0 || f.value(t, "go_goroutines") == 0 {
-			t.Error("nothing of the process")
+			t.Error("the process metrics are missing")
 		}
 	})
 }
@@ -158,7 +158,7 @@ func TestEveryFigureIsDocumentedAndThereIsNoOther(t *testing.T) {
 			for _, name := range regexp.MustCompile(`\bpbft_[a-z0-9_]+`).FindAllString(string(text), -1) {
 				name = strings.TrimSuffix(name, "_bucket") // example queries add this suffix to histograms
 				if got[name] == nil {
-					t.Errorf("%s names %s, and a scrape does not hold it", document, name)
+					t.Errorf("%s mentions %s, which is missing from a scrape", document, name)
 				}
 				if filepath.Base(document) == "metrics.md" {
 					reference[name] = true
@@ -167,7 +167,7 @@ func TestEveryFigureIsDocumentedAndThereIsNoOther(t *testing.T) {
 		}
 		for name := range got {
 			if strings.HasPrefix(name, "pbft_") && !reference[name] {
-				t.Errorf("%s is scraped, and docs/metrics.md does not name it", name)
+				t.Errorf("%s is scraped, but docs/metrics.md does not mention it", name)
 			}
 		}
 	})

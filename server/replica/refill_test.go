@@ -47,7 +47,7 @@ func TestAReplicaGetsItsDamagedHistoryBack(t *testing.T) {
 				tt.harm(t, files)
 				c := replicatest.StartOn(t, dir, 4, r.config)
 				if got := len(c.Dump(0)); got >= r.requests-1 {
-					t.Fatalf("%d of %d requests are there: the test shows nothing", got, r.requests)
+					t.Fatalf("%d of %d requests are still there, so the test proves nothing", got, r.requests)
 				}
 				until(t, "replica 0 has the whole history", func() bool { return len(c.Dump(0)) == r.requests })
 				c.StopReplica(0)

@@ -68,7 +68,7 @@ func TestDataOfReleasedVersionsOpens(t *testing.T) {
 				})
 			}
 			if got := order(t, c, 0, "0", 0, r.first); got != "OK" {
-				t.Errorf("a request that was answered then, again: %q", got)
+				t.Errorf("repeating a request that the old release answered: %q", got)
 			}
 		})
 	}
@@ -127,7 +127,7 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 			}
 			if err != nil &&
 				strings.Count(err.Error(), "the replica continues without")+strings.Count(err.Error(), "replace the disk") != 1 {
-				t.Errorf("%s: what to do is not told once: %v", filepath.Base(name), err)
+				t.Errorf("%s: the error must state the remedy exactly once: %v", filepath.Base(name), err)
 			}
 		}
 		if err != nil && strings.Contains(err.Error(), "the replica continues without") {
@@ -142,7 +142,7 @@ func TestCheckNamesEveryDamagedFile(t *testing.T) {
 		}
 	}
 	if history == 0 || history == len(tables) {
-		t.Errorf("%d of %d files are of the history", history, len(tables))
+		t.Errorf("%d of %d files belong to the history", history, len(tables))
 	}
 }
 

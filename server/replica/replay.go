@@ -123,7 +123,7 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 	delete(p.earlier, e.N)
 	if known && earlier.Batch != e.Digest {
 		known = false
-		r.log.Warn("an earlier run executed another batch under this number, so its answers are lost: "+
+		r.log.Warn("an earlier run executed a different batch under this number, so its answers are lost: "+
 			"the log is an old copy, or has lost its end", "n", e.N)
 	}
 	if known {

@@ -128,7 +128,7 @@ func post(t *testing.T, url, body string) (int, map[string]any) {
 	defer resp.Body.Close()
 	var m map[string]any
 	if err := json.NewDecoder(resp.Body).Decode(&m); err != nil {
-		t.Fatalf("status %d, body is no JSON: %v", resp.StatusCode, err)
+		t.Fatalf("status %d, and the body is not JSON: %v", resp.StatusCode, err)
 	}
 	return resp.StatusCode, m
 }
@@ -186,7 +186,7 @@ func TestRetransmissionIsAnsweredAgainNotExecutedAgain(t *testing.T) {
 	post(t, c.URL(0, "/request"), oldRequest(l, id, 2, "same"))
 	l.wait(t, id, 2, "same", 4)
 	if code, m := post(t, c.URL(0, "/request"), oldRequest(l, id, 3, "other")); code != 409 {
-		t.Fatalf("other data under one id: %d %v", code, m)
+		t.Fatalf("different data under the same id: %d %v", code, m)
 	}
 	code, m := post(t, c.URL(2, "/request"), `{"id":[5,1],"data":"same"}`)
 	if code != 200 || m["status"] != "OK" || m["seq"] != 1.0 || m["result"] != "0" {
@@ -385,7 +385,7 @@ func TestAReplicaBeyondTheLogFetchesTheState(t *testing.T) {
 				string(a.GetAppRoot()) == string(b.GetAppRoot()) && string(a.GetClientsRoot()) == string(b.GetClientsRoot())
 		})
 		if n := counter(c.Status(3), "diverged"); n != 0 {
-			t.Fatal("its state differs from the certified one")
+			t.Fatal("the replica's state differs from the certified one")
 		}
 		d, err := pbftv1.NewAdminServiceClient(c.Conn(3)).Dump(t.Context(), &pbftv1.DumpRequest{From: 1})
 		if err != nil || d.GetBegin() < 2 || d.GetBegin() != d.GetFirst() || d.GetEnd() < 45 {

@@ -90,7 +90,7 @@ func TestReleasedDataGoesIntoAClusterWithKeys(t *testing.T) {
 				}
 			}
 			if got := order(t, c, 1, "0", 0, "put key0 0"); got != "OK" {
-				t.Errorf("a request that was answered in epoch 0, again: %q", got)
+				t.Errorf("repeating a request that was answered in epoch 0: %q", got)
 			}
 			for i := first; i < 4; i++ {
 				until(t, fmt.Sprintf("replica %d has the whole history", i), func() bool {
@@ -146,7 +146,7 @@ func TestOneReplicaWithTheSealedStateIsEnough(t *testing.T) {
 
 func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 	if testing.Short() {
-		t.Skip("slow under the race detector, and it is about replicas that do not start")
+		t.Skip("slow under the race detector, and it only tests replicas that fail to start")
 	}
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -214,7 +214,7 @@ func TestAnEpochBeginsWithWhatAQuorumSealed(t *testing.T) {
 			t.Errorf("another cluster: %v", err)
 		}
 		if _, err := os.Stat(filepath.Join(dir, "0", "log")); err != nil {
-			t.Errorf("the old directory is not as it was: %v", err)
+			t.Errorf("the old directory has changed: %v", err)
 		}
 	})
 }

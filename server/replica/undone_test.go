@@ -80,7 +80,7 @@ func makeSaves(t *testing.T, k kept) saves {
 		}
 		settle(t, e)
 		if e.SavedN() != n {
-			t.Fatalf("the state on disk is that after %d, want %d", e.SavedN(), n)
+			t.Fatalf("the state on disk is at batch %d, want %d", e.SavedN(), n)
 		}
 		s.end[n] = len(s.manifest(t))
 		if !k.untold {
@@ -130,13 +130,13 @@ func TestAStateThatLostItsLastSavesIsFound(t *testing.T) {
 		says  string // what Check prints if it succeeds
 		lacks bool   // the log does not connect to the surviving state
 	}{
-		"whole":                       {kept{}, 8, "low watermark 8", false},
-		"the last save":               {kept{}, 4, "", true},
-		"all saves":                   {kept{}, 0, "", true},
-		"the log still leads there":   {kept{batches: true}, 4, "lost the state that was saved after batch 8", false},
-		"the log was not told":        {kept{untold: true}, 4, "low watermark 8", false},
-		"another state is fetched":    {kept{behind: 40}, 8, "low watermark 40", false},
-		"and the own one lost a save": {kept{behind: 40}, 4, "", true},
+		"whole":                     {kept{}, 8, "low watermark 8", false},
+		"the last save":             {kept{}, 4, "", true},
+		"all saves":                 {kept{}, 0, "", true},
+		"the log still leads there": {kept{batches: true}, 4, "lost the state that was saved after batch 8", false},
+		"the log was not told":      {kept{untold: true}, 4, "low watermark 8", false},
+		"another state is fetched":  {kept{behind: 40}, 8, "low watermark 40", false},
+		"and the replica's own state lost a save": {kept{behind: 40}, 4, "", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -172,7 +172,7 @@ func (s *saves) judge(t *testing.T, who string, err error, want bool, back uint6
 		for _, part := range []string{s.dir, fmt.Sprintf("after batch %d was saved", lastSave),
 			fmt.Sprintf("only reach batch %d", back), "replace the disk"} {
 			if !strings.Contains(err.Error(), part) {
-				t.Errorf("%s: %v: no %q in it", who, err, part)
+				t.Errorf("%s: the error %v does not contain %q", who, err, part)
 			}
 		}
 	}
@@ -199,7 +199,7 @@ func TestAStateWithAWrongDigestIsNotSetAside(t *testing.T) {
 	r.disk.close()
 	for _, part := range []string{s.dir, "not as it was saved", "go back to the previous release"} {
 		if err == nil || !strings.Contains(err.Error(), part) {
-			t.Errorf("start: %v: no %q in it", err, part)
+			t.Errorf("start: the error %v does not contain %q", err, part)
 		}
 	}
 	if _, err := os.Stat(s.manifestName(t)); err != nil {

@@ -56,7 +56,7 @@ func (l *epochLab) startJournals(file *config.Config, maxVersion uint64, which .
 	for _, i := range which {
 		r, err := l.newJournal(file, i, maxVersion)
 		if err != nil {
-			l.t.Fatalf("replica %d does not start: %v", i, err)
+			l.t.Fatalf("replica %d failed to start: %v", i, err)
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		run := &labRun{cancel: cancel, done: make(chan struct{})}

@@ -32,7 +32,7 @@ func (r *Replica) distrust() string {
 		return *what + ": the program was replaced after a crash, or the application is not deterministic. " +
 			"If a quorum of the others goes on, this replica fetches their next certified state. " +
 			"Otherwise start the previous program " +
-			"and stop it in order before you replace it; or, to accept the change, " + sealRemedy
+			"and shut it down cleanly before you replace it; or, to accept the change, " + sealRemedy
 	}
 	p, disputed := r.loopState.Load(), r.disputed.Load()
 	switch {
@@ -47,8 +47,8 @@ func (r *Replica) distrust() string {
 			"the application breaks a rule of docs/application.md, "+
 			"or more replicas are faulty than the %d that may be; %s", p.info.Split, r.config().F(), sealRemedy)
 	case disputed > 0:
-		return fmt.Sprintf("more than %d other replicas have signed another state at checkpoint %d, "+
-			"so it waits for a quorum to agree on one. If none does, %s",
+		return fmt.Sprintf("more than %d other replicas have signed a different state at checkpoint %d, so this replica is "+
+			"waiting for a quorum to agree on one. If none does, %s",
 			r.config().F(), disputed, sealRemedy)
 	}
 	return ""

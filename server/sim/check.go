@@ -149,7 +149,7 @@ func (k *checker) correct(replica int) bool { return k.faulty&(1<<replica) == 0 
 func (k *checker) refused(h *host, from int, err error) {
 	k.w.cover.add("invalid messages refused")
 	if k.w.hosts[from].liar == nil {
-		k.fail("I26", "replica %d sent what replica %d must refuse: %v", from, h.id, err)
+		k.fail("I26", "replica %d sent a message that replica %d must refuse: %v", from, h.id, err)
 	}
 }
 
@@ -165,7 +165,7 @@ func (k *checker) stateRejected(h *host, err error) {
 func (k *checker) halted(h *host, why string) {
 	k.w.cover.add("halts")
 	if h.liar == nil {
-		k.fail("I17", "replica %d halts: %s", h.id, why)
+		k.fail("I17", "replica %d halted: %s", h.id, why)
 	}
 }
 
@@ -201,7 +201,7 @@ func (k *checker) afterIteration(h *host) {
 	s, view := &k.replicas[h.id], h.core.View()
 	s.barred = s.mustNotVote
 	if view < s.currentView {
-		k.fail("I14", "replica %d was in view %d and is in view %d", h.id, s.currentView, view)
+		k.fail("I14", "replica %d went back from view %d to view %d", h.id, s.currentView, view)
 	}
 	k.iterations++
 	if view > s.currentView || k.iterations%32 == 0 {

@@ -53,10 +53,10 @@ func (k *checker) checkApprovals(x *consensus.Exec, out *execution.Output) {
 	r.requests = nil
 	same := func(a, b request.Grant) bool { return a.Name == b.Name && a.Key == b.Key && a.Rights == b.Rights }
 	if !slices.EqualFunc(out.Grants, grants, same) {
-		k.fail("I28", "batch %d makes the grants %v, and the board has approved %v", x.N, out.Grants, grants)
+		k.fail("I28", "batch %d enacts the grants %v, but the board approved %v", x.N, out.Grants, grants)
 	}
 	if next := out.Executed.Next; next != nil && !bytes.Equal(next.Settings, r.settings) {
-		k.fail("I28", "batch %d orders the settings %v, and the board has approved %v", x.N, next.Settings, r.settings)
+		k.fail("I28", "batch %d orders the settings %v, but the board approved %v", x.N, next.Settings, r.settings)
 	}
 }
 

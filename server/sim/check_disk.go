@@ -155,7 +155,7 @@ func (k *checker) checkRestart(h *host) {
 	k.w.cover.add("logs restored at the end")
 	c, err := h.disk.reopen()
 	if err != nil {
-		k.fail("I17", "replica %d cannot restart at the end of the run: %v", h.id, err)
+		k.fail("I17", "replica %d failed to restart at the end of the run: %v", h.id, err)
 		return
 	}
 	running := h.core
@@ -174,13 +174,13 @@ func (k *checker) checkRestored(h *host, before *durableState) {
 	viewChange := max(before.viewChange, s.sentViewChange)
 	switch {
 	case s.saved < before.saved:
-		k.fail("I16", "replica %d saved its state at %d, and restarts with %d", h.id, before.saved, s.saved)
+		k.fail("I16", "replica %d saved its state at batch %d, but restarted at batch %d", h.id, before.saved, s.saved)
 		return
 	case before.seen&^s.seen != 0:
-		k.fail("I20", "replica %d restarts without its records that the replicas %b have voted", h.id, before.seen&^s.seen)
+		k.fail("I20", "replica %d restarted without its record that replicas %b have voted", h.id, before.seen&^s.seen)
 		return
 	case s.stable < before.stable || s.view < before.view || s.viewChange < viewChange:
-		k.fail("I14", "replica %d restarts with h=%d, view %d, view change %d; it had %d, %d, %d",
+		k.fail("I14", "replica %d restarted with h=%d, view %d, view change %d; want %d, %d, %d",
 			h.id, s.stable, s.view, s.viewChange, before.stable, before.view, viewChange)
 		return
 	}
@@ -196,7 +196,7 @@ func (k *checker) checkRestored(h *host, before *durableState) {
 			continue
 		}
 		if got, ok := s.records[r]; !ok || got != d {
-			k.fail("I7", "replica %d restarts without a durable record of kind %d at %d", h.id, r.kind, r.n)
+			k.fail("I7", "replica %d restarted without its durable record of kind %d for batch %d", h.id, r.kind, r.n)
 			return
 		}
 	}
@@ -237,13 +237,15 @@ func (k *checker) checkRestorable(h *host, n uint64) {
 	}
 	s.released = max(s.released, h.disk.queue.Released())
 	if s.released > s.saved {
-		k.fail("I16", "replica %d votes for checkpoint %d; its disk has the state at %d, and its log begins above %d",
+		k.fail("I16", "replica %d voted for checkpoint %d, but its saved state is at batch %d and its log begins after "+
+			"batch %d",
 			h.id, n, s.saved, s.released)
 		return
 	}
 	for m := s.saved + 1; m <= n; m++ {
 		if _, ok := s.records[recordKey{kind: consensus.RecCommitted, n: m}]; !ok {
-			k.fail("I16", "replica %d votes for checkpoint %d; its disk has the state at %d, and no record of batch %d",
+			k.fail("I16", "replica %d voted for checkpoint %d, but its saved state is at batch %d and it has no record of "+
+				"batch %d",
 				h.id, n, s.saved, m)
 			return
 		}
@@ -273,7 +275,8 @@ func (k *checker) checkViewChange(h *host, m *message.ViewChange) {
 			continue
 		}
 		if !named {
-			k.fail("I9", "replica %d has a record of kind %d for %s at %d in view %d, which is not in its view change for %d",
+			k.fail("I9", "replica %d has a record of kind %d for %s at batch %d in view %d, which is missing from its view "+
+				"change for view %d",
 				h.id, r.kind, d, r.n, r.view, m.NewView)
 			return
 		}
@@ -294,7 +297,7 @@ func (k *checker) checkPrepared(h *host, x *consensus.Exec) {
 	}
 	epoch := k.w.epochOf(x.N)
 	if q := k.w.quorum(epoch); prepared+k.w.countMembers(epoch, k.faulty) < q {
-		k.fail("I16", "replica %d executes %d, which %d correct replicas have durably prepared, and the quorum is %d",
+		k.fail("I16", "replica %d executed batch %d, which only %d correct replicas have durably prepared; the quorum is %d",
 			h.id, x.N, prepared, q)
 	}
 }

@@ -26,14 +26,15 @@ func (k *checker) beganEpoch(h *host, m *message.EpochStart) {
 	}
 	s := &k.replicas[h.id]
 	if m.Number() <= s.epoch {
-		k.fail("I21", "replica %d enters epoch %d after epoch %d", h.id, m.Number(), s.epoch)
+		k.fail("I21", "replica %d entered epoch %d after epoch %d", h.id, m.Number(), s.epoch)
 	}
 	s.enterEpoch(m)
 	if known := k.w.epochs.starts[m.Number()-1]; known.State != m.State {
-		k.fail("I21", "epoch %d begins with two states", m.Number())
+		k.fail("I21", "epoch %d begins with two different states", m.Number())
 	}
 	if d := m.Certificate.Votes[0].Digest; firstAt(k.certifiedStates, m.State.N, d) != d {
-		k.fail("I11", "epoch %d begins with state %s at %d, another one is certified", m.Number(), d, m.State.N)
+		k.fail("I11", "epoch %d begins with state %s at batch %d, but a different state is certified",
+			m.Number(), d, m.State.N)
 	}
 	k.rejoined(h, m)
 }
@@ -74,7 +75,7 @@ func (k *checker) joined(h *host) {
 	signed := slices.ContainsFunc(m.Certificate.Votes, func(v message.Checkpoint) bool { return int(v.Replica) == h.id })
 	if x := m.Epoch.Incarnation(h.id); signed || x.Nonce != 0 || s.lostVotes {
 		k.fail("I20",
-			"replica %d takes itself for new in epoch %d: it signed the proof %t, recorded a loss %t, and has the nonce %d",
+			"replica %d considers itself new in epoch %d (signed the proof: %t, recorded a loss: %t, nonce: %d)",
 			h.id, m.Number(), signed, s.lostVotes, x.Nonce)
 	}
 	s.barred, s.barredAtStart = s.barred && s.mustNotVote, s.barredAtStart && s.mustNotVote
@@ -98,7 +99,8 @@ func (s *replicaState) isOver(m message.Message) bool {
 func (k *checker) ordered(h *host, next *message.Epoch) {
 	if i := int(next.Number) - 1; i < len(k.boundaries) {
 		if k.boundaries[i] != next.Boundary {
-			k.fail("I21", "replica %d ends epoch %d at %d, others at %d", h.id, i, next.Boundary, k.boundaries[i])
+			k.fail("I21", "replica %d ended epoch %d at batch %d, but other replicas ended it at batch %d",
+				h.id, i, next.Boundary, k.boundaries[i])
 		}
 		return
 	}
@@ -106,7 +108,7 @@ func (k *checker) ordered(h *host, next *message.Epoch) {
 	// The first vote above the boundary is enough to fail, so the order does not matter.
 	for n, votes := range k.votes { //maporder: one says it all
 		if n > next.Boundary && len(votes) > 0 {
-			k.fail("I21", "there are votes at %d, and epoch %d ends at %d", n, next.Number-1, next.Boundary)
+			k.fail("I21", "there are votes for batch %d, although epoch %d ends at batch %d", n, next.Number-1, next.Boundary)
 			return
 		}
 	}
@@ -116,7 +118,7 @@ func (k *checker) ordered(h *host, next *message.Epoch) {
 func (k *checker) checkEpoch(h *host, n uint64, m message.Message) {
 	s := &k.replicas[h.id]
 	if n <= s.boundary || s.epoch < uint64(len(k.boundaries)) && n > k.boundaries[s.epoch] {
-		k.fail("I21", "replica %d is in epoch %d, which began after %d, and sends: %s",
+		k.fail("I21", "replica %d is in epoch %d, which began after batch %d, but sent: %s",
 			h.id, s.epoch, s.boundary, describe(m))
 	}
 }

@@ -18,7 +18,7 @@ func (k *checker) executed(h *host, x *consensus.Exec, out *execution.Output) {
 	}
 	s := &k.replicas[h.id]
 	if x.N != s.executed+1 {
-		k.fail("I2", "replica %d executes %d after %d", h.id, x.N, s.executed)
+		k.fail("I2", "replica %d executed batch %d directly after batch %d", h.id, x.N, s.executed)
 		return
 	}
 	s.executed = x.N
@@ -28,7 +28,7 @@ func (k *checker) executed(h *host, x *consensus.Exec, out *execution.Output) {
 	case x.N == size+1:
 		k.appendBatch(h, x, out)
 	case x.N > size+1:
-		k.fail("I2", "replica %d executes %d, nobody executed %d", h.id, x.N, size+1)
+		k.fail("I2", "replica %d executed batch %d, but no replica has executed batch %d", h.id, x.N, size+1)
 		return
 	}
 	e := &hist.entries[x.N-1]
@@ -37,16 +37,17 @@ func (k *checker) executed(h *host, x *consensus.Exec, out *execution.Output) {
 	}
 	k.checkTimers(h, x, out.Fired, e.fired)
 	if x.TimeUS != e.timeUS {
-		k.fail("I19", "replica %d executes %d at %d, others at %d", h.id, x.N, x.TimeUS, e.timeUS)
+		k.fail("I19", "replica %d executed batch %d with time %d, but other replicas used %d", h.id, x.N, x.TimeUS, e.timeUS)
 	}
 	if got := h.engine.ExecutedRequests(); s.complete && got != e.total {
-		k.fail("I3", "replica %d has executed %d operations up to %d, the model %d", h.id, got, x.N, e.total)
+		k.fail("I3", "replica %d has executed %d operations up to batch %d, but the model has executed %d",
+			h.id, got, x.N, e.total)
 	}
 	if digestsOf(out.Blocks) != e.blocks {
-		k.fail("I12", "replica %d has other results of batch %d than the others", h.id, x.N)
+		k.fail("I12", "replica %d disagrees with the other replicas about the results of batch %d", h.id, x.N)
 	}
 	if got := fmt.Sprint(out.Executed.Windows); got != e.windows {
-		k.fail("I13", "replica %d has the clients' windows %s at %d, others %s", h.id, got, x.N, e.windows)
+		k.fail("I13", "replica %d has client windows %s at batch %d, but other replicas have %s", h.id, got, x.N, e.windows)
 	}
 }
 
@@ -72,7 +73,7 @@ func (k *checker) appendBatch(h *host, x *consensus.Exec, out *execution.Output)
 	k.checkApprovals(x, out)
 	for i := range out.Executed.Windows {
 		if w := &out.Executed.Windows[i]; w.Gone || !hist.client(w.Client).sameWindow(w, hist.window) {
-			k.fail("I13", "replica %d: the window of %s at %d is not the model's", h.id, w.Client, x.N)
+			k.fail("I13", "replica %d: the window of client %s at batch %d differs from the model's", h.id, w.Client, x.N)
 		}
 	}
 }
@@ -101,16 +102,17 @@ func (k *checker) checkTime(h *host, x *consensus.Exec) {
 	last := k.history.lastUS
 	if !k.history.advancesTime(x) {
 		if x.TimeUS != last {
-			k.fail("I19", "batch %d without requests has time %d, the last one had %d", x.N, x.TimeUS, last)
+			k.fail("I19", "batch %d has no requests, but its time is %d and that of the previous batch is %d",
+				x.N, x.TimeUS, last)
 		}
 		return
 	}
 	if x.TimeUS <= last {
-		k.fail("I19", "batch %d has time %d, the one before %d", x.N, x.TimeUS, last)
+		k.fail("I19", "batch %d has time %d, but the previous batch has time %d", x.N, x.TimeUS, last)
 	}
 	k.maxClock = max(k.maxClock, h.clock())
 	if ahead := x.TimeUS - k.maxClock - k.w.plan.MaxDrift; ahead > int64(x.N) {
-		k.fail("I19", "batch %d has a time %d us ahead of all clocks", x.N, ahead)
+		k.fail("I19", "the time of batch %d is %d us ahead of every clock", x.N, ahead)
 	}
 	k.history.lastUS = x.TimeUS
 }
@@ -152,13 +154,13 @@ func (k *checker) installed(h *host, st *message.State) {
 	}
 	s := &k.replicas[h.id]
 	if d := message.CheckpointDigest(clusterID, st); k.states[st.N] != d {
-		k.fail("I12", "replica %d installs state %s at %d, others have %s", h.id, d, st.N, k.states[st.N])
+		k.fail("I12", "replica %d installed state %s at batch %d, but other replicas have %s", h.id, d, st.N, k.states[st.N])
 	}
 	if st.N > s.executed {
 		s.executed, s.complete = st.N, false
 	}
 	if err := h.checkPieces(st.N); err != nil {
-		k.fail("I12", "replica %d installs a state at %d that is not what its digest says: %v", h.id, st.N, err)
+		k.fail("I12", "replica %d installed a state at batch %d that does not match its digest: %v", h.id, st.N, err)
 	}
 }
 
@@ -205,17 +207,17 @@ func (k *checker) answered(c *client, r *operation, res *request.Result, senders
 	}
 	o := k.history.answers[requestKey{c.name, r.number}]
 	if res.Status != request.StatusOK || o == nil {
-		k.fail("I16", "client %d accepts that #%d is %s at %d, which is not in the history",
+		k.fail("I16", "client %d accepted that #%d is %s at batch %d, but the history does not contain it",
 			c.index, r.number, res.Status, res.N)
 		return
 	}
 	if r.group.Session != o.session || !o.is(res) {
-		k.fail("I18", "client %d accepts the result %q of #%d at %d, the history has %q at %d",
+		k.fail("I18", "client %d accepted the result %q for #%d at batch %d, but the history has %q at batch %d",
 			c.index, res.Value, r.number, res.N, o.value, o.n)
 	}
 	// The request must be ordered after every request, from any client, that was answered before it was issued.
 	if o.position <= r.after {
-		k.fail("I18", "client %d: #%d at batch %d was issued after an answer of batch %d",
+		k.fail("I18", "client %d: #%d was ordered in batch %d, although it was issued after an answer from batch %d",
 			c.index, r.number, o.n, r.after>>20)
 	}
 	k.answeredUpTo = max(k.answeredUpTo, o.position)

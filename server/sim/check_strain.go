@@ -60,9 +60,9 @@ func (s *strain) measureOverload() {
 		w.trace.line(w, "strain: %d %% of the limit, longest wait %s", share, us(s.slowest))
 		switch {
 		case w.cover["new view"] > 0:
-			w.check.fail("L10", "an overload has changed the view%s", w.describe())
+			w.check.fail("L10", "overload caused a view change%s", w.describe())
 		case share < leastGoodput:
-			w.check.fail("L10", "%d %% of what the links carry was answered, want at least %d %%", share, leastGoodput)
+			w.check.fail("L10", "throughput was %d %% of the links' capacity, want at least %d %%", share, leastGoodput)
 		case s.slowest > 2*int64(p.Timeout)*tick:
 			w.check.fail("L10", "a client with one small request waited for %s", us(s.slowest))
 		default:
@@ -89,7 +89,7 @@ func (s *strain) measureCatchUp() {
 		}
 		switch got := link.passed - before; {
 		case got > limit:
-			w.check.fail("L11", "replica %d missed %d bytes, and has received %d", late.id, missed, got)
+			w.check.fail("L11", "replica %d missed %d bytes, but received %d to catch up", late.id, missed, got)
 			w.done = true
 		case doneAt == 0 && w.now > deadline:
 			w.check.fail("L11", "replica %d missed %d bytes, and has not caught up in %s", late.id, missed, us(w.now-p.End))

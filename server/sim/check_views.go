@@ -15,11 +15,11 @@ func (k *checker) entered(h *host, view uint64) {
 	s := &k.replicas[h.id]
 	nv := s.newViews[view]
 	if nv == nil {
-		k.fail("I10", "replica %d enters view %d without a record of its new view", h.id, view)
+		k.fail("I10", "replica %d entered view %d without a record of the new-view message", h.id, view)
 		return
 	}
 	if view < s.sentViewChange {
-		k.fail("I6", "replica %d asked for view %d and enters view %d", h.id, s.sentViewChange, view)
+		k.fail("I6", "replica %d asked for view %d, but then entered view %d", h.id, s.sentViewChange, view)
 	}
 	if d := k.checkDecision(h, nv); d != nil {
 		k.checkPreserved(h, nv, d)
@@ -36,14 +36,15 @@ func (k *checker) checkDecision(h *host, nv *message.NewView) *decision {
 	for _, ref := range nv.ViewChanges {
 		m := k.w.verifier.changes[ref.Digest]
 		if m == nil || m.Replica != ref.Replica || m.NewView != nv.View {
-			k.fail("I10", "replica %d enters view %d, which names an unknown view change of replica %d",
+			k.fail("I10", "replica %d entered view %d, whose new-view message names an unknown view change from replica %d",
 				h.id, nv.View, ref.Replica)
 			return nil
 		}
 		set = append(set, m)
 	}
 	if len(set) < k.w.quorum(nv.Epoch) || !k.w.isPrimary(int(nv.Replica), nv.Epoch, nv.View) {
-		k.fail("I10", "replica %d enters view %d of replica %d on %d view changes", h.id, nv.View, nv.Replica, len(set))
+		k.fail("I10", "replica %d entered view %d, announced by replica %d, on the basis of %d view changes",
+			h.id, nv.View, nv.Replica, len(set))
 		return nil
 	}
 	d := decide(k.w.planOf(nv.Epoch), set)
@@ -54,7 +55,7 @@ func (k *checker) checkDecision(h *host, nv *message.NewView) *decision {
 		k.w.cover.add("new views by the first version's rule")
 	}
 	if !d.ok || d.digest() != nv.DecisionDigest {
-		k.fail("I10", "replica %d enters view %d, whose decision does not follow from its view changes (decided: %t)",
+		k.fail("I10", "replica %d entered view %d, whose decision does not follow from its view changes (decided: %t)",
 			h.id, nv.View, d.ok)
 		return nil
 	}
@@ -79,7 +80,8 @@ func (k *checker) checkPreserved(h *host, nv *message.NewView, d *decision) {
 		}
 		for i := range k.votes[n] {
 			if e := &k.votes[n][i]; e.view < nv.View && x.digest != e.digest && k.mayBeCommitted(n, e) {
-				k.fail("I9", "%s at %d may be committed in view %d, and view %d, which replica %d enters, has %s there (top %d)",
+				k.fail("I9", "%s may have been committed at batch %d in view %d, but view %d, which replica %d entered, has %s "+
+					"there (top %d)",
 					e.digest, n, e.view, nv.View, h.id, x.digest, d.top)
 			}
 		}
@@ -91,26 +93,27 @@ func (k *checker) checkPreserved(h *host, nv *message.NewView, d *decision) {
 func (k *checker) certified(h *host, n uint64, c *message.Certificate) {
 	s := &k.replicas[h.id]
 	if n != c.N() {
-		k.fail("I11", "replica %d persists the certificate of %d as that of %d", h.id, c.N(), n)
+		k.fail("I11", "replica %d persisted the certificate of checkpoint %d as that of checkpoint %d", h.id, c.N(), n)
 		return
 	}
 	if n <= s.certified {
-		k.fail("I14", "replica %d has certificate %d, and had %d", h.id, n, s.certified)
+		k.fail("I14", "replica %d has the certificate of checkpoint %d, but earlier had that of checkpoint %d",
+			h.id, n, s.certified)
 	}
 	s.certified = n
 	d := c.Votes[0].Digest
 	if old := firstAt(k.certifiedStates, n, d); old != d {
-		k.fail("I11", "states %s and %s are certified at %d", old, d, n)
+		k.fail("I11", "states %s and %s are both certified at checkpoint %d", old, d, n)
 	}
 	if own, ok := k.states[n]; !ok || own != d {
-		k.fail("I11", "state %s is certified at %d, correct replicas have %s", d, n, own)
+		k.fail("I11", "state %s is certified at checkpoint %d, but correct replicas have %s", d, n, own)
 	}
 }
 
 // checkState checks that correct replicas have the same state at the same number (I12).
 func (k *checker) checkState(h *host, n uint64, d crypto.Digest) {
 	if old := firstAt(k.states, n, d); old != d {
-		k.fail("I12", "replica %d has state %s at %d, others have %s", h.id, d, n, old)
+		k.fail("I12", "replica %d has state %s at checkpoint %d, but other replicas have %s", h.id, d, n, old)
 	}
 }
 
@@ -124,7 +127,7 @@ func (k *checker) state(h *host, s *message.State) {
 // checkAgreement checks that all replicas have the same digest at a number (I1).
 func (k *checker) checkAgreement(h *host, n uint64, d crypto.Digest, does string) {
 	if old := firstAt(k.committed, n, d); old != d {
-		k.fail("I1", "replica %d %s %s at %d, others %s", h.id, does, d, n, old)
+		k.fail("I1", "replica %d %s %s at batch %d, but other replicas have %s", h.id, does, d, n, old)
 	}
 }
 

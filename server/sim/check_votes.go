@@ -93,10 +93,10 @@ func relayed(from int, m message.Message) bool {
 func (k *checker) checkVote(h *host, m message.Message) {
 	s := &k.replicas[h.id]
 	if s.barred && !s.isJoining(m) {
-		k.fail("I20", "replica %d has a record that it must not vote, and sends: %s", h.id, describe(m))
+		k.fail("I20", "replica %d has recorded that it must not vote, but sent: %s", h.id, describe(m))
 	}
 	if !slices.Contains(k.w.members(s.epoch), h.id) {
-		k.fail("I20", "replica %d has no vote in epoch %d, and sends: %s", h.id, s.epoch, describe(m))
+		k.fail("I20", "replica %d has no vote in epoch %d, but sent: %s", h.id, s.epoch, describe(m))
 		return
 	}
 	if !h.lostAll {
@@ -110,7 +110,7 @@ func (k *checker) checkVote(h *host, m message.Message) {
 		starting = false
 	}
 	if status == message.Learner || starting || seen && !k.w.plan.Exceeds() {
-		k.fail("I20", "replica %d lost its data, is %s, and sends: %s", h.id, status, describe(m))
+		k.fail("I20", "replica %d lost its data and has status %s, but sent: %s", h.id, status, describe(m))
 	}
 }
 
@@ -129,7 +129,7 @@ func (s *replicaState) isJoining(m message.Message) bool {
 func (k *checker) checkDurable(h *host, m message.Message, key recordKey, d crypto.Digest) {
 	k.checkVote(h, m)
 	if got, ok := k.replicas[h.id].records[key]; !h.lostPart && (!ok || got != d) {
-		k.fail("I7", "replica %d sends what is not durable: %s", h.id, describe(m))
+		k.fail("I7", "replica %d sent a message before its record was durable: %s", h.id, describe(m))
 	}
 }
 
@@ -149,7 +149,7 @@ func (k *checker) persisted(h *host, id consensus.PersistID, records []consensus
 		switch r.Kind {
 		case consensus.RecAccept:
 			if !s.bodies[r.Digest] && r.Digest != k.w.nullDigest(r.N) {
-				k.fail("I25", "replica %d accepts %s at %d in view %d without its body", h.id, r.Digest, r.N, r.View)
+				k.fail("I25", "replica %d accepted %s as batch %d in view %d without having its body", h.id, r.Digest, r.N, r.View)
 			}
 		case consensus.RecCommitted:
 			k.checkAgreement(h, r.N, r.Digest, "learns")
@@ -178,7 +178,7 @@ func (k *checker) onProposal(h *host, m *message.PrePrepare) {
 	s := &k.replicas[h.id]
 	at := [2]uint64{m.View, m.Batch.Header.N}
 	if d, ok := s.proposed[at]; ok && d != m.Batch.Digest {
-		k.fail("I27", "replica %d proposes %s and %s at %d in view %d", h.id, d, m.Batch.Digest, at[1], at[0])
+		k.fail("I27", "replica %d proposed both %s and %s as batch %d in view %d", h.id, d, m.Batch.Digest, at[1], at[0])
 	}
 	s.proposed[at] = m.Batch.Digest
 	if len(m.Batch.Groups) >= 16 {
@@ -191,7 +191,7 @@ func (k *checker) onProposal(h *host, m *message.PrePrepare) {
 // (I6).
 func (k *checker) checkViewNotLeft(h *host, view uint64, m message.Message) {
 	if asked := k.replicas[h.id].sentViewChange; view < asked {
-		k.fail("I6", "replica %d asked for view %d and sends: %s", h.id, asked, describe(m))
+		k.fail("I6", "replica %d asked for view %d, but then sent: %s", h.id, asked, describe(m))
 	}
 }
 
@@ -212,9 +212,9 @@ func (k *checker) onPrepare(h *host, m *message.Prepare) {
 		switch {
 		case o.digest == m.Digest:
 		case o.view == m.View && o.prepared&(1<<h.id) != 0:
-			k.fail("I5", "replica %d prepares %s and %s at %d in view %d", h.id, o.digest, m.Digest, m.N, m.View)
+			k.fail("I5", "replica %d prepared both %s and %s as batch %d in view %d", h.id, o.digest, m.Digest, m.N, m.View)
 		case o.view < m.View && k.mayBeCommitted(m.N, &o):
-			k.fail("I9", "%s at %d may be committed in view %d, and replica %d prepares %s in view %d",
+			k.fail("I9", "%s may have been committed at batch %d in view %d, but replica %d prepared %s in view %d",
 				o.digest, m.N, o.view, h.id, m.Digest, m.View)
 		}
 	}
@@ -237,9 +237,9 @@ func (k *checker) onCommit(h *host, m *message.Commit) {
 		switch {
 		case o.view != m.View || o.digest == m.Digest || o.commits&^k.faulty == 0:
 		case o.commits&(1<<h.id) != 0:
-			k.fail("I5", "replica %d commits %s and %s at %d in view %d", h.id, o.digest, m.Digest, m.N, m.View)
+			k.fail("I5", "replica %d committed both %s and %s as batch %d in view %d", h.id, o.digest, m.Digest, m.N, m.View)
 		default:
-			k.fail("I8", "%s and %s are prepared at %d in view %d", o.digest, m.Digest, m.N, m.View)
+			k.fail("I8", "both %s and %s are prepared as batch %d in view %d", o.digest, m.Digest, m.N, m.View)
 		}
 	}
 }
@@ -267,10 +267,10 @@ func (k *checker) checkStatus(h *host, m *message.Status) {
 	o := &s.status
 	if m.View < o.View || m.VCView < o.VCView || m.H < o.H ||
 		m.LastExecuted < o.LastExecuted || m.LastCommitted < o.LastCommitted {
-		k.fail("I14", "the status of replica %d falls: %s, before: %s", h.id, describe(m), describe(o))
+		k.fail("I14", "the status of replica %d went backwards: it is %s, and was %s", h.id, describe(m), describe(o))
 	}
 	if m.H > s.stable {
-		k.fail("I7", "replica %d reports h=%d, and its durable certificate is of %d", h.id, m.H, s.stable)
+		k.fail("I7", "replica %d reported h=%d, but its durable certificate is for checkpoint %d", h.id, m.H, s.stable)
 	}
 	*o = *m
 }

@@ -100,7 +100,7 @@ func (c *Collusion) sawBatch(b *message.Batch) {
 func (c *Collusion) Sign(m interface{ AppendSigned(b []byte) []byte }) {
 	sign := func(r message.ReplicaID, tag crypto.Tag) [crypto.SignatureSize]byte {
 		if !c.w.plan.lies(int(r)) {
-			panic("sim: liars have the keys of liars only")
+			panic("sim: a liar may use only the keys of liars")
 		}
 		return c.w.keys.sign(c.w.keys.replica(int(r)), tag, m.AppendSigned(nil))
 	}

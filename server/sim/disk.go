@@ -204,7 +204,7 @@ func (d *disk) close() {
 		return
 	}
 	if err := d.db.Close(); err != nil {
-		d.h.w.check.fail("I17", "replica %d: the database does not close: %v", d.h.id, err)
+		d.h.w.check.fail("I17", "replica %d: cannot close the database: %v", d.h.id, err)
 	}
 	d.db = nil
 }
@@ -320,7 +320,7 @@ func (d *disk) cutCommit() *vfs.MemFS {
 	s.cut = []*vfs.MemFS{nil}
 	s.mu.Unlock()
 	if err := p.Commit(); err != nil {
-		panic(fmt.Sprintf("sim: save of %d: %v", p.N(), err))
+		panic(fmt.Sprintf("sim: saving the state at batch %d: %v", p.N(), err))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 )
 
 var durableSeedsFlag = flag.Uint64("durable-seeds", 0,
-	"how many seeds TestDurableRunsAreDeterministic runs, if not its default")
+	"the number of seeds that TestDurableRunsAreDeterministic runs (overrides the default)")
 
 // TestDurableRunsAreDeterministic checks that the database's goroutines have no visible effect (I24): a seed
 // gives the same result whether it runs alone or in parallel with others.

@@ -64,7 +64,7 @@ func (w *world) verifyEpoch(m *message.EpochStart) error {
 // its peers.
 func (h loopEnv) BeginEpoch(m *message.EpochStart) {
 	if err := h.w.verifyEpoch(m); err != nil {
-		h.w.check.fail("I21", "replica %d enters an epoch without a valid proof: %v", h.id, err)
+		h.w.check.fail("I21", "replica %d entered an epoch without a valid proof: %v", h.id, err)
 	}
 	h.w.check.beganEpoch(h.host, m)
 	h.exec.Members = h.core.Info().Members

@@ -27,7 +27,7 @@ func TestL7AFloodLeavesTheOthersTheirShare(t *testing.T) {
 					}
 				}
 				if flooded.InTime*10 < quiet.InTime*8 {
-					t.Errorf("seed %d: %d requests were answered without, %d with the flood, view %d\n%s",
+					t.Errorf("seed %d: %d requests were answered without the flood and %d with it, in view %d\n%s",
 						seed, quiet.InTime, flooded.InTime, flooded.View, flooded.Coverage)
 				}
 			})

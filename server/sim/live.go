@@ -90,7 +90,7 @@ func (l *liveness) check() {
 		if l.phase == answering && l.idle() {
 			rule = "L20"
 		}
-		w.check.fail(rule, "not in %s since the faults ended%s", us(l.bound), w.describe())
+		w.check.fail(rule, "not finished %s after the faults ended%s", us(l.bound), w.describe())
 		w.done = true
 	}
 	if !w.done {
@@ -206,7 +206,7 @@ func (l *liveness) viewsRest(when string) bool {
 	l.w.cover.add("phases disturbed " + when)
 	l.attempts++
 	if l.attempts > 3*l.w.plan.N {
-		l.w.check.fail("L2", "views still change %s: %d at present%s", when, l.highestView(), l.w.describe())
+		l.w.check.fail("L2", "views are still changing %s: the highest is %d%s", when, l.highestView(), l.w.describe())
 		l.w.done = true
 	}
 	return false
@@ -225,7 +225,8 @@ func (l *liveness) checkWindows() {
 		case l.fullSince[h.id] == 0:
 			l.fullSince[h.id] = l.w.now
 		case l.w.now-l.fullSince[h.id] > l.bound/4:
-			l.w.check.fail("L6", "the window of replica %d is full since %s%s", h.id, us(l.fullSince[h.id]), l.w.describe())
+			l.w.check.fail("L6", "the window of replica %d has been full since %s%s",
+				h.id, us(l.fullSince[h.id]), l.w.describe())
 			l.w.done = true
 			return
 		}

@@ -87,7 +87,7 @@ func (h *host) crash() {
 // and panics.
 func (h *host) powerOff() {
 	if h.down {
-		panic(fmt.Sprintf("sim: replica %d stops a second time", h.id))
+		panic(fmt.Sprintf("sim: replica %d was stopped twice", h.id))
 	}
 	h.down, h.power.effectsLeft, h.power.inSave = true, 0, false
 }
@@ -207,7 +207,7 @@ func (h *host) handleDiskError(err error) {
 		h.gone = true
 	case h.diskError == nil && !d.failed:
 		h.gone = true
-		h.w.check.fail("I17", "replica %d halts: %v", h.id, err)
+		h.w.check.fail("I17", "replica %d halted: %v", h.id, err)
 	}
 	h.powerOff()
 	d.powerFails()

@@ -50,9 +50,10 @@ func (w *world) judgeRace(healthy, regained int) {
 	w.trace.line(w, "race: %d answers before, %d at the end, view %d", healthy, regained, view)
 	switch {
 	case view > wanted:
-		w.check.fail("L9", "a correct primary was deposed in a race with %s: the view is %d", kind, view)
+		w.check.fail("L9", "a correct primary was deposed in a race with %s; the view is now %d", kind, view)
 	case view < wanted || kind.slowPrimary() && 100*regained < leastThroughput*healthy:
-		w.check.fail("L8", "a race with %s had %d answers before, and has %d in the same time at its end, in view %d",
+		w.check.fail("L8", "a race with %s gave %d answers before it began, but only %d in an equal period at its end, in "+
+			"view %d",
 			kind, healthy, regained, view)
 	}
 }

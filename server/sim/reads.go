@@ -213,6 +213,6 @@ func (k *checker) read(key, value string, after uint64) {
 		k.answeredUpTo = max(k.answeredUpTo, at<<20|(1<<20-1))
 		return
 	}
-	k.fail("I18", "a read of %s gives %q, which it had at no time after batch %d: %v",
+	k.fail("I18", "a read of %s returned %q, a value that it never had after batch %d: %v",
 		key, value, after>>20, all[max(0, len(all)-8):])
 }

@@ -179,11 +179,11 @@ func (h *history) valueAt(key string, n uint64) string {
 func (k *checker) pinnedRead(key, value string, n, after uint64) {
 	switch want := k.history.valueAt(key, n); {
 	case n > uint64(len(k.history.entries)):
-		k.fail("I18", "a read of %s gives %q as of batch %d, which no correct replica has executed", key, value, n)
+		k.fail("I18", "a read of %s returned %q as of batch %d, which no correct replica has executed", key, value, n)
 	case n < after>>20:
 		k.fail("I18", "a read of %s reflects batch %d, although batch %d was answered before it began", key, n, after>>20)
 	case value != want:
-		k.fail("I18", "a read of %s gives %q as of batch %d, when its value was %q", key, value, n, want)
+		k.fail("I18", "a read of %s returned %q as of batch %d, when its value was %q", key, value, n, want)
 	}
 	k.answeredUpTo = max(k.answeredUpTo, n<<20|(1<<20-1))
 }

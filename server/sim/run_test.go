@@ -126,7 +126,7 @@ func TestTheTraceHasEveryDelivery(t *testing.T) {
 		t.Errorf("%d lines for %d deliveries", lines.n, r.Deliveries)
 	}
 	if again := Run(seed, Options{}); again.String() != r.String() {
-		t.Error("a trace changes what happens")
+		t.Error("tracing changed the run")
 	}
 }
 
@@ -150,7 +150,7 @@ func TestPlansAreReadable(t *testing.T) {
 			t.Errorf("%sexceeds f, or has no fault", p)
 		}
 		if s := p.String(); len(s) > 3200 || s != fmt.Sprint(draw(seed)) {
-			t.Errorf("seed %d: %d bytes, or not the same twice", seed, len(s))
+			t.Errorf("seed %d: the trace has %d bytes, or differs between two runs", seed, len(s))
 		}
 	}
 }

@@ -83,7 +83,7 @@ func TestARequestThatAPrimaryPassedOnIsWatched(t *testing.T) {
 		t.Error(w.check.violations)
 	}
 	if w.cover["view change: starved"] == 0 || w.cover["lie: B44 request relayed without asking to watch"] == 0 {
-		t.Errorf("the lie was not told, or cost nothing\n%s", w.cover)
+		t.Errorf("the lie was never told, or had no effect\n%s", w.cover)
 	}
 }
 

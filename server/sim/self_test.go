@@ -196,11 +196,11 @@ func TestEveryCheckFindsItsViolation(t *testing.T) {
 			l.run(0, x, nil)
 			l.run(1, x, func(o *execution.Output) { o.Executed.Windows[0].Bits[0] ^= 1 << 9 })
 		}},
-		{"I14", "a view that falls", func(l *lab) {
+		{"I14", "a view that decreases", func(l *lab) {
 			l.k.replicas[0].currentView = 7
 			l.k.afterIteration(l.hosts[0])
 		}},
-		{"I14", "a watermark that falls", func(l *lab) {
+		{"I14", "a watermark that decreases", func(l *lab) {
 			l.k.replicas[0].stable = 16
 			l.k.sent(l.hosts[0], &message.Status{H: 16})
 			l.k.sent(l.hosts[0], &message.Status{H: 8})
@@ -209,16 +209,16 @@ func TestEveryCheckFindsItsViolation(t *testing.T) {
 			l.durable(0, consensus.Record{Kind: consensus.RecNewView, View: 3, Msg: &message.NewView{View: 3}})
 			l.k.restored(l.hosts[0], &contents{loaded: &execution.Loaded{}})
 		}},
-		{"I16", "a state that was saved and is not there", func(l *lab) {
+		{"I16", "a saved state that is missing", func(l *lab) {
 			l.k.saved(l.hosts[0], 8)
 			l.k.restored(l.hosts[0], &contents{loaded: &execution.Loaded{}})
 		}},
-		{"I16", "a checkpoint's vote that the disk cannot keep", func(l *lab) {
+		{"I16", "a checkpoint vote that the disk cannot back up", func(l *lab) {
 			l.hosts[0].disk = newDisk(l.hosts[0])
 			l.hosts[0].disk.queue = &storage.Queue{}
 			l.k.checkRestorable(l.hosts[0], 8)
 		}},
-		{"I16", "what is executed and could be forgotten", func(l *lab) {
+		{"I16", "an executed batch that could be forgotten", func(l *lab) {
 			x := l.exec(1, "put k a")
 			clear(l.k.votes)
 			l.run(0, x, nil)
@@ -232,7 +232,7 @@ func TestEveryCheckFindsItsViolation(t *testing.T) {
 			r, res := l.answered("wrong")
 			l.k.answered(l.clients[0], r, res, 3, -1)
 		}},
-		{"I18", "an answer out of real time", func(l *lab) {
+		{"I18", "an answer that violates real-time order", func(l *lab) {
 			r, res := l.answered("NOT_FOUND")
 			r.after = 9 << 20
 			l.k.answered(l.clients[0], r, res, 3, -1)
@@ -246,15 +246,15 @@ func TestEveryCheckFindsItsViolation(t *testing.T) {
 			x.TimeUS += 10 * l.plan.MaxDrift
 			l.run(0, x, nil)
 		}},
-		{"I20", "a vote of one who asks whether it is new", func(l *lab) {
+		{"I20", "a vote by a replica that is still asking whether it is new", func(l *lab) {
 			l.k.checkVote(l.lose(0, true), &message.Prepare{})
 		}},
-		{"I20", "a vote of one who noted that it must not", func(l *lab) {
+		{"I20", "a vote by a replica that recorded that it must not vote", func(l *lab) {
 			l.durable(0, consensus.Record{Kind: consensus.RecLost})
 			l.k.afterIteration(l.hosts[0])
 			l.k.checkVote(l.hosts[0], &message.Prepare{})
 		}},
-		{"I20", "a vote of one who lost its memory, and was seen", func(l *lab) {
+		{"I20", "a vote by a replica that lost its data after it was seen", func(l *lab) {
 			l.k.received(l.hosts[1], 0, &message.Prepare{})
 			l.k.received(l.hosts[2], 0, &message.Prepare{})
 			l.k.checkVote(l.lose(0, false), &message.Prepare{})

@@ -16,10 +16,10 @@ import (
 
 var (
 	seedFlag   = flag.Int64("seed", -1, "the seed that TestSeed runs")
-	traceFlag  = flag.Bool("trace", false, "TestSeed prints one line per event")
-	ignoreFlag = flag.String("ignore", "", "do not report violations whose text holds one of these, separated by |")
+	traceFlag  = flag.Bool("trace", false, "make TestSeed print one line per event")
+	ignoreFlag = flag.String("ignore", "", "ignore violations that contain any of these texts, separated by |")
 	firstFlag  = flag.Uint64("first", 0, "the first seed that TestSeeds runs")
-	seedsFlag  = flag.Uint64("seeds", 0, "how many seeds TestSeeds runs, if not its default")
+	seedsFlag  = flag.Uint64("seeds", 0, "the number of seeds that TestSeeds runs (overrides the default)")
 )
 
 func TestMain(m *testing.M) {

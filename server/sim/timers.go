@@ -167,13 +167,14 @@ func (h *history) advancesTime(x *consensus.Exec) bool {
 func (k *checker) checkTimers(h *host, x *consensus.Exec, got, want []statemachine.Timer) {
 	for _, t := range got {
 		if t.AtUS > x.TimeUS {
-			k.fail("I40", "replica %d fires timer %q in batch %d, %s early", h.id, t.Key, x.N, us(t.AtUS-x.TimeUS))
+			k.fail("I40", "replica %d fired timer %q in batch %d, %s early", h.id, t.Key, x.N, us(t.AtUS-x.TimeUS))
 			return
 		}
 	}
 	same := func(a, b statemachine.Timer) bool { return a.AtUS == b.AtUS && bytes.Equal(a.Key, b.Key) }
 	if !slices.EqualFunc(got, want, same) {
-		k.fail("I41", "replica %d fires %d timers in batch %d, which are not the model's %d", h.id, len(got), x.N, len(want))
+		k.fail("I41", "replica %d fired %d timers in batch %d, which differ from the %d that the model fired",
+			h.id, len(got), x.N, len(want))
 	}
 }
 

@@ -100,7 +100,7 @@ func (v *verifier) check(m message.Message, signatures *message.Verifier) verdic
 
 func checkSize(size, low, high int) error {
 	if size < low || size > high {
-		return fmt.Errorf("size %d, allowed are %d to %d", size, low, high)
+		return fmt.Errorf("size is %d, but must be between %d and %d", size, low, high)
 	}
 	return nil
 }
@@ -139,7 +139,7 @@ func (v *verifier) group(raw []byte) (request.GroupView, error) {
 		return g, err
 	}
 	if err == nil && (!v.known(g.Client) || !v.keys.groupSigned(&g)) {
-		err = fmt.Errorf("group of %q is not signed by it", g.Client)
+		err = fmt.Errorf("a group from client %q does not have that client's signature", g.Client)
 	}
 	return g, err
 }

@@ -151,7 +151,7 @@ func (w *world) run() {
 		e.run()
 	}
 	if !w.done {
-		w.check.fail("L1", "no event is left")
+		w.check.fail("L1", "the simulation ran out of events")
 	}
 	w.check.checkUnchanged()
 	w.check.checkRestarts()
@@ -175,7 +175,7 @@ const maxDeliveries = 4_000_000
 func (w *world) deliver(from int, to *host, epoch *message.EpochStart, m message.Message) {
 	w.deliveries++
 	if w.deliveries == maxDeliveries {
-		w.check.fail("L1", "no end after %d messages%s", maxDeliveries, w.describe())
+		w.check.fail("L1", "the run did not finish within %d messages%s", maxDeliveries, w.describe())
 		w.done = true
 	}
 	if to.admits(from, epoch) {
@@ -196,7 +196,7 @@ func (w *world) describe() (s string) {
 	for _, c := range w.clients {
 		s += fmt.Sprintf("\n  client %d: %d requests to issue, view %d, waits for", c.index, c.remaining, c.view)
 		for _, r := range c.outstanding {
-			s += fmt.Sprintf(" #%d (sent again %d times)", r.number, r.tries)
+			s += fmt.Sprintf(" #%d (resent %d times)", r.number, r.tries)
 		}
 	}
 	return s

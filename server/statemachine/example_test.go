@@ -80,7 +80,7 @@ func TestRootTellsStatesApart(t *testing.T) {
 	}
 	door, again, printer := root("door"), root("door"), root("printer")
 	if door != again || door == printer {
-		t.Error("the root does not tell whether two states are the same")
+		t.Error("the root does not show whether two states are equal")
 	}
 }
 

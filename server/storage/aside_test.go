@@ -22,7 +22,7 @@ func TestDamagedDataIsSetAsideAsAWhole(t *testing.T) {
 		return s.New
 	}
 	if !open() || open() {
-		t.Fatal("the first start alone finds an empty directory")
+		t.Fatal("only the first start should find an empty directory")
 	}
 	for _, crashed := range []bool{false, true} {
 		if err := os.WriteFile(filepath.Join(dir, stateName, "marked"), nil, 0o600); err != nil {
@@ -48,6 +48,6 @@ func TestDamagedDataIsSetAsideAsAWhole(t *testing.T) {
 		}
 	}
 	if open() {
-		t.Error("the new data is not there any more")
+		t.Error("the new data is missing")
 	}
 }

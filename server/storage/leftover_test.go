@@ -47,7 +47,7 @@ func TestWhatACrashedReleaseLeftStaysWhileItIsNeeded(t *testing.T) {
 	d = d.Crash(crashfs.Power{})
 	l, numbers := open()
 	if numbers != last-saved {
-		t.Fatalf("%d numbers are left: the test shows nothing", numbers)
+		t.Fatalf("%d numbers are left, so the test proves nothing", numbers)
 	}
 	o := newTold()
 	w := NewWriter(l, saved, consensus.Position{LowWatermark: stable, Voted: stable}, o.options())

@@ -180,7 +180,7 @@ func (m *marker) match(name string, want *marker) error {
 			"the id is derived from the addresses under nodes unless the file sets it. If only the addresses changed, keep "+
 				"the cluster and its data by adding the line \"cluster_id: "+m.Cluster+
 				"\" to the file of every replica and client. "+
-				"If this is another cluster, give it another data_dir")
+				"If this is a different cluster, give it its own data_dir")
 	case m.Replica != want.Replica:
 		return differs("replica", m.Replica, want.Replica,
 			"start the replica that this data belongs to, or set data_dir to the parent of this replica's own directory")

@@ -105,28 +105,28 @@ func TestARecordWithoutAPromiseWaitsForOne(t *testing.T) {
 	w.Persist(1, committed(1))
 	w.Persist(2, accept(2))
 	if k := <-o.durable; k != 2 {
-		t.Fatalf("durable up to %d first, want 2: a sync for a record that needs none", k)
+		t.Fatalf("first durable up to %d, want 2: a record that needs no sync caused one", k)
 	}
 	w.Persist(3, committed(2))
 	done := make(chan struct{})
 	w.After(0, func() { close(done) })
 	<-done
 	if k := <-o.durable; k != 3 {
-		t.Errorf("durable up to %d, want 3: After comes behind everything", k)
+		t.Errorf("durable up to %d, want 3: After must wait for all earlier records", k)
 	}
 	w.Persist(4, committed(3))
 	w.Close()
 	if n := len(l.appends); n != 3 || l.appends[2][0].N != 3 {
-		t.Errorf("%d appends: Close writes what waits", n)
+		t.Errorf("got %d appends: Close must write the queued records", n)
 	}
 }
 
 func TestTheFirstVoteOfAPeerIsRecordedAtOnce(t *testing.T) {
 	if !anyUrgent([]consensus.Record{{Kind: consensus.RecSeen, Replica: 1}}) {
-		t.Error("the record of a first vote waits")
+		t.Error("the record of a first vote was left waiting")
 	}
 	if anyUrgent([]consensus.Record{{Kind: consensus.RecSeen, Replica: 1, N: 8}}) {
-		t.Error("the record of a later vote costs a sync")
+		t.Error("the record of a later vote caused a sync")
 	}
 }
 
@@ -158,7 +158,7 @@ func TestTheLogIsReleasedBelowProofAndState(t *testing.T) {
 		"the state is older":            {32, 24, 0, 32, 24},
 		"the state comes from others":   {64, 24, 64, 32, 64},
 		"but this replica voted for it": {64, 24, 64, 64, 24},
-		"it came, and is saved":         {96, 72, 64, 32, 72},
+		"the fetched state is saved":    {96, 72, 64, 32, 72},
 		"nothing new, nothing released": {8, 8, 0, 8, 8},
 	} {
 		l := &fakeLog{}
@@ -186,10 +186,10 @@ func TestNothingIsDurableAfterAFailedSync(t *testing.T) {
 		t.Errorf("error %v", err)
 	}
 	w.Persist(2, accept(2))
-	w.After(0, func() { t.Error("something rests on a failed log") })
+	w.After(0, func() { t.Error("something was reported durable after the log failed") })
 	w.Close()
 	if len(o.durable) > 0 {
-		t.Error("a failed append was called durable")
+		t.Error("a failed append was reported as durable")
 	}
 }
 
@@ -242,7 +242,7 @@ func (l *toldLog) Release(n uint64) error {
 	}
 	l.mu.Unlock()
 	if told < n {
-		l.t.Errorf("released up to %d, and was told of the state at %d only", n, told)
+		l.t.Errorf("released up to %d, although only the state at %d was reported", n, told)
 	}
 	return l.fakeLog.Release(n)
 }
@@ -270,6 +270,6 @@ func TestTheLogIsToldOfAStateBeforeItIsReleased(t *testing.T) {
 	w.Saved(32)
 	w.Close()
 	if len(again.appends) > 0 {
-		t.Errorf("%d appends for what the log knows", len(again.appends))
+		t.Errorf("%d appends for records that the log already has", len(again.appends))
 	}
 }

@@ -87,11 +87,11 @@ func TestEveryMessageSurvivesTheWire(t *testing.T) {
 		}
 	}
 	if len(kinds) != 27 {
-		t.Errorf("%d kinds of messages tested, there are 27", len(kinds))
+		t.Errorf("%d kinds of messages were tested, want all 27", len(kinds))
 	}
 	all := everyMessage()
 	if got := decodeAll(t, frameOf(testEpoch, all...)); !reflect.DeepEqual(got, all) {
-		t.Errorf("in one frame: sent %d messages, got %d others", len(all), len(got))
+		t.Errorf("in one frame: sent %d messages, but received %d that differ", len(all), len(got))
 	}
 }
 
@@ -103,7 +103,7 @@ func TestGeneratedCodeUnderstandsFrames(t *testing.T) {
 			t.Fatalf("%T: %v", m, err)
 		}
 		if same, err := proto.Marshal(&w); err != nil || !bytes.Equal(b, same) {
-			t.Errorf("%T: the generated code writes other bytes, error %v", m, err)
+			t.Errorf("%T: the generated code writes different bytes (error: %v)", m, err)
 		}
 		if !proto.Equal(&w, wholeFrame(testEpoch, m)) {
 			t.Errorf("%T: sent %+v, the generated code reads %v", m, m, &w)
@@ -118,7 +118,7 @@ func TestFramesOfGeneratedCodeAreUnderstood(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := decodeAll(t, b); !reflect.DeepEqual(got, all) {
-		t.Errorf("sent %d messages, got others: %+v", len(all), got)
+		t.Errorf("sent %d messages, but received different ones: %+v", len(all), got)
 	}
 }
 

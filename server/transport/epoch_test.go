@@ -50,7 +50,7 @@ func TestAReplicaThatLeavesHandsItsProofOver(t *testing.T) {
 		select {
 		case <-poll:
 		case <-late:
-			t.Fatal("f+1 replicas have followed, and it still waits")
+			t.Fatal("f+1 replicas have followed, but the replica is still waiting")
 		}
 	}
 }

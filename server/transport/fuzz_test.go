@@ -35,7 +35,7 @@ func FuzzDecodeFrame(f *testing.F) {
 				t.Errorf("%x: votes %v, by the generated code %v, refused %v", b, got, want, *refused)
 			}
 		} else if len(msgs) > 0 && len(*refused) == 0 {
-			t.Errorf("%x: taken, but not by the generated code", b)
+			t.Errorf("%x: accepted, although the generated code refuses it", b)
 		}
 		if len(*refused) == 0 {
 			if same := decodeAll(t, rewritten(t, b)); !reflect.DeepEqual(same, msgs) {

@@ -34,7 +34,7 @@ func TestOutboxKeepsOrderAcrossClasses(t *testing.T) {
 	_, taken := o.take(nil)
 	for i, n := range numbers(taken) {
 		if n != uint64(i) {
-			t.Fatalf("message %d at place %d", n, i)
+			t.Fatalf("message %d is at position %d", n, i)
 		}
 	}
 	if len(taken) != 1000 || o.queued() != 0 {
@@ -55,7 +55,7 @@ func TestFullClassDropsItsOldestMessages(t *testing.T) {
 	}
 	_, taken := o.take(nil)
 	if got := numbers(taken); got[0] != 99 || got[1] != 12 {
-		t.Errorf("left are %v", got)
+		t.Errorf("the remaining messages are %v", got)
 	}
 }
 

@@ -233,14 +233,14 @@ func TestBrokenFramesEndTheStream(t *testing.T) {
 		frame []byte
 		want  string
 	}{
-		"empty":           {nil, "holds 0 frames"},
-		"two frames":      {append(append([]byte{}, vote...), epoch...), "holds 2 frames"},
-		"cut off":         {vote[:len(vote)-1], cutOff},
-		"second hello":    {frameWith(helloOf(t, 1)), "field 2 is out of place"},
-		"late epoch":      {late, "field 1 is out of place"},
-		"long varint":     {field(fieldOuterFrame, []byte(strings.Repeat("\xff", 11))), cutOff},
-		"field number 0":  {field(fieldOuterFrame, []byte{0, 0}), cutOff},
-		"end of no group": {field(fieldOuterFrame, []byte{5<<3 | 4}), cutOff},
+		"empty":                     {nil, "holds 0 frames"},
+		"two frames":                {append(append([]byte{}, vote...), epoch...), "holds 2 frames"},
+		"cut off":                   {vote[:len(vote)-1], cutOff},
+		"second hello":              {frameWith(helloOf(t, 1)), "field 2 is out of place"},
+		"late epoch":                {late, "field 1 is out of place"},
+		"long varint":               {field(fieldOuterFrame, []byte(strings.Repeat("\xff", 11))), cutOff},
+		"field number 0":            {field(fieldOuterFrame, []byte{0, 0}), cutOff},
+		"group end without a start": {field(fieldOuterFrame, []byte{5<<3 | 4}), cutOff},
 	} {
 		b, want := c.frame, c.want
 		d, refused := testDecoder()

@@ -122,7 +122,7 @@ func TestNobodyElseGetsPastTheHandshake(t *testing.T) {
 	}
 	n.log.await(t, "plaintext", "first record does not look like a TLS handshake")
 	if len(n.ups) > 0 || len(n.frames) > 0 {
-		t.Error("a stranger got a link")
+		t.Error("a stranger was given a link")
 	}
 }
 
@@ -144,7 +144,7 @@ func TestAReplicaCannotSpeakAsAnother(t *testing.T) {
 		call := s.open(false, frameWith(newHello(o, 0)))
 		if want == "" {
 			if _, err := readHello(call); err != nil {
-				t.Errorf("as itself: %v", err)
+				t.Errorf("with its own index: %v", err)
 			}
 			continue
 		}
@@ -169,8 +169,10 @@ func TestARefusedReplicaIsToldWhy(t *testing.T) {
 				keyed(o, n)
 				o.Verifier.Members[0].Key = publicOf(3)
 			}, "", "refused the peer that answers as replica 0: it presented the key " + crypto.FormatPublicKey(publicOf(0))},
-			{"no keys where it dials from", keyed, plain, "first record does not look like a TLS handshake", "no link to peer"},
-			{"no keys where it dials to", plain, keyed, "", "replica 0 does not use TLS, because its configuration has no keys"},
+			{"the dialling replica has no keys",
+				keyed, plain, "first record does not look like a TLS handshake", "no link to peer"},
+			{"the dialled replica has no keys",
+				plain, keyed, "", "replica 0 does not use TLS, because its configuration has no keys"},
 		} {
 			lns, addrs := addrsOf(t, 2)
 			addrs = append(addrs, "", "")

@@ -63,7 +63,7 @@ func TestStrangersAreRefusedByValue(t *testing.T) {
 		}
 	}
 	if len(n.ups) > 0 || len(n.frames) > 0 {
-		t.Error("a stranger got a link")
+		t.Error("a stranger was given a link")
 	}
 	if log := n.log.String(); !strings.Contains(log, "stranger on the peer port refused") ||
 		!strings.Contains(log, "remote=127.0.0.1:") {
@@ -251,7 +251,7 @@ func TestPeerThatSendsTooMuchInvalidIsKeptOut(t *testing.T) {
 		}
 		s.connect(false, helloOf(t, 2)) // Other peers are still admitted.
 		if peer := <-n.ups; peer != 2 {
-			t.Errorf("replica %d came in", peer)
+			t.Errorf("replica %d was admitted", peer)
 		}
 	})
 }
@@ -263,29 +263,29 @@ func TestPenaltyGrowsAndIsForgotten(t *testing.T) {
 	fill := func() (ban time.Duration) {
 		for range maxInvalid {
 			if ban := p.count(BadSignature, "", now); ban != 0 {
-				t.Fatal("kept out too early")
+				t.Fatal("the peer was banned too early")
 			}
 		}
 		return p.count(BadSignature, "", now)
 	}
 	for _, want := range []time.Duration{1, 2, 4, 8, 16, 32, 60, 60} {
 		if ban := fill(); ban != want*time.Second {
-			t.Errorf("kept out for %v, want %ds", ban, want)
+			t.Errorf("the peer was banned for %v, want %ds", ban, want)
 		}
 	}
 	now = now.Add(penaltyMost + penaltyMemory + time.Second)
 	if ban := fill(); ban != penaltyFirst {
-		t.Errorf("kept out for %v after long", ban)
+		t.Errorf("after a long pause, the peer was banned for %v", ban)
 	}
 	for i := range 3 * maxInvalid { // These are too infrequent to cause a ban.
 		now = now.Add(invalidWindow/maxInvalid + time.Millisecond)
 		if ban := p.count(BadSignature, "", now); ban != 0 {
-			t.Fatalf("kept out at message %d", i)
+			t.Fatalf("the peer was banned at message %d", i)
 		}
 	}
 	for range 3 * maxInvalid { // These reasons do not indicate a faulty peer.
 		if ban := p.count(NotSupported, "", now) + p.count(WrongEpoch, "", now); ban != 0 {
-			t.Fatal("kept out for what is no fault")
+			t.Fatal("the peer was banned although it committed no fault")
 		}
 	}
 	if ban := p.count(WrongSender, "", now); ban == 0 {
@@ -336,7 +336,7 @@ func TestConnectionsOfThePeerPortAreBounded(t *testing.T) {
 	n.conns.mu.Lock()
 	defer n.conns.mu.Unlock()
 	if _, stays := n.conns.open[conns[1].LocalAddr().String()]; !stays || len(n.conns.open) > 2 {
-		t.Errorf("open are %v", n.conns.open)
+		t.Errorf("the open connections are %v", n.conns.open)
 	}
 }
 
@@ -425,7 +425,7 @@ func TestConnectionWithoutLinkExpires(t *testing.T) {
 		n.conns.mu.Lock()
 		defer n.conns.mu.Unlock()
 		if len(n.conns.open) != 1 {
-			t.Errorf("%d connections stay", len(n.conns.open))
+			t.Errorf("%d connections remain open", len(n.conns.open))
 		}
 	})
 }

@@ -57,7 +57,7 @@ func TestFourReplicasExchangeEveryMessage(t *testing.T) {
 			}
 			want := everyMessageOf(j)
 			if !reflect.DeepEqual(append(got[j], gotBodies[j]...), sortBodies(want)) {
-				t.Errorf("replica %d got other messages from %d than were sent", i, j)
+				t.Errorf("replica %d received different messages from %d than were sent", i, j)
 			}
 		}
 	}
@@ -202,7 +202,7 @@ func TestMessageTooLargeToSendIsDroppedAndCounted(t *testing.T) {
 // A single faulty replica must not be able to stop another, but f+1 that agree cannot all be faulty. Both ends of a
 // link learn of a mismatch, so it does not matter which of them dials.
 func TestConfigMismatchIsReportedOnceEnoughPeersAgree(t *testing.T) {
-	for name, odd := range map[string]int{"the one that dials": 3, "the one that is dialled": 0} {
+	for name, odd := range map[string]int{"the dialling replica": 3, "the dialled replica": 0} {
 		t.Run(name, func(t *testing.T) {
 			type report struct {
 				digest    crypto.Digest
@@ -212,7 +212,7 @@ func TestConfigMismatchIsReportedOnceEnoughPeersAgree(t *testing.T) {
 			lns, addrs := addrsOf(t, 4)
 			for i := range 4 {
 				serve(t, i, lns[i], addrs, func(o *Options, _ *node) {
-					o.ConfigMismatch = func(crypto.Digest, []string) { t.Errorf("replica %d heard of one liar and believed it", i) }
+					o.ConfigMismatch = func(crypto.Digest, []string) { t.Errorf("replica %d believed a single liar", i) }
 					if i == odd {
 						o.Config = testConfig(t, "ckpt_interval: 64\nmax_batch: 1000\n")
 						o.ConfigMismatch = func(d crypto.Digest, s []string) { reports <- report{d, s} }

@@ -71,23 +71,23 @@ func TestAVerifiedSignatureVouchesForNoOtherBytes(t *testing.T) {
 	for range 2 { // The second round checks that a failure is not cached as a success.
 		for i := range signed {
 			if other := bytes.Clone(signed); verify(key, crypto.TagCheckpoint, flip(other, i), sig[:]) == nil {
-				t.Errorf("byte %d of what is signed may change", i)
+				t.Errorf("a change to byte %d of the signed data went undetected", i)
 			}
 		}
 		for i := range sig {
 			if other := bytes.Clone(sig[:]); verify(key, crypto.TagCheckpoint, signed, flip(other, i)) == nil {
-				t.Errorf("byte %d of the signature may change", i)
+				t.Errorf("a change to byte %d of the signature went undetected", i)
 			}
 		}
 		if verify(signer(2).Public(), crypto.TagCheckpoint, signed, sig[:]) == nil {
-			t.Error("another replica may have signed it")
+			t.Error("the signature was accepted for another replica")
 		}
 		if verify(key, crypto.TagViewChange, signed, sig[:]) == nil {
-			t.Error("it may be another kind of message")
+			t.Error("the signature was accepted for another kind of message")
 		}
 		if verify(key, crypto.TagCheckpoint, signed[1:], sig[:]) == nil ||
 			verify(key, crypto.TagCheckpoint, signed, sig[1:]) == nil {
-			t.Error("a byte may be missing")
+			t.Error("a missing byte went undetected")
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestAPeerMakesForgottenOnlyWhatItBrought(t *testing.T) {
 		v.add(3, number(n))
 	}
 	if !v.has(number(0)) {
-		t.Error("what another peer brought is forgotten")
+		t.Error("a signature from another peer was forgotten")
 	}
 	if !v.has(number(10*maxVerified-1)) || v.has(number(1)) || len(v.known) != maxVerified+1 {
 		t.Errorf("%d signatures are remembered, want the newest %d of the peer", len(v.known), maxVerified)
@@ -133,7 +133,7 @@ func TestAPeerThatMakesTooMuchWorkIsReadMoreSlowly(t *testing.T) {
 		now = now.Add(w.ReserveN(now, 1).DelayFrom(now))
 	}
 	if most := int(60*w.Limit()) + 1; verified > most {
-		t.Errorf("%d signatures are verified in a minute, at most %d are allowed", verified, most)
+		t.Errorf("%d signatures were verified in a minute, want at most %d", verified, most)
 	}
 	l := verifyingLink(t)
 	l.close(errStopping)

@@ -17,7 +17,7 @@ func TestCasesHaveOneNameAndOneBody(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range faults {
 		if seen[f.name] {
-			t.Errorf("%s is there twice", f.name)
+			t.Errorf("%s is listed twice", f.name)
 		}
 		seen[f.name] = true
 		if f.steps != nil && f.ownLoad != nil {

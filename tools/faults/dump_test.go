@@ -49,7 +49,7 @@ func TestWhatIsWrongWithDumpsIsFound(t *testing.T) {
 			"replica 0 differs from replica 1: 2 operations here, 3 there",
 			"replica 0: 1 operations of client bench, which received 2 replies",
 		}},
-		{"one has another operation", map[int][]entry{1: good, 2: other}, acks, 2, []string{
+		{"one has a different operation", map[int][]entry{1: good, 2: other}, acks, 2, []string{
 			`replica 2 differs from replica 1: operation 1 is ["bench-a-0", 5] "y" here, ["bench-a-0", 5] "x" there`,
 		}},
 		{"executed twice", map[int][]entry{0: append(slices.Clone(good), good[0])}, acks, 2, []string{

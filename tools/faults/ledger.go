@@ -39,7 +39,7 @@ func (f *findings) appendTo(problems []string, what string) []string {
 	if f.count == 0 {
 		return problems
 	}
-	return append(problems, fmt.Sprintf("%d %s, the first: %s", f.count, what, f.first))
+	return append(problems, fmt.Sprintf("%d %s; the first is: %s", f.count, what, f.first))
 }
 
 // check compares the clients' records of a round with the complete dump taken after it, and returns the problems that
@@ -117,6 +117,7 @@ func (l *ledger) replay(asked map[string]operation, dump []entry) (executed map[
 	problems = twice.appendTo(problems, "operations were executed twice")
 	problems = strange.appendTo(problems, "operations were executed that no client requested")
 	problems = wrong.appendTo(problems, "operations had results that imply a different order")
-	problems = late.appendTo(problems, "operations were executed after one that was requested after their reply")
+	problems = late.appendTo(problems, "operations were executed after an operation that was submitted only after they "+
+		"had been answered")
 	return executed, problems
 }

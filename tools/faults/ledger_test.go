@@ -42,18 +42,19 @@ func TestTheLedgerFindsWhatIsWrong(t *testing.T) {
 	}{
 		{"nothing", dumpOf(ops, all...), ""},
 		{"one is missing", dumpOf(ops, 0, 1, 2, 3), `1 acknowledged operations are missing, the first: ["b", 2] delete k`},
-		{"one is there twice", dumpOf(ops, 0, 1, 2, 3, 5, 5), `1 operations were executed twice, the first: ["b", 2]`},
+		{"one is duplicated", dumpOf(ops, 0, 1, 2, 3, 5, 5), `1 operations were executed twice, the first: ["b", 2]`},
 		{
-			"one is another", append(dumpOf(ops, 0, 1, 2, 3), dumpOf(other, 5)...),
+			"one is altered", append(dumpOf(ops, 0, 1, 2, 3), dumpOf(other, 5)...),
 			`1 operations were executed that no client requested`,
 		},
 		{
-			"one is a stranger's", append(dumpOf(ops, all...), entry{`"d", 1`, `"put k x"`}),
+			"one is from a stranger", append(dumpOf(ops, all...), entry{`"d", 1`, `"put k x"`}),
 			`1 operations were executed that no client requested`,
 		},
-		{"a result is another's", dumpOf(ops, 0, 1, 3, 2, 5), `["a", 2] cas k x y was answered "MISMATCH z" and is "OK"`},
+		{"a result belongs to another operation",
+			dumpOf(ops, 0, 1, 3, 2, 5), `["a", 2] cas k x y was answered "MISMATCH z" and is "OK"`},
 		{
-			"the times forbid it", dumpOf(ops, 0, 2, 1, 5, 3),
+			"the order violates real time", dumpOf(ops, 0, 2, 1, 5, 3),
 			`executed after one that was requested after their reply, the first: ["a", 2]`,
 		},
 	} {
@@ -79,7 +80,7 @@ func TestTheLedgerFindsAChangedPast(t *testing.T) {
 	}{
 		{"the end is gone", dumpOf(ops, 0, 1), "the dump has 2 operations, it had 5 before"},
 		{"two have changed places", dumpOf(ops, 1, 0, 2, 3, 5), "the dump differs from the previous one: operation 0"},
-		{"one came in again", dumpOf(ops, 0, 1, 2, 3, 5, 0), "1 operations were executed twice"},
+		{"one was executed again", dumpOf(ops, 0, 1, 2, 3, 5, 0), "1 operations were executed twice"},
 	} {
 		l := newLedger()
 		if p := l.check(ops, dumpOf(ops, 0, 1, 2, 3, 5)); len(p) > 0 {
@@ -126,20 +127,21 @@ func TestOnlyLinearizableResultsPass(t *testing.T) {
 		{"the unknown one never happened", nil, with(func(ops []operation) { ops[3].Result = "OK" }), true},
 		{"the read came first", nil, with(func(ops []operation) { ops[1].Result = notFound }), true},
 		{
-			"the read came first, of what was before", map[string]value{"k": "w"},
+			"the read came first and saw the earlier value", map[string]value{"k": "w"},
 			with(func(ops []operation) { ops[1].Result = "w" }), true,
 		},
 		{"a result is not kept", nil, with(func(ops []operation) { ops[1].Result, ops[1].Gone = "", true }), true},
 		{"a value from nowhere", nil, with(func(ops []operation) { ops[1].Result = "v" }), false},
 		{"a stale read", nil, with(func(ops []operation) { ops[1].Call, ops[1].Result = 21, notFound }), false},
 		{
-			"the unknown one happened before it was asked for", nil,
+			"the unknown one happened before it was submitted", nil,
 			with(func(ops []operation) { ops[2].Call, ops[2].Return = 45, 46 }), false,
 		},
-		{"what was never sent was read", nil, with(func(ops []operation) { ops[3].Result = "MISMATCH never" }), false},
+		{"a value that was never sent was read",
+			nil, with(func(ops []operation) { ops[3].Result = "MISMATCH never" }), false},
 		{"a write is lost", nil, with(func(ops []operation) { ops[5].Result = notFound }), false},
 		{
-			"what was before is lost", map[string]value{"k": "w"}, with(func(ops []operation) { ops[1].Result = notFound }),
+			"the earlier value is lost", map[string]value{"k": "w"}, with(func(ops []operation) { ops[1].Result = notFound }),
 			false,
 		},
 	} {

@@ -97,7 +97,7 @@ func (l *oneLiar) checkViewsStable(ctx context.Context) error {
 		return err
 	}
 	if now := l.highestView(ctx); now != view {
-		l.result.fail("views still change: %v after a restart or a pause it was view %d, and %v later view %d",
+		l.result.fail("views are still changing: %v after a restart or a pause the view was %d, and %v later it was %d",
 			first, view, l.length-first, now)
 	}
 	after, err := l.usages()

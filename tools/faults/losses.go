@@ -47,13 +47,13 @@ func testLosses(ctx context.Context, c *cluster) error {
 		return err
 	}
 	if longest > rejoinLimit {
-		r.fail("a replica voted again after %v, but the limit is %v", longest, rejoinLimit)
+		r.fail("a replica voted again only after %v, but the limit is %v", longest, rejoinLimit)
 	}
 	r.failures = append(r.failures, failures(ops)...)
 	r.failures = append(r.failures, checkLinear(nil, ops)...)
 	gap := longestGap(answers(ops), began.UnixNano(), time.Now().UnixNano())
-	r.note = fmt.Sprintf("%d losses, the longest until a vote %.1f s; %d operations, longest pause %.2f s, "+
-		"longest wait of a client %.2f s",
+	r.note = fmt.Sprintf("%d losses, longest time until a vote %.1f s; %d operations, longest pause %.2f s, longest "+
+		"wait of a client %.2f s",
 		lossRounds*len(c.procs), longest.Seconds(), len(ops), gap.Seconds(), longestWait(ops).Seconds())
 	return c.waitForAgreement(ctx)
 }

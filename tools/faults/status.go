@@ -125,7 +125,7 @@ func (c *cluster) waitForCatchUp(ctx context.Context, i int, began time.Time) er
 			return "", nil
 		}
 		first, before = cmp.Or(first, own), others
-		return fmt.Sprintf("replica %d executed batches %d to %d, the others are at %d", i, first, own, others), nil
+		return fmt.Sprintf("replica %d executed batches %d to %d, but the others are at %d", i, first, own, others), nil
 	})
 	c.result.caughtUp = max(c.result.caughtUp, time.Since(began))
 	return err
@@ -142,7 +142,7 @@ func (c *cluster) waitForReplica(ctx context.Context, i int) error {
 		if s.Status == normal {
 			return "", nil
 		}
-		return fmt.Sprintf("replica %d should be normal, not %s %s (%v)", i, s.Status, s.Reason, s.err), nil
+		return fmt.Sprintf("replica %d should be normal, but is %s %s (%v)", i, s.Status, s.Reason, s.err), nil
 	}); err != nil {
 		return err
 	}

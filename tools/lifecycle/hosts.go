@@ -119,7 +119,7 @@ func (r *run) running(m *model) []int {
 func (r *run) start(m *model, indexes ...int) error {
 	for _, i := range indexes {
 		host := m.members[i].host
-		r.logf("start replica %d on host-%d with file %d", i, host, m.members[i].file)
+		r.logf("start replica %d on host-%d with configuration %d", i, host, m.members[i].file)
 		if err := copyFile(r.file(m.members[i].file), r.onHost(host, "pbft.yaml")); err != nil {
 			return err
 		}

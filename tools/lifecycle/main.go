@@ -49,16 +49,16 @@ func parseFlags() (*options, error) {
 	o := &options{}
 	flag.Uint64Var(&o.seeds, "seeds", 8, "`number` of seeds")
 	flag.Uint64Var(&o.first, "first", 0, "first `seed`")
-	flag.DurationVar(&o.duration, "for", 0, "start new seeds for this `long`, instead of -seeds")
+	flag.DurationVar(&o.duration, "for", 0, "keep starting new seeds for this `duration` (overrides -seeds)")
 	flag.IntVar(&o.steps, "steps", 20, "`number` of steps per seed")
 	flag.IntVar(&o.parallel, "parallel", 4, "`number` of seeds that run at the same time")
-	flag.DurationVar(&o.patience, "patience", 2*time.Minute, "how `long` to wait for anything before a seed fails")
+	flag.DurationVar(&o.patience, "patience", 2*time.Minute, "fail a seed if any wait exceeds this `duration`")
 	flag.StringVar(&o.bin, "bin", "", "`directory` with pbftd and pbft (default: build them)")
 	flag.StringVar(&o.old, "old", "",
 		"`directory` with pbftd and pbft of commit "+release+" (default: build them from the history)")
 	flag.BoolVar(&o.released, "released", false,
 		"test the programs of -old throughout, without the commands that they lack")
-	flag.BoolVar(&o.keep, "keep", false, "keep the directories of seeds that pass, too")
+	flag.BoolVar(&o.keep, "keep", false, "also keep the directories of seeds that pass")
 	flag.BoolVar(&o.planOnly, "plan", false, "print the steps of the seeds without running them")
 	flag.Parse()
 	switch {

@@ -35,7 +35,7 @@ func TestLayOut(t *testing.T) {
 		}
 	}
 	if err := layOut(dst, src, reports); err == nil {
-		t.Error("a folder that is in use was taken")
+		t.Error("a directory that is in use was accepted")
 	}
 }
 
@@ -43,7 +43,7 @@ func TestReadReportsRefuses(t *testing.T) {
 	for name, file := range map[string]struct{ name, text string }{
 		"no report":           {"README.md", ""},
 		"cut JSON":            {"GO-2026-0001.json", osv[:40]},
-		"a file named amiss":  {"GO-2026-0002.json", osv},
+		"a misnamed file":     {"GO-2026-0002.json", osv},
 		"a report with no id": {"GO-2026-0001.json", "{}"},
 	} {
 		t.Run(name, func(t *testing.T) {

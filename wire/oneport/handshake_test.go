@@ -40,7 +40,7 @@ func TestAHandshakeThatWaitsForItsTurnKeepsItsPlace(t *testing.T) {
 	_, _ = first.Write(hello)
 	<-waits
 	if _, err := connect().Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Error("the later connection got the place")
+		t.Error("the later connection took the slot")
 	}
 	close(turn)
 	if _, err := first.Read(make([]byte, 1)); err != nil {

@@ -292,7 +292,7 @@ func TestCloseEndsSilentConnectionsOnly(t *testing.T) {
 	}
 	if c, err := net.Dial("tcp", m.HTTP.Addr().String()); err == nil {
 		c.Close()
-		t.Error("the port still accepts")
+		t.Error("the port still accepts connections")
 	}
 	if err := m.Close(); err != nil {
 		t.Errorf("second Close: %v", err)
@@ -388,17 +388,17 @@ func TestSettledConnectionsAreNotClosedForOthers(t *testing.T) {
 		t.Fatal("settle failed")
 	}
 	if w.add(&fakeConn{from: "10.0.0.2:1"}) != nil || a.closed || b.closed {
-		t.Fatal("a connection was let in where all are settled")
+		t.Fatal("a connection was admitted although all slots hold established connections")
 	}
 	w.remove(ea)
 	w.remove(ea)
 	c := &fakeConn{from: "10.0.0.2:1"}
 	ec := w.add(c)
 	if ec == nil {
-		t.Fatal("no room after one was taken out")
+		t.Fatal("there is no room after a connection was removed")
 	}
 	if w.add(&fakeConn{from: "10.0.0.3:1"}) == nil || !c.closed || w.settle(ec) {
-		t.Fatal("the silent one did not make way")
+		t.Fatal("the silent connection was not evicted")
 	}
 	if len(w.sources) != 2 || len(w.order) != 2 {
 		t.Errorf("%d sources, %d connections, want 2 and 2", len(w.sources), len(w.order))
@@ -432,7 +432,7 @@ func TestAStalledHandshakeGivesWayToItsSource(t *testing.T) {
 		e.served.Store(true)
 		e.answered.Store(new(time.Now()))
 		if w.add(&fakeConn{from: "192.0.2.1:2"}) != nil {
-			t.Error("a handshake that was just answered gave way")
+			t.Error("a handshake that was just answered was evicted")
 		}
 		time.Sleep(2 * stallTime)
 		if w.add(&fakeConn{from: "192.0.2.1:3"}) == nil {

@@ -78,7 +78,7 @@ func (r *Report) table() []byte {
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	loop := r.loop()
 	if r.TargetRate > 0 {
-		loop += fmt.Sprintf(", %.0f/s asked for", r.TargetRate)
+		loop += fmt.Sprintf(", %.0f/s requested", r.TargetRate)
 	}
 	fmt.Fprintf(w, "workload\t%s, %d bytes, %s\n", r.Workload, r.OperationBytes, loop)
 	fmt.Fprintf(w, "in flight\tat most %d, from %d client ids on %d connections\n", r.Outstanding, r.Clients, r.Connections)

@@ -111,7 +111,7 @@ func (s *results) end() error {
 	}
 	r, labels := s.reports[0], "requests in flight"
 	if s.points[0].rates.series() {
-		labels = "requests/s asked for"
+		labels = "requests/s requested"
 	}
 	title := fmt.Sprintf("%s, operations of %d bytes, %s, %d replicas", r.Workload, r.OperationBytes, r.loop(), r.Replicas)
 	_, err := s.plot.Write(plot.Curve(title, "at each point: "+labels, drawn))
@@ -138,7 +138,7 @@ func (s *results) lastLine() []byte {
 	last := len(s.reports) - 1
 	o, r := s.points[last], s.reports[last]
 	if last == 0 {
-		fmt.Fprintf(&b, "%s, %d bytes, %s, %v for each line; latency in ms, CPU in us per request\n",
+		fmt.Fprintf(&b, "%s, %d bytes, %s, %v per line; latency in ms, CPU in us per request\n",
 			r.Workload, r.OperationBytes, r.loop(), o.duration)
 		first := "IN FLIGHT"
 		if o.rates.series() {

@@ -28,10 +28,10 @@ func TestOperationsAreTheSameFromTheSameSeed(t *testing.T) {
 	for _, kind := range []string{"log", "kv-put", "kv-mixed"} {
 		a, b, c := ops(t, kind, 64, 1, 3000), ops(t, kind, 64, 1, 3000), ops(t, kind, 64, 2, 3000)
 		if strings.Join(a, "\n") != strings.Join(b, "\n") {
-			t.Errorf("%s: the same seed gives other operations", kind)
+			t.Errorf("%s: the same seed gave different operations", kind)
 		}
 		if strings.Join(a, "\n") == strings.Join(c, "\n") {
-			t.Errorf("%s: another seed gives the same operations", kind)
+			t.Errorf("%s: a different seed gave the same operations", kind)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func TestMicroBenchmarksHaveTheirSizesAndOneKeyPerClient(t *testing.T) {
 		w := newWorkload(o, 42)
 		op, again := string(w.next(nil)), string(w.next(nil))
 		if len(op) != tt.size || o.size != tt.size || !strings.HasPrefix(op, tt.prefix) || op != again {
-			t.Errorf("%s: operation of %d bytes, reported are %d: %.20q", tt.kind, len(op), o.size, op)
+			t.Errorf("%s: the operation has %d bytes, but %d are reported: %.20q", tt.kind, len(op), o.size, op)
 		}
 		if last := newWorkload(o, maxClients-1).next(nil); len(last) != tt.size ||
 			!strings.Contains(string(last), "k9999") {

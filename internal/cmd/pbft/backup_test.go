@@ -146,7 +146,7 @@ func TestAReplicaThatLiesInABackupIsNoticed(t *testing.T) {
 		}{
 			{"a byte", func(b []byte) []byte { b[len(b)/2] ^= 1; return b }, ": at byte "},
 			{"a value", rewrite, "the keys and values hash to "},
-			{"half of it", func(b []byte) []byte { return b[:len(b)/2] }, "it is cut short here"},
+			{"truncated to half", func(b []byte) []byte { return b[:len(b)/2] }, "it is cut short here"},
 			{"nothing", func([]byte) []byte { return nil }, "it is not a backup"},
 		} {
 			liar := &forger{real: pbftv1.NewBackupServiceClient(r.Conn(0)), forge: test.forge}
@@ -166,7 +166,7 @@ func TestAReplicaThatLiesInABackupIsNoticed(t *testing.T) {
 				t.Errorf("%s: the backup has %v", test.name, got)
 			}
 			if files, _ := os.ReadDir(dir); len(files) != 1 {
-				t.Errorf("%s: files are left: %v", test.name, files)
+				t.Errorf("%s: files were left behind: %v", test.name, files)
 			}
 		}
 	})
@@ -188,7 +188,7 @@ func TestAFailedBackupLeavesNoFile(t *testing.T) {
 			t.Errorf("it says %q", out)
 		}
 		if files, _ := os.ReadDir(dir); len(files) > 0 {
-			t.Errorf("files are left: %v", files)
+			t.Errorf("files were left behind: %v", files)
 		}
 		piped := newTestbed("")
 		piped.want(t, exitFailed, "backup", "-", "-c", r.file, "--replicas", strings.Join(addrs, ","))
@@ -288,7 +288,7 @@ func TestABackupBecomesANewCluster(t *testing.T) {
 		for w, count := range before {
 			for k := range count {
 				if has[fmt.Sprintf("%d/%d", w, k)] != "x" {
-					t.Fatalf("put %d/%d was answered before the backup, which has not got it", w, k)
+					t.Fatalf("put %d/%d was answered before the backup began, but is missing from it", w, k)
 				}
 			}
 		}
@@ -297,12 +297,12 @@ func TestABackupBecomesANewCluster(t *testing.T) {
 			t.Errorf("a key of the old cluster has the value %q", out)
 		}
 		if out := next.want(t, exitOK, "submit", "--client", "7", "--number", "1", "put colour green"); out != first {
-			t.Errorf("a request of the old cluster, again: %q, the answer was %q", out, first)
+			t.Errorf("repeating a request from the old cluster returned %q, want the original answer %q", out, first)
 		}
 		one := &pbftv1.SubmitRequest{Client: "7", Number: 2, Op: []byte("put colour blue")}
 		if got, err := pbftv1.NewClientServiceClient(next.Conn(2)).Submit(t.Context(), one); err != nil ||
 			string(got.GetResult()) != "OK" {
-			t.Errorf("another one, by a single call: %v, %v", got, err)
+			t.Errorf("a different request, as a single call: %v, %v", got, err)
 		}
 		next.want(t, exitExpired, "submit", "--client", "7", "--number", "1", "put colour red")
 		if out := next.want(t, exitOK, "get", "colour"); out != "blue" {

@@ -128,7 +128,7 @@ func TestSubmitOutcomeAndStatus(t *testing.T) {
 		if out := r.want(t, exitExpired, "outcome", "me", "7"); !strings.HasPrefix(out, "status: EXPIRED\n") ||
 			!strings.Contains(out, "may have been executed") ||
 			!strings.Contains(out, "dump\" shows") {
-			t.Errorf("outcome of an executed request that nobody remembers: %q", out)
+			t.Errorf("outcome of an executed request that has been forgotten: %q", out)
 		}
 		if out := r.want(t, exitOK, "outcome", "me", "9000"); !strings.HasPrefix(out, "status: OK\nn: ") ||
 			!strings.HasSuffix(out, "\nresult: 2\n") {

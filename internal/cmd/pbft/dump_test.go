@@ -91,7 +91,7 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 		code     int
 	}{
 		{name: "nothing was ordered", replicas: []historian{holds(""), holds(""), holds(""), holds("")}},
-		{name: "the first one is behind", replicas: []historian{holds("ab"), all, gone, all}, want: "abcdefgh"},
+		{name: "the first replica is behind", replicas: []historian{holds("ab"), all, gone, all}, want: "abcdefgh"},
 		{
 			name: "two have everything", replicas: []historian{gone, all, all, gone}, want: "abcdefgh",
 			says: "there may be batches from 9 on\n",
@@ -119,15 +119,16 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 			says: "there may be batches from 3 on\n",
 		},
 		{
-			name: "a state came from others", want: "abcdefghijkl",
+			name: "a replica fetched its state", want: "abcdefghijkl",
 			replicas: []historian{holds("abcd     jkl"), holds("a      hi   "), holds("    efg     "), holds(" bcdefghijkl")},
 		},
 		{name: "null batches at the end",
 			replicas: []historian{holds("ab      "), holds("  cdef--"), holds("abcdef--"), gone}, want: "abcdef"},
 		{
-			name: "nobody has all", replicas: []historian{holds("  cd   hij"), holds("  cd   hij"), gone, holds("       hij")},
-			want: "cdhij",
-			says: "client: batches 1 to 2 are missing\nclient: batches 5 to 7 are missing\n",
+			name:     "no replica has everything",
+			replicas: []historian{holds("  cd   hij"), holds("  cd   hij"), gone, holds("       hij")},
+			want:     "cdhij",
+			says:     "client: batches 1 to 2 are missing\nclient: batches 5 to 7 are missing\n",
 		},
 		{
 			name:     "a liar fills a gap",
@@ -144,18 +145,18 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 			},
 		},
 		{
-			name: "one is asked", replicas: []historian{all, holds("  c   g "), all, all}, replica: "1", want: "cg",
+			name: "a single replica is asked", replicas: []historian{all, holds("  c   g "), all, all}, replica: "1", want: "cg",
 			says: "client: this is the claim of replica 1 alone; without --replica, f+1 replicas must agree\n" +
 				"client: batches 1 to 2 are missing\nclient: batches 4 to 6 are missing\nclient: batches 8 to 8 are missing\n",
 		},
-		{name: "one fails on the way", replicas: []historian{all.until(4, nil, errors.New("gone")), all, all, all},
+		{name: "one replica fails midway", replicas: []historian{all.until(4, nil, errors.New("gone")), all, all, all},
 			want: "abcdefgh"},
 		{
 			name: "one of two fails", replicas: []historian{all.until(4, nil, errors.New("gone")), all, gone, gone},
 			want: "abcdefgh", says: "there may be batches from 9 on\n",
 		},
 		{name: "nobody answers", replicas: []historian{gone, gone, gone, gone}, says: "gone\n", code: exitFailed},
-		{name: "a liar stands still", replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 4, End: 4, Next: 4},
+		{name: "a liar stalls", replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 4, End: 4, Next: 4},
 			nil), all, all, all}, want: "abcdefgh"},
 		{name: "a liar goes back",
 			replicas: []historian{all.until(4, &pbftv1.DumpResponse{Begin: 1, End: 9}, nil), all, all, all}, want: "abcdefgh"},

@@ -165,7 +165,7 @@ func TestTheFirstReleasesFlagsStay(t *testing.T) {
 		has := strings.FieldsFunc(b.stdout.String(), func(r rune) bool { return strings.ContainsRune(" ,\n()[]", r) })
 		for _, flag := range strings.Fields(flags) {
 			if !slices.Contains(has, flag) {
-				t.Errorf("client %s has no %s any more", command, flag)
+				t.Errorf("client %s no longer has %s", command, flag)
 			}
 		}
 	}
@@ -196,7 +196,7 @@ func TestEveryErrorHasItsExitCode(t *testing.T) {
 		}
 	}
 	if !errors.Is(cli.Misused(io.EOF), io.EOF) {
-		t.Error("the cause is lost")
+		t.Error("the error does not wrap its cause")
 	}
 }
 

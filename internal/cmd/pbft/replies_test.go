@@ -69,14 +69,15 @@ func TestRepliesCountOnceAlikeAndFromReplicasThatExist(t *testing.T) {
 		replies []string
 		agreed  bool
 	}{
-		{"two alike, of different tries", []string{replyBody(0, ""), replyBody(1, "")}, true},
+		{"two matching replies from different attempts", []string{replyBody(0, ""), replyBody(1, "")}, true},
 		{"one twice", []string{replyBody(0, ""), replyBody(0, "")}, false},
 		{"unknown fields", []string{replyBody(2, `, "new": [1]`), replyBody(3, `, "seq": 0`)}, true},
 		{"a replica that does not exist", []string{replyBody(0, ""), replyBody(4, ""), replyBody(-1, "")}, false},
 		{"another result", []string{replyBody(0, `, "result": "1"`), replyBody(1, `, "result": "2"`)}, false},
 		{"another status", []string{replyBody(0, `, "status": "OK"`), replyBody(1, `, "status": "EXPIRED"`)}, false},
 		{"two of three", []string{replyBody(0, `, "seq": 1`), replyBody(1, `, "seq": 2`), replyBody(2, `, "seq": 1`)}, true},
-		{"the newest counts", []string{replyBody(0, `, "seq": 1`), replyBody(0, `, "seq": 2`), replyBody(1, `, "seq": 1`)},
+		{"the newest reply counts",
+			[]string{replyBody(0, `, "seq": 1`), replyBody(0, `, "seq": 2`), replyBody(1, `, "seq": 1`)},
 			false},
 		{"another view", []string{replyBody(0, ""), strings.Replace(replyBody(1, ""), `"view": 0`, `"view": 1`, 1)}, false},
 		{"another number", []string{replyBody(0, ""), strings.Replace(replyBody(1, ""), `[0, 3]`, `[0, 2]`, 1)}, false},
@@ -115,7 +116,7 @@ func TestLateRepliesAreNotCountedForTheNextMessage(t *testing.T) {
 	second := tally.start(4, "4")
 	tally.add(late)
 	if len(first) != 1 || len(second) != 0 {
-		t.Errorf("%d words for the first message, %d for the second", len(first), len(second))
+		t.Errorf("got %d replies for the first message and %d for the second", len(first), len(second))
 	}
 }
 
@@ -173,6 +174,6 @@ func TestListenerAnswersGarbageAndStaysAlive(t *testing.T) {
 		}
 	}
 	if len(agreed) != 1 {
-		t.Errorf("%d words agreed on, want 1", len(agreed))
+		t.Errorf("%d replies were agreed on, want 1", len(agreed))
 	}
 }

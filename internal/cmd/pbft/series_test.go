@@ -50,7 +50,7 @@ func TestWrongSeriesAreRefused(t *testing.T) {
 		})
 	}
 	if _, err := os.Stat(same); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a refused command line made a file: %v", err)
+		t.Errorf("a refused command line created a file: %v", err)
 	}
 }
 

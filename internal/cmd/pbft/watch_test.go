@@ -71,7 +71,7 @@ func TestWatchRepeatsTheTableUntilItIsInterrupted(t *testing.T) {
 			t.Errorf("%d tables, error %v", tables, err)
 		}
 		if bytes.Contains(b.stdout.Bytes(), []byte(clearScreen)) {
-			t.Error("a screen is cleared that is none")
+			t.Error("the screen was cleared although the output is not a terminal")
 		}
 	})
 }

@@ -86,7 +86,7 @@ func (p *program) readOrMake(file, whose string, makeKey keyMaker) (ed25519.Priv
 	}
 	key, err = makeKey(file)
 	if err == nil {
-		p.names.Notef(p.stderr, "made %s, the %s's private key: back it up, and do not share it", file, whose)
+		p.names.Notef(p.stderr, "created %s, the %s's private key: back it up, and do not share it", file, whose)
 	}
 	return key, err
 }

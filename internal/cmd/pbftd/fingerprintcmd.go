@@ -197,7 +197,7 @@ func warningsOf(c *config.Config, own ownKeys) (warnings []string) {
 			warnings = append(warnings, fmt.Sprintf(format, args...))
 		}
 	}
-	const unchecked = "there is no %s, so nothing has checked that your %s's key is in the configuration"
+	const unchecked = "there is no %s, so it was not checked that your %s's key is in the configuration"
 	warn(own.replica < 0, unchecked, filepath.Join(own.dir, founderKey), "replica")
 	warn(own.admin < 0, unchecked, filepath.Join(own.dir, adminKey), "administrator")
 	if !c.Signed() {

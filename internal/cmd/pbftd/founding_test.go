@@ -33,7 +33,7 @@ func describeAll(t *testing.T) (files []string) {
 	t.Helper()
 	t.Chdir(t.TempDir())
 	for _, org := range []string{"a", "b", "c", "d"} {
-		writeText(t, org+".txt", runs(t, exitOK, "made "+filepath.Join(org, adminKey), "describe", "--dir", org,
+		writeText(t, org+".txt", runs(t, exitOK, "created "+filepath.Join(org, adminKey), "describe", "--dir", org,
 			org+".example"))
 		files = append(files, org+".txt")
 	}

@@ -23,7 +23,7 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 	file := filepath.Join(dir, "pbft.yaml")
 	if out := b.stdout.String(); !strings.Contains(out, "private key of replica 3, which only localhost may have") ||
 		!strings.Contains(out, "--all -c "+file) {
-		t.Errorf("it says %s", out)
+		t.Errorf("the output is %s", out)
 	}
 	cfg, err := config.Load(file)
 	if err != nil || !cfg.Keyed() || cfg.Derived() {
@@ -33,7 +33,7 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 		t.Errorf("rules_version is %d, want %d", cfg.RulesVersion, rules.Latest)
 	}
 	if want := filepath.Join(dir, "data"); cfg.DataDir != want {
-		t.Errorf("its data are in %s, want %s", cfg.DataDir, want)
+		t.Errorf("its data is in %s, want %s", cfg.DataDir, want)
 	}
 	for i, n := range cfg.Nodes {
 		k := newTestbed(0, untilEnd)
@@ -51,12 +51,12 @@ func TestInitMakesAClusterWithKeys(t *testing.T) {
 		}
 	}
 	if out := all.stdout.String(); !strings.Contains(out, "-c "+file+" submit 'hello'") {
-		t.Errorf("it says %s", out)
+		t.Errorf("the output is %s", out)
 	}
 	again := newTestbed(0, untilEnd)
 	if code := again.main([]string{"init", dir}); code != exitFailed ||
 		!strings.Contains(again.stderr.String(), "already exists") {
-		t.Errorf("made again: exit code %d, %s", code, again.stderr.String())
+		t.Errorf("second init: exit code %d, %s", code, again.stderr.String())
 	}
 }
 
@@ -101,7 +101,7 @@ func TestInitForHosts(t *testing.T) {
 				t.Fatal(err)
 			}
 			if cfg.DataDir != "data" {
-				t.Errorf("%s: data_dir is %s, of this machine", test.hosts, cfg.DataDir)
+				t.Errorf("%s: data_dir is %s, which is specific to this machine", test.hosts, cfg.DataDir)
 			}
 			var addrs []string
 			for _, n := range cfg.Nodes {
@@ -109,7 +109,7 @@ func TestInitForHosts(t *testing.T) {
 			}
 			got = strings.Join(addrs, " ")
 		} else if files, _ := os.ReadDir(dir); len(files) > 0 {
-			t.Errorf("%s: refused, and files are left: %v", test.hosts, files)
+			t.Errorf("%s: init refused, but left files behind: %v", test.hosts, files)
 		}
 		if !strings.Contains(got, test.want) {
 			t.Errorf("%s: exit code %d, %q, want %q", test.hosts, code, got, test.want)

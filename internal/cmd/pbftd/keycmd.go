@@ -31,7 +31,7 @@ key there. Keep the file on the replica's host; the printed line is not secret.`
 			if created {
 				key, err = identity.MakeReplicaKey(args[0])
 				if err == nil {
-					fmt.Fprintf(p.stderr, "%s: made %s: keep it on this host, and back it up where nobody else can read it\n",
+					fmt.Fprintf(p.stderr, "%s: created %s: keep it on this host, and back it up where nobody else can read it\n",
 						p.names.Short, args[0])
 				}
 			}

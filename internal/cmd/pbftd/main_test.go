@@ -362,10 +362,10 @@ func TestWithoutAFileAllReplicasRunAndSayWhereEverythingIs(t *testing.T) {
 		}
 		if says := strings.Contains(b.stdout.String(),
 			"Created "+dir+"/pbft.yaml, which describes a cluster on this machine.\n"); says != first {
-			t.Errorf("first start %t, says that it made a file: %t", first, says)
+			t.Errorf("first start: %t, reports creating a file: %t", first, says)
 		}
 		if !strings.Contains(b.stdout.String(), "The data is kept in "+dir+"/data.") {
-			t.Errorf("the data's place is missing:\n%s", &b.stdout)
+			t.Errorf("the output does not say where the data is kept:\n%s", &b.stdout)
 		}
 	}
 	if err := os.WriteFile("pbft.yaml", []byte("nodes: [{host: localhost, port: 1}]"), 0o600); err != nil {
@@ -373,7 +373,7 @@ func TestWithoutAFileAllReplicasRunAndSayWhereEverythingIs(t *testing.T) {
 	}
 	b = newTestbed(1, untilEnd, syscall.SIGTERM)
 	if code := b.main([]string{"--all"}); code != exitOK || len(b.options) != 1 {
-		t.Errorf("one's own file: exit code %d, %d replicas", code, len(b.options))
+		t.Errorf("the user's own file: exit code %d, %d replicas", code, len(b.options))
 	}
 }
 
@@ -410,7 +410,7 @@ func TestConfigPrintsWhatTakesEffect(t *testing.T) {
 		t.Fatal(err)
 	}
 	if printed.ClusterID != cfg.ClusterID || printed.Digest() != cfg.Digest() {
-		t.Error("the printed configuration is another one")
+		t.Error("the printed configuration differs from the original")
 	}
 }
 
@@ -444,7 +444,7 @@ func TestTheFirstReleasesFlagsStay(t *testing.T) {
 	for _, flag := range strings.Fields("--all --config -c --gomaxprocs --index -i --insecure --log-format --log-level " +
 		"--log_to_file -lf --pprof --version -v --help -h config check dump") {
 		if !slices.Contains(has, flag) {
-			t.Errorf("the server has no %s any more", flag)
+			t.Errorf("the server no longer has %s", flag)
 		}
 	}
 }

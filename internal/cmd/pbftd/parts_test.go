@@ -65,9 +65,10 @@ func TestHintsFitTheConfiguration(t *testing.T) {
 		file       string
 		want, lack string
 	}{
-		{"kv speaks its language", one("state_machine: kv"), "pbft.yaml",
+		{"kv suggests a put", one("state_machine: kv"), "pbft.yaml",
 			`"data":"put greeting hello"}' http://[::1]:30000/request`, "-id"},
-		{"kv reads back", one("state_machine: kv"), "my file.yaml", "pbft -c 'my file.yaml' submit 'get greeting'", "-id"},
+		{"kv suggests a get",
+			one("state_machine: kv"), "my file.yaml", "pbft -c 'my file.yaml' submit 'get greeting'", "-id"},
 		{"no clients, no client line", one(""), "pbft.yaml", "1 replica runs in this process; 0 may be faulty", "pbft "},
 		{"default file is not named", one("clients: [{host: localhost, port: 1}]"), "pbft.yaml", "pbft -id 0 -nm 5", " -c "},
 	} {

@@ -113,7 +113,7 @@ func TestRestoreForHostsThatHaveKeys(t *testing.T) {
 		}
 		if vote := strings.TrimSpace(one.stdout.String()); !strings.Contains(
 			string(must(os.ReadFile(filepath.Join(dir, "pbft.yaml")))), vote) {
-			t.Errorf("it votes %s, which is not in the file of the whole cluster", vote)
+			t.Errorf("it printed the vote %s, which is missing from the whole cluster's file", vote)
 		}
 	})
 }
@@ -165,7 +165,7 @@ func TestRestoreRefusesWhatItCannotProve(t *testing.T) {
 				t.Errorf("%q: exit code %d, %q, want %q", test.args, code, b.stderr.String(), test.want)
 			}
 			if _, err := os.Stat(next); err == nil {
-				t.Errorf("%q: it left %s", test.args, next)
+				t.Errorf("%q: the command left %s behind", test.args, next)
 			}
 		}
 	})

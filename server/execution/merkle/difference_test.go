@@ -74,10 +74,10 @@ func TestADifferenceThatIsNoGainIsNotMade(t *testing.T) {
 		t.Errorf("%d bytes instead of %d", len(d), len(changed))
 	}
 	if d, ok := p.Difference(7, pieceOf(func(i int) int { return i % 2 }, 15), 500); ok {
-		t.Errorf("%d bytes, at most 500 are allowed", len(d))
+		t.Errorf("%d bytes, want at most 500", len(d))
 	}
 	if p, _ := NextPrints(AppendPrints(nil, 7, pieceOf(func(int) int { return 0 }, maxPrints+1))); !p.Empty() {
-		t.Error("a piece of too many entries has fingerprints")
+		t.Error("a piece with too many entries has fingerprints")
 	}
 }
 

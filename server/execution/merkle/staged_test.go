@@ -45,13 +45,13 @@ func TestStagedBucketsMakeTheOtherState(t *testing.T) {
 		for i := range NumBuckets {
 			if leaf := want.Leaf(i); leaf != base.Leaf(i) {
 				if err := g.Put(i, crypto.Digest{1}, want.Piece(i)); err == nil {
-					t.Fatalf("round %d: bucket %d is taken with another digest", round, i)
+					t.Fatalf("round %d: bucket %d was accepted with the wrong digest", round, i)
 				}
 				if err := g.Put(i, leaf, want.Piece(i)); err != nil {
 					t.Fatal(err)
 				}
 				if string(g.Piece(i)) != string(want.Piece(i)) {
-					t.Fatalf("round %d: bucket %d is staged as something else", round, i)
+					t.Fatalf("round %d: bucket %d was staged with different contents", round, i)
 				}
 			}
 			if rnd.IntN(1000) == 0 {
@@ -63,7 +63,7 @@ func TestStagedBucketsMakeTheOtherState(t *testing.T) {
 		}
 		for _, x := range []*Snapshot{base, want} { // Unlike base, want is always its store's latest snapshot.
 			if !slices.Equal(x.Nodes(), Parents(s.tree.c, x.Leaves())) {
-				t.Fatalf("round %d: a snapshot's nodes are not those above its leaves", round)
+				t.Fatalf("round %d: a snapshot's nodes do not match its leaves", round)
 			}
 		}
 		g.Install(base)

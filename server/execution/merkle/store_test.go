@@ -80,7 +80,7 @@ func TestRootIsThatOfThePresentState(t *testing.T) {
 		}
 		got := s.Root()
 		if want := fill(rnd, content).Root(); got != want {
-			t.Fatalf("step %d: root %s, that of an equal state is %s", step, got.Hex(), want.Hex())
+			t.Fatalf("step %d: the root is %s, but an equal state has %s", step, got.Hex(), want.Hex())
 		}
 		if seen[got] && step%7 != 3 {
 			t.Fatalf("step %d: an earlier state has the same root", step)
@@ -131,7 +131,7 @@ func TestStoreIsAMap(t *testing.T) {
 				}
 				fits := grow <= 0 || size+grow <= s.limit
 				if s.Put(k, []byte(v)) != fits {
-					t.Fatalf("seed %d, step %d: %d bytes under %q: taken %t", seed, step, len(v), k, !fits)
+					t.Fatalf("seed %d, step %d: %d bytes under %q: accepted %t", seed, step, len(v), k, !fits)
 				}
 				if fits {
 					m[string(k)], size = v, size+grow
@@ -144,13 +144,13 @@ func TestStoreIsAMap(t *testing.T) {
 			}
 		}
 		if got, want := rootOf(s), rootOf(fill(rnd, m)); got != want {
-			t.Fatalf("seed %d: root %s, filled in another order %s", seed, got, want)
+			t.Fatalf("seed %d: the root is %s, but filling the store in another order gives %s", seed, got, want)
 		}
 		for k := range m {
 			s.Delete([]byte(k))
 		}
 		if got := rootOf(s); !got.IsZero() || s.size != 0 {
-			t.Fatalf("seed %d: root %s of nothing, %d bytes", seed, got, s.size)
+			t.Fatalf("seed %d: the empty store has root %s and %d bytes", seed, got, s.size)
 		}
 	}
 }
@@ -163,7 +163,7 @@ func TestRootDependsOnEveryKeyAndValue(t *testing.T) {
 	} {
 		root := rootOf(fill(rand.New(rand.NewPCG(1, 1)), content))
 		if other, ok := seen[root]; ok {
-			t.Errorf("%v and %s have one root", content, other)
+			t.Errorf("%v and %s have the same root", content, other)
 		}
 		seen[root] = fmt.Sprint(content)
 	}
@@ -195,7 +195,7 @@ func TestChunksChangeNoDigest(t *testing.T) {
 	}
 	rootOf(s)
 	if got, want := s.tree.levels[0][at], testCluster.Hash(crypto.TagBucket, input); got != want {
-		t.Fatalf("bucket digest %s, of its sorted entries %s", got, want)
+		t.Fatalf("the bucket's digest is %s, but its sorted entries hash to %s", got, want)
 	}
 	for _, k := range sameBucket[8:] {
 		s.Delete(k)
@@ -262,7 +262,7 @@ func TestSnapshotsAreUnaffectedByLaterWrites(t *testing.T) {
 		s.Delete(k)
 	}
 	if held := s.Held(); held != (Held{}) {
-		t.Fatalf("kept for nobody: %+v", held)
+		t.Fatalf("unused data is still kept: %+v", held)
 	}
 	slabs := 0
 	for i := range s.values.slabs {
@@ -271,7 +271,7 @@ func TestSnapshotsAreUnaffectedByLaterWrites(t *testing.T) {
 		}
 	}
 	if slabs > slotClasses {
-		t.Fatalf("%d slabs are kept for no value", slabs)
+		t.Fatalf("%d slabs are kept although no value uses them", slabs)
 	}
 }
 

@@ -140,7 +140,7 @@ func (c *Cluster) await(what string, done func() bool) {
 	c.t.Helper()
 	for deadline := time.Now().Add(patience); !done(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			c.t.Fatalf("waited %v in vain until %s", patience, what)
+			c.t.Fatalf("gave up after waiting %v until %s", patience, what)
 		}
 	}
 }

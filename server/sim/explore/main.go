@@ -24,14 +24,15 @@ import (
 )
 
 var (
-	reads       = flag.Bool("reads", false, "run and count only the seeds that have liars and reads without ordering")
-	first       = flag.Uint64("first", 0, "the first seed")
-	seeds       = flag.Uint64("seeds", 0, "number of seeds; 0: no limit")
-	limit       = flag.Duration("for", 0, "duration; 0: no limit")
-	twice       = flag.Uint64("twice", 64, "one of so many seeds is run twice more, to compare the traces; 0: none")
-	maxFailures = flag.Int("failures", 1, "stop after so many failures")
+	reads = flag.Bool("reads", false, "run and count only the seeds that have liars and reads without ordering")
+	first = flag.Uint64("first", 0, "the first seed")
+	seeds = flag.Uint64("seeds", 0, "number of seeds to run (0 means no limit)")
+	limit = flag.Duration("for", 0, "how long to run (0 means no limit)")
+	twice = flag.Uint64("twice", 64, "check determinism by running every nth seed twice more and comparing the "+
+		"traces (0 means never)")
+	maxFailures = flag.Int("failures", 1, "stop after this many failures")
 	workers     = flag.Int("workers", runtime.GOMAXPROCS(0), "number of seeds that run in parallel")
-	ignore      = flag.String("ignore", "", "do not report violations whose text contains one of these, separated by |")
+	ignore      = flag.String("ignore", "", "ignore violations that contain any of these texts, separated by |")
 )
 
 func main() {
@@ -67,7 +68,7 @@ func main() {
 		}
 	}
 	fmt.Fprintf(os.Stderr, "\r%s\n", time.Since(began).Round(time.Millisecond))
-	fmt.Printf("%d seeds from %d on: %d failures, %d messages, %d requests, %s of simulated time\n%s",
+	fmt.Printf("%d seeds starting at %d: %d failures, %d messages, %d requests, %s of simulated time\n%s",
 		runs, *first, failures, messages, requests, time.Duration(ticks)*10*time.Millisecond, coverage)
 	if failures > 0 {
 		os.Exit(1)

@@ -90,7 +90,7 @@ func TestAValueIsToldFromNoKey(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if want := (table{"a": "NOT_FOUND", "b": "other"}); !maps.Equal(st, want) {
-		t.Errorf("asking changed the state to %q", st)
+		t.Errorf("a query changed the state to %q", st)
 	}
 }
 
@@ -170,10 +170,10 @@ func TestABatchCannotAskForMoreThanMaxResults(t *testing.T) {
 		t.Errorf("%d bytes of results, want about %d", total, MaxResults)
 	}
 	if last := got[len(commands)-3]; !strings.HasPrefix(last, "ERROR ") || !strings.Contains(last, "ask again") {
-		t.Errorf("%.80q, want ERROR with what to do", last)
+		t.Errorf("got %.80q, want an ERROR that states the remedy", last)
 	}
 	if st["k"] != "small" || got[len(commands)-1] != "NOT_FOUND" {
-		t.Error("what gives no value is not refused")
+		t.Error("a command that returns no value must not be refused")
 	}
 	if got := apply(t, New(), st, "get k")[0]; got != "small" { // the next batch has room again
 		t.Errorf("%.80q", got)

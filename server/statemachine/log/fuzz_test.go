@@ -29,7 +29,7 @@ func FuzzApply(f *testing.F) {
 			}
 		}
 		if !bytes.Equal(a["length"], b["length"]) || !bytes.Equal(a["chain"], b["chain"]) {
-			t.Fatal("batches enter the state")
+			t.Fatal("the state depends on how operations are batched")
 		}
 	})
 }

@@ -76,7 +76,7 @@ func TestTheStateDependsOnContentAndOrderNotOnBatches(t *testing.T) {
 		return string(st["length"]) + string(st["chain"])
 	}
 	if state([]string{"a", "b", "c"}) != state([]string{"a"}, []string{"b", "c"}) {
-		t.Error("batches enter the state")
+		t.Error("the state depends on how operations are batched")
 	}
 	for _, other := range [][]string{{"b", "a", "c"}, {"a", "b"}, {"ab", "", "c"}} {
 		if state([]string{"a", "b", "c"}) == state(other) {

@@ -29,7 +29,7 @@ func TestDirectoriesAreMadeDownToTheLast(t *testing.T) {
 	closed(t, f)
 	for _, name := range []string{"f", "f/below"} {
 		if err := d.MkdirAll(filepath.Join(top, name)); err == nil {
-			t.Errorf("%s: a directory over or below a file", name)
+			t.Errorf("%s: a directory was created over or below a file", name)
 		}
 	}
 	t.Chdir(top)
@@ -75,7 +75,7 @@ func TestFilesAreListedRenamedAndRemoved(t *testing.T) {
 		"rename": d.Rename(path("missing"), path("x")), "remove": d.Remove(path("missing")),
 	} {
 		if !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%s of what is missing: %v", what, err)
+			t.Errorf("%s of a missing file: %v", what, err)
 		}
 	}
 }
@@ -140,6 +140,6 @@ func TestAFileIsReplacedAsAWhole(t *testing.T) {
 		t.Errorf("after a failure: files %q, error %v", names, err)
 	}
 	if err := WriteFileAtomic(filepath.Join(dir, "missing", "f"), nil); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("in a directory that is not there: %v", err)
+		t.Errorf("in a missing directory: %v", err)
 	}
 }

@@ -77,7 +77,7 @@ func TestALockHasOneHolder(t *testing.T) {
 	}
 	again, err := Lock(name)
 	if err != nil {
-		t.Fatalf("after it was given back: %v", err)
+		t.Fatalf("after the lock was released: %v", err)
 	}
 	again.Close()
 }
@@ -90,19 +90,19 @@ func TestALockEndsWithItsProcess(t *testing.T) {
 	}
 	_, err := Lock(name)
 	if want := fmt.Sprintf("by process %d:", pid); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), want) {
-		t.Errorf("while the other lives: %v, want %q", err, want)
+		t.Errorf("while the other process is running: got %v, want %q", err, want)
 	}
 	end()
 	held, err := Lock(name)
 	if err != nil {
-		t.Fatalf("after the other has gone: %v", err)
+		t.Fatalf("after the other process has exited: %v", err)
 	}
 	defer held.Close()
 	if b, err := os.ReadFile(name); err != nil || string(b) != fmt.Sprintln(os.Getpid()) {
 		t.Errorf("the lock file holds %q, error %v", b, err)
 	}
 	if _, err := Lock(filepath.Join(name, "below")); err == nil {
-		t.Error("a lock below a file")
+		t.Error("a lock was acquired below a regular file")
 	}
 }
 
@@ -112,7 +112,7 @@ func TestManyMayLookAtWhatNobodyUses(t *testing.T) {
 		t.Errorf("a file that is missing: %v", err)
 	}
 	if _, err := os.Stat(name); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("looking made a file: %v", err)
+		t.Errorf("a read-only lock created a file: %v", err)
 	}
 	user, err := Lock(name)
 	if err != nil {
@@ -132,6 +132,6 @@ func TestManyMayLookAtWhatNobodyUses(t *testing.T) {
 		defer func() { _ = l.Close() }()
 	}
 	if _, err := Lock(name); !errors.Is(err, ErrLocked) {
-		t.Errorf("a replica starts while somebody looks: %v", err)
+		t.Errorf("starting a replica while a read-only lock is held: %v", err)
 	}
 }

@@ -32,7 +32,7 @@ func eachMethod(t *testing.T, test func(t *testing.T, d *Disk, dir string)) {
 				t.Skip(err)
 			}
 			if err != nil {
-				t.Fatalf("%s works, and was refused: %v", m, err)
+				t.Fatalf("%s works here, but was refused: %v", m, err)
 			}
 			test(t, d, dir)
 		})
@@ -151,7 +151,7 @@ func TestAWriteThatBreaksARuleIsRefused(t *testing.T) {
 			t.Errorf("a write after refused ones: %v", err)
 		}
 		if err := f.WriteSync(nil, 0); err != nil {
-			t.Errorf("a write of nothing: %v", err)
+			t.Errorf("an empty write: %v", err)
 		}
 	})
 }
@@ -223,7 +223,7 @@ func TestManyWriteAtOnce(t *testing.T) {
 						t.Error(err)
 					}
 					if _, err := f.ReadAt(got, off); err != nil || !bytes.Equal(got, b) {
-						t.Errorf("writer %d: write %d reads differently, error %v", w, i, err)
+						t.Errorf("writer %d: write %d reads back differently (error: %v)", w, i, err)
 					}
 				}
 			})
@@ -261,7 +261,7 @@ func TestAMethodThatDoesNotWorkIsReplaced(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "missing")
 	m, err := d.SyncMethod(missing)
 	if m != Plain || err == nil {
-		t.Fatalf("in a directory that is not there: %s, error %v", m, err)
+		t.Fatalf("in a missing directory: %s, error %v", m, err)
 	}
 	if want := "direct does not work in " + missing; !strings.Contains(err.Error(), want) {
 		t.Errorf("the reason %q lacks %q", err, want)

@@ -36,7 +36,7 @@ func TestAStreamWritesAllInOrder(t *testing.T) {
 					b[i] = byte(rnd.Uint32())
 				}
 				if n, err := s.Write(b); n != size || err != nil {
-					t.Fatalf("write of %d: %d, %v", size, n, err)
+					t.Fatalf("write of %d bytes: %d, %v", size, n, err)
 				}
 				if want = append(want, b...); rnd.IntN(2) == 0 {
 					if err := s.Flush(); err != nil {
@@ -49,7 +49,7 @@ func TestAStreamWritesAllInOrder(t *testing.T) {
 			}
 			closed(t, s)
 			if got, err := os.ReadFile(name); err != nil || !bytes.Equal(got, want) {
-				t.Errorf("%v: %d bytes of %d, or other ones; %v", sizes, len(got), len(want), err)
+				t.Errorf("%v: got %d of %d bytes, or different bytes; %v", sizes, len(got), len(want), err)
 			}
 		}
 	})

@@ -86,7 +86,7 @@ func roundOf(t *testing.T, d *DB) int {
 			return err
 		}
 		if keys++; keys > 1 && r != round {
-			return fmt.Errorf("%s is of round %d, others of %d", key, r, round)
+			return fmt.Errorf("%s is from round %d, but other keys are from round %d", key, r, round)
 		}
 		round = r
 		if key[0] == 'c' {
@@ -135,7 +135,7 @@ func TestACrashAnywhereLeavesASaveWhole(t *testing.T) {
 			must(t, d.Close())
 		}
 		if len(crashed) < 5 || !seen[round] || !seen[round-1] {
-			t.Fatalf("%d crashes gave rounds %v: the test shows too little", len(crashed), seen)
+			t.Fatalf("%d crashes gave only the rounds %v, so the test covers too little", len(crashed), seen)
 		}
 		crashed = nil
 	}
@@ -185,9 +185,9 @@ func TestAFailedWriteIsReported(t *testing.T) {
 			mem.on(nil)
 			switch {
 			case hit == 0 && err != nil:
-				t.Fatalf("%v %s: nothing failed, and yet: %v", kind, where, err)
+				t.Fatalf("%v %s: got an error although no operation failed: %v", kind, where, err)
 			case hit > 0 && where == "MANIFEST" && (err == nil || len(heard) == 0):
-				t.Fatalf("%v %s: the host did not hear of the failure: %v", kind, where, err)
+				t.Fatalf("%v %s: the failure was not reported to the host: %v", kind, where, err)
 			}
 			want := 1 // Pebble copies a file that it cannot link
 			if err != nil {
@@ -271,10 +271,10 @@ func TestADeadDatabaseHoldsNobodyUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m := d.Metrics(); m != (Metrics{}) || d.DiskUsage() != 0 {
-		t.Errorf("a dead database has figures: %+v, %d bytes", m, d.DiskUsage())
+		t.Errorf("a failed database still reports metrics: %+v, %d bytes", m, d.DiskUsage())
 	}
 	if got := roundOf(t, d); got != 0 {
-		t.Errorf("round %d is read", got)
+		t.Errorf("round %d could still be read", got)
 	}
 	must(t, d.Close())
 }

@@ -48,7 +48,7 @@ func TestADamagedFileIsNamedWithItsCure(t *testing.T) {
 				}
 				for _, part := range []string{name + " is damaged: ", "replace the disk"} {
 					if err == nil || strings.Count(err.Error(), part) != 1 {
-						t.Errorf("%q is not there once: %v", part, err)
+						t.Errorf("the error must contain %q exactly once: %v", part, err)
 					}
 				}
 			})

@@ -14,7 +14,7 @@ func TestDamageFoundWhileOpeningWaitsForTheDatabase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &DB{dead: make(chan struct{}), opened: make(chan struct{}), o: Options{
 			Expendable: []byte{'h'},
-			Lost:       func(err error) { t.Errorf("a file was given up although no database is open: %v", err) },
+			Lost:       func(err error) { t.Errorf("a file was abandoned although no database is open: %v", err) },
 		}}
 		info := pebble.DataCorruptionInfo{Path: "000007.sst", Details: errors.New("checksum mismatch")}
 		info.Bounds.Start, info.Bounds.End.Key = []byte("h1"), []byte("h2")

@@ -40,21 +40,21 @@ func TestWhatIsDeletedTakesNoRoom(t *testing.T) {
 		return int(total.TablesSize)
 	}
 	if got := size(); got < 200*len(value) {
-		t.Fatalf("%d bytes are there", got)
+		t.Fatalf("%d bytes are on disk", got)
 	}
 	s = begin(t, d)
 	must(t, s.DeleteRange(key(0), key(150)), s.Commit())
 	if got := size(); got > 60*len(value) {
-		t.Errorf("%d bytes are there after three quarters were deleted", got)
+		t.Errorf("%d bytes are on disk after three quarters were deleted", got)
 	}
 	if v, ok, err := d.Get(key(150)); !ok || err != nil || !bytes.Equal(v, value) {
-		t.Errorf("the first one that stays: %t, %v", ok, err)
+		t.Errorf("the first key that is kept: %t, %v", ok, err)
 	}
 	if v, ok, err := d.Get(key(149)); ok || err != nil {
-		t.Errorf("the last one that goes: %d bytes, %v", len(v), err)
+		t.Errorf("the last key that is deleted: %d bytes, %v", len(v), err)
 	}
 	if n := d.Metrics().CompactedBytes; n > 0 {
-		t.Errorf("%d bytes were compacted: the test shows nothing", n)
+		t.Errorf("%d bytes were compacted, so the test proves nothing", n)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestNothingIsCompactedBeforeTheFirstSave(t *testing.T) {
 	d = open(t, mem)
 	waits, _ := d.scheduler.db.GetWaitingCompaction()
 	if m := d.Metrics(); !waits || m.CompactedBytes > 0 || m.ReadAmp < 30 {
-		t.Fatalf("a compaction waits: %t, %+v", waits, m)
+		t.Fatalf("a compaction is pending: %t, %+v", waits, m)
 	}
 	put(t, d, "a1", "new")
 	must(t, d.pebble.Compact(t.Context(), []byte("a"), []byte("b"), false))
@@ -107,6 +107,6 @@ func TestAFullDiskIsOpened(t *testing.T) {
 		t.Fatal(got)
 	}
 	if _, err := Open(Options{FS: fs, Dir: "db", Small: true}); err == nil || errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("while another has it open: %v", err)
+		t.Fatalf("while the database is open elsewhere: %v", err)
 	}
 }

@@ -102,10 +102,10 @@ func TestAnAbortedSaveLeavesNothing(t *testing.T) {
 		t.Fatalf("left: %v %v", names, err)
 	}
 	if err := s.Put([]byte("b"), nil); err == nil {
-		t.Fatal("an aborted save takes changes")
+		t.Fatal("an aborted save accepted changes")
 	}
 	if err := s.Commit(); err == nil {
-		t.Fatal("an aborted save is committed")
+		t.Fatal("an aborted save could be committed")
 	}
 	put(t, d, "a", "newer")
 }
@@ -143,7 +143,7 @@ func TestARangeIsDeletedAsItWasBeforeTheSave(t *testing.T) {
 			}
 			next++
 			if !want(i) || len(v) != 1001 || v[1000] != byte(i) {
-				return fmt.Errorf("%d is there, %d bytes", i, len(v))
+				return fmt.Errorf("%d still exists, with %d bytes", i, len(v))
 			}
 			return nil
 		}))
@@ -155,7 +155,7 @@ func TestARangeIsDeletedAsItWasBeforeTheSave(t *testing.T) {
 	must(t, d.pebble.Compact(t.Context(), []byte("a"), []byte("b"), false))
 	check(d)
 	if m := d.Metrics(); m.Files < 2 {
-		t.Fatalf("%d files: the test shows nothing", m.Files)
+		t.Fatalf("only %d files, so the test proves nothing", m.Files)
 	}
 	s = begin(t, d)
 	must(t, s.DeleteRange([]byte("a"), []byte("b")), s.Commit())
@@ -195,12 +195,12 @@ func TestASaveThatOnlyRemovesKeepsAFarRangeApart(t *testing.T) {
 
 func TestKeysOfATableMustRise(t *testing.T) {
 	for name, wrong := range map[string]func(s Changes) error{
-		"a key twice":       func(s Changes) error { return s.Put([]byte("ab"), nil) },
-		"a key below":       func(s Changes) error { return s.Delete([]byte("aa")) },
-		"an empty key":      func(s Changes) error { return s.Put(nil, nil) },
-		"an empty range":    func(s Changes) error { return s.DeleteRange([]byte("ac"), []byte("ac")) },
-		"a range of tables": func(s Changes) error { return s.DeleteRange([]byte("ac"), []byte("bb")) },
-		"a range in a range": func(s Changes) error {
+		"a duplicate key":       func(s Changes) error { return s.Put([]byte("ab"), nil) },
+		"a key out of order":    func(s Changes) error { return s.Delete([]byte("aa")) },
+		"an empty key":          func(s Changes) error { return s.Put(nil, nil) },
+		"an empty range":        func(s Changes) error { return s.DeleteRange([]byte("ac"), []byte("ac")) },
+		"a range across tables": func(s Changes) error { return s.DeleteRange([]byte("ac"), []byte("bb")) },
+		"a range within a range": func(s Changes) error {
 			return errors.Join(s.DeleteRange([]byte("ac"), []byte("ae")), s.DeleteRange([]byte("ad"), []byte("af")))
 		},
 	} {
@@ -239,7 +239,7 @@ func TestSavesOfDifferentTablesMayBeOpenAtOnce(t *testing.T) {
 func TestOpenToLookChangesNothing(t *testing.T) {
 	mem := vfs.NewMem()
 	if _, err := Open(Options{FS: mem, Dir: "db", ReadOnly: true}); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("of nothing: %v", err)
+		t.Fatalf("an empty save: %v", err)
 	}
 	d, err := Open(Options{FS: mem, Dir: "db", Small: true})
 	must(t, err)
@@ -372,7 +372,7 @@ func TestNoFileHasKeysOfTwoTables(t *testing.T) {
 	for _, level := range levels {
 		for _, f := range level {
 			if files++; f.Smallest.UserKey[0] != f.Largest.UserKey[0] {
-				t.Errorf("a file goes from %q to %q", f.Smallest.UserKey, f.Largest.UserKey)
+				t.Errorf("a file spans the keys %q to %q", f.Smallest.UserKey, f.Largest.UserKey)
 			}
 		}
 	}

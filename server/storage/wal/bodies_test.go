@@ -81,10 +81,10 @@ func TestSegmentsStayAsLongAsTheHistoryNeedsTheirBodies(t *testing.T) {
 	h.save(1, 9, size)
 	must(t, r.log.Release(8))
 	if got := names(t, d, suffixHistory); len(h.at) != 8 || len(got) != 2 || len(r.log.spares) != 0 {
-		t.Fatalf("%d bodies were found, %v stay, %d spares", len(h.at), got, len(r.log.spares))
+		t.Fatalf("%d bodies were found, segments %v are kept, %d spares", len(h.at), got, len(r.log.spares))
 	}
 	if lost := h.missing(size); lost != nil {
-		t.Fatalf("bodies of %v are not where they were", lost)
+		t.Fatalf("the bodies of %v have moved", lost)
 	}
 	must(t, r.log.Close())
 
@@ -94,19 +94,19 @@ func TestSegmentsStayAsLongAsTheHistoryNeedsTheirBodies(t *testing.T) {
 	r, err = open(again.o)
 	must(t, err)
 	if lost := again.missing(size); lost != nil {
-		t.Fatalf("after a restart bodies of %v are not where they were", lost)
+		t.Fatalf("after a restart, the bodies of %v have moved", lost)
 	}
 	if _, _, ok := again.Find(batch(8, size).Digest); ok {
-		t.Fatal("it has a place for a batch that nobody is to ask for")
+		t.Fatal("the log still has the position of a released batch")
 	}
 	appendAll(t, r.log, 9, 10, size)
 	if _, _, ok := again.Find(batch(9, size).Digest); !ok {
-		t.Fatal("it has no place for the newest batch")
+		t.Fatal("the log has no position for the newest batch")
 	}
 	again.Keep(h.segments[1:], 8)
 	must(t, r.log.RecycleHistory())
 	if got := names(t, d, suffixHistory); len(got) != 1 || len(r.log.spares) != 1 {
-		t.Fatalf("%v stay of two that were there, %d spares", got, len(r.log.spares))
+		t.Fatalf("of two segments, %v are kept, with %d spares", got, len(r.log.spares))
 	}
 }
 
@@ -121,7 +121,7 @@ func TestSegmentsOfSmallBatchesGo(t *testing.T) {
 	h.save(1, 60, 500)
 	must(t, r.log.Release(59))
 	if got := names(t, d, suffixHistory); len(h.at) != 0 || len(got) != 0 || len(r.log.spares) == 0 {
-		t.Fatalf("places of %d batches, %v stay, %d spares", len(h.at), got, len(r.log.spares))
+		t.Fatalf("positions of %d batches, segments %v are kept, %d spares", len(h.at), got, len(r.log.spares))
 	}
 }
 
@@ -194,15 +194,15 @@ func TestACrashLosesNoBodyThatTheHistoryNeeds(t *testing.T) {
 			after.at = h.at
 			after.Keep(h.segments, 0)
 			if _, err := open(after.o); err != nil {
-				t.Fatalf("crash at operation %d (%s), of which there is %s: %v", ops, op, name, err)
+				t.Fatalf("crash at operation %d (%s), keeping %s: %v", ops, op, name, err)
 			}
 			if lost := after.missing(size); lost != nil {
-				t.Fatalf("crash at operation %d (%s), of which there is %s: bodies of %v are lost", ops, op, name, lost)
+				t.Fatalf("crash at operation %d (%s), keeping %s: the bodies of %v are lost", ops, op, name, lost)
 			}
 			held = max(held, len(after.at))
 		}
 	}
 	if ops < 50 || held < 10 {
-		t.Errorf("%d operations and %d bodies show nothing", ops, held)
+		t.Errorf("%d operations and %d bodies are too few to prove anything", ops, held)
 	}
 }

@@ -133,12 +133,12 @@ func TestACrashAtAnyOperationLosesNothingThatWasDurable(t *testing.T) {
 				_, err = then.reopens(after.Crash(crashfs.Power{}))
 			}
 			if err != nil {
-				t.Fatalf("crash at operation %d (%s), of which there is %s: %v", ops, op, name, err)
+				t.Fatalf("crash at operation %d (%s), keeping %s: %v", ops, op, name, err)
 			}
 		}
 	}
 	if ops < 150 {
-		t.Errorf("the script has %d operations only", ops)
+		t.Errorf("the script has only %d operations", ops)
 	}
 }
 
@@ -206,7 +206,7 @@ func TestACrashAtEveryByteOfAWrite(t *testing.T) {
 		for _, n := range append(offsets(0, headerSize-1, 1), offsets(headerSize, end, longtest.Pick[int64](97, 1))...) {
 			then := s.clone()
 			if _, err := then.reopens(d.Copy().Crash(crashfs.Prefix(true, int(n)))); err != nil {
-				t.Fatalf("%s, kind %d, cut behind byte %d: %v", op, c.kind, n, err)
+				t.Fatalf("%s, kind %d, cut after byte %d: %v", op, c.kind, n, err)
 			}
 		}
 	}
@@ -245,7 +245,7 @@ func TestOldFramesAreNotTakenForNewOnes(t *testing.T) {
 		if seg := &l.segs[len(l.segs)-1]; seg.number > 6 && seg.used < seg.size {
 			old := frameAt(t, after, seg)
 			if old.id != l.id || old.counter >= l.k {
-				t.Fatalf("at %d of segment %d there is %+v: no old frame", seg.used, seg.number, old)
+				t.Fatalf("at byte %d of segment %d: got %+v, want an old frame", seg.used, seg.number, old)
 			}
 			met++
 		}
@@ -254,7 +254,7 @@ func TestOldFramesAreNotTakenForNewOnes(t *testing.T) {
 		}
 	}
 	if met < 7 {
-		t.Errorf("an old frame was met %d times", met)
+		t.Errorf("an old frame was encountered %d times", met)
 	}
 }
 

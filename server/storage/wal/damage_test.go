@@ -86,7 +86,7 @@ func TestAFlippedBitInTheLastFrame(t *testing.T) {
 			t.Fatalf("bit at %d: %v", off, err)
 		}
 		if then.acked != s.acked-1 {
-			t.Fatalf("bit at %d went unseen", off)
+			t.Fatalf("a flipped bit at %d went undetected", off)
 		}
 	}
 }
@@ -132,13 +132,13 @@ func TestWhatIsMissingIsDamage(t *testing.T) {
 		must(t, c.harm(hurt))
 		_, err := open(options(hurt))
 		if err == nil {
-			t.Fatalf("%s is missing, and nobody notices", name)
+			t.Fatalf("the loss of %s went undetected", name)
 		}
 		if got := corrupt(t, err); !strings.Contains(got.Reason, c.want) || (got.File != c.file && name != "a whole file") {
 			t.Errorf("%s is missing: %v", name, err)
 		}
 		if !strings.Contains(err.Error(), "replace the disk") {
-			t.Errorf("%s is missing, and what to do? %v", name, err)
+			t.Errorf("%s is missing, but the error suggests no remedy: %v", name, err)
 		}
 	}
 }

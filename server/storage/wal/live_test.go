@@ -25,7 +25,7 @@ func recycled(t *testing.T, records []consensus.Record) []consensus.Record {
 	must(t, l.Release(800))
 	r := mustOpen(t, d.Crash(crashfs.Power{}))
 	if r.log.segs[0].number <= begun {
-		t.Fatalf("the log begins with segment %d still", r.log.segs[0].number)
+		t.Fatalf("the log still begins with segment %d", r.log.segs[0].number)
 	}
 	return slices.DeleteFunc(r.records, func(rec consensus.Record) bool { return rec.N == 700 })
 }
@@ -38,7 +38,7 @@ func TestFactsOutliveTheirSegments(t *testing.T) {
 	later := installed(7, 40)
 	later.Set[0].Signature[3]++ // a different record for the same view
 	for name, c := range map[string]struct{ written, want []consensus.Record }{
-		"who it is": {
+		"the replica's identity": {
 			[]consensus.Record{started, seen(3), joined, seen(0), lost, seen(3)},
 			[]consensus.Record{joined, lost, started, seen(0), seen(3)},
 		},
@@ -66,7 +66,7 @@ func TestFactsOutliveTheirSegments(t *testing.T) {
 		"a view change that is answered": {
 			[]consensus.Record{changed(3, 8), changed(7, 8), installed(7, 8)}, []consensus.Record{installed(7, 8)},
 		},
-		"a view change that waits": {
+		"a pending view change": {
 			[]consensus.Record{installed(7, 8), changed(8, 8), changed(9, 8)},
 			[]consensus.Record{installed(7, 8), changed(9, 8)},
 		},
@@ -74,7 +74,7 @@ func TestFactsOutliveTheirSegments(t *testing.T) {
 		"an old view change": {
 			[]consensus.Record{installed(7, 8), changed(7, 8), changed(6, 8)}, []consensus.Record{installed(7, 8)},
 		},
-		"what an epoch makes void": {
+		"records that an epoch makes obsolete": {
 			[]consensus.Record{
 				joined, started, {Kind: consensus.RecSeen, Replica: 1, N: 9, View: 3}, {Kind: consensus.RecSeen, Replica: 3, N: 8},
 				stable(8), checkpoint(16), installed(3, 8), changed(7, 8), epochBegan(1, 16),
@@ -85,14 +85,14 @@ func TestFactsOutliveTheirSegments(t *testing.T) {
 			[]consensus.Record{epochBegan(1, 16), lost, {Kind: consensus.RecRejoin, View: 5}, epochBegan(2, 32), started},
 			[]consensus.Record{epochBegan(2, 32), {Kind: consensus.RecRejoin, View: 5}, started},
 		},
-		"a loss that is not made good": {
+		"a loss that has not been repaired": {
 			[]consensus.Record{joined, lost, withoutVote}, []consensus.Record{withoutVote, lost},
 		},
-		"votes of an epoch that is over": {
+		"votes of a past epoch": {
 			[]consensus.Record{epochBegan(2, 32), installed(3, 8), changed(7, 8), checkpoint(32)},
 			[]consensus.Record{epochBegan(2, 32)},
 		},
-		"a view change overtaken": {
+		"a superseded view change": {
 			[]consensus.Record{installed(3, 8), changed(7, 8), installed(5, 8)},
 			[]consensus.Record{installed(5, 8), changed(7, 8)},
 		},
@@ -131,12 +131,12 @@ func TestARecordAboutANumberKeepsItsSegment(t *testing.T) {
 		}
 		must(t, l.Release(19))
 		if s := l.Stats(); s.Segments != 4 || s.First != 1 {
-			t.Errorf("kind %d: 19 is released, and %+v", rec.Kind, s)
+			t.Errorf("kind %d: after releasing 19, the log has %+v", rec.Kind, s)
 		}
 		must(t, l.Release(20))
 		must(t, l.Release(3)) // a lower number does not undo a release
 		if s := l.Stats(); s.Segments != 1 || s.First == 1 {
-			t.Errorf("kind %d: 20 is released, and %+v", rec.Kind, s)
+			t.Errorf("kind %d: after releasing 20, the log has %+v", rec.Kind, s)
 		}
 		// The sequence numbers that pin a segment are recovered after a restart.
 		d = d.Crash(crashfs.Power{})
@@ -148,7 +148,7 @@ func TestARecordAboutANumberKeepsItsSegment(t *testing.T) {
 		}
 		must(t, l.Release(19))
 		if s := l.Stats(); s.Segments < 3 {
-			t.Errorf("kind %d: after a restart 19 is released, and %+v", rec.Kind, s)
+			t.Errorf("kind %d: after a restart and releasing 19, the log has %+v", rec.Kind, s)
 		}
 	}
 }

@@ -186,7 +186,7 @@ func TestReadOnlyMakesNoLog(t *testing.T) {
 	o := options(d)
 	o.ReadOnly = true
 	if _, err := open(o); err == nil {
-		t.Error("a directory that is not there was opened")
+		t.Error("a missing directory was opened")
 	}
 	must(t, d.MkdirAll(testDir))
 	r, err := open(o)
@@ -231,7 +231,7 @@ func TestASpareIsMadeAheadOnce(t *testing.T) {
 	a.Make()
 	must(t, l.Adopt(a))
 	if l.Preallocate() != nil {
-		t.Error("a second spare is wanted")
+		t.Error("the log asks for a second spare")
 	}
 	names, err := d.List(testDir)
 	must(t, err)
@@ -248,7 +248,7 @@ func TestASpareIsMadeAheadOnce(t *testing.T) {
 		must(t, l.Append([]consensus.Record{prepared(n, 1)}))
 	}
 	if l.Stats().Segments != 1 {
-		t.Error("seven blocks and the begin do not fit into eight")
+		t.Error("seven blocks and the segment's first frame must not fit into eight blocks")
 	}
 	must(t, l.Append([]consensus.Record{prepared(9, 1)}))
 	if s := l.Stats(); s.Segments != 2 || s.Spares != 0 {

@@ -71,11 +71,11 @@ func TestATruncatedRecordIsRefused(t *testing.T) {
 		payload := appendRecords(nil, []consensus.Record{r})
 		for n := range payload {
 			if _, err := decode(payload[:n]); err == nil {
-				t.Fatalf("kind %d: %d of %d bytes were taken for a record", r.Kind, n, len(payload))
+				t.Fatalf("kind %d: %d of %d bytes were accepted as a record", r.Kind, n, len(payload))
 			}
 		}
 		if _, err := decode(append(payload, 0)); err == nil {
-			t.Fatalf("kind %d: a byte too many was not seen", r.Kind)
+			t.Fatalf("kind %d: a trailing byte went undetected", r.Kind)
 		}
 	}
 }
@@ -127,7 +127,7 @@ func TestARecordThatContradictsItselfIsNeitherWrittenNorRead(t *testing.T) {
 			t.Errorf("check says %v, want %q", err, want)
 		}
 		if _, err := decode(appendRecords(nil, []consensus.Record{r})); err == nil {
-			t.Errorf("%q: was read", want)
+			t.Errorf("%q: the record was accepted", want)
 		}
 	}
 }

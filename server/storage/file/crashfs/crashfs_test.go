@@ -114,10 +114,10 @@ func TestAFailedWriteMayHaveHappenedInPart(t *testing.T) {
 		t.Error(err)
 	}
 	if content(t, d, "d/a")[0] != 0 {
-		t.Error("it is seen before the crash")
+		t.Error("the change is visible before the crash")
 	}
 	if d = d.Crash(Prefix(false, 7)); bytes.Count(content(t, d, "d/a"), []byte{'x'}) != 7 {
-		t.Error("it is not seen after the crash")
+		t.Error("the change is not visible after the crash")
 	}
 }
 
@@ -206,11 +206,11 @@ func TestWhatAKilledProcessWroteIsSeenAndNotYetDurable(t *testing.T) {
 		d, f := made(t)
 		failing(d, Write, ErrCrash)
 		if err := f.WriteSync(filled(2, 'x'), file.Block); err == nil {
-			t.Fatal("it was not killed")
+			t.Fatal("the process was not killed")
 		}
 		d = d.Kill(Everything())
 		if b := content(t, d, "d/a"); b[file.Block] != 'x' || b[3*file.Block-1] != 'x' {
-			t.Error("the write is not seen")
+			t.Error("the write is not visible")
 		}
 		return d
 	}
@@ -224,7 +224,7 @@ func TestWhatAKilledProcessWroteIsSeenAndNotYetDurable(t *testing.T) {
 	must(t, f.WriteSync(filled(1, 'y'), 2*file.Block))
 	d = d.Crash(Power{})
 	if b := content(t, d, "d/a"); b[file.Block] != 0 || b[2*file.Block] != 'y' {
-		t.Error("a later write is lost, or has brought the first one with it")
+		t.Error("a later write was lost, or also made the first one durable")
 	}
 	d = killed()
 	f, err = d.Open("d/a")
@@ -232,20 +232,20 @@ func TestWhatAKilledProcessWroteIsSeenAndNotYetDurable(t *testing.T) {
 	must(t, f.WriteSync(filled(2, 'x'), file.Block))
 	d = d.Crash(Power{})
 	if b := content(t, d, "d/a"); b[file.Block] != 'x' || b[2*file.Block] != 'x' {
-		t.Error("written again it is not durable")
+		t.Error("the repeated write is not durable")
 	}
 
 	d, _ = made(t)
 	must(t, d.Rename("d/a", "d/b"))
 	failing(d, Rename, ErrCrash)
 	if err := d.Rename("d/b", "d/c"); err == nil {
-		t.Fatal("it was not killed")
+		t.Fatal("the process was not killed")
 	}
 	if d = d.Kill(Everything()); names(t, d) != "c" {
-		t.Errorf("seen is %s", names(t, d))
+		t.Errorf("the visible contents are %s", names(t, d))
 	}
 	if d = d.Crash(Power{}); names(t, d) != "a" {
-		t.Errorf("durable is %s", names(t, d))
+		t.Errorf("the durable contents are %s", names(t, d))
 	}
 }
 
@@ -279,13 +279,13 @@ func TestACopyIsADiskOfItsOwn(t *testing.T) {
 	}
 	one, two := d.Copy().Crash(Power{}), d.Copy().Crash(Everything())
 	if content(t, one, "d/a")[file.Block] != 0 || content(t, two, "d/a")[file.Block] != 'y' {
-		t.Error("one crash is seen on the other disk")
+		t.Error("a crash of one disk affected the other")
 	}
 	g, err := one.Open("d/a")
 	must(t, err)
 	must(t, g.WriteSync(filled(1, 'z'), 0))
 	if content(t, one, "d/a")[0] != 'z' || content(t, two, "d/a")[0] != 'x' || one.Same(two) {
-		t.Error("a write is seen on the other disk")
+		t.Error("a write to one disk is visible on the other")
 	}
 }
 
@@ -298,21 +298,21 @@ func TestHarm(t *testing.T) {
 	old := d.Copy()
 	must(t, d.Flip("d/a", 5, 1<<3))
 	if content(t, d, "d/a")[5] != 'x'^8 || content(t, old, "d/a")[5] != 'x' {
-		t.Error("the wrong bit is flipped, or on both disks")
+		t.Error("the wrong bit was flipped, or it was flipped on both disks")
 	}
 	d = d.Crash(Power{})
 	if lost := d.Lose("d", 3); lost != 2 {
-		t.Errorf("%d writes lost, two are kept", lost)
+		t.Errorf("%d writes were lost, but two are kept", lost)
 	}
 	if b := content(t, d, "d/a"); b[0] != 'x' || b[file.Block] != 0 || b[2*file.Block] != 0 {
-		t.Error("other writes than the newest two are lost")
+		t.Error("the lost writes are not the newest two")
 	}
 	must(t, d.Put("d/b", []byte("hello")))
 	if d = d.Crash(Power{}); string(content(t, d, "d/b")) != "hello" {
-		t.Error("harm does not survive a crash")
+		t.Error("the damage did not survive a crash")
 	}
 	if d.Flip("d/a", 4*file.Block, 1) == nil || d.Flip("d/c", 0, 1) == nil || d.Put("e/a", nil) == nil {
-		t.Error("harm to what is not there")
+		t.Error("damaging a missing file succeeded")
 	}
 }
 
