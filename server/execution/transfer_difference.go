@@ -71,7 +71,9 @@ func printSeed(s *message.State) uint64 { return binary.BigEndian.Uint64(s.AppRo
 
 // difference returns what the peer lacks of piece i, or nil if the whole piece should be sent. cost is the number
 // of bytes to charge against the answer's limit. A bucket is charged at its full size, because all of it is read.
-func (e *Engine) difference(c *checkpoint, m *message.FetchPieces, i uint32, has merkle.Fingerprints) (d []byte, cost int) {
+func (e *Engine) difference(
+	c *checkpoint, m *message.FetchPieces, i uint32, has merkle.Fingerprints,
+) (d []byte, cost int) {
 	switch {
 	case m.Component == message.Application && !has.Empty() && i < merkle.NumBuckets:
 		piece := c.snapshot.Piece(int(i))

@@ -12,10 +12,10 @@ import (
 // transfer fetches a state from other replicas, called sources. It fetches piece by piece, and verifies each piece
 // before keeping it.
 //
-// The state's digest is proved by a certificate, or by f+1 sources that have the same state (see transfer_search.go). The
-// state's roots then prove the leaves, and each leaf proves its piece. Anything that this replica's own state already
-// contains is not fetched. A source that sends wrong data is banned, and one that is repeatedly late is skipped for a
-// while.
+// The state's digest is proved by a certificate, or by f+1 sources that have the same state (see transfer_search.go).
+// The state's roots then prove the leaves, and each leaf proves its piece. Anything that this replica's own state
+// already contains is not fetched. A source that sends wrong data is banned, and one that is repeatedly late is skipped
+// for a while.
 type transfer struct {
 	e *Engine
 	search

@@ -90,9 +90,9 @@ func ReadEpochStart(r *crypto.Reader) (*EpochStart, error) {
 	return m, r.Err()
 }
 
-// ErrUnknownSigners means that a proof was signed by members that the verifier does not know, because the members or their
-// settings changed between the verifier's epoch and the one that signed the proof. Such a proof is valid if a correct
-// replica vouches for its content.
+// ErrUnknownSigners means that a proof was signed by members that the verifier does not know, because the members or
+// their settings changed between the verifier's epoch and the one that signed the proof. Such a proof is valid if a
+// correct replica vouches for its content.
 var ErrUnknownSigners = errors.New("the members that certified it are not those that this replica knows")
 
 // ErrStrangers is the former name of ErrUnknownSigners.
