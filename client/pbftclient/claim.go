@@ -46,7 +46,7 @@ func (c *Client) Claim(ctx context.Context, prefix string) (s *Session, release 
 			return nil, nil, err
 		}
 		if s != nil {
-			return s, sync.OnceFunc(func() { c.closeSingle(s) }), nil
+			return s, sync.OnceFunc(func() { c.unclaim(s) }), nil
 		}
 	}
 }
@@ -67,14 +67,29 @@ func (c *Client) claim(ctx context.Context, id string) (*Session, error) {
 		if free {
 			return s, nil
 		}
-		c.closeSingle(s)
-		if err == nil { // Another program is trying too. If both gave the id up, nobody would get it.
-			err = c.pause(ctx, backoff+rand.N(4*backoff))
+		trip := c.unclaim(s)
+		if err == nil { // Another program is trying too. Look again once it has withdrawn, or else nobody gets the id.
+			err = c.pause(ctx, backoff+2*trip+rand.N(4*(backoff+trip)))
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
+}
+
+// unclaim closes a session, and tells the replicas at once instead of with the next request. It returns the time of a
+// round trip to them.
+func (c *Client) unclaim(s *Session) time.Duration {
+	c.closeSingle(s)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, k := range c.conns {
+		if k.up {
+			k.closeNow = true
+			k.wakeUp()
+		}
+	}
+	return c.roundTrip()
 }
 
 // isFree reports whether a quorum sees no session of a client id besides the given one. If opened is set, the quorum

@@ -65,6 +65,8 @@ type conn struct {
 	resend []outstanding       // queued retransmissions
 	reads  []wire.ReadQuery    // queued reads
 
+	closeNow bool // set if closes must be sent even if nothing else is queued; see Client.Claim
+
 	wasUp      bool  // set once any stream has been up
 	reopenedAt int64 // when the current stream replaced an earlier one, or 0; replies may have been lost until then
 

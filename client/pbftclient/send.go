@@ -159,12 +159,13 @@ func (k *conn) fill(f *frame) (more, some bool) {
 		c.gatherQueues(f)
 		more = len(c.waiting) > 0 && !c.pace.throttle.blocked
 	}
-	if !f.empty() { // closing sessions is not worth a message of its own
+	if !f.empty() || k.closeNow { // closing sessions is not usually worth a message of its own
 		n := min(len(k.closes), wire.MaxItems)
 		f.out.Closes = slices.Clone(k.closes[:n])
 		k.closes = k.closes[n:]
+		k.closeNow = k.closeNow && len(k.closes) > 0
 	}
-	return more || len(k.asks)+len(k.resend)+len(k.reads) > 0, !f.empty()
+	return more || k.closeNow || len(k.asks)+len(k.resend)+len(k.reads) > 0, !f.empty()
 }
 
 func (k *conn) gatherReads(f *frame) {

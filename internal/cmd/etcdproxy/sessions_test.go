@@ -1,0 +1,40 @@
+package etcdproxy
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+)
+
+func TestProgramsThatStartTogetherClaimDifferentIDsAndReleaseThemAtOnce(t *testing.T) {
+	const programs = 5
+	withKeys(t, programs, func(t *testing.T, l *lab) {
+		l.Spread(40 * time.Millisecond)
+		var together sync.WaitGroup
+		var releases sync.Map // releases maps each claimed id to the function that releases it.
+		for range programs {
+			client := l.client()
+			together.Go(func() {
+				s, release, err := client.Claim(t.Context(), "web/")
+				if err != nil {
+					t.Error(err)
+				} else if _, twice := releases.LoadOrStore(s.ID(), release); twice {
+					t.Errorf("%s was claimed twice", s.ID())
+				}
+			})
+		}
+		together.Wait()
+		for i := range programs {
+			if _, ok := releases.Load(fmt.Sprint("web/", i)); !ok {
+				t.Fatalf("nobody has claimed web/%d", i)
+			}
+		}
+		release, _ := releases.Load("web/1")
+		release.(func())()
+		s, _, err := l.client().Claim(t.Context(), "web/")
+		if must(s, err)(t).ID() != "web/1" {
+			t.Errorf("the next program got %s, want the id that was released", s.ID())
+		}
+	})
+}
