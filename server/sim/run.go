@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/pbft-go/pbft/server/message"
@@ -41,6 +42,11 @@ type Report struct {
 func Run(seed uint64, o Options) *Report {
 	p := draw(seed)
 	if o.Edit != nil {
+		p.Timers = TimersPlan{} // An edit sets up a particular situation, so it gets timers only if it asks for them.
+		for i := range p.Liars {
+			l := &p.Liars[i]
+			l.Behaviours = slices.DeleteFunc(l.Behaviours, func(name string) bool { return name == ignoresTimers })
+		}
 		o.Edit(p)
 	} else {
 		drawRace(p) // an edit would break the conditions of a race
