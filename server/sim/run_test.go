@@ -16,7 +16,7 @@ func TestMoreThanFLiarsAreDetected(t *testing.T) {
 	t.Parallel()
 	var found []string
 	for seed := range uint64(30) {
-		r := Run(seed, Options{Edit: func(p *Plan) {
+		r := Run(seed, Options{Ignore: forgedReads, Edit: func(p *Plan) {
 			plain(p)
 			p.Liars = []LiarPlan{
 				{0, []string{"B02 equivocating primary that votes for both"}},
@@ -59,7 +59,7 @@ func TestLivenessChecksFindViolations(t *testing.T) {
 			if c.lie != nil {
 				p.Liars = []LiarPlan{{Replica: 2}, {Replica: 3}}
 			}
-			w := newWorld(p, &Options{})
+			w := newWorld(p, &Options{Ignore: forgedReads})
 			for _, l := range p.Liars {
 				w.hosts[l.Replica].liar.behaviours = []Behaviour{c.lie}
 			}
@@ -154,3 +154,7 @@ func TestPlansAreReadable(t *testing.T) {
 		}
 	}
 }
+
+// forgedReads is ignored in runs with more than f liars. They can forge a read at once, which would end the run before
+// it gets to the violation that the test is looking for.
+var forgedReads = []string{"I18"}
