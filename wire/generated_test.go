@@ -62,7 +62,8 @@ func responsePB(m *SessionResponse) *pbftv1.SessionResponse {
 		pb.Info = &pbftv1.ServerInfo{
 			Index: uint32(i.Index), Replicas: uint32(i.Replicas), View: i.View, Epoch: i.Epoch,
 			ClusterId: i.Cluster[:], ClientWindow: i.ClientWindow, MaxGroup: uint32(i.MaxGroup),
-			MaxGroupBytes: uint32(i.MaxGroupBytes), MaxOperationBytes: uint32(i.MaxOperationBytes), Normal: i.Normal, Reads: i.Reads,
+			MaxGroupBytes: uint32(i.MaxGroupBytes), MaxOperationBytes: uint32(i.MaxOperationBytes), Normal: i.Normal,
+			Reads:  i.Reads,
 			Ticket: unlessZero(i.Ticket[:]), VoucherKey: unlessZero(i.VoucherKey[:]), ManyClients: i.ManyClients,
 			ReadsAt: i.ReadsAt, PastReads: i.PastReads,
 		}
@@ -113,7 +114,8 @@ func responsePB(m *SessionResponse) *pbftv1.SessionResponse {
 	}
 	for _, v := range m.Vouchers {
 		pb.Vouchers = append(pb.Vouchers, &pbftv1.Voucher{
-			Handle: v.Handle, Replica: uint32(v.Replica), N: v.N, Read: v.Read, Epoch: v.Epoch, Digest: v.Digest[:], Mac: v.MAC[:],
+			Handle: v.Handle, Replica: uint32(v.Replica), N: v.N, Read: v.Read, Epoch: v.Epoch, Digest: v.Digest[:],
+			Mac: v.MAC[:],
 		})
 	}
 	return pb

@@ -170,7 +170,8 @@ func TestJSONRefusesWhatDoesNotFit(t *testing.T) {
 		{order, `{"id":[1],"id":[2]}`, "id: given twice"},
 		{order, "{\"\xff\":1}", "body: invalid UTF-8"},
 		{reply, `{"proposal":{"id":[1,"x"]}}`, "proposal.id[1]: " + u64 + `string "x"`},
-		{reply, `{"proposal":{"foo":1}}`, "proposal.foo: unknown field; the valid fields are id, client_url, timestamp, data"},
+		{reply, `{"proposal":{"foo":1}}`,
+			"proposal.foo: unknown field; the valid fields are id, client_url, timestamp, data"},
 		{reply, `{"proposal":[]}`, "proposal: must be an object, got a list"},
 		// numbers
 		{order, `{"id":1}`, "id: must be a list, got number 1"},
@@ -278,7 +279,8 @@ func TestJSONIsWrittenWithNumbersAndProtoNames(t *testing.T) {
 			`{"id":[1,18446744073709551615],"status":"ACCEPTED","index":0}`},
 		{&pbftv1.ReplyRequest{View: 1,
 			Proposal: &pbftv1.Proposal{ClientUrl: new("http://x/?a=1&b=<2>"), Timestamp: new(1700000000.5)}},
-			`{"index":0,"view":1,"proposal":{"id":[],"client_url":"http://x/?a=1&b=<2>","timestamp":1700000000.5},"type":"","seq":0,"status":""}`},
+			`{"index":0,"view":1,"proposal":{"id":[],"client_url":"http://x/?a=1&b=<2>","timestamp":1700000000.5},"type":"",` +
+				`"seq":0,"status":""}`},
 		{&pbftv1.Result{Status: 2, Outcome: &pbftv1.Result_Result{Result: []byte{0xfb, 0xff}}},
 			`{"n":0,"number":0,"status":"REPLY_STATUS_EXPIRED","result":"+/8="}`},
 		{&pbftv1.Result{Status: 77}, `{"n":0,"number":0,"status":77}`},
@@ -301,9 +303,13 @@ func TestJSONIsWrittenWithNumbersAndProtoNames(t *testing.T) {
 
 func TestJSONRefusesToWriteWhatItCannotSay(t *testing.T) {
 	for want, m := range map[string]proto.Message{
-		"json: pbft.v1.Proposal.timestamp is NaN, which JSON cannot represent":  &pbftv1.ReplyRequest{Proposal: &pbftv1.Proposal{Timestamp: new(math.NaN())}},
-		"json: pbft.v1.Proposal.timestamp is -Inf, which JSON cannot represent": &pbftv1.Proposal{Timestamp: new(math.Inf(-1))},
-		"json: pbft.v1.OrderResponse.status is not valid UTF-8":                 &pbftv1.OrderResponse{Status: "\xff"},
+		"json: pbft.v1.Proposal.timestamp is NaN, which JSON cannot represent": &pbftv1.ReplyRequest{
+			Proposal: &pbftv1.Proposal{Timestamp: new(math.NaN())},
+		},
+		"json: pbft.v1.Proposal.timestamp is -Inf, which JSON cannot represent": &pbftv1.Proposal{
+			Timestamp: new(math.Inf(-1)),
+		},
+		"json: pbft.v1.OrderResponse.status is not valid UTF-8": &pbftv1.OrderResponse{Status: "\xff"},
 	} {
 		if b, err := (Marshaler{}).Marshal(m); err == nil || err.Error() != want {
 			t.Errorf("%s, %v, want %s", b, err, want)
@@ -343,8 +349,9 @@ func TestMessagesUseWhatJSONKnows(t *testing.T) {
 			for j := range fds.Len() {
 				fd := fds.Get(j)
 				known := []protoreflect.Kind{
-					protoreflect.BoolKind, protoreflect.StringKind, protoreflect.BytesKind, protoreflect.EnumKind, protoreflect.DoubleKind,
-					protoreflect.Uint32Kind, protoreflect.Int64Kind, protoreflect.Uint64Kind, protoreflect.Fixed64Kind, protoreflect.MessageKind,
+					protoreflect.BoolKind, protoreflect.StringKind, protoreflect.BytesKind, protoreflect.EnumKind,
+					protoreflect.DoubleKind, protoreflect.Uint32Kind, protoreflect.Int64Kind, protoreflect.Uint64Kind,
+					protoreflect.Fixed64Kind, protoreflect.MessageKind,
 				}
 				if !slices.Contains(known, fd.Kind()) || fd.IsMap() ||
 					fd.Message() != nil && fd.Message().ParentFile().Package() != "pbft.v1" {
@@ -372,7 +379,8 @@ func FuzzJSON(f *testing.F) {
 		`{"id":[1,2],"client_url":"http://localhost:1/reply","timestamp":1700000000.5,"data":"x"}`,
 		`{"index":1,"view":2,"proposal":{"id":[1,7],"data":"\ud83d\ude00"},"type":"reply","result_base64":"AA=="}`,
 		`{"client":"c","session":1,"number":2,"kind":"REQUEST_KIND_READ","op":"AA==","client_time":1e-7}`,
-		`{"blocks":[{"handle":1,"n":2,"digest":"AA==","results":[{"status":"REPLY_STATUS_OK","tombstone":{"size":3}}]}],"info":{"normal":true}}`,
+		`{"blocks":[{"handle":1,"n":2,"digest":"AA==","results":[{"status":"REPLY_STATUS_OK","tombstone":{"size":3}}]}],` +
+			`"info":{"normal":true}}`,
 		`{"epoch":1,"wall_us":-5}`,
 		`{"id":["1"],"x":null}`,
 		`{"id":["1",2.50e1],"clientUrl":null,"timestamp":"1e3"}`,
@@ -382,7 +390,8 @@ func FuzzJSON(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		for _, m := range []proto.Message{
-			new(pbftv1.OrderRequest), new(pbftv1.ReplyRequest), new(pbftv1.SubmitRequest), new(pbftv1.SessionResponse), new(pbftv1.Header),
+			new(pbftv1.OrderRequest), new(pbftv1.ReplyRequest), new(pbftv1.SubmitRequest), new(pbftv1.SessionResponse),
+			new(pbftv1.Header),
 		} {
 			if err := (Marshaler{}).Unmarshal(body, m); err != nil {
 				var fe *FieldError

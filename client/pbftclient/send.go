@@ -45,9 +45,9 @@ func (k *conn) send(ctx context.Context, g grpc.ClientStream) error {
 	return ctx.Err()
 }
 
-// yieldToCallers lets the goroutines that are ready run before a sender that has just been woken, if the client is busy.
-// The scheduler would otherwise run the sender as soon as the caller that woke it blocks. Many callers with one call
-// each would then get a message and a signature per call, which every replica has to verify.
+// yieldToCallers lets the goroutines that are ready run before a sender that has just been woken, if the client is
+// busy. The scheduler would otherwise run the sender as soon as the caller that woke it blocks. Many callers with one
+// call each would then get a message and a signature per call, which every replica has to verify.
 func (c *Client) yieldToCallers() {
 	c.mu.Lock()
 	busy := c.outstanding+len(c.reads) > 1

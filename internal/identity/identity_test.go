@@ -63,10 +63,14 @@ func TestKeyFilesThatOthersCanReadAreRefused(t *testing.T) {
 
 // These are keys in the forms that openssl writes: Ed25519, X25519, one marked as encrypted, and a public key.
 const (
-	opensslKey = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y\n-----END PRIVATE KEY-----\n"
-	x25519Key  = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VuBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y\n-----END PRIVATE KEY-----\n"
-	sealedKey  = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y\n-----END ENCRYPTED PRIVATE KEY-----\n"
-	publicKey  = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n"
+	opensslKey = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y\n" +
+		"-----END PRIVATE KEY-----\n"
+	x25519Key = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VuBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y\n" +
+		"-----END PRIVATE KEY-----\n"
+	sealedKey = "-----BEGIN ENCRYPTED PRIVATE KEY-----\n" +
+		"MC4CAQAwBQYDK2VwBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y\n-----END ENCRYPTED PRIVATE KEY-----\n"
+	publicKey = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n" +
+		"-----END PUBLIC KEY-----\n"
 )
 
 func TestKeyFilesAreReadAsToolsAndEditorsWriteThem(t *testing.T) {

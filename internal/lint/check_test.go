@@ -269,7 +269,8 @@ func leadsSomewhere(word string, root fs.FS, names map[string]bool) bool {
 var (
 	// claims matches words that look as if they were declared somewhere: a file with an optional symbol, a call, a member
 	// of a package or type, a method of a service, or a capitalised name.
-	claims = regexp.MustCompile(`^([\w-][\w.-]*\.(go|proto|md|ya?ml|mod|sum|svg|json|txt)(:[\w.]+)?|[\w.]+\(\)|[A-Za-z_]\w*(\.[A-Za-z_]\w*)+(/[A-Z]\w*)?|[A-Z]\w*/[A-Z]\w*|[A-Z]\w+)$`)
+	claims = regexp.MustCompile(`^([\w-][\w.-]*\.(go|proto|md|ya?ml|mod|sum|svg|json|txt)(:[\w.]+)?|[\w.]+\(\)|` +
+		`[A-Za-z_]\w*(\.[A-Za-z_]\w*)+(/[A-Z]\w*)?|[A-Z]\w*/[A-Z]\w*|[A-Z]\w+)$`)
 	// label matches the labels of the protocol's rules and invariants, such as S11, R4, I15, B18 and S17b.
 	label = regexp.MustCompile(`^[A-Z]\d+[a-z]?$`)
 )

@@ -80,7 +80,8 @@ func TestATableMultipliesLikeTheLibrary(t *testing.T) {
 		scalars = append(scalars, randomScalar(r))
 	}
 	ordinary, small := new(edwards25519.Point).ScalarBaseMult(randomScalar(r)), torsion(t)
-	for _, p := range []*edwards25519.Point{ordinary, small[0], small[1], new(edwards25519.Point).Add(ordinary, small[3])} {
+	for _, p := range []*edwards25519.Point{ordinary, small[0], small[1],
+		new(edwards25519.Point).Add(ordinary, small[3])} {
 		for _, window := range []int{keyWindow, baseWindow} {
 			table := newTable(p, window)
 			for _, s := range scalars {

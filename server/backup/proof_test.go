@@ -135,7 +135,8 @@ func TestAnAdministratorWhoWasRemovedLaterIsNamed(t *testing.T) {
 	b, first, last := sample(t)
 	later := *last
 	later.Admins = first.Admins
-	for trusted, want := range map[*config.Config][]string{first: nil, last: nil, &later: last.Admins} { //maporder: each by itself
+	//maporder: the cases are independent
+	for trusted, want := range map[*config.Config][]string{first: nil, last: nil, &later: last.Admins} {
 		r, err := NewReader(bytes.NewReader(b), trusted)
 		if err != nil {
 			t.Fatal(err)

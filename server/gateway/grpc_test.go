@@ -32,7 +32,8 @@ func TestReflectionListsServicesWithComments(t *testing.T) {
 		}
 		return out
 	}
-	list := ask(&reflectionv1.ServerReflectionRequest{MessageRequest: &reflectionv1.ServerReflectionRequest_ListServices{}})
+	list := ask(&reflectionv1.ServerReflectionRequest{
+		MessageRequest: &reflectionv1.ServerReflectionRequest_ListServices{}})
 	var names []string
 	for _, x := range list.GetListServicesResponse().GetService() {
 		names = append(names, x.GetName())
@@ -46,7 +47,9 @@ func TestReflectionListsServicesWithComments(t *testing.T) {
 	if slices.Sort(names); !slices.Equal(names, want) {
 		t.Errorf("services %q, want %q", names, want)
 	}
-	file := ask(&reflectionv1.ServerReflectionRequest{MessageRequest: &reflectionv1.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: "pbft.v1.ClientService"}})
+	file := ask(&reflectionv1.ServerReflectionRequest{
+		MessageRequest: &reflectionv1.ServerReflectionRequest_FileContainingSymbol{
+			FileContainingSymbol: "pbft.v1.ClientService"}})
 	comments := ""
 	for _, b := range file.GetFileDescriptorResponse().GetFileDescriptorProto() {
 		var fd descriptorpb.FileDescriptorProto

@@ -19,7 +19,11 @@ func TestOldToolsFindTheServices(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ask := &reflectionv1.ServerReflectionRequest{MessageRequest: &reflectionv1.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: "pbft.v1.ClientService"}}
+	ask := &reflectionv1.ServerReflectionRequest{
+		MessageRequest: &reflectionv1.ServerReflectionRequest_FileContainingSymbol{
+			FileContainingSymbol: "pbft.v1.ClientService",
+		},
+	}
 	if err := s.SendMsg(ask); err != nil {
 		t.Fatal(err)
 	}

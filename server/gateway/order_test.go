@@ -59,7 +59,8 @@ func TestAcceptedIsAnsweredAtOnce(t *testing.T) {
 func TestReplyHostsThatAreAllowed(t *testing.T) {
 	p := start(t)
 	for i, url := range []string{
-		"http://localhost:1/", "http://LOCALHOST/", "http://127.0.0.1:1/", "http://127.9.9.9/", "http://[::1]:1/", "http://[::ffff:127.0.0.1]/",
+		"http://localhost:1/", "http://LOCALHOST/", "http://127.0.0.1:1/", "http://127.9.9.9/", "http://[::1]:1/",
+		"http://[::ffff:127.0.0.1]/",
 		"https://client.example/x", "http://Client.Example:99/", "http://replies.example/reply?x=1",
 	} {
 		p.locked(func() { p.stuck = true })

@@ -257,9 +257,11 @@ func TestSessionRefusals(t *testing.T) {
 		{"read", wire.SessionRequest{Groups: []wire.Group{with(func(r *request.Request) { r.Kind = request.KindRead })}}, 7,
 			7, "REQUEST_KIND_READ"},
 		{"large operation",
-			wire.SessionRequest{Groups: []wire.Group{with(func(r *request.Request) { r.Op = make([]byte, 1044481) })}}, 7, 7, "1044481"},
+			wire.SessionRequest{Groups: []wire.Group{with(func(r *request.Request) { r.Op = make([]byte, 1044481) })}}, 7, 7,
+			"1044481"},
 		{"foreign URL",
-			wire.SessionRequest{Groups: []wire.Group{with(func(r *request.Request) { r.ReplyURL = []byte("http://example.com") })}}, 7, 7, "example.com"},
+			wire.SessionRequest{Groups: []wire.Group{
+				with(func(r *request.Request) { r.ReplyURL = []byte("http://example.com") })}}, 7, 7, "example.com"},
 		{"signature", wire.SessionRequest{Groups: []wire.Group{{Handle: 1, Requests: group(1, 7).Requests,
 			Signature: make([]byte, 5)}}}, 7, 7, "5 bytes"},
 		{"open without client", wire.SessionRequest{Opens: []wire.Open{{Handle: 3, Session: 1}}}, 0, 0, "0 bytes"},

@@ -43,7 +43,9 @@ func TestReplyIsPostedWithTheRequestAsItWasSent(t *testing.T) {
 	p.locked(func() { p.info.View = 4 })
 	body := fmt.Sprintf(`{"id":[1,7],"client_url":"%s/reply","timestamp":1795545436.8101048,"data":"<é> \u0001"}`, l.URL)
 	p.curl(t, "/request", body)
-	want := fmt.Sprintf(`/reply {"index":2,"view":4,"proposal":{"id":[1,7],"client_url":"%s/reply","timestamp":1795545436.8101048,"data":"<é> \u0001"},"type":"reply","seq":1,"status":"OK","result":"1:<é> \u0001"}`, l.URL)
+	want := fmt.Sprintf(`/reply {"index":2,"view":4,"proposal":{"id":[1,7],"client_url":"%s/reply",`+
+		`"timestamp":1795545436.8101048,"data":"<é> \u0001"},"type":"reply","seq":1,"status":"OK",`+
+		`"result":"1:<é> \u0001"}`, l.URL)
 	if got := <-l.bodies; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -54,7 +56,8 @@ func TestReplyIsPostedWithTheRequestAsItWasSent(t *testing.T) {
 	}
 	// If the request has no timestamp, neither does the reply.
 	p.curl(t, "/request", fmt.Sprintf(`{"id":[1,8],"client_url":"%s/reply","data":""}`, l.URL))
-	want = fmt.Sprintf(`/reply {"index":2,"view":4,"proposal":{"id":[1,8],"client_url":"%s/reply","data":""},"type":"reply","seq":3,"status":"OK","result":"3:"}`, l.URL)
+	want = fmt.Sprintf(`/reply {"index":2,"view":4,"proposal":{"id":[1,8],"client_url":"%s/reply","data":""},`+
+		`"type":"reply","seq":3,"status":"OK","result":"3:"}`, l.URL)
 	if got := <-l.bodies; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
@@ -70,7 +73,8 @@ func TestPostingAsJSON(t *testing.T) {
 		want   string
 	}{
 		{"plain", func(*Posting) {},
-			`{"index":2,"view":1,"proposal":{"id":[12,3],"client_url":"http://localhost/","data":"op"},"type":"reply","seq":9,"status":"OK","result":"r"}`},
+			`{"index":2,"view":1,"proposal":{"id":[12,3],"client_url":"http://localhost/","data":"op"},"type":"reply",` +
+				`"seq":9,"status":"OK","result":"r"}`},
 		{"client id that is not a number", func(p *Posting) { p.Client = `al"ice` }, `"id":["al\"ice",3]`},
 		{"client id with leading zeros", func(p *Posting) { p.Client = "007" }, `"id":["007",3]`},
 		{"client beyond 2^53", func(p *Posting) { p.Client = "9007199254740992" }, `"id":["9007199254740992",3]`},

@@ -127,8 +127,10 @@ func TestVerifierRefusesViewChange(t *testing.T) {
 		},
 		{"another epoch", func(m *ViewChange) { m.Epoch = 0 }, true, "epoch 0, but this replica is in epoch 1"},
 		{"view 0", func(m *ViewChange) { m.NewView, m.P, m.Q = 0, nil, nil }, true, "asks for view 0"},
-		{"P at h", func(m *ViewChange) { m.P[0].N = 128 }, true, "P has an entry at 128, which is outside the window from 129 to 384"},
-		{"Q above the window", func(m *ViewChange) { m.Q[1].N = 385 }, true, "Q has an entry at 385, which is outside the window from 129 to 384"},
+		{"P at h", func(m *ViewChange) { m.P[0].N = 128 }, true,
+			"P has an entry at 128, which is outside the window from 129 to 384"},
+		{"Q above the window", func(m *ViewChange) { m.Q[1].N = 385 }, true,
+			"Q has an entry at 385, which is outside the window from 129 to 384"},
 		{"Q at the largest sequence number", func(m *ViewChange) { m.Q[1].N = 1<<64 - 1 }, true, "window from 129 to 384"},
 		{
 			"P from the requested view", func(m *ViewChange) { m.P[0].View, m.Q[0].View = 6, 6 }, true,

@@ -181,7 +181,8 @@ func TestTheFormatOfAMarkerIsReadFirst(t *testing.T) {
 		[]byte("shoe: 4\nreplica: [a]\nformat: 9\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readMarker(dir); err == nil || !strings.Contains(err.Error(), "format 9, but this program reads format 1") {
+	if _, err := readMarker(dir); err == nil ||
+		!strings.Contains(err.Error(), "format 9, but this program reads format 1") {
 		t.Errorf("error %v", err)
 	}
 }

@@ -72,8 +72,10 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 	status := &message.Status{Status: message.Normal}
 	short := make([]byte, 31)
 	for want, frame := range map[string][]byte{
-		"malformed: a vote has a digest of 31 bytes": changed(t, &message.Prepare{}, func(w *pbftv1.Prepare) { w.Digest = short }),
-		"malformed: a vote has a digest of 0 bytes":  changed(t, &message.Commit{}, func(w *pbftv1.Commit) { w.Digest = nil }),
+		"malformed: a vote has a digest of 31 bytes": changed(t, &message.Prepare{},
+			func(w *pbftv1.Prepare) { w.Digest = short }),
+		"malformed: a vote has a digest of 0 bytes": changed(t, &message.Commit{},
+			func(w *pbftv1.Commit) { w.Digest = nil }),
 		"malformed: a batch has 0 headers": changed(t, &message.PrePrepare{Batch: batch}, func(w *pbftv1.PrePrepare) {
 			w.Header = nil
 		}),
@@ -110,7 +112,8 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 		"bad_signature: view change to 7": changed(t, testViewChange(), func(w *pbftv1.ViewChange) {
 			w.NewView++
 		}),
-		"bad_signature: new view 7":                           changed(t, testNewView(), func(w *pbftv1.NewView) { w.View++ }),
+		"bad_signature: new view 7": changed(t, testNewView(),
+			func(w *pbftv1.NewView) { w.View++ }),
 		"malformed: status is 0, but must be between 1 and 5": changed(t, status, func(w *pbftv1.Status) { w.Status = 0 }),
 		"malformed: status is 6, but must be between 1 and 5": changed(t, status, func(w *pbftv1.Status) { w.Status = 6 }),
 		"too_large: accepted: 65 exceeds the limit of 64": changed(t, status, func(w *pbftv1.Status) {
@@ -176,8 +179,9 @@ func TestDecoderRefusesBadFields(t *testing.T) {
 		"malformed: no indexes": frameOf(testEpoch, &message.FetchPieces{
 			N: 1, Component: message.Clients,
 		}),
-		"not_supported: this release does not support messages of kind 30":          frameOfFields(field(30, nil)),
-		"wrong_epoch: the frame belongs to epoch 6, but this replica is in epoch 7": frameOf(testEpoch-1, &message.Prepare{}, &message.Prepare{}),
+		"not_supported: this release does not support messages of kind 30": frameOfFields(field(30, nil)),
+		"wrong_epoch: the frame belongs to epoch 6, but this replica is in epoch 7": frameOf(testEpoch-1,
+			&message.Prepare{}, &message.Prepare{}),
 	} {
 		r := refusal(t, frame)
 		if got := fmt.Sprintf("%s: %v", r.reason, r.err); !strings.HasPrefix(got, want) {

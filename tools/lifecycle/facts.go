@@ -164,7 +164,8 @@ func inBytes(value string) string {
 }
 
 // alarming matches the log lines that no operation of the manual may cause.
-var alarming = regexp.MustCompile(`(?m)^.*(diverged|split at|replica halts|the core failed|equivocation of|is damaged|panic|fatal error|DATA RACE).*$`)
+var alarming = regexp.MustCompile(`(?m)^.*(diverged|split at|replica halts|the core failed|equivocation of|` +
+	`is damaged|panic|fatal error|DATA RACE).*$`)
 
 // checkLog returns an error with the first alarming line of a log.
 func checkLog(name string, text []byte) error {

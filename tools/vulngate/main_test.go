@@ -15,7 +15,8 @@ func TestJudge(t *testing.T) {
 		{"nothing found", config, "0 reached", true},
 		{
 			"reached in a module",
-			config + `{"finding":{"osv":"GO-1","fixed_version":"v1.1.0","trace":[{"module":"example.org/m","version":"v1.0.0","package":"example.org/m/p","function":"F","receiver":"T"}]}}`,
+			config + `{"finding":{"osv":"GO-1","fixed_version":"v1.1.0","trace":[{"module":"example.org/m",` +
+				`"version":"v1.0.0","package":"example.org/m/p","function":"F","receiver":"T"}]}}`,
 			"GO-1: example.org/m v1.0.0, reached at example.org/m/p.T.F: fixed in example.org/m v1.1.0", false,
 		},
 		{
@@ -30,7 +31,8 @@ func TestJudge(t *testing.T) {
 		},
 		{
 			"reached in the standard library",
-			config + `{"finding":{"osv":"GO-4","fixed_version":"v1.26.9","trace":[{"module":"stdlib","version":"v1.26.8","package":"net/http","function":"F"}]}}`,
+			config + `{"finding":{"osv":"GO-4","fixed_version":"v1.26.9","trace":[{"module":"stdlib","version":"v1.26.8",` +
+				`"package":"net/http","function":"F"}]}}`,
 			"note: GO-4 in the standard library v1.26.8, net/http.F: fixed in Go v1.26.9", true,
 		},
 	} {

@@ -81,7 +81,8 @@ func (r *Report) table() []byte {
 		loop += fmt.Sprintf(", %.0f/s requested", r.TargetRate)
 	}
 	fmt.Fprintf(w, "workload\t%s, %d bytes, %s\n", r.Workload, r.OperationBytes, loop)
-	fmt.Fprintf(w, "in flight\tat most %d, from %d client ids on %d connections\n", r.Outstanding, r.Clients, r.Connections)
+	fmt.Fprintf(w, "in flight\tat most %d, from %d client ids on %d connections\n", r.Outstanding, r.Clients,
+		r.Connections)
 	fmt.Fprintf(w, "requests\t%d in %.1f s, %d errors\n", r.Requests, r.Seconds, r.Errors)
 	fmt.Fprintf(w, "throughput\t%.0f/s\n", r.Throughput)
 	l := r.Latency

@@ -21,7 +21,8 @@ func TestADamagedFirstFrameIsNoNewLog(t *testing.T) {
 		hurt := d.Copy()
 		must(t, hurt.Flip(name, off, 16))
 		_, err := open(options(hurt))
-		if c := corrupt(t, err); c.File != name || c.Offset != 0 || !strings.Contains(c.Reason, "there is data at byte 4096") {
+		if c := corrupt(t, err); c.File != name || c.Offset != 0 ||
+			!strings.Contains(c.Reason, "there is data at byte 4096") {
 			t.Fatalf("bit at %d: %v", off, err)
 		}
 		// If the damaged frame is the only one, it is indistinguishable from an interrupted write, and no records are lost.

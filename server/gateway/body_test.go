@@ -1,0 +1,91 @@
+package gateway
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestBodiesOverTheLimitAreRefused(t *testing.T) {
+	p := start(t)
+	big := strings.Repeat("a", 2<<20+1)
+	for name, body := range map[string]io.Reader{
+		"with length": strings.NewReader(big),
+		"chunked":     io.MultiReader(strings.NewReader(big)), // MultiReader hides the length.
+	} {
+		// The server may hang up while the body is still being written.
+		a, err := p.try("POST", "/request", body)
+		var broken *net.OpError
+		if errors.As(err, &broken) {
+			continue
+		}
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if a.status != 413 || !strings.Contains(a.body, "2097152") {
+			t.Errorf("%s: %d %s", name, a.status, a.body)
+		}
+	}
+	if a := p.curl(t, "/request", `{"id":[1,2],"data":"x"}`); a.status != 200 {
+		t.Errorf("afterwards: %d %s", a.status, a.body)
+	}
+	if n := p.server.bodies.Load(); n != 0 {
+		t.Errorf("%d bytes of bodies are still counted", n)
+	}
+}
+
+// The client stops sending once it is over the limit, so it is certain to see the response.
+func TestLargeBodyIsAnsweredBeforeItIsRead(t *testing.T) {
+	p := start(t)
+	for name, request := range map[string]string{
+		"with length": "POST /request HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999\r\n\r\n",
+		"chunked": "POST /request HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n200001\r\n" +
+			strings.Repeat("a", 2<<20+1) + "\r\n",
+	} {
+		c, err := net.Dial("tcp", p.addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if _, err := io.WriteString(c, request); err != nil {
+			t.Fatal(err)
+		}
+		resp, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		resp.Body.Close()
+		if resp.StatusCode != 413 {
+			t.Errorf("%s: %s", name, resp.Status)
+		}
+	}
+}
+
+func TestBodiesInAllAreBounded(t *testing.T) {
+	p := start(t)
+	p.server.bodies.Store(maxBodies)
+	a := p.curl(t, "/request", `{"id":[1,2],"data":"x"}`)
+	if a.status != 429 || a.header.Get("Retry-After") != "1" {
+		t.Errorf("got %d %v %s", a.status, a.header, a.body)
+	}
+	p.server.bodies.Store(0)
+	if a := p.curl(t, "/request", `{"id":[1,2],"data":"x"}`); a.status != 200 {
+		t.Errorf("afterwards: %d %s", a.status, a.body)
+	}
+}
+
+// Slow uploads of large bodies must not use up the whole budget.
+func TestLargeBodiesLeaveRoomForSmallOnes(t *testing.T) {
+	p := start(t)
+	p.server.bodies.Store(maxBodies - 1<<20)
+	for _, c := range []struct{ size, status int }{{700 << 10, 429}, {400 << 10, 200}, {1, 200}} {
+		body := `{"id":[1,2],"data":"x"}` + strings.Repeat(" ", c.size)
+		if a := p.curl(t, "/request", body); a.status != c.status {
+			t.Errorf("body of %d bytes: %d %s", len(body), a.status, a.body)
+		}
+	}
+}
