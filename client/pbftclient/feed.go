@@ -132,8 +132,8 @@ func followFeed[T any](
 // cluster's latest; [Client.ReadLatest] finds one that is. All callers share one stream to each replica.
 func (c *Client) AwaitBatch(ctx context.Context, n uint64) (head uint64, err error) {
 	head, err = c.feeds.AwaitHead(ctx, n)
-	if err != nil {
+	if err != nil && n > 0 {
 		return 0, fmt.Errorf("waiting for batch %d: %w", n, err)
 	}
-	return head, nil
+	return head, err
 }

@@ -17,12 +17,12 @@ func (r *Request) Retires() bool {
 // CheckRetirable returns an error unless id is of the kind that can be retired. Its verdict is part of the rules and
 // must not change, but its text may.
 func CheckRetirable(id string) error {
-	switch name := NameOf(id); name {
+	switch NameOf(id) {
 	case AdminClient:
 		return fmt.Errorf("client id %q cannot be retired, because it belongs to the administrators", id)
 	case id:
-		return fmt.Errorf("client id %q cannot be retired, because it holds the grant: only ids of the form %s/... can",
-			id, name)
+		return fmt.Errorf("client id %q cannot be retired, because it is a name, which holds the grant: "+
+			"give a whole id of the form NAME/..., as \"pbft ids\" lists it", id)
 	}
 	return nil
 }

@@ -42,9 +42,10 @@ func (p *program) dumpCommand() *cobra.Command {
 	}
 	cmd.Flags().IntVar(&f.replica, "replica", 0,
 		"the only replica to ask and believe, `INDEX` from 0 (default: compare all voters)")
-	cmd.Flags().BoolVar(&f.follow, "follow", false, "at the end, keep printing new entries until interrupted")
+	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "at the end, keep printing new entries until interrupted")
 	cmd.Flags().BoolVar(&f.events, "events", false, "print the application's events instead of the requests")
-	cmd.Flags().StringVar(&f.from, "from", "", "start at this `POSITION`, such as 12 or 12.3 (default: the beginning)")
+	cmd.Flags().StringVar(&f.from, "from", "",
+		"start at this `POSITION`, such as 12 or 12.3, or \"now\" for new entries only (default: the beginning)")
 	f.json = cli.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		f.oneReplica = cmd.Flags().Changed("replica")
@@ -58,7 +59,7 @@ func (p *program) dumpCommand() *cobra.Command {
 			return err
 		}
 		return p.withCluster(func(ctx context.Context, c *cluster, _ []string) error {
-			return p.printFeed(ctx, c, kind, from, f.follow)
+			return p.printFeed(ctx, c, kind, from, &f)
 		})(cmd, args)
 	}
 	return cmd

@@ -13,20 +13,32 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-// printFeed prints a feed as one JSON object per line. If follow is set, it goes on until it is interrupted.
+// printFeed prints a feed as one JSON object per line. With --follow, it goes on until it is interrupted.
 // Otherwise it stops once it has passed every request that was answered before it began.
-func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, from feed.Position, follow bool) error {
+func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, from feed.Position, f *dumpFlags) error {
 	client, err := c.client(c.clientOptions())
 	if err != nil {
 		return err
 	}
-	last, err := lastAnswered(ctx, client, !follow)
-	if err != nil || last < from.Start().Batch {
+	last, err := awaitHead(ctx, client)
+	if err == nil && (!f.follow || f.from == fromNow) {
+		last, err = lastAnswered(ctx, client, last)
+	}
+	if err != nil {
 		return err
+	}
+	if f.from == fromNow {
+		from = feed.Position{Batch: last + 1}
+	}
+	if f.follow {
+		last = math.MaxUint64
+	}
+	if last < from.Start().Batch {
+		return nil
 	}
 	var lines []byte
 	for page, err := range feed.HubOf(client).Pages(ctx, kind, from) {
-		if follow && ctx.Err() != nil {
+		if f.follow && ctx.Err() != nil {
 			return nil // An interrupt is the usual way to stop following.
 		}
 		if err != nil {
@@ -49,21 +61,21 @@ func (p *program) printFeed(ctx context.Context, c *cluster, kind feed.Kind, fro
 // headTimeout is how long the replicas get to say how far they have executed.
 const headTimeout = 3 * clusterview.AskTimeout
 
-// lastAnswered returns a batch that is at or after every operation that has been answered so far, or the highest
-// possible batch if ends is false. In either case it fails unless f+1 replicas can be followed.
-func lastAnswered(ctx context.Context, client *pbftclient.Client, ends bool) (uint64, error) {
-	first, cancel := context.WithTimeout(ctx, headTimeout)
+// awaitHead returns a batch that f+1 replicas have executed. It fails unless that many can be followed.
+func awaitHead(ctx context.Context, client *pbftclient.Client) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, headTimeout)
 	defer cancel()
-	last, err := client.AwaitBatch(first, 0)
-	switch {
-	case errors.Is(err, context.DeadlineExceeded):
-		return 0, fmt.Errorf("too few replicas answered within %s; \"pbft status\" shows which are up",
+	head, err := client.AwaitBatch(ctx, 0)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return 0, fmt.Errorf("too few replicas could be followed within %s; \"pbft status\" shows which are down or halted",
 			headTimeout)
-	case err != nil:
-		return 0, err
-	case !ends:
-		return math.MaxUint64, nil
 	}
+	return head, err
+}
+
+// lastAnswered returns a batch that is at or after every operation that has been answered so far, given a batch that
+// has been executed.
+func lastAnswered(ctx context.Context, client *pbftclient.Client, last uint64) (uint64, error) {
 	// The head may lag behind an answer, but the end of the history is confirmed by a quorum.
 	for x, err := range client.History(ctx, max(last, 1)) {
 		if gap, isGap := errors.AsType[*pbftclient.GapError](err); isGap {
@@ -75,6 +87,9 @@ func lastAnswered(ctx context.Context, client *pbftclient.Client, ends bool) (ui
 	}
 	return last, nil
 }
+
+// fromNow is the value of --from that skips everything that has been answered so far.
+const fromNow = "now"
 
 // dumpFlags are the flags of dump.
 type dumpFlags struct {
@@ -98,7 +113,10 @@ func (f *dumpFlags) feed() (feed.Kind, feed.Position, error) {
 		return kind, from, cli.Misused(errors.New("--replica cannot be combined with --json, --follow, --events or " +
 			"--from; to get one replica's own account, use its route /v1/follow/log or /v1/follow/events"))
 	}
-	if f.from == "" {
+	if f.from == fromNow && !f.follow {
+		return kind, from, cli.Misused(errors.New("--from now only applies together with --follow"))
+	}
+	if f.from == "" || f.from == fromNow {
 		return kind, from, nil
 	}
 	from, err := feed.ParsePosition(f.from)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -73,6 +74,27 @@ func TestDumpFollowsTheLogAndResumes(t *testing.T) {
 	})
 }
 
+func TestDumpFollowsOnlyNewEntriesFromNow(t *testing.T) {
+	t.Parallel()
+	testport.Simulate(t, func(t *testing.T) {
+		r := startCluster(t, "")
+		r.want(t, exitOK, "submit", "old")
+		r.wants(t, exitUsage, "together with --follow", "dump", "--from", "now")
+		out, in := io.Pipe()
+		b, signals, ended := newTestbed(""), make(chan os.Signal, 1), make(chan int)
+		b.signals, b.program.stdout = signals, in
+		go func() { ended <- b.main([]string{"dump", "-f", "--from", "now", "-c", r.file}) }()
+		time.Sleep(time.Second) // The clock is simulated, so the command is following by then.
+		r.want(t, exitOK, "submit", "new")
+		if l := nextFeedLine(t, bufio.NewReader(out)); *l.Op != "new" {
+			t.Errorf("the first operation is %q", *l.Op)
+		}
+		signals <- syscall.SIGINT
+		_ = out.Close()
+		<-ended
+	})
+}
+
 func TestTheProxyStreamsTheLogUntilItsKeyIsRevoked(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
@@ -88,7 +110,7 @@ func TestTheProxyStreamsTheLogUntilItsKeyIsRevoked(t *testing.T) {
 		defer answer.Body.Close()
 		post(t, client, "http://"+addr+"/request", `{"id":[7,0],"data":"a"}`)
 		lines := bufio.NewReader(answer.Body)
-		if l := nextFeedLine(t, lines); l.Client != "7" || *l.Op != "a" || *l.Result != "0" {
+		if l := nextFeedLine(t, lines); l.Client != "web/7" || *l.Op != "a" || *l.Result != "0" {
 			t.Errorf("the first line is %+v", l)
 		}
 

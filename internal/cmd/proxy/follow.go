@@ -2,13 +2,15 @@ package proxy
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/pbft-go/pbft/internal/feed"
 )
 
 // Follow passes on the pages of a feed that f+1 replicas have confirmed, until send fails or ctx ends.
+//
+// The entries keep the cluster's client ids. Without the proxy's name, its client "web/alice" could not be told from
+// the holder of the name "alice".
 func (d *proxy) Follow(ctx context.Context, kind feed.Kind, from feed.Position, send func(*feed.Page) error) error {
 	if kind == feed.Heads {
 		return d.followHeads(ctx, from, send)
@@ -16,10 +18,6 @@ func (d *proxy) Follow(ctx context.Context, kind feed.Kind, from feed.Position, 
 	for page, err := range feed.HubOf(d.o.Client).Pages(ctx, kind, from) {
 		if err != nil {
 			return explain(err)
-		}
-		page.Entries = slices.Clone(page.Entries) // Other followers share them.
-		for i := range page.Entries {
-			page.Entries[i].Client = d.callersID(page.Entries[i].Client)
 		}
 		if err := send(&page); err != nil {
 			return err
