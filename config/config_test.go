@@ -94,7 +94,7 @@ func TestClusterIDAndDigestAreGolden(t *testing.T) {
 }
 
 // Users may change the ports in the sample file without breaking a test.
-func TestTheFilesThatComeWithItLoad(t *testing.T) {
+func TestTheBundledConfigurationFilesLoad(t *testing.T) {
 	if _, err := Load("../pbft.yaml"); err != nil {
 		t.Error(err)
 	}
@@ -275,7 +275,7 @@ func TestLoadNamesTheFileItCannotRead(t *testing.T) {
 	}
 }
 
-func TestOfflineIsTheConfigurationThatWroteADirectory(t *testing.T) {
+func TestOfflineRebuildsTheConfigurationThatWroteADirectory(t *testing.T) {
 	c, err := Parse("f", []byte("nodes: [{host: a.example, port: 1}]\nckpt_interval: 7\n"+
 		"max_batch_bytes: 3 MiB\nstatus_budget: 4 MiB\nstate_machine: kv\n"))
 	if err != nil {

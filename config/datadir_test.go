@@ -42,7 +42,7 @@ func TestADataDirectoryIsAFullPath(t *testing.T) {
 }
 
 // If a directory with the literal name exists, the name is not expanded or rejected.
-func TestADirectoryThatIsReallyNamedSoIsUsed(t *testing.T) {
+func TestAnExistingDirectoryWithAnOddNameIsAccepted(t *testing.T) {
 	here := t.TempDir()
 	t.Setenv("HOME", t.TempDir())
 	t.Chdir(here)

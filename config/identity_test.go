@@ -68,7 +68,7 @@ func TestKeysAreReadAsPeoplePasteThem(t *testing.T) {
 	}
 }
 
-func TestKeysThatAreNoIdentityAreRefused(t *testing.T) {
+func TestKeysThatCannotIdentifyAnybodyAreRefused(t *testing.T) {
 	const private = "MC4CAQAwBQYDK2VwBCIEIC4RXxH3Yk1b9M7i2bXk8sF8gZ2B4DqZkqWfJkC5aT0Y"
 	for _, test := range []struct {
 		name, key, want string
@@ -96,7 +96,7 @@ func TestKeysThatAreNoIdentityAreRefused(t *testing.T) {
 	}
 }
 
-func TestSignedClientsNeedSomebodyWhoLetsThemIn(t *testing.T) {
+func TestSignedClientsRequireAnAdministrator(t *testing.T) {
 	base := string(keyed(testKey))
 	admins := "admins:\n  - " + testKey(8) + "\n  - " + testKey(9) + "\n"
 	c, err := Parse("keyed", []byte(base+"client_auth: signature\n"+admins))

@@ -72,7 +72,7 @@ func TestAFileMeansTheSameHoweverItIsSaved(t *testing.T) {
 	}
 }
 
-func TestACharacterThatIsHardToSeeIsNamedWithItsPlace(t *testing.T) {
+func TestAnInvisibleCharacterIsReportedWithItsPosition(t *testing.T) {
 	for _, tt := range []struct{ name, text, want string }{
 		{"tab", "nodes:\n  - host: a\n\t  port: 1\n",
 			`f:3: invalid YAML: column 1 contains a tab, but YAML must be indented with spaces`},

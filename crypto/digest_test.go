@@ -18,7 +18,7 @@ func TestHashIsOverTagClusterAndParts(t *testing.T) {
 	}
 }
 
-func TestNoTagIsTheBeginningOfAnother(t *testing.T) {
+func TestNoTagIsAPrefixOfAnother(t *testing.T) {
 	for i, a := range allTags {
 		if !strings.HasPrefix(string(a), "pbft1/") || strings.IndexByte(string(a), 0) != len(a)-1 {
 			t.Errorf("tag %q: want pbft1/, a name, one NUL", a)

@@ -10,7 +10,7 @@ import (
 )
 
 // The test uses signatures on which Ed25519 libraries disagree.
-func TestGroupsAreJudgedAlikeAloneAndTogether(t *testing.T) {
+func TestGroupsGetTheSameVerdictAloneAndTogether(t *testing.T) {
 	parse := func(g request.Group) request.GroupView {
 		v, err := request.ParseGroup(g.Append(nil))
 		if err != nil {

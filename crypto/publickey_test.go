@@ -29,7 +29,7 @@ func TestPublicKeysAreReadAsPeoplePasteThem(t *testing.T) {
 	}
 }
 
-func TestPublicKeysThatCannotStandForSomebodyAreRefused(t *testing.T) {
+func TestPublicKeysThatCannotIdentifyAnybodyAreRefused(t *testing.T) {
 	for _, test := range []struct{ text, want string }{
 		{"", "0 bytes"},
 		{"hello!", "not base64"},

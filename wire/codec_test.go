@@ -68,7 +68,7 @@ func TestCodecTakesGeneratedMessages(t *testing.T) {
 	}
 }
 
-func TestCodecRefusesWhatItCannotTake(t *testing.T) {
+func TestCodecRefusesUnsupportedTypes(t *testing.T) {
 	if err := Codec().Unmarshal(nil, new(Segments)); err == nil {
 		t.Error("Unmarshal accepted Segments")
 	}

@@ -238,7 +238,7 @@ func TestJSONRefusesTwoMembersOfAOneof(t *testing.T) {
 	}
 }
 
-func TestJSONBoolIsNoOtherValue(t *testing.T) {
+func TestJSONBoolAcceptsOnlyTrueAndFalse(t *testing.T) {
 	for _, body := range []string{`{"normal":1}`, `{"normal":"true"}`} {
 		err := decode(body, new(pbftv1.ServerInfo))
 		if err == nil || !strings.Contains(err.Error(), "must be true or false, got ") {
@@ -301,7 +301,7 @@ func TestJSONIsWrittenWithNumbersAndProtoNames(t *testing.T) {
 	}
 }
 
-func TestJSONRefusesToWriteWhatItCannotSay(t *testing.T) {
+func TestJSONRefusesToWriteWhatItCannotRepresent(t *testing.T) {
 	for want, m := range map[string]proto.Message{
 		"json: pbft.v1.Proposal.timestamp is NaN, which JSON cannot represent": &pbftv1.ReplyRequest{
 			Proposal: &pbftv1.Proposal{Timestamp: new(math.NaN())},
@@ -328,7 +328,7 @@ func TestJSONTakesMessagesOnly(t *testing.T) {
 
 // The marshaler supports neither maps nor the special JSON forms of well-known types. No message may contain itself
 // either, because a body could then nest objects without limit.
-func TestMessagesUseWhatJSONKnows(t *testing.T) {
+func TestMessagesUseOnlyTypesThatJSONSupports(t *testing.T) {
 	var nests func(md protoreflect.MessageDescriptor, within ...protoreflect.FullName)
 	nests = func(md protoreflect.MessageDescriptor, within ...protoreflect.FullName) {
 		if slices.Contains(within, md.FullName()) {

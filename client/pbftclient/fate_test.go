@@ -24,7 +24,7 @@ func session(t *testing.T, k *pbftclient.Client, id string) *pbftclient.Session 
 	return s
 }
 
-func TestAChosenNumberIsForOneOperation(t *testing.T) {
+func TestAChosenNumberCanBeUsedForOnlyOneOperation(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "")
@@ -64,7 +64,7 @@ func TestTheResultOfSubmitIsStoredUnderItsNumber(t *testing.T) {
 	})
 }
 
-func TestWhatMayHaveBeenExecutedIsNotCalledNotExecuted(t *testing.T) {
+func TestAPossiblyExecutedRequestIsNeverReportedAsNotExecuted(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "")
@@ -169,7 +169,7 @@ func TestAClockThatWasAheadLocksNobodyOut(t *testing.T) {
 }
 
 // After Submit has given up without a reply, submitting the same operation under the same number returns the result.
-func TestWhatWasGivenUpIsSentAgain(t *testing.T) {
+func TestAnAbandonedRequestIsSentAgain(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)

@@ -236,7 +236,7 @@ func TestGroupsKeepTheClustersLimits(t *testing.T) {
 	})
 }
 
-func TestOperationsThatNoReplicaTakesAreRefusedAtOnce(t *testing.T) {
+func TestOperationsThatNoReplicaWouldAcceptAreRefusedAtOnce(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)
@@ -355,7 +355,7 @@ func TestAnUnknownOutcomeUsesItsNumberUp(t *testing.T) {
 	})
 }
 
-func TestANumberOfAnotherProgramIsNotAnswered(t *testing.T) {
+func TestANumberUsedByAnotherProgramIsNotAnswered(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)

@@ -48,7 +48,7 @@ func TestAClientTrustsTheKeysOfTheConfigurationAlone(t *testing.T) {
 	})
 }
 
-func TestKeysThatAreNoneAreRefused(t *testing.T) {
+func TestInvalidKeysAreRefused(t *testing.T) {
 	o := pbftclient.Options{Replicas: []string{"127.0.0.1:1"}}
 	for _, test := range []struct {
 		keys []string

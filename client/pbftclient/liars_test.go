@@ -201,7 +201,7 @@ func TestASilentSourceIsReplaced(t *testing.T) {
 	})
 }
 
-func TestInventedBatchesSpoilOnlyTheLiarsOwnWord(t *testing.T) {
+func TestInventedBatchesAffectOnlyTheLiarsOwnAnswer(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)
@@ -221,7 +221,7 @@ func TestInventedBatchesSpoilOnlyTheLiarsOwnWord(t *testing.T) {
 	})
 }
 
-func TestRefusalsThatPassAreTriedAgain(t *testing.T) {
+func TestTransientRefusalsAreRetried(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		for _, reason := range []pbftv1.RefusalReason{
@@ -261,7 +261,7 @@ func refuseAll(*wire.Group) *wire.Refusal {
 	return &wire.Refusal{Reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID, Message: "op of 1 byte, allowed are 2"}
 }
 
-func TestOneRefusalForGoodDoesNotCount(t *testing.T) {
+func TestASinglePermanentRefusalDoesNotCount(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)
@@ -297,7 +297,7 @@ func (l lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestWhoIsNotTheReplicaIsNotTalkedTo(t *testing.T) {
+func TestAServerWithTheWrongKeyIsRejected(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		for want, change := range map[string]func(*wire.ServerInfo){

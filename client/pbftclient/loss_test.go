@@ -163,7 +163,7 @@ func TestAPrimaryThatOrdersOnlyRelayedRequestsDoesNotStretchTheTimeout(t *testin
 	})
 }
 
-func TestTheTimeoutFollowsASlowClusterButOnlySoFar(t *testing.T) {
+func TestTheTimeoutAdaptsToASlowClusterUpToALimit(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c, k := startRoomy(t)

@@ -206,7 +206,7 @@ func TestNoRequestOfARevokedKeyIsBothExecutedAndRefused(t *testing.T) {
 	})
 }
 
-func TestOneSilentReplicaPreventsNoRefusal(t *testing.T) {
+func TestOneSilentReplicaDoesNotPreventARefusal(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)
@@ -221,7 +221,7 @@ func TestOneSilentReplicaPreventsNoRefusal(t *testing.T) {
 }
 
 // The liar refuses after a correct replica, and before the others.
-func TestTheTextOfARefusalIsNotThatOfOneLiar(t *testing.T) {
+func TestOneLiarCannotChooseTheTextOfARefusal(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)
@@ -247,7 +247,7 @@ func TestTheTextOfARefusalIsNotThatOfOneLiar(t *testing.T) {
 	})
 }
 
-func TestCloseTellsWhatWasSent(t *testing.T) {
+func TestCloseReportsWhetherARequestWasSent(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/wire"
 )
 
-func TestOneStreamIsCheckedSeldomUntilSomethingIsDue(t *testing.T) {
+func TestOneStreamIsRarelyCheckedUntilSomethingIsDue(t *testing.T) {
 	start := func(ctx context.Context, s *Session) { s.Start(ctx, &Call{Done: func(*Call) {}}) }
 	for name, c := range map[string]struct {
 		event func(*Session)

@@ -89,7 +89,7 @@ func TestClientsOrderWhatIsGrantedToThem(t *testing.T) {
 	})
 }
 
-func TestAClusterThatWantsSignaturesSaysSo(t *testing.T) {
+func TestAClusterThatRequiresSignaturesSaysSo(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		cluster := replicatest.StartSigned(t, 4, "")

@@ -260,7 +260,7 @@ func TestADeadlineHoldsWhileTheConnectedReplicaReadsNothing(t *testing.T) {
 }
 
 // The primary reuses genuine vouchers that belong to another client, an earlier read or another key.
-func TestGenuineVouchersProveNoOtherAnswer(t *testing.T) {
+func TestGenuineVouchersCannotProveAnotherAnswer(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "state_machine: kv")
@@ -365,7 +365,7 @@ func TestOneStreamServesRequestsWithNumbersOfTheirOwn(t *testing.T) {
 	})
 }
 
-func TestOneStreamGivesWayToQuestionsAboutStoredResults(t *testing.T) {
+func TestOneStreamEndsWhenAStoredResultIsNeeded(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		k := dialFronts(t, replicatest.Start(t, 4, "state_machine: kv"), pbftclient.OneStream)

@@ -162,7 +162,7 @@ func TestHeldResultsAreBounded(t *testing.T) {
 	}
 }
 
-func TestBlocksOfNoBatchOrNoSessionCountForNothing(t *testing.T) {
+func TestBlocksWithoutABatchOrASessionAreIgnored(t *testing.T) {
 	c, s := settled(t, 1)
 	c.first = s
 	s.testCall(t, 0)

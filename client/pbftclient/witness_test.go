@@ -48,7 +48,7 @@ func TestTheSizeOfAResultThatIsGoneIsConfirmed(t *testing.T) {
 }
 
 // The options name replica 4, which was added and has no vote yet. It lies, and so does one of the four voters.
-func TestAReplicaWithoutAVoteIsNoWitness(t *testing.T) {
+func TestAReplicaWithoutAVoteIsNotAWitness(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 5)
@@ -72,7 +72,7 @@ func TestAReplicaWithoutAVoteIsNoWitness(t *testing.T) {
 }
 
 // A liar and a replica that lags deny the execution, and the fourth replica is late.
-func TestAnAnsweredRequestIsNotCalledNotExecuted(t *testing.T) {
+func TestAnAnsweredRequestIsNeverReportedAsNotExecuted(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := startFakes(t, 4)

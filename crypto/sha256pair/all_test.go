@@ -64,7 +64,7 @@ func TestSumAllAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestAStartAboveOneBlockPanics(t *testing.T) {
+func TestAPrefixLongerThanOneBlockPanics(t *testing.T) {
 	defer func() {
 		if recover() == nil {
 			t.Error("a prefix of 65 bytes was accepted")

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestThePartyThatHoldsTheMostGivesWay(t *testing.T) {
+func TestThePartyThatHoldsTheMostIsEvicted(t *testing.T) {
 	type claim = Claim[string]
 	for _, c := range []struct {
 		claims []claim

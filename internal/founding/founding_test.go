@@ -163,7 +163,7 @@ func TestEverybodyAssemblesTheSameCluster(t *testing.T) {
 	}
 }
 
-func TestNobodyFoundsAClusterTwiceOver(t *testing.T) {
+func TestDescriptionsMustNotShareAKeyOrAnAddress(t *testing.T) {
 	all := founders(t, 3)
 	for _, test := range []struct {
 		name string

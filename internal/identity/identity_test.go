@@ -116,7 +116,7 @@ func newKey(t *testing.T, seed byte) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(bytes.Repeat([]byte{seed}, ed25519.SeedSize))
 }
 
-func TestACertificateIsForItsHostAlone(t *testing.T) {
+func TestACertificateIsValidOnlyForItsHost(t *testing.T) {
 	for _, test := range []struct {
 		host            string
 		names, notNames []string
@@ -204,7 +204,7 @@ func handshake(t *testing.T, server, client *tls.Config) error {
 	return <-done
 }
 
-func TestAPinnedKeyIsAllThatCounts(t *testing.T) {
+func TestOnlyThePinnedKeyCounts(t *testing.T) {
 	server, other := newKey(t, 1), newKey(t, 2)
 	c, err := Certificate(server, "a.example")
 	if err != nil {

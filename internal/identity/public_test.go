@@ -69,7 +69,7 @@ func TestEveryClientGetsACertificateThatTheStoredOnesVerify(t *testing.T) {
 	}
 }
 
-func TestAnotherCertificateDisplacesTheOwnOnesOnlyWhereItIsValid(t *testing.T) {
+func TestAnAddedCertificateReplacesTheReplicasOwnOnlyWhereItIsValid(t *testing.T) {
 	own := certificatesOf(t, 1, "a.example")
 	web, overlapping := &certificatesOf(t, 2, "www.example").server, &certificatesOf(t, 2, "a.example").server
 	both := []string{"h2", "http/1.1"}

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-func TestATokenHoldsForOneReplicaAndAShortTime(t *testing.T) {
+func TestATokenIsValidForOneReplicaAndAShortTime(t *testing.T) {
 	key, replica, other := newKey(t, 1), Public(newKey(t, 2)), Public(newKey(t, 3))
 	cluster, now := crypto.ClusterID{1}, time.Unix(1_800_000_000, 0)
 	good := MakeToken(key, cluster, replica, now.Add(time.Minute))

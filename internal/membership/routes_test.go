@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestRoutesKeepOnlyAddressesThatAreThePartysOwn(t *testing.T) {
+func TestRoutesKeepOnlyThePartysOwnAddresses(t *testing.T) {
 	at := func(addr, key string) Replica { return Replica{Addr: addr, Key: key} }
 	for _, c := range []struct {
 		name     string

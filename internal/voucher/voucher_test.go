@@ -30,7 +30,7 @@ func TestTicketsThatShareAPlaceKeepTheirKeys(t *testing.T) {
 	}
 }
 
-func TestAVoucherServesForOneAnswerOnly(t *testing.T) {
+func TestAVoucherIsValidForOnlyOneAnswer(t *testing.T) {
 	k, other, d := &Key{1}, &Key{2}, crypto.Digest{1}
 	seen := map[MAC]int{}
 	for i, mac := range []MAC{
@@ -47,7 +47,7 @@ func TestAVoucherServesForOneAnswerOnly(t *testing.T) {
 	}
 }
 
-func TestABatchMakesTheSameMACs(t *testing.T) {
+func TestBatchedMACsEqualIndividualMACs(t *testing.T) {
 	var b Batch
 	for count := range 3 * batchSize {
 		got, want := make([]MAC, count), make([]MAC, count)

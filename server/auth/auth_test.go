@@ -20,7 +20,7 @@ func grantTo(name string, i int, r request.Rights) request.Grant {
 	return g
 }
 
-func TestOnlyTheHolderOfANameSpeaksAsIt(t *testing.T) {
+func TestOnlyTheHolderOfANameMayUseIt(t *testing.T) {
 	a := New(cluster, []crypto.PublicKey{signer(0).Public()}, 16)
 	a.Change(5, []request.Grant{
 		grantTo("alice", 1, request.RightSubmit|request.RightRead), grantTo("bob", 2, request.RightRead),

@@ -76,7 +76,7 @@ func loseThree(t *testing.T, again bool) {
 }
 
 // A faulty peer claims to have a checkpoint, but never sends its certificate.
-func TestSection5_6_AClaimOfACheckpointDelaysOnly(t *testing.T) {
+func TestSection5_6_AClaimedCheckpointOnlyCausesADelay(t *testing.T) {
 	l := newLab(t, 4, 1, func(c *Config) { c.Fresh = true })
 	l.do(Input{Kind: InStart})
 	l.hear(0, &message.Status{H: 1 << 40})
@@ -86,7 +86,7 @@ func TestSection5_6_AClaimOfACheckpointDelaysOnly(t *testing.T) {
 }
 
 // All peers have restarted in the meantime, so none of them remembers this replica's votes.
-func TestSection5_7_AnOldCopyOfTheDiskIsNoticedByTheOwnSignature(t *testing.T) {
+func TestSection5_7_AnOldCopyOfTheDiskIsRevealedByTheReplicasOwnSignature(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.run(1, 4)
 	own := l.vote(1, 8, letter('s'))
@@ -98,7 +98,7 @@ func TestSection5_7_AnOldCopyOfTheDiskIsNoticedByTheOwnSignature(t *testing.T) {
 
 // The certificate that proves the loss arrives in the view changes that make this replica the primary. The replica
 // must neither send a new view nor repeat its own view change, which lacks the forgotten votes.
-func TestSection5_7_WhoFindsThatItForgotLeadsNoView(t *testing.T) {
+func TestSection5_7_AReplicaThatLostVotesNeverLeadsAView(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.run(1, 4)
 	certified := func(m *message.ViewChange) {
@@ -121,7 +121,7 @@ func TestSection5_7_WhoFindsThatItForgotLeadsNoView(t *testing.T) {
 
 // No certificate carries the replica's signature, and no peer has its votes in memory. Only the peers' disks record
 // them.
-func TestSection5_7_AnOldCopyIsNoticedAfterAllStartedAgain(t *testing.T) {
+func TestSection5_7_AnOldCopyIsNoticedAfterAllReplicasRestart(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		copied int // copied is the number of requests before the copy is made.

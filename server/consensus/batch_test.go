@@ -35,7 +35,7 @@ func TestSection4_2_ALargeRequestWaitsForFewRounds(t *testing.T) {
 	}
 }
 
-func TestSection4_2_TheLastPlaceWaitsForManyClients(t *testing.T) {
+func TestSection4_2_TheLastPipelineSlotWaitsForManyClients(t *testing.T) {
 	for name, c := range map[string]struct {
 		first, second int // These are the numbers of clients in the two rounds.
 		commit        bool

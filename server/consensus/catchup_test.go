@@ -98,7 +98,7 @@ func TestSection9_1_AGapThatGrowsIsTransferred(t *testing.T) {
 }
 
 // Replaying is preferred because it leaves no gap in the history.
-func TestSection9_1_ALargeGapIsReplayedWhileThatGains(t *testing.T) {
+func TestSection9_1_ALargeGapIsReplayedAsLongAsItShrinks(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.hear(0, l.proof(200, crypto.Digest{5}))
 	for n := uint64(1); n < 200; n++ { // The state at 200 would differ from the made-up certificate.
@@ -120,7 +120,7 @@ func TestSection9_1_AGapThatNobodyServesIsTransferred(t *testing.T) {
 	l.want(l.ticks(int(l.Replica.c.Timeout)), "install n4")
 }
 
-func TestSection9_3_AfterTheTransferTheReplicaGoesOn(t *testing.T) {
+func TestSection9_3_TheReplicaContinuesAfterTheTransfer(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.do(Input{Kind: InRequest, Group: makeGroup("a", 1, 2, 3), Source: Source{Alone: true}})
 	l.do(Input{Kind: InRequest, Group: makeGroup("b", 1), Source: Source{Alone: true}})
@@ -187,7 +187,7 @@ func TestSection5_7_ALearnerTakesNothingBack(t *testing.T) {
 }
 
 // The requests of its clients may already have been executed in the state that is being fetched.
-func TestSection7_2_OneThatInstallsAStateSuspectsNobody(t *testing.T) {
+func TestSection7_2_AReplicaThatIsInstallingAStateSuspectsNobody(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Source: Source{Alone: true}})
 	l.hear(0, l.proof(20, crypto.Digest{5}))

@@ -72,7 +72,7 @@ func TestSection5_6_OnlyTheDiskThatAskedVotesAsTheNextIncarnation(t *testing.T) 
 
 // A replica enters an epoch some time after it has written the record. Meanwhile its executor may finish a
 // checkpoint of the old epoch, which had a different checkpoint interval.
-func TestAVoteBehindTheRecordOfTheNextEpochIsVoid(t *testing.T) {
+func TestAVoteAfterTheRecordOfTheNextEpochIsVoid(t *testing.T) {
 	restore := func(records ...Record) (Position, error) {
 		y, err := NewRecovery(testConfig(4, 1), testSigner(crypto.ClusterID{1}, 1), Restored{})
 		begins := Record{Kind: RecEpoch, N: 64, View: 1, Replica: 1, Selected: true, Msg: startOf(0)}

@@ -8,7 +8,7 @@ import (
 
 // A faulty primary orders everything except one request, as fast as it can, so that the window is briefly full
 // before each checkpoint.
-func TestSection7_2_AWindowThatIsFullNowAndThenExcusesNobody(t *testing.T) {
+func TestSection7_2_AnOccasionallyFullWindowDoesNotExcuseThePrimary(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.watched(1)
 	for n := uint64(0); l.status == message.Normal; {

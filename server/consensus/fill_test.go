@@ -42,7 +42,7 @@ func TestSection4_9_AnIdleClusterMakesACheckpointWhenItIsWanted(t *testing.T) {
 	}
 }
 
-func TestSection4_9_ACheckpointThatIsNamedIsMadeOnceASecond(t *testing.T) {
+func TestSection4_9_ARequestedCheckpointIsMadeAtMostOnceASecond(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.want(8)
 	c.settle("checkpoint 8", c.stableAt(8))

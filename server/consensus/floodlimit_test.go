@@ -71,7 +71,7 @@ func TestSection4_2_AFloodIsNotStarved(t *testing.T) {
 }
 
 // A name is not a flood if another name has a similar load.
-func TestSection4_2_EqualsShareByTurns(t *testing.T) {
+func TestSection4_2_EqualClientsTakeTurns(t *testing.T) {
 	l := flooded(t)
 	for k := range uint64(1000) {
 		l.pend.addGroup(l.pend.client([]byte("alice")), signedBy(1, "alice", k, "x"), []uint64{k}, -1)

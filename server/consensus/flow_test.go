@@ -54,7 +54,7 @@ func roomy(c *Config) {
 	c.MaxPendingBytes, c.ClientPendingBytes = 64<<20, 16<<20
 }
 
-func TestSection8_1_AProposalOnItsWayIsNotSentAgain(t *testing.T) {
+func TestSection8_1_AProposalInTransitIsNotSentAgain(t *testing.T) {
 	const again = "send 2: pre-prepare v0 n1"
 	lacks := &message.Status{Status: message.Normal}
 	propose := func() *lab {
@@ -239,7 +239,7 @@ func TestSection4_2_TheDepthFollowsTheDistance(t *testing.T) {
 	}
 }
 
-func TestSection7_2_ABacklogThatIsWorkedOffIsNoStarvation(t *testing.T) {
+func TestSection7_2_ABacklogThatIsShrinkingIsNotStarvation(t *testing.T) {
 	// suspectsAfter returns how long a backup watches a group while large batches of client a are executed.
 	suspectsAfter := func(client string) uint64 {
 		l := newLab(t, 4, 1, func(c *Config) { c.Interval, c.Window = 64, 128 })

@@ -7,7 +7,7 @@ import (
 
 // In a busy cluster, one backup watches more groups than it relays again at one time. Any group that never reached
 // the new primary would appear to be starved.
-func TestSection7_2_ANewPrimaryHearsOfAllThatIsWatched(t *testing.T) {
+func TestSection7_2_ANewPrimaryReceivesAllWatchedRequests(t *testing.T) {
 	c := newCluster(t, 4, func(c *Config) { c.MaxPending, c.MaxPendingBytes = 8000, 8<<20 })
 	c.nodes[0].stopped = true
 	for x := range uint64(1000) {

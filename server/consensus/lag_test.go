@@ -74,7 +74,7 @@ func TestSection8_1_ACommittedBodyIsFetchedFromABackup(t *testing.T) {
 	}
 }
 
-func TestSection3_3_AProposalThatWasQueuedIsNoClockSkew(t *testing.T) {
+func TestSection3_3_AQueuedProposalIsNotMistakenForClockSkew(t *testing.T) {
 	l := newLab(t, 4, 3, roomy)
 	queued, old := l.batch(1, "a", 1), l.batch(2, "a", 2)
 	l.c.wallUS += 60e6

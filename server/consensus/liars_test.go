@@ -46,7 +46,7 @@ func TestSection7_6_ANewViewThatNobodyAskedForMovesNobody(t *testing.T) {
 	}
 }
 
-func TestSection7_1_CheckpointVotesGoOnBetweenTwoViews(t *testing.T) {
+func TestSection7_1_CheckpointVotesContinueDuringAViewChange(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.run(1, 3)
 	b := l.batch(4, "a", 4)
@@ -61,7 +61,7 @@ func TestSection7_1_CheckpointVotesGoOnBetweenTwoViews(t *testing.T) {
 }
 
 // Once it is reconnected, the replica is still in its view, passes on its clients' requests, and votes immediately.
-func TestSection8_3_OneThatIsCutOffSuspectsNobody(t *testing.T) {
+func TestSection8_3_AReplicaThatIsCutOffSuspectsNobody(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.request(0, Source{}, "a", 1)
 	c.settle("the first request", func() bool { return c.live(1) })
@@ -104,7 +104,7 @@ func TestSection7_6_TwoNewViewsOfOneViewHaltNobody(t *testing.T) {
 	l.want(l.hear(0, &message.Body{Batch: b}), "execute n1")
 }
 
-func TestSection3_4_AVoteOfTheLastViewOfAllIsNoVote(t *testing.T) {
+func TestSection3_4_AVoteForTheLargestViewIsIgnored(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.want(l.hear(2, &message.Prepare{View: 1<<64 - 1, N: 1, Digest: crypto.Digest{1}}), "wrong_view")
 }

@@ -135,7 +135,7 @@ func TestSection8_2_ASlowPrimaryIsReplacedWhileABackupIsDown(t *testing.T) {
 	s.wantView(1)
 }
 
-func TestSection8_2_ASingleAccuserGoesOnVoting(t *testing.T) {
+func TestSection8_2_ASingleAccuserKeepsVoting(t *testing.T) {
 	s := newSpread(t, 4, 2)
 	s.slowFrom(func(e envelope) bool { return e.from == 0 && e.to == 2 })
 	s.run(1200, true)
@@ -185,7 +185,7 @@ func TestSection8_2_ReplicasOfAnEarlierReleaseAreNeitherProbedNorDeposed(t *test
 	}
 }
 
-func TestSection8_2_ViewsComeToRestIfEveryPrimaryIsSlow(t *testing.T) {
+func TestSection8_2_ViewChangesStopEvenIfEveryPrimaryIsSlow(t *testing.T) {
 	s := newSpread(t, 4, 2)
 	s.slowFrom(func(e envelope) bool { return s.nodes[e.from].isPrimary() })
 	s.run(5000, true)

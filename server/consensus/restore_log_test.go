@@ -40,7 +40,7 @@ func batchAt(n uint64, op string) *message.Batch {
 }
 
 // The votes are restored even if there are gaps below them (I5).
-func TestSection5_5_VotesAboveWhatIsCommittedAreBack(t *testing.T) {
+func TestSection5_5_UncommittedVotesAreRestored(t *testing.T) {
 	b := batchAt(3, "a")
 	r, _ := recovered(
 		t, Restored{}, Record{Kind: RecJoined},
@@ -72,7 +72,7 @@ func TestSection5_5_AMissingBodyIsAskedFor(t *testing.T) {
 // Either all replicas were killed and the others are slower to start, or this replica kept running while the others
 // were killed. It must start its deadlines only once they answer, because fetching a state would leave a gap in its
 // history.
-func TestSection9_1_NobodyIsLateWhoIsNotThere(t *testing.T) {
+func TestSection9_1_AbsentPeersDoNotCauseAStateTransfer(t *testing.T) {
 	cfg := testConfig(4, 1)
 	c := &message.Certificate{Votes: []message.Checkpoint{{N: cfg.Window}}}
 	log := []Record{{Kind: RecJoined}, {Kind: RecStable, N: cfg.Window, Certificate: c}}
@@ -113,7 +113,7 @@ func TestSection9_1_NobodyIsLateWhoIsNotThere(t *testing.T) {
 
 // The state on disk may be many windows behind the low watermark, and the votes for all checkpoints in between rely
 // on the log being able to restore it.
-func TestSection6_1_TheLogAloneGivesAStateBack(t *testing.T) {
+func TestSection6_1_TheLogAloneCanRestoreAState(t *testing.T) {
 	cfg := testConfig(4, 1)
 	null := cfg.Cluster.NullDigest(cfg.Epoch, 7)
 	last := 4*cfg.Window + 1

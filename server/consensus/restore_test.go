@@ -177,7 +177,7 @@ func TestSection5_5_APrimaryThatForgotItsProposalsAbdicates(t *testing.T) {
 }
 
 // A replica that was slow to start executes the batches in its own log instead of fetching a state.
-func TestSection5_5_TheOwnLogComesBeforeOthersStates(t *testing.T) {
+func TestSection5_5_TheReplicasOwnLogIsPreferredToAFetchedState(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.startAll()
 	for k := range uint64(30) { // This is more than a window above the saved state.
@@ -195,7 +195,7 @@ func TestSection5_5_TheOwnLogComesBeforeOthersStates(t *testing.T) {
 
 // The next primary receives the others' view changes before it has resumed voting. It must take over as soon as it
 // resumes, without waiting for any timer.
-func TestSection5_5_ViewChangesThatCameMeanwhileCount(t *testing.T) {
+func TestSection5_5_ViewChangesThatArrivedDuringTheStartCount(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.startAll()
 	c.request(0, Source{}, "a", 1)

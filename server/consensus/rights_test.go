@@ -45,7 +45,7 @@ func TestSection3_2_AnImpostorTakesNoRequestAway(t *testing.T) {
 }
 
 // No correct primary would order such a request, so watching it would cost a correct primary its view.
-func TestSection3_2_NobodyAwaitsWhatARevokedClientSent(t *testing.T) {
+func TestSection3_2_RequestsOfARevokedClientAreNotAwaited(t *testing.T) {
 	l := signedLab(t)
 	for i, id := range []string{"alice", "alice/1", "bob"} {
 		l.do(Input{Kind: InRequest, Group: signedBy(1, id, uint64(i), "x")})
@@ -65,7 +65,7 @@ func TestSection3_2_NobodyAwaitsWhatARevokedClientSent(t *testing.T) {
 	}
 }
 
-func TestARevocationTurnsNoOtherNameAway(t *testing.T) {
+func TestARevocationDoesNotAffectOtherNames(t *testing.T) {
 	l := signedLab(t)
 	l.dropRevoked(5, []string{"alice"})
 	l.do(Input{Kind: InRequest, Group: signedBy(1, "bob", 1, "x"), Source: Source{Known: 4}})

@@ -43,7 +43,7 @@ func TestSection6_2_NoVoteBetweenBoundaries(t *testing.T) {
 	l.want(l.hear(2, l.vote(2, 3, crypto.Digest{1})), "not_boundary")
 }
 
-func TestSection6_3_OwnStateThatDiffersStopsAnswersAndVotes(t *testing.T) {
+func TestSection6_3_ADivergedStateStopsAnswersAndVotes(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.run(1, 4)
 	for _, i := range []int{0, 2} {
@@ -101,7 +101,7 @@ func TestSection5_6_ReplicaThatWasSeenVotingStaysSilent(t *testing.T) {
 	}
 }
 
-func TestSection5_6_OneLiarRetiresNobody(t *testing.T) {
+func TestSection5_6_OneLiarCannotTakeAReplicasVoteAway(t *testing.T) {
 	l := newLab(t, 4, 1, func(c *Config) { c.Fresh = true })
 	l.hear(0, &message.Status{SeenYou: true})
 	l.hear(2, &message.Status{})
@@ -109,7 +109,7 @@ func TestSection5_6_OneLiarRetiresNobody(t *testing.T) {
 }
 
 // Of ten replicas, three remember a vote from this one, five do not, and one is down. That replica's answer decides.
-func TestSection5_6_WhoMayHaveForgottenIsALearnerUntilTheOthersAnswer(t *testing.T) {
+func TestSection5_6_AReplicaThatMayHaveLostVotesIsALearnerUntilTheOthersAnswer(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		seen bool

@@ -9,7 +9,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-func TestSection4_2_OneBatchGathersWhileOneIsOnItsWay(t *testing.T) {
+func TestSection4_2_OneBatchIsGatheredWhileAnotherIsInFlight(t *testing.T) {
 	l := newLab(t, 4, 0, nil)
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)}), "pre-prepare v0 n1")
 	l.wantNone(l.do(Input{Kind: InRequest, Group: makeGroup("a", 2)}), "pre-prepare")
@@ -34,7 +34,7 @@ func TestSection4_2_FullBatchesGoUpToThePipeline(t *testing.T) {
 
 // A clock that jumps ahead must not affect later proposals. Otherwise the backups would reject everything that this
 // replica proposes until real time has caught up.
-func TestSection4_2_AWrongReadingOfTheClockPasses(t *testing.T) {
+func TestSection4_2_AWrongClockReadingHasNoLastingEffect(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.MaxBatch = 1 })
 	now := l.c.wallUS
 	for x, wall := range []int64{now + 3600e6, now} {
@@ -68,7 +68,7 @@ func TestSection4_2_PrimaryVotesExplicitlyOnceDurable(t *testing.T) {
 
 // Urgent groups overtake only those of the same client. Clients still take turns, however many of their groups are
 // urgent (L7).
-func TestSection4_2_UrgedFirstWithinTheirClient(t *testing.T) {
+func TestSection4_2_UrgentGroupsGoFirstWithinTheirClient(t *testing.T) {
 	l := newLab(t, 4, 0, func(c *Config) { c.Limits.MaxBatch, c.ClientWindow = 300, 1024 })
 	l.do(Input{Kind: InRequest, Group: makeGroup("x", 1)}) // This batch stays in flight.
 	for x := range uint64(200) {

@@ -334,7 +334,7 @@ func TestSection4_1_4_GroupThatFitsNoBatchIsRefused(t *testing.T) {
 
 func ptr[T any](v T) *T { return &v }
 
-func TestSection4_1_5_BackupRelaysWhatCameToItAlone(t *testing.T) {
+func TestSection4_1_5_ABackupRelaysWhatOnlyItReceived(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.want(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Source: Source{Alone: true}}),
 		"send 0: relay a#1 count=1 watch=false")

@@ -11,7 +11,7 @@ import (
 // A faulty primary gives one replica a full batch at nearly every number, and claims in its view change that all of
 // them were prepared. The next view therefore selects them, and all other replicas must fetch them from that one
 // replica before anything new can be ordered.
-func TestSection7_6_WhatOneReplicaAloneHoldsSpreadsFast(t *testing.T) {
+func TestSection7_6_ABodyHeldByOneReplicaSpreadsQuickly(t *testing.T) {
 	c := newCluster(t, 4, func(c *Config) {
 		c.Window, c.Interval, c.WindowBytes, c.StatusBudget = 128, 32, 8<<20, 1<<16
 	})

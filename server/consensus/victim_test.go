@@ -348,7 +348,7 @@ func TestSection4_1_5_ALostRelayCostsNoView(t *testing.T) {
 }
 
 // A backup limits its own clients so as to leave room for the groups that other replicas ask it to watch.
-func TestSection4_1_4_WhatABackupWatchesFindsRoomAtThePrimary(t *testing.T) {
+func TestSection4_1_4_ThePrimaryHasRoomForWhatABackupWatches(t *testing.T) {
 	// A share is 160 requests, and a peer may have 20 watched.
 	c := newCluster(t, 4, func(c *Config) { c.MaxPending = 640 })
 	b, primary := c.nodes[1], c.nodes[0]

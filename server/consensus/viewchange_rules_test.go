@@ -147,7 +147,7 @@ func TestSection7_1_NoVoteInAViewThatWasGivenUp(t *testing.T) {
 	}
 }
 
-func TestSection7_3_WhatIsPreparedIsChosenWhatIsNotIsNull(t *testing.T) {
+func TestSection7_3_PreparedBatchesAreChosenAndGapsAreNull(t *testing.T) {
 	l := newLab(t, 4, 3, nil)
 	chosen := l.batch(2, "a", 2)
 	d := chosen.Digest

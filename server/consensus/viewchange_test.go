@@ -151,7 +151,7 @@ func TestSection7_2_ADrainingPrimaryHandsOver(t *testing.T) {
 	}
 }
 
-func TestSection7_2_OneReplicaAloneMovesNobody(t *testing.T) {
+func TestSection7_2_OneReplicaCannotForceAViewChange(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.nodes[3].do(func(r *Replica) { r.changeView(1, NoProgress) })
 	for i := range uint64(20) {

@@ -117,7 +117,7 @@ func TestSection12_AnEpochBeginsWithACheckpointOfItsInterval(t *testing.T) {
 
 // Replicas must stop waiting for a former administrator's requests. Otherwise the next primary, which refuses to
 // order them, would be replaced.
-func TestSection12_NobodyAwaitsWhatAFormerAdministratorSent(t *testing.T) {
+func TestSection12_RequestsOfAFormerAdministratorAreNotAwaited(t *testing.T) {
 	for settings, want := range map[string]string{"1234 49": "", "1234 49, another admin": request.AdminClient} {
 		a := &authority{lab: newLab(t, &echo{}, memberConfig)}
 		_, next := a.change(a.SettingsDigest(), settings)

@@ -47,7 +47,7 @@ func (l *lab) runTo(n uint64, groups ...request.GroupView) (out *Output) {
 	return out
 }
 
-func TestSection12_AReplicaRejoinsBehindTheNextCheckpointAndAWindow(t *testing.T) {
+func TestSection12_AReplicaRejoinsOneWindowAfterTheNextCheckpoint(t *testing.T) {
 	l := newLab(t, &echo{}, epochConfig)
 	l.runTo(5)
 	out := l.runTo(6, rejoinOf(t, 2, 2, 2, 77), group(t, "a", 1, op{1, "x"}))

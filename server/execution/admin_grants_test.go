@@ -63,7 +63,7 @@ func (a *authority) order(by int, client string) bool {
 	return len(out.Blocks) == 1
 }
 
-func TestAClientDoesWhatIsGrantedToIt(t *testing.T) {
+func TestAClientCanDoOnlyWhatItWasGranted(t *testing.T) {
 	a := &authority{lab: newLab(t, &echo{}, signedConfig)}
 	submit := request.RightSubmit
 	for _, step := range []struct {
@@ -126,7 +126,7 @@ func TestARevokedRequestIsNeverExecutedAgain(t *testing.T) {
 }
 
 // All replicas authorise a batch by the state before it.
-func TestAGrantHoldsFromTheNextBatchOn(t *testing.T) {
+func TestAGrantAppliesFromTheNextBatch(t *testing.T) {
 	a := &authority{lab: newLab(t, &echo{}, signedConfig)}
 	grant := grantFor("alice", 1, request.RightSubmit, 1)
 	out := a.exec(
@@ -222,7 +222,7 @@ func TestGrantsTravelAndSurvive(t *testing.T) {
 
 // A cluster switches to keys while its client table is full. Clients without a grant are evicted, starting with the
 // one that has been idle the longest. A client with a grant keeps all of its entries, however long it has been idle.
-func TestClientsOfBeforeTheKeysMakeRoom(t *testing.T) {
+func TestClientsFromBeforeTheKeysAreEvictedToMakeRoom(t *testing.T) {
 	const room = 4
 	cfg := Config{Params: message.Params{ClientWindow: 64, MaxClients: AdminIDs + room}}
 	old := newClientTable(&cfg)

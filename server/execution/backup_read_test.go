@@ -25,7 +25,7 @@ func readAll(t *testing.T, r *Reading, f func(p *Piece) error) {
 	}
 }
 
-func TestACheckpointIsReadAsItWasWhileBatchesGoOn(t *testing.T) {
+func TestACheckpointIsUnaffectedByLaterBatchesWhileItIsRead(t *testing.T) {
 	l := newLab(t, kv.New(), nil)
 	for k := range uint64(500) {
 		l.one(fmt.Sprint("client ", k%50), 1, k/50, fmt.Sprintf("put %d %s", k, text(int(k))))

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestPagesGiveTheRoomOfClosedAndBuriedResultsBack(t *testing.T) {
+func TestPagesReclaimTheSpaceOfClosedAndTombstonedResults(t *testing.T) {
 	l := newLab(t, &echo{}, func(c *Config) { c.MaxCachedResult, c.ReplyBytes, c.ResultCache = 2000, 8000, 0 })
 	rnd := rand.New(rand.NewPCG(5, 5))
 	c, pages := (*client)(nil), l.cfg.ClientWindow/pageSize+1

@@ -101,7 +101,7 @@ func TestCheckpointsOfAnyIntervalAgree(t *testing.T) {
 
 // A state that is digested in small steps, while later batches change it, has the same digest as one that is
 // digested all at once.
-func TestACheckpointIsOfTheStateWhenItBegan(t *testing.T) {
+func TestACheckpointCapturesTheStateAtItsStart(t *testing.T) {
 	for seed := range longtest.Pick[uint64](4, 20) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		edit := func(c *Config) { c.MaxClients = 4 }

@@ -26,8 +26,8 @@ func damagedHost(t *testing.T) *host {
 	return h
 }
 
-// TestWhatIsNotAsItWasSavedIsNotLoaded corrupts each entry on disk, and expects an error that names the damaged part.
-func TestWhatIsNotAsItWasSavedIsNotLoaded(t *testing.T) {
+// TestDamagedEntriesAreNotLoaded corrupts each entry on disk, and expects an error that names the damaged part.
+func TestDamagedEntriesAreNotLoaded(t *testing.T) {
 	h := damagedHost(t)
 	type entry struct{ key, value []byte }
 	var entries []entry
@@ -110,7 +110,7 @@ func (h *host) altered(change func(s Save) error) *state.DB {
 	return db
 }
 
-func TestWhatDoesNotBelongThereIsNotLoaded(t *testing.T) {
+func TestUnexpectedEntriesAreNotLoaded(t *testing.T) {
 	h := damagedHost(t)
 	for name, change := range map[string]func(s Save) error{
 		"application: bucket 77": func(s Save) error {
@@ -193,7 +193,7 @@ func (r *refuser) Restored(n uint64, st statemachine.State) error {
 	return nil
 }
 
-func TestTheApplicationHearsOfTheLoadedState(t *testing.T) {
+func TestTheApplicationIsToldOfTheLoadedState(t *testing.T) {
 	h := damagedHost(t)
 	sm := &refuser{StateMachine: kv.New()}
 	if _, _, err := Open(h.cfg, sm, h.db); err == nil || !strings.Contains(err.Error(), "too old for it") ||
@@ -212,7 +212,7 @@ func opened(t *testing.T, h *host) *Engine {
 	return e
 }
 
-func TestADataDirectoryIsLookedAtOffline(t *testing.T) {
+func TestADataDirectoryCanBeInspectedOffline(t *testing.T) {
 	h := newHost(t, persistConfig(), newKV)
 	if s, err := Inspect(h.cfg, h.db); err != nil || !reflect.DeepEqual(s, Summary{}) {
 		t.Fatalf("empty: %+v, %v", s, err)

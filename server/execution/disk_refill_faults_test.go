@@ -60,8 +60,8 @@ func committedOnly(m message.Message) message.Message {
 	return nil
 }
 
-// TestBatchesThatNobodyHasAreGivenUp checks that the replica eventually stops asking, until its next restart.
-func TestBatchesThatNobodyHasAreGivenUp(t *testing.T) {
+// TestBatchesThatNoPeerHasAreAbandoned checks that the replica eventually stops asking, until its next restart.
+func TestBatchesThatNoPeerHasAreAbandoned(t *testing.T) {
 	l := newRefillLab(t, nil)
 	l.log.flip(2, 3, 44)
 	l.lie = func(_ int, m message.Message) message.Message {
@@ -105,8 +105,8 @@ func TestTheWholeHistoryIsCheckedOnDemand(t *testing.T) {
 	}
 }
 
-// TestARestartGoesOnWithTheRefill checks that batches restored before a restart are not fetched again.
-func TestARestartGoesOnWithTheRefill(t *testing.T) {
+// TestARefillContinuesAfterARestart checks that batches restored before a restart are not fetched again.
+func TestARefillContinuesAfterARestart(t *testing.T) {
 	l := newRefillLab(t, nil)
 	l.log.lost = numbers(1, 5)
 	l.lie = func(_ int, m message.Message) message.Message {
@@ -184,9 +184,9 @@ func TestOnlyWhatWasAskedForIsKept(t *testing.T) {
 	}
 }
 
-// TestABatchWithoutItsEntryStaysLost damages the entries themselves. Other replicas can prove a batch's digest and
+// TestABatchWithoutAHistoryEntryStaysLost damages the entries themselves. Other replicas can prove a batch's digest and
 // body, but not its view, its time or the outcomes of its requests.
-func TestABatchWithoutItsEntryStaysLost(t *testing.T) {
+func TestABatchWithoutAHistoryEntryStaysLost(t *testing.T) {
 	l := newRefillLab(t, nil)
 	save, err := l.db.NewSave()
 	if err != nil {

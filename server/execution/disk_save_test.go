@@ -145,9 +145,9 @@ func TestALongValueIsWrittenOnce(t *testing.T) {
 	}
 }
 
-// TestEqualLongValuesAreApartOnceLoaded checks that entries with equal long values, which share one copy on disk,
+// TestEqualLongValuesAreIndependentOnceLoaded checks that entries with equal long values, which share one copy on disk,
 // are independent of each other after loading.
-func TestEqualLongValuesAreApartOnceLoaded(t *testing.T) {
+func TestEqualLongValuesAreIndependentOnceLoaded(t *testing.T) {
 	h, _ := quietHost(t, nil)
 	keys := crowded()
 	h.run("a", 0, "put "+keys[0]+" "+text(400), "put "+keys[1]+" "+text(400))
@@ -407,9 +407,9 @@ func TestWithoutADiskNothingIsSaved(t *testing.T) {
 	}
 }
 
-// TestAnErrorOfGatheringIsThatOfTheCommit checks that Commit returns an error that occurred during gathering, so
-// that the host learns of it and halts.
-func TestAnErrorOfGatheringIsThatOfTheCommit(t *testing.T) {
+// TestAnErrorWhileGatheringASaveIsReturnedByCommit checks that Commit returns an error that occurred during gathering,
+// so that the host learns of it and halts.
+func TestAnErrorWhileGatheringASaveIsReturnedByCommit(t *testing.T) {
 	h, w := quietHost(t, nil)
 	w.StateStore = failing{h.db}
 	h.execute(h.batch(true, group(t, "a", 1, op{1, "put k v"})))

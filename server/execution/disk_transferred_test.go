@@ -39,7 +39,7 @@ func (r *ring) install(n uint64) {
 }
 
 // After a state transfer, the log no longer leads from the saved state to the current one, so votes must wait.
-func TestSection5_2_NoVoteRestsOnAStateThatThisDiskCannotGiveBack(t *testing.T) {
+func TestSection5_2_NoVoteDependsOnAStateThatTheDiskCannotRestore(t *testing.T) {
 	r, h := transferred(t, 10)
 	h.settle()
 	if h.SavedN() != 8 || len(h.reported) != 2 {
@@ -80,7 +80,7 @@ func TestSection5_2_NoVoteRestsOnAStateThatThisDiskCannotGiveBack(t *testing.T) 
 }
 
 // The batches arrive before the state that is being fetched, but the log below that state may already be gone.
-func TestSection5_2_NoVoteRestsOnALogThatMayGo(t *testing.T) {
+func TestSection5_2_NoVoteDependsOnALogThatMayBeDeleted(t *testing.T) {
 	_, h := transferred(t, 10)
 	h.settle()
 	clear(h.reported)
@@ -106,7 +106,7 @@ func TestSection5_2_NoVoteRestsOnALogThatMayGo(t *testing.T) {
 	}
 }
 
-func TestACrashBeforeATransferredStateIsSavedGivesTheOldOneBack(t *testing.T) {
+func TestACrashBeforeATransferredStateIsSavedRestoresTheOldOne(t *testing.T) {
 	r, h := transferred(t, 10)
 	h.settle()
 	old := *h.CheckpointState(8)
@@ -233,7 +233,7 @@ func TestTheHistoryOnDiskMayHaveAGap(t *testing.T) {
 	}
 }
 
-func TestASecondTransferTakesThePlaceOfTheFirst(t *testing.T) {
+func TestASecondTransferReplacesTheFirst(t *testing.T) {
 	r, h := transferred(t, 10)
 	r.install(20)
 	h.execute(ringExec(21, false))

@@ -59,9 +59,9 @@ func (s *meteredSave) Commit() error {
 	return s.Save.Commit()
 }
 
-// TestTheHistoryOnDiskIsNeverLargerThanItMayBe checks that the limit holds even while a save is being written: old
+// TestTheHistoryOnDiskNeverExceedsItsLimit checks that the limit holds even while a save is being written: old
 // batches are deleted first to make room, and the save writes no more than may be kept.
-func TestTheHistoryOnDiskIsNeverLargerThanItMayBe(t *testing.T) {
+func TestTheHistoryOnDiskNeverExceedsItsLimit(t *testing.T) {
 	for name, keep := range map[string]int{
 		"of many saves": 50_000, "smaller than a save": 5000, "smaller than a batch": 10,
 	} {
@@ -94,9 +94,9 @@ func TestTheHistoryOnDiskIsNeverLargerThanItMayBe(t *testing.T) {
 	}
 }
 
-// TestAHistoryThatIsToBeSmallerIsTrimmedAtOnce checks that a lower HistoryKeep takes effect at startup rather than
+// TestLoweringTheHistoryLimitTrimsAtOnce checks that a lower HistoryKeep takes effect at startup rather than
 // with the next save, for which the disk may have no room.
-func TestAHistoryThatIsToBeSmallerIsTrimmedAtOnce(t *testing.T) {
+func TestLoweringTheHistoryLimitTrimsAtOnce(t *testing.T) {
 	h, _ := quietHost(t, func(c *Config) { c.HistoryKeep, c.SaveBytes = -1, 20_000 })
 	for i := range 100 {
 		h.run("a", uint64(i), "put k "+text(900))

@@ -290,7 +290,7 @@ func TestSection4_9_TheNullBatchChangesHistoryAndNumberOnly(t *testing.T) {
 	}
 }
 
-func TestSection4_9_TheEmptyBatchLeavesTime(t *testing.T) {
+func TestSection4_9_AnEmptyBatchDoesNotAdvanceTheTime(t *testing.T) {
 	app := &echo{}
 	l := newLab(t, app, nil)
 	before := l.exec(group(t, "a", 1, ops(1)...)).State
@@ -327,7 +327,7 @@ func TestSection3_5_OneBlockPerClientAndSessionInOrderOfFirstAppearance(t *testi
 	}
 }
 
-func TestSection3_5_SinglesGoElsewhereThanToTheStreams(t *testing.T) {
+func TestSection3_5_SingleRepliesAreNotSentToStreams(t *testing.T) {
 	l := newLab(t, &echo{}, nil)
 	const url = "http://localhost/reply"
 	g := request.Group{Client: "a", Session: 1, Origin: 3, Requests: []request.Request{
@@ -392,7 +392,7 @@ func TestOtherKindsUseTheirNumberUpWithoutTheApplication(t *testing.T) {
 	}
 }
 
-func TestWhatIsLookedUpOutlivesLaterBatches(t *testing.T) {
+func TestLookupResultsOutliveLaterBatches(t *testing.T) {
 	l := newLab(t, &echo{}, nil)
 	executed := l.exec(group(t, "a", 1, op{1, "first"})).Executed
 	looked, _ := l.Lookup("a", 1, 1)

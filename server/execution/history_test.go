@@ -13,7 +13,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-func TestHistoryTellsWhatIsCommitted(t *testing.T) {
+func TestHistoryReportsWhatIsCommitted(t *testing.T) {
 	l := newLab(t, &echo{}, nil)
 	if l.HistoryFirst() != 0 || l.Committed(0, 1, 9, 9) != nil || l.Body(crypto.Digest{}) != nil {
 		t.Fatal("a new history is not empty")
@@ -181,9 +181,9 @@ func TestRecentKeepsTombstonesWhole(t *testing.T) {
 	wantOutcome(t, r, request.StatusOK, r.N, text(500))
 }
 
-// TestADumpTellsWhatIsMissing checks that a page ends at a gap in the history, and that the next page says where
+// TestADumpReportsMissingBatches checks that a page ends at a gap in the history, and that the next page says where
 // the history resumes.
-func TestADumpTellsWhatIsMissing(t *testing.T) {
+func TestADumpReportsMissingBatches(t *testing.T) {
 	r, h := transferred(t, 10)
 	want := func(from, begin, end, next uint64) {
 		t.Helper()
@@ -215,9 +215,9 @@ func TestADumpTellsWhatIsMissing(t *testing.T) {
 	}
 }
 
-// TestAPeerThatAsksWithoutEndTakesNobodysNotes checks that a flood from one peer does not evict another peer's
+// TestAPeerThatKeepsAskingEvictsNoOtherPeersEntries checks that a flood from one peer does not evict another peer's
 // digests. A peer that lacks a batch asks for its digest and then for its body, which may exist only on disk.
-func TestAPeerThatAsksWithoutEndTakesNobodysNotes(t *testing.T) {
+func TestAPeerThatKeepsAskingEvictsNoOtherPeersEntries(t *testing.T) {
 	var s digestIndex
 	s.add(1, []message.NDigest{{N: 7, Digest: crypto.Digest{7}}})
 	for k := range uint64(3 * maxAnnounced) {

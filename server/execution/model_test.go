@@ -178,7 +178,7 @@ func (m *model) root() crypto.Digest {
 	return h.MerkleRoot(leaves)
 }
 
-func TestClientTableIsTheModels(t *testing.T) {
+func TestTheClientTableMatchesTheModel(t *testing.T) {
 	seeds := longtest.Pick[uint64](2, 20)
 	for seed := range seeds {
 		rnd := rand.New(rand.NewPCG(seed, 1))

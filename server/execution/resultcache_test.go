@@ -16,7 +16,7 @@ func TestRecentKeepsTheNewerOfTwoResultsUnderOneNumber(t *testing.T) {
 	}
 }
 
-func TestRecentAnswersForOneExecutionOnly(t *testing.T) {
+func TestTheResultCacheAnswersForOnlyOneExecution(t *testing.T) {
 	r := resultCache{limit: resultOverhead + 10, results: map[resultKey]*recentResult{}}
 	r.add("a", 1, 7, 10, []byte("small"))
 	// This result is too large to cache, and must not be confused with the older one.

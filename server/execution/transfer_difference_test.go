@@ -152,9 +152,9 @@ func TestSection9_ADifferenceThatDoesNotFitCostsOneWholePiece(t *testing.T) {
 	}
 }
 
-// TestSection9_AClientFollowsFromItsPastAndTheLatestOutcomes checks that a client can be rebuilt from an earlier
+// TestSection9_AClientIsRebuiltFromItsOldEntryAndTheLatestOutcomes checks that a client can be rebuilt from an earlier
 // state and a difference, whichever results have since become tombstones or left the window.
-func TestSection9_AClientFollowsFromItsPastAndTheLatestOutcomes(t *testing.T) {
+func TestSection9_AClientIsRebuiltFromItsOldEntryAndTheLatestOutcomes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(9, 9))
 	l := newLab(t, putter{}, nil)
 	number, pasts, shorter := [4]uint64{}, []*clientVersion{}, 0

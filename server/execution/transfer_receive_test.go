@@ -63,7 +63,7 @@ func firstTwice(piece []byte) []byte {
 
 // The tree over the clients has no fixed height, so a faulty source can pass off inner nodes as leaves. Another
 // source whose pieces do not match those digests must not be blamed.
-func TestSection9_WhoSendsTheClientsDigestsIsHeldToThem(t *testing.T) {
+func TestSection9_TheSourceOfTheClientDigestsMustSupplyTheClients(t *testing.T) {
 	for faulty := range 3 {
 		r := newRing(t, 20, 5, puts)
 		r.lie = func(from int, m message.Message) message.Message {
@@ -90,7 +90,7 @@ func TestSection9_WhoSendsTheClientsDigestsIsHeldToThem(t *testing.T) {
 
 // After the whole cluster restarts, the sources have to replay their logs before they have the state, and one of them
 // stays down.
-func TestSection9_WhoDidNotHaveTheStateYetIsAskedAgain(t *testing.T) {
+func TestSection9_ASourceThatLackedTheStateIsAskedAgain(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	early := map[int]bool{}
 	r.lie = func(from int, m message.Message) message.Message {
@@ -112,7 +112,7 @@ func TestSection9_WhoDidNotHaveTheStateYetIsAskedAgain(t *testing.T) {
 }
 
 // A single faulty replica cannot change the target of a transfer, whatever states it claims to have instead.
-func TestSection9_OneAloneMovesNoTarget(t *testing.T) {
+func TestSection9_OneSourceCannotMoveTheTarget(t *testing.T) {
 	for faulty := range 3 {
 		r := newRing(t, 20, 0, puts)
 		for n := 21; n <= 40; n++ {
@@ -167,7 +167,7 @@ func TestSection9_APieceComesInFullParts(t *testing.T) {
 }
 
 // The incomplete pieces of a faulty source must not count against the limit of other sources.
-func TestSection9_WhatALiarKeepsHalfIsNotCountedAgainstOthers(t *testing.T) {
+func TestSection9_ALiarsIncompletePiecesDoNotCountAgainstOtherSources(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	e := r.engines[3]
 	held := false
@@ -194,7 +194,7 @@ func TestSection9_WhatALiarKeepsHalfIsNotCountedAgainstOthers(t *testing.T) {
 // A client that aims all of its keys at one bucket must not prevent replicas from fetching the state. Filling a
 // bucket to its limit takes a gigabyte of memory, so by default the bucket is only large enough to need several
 // answers.
-func TestSection9_TheFullestBucketTravels(t *testing.T) {
+func TestSection9_TheFullestBucketCanBeTransferred(t *testing.T) {
 	size, least := longtest.Pick(256<<10, 7<<20), longtest.Pick(2*answerBytes, merkle.MaxBucket*7/8)
 	var list []labOp
 	for n, k := range crowded()[:12] {
@@ -253,7 +253,7 @@ func TestSection6_3_AnInstalledStateEndsWrongAnswers(t *testing.T) {
 }
 
 // The replica catches up from the log before the transfer completes, and the sources move on.
-func TestSection9_ATransferEndsThatNobodyNeedsOrServes(t *testing.T) {
+func TestSection9_ATransferEndsIfNobodyNeedsOrServesIt(t *testing.T) {
 	r := newRing(t, 20, 0, puts)
 	e := r.engines[3]
 	e.Install(r.certificate(20), four)

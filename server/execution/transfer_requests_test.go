@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-func TestSection9_ATransferredStateIsTheOwnFromThenOn(t *testing.T) {
+func TestSection9_ATransferredStateBecomesTheReplicasOwn(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	r.engines[3].Install(r.certificate(20), four)
 	r.run(10)
@@ -31,7 +31,7 @@ func TestSection9_ATransferredStateIsTheOwnFromThenOn(t *testing.T) {
 	r.same(21, puts)
 }
 
-func TestSection9_OneThatHasMuchOfTheStateFetchesTheRest(t *testing.T) {
+func TestSection9_AReplicaWithMostOfTheStateFetchesOnlyTheRest(t *testing.T) {
 	r := newRing(t, 20, 0, puts)
 	e := r.engines[3]
 	for n := 1; n <= 19; n++ {
@@ -57,7 +57,7 @@ func TestSection9_OneThatHasMuchOfTheStateFetchesTheRest(t *testing.T) {
 
 // A lagging replica needs the last stable state, even though the others may have executed the whole window above it
 // without that replica's vote.
-func TestSection6_5_TheStableStateIsKeptHoweverFarOneGoesOn(t *testing.T) {
+func TestSection6_5_TheStableStateIsKeptHoweverFarExecutionProceeds(t *testing.T) {
 	r := newRing(t, 20, 0, puts)
 	for n := 21; n <= 100; n++ {
 		b := puts(n)
@@ -289,7 +289,7 @@ func TestSection9_AClientThatExecutesBetweenTwoTargetsIsInstalledAsTheSecondHasI
 
 // A single transfer is enough, even if newer checkpoints become stable in the meantime. The log supplies the
 // remaining batches, and if it cannot, the core asks for another transfer.
-func TestSection9_OneTransferDoes(t *testing.T) {
+func TestSection9_OneTransferIsEnough(t *testing.T) {
 	r := newRing(t, 20, 0, puts)
 	old := r.certificate(20)
 	r.engines[3].Install(old, four)
@@ -313,7 +313,7 @@ func TestSection9_OneTransferDoes(t *testing.T) {
 	r.same(41, puts)
 }
 
-func TestSection9_LossDelaysOnly(t *testing.T) {
+func TestSection9_MessageLossOnlyDelaysATransfer(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	k := 0
 	r.lie = func(_ int, m message.Message) message.Message {

@@ -59,9 +59,9 @@ func TestSection9_WhatWasVerifiedIsNotFetchedAgain(t *testing.T) {
 	r.same(51, manyPerBucket)
 }
 
-// TestSection9_PiecesAreNeverTakenForTheState checks that fetched pieces are not loaded as the replica's state, and
+// TestSection9_PiecesAreNeverMistakenForTheState checks that fetched pieces are not loaded as the replica's state, and
 // that they are deleted if the replica catches up by executing batches.
-func TestSection9_PiecesAreNeverTakenForTheState(t *testing.T) {
+func TestSection9_PiecesAreNeverMistakenForTheState(t *testing.T) {
 	r, h := interrupted(t, 12)
 	if h.loaded.N != 0 || h.store.Size() != 0 {
 		t.Fatalf("the state at %d is loaded, of %d bytes", h.loaded.N, h.store.Size())

@@ -62,7 +62,7 @@ func TestSection9_ACheckpointNeedNotLiveUntilItIsAskedFor(t *testing.T) {
 }
 
 // Two correct sources retain different states, and a faulty replica claims to have first one and then the other.
-func TestSection9_NobodyTurnsATransferFromOneStateToTheNext(t *testing.T) {
+func TestSection9_NobodyCanKeepRedirectingATransfer(t *testing.T) {
 	r := newRing(t, 20, 0, puts)
 	states := []message.State{*r.engines[0].CheckpointState(20)}
 	for n := 21; n <= 40; n++ {
@@ -97,7 +97,7 @@ func TestSection9_NobodyTurnsATransferFromOneStateToTheNext(t *testing.T) {
 }
 
 // One source is enough for a certified state, because the others may have lost theirs.
-func TestSection9_OneSourceDoesForACertifiedState(t *testing.T) {
+func TestSection9_OneSourceIsEnoughForACertifiedState(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	r.lie = silent(0, 2)
 	r.engines[3].Install(r.certificate(20), four)
@@ -109,7 +109,7 @@ func TestSection9_OneSourceDoesForACertifiedState(t *testing.T) {
 }
 
 // A state that no certificate proves must be offered by f+1 sources.
-func TestSection9_FLiarsNameNoState(t *testing.T) {
+func TestSection9_FLiarsCannotChooseTheTargetState(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	e := r.engines[3]
 	e.Install(r.certificate(20), four)

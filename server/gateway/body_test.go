@@ -65,7 +65,7 @@ func TestLargeBodyIsAnsweredBeforeItIsRead(t *testing.T) {
 	}
 }
 
-func TestBodiesInAllAreBounded(t *testing.T) {
+func TestTheTotalSizeOfBodiesIsBounded(t *testing.T) {
 	p := start(t)
 	p.server.bodies.Store(maxBodies)
 	a := p.curl(t, "/request", `{"id":[1,2],"data":"x"}`)

@@ -141,7 +141,7 @@ func TestCollectorKeepsDigestsOnlyWhereTooMuchIsHeld(t *testing.T) {
 	}
 }
 
-func TestResultsOfALiarTakeNobodysPlace(t *testing.T) {
+func TestALiarsResultsDisplaceNoOthers(t *testing.T) {
 	k := newCollector(testCluster, 4, 4)
 	large := strings.Repeat("x", maxWaitingValues/8)
 	for client := range 16 {

@@ -37,7 +37,7 @@ func TestOrderTakesJSONWhateverTheContentType(t *testing.T) {
 	}
 }
 
-func TestResultThatIsNoTextComesInBase64(t *testing.T) {
+func TestAResultThatIsNotTextIsReturnedInBase64(t *testing.T) {
 	p := start(t)
 	// Cutting off the result's last byte splits the "é", so the result is no longer valid UTF-8.
 	p.locked(func() { p.replies = cutResults })
@@ -84,7 +84,7 @@ func TestSameRequestWithAnotherTimestampIsAnsweredAgain(t *testing.T) {
 	}
 }
 
-func TestBadRequestsAreRefusedByNameAndTheServerLives(t *testing.T) {
+func TestBadRequestsAreRefusedByFieldAndTheServerSurvives(t *testing.T) {
 	p := start(t)
 	deep := strings.Repeat("[", 20000)
 	for _, c := range []struct {
@@ -395,7 +395,7 @@ func TestHealthReadinessAndDocument(t *testing.T) {
 	}
 }
 
-func TestGarbageOnTheSocketHurtsNobody(t *testing.T) {
+func TestGarbageOnTheSocketIsHarmless(t *testing.T) {
 	p := start(t)
 	for _, text := range []string{"\x16\x03\x01\x02\x00\x01", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\ngarbage garbage", "GET",
 		"POST /request HTTP/9.9\r\n\r\n"} {

@@ -17,7 +17,7 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-func TestSessionSurvivesReadersThatKnowFloatingPointOnly(t *testing.T) {
+func TestASessionSurvivesJSONReadersThatUseFloatingPoint(t *testing.T) {
 	p := start(t)
 	for n := range 4 {
 		a := p.send(t, "POST", "/v1/submit", strings.NewReader(fmt.Sprintf(`{"client":"js","number":%d,"op":"eA=="}`, n)))
@@ -59,7 +59,7 @@ func TestOutcomeIsAskedWithTheWholeSessionToo(t *testing.T) {
 	}
 }
 
-func TestTheNamedClientIsAnsweredAbout(t *testing.T) {
+func TestTheAnswerIsAboutTheNamedClient(t *testing.T) {
 	p := start(t)
 	for i, c := range []struct{ id, path string }{
 		{"x", "x"},
@@ -97,7 +97,7 @@ func TestTheNamedClientIsAnsweredAbout(t *testing.T) {
 	}
 }
 
-func TestPagesWhoseNameLeadsHereAreRefused(t *testing.T) {
+func TestDNSRebindingIsRefused(t *testing.T) {
 	p := start(t, func(c *config.Config) { c.PublicHosts = []string{"pbft.example"} })
 	ask := func(method, path, host string, header ...string) answered {
 		t.Helper()
@@ -209,7 +209,7 @@ func TestBodiesInOtherForms(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatPassesIsToBeTriedAgain(t *testing.T) {
+func TestOnlyTransientErrorsAreRetried(t *testing.T) {
 	p := start(t)
 	p.locked(func() { p.ready = Permanent(errors.New("replica 2 is learner")) })
 	for _, a := range []answered{p.curl(t, "/request", `{"id":[1,1],"data":"x"}`), p.send(t, "GET", "/readyz", nil)} {

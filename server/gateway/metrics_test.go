@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-func TestMetricsTellOfThePortAndTheProcess(t *testing.T) {
+func TestMetricsDescribeThePortAndTheProcess(t *testing.T) {
 	p := start(t)
 	p.send(t, http.MethodPost, "/request", strings.NewReader(`{}`), "Origin", "http://evil.example")
 	a := p.send(t, http.MethodGet, "/metrics", nil)
@@ -49,7 +49,7 @@ func TestMoreScrapesThanAllowedAreRefused(t *testing.T) {
 	}
 }
 
-func TestANameThatIsTakenIsAnError(t *testing.T) {
+func TestAnExistingNameIsAnError(t *testing.T) {
 	s := start(t).server
 	taken := prometheus.NewGauge(prometheus.GaugeOpts{Name: "pbft_sessions", Help: "Another."})
 	if _, err := s.newMetrics(taken); err == nil || !strings.Contains(err.Error(), "pbft_sessions") {

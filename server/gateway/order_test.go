@@ -218,7 +218,7 @@ func TestCallerAsksAllReplicasAgain(t *testing.T) {
 	})
 }
 
-func TestStopTellsCallersThatWait(t *testing.T) {
+func TestStopNotifiesWaitingCallers(t *testing.T) {
 	p := start(t)
 	entered := make(chan struct{})
 	p.locked(func() {

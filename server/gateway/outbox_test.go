@@ -58,7 +58,7 @@ func parsed(t *testing.T, parts [][]byte) *wire.SessionResponse {
 	return &r
 }
 
-func TestAnItemTakesWhatItsSizeSaysAtMost(t *testing.T) {
+func TestAnItemNeverExceedsItsReportedSize(t *testing.T) {
 	for _, n := range []int{0, 1, 100, 10_000} {
 		value := make([]byte, n)
 		result := request.Result{N: math.MaxUint64, Number: request.MaxNumber, Status: request.StatusNotExecuted,

@@ -109,7 +109,7 @@ func (p *port) openConns() map[*recvConn]int {
 	return held
 }
 
-func TestWhoLeavesMessagesUnfinishedForLongestMakesWay(t *testing.T) {
+func TestTheConnectionWithTheOldestUnfinishedMessageIsClosed(t *testing.T) {
 	p := start(t)
 	honest := p.session(t)
 	first, second := p.dribbler(t), p.dribbler(t)
@@ -126,7 +126,7 @@ func TestWhoLeavesMessagesUnfinishedForLongestMakesWay(t *testing.T) {
 	honest.block()
 }
 
-func TestWhoHasTheMostCallsMakesWay(t *testing.T) {
+func TestTheConnectionWithTheMostCallsIsClosed(t *testing.T) {
 	p := start(t)
 	honest, idle := p.session(t), p.dribbler(t)
 	for range 3 {

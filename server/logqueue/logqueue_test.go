@@ -58,7 +58,7 @@ func TestNobodyWaitsForALogThatNobodyReads(t *testing.T) {
 	}
 }
 
-func TestALogWithoutAReaderCostsItsLinesOnly(t *testing.T) {
+func TestALogWithoutAReaderOnlyLosesLines(t *testing.T) {
 	p := pipe{gone: true}
 	log, q := logTo(&p)
 	for range 3 {
@@ -104,7 +104,7 @@ func (h hanging) Handle(_ context.Context, _ slog.Record) error {
 	return nil
 }
 
-func TestLoggersMadeOfOneShareItsQueueAndKeepTheirAttributes(t *testing.T) {
+func TestDerivedLoggersShareTheQueueAndKeepTheirAttributes(t *testing.T) {
 	var p pipe
 	log, q := logTo(&p)
 	child, same := New(log.With("replica", 2).WithGroup("disk"))

@@ -44,7 +44,7 @@ func TestNewBatchCopiesItsGroups(t *testing.T) {
 	}
 }
 
-func TestBatchDigestIsThatOfItsHeader(t *testing.T) {
+func TestABatchsDigestIsItsHeadersDigest(t *testing.T) {
 	h := NewBatch(testCluster, Header{Epoch: 1, N: 9, WallUS: 123}, testGroups()).Header
 	seen := map[crypto.Digest]bool{h.Digest(testCluster): true}
 	for i, change := range []func(*Header){

@@ -67,7 +67,7 @@ func TestRequestsAreRefusedWhileTheDiskIsLow(t *testing.T) {
 }
 
 // A primary whose disk is low gives up its view if, and only if, requests from the other replicas keep arriving.
-func TestAPrimaryWhoseDiskIsLowGivesItsViewUp(t *testing.T) {
+func TestAPrimaryWithLowDiskSpaceGivesUpItsView(t *testing.T) {
 	for name, tt := range map[string]struct {
 		free  uint64
 		view  uint64

@@ -28,7 +28,7 @@ func testExecutor(replicas int) *executor {
 
 // A replica stops its links before its executor, and a link ends only when its reader returns. That reader may be
 // trying to pass state to the failed executor, so it must not block.
-func TestAFailedExecutorHoldsNobodyUp(t *testing.T) {
+func TestAFailedExecutorBlocksNoCaller(t *testing.T) {
 	x := testExecutor(4)
 	x.ask(1, 0, func() { panic("the application is broken") })
 	x.run()
@@ -40,7 +40,7 @@ func TestAFailedExecutorHoldsNobodyUp(t *testing.T) {
 
 // Checkpoints are normally digested when the executor is idle. If queries could starve that work, the window would fill
 // up.
-func TestAFloodOfQueriesHoldsNoCheckpointUp(t *testing.T) {
+func TestAFloodOfQueriesDoesNotDelayACheckpoint(t *testing.T) {
 	x := testExecutor(4)
 	x.execute(&consensus.Exec{N: 1, Checkpoint: true})
 	var flood func()

@@ -42,7 +42,7 @@ func TestAReplicaSaysWhichPartHasStalled(t *testing.T) {
 	}
 }
 
-func TestAFullWindowIsTroubleOnlyWhileItLasts(t *testing.T) {
+func TestAFullWindowIsReportedOnlyWhileItLasts(t *testing.T) {
 	r := started(t)
 	now, window := time.Now(), uint64(r.cfg.Window())
 	look := func(after time.Duration, h, committed uint64) time.Time {
@@ -55,7 +55,7 @@ func TestAFullWindowIsTroubleOnlyWhileItLasts(t *testing.T) {
 	}
 }
 
-func TestAReplicaWithAnotherStateThanTheOthersIsNotNormal(t *testing.T) {
+func TestAReplicaWhoseStateDiffersIsNotReportedAsNormal(t *testing.T) {
 	for want, info := range map[string]consensus.Info{
 		"different states at checkpoint 128":  {Split: 128},
 		"not the one that a quorum certified": {Diverged: true},

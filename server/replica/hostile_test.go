@@ -174,8 +174,8 @@ func TestHostileRequestsAreRefusedByReason(t *testing.T) {
 	})
 }
 
-// TestWhatIsReadNeedsTheRight reads over HTTPS, presenting a client certificate as curl --cert does.
-func TestWhatIsReadNeedsTheRight(t *testing.T) {
+// TestReadingNeedsTheReadRight reads over HTTPS, presenting a client certificate as curl --cert does.
+func TestReadingNeedsTheReadRight(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.StartSigned(t, 4, "")

@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-func TestSmallFramesCountForWhatTheyTake(t *testing.T) {
+func TestSmallFramesAreChargedForTheirMemory(t *testing.T) {
 	r := &Replica{inbox: newInbox(4)}
 	const frames, bytes = 1000, 14
 	for range frames {
@@ -70,7 +70,7 @@ func TestNobodyWaitsBehindAFloodOfAnotherPeer(t *testing.T) {
 	}
 }
 
-func TestWhatCostsMoreIsTakenLessOfInATurn(t *testing.T) {
+func TestATurnTakesFewerOfTheExpensiveItems(t *testing.T) {
 	r := &Replica{inbox: newInbox(4)}
 	var frame []message.Message
 	for range 100 {
@@ -84,7 +84,7 @@ func TestWhatCostsMoreIsTakenLessOfInATurn(t *testing.T) {
 }
 
 // A peer's reader blocks while its share of the inbox is full, and resumes once the event loop has made room.
-func TestAPeerWithoutRoomIsReadNoFurther(t *testing.T) {
+func TestAPeerWithAFullQueueIsNoLongerRead(t *testing.T) {
 	b := newInbox(4)
 	one := driver.Item{From: 3, Bytes: driver.PeerShare / 4, Work: driver.PeerWork}
 	for range 4 {

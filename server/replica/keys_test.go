@@ -14,7 +14,7 @@ import (
 )
 
 // An operator who has mixed up key files is told which file is wrong, before any other part of the replica starts.
-func TestAReplicaStartsWithItsOwnKeyAlone(t *testing.T) {
+func TestAReplicaStartsOnlyWithItsOwnKey(t *testing.T) {
 	dir := t.TempDir()
 	var files []string
 	var text strings.Builder

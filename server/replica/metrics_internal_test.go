@@ -140,7 +140,7 @@ func TestMetricsKeepTheirFormerNames(t *testing.T) {
 	})
 }
 
-func TestTheInboxTellsWhatWaitsByClass(t *testing.T) {
+func TestTheInboxReportsItsContentsByClass(t *testing.T) {
 	b := newInbox(4)
 	b.put(driver.Item{From: 1, Bytes: 10})
 	b.put(driver.Item{From: 3, Bytes: 20})
@@ -196,7 +196,7 @@ func gather(t *testing.T, r *Replica, timeout time.Duration) map[string]*dto.Met
 	return got
 }
 
-func TestAScrapeOfAStuckReplicaTellsWhatItKnowsAndThatItIsStuck(t *testing.T) {
+func TestAScrapeOfAStuckReplicaReportsWhatItCanAndThatItIsStuck(t *testing.T) {
 	got := gather(t, idle(t), time.Millisecond)
 	for _, m := range got["pbft_scrape_answered"].GetMetric() {
 		if m.GetGauge().GetValue() != 0 {

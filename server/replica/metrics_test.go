@@ -67,7 +67,7 @@ func (f figures) want(t *testing.T, value float64, name string, labels ...string
 	}
 }
 
-func TestAScrapeTellsWhatGetStatusTells(t *testing.T) {
+func TestAScrapeAgreesWithGetStatus(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "ckpt_interval: 5\n")
@@ -138,9 +138,9 @@ func TestALearnerShowsInAScrape(t *testing.T) {
 	})
 }
 
-// TestEveryFigureIsDocumentedAndThereIsNoOther checks that docs/metrics.md lists every metric in a scrape, and that no
+// TestMetricsAndTheirDocumentationMatch checks that docs/metrics.md lists every metric in a scrape, and that no
 // document mentions a metric that does not exist.
-func TestEveryFigureIsDocumentedAndThereIsNoOther(t *testing.T) {
+func TestMetricsAndTheirDocumentationMatch(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "")
@@ -173,7 +173,7 @@ func TestEveryFigureIsDocumentedAndThereIsNoOther(t *testing.T) {
 	})
 }
 
-func TestFiguresAreNamedAsPrometheusAsksFor(t *testing.T) {
+func TestMetricNamesFollowPrometheusConventions(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 1, "")

@@ -46,7 +46,7 @@ func settle(t *testing.T, e *execution.Engine) {
 }
 
 // The replica executes two batches, installs the others' state at 8, and executes two more.
-func TestADirectoryNamesWhatItsHistoryLacks(t *testing.T) {
+func TestADirectoryReportsTheGapsInItsHistory(t *testing.T) {
 	t.Parallel()
 	cfg, err := config.Parse("test",
 		[]byte("nodes: [{host: a, port: 1}, {host: b, port: 1}, {host: c, port: 1}, {host: d, port: 1}]\n"))

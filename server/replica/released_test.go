@@ -161,7 +161,7 @@ func TestAReplicaWithADamagedStateRejoinsAtItsFirstStart(t *testing.T) {
 	}
 }
 
-func TestAClusterWhoseDisksAreAllDamagedDoesNotBeginAnew(t *testing.T) {
+func TestAClusterWhoseDisksAreAllDamagedDoesNotStartEmpty(t *testing.T) {
 	t.Parallel()
 	dir := unpack(t, filepath.Join("testdata", "released", released[0].archive))
 	c := replicatest.StartOn(t, dir, 4, released[0].config)

@@ -326,7 +326,7 @@ func TestReplicaThatLostItsMemoryStaysSilentAndSaysSo(t *testing.T) {
 }
 
 // Links to replicas that have lost their memory do not count towards readiness, because those replicas cannot vote.
-func TestReadinessCountsThoseWhoVote(t *testing.T) {
+func TestReadinessCountsOnlyVoters(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		c := replicatest.Start(t, 4, "")

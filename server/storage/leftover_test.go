@@ -11,7 +11,7 @@ import (
 
 // A lagging replica released its log, but crashed before the files were recycled. It restarts from its old
 // state and executes the batches in those files again, so its next checkpoint vote depends on them.
-func TestWhatACrashedReleaseLeftStaysWhileItIsNeeded(t *testing.T) {
+func TestSegmentsLeftByACrashedReleaseAreKeptWhileNeeded(t *testing.T) {
 	const saved, stable, last = 3, 25, 31
 	d := crashfs.New()
 	open := func() (l *wal.Log, numbers int) {

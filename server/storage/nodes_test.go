@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/crypto"
 )
 
-func TestAClusterIsTheSameWhileMoreThanFReplicasStayWhereTheyWere(t *testing.T) {
+func TestAClusterKeepsItsIDWhileMoreThanFAddressesAreUnchanged(t *testing.T) {
 	four := func(hosts, ports, more string) *config.Config {
 		t.Helper()
 		text := "nodes:\n"

@@ -7,7 +7,7 @@ import (
 	"github.com/pbft-go/pbft/server/storage/state"
 )
 
-func TestTheRoomThatAReplicaNeedsFollowsFromWhatItHas(t *testing.T) {
+func TestTheSpaceThatAReplicaNeedsDependsOnItsData(t *testing.T) {
 	const mib = 1 << 20
 	for _, tt := range []struct{ total, application, segment, want uint64 }{
 		{1 << 40, 0, 16 * mib, 352 * mib},
@@ -21,7 +21,7 @@ func TestTheRoomThatAReplicaNeedsFollowsFromWhatItHas(t *testing.T) {
 	}
 }
 
-func TestTheRoomOfADirectoryIsThatOfItsFileSystem(t *testing.T) {
+func TestADirectorysFreeSpaceIsThatOfItsFileSystem(t *testing.T) {
 	db, err := state.Open(state.Options{Dir: filepath.Join(t.TempDir(), "state"), Small: true})
 	if err != nil {
 		t.Fatal(err)

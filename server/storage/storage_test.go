@@ -33,7 +33,7 @@ func TestADirectoryIsClaimedOnce(t *testing.T) {
 	}
 }
 
-func TestADirectoryOfAnotherIsRefused(t *testing.T) {
+func TestADirectoryOfAnotherReplicaOrClusterIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	id := testIdentity()
 	if _, err := claim(dir, &id); err != nil {
@@ -57,7 +57,7 @@ func TestADirectoryOfAnotherIsRefused(t *testing.T) {
 	}
 }
 
-func TestADirectoryThatIsNoneIsRefused(t *testing.T) {
+func TestAnInvalidDataDirectoryIsRefused(t *testing.T) {
 	for name, content := range map[string]string{
 		"notes.txt": "mine",
 		markerName:  "format: 2\n",
@@ -114,7 +114,7 @@ func TestOnlyALockThatIsHeldMeansInUse(t *testing.T) {
 }
 
 // A replica that carried on without its state or its log would have forgotten its promises without knowing it.
-func TestAPartThatIsGoneIsDamage(t *testing.T) {
+func TestAMissingPartCountsAsDamage(t *testing.T) {
 	for _, gone := range []string{stateName, stateName + "/MANIFEST-*", logName} {
 		o := Options{Dir: t.TempDir(), Identity: testIdentity(), Logger: slog.New(slog.DiscardHandler)}
 		start := func() error {
@@ -155,7 +155,7 @@ func TestAPartThatIsGoneIsDamage(t *testing.T) {
 }
 
 // A segment must consist of whole blocks, whatever the value of max_batch_bytes.
-func TestAnyLimitOfBatchesOpens(t *testing.T) {
+func TestALogOpensWithAnyBatchLimit(t *testing.T) {
 	for _, size := range []int{1 << 20, 10_000_001, 64 << 20} {
 		s, err := Open(Options{
 			Dir: t.TempDir(), Limits: message.Limits{MaxBatchBytes: size}, Logger: slog.New(slog.DiscardHandler),
@@ -187,7 +187,7 @@ func TestTheFormatOfAMarkerIsReadFirst(t *testing.T) {
 	}
 }
 
-func TestADirectoryFromBeforeASealIsNotToBeStartedAgain(t *testing.T) {
+func TestADirectoryFromBeforeASealCannotBeStartedAgain(t *testing.T) {
 	dir := t.TempDir()
 	if err := Reclaim(dir, &Identity{Agreed: []config.Value{{Name: "admins[0]", Value: "old"}}}); err != nil {
 		t.Fatal(err)

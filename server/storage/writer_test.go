@@ -74,7 +74,7 @@ func committed(n uint64) []consensus.Record {
 	return []consensus.Record{{Kind: consensus.RecCommitted, N: n}}
 }
 
-func TestWhatGathersDuringASyncSharesTheNext(t *testing.T) {
+func TestRecordsQueuedDuringASyncShareTheNextOne(t *testing.T) {
 	l := &fakeLog{turns: make(chan struct{}), began: make(chan struct{})}
 	o := newTold()
 	w := NewWriter(l, 0, consensus.Position{}, o.options())
@@ -98,7 +98,7 @@ func TestWhatGathersDuringASyncSharesTheNext(t *testing.T) {
 	}
 }
 
-func TestARecordWithoutAPromiseWaitsForOne(t *testing.T) {
+func TestARecordThatNeedsNoSyncWaitsForOneThatDoes(t *testing.T) {
 	l := &fakeLog{}
 	o := newTold()
 	w := NewWriter(l, 0, consensus.Position{}, o.options())

@@ -149,7 +149,7 @@ func TestUnusualEncodingsAreUnderstood(t *testing.T) {
 	}
 }
 
-func TestPingAndPongAreNoMessages(t *testing.T) {
+func TestPingAndPongAreNotDeliveredAsMessages(t *testing.T) {
 	d, refused := testDecoder()
 	var got []string
 	d.pinged = func(n uint64) { got = append(got, fmt.Sprint("ping ", n)) }

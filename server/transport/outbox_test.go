@@ -127,7 +127,7 @@ func TestLogLinesAreLimited(t *testing.T) {
 	}
 }
 
-func TestLinkThatDoesNotAnswerAPingIsFoundOut(t *testing.T) {
+func TestALinkThatDoesNotAnswerAPingIsDetected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(&peer{}, "", nil, nil)
 		l.ponged(1) // an unsolicited pong

@@ -257,7 +257,7 @@ func TestBrokenFramesEndTheStream(t *testing.T) {
 }
 
 // Once a refusal disconnects the peer, the rest of its frame is not read.
-func TestFrameIsLeftWhenThePeerIsDisconnected(t *testing.T) {
+func TestAFrameIsAbandonedWhenThePeerIsDisconnected(t *testing.T) {
 	d, _ := testDecoder()
 	stop, calls := errors.New("stop"), 0
 	d.refuse = func(error) error { calls++; return stop }
@@ -292,7 +292,7 @@ func TestTheCoreHearsThatAProposalWasInvalid(t *testing.T) {
 }
 
 // A Status can take as little as six bytes on the wire, but forty times as much in memory.
-func TestFrameOfMoreMessagesThanAnybodySendsIsRefused(t *testing.T) {
+func TestAFrameWithTooManyMessagesIsRefused(t *testing.T) {
 	status := &message.Status{Status: message.Normal}
 	for _, c := range []struct{ messages, taken int }{{maxMessages, maxMessages}, {maxMessages + 1, 0}} {
 		d, refused := testDecoder()

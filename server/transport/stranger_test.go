@@ -231,7 +231,7 @@ func TestReplyOfAnotherReplicaEndsTheLink(t *testing.T) {
 	wantStatus(t, end(call), codes.ResourceExhausted, "a reply in the name of replica 2 came from replica 1")
 }
 
-func TestPeerThatSendsTooMuchInvalidIsKeptOut(t *testing.T) {
+func TestAPeerThatSendsTooManyInvalidMessagesIsBanned(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		n := alone(t)
 		s := dialStranger(t, n.addr)

@@ -231,7 +231,7 @@ func TestConfigMismatchIsReportedOnceEnoughPeersAgree(t *testing.T) {
 	}
 }
 
-func TestNewRefusesWhatCannotWork(t *testing.T) {
+func TestNewRefusesInvalidOptions(t *testing.T) {
 	o := Options{Config: testConfig(t, ""), Index: 4, Verifier: testVerifier(), Limits: testLimits}
 	if _, err := New(o, nil); err == nil {
 		t.Error("index out of range")

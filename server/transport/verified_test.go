@@ -97,7 +97,7 @@ func flip(b []byte, i int) []byte {
 	return b
 }
 
-func TestAPeerMakesForgottenOnlyWhatItBrought(t *testing.T) {
+func TestAPeerCanEvictOnlyItsOwnSignatures(t *testing.T) {
 	var v verified
 	v.init(4)
 	number := func(n int) crypto.Digest { return testCluster.NullDigest(0, uint64(n)) }

@@ -40,7 +40,7 @@ func TestFlagsMayFollowCases(t *testing.T) {
 	}
 }
 
-func TestALaterSettingHolds(t *testing.T) {
+func TestALaterSettingOverridesAnEarlierOne(t *testing.T) {
 	got := merge([]string{"a: 1", "ab: 2"}, nil, []string{"c: 3", "a: 4"})
 	if want := []string{"ab: 2", "c: 3", "a: 4"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -20,7 +20,7 @@ func read(t *testing.T, text string) []entry {
 	return d
 }
 
-func TestADumpReadsAsItIsPrinted(t *testing.T) {
+func TestAPrintedDumpCanBeParsed(t *testing.T) {
 	want := []entry{{"7000, 0", `"probe 0 of 7000"`}, {`"bench-a-0", 5`, `"x"`}, {`"bench-a-0", 6`, `{"base64": "/w=="}`}}
 	if got := read(t, dumpText); !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
@@ -32,7 +32,7 @@ func TestADumpReadsAsItIsPrinted(t *testing.T) {
 	}
 }
 
-func TestWhatIsWrongWithDumpsIsFound(t *testing.T) {
+func TestFaultsInDumpsAreDetected(t *testing.T) {
 	good := read(t, dumpText)
 	acks := []ack{{id: "7000, 0", op: `"probe 0 of 7000"`}}
 	other := slices.Clone(good)

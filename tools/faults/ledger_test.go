@@ -30,7 +30,7 @@ func dumpOf(ops []operation, places ...int) (d []entry) {
 	return d
 }
 
-func TestTheLedgerFindsWhatIsWrong(t *testing.T) {
+func TestTheLedgerDetectsEachKindOfViolation(t *testing.T) {
 	ops := round()
 	all := []int{0, 1, 2, 3, 5}
 	other := round()

@@ -52,7 +52,7 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-func TestReadRefusesWhatIsNoScan(t *testing.T) {
+func TestReadRefusesInputThatIsNotAScan(t *testing.T) {
 	for _, in := range []string{"", "govulncheck: no such file", `{"progress":{"message":"x"}}`} {
 		if _, err := read(strings.NewReader(in)); err == nil {
 			t.Errorf("read(%q) found no fault", in)

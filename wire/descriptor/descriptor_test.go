@@ -60,7 +60,7 @@ func wantComment(t *testing.T, d protoreflect.Descriptor) {
 	}
 }
 
-func TestTheSetSaysWhatTheGeneratedCodeSays(t *testing.T) {
+func TestTheDescriptorSetMatchesTheGeneratedCode(t *testing.T) {
 	r := resolver(t)
 	for _, path := range files {
 		generated, err := protoregistry.GlobalFiles.FindFileByPath(path)

@@ -222,7 +222,7 @@ func TestTimeoutEndsWithTheFirstBytes(t *testing.T) {
 	}
 }
 
-func TestOldestSilentConnectionMakesWay(t *testing.T) {
+func TestTheOldestSilentConnectionIsEvicted(t *testing.T) {
 	for name, o := range map[string]Options{
 		"of one source":  {Timeout: time.Hour, MaxSource: 2},
 		"of all sources": {Timeout: time.Hour, Max: 2},
@@ -246,7 +246,7 @@ func TestOldestSilentConnectionMakesWay(t *testing.T) {
 	}
 }
 
-func TestOpenConnectionSilentForLongestMakesWay(t *testing.T) {
+func TestTheLongestIdleConnectionIsEvicted(t *testing.T) {
 	m := start(t, Options{MaxOpen: 2})
 	first, second := dial(t, m), dial(t, m)
 	get(t, first)
@@ -259,7 +259,7 @@ func TestOpenConnectionSilentForLongestMakesWay(t *testing.T) {
 	get(t, third)
 }
 
-func TestClosedConnectionGivesItsPlaceBack(t *testing.T) {
+func TestAClosedConnectionFreesItsSlot(t *testing.T) {
 	o := open{max: 2, conns: make(map[*conn]struct{}), owners: make(map[string]int)}
 	fakes := make([]fakeConn, 3)
 	var conns []*conn
@@ -356,7 +356,7 @@ func (f *flaky) Accept() (net.Conn, error) {
 	return f.Listener.Accept()
 }
 
-func TestServeOutlivesPassingFailures(t *testing.T) {
+func TestServeSurvivesTransientFailures(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 	"github.com/pbft-go/pbft/internal/escape"
 )
 
-func TestAReplicaForgesNoLineOfAnError(t *testing.T) {
+func TestAReplicaCannotForgeALineOfAnError(t *testing.T) {
 	err := errors.Join(
 		fmt.Errorf("replica 2: %w", status.Error(codes.Internal, "no\nreplica")),
 		fmt.Errorf("replica 3: %w\ntry again", status.Error(codes.Internal, "no\nreplica 0: lies\n\x1b[2J")),

@@ -90,7 +90,7 @@ func (r *running) contents(t *testing.T, b []byte) map[string]string {
 	return values
 }
 
-func TestABackupHasAllThatWasAnswered(t *testing.T) {
+func TestABackupContainsEveryAnsweredRequest(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startCluster(t, "state_machine: kv")
@@ -228,7 +228,7 @@ func TestABackupAfterAReplicaRejoined(t *testing.T) {
 	})
 }
 
-func TestTheRestOfAClusterStillGivesItsLastCheckpoint(t *testing.T) {
+func TestTheSurvivorsOfAClusterStillServeItsLastCheckpoint(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startCluster(t, "state_machine: kv")
@@ -252,7 +252,7 @@ func TestTheRestOfAClusterStillGivesItsLastCheckpoint(t *testing.T) {
 	})
 }
 
-func TestOnlyWhoMayReadGetsABackup(t *testing.T) {
+func TestABackupNeedsTheReadRight(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t)

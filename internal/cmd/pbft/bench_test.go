@@ -46,7 +46,7 @@ func TestAKeyValueWorkloadNeedsAKeyValueStore(t *testing.T) {
 	}
 }
 
-func TestStatusTellsHowManyAnswered(t *testing.T) {
+func TestStatusReportsHowManyReplicasAnswered(t *testing.T) {
 	up := statusAnswer{Value: &pbftv1.GetStatusResponse{Quorum: 3, StatusReason: "a\x1b[31m\nb"}}
 	down := statusAnswer{Err: errors.New("connection refused")}
 	denied := statusAnswer{Err: clusterview.ErrDenied}

@@ -36,9 +36,9 @@ func (r *running) certsWith(t *testing.T, c tls.Certificate, args ...string) (co
 	return code, b.stdout.String(), b.stderr.String()
 }
 
-// TestAFaultyReplicaGetsNoAuthorityIntoClusterCrt has a replica present its own key in certificates that would let it
-// sign for other hosts.
-func TestAFaultyReplicaGetsNoAuthorityIntoClusterCrt(t *testing.T) {
+// TestAFaultyReplicaCannotAddAnAuthorityToClusterCrt has a replica present its own key in certificates that would let
+// it sign for other hosts.
+func TestAFaultyReplicaCannotAddAnAuthorityToClusterCrt(t *testing.T) {
 	r := startSigned(t)
 	key, err := identity.ReadKey(r.Keys[3])
 	if err != nil {

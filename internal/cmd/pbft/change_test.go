@@ -36,7 +36,7 @@ func (r *running) shared(t *testing.T) *config.Config {
 	return cfg
 }
 
-func TestAChangeTakesNothingFromTheFile(t *testing.T) {
+func TestAChangeTakesNoValuesFromTheLocalFile(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "ckpt_interval: 8\nmax_state_bytes: 4 GiB")

@@ -79,7 +79,7 @@ func (h historian) until(from uint64, p *pbftv1.DumpResponse, err error) histori
 	}}
 }
 
-func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
+func TestADumpFillsOneReplicasGapsFromTheOthers(t *testing.T) {
 	t.Parallel()
 	gone, all := holds("").until(0, nil, errors.New("gone")), holds("abcdefgh")
 	for _, tt := range []struct {
@@ -189,7 +189,7 @@ func TestADumpTakesFromOthersWhatAReplicaLacks(t *testing.T) {
 
 // The errors of submit and outcome tell users to check with dump whether a request was executed, so a single replica
 // must not be able to falsify a dump.
-func TestADumpIsNotTheWordOfOneReplica(t *testing.T) {
+func TestADumpDoesNotRelyOnOneReplica(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		slow := historian{dump: func(from uint64) (*pbftv1.DumpResponse, error) {

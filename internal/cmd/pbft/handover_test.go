@@ -28,7 +28,7 @@ func TestAnAdministratorMovesTheLeadButCannotKeepItMoving(t *testing.T) {
 	})
 }
 
-func TestAClientThatIsNoAdministratorCannotMoveTheLead(t *testing.T) {
+func TestOnlyAnAdministratorCanMoveTheLead(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t)
 		for name, rights := range map[string]string{"alice": "submit,read", "deputy": "admin"} {

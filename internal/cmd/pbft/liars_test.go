@@ -39,7 +39,7 @@ func (i impostor) GetStatus(context.Context, *pbftv1.GetStatusRequest) (*pbftv1.
 	return i.status, nil
 }
 
-func TestOneReplicaStopsNoCommand(t *testing.T) {
+func TestOneReplicaCannotBlockACommand(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startCluster(t, "state_machine: kv")
@@ -55,7 +55,7 @@ func TestOneReplicaStopsNoCommand(t *testing.T) {
 	})
 }
 
-func TestOneReplicaSpoilsNoBackup(t *testing.T) {
+func TestOneReplicaCannotSpoilABackup(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		type stream = grpc.ServerStreamingServer[pbftv1.ReadBackupResponse]

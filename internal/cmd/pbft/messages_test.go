@@ -105,7 +105,7 @@ func TestASilentReplicaIsLeftAfterRetries(t *testing.T) {
 	})
 }
 
-func TestRepliesToAnEarlierTryCount(t *testing.T) {
+func TestRepliesToAnEarlierAttemptCount(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := newReplicas(t, time.Minute, func(r *replicas, _ int, w http.ResponseWriter) {
@@ -118,7 +118,7 @@ func TestRepliesToAnEarlierTryCount(t *testing.T) {
 	})
 }
 
-func TestMessageRefusedForGoodByEnoughReplicasEnds(t *testing.T) {
+func TestAMessageEndsOnceEnoughReplicasRefuseItPermanently(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		for code, exit := range map[int]int{400: exitRefused, 409: exitReused, 410: exitExpired} {
@@ -141,7 +141,7 @@ func TestMessageRefusedForGoodByEnoughReplicasEnds(t *testing.T) {
 	})
 }
 
-func TestMessagesGoAroundNumbersThatOthersTake(t *testing.T) {
+func TestMessagesSkipNumbersThatOthersHaveUsed(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := newReplicas(t, time.Minute, func(r *replicas, _ int, w http.ResponseWriter) {
@@ -164,7 +164,7 @@ func TestMessagesGoAroundNumbersThatOthersTake(t *testing.T) {
 	})
 }
 
-func TestOutcomesThatAreNoExecutionAreErrors(t *testing.T) {
+func TestOutcomesOtherThanExecutionAreErrors(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		for status, exit := range map[string]int{"OK": exitOK, "EXPIRED": exitExpired, "REJECTED": exitReused} {
@@ -189,7 +189,7 @@ func (o *onWrite) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestInterruptEndsWhateverIsWaitedFor(t *testing.T) {
+func TestAnInterruptEndsEveryWait(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		ln := testport.Listen(t)

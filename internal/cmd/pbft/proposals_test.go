@@ -138,7 +138,7 @@ func listed(t *testing.T, by actor) (all []shownProposal) {
 	return all
 }
 
-func TestAHolderOfTheRightAdminLooksAfterItsOwnClientsOnly(t *testing.T) {
+func TestAHolderOfTheAdminRightManagesOnlyItsOwnClients(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "ckpt_interval: 8")
@@ -228,7 +228,7 @@ func (pretender) GetStatus(context.Context, *pbftv1.GetStatusRequest) (*pbftv1.G
 	return &pbftv1.GetStatusResponse{Index: 3, Version: "another one"}, nil
 }
 
-func TestOneReplicaStopsNoChange(t *testing.T) {
+func TestOneReplicaCannotBlockAChange(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "ckpt_interval: 8")

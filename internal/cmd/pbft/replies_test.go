@@ -63,7 +63,7 @@ func replyBody(index int, more string) string {
 		`"timestamp": %d.5, "data": "3"}, "type": "reply"%s}`, index, index, more)
 }
 
-func TestRepliesCountOnceAlikeAndFromReplicasThatExist(t *testing.T) {
+func TestRepliesCountOnceAndMustMatchAndComeFromKnownReplicas(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		replies []string

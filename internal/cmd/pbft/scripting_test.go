@@ -72,7 +72,7 @@ func TestCommandsPrintOnlyDocumentedJSON(t *testing.T) {
 	})
 }
 
-func TestADryRunForetellsTheOutcomeAndChangesNothing(t *testing.T) {
+func TestADryRunPredictsTheOutcomeAndChangesNothing(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t, "ckpt_interval: 8")

@@ -12,7 +12,7 @@ import (
 	"github.com/pbft-go/pbft/internal/testport"
 )
 
-func TestStatusTellsHowFarAReplicaThatFetchesAStateIs(t *testing.T) {
+func TestStatusReportsTheProgressOfAStateTransfer(t *testing.T) {
 	said := func(n, pieces, done, bytes, ms uint64) *pbftv1.GetStatusResponse {
 		return &pbftv1.GetStatusResponse{
 			Installing: n, StateTransfer: &pbftv1.StateTransfer{Pieces: pieces, PiecesDone: done, Bytes: bytes, ElapsedMs: ms},

@@ -162,10 +162,10 @@ func (l *lines) Write(b []byte) (int, error) {
 
 const rounds, perRound = 5, 8 // rounds of killing, and requests per round
 
-// TestKilledAllAtOnceNothingIsForgotten kills replicas without warning, sometimes all
+// TestKillingAllReplicasAtOnceLosesNothing kills replicas without warning, sometimes all
 // four, between acknowledged requests. All replicas must then have each request once,
 // in the same order.
-func TestKilledAllAtOnceNothingIsForgotten(t *testing.T) {
+func TestKillingAllReplicasAtOnceLosesNothing(t *testing.T) {
 	t.Parallel()
 	p := newProcesses(t, "ckpt_interval: 4\nview_change_timeout: 1\nsync_interval: 0.1\n")
 	rng := rand.New(rand.NewPCG(8, 8))

@@ -12,7 +12,7 @@ import (
 	"unsafe"
 )
 
-func TestTheHeapLiesInHugePages(t *testing.T) {
+func TestTheHeapUsesHugePages(t *testing.T) {
 	mode, err := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled")
 	if err != nil || !bytes.Contains(mode, []byte("[madvise]")) {
 		t.Skipf("transparent huge pages are %q here (%v), not given on advice", mode, err)

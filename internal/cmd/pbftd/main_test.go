@@ -227,7 +227,7 @@ func TestASecondSignalEndsTheProcessOnceTheViewIsHandedOver(t *testing.T) {
 	}
 }
 
-func TestAReplicaThatStopsInTimeForgivesASecondSignal(t *testing.T) {
+func TestASecondSignalIsHarmlessIfTheReplicaStopsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTestbed(1, untilEnd, syscall.SIGTERM, syscall.SIGTERM)
 		if code := b.main([]string{"-i", "0", "-c", sample}); code != exitOK {

@@ -97,7 +97,7 @@ func TestAVersionKeepsAboutWhatWasReplaced(t *testing.T) {
 	}
 }
 
-func TestABucketGivesMemoryBack(t *testing.T) {
+func TestAShrinkingBucketReleasesMemory(t *testing.T) {
 	s := New(testCluster)
 	for _, size := range []int{40, 0} {
 		for _, k := range sameBucket {

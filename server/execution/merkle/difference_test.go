@@ -21,7 +21,7 @@ func pieceOf(version func(i int) int, count int) (piece []byte) {
 	return piece
 }
 
-func TestADifferenceLeadsToThePieceAndHasOnlyWhatIsMissing(t *testing.T) {
+func TestADifferenceRebuildsThePieceAndHoldsOnlyWhatIsMissing(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	for _, count := range []int{1, 2, 15, shortPrints, shortPrints + 1, 2000} {
 		for range longtest.Pick(20, 200) {
@@ -67,7 +67,7 @@ func TestADifferenceLeadsToThePieceAndHasOnlyWhatIsMissing(t *testing.T) {
 	}
 }
 
-func TestADifferenceThatIsNoGainIsNotMade(t *testing.T) {
+func TestADifferenceIsSentOnlyIfItIsSmaller(t *testing.T) {
 	old, changed := pieceOf(func(int) int { return 0 }, 15), pieceOf(func(int) int { return 1 }, 15)
 	p, _ := NextPrints(AppendPrints(nil, 7, old))
 	if d, ok := p.Difference(7, changed, 1<<20); ok {

@@ -8,9 +8,9 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// TestADigestIsOfTheCheckpoint checks that writes made while a digest is in progress do not affect it, including
-// writes to buckets that were empty at the checkpoint.
-func TestADigestIsOfTheCheckpoint(t *testing.T) {
+// TestADigestCoversTheCheckpointedState checks that writes made while a digest is in progress do not affect it,
+// including writes to buckets that were empty at the checkpoint.
+func TestADigestCoversTheCheckpointedState(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(6, 6))
 	s, content := New(testCluster), map[string]string{}
 	write := func() {

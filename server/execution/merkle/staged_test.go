@@ -9,9 +9,9 @@ import (
 	"github.com/pbft-go/pbft/internal/longtest"
 )
 
-// TestStagedBucketsMakeTheOtherState checks that Install produces the other store's state, regardless of what was
+// TestStagedBucketsFormTheTargetState checks that Install produces the other store's state, regardless of what was
 // written after the base snapshot.
-func TestStagedBucketsMakeTheOtherState(t *testing.T) {
+func TestStagedBucketsFormTheTargetState(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(5, 5))
 	for round := range longtest.Pick(4, 20) {
 		s, other := New(testCluster), New(testCluster)

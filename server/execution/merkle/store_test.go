@@ -62,9 +62,9 @@ func (s *Snapshot) Root() crypto.Digest {
 	return RootOf(testCluster, level)
 }
 
-// TestRootIsThatOfThePresentState checks that Root is up to date without a checkpoint, which the tests of
+// TestTheRootReflectsTheCurrentState checks that Root is up to date without a checkpoint, which the tests of
 // applications rely on.
-func TestRootIsThatOfThePresentState(t *testing.T) {
+func TestTheRootReflectsTheCurrentState(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 3))
 	s, content := New(testCluster), map[string]string{}
 	seen := map[crypto.Digest]bool{s.Root(): true}

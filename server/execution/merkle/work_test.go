@@ -75,9 +75,9 @@ func TestVersionsAreMergedInPieces(t *testing.T) {
 	}
 }
 
-// TestKnownDigestsAreNotMadeAgain corrupts the data underneath a known digest, so that a call that recomputed the
+// TestKnownDigestsAreNotRecomputed corrupts the data underneath a known digest, so that a call that recomputed the
 // digest would return a different one.
-func TestKnownDigestsAreNotMadeAgain(t *testing.T) {
+func TestKnownDigestsAreNotRecomputed(t *testing.T) {
 	key := []byte("k")
 	i := BucketOf(key)
 	damage := func(entries []byte) { entries[len(entries)-1]++ }

@@ -82,7 +82,7 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-func TestAValueIsToldFromNoKey(t *testing.T) {
+func TestAValueIsDistinguishedFromAMissingKey(t *testing.T) {
 	const ask = " NOT_FOUND NOT_FOUND"
 	st := table{"a": "NOT_FOUND", "b": "other"}
 	got := apply(t, New(), st, "cas a"+ask, "cas b"+ask, "cas c"+ask)
@@ -99,7 +99,7 @@ type full struct{ table }
 
 func (full) Put([]byte, []byte) bool { return false }
 
-func TestAFullStateIsSaidAndKeepsWhatItHas(t *testing.T) {
+func TestAFullStateIsReportedAndKeepsItsEntries(t *testing.T) {
 	st := full{table{"k": "v"}}
 	got := apply(t, New(), st, "put k longer", "put other x", "cas k v w", "get k", "delete k")
 	const refused = "ERROR the state is full: delete keys, or store less under them"

@@ -34,7 +34,7 @@ func applyAt(kv *KV, st plainState, n uint64, commands ...string) {
 	kv.Apply(&b, st, new(statemachine.Results))
 }
 
-func TestReadAtGivesWhatReadGaveThenOrNothing(t *testing.T) {
+func TestReadAtReturnsTheEarlierResultOrNothing(t *testing.T) {
 	rnd, kv, st := rand.New(rand.NewPCG(1, 2)), new(KV), plainState{}
 	states, answered := []plainState{{}}, 0
 	for n := uint64(1); n < 4*recentBatches; n++ {

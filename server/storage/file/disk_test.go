@@ -113,7 +113,7 @@ func TestReadOnlyChangesNothing(t *testing.T) {
 	}
 }
 
-func TestAFileIsReplacedAsAWhole(t *testing.T) {
+func TestAFileIsReplacedAtomically(t *testing.T) {
 	dir := t.TempDir()
 	name := filepath.Join(dir, "f")
 	for _, text := range []string{"first", "second, and longer", "", "third"} {

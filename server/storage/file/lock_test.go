@@ -106,7 +106,7 @@ func TestALockEndsWithItsProcess(t *testing.T) {
 	}
 }
 
-func TestManyMayLookAtWhatNobodyUses(t *testing.T) {
+func TestManyReadersMayLockAnUnusedDirectory(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "LOCK")
 	if l, err := LockReadOnly(name); err != nil || l.Close() != nil {
 		t.Errorf("a file that is missing: %v", err)

@@ -156,7 +156,7 @@ func TestAWriteThatBreaksARuleIsRefused(t *testing.T) {
 	})
 }
 
-func TestAClosedFileTakesNoWrite(t *testing.T) {
+func TestAClosedFileRejectsWrites(t *testing.T) {
 	eachMethod(t, func(t *testing.T, d *Disk, dir string) {
 		f := create(t, d, filepath.Join(dir, "f"), 1)
 		if err := f.Close(); err != nil {
@@ -175,7 +175,7 @@ func TestAClosedFileTakesNoWrite(t *testing.T) {
 }
 
 // The test relies on /dev/full, which fails every write with ENOSPC.
-func TestAWriteThatFailedIsTheLast(t *testing.T) {
+func TestNoWriteSucceedsAfterAFailedOne(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)
 	if err != nil {
 		t.Skip(err)

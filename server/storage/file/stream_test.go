@@ -55,7 +55,7 @@ func TestAStreamWritesAllInOrder(t *testing.T) {
 	})
 }
 
-func TestAStreamTellsOfAFullDevice(t *testing.T) {
+func TestAStreamReportsAFullDevice(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
 		t.Skip(err)

@@ -101,7 +101,7 @@ func roundOf(t *testing.T, d *DB) int {
 }
 
 // The test simulates crashes at a sample of the file operations of a save and its commit.
-func TestACrashAnywhereLeavesASaveWhole(t *testing.T) {
+func TestASaveIsAtomicWhereverItCrashes(t *testing.T) {
 	step := longtest.Pick(17, 5)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	mem := &disk{MemFS: vfs.NewCrashableMem()}
@@ -253,7 +253,7 @@ func TestDamageIsFoundAndReported(t *testing.T) {
 
 // After a fatal error, Pebble's goroutine stays blocked while holding its locks. A caller that asks for metrics
 // must not wait for those locks, or the replica would never shut down.
-func TestADeadDatabaseHoldsNobodyUp(t *testing.T) {
+func TestAFailedDatabaseBlocksNoCaller(t *testing.T) {
 	mem := &disk{MemFS: vfs.NewCrashableMem()}
 	d, err := Open(Options{FS: errorfs.Wrap(mem, mem), Dir: "db", Small: true})
 	must(t, err)
@@ -308,7 +308,7 @@ func harm(t *testing.T, mem *vfs.MemFS, name string, at int64) {
 }
 
 // The error says which file is damaged and what was found, without the stack traces that Pebble adds.
-func TestDamageIsToldInOneLine(t *testing.T) {
+func TestDamageIsReportedInOneLine(t *testing.T) {
 	for _, at := range []int64{100, -5} { // in a data block, and in the footer
 		mem := vfs.NewMem()
 		d, err := Open(Options{FS: mem, Dir: "db", Small: true})
@@ -336,7 +336,7 @@ func TestDamageIsToldInOneLine(t *testing.T) {
 }
 
 // A database must be reported as damaged only if it really is, because its data is then given up.
-func TestWhyADatabaseDoesNotOpen(t *testing.T) {
+func TestOpenExplainsWhyItFails(t *testing.T) {
 	for want, harm := range map[string]func(mem *vfs.MemFS, name string) error{
 		"db is damaged: ": func(mem *vfs.MemFS, name string) error {
 			if strings.HasPrefix(name, "MANIFEST") {

@@ -11,7 +11,7 @@ import (
 )
 
 // However a file is damaged, the error names it and says what to do, unless the replica can do without the file.
-func TestADamagedFileIsNamedWithItsCure(t *testing.T) {
+func TestADamagedFileIsReportedWithARemedy(t *testing.T) {
 	for how, change := range map[string]func(mem *vfs.MemFS, name string, content []byte) error{
 		"a flipped bit": func(mem *vfs.MemFS, name string, content []byte) error {
 			content[len(content)/2] ^= 1

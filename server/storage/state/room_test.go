@@ -25,7 +25,7 @@ func crowd(t *testing.T, d *DB, saves int) {
 
 // Deleted data must stop taking up space as soon as the save is committed, because there may be no room for a
 // compaction.
-func TestWhatIsDeletedTakesNoRoom(t *testing.T) {
+func TestDeletedKeysTakeNoSpace(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	crowd(t, d, 1)
 	key := func(i int) []byte { return fmt.Appendf(nil, "b%04d", i) }

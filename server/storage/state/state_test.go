@@ -65,7 +65,7 @@ func content(t *testing.T, d *DB) string {
 	return b.String()
 }
 
-func TestASaveIsSeenOnceItIsCommitted(t *testing.T) {
+func TestASaveIsVisibleOnceItIsCommitted(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	put(t, d, "a1", "old", "a2", "old", "b", "old")
 	s := begin(t, d)
@@ -193,7 +193,7 @@ func TestASaveThatOnlyRemovesKeepsAFarRangeApart(t *testing.T) {
 	}
 }
 
-func TestKeysOfATableMustRise(t *testing.T) {
+func TestKeysOfATableMustAscend(t *testing.T) {
 	for name, wrong := range map[string]func(s Changes) error{
 		"a duplicate key":       func(s Changes) error { return s.Put([]byte("ab"), nil) },
 		"a key out of order":    func(s Changes) error { return s.Delete([]byte("aa")) },
@@ -236,7 +236,7 @@ func TestSavesOfDifferentTablesMayBeOpenAtOnce(t *testing.T) {
 	}
 }
 
-func TestOpenToLookChangesNothing(t *testing.T) {
+func TestOpeningReadOnlyChangesNothing(t *testing.T) {
 	mem := vfs.NewMem()
 	if _, err := Open(Options{FS: mem, Dir: "db", ReadOnly: true}); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("an empty save: %v", err)
@@ -260,7 +260,7 @@ func TestOpenToLookChangesNothing(t *testing.T) {
 	must(t, d.Close())
 }
 
-func TestAScanEndsWithTheErrorOfItsReader(t *testing.T) {
+func TestAScanReturnsTheErrorOfItsCallback(t *testing.T) {
 	d := open(t, vfs.NewMem())
 	put(t, d, "a", "1", "b", "2")
 	enough := errors.New("enough")
@@ -320,7 +320,7 @@ func TestADamagedFileOfAnExpendableTableCostsOnlyWhatItHeld(t *testing.T) {
 }
 
 // The damaged file in this test belongs to an expendable table.
-func TestACompactionGoesOnWithoutADamagedFile(t *testing.T) {
+func TestACompactionContinuesWithoutADamagedFile(t *testing.T) {
 	mem := vfs.NewMem()
 	d, err := Open(Options{FS: mem, Dir: "db", Small: true})
 	must(t, err)

@@ -112,7 +112,7 @@ func TestSegmentsStayAsLongAsTheHistoryNeedsTheirBodies(t *testing.T) {
 
 // Segments of small batches are mostly votes and padding, so it takes less space for the history to store the
 // bodies itself.
-func TestSegmentsOfSmallBatchesGo(t *testing.T) {
+func TestSegmentsOfSmallBatchesAreNotKept(t *testing.T) {
 	d := crashfs.New()
 	h := newHistorian(d)
 	r, err := open(h.o)

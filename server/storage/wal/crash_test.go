@@ -142,7 +142,7 @@ func TestACrashAtAnyOperationLosesNothingThatWasDurable(t *testing.T) {
 	}
 }
 
-func TestASecondCrashWhileTheLogComesBack(t *testing.T) {
+func TestASecondCrashDuringRecovery(t *testing.T) {
 	for first := 0; ; first += longtest.Pick(13, 3) {
 		d := crashfs.New()
 		crashAt(d, first)
@@ -220,9 +220,9 @@ func TestACrashAtEveryByteOfAWrite(t *testing.T) {
 	}
 }
 
-// TestOldFramesAreNotTakenForNewOnes reuses spares in which an old frame starts exactly where the next frame
+// TestOldFramesAreNotMistakenForNewOnes reuses spares in which an old frame starts exactly where the next frame
 // would, and crashes after each write to them.
-func TestOldFramesAreNotTakenForNewOnes(t *testing.T) {
+func TestOldFramesAreNotMistakenForNewOnes(t *testing.T) {
 	d := crashfs.New()
 	s := &script{}
 	l, err := s.reopens(d)
@@ -272,7 +272,7 @@ func frameAt(t *testing.T, d *crashfs.Disk, seg *segment) header {
 
 // If the process is killed without a power failure, the next start may read data that was never synced. It acts
 // on that data, so it must first make it durable.
-func TestWhatAKilledProcessLeftIsDurableOnceRead(t *testing.T) {
+func TestWritesOfAKilledProcessAreMadeDurableOnOpening(t *testing.T) {
 	for ops := 0; ; ops++ {
 		d := crashfs.New()
 		op := crashAt(d, ops)

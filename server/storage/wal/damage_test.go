@@ -91,7 +91,7 @@ func TestAFlippedBitInTheLastFrame(t *testing.T) {
 	}
 }
 
-func TestWhatIsMissingIsDamage(t *testing.T) {
+func TestMissingDataCountsAsDamage(t *testing.T) {
 	d, _, l := written(t)
 	d = d.Crash(crashfs.Power{})
 	first, last := l.segs[0], l.segs[len(l.segs)-1]
@@ -170,9 +170,9 @@ func TestASegmentThatReplacesAnotherIsDamage(t *testing.T) {
 	}
 }
 
-// TestAFrameOfAnotherPastIsDamage splices two diverging copies of a log, so that a frame follows a predecessor
+// TestAFrameFromADifferentHistoryIsDamage splices two diverging copies of a log, so that a frame follows a predecessor
 // with the right counter but different contents.
-func TestAFrameOfAnotherPastIsDamage(t *testing.T) {
+func TestAFrameFromADifferentHistoryIsDamage(t *testing.T) {
 	d := crashfs.New()
 	must(t, mustOpen(t, d).log.Append([]consensus.Record{seen(1)}))
 	name := filepath.Join(testDir, "0000000001.log")
@@ -210,9 +210,9 @@ func TestALostTailLooksLikeAnOlderLog(t *testing.T) {
 	}
 }
 
-// In TestBytesOfAClientAreNoFrames, a client sends bytes that would be later frames of the log if the client
+// In TestAClientsBytesCannotPassForFrames, a client sends bytes that would be later frames of the log if the client
 // knew the log's ID, and the power fails while they are being written.
-func TestBytesOfAClientAreNoFrames(t *testing.T) {
+func TestAClientsBytesCannotPassForFrames(t *testing.T) {
 	forged := make([]byte, 3*file.Block)
 	for off := 0; off < len(forged); off++ {
 		forged[off] = byte(off)

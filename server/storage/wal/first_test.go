@@ -11,7 +11,7 @@ import (
 )
 
 // This is a special case because, without its first frame, a log does not even know its own ID.
-func TestADamagedFirstFrameIsNoNewLog(t *testing.T) {
+func TestADamagedFirstFrameIsNotMistakenForANewLog(t *testing.T) {
 	d := crashfs.New()
 	l := mustOpen(t, d).log
 	name := l.o.path(l.segs[0].name())
@@ -68,7 +68,7 @@ func TestOnlyOneSegmentMayBeWithoutAFrame(t *testing.T) {
 	}
 }
 
-func TestAReleaseThatACrashCutIsFinishedByTheNext(t *testing.T) {
+func TestAReleaseInterruptedByACrashIsFinishedByTheNextOne(t *testing.T) {
 	d := crashfs.New()
 	l := mustOpen(t, d).log
 	for l.last() < 4 {

@@ -99,7 +99,7 @@ func TestALogOfAnotherClusterIsRefused(t *testing.T) {
 	}
 }
 
-func TestASegmentSizeThatCannotBeIsRefused(t *testing.T) {
+func TestAnInvalidSegmentSizeIsRefused(t *testing.T) {
 	for _, size := range []int64{1, MinSegmentBytes - file.Block, MinSegmentBytes + 1, -1} {
 		o := options(crashfs.New())
 		o.SegmentBytes = size
@@ -109,7 +109,7 @@ func TestASegmentSizeThatCannotBeIsRefused(t *testing.T) {
 	}
 }
 
-func TestAnErrorOfTheReaderEndsOpening(t *testing.T) {
+func TestAnErrorFromTheReaderAbortsOpening(t *testing.T) {
 	d := crashfs.New()
 	must(t, mustOpen(t, d).log.Append([]consensus.Record{seen(1), seen(2)}))
 	no := errors.New("no")

@@ -39,7 +39,7 @@ func decode(payload []byte) (records []consensus.Record, err error) {
 	return records, err
 }
 
-func TestARecordOfEveryKindComesBackAsItWas(t *testing.T) {
+func TestEveryKindOfRecordSurvivesARoundTrip(t *testing.T) {
 	want := everyKind()
 	payload := appendRecords(nil, want)
 	got, err := decode(payload)

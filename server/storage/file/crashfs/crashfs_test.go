@@ -78,7 +78,7 @@ func TestAWriteThatReturnedSurvives(t *testing.T) {
 	}
 }
 
-func TestAWriteUnderWayIsCutAsAsked(t *testing.T) {
+func TestAWriteInProgressIsCutAsRequested(t *testing.T) {
 	for name, c := range map[string]struct {
 		power Power
 		want  func(b []byte) bool
@@ -201,7 +201,7 @@ func TestAnInjectedErrorChangesNothingElse(t *testing.T) {
 	}
 }
 
-func TestWhatAKilledProcessWroteIsSeenAndNotYetDurable(t *testing.T) {
+func TestWritesOfAKilledProcessAreVisibleButNotYetDurable(t *testing.T) {
 	killed := func() *Disk {
 		d, f := made(t)
 		failing(d, Write, ErrCrash)
@@ -270,7 +270,7 @@ func TestADiskWithoutPowerDoesNothing(t *testing.T) {
 	}
 }
 
-func TestACopyIsADiskOfItsOwn(t *testing.T) {
+func TestACopyIsIndependentOfItsOriginal(t *testing.T) {
 	d, f := made(t)
 	must(t, f.WriteSync(filled(1, 'x'), 0))
 	failing(d, Write, ErrCrash)
@@ -316,7 +316,7 @@ func TestHarm(t *testing.T) {
 	}
 }
 
-func TestWhatTheLogMustNotDoIsRefused(t *testing.T) {
+func TestInvalidUseOfTheLogIsRefused(t *testing.T) {
 	d, f := made(t)
 	buffer := filled(3, 'x')
 	_, existing := d.Create("d/a", file.Block, nil)
