@@ -129,7 +129,8 @@ func (r *report) describeSlot(s slot) {
 	}
 	for _, o := range r.runs {
 		if c, changed := o.changes[s]; changed && c.op < len(r.batch.Ops) {
-			fmt.Fprintf(&r.text, "it was last written just before the result of %s\n", r.request(c.op))
+			// That is a guess, because an application need not add each result right after the operation's writes.
+			fmt.Fprintf(&r.text, "it was probably written by %s\n", r.request(c.op))
 			return
 		}
 	}

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/pbft-go/pbft/server/statemachine"
 )
@@ -68,7 +70,7 @@ func execute(source string, b *statemachine.Batch, st statemachine.State, apply 
 	lent := lend(b)
 	defer func() {
 		if v := recover(); v != nil {
-			o.failure = fmt.Sprintf("panicked: %v", v)
+			o.failure = describePanic(v)
 		}
 		w.finish()
 		spoil(lent)
@@ -80,6 +82,22 @@ func execute(source string, b *statemachine.Batch, st statemachine.State, apply 
 		o.failure = fmt.Sprintf("gave %d results for %d operations", got, want)
 	}
 	return o
+}
+
+// describePanic says with what and where the application has panicked. It must be called by the deferred function that
+// has recovered v, while the frames of the panic are still on the stack.
+func describePanic(v any) string {
+	const skip = 3 // runtime.Callers, describePanic and the deferred function
+	var callers [16]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(skip, callers[:])])
+	for more := true; more; {
+		var frame runtime.Frame
+		frame, more = frames.Next()
+		if !strings.HasPrefix(frame.Function, "runtime.") && !strings.HasPrefix(frame.Function, "internal/runtime/") {
+			return fmt.Sprintf("panicked: %v (at %s:%d)", v, frame.File, frame.Line)
+		}
+	}
+	return fmt.Sprintf("panicked: %v", v)
 }
 
 // lend returns a copy of a batch, so that an instance that modifies it does not affect the others.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"slices"
 
 	"github.com/pbft-go/pbft/crypto"
@@ -100,22 +101,29 @@ type witness struct {
 
 // open adds a directory to the witnesses.
 func (c *comparer) open(dir string) error {
+	if slices.ContainsFunc(c.witnesses, func(w *witness) bool { return sameDirectory(w.dir, dir) }) {
+		return fmt.Errorf("%s is listed twice", dir)
+	}
 	data, err := storage.Inspect(dir, execution.Expendable)
 	if err != nil {
 		return err
 	}
 	w := &witness{dir: dir, data: data}
 	c.witnesses = append(c.witnesses, w)
-	switch first := c.witnesses[0]; {
-	case data.Cluster != first.data.Cluster:
+	if first := c.witnesses[0]; data.Cluster != first.data.Cluster {
 		return fmt.Errorf("%s and %s belong to different clusters", first.dir, dir)
-	case len(c.witnesses) > 1 && slices.Contains(c.o.Dirs[:len(c.witnesses)-1], dir):
-		return fmt.Errorf("%s is listed twice", dir)
 	}
 	if err := w.read(); err != nil {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
 	return nil
+}
+
+// sameDirectory reports whether two paths lead to one existing directory.
+func sameDirectory(a, b string) bool {
+	x, errA := os.Stat(a)
+	y, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(x, y)
 }
 
 func (w *witness) read() (err error) {

@@ -153,7 +153,7 @@ func start(c *Cluster, dir string, keys []string, extra string) *Cluster {
 		fmt.Fprintf(&nodes, "  - {host: 127.0.0.1, port: %d, peer_port: %d%s}\n", port(a), port(b), keys[i])
 	}
 	var err error
-	if c.Config, err = config.Parse("test", []byte(nodes.String()+extra)); err != nil {
+	if c.Config, err = config.Parse("", []byte(nodes.String()+extra)); err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(extra, "durability:") {

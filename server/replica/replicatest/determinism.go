@@ -28,6 +28,9 @@ func Batch(client string, ops ...string) statemachine.Batch {
 // the earlier batches and with instances that were just restored from the state. If their writes, results or events
 // differ, the test fails with the first batch and key that differ.
 //
+// If the application is a [statemachine.Reader], each operation is also tried as a read after its batch. The test fails
+// if Read gives another result than Apply would.
+//
 // Fields that a batch leaves zero are filled in: N counts from 1, TimeUS starts at one second after the Unix epoch and
 // advances by a second, Seed follows from N, and Version stays as it was in the previous batch. Timers is always set to
 // the timers that are due, so a batch without operations lets time pass.
@@ -62,6 +65,9 @@ func CheckDeterminism(t testing.TB, newApp func() statemachine.StateMachine, bat
 		if err := checker.Err(); err != nil {
 			t.Fatal(err)
 		}
+		if err := checker.CheckReads(&b, st); err != nil {
+			t.Fatal(err)
+		}
 		for k := range r.Len() {
 			results = append(results, string(r.Get(k)))
 		}
@@ -73,7 +79,8 @@ func CheckDeterminism(t testing.TB, newApp func() statemachine.StateMachine, bat
 // they do not always have the same outcome, the test fails with the first batch and key that differ. It uses the
 // application that a replica was last started with. The cluster's durability must be disk, as it is after [StartApp].
 //
-// Batches before the last saved state are not checked, and [Cluster.SetAppVersion] causes a save.
+// Batches before the last saved state are not checked, and [Cluster.SetAppVersion] causes a save. The test fails if
+// that leaves no batch to check.
 func (c *Cluster) CheckDeterminism() {
 	c.t.Helper()
 	c.Stop()
@@ -87,5 +94,8 @@ func (c *Cluster) CheckDeterminism() {
 	}
 	if comparison.Batch != 0 {
 		c.t.Fatal(comparison.Difference)
+	}
+	if comparison.Last == 0 {
+		c.t.Fatal("there is nothing to check: no batch was executed after the last saved state or change of settings")
 	}
 }

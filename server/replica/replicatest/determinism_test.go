@@ -96,24 +96,75 @@ func TestCheckDeterminismNamesTheFirstDifference(t *testing.T) {
 		"delete":   {`key "first" differs`, "this program: unchanged", "deleted"},
 		"timer":    {`timer "alarm" differs`},
 		"event":    {"event 0 of the batch differs", `"count"`},
-		"panic":    {"the application fails in batch 3: it panicked: boom"},
+		"panic":    {"the application fails in batch 3: it panicked: boom (at ", "determinism_test.go:"},
 		"mute":     {"gave 2 results for 3 operations"},
 	} {
-		shared, f, done := new(atomic.Int64), &failure{TB: t}, make(chan struct{})
-		go func() {
-			defer close(done)
+		shared := new(atomic.Int64)
+		expectFailure(t, op, want, func(f testing.TB) {
 			replicatest.CheckDeterminism(f, func() statemachine.StateMachine { return &faulty{shared: shared} },
 				replicatest.Batch("north", "first", "retain"), replicatest.Batch("south", "second"),
 				replicatest.Batch("north", "before", op, "after"), replicatest.Batch("north", "last"))
-		}()
-		<-done
-		if want == nil && f.text != "" {
-			t.Errorf("%s: unexpected failure: %s", op, f.text)
-		}
-		for _, part := range want {
-			if !strings.Contains(f.text, part) {
-				t.Errorf("%s: the report lacks %q:\n%s", op, part, f.text)
-			}
+		})
+	}
+}
+
+// expectFailure checks that a test fails with a report that contains all of want, or that it passes if want is nil.
+func expectFailure(t *testing.T, name string, want []string, test func(testing.TB)) {
+	t.Helper()
+	f, done := &failure{TB: t}, make(chan struct{})
+	go func() {
+		defer close(done)
+		test(f)
+	}()
+	<-done
+	if want == nil && f.text != "" {
+		t.Errorf("%s: unexpected failure: %s", name, f.text)
+	}
+	for _, part := range want {
+		if !strings.Contains(f.text, part) {
+			t.Errorf("%s: the report lacks %q:\n%s", name, part, f.text)
 		}
 	}
+}
+
+// greeter answers each operation with its caller's name, and misbehaves in some reads.
+type greeter struct{}
+
+func (greeter) Apply(b *statemachine.Batch, _ statemachine.State, r *statemachine.Results) {
+	for _, op := range b.Ops {
+		r.AddString(op.Caller())
+	}
+}
+
+func (greeter) Read(op []byte, st statemachine.View, b []byte) ([]byte, bool) {
+	switch string(op) {
+	case "wrong":
+		return append(b, "nobody"...), true
+	case "write":
+		return append(b, "ignored"...), false
+	case "panic":
+		return b[:len(op)], true
+	}
+	return append(b, statemachine.CallerOf(st)...), true
+}
+
+func TestCheckDeterminismComparesReadsWithApply(t *testing.T) {
+	for op, want := range map[string][]string{
+		"right": nil,
+		"write": nil,
+		"wrong": {`after batch 1, the read "wrong" of client "north/1"`, `"nobody"`, `: "north"`},
+		"panic": {`the read "panic"`, "out of range", "determinism_test.go:"},
+	} {
+		expectFailure(t, op, want, func(f testing.TB) {
+			replicatest.CheckDeterminism(f, func() statemachine.StateMachine { return greeter{} },
+				replicatest.Batch("north/1", "right", op))
+		})
+	}
+}
+
+func TestAClusterWithoutBatchesDoesNotPassTheCheck(t *testing.T) {
+	expectFailure(t, "no batches", []string{"there is nothing to check"}, func(f testing.TB) {
+		newApp := func() statemachine.StateMachine { return greeter{} }
+		replicatest.StartApp(f, newApp, replicatest.Options{Replicas: 1}).CheckDeterminism()
+	})
 }
