@@ -201,7 +201,7 @@ func (c *Client) checkPlan(p *Plan) (done bool, err error) {
 	switch {
 	case c.o.Key == nil:
 		return true, errNoKey
-	case p.op == nil && !p.Unneeded:
+	case p == nil, p.op == nil && !p.Unneeded:
 		return true, errNoPlan
 	}
 	return p.op == nil, nil

@@ -198,6 +198,9 @@ var ErrUnhealthy = errors.New("the cluster is not healthy")
 
 // WaitHealthy asks for the status until it is [Status.Healthy], and returns that status. If the deadline of ctx passes
 // first, it returns the last status together with an error that matches [ErrUnhealthy] and lists the problems.
+//
+// If a quorum refuses to show its status to the client's key, waiting would not help. WaitHealthy then returns at once,
+// with an error that matches [ErrRefused].
 func (c *Client) WaitHealthy(ctx context.Context) (*Status, error) {
 	deadline, limited := ctx.Deadline()
 	var last *Status
@@ -205,6 +208,10 @@ func (c *Client) WaitHealthy(ctx context.Context) (*Status, error) {
 		s, err := c.Status(ctx)
 		if err != nil || s.Healthy() {
 			return s, err
+		}
+		if s.refused() {
+			err := errors.New("the cluster refuses this key: the status of all replicas needs a key with the read right")
+			return s, markedError{err, ErrRefused}
 		}
 		// A round that the deadline has cut short may blame replicas that merely had no time to answer.
 		if last == nil || !limited || time.Now().Before(deadline) {
@@ -222,6 +229,17 @@ func (c *Client) WaitHealthy(ctx context.Context) (*Status, error) {
 			return last, errors.Join(errs...)
 		}
 	}
+}
+
+// refused reports whether a quorum of the voters has refused the client's key.
+func (s *Status) refused() bool {
+	var refusing agree.Set
+	for _, r := range s.Replicas {
+		if r.State == "refuses" {
+			refusing = refusing.With(r.Index)
+		}
+	}
+	return agree.NewVoters(s.Voters...).Decide(refusing)
 }
 
 // sleep waits for d, and fails if ctx ends first.

@@ -42,6 +42,12 @@ func Args(least, most int, what string) cobra.PositionalArgs {
 	}
 }
 
+// Within returns the names to use for an error of the given command, so that the error points to that command's help.
+func (n Names) Within(cmd *cobra.Command) Names {
+	n.Self = cmd.CommandPath()
+	return n
+}
+
 // Describe returns the lines that tell a user about an error. They are safe to show on a terminal.
 func (n Names) Describe(err error) string {
 	var b strings.Builder

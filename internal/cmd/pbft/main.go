@@ -79,12 +79,12 @@ func (p *program) main(args []string) int {
 	cmd.SetIn(p.stdin)
 	cmd.SetOut(p.stdout)
 	cmd.SetErr(p.stderr)
-	err := cmd.ExecuteContext(ctx)
+	cmd, err := cmd.ExecuteContextC(ctx)
 	if errors.Is(err, pbftclient.ErrInvalid) {
 		err = cli.Misused(err)
 	}
 	if err != nil {
-		fmt.Fprint(p.stderr, p.names.Describe(err))
+		fmt.Fprint(p.stderr, p.names.Within(cmd).Describe(err))
 	}
 	return exitCode(ctx, err)
 }

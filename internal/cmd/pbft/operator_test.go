@@ -49,6 +49,7 @@ func TestAReplicasKeyWithAGrantSeesAllReplicas(t *testing.T) {
 	t.Parallel()
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t)
+		r.wants(t, exitRefused, "the read right", "--key", r.Keys[1], "status", "--wait")
 		r.want(t, exitOK, "grant", "north", r.Config.Nodes[1].Key, "--rights", "read")
 		r.wants(t, exitOK, "\n0 ", "--key", r.Keys[1], "status")
 	})

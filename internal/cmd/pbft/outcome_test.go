@@ -65,7 +65,7 @@ func TestAReadFromTheCommandLineLeavesTheNumbersOfItsKeyOpen(t *testing.T) {
 	testport.Simulate(t, func(t *testing.T) {
 		r := startSigned(t)
 		till := r.keyWith(t, "till", "submit")
-		r.want(t, exitOK, till, "submit", "--read", "look")
+		r.wants(t, exitOK, `"n":`, till, "submit", "--read", "look", "--json")
 		r.want(t, exitOK, till, "submit", "--number", "1", "pay")
 
 		single := r.keyWith(t, "single", "submit", "--ids", "1")

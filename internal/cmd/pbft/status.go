@@ -42,7 +42,8 @@ With --wait, status waits until every replica is healthy: it answers, votes, is 
 for requests, is connected to the others and has caught up with them. If that takes
 longer than --timeout, status fails and says which replicas are not healthy, and why.
 
-Exit codes: 0 a quorum answered or, with --wait, every replica is healthy; 1 otherwise.`,
+Exit codes: 0 a quorum answered or, with --wait, every replica is healthy; 3 with
+--wait, the cluster refuses the key; 1 otherwise.`,
 		Args:    cli.Args(0, 0, "no arguments"),
 		PreRunE: o.check,
 		RunE:    p.withFile(func(ctx context.Context, c *cluster, _ []string) error { return p.status(ctx, c, &o) }),
@@ -130,7 +131,7 @@ func (p *program) waitHealthy(
 	if errors.Is(err, pbftclient.ErrUnhealthy) {
 		err = fmt.Errorf("after %v, %w", timeout, err)
 	} else if err != nil {
-		return err
+		return refusedIfDenied(err)
 	}
 	return cmp.Or(p.printStatus(s, show), err)
 }

@@ -145,7 +145,7 @@ func (p *program) printSubmitted(client string, read bool, r *pbftclient.Result,
 	case err != nil:
 		return nil
 	case read:
-		out.Status, out.resultJSON = "read", resultAsJSON(r.Value, r.Gone, r.Digest[:])
+		out.Status, out.N, out.resultJSON = "read", r.N, resultAsJSON(r.Value, r.Gone, r.Digest[:])
 	default:
 		out.Status, out.Number, out.N = "executed", &r.Number, r.N
 		out.resultJSON = resultAsJSON(r.Value, r.Gone, r.Digest[:])

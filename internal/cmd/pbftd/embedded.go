@@ -32,11 +32,14 @@ func checkApp(app apps.App) error {
 	case app.New == nil || app.New() == nil:
 		return errors.New("the application needs a function New that returns an instance of it")
 	}
-	cfg, err := config.Parse("the application's Name and Settings", localConfig(app))
-	if err == nil && cfg.StateMachine != app.Name {
+	cfg, err := config.Parse("", localConfig(app))
+	if err != nil {
+		return fmt.Errorf("the application's Name or Settings are not valid: %w", err)
+	}
+	if cfg.StateMachine != app.Name {
 		return fmt.Errorf("the application's Name is %q, but its Settings make state_machine %q", app.Name, cfg.StateMachine)
 	}
-	return err
+	return nil
 }
 
 // localConfig returns the configuration of a cluster without keys that runs app on this machine.

@@ -121,7 +121,7 @@ func TestAMistakeInTheApplicationsDescriptionIsReported(t *testing.T) {
 		"needs a Name":        {New: newApp},
 		"needs a function":    {Name: "a"},
 		"state_machine":       {Name: "two words\n", New: newApp},
-		"max_batch_byte":      {Name: "a", New: newApp, Settings: map[string]string{"max_batch_byte": "1"}},
+		"valid: unknown key":  {Name: "a", New: newApp, Settings: map[string]string{"max_batch_byte": "1"}},
 		`state_machine "log"`: {Name: "a", New: newApp, Settings: map[string]string{"state_machine": "log"}},
 	} {
 		if err := checkApp(app); err == nil || !strings.Contains(err.Error(), want) {
@@ -211,7 +211,8 @@ func TestAHealthyClusterIsComparedAndSealedWithoutItsApplication(t *testing.T) {
 	c.Stop()
 	expectRun(t, own(), exitOK, compare, ": nothing differs\n")
 	expectRun(t, stock(), exitOK, compare, "nothing differs in what the replicas have recorded", "warning")
-	expectRun(t, own(), exitUsage, append(compare, "--runs", "0"), "--runs must be between")
+	expectRun(t, own(), exitUsage, append(compare, "--runs", "0"), "--runs must be between", ` compare --help" for usage`)
+	expectRun(t, own(), exitFailed, append(compare, c.DataDir(0)+"/"), "is listed twice")
 	expectRun(t, stock(), exitOK, sealCommand(t, c), "sealed at")
 }
 

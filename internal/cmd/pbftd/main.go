@@ -71,11 +71,11 @@ func (p *program) main(args []string) int {
 	cmd.SetArgs(cli.ReplaceFlags(args, oldFlags))
 	cmd.SetOut(p.stdout)
 	cmd.SetErr(p.stderr)
-	err := cmd.Execute()
+	cmd, err := cmd.ExecuteC()
 	if err == nil {
 		return exitOK
 	}
-	briefly(func() { fmt.Fprint(p.stderr, p.names.Describe(err)) })
+	briefly(func() { fmt.Fprint(p.stderr, p.names.Within(cmd).Describe(err)) })
 	if errors.As(err, &cli.Invalid{}) {
 		return exitUsage
 	}
