@@ -58,16 +58,16 @@ const (
 )
 
 var mutations = []mutation{
-	{id: "m1", what: "prepared with one vote less", patches: []patch{
+	{id: "m1", what: "a batch is prepared with one vote too few", patches: []patch{
 		{prepareFile, "vote{r.gen(), s.digest}) >= r.q\n", "vote{r.gen(), s.digest}) >= r.q-1\n"},
 	}},
-	{id: "m2", what: "committed with one vote less", patches: []patch{
+	{id: "m2", what: "a batch is committed with one vote too few", patches: []patch{
 		{commitFile, "countEqual(s.commits, v) >= r.q {", "countEqual(s.commits, v) >= r.q-1 {"},
 	}},
 	{id: "m5", what: "a repeated vote counts as another replica's", patches: []patch{
 		{logFile, "	case v.gen < old.gen || *old == v:\n		return StaleVote\n", "	case *old == v:\n		for i := range votes {\n			if votes[i].gen == 0 {\n				votes[i] = v\n				return OK\n			}\n		}\n		return StaleVote\n	case v.gen < old.gen:\n		return StaleVote\n"},
 	}},
-	{id: "m8", what: "a second digest accepted at one number in one view", patches: []patch{
+	{id: "m8", what: "a second digest is accepted at one number in one view", patches: []patch{
 		{acceptFile, "		if s.digest != b.Digest {\n			return Equivocation // rule 4\n		}\n		return StaleVote\n", "		if s.digest == b.Digest {\n			return StaleVote\n		}\n"},
 		{acceptFile, "	assertf(!s.accepted, \"a second batch was accepted at sequence number %d in view %d\", n, r.view)\n", ""},
 		{acceptFile, "	s.freshSize = len(b.Body)\n", "	r.freshBytes -= s.freshSize\n	s.prepared, s.prepareOK, s.commitOK = false, false, false\n	s.freshSize = len(b.Body)\n"},
@@ -87,41 +87,41 @@ var mutations = []mutation{
 	{id: "m12a", what: "a checkpoint vote is sent before its record is durable", patches: []patch{
 		{stableFile, "Send{To: Everyone, Msg: v.own, After: k})", "Send{To: Everyone, Msg: v.own})"},
 	}},
-	{id: "m13", what: "the log discarded before the certificate is durable", patches: []patch{
+	{id: "m13", what: "the log is discarded before the certificate is durable", patches: []patch{
 		{stableFile, "	r.whenDurable(k, discardLog, n)\n	r.event(Event{Kind: EvStable, N: n})\n", "	_ = k\n	r.event(Event{Kind: EvStable, N: n})\n	r.advanceWatermark(n)\n"},
 	}},
 	{id: "m14", what: "a replica votes after its own view change", patches: []patch{
 		{replicaFile, "{ return r.status == message.Normal }", "{ return r.status == message.Normal || r.status == message.Changing }"},
 		{viewChangeFile, "	r.out.LiveGen = w + 1\n", ""},
 	}},
-	{id: "m16", what: "a new view installed although a higher one was asked for", patches: []patch{
+	{id: "m16", what: "a new view is installed although a higher one was asked for", patches: []patch{
 		{newViewFile, "	case m.View <= r.view || m.View < r.views.asked:\n", "	case m.View <= r.view:\n"},
 		{newViewFile, "a.chosen == nil || view < r.views.asked ||", "a.chosen == nil ||"},
 	}},
-	{id: "m17", what: "condition A1 skipped", patches: []patch{
+	{id: "m17", what: "condition A1 is skipped", patches: []patch{
 		{decideFile, "d.conditionA1(e) && d.conditionA2(e)", "d.conditionA2(e)"},
 	}},
-	{id: "m18", what: "condition A2 skipped", patches: []patch{
+	{id: "m18", what: "condition A2 is skipped", patches: []patch{
 		{decideFile, "d.conditionA1(e) && d.conditionA2(e)", "d.conditionA1(e)"},
 	}},
-	{id: "m19", what: "condition B with one view change less", patches: []patch{
+	{id: "m19", what: "condition B holds with one view change too few", patches: []patch{
 		{decideFile, "len(w.prepared) == 0 }) >= d.q\n", "len(w.prepared) == 0 }) >= d.q-1\n"},
 	}},
 	{id: "m20", what: "B ignores h, and h is the lowest certified one", patches: []patch{
 		{decideFile, "w.aboveH && len(w.prepared) == 0 })", "len(w.prepared) == 0 })"},
 		{decideFile, "case m.H > best.H:", "case m.H < best.H:"},
 	}},
-	{id: "m23", what: "a selected null batch dropped at the top", patches: []patch{
+	{id: "m23", what: "a selected null batch is dropped at the top", patches: []patch{
 		{decideFile, "			return choice{n: n, digest: e.Digest}, true, true\n", "			return choice{n: n, digest: e.Digest}, e.Digest != d.c.Cluster.NullDigest(d.c.Epoch, n), true\n"},
 	}},
 	{id: "m24", what: "null batches do not enter P and Q", patches: []patch{
 		{prepareFile, "	s.p = message.PQ{N: s.n, Digest: s.digest, View: r.view}\n", "	if s.digest != r.nullDigest(s.n) {\n		s.p = message.PQ{N: s.n, Digest: s.digest, View: r.view}\n	}\n"},
 		{newViewFile, "	s.addToQ(d, r.view, false)\n", "	if d != r.nullDigest(n) {\n		s.addToQ(d, r.view, false)\n	}\n"},
 	}},
-	{id: "m25", what: "backups do not decide again", patches: []patch{
+	{id: "m25", what: "backups do not repeat the new view's decision", patches: []patch{
 		{decideFile, "err == nil && x.digest(d.c.Cluster) != want {", "false {"},
 	}},
-	{id: "m26", what: "a new view accepted with one view change less", patches: []patch{
+	{id: "m26", what: "a new view is accepted with one view change too few", patches: []patch{
 		{newViewFile, "	case len(m.ViewChanges) < r.q || len", "	case len(m.ViewChanges) < r.q-1 || len"},
 		{newViewFile, "own := r.views.held[r.c.Self].m; len(set) < r.q ||", "own := r.views.held[r.c.Self].m; len(set) < r.q-1 ||"},
 		{decideFile, "w.prepared[0] == e)\n	}) >= d.q\n", "w.prepared[0] == e)\n	}) >= d.q-1\n"},
@@ -130,13 +130,13 @@ var mutations = []mutation{
 	{id: "m28", what: "P of an older view replaces a newer one", patches: []patch{
 		{restoreFile, "(s.p.N == 0 || rec.View >= s.p.View)", "(s.p.N == 0 || rec.View <= s.p.View)"},
 	}},
-	{id: "m29", what: "P forgotten at a restart", patches: []patch{
+	{id: "m29", what: "P is forgotten at a restart", patches: []patch{
 		{restoreFile, "		s.p = message.PQ{N: rec.N, Digest: rec.Digest, View: rec.View}\n", ""},
 	}},
-	{id: "m29a", what: "Q forgotten at a restart", patches: []patch{
+	{id: "m29a", what: "Q is forgotten at a restart", patches: []patch{
 		{restoreFile, "		s.addToQ(rec.Digest, rec.View, !rec.Selected)\n", ""},
 	}},
-	{id: "m30", what: "a fresh batch accepted at a number that the new view decided", patches: []patch{
+	{id: "m30", what: "a fresh batch is accepted at a number that the new view decided", patches: []patch{
 		{acceptFile, "	case n <= r.maxS:\n		return BelowTop // rule 3\n", ""},
 		{acceptFile, "	if s.accepted {\n		if s.digest != b.Digest {", "	if s.accepted && s.body(s.digest) != nil {\n		if s.digest != b.Digest {"},
 		{acceptFile, "	assertf(!s.accepted, \"a second batch was accepted at sequence number %d in view %d\", n, r.view)\n", ""},
@@ -163,14 +163,14 @@ var mutations = []mutation{
 	{id: "m44", what: "batches are ordered above the boundary of an epoch", patches: []patch{
 		{logFile, " && (r.epoch.boundary == 0 || n <= r.epoch.boundary)", ""},
 	}},
-	{id: "m64", what: "the certificate of an epoch's first state tells where it ends", patches: []patch{
+	{id: "m64", what: "the certificate of an epoch's first state decides where the epoch ends", patches: []patch{
 		{epochFile, "	if len(c.Votes) > 0 && c.Votes[0].Epoch == r.c.Epoch && c.Votes[0].Boundary != 0 {\n", "	if len(c.Votes) > 0 && c.Votes[0].Boundary != 0 {\n"},
 		{epochFile, "	r.epoch.began = m\n", "	r.epoch.began = m\n	r.readBoundary(&m.Certificate)\n"},
 	}},
 	{id: "m54", what: "no replica joins f+1 view changes", scenario: "TestFPlusOneViewChangesMoveEverybody", patches: []patch{
 		{viewChangeFile, "	if len(asked) > r.f {", "	if false {"},
 	}},
-	{id: "m56", what: "no fairness timer", patches: []patch{
+	{id: "m56", what: "the fairness timer never expires", patches: []patch{
 		{suspectFile, "since, ok := r.oldestWatched(); ok && r.tick", "since, ok := r.oldestWatched(); false && ok && r.tick"},
 	}},
 	{id: "m61", what: "a primary continues to propose after a restart", patches: []patch{
@@ -192,7 +192,7 @@ var mutations = []mutation{
 	{id: "m70", what: "a known request is not watched when a peer asks for it", scenario: "TestARequestThatAPrimaryPassedOnIsWatched", patches: []patch{
 		{requestFile, "			r.watchForPeer(from, g)\n", "			r.forward(g)\n"},
 	}},
-	{id: "m71", what: "a proposal may be no older than clocks differ", scenario: "TestAFarNetworkOrdersBatches", patches: []patch{
+	{id: "m71", what: "a proposal is refused if it is older than max_drift", scenario: "TestAFarNetworkOrdersBatches", patches: []patch{
 		{timeFile, "age <= oldest", "age <= min(oldest, r.c.MaxDriftUS)"},
 	}},
 	{id: "m72", what: "any key may sign for a client", patches: []patch{
@@ -229,7 +229,7 @@ var mutations = []mutation{
 	{id: "m80", what: "a replica that starts after the first epoch has no vote", scenario: "TestAReplicaThatStartsInALaterEpochVotes", patches: []patch{
 		{restartFile, "	return first && !r.rejoin.lost", "	return false && first && !r.rejoin.lost"},
 	}},
-	{id: "m81", what: "requests to rejoin with one number stand for each other", scenario: "TestABackupCannotDeposeCorrectPrimaries", patches: []patch{
+	{id: "m81", what: "requests to rejoin with the same number count as duplicates", scenario: "TestABackupCannotDeposeCorrectPrimaries", patches: []patch{
 		{clientsFile, "rejoins := g.Rejoin(); !rejoins {", "rejoins := g.Rejoin(); !rejoins || true {"},
 	}},
 	{id: "m82", what: "f+1 trusted keys can sign the proof of an epoch", scenario: "TestAReplicaThatMissedTwoKeysFollowsOnlyTheChain", patches: []patch{
@@ -272,7 +272,7 @@ var mutations = []mutation{
 		{relayFile, "return r.pend.relays.spent < relayBurst }", "return true }"},
 		{relayFile, "return size > smallBytes && servedAt > 0 &&", "return size < 0 && servedAt > 0 &&"},
 	}},
-	{id: "m111", what: "a primary proposes whatever its links carry", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
+	{id: "m111", what: "a primary proposes more than its links can carry", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
 		{flightFile, "	if r.flight.limit == 0 {\n		return cmp.Or(r.c.FirstFlight,", "	if r.flight.limit >= 0 {\n		return cmp.Or(1<<30,"},
 	}},
 	{id: "m112", what: "a proposal is sent again whenever a Status lacks it", scenario: "TestL10AnOverloadedClusterKeepsItsPace", patches: []patch{
@@ -284,7 +284,7 @@ var mutations = []mutation{
 		{bodiesFile, "	case f.overtaken:", "	case true:"},
 		{bodiesFile, "max(window>>(2*p.silences), 1)", "max(window, message.MaxFetch)"},
 	}},
-	{id: "m114", what: "pieces of a state are given up while they wait behind others", scenario: "TestL11AMissedStateIsFetchedOnce", patches: []patch{
+	{id: "m114", what: "queries for state time out while they are queued behind others", scenario: "TestL11AMissedStateIsFetchedOnce", patches: []patch{
 		{"server/execution/transfer_timeouts.go", "	return (answerTicks+2*t.sources[f.to].delay)<<t.doublings + uint64(f.bytes)/rate", "	return answerTicks<<t.doublings + uint64(f.bytes)/max(rate, fastBytesPerTick)"},
 		{"server/execution/transfer_timeouts.go", "			if f.to == from {", "			if false {"},
 	}},
