@@ -258,7 +258,7 @@ func TestAPrimaryThatAlwaysRefusesIsPassedOver(t *testing.T) {
 }
 
 func refuseAll(*wire.Group) *wire.Refusal {
-	return &wire.Refusal{Reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID, Message: "op of 1 byte, allowed are 2"}
+	return &wire.Refusal{Reason: pbftv1.RefusalReason_REFUSAL_REASON_INVALID, Message: "the operation is too short"}
 }
 
 func TestASinglePermanentRefusalDoesNotCount(t *testing.T) {
@@ -279,7 +279,7 @@ func TestRefusalsOfMoreThanFReplicasCount(t *testing.T) {
 		}
 		_, err := c.client(nil).Submit(deadline(t), []byte("x"))
 		var refused *pbftclient.RefusedError
-		if !errors.As(err, &refused) || refused.Reason != "INVALID" || refused.Message != "op of 1 byte, allowed are 2" {
+		if !errors.As(err, &refused) || refused.Reason != "INVALID" || refused.Message != "the operation is too short" {
 			t.Fatalf("error %v", err)
 		}
 	})
