@@ -13,6 +13,7 @@ linters:
     - errorlint
     - forbidigo
     - funlen
+    - lll
     - misspell
     - nolintlint
     - revive
@@ -51,6 +52,8 @@ linters:
       lines: 70
       statements: -1
       ignore-comments: false
+    lll:
+      line-length: 120
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -65,6 +68,8 @@ linters:
     rules:
       - path: _test\.go
         linters: [dupl, funlen, revive, unparam]
+      - path: internal/rules/texts.*\.go|server/sim/mutate/mutations\.go # frozen texts, and quotations of source lines
+        linters: [lll]
       - path-except: server/consensus/
         linters: [forbidigo]
       - path: server/consensus/(assert|.*_test)\.go

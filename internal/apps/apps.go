@@ -25,7 +25,7 @@ const defaultName = "log"
 // Builtin lists the applications of pbftd.
 var Builtin = Table{
 	{Name: defaultName, New: func() statemachine.StateMachine { return log.New() }},
-	{Name: "kv", New: func() statemachine.StateMachine { return kv.New() }},
+	{Name: "kv", New: func() statemachine.StateMachine { return new(kv.WithPast) }},
 	{Name: "etcd", New: etcd.New}, // Package config knows its defaults.
 }
 

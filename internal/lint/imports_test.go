@@ -66,7 +66,7 @@ var mayImport = map[string][]string{
 		"server/message", "wire/...",
 	},
 	"internal/cmd/ui": {
-		"client/pbftclient", "gen/...", "internal/clusterview", "internal/membership", "wire",
+		"client/pbftclient", "gen/...", "internal/clusterview", "internal/etcd/op", "internal/membership", "wire",
 	},
 	"internal/crowd":       {},
 	"internal/determinism": {"internal/rules", "server/statemachine"},

@@ -44,6 +44,8 @@ var foreign = map[string]string{
 	"replica.pem":          "a file that pbftd describe creates",
 	"run.log":              "a file that the lifecycle test writes",
 	"loader.log":           "a file that the lifecycle test writes",
+	"Mutex.IsOwner":        "a method in etcd's client",
+	"KUBE_APISERVER":       "a variable that the tests in tools/etcd read",
 	"ACCEPTED":             "a JSON string",
 	"misc.network_timeout": "a nested key of pbft.yaml",
 }

@@ -233,9 +233,9 @@ func (p *Plan) application() statemachine.StateMachine {
 		return log.New()
 	}
 	if p.hasTimers() {
-		return timedKV{kv.New().(*kv.KV), p.Timers}
+		return timedKV{new(kv.WithPast), p.Timers}
 	}
-	return kv.New()
+	return new(kv.WithPast)
 }
 
 func (h *host) runClock() {

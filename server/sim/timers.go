@@ -55,7 +55,7 @@ func (p *Plan) hasTimers() bool {
 
 // timedKV is the application kv, with a timer for each key that is put. It counts the timers that have fired.
 type timedKV struct {
-	*kv.KV
+	*kv.WithPast
 	plan TimersPlan
 }
 
@@ -74,7 +74,7 @@ func (a timedKV) Apply(b *statemachine.Batch, st statemachine.State, r *statemac
 		}
 		st.Put(firedKey, binary.BigEndian.AppendUint64(nil, count))
 	}
-	a.KV.Apply(b, st, r)
+	a.WithPast.Apply(b, st, r)
 	rnd := rand.New(rand.NewChaCha8(b.Seed))
 	for _, op := range b.Ops {
 		switch words := bytes.Fields(op.Data); {

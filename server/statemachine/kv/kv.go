@@ -31,7 +31,6 @@ const (
 type KV struct {
 	commands [window]command
 	keys     [window][]byte
-	past     past
 }
 
 // window is the number of commands whose keys are prefetched at once. It is small enough that their data fits
@@ -51,7 +50,6 @@ const mismatch = "MISMATCH "
 
 // Apply runs the commands in order.
 func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
-	kv.past.begin(b.N)
 	for ops := b.Ops; len(ops) > 0; {
 		n := min(window, len(ops))
 		for i := range n {
@@ -60,9 +58,6 @@ func (kv *KV) Apply(b *statemachine.Batch, st statemachine.State, r *statemachin
 		}
 		st.Prefetch(kv.keys[:n])
 		for i := range n {
-			if len(kv.past.watched) > 0 {
-				kv.past.remember(&kv.commands[i], st)
-			}
 			kv.commands[i].run(st, r)
 		}
 		ops = ops[n:]

@@ -18,6 +18,27 @@ const (
 	watchBatches  = 8192     // a key is no longer watched if nobody has asked about it for this many batches
 )
 
+// WithPast is a [KV] that can also answer reads as of a recent batch, so that they need not be ordered while their key
+// is being written. It is what pbftd runs. It is a separate type because an application that embeds a KV and changes
+// its behaviour must not inherit ReadAt. The zero value is ready to use.
+type WithPast struct {
+	KV
+	past past
+}
+
+// Apply implements statemachine.StateMachine.
+func (kv *WithPast) Apply(b *statemachine.Batch, st statemachine.State, r *statemachine.Results) {
+	kv.past.begin(b.N)
+	if len(kv.past.watched) > 0 {
+		var c command
+		for i := range b.Ops {
+			c.parse(b.Ops[i].Data)
+			kv.past.remember(&c, st)
+		}
+	}
+	kv.KV.Apply(b, st, r)
+}
+
 // past holds the recent values of the watched keys. It is local to a replica, and affects no result of Apply.
 type past struct {
 	last    uint64 // last is the latest batch that may have changed the state.
@@ -43,7 +64,7 @@ type version struct {
 func (v *version) Get([]byte) ([]byte, bool) { return v.value, v.exists }
 
 // ReadAt implements statemachine.PastReader.
-func (kv *KV) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
+func (kv *WithPast) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (result []byte, ok bool) {
 	var c command
 	c.parse(op)
 	w := kv.past.watch(c.key)
@@ -59,7 +80,7 @@ func (kv *KV) ReadAt(n uint64, op []byte, st statemachine.View, b []byte) (resul
 }
 
 // Restored implements statemachine.Restorer.
-func (kv *KV) Restored(n uint64, _ statemachine.State) error {
+func (kv *WithPast) Restored(n uint64, _ statemachine.State) error {
 	kv.past = past{last: n, sweptAt: n}
 	return nil
 }

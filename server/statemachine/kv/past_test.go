@@ -26,7 +26,7 @@ func (s plainState) Put(key, value []byte) bool {
 	return true
 }
 
-func applyAt(kv *KV, st plainState, n uint64, commands ...string) {
+func applyAt(kv *WithPast, st plainState, n uint64, commands ...string) {
 	b := statemachine.Batch{N: n}
 	for _, c := range commands {
 		b.Ops = append(b.Ops, statemachine.Op{Data: []byte(c)})
@@ -35,7 +35,7 @@ func applyAt(kv *KV, st plainState, n uint64, commands ...string) {
 }
 
 func TestReadAtReturnsTheEarlierResultOrNothing(t *testing.T) {
-	rnd, kv, st := rand.New(rand.NewPCG(1, 2)), new(KV), plainState{}
+	rnd, kv, st := rand.New(rand.NewPCG(1, 2)), new(WithPast), plainState{}
 	states, answered := []plainState{{}}, 0
 	for n := uint64(1); n < 4*recentBatches; n++ {
 		var commands []string
@@ -63,7 +63,7 @@ func TestReadAtReturnsTheEarlierResultOrNothing(t *testing.T) {
 }
 
 func TestThePastIsBoundedAndEndsWithARestore(t *testing.T) {
-	kv, st := new(KV), plainState{}
+	kv, st := new(WithPast), plainState{}
 	for i := range 2 * maxWatched {
 		kv.ReadAt(0, fmt.Appendf(nil, "get k%d", i), st, nil)
 	}
