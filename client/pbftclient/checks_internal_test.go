@@ -50,7 +50,8 @@ func TestADescriptionMentionsEveryValueThatDiffers(t *testing.T) {
 			if err != nil || other == v.Value || v.Name == "replicas" {
 				continue
 			}
-			if checked++; !strings.Contains(strings.Join(describeChange(from, to), "\n"), other) {
+			checked++
+			if !strings.Contains(strings.Join(describeChange(from, to), "\n"), other) {
 				t.Errorf("%s=%s is described as %q", v.Name, other, describeChange(from, to))
 			}
 		}

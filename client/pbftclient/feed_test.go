@@ -226,7 +226,8 @@ func TestAFollowerBehindTheRetainedHistoryIsToldSo(t *testing.T) {
 			if err != nil || e.Position.Batch != next || string(e.Result) != fmt.Sprint(next-1) {
 				t.Fatalf("got %q at %v, want batch %d: %v", e.Result, e.Position, next, err)
 			}
-			if next++; next > last.N {
+			next++
+			if next > last.N {
 				break
 			}
 		}

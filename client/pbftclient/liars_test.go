@@ -231,7 +231,8 @@ func TestTransientRefusalsAreRetried(t *testing.T) {
 			c := startFakes(t, 4)
 			left := 3
 			c.replicas[0].refuse = func(g *wire.Group) *wire.Refusal {
-				if left--; left < 0 {
+				left--
+				if left < 0 {
 					return nil
 				}
 				if g.Retry {

@@ -45,7 +45,8 @@ func TestOneReplicaNeitherInventsNorHidesNorAltersAProposal(t *testing.T) {
 		for _, x := range all {
 			got += fmt.Sprintf("%s/%d ", x.GetOperation(), len(x.GetApprovals()))
 		}
-		if got += map[bool]string{true: "complete", false: "incomplete"}[complete]; got != test.want {
+		got += map[bool]string{true: "complete", false: "incomplete"}[complete]
+		if got != test.want {
 			t.Errorf("%s: got %q, want %q", test.name, got, test.want)
 		}
 	}

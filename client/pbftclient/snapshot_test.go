@@ -122,7 +122,8 @@ func TestFollowReadsAsOfEachNewHead(t *testing.T) {
 			if err != nil || got.N != next || string(got.Value) != dated(next, "") {
 				t.Fatalf("got %q as of %d, want batch %d: %v", got.Value, got.N, next, err)
 			}
-			if next++; next == 8 {
+			next++
+			if next == 8 {
 				break
 			}
 			w.write(1)

@@ -99,7 +99,8 @@ func TestOneStreamServesWritesAndReads(t *testing.T) {
 			k := dialFronts(t, replicatest.Start(t, n, "state_machine: kv"), pbftclient.OneStream)
 			before, ordered := k.await(1, k.put), 0
 			for range 20 {
-				if k.put(); k.read().N != 0 {
+				k.put()
+				if k.read().N != 0 {
 					ordered++
 				}
 			}
@@ -175,7 +176,8 @@ func TestOthersTakeOverFromAConnectedReplicaThatLies(t *testing.T) {
 					if first == "write" {
 						k.put()
 					}
-					if k.read(); k.log.returns.Load() == before {
+					k.read()
+					if k.log.returns.Load() == before {
 						t.Error("the client has not noticed")
 					}
 				})
@@ -202,7 +204,8 @@ func TestOthersTakeOverWhenCallersGiveUpEarly(t *testing.T) {
 					for range inTime / patience {
 						ctx, cancel := context.WithTimeout(t.Context(), patience)
 						r, err := call(ctx, []byte("get "+k.ID()))
-						if cancel(); err == nil && string(r.Value) == fmt.Sprint(k.count) {
+						cancel()
+						if err == nil && string(r.Value) == fmt.Sprint(k.count) {
 							return
 						}
 					}

@@ -57,7 +57,8 @@ func sumEights[D digest](sums []D, m *messages) {
 				s.reset(i)
 				waiting++
 			}
-			if at[i] = nil; l.done < l.total {
+			at[i] = nil
+			if l.done < l.total {
 				p, blocks := l.next(m.bodies[message[i]])
 				at[i], some, n = p, p, min(n, blocks)
 			}
@@ -73,7 +74,8 @@ func sumEights[D digest](sums []D, m *messages) {
 		blocks8(&s, &at, uint64(n))
 		for i := range all {
 			if l := &all[i]; l.done < l.total {
-				if l.done += n; l.done == l.total {
+				l.done += n
+				if l.done == l.total {
 					sums[message[i]] = s.digest(i)
 				}
 			}

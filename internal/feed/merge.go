@@ -75,7 +75,8 @@ func (m *Merger) Next() (Page, bool) {
 			m.advance(m.at.Next())
 			continue
 		}
-		if p.Gap = m.at == p.From; p.Gap {
+		p.Gap = m.at == p.From
+		if p.Gap {
 			m.advance(m.endOfGap())
 		}
 		break

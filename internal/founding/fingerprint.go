@@ -117,7 +117,8 @@ func valuesOf(c *config.Config) (map[string]string, error) {
 	}
 	values := map[string]string{}
 	for name, node := range keys {
-		if values[name] = node.Value; node.Kind == yaml.ScalarNode {
+		values[name] = node.Value
+		if node.Kind == yaml.ScalarNode {
 			continue
 		}
 		var value any

@@ -79,11 +79,13 @@ func checkImports(sources []source, may map[string][]string) (problems []string)
 
 // ruleOf returns the entry for pkg itself or, failing that, the longest x/... entry that matches it.
 func ruleOf(may map[string][]string, pkg string) (allowed []string, known bool) {
-	if allowed, known = may[pkg]; known {
+	allowed, known = may[pkg]
+	if known {
 		return allowed, known
 	}
 	for dir := pkg; dir != "."; dir = path.Dir(dir) {
-		if allowed, known = may[dir+"/..."]; known {
+		allowed, known = may[dir+"/..."]
+		if known {
 			return allowed, known
 		}
 	}

@@ -26,7 +26,8 @@ func TestRoutesKeepOnlyThePartysOwnAddresses(t *testing.T) {
 		}
 		var got []string
 		for _, r := range cluster.Routes(0) {
-			if got = append(got, r.Addr); r.Key != cluster.current[0].Key {
+			got = append(got, r.Addr)
+			if r.Key != cluster.current[0].Key {
 				t.Errorf("%s: a route has the key %s, want the current one", c.name, r.Key)
 			}
 		}

@@ -151,7 +151,8 @@ func (p *pipe) receive(b []byte) (int, error) {
 		default:
 			first := &p.queue[0]
 			n := copy(b, first.data)
-			if first.data = first.data[n:]; len(first.data) == 0 {
+			first.data = first.data[n:]
+			if len(first.data) == 0 {
 				p.queue = p.queue[1:]
 			}
 			return n, nil

@@ -20,7 +20,8 @@ func (c Chain) Page() (proofs [][]byte, more bool) {
 	size := 0
 	for _, m := range c {
 		b := m.Append(nil)
-		if size += len(b); size > PageBytes && len(proofs) > 0 {
+		size += len(b)
+		if size > PageBytes && len(proofs) > 0 {
 			return proofs, true
 		}
 		proofs = append(proofs, b)
@@ -46,7 +47,8 @@ func Collect(after uint64, fetch func(after uint64) (proofs [][]byte, more bool,
 		case len(page) > 0 && page[0].Number() <= after:
 			return nil, fmt.Errorf("asked for the proofs after epoch %d, but got the proof of epoch %d", after, page[0].Number())
 		}
-		if all = append(all, page...); !more {
+		all = append(all, page...)
+		if !more {
 			break
 		}
 		// Each page counts as at least a full one, so that tiny pages cannot prolong the exchange.

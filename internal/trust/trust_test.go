@@ -146,11 +146,13 @@ func TestAProofThatCannotBeVerifiedNeedsAQuorumOfWitnesses(t *testing.T) {
 	latest := history("abcd", "Abcd", "ABcd", "ABcd")[2:]
 	f := Follower{Anchor: anchorOf("ABcX")}
 	for _, name := range []byte("ABBAzd") { // two members, each twice, and two unknown keys
-		if f.Hear(key(name), latest); f.Anchor.Epoch != 0 {
+		f.Hear(key(name), latest)
+		if f.Anchor.Epoch != 0 {
 			t.Fatalf("the proof is believed after %c has shown it", name)
 		}
 	}
-	if f.Hear(key('c'), latest); f.Anchor.Epoch != 3 {
+	f.Hear(key('c'), latest)
+	if f.Anchor.Epoch != 3 {
 		t.Error("the proof is not believed although three members have shown it")
 	}
 }
@@ -163,7 +165,8 @@ func TestAGapIsFilledOnlyWithWhatACorrectReplicaShows(t *testing.T) {
 	if got := epochs(f.Chain); !slices.Equal(got, []uint64{2}) {
 		t.Fatalf("after one witness for each proof, the chain has the epochs %v, want only 2", got)
 	}
-	if f.Hear(key('c'), c); !slices.Equal(f.Chain, c) {
+	f.Hear(key('c'), c)
+	if !slices.Equal(f.Chain, c) {
 		t.Errorf("after two witnesses, the chain has the epochs %v, want the true proofs", epochs(f.Chain))
 	}
 }
@@ -224,7 +227,8 @@ func TestAFileBridgesAGapOnlyTogetherWithTheAnchor(t *testing.T) {
 		{"the retired keys of an older file", "ABCd", "abcd", []string{"abcd", "abcd", "xbcd"}, 0},
 	} {
 		f := Follower{Anchor: anchorOf(c.anchor), File: anchorOf(c.file)}
-		if f.Hear(key('z'), Chain{history(c.history...).Latest()}); f.Anchor.Epoch != c.want {
+		f.Hear(key('z'), Chain{history(c.history...).Latest()})
+		if f.Anchor.Epoch != c.want {
 			t.Errorf("%s: the follower is in epoch %d, want %d", c.name, f.Anchor.Epoch, c.want)
 		}
 	}

@@ -22,7 +22,8 @@ type Batch struct {
 func (b *Batch) Read(mac *MAC, k Key, epoch, nonce uint64, op []byte, result crypto.Digest) {
 	text := appendHead(make([]byte, 0, headSize+len(op)), crypto.TagReadVoucher, epoch, nonce, result)
 	b.keys[b.count], b.texts[b.count], b.macs[b.count] = k, append(text, op...), mac
-	if b.count++; b.count == batchSize {
+	b.count++
+	if b.count == batchSize {
 		b.Flush()
 	}
 }

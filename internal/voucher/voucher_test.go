@@ -56,7 +56,8 @@ func TestBatchedMACsEqualIndividualMACs(t *testing.T) {
 			b.Read(&got[i], k, uint64(count), uint64(i), op, d)
 			want[i] = k.Read(uint64(count), uint64(i), op, d)
 		}
-		if b.Flush(); !slices.Equal(got, want) {
+		b.Flush()
+		if !slices.Equal(got, want) {
 			t.Fatalf("%d vouchers: %x, want %x", count, got, want)
 		}
 	}

@@ -131,7 +131,8 @@ func (a *Auth) Full(id string) (most int, full bool) {
 		q := a.adminQuotas[request.OwnerOf(id)]
 		return q.Most, q.Used >= q.Most
 	}
-	if most = int(a.grants[name].IDs); name == request.AdminClient {
+	most = int(a.grants[name].IDs)
+	if name == request.AdminClient {
 		most = a.adminIDs
 	}
 	return most, a.ids[name] >= most

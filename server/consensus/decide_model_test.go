@@ -334,7 +334,8 @@ func TestSection7_5_NoForkAndNoBlockedView(t *testing.T) {
 		for seed := range uint64(decideSets() / 50) {
 			m := newVoteModel(seed, n)
 			for range 300 {
-				if m.step(); m.fork != "" {
+				m.step()
+				if m.fork != "" {
 					t.Fatalf("n %d, seed %d: %s", n, seed, m.fork)
 				}
 			}

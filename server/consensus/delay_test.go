@@ -50,7 +50,8 @@ func TestSection7_2_LiveAtAnyDelayBelowTheLongestTimeout(t *testing.T) {
 					c.deliver(0)
 					continue
 				}
-				if c.ticks(1); c.tick > 300_000 {
+				c.ticks(1)
+				if c.tick > 300_000 {
 					c.dump()
 					t.Fatal("nothing was ordered in 3000 seconds")
 				}

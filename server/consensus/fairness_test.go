@@ -18,7 +18,8 @@ func TestSection7_2_AnOccasionallyFullWindowDoesNotExcuseThePrimary(t *testing.T
 		}
 		l.ticks(1)
 		l.hear(0, l.proof(n, l.ckpt.own.digest))
-		if l.ticks(99); l.tick > 5*l.Replica.c.Timeout {
+		l.ticks(99)
+		if l.tick > 5*l.Replica.c.Timeout {
 			t.Fatalf("a client waited for %d ticks, but the primary was not suspected", l.tick)
 		}
 	}

@@ -43,7 +43,8 @@ func TestSection4_2_AFloodIsOrderedAtARateWhileOthersWait(t *testing.T) {
 	if least := ticks * minFloodRate / (1 + signedCost); alice != ticks*each || mallory < least/2 || mallory > 2*least {
 		t.Errorf("%d of alice's requests were ordered, want all; %d of the flood's, want about %d", alice, mallory, least)
 	}
-	if l.tick++; !l.pend.shares.held {
+	l.tick++
+	if !l.pend.shares.held {
 		t.Error("the flood was not held back")
 	}
 	for range 10 { // Alice has stopped sending.

@@ -19,7 +19,8 @@ func TestSection7_2_ANewPrimaryReceivesAllWatchedRequests(t *testing.T) {
 			c.deliver(0)
 			continue
 		}
-		if c.ticks(1); c.tick > 20*c.nodes[1].Replica.c.Timeout {
+		c.ticks(1)
+		if c.tick > 20*c.nodes[1].Replica.c.Timeout {
 			c.dump()
 			t.Fatalf("%d requests are still waiting", c.nodes[3].pend.watched.Len())
 		}

@@ -121,7 +121,8 @@ func TestSection5_6_WhoIsNewInALaterEpoch(t *testing.T) {
 					at.N = 0
 				}
 				s := startWith(t, tt.edit, at, tt.records...)
-				if s.step(Input{Kind: InEpochStart, Epoch: tt.proof}); restart {
+				s.step(Input{Kind: InEpochStart, Epoch: tt.proof})
+				if restart {
 					s.start()
 				}
 				s.hear(message.Status{Status: message.Normal, SeenYou: true}, tt.seen...)
@@ -129,7 +130,8 @@ func TestSection5_6_WhoIsNewInALaterEpoch(t *testing.T) {
 				if s.Epoch() != 1 || s.status != tt.want {
 					t.Errorf("restart %t: %s in epoch %d, want %s in epoch 1", restart, s.status, s.Epoch(), tt.want)
 				}
-				if s.start(); s.restart.restored != (tt.want == message.Normal) && s.status != message.Learner {
+				s.start()
+				if s.restart.restored != (tt.want == message.Normal) && s.status != message.Learner {
 					t.Errorf("restart %t: after the next start it is %s, and has its votes: %t", restart, s.status, s.restart.restored)
 				}
 			}
@@ -151,7 +153,8 @@ func TestSection5_6_AnInvitedReplicaBelievesOnlyPeersThatTakePart(t *testing.T) 
 		"it has set damaged data aside": {executed: 64, setAside: true, peers: message.Normal, want: message.Learner},
 	} {
 		s := startWith(t, func(c *Config) { c.Invited, c.SetAside = true, tt.setAside }, Restored{N: tt.executed})
-		if s.hear(message.Status{Status: tt.peers}, 0, 2, 3); s.status != tt.want {
+		s.hear(message.Status{Status: tt.peers}, 0, 2, 3)
+		if s.status != tt.want {
 			t.Errorf("%s: the status is %s, want %s", name, s.status, tt.want)
 		}
 	}

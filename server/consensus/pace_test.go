@@ -116,7 +116,8 @@ func TestSection8_2_AnIdleClusterSendsNoProbes(t *testing.T) {
 	}
 	s.run(250, false)
 	s.paces = 0
-	if s.run(1000, false); s.paces > 0 {
+	s.run(1000, false)
+	if s.paces > 0 {
 		t.Errorf("%d Pace messages were sent", s.paces)
 	}
 }
@@ -144,7 +145,8 @@ func TestSection8_2_ASingleAccuserKeepsVoting(t *testing.T) {
 	}
 	s.wantView(0)
 	s.slowFrom(func(envelope) bool { return false })
-	if s.run(1500, true); s.nodes[2].Pace().Accused {
+	s.run(1500, true)
+	if s.nodes[2].Pace().Accused {
 		t.Error("the backup still accuses a primary that has become punctual")
 	}
 }

@@ -46,7 +46,8 @@ func TestSection5_6_OnlyTheNonceMustBeDurable(t *testing.T) {
 				r.Step(&Input{Kind: InTick, Tick: tick}, &out)
 				for _, s := range out.Sends {
 					if _, ok := s.Msg.(*message.Relay); ok {
-						if asked = true; s.After != tt.after {
+						asked = true
+						if s.After != tt.after {
 							t.Errorf("the request waits for k%d, want k%d", s.After, tt.after)
 						}
 					}

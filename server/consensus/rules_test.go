@@ -154,7 +154,8 @@ func TestSection3_3_Rule6_ExecutedRequestsAreAllowed(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.commit(1, l.batch(1, "a", 1))
 	l.want(l.hear(0, &message.PrePrepare{Batch: l.batch(2, "a", 1, 2)}), "prepare v0 n2")
-	if l.commit(2, l.batch(2, "a", 1, 2)); l.done["a#1"] != 1 || l.done["a#2"] != 1 {
+	l.commit(2, l.batch(2, "a", 1, 2))
+	if l.done["a#1"] != 1 || l.done["a#2"] != 1 {
 		t.Fatalf("executed %v", l.done)
 	}
 }

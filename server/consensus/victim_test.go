@@ -71,7 +71,8 @@ func (s *siege) next() {
 		_, asks := e.msg.(*message.ViewChange)
 		return !asks || !s.isVictim(e.from)
 	})
-	if first = max(first, 0); s.passes(s.queue[first]) {
+	first = max(first, 0)
+	if s.passes(s.queue[first]) {
 		s.deliver(first)
 	} else {
 		s.queue = slices.Delete(s.queue, first, first+1)
@@ -91,7 +92,8 @@ func (s *siege) serve(what string) uint64 {
 		return !slices.ContainsFunc(s.nodes[s.liars:], func(nd *node) bool { return nd.done[fmt.Sprint("a#", s.asked)] == 0 })
 	}
 	for !done() {
-		if s.next(); s.tick > begin+100_000 {
+		s.next()
+		if s.tick > begin+100_000 {
 			s.dump()
 			s.t.Fatalf("%s: not executed in 1000 seconds", what)
 		}
@@ -303,7 +305,8 @@ func TestSection7_6_ANewViewThatCannotBeCompletedKeepsNobodyOutForLong(t *testin
 			c.request(i, Source{}, "a", k)
 		}
 		for begin := c.tick; !c.live(int(k) + 1); {
-			if lie(); len(c.queue) > 0 {
+			lie()
+			if len(c.queue) > 0 {
 				c.deliver(0)
 			} else if c.ticks(1); c.tick > begin+10_000 {
 				c.dump()

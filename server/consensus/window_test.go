@@ -53,7 +53,8 @@ func TestSection6_6_AFullWindowOpensSoon(t *testing.T) {
 		c.request(i, Source{Retry: true}, "a", 1)
 	}
 	for c.nodes[1].done["a#1"] == 0 {
-		if next(); c.tick > begin+30_000 {
+		next()
+		if c.tick > begin+30_000 {
 			c.dump()
 			t.Fatal("ordering has stopped")
 		}

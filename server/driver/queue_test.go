@@ -65,7 +65,8 @@ func TestABatchWaitsForOneQueryOfAFlood(t *testing.T) {
 	answered, before := 0, -1
 	for range 1000 {
 		q.Ask(3, 0, func() {
-			if answered++; answered == 10 {
+			answered++
+			if answered == 10 {
 				q.Put(Task{Do: func() { before = answered }})
 			}
 		})
@@ -85,7 +86,8 @@ func TestQueriesGetTheirShareUnderAConstantLoadOfBatches(t *testing.T) {
 	}
 	var batch func()
 	batch = func() {
-		if batches++; batches < 300 {
+		batches++
+		if batches < 300 {
 			q.Put(Task{Do: batch})
 		}
 	}
@@ -108,7 +110,8 @@ func TestTheQueueReusesItsMemory(t *testing.T) {
 	q.Put(Task{Do: func() { done++ }})
 	for i := range 1000 {
 		q.Put(Task{Do: func() {
-			if done++; done != i+2 {
+			done++
+			if done != i+2 {
 				t.Errorf("task %d finished in position %d", i+2, done)
 			}
 		}})

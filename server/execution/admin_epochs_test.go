@@ -59,11 +59,13 @@ func TestSection12_AReplicaRejoinsOneWindowAfterTheNextCheckpoint(t *testing.T) 
 	if len(out.Executed.Skipped) != 1 || len(out.Blocks) != 1 || l.Clients() != 1 {
 		t.Errorf("the request was treated as a client's: %+v", out)
 	}
-	if out = l.runTo(12); out.State.Epoch != 0 ||
+	out = l.runTo(12)
+	if out.State.Epoch != 0 ||
 		out.State.NextConfigDigest != next.ConfigDigest(l.cfg.Cluster, l.cfg.ConfigDigest) {
 		t.Errorf("the checkpoint does not name the next epoch: %+v", out.State)
 	}
-	if out = l.runTo(16); out.State.Epoch != 0 || out.State.NextConfigDigest.IsZero() {
+	out = l.runTo(16)
+	if out.State.Epoch != 0 || out.State.NextConfigDigest.IsZero() {
 		t.Errorf("the boundary belongs to the previous epoch: %+v", out.State)
 	}
 	out = l.runTo(20)

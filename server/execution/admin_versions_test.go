@@ -101,7 +101,8 @@ func TestNothingIsReadUnderAnUnsupportedVersion(t *testing.T) {
 		"app_version": {Rules: 1, App: 2}, "rules_version": {Rules: rules.Latest + 1},
 	} {
 		a, boundary := raise(t, v)
-		if a.runTo(boundary - 1); a.CheckVersions() != nil {
+		a.runTo(boundary - 1)
+		if a.CheckVersions() != nil {
 			t.Errorf("%s: the version applies before the boundary", name)
 		}
 		a.runTo(boundary)

@@ -100,7 +100,8 @@ func TestARestartChangesNothingAfterAnEviction(t *testing.T) {
 				counted[name]--
 			}
 			maps.DeleteFunc(counted, func(_ string, n int) bool { return n == 0 })
-			if reload(restarting); !maps.Equal(counted, restarting.IDs()) {
+			reload(restarting)
+			if !maps.Equal(counted, restarting.IDs()) {
 				t.Errorf("eviction %s, step %d: admission counts different ids than a restarted replica does", name, i)
 			}
 		}

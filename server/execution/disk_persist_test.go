@@ -107,7 +107,8 @@ func (h *host) commit() bool {
 	if err := p.Commit(); err != nil {
 		h.t.Fatal(err)
 	}
-	if h.Saved(p); !p.aside {
+	h.Saved(p)
+	if !p.aside {
 		h.saves++
 	}
 	return true
@@ -235,7 +236,8 @@ var crowded = sync.OnceValue(func() []string {
 func findKeys(prefix string, count int, wanted func(bucket int) bool) (keys []string) {
 	k := []byte(prefix)
 	for i := int64(0); len(keys) < count; i++ {
-		if k = strconv.AppendInt(k[:len(prefix)], i, 10); wanted(merkle.BucketOf(k)) {
+		k = strconv.AppendInt(k[:len(prefix)], i, 10)
+		if wanted(merkle.BucketOf(k)) {
 			keys = append(keys, string(k))
 		}
 	}

@@ -81,14 +81,16 @@ func TestBatchesThatNoPeerHasAreAbandoned(t *testing.T) {
 		t.Errorf("the others were asked %d times", asked)
 	}
 	l.Dump(3, 1)
-	if l.pass(60); l.queries["*message.FetchCommitted"] != asked {
+	l.pass(60)
+	if l.queries["*message.FetchCommitted"] != asked {
 		t.Error("the peers were asked again afterwards")
 	}
 	l.crash()
 	l.lie = nil
 	l.Dump(3, 1)
 	l.tick = 0
-	if l.pass(20); len(l.missing()) > 0 {
+	l.pass(20)
+	if len(l.missing()) > 0 {
 		t.Errorf("the missing batches after a restart are %v", l.missing())
 	}
 }
@@ -223,10 +225,12 @@ func TestABusyReplicaRefillsSlowly(t *testing.T) {
 	l.log.lost = numbers(1, 5)
 	l.Dump(1, 1)
 	l.busy = true
-	if l.pass(2); len(l.missing()) < 15 {
+	l.pass(2)
+	if len(l.missing()) < 15 {
 		t.Errorf("only %d batches are missing after 2 s", len(l.missing()))
 	}
-	if l.pass(10); len(l.missing()) > 0 {
+	l.pass(10)
+	if len(l.missing()) > 0 {
 		t.Errorf("the missing batches are %v", l.missing())
 	}
 }

@@ -79,7 +79,8 @@ func (l *refillLab) post(to message.ReplicaID, m message.Message) {
 // pass runs the replica for the given number of simulated seconds.
 func (l *refillLab) pass(seconds int) {
 	for range 10 * seconds {
-		if l.tick += 10; l.busy {
+		l.tick += 10
+		if l.busy {
 			l.saver.executed = busyBytes + 1
 		}
 		l.Tick(l.tick, nil)
@@ -138,7 +139,8 @@ func TestDamagedBatchesComeBackFromOtherReplicas(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newRefillLab(t, nil)
 			tt.harm(l)
-			if l.pass(5); len(l.queries) > 0 {
+			l.pass(5)
+			if len(l.queries) > 0 {
 				t.Errorf("the peers were asked although no damage was found: %v", l.queries)
 			}
 			if p := l.Dump(tt.lost[0], 1); p.Begin == tt.lost[0] {

@@ -13,7 +13,8 @@ import (
 type keepingLog struct{ bodyLog }
 
 func (l *keepingLog) Find(d crypto.Digest) (segment uint64, offset int64, ok bool) {
-	if segment, offset, ok = l.bodyLog.Find(d); ok {
+	segment, offset, ok = l.bodyLog.Find(d)
+	if ok {
 		l.kept = append(l.kept, segment)
 	}
 	return segment, offset, ok
@@ -29,7 +30,8 @@ func TestUnsavedBatchesBeyondHistoryBytesAreReadFromTheLog(t *testing.T) {
 	run := func(count int) { // The last batch is a checkpoint.
 		for i := range count {
 			x := h.batch(i == count-1, group(t, "a", 1, op{uint64(len(all)), "put k " + text(8<<10)}))
-			if all = append(all, x); x.N%20 != 0 {
+			all = append(all, x)
+			if x.N%20 != 0 {
 				log.add(x)
 			}
 			h.execute(x)
@@ -78,7 +80,8 @@ func TestSpilledBatchesAreSavedWithAFetchedState(t *testing.T) {
 	h.advance()
 	r.engines[3] = h.Engine
 	r.install(20)
-	if h.commit(); !slices.Contains(log.kept, 2) {
+	h.commit()
+	if !slices.Contains(log.kept, 2) {
 		t.Errorf("the log keeps the segments %v, but batches that are still to be saved are in the second", log.kept)
 	}
 	h.settle()

@@ -19,7 +19,8 @@ func TestSection4_5_StrictlyByNumber(t *testing.T) {
 		l := newLab(t, &echo{}, nil)
 		l.one("a", 7, 0, "x")
 		x := l.next(group(t, "a", 7, ops(1)...))
-		if x.N = n; n == 2 {
+		x.N = n
+		if n == 2 {
 			l.Execute(x)
 			continue
 		}

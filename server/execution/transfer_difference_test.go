@@ -191,7 +191,8 @@ func TestSection9_AClientIsRebuiltFromItsOldEntryAndTheLatestOutcomes(t *testing
 				}
 			}
 		}
-		if pasts, at = append(pasts, c.clients), append(at, uint64(n)); len(pasts) > 6 {
+		pasts, at = append(pasts, c.clients), append(at, uint64(n))
+		if len(pasts) > 6 {
 			gone := rnd.IntN(len(pasts))
 			l.clients.release(pasts[gone])
 			pasts, at = append(pasts[:gone:gone], pasts[gone+1:]...), append(at[:gone:gone], at[gone+1:]...)

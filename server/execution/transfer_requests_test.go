@@ -271,7 +271,8 @@ func TestSection9_AClientThatExecutesBetweenTwoTargetsIsInstalledAsTheSecondHasI
 		}
 		return m
 	}
-	if r.run(10); r.done != nil || e.transfer.pieces == 0 {
+	r.run(10)
+	if r.done != nil || e.transfer.pieces == 0 {
 		t.Fatal("the replica does not wait for the pieces of the first target")
 	}
 	for _, source := range r.engines[:3] {
@@ -281,7 +282,8 @@ func TestSection9_AClientThatExecutesBetweenTwoTargetsIsInstalledAsTheSecondHasI
 	r.lie = nil
 	e.Install(r.certificate(80), four)
 	execute(e, 45)
-	if r.runFrom(10+leaseTicks+1, 5000); r.done == nil || r.done.State.N != 80 {
+	r.runFrom(10+leaseTicks+1, 5000)
+	if r.done == nil || r.done.State.N != 80 {
 		t.Fatalf("installed %+v", r.done)
 	}
 	r.same(81, fill)
@@ -317,7 +319,8 @@ func TestSection9_MessageLossOnlyDelaysATransfer(t *testing.T) {
 	r := newRing(t, 20, 5, puts)
 	k := 0
 	r.lie = func(_ int, m message.Message) message.Message {
-		if k++; k%5 == 0 {
+		k++
+		if k%5 == 0 {
 			return nil
 		}
 		return m

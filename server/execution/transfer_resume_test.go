@@ -24,7 +24,8 @@ func (r *ring) interrupt(h *host, pieces int) {
 	came := 0
 	r.lie = func(_ int, m message.Message) message.Message {
 		if p, ok := m.(*message.Piece); ok && p.Component != message.History {
-			if came++; came > pieces {
+			came++
+			if came > pieces {
 				return nil
 			}
 		}

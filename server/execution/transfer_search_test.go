@@ -171,7 +171,8 @@ func TestSection9_TheSourceOfTheDigestsMayLeaveTheCluster(t *testing.T) {
 		}
 	}
 	e.Install(r.certificate(8), members)
-	if r.run(2000); r.done == nil || len(members) != 3 {
+	r.run(2000)
+	if r.done == nil || len(members) != 3 {
 		t.Fatalf("installed: %+v, from the members %v", r.done, members)
 	}
 }
@@ -189,7 +190,8 @@ func TestSection9_FalseDigestsOfClientsAreFoundLast(t *testing.T) {
 		return m
 	}
 	r.engines[3].Install(r.certificate(8), []int{0, 1, 2, 3})
-	if r.run(2000); r.done == nil || !lied {
+	r.run(2000)
+	if r.done == nil || !lied {
 		t.Fatalf("installed: %+v, lied: %t", r.done, lied)
 	}
 	r.same(9, puts)

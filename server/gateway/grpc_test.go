@@ -44,7 +44,8 @@ func TestReflectionListsServicesWithComments(t *testing.T) {
 		"pbft.v1.FollowService", "pbft.v1.HandoverService", "pbft.v1.ProposalService", "pbft.v1.ReadService",
 		"pbft.v1.ReceiptService",
 		"pbft.v1.RehearsalService", "pbft.v1.TraceService"}
-	if slices.Sort(names); !slices.Equal(names, want) {
+	slices.Sort(names)
+	if !slices.Equal(names, want) {
 		t.Errorf("services %q, want %q", names, want)
 	}
 	file := ask(&reflectionv1.ServerReflectionRequest{

@@ -318,11 +318,13 @@ func TestUnaryCallsAsJSON(t *testing.T) {
 	if a.status != 200 || a.field(t, "result") != "MTpoaQ==" {
 		t.Errorf("outcome: %d %s", a.status, a.body)
 	}
-	if a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/007", nil); a.status != 200 ||
+	a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/007", nil)
+	if a.status != 200 ||
 		fmt.Sprint(a.field(t, "number")) != "7" {
 		t.Errorf("outcome of a number with leading zeros: %d %s", a.status, a.body)
 	}
-	if a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/010", nil); fmt.Sprint(a.field(t, "number")) != "10" {
+	a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/010", nil)
+	if fmt.Sprint(a.field(t, "number")) != "10" {
 		t.Errorf("a number must be read as decimal: %d %s", a.status, a.body)
 	}
 	a = p.send(t, "GET", "/v1/clients/a%20b:c/outcomes/8?session=5", nil)
@@ -333,7 +335,8 @@ func TestUnaryCallsAsJSON(t *testing.T) {
 	if a.status != 200 || fmt.Sprint(a.field(t, "first")) != "3" || fmt.Sprint(a.field(t, "next")) != "77" {
 		t.Errorf("dump: %d %s", a.status, a.body)
 	}
-	if a = p.send(t, "GET", "/v1/status", nil); a.status != 200 || fmt.Sprint(a.field(t, "index")) != "2" {
+	a = p.send(t, "GET", "/v1/status", nil)
+	if a.status != 200 || fmt.Sprint(a.field(t, "index")) != "2" {
 		t.Errorf("status: %d %s", a.status, a.body)
 	}
 	for path, want := range map[string]string{

@@ -53,7 +53,8 @@ func TestStreamsKeepMessagesWithinABound(t *testing.T) {
 	if a.keep(message) == nil || a.keep(nil) != nil || b.keep(message) == nil {
 		t.Error("a stream must be able to keep what another one has released")
 	}
-	if b.keep(nil); s.kept.Load() != 0 {
+	b.keep(nil)
+	if s.kept.Load() != 0 {
 		t.Errorf("%d bytes are still counted", s.kept.Load())
 	}
 }

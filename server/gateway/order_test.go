@@ -200,7 +200,8 @@ func TestCallerAsksAllReplicasAgain(t *testing.T) {
 		lost := 3
 		p.locked(func() {
 			p.replies = func(m message.Reply, to func(message.Reply)) {
-				if lost--; lost >= 0 {
+				lost--
+				if lost >= 0 {
 					return
 				}
 				only(0, 1)(m, to)

@@ -94,7 +94,8 @@ func TestEachReadOfAFrameGetsItsOwnVoucher(t *testing.T) {
 		}
 		reads, want = append(reads, m), append(want, v)
 	}
-	if s.ReceiveReads(0, reads); !reflect.DeepEqual(*sent, want) {
+	s.ReceiveReads(0, reads)
+	if !reflect.DeepEqual(*sent, want) {
 		t.Errorf("vouchers %v, want %v", *sent, want)
 	}
 }
@@ -107,12 +108,14 @@ func TestSubscriptionsOfAPeerAreBoundedAndEndWithItsLink(t *testing.T) {
 	s.Receive(1, &message.Subscribe{ID: 7, Client: "0", Ticket: [16]byte{1}})
 	s.Receive(1,
 		&message.Subscribe{ID: 6, Client: "0"}) // This ends an earlier subscription, and must not affect the new one.
-	if s.DeliverBlock(1, 0, &execution.Block{Client: "0"}); len(*sent) != 2 || len(s.vouching.routes) != maxSubscriptions {
+	s.DeliverBlock(1, 0, &execution.Block{Client: "0"})
+	if len(*sent) != 2 || len(s.vouching.routes) != maxSubscriptions {
 		t.Errorf("%d vouchers for two peers, %d sessions", len(*sent), len(s.vouching.routes))
 	}
 	s.subscriptions.open(sessionKey{"alice", 1}, newOutbox(&s.replies), 0, tickets)
 	*sent = nil
-	if s.Linked(0); len(s.vouching.routes) != 1 || len(*sent) != 1 {
+	s.Linked(0)
+	if len(s.vouching.routes) != 1 || len(*sent) != 1 {
 		t.Errorf("after a new link: %d sessions, %d subscriptions sent again, want one each", len(s.vouching.routes),
 			len(*sent))
 	}
@@ -195,7 +198,8 @@ func TestAReadAsksTheFastestQuorumAndThenTheOthers(t *testing.T) {
 			{"0 has no link", func() { down = 0; read() }, []int{0, 1, 3}, 3},
 		} {
 			asked = nil
-			if step.do(); !slices.Equal(asked, step.asked) || answered != step.answered {
+			step.do()
+			if !slices.Equal(asked, step.asked) || answered != step.answered {
 				t.Fatalf("%s: asked %v, %d reads answered, want %v and %d", step.name, asked, answered, step.asked, step.answered)
 			}
 		}

@@ -71,7 +71,8 @@ func (q *Queue) Flush(most time.Duration) {
 func (q *Queue) put(to slog.Handler, r slog.Record) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.full = len(q.waiting) >= mostLines || q.full && len(q.waiting) > mostLines/2; q.full {
+	q.full = len(q.waiting) >= mostLines || q.full && len(q.waiting) > mostLines/2
+	if q.full {
 		q.lost++
 		q.dropped++
 		return

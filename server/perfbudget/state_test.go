@@ -65,7 +65,8 @@ func (l *lagging) fetchUnderLoad() *fetching {
 		b := l.batch(1000, func(i int) uint64 { return uint64(batch*1000+i) * 0x9E3779B97F4A7C15 >> 20 % uint64(l.keys) })
 		b.Checkpoint, b.Stable = b.N%interval == 0, max(x.state.N, (b.N-interval/2)/interval*interval)
 		l.execute(b)
-		if l.save(); batch%4 == 0 {
+		l.save()
+		if batch%4 == 0 {
 			l.advance()
 			l.save()
 			x.step(500)

@@ -60,7 +60,8 @@ type parcel struct {
 func (l *lagging) fetch() *fetching {
 	x := l.beginFetch()
 	for range 1000 {
-		if x.step(1 << 30); x.done {
+		x.step(1 << 30)
+		if x.done {
 			return x
 		}
 	}
@@ -113,7 +114,8 @@ func (x *fetching) step(most int) {
 		}
 		x.call("Receive", func() {
 			if done := x.replica.Receive(p.from, p.m, x.post(self)); done != nil {
-				if x.done = true; *done.State != *x.state {
+				x.done = true
+				if *done.State != *x.state {
 					x.tb.Fatalf("installed %+v, want %+v", done.State, x.state)
 				}
 			}

@@ -95,7 +95,8 @@ func TestAPeerWithAFullQueueIsNoLongerRead(t *testing.T) {
 	total := 0
 	for total < 5 {
 		items, _ := b.take(nil)
-		if total += len(items); len(items) > 1 {
+		total += len(items)
+		if len(items) > 1 {
 			t.Fatalf("one turn did the work of %d turns", len(items))
 		}
 		if f := b.waiting(); f.Peers.Bytes > driver.PeerShare {

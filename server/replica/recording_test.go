@@ -152,7 +152,8 @@ func BenchmarkRecording(b *testing.B) {
 				st, r := execution.NewStore(crypto.ClusterID{}), &statemachine.Results{}
 				b.ReportAllocs()
 				for b.Loop() {
-					if batch.N++; batch.N%32 == 0 {
+					batch.N++
+					if batch.N%32 == 0 {
 						c.release(batch.N)
 					}
 					r.Reset()

@@ -34,7 +34,8 @@ func (a *adder) Apply(b *statemachine.Batch, st statemachine.State, r *statemach
 		case "boom":
 			panic("boom")
 		case "add":
-			if a.cached += a.step; a.glitch != nil && a.glitch.Swap(false) {
+			a.cached += a.step
+			if a.glitch != nil && a.glitch.Swap(false) {
 				a.cached += 100
 			}
 			st.Put([]byte("n"), []byte(strconv.Itoa(a.cached)))

@@ -113,7 +113,8 @@ func (r *vectorRun) doForProposals(verb string, args []string) string {
 	switch verb {
 	case "as":
 		r.signer = r.atoi(args[0])
-		if r.client = request.AdminID(request.Key(vectorKey(r.signer))); len(args) > 1 {
+		r.client = request.AdminID(request.Key(vectorKey(r.signer)))
+		if len(args) > 1 {
 			r.client = args[1]
 		}
 		return r.client

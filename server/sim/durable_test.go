@@ -103,7 +103,8 @@ func TestAnIdleClusterRemembersWhoVoted(t *testing.T) {
 		{Kind: Reboot, Nodes: []int{0, 1, 2}, At: 1_000_000, Until: 1_100_000},
 	}
 	w := newWorld(p, &Options{})
-	if w.run(); len(w.check.violations) > 0 {
+	w.run()
+	if len(w.check.violations) > 0 {
 		t.Error(w.check.violations)
 	}
 	if w.cover["replicas rejoined"] != 1 {

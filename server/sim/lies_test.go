@@ -69,7 +69,8 @@ func runLies(t *testing.T, lies []lieTest, seeds int, edit func(p *Plan, n int, 
 				if len(r.Violations) > 0 {
 					t.Errorf("%d replicas: %s", run.n, r)
 				}
-				if total.Add(r.Coverage); sampleIsComplete(len(lie.missing(total)) == 0) {
+				total.Add(r.Coverage)
+				if sampleIsComplete(len(lie.missing(total)) == 0) {
 					break
 				}
 			}

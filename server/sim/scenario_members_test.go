@@ -28,7 +28,8 @@ func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
 		total.Add(r.Coverage)
 	}
 	added, removed := total["replicas added"], total["replicas removed"]
-	if t.Logf("%d replicas were added, %d removed", added, removed); min(added, removed) == 0 {
+	t.Logf("%d replicas were added, %d removed", added, removed)
+	if min(added, removed) == 0 {
 		t.Error("want both")
 	}
 }
@@ -112,7 +113,8 @@ func TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain(t *testing.T)
 		w := newWorld(p, &Options{})
 		crashes := crashBeforeRemoval(w)
 		r := w.runAndReport(11248)
-		if judge(t, r); *crashes == 0 {
+		judge(t, r)
+		if *crashes == 0 {
 			continue
 		}
 		if r.Coverage["replicas removed"] != 1 || r.Coverage["starts of a removed replica"] != 1 {
@@ -161,13 +163,15 @@ func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
 				if h.gone {
 					h.disk.powerFails()
 					h.gone = false
-					if h.restart(); !h.down {
+					h.restart()
+					if !h.down {
 						t.Errorf("seed %d: replica %d runs again", seed, h.id)
 					}
 				}
 			}
 		})
-		if w.run(); len(w.check.violations) > 0 {
+		w.run()
+		if len(w.check.violations) > 0 {
 			t.Fatalf("seed %d: %v", seed, w.check.violations)
 		}
 		if w.cover["starts of a removed replica"] > 0 {

@@ -125,7 +125,8 @@ func TestALogThatDoesNotRestoreIsFoundWithoutAReboot(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	if w.run(); len(w.check.violations) != 1 || w.check.violations[0].Invariant != "I17" {
+	w.run()
+	if len(w.check.violations) != 1 || w.check.violations[0].Invariant != "I17" {
 		t.Errorf("want I17, got %v", w.check.violations)
 	}
 }

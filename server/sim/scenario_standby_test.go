@@ -54,7 +54,8 @@ func TestAStandbyTakesOverFromAReplicaOfTheQuorum(t *testing.T) {
 		quick(p, 1000)
 		p.Application, p.Interval, p.Window, p.End, p.Faults = "log", 64, 256, 1_000_000, faults
 		w := newWorld(p, &Options{})
-		if w.run(); len(w.check.violations) > 0 {
+		w.run()
+		if len(w.check.violations) > 0 {
 			t.Error(w.check.violations)
 		}
 		return w.live.inTime, w.cover["iterations with standbys"]

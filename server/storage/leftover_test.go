@@ -53,14 +53,16 @@ func TestSegmentsLeftByACrashedReleaseAreKeptWhileNeeded(t *testing.T) {
 	w := NewWriter(l, saved, consensus.Position{LowWatermark: stable, Voted: stable}, o.options())
 	w.Persist(1, []consensus.Record{{Kind: consensus.RecPrepared, N: last + 1}})
 	w.Close()
-	if l, numbers = open(); numbers != last-saved {
+	l, numbers = open()
+	if numbers != last-saved {
 		t.Errorf("%d of %d numbers above the state on disk are left", numbers, last-saved)
 	}
 
 	w = NewWriter(l, saved, consensus.Position{LowWatermark: stable, Voted: stable}, o.options())
 	w.Saved(stable)
 	w.Close()
-	if _, numbers = open(); numbers > last-stable+3 { // only whole segments are released
+	_, numbers = open()
+	if numbers > last-stable+3 { // only whole segments are released
 		t.Errorf("%d numbers are left when a newer state is on disk", numbers)
 	}
 }

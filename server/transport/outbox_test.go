@@ -68,7 +68,8 @@ func TestFrameIsClosedAtItsSize(t *testing.T) {
 	o.put(&message.Prepare{N: 6}, 1)
 	var buf []entry
 	for _, want := range []int{2, 2, 1, 1, 1, 0} {
-		if _, buf = o.take(buf); len(buf) != want {
+		_, buf = o.take(buf)
+		if len(buf) != want {
 			t.Fatalf("%d messages in a frame, want %d", len(buf), want)
 		}
 	}
@@ -84,7 +85,8 @@ func TestUrgentFieldsComeFirstAndAreBounded(t *testing.T) {
 	if string(urgent) != strings.Repeat("pong", maxUrgent/4) || len(taken) != 1 {
 		t.Errorf("%d bytes urgent, %d messages", len(urgent), len(taken))
 	}
-	if urgent, taken = o.take(nil); len(urgent)+len(taken) > 0 {
+	urgent, taken = o.take(nil)
+	if len(urgent)+len(taken) > 0 {
 		t.Errorf("%q, %d messages are left", urgent, len(taken))
 	}
 }

@@ -57,7 +57,8 @@ func TestStrangersAreRefusedByValue(t *testing.T) {
 		c.change(h)
 		for _, bulk := range []bool{false, true} {
 			err := end(dialStranger(t, n.addr).open(bulk, frameWith(h)))
-			if wantStatus(t, err, c.code, c.want); t.Failed() {
+			wantStatus(t, err, c.code, c.want)
+			if t.Failed() {
 				t.Fatalf("%s, bulk %v", name, bulk)
 			}
 		}

@@ -83,7 +83,8 @@ func freePorts(n int) ([]int, error) {
 			continue // The port is in use.
 		}
 		defer l.Close() // Keeping every listener open until the end ensures that the ports are distinct.
-		if ports = append(ports, l.Addr().(*net.TCPAddr).Port); len(ports) == n {
+		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
+		if len(ports) == n {
 			return ports, nil
 		}
 	}

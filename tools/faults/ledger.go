@@ -29,7 +29,8 @@ type findings struct {
 }
 
 func (f *findings) add(format string, args ...any) {
-	if f.count++; f.count == 1 {
+	f.count++
+	if f.count == 1 {
 		f.first = fmt.Sprintf(format, args...)
 	}
 }

@@ -137,7 +137,8 @@ func parse(fs *flag.FlagSet, args []string) (names []string, err error) {
 		if err := fs.Parse(args); err != nil {
 			return nil, err
 		}
-		if args = fs.Args(); len(args) == 0 {
+		args = fs.Args()
+		if len(args) == 0 {
 			return names, nil
 		}
 		names, args = append(names, args[0]), args[1:]

@@ -226,7 +226,8 @@ func TestKillingAllReplicasAtOnceLosesNothing(t *testing.T) {
 // settled waits until a replica has executed the last request, and returns its dump.
 func (p *processes) settled(i int) (dump string) {
 	for deadline := time.Now().Add(hangAfter); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		if dump = p.dump(i); strings.Contains(dump, fmt.Sprintf("[7,%d]", rounds*perRound)) {
+		dump = p.dump(i)
+		if strings.Contains(dump, fmt.Sprintf("[7,%d]", rounds*perRound)) {
 			return dump
 		}
 	}

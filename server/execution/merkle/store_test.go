@@ -21,7 +21,8 @@ var sameBucket = func() (keys [][]byte) {
 	want := BucketOf([]byte("0"))
 	var k []byte // reused, because the search tries millions of candidates
 	for i := int64(0); len(keys) < 60; i++ {
-		if k = strconv.AppendInt(k[:0], i, 10); BucketOf(k) == want {
+		k = strconv.AppendInt(k[:0], i, 10)
+		if BucketOf(k) == want {
 			keys = append(keys, bytes.Clone(k))
 		}
 	}
@@ -302,7 +303,8 @@ func TestPutTakesWhatGetGave(t *testing.T) {
 		}
 	}
 	v, _ := s.Get(sameBucket[5])
-	if v = append(v, "more"...); len(v) == 0 {
+	v = append(v, "more"...)
+	if len(v) == 0 {
 		t.Fatal("empty")
 	}
 	snapshot := s.Checkpoint()

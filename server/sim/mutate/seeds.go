@@ -19,7 +19,8 @@ func readSeeds(name string) (map[string]uint64, error) {
 	}
 	seeds := make(map[string]uint64)
 	for line := range strings.Lines(string(text)) {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		var id string

@@ -116,7 +116,8 @@ func TestABufferIsAligned(t *testing.T) {
 			if len(b) != size || cap(b)%Block != 0 || cap(b) < size || cap(b) == 0 || !isAligned(b) {
 				t.Fatalf("Aligned(%d): length %d, capacity %d, aligned %v", size, len(b), cap(b), isAligned(b))
 			}
-			if b = b[:cap(b)]; !bytes.Equal(b, make([]byte, len(b))) {
+			b = b[:cap(b)]
+			if !bytes.Equal(b, make([]byte, len(b))) {
 				t.Fatalf("Aligned(%d) is not zero", size)
 			}
 		}

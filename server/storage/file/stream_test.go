@@ -38,7 +38,8 @@ func TestAStreamWritesAllInOrder(t *testing.T) {
 				if n, err := s.Write(b); n != size || err != nil {
 					t.Fatalf("write of %d bytes: %d, %v", size, n, err)
 				}
-				if want = append(want, b...); rnd.IntN(2) == 0 {
+				want = append(want, b...)
+				if rnd.IntN(2) == 0 {
 					if err := s.Flush(); err != nil {
 						t.Fatal(err)
 					}

@@ -85,7 +85,8 @@ func roundOf(t *testing.T, d *DB) int {
 		if _, err := fmt.Sscan(string(value), &r); err != nil {
 			return err
 		}
-		if keys++; keys > 1 && r != round {
+		keys++
+		if keys > 1 && r != round {
 			return fmt.Errorf("%s is from round %d, but other keys are from round %d", key, r, round)
 		}
 		round = r
@@ -112,7 +113,8 @@ func TestASaveIsAtomicWhereverItCrashes(t *testing.T) {
 	ops := 0
 	for round := 2; round < 5; round++ {
 		mem.on(func(op errorfs.Op) error {
-			if ops++; op.Kind.ReadOrWrite() == errorfs.OpIsWrite && ops%step == 0 {
+			ops++
+			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && ops%step == 0 {
 				crashed = append(crashed, mem.crash(rnd, []int{0, 50, 100}[ops/step%3]))
 			}
 			return nil

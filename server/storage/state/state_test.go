@@ -371,7 +371,8 @@ func TestNoFileHasKeysOfTwoTables(t *testing.T) {
 	files := 0
 	for _, level := range levels {
 		for _, f := range level {
-			if files++; f.Smallest.UserKey[0] != f.Largest.UserKey[0] {
+			files++
+			if f.Smallest.UserKey[0] != f.Largest.UserKey[0] {
 				t.Errorf("a file spans the keys %q to %q", f.Smallest.UserKey, f.Largest.UserKey)
 			}
 		}

@@ -20,7 +20,8 @@ func crashAt(d *crashfs.Disk, index int) *crashfs.Op {
 	at := &crashfs.Op{}
 	count := 0
 	d.OnOp = func(op crashfs.Op) error {
-		if count++; count-1 == index {
+		count++
+		if count-1 == index {
 			*at = op
 			return crashfs.ErrCrash
 		}

@@ -263,7 +263,8 @@ func TestAFailedWriteIsReportedAndFinal(t *testing.T) {
 			var failed crashfs.Op
 			count := 0
 			d.OnOp = func(op crashfs.Op) error {
-				if count++; count-1 != at {
+				count++
+				if count-1 != at {
 					return nil
 				}
 				failed = op

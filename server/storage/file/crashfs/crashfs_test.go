@@ -116,7 +116,8 @@ func TestAFailedWriteMayHaveHappenedInPart(t *testing.T) {
 	if content(t, d, "d/a")[0] != 0 {
 		t.Error("the change is visible before the crash")
 	}
-	if d = d.Crash(Prefix(false, 7)); bytes.Count(content(t, d, "d/a"), []byte{'x'}) != 7 {
+	d = d.Crash(Prefix(false, 7))
+	if bytes.Count(content(t, d, "d/a"), []byte{'x'}) != 7 {
 		t.Error("the change is not visible after the crash")
 	}
 }
@@ -152,7 +153,8 @@ func TestAChangeOfADirectorySurvivesOnceSynced(t *testing.T) {
 	d, _ := made(t)
 	change(d)
 	must(t, d.SyncDir("d"))
-	if d = d.Crash(Power{}); names(t, d) != "a" || len(content(t, d, "d/a")) != file.Block {
+	d = d.Crash(Power{})
+	if names(t, d) != "a" || len(content(t, d, "d/a")) != file.Block {
 		t.Error("synced changes are lost")
 	}
 }
@@ -241,10 +243,12 @@ func TestWritesOfAKilledProcessAreVisibleButNotYetDurable(t *testing.T) {
 	if err := d.Rename("d/b", "d/c"); err == nil {
 		t.Fatal("the process was not killed")
 	}
-	if d = d.Kill(Everything()); names(t, d) != "c" {
+	d = d.Kill(Everything())
+	if names(t, d) != "c" {
 		t.Errorf("the visible contents are %s", names(t, d))
 	}
-	if d = d.Crash(Power{}); names(t, d) != "a" {
+	d = d.Crash(Power{})
+	if names(t, d) != "a" {
 		t.Errorf("the durable contents are %s", names(t, d))
 	}
 }
@@ -308,7 +312,8 @@ func TestHarm(t *testing.T) {
 		t.Error("the lost writes are not the newest two")
 	}
 	must(t, d.Put("d/b", []byte("hello")))
-	if d = d.Crash(Power{}); string(content(t, d, "d/b")) != "hello" {
+	d = d.Crash(Power{})
+	if string(content(t, d, "d/b")) != "hello" {
 		t.Error("the damage did not survive a crash")
 	}
 	if d.Flip("d/a", 4*file.Block, 1) == nil || d.Flip("d/c", 0, 1) == nil || d.Put("e/a", nil) == nil {
