@@ -29,7 +29,7 @@ func deleteRequest(q *pb.DeleteRangeRequest) op.Request {
 func rangeRequest(q *pb.RangeRequest) (op.Request, error) {
 	_, knownOrder := pb.RangeRequest_SortOrder_name[int32(q.GetSortOrder())]
 	_, knownTarget := pb.RangeRequest_SortTarget_name[int32(q.GetSortTarget())]
-	if len(q.GetKey()) > 0 && !(knownOrder && knownTarget) { // etcd complains about a missing key first.
+	if len(q.GetKey()) > 0 && (!knownOrder || !knownTarget) { // etcd complains about a missing key first.
 		return op.Request{}, rpctypes.ErrGRPCInvalidSortOption
 	}
 	r := op.Request{

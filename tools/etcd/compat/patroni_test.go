@@ -119,7 +119,7 @@ func (n *patroniNode) awaitResult(statement, want string) {
 		psql := exec.Command(filepath.Join(n.bin, "psql"), "-XAtc", statement, "postgresql://postgres@"+n.addr)
 		out, err := psql.CombinedOutput()
 		if err != nil || strings.TrimSpace(string(out)) != want {
-			return fmt.Errorf("%s gave %q (%v), want %q", statement, out, err, want)
+			return errors.Join(fmt.Errorf("%s gave %q, want %q", statement, out, want), err)
 		}
 		return nil
 	})

@@ -7,6 +7,7 @@ package cluster
 import (
 	"crypto/ed25519"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -139,7 +140,7 @@ func (c *Cluster) AwaitHealthy() {
 		}
 		for _, r := range s.Replicas {
 			if r.State != "normal" || !r.Votes {
-				return fmt.Errorf("replica %d is %s (votes: %v, error: %v)", r.Index, r.State, r.Votes, r.Err)
+				return errors.Join(fmt.Errorf("replica %d is %s (votes: %v)", r.Index, r.State, r.Votes), r.Err)
 			}
 		}
 		return nil
