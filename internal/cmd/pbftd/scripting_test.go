@@ -58,7 +58,8 @@ func TestDryRunsOfRestoreAndSealWriteNothing(t *testing.T) {
 		runs(t, exitFailed, "another directory", "restore", file, dir, "--from", from, "--dry-run")
 
 		next := filepath.Join(dir, defaultConfig)
-		one := []string{"restore", file, "--from", from, "-c", next, "-i", "0", "--dry-run"}
+		restoreOne := []string{"restore", file, "--from", from, "-c", next, "-i", "0"}
+		one := append(restoreOne, "--dry-run")
 		runs(t, exitFailed, "is not empty", one...)
 		want(t, runJSON(t, exitOK, append(one, "--data-dir", filepath.Join(root, "again"))...),
 			"state", whole["state"].(string), "vote", "<nil>")
@@ -74,6 +75,7 @@ func TestDryRunsOfRestoreAndSealWriteNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		next = filepath.Join(root, "next.yaml")
 		writeText(t, next, string(text))
 		want(t, runJSON(t, exitOK, "compare", c.DataDir(0)), "same", "true")
 		seal := []string{"seal", c.DataDir(0), "-i", "0", "-c", next}
@@ -84,5 +86,12 @@ func TestDryRunsOfRestoreAndSealWriteNothing(t *testing.T) {
 		}
 		want(t, runJSON(t, exitOK, seal...), "state", dry["state"].(string), "dir", dry["dir"].(string))
 		runs(t, exitFailed, "a data_dir of its own", append(seal, "--dry-run")...)
+
+		// --data-dir takes the place of the file's data_dir, which is in use by now.
+		for name, command := range map[string][]string{"sealed-here": seal, "restored-here": restoreOne} {
+			own := filepath.Join(root, name, "0")
+			want(t, runJSON(t, exitOK, append(command, "--data-dir", filepath.Dir(own))...), "dir", own)
+			want(t, runJSON(t, exitOK, "check", own), "valid", "true", "epoch", "1")
+		}
 	})
 }
