@@ -308,7 +308,10 @@ func TestSection7_6_ANewViewThatCannotBeCompletedKeepsNobodyOutForLong(t *testin
 			lie()
 			if len(c.queue) > 0 {
 				c.deliver(0)
-			} else if c.ticks(1); c.tick > begin+10_000 {
+				continue
+			}
+			c.ticks(1)
+			if c.tick > begin+10_000 {
 				c.dump()
 				t.Fatal("nothing is ordered while the replica is excluded")
 			}
@@ -340,7 +343,10 @@ func TestSection4_1_5_ALostRelayCostsNoView(t *testing.T) {
 		}
 		if len(c.queue) > 0 {
 			c.deliver(0)
-		} else if c.ticks(1); c.tick > 10_000 {
+			continue
+		}
+		c.ticks(1)
+		if c.tick > 10_000 {
 			c.dump()
 			t.Fatal("not executed in 100 seconds")
 		}

@@ -251,7 +251,7 @@ func TestSessionRefusals(t *testing.T) {
 		{"unknown handle", wire.SessionRequest{Groups: []wire.Group{group(9, 7, 8)}}, 7, 8, "handle 9"},
 		{"reserved client", wire.SessionRequest{Groups: []wire.Group{group(2, 7)}}, 7, 7, `"admin"`},
 		{"no request", wire.SessionRequest{Groups: []wire.Group{{Handle: 1}}}, 0, 0, "0 requests"},
-		{"numbers fall", wire.SessionRequest{Groups: []wire.Group{group(1, 8, 7)}}, 8, 7, "number 7 behind 8"},
+		{"numbers fall", wire.SessionRequest{Groups: []wire.Group{group(1, 8, 7)}}, 8, 7, "number 7 after 8"},
 		{"number too large", wire.SessionRequest{Groups: []wire.Group{group(1, 1<<53)}}, 1 << 53, 1 << 53,
 			"9007199254740992"},
 		{"read", wire.SessionRequest{Groups: []wire.Group{with(func(r *request.Request) { r.Kind = request.KindRead })}}, 7,

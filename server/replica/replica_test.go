@@ -303,7 +303,7 @@ func TestReplicaThatLostItsMemoryStaysSilentAndSaysSo(t *testing.T) {
 		}
 		until(t, "replica 3 has executed 3 batches", func() bool { return c.Status(3).GetLastExecuted() >= 3 })
 		learnerFor(t, c, 3)
-		if s := c.Status(3); !strings.Contains(s.GetStatusReason(), "votes") {
+		if s := c.Status(3); !strings.Contains(s.GetStatusReason(), "vote") {
 			t.Fatalf("status %s: %s", s.GetStatus(), s.GetStatusReason())
 		}
 		resp, err := web.Get(c.URL(3, "/readyz")) //nolint:noctx // bounded by the server

@@ -197,7 +197,7 @@ func TestAStateWithAWrongDigestIsNotSetAside(t *testing.T) {
 	r := unopenedReplica(t, s.cfg)
 	_, err := r.buildDurable(noApplication{})
 	r.disk.close()
-	for _, part := range []string{s.dir, "not as it was saved", "go back to the previous release"} {
+	for _, part := range []string{s.dir, "damaged since it was saved", "go back to the previous release"} {
 		if err == nil || !strings.Contains(err.Error(), part) {
 			t.Errorf("start: the error %v does not contain %q", err, part)
 		}

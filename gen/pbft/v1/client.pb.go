@@ -855,8 +855,9 @@ type ReadQuery struct {
 	// Asks this replica to also query the replicas for which the session has tickets, and to pass on
 	// their vouchers.
 	Vouched bool `protobuf:"varint,5,opt,name=vouched,proto3" json:"vouched,omitempty"`
-	// Asks for the result as of the end of batch at, rather than from the current state. The client
-	// needs only f+1 equal answers to such a query. It cannot be combined with vouched.
+	// Asks for the result as of the end of the batch in the field "at", rather than from the current
+	// state. The client needs only f+1 equal answers to such a query. It cannot be combined with
+	// "vouched".
 	Pinned bool `protobuf:"varint,6,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	// The batch that a pinned query asks about.
 	At            uint64 `protobuf:"varint,7,opt,name=at,proto3" json:"at,omitempty"`
@@ -1155,10 +1156,10 @@ type ReadAnswer struct {
 	N uint64 `protobuf:"varint,7,opt,name=n,proto3" json:"n,omitempty"`
 	// Set if this answers a pinned query.
 	Pinned bool `protobuf:"varint,8,opt,name=pinned,proto3" json:"pinned,omitempty"`
-	// Set together with order if the application cannot answer a pinned query, so that asking again
+	// Set together with "order" if the application cannot answer a pinned query, so that asking again
 	// will not help.
 	Unknown bool `protobuf:"varint,9,opt,name=unknown,proto3" json:"unknown,omitempty"`
-	// Set together with order if the client lacks the right to make a pinned query.
+	// Set together with "order" if the client lacks the right to make a pinned query.
 	Denied        bool `protobuf:"varint,10,opt,name=denied,proto3" json:"denied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1800,7 +1801,8 @@ type GetClientInfoRequest struct {
 	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	// If this is not 0, the response says whether this session is open, and whether others are.
 	Session uint64 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
-	// If this is set, the response lists the ids that the client's name is using, from this client id on.
+	// If this is set, the response lists the client ids that belong to the same name, starting with
+	// the id in this request.
 	ListIds       bool `protobuf:"varint,3,opt,name=list_ids,json=listIds,proto3" json:"list_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1869,9 +1871,11 @@ type GetClientInfoResponse struct {
 	Next uint64 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
 	// Last sequence number that this replica executed.
 	LastExecuted uint64 `protobuf:"varint,4,opt,name=last_executed,json=lastExecuted,proto3" json:"last_executed,omitempty"`
-	// Whether the session in the request is open on a stream to this replica. It is absent if the request names none.
+	// Whether the session in the request is open on a stream to this replica. It is absent if the
+	// request names none.
 	SessionOpen *bool `protobuf:"varint,5,opt,name=session_open,json=sessionOpen,proto3,oneof" json:"session_open,omitempty"`
-	// Whether any other session of the client id is open there. It is absent if the request names no session.
+	// Whether any other session of the client id is open there. It is absent if the request names no
+	// session.
 	OthersOpen *bool `protobuf:"varint,6,opt,name=others_open,json=othersOpen,proto3,oneof" json:"others_open,omitempty"`
 	// Up to 1024 client ids in ascending order, if the request asks for them.
 	Ids []string `protobuf:"bytes,7,rep,name=ids,proto3" json:"ids,omitempty"`

@@ -29,9 +29,9 @@ type Feed int32
 const (
 	// Not set. It is treated as FEED_LOG.
 	Feed_FEED_UNSPECIFIED Feed = 0
-	// The executed operations with their results. It needs the right to read.
+	// The executed operations with their results. It needs the read right.
 	Feed_FEED_LOG Feed = 1
-	// The events that the application has emitted. It needs the right to read.
+	// The events that the application has emitted. It needs the read right.
 	Feed_FEED_EVENTS Feed = 2
 	// No entries. Each response's next position is the first batch that has not been executed. Any
 	// right will do.

@@ -2237,14 +2237,14 @@ type Manifest struct {
 	HistoryRoot []byte `protobuf:"bytes,5,opt,name=history_root,json=historyRoot,proto3" json:"history_root,omitempty"`
 	// The number of leaves in the history tree.
 	HistorySize uint64 `protobuf:"varint,6,opt,name=history_size,json=historySize,proto3" json:"history_size,omitempty"`
-	// Agreed time of the last batch with requests, in microseconds.
+	// Agreed time of the last batch that had requests or fired timers, in microseconds.
 	LastTimeUs int64 `protobuf:"varint,7,opt,name=last_time_us,json=lastTimeUs,proto3" json:"last_time_us,omitempty"`
 	// Digest of this epoch's configuration, 32 bytes.
 	ConfigDigest []byte `protobuf:"bytes,8,opt,name=config_digest,json=configDigest,proto3" json:"config_digest,omitempty"`
 	// Digest of the next epoch's configuration, 32 bytes, or empty if there is none yet.
 	NextConfigDigest []byte `protobuf:"bytes,9,opt,name=next_config_digest,json=nextConfigDigest,proto3" json:"next_config_digest,omitempty"`
-	// Whether the sender understands the fields prints and since in queries. A query that uses them
-	// may be longer than an earlier release accepts.
+	// Whether the sender understands the fields "prints" and "since" in queries. A query that uses
+	// them may be longer than an earlier release accepts.
 	Differences   bool `protobuf:"varint,10,opt,name=differences,proto3" json:"differences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2645,8 +2645,8 @@ type Piece struct {
 	Size uint64 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
 	// This part of the piece, in canonical bytes.
 	Data []byte `protobuf:"bytes,6,opt,name=data,proto3" json:"data,omitempty"`
-	// Set if the piece holds only what the receiver lacks, according to the prints or since of its
-	// query.
+	// Set if the piece holds only what the receiver lacks, according to the field "prints" or
+	// "since" in its query.
 	Difference    bool `protobuf:"varint,7,opt,name=difference,proto3" json:"difference,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

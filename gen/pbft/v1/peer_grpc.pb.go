@@ -34,7 +34,8 @@ const (
 type PeerServiceClient interface {
 	// Connect carries the protocol's votes, proposals, checkpoints and gossip.
 	Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConnectRequest, ConnectResponse], error)
-	// Bulk carries bodies and pieces of state, so that they do not delay votes.
+	// Bulk carries large proposals and relays, bodies and pieces of state, so that they do not delay
+	// votes.
 	Bulk(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[BulkRequest, BulkResponse], error)
 }
 
@@ -81,7 +82,8 @@ type PeerService_BulkClient = grpc.BidiStreamingClient[BulkRequest, BulkResponse
 type PeerServiceServer interface {
 	// Connect carries the protocol's votes, proposals, checkpoints and gossip.
 	Connect(grpc.BidiStreamingServer[ConnectRequest, ConnectResponse]) error
-	// Bulk carries bodies and pieces of state, so that they do not delay votes.
+	// Bulk carries large proposals and relays, bodies and pieces of state, so that they do not delay
+	// votes.
 	Bulk(grpc.BidiStreamingServer[BulkRequest, BulkResponse]) error
 	mustEmbedUnimplementedPeerServiceServer()
 }

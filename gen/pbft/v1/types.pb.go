@@ -155,7 +155,7 @@ func (ReplyStatus) EnumDescriptor() ([]byte, []int) {
 // groups_root, but does not cover the view.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Epoch (configuration number), 0 for the genesis configuration.
+	// Number of the epoch. The first one is 0.
 	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The sequence number, starting at 1.
 	N uint64 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`

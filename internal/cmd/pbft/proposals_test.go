@@ -153,7 +153,7 @@ func TestAHolderOfTheAdminRightManagesOnlyItsOwnClients(t *testing.T) {
 		first.wants(t, exitOK, "begins", "member", "set", setAdmins(first, second), "admin_quorum=2")
 		id := first.propose(t, "grant", "desk", desk.key, "--rights", "admin")
 		old.wants(t, exitRefused, "nothing else", "approve", id)
-		second.wants(t, exitUsage, "all of its 64 hexadecimal digits", "approve", id[:8])
+		second.wants(t, exitUsage, "in full, as 64 hexadecimal digits", "approve", id[:8])
 		second.wants(t, exitOK, "desk: granted", "approve", id)
 		for _, name := range []string{"shop", "till"} {
 			desk.wants(t, exitOK, name+": granted", "grant", name, r.newActor(t, name).key)
