@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -26,10 +25,6 @@ const (
 	replicas     = 4
 	host         = "127.0.0.1"
 	startTimeout = 2 * time.Minute // startTimeout only turns a hang into an error.
-
-	// The replicas' ports come from this range. The system's own choice of a free port would lie among those that it
-	// gives to outgoing connections, one of which could take the port while its replica is stopped.
-	firstPort, portRange = 23000, 500
 )
 
 // A cluster is the demo's temporary directory and the processes that run in it. It implements ui.Controls.
@@ -65,7 +60,7 @@ func (c *cluster) create(app apps.App) error {
 		return err
 	}
 	c.file = filepath.Join(c.dir, "pbft.yaml")
-	ports, err := freePorts(2 * replicas)
+	ports, err := choosePorts(2*replicas, ephemeralPorts(), isFree)
 	if err != nil {
 		return err
 	}
@@ -97,26 +92,6 @@ func (c *cluster) create(app apps.App) error {
 		})
 	}
 	return identity.WriteNew(c.file, text, 0o644)
-}
-
-// freePorts returns n ports that nothing listens on. It starts at a place that depends on the process, so that demos
-// that start at the same time do not choose the same ports.
-func freePorts(n int) ([]int, error) {
-	var ports []int
-	for i := range portRange {
-		port := firstPort + (os.Getpid()*n+i)%portRange
-		ln, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
-		if err != nil {
-			continue
-		}
-		_ = ln.Close()
-		ports = append(ports, port)
-		if len(ports) == n {
-			return ports, nil
-		}
-	}
-	return nil, fmt.Errorf("the demo needs %d free ports between %d and %d on %s, but found only %d",
-		n, firstPort, firstPort+portRange-1, host, len(ports))
 }
 
 // clientOptions returns the options for a client with the administrator's key. Its client id is "admin" or, if suffix

@@ -35,3 +35,27 @@ func TestBadFlagsAreRefusedBeforeAnythingStarts(t *testing.T) {
 		}
 	}
 }
+
+func TestTheDemoPrefersSafePortsButTakesAnyFreeOnes(t *testing.T) {
+	linux := portRange{32768, 60999}
+	for _, c := range []struct {
+		name      string
+		ephemeral portRange
+		free      []portRange
+		want      []int
+	}{
+		{"safe ports below", linux, []portRange{{8000, 10001}, {30000, 30199}, linux}, []int{10000, 10001}},
+		{"safe ports above", linux, []portRange{{40000, 61001}}, []int{61000, 61001}},
+		{"one safe port", linux, []portRange{{12345, 12345}, {40000, 40000}}, []int{12345, 40000}},
+		{"only ephemeral ports", unprivileged, []portRange{{20000, 20001}}, []int{20000, 20001}},
+		{"too few ports", linux, []portRange{{1, 1024}}, nil},
+	} {
+		got, err := choosePorts(2, c.ephemeral, func(port int) bool {
+			return slices.ContainsFunc(c.free, func(r portRange) bool { return r.has(port) })
+		})
+		slices.Sort(got)
+		if !slices.Equal(got, c.want) || (err != nil) != (c.want == nil) {
+			t.Errorf("%s: the ports are %v and the error is %v, want %v", c.name, got, err, c.want)
+		}
+	}
+}
