@@ -38,33 +38,74 @@ export function arrowTime(a) {
   }[a.doubt];
 }
 
+/** The phases that hold the votes. Other replicas confirm their times, so no single one can stretch them. */
+const voting = ["prepare", "commit", "view-change", "new-view"];
+
 /**
- * Maps times to the range from 0 to 1. The scale is linear, except that long pauses are cut short. Otherwise a timeout
- * of two seconds would squeeze the messages that follow it into a single pixel.
+ * The time between two events. Its length is the room that it gets, which is less than its duration if it is cut short.
+ * @typedef {{start: number, end: number, length: number}} Stretch
+ */
+
+/** @param {Stretch[]} stretches */
+function room(stretches) {
+  return stretches.reduce((sum, s) => sum + s.length, 0);
+}
+
+/**
+ * Cuts long pauses short. Otherwise a timeout of two seconds would squeeze the messages that follow it into one pixel.
+ * @param {number[]} times are distinct, and in ascending order.
+ * @returns {Stretch[]}
+ */
+function cutPauses(times) {
+  const gaps = times.slice(1).map((end, i) => ({ start: times[i] ?? end, end, length: end - (times[i] ?? end) }));
+  let limit = Infinity;
+  for (let round = 0; round < 64; round++) {
+    limit = Math.max(gaps.reduce((sum, gap) => sum + Math.min(gap.length, limit), 0) / 8, 400);
+  }
+  return gaps.map((gap) => (gap.length > 3 * limit ? { ...gap, length: limit } : gap));
+}
+
+/**
+ * Divides a diagram's time into stretches. A faulty replica could invent so many events that no gap between them looks
+ * like a pause. As long as the votes have too little room, the longest other part therefore becomes one stretch.
+ * @param {Diagram} d
+ */
+function divideTime(d) {
+  const all = [...[...d.arrows, ...d.phases].flatMap((x) => [x.start, x.end]), ...d.marks.map((m) => m.at)];
+  let times = [...new Set(all)].sort((a, b) => a - b);
+  let stretches = cutPauses(times);
+  const within = (/** @type {{start: number, end: number}} */ part) =>
+    stretches.filter((s) => s.start >= part.start && s.end <= part.end);
+  const votes = d.phases.filter((p) => voting.includes(p.kind) && p.end > p.start);
+  const others = [
+    { start: times[0] ?? 0, end: d.phases[0]?.start ?? 0 },
+    ...d.phases.filter((p) => !voting.includes(p.kind)),
+    { start: d.phases.at(-1)?.end ?? 0, end: times.at(-1) ?? 0 },
+  ];
+  for (const part of others.sort((a, b) => b.end - b.start - (a.end - a.start))) {
+    if (votes.length === 0 || room(votes.flatMap(within)) >= room(stretches) / 10) break;
+    times = times.filter((t) => t <= part.start || t >= part.end);
+    stretches = cutPauses(times);
+  }
+  return stretches;
+}
+
+/**
+ * Maps times to the range from 0 to 1, and lists the pauses that were cut short.
  * @param {Diagram} d
  */
 function timeScale(d) {
-  const all = [...[...d.arrows, ...d.phases].flatMap((x) => [x.start, x.end]), ...d.marks.map((m) => m.at)];
-  const times = [...new Set(all)].sort((a, b) => a - b);
-  const gaps = times.slice(1).map((t, i) => t - (times[i] ?? t));
-  const sum = (/** @type {number[]} */ list) => list.reduce((a, b) => a + b, 0);
-  let limit = Infinity;
-  for (let round = 0; round < 64; round++) {
-    limit = Math.max(sum(gaps.map((gap) => Math.min(gap, limit))) / 8, 400);
-  }
-  const lengths = gaps.map((gap) => (gap > 3 * limit ? limit : gap));
-  const total = sum(lengths) || 1;
-  const places = new Map([[times[0], 0]]);
-  /** @type {{from: number, to: number, took: number}[]} */
-  const pauses = [];
-  let place = 0;
-  for (const [i, length] of lengths.entries()) {
-    const [from, took] = [place, gaps[i] ?? length];
-    place += length / total;
-    places.set(times[i + 1], place);
-    if (length < took) pauses.push({ from, to: place, took });
-  }
-  return { pauses, place: (/** @type {number} */ t) => places.get(t) ?? 0 };
+  const stretches = divideTime(d);
+  const total = room(stretches) || 1;
+  /** @param {number} time */
+  const place = (time) => {
+    const passed = (/** @type {Stretch} */ s) => Math.min(Math.max((time - s.start) / (s.end - s.start), 0), 1);
+    return stretches.reduce((sum, s) => sum + s.length * passed(s), 0) / total;
+  };
+  const pauses = stretches
+    .filter((s) => s.length < s.end - s.start)
+    .map((s) => ({ from: place(s.start), to: place(s.end), took: s.end - s.start }));
+  return { pauses, place };
 }
 
 /** The geometry of a diagram. "Along" is the direction of time, and "across" that of the lanes. */
