@@ -92,7 +92,7 @@ test("the log can be browsed and followed", async () => {
   assert.ok(second.every((n) => n >= newest), `${second} does not follow batch ${newest}`);
   await press(page, "Older");
   await full();
-  assert.ok(Math.min(...(await batches(page))) < newest);
+  assert.equal((await batches(page))[0], newest);
   await press(page, "Follow");
   await page.waitForFunction((n) => Number(document.querySelector("#log button")?.textContent?.replace(/\D/g, "")) > n,
     Math.max(...second));
@@ -115,6 +115,27 @@ test("stopping the primary by keyboard leads to a view change, which the page ex
   await healthy(page);
   await page.locator("#problems li").first().waitFor({ state: "detached" });
   assert.equal(await page.evaluate(() => document.activeElement?.ariaLabel), `Stop replica ${primary}`);
+});
+
+test("events that a faulty replica invents cannot squeeze the votes out of a diagram", async () => {
+  const width = await page.evaluate(async (module) => {
+    const { draw } = await import(module);
+    const hour = 3600e6;
+    const invented = Array.from({ length: 80 }, (_, i) => (i - 40) * hour);
+    const picture = draw({
+      title: "", lanes: [0, 1, 2, 3].map((id) => ({ id, role: "", silent: false })), marks: [],
+      arrows: invented.map((at) => ({ kind: "commit", from: 3, to: 0, start: at, end: at, doubt: "unreceived" })),
+      phases: [
+        { kind: "request", name: "Request", start: -20 * hour, end: 0 },
+        { kind: "prepare", name: "Prepare", start: 0, end: 3000 },
+      ],
+    }, 1000);
+    document.body.append(picture);
+    const { width } = picture.querySelector(".kind-prepare .band").getBBox();
+    picture.remove();
+    return width;
+  }, "/drawing.js");
+  assert.ok(width > 80, `the prepare phase is ${width} pixels wide`);
 });
 
 test("the page fits a narrow screen", async () => {
@@ -162,6 +183,8 @@ test("pbft ui has no buttons for the replicas, and shows changes of members and 
   const admins = `admins=${await key("admin.pem")},${await key("second.pem")}`;
   await pbft("-c", demo.config, "member", "set", admins, "admin_quorum=2");
   await see(other.page, "#journal", /Epoch \d+ began/);
+  await other.page.reload();
+  await other.page.locator("#log button").nth(19).waitFor(); // The epoch ended with hundreds of empty batches.
   await assert.rejects(pbft("-c", demo.config, "grant", "alice", await key("alice.pem")), { code: 10 });
   await see(other.page, "#proposals", /1 of 2 approvals.*grant "alice"/);
   await submit(other.page, "put colour yellow");

@@ -179,16 +179,8 @@ func (k *sketch) byQuorum(holds func(event) bool) (int64, bool) {
 
 // byWitnesses returns the time by which f+1 voters had reported an event.
 func (k *sketch) byWitnesses(holds func(event) bool) (int64, bool) {
-	return k.earliestVouched(k.times(holds))
-}
-
-// earliestVouched returns the (f+1)th earliest of the voters' times.
-func (k *sketch) earliestVouched(of func(int) (uint64, bool)) (int64, bool) {
-	before, ok := k.voters.Reached(func(i int) (uint64, bool) { // Reached counts from the highest value.
-		at, ok := of(i)
-		return ^at, ok
-	})
-	return int64(^before), ok
+	at, ok := k.voters.Earliest(k.times(holds))
+	return int64(at), ok
 }
 
 // A message is an arrow whose ends are still given by local clocks. Either end may be missing.

@@ -20,7 +20,7 @@ type entry struct {
 	Time  time.Time `json:"time"`
 	Level string    `json:"level"`
 	Text  string    `json:"text"`
-	// ViewChange is set for the last view change, which the page has a diagram of.
+	// ViewChange is set for the view change that began the current view, which the page has a diagram of.
 	ViewChange bool `json:"viewChange"`
 
 	about agree.Set // about holds the replica whose claim this is, or is empty.
@@ -31,6 +31,7 @@ type journal struct {
 	entries []entry
 
 	states   map[int]string // states holds each member's last state.
+	current  bool           // current is set if those members were the cluster's, and not merely the file's.
 	position *position      // position is the last one that f+1 voters agreed on.
 	stopped  bool           // stopped is set while there is no quorum.
 }
@@ -70,7 +71,7 @@ func (j *journal) updateStates(s *snapshot) {
 		if state == stateChanging { // A view change gets an entry of its own.
 			state = stateNormal
 		}
-		if !known && len(j.states) > 0 {
+		if !known && j.current {
 			j.say(s, levelInfo, "Replica %d has become a member.", r.index)
 		}
 		states[r.index] = state
@@ -81,18 +82,22 @@ func (j *journal) updateStates(s *snapshot) {
 		if p, ok := stateProblem(s, r); ok && state != stateNormal {
 			e.Level, e.Text = p.Level, p.Text
 		} else if old == stateLearner || old == stateStarting {
-			e.Text = fmt.Sprintf("Replica %d votes.", r.index)
+			e.Text = fmt.Sprintf("Replica %d has started to vote.", r.index)
 		} else {
 			e.Text = fmt.Sprintf("Replica %d answers again.", r.index)
 		}
 		j.add(e)
 	}
 	for index := range j.states {
-		if _, still := states[index]; !still {
+		switch _, still := states[index]; {
+		case still:
+		case j.current:
 			j.say(s, levelInfo, "Replica %d is no longer a member.", index)
+		default: // The replica was removed before the page started, so its silence is no news.
+			j.entries = slices.DeleteFunc(j.entries, func(e entry) bool { return e.about.Has(index) })
 		}
 	}
-	j.states = states
+	j.states, j.current = states, s.current
 }
 
 func (j *journal) updateQuorum(s *snapshot) {
@@ -119,12 +124,12 @@ func (j *journal) updatePosition(s *snapshot) {
 		j.say(s, levelInfo, "The page started to watch the cluster. Replica %d is the primary of view %d.",
 			at.Primary, at.View)
 	case at.Epoch > old.Epoch:
+		j.outdateViewChange()
 		j.say(s, levelInfo, "Epoch %d began in view %d, with replica %d as the primary. A new epoch lets a replica join, "+
-			"or puts new members or settings into effect. The view may jump when it does.", at.Epoch, at.View, at.Primary)
+			"or puts new members or settings into effect. The numbers of views and batches jump when it begins.",
+			at.Epoch, at.View, at.Primary)
 	case at.Epoch == old.Epoch && at.View > old.View:
-		for i := range j.entries {
-			j.entries[i].ViewChange = false
-		}
+		j.outdateViewChange()
 		j.add(entry{Time: s.at, Level: levelWarning, ViewChange: true, Text: fmt.Sprintf(
 			"View %d began, with replica %d as the primary in place of replica %d.", at.View, at.Primary, old.Primary)})
 	case at != *old:
@@ -135,5 +140,12 @@ func (j *journal) updatePosition(s *snapshot) {
 	i := slices.IndexFunc(j.entries, func(e entry) bool { return e.ViewChange })
 	if c := lastChange(s); i >= 0 && c != nil && !c.open && c.epoch == at.Epoch && c.newView == at.View {
 		j.entries[i].Text = fmt.Sprintf("View %d began. %s", at.View, c.summary())
+	}
+}
+
+// outdateViewChange keeps the page from announcing a primary that is no longer in office.
+func (j *journal) outdateViewChange() {
+	for i := range j.entries {
+		j.entries[i].ViewChange = false
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -175,5 +176,41 @@ func TestAReplicaThatKeepsChangingItsStoryCannotFillTheJournal(t *testing.T) {
 	}
 	if len(j.entries) != maxEntriesEach+1 || !strings.Contains(j.entries[0].Text, "started to watch") {
 		t.Errorf("the journal is %v", j.entries)
+	}
+}
+
+func TestTheJournalReportsOnlyChangesOfMembersThatHappenWhileItWatches(t *testing.T) {
+	var j journal
+	update := func(current bool, members ...int) string {
+		s := fourReplicas(t, func(*pbftv1.GetStatusResponse) {})
+		s.current = current
+		for _, i := range members {
+			s.replicas = append(s.replicas, replica{index: i, state: stateUnreachable})
+		}
+		j.update(s)
+		return fmt.Sprint(j.entries)
+	}
+	update(false, 4) // The file is out of date.
+	if got := update(true, 5); strings.Contains(got, "member") || strings.Contains(got, "Replica 4") {
+		t.Errorf("after the first answers, the journal is %s", got)
+	}
+	got := update(true, 6)
+	if !strings.Contains(got, "Replica 6 has become a member") || !strings.Contains(got, "Replica 5 is no longer") {
+		t.Errorf("after a change, the journal is %s", got)
+	}
+}
+
+func TestAViewChangeIsNoLongerNewsInTheNextEpoch(t *testing.T) {
+	var j journal
+	for _, at := range []position{{0, 5, 1}, {0, 6, 2}, {1, 401, 1}} {
+		s := fourReplicas(t, func(*pbftv1.GetStatusResponse) {})
+		for _, r := range s.replicas {
+			status := r.last().status
+			status.Epoch, status.View, status.Primary = at.Epoch, at.View, uint32(at.Primary)
+		}
+		j.update(s)
+		if news := slices.ContainsFunc(j.entries, func(e entry) bool { return e.ViewChange }); news != (at.View == 6) {
+			t.Errorf("at %+v, the journal is %v", at, j.entries)
+		}
 	}
 }

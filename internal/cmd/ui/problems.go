@@ -42,6 +42,8 @@ func verdict(s *snapshot, problems []problem) problem {
 		return say(levelBad, "The cluster refuses this key. The page needs a key with the read right.")
 	case len(s.replicas) == 0, spare < 0 && v.Decide(normal|s.inState(stateUnknown)):
 		return say(levelInfo, "Asking the replicas…")
+	case v.Count(normal|changing) == 0:
+		return say(levelBad, "No replica can be seen to vote. The cluster is down, or cannot be reached from here.")
 	case !v.Decide(normal | changing):
 		return say(levelBad, "Only %d of %s can be seen to vote, and a quorum is %d. "+
 			"Without a quorum, the cluster orders nothing.", v.Count(normal|changing), count(v.Len(), "replica", "replicas"),

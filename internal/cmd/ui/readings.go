@@ -62,6 +62,7 @@ type snapshot struct {
 	members  *membership.Cluster
 	voters   agree.Voters
 	doubt    error     // doubt says why the members are not confirmed, or is nil.
+	current  bool      // current is set once a quorum has confirmed the members. Until then, they are the file's.
 	replicas []replica // replicas lists the current members, without those that were removed.
 }
 

@@ -107,7 +107,7 @@ func (b *batchSketch) explain() {
 	}
 	if at, ok := b.byWitnesses(is(kindCommitted)); ok { // The client need not wait for more.
 		b.addPhase("commit", "Commit", min(start, at), at,
-			"Each prepared replica tells all the others that it is. With %d of %d commits, the batch is committed: "+
+			"Once a replica is prepared, it tells all the others. With %d of %d commits, the batch is committed: "+
 				"enough replicas know its number that every future primary must keep it.", quorum, all)
 	}
 	b.explainReplies()
@@ -166,12 +166,12 @@ func (b *batchSketch) explainReplies() {
 	if b.own == nil {
 		b.notef("This request came from another client, which alone knows when it was sent and when the replies arrived.")
 	}
-	replied, ok := b.earliestVouched(func(i int) (uint64, bool) {
+	replied, ok := b.voters.Earliest(func(i int) (uint64, bool) {
 		e, ok := b.first(clientLane, func(e event) bool { return e.kind == kindReply && e.peer == i })
 		return uint64(e.at), ok
 	})
 	if ok {
-		end = replied
+		end = int64(replied)
 	}
 	b.addPhase("reply", "Reply", end, end,
 		"Each replica executes the batch and replies. The client believes the result once it has %s, "+

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pbft-go/pbft/client/pbftclient"
+	"github.com/pbft-go/pbft/config"
 	"github.com/pbft-go/pbft/internal/request"
 	"github.com/pbft-go/pbft/internal/testport"
 	"github.com/pbft-go/pbft/server/replica/replicatest"
@@ -151,6 +152,50 @@ func TestThePageShowsARequestAndThenAViewChange(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTheLogIsBrowsedBackwardsAcrossTheEmptyBatchesOfAnEpoch(t *testing.T) {
+	testport.Simulate(t, func(t *testing.T) {
+		l := newLab(t, replicatest.StartSigned(t, 4, "ckpt_interval: 16\n"), nil)
+		l.await("All 4 replicas are working")
+		var want []string
+		for i := range logPage + 5 {
+			want = append(want, fmt.Sprint("request ", i))
+			call[submission](l, "POST", "/api/submit", want[i])
+		}
+		admin := l.AdminClient()
+		edit := pbftclient.SetValues(config.Value{Name: "max_clients", Value: "20000"})
+		plan, err := admin.PlanEdit(t.Context(), edit, false)
+		if err == nil {
+			_, err = admin.Apply(t.Context(), plan)
+		}
+		if err == nil {
+			err = admin.AwaitEpoch(t.Context(), 1)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * pollInterval)
+		position := fmt.Sprint(*l.await("All 4 replicas are working").Executed + 1)
+		for _, want := range [][]string{want[5:], append([]string{"This is the beginning of the log."}, want[:5]...)} {
+			var got []string
+			body := l.open("GET", "/api/log?before="+position, "")
+			for decoder := json.NewDecoder(body); decoder.More(); {
+				var line logLine
+				if err := decoder.Decode(&line); err != nil {
+					t.Fatal(err)
+				}
+				if got == nil {
+					position = fmt.Sprintf("%d.%d", line.Batch, line.Index)
+				}
+				got = append(got, line.Notice+line.Op)
+			}
+			_ = body.Close()
+			if !slices.Equal(got, want) {
+				t.Fatalf("the page holds %q, want %q", got, want)
+			}
+		}
+	})
 }
 
 func TestAReplicaThatHangsDelaysNothing(t *testing.T) {

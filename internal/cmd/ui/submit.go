@@ -37,7 +37,8 @@ func (s *Server) postSubmit(r *http.Request) (any, error) {
 	}
 	if len(op) > maxOperation {
 		return nil, failure{http.StatusRequestEntityTooLarge, fmt.Sprintf(
-			"The form accepts operations of up to %d bytes. Use “pbft submit” for larger ones.", maxOperation)}
+			"The form accepts operations of up to %d bytes, but this one has %d. Use “pbft submit” for larger ones.",
+			maxOperation, max(r.ContentLength, int64(len(op))))}
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), submitTimeout)
 	defer cancel()

@@ -25,7 +25,7 @@ var causes = map[string]string{
 	"draining":      "it gave up the lead",
 	"too_slow":      "the primary was much slower than the network can explain",
 	"passed_over":   "the primary had only just rejoined or been replaced, and so lost its turn",
-	causeJoined:     "enough others had asked that one of them had to be correct",
+	causeJoined:     "so many others had asked that at least one of them must be correct",
 }
 
 // causeJoined is the cause of a replica that only followed the others.
@@ -193,8 +193,8 @@ func (c *change) explain() {
 			"must keep their numbers, and announces the view. The others check its work, so nothing committed is lost.",
 		c.newView, c.newPrimary)
 	if at, ok := c.byWitnesses(is(kindExecuted)); ok {
-		c.addPhase("reply", "Back to work", at, at, "The new primary orders the requests that were waiting. "+
-			"Their clients see a delay, but each request is executed only once.")
+		c.addPhase("reply", "Back to work", at, at, "The new primary orders its first batch. If requests were waiting, "+
+			"their clients see a delay, but each request is executed only once.")
 	}
 }
 

@@ -33,6 +33,7 @@ type watcher struct {
 	mu      sync.Mutex // mu guards the following fields, and the members' replica fields.
 	members *membership.Cluster
 	doubt   error
+	current bool
 	polled  []*member // polled holds the members by index, with nil for one that was removed.
 	samples []sample
 	journal journal
@@ -84,7 +85,7 @@ func (w *watcher) resolve(ctx context.Context) {
 	w.adopt(ctx, found.Cluster)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.doubt = err
+	w.doubt, w.current = err, w.current || err == nil
 }
 
 // adopt starts to poll the members that are new or have a new key or address, and stops polling those that are gone.
@@ -174,7 +175,7 @@ func judgeAnswer(c *membership.Cluster, index int, s *pbftv1.GetStatusResponse, 
 func (w *watcher) snapshot() *snapshot {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s := &snapshot{at: time.Now(), members: w.members, voters: w.members.Voters(), doubt: w.doubt}
+	s := &snapshot{at: time.Now(), members: w.members, voters: w.members.Voters(), doubt: w.doubt, current: w.current}
 	for _, m := range w.polled {
 		if m != nil {
 			s.replicas = append(s.replicas, m.replica)

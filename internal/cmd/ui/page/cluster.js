@@ -3,7 +3,7 @@
 import { explain, post } from "./api.js";
 import { byId, clock, html, number, refresh, setText, span } from "./dom.js";
 
-/** @import {Entry, Level, Overview, Proposal, ReplicaView} from "./types.js" */
+/** @import {Entry, Level, Overview, Position, Proposal, ReplicaView} from "./types.js" */
 
 /** How long a view change is mentioned at the top of the page. */
 const newsMs = 60000;
@@ -46,9 +46,9 @@ function showFigures(o) {
   const unknown = "unknown";
   const figures = {
     primary: o.position ? `Replica ${o.position.primary}` : unknown,
-    view: o.position ? number(o.position.view) : unknown,
-    epoch: o.position ? number(o.position.epoch) : unknown,
-    executed: o.executed === null ? unknown : number(o.executed),
+    view: o.position ? `${o.position.view}` : unknown,
+    epoch: o.position ? `${o.position.epoch}` : unknown,
+    executed: o.executed === null ? unknown : `${o.executed}`,
     witnesses: `confirmed by at least ${o.tolerated + 1}`,
     quorum: `${o.quorum} of ${o.voters}`,
     tolerated: `tolerates ${o.tolerated} faulty ${o.tolerated === 1 ? "replica" : "replicas"}`,
@@ -68,6 +68,19 @@ const states = {
   stranger: ["Wrong replica", "bad"],
   halted: ["Halted", "bad"],
 };
+
+/** @type {ReturnType<typeof setTimeout> | undefined} */
+let actionErrorTimer;
+
+/**
+ * Says why a button had no effect. The reason soon stops being true, so the text disappears again.
+ * @param {string} text
+ */
+function showActionError(text) {
+  setText(byId("action-error"), text);
+  clearTimeout(actionErrorTimer);
+  actionErrorTimer = setTimeout(() => setText(byId("action-error"), ""), 15000);
+}
 
 /** The card of one replica. It is updated in place, so that its buttons keep the keyboard's focus. */
 class Card {
@@ -91,24 +104,25 @@ class Card {
   button(action) {
     const button = html("button", { type: "button" });
     button.addEventListener("click", () => {
-      setText(byId("action-error"), "");
-      post(`replicas/${this.index}/${action()}`).catch((error) => setText(byId("action-error"), explain(error)));
+      showActionError("");
+      post(`replicas/${this.index}/${action()}`).catch((error) => showActionError(explain(error)));
     });
     return button;
   }
 
   /**
    * @param {ReplicaView} r
-   * @param {boolean} primary
+   * @param {Position | null} position
    */
-  update(r, primary) {
+  update(r, position) {
+    const primary = r.index === position?.primary;
     let [word, level] = states[r.state] ?? ["Unknown", "warning"];
     if (r.process === "stopped") [word, level] = ["Stopped", "bad"];
     if (r.process === "slowed") [word, level] = [`${word}, slowly`, "warning"];
     this.element.className = `replica ${level}${primary ? " primary" : ""}`;
     this.badge.className = `badge ${level}`;
     setText(this.badge, word);
-    setText(this.role, primary ? "primary" : r.votes ? "backup" : "no vote");
+    setText(this.role, primary ? "primary" : !r.votes ? "no vote" : position ? "backup" : "");
     setText(this.address, r.address);
     this.address.title = r.claim?.version ?? "";
     refresh(this.facts, r.claim, () => facts(r));
@@ -136,8 +150,8 @@ class Card {
 function facts({ claim: c }) {
   /** @type {[string, string | null, boolean | null][]} */
   const rows = [
-    ["View, epoch", c && `${number(c.view)}, ${number(c.epoch)}`, c && c.differs],
-    ["Executed", c && number(c.executed), false],
+    ["View, epoch", c && `${c.view}, ${c.epoch}`, c && c.differs],
+    ["Executed", c && `${c.executed}`, false],
     ["Lag", c && (c.lag ? `${number(c.lag)} behind` : "none"), c && c.lag > 0],
     ["Waiting", c && number(c.pending), false],
     ["Links", c && `${c.links} of ${c.peers}`, c && c.links < c.peers],
@@ -156,7 +170,7 @@ function showReplicas(o) {
   const elements = o.replicas.map((r) => {
     const card = cards.get(r.index) ?? new Card(r.index);
     cards.set(r.index, card);
-    card.update(r, r.index === o.position?.primary);
+    card.update(r, o.position);
     return card.element;
   });
   refresh(byId("replicas"), o.replicas.map((r) => r.index), () => elements);

@@ -1,7 +1,7 @@
 // The ordered log, and the form that adds to it.
 
 import { explain, lines, post } from "./api.js";
-import { byId, clock, fill, html, inputById, number, setText, sleep } from "./dom.js";
+import { byId, clock, fill, html, inputById, setText, sleep } from "./dom.js";
 
 /** @import {LogLine, Overview, Submission} from "./types.js" */
 
@@ -19,25 +19,25 @@ export class Log {
     this.body = byId("log");
     /** @type {LogLine[]} The lines on the page, oldest first. */
     this.shown = [];
-    this.from = 1; // the batch at which the current page begins
+    this.position = "1"; // the position that the current page was asked for at
+    this.executed = 0; // the last batch that has been executed
     this.head = 0; // the last batch that is known to hold a request
-    this.step = 0; // how far back the current page went, if "Older" led to it
     this.following = true;
     this.submitting = false;
     /** @type {AbortController | undefined} */
     this.reading = undefined;
 
     byId("follow").addEventListener("click", () => (this.following ? this.pause() : void this.follow()));
-    byId("older").addEventListener("click", () => this.older());
-    byId("newer").addEventListener("click", () => void this.browse(this.next() ?? `${this.from}`));
-    this.onSubmit("jump", () => this.browse(`${inputById("batch").valueAsNumber}`));
+    byId("older").addEventListener("click", () => void this.browse("before", this.first()));
+    byId("newer").addEventListener("click", () => void this.browse("from", this.next()));
+    this.onSubmit("jump", () => this.browse("from", `${inputById("batch").valueAsNumber}`));
     this.onSubmit("submit", () => this.submit());
     // Rows must not move away from under the keyboard's focus.
     this.body.addEventListener("focusin", () => this.following && this.pause());
     // A browser allows only a few connections to one server, so hidden tabs give theirs up.
     document.addEventListener("visibilitychange", () => {
       if (document.hidden) this.reading?.abort();
-      else if (this.following) void this.follow();
+      else if (this.following && this.reading) void this.follow();
     });
   }
 
@@ -54,10 +54,13 @@ export class Log {
 
   /** @param {Overview} o */
   update(o) {
-    this.head = o.latest ?? o.executed ?? this.head;
+    // A cluster that keeps nothing on disk begins a new log when all its replicas restart.
+    const shrunk = this.following && o.executed !== null && o.executed < this.executed;
+    this.executed = o.executed ?? this.executed;
+    this.head = o.latest ?? this.executed;
     inputById("operation").placeholder = examples[o.application] ?? "";
     setText(byId("log-hint"), `Every line is confirmed by at least ${o.tolerated + 1} of ${o.voters} replicas.`);
-    if (!this.reading && o.executed !== null) void this.follow();
+    if (shrunk || (!this.reading && o.executed !== null)) void this.follow();
   }
 
   /** @param {boolean} following */
@@ -65,7 +68,6 @@ export class Log {
     this.reading?.abort();
     this.reading = new AbortController();
     this.following = following;
-    this.step = 0;
     byId("follow").ariaPressed = String(following);
     return this.reading.signal;
   }
@@ -74,67 +76,71 @@ export class Log {
     this.restart(false);
   }
 
-  clear() {
+  /** @param {string} position */
+  clear(position) {
+    this.position = position;
     this.shown = [];
-    fill(this.body, noticeRow("There are no requests from here on yet."));
+    fill(this.body, noticeRow("Waiting for requests…"));
   }
 
-  /** Returns the position after the newest line, or undefined if the page is empty. */
+  /** Returns the position after the newest line. */
   next() {
     const last = this.shown.findLast((line) => line.batch > 0);
-    return last && (last.notice ? `${last.batch + 1}` : `${last.batch}.${last.index + 1}`);
+    return !last ? this.position : last.notice ? `${last.batch + 1}` : `${last.batch}.${last.index + 1}`;
+  }
+
+  /** Returns the position of the oldest line, or the end of the log if the page lies beyond that. */
+  first() {
+    const first = this.shown.find((line) => line.batch > 0);
+    if (!first) return parseInt(this.position) > this.executed ? `${this.executed + 1}` : this.position;
+    return first.notice ? `${first.batch + 1}` : `${first.batch}.${first.index}`;
   }
 
   /** Follows the log. If the cluster is faster than anyone could read, it skips ahead and says so. */
   async follow() {
     const signal = this.restart(true);
-    this.clear();
-    this.from = Math.max(this.head - pageSize + 2, 1);
-    let from = `${this.from}`;
+    let from = `${this.executed + 1}`;
+    this.clear(from);
+    await this.read(`before=${from}`, signal);
     while (!signal.aborted) {
       const began = performance.now();
-      await this.read(from, signal);
+      from = (await this.read(`from=${from}`, signal)) ? this.next() : from;
       await sleep(1000 - (performance.now() - began));
-      from = this.next() ?? from;
       if (!signal.aborted && this.head > parseInt(from) + pageSize) {
         from = `${this.head}`;
-        this.notify(`Skipped ahead to batch ${number(this.head)}.`);
+        this.notify(`Skipped ahead to batch ${this.head}.`);
       }
     }
   }
 
   /**
-   * Goes back by as many batches as a full page shows. If the last step found nothing older, it goes further, because
-   * an epoch ends with hundreds of empty batches.
+   * Shows the page that begins at a position, or the one that ends just before it.
+   * @param {"from" | "before"} direction
+   * @param {string} position
    */
-  older() {
-    const batches = this.shown.filter((line) => !line.notice).map((line) => line.batch);
-    const fruitless = this.step > 0 && !batches.some((batch) => batch < this.from + this.step);
-    const step = fruitless ? 2 * this.step : batches.length === pageSize ? new Set(batches).size : pageSize;
-    void this.browse(`${Math.max(this.from - step, 1)}`);
-    this.step = step;
-  }
-
-  /** @param {string} position */
-  async browse(position) {
+  async browse(direction, position) {
     const signal = this.restart(false);
-    this.clear();
-    this.from = parseInt(position);
-    await this.read(position, signal);
+    this.clear(position);
+    await this.read(`${direction}=${position}`, signal);
   }
 
   /**
-   * @param {string} position
+   * Adds the lines of one response, and reports whether any of them had a position.
+   * @param {string} query
    * @param {AbortSignal} signal
    */
-  async read(position, signal) {
+  async read(query, signal) {
+    let moved = false;
     try {
-      for await (const line of lines(`log?from=${position}`, signal)) {
-        if (!signal.aborted) this.add(/** @type {LogLine} */ (line));
+      for await (const value of lines(`log?${query}`, signal)) {
+        const line = /** @type {LogLine} */ (value);
+        if (!signal.aborted) this.add(line);
+        moved ||= line.batch > 0;
       }
     } catch (error) {
       if (!signal.aborted) this.notify(explain(error));
     }
+    return moved;
   }
 
   /** @param {string} notice */
@@ -152,7 +158,6 @@ export class Log {
       this.shown.shift();
       this.body.lastElementChild?.remove();
     }
-    if (this.following) this.from = this.shown.find((l) => !l.notice)?.batch ?? this.from;
   }
 
   /** @param {LogLine} line */
@@ -160,7 +165,7 @@ export class Log {
     return html(
       "tr",
       {},
-      html("td", {}, this.diagramButton(line.batch, number(line.batch))),
+      html("td", {}, this.diagramButton(line.batch, `${line.batch}`)),
       html("td", { class: "when" }, html("time", { datetime: line.time, title: line.time }, clock(line.time))),
       html("td", { class: "who" }, html("bdi", {}, line.client)),
       html("td", { class: "op" }, html("code", {}, line.op)),
@@ -187,7 +192,7 @@ export class Log {
     try {
       const { batch, result } = /** @type {Submission} */ (await post("submit", inputById("operation").value));
       const answer = result ? ["The result is ", html("code", {}, result), ". "] : ["The result is empty. "];
-      fill(outcome, ...answer, this.diagramButton(batch, `See how it was ordered in batch ${number(batch)}.`));
+      fill(outcome, ...answer, this.diagramButton(batch, `See how it was ordered in batch ${batch}.`));
     } catch (error) {
       outcome.className = "outcome error";
       fill(outcome, explain(error));

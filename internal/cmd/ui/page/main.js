@@ -45,13 +45,15 @@ const noRequest = "The replicas report no recent request. Submit one below to se
 async function update() {
   const o = /** @type {Overview} */ (await get("overview"));
   showCluster(o);
-  drawChart("throughput", o.samples, (value) => `${number(value)} requests/s`);
+  drawChart("throughput", o.samples, (value) => `${number(value)} ${number(value) === "1" ? "request" : "requests"}/s`);
   drawChart("latency", o.samples, (value) => span(value * 1e3));
   log.update(o);
-  if (o.latest !== null && requestsShown === 0) void showRequest();
+  const unknown = o.executed === null ? "Too few replicas answer this page to draw anything." : undefined;
+  if (requestsShown === 0 && o.latest !== null) void showRequest();
+  else if (requestsShown === 0) request.show(null, unknown ?? noRequest);
   const hint = o.demo ? "Stop the primary to cause one." : "“pbft handover” causes a harmless one.";
   const diagram = /** @type {Diagram | null} */ (await get("view-change"));
-  change.show(diagram, `The replicas report no view change since they started. ${hint}`);
+  change.show(diagram, unknown ?? `The replicas report no view change since they started. ${hint}`);
 }
 
 function setUpTheme() {
@@ -72,7 +74,6 @@ async function run() {
   // A program that is restarted on the same port prints a URL that differs only after the #.
   addEventListener("hashchange", () => location.hash.startsWith("#key=") && location.reload());
   setUpTheme();
-  request.show(null, noRequest);
   byId("latest").addEventListener("click", () => void showRequest());
   for (;;) {
     try {
