@@ -78,15 +78,7 @@ func (j *journal) updateStates(s *snapshot) {
 		if state == old || state == stateUnknown || state == stateNormal && (!known || old == stateUnknown) {
 			continue
 		}
-		e := entry{Time: s.at, Level: levelGood, about: agree.SetOf(r.index)}
-		if p, ok := stateProblem(s, r); ok && state != stateNormal {
-			e.Level, e.Text = p.Level, p.Text
-		} else if old == stateLearner || old == stateStarting {
-			e.Text = fmt.Sprintf("Replica %d has started to vote.", r.index)
-		} else {
-			e.Text = fmt.Sprintf("Replica %d answers again.", r.index)
-		}
-		j.add(e)
+		j.addChange(s, r, old, state)
 	}
 	for index := range j.states {
 		switch _, still := states[index]; {
@@ -98,6 +90,21 @@ func (j *journal) updateStates(s *snapshot) {
 		}
 	}
 	j.states, j.current = states, s.current
+}
+
+// addChange describes a replica's move from one state to another.
+func (j *journal) addChange(s *snapshot, r *replica, old, state string) {
+	add := func(level, text string) { j.add(entry{Time: s.at, Level: level, Text: text, about: agree.SetOf(r.index)}) }
+	wasJoining := old == stateLearner || old == stateStarting
+	if old == stateUnreachable && s.status(r.index) != nil || state == stateNormal && !wasJoining {
+		add(levelGood, fmt.Sprintf("Replica %d answers again.", r.index))
+	}
+	switch p, troubled := stateProblem(s, r); {
+	case troubled && state != stateNormal:
+		add(p.Level, p.Text)
+	case wasJoining:
+		add(levelGood, fmt.Sprintf("Replica %d has started to vote.", r.index))
+	}
 }
 
 func (j *journal) updateQuorum(s *snapshot) {

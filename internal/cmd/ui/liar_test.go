@@ -214,3 +214,18 @@ func TestAViewChangeIsNoLongerNewsInTheNextEpoch(t *testing.T) {
 		}
 	}
 }
+
+func TestAReplicaAnswersAgainEvenIfItIsFirstSeenStarting(t *testing.T) {
+	var j journal
+	const starting, normal = pbftv1.ReplicaStatus_REPLICA_STATUS_STARTING, pbftv1.ReplicaStatus_REPLICA_STATUS_NORMAL
+	for i, status := range []pbftv1.ReplicaStatus{normal, starting, normal} {
+		s := fourReplicas(t, func(s *pbftv1.GetStatusResponse) { s.Status = status })
+		if i == 0 {
+			s.replicas[3].state = stateUnreachable
+		}
+		j.update(s)
+	}
+	if got := fmt.Sprint(j.entries); strings.Count(got, "Replica 3 answers again") != 1 {
+		t.Errorf("the journal is %s", got)
+	}
+}
