@@ -94,7 +94,9 @@ func (j *journal) updateStates(s *snapshot) {
 
 // addChange describes a replica's move from one state to another.
 func (j *journal) addChange(s *snapshot, r *replica, old, state string) {
-	add := func(level, text string) { j.add(entry{Time: s.at, Level: level, Text: text, about: agree.SetOf(r.index)}) }
+	add := func(level, text string) {
+		j.add(entry{Time: s.at, Level: level, Text: text, about: agree.SetOf(r.index)})
+	}
 	wasJoining := old == stateLearner || old == stateStarting
 	if old == stateUnreachable && s.status(r.index) != nil || state == stateNormal && !wasJoining {
 		add(levelGood, fmt.Sprintf("Replica %d answers again.", r.index))
