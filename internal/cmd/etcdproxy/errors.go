@@ -46,6 +46,9 @@ func statusOf(e op.Error) error {
 	if err, ok := etcdErrors[e]; ok {
 		return err
 	}
+	if e == op.ErrNoRoomToDelete {
+		return status.Errorf(codes.ResourceExhausted, "pbft: %v", e)
+	}
 	return status.Errorf(codes.InvalidArgument, "pbft: %v", e)
 }
 

@@ -152,6 +152,80 @@ func TestAFullStoreRefusesWholeRequestsAndRecoversAfterADeletion(t *testing.T) {
 	l.do(request(put("large", value, 0)))
 }
 
+func TestTheAlarmLastsFromARefusedWriteUntilThereIsRoomForIt(t *testing.T) {
+	for _, size := range []int{1000, 100 << 10, 300 << 10} {
+		l := newLab(t)
+		l.store.SetLimit(1 << 20)
+		full := func() bool { return l.read(&op.Op{Kind: op.KindStatus}).Full }
+		for i := 0; l.apply(1, request(put(fmt.Sprint("k", i), make([]byte, size), 0)))[0].Error == op.OK; i++ {
+			if full() {
+				t.Fatalf("values of %d bytes: the alarm began before a put was refused", size)
+			}
+		}
+		l.restart()
+		if !full() {
+			t.Errorf("values of %d bytes: a put was refused, but there is no alarm", size)
+		}
+		l.do(request(del(everything)))
+		l.idle(25 * secondUS)
+		if full() {
+			t.Errorf("values of %d bytes: the alarm goes on in an empty store", size)
+		}
+		l.expect(op.ErrNoSpace, request(put("k", make([]byte, 1<<20), 0)))
+		if full() {
+			t.Error("a value that could never fit raised the alarm in an empty store")
+		}
+		l.do(request(put("k", make([]byte, size), 0)))
+	}
+}
+
+func TestHistoryMakesWayForALargeValue(t *testing.T) {
+	l := newLab(t)
+	l.store.SetLimit(1 << 20)
+	large := request(put("k", make([]byte, 300<<10), 0))
+	l.do(large)
+	l.do(large)
+	l.expect(op.ErrNoSpace, large) // The store is below 3/4, where it would otherwise keep its history.
+	l.idle(25 * secondUS)
+	l.do(large)
+}
+
+func TestAFullStoreOfSmallKeysCanBeEmptiedInParts(t *testing.T) {
+	l := newLab(t)
+	l.store.SetLimit(1 << 20)
+	for i := 0; l.apply(1, request(put(fmt.Sprintf("k%05d", i), make([]byte, 80), 0)))[0].Error == op.OK; {
+		i++
+	}
+	l.expect(op.ErrNoRoomToDelete, request(del(everything)))
+	l.do(request(del(op.Span{Key: []byte("k"), End: []byte("k04")})))
+	l.idle(25 * secondUS)
+	l.do(request(del(everything)))
+}
+
+// withFullBucket is a state that has no room for one particular entry.
+type withFullBucket struct {
+	statemachine.State
+	statemachine.Sizer
+	refused []byte
+}
+
+func (s withFullBucket) Put(key, value []byte) bool {
+	return !bytes.Equal(key, s.refused) && s.State.Put(key, value)
+}
+
+// The keys of records are predictable, so a client can fill the bucket in which the next one belongs.
+func TestRaisingTheRevisionByOneSkipsARecordThatCannotBeStored(t *testing.T) {
+	l := newLab(t)
+	write, raise := request(put("k", nil, 0)).Encode(), (&op.Op{Kind: op.KindRaise, Revision: 1}).Encode()
+	b := statemachine.Batch{N: 1, TimeUS: 1, Ops: []statemachine.Op{{Data: write}, {Data: raise}, {Data: write}}}
+	l.app.Apply(&b, withFullBucket{l.store, l.store, new(recordKey).at(op.After(1))}, &l.results)
+	for i, want := range []op.Error{op.ErrNoSpace, op.OK, op.OK} {
+		if got := l.decode(l.results.Get(i)).Error; got != want {
+			t.Errorf("operation %d ended with %q, want %q", i, got, want)
+		}
+	}
+}
+
 func TestRequestsOverALimitChangeNothing(t *testing.T) {
 	l := newLab(t)
 	l.do(grant(1, 60))

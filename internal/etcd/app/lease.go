@@ -20,7 +20,7 @@ func (a *App) grant(id, ttl int64, st statemachine.State) op.Error {
 	if a.leases.get(id) != nil {
 		return op.ErrLeaseExists
 	}
-	if a.snapshot(st).full(statemachine.EntryOverhead + leaseKeySize + leaseValueSize) {
+	if !a.hasRoom(a.snapshot(st).space, statemachine.EntryOverhead+leaseKeySize+leaseValueSize) {
 		return op.ErrNoSpace
 	}
 	// Without timers, the lease would not expire in an idle cluster. schedule sets the timer properly later.

@@ -72,7 +72,7 @@ func (r *reader) answer(o *op.Op) op.Result {
 		r.events(o, &result)
 		return result
 	case op.KindStatus:
-		result.Compacted, result.Full = r.at.compacted, r.at.full(0)
+		result.Compacted, result.Full = r.at.compacted, r.at.alarmed()
 		result.Used, result.Limit = int64(r.at.used), int64(r.at.limit)
 	}
 	if result.Error == op.ErrCompacted {

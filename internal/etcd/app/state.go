@@ -20,7 +20,7 @@ const stateFormat = 1
 
 var metaKey = []byte{metaPrefix}
 
-// marks are the points in the history that decide what can be read.
+// marks are the parts of the meta on which reads depend. Most are points in the history.
 type marks struct {
 	revision int64
 	// compacted is the oldest revision that a range may ask for.
@@ -30,6 +30,8 @@ type marks struct {
 	// swept is the position of the next record to sweep. All records from there on exist, and so does the last
 	// version of each key before it.
 	swept op.Position
+	// refused is the space, in bytes, that the last put or grant needed if it was refused for lack of it, or else 0.
+	refused int64
 }
 
 // meta is the part of the state that belongs to no key or lease.
@@ -45,10 +47,10 @@ type meta struct {
 var initialMeta = meta{marks: marks{revision: 1, swept: op.Position{Revision: 1}}}
 
 // numbers lists the fields that are stored in eight bytes each, in the order of the encoding.
-func (m *meta) numbers() [9]*int64 {
+func (m *meta) numbers() [10]*int64 {
 	return [...]*int64{
 		&m.revision, &m.compacted, &m.raised, &m.timeUS, &m.clockUS, &m.aged, &m.aging, &m.agingSinceUS,
-		&m.swept.Revision,
+		&m.refused, &m.swept.Revision,
 	}
 }
 

@@ -36,7 +36,9 @@ func (a *App) raise(by int64, st statemachine.State) op.Error {
 	}
 	a.work += writeCost
 	gap := change{record: record{kind: gapRecord, Pair: op.Pair{Create: to}}}
-	if !a.putRecords([]change{gap}, op.After(a.meta.revision), st) {
+	// The sweep passes a single missing revision by itself. Raising by 1 therefore needs no space, and gets past a
+	// revision whose record the state refuses because its bucket is full, which would otherwise block all writes.
+	if by > 1 && a.putRecords([]change{gap}, op.After(a.meta.revision), st) != op.OK {
 		return op.ErrNoSpace
 	}
 	a.meta.revision, a.meta.compacted, a.meta.raised = to, to, to
@@ -46,7 +48,8 @@ func (a *App) raise(by int64, st statemachine.State) op.Error {
 // sweepGoal returns the position up to which records should be swept, now or once they are old enough. Normally the
 // records of the compacted revision stay, because a watch may start there.
 func (a *App) sweepGoal(st statemachine.View) op.Position {
-	if a.snapshot(st).crowded() {
+	now := a.snapshot(st)
+	if now.crowded() || now.alarmed() {
 		return op.After(a.meta.revision)
 	}
 	return op.Position{Revision: a.meta.compacted}

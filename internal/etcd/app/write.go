@@ -21,6 +21,10 @@ func (s space) full(size int) bool { return s.used+size > s.limit/8*7 }
 // exhausted reports whether even deletions of size bytes must be refused. It keeps room for the timer.
 func (s space) exhausted(size int) bool { return s.used+size > s.limit-timerSize }
 
+// alarmed reports whether the last put or grant was refused and would be again, or all of them would be. The size alone
+// would hardly ever say so, because puts are refused before they cross the line.
+func (s snapshot) alarmed() bool { return s.full(int(s.refused)) }
+
 // write executes a request that may change keys.
 func (a *App) write(q *op.Request, st statemachine.State, response *op.Response) op.Error {
 	r := a.newReader(st, a.snapshot(st))
@@ -51,8 +55,8 @@ func (a *App) commit(changes []change, st statemachine.State) op.Error {
 	}
 	a.work += len(changes) * writeCost
 	at := op.After(a.meta.revision)
-	if !a.putRecords(changes, at, st) {
-		return op.ErrNoSpace
+	if err := a.putRecords(changes, at, st); err != op.OK {
+		return err
 	}
 	for i := range changes {
 		c := &changes[i]
@@ -65,26 +69,49 @@ func (a *App) commit(changes []change, st statemachine.State) op.Error {
 	return op.OK
 }
 
-// putRecords adds either all the records of a revision, or none, and reports which. It does not need
-// statemachine.Atomically, and saves its cost, because the records are new and so deleting them undoes everything.
-func (a *App) putRecords(changes []change, at op.Position, st statemachine.State) bool {
-	var s space
-	s.used, s.limit = statemachine.Size(st)
+// putRecords adds either all the records of a revision, or none. It does not need statemachine.Atomically, and saves
+// its cost, because the records are new and so deleting them undoes everything.
+func (a *App) putRecords(changes []change, at op.Position, st statemachine.State) op.Error {
+	var before space
+	before.used, before.limit = statemachine.Size(st)
+	size := 0
 	for i := range changes {
 		c := &changes[i]
 		if c.valueFrom != 0 {
 			c.Value = a.pair(st, c.valueFrom).Value
 		}
 		a.buf = c.append(a.buf[:0])
-		s.used += entryOverhead + len(a.buf)
+		size += entryOverhead + len(a.buf)
 		at.Index = uint16(i)
-		if c.kind == putRecord && s.full(0) || s.exhausted(0) || !st.Put(a.key.at(at), a.buf) {
-			for at.Index > 0 {
-				at.Index--
-				st.Delete(a.key.at(at))
-			}
-			return false
+		var err op.Error
+		switch {
+		case c.kind == putRecord && !a.hasRoom(before, size):
+			err = op.ErrNoSpace
+		case c.kind == deleteRecord && before.exhausted(size):
+			err = op.ErrNoRoomToDelete
+		case before.exhausted(size) || !st.Put(a.key.at(at), a.buf):
+			err = op.ErrNoSpace
+		default:
+			continue
 		}
+		for at.Index > 0 {
+			at.Index--
+			st.Delete(a.key.at(at))
+		}
+		return err
 	}
-	return true
+	return op.OK
+}
+
+// hasRoom reports whether a put or grant may add size bytes to s. It notes a refusal, which raises the alarm and makes
+// the sweep free the space, unless not even an empty store would have room.
+func (a *App) hasRoom(s space, size int) bool {
+	switch {
+	case !s.full(size):
+		a.meta.refused = 0
+		return true
+	case !(space{limit: s.limit}).full(size):
+		a.meta.refused = int64(size)
+	}
+	return false
 }

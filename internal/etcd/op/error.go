@@ -33,6 +33,7 @@ const (
 	ErrLeaseFull
 	ErrBadRaise
 	ErrNoTimers
+	ErrNoRoomToDelete
 )
 
 var errorTexts = map[Error]string{
@@ -64,6 +65,8 @@ var errorTexts = map[Error]string{
 		"several leases", MaxLeaseKeys, MaxLeaseKeyBytes>>20),
 	ErrNoTimers: "leases need rules_version 2 or later; raise it as docs/upgrade.md describes",
 	ErrBadRaise: fmt.Sprintf("the revision must be raised by at least 1, and to at most %d", int64(MaxRaisedRevision)),
+	ErrNoRoomToDelete: "the store is too full to record this deletion; delete fewer keys at a time, with a few " +
+		"seconds in between, or raise max_state_bytes",
 }
 
 func (e Error) Error() string {

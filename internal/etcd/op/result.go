@@ -29,7 +29,7 @@ type Result struct {
 
 	// Used is the size of the replicated state, and Limit is the size that it may reach, both in bytes.
 	Used, Limit int64
-	// Full reports that puts and grants are being refused for lack of space.
+	// Full reports that the last put or grant was refused for lack of space, and would be again, or that all would be.
 	Full bool
 }
 
