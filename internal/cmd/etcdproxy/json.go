@@ -157,7 +157,8 @@ func (g siteGuard) check(r *http.Request) error {
 	host := strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), ".")
 	_, err := netip.ParseAddr(host)
 	known := slices.ContainsFunc(g.hosts, func(name string) bool { return strings.EqualFold(name, host) })
-	if g.hosts == nil || err == nil || known { // An IP address cannot be rebound.
+	// An IP address cannot be rebound. Browsers always send the header, but the health checks of load balancers may not.
+	if g.hosts == nil || err == nil || known || r.Host == "" {
 		return nil
 	}
 	return status.Errorf(codes.PermissionDenied, "pbft: the header Host must be an IP address, localhost, "+

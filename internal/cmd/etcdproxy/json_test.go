@@ -57,6 +57,17 @@ func TestEtcdsJSONPaths(t *testing.T) {
 	})
 }
 
+func TestAHealthCheckNeedsNoHostHeader(t *testing.T) {
+	withoutKeys(t, func(t *testing.T, l *lab) {
+		conn := must(testport.Dial(t.Context(), l.start().addr))(t)
+		defer conn.Close()
+		must(io.WriteString(conn, "GET /health HTTP/1.0\r\n\r\n"))(t)
+		if line := must(bufio.NewReader(conn).ReadString('\n'))(t); !strings.Contains(line, " 200 ") {
+			t.Errorf("got %q", line)
+		}
+	})
+}
+
 func TestWebPagesCannotUseTheProxy(t *testing.T) {
 	withoutKeys(t, func(t *testing.T, l *lab) {
 		const put = `{"key":"aw=="}`

@@ -188,9 +188,21 @@ func TestARevokedKeyEndsCallsAndWatches(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		wantError(t, errorOf(p.Put(t.Context(), &pb.PutRequest{Key: []byte("k")})), codes.PermissionDenied, "proxy's key")
 		wantError(t, errorOf(w.Recv()), codes.PermissionDenied, "proxy's key")
+		ctx := metadata.AppendToOutgoingContext(t.Context(), "hasleader", "true")
+		wantError(t, errorOf(p.Range(ctx, &pb.RangeRequest{Key: []byte("k")})), codes.PermissionDenied, "proxy's key")
 		l.grant(request.RightSubmit, 3)
 		time.Sleep(5 * time.Second)
 		p.put("k", "v")
+	})
+}
+
+func TestAProxyDoesNotStartWithoutTheRightToSubmit(t *testing.T) {
+	withKeys(t, 2, func(t *testing.T, l *lab) {
+		l.grant(request.RightRead, 3)
+		_, err := l.tryStart(Options{ReadOnly: true})
+		if !errors.As(err, new(*pbftclient.RefusedError)) || !strings.Contains(err.Error(), "submit") {
+			t.Errorf("got %v, want a refusal that names the right", err)
+		}
 	})
 }
 

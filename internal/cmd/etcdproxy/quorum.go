@@ -2,12 +2,15 @@ package etcdproxy
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/pbft-go/pbft/client/pbftclient"
 )
 
 const (
@@ -47,11 +50,21 @@ func (q *quorum) monitor(ctx context.Context, s *store, o Options) {
 		probe, cancel := context.WithTimeout(ctx, probeTimeouts*o.Config.ViewChangeTimeout)
 		_, err := s.exchange(probe, statusOp, true)
 		cancel()
-		if ctx.Err() != nil || (err != nil) == q.lost.Load() {
+		if ctx.Err() != nil {
+			return
+		}
+		serving := healthv1.HealthCheckResponse_SERVING
+		if err != nil {
+			serving = healthv1.HealthCheckResponse_NOT_SERVING
+		}
+		q.health.SetServingStatus("", serving)
+		// A refusal of the key is an answer too. Callers must see its reason, which "no leader" would hide.
+		lost := err != nil && !errors.As(err, new(*pbftclient.RefusedError))
+		if lost == q.lost.Load() {
 			continue
 		}
-		q.set(err != nil)
-		if err != nil {
+		q.set(lost)
+		if lost {
 			o.Logger.Warn("the cluster does not answer", "err", err)
 		} else {
 			o.Logger.Info("the cluster answers again")
@@ -65,11 +78,9 @@ func (q *quorum) set(lost bool) {
 	q.lost.Store(lost)
 	if lost {
 		q.lose()
-		q.health.SetServingStatus("", healthv1.HealthCheckResponse_NOT_SERVING)
 		return
 	}
 	q.until, q.lose = context.WithCancel(context.Background())
-	q.health.SetServingStatus("", healthv1.HealthCheckResponse_SERVING)
 }
 
 // sleep waits for d. It returns false if ctx ends first.
