@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"container/list"
 	"slices"
+	"strings"
 
 	"github.com/pbft-go/pbft/internal/request"
 )
@@ -24,7 +25,7 @@ type client struct {
 	owner  *owner
 	// turn is the client's element in owner.active. It is nil if no group is queued, or if the client is its own owner.
 	turn *list.Element
-	// self is the storage for owner where clients have no keys.
+	// self is the storage for owner if the client is its own owner.
 	self owner
 
 	answers   int    // answers counts the requests to relay for stored results since answersAt.
@@ -32,11 +33,12 @@ type client struct {
 }
 
 // An owner is the unit of fairness: it gets turns in the primary's round robin and has a quota of bytes. It is a
-// single client or, where clients have keys, all client ids that belong to one name or one administrator.
+// single client or, where clients have keys, all client ids that belong to one name or one administrator. The requests
+// to rejoin of one replica also share an owner.
 type owner struct {
 	name    string
-	clients int           // clients is the number of its client ids, where clients have keys.
-	alone   *client       // alone is its only client where clients have no keys. Otherwise it is nil.
+	clients int           // clients is the number of its client ids, if alone is nil.
+	alone   *client       // alone is its only client, or nil if the owner is shared.
 	active  list.List     // active holds each *client with queued groups, if alone is nil.
 	turn    *list.Element // turn is its element in pending.active, or nil if no group is queued.
 	deficit int           // deficit is its unused credit in the round robin, in bytes.
@@ -74,6 +76,20 @@ func pendingID(g *request.GroupView) []byte {
 	return slices.Concat(g.Client, []byte{'/'}, g.Signed(), g.Signature)
 }
 
+// ownerName returns the name of the owner of a pending id. It reports false if the client is its own owner.
+//
+// All of a replica's requests to rejoin have one owner, or a faulty replica could get any number of turns.
+func (p *pending) ownerName(id string) (name string, shared bool) {
+	if rest, ok := strings.CutPrefix(id, request.MemberClient+"/"); ok {
+		index, _, _ := strings.Cut(rest, "/")
+		return request.MemberClient + "/" + index, true
+	}
+	if !p.c.Limits.Signed {
+		return "", false
+	}
+	return request.OwnerOf(id), true
+}
+
 // client returns the entry for a client, creating it if necessary.
 func (p *pending) client(id []byte) *client {
 	if c := p.clients[string(id)]; c != nil {
@@ -81,11 +97,11 @@ func (p *pending) client(id []byte) *client {
 	}
 	c := &client{id: string(id)}
 	p.clients[c.id] = c
-	if !p.c.Limits.Signed {
+	name, shared := p.ownerName(c.id)
+	if !shared {
 		c.owner, c.self.alone = &c.self, c
 		return c
 	}
-	name := request.OwnerOf(c.id)
 	c.owner = p.owners[name]
 	if c.owner == nil {
 		c.owner = &owner{name: name}

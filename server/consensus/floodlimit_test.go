@@ -81,3 +81,31 @@ func TestSection4_2_EqualClientsTakeTurns(t *testing.T) {
 		t.Errorf("a full batch has %v, want half of each", batch)
 	}
 }
+
+// Each request to rejoin is pending under an id of its own, but must not get a turn of its own.
+func TestSection4_2_AllRequestsToRejoinOfOneReplicaShareATurn(t *testing.T) {
+	for _, signed := range []bool{false, true} {
+		l := newLab(t, 4, 0, func(c *Config) { c.Limits.Signed, c.Limits.MaxBatch = signed, 16 })
+		l.flight.limit = 1 << 20
+		add := func(g request.GroupView) { l.pend.addGroup(l.pend.client(pendingID(&g)), g, []uint64{2}, -1) }
+		for nonce := range uint64(1000) {
+			add(rejoinGroup(t, nonce+1))
+		}
+		honest, err := (&request.Rejoin{Replica: 2, Incarnation: 2, Nonce: 1}).Group(
+			func([]byte) []byte { return make([]byte, request.GroupSignatureSize) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		add(honest)
+		add(signedBy(1, "alice", 2, "x"))
+		ordered := map[string]bool{}
+		for range 4 {
+			for _, g := range l.selectGroups() {
+				ordered[string(g.Client)] = true
+			}
+		}
+		if !ordered["alice"] || !ordered["member/2"] {
+			t.Errorf("with signed=%t, four batches held only the requests of %v", signed, ordered)
+		}
+	}
+}

@@ -14,7 +14,7 @@ import (
 type pending struct {
 	c       *Config
 	clients map[string]*client // clients is keyed by pendingID.
-	owners  map[string]*owner  // owners is keyed by name. It is used only where clients have keys.
+	owners  map[string]*owner  // owners holds the shared owners, keyed by name.
 
 	load        // The embedded load covers all groups.
 	own    load // own covers the groups from this replica's clients.
