@@ -140,7 +140,7 @@ func (w *watcher) read(s slot) content {
 		}
 		return content{strconv.FormatInt(atUS, 10), true}
 	}
-	value, ok := w.State.Get([]byte(s.key))
+	value, ok := w.Get([]byte(s.key))
 	return content{string(value), ok}
 }
 

@@ -102,7 +102,7 @@ func TestNothingIsFetchedForAFollowerThatDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &endless{last: 1 << 40}
 		h := NewHub(t.Context(), s, errHubClosed)
-		for range h.Pages(t.Context(), Log, First) {
+		for range h.Pages(t.Context(), Log, First) { //nolint:errcheck // the test counts the pages that are fetched
 			time.Sleep(time.Hour)
 			if pages := s.pages.Load(); pages > 2*4 {
 				t.Errorf("the replicas have sent %d pages for a follower that has taken one", pages)
@@ -122,7 +122,7 @@ func TestFollowersOfTheFutureLeaveRoomForOthers(t *testing.T) {
 		h := NewHub(t.Context(), s, errHubClosed)
 		for i := range uint64(2 * maxRuns) {
 			go func() {
-				for range h.Pages(t.Context(), Log, Position{Batch: 1000 + i}) {
+				for range h.Pages(t.Context(), Log, Position{Batch: 1000 + i}) { //nolint:errcheck // the test only opens and closes the feed
 				}
 			}()
 		}

@@ -66,7 +66,8 @@ var mayImport = map[string][]string{
 		"server/message", "wire/...",
 	},
 	"internal/cmd/ui": {
-		"client/pbftclient", "gen/...", "internal/clusterview", "internal/etcd/op", "internal/membership", "wire",
+		"client/pbftclient", "gen/...", "internal/clusterview", "internal/etcd/op", "internal/feed",
+		"internal/membership", "wire",
 	},
 	"internal/crowd":       {},
 	"internal/determinism": {"internal/rules", "server/statemachine"},

@@ -132,7 +132,7 @@ func (f *followService) serve(
 	if interrupt != nil {
 		cancel()
 		interrupt()
-		<-ended
+		<-ended //nolint:errcheck // err already says why the stream ends
 	}
 	return err
 }

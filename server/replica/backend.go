@@ -58,7 +58,7 @@ func (r *Replica) ordering() error {
 		if why == "" {
 			why = r.startingReason
 		}
-		err := fmt.Errorf("replica %d is %s: %s", r.o.Index, s, why)
+		err := fmt.Errorf("replica %d has the status %s: %s", r.o.Index, s, why)
 		if s == message.Learner || s == message.Halted {
 			return gateway.Permanent(err)
 		}
@@ -83,8 +83,8 @@ func (b backend) Ready() error {
 		return err
 	}
 	if n, q := b.voters(), b.quorum(); n < q && !b.isMoving() {
-		return fmt.Errorf("replica %d knows %d of %d replicas that take part, itself included; a quorum is %d: "+
-			"look for learners (pbft status)", b.o.Index, n, len(b.members()), q)
+		return fmt.Errorf("replica %d knows of only %d of %d replicas that are voting, including itself, but a quorum "+
+			"is %d: run pbft status to see which ones are learners", b.o.Index, n, len(b.members()), q)
 	}
 	return nil
 }

@@ -342,7 +342,7 @@ func TestReadinessCountsOnlyVoters(t *testing.T) {
 		c.Restart(3)
 		until(t, "replica 0 says that too few take part", func() bool {
 			code, m := post(t, c.URL(0, "/request"), `{"id":[1,0],"data":"x"}`) // answered before, so it does not wait
-			return strings.Contains(c.Status(0).GetStatusReason(), "2 of 4 replicas that take part") || code == 503 &&
+			return strings.Contains(c.Status(0).GetStatusReason(), "2 of 4 replicas that are voting") || code == 503 &&
 				strings.Contains(fmt.Sprint(m), "changing")
 		})
 	})

@@ -21,7 +21,7 @@ const sealRemedy = "stop all replicas, correct the program, and continue with \"
 // withheld returns why the replica must not serve anything, or nil if it may.
 func (r *Replica) withheld() error {
 	if s, why := r.effectiveStatus(); s == message.Halted {
-		return gateway.Permanent(fmt.Errorf("replica %d is %s: %s", r.o.Index, s, why))
+		return gateway.Permanent(fmt.Errorf("replica %d has the status %s: %s", r.o.Index, s, why))
 	}
 	return nil
 }

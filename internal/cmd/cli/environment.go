@@ -9,7 +9,9 @@ import (
 )
 
 // EnvName returns the name of the environment variable that stands in for a flag, such as PBFT_DATA_DIR for data-dir.
-func EnvName(flag string) string { return "PBFT_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_")) }
+func EnvName(flag string) string {
+	return "PBFT_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
 
 // MentionEnv adds the environment variables of the named flags to their help texts.
 func MentionEnv(fs *pflag.FlagSet, flags ...string) {

@@ -234,5 +234,5 @@ func (c *cluster) close() {
 	for _, x := range c.open {
 		_ = x.Close()
 	}
-	c.View.Close()
+	c.Close()
 }
