@@ -47,7 +47,7 @@ func TestFaultsInDumpsAreDetected(t *testing.T) {
 		{"nothing", map[int][]entry{0: good, 1: good, 3: good}, acks, 2, nil},
 		{"one is short", map[int][]entry{0: good[:2], 1: good}, acks, 2, []string{
 			"replica 0 differs from replica 1: 2 operations here, 3 there",
-			"replica 0: 1 operations of client bench, which received 2 replies",
+			"replica 0: the dump has 1 operations from pbft bench, which received 2 replies",
 		}},
 		{"one has a different operation", map[int][]entry{1: good, 2: other}, acks, 2, []string{
 			`replica 2 differs from replica 1: operation 1 is ["bench-a-0", 5] "y" here, ["bench-a-0", 5] "x" there`,
@@ -57,7 +57,7 @@ func TestFaultsInDumpsAreDetected(t *testing.T) {
 		}},
 		{"lost", map[int][]entry{0: good, 1: good}, []ack{{id: "7000, 1", op: `"probe 1 of 7000"`}}, 3, []string{
 			"replica 0: 1 acknowledged operations of the probe are missing or differ",
-			"replica 0: 2 operations of client bench, which received 3 replies",
+			"replica 0: the dump has 2 operations from pbft bench, which received 3 replies",
 		}},
 		{"acknowledged with other data", map[int][]entry{0: good}, []ack{{id: "7000, 0", op: `"z"`}}, 2, []string{
 			"replica 0: 1 acknowledged operations of the probe are missing or differ",

@@ -41,8 +41,8 @@ func TestTheLedgerDetectsEachKindOfViolation(t *testing.T) {
 		says string
 	}{
 		{"nothing", dumpOf(ops, all...), ""},
-		{"one is missing", dumpOf(ops, 0, 1, 2, 3), `1 acknowledged operations are missing, the first: ["b", 2] delete k`},
-		{"one is duplicated", dumpOf(ops, 0, 1, 2, 3, 5, 5), `1 operations were executed twice, the first: ["b", 2]`},
+		{"one is missing", dumpOf(ops, 0, 1, 2, 3), `1 acknowledged operations are missing; the first is: ["b", 2] delete k`},
+		{"one is duplicated", dumpOf(ops, 0, 1, 2, 3, 5, 5), `1 operations were executed twice; the first is: ["b", 2]`},
 		{
 			"one is altered", append(dumpOf(ops, 0, 1, 2, 3), dumpOf(other, 5)...),
 			`1 operations were executed that no client requested`,
@@ -52,10 +52,10 @@ func TestTheLedgerDetectsEachKindOfViolation(t *testing.T) {
 			`1 operations were executed that no client requested`,
 		},
 		{"a result belongs to another operation",
-			dumpOf(ops, 0, 1, 3, 2, 5), `["a", 2] cas k x y was answered "MISMATCH z" and is "OK"`},
+			dumpOf(ops, 0, 1, 3, 2, 5), `["a", 2] cas k x y was answered with "MISMATCH z", but its result is "OK"`},
 		{
 			"the order violates real time", dumpOf(ops, 0, 2, 1, 5, 3),
-			`executed after one that was requested after their reply, the first: ["a", 2]`,
+			`was submitted only after they had been answered; the first is: ["a", 2]`,
 		},
 	} {
 		problems := newLedger().check(ops, tt.dump)
@@ -78,7 +78,7 @@ func TestTheLedgerFindsAChangedPast(t *testing.T) {
 		dump []entry
 		says string
 	}{
-		{"the end is gone", dumpOf(ops, 0, 1), "the dump has 2 operations, it had 5 before"},
+		{"the end is gone", dumpOf(ops, 0, 1), "the dump has 2 operations, but had 5 before"},
 		{"two have changed places", dumpOf(ops, 1, 0, 2, 3, 5), "the dump differs from the previous one: operation 0"},
 		{"one was executed again", dumpOf(ops, 0, 1, 2, 3, 5, 0), "1 operations were executed twice"},
 	} {

@@ -32,7 +32,7 @@ func TestARecordingReadsAsItIsWritten(t *testing.T) {
 		t.Errorf("got %+v", ops)
 	}
 	if p := failures(ops); len(p) != 1 ||
-		!strings.Contains(p[0], `1 operations failed, the first: ["recorder-2", 8] delete key0: late`) {
+		!strings.Contains(p[0], `1 operations failed; the first is: ["recorder-2", 8] delete key0: late`) {
 		t.Errorf("failures are %q", p)
 	}
 }

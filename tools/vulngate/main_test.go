@@ -12,7 +12,7 @@ func TestJudge(t *testing.T) {
 		name, in, says string
 		pass           bool
 	}{
-		{"nothing found", config, "0 reached", true},
+		{"nothing found", config, "0 vulnerabilities are reachable", true},
 		{
 			"reached in a module",
 			config + `{"finding":{"osv":"GO-1","fixed_version":"v1.1.0","trace":[{"module":"example.org/m",` +
@@ -27,7 +27,7 @@ func TestJudge(t *testing.T) {
 		{
 			"required, not reached",
 			config + `{"finding":{"osv":"GO-3","trace":[{"module":"example.org/m","version":"v1.0.0"}]}}`,
-			"0 reached", true,
+			"0 vulnerabilities are reachable", true,
 		},
 		{
 			"reached in the standard library",
