@@ -122,7 +122,7 @@ func TestFollowersOfTheFutureLeaveRoomForOthers(t *testing.T) {
 		h := NewHub(t.Context(), s, errHubClosed)
 		for i := range uint64(2 * maxRuns) {
 			go func() {
-				for range h.Pages(t.Context(), Log, Position{Batch: 1000 + i}) { //nolint:errcheck // the test only opens and closes the feed
+				for range h.Pages(t.Context(), Log, Position{Batch: 1000 + i}) { //nolint:errcheck // no page is needed
 				}
 			}()
 		}
