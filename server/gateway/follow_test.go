@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/grpc"
 
@@ -48,6 +49,7 @@ func (c *ownedConn) SetOwner(name string, _ int) { c.owner = name }
 // A follower never sends anything, so its connection would be the first that strangers displace.
 func TestTheConnectionOfAFollowerWithATokenIsNotAStrangers(t *testing.T) {
 	withKeyedPort(t, func(t *testing.T, p *keyedPort) {
+		synctest.Wait() // The test calls the handler directly, so it has to wait for Serve to start.
 		conn := new(ownedConn)
 		r := httptest.NewRequestWithContext(withTokens(t.Context(), conn), http.MethodHead,
 			"https://localhost/v1/follow/log", nil)
