@@ -151,7 +151,7 @@ func locks(ctx context.Context, s *side) (proto.Message, error) {
 		if err != nil {
 			return err
 		}
-		defer session.Close() // This also gives up the lock or the leadership.
+		defer func() { _ = session.Close() }() // This also gives up the lock or the leadership.
 		if _, err := concurrency.NewSTM(s.Client, func(m concurrency.STM) error {
 			n, _ := strconv.Atoi(m.Get("count"))
 			m.Put("count", strconv.Itoa(n+1))
