@@ -14,7 +14,8 @@ const (
 	// shunFor is how long, in seconds, a replica that rejoined or was deposed is passed over as the primary at the
 	// start of an epoch.
 	shunFor = 600
-	// enoughPunctual is the number of consecutive punctual answers to probes that show the allowance can be met.
+	// enoughPunctual is how many consecutive probes a primary must answer in time to show that the allowance can be
+	// met.
 	enoughPunctual = 32
 	// maxLeniency is the maximum number of times that the allowance is doubled.
 	maxLeniency = 5
@@ -89,7 +90,7 @@ func (r *Replica) noteDeposed(why Cause) {
 func (r *Replica) leniency() int { return max(r.pace.history.deposed-r.f, 0) }
 
 // notePunctual records whether the primary answered a probe in time. It withdraws all leniency once a primary has
-// shown that it needs none, and otherwise withdraws it gradually as time passes.
+// shown that it needs none. Otherwise the leniency decays gradually as time passes.
 func (r *Replica) notePunctual(inTime bool) {
 	p, h := &r.pace, &r.pace.history
 	p.punctual++
@@ -106,7 +107,7 @@ func (r *Replica) notePunctual(inTime bool) {
 
 // isShunned reports whether the primary should be passed over at the start of an epoch. The epoch number determines
 // the first primary, and any replica can start an epoch by asking to rejoin. To keep a replica from taking the lead
-// that way, the last f replicas that rejoined or were deposed are replaced immediately.
+// that way, a primary is replaced immediately if it is among the last f replicas that rejoined or were deposed.
 func (r *Replica) isShunned() bool {
 	since := r.peers[r.primary()].pace.shunnedAt
 	if since == 0 || !r.pace.history.sawStart || r.tick > since+shunFor*r.timers.second ||
@@ -134,7 +135,7 @@ func (r *Replica) inheritPace(old *Replica) {
 			p.trip, p.pace = was.trip, peerPace{answers: was.pace.answers, trial: was.pace.trial, shunnedAt: was.pace.shunnedAt}
 		}
 		if r.c.Current.Incarnation(i).Nonce != old.c.Current.Incarnation(i).Nonce {
-			p.pace.shunnedAt = r.tick + 2 // Rank it after a primary that was deposed in this tick.
+			p.pace.shunnedAt = r.tick + 2 // Rank this peer after any primary that was deposed in this tick.
 		}
 	}
 }

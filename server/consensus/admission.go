@@ -4,9 +4,9 @@ import "github.com/pbft-go/pbft/internal/request"
 
 // This file implements admission control based on the cluster's measured throughput (docs/protocol.md section 4.1).
 //
-// The quotas of S18 only bound the memory of pending requests, which may amount to minutes of work on a slow link.
-// A replica therefore also refuses requests that would wait for about as long as the timeout. Their clients would
-// only send them again, and the primary would appear to be starving them.
+// The quotas (S18) only bound the memory that pending requests use, and that many requests may take minutes on a
+// slow link. A replica therefore also refuses requests that would wait for about as long as the timeout. If it
+// admitted them, their clients would retransmit them, and the primary would appear to be starving those clients.
 
 // minBacklog returns the backlog, in bytes, up to which no group is refused because of the expected delay. The
 // groups of all backups end up in the primary's queue, so each backup gets only a share.
@@ -79,7 +79,7 @@ const (
 
 // excuseBacklog restarts the fairness timers of old groups whose owners are being served in bulk. A burst is
 // admitted before any queue has been measured, and on slow links a correct primary may need many timeouts to work
-// it off. The groups of all other owners keep their timers, and so move to the front of the watched list.
+// through it. The groups of all other owners keep their timers, and so move to the front of the watched list.
 func (r *Replica) excuseBacklog() {
 	p := &r.pend
 	for {

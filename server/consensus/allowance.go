@@ -139,8 +139,9 @@ func (r *Replica) deliveryTime(bytes uint64) uint64 {
 	return linkFactor * min(high, outlierFactor*typical)
 }
 
-// trialError returns how much of deliveryTime may be an error of measurement. Transfers are timed in whole ticks, so
-// even the fastest link seems to need a few. The error grows with the bytes, but is not extrapolated far.
+// trialError returns how much of deliveryTime may be due to measurement error. Transfers are timed in whole ticks,
+// so even the fastest link appears to take a few ticks. The error is proportional to the number of bytes, up to
+// twice the size of the trial's transfers.
 func (r *Replica) trialError(bytes uint64) uint64 {
 	tried := max(r.pace.trial.bytes, leastPadding)
 	return linkFactor * slack * fine * min(bytes, 2*tried) / tried

@@ -12,8 +12,8 @@ import (
 // of, or a certificate carries its signature on a vote that it has no record of.
 
 // recordPeerVotes records each peer's highest vote when a checkpoint becomes stable, because the certificate holds
-// the signatures of only a quorum. Even after all replicas restart, these records can show a replica whose disk is
-// an old copy that it has voted since the copy was made (see checkForgottenVotes).
+// the signatures of only a quorum. If a peer later starts from an old copy of its disk, these records show that it
+// has voted since the copy was made, even if all replicas have restarted (see checkForgottenVotes).
 func (r *Replica) recordPeerVotes() {
 	for i := range r.peers {
 		if v := r.peers[i].highestVote; v.N > 0 && i != int(r.c.Self) {

@@ -71,7 +71,7 @@ func loseThree(t *testing.T, again bool) {
 		}
 	}
 	if votes >= 3 {
-		t.Errorf("%d replicas vote, although only one has kept its data", votes)
+		t.Errorf("%d replicas are voting, although only one has kept its data", votes)
 	}
 }
 
@@ -150,7 +150,7 @@ func TestSection5_7_AnOldCopyIsNoticedAfterAllReplicasRestart(t *testing.T) {
 			}
 			for i, nd := range c.nodes {
 				if nd.h != 8 || len(nd.executed) != 10 {
-					t.Fatalf("replica %d has h=%d and executed %d", i, nd.h, len(nd.executed))
+					t.Fatalf("replica %d has h=%d and has executed %d batches, want h=8 and 10 batches", i, nd.h, len(nd.executed))
 				}
 			}
 			c.nodes[old].log = log
@@ -160,7 +160,7 @@ func TestSection5_7_AnOldCopyIsNoticedAfterAllReplicasRestart(t *testing.T) {
 			for i := range c.nodes {
 				c.restart(i, 0, nil)
 			}
-			c.settle("an end", func() bool { return c.nodes[old].status != message.Starting })
+			c.settle("the end of the replica's startup", func() bool { return c.nodes[old].status != message.Starting })
 			c.drain()
 			if got := c.nodes[old].status; got != tt.want && (got != message.Changing || tt.want != message.Normal) {
 				t.Errorf("the status is %s, want %s", got, tt.want)

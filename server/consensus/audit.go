@@ -10,8 +10,8 @@ import (
 // state differs from a certificate, the replica stops executing, discards the state, and fetches a certified one as
 // if it had started empty. Meanwhile it keeps voting on the order of batches, which requires no state.
 
-// recentProofs is the number of certified digests that a replica remembers, so that it can check
-// its state even if it always executes a few checkpoints behind the others.
+// recentProofs is the number of certified digests that a replica remembers, so that it can check its state even if
+// it always executes a few checkpoints behind the others.
 const recentProofs = 16
 
 // stateAt is the digest of the state after batch n.
@@ -30,7 +30,7 @@ type audit struct {
 	proofs [recentProofs]stateAt // proofs holds the latest certified digests, newest first.
 }
 
-// replaced forgets everything about this replica's previous state, which the state at n has replaced.
+// replaced resets the audit once the state at n has replaced this replica's previous state.
 func (a *audit) replaced(n uint64) { *a = audit{confirmed: n, proofs: a.proofs} }
 
 // A Verdict says what the votes of the other replicas show about this replica's state.
@@ -94,8 +94,8 @@ func (r *Replica) noteCertificate() {
 	r.compareWithCertificate(a.own.n, a.own.digest)
 }
 
-// compareWithCertificate compares the digest of this replica's state at n with the certified one,
-// if that is known.
+// compareWithCertificate compares the digest of this replica's state at n with the certified digest, if that is
+// known.
 func (r *Replica) compareWithCertificate(n uint64, own crypto.Digest) {
 	a := &r.ckpt.audit
 	for _, p := range a.proofs {

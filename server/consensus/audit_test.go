@@ -28,6 +28,6 @@ func TestAnInstalledStateIsNotJudgedByTheOneThatItReplaced(t *testing.T) {
 	l.do(Input{Kind: InStateInstalled, State: right, Executed: &Executed{N: right.N}})
 	certify(&message.State{N: 2 * c.Interval})
 	if v := l.Verdict(); v.Diverged {
-		t.Errorf("the verdict on the certified state is %+v after the next certificate", v)
+		t.Errorf("after the next certificate, the verdict on the certified state is %+v, want no divergence", v)
 	}
 }

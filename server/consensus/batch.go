@@ -54,9 +54,9 @@ func (r *Replica) needsEmptyBatch() bool { return r.probe.due || r.isFilling() |
 const manyClients = 16
 
 // depth returns how many partly filled batches may be in flight. When there are many clients, their next requests
-// trickle in one by one after they get their answers, and a batch for the first few costs as many messages and
-// syncs as a batch for all of them. So the primary keeps one pipeline slot free until as many clients are waiting
-// as for recent batches, or until a batch commits.
+// trickle in one by one after they get their answers, and a batch for the first few costs as many messages and syncs
+// as a batch for all of them. The primary therefore keeps one pipeline slot free until a batch commits, or until the
+// number of waiting clients reaches that of recent batches.
 func (r *Replica) depth() int {
 	if r.recentClients >= manyClients && r.pend.active.Len() < r.recentClients {
 		return max(1, r.c.Depth-1)
@@ -134,7 +134,7 @@ func (r *Replica) proposeBatch(groups []request.GroupView) {
 	r.lastProposed++
 	r.probe.due = false
 	b := message.NewBatch(r.c.Cluster, message.Header{Epoch: r.c.Epoch, N: r.lastProposed, WallUS: r.wallUS}, groups)
-	clear(groups) // b has its own copy
+	clear(groups) // b has its own copy of the groups.
 	var after PersistID
 	if r.started == 0 {
 		r.started = r.record(Record{Kind: RecStarted})

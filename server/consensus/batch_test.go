@@ -28,7 +28,7 @@ func TestSection4_2_ALargeRequestWaitsForFewRounds(t *testing.T) {
 	l.do(Input{Kind: InRequest, Group: group("large", 60_000)})
 	for n := uint64(1); l.done["large#1"] == 0; n++ {
 		if n > 12 {
-			t.Fatal("12 batches without it")
+			t.Fatal("the large request was not executed within 12 batches")
 		}
 		l.commit(n, l.peek(n).body(l.peek(n).digest))
 		fill()
@@ -57,7 +57,7 @@ func TestSection4_2_TheLastPipelineSlotWaitsForManyClients(t *testing.T) {
 			l.commit(1, l.peek(1).body(l.peek(1).digest))
 		}
 		if l.lastProposed != c.proposed {
-			t.Errorf("%s: %d proposals, want %d", name, l.lastProposed, c.proposed)
+			t.Errorf("%s: the primary proposed %d batches, want %d", name, l.lastProposed, c.proposed)
 		}
 	}
 }

@@ -16,8 +16,8 @@ import (
 const (
 	// fetchWindow is the approximate number of bytes of bodies that may be outstanding at one source.
 	fetchWindow = 1 << 20
-	// At first, only one in firstExpiries of the queries to a silent source is abandoned. Otherwise every body would
-	// arrive twice whenever the bodies are merely larger than expected or the link has stalled.
+	// At first, only 1/firstExpiries of the queries to a silent source are abandoned. Otherwise every body would arrive
+	// twice whenever the bodies are merely larger than expected or the link has stalled.
 	firstExpiries = 8
 )
 
@@ -39,9 +39,9 @@ type fetching struct {
 	turns      uint64 // turns is the number of queries so far.
 	gap        uint64 // gap is the longest recent wait for a source's next body, in ticks.
 	gapAt      uint64 // gapAt is the tick at which that wait ended.
-	proposal   uint64 // proposal is the number of the last proposal that came from the primary.
+	proposal   uint64 // proposal is the sequence number of the last proposal that came from the primary.
 	proposalAt uint64 // proposalAt is the tick at which that proposal arrived.
-	fetched    uint64 // fetched is the number of the last body that had to be fetched instead.
+	fetched    uint64 // fetched is the sequence number of the last body that had to be fetched instead.
 }
 
 // hasBody reports whether s holds the body with digest d. The null batch needs no body.
@@ -50,8 +50,8 @@ func (r *Replica) hasBody(s *slot, d crypto.Digest) bool {
 }
 
 // requireBody is like hasBody, but also schedules a fetch if the body is missing. Above h the fetch is delayed,
-// since most bodies are already in flight. There is no delay if this replica rejected the proposal, which will not
-// be resent unprompted, or if the primary has been leaving this replica out, since its vote may be needed.
+// since most bodies are already in flight. There are two exceptions: a proposal that this replica rejected will not
+// be resent unprompted, and if the primary has been leaving this replica out, its vote may be needed.
 func (r *Replica) requireBody(s *slot, d crypto.Digest) bool {
 	if has := r.hasBody(s, d); has || s.missingBody == d {
 		return has
@@ -158,7 +158,7 @@ func (r *Replica) sourceWindow() int {
 
 // askForBody requests the body at s from the next source that has room in its window. It tries the replicas that
 // vouched for the body first, and then the others. A large committed body is usually missing because the primary's
-// link is full, so the primary counts among the others then.
+// link is saturated, so in that case the primary is not among the first to be tried.
 func (r *Replica) askForBody(s *slot, sources []sourceLoad) {
 	f := &s.fetch
 	window := r.sourceWindow()
@@ -211,7 +211,7 @@ func (r *Replica) bodyTimeout(f *bodyFetch) uint64 {
 	return max(rtt, transfer, min(r.c.RetryFirst<<(round/2), r.busyInterval()))
 }
 
-// recentGap returns the longest recent wait for a source's next large body. It halves with each timeout.
+// recentGap returns the longest recent wait for a source's next large body. The value halves with each timeout.
 func (r *Replica) recentGap() uint64 {
 	return r.fetching.gap >> ((r.tick - r.fetching.gapAt) / r.timeout())
 }
@@ -244,7 +244,7 @@ func (r *Replica) noteBody(from message.ReplicaID, s *slot, size int) {
 	}
 	p.owesSince = r.tick
 	if f.source != int(from) {
-		f.turn = 0 // The query was abandoned too early, so the source has yet to reach any outstanding one.
+		f.turn = 0 // The query was abandoned too early, so the source has not reached any outstanding query yet.
 	}
 	r.eachSlot(func(o *slot) {
 		switch q := &o.fetch; {

@@ -13,12 +13,12 @@ import (
 // Otherwise, or if those batches are larger than the state, it fetches the state that the certificate proves.
 
 const (
-	// cheapReplay is the number of bytes of batches that are worth fetching for the sake of a complete history, however
-	// small the state is.
+	// cheapReplay is how many bytes of batches are worth fetching for the sake of a complete history, however small the
+	// state is.
 	cheapReplay = 4 << 20
 	// longGap is the number of missing batches above which their bodies are at first fetched a few at a time.
 	longGap = 128
-	// firstBodies is the number of bodies that each source is asked for at first in that case.
+	// firstBodies is the number of bodies that each source is initially asked for if the gap exceeds longGap.
 	firstBodies = 4
 )
 
@@ -40,8 +40,8 @@ type catchUp struct {
 	gap        uint64 // gap is the number of batches between lastExec and h at gapAt.
 	gapAt      uint64 // gapAt is the value of clock when gap was measured.
 	askedAt    uint64 // askedAt is the tick of the last FetchCommitted for numbers up to h.
-	askAt      uint64 // askAt is the tick of the next one, or 0 if the replica is not behind.
-	askEvery   uint64 // askEvery is the current interval between them, in ticks.
+	askAt      uint64 // askAt is the tick of the next FetchCommitted, or 0 if the replica is not behind.
+	askEvery   uint64 // askEvery is the current interval between those queries, in ticks.
 	installing uint64 // installing is the checkpoint whose state the host is fetching, or 0.
 	replay     replayCost
 
@@ -61,8 +61,8 @@ func (r *Replica) startCatchUp() {
 	}
 }
 
-// isBehind reports whether a certificate is above the last executed batch. A replica that has just
-// started without data has no certificate yet, so it takes the word of f+1 peers.
+// isBehind reports whether a certified checkpoint is above the last executed batch. A replica that has just started
+// without data has no certificate yet, so it takes the word of f+1 peers.
 func (r *Replica) isBehind() bool {
 	return r.lastExec < r.h || r.h == 0 && r.countPeers(func(p *peer) bool { return p.status.H > r.lastExec }) > r.f
 }
@@ -79,8 +79,7 @@ func (r *Replica) trackCertificate() {
 	}
 }
 
-// restartCatchUpClock restarts the deadlines by which a batch must be executed and the
-// gap must shrink.
+// restartCatchUpClock restarts the deadlines by which a batch must be executed and the gap must shrink.
 func (r *Replica) restartCatchUpClock() {
 	c := &r.catchUp
 	c.since, c.executed = c.clock, r.lastExec
@@ -134,8 +133,8 @@ func (r *Replica) continueCatchUp() {
 }
 
 // weighReplay is called when the batch at s has been executed. It asks for the state if the batches that are still
-// missing appear to be larger. It does so only once until the replica has caught up, since the batches that are
-// ordered during the transfer must be replayed sooner or later.
+// missing appear to be larger than the state. It does so at most once until the replica has caught up, since the
+// batches that are ordered during the transfer must be replayed sooner or later.
 func (r *Replica) weighReplay(s *slot, bodySize, stateSize int) {
 	c := &r.catchUp.replay
 	if s.fetch.tries == 0 || r.h <= r.execSent || c.rejected {
@@ -144,15 +143,16 @@ func (r *Replica) weighReplay(s *slot, bodySize, stateSize int) {
 	c.bodies++
 	c.meanSize += (bodySize - c.meanSize) / min(c.bodies, 8)
 	affordable := max(stateSize+stateSize/4, cheapReplay) / max(c.meanSize, 1)
-	// Across a short gap, many bodies are already on their way, and the state would come on top of them.
+	// If the gap is short, many bodies are already on their way, and fetching the state would only add traffic.
 	if c.bodies >= firstBodies && r.h-r.execSent > uint64(max(affordable, longGap)) {
 		c.rejected = true
 		r.requestState()
 	}
 }
 
-// replayWindow returns how many bodies the catch-up allows to be outstanding at one source. Across a long gap the
-// number doubles with each round trip, so that little has been fetched in vain if the state turns out to be cheaper.
+// replayWindow returns how many bodies may be outstanding at one source during catch-up. If the gap is long, this
+// number starts small and doubles with each round trip, so that little has been fetched in vain if the state turns
+// out to be cheaper.
 func (r *Replica) replayWindow() int {
 	if c := &r.catchUp.replay; r.h > r.execSent+longGap && !c.rejected {
 		return min(firstBodies+c.bodies/max(len(r.members)-1, 1), message.MaxFetch)
@@ -181,8 +181,8 @@ func (r *Replica) peersCouldAnswer() bool {
 	}) > r.f
 }
 
-// measureGap measures the gap once per timeout. It reports true if the gap has not shrunk
-// by an eighth since the last measurement.
+// measureGap measures the gap once per timeout. It reports whether the gap has failed to shrink by an eighth since
+// the last measurement.
 func (r *Replica) measureGap() bool {
 	c := &r.catchUp
 	if c.clock-c.gapAt < r.timeout() {
@@ -193,8 +193,8 @@ func (r *Replica) measureGap() bool {
 	return c.gap > old-old/8
 }
 
-// fetchCommitted asks all peers which batches are committed from number first on, as many
-// as the log has room for.
+// fetchCommitted asks all peers which batches are committed, starting at sequence number first and covering as many
+// numbers as the log has room for.
 func (r *Replica) fetchCommitted(first uint64) {
 	r.send(Everyone, &message.FetchCommitted{From: first, To: first + min(r.c.Window, message.MaxCommitted) - 1})
 }
@@ -252,10 +252,9 @@ func (r *Replica) onStateInstalled(s *message.State, e *Executed) {
 	r.enterNextEpoch()
 }
 
-// replaceWindows adopts the client table of an installed state and drops the requests
-// that were executed in it.
+// replaceWindows adopts the client table of an installed state, and drops the requests that the state has executed.
 func (r *Replica) replaceWindows(windows []Window) {
-	for _, c := range r.pend.clients { //maporder: each is treated alike
+	for _, c := range r.pend.clients { //maporder: every client is treated the same way
 		c.known, c.low = false, 0
 		r.pend.removeIdle(c)
 	}
@@ -264,7 +263,7 @@ func (r *Replica) replaceWindows(windows []Window) {
 	}
 	for e := r.pend.all.Front(); e != nil; {
 		g := e.Value.(*group)
-		e = e.Next() // g may leave the list
+		e = e.Next() // g may be removed from the list below.
 		r.dropIf(g.client, func(x uint64, of *group) bool {
 			// Where clients have keys, their rights may have changed in the new state, so they have to retry.
 			return of == g && (r.c.Limits.Signed || g.client.closed(x, r.c.ClientWindow))

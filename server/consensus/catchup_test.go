@@ -28,7 +28,7 @@ func TestSection6_2_WatermarkFollowsTheCertificate(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.want(l.hear(0, l.proof(4, crypto.Digest{5})), "stable n4")
 	if l.h != 4 || l.lastExec != 0 || l.lastCommitted != 4 {
-		t.Fatalf("h=%d exec=%d committed=%d", l.h, l.lastExec, l.lastCommitted)
+		t.Fatalf("got h=%d, lastExec=%d and lastCommitted=%d, want 4, 0 and 4", l.h, l.lastExec, l.lastCommitted)
 	}
 }
 
@@ -65,11 +65,12 @@ func TestSection9_1_ASmallGapIsReplayed(t *testing.T) {
 		}
 	}
 	if l.lastExec != 4 || l.out.Install != nil || l.catchUp.installing != 0 {
-		t.Fatalf("executed %d, installing %d", l.lastExec, l.catchUp.installing)
+		t.Fatalf("the replica executed %d batches and is installing checkpoint %d, want 4 batches and no state transfer",
+			l.lastExec, l.catchUp.installing)
 	}
 	for i := range l.tail {
 		if l.tail[i].n != 0 {
-			t.Fatalf("the tail still holds %d", l.tail[i].n)
+			t.Fatalf("the tail still holds batch %d", l.tail[i].n)
 		}
 	}
 }
@@ -89,7 +90,7 @@ func TestSection9_1_AGapThatGrowsIsTransferred(t *testing.T) {
 			break
 		}
 		if n == 15 {
-			t.Fatalf("executed %d, stable checkpoint %d: the replica is still replaying", l.lastExec, l.h)
+			t.Fatalf("the replica is still replaying at batch %d with h=%d, want a state transfer", l.lastExec, l.h)
 		}
 	}
 	l.wantNone(l.ticks(20), "install n") // The state is requested only once.
@@ -110,7 +111,7 @@ func TestSection9_1_ALargeGapIsReplayedAsLongAsItShrinks(t *testing.T) {
 		l.wantNone(l.ticks(5), "install n")
 	}
 	if l.lastExec != 199 {
-		t.Fatalf("executed %d", l.lastExec)
+		t.Fatalf("the replica executed %d batches, want 199", l.lastExec)
 	}
 }
 
@@ -136,7 +137,7 @@ func TestSection9_3_TheReplicaContinuesAfterTheTransfer(t *testing.T) {
 		Executed: &Executed{Windows: []Window{{Client: "a", Low: 2, Bits: []uint64{1 << 2}}}},
 	}), "execute n21", "installed the state at n20")
 	if l.lastExec != 21 || l.lastTimeUS <= 77 {
-		t.Fatalf("executed %d, time %d", l.lastExec, l.lastTimeUS)
+		t.Fatalf("the last executed batch is %d with time %d, want batch 21 with a time after 77", l.lastExec, l.lastTimeUS)
 	}
 	if l.pend.requests != 1 || l.pend.clients["b"] == nil {
 		t.Fatalf("%d requests are pending, want only b's, which was not executed elsewhere", l.pend.requests)
@@ -168,7 +169,7 @@ func TestSection5_6_ALearnerKnowsTheViewOfFPlusOneOthers(t *testing.T) {
 	}
 	l.hear(2, &message.Status{Status: message.Normal, SeenYou: true, View: 6})
 	if l.status != message.Learner || l.view != 6 {
-		t.Fatalf("%s in view %d", l.status, l.view)
+		t.Fatalf("the replica is %s in view %d, want learner in view 6", l.status, l.view)
 	}
 }
 
@@ -182,7 +183,7 @@ func TestSection5_7_ALearnerTakesNothingBack(t *testing.T) {
 		l.hear(i, &message.Status{Status: message.Normal, View: 1})
 	}
 	if l.view != 1 || l.views.asked != 2 {
-		t.Errorf("in view %d, asked for %d, want 1 and still 2", l.view, l.views.asked)
+		t.Errorf("the replica is in view %d and has asked for view %d, want 1 and 2", l.view, l.views.asked)
 	}
 }
 

@@ -144,8 +144,8 @@ func (r *Replica) onCheckpoint(from message.ReplicaID, m *message.Checkpoint) {
 	r.tryCertificate(v)
 }
 
-// tryCertificate forms a certificate if a quorum of votes match. It reports a split if they do not, although at
-// most f votes are missing.
+// tryCertificate forms a certificate if a quorum of votes match. If there is no such quorum even though at most f
+// votes are missing, it reports a split.
 func (r *Replica) tryCertificate(v *ckptVotes) {
 	equal, missing := v.mostEqual(len(r.members))
 	switch {
@@ -158,7 +158,7 @@ func (r *Replica) tryCertificate(v *ckptVotes) {
 }
 
 // mostEqual returns the largest set of equal votes, and how many of the given number of voters have not voted.
-// The indexes of removed replicas, and of those without a vote, are not missing: no vote will come from them.
+// Replicas that were removed or have no vote do not count as missing, because no vote will come from them.
 func (v *ckptVotes) mostEqual(voters int) (most []message.Checkpoint, missing int) {
 	missing = voters
 	for _, first := range v.votes {

@@ -28,11 +28,11 @@ func TestASplitIsCertainOnlyWhenNoVoteCanEndIt(t *testing.T) {
 		r := &Replica{q: protocol.Quorum(4), members: make([]int, 4)}
 		r.ckpt.stable, r.ckpt.votes = &message.Certificate{}, []ckptVotes{v}
 		if got := r.splitAt(); (got == 8) != c.split {
-			t.Errorf("votes %s: split at %d, want one: %t", c.votes, got, c.split)
+			t.Errorf("votes %s: splitAt() = %d, want a split: %t", c.votes, got, c.split)
 		}
 		r.ckpt.stable = &message.Certificate{Votes: []message.Checkpoint{{N: 8}}}
 		if got := r.splitAt(); got != 0 {
-			t.Errorf("votes %s: split at %d below the stable checkpoint", c.votes, got)
+			t.Errorf("votes %s: splitAt() = %d, want 0 once the checkpoint is stable", c.votes, got)
 		}
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/pbft-go/pbft/internal/request"
 )
 
-// client is the core's view of one client: its window of executed request numbers, and its pending requests.
+// client is the core's view of one client: its window of executed request numbers, and its pending requests. A
+// request number is closed once it has been executed or has fallen below the window.
 type client struct {
 	id           string
 	known        bool     // known reports whether the client is in the client table, so that low and bits are valid.
@@ -28,13 +29,13 @@ type client struct {
 	// self is the storage for owner if the client is its own owner.
 	self owner
 
-	answers   int    // answers counts the requests to relay for stored results since answersAt.
+	answers   int    // answers counts the retransmissions since answersAt that asked for stored results.
 	answersAt uint64 // answersAt is the tick at which the count began.
 }
 
 // An owner is the unit of fairness: it gets turns in the primary's round robin and has a quota of bytes. It is a
-// single client or, where clients have keys, all client ids that belong to one name or one administrator. The requests
-// to rejoin of one replica also share an owner.
+// single client or, where clients have keys, all client ids that belong to one name or one administrator. All rejoin
+// requests from one replica also share an owner.
 type owner struct {
 	name    string
 	clients int           // clients is the number of its client ids, if alone is nil.
@@ -78,7 +79,8 @@ func pendingID(g *request.GroupView) []byte {
 
 // ownerName returns the name of the owner of a pending id. It reports false if the client is its own owner.
 //
-// All of a replica's requests to rejoin have one owner, or a faulty replica could get any number of turns.
+// All rejoin requests from one replica have the same owner. Otherwise a faulty replica could get any number of
+// turns.
 func (p *pending) ownerName(id string) (name string, shared bool) {
 	if rest, ok := strings.CutPrefix(id, request.MemberClient+"/"); ok {
 		index, _, _ := strings.Cut(rest, "/")
@@ -160,8 +162,8 @@ func (c *client) closed(number uint64, window int) bool {
 }
 
 // exceedsWindow reports whether number is W or more above a pending number, in which case executing it could close
-// that number unexecuted. Requests in batches up to committed are ignored. They are certain to be executed, and
-// their client may already have its answers from faster replicas.
+// the pending number without executing it. Requests in batches up to committed are ignored. They are certain to be
+// executed, and their client may already have its answers from faster replicas.
 func (c *client) exceedsWindow(number, window, committed uint64) bool {
 	if number < c.minUnordered+window {
 		return false

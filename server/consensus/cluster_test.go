@@ -399,8 +399,8 @@ func (c *cluster) checkAgreement() {
 	}
 }
 
-// TestRandomSchedules orders requests while messages are lost, repeated and
-// reordered, and one replica is cut off for a while.
+// TestRandomSchedules orders requests while messages are lost, duplicated and reordered, and one replica is cut off
+// for a while.
 func TestRandomSchedules(t *testing.T) {
 	seeds := longtest.Pick(15, 60) // 15 seeds combine each size with each depth.
 	for seed := range seeds {
@@ -422,7 +422,7 @@ func runRandom(t *testing.T, seed uint64, n int) {
 				t.Logf("replica %d: %s h=%d exec=%d committed=%d pending=%d",
 					i, nd.status, nd.h, nd.lastExec, nd.lastCommitted, nd.pend.requests)
 			}
-			t.Fatalf("not finished after %d steps, with loss %.2f", step, loss)
+			t.Fatalf("the run did not finish within %d steps, at a loss rate of %.2f", step, loss)
 		}
 		if sent < requests && rng.IntN(4) == 0 {
 			src := Source{Alone: rng.IntN(2) == 0, Retry: rng.IntN(8) == 0}

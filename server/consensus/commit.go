@@ -18,8 +18,8 @@ func (r *Replica) onCommit(from message.ReplicaID, m *message.Commit) {
 	}
 }
 
-// tryCommitted applies rule (a): a quorum sent Commit for one digest in one view. This
-// replica need not be prepared itself.
+// tryCommitted applies rule (a): a quorum sent Commit for one digest in one view. This replica need not be prepared
+// itself.
 func (r *Replica) tryCommitted(s *slot, v vote) {
 	if countEqual(s.commits, v) >= r.q {
 		r.markCommitted(s, v.digest, v.gen-1)

@@ -1,7 +1,7 @@
 package consensus
 
-// A probe tests whether the primary is working by asking it for an empty batch. A client's complaint opens one if
-// this replica is not waiting for anything else. It is unrelated to the probes of the pace check.
+// A probe tests whether the primary is working by asking it for an empty batch. A client's complaint starts a probe
+// if this replica is not waiting for anything else. These probes are unrelated to those of the pace check.
 type probe struct {
 	open bool   // open reports whether this replica is waiting for any batch to be executed.
 	due  bool   // due reports whether this replica, as the primary, must propose a batch, even an empty one.

@@ -52,11 +52,12 @@ func TestSection7_2_ComplaintsOnAWorkingClusterDeposeNobody(t *testing.T) {
 			nd.flush()
 		}
 		at := c.tick
-		c.settle("time", func() bool { return c.tick > at+50 })
+		c.settle("the end of the pause", func() bool { return c.tick > at+50 })
 	}
 	for _, nd := range c.nodes {
 		if nd.view != 0 || nd.views.asked != 0 || nd.lastExec == 0 {
-			t.Fatalf("view %d, asked %d, executed %d", nd.view, nd.views.asked, nd.lastExec)
+			t.Fatalf("a replica is in view %d, asked for view %d and executed %d batches; want view 0 and some batches",
+				nd.view, nd.views.asked, nd.lastExec)
 		}
 	}
 }
@@ -69,7 +70,8 @@ func TestSection7_2_AComplaintAboutASilentPrimaryDeposesIt(t *testing.T) {
 		nd.flush()
 	}
 	c.settle("view 1", func() bool { return c.nodes[1].view == 1 && c.nodes[2].view == 1 && c.nodes[3].view == 1 })
-	c.settle("the probe is answered there", func() bool { return c.nodes[3].lastExec == 1 && !c.nodes[3].probe.open })
+	c.settle("an answer to the probe in view 1",
+		func() bool { return c.nodes[3].lastExec == 1 && !c.nodes[3].probe.open })
 }
 
 // One replica keeps asking for empty batches, and the timeout is short. The probes of other replicas must still be
@@ -87,7 +89,8 @@ func TestSection7_2_ProbesOfOthersHideNoAnswer(t *testing.T) {
 		c.ticks(1)
 	}
 	if nd := c.nodes[1]; nd.views.asked != 0 || nd.lastExec == 0 {
-		t.Errorf("asked for view %d, executed %d", nd.views.asked, nd.lastExec)
+		t.Errorf("replica 1 asked for view %d and executed %d batches, want no view change and some batches",
+			nd.views.asked, nd.lastExec)
 	}
 }
 

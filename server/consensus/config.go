@@ -48,7 +48,7 @@ type Config struct {
 	// suits slow links.
 	FirstFlight int
 	// MaxPending and MaxPendingBytes limit the number and the total size of the pending requests from the primary's
-	// own clients. A backup's clients, and each peer, get 1/N of that.
+	// own clients. A backup's clients, and each peer, get 1/N of each limit.
 	MaxPending      int
 	MaxPendingBytes int
 	// ClientPendingBytes limits the size of the pending groups of one client, or of one name where clients have keys.
@@ -57,7 +57,7 @@ type Config struct {
 	Timeout            uint64 // Timeout is the initial view-change timeout T0 (view_change_timeout).
 	MaxTimeout         uint64 // MaxTimeout caps the exponential backoff of the view-change timeout.
 	SyncInterval       uint64 // SyncInterval is the interval between Status messages when idle.
-	RetryFirst         uint64 // RetryFirst is the initial retransmission interval. The core takes it to be 100 ms.
+	RetryFirst         uint64 // RetryFirst is the initial retransmission interval. The core assumes it is 100 ms.
 	StatusBudget       int    // StatusBudget limits the answers to each peer, in bytes per busy interval.
 	// Fresh reports whether the replica starts empty, and so must ask its peers whether it is new (docs/protocol.md
 	// section 5.6).
@@ -70,7 +70,7 @@ type Config struct {
 	SignGroup func(signed []byte) []byte
 }
 
-// Validate returns an error for the first value that cannot work.
+// Validate returns an error for the first invalid value in c.
 func (c *Config) Validate() error {
 	switch n := len(c.Members(c.Current)); {
 	case n != 1 && n < 4:

@@ -32,7 +32,7 @@ type choice struct {
 	null bool
 }
 
-// errUndecided means that these view changes do not suffice for a decision. More view changes will.
+// errUndecided means that the view changes are not enough for a decision, and that more of them are needed.
 var errUndecided = errors.New("more view changes are needed")
 
 // errTwoCertificates means that two different states were certified at one number, so more than f replicas are faulty.

@@ -284,7 +284,7 @@ func (m *voteModel) prepare(r *modelReplica) {
 
 // commit lets r learn what a quorum committed.
 func (m *voteModel) commit(r *modelReplica) {
-	for v, votes := range m.prepared { //maporder: each entry alone
+	for v, votes := range m.prepared { //maporder: each entry is handled independently
 		if votes+m.f < m.q {
 			continue
 		}
@@ -348,9 +348,9 @@ func TestSection7_5_NoForkAndNoBlockedView(t *testing.T) {
 				t.Fatalf("n %d, seed %d: the correct replicas' view changes do not decide: %v", n, seed, err)
 			}
 			for _, r := range m.replicas {
-				for x, q := range r.q { //maporder: each alone
+				for x, q := range r.q { //maporder: each entry is checked independently
 					if len(q) > protocol.M*m.c.N+1 {
-						t.Fatalf("n %d, seed %d: %d digests in Q at %d", n, seed, len(q), x)
+						t.Fatalf("n %d, seed %d: Q has %d digests at number %d, which exceeds its bound", n, seed, len(q), x)
 					}
 				}
 			}

@@ -151,12 +151,12 @@ func TestSection7_3_DecisionAgreesWithTheOracle(t *testing.T) {
 			h, top, chosen, ok := oracle(set, d.q, d.f, c.Window, null)
 			switch {
 			case ok != (err == nil) || err != nil && !errors.Is(err, errUndecided):
-				t.Fatalf("n %d, set %d: %v, the oracle decides: %v", n, k, err, ok)
+				t.Fatalf("n %d, set %d: decide returned the error %v, but the oracle reports decided=%v", n, k, err, ok)
 			case err != nil:
 				undecided++
 				continue
 			case got.h != h || got.maxS != top || !slices.Equal(got.chosen, chosen):
-				t.Fatalf("n %d, set %d: %+v, the oracle has h %d, top %d, %+v", n, k, got, h, top, chosen)
+				t.Fatalf("n %d, set %d: decide returned %+v, but the oracle has h=%d, top=%d and %+v", n, k, got, h, top, chosen)
 			}
 			decided++
 			for _, x := range chosen {
@@ -186,6 +186,6 @@ func TestSection7_3_TwoCertificatesOfOneNumberAreNamed(t *testing.T) {
 		set = append(set, m)
 	}
 	if _, err := (&decider{c: &c, f: 1, q: 3, set: set}).decide(); !errors.Is(err, errTwoCertificates) {
-		t.Fatalf("error %v", err)
+		t.Fatalf("decide returned the error %v, want errTwoCertificates", err)
 	}
 }

@@ -20,7 +20,7 @@ func TestSection3_3_Rule7_AnOutageCostsNoView(t *testing.T) {
 			}
 			c.settle("the request", func() bool { return c.live(1) })
 			if v := c.nodes[1].view; v != 0 {
-				t.Errorf("view %d", v)
+				t.Errorf("the view is %d, want 0", v)
 			}
 		})
 	}

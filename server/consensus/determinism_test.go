@@ -211,10 +211,10 @@ func TestI24_SameInputsSameEffects(t *testing.T) {
 		if !slices.Equal(one, two) {
 			for i := range one {
 				if i >= len(two) || one[i] != two[i] {
-					t.Fatalf("effect %d: %q and %q", i, one[i], two[min(i, len(two)-1)])
+					t.Fatalf("effect %d differs between the two runs: %q and %q", i, one[i], two[min(i, len(two)-1)])
 				}
 			}
-			t.Fatalf("%d and %d effects", len(one), len(two))
+			t.Fatalf("the two runs produced %d and %d effects, want the same number", len(one), len(two))
 		}
 		if has(one, "event view ") {
 			views++

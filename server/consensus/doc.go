@@ -94,8 +94,8 @@
 // itself. A quorum is ceil((N+f+1)/2), which equals 2f+1 where N = 3f+1.
 //
 // View changes are signed, and each carries the certificate of its sender's stable checkpoint, whereas the paper
-// counts unproven claims. Q is bounded by limiting what a replica accepts (M fresh digests per sequence number), so
-// no entry ever has to be forgotten. The primary can choose a batch without having its body, because f+1 senders
-// pre-prepared the batch and the others can fetch it from them. A primary may give up its own view, in which case
-// the others follow immediately. Section 14 lists all differences.
+// counts unproven claims. The set Q is bounded by limiting what a replica accepts (M fresh digests per sequence
+// number), so no entry ever has to be forgotten. The primary can choose a batch without having its body, because f+1
+// senders pre-prepared the batch and the others can fetch it from them. A primary may give up its own view, in which
+// case the others follow immediately. Section 14 lists all differences.
 package consensus

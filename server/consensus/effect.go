@@ -63,7 +63,7 @@ const (
 	RecAccept RecordKind = 1
 	// RecPrepared (R2) records that Digest was prepared at N in View.
 	RecPrepared RecordKind = 2
-	// RecCommitted (R3) records that Digest is committed at N. View is the view of its Commits, as far as known.
+	// RecCommitted (R3) records that Digest is committed at N. View is the view of its Commits, if it is known.
 	RecCommitted RecordKind = 3
 	// RecViewChange (R4) records Msg, this replica's view change for View.
 	RecViewChange RecordKind = 4
@@ -106,7 +106,7 @@ type Record struct {
 	Replica     message.ReplicaID
 }
 
-// Some kinds of records use View and Selected for other things. These methods name them.
+// Some kinds of records reuse View and Selected for other purposes. The following methods give those uses names.
 
 // epoch returns the number of the epoch that a RecEpoch begins.
 func (r *Record) epoch() uint64 { return r.View }
@@ -120,7 +120,7 @@ func (r *Record) nonce() uint64 { return r.View }
 // Everyone addresses all other replicas.
 const Everyone = -1
 
-// Send is a message to one replica, or to Everyone else.
+// Send is a message to one replica, or to all others if To is Everyone.
 type Send struct {
 	To    int
 	Msg   message.Message
@@ -144,7 +144,7 @@ type Exec struct {
 type Resend struct {
 	Group   request.GroupView
 	Request request.Request // Request aliases the memory of Group.
-	Ticket  uint64          // Ticket is that of the caller at this replica, or 0.
+	Ticket  uint64          // Ticket identifies the caller at this replica, or is 0.
 	Peer    int             // Peer is the peer that relayed the request, or -1.
 	URL     bool            // URL reports whether to POST the result to the request's reply_url.
 }
@@ -204,8 +204,8 @@ var reasonNames = [numReasons + 1]string{
 // String returns the name of the reason, as used in metrics and logs.
 func (r Reason) String() string { return reasonNames[min(r, numReasons)] }
 
-// Admitted reports whether a group with a ticket was admitted. With Reason OK the group
-// is pending, or Resend answers it.
+// Admitted reports whether a group with a ticket was admitted. If Reason is OK, the group is either pending or
+// answered by a Resend.
 type Admitted struct {
 	Ticket uint64
 	Reason Reason
@@ -245,6 +245,5 @@ type Event struct {
 	Text    string
 }
 
-// Halt says why the replica must stop: it found a contradiction that cannot happen with
-// at most f faulty replicas.
+// Halt says why the replica must stop: it found a contradiction that cannot happen with at most f faulty replicas.
 type Halt struct{ Reason string }

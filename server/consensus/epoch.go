@@ -119,8 +119,9 @@ func (r *Replica) beginEpoch(m *message.EpochStart) {
 	r.out.LiveGen = max(r.view, r.views.asked) + 2 // Discard all votes that are still held back.
 }
 
-// votesIn reports whether this replica may vote in the next epoch. It may if the epoch has the incarnation that it
-// asked for. Otherwise it must still have all its votes, and no other incarnation may have taken its place.
+// votesIn reports whether this replica may vote in the next epoch. It may if that epoch contains the incarnation
+// that the replica asked for. Otherwise it must still have all its votes, and no other incarnation may have taken
+// its place.
 func (r *Replica) votesIn(next *message.Epoch) bool {
 	now := next.Incarnation(int(r.c.Self))
 	if now.Number == 0 {

@@ -29,7 +29,7 @@ func startOf(nonce uint64) *message.EpochStart {
 func TestSection5_6_OnlyTheDiskThatAskedVotesAsTheNextIncarnation(t *testing.T) {
 	for name, tt := range map[string]struct {
 		records []Record
-		nonce   uint64 // nonce is that of the replica's incarnation in the new epoch.
+		nonce   uint64 // nonce identifies the replica's incarnation in the new epoch.
 		votes   bool
 	}{
 		"it asked for this epoch":                     {[]Record{{Kind: RecLost}, {Kind: RecRejoin, View: 7}}, 7, true},
@@ -53,18 +53,18 @@ func TestSection5_6_OnlyTheDiskThatAskedVotesAsTheNextIncarnation(t *testing.T) 
 			r.Step(&Input{Kind: InStart}, &out)
 			r.Step(&Input{Kind: InEpochStart, Epoch: startOf(tt.nonce)}, &out)
 			if r.Epoch() != 0 {
-				t.Fatal("the epoch begins before its record is durable")
+				t.Fatal("the epoch began before its record was durable")
 			}
 			r.Step(&Input{Kind: InDurable, K: out.K}, &out)
 			if r.Epoch() != 1 || out.Epoch == nil {
-				t.Fatalf("epoch %d", r.Epoch())
+				t.Fatalf("the replica is in epoch %d, want epoch 1 with Effects.Epoch set", r.Epoch())
 			}
 			want := message.Learner
 			if tt.votes {
 				want = message.Starting // It starts voting only once it has the state at 64.
 			}
 			if got := r.Info().Status; got != want {
-				t.Errorf("status %s, want %s", got, want)
+				t.Errorf("the status is %s, want %s", got, want)
 			}
 		})
 	}
@@ -110,7 +110,7 @@ func TestAVoteAfterTheRecordOfTheNextEpochIsVoid(t *testing.T) {
 			case tt.refusal == "" && (err != nil || got != want):
 				t.Errorf("restored to %+v, error %v; want %+v", got, err, want)
 			case tt.refusal != "" && (err == nil || err.Error() != tt.refusal):
-				t.Errorf("error %v, want %q", err, tt.refusal)
+				t.Errorf("got the error %v, want %q", err, tt.refusal)
 			}
 		})
 	}

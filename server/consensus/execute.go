@@ -52,7 +52,8 @@ func (r *Replica) repliesToClients(n uint64) bool {
 }
 
 // agreedTime returns the time that the operations in b see, which is the primary's clock made strictly monotonic. A
-// batch without requests does not advance it, unless it fires a timer, in which case execution corrects the time.
+// batch without requests does not advance this time. The exception is a batch that fires a timer, whose time is
+// corrected by execution.
 func (r *Replica) agreedTime(b *message.Batch) int64 {
 	if b != nil && b.Header.Count > 0 {
 		r.lastTimeUS = max(r.lastTimeUS+1, b.Header.WallUS)

@@ -24,6 +24,6 @@ func TestSection7_2_AnOccasionallyFullWindowDoesNotExcuseThePrimary(t *testing.T
 		}
 	}
 	if l.tick < 4*l.Replica.c.Timeout {
-		t.Errorf("suspected after %d ticks", l.tick)
+		t.Errorf("the primary was suspected after only %d ticks, want at least four timeouts", l.tick)
 	}
 }

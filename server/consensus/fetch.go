@@ -45,7 +45,7 @@ func (r *Replica) onFetchBody(from message.ReplicaID, m *message.FetchBody) {
 // peer must get those bodies faster than the cluster produces new ones, or it would never catch up.
 const historyFactor = 4
 
-// discount divides the cost, against a peer's budget, of bodies that hold up the whole cluster.
+// discount is the divisor applied to a body's cost against a peer's budget if the body holds up the whole cluster.
 const discount = 32
 
 // sendBody sends a body if the peer's budget allows it. Two kinds of bodies are charged at a discount:
@@ -136,8 +136,8 @@ func (r *Replica) onFetchCommitted(from message.ReplicaID, m *message.FetchCommi
 	}
 }
 
-// reportsCommitted reports whether a replica in status s may state that a batch is committed. The word of a
-// learner, or of a replica that is still starting, does not count.
+// reportsCommitted reports whether a replica in status s may state that a batch is committed. Learners and replicas
+// that are still starting may not.
 func reportsCommitted(s message.ReplicaStatus) bool {
 	return s != message.Learner && s != message.Starting
 }

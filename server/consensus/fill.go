@@ -1,8 +1,8 @@
 package consensus
 
-// fill is the state of a request for a checkpoint. An idle cluster makes no checkpoints, but a backup of the state
-// needs a certified one that covers every answer given so far. On request, the primary therefore fills the rest of
-// the checkpoint interval, with empty batches if no requests arrive.
+// fill is the state of a request for a checkpoint. An idle cluster makes no checkpoints, but backing up the state
+// requires a certified checkpoint that covers every answer given so far. On request, the primary therefore fills the
+// rest of the checkpoint interval, with empty batches if no requests arrive.
 type fill struct {
 	to uint64 // to is the checkpoint up to which the primary fills.
 	at uint64 // at is the tick at which filling began, plus one, or 0 if it never has.

@@ -24,21 +24,21 @@ func (c *cluster) stableAt(n uint64) func() bool {
 func TestSection4_9_AnIdleClusterMakesACheckpointWhenItIsWanted(t *testing.T) {
 	c := newCluster(t, 4, nil)
 	c.request(0, Source{}, "a", 1)
-	c.settle("the request is executed", func() bool { return c.nodes[3].lastExec == 1 })
+	c.settle("the request", func() bool { return c.nodes[3].lastExec == 1 })
 	for _, nd := range c.nodes {
 		if got := nd.CoveringCheckpoint(); got != 4 {
-			t.Errorf("checkpoint %d covers batch 1, want 4", got)
+			t.Errorf("after batch 1, CoveringCheckpoint() = %d, want 4", got)
 		}
 	}
 	c.want(0)
 	c.settle("checkpoint 4", c.stableAt(4))
 	if got := c.nodes[0].CoveringCheckpoint(); got != 4 {
-		t.Errorf("checkpoint %d covers the executed batches, want the stable checkpoint", got)
+		t.Errorf("CoveringCheckpoint() = %d, want the stable checkpoint 4", got)
 	}
 	c.want(0)
 	c.drain()
 	if n := c.nodes[0].lastProposed; n != 4 {
-		t.Errorf("batch %d was proposed although checkpoint 4 has everything", n)
+		t.Errorf("batch %d was proposed although checkpoint 4 covers all batches", n)
 	}
 }
 
@@ -48,14 +48,14 @@ func TestSection4_9_ARequestedCheckpointIsMadeAtMostOnceASecond(t *testing.T) {
 	c.settle("checkpoint 8", c.stableAt(8))
 	c.want(1 << 60) // This yields at most a window of empty batches.
 	if n := c.nodes[0].lastProposed; n != 8 {
-		t.Errorf("batch %d was proposed in the same second", n)
+		t.Errorf("the primary proposed up to batch %d, want 8 because less than a second has passed", n)
 	}
 	c.ticks(101)
 	c.want(1 << 60)
 	c.settle("the end of the window", c.stableAt(24))
 	c.ticks(300)
 	if n := c.nodes[0].lastProposed; n != 24 {
-		t.Errorf("empty batches continued up to %d", n)
+		t.Errorf("empty batches continued up to %d, want them to stop at 24", n)
 	}
 }
 

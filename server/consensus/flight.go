@@ -4,10 +4,10 @@ import "cmp"
 
 // This file limits how much the primary has in flight (docs/protocol.md section 4.2).
 //
-// Requests that the links cannot carry yet are better left in the primary's queue than proposed. There they are
-// selected fairly, they have no timestamp that can go stale, and a view change need not wait for them. The primary
-// therefore limits its bytes in flight, much like delay-based congestion control. The limit at most doubles in each
-// round in which it is reached, and shrinks while batches take much longer than they do without load.
+// Requests that the links cannot carry yet are better left in the primary's queue than proposed. In the queue they
+// are selected fairly, they have no timestamp that can go stale, and a view change need not wait for them. The
+// primary therefore limits its bytes in flight, much like delay-based congestion control. The limit at most doubles
+// in each round in which it is reached, and shrinks while batches take much longer than they do without load.
 
 const (
 	// firstFlight is the default initial limit and minFlight the lowest limit, in bytes.
@@ -75,9 +75,9 @@ func (r *Replica) adjustFlight(s *slot) {
 	f.limit = max(min(limit, batchesPerFlight*r.c.Pipeline*r.c.Limits.MaxBatchBytes), minFlight)
 }
 
-// isDueAtDistance reports whether a partly filled batch may exceed the depth. Where latency is dominated by
-// distance, waiting for an earlier batch to commit would only add to it. This no longer holds once batches queue
-// for a link or a processor, because fewer batches are then cheaper.
+// isDueAtDistance reports whether the primary may propose a partly filled batch even though that exceeds the depth.
+// Where latency is dominated by distance, waiting for an earlier batch to commit would only add to it. This no
+// longer holds once batches queue for a link or a processor, because fewer batches are then cheaper.
 func (r *Replica) isDueAtDistance() bool {
 	if !r.c.AutoDepth || r.tick == r.flight.proposedAt {
 		return false

@@ -103,7 +103,7 @@ func floods(n int) map[string]floodMaker {
 	}
 }
 
-// floodMessages returns the messages from number first on that fill size bytes of the inbox.
+// floodMessages returns enough messages of a flood, starting at number first, to fill size bytes of the inbox.
 func floodMessages(next floodMaker, first, size int) (msgs []message.Message) {
 	for size > 0 {
 		m, bytes := next(uint64(first + len(msgs)))
@@ -119,7 +119,7 @@ func floodMessages(next floodMaker, first, size int) (msgs []message.Message) {
 func TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers(t *testing.T) {
 	size := longtest.Pick(share/16, share)
 	for _, n := range []int{4, 64} {
-		for name, next := range floods(n) { //maporder: each alone
+		for name, next := range floods(n) { //maporder: the subtests are independent
 			t.Run(fmt.Sprintf("n=%d/%s", n, name), func(t *testing.T) {
 				r, msgs := full(t, n), floodMessages(next, maxQueries, size)
 				var out Effects
@@ -150,21 +150,21 @@ func TestSection8_4_AFloodOfOnePeerLeavesTimeForOthers(t *testing.T) {
 				runtime.ReadMemStats(&before)
 				for k, m := range msgs {
 					if step(m) > 0 {
-						t.Fatalf("message %d is still answered: %q", maxQueries+k, out.Describe())
+						t.Fatalf("message %d was answered despite the limit on queries: %q", maxQueries+k, out.Describe())
 					}
 				}
 				runtime.ReadMemStats(&after)
 				allocated := after.TotalAlloc - before.TotalAlloc
 				t.Logf("%d messages of %d bytes allocated %d", len(msgs), size, allocated)
 				if allocated > 4*uint64(size) {
-					t.Errorf("%d bytes of messages made the replica allocate %d", size, allocated)
+					t.Errorf("%d bytes of messages made the replica allocate %d bytes, over four times as many", size, allocated)
 				}
 			})
 		}
 	}
 }
 
-// BenchmarkFlood measures how long one peer can hold the event loop with what it has waiting.
+// BenchmarkFlood measures how long the messages that one peer can have waiting keep the event loop busy.
 func BenchmarkFlood(b *testing.B) {
 	for _, n := range []int{4, 64} {
 		all := floods(n)

@@ -5,13 +5,13 @@ import "math"
 // Where clients have keys, a name with far more pending requests than any other is called a flood. The primary
 // limits the rate at which it orders a flood while other names have requests too (docs/protocol.md section 4.2).
 //
-// Round robin alone does not protect the others from a name with thousands of pending requests. The flood would
-// take all the capacity that the others leave, and keep the processors so busy that every step of the others'
-// batches would have to wait. The limit is a rate rather than a share of each batch, because batches of the flood
-// alone would otherwise fill the gaps between the requests of a client that sends one at a time.
+// Round robin alone does not protect the others from a name with thousands of pending requests. The flood would take
+// all the capacity that the others leave, and keep the processors so busy that the others' batches would have to
+// wait at every step. The limit is a rate rather than a share of each batch. Otherwise batches containing only the
+// flood would fill the gaps between the requests of a client that sends one at a time.
 const (
-	// A name is a flood if it has more than flood requests pending, and they cost more than floodFactor times as much
-	// as those of any other name. Among names with similar loads, round robin is enough.
+	// A name is a flood if its number of pending requests exceeds flood, and they cost more than floodFactor times as
+	// much as those of any other name. Among names with similar loads, round robin is enough.
 	flood       = 512
 	floodFactor = 4
 	// minFloodRate is the lowest limit on a flood, in cost per tick.
@@ -42,7 +42,7 @@ type leader struct {
 	next  int
 }
 
-// update re-ranks o by the measure has.
+// update re-ranks o, using the function has to measure each owner.
 func (l *leader) update(o *owner, has func(*owner) int) {
 	switch {
 	case o == l.owner:

@@ -67,7 +67,7 @@ func TestSection4_2_AFloodIsNotStarved(t *testing.T) {
 		mallory += gathered(l)["mallory"]
 	}
 	if mallory != 2000 {
-		t.Errorf("%d of the flood were ordered after two timeouts, want all", mallory)
+		t.Errorf("%d requests of the flood were ordered after two timeouts, want all", mallory)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestSection4_2_EqualClientsTakeTurns(t *testing.T) {
 		l.pend.addGroup(l.pend.client([]byte("alice")), signedBy(1, "alice", k, "x"), []uint64{k}, -1)
 	}
 	if batch := gathered(l); batch["alice"] < 100 || batch["mallory"] < batch["alice"]*9/10 {
-		t.Errorf("a full batch has %v, want half of each", batch)
+		t.Errorf("the batch has these numbers of groups by name: %v, want about the same for both", batch)
 	}
 }
 

@@ -67,7 +67,8 @@ func TestSection8_1_AProposalInTransitIsNotSentAgain(t *testing.T) {
 	}
 
 	l := propose()
-	l.want(l.hear(2, &message.Status{Status: message.Normal, Accepted: []uint64{0, 1}, HasBody: 2}), again) // a gap
+	// This Status shows that the second proposal has arrived, so the first one was lost.
+	l.want(l.hear(2, &message.Status{Status: message.Normal, Accepted: []uint64{0, 1}, HasBody: 2}), again)
 	l.ticks(20)
 	l.wantNone(l.hear(2, &message.Status{Status: message.Normal, Accepted: []uint64{0, 1}, HasBody: 2}), again)
 
@@ -133,7 +134,8 @@ func TestSection8_1_BodiesAreFetchedWithinAWindow(t *testing.T) {
 		l.hear(2, &message.Body{Batch: b})
 	}
 	if s := l.peek(13); s.fetch.tries != 1 || s.fetch.source != 2 {
-		t.Errorf("a queued body was requested %d times, most recently from replica %d", s.fetch.tries, s.fetch.source)
+		t.Errorf("a queued body was requested %d times, most recently from replica %d; want once, from replica 2",
+			s.fetch.tries, s.fetch.source)
 	}
 	l.want(l.ticks(int(l.timeout())), "install n64")
 	l.wantNone(l.ticks(int(l.timeout())), "fetch-body")
@@ -190,7 +192,7 @@ func TestSection4_1_AdmissionFollowsWhatIsDrained(t *testing.T) {
 		t.Errorf("a group that would wait for 16 s got %s, want %s", why, Overloaded)
 	}
 	if hint := l.Info().RetryHint; hint != l.timeout() {
-		t.Errorf("the hint is %d ticks, want %d", hint, l.timeout())
+		t.Errorf("the retry hint is %d ticks, want %d", hint, l.timeout())
 	}
 	if why := l.offer(sizedGroup("light", 1, size), Source{}); why != OK {
 		t.Errorf("a client below its share was refused: %s", why)
@@ -234,7 +236,7 @@ func TestSection4_2_TheDepthFollowsTheDistance(t *testing.T) {
 			lines = append(lines, l.do(Input{Kind: InRequest, Group: makeGroup("a", x)})...)
 		}
 		if got := linesWith(lines, "send all: pre-prepare"); got != c.want {
-			t.Errorf("%+v: %d batches are in flight", c, got)
+			t.Errorf("case %+v: got %d batches in flight", c, got)
 		}
 	}
 }

@@ -76,7 +76,7 @@ type Source struct {
 type Executed struct {
 	N       uint64
 	Windows []Window // Windows covers the clients in the batch and the clients that it evicted.
-	Skipped []int    // Skipped holds the ascending indexes of the groups whose clients lacked the right.
+	Skipped []int    // Skipped holds the indexes of the groups whose clients lacked the right, in ascending order.
 	Revoked []string // Revoked holds the names that lose rights from the next batch on.
 
 	// Next is the next epoch once it has been ordered, or nil. It may be replaced but is never modified.

@@ -70,7 +70,8 @@ func TestSection8_1_ACommittedBodyIsFetchedFromABackup(t *testing.T) {
 		l.ticks(1)
 	}
 	if f := l.peek(1).fetch; f.tries != 1 || f.source == l.primary() {
-		t.Errorf("the body was requested %d times, most recently from replica %d", f.tries, f.source)
+		t.Errorf("the body was requested %d times, most recently from replica %d; want once, from a backup",
+			f.tries, f.source)
 	}
 }
 
@@ -106,7 +107,7 @@ func TestSection9_1_TheCheaperWayIsChosenEarly(t *testing.T) {
 			l.step(Input{Kind: InExecuted, Executed: &Executed{N: b.Header.N, StateBytes: stateSize}})
 		}
 		if got := l.catchUp.installing != 0; got != wantState {
-			t.Errorf("with a state of %d bytes, fetching the state is %t, want %t", stateSize, got, wantState)
+			t.Errorf("with a state of %d bytes, the replica fetches the state: got %t, want %t", stateSize, got, wantState)
 		}
 		if asked := l.Replica.fetching.turns; wantState && asked*size > fetchWindow {
 			t.Errorf("%d bodies were requested unnecessarily", asked)

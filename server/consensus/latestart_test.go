@@ -61,7 +61,7 @@ func (s *restartable) hear(m message.Status, from ...message.ReplicaID) {
 	}
 }
 
-// signedStart returns the proof of an epoch that began after batch 64 times its number.
+// signedStart returns the proof that the given epoch began after batch 64*epoch.
 func signedStart(epoch, nonce uint64, signers ...message.ReplicaID) *message.EpochStart {
 	m := startOf(nonce)
 	n := 64 * epoch
@@ -128,11 +128,13 @@ func TestSection5_6_WhoIsNewInALaterEpoch(t *testing.T) {
 				s.hear(message.Status{Status: message.Normal, SeenYou: true}, tt.seen...)
 				s.hear(message.Status{Status: message.Normal}, tt.unseen...)
 				if s.Epoch() != 1 || s.status != tt.want {
-					t.Errorf("restart %t: %s in epoch %d, want %s in epoch 1", restart, s.status, s.Epoch(), tt.want)
+					t.Errorf("restart=%t: the replica is %s in epoch %d, want %s in epoch 1",
+						restart, s.status, s.Epoch(), tt.want)
 				}
 				s.start()
 				if s.restart.restored != (tt.want == message.Normal) && s.status != message.Learner {
-					t.Errorf("restart %t: after the next start it is %s, and has its votes: %t", restart, s.status, s.restart.restored)
+					t.Errorf("restart=%t: after another start, the replica is %s with restored=%t; want restored only if it has voted",
+						restart, s.status, s.restart.restored)
 				}
 			}
 		})
@@ -167,11 +169,11 @@ func TestSection5_6_WhoHasVotedIsRememberedAcrossEpochs(t *testing.T) {
 	s.step(Input{Kind: InMessage, From: 0, Msg: &message.Prepare{N: 1, Digest: crypto.Digest{1}}})
 	s.step(Input{Kind: InEpochStart, Epoch: signedStart(1, 0, 2)})
 	s.step(Input{Kind: InEpochStart, Epoch: signedStart(2, 0, 1)})
-	for _, when := range []string{"before a restart", "after it"} {
+	for _, when := range []string{"before a restart", "after a restart"} {
 		for peer, want := range map[message.ReplicaID]bool{0: true, 2: true, 3: false} {
 			got := s.step(Input{Kind: InConnected, From: peer})[0].Msg.(*message.Status)
 			if got.SeenYou != want || got.HighestVote != (message.PQ{}) {
-				t.Errorf("%s, replica %d hears %+v; want SeenYou %t, and no vote of this epoch", when, peer, got, want)
+				t.Errorf("%s, replica %d is sent %+v; want SeenYou=%t and no vote of this epoch", when, peer, got, want)
 			}
 		}
 		s.start()
@@ -231,7 +233,7 @@ func TestOneRequestToRejoinDoesNotStandForAnother(t *testing.T) {
 }
 
 // TestPendingRequestsAreForwardedInAnEpochThatIsEnteredWithoutItsState checks that the epoch's first primary
-// receives the requests over which this replica would otherwise suspect it.
+// receives the pending requests. Otherwise this replica would suspect it of ignoring them.
 func TestPendingRequestsAreForwardedInAnEpochThatIsEnteredWithoutItsState(t *testing.T) {
 	s := startWith(t, nil, Restored{}, Record{Kind: RecJoined})
 	s.hear(message.Status{Status: message.Normal}, 0, 2)

@@ -24,7 +24,7 @@ func TestSection8_5_ANewViewOfAHugeViewBlocksNothing(t *testing.T) {
 	c.request(1, Source{Retry: true}, "a", 1)
 	c.settle("the request", func() bool { return c.live(1) })
 	if c.tick > 2*c.nodes[1].Replica.c.Timeout {
-		t.Fatalf("it took %d ticks", c.tick)
+		t.Fatalf("the request took %d ticks, want at most two timeouts", c.tick)
 	}
 }
 
@@ -42,7 +42,8 @@ func TestSection7_6_ANewViewThatNobodyAskedForMovesNobody(t *testing.T) {
 	}
 	l.want(l.hear(3, nv), "bad_new_view")
 	if l.status != message.Normal || l.view != 1 || l.views.asked != 1 {
-		t.Fatalf("%s in view %d, asked for %d", l.status, l.view, l.views.asked)
+		t.Fatalf("the replica is %s in view %d and has asked for view %d, want normal in view 1 and no later request",
+			l.status, l.view, l.views.asked)
 	}
 }
 
@@ -80,7 +81,7 @@ func TestSection8_3_AReplicaThatIsCutOffSuspectsNobody(t *testing.T) {
 		}
 	}
 	if nd := c.nodes[3]; nd.status != message.Normal || nd.views.asked != 0 {
-		t.Fatalf("%s, asked for view %d", nd.status, nd.views.asked)
+		t.Fatalf("replica 3 is %s and has asked for view %d, want normal in view 0", nd.status, nd.views.asked)
 	}
 	c.settle("the second request", func() bool { return c.live(2) })
 }

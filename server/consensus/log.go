@@ -49,7 +49,7 @@ type heldBody struct {
 	recorded bool
 }
 
-// vote is a Prepare or Commit of one sender. gen is view+1, so that the zero value is no vote.
+// vote is one sender's Prepare or Commit. gen is the view plus one, so that the zero value means no vote.
 type vote struct {
 	gen    uint64
 	digest crypto.Digest
@@ -208,8 +208,7 @@ func (s *slot) takeUnrecorded(d crypto.Digest) *message.Batch {
 	return nil
 }
 
-// storeVote stores a vote according to S11. Each sender has one vote: that of its highest view and, within that
-// view, the first one.
+// storeVote stores a vote according to S11. Only one vote is kept per sender: the first one from its highest view.
 func storeVote(votes []vote, from message.ReplicaID, v vote) Reason {
 	old := &votes[from]
 	switch {

@@ -65,7 +65,7 @@ func (r *Replica) measureBatch(b *message.Batch) {
 	}
 }
 
-// noteDelivery updates linkRate from a message of the given size that took ticks from being sent to being executed.
+// noteDelivery updates linkRate, given the size of a message and the number of ticks from sending to executing it.
 func (r *Replica) noteDelivery(bytes int, ticks uint64) {
 	if bytes > smallBytes {
 		ticks -= min(ticks, r.ticksToQuorum()*3/2) // Deduct the three message delays of the protocol.

@@ -9,8 +9,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// In this file the next primary creates a new view, and the other replicas verify and install it (OSDI '99 section
-// 4.4; docs/protocol.md section 7.6). decide.go determines the content of a new view.
+// This file implements how the next primary creates a new view, and how the other replicas verify and install it
+// (OSDI '99 section 4.4; docs/protocol.md section 7.6). decide.go determines the content of a new view.
 
 // pendingNewView is a new view that has not been installed yet, because its view changes are being fetched or its
 // record is being synced.
@@ -66,7 +66,7 @@ func (r *Replica) haltOnConflict(x *decision, err error) (*decision, error) {
 	return x, err
 }
 
-// admitNewView checks what can be checked without the view changes.
+// admitNewView performs the checks on a new view that do not require its view changes.
 func (r *Replica) admitNewView(m *message.NewView) Reason {
 	switch {
 	case !r.takesPart():
@@ -85,8 +85,7 @@ func (r *Replica) admitNewView(m *message.NewView) Reason {
 	return OK
 }
 
-// pendingNewView returns the pending new view for view v, or nil. Only the primary of v
-// can sign one.
+// pendingNewView returns the pending new view for view v, or nil. Only the primary of v can sign one.
 func (r *Replica) pendingNewView(v uint64) *pendingNewView {
 	if a := r.views.pendingNewViews[r.primaryOf(v)]; a != nil && a.m.View == v {
 		return a
@@ -229,11 +228,11 @@ func (r *Replica) keepEarlyProposal(from message.ReplicaID, m *message.PrePrepar
 	return true
 }
 
-// installNewView enters a view whose new view is durable.
+// installNewView enters a view once the record of its NewView message is durable.
 func (r *Replica) installNewView(view uint64) {
 	a := r.pendingNewView(view)
 	if a == nil || a.chosen == nil || view < r.views.asked || r.isPersistingAbove(view) || !r.takesPart() {
-		return // A higher view has since been requested or is about to be installed, or this is now a learner.
+		return // A higher view has been requested or is about to be installed, or this replica is now a learner.
 	}
 	x := a.chosen
 	r.view, r.views.asked, r.maxS = view, view, x.maxS

@@ -26,6 +26,6 @@ func TestSection7_6_LargeViewChangesOfLiarsDelayNobody(t *testing.T) {
 	}
 	c.settle("a request", func() bool { return c.live(1) })
 	if nd := c.nodes[2]; nd.view != 1 || c.tick > nd.Replica.c.Timeout/2 {
-		t.Errorf("view %d after %d ticks", nd.view, c.tick)
+		t.Errorf("the request was executed in view %d after %d ticks, want view 1 within half a timeout", nd.view, c.tick)
 	}
 }

@@ -92,7 +92,7 @@ func (t *numbers) each(f func(x uint64)) {
 			f(slots[i].number)
 		}
 	}
-	for x := range t.rest { //maporder: callers do the same for each number, whatever came before
+	for x := range t.rest { //maporder: callers treat each number independently of the others
 		f(x)
 	}
 }

@@ -39,14 +39,14 @@ func TestNumbersAreAMap(t *testing.T) {
 			table.each(func(x uint64) { all = append(all, x) })
 			slices.Sort(all)
 			if want := slices.Sorted(maps.Keys(model)); !slices.Equal(all, want) || table.count != len(want) {
-				t.Fatalf("seed %d, step %d: %d numbers %v, want %v", seed, step, table.count, all, want)
+				t.Fatalf("seed %d, step %d: the table has the %d numbers %v, want %v", seed, step, table.count, all, want)
 			}
 			if got := table.get(x); got != model[x] {
-				t.Fatalf("seed %d, step %d: %d is %p, want %p", seed, step, x, got, model[x])
+				t.Fatalf("seed %d, step %d: get(%d) = %p, want %p", seed, step, x, got, model[x])
 			}
 		}
 		if len(spare) > 1 {
-			t.Fatalf("%d spare tables of one client", len(spare))
+			t.Fatalf("one client left %d spare tables, want at most 1", len(spare))
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestTablesOfIdleClientsAreBounded(t *testing.T) {
 		table.remove(1, &spare)
 		table.remove(1+minSlots, &spare)
 		if table.slots != nil || len(spare) != 1 {
-			t.Fatalf("table %v left, %d spare", table.slots, len(spare))
+			t.Fatalf("the client has the table %v and there are %d spare tables, want none and 1", table.slots, len(spare))
 		}
 	}
 	many := make([]numbers, 2*maxSpareSlots)
@@ -71,6 +71,6 @@ func TestTablesOfIdleClientsAreBounded(t *testing.T) {
 		many[i].remove(1, &spare)
 	}
 	if len(spare) != maxSpareSlots {
-		t.Fatalf("%d spare tables, want at most %d", len(spare), maxSpareSlots)
+		t.Fatalf("there are %d spare tables, want %d", len(spare), maxSpareSlots)
 	}
 }

@@ -17,7 +17,7 @@ import (
 const (
 	// leastLateProbes is the smallest number of late probes that can bring lateFor to its limit.
 	leastLateProbes = 10
-	// punctualWeight is the number of clearly late probes for which one other probe makes up.
+	// punctualWeight is the number of clearly late probes that are offset by one probe that is not clearly late.
 	punctualWeight = 4
 	// doubtsForTrial is the number of consecutive doubtful probes that start a trial of the links.
 	doubtsForTrial = 5
@@ -40,9 +40,9 @@ type pace struct {
 
 	probeDebt, requestDebt uint64   // The debts are in fine steps.
 	doubt                  uint64   // doubt is what the debts would be if no bytes were excused.
-	lateFor                uint64   // lateFor is for how many ticks nearly all probes have been clearly late.
+	lateFor                uint64   // lateFor is how long, in ticks, nearly all probes have been clearly late.
 	lateBytes              uint64   // lateBytes is how many bytes the primary delivered when it was last late.
-	doubtful               int      // doubtful is the number of consecutive probes that only their bytes could excuse.
+	doubtful               int      // doubtful counts the consecutive doubtful probes (see noteDoubtful).
 	punctual               int      // punctual is the number of consecutive probes that were answered in time.
 	turnaround             estimate // turnaround estimates how long the primary takes to answer a probe.
 
@@ -63,7 +63,7 @@ type peerPace struct {
 	gen       uint64 // gen is the view of the peer's last Pace, plus one. reach and slow refer to that view.
 	reach     uint64 // reach is the allowance that the peer has measured, in fine steps.
 	slow      bool   // slow reports whether the peer accuses the primary.
-	shunnedAt uint64 // shunnedAt is about the tick at which the peer last rejoined or was deposed, or 0.
+	shunnedAt uint64 // shunnedAt is roughly the tick at which the peer last rejoined or was deposed, or 0.
 }
 
 // A lap is a timed query that is waiting for its answer.
@@ -123,7 +123,7 @@ func (r *Replica) checkPace() {
 	r.sendProbes()
 }
 
-// startPace gives the primary of a new view a clean record.
+// startPace resets the measurements when the view changes, so that each primary starts without debt.
 func (r *Replica) startPace() {
 	if p := &r.pace; p.gen != r.gen() {
 		*p = pace{gen: r.gen(), executed: r.lastExec, arrived: r.lastCommitted, trial: p.trial, history: p.history}
@@ -306,8 +306,9 @@ func (r *Replica) timePrimary() {
 	r.noteLate(hadRoom && took*fine > r.clearlyLate(allowed, processing, w.bytes), peer.nextAt-peer.probe.sentAt)
 }
 
-// noteDoubtful records whether only the bytes that the primary delivered could excuse a probe. Until the links have
-// had a trial, a few bytes excuse almost anything, so a run of such probes starts one.
+// noteDoubtful records whether a probe was doubtful, meaning that only the volume of data that the primary delivered
+// could excuse its delay. Until the links have had a trial, even a few bytes excuse almost any delay, so a run of
+// doubtful probes starts a trial.
 func (r *Replica) noteDoubtful(doubtful bool, bytes uint64) {
 	p := &r.pace
 	p.doubtful++
@@ -319,17 +320,20 @@ func (r *Replica) noteDoubtful(doubtful bool, bytes uint64) {
 	}
 }
 
-// clearlyLate returns the time beyond which neither the distance, nor the work that the primary delivered, nor the
-// coarseness of the clock explains an answer's delay.
+// clearlyLate returns the time beyond which the delay of an answer cannot be explained by the distance, by the work
+// that the primary delivered, or by the coarseness of the clock.
 func (r *Replica) clearlyLate(allowed, processing, bytes uint64) uint64 {
 	delivery := r.deliveryTime(bytes)
 	delivery -= min(delivery, r.trialError(bytes))
 	return max(allowed+allowed/8+fine, allowed/2+processing+delivery) << r.leniency()
 }
 
-// noteLate records whether a probe, which with its pause lasted the given number of ticks, was clearly late. The debt
-// must tolerate stalls, so it takes half a minute to expose a primary that is always late by a moderate amount.
-// lateFor exposes it sooner. It ignores the size of a delay, so neither stalls nor scattered delays add up to much.
+// noteLate records whether a probe was clearly late. ticks is the duration of the probe, including the pause after
+// it.
+//
+// The debt must tolerate stalls, so it takes half a minute to expose a primary that is always late by a moderate
+// amount. lateFor exposes such a primary sooner. Because it ignores the size of a delay, neither stalls nor
+// scattered delays add much to it.
 func (r *Replica) noteLate(late bool, ticks uint64) {
 	p := &r.pace
 	ticks = min(ticks, max(r.lateLimit()/leastLateProbes, 1))
@@ -343,9 +347,9 @@ func (r *Replica) noteLate(late bool, ticks uint64) {
 // lateLimit returns the value of lateFor at which the primary is accused.
 func (r *Replica) lateLimit() uint64 { return 5 * r.c.Timeout / 2 }
 
-// chargeDelay adds to debt the amount by which took exceeds allowed, capped at most. If took is less than allowed,
-// the debt shrinks. Time that the primary spent processing and sending proposals is excused. chargeDelay reports
-// whether the primary would have been on time without any leniency.
+// chargeDelay adds to debt the amount by which took exceeds allowed, but no more than most. If took is less than
+// allowed, the debt shrinks. Time that the primary spent processing and sending proposals is excused. chargeDelay
+// reports whether the primary would have been on time without any leniency.
 func (r *Replica) chargeDelay(debt *uint64, took, allowed, processing, bytes, most uint64) bool {
 	add := func(to *uint64, allowed uint64) {
 		allowed <<= r.leniency()

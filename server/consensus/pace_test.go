@@ -104,7 +104,7 @@ func TestSection8_2_AnEchoFromTheFutureIsIgnored(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.hear(2, &message.Status{Status: message.Normal, Stamp: 1, Echo: math.MaxUint64})
 	if got, ok := l.RoundTrip(2); ok {
-		t.Errorf("the round trip is %+v", got)
+		t.Errorf("the round trip is %+v, want it to be unknown", got)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestSection8_2_AnIdleClusterSendsNoProbes(t *testing.T) {
 	s.paces = 0
 	s.run(1000, false)
 	if s.paces > 0 {
-		t.Errorf("%d Pace messages were sent", s.paces)
+		t.Errorf("an idle cluster sent %d Pace messages, want none", s.paces)
 	}
 }
 
@@ -178,7 +178,7 @@ func TestSection8_2_ReplicasOfAnEarlierReleaseAreNeitherProbedNorDeposed(t *test
 				}
 			case *message.Pace:
 				if slices.Contains(old, e.to) {
-					t.Fatalf("replica %d of an earlier release gets a Pace", e.to)
+					t.Fatalf("replica %d was sent a Pace, although it runs an earlier release", e.to)
 				}
 			}
 		}

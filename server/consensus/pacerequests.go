@@ -4,7 +4,7 @@ package consensus
 // relays, one at a time, until they are executed.
 
 const (
-	// requestExcuse multiplies the processing time that is excused for a request, compared with a probe. It is large
+	// requestExcuse is how many times more processing time is excused for a request than for a probe. It is large
 	// enough to cover a flood that the primary orders at minFloodRate.
 	requestExcuse = 4
 	// maxCandidates bounds how many of the newest watched groups are searched for one to time.

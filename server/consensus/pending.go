@@ -253,7 +253,7 @@ func (r *Replica) dropRevoked(n uint64, names []string) {
 	r.revoked.add(n, names)
 	for e := r.pend.all.Front(); e != nil; {
 		g := e.Value.(*group)
-		e = e.Next() // g may leave the list
+		e = e.Next() // g may be removed from the list below.
 		if slices.Contains(names, request.NameOf(g.client.owner.name)) {
 			r.dropIf(g.client, func(_ uint64, of *group) bool { return of == g })
 		}

@@ -14,8 +14,8 @@ func (r *Replica) onPrepare(from message.ReplicaID, m *message.Prepare) {
 	}
 }
 
-// addVote stores a vote in one of the tables of n's log entry. It returns the entry, or nil
-// if the vote is not new.
+// addVote stores a vote in one of the tables of the log entry for n. It returns the entry, or nil if the vote is not
+// new.
 func (r *Replica) addVote(from message.ReplicaID, n uint64, v vote, table func(*slot) []vote) *slot {
 	r.notePeerVote(from, message.PQ{N: n, Digest: v.digest, View: v.gen - 1})
 	if !r.inLog(n) {

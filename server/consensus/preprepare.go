@@ -8,8 +8,8 @@ import (
 // This file implements the first phase of normal-case operation (OSDI '99 section 4.2). The rule numbers are those
 // of docs/protocol.md section 3.3.
 
-// admitBatch checks rules 1 to 4, 7 and 8, except for who proposed the batch. The transport checked rules 5 and 6
-// when it parsed the batch. vouched means that f+1 others prepared it.
+// admitBatch checks rules 1 to 4, 7 and 8, but does not check who proposed the batch. The transport checked rules 5
+// and 6 when it parsed the batch. vouched means that f+1 others prepared it.
 func (r *Replica) admitBatch(b *message.Batch, vouched bool) Reason {
 	n := b.Header.N
 	switch {
@@ -73,7 +73,7 @@ func (r *Replica) onPrePrepare(from message.ReplicaID, m *message.PrePrepare) {
 		r.event(Event{Kind: EvEquivocation, Replica: from, N: n})
 	case ClockSkew, TooManyFresh, WindowBytes:
 		s := r.slot(n)
-		// An old proposal that the others' votes have overtaken was held up on its way, and says nothing about clocks.
+		// If the others' votes overtook an old proposal, it was delayed in transit, and its age says nothing about clocks.
 		overtaken := s.missingBody == m.Batch.Digest || s.committed
 		if why == ClockSkew && (!overtaken || m.Batch.Header.WallUS > r.wallUS) {
 			r.event(Event{Kind: EvClockSkew, Replica: from, N: n})

@@ -10,8 +10,8 @@ type outage struct {
 	over    uint64 // over is the tick after which no more proposals from the outage are expected.
 }
 
-// trackOutage starts or extends an outage if no quorum is heard. Proposals from before the end of an outage must
-// arrive within one timeout, or their primary is suspected.
+// trackOutage starts or extends an outage if this replica does not hear from a quorum. Proposals from before the end
+// of an outage must arrive within one timeout, or their primary is suspected.
 func (r *Replica) trackOutage() {
 	if r.hearsQuorum() {
 		return

@@ -57,7 +57,8 @@ func (r *Replica) askToRejoin() {
 }
 
 // othersCanOrder reports whether a quorum of other replicas is voting and understands requests to rejoin, which
-// older releases treat as invalid. If too many replicas have lost their data, it says so once in a status event.
+// older releases treat as invalid. If too many replicas have lost their data, it reports that once in a status
+// event.
 func (r *Replica) othersCanOrder() bool {
 	able := r.countPeers(func(p *peer) bool { return p.status.Rejoins && p.takesPart() })
 	lost := 1 + r.countPeers(func(p *peer) bool { return p.status.Status == message.Learner })

@@ -48,7 +48,7 @@ func TestSection5_6_OnlyTheNonceMustBeDurable(t *testing.T) {
 					if _, ok := s.Msg.(*message.Relay); ok {
 						asked = true
 						if s.After != tt.after {
-							t.Errorf("the request waits for k%d, want k%d", s.After, tt.after)
+							t.Errorf("the request waits for record batch k%d, want k%d", s.After, tt.after)
 						}
 					}
 				}

@@ -175,8 +175,8 @@ func (r *Replica) relayAgain(g *group) {
 	g.forwarded, g.relayedAt, g.tries = true, r.tick, g.tries+1
 }
 
-// relayPending resends the oldest watched groups, as far as the budget allows. Roughly the first anyway bytes are
-// sent even without credit.
+// relayPending resends the oldest watched groups, as far as the budget allows. The parameter anyway is the
+// approximate number of bytes to send even if the budget has no credit.
 func (r *Replica) relayPending(anyway int) {
 	k := 0
 	for e := r.pend.watched.Front(); e != nil && k < maxRelayAgain && (anyway > 0 || r.mayRelay()); e = e.Next() {

@@ -17,7 +17,7 @@ func TestSection5_5_NullBatchesOfEarlierEpochsAreReplayed(t *testing.T) {
 	}
 	epochOf := func(n uint64) uint64 { return (n - 1) / 64 }
 	for n := uint64(63); n <= 3*64; n++ {
-		certified := signedStart(1, 0, 0, 2, 3).Certificate // It moves the window.
+		certified := signedStart(1, 0, 0, 2, 3).Certificate // This certificate moves the window.
 		certified.Votes[0].Epoch, certified.Votes[0].N, certified.Votes[0].Boundary =
 			epochOf(n), (n-1)/c.Interval*c.Interval, 0
 		take(Record{Kind: RecStable, N: certified.N(), Certificate: &certified})

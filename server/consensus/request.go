@@ -7,8 +7,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// maxAnswersPerSecond limits how many of a client's JSON retransmissions are relayed to all replicas per second, so
-// that they resend their stored results.
+// maxAnswersPerSecond limits how many of a client's JSON retransmissions are relayed per second. Each relay asks all
+// replicas to resend their stored results.
 const maxAnswersPerSecond = 64
 
 // onRequest admits or refuses a group from a client of this replica (docs/protocol.md section 4.1).
@@ -58,7 +58,7 @@ func (r *Replica) passOn(g *group, src Source) {
 	}
 	r.watch(g)
 	if src.Alone || r.views.last != nil && r.tick-r.views.installed < r.timeout() || r.epoch.began != nil {
-		r.forward(g) // The client may still take this replica for the primary of an earlier view or epoch.
+		r.forward(g) // The client may still believe that this replica is the primary, as in an earlier view or epoch.
 	}
 	if src.Retry {
 		r.makeUrgent(g)
@@ -71,9 +71,9 @@ func (r *Replica) fitsBatch(g *request.GroupView) bool {
 	return message.BodySize(g) <= r.c.Limits.MaxBatchBytes && g.Count <= r.c.Limits.MaxBatch
 }
 
-// sortRequests classifies the requests in resend.Group. It has the results of closed requests resent, returns the
-// numbers of new requests in open, and returns the groups in which the rest are already pending in known. open is
-// valid until the next call.
+// sortRequests classifies the requests in resend.Group. For closed requests, it asks the host to resend the results.
+// It returns the numbers of new requests in open. The remaining requests are already pending, and it returns their
+// groups in known. open is valid until the next call.
 func (r *Replica) sortRequests(c *client, resend Resend) (open []uint64, known []*group) {
 	var req request.Request
 	p := &r.pend
@@ -209,8 +209,8 @@ func (r *Replica) watchForPeer(from message.ReplicaID, g *group) {
 	r.watch(g)
 }
 
-// requeuePending queues the pending requests again after a view change, and starts to
-// forward the watched ones to the new primary, which may not have them.
+// requeuePending queues the pending requests again after a view change, and starts to forward the watched ones to
+// the new primary, which may not have them.
 func (r *Replica) requeuePending() {
 	for e := r.pend.all.Front(); e != nil; e = e.Next() {
 		r.pend.enqueue(e.Value.(*group))

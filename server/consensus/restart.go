@@ -102,9 +102,9 @@ func (r *Replica) resumeFromRecords() {
 //
 // If a quorum, including the replica itself, has seen no vote from it in any epoch, it is new and may vote. If f+1
 // peers have seen one, or a certificate carries its signature (see checkOwnSignature), it has forgotten votes and
-// must stay silent. If a quorum has answered and neither holds, it is a learner only until the missing replicas
-// answer, because one faulty replica must not keep a new replica out for good. Every Status counts as an answer, so
-// the replica need not ask again.
+// must stay silent. If a quorum has answered and neither condition holds, it becomes a learner, but only until the
+// missing replicas answer, because one faulty replica must not keep a new replica out for good. Every Status counts
+// as an answer, so the replica need not ask again.
 func (r *Replica) countStartAnswers(p *peer, m *message.Status) {
 	p.answered, p.sawOwnVote = true, p.sawOwnVote || m.SeenYou
 	seen := r.countPeers(func(p *peer) bool { return p.answered && p.sawOwnVote })
@@ -148,9 +148,9 @@ func (r *Replica) mayBeNew() bool {
 	return first && !r.rejoin.lost && !r.c.SetAside && !r.hasSigned(&r.epoch.began.Certificate)
 }
 
-// awaitsCertificate reports whether a peer claims a checkpoint whose certificate is not
-// here yet. The certificate may prove that this replica voted before, even if no peer
-// remembers it. The wait ends after a timeout, since a liar has no certificate to send.
+// awaitsCertificate reports whether a peer claims a checkpoint whose certificate has not arrived yet. The
+// certificate may prove that this replica voted before, even if no peer remembers it. The wait ends after a timeout,
+// since a peer that lies has no certificate to send.
 func (r *Replica) awaitsCertificate() bool {
 	return r.tick < r.restart.startedAt+r.timeout() &&
 		r.countPeers(func(p *peer) bool { return p.status.H > r.ckpt.stable.N() }) > 0

@@ -24,7 +24,7 @@ type Recovery struct {
 	ckpt   uint64 // ckpt is the highest checkpoint that this replica voted for.
 	saved  uint64 // saved is the number of the newest state that was on this disk, according to the log.
 
-	joined, lost bool // See RecJoined and RecLost.
+	joined, lost bool // joined and lost reflect the records RecJoined and RecLost.
 }
 
 // Restored describes the state on the host's disk.
@@ -88,8 +88,8 @@ func (y *Recovery) takeEpoch(rec *Record) error {
 	return nil
 }
 
-// isOver reports whether the log has the record of a later epoch. Earlier releases wrote votes and new
-// views of the old epoch after that record. They are as void as those before it.
+// isOver reports whether the log has the record of an epoch after the given one. Earlier releases could write votes
+// and new views of the old epoch after that record. These are void, just like the ones before it.
 func (y *Recovery) isOver(epoch uint64) bool { return y.r.epoch.began != nil && epoch < y.r.c.Epoch }
 
 // SavedRecord returns a record stating that the state at n is on the disk of replica self, so that the log up to n
@@ -98,9 +98,9 @@ func SavedRecord(self message.ReplicaID, n uint64) Record {
 	return Record{Kind: RecSeen, Replica: self, N: n}
 }
 
-// Reach returns the number of the newest state that was on this disk according to the log, and the last batch up to
-// which the disk can restore the state now. now is less than saved only if the state on disk is an old copy, since
-// saved does not count a state that was fetched but never saved.
+// Reach returns two sequence numbers. saved is the newest state that was on this disk according to the log, and now
+// is the last batch up to which the disk can currently restore the state. A state that was fetched but never saved
+// does not count towards saved, so now is less than saved only if the state on disk is an old copy.
 func (y *Recovery) Reach() (saved, now uint64) {
 	return y.saved, y.r.lastExec + uint64(len(y.batchesUpTo(y.saved)))
 }
@@ -203,7 +203,7 @@ func (y *Recovery) takeNumbered(rec *Record) error {
 	return nil
 }
 
-// keepForReplay keeps what is needed to execute a batch above the state on disk again.
+// keepForReplay keeps the parts of a record that are needed to re-execute a batch above the state on disk.
 func (y *Recovery) keepForReplay(rec *Record) {
 	if rec.N <= y.r.lastExec || rec.Kind == RecPrepared {
 		return
@@ -239,7 +239,7 @@ func (y *Recovery) batchesUpTo(last uint64) (list []logged) {
 }
 
 // epochOf returns the epoch of a committed batch, or false if its body is missing. The state on disk may be several
-// epochs old, and only its digest reveals which epoch a null batch belongs to.
+// epochs old, and the epoch of a null batch can only be determined from the batch's digest.
 func (y *Recovery) epochOf(s *slot) (epoch uint64, ok bool) {
 	if b := s.body(s.committedDigest); b != nil {
 		return b.Header.Epoch, true

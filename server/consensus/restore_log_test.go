@@ -48,11 +48,11 @@ func TestSection5_5_UncommittedVotesAreRestored(t *testing.T) {
 	)
 	s := r.peek(3)
 	if s == nil || !s.accepted || s.digest != b.Digest || !s.prepared {
-		t.Fatalf("the slot of 3 is %+v, want accepted and prepared", s)
+		t.Fatalf("the slot of batch 3 is %+v, want accepted and prepared", s)
 	}
 	r.status = message.Normal
 	if why := r.admitBatch(batchAt(3, "b"), false); why != Equivocation {
-		t.Errorf("another batch at 3 is %s, want equivocation", why)
+		t.Errorf("admitting another batch at 3 returned %s, want equivocation", why)
 	}
 }
 
@@ -133,13 +133,13 @@ func TestSection6_1_TheLogAloneCanRestoreAState(t *testing.T) {
 	}
 	r, out := recovered(t, Restored{N: 2, LastTimeUS: 2}, log...)
 	if r.execSent != last {
-		t.Errorf("handed out up to %d, want %d", r.execSent, last)
+		t.Errorf("batches were handed to execution up to %d, want %d", r.execSent, last)
 	}
 	for i, x := range out.Execs {
 		n := uint64(3 + i)
 		if x.N != n || x.Answer || (x.Batch == nil) != (n == 7) || n != 7 && x.TimeUS != int64(n) ||
 			x.Checkpoint != (n%cfg.Interval == 0) {
-			t.Errorf("execution %d is for batch %d: %+v", i, x.N, x)
+			t.Errorf("execution %d, for batch %d, is not as expected: %+v", i, x.N, x)
 		}
 	}
 	if got, want := uint64(len(out.Execs)), last-2; got != want {
@@ -149,7 +149,7 @@ func TestSection6_1_TheLogAloneCanRestoreAState(t *testing.T) {
 		r.Step(&Input{Kind: InExecuted, Executed: &Executed{N: x.N}}, &Effects{})
 	}
 	if err := r.CheckInvariants(); err != nil || r.lastExec != last {
-		t.Errorf("executed %d, %v", r.lastExec, err)
+		t.Errorf("executed %d batches with the invariant error %v, want all batches and no error", r.lastExec, err)
 	}
 }
 
@@ -165,7 +165,7 @@ func TestSection5_5_TheLogOfAnotherReplicaIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := y.Take(&rec); err == nil || !strings.Contains(err.Error(), "replica 2") {
-			t.Errorf("%T: %v", rec.Msg, err)
+			t.Errorf("a record with a %T gave the error %v, want one that names replica 2", rec.Msg, err)
 		}
 	}
 }

@@ -96,7 +96,7 @@ func runRestarts(t *testing.T, seed uint64, n int) {
 				t.Logf("replica %d: %s v%d h=%d exec=%d committed=%d pending=%d",
 					i, nd.status, nd.view, nd.h, nd.lastExec, nd.lastCommitted, nd.pend.requests)
 			}
-			t.Fatalf("not finished after %d steps, with loss %.2f", step, loss)
+			t.Fatalf("the run did not finish within %d steps, at a loss rate of %.2f", step, loss)
 		}
 		if rng.IntN(4) == 0 && (sent < requests || rng.IntN(200) == 0) { // Retry requests, since a crash may have lost them.
 			x := sent % requests
@@ -213,7 +213,7 @@ func TestSection5_5_ViewChangesThatArrivedDuringTheStartCount(t *testing.T) {
 	c.nodes[0].flush()
 	c.drain()
 	if nd := c.nodes[1]; nd.status != message.Starting || nd.countViewChanges(1) != 3 {
-		t.Fatalf("replica 1 is %s and holds %d view changes", nd.status, nd.countViewChanges(1))
+		t.Fatalf("replica 1 is %s and holds %d view changes, want starting with 3", nd.status, nd.countViewChanges(1))
 	}
 	c.queue = append(c.queue, asked...)
 	c.drain()
@@ -256,7 +256,7 @@ func TestSection5_7_VoteEcho(t *testing.T) {
 		nd.flush()
 	}
 	if nd.status == message.Learner {
-		t.Error("one liar retired a replica")
+		t.Error("a single lying peer turned the replica into a learner")
 	}
 }
 
@@ -286,7 +286,7 @@ func TestSection5_7_ADamagedLogIsRefused(t *testing.T) {
 			}
 		}
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("%s: error %v, want one with %q", name, err, tt.want)
+			t.Errorf("%s: got the error %v, want one that contains %q", name, err, tt.want)
 		}
 	}
 }

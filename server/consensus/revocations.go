@@ -8,7 +8,7 @@ import "github.com/pbft-go/pbft/internal/request"
 // It keeps a batch number for each name. With a single number for all names, a holder of the admin right could get
 // everybody's requests turned away by giving one of its own clients a new key in every batch.
 type revocations struct {
-	// installed is the number of the last state that was fetched. Any name may have lost rights in that state.
+	// installed is the sequence number of the last state that was fetched. Any name may have lost rights in that state.
 	installed uint64
 	// byName maps a name to the last batch in which it lost rights. It has at most one entry for each granted name,
 	// and one for admin.

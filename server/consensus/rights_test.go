@@ -40,7 +40,7 @@ func TestSection3_2_AnImpostorTakesNoRequestAway(t *testing.T) {
 	own := message.NewBatch(l.Replica.c.Cluster, message.Header{N: 2}, []request.GroupView{signedBy(1, "alice", 7, "pay")})
 	l.removeExecuted(own, []int{0}) // This is skipped too, as if alice had since lost the right.
 	if l.pend.requests != 0 || l.pend.watched.Len() != 0 || len(l.pend.clients) != 0 || len(l.pend.owners) != 0 {
-		t.Errorf("%d requests from %d clients are still waiting", l.pend.requests, len(l.pend.clients))
+		t.Errorf("%d requests from %d clients are still waiting, want none", l.pend.requests, len(l.pend.clients))
 	}
 }
 
@@ -71,7 +71,7 @@ func TestARevocationDoesNotAffectOtherNames(t *testing.T) {
 	l.do(Input{Kind: InRequest, Group: signedBy(1, "bob", 1, "x"), Source: Source{Known: 4}})
 	l.do(Input{Kind: InMessage, From: 2, Msg: &message.Relay{Group: signedBy(1, "bob", 2, "x"), Known: 4}})
 	if l.pend.requests != 2 {
-		t.Errorf("%d of bob's 2 requests are waiting", l.pend.requests)
+		t.Errorf("%d of bob's 2 requests are waiting, want both", l.pend.requests)
 	}
 }
 
@@ -94,6 +94,6 @@ func TestSection8_2_ANameHasOneShareWhateverItsIDs(t *testing.T) {
 		count[string(request.NameOf(g.Client))]++
 	}
 	if a, b := count["alice"], count["bob"]; a+b < 20 || a < b-3 || b < a-3 {
-		t.Errorf("a batch has %d groups of alice and %d of bob", a, b)
+		t.Errorf("a batch has %d groups from alice and %d from bob, want about equally many and 20 or more", a, b)
 	}
 }

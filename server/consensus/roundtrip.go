@@ -68,8 +68,8 @@ func (r *Replica) stampStatus(to int, s *message.Status) {
 func (r *Replica) measureRoundTrip(p *peer, m *message.Status) {
 	t := &p.trip
 	t.stamp, t.stampAt = m.Stamp, r.tick
-	// The ticks of two replicas are out of phase, so an echo can be one tick ahead. One that is further
-	// ahead belongs to an earlier process of this replica.
+	// The ticks of two replicas are out of phase, so an echo can be one tick ahead. An echo that is further ahead dates
+	// from before this replica restarted.
 	if m.Echo == 0 || m.Echo > r.tick+2 {
 		return
 	}
@@ -96,8 +96,8 @@ func (r *Replica) RoundTrip(peer int) (RoundTrip, bool) {
 	}, true
 }
 
-// QuorumRoundTrip returns the round trip within which a quorum, including this replica, answers. It returns false
-// if too few peers have been measured. Once all correct replicas have been, faulty ones cannot move the result
+// QuorumRoundTrip returns the round trip within which a quorum, including this replica, answers. It returns false if
+// too few peers have been measured. Once all correct replicas have been measured, faulty ones cannot move the result
 // outside the range of the correct ones.
 func (r *Replica) QuorumRoundTrip() (RoundTrip, bool) {
 	var least, mean, timeout [protocol.MaxReplicas]uint64

@@ -31,10 +31,10 @@ func TestSection6_2_StableAtAQuorumOfEqualVotes(t *testing.T) {
 	}
 	l.want(l.hear(3, l.vote(3, 4, d)), "persist", "stable n4")
 	if l.h != 4 || l.peek(4) != nil || l.peek(5) == nil {
-		t.Fatalf("h=%d, slot 4 %v, slot 5 %v", l.h, l.peek(4), l.peek(5))
+		t.Fatalf("got h=%d, slot 4 %v and slot 5 %v; want h=4 with only slot 5 left", l.h, l.peek(4), l.peek(5))
 	}
 	if c := l.Certificate(); len(c.Votes) != 3 || c.N() != 4 {
-		t.Fatalf("certificate %+v", c)
+		t.Fatalf("the certificate is %+v, want 3 votes for checkpoint 4", c)
 	}
 }
 
@@ -55,7 +55,7 @@ func TestSection6_3_ADivergedStateStopsAnswersAndVotes(t *testing.T) {
 		t.Fatal("a diverged replica kept executing")
 	}
 	if s := l.slot(5); !s.committed {
-		t.Fatal("a diverged replica stopped learning")
+		t.Fatal("a diverged replica stopped learning which batches are committed")
 	}
 }
 
@@ -77,7 +77,8 @@ func TestSection6_6_PrimaryStopsAtTheHighWatermark(t *testing.T) {
 		}
 	}
 	if l.lastProposed != 16 || l.lastExec != 16 {
-		t.Fatalf("proposed %d, executed %d, high watermark is 16", l.lastProposed, l.lastExec)
+		t.Fatalf("proposed %d batches and executed %d, want both to stop at the high watermark 16",
+			l.lastProposed, l.lastExec)
 	}
 }
 
@@ -97,7 +98,7 @@ func TestSection5_6_ReplicaThatWasSeenVotingStaysSilent(t *testing.T) {
 	l.wantNone(l.hear(0, &message.PrePrepare{Batch: b}), "send", "persist")
 	l.commit(1, b)
 	if len(l.executed) != 1 || l.executed[0].Answer {
-		t.Fatal("a learner must follow the others without answering them")
+		t.Fatal("a learner must execute the batch without answering its clients")
 	}
 }
 
@@ -173,11 +174,11 @@ func TestSection7_2_SoftExpiryRepeatsAtDoublingIntervals(t *testing.T) {
 	}
 	want := []uint64{100, 110, 130, 170, 220, 270}
 	if len(at) != len(want) {
-		t.Fatalf("soft expiries at %v, want %v", at, want)
+		t.Fatalf("slow retransmissions happened at ticks %v, want %v", at, want)
 	}
 	for i := range want {
 		if at[i] != want[i] {
-			t.Fatalf("soft expiries at %v, want %v", at, want)
+			t.Fatalf("slow retransmissions happened at ticks %v, want %v", at, want)
 		}
 	}
 }
@@ -231,6 +232,6 @@ func TestSection4_4_ACommittedNumberKeepsNoOtherBodies(t *testing.T) {
 		l.hear(from, &message.Commit{N: 1, Digest: b.Digest})
 	}
 	if s := l.slot(1); len(s.bodies) != 1 || s.body(b.Digest) == nil {
-		t.Fatalf("%d bodies", len(s.bodies))
+		t.Fatalf("the slot holds %d bodies, want only the committed one", len(s.bodies))
 	}
 }

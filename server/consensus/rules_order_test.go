@@ -28,7 +28,7 @@ func TestSection4_2_FullBatchesGoUpToThePipeline(t *testing.T) {
 		l.do(Input{Kind: InRequest, Group: makeGroup("a", x)})
 	}
 	if l.lastProposed != 3 {
-		t.Fatalf("proposed up to %d, pipeline is 3", l.lastProposed)
+		t.Fatalf("the primary proposed %d batches, want the pipeline's limit of 3", l.lastProposed)
 	}
 }
 
@@ -87,10 +87,11 @@ func TestSection4_2_UrgentGroupsGoFirstWithinTheirClient(t *testing.T) {
 		}
 	}
 	if place["a2"] == 0 || place["a2"] > place["a1"] {
-		t.Fatalf("urged 2 at %d, 1 at %d", place["a2"], place["a1"])
+		t.Fatalf("the urgent request 2 is at position %d and request 1 at %d, want the urgent one first",
+			place["a2"], place["a1"])
 	}
 	if last := place["flood199"]; place["b1"] == 0 || place["b1"] > last {
-		t.Fatalf("b at %d, the end of the flood at %d", place["b1"], last)
+		t.Fatalf("b's request is at position %d and the flood ends at %d, want b's request first", place["b1"], last)
 	}
 }
 
@@ -116,10 +117,11 @@ func TestSection4_2_AFloodingClientDelaysNobodyElse(t *testing.T) {
 		l.lastProposed++
 	}
 	if len(batches[0]) != 21 || batches[0]["flood"] != 280 {
-		t.Fatalf("the next batch holds %d of the flood and %d clients, want all 21", batches[0]["flood"], len(batches[0]))
+		t.Fatalf("the first batch holds %d groups of the flood and has %d clients, want 280 and 21",
+			batches[0]["flood"], len(batches[0]))
 	}
 	if batches[1]["flood"] != 300 {
-		t.Fatalf("then got %v, want the rest of the flood", batches[1])
+		t.Fatalf("the second batch holds %v, want 300 groups of the flood", batches[1])
 	}
 }
 
@@ -130,7 +132,7 @@ func TestSection4_3_BodyIsRecordedBeforeThePrepare(t *testing.T) {
 	l.step(Input{Kind: InMessage, From: 0, Msg: &message.PrePrepare{Batch: b}})
 	rec := l.out.Records[0]
 	if rec.Kind != RecAccept || rec.Batch != b || l.out.Sends[0].After != l.out.K || l.out.K == 0 {
-		t.Fatalf("effects: %v", l.out.Describe())
+		t.Fatalf("the effects are %v, want a Prepare that waits for the record of the body", l.out.Describe())
 	}
 }
 
@@ -144,7 +146,7 @@ func TestSection4_4_CommitLeavesAfterItsRecord(t *testing.T) {
 	out := &l.out
 	if last := out.Records[len(out.Records)-1]; last.Kind != RecPrepared ||
 		len(out.Sends) != 1 || out.Sends[0].After != out.K {
-		t.Fatalf("effects: %v", out.Describe())
+		t.Fatalf("the effects are %v, want one Commit that waits for its record", out.Describe())
 	}
 }
 
@@ -162,7 +164,7 @@ func TestSection4_4_OwnCommitCountsOnceDurable(t *testing.T) {
 	}
 	l.step(Input{Kind: InDurable, K: l.out.K})
 	if !l.slot(1).committed {
-		t.Fatal("not committed with a durable quorum")
+		t.Fatal("the batch was not committed, although a quorum of Commits is durable")
 	}
 }
 
@@ -198,7 +200,7 @@ func TestSection4_4_CommittedA_NeedsOneViewAndOneDigest(t *testing.T) {
 	l.hear(2, &message.Commit{N: 1, Digest: crypto.Digest{2}})
 	l.hear(3, &message.Commit{View: 1, N: 1, Digest: crypto.Digest{1}})
 	if l.slot(1).committed {
-		t.Fatal("committed by votes that do not match")
+		t.Fatal("the batch was committed by votes that do not match")
 	}
 }
 
@@ -209,7 +211,7 @@ func TestSection4_4_CommittedB_NeedsFPlus1DistinctReplicas(t *testing.T) {
 	l.hear(3, claim)
 	l.hear(3, claim)
 	if l.slot(1).committed {
-		t.Fatal("committed on one replica's word")
+		t.Fatal("the batch was committed on one replica's word")
 	}
 	l.hear(2, claim)
 	if !l.slot(1).committed {
@@ -225,7 +227,7 @@ func TestSection4_5_StrictlyInOrder(t *testing.T) {
 	}
 	l.commit(1, l.batch(1, "a", 1))
 	if len(l.executed) != 2 || l.executed[0].N != 1 || l.executed[1].N != 2 {
-		t.Fatalf("executed %v", l.executed)
+		t.Fatalf("executed %v, want batches 1 and 2 in order", l.executed)
 	}
 }
 
@@ -260,7 +262,7 @@ func TestSection4_9_NullBatchNeedsNoBody(t *testing.T) {
 		l.hear(from, &message.Commit{N: 1, Digest: null})
 	}
 	if len(l.executed) != 1 || l.executed[0].Batch != nil {
-		t.Fatalf("executed %v", l.executed)
+		t.Fatalf("executed %v, want only the null batch", l.executed)
 	}
 }
 

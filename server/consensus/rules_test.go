@@ -101,7 +101,7 @@ func TestSection0_Quorums(t *testing.T) {
 			t.Errorf("n=%d: f=%d and q=%d violate Q1 to Q4", n, f, q)
 		}
 		if protocol.WeakQuorum(n) != f+1 {
-			t.Errorf("n=%d: weak quorum %d", n, protocol.WeakQuorum(n))
+			t.Errorf("n=%d: the weak quorum is %d, want f+1", n, protocol.WeakQuorum(n))
 		}
 	}
 }
@@ -156,7 +156,7 @@ func TestSection3_3_Rule6_ExecutedRequestsAreAllowed(t *testing.T) {
 	l.want(l.hear(0, &message.PrePrepare{Batch: l.batch(2, "a", 1, 2)}), "prepare v0 n2")
 	l.commit(2, l.batch(2, "a", 1, 2))
 	if l.done["a#1"] != 1 || l.done["a#2"] != 1 {
-		t.Fatalf("executed %v", l.done)
+		t.Fatalf("the execution counts are %v, want 1 for each request", l.done)
 	}
 }
 
@@ -204,7 +204,7 @@ func TestSection3_3_Rule8_WhatFPlus1PreparedHasRoom(t *testing.T) {
 	l.ticks(11)
 	l.want(l.hear(3, &message.Body{Batch: b}), "prepare v0 n1")
 	if k := l.slot(1).countFresh(); k != protocol.M {
-		t.Fatalf("%d fresh digests, so digests that other replicas vouch for were counted as fresh", k)
+		t.Fatalf("there are %d fresh digests, want M; digests that others vouch for must not count", k)
 	}
 }
 
@@ -226,11 +226,11 @@ func TestSection3_4_OneVotePerSenderTheHighestViewWins(t *testing.T) {
 		{vote{1, d2}, StaleVote}, {vote{3, d2}, OK}, {vote{2, d1}, StaleVote},
 	} {
 		if got := storeVote(votes, 1, step.v); got != step.want {
-			t.Errorf("%+v: %s, want %s", step.v, got, step.want)
+			t.Errorf("storeVote(%+v) = %s, want %s", step.v, got, step.want)
 		}
 	}
 	if votes[1] != (vote{3, d2}) {
-		t.Errorf("kept %+v", votes[1])
+		t.Errorf("the stored vote is %+v, want the one from the highest view", votes[1])
 	}
 }
 
@@ -270,7 +270,7 @@ func TestSection4_1_2_ExecutedRequestIsAnsweredNotOrderedAgain(t *testing.T) {
 	out := l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Source: Source{Alone: true, JSON: true}, Ticket: 9})
 	l.want(out, "resend a#1 ticket=9", "admitted ticket=9 ok", "send all: relay a#1 count=1 watch=false answer=true")
 	if l.pend.requests != 0 {
-		t.Fatal("queued an executed request")
+		t.Fatal("the replica queued a request that it had already executed")
 	}
 }
 
@@ -286,7 +286,7 @@ func TestSection4_1_3_PendingRequestIsNotQueuedTwice(t *testing.T) {
 	out := l.do(Input{Kind: InRequest, Group: makeGroup("a", 1), Source: Source{Alone: true}})
 	l.want(out, "relay a#1 count=1 watch=true")
 	if l.pend.requests != 1 {
-		t.Fatalf("%d requests pending", l.pend.requests)
+		t.Fatalf("%d requests are pending, want 1", l.pend.requests)
 	}
 }
 
@@ -349,11 +349,11 @@ func TestSection4_1_5_WatchedRelayIsPassedOnOnceAndWatched(t *testing.T) {
 	l.want(l.hear(2, &message.Relay{Group: makeGroup("a", 1), Watch: true}), "send 0: relay a#1 count=1 watch=false")
 	l.wantNone(l.hear(3, &message.Relay{Group: makeGroup("a", 1), Watch: true}), "relay")
 	if l.pend.watched.Len() != 1 {
-		t.Fatal("not watched")
+		t.Fatal("the relayed group is not watched")
 	}
 	l.hear(2, &message.Relay{Group: makeGroup("b", 1)})
 	if l.pend.watched.Len() != 1 {
-		t.Fatal("a relay without the flag is watched")
+		t.Fatal("a relay without the Watch flag is watched")
 	}
 }
 

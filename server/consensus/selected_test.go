@@ -39,6 +39,7 @@ func TestSection7_6_ABodyHeldByOneReplicaSpreadsQuickly(t *testing.T) {
 	}
 	c.settle("the request", func() bool { return c.nodes[1].done["a#1"] == 1 })
 	if nd := c.nodes[1]; nd.view != 1 || nd.lastExec < 120 || c.tick > 2*nd.Replica.c.Timeout {
-		t.Errorf("view %d, %d batches after %d ticks", nd.view, nd.lastExec, c.tick)
+		t.Errorf("reached view %d and %d batches after %d ticks, want view 1 and 120 or more within two timeouts",
+			nd.view, nd.lastExec, c.tick)
 	}
 }

@@ -120,8 +120,8 @@ func (r *Replica) learnView() {
 	}
 }
 
-// resendMissing sends a peer the certificates, view changes, votes and proposals that its
-// Status shows it lacks.
+// resendMissing sends a peer the certificates, view changes, votes and proposals that it lacks according to its
+// Status.
 func (r *Replica) resendMissing(to message.ReplicaID, m *message.Status) {
 	if m.H < r.h {
 		r.sendCertificate(to)
@@ -176,8 +176,9 @@ func (r *Replica) resendView(to message.ReplicaID, m *message.Status) {
 	}
 }
 
-// longRoundTrip returns the round trip to a peer if several Status messages pass in that time, and otherwise 0.
-// Answering each of them with the same view changes would fill the link, and make the round trip longer still.
+// longRoundTrip returns the round trip to a peer if it is long enough to span several Status messages, and 0
+// otherwise. Answering each of those messages with the same view changes would fill the link, and make the round
+// trip longer still.
 func (r *Replica) longRoundTrip(peer int) uint64 {
 	if rtt := r.ticksTo(peer); rtt > 2*r.busyInterval() {
 		return rtt
@@ -202,7 +203,7 @@ func (r *Replica) resendVotes(to message.ReplicaID, s *slot, m *message.Status, 
 	}
 }
 
-// resent holds the tick at which a proposal was last resent to a peer, and the number of times that it has been.
+// resent records when a proposal was last resent to a peer, and how many times it has been resent.
 type resent struct {
 	at    uint64
 	tries uint

@@ -9,7 +9,7 @@ const (
 	fairFactor = 4
 	// batchesPerDecrease is the number of batches without suspicion after which the timeout halves.
 	batchesPerDecrease = 128
-	// maxBackoff bounds the exponent. MaxTimeout takes effect sooner.
+	// maxBackoff bounds the exponent of the timeout's backoff. MaxTimeout takes effect sooner.
 	maxBackoff = 16
 )
 
@@ -84,8 +84,9 @@ type overdue struct {
 }
 
 // checkFairness suspects the primary if the oldest watched group is overdue. The group may be in a committed batch
-// that this replica could not execute yet, so it first executes those that were committed by the deadline. Later
-// batches do not count, or a faulty primary could starve a client for ever by keeping the backups behind.
+// that this replica has not been able to execute yet, so the replica first executes the batches that were committed
+// by the deadline. Later batches do not count, or a faulty primary could starve a client for ever by keeping the
+// backups behind.
 func (r *Replica) checkFairness() {
 	if since, ok := r.oldestWatched(); ok && r.tick >= since+fairFactor*r.timeout() && !r.isPrimary() {
 		r.suspectOnceExecuted(&r.timers.overdue, since)
@@ -93,8 +94,8 @@ func (r *Replica) checkFairness() {
 	r.checkWake()
 }
 
-// suspectOnceExecuted suspects the primary of starving something that has waited since the given tick, as soon as this
-// replica has executed the batches that were committed by the deadline.
+// suspectOnceExecuted suspects the primary of starving a group or timer that has waited since the given tick. It
+// does so only once this replica has executed the batches that were committed by the deadline.
 func (r *Replica) suspectOnceExecuted(o *overdue, since uint64) {
 	if deadline := since + fairFactor*r.timeout() - r.timers.paused; deadline > o.deadline {
 		*o = overdue{deadline: deadline, committed: r.lastCommitted}

@@ -31,7 +31,7 @@ func TestSection4_1_3_AnImpatientClientCostsLittle(t *testing.T) {
 		sent += relays(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)}))
 	}
 	if sent > 6 {
-		t.Errorf("%d relays of two groups at once", sent)
+		t.Errorf("two groups caused %d relays within one tick, want at most 6", sent)
 	}
 	l.want(l.ticks(int(l.Replica.c.RetryFirst)), "send 0: relay a#1 count=30")
 	l.wantNone(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1)}), "relay") // The previous copy is still in transit.
@@ -44,6 +44,6 @@ func TestSection4_1_2_AnsweredRequestsArePassedOnOnce(t *testing.T) {
 	l := newLab(t, 4, 1, nil)
 	l.commit(1, l.batch(1, "a", 1, 2, 3, 4))
 	if k := relays(l.do(Input{Kind: InRequest, Group: makeGroup("a", 1, 2, 3, 4), Source: Source{JSON: true}})); k != 1 {
-		t.Errorf("%d relays", k)
+		t.Errorf("the replica sent %d relays, want 1", k)
 	}
 }

@@ -95,7 +95,7 @@ func (s *siege) serve(what string) uint64 {
 		s.next()
 		if s.tick > begin+100_000 {
 			s.dump()
-			s.t.Fatalf("%s: not executed in 1000 seconds", what)
+			s.t.Fatalf("%s was not executed within 1000 seconds", what)
 		}
 	}
 	return s.tick - begin
@@ -137,10 +137,10 @@ func TestSection7_2_NobodyAwaitsWhatAnotherViewProposed(t *testing.T) {
 			s := besiege(t, 4, 1, edit, 2)
 			s.quiet(50_000)
 			if v := s.nodes[3].view; v > 4 {
-				t.Errorf("view %d after 500 quiet seconds", v)
+				t.Errorf("the view is %d after 500 idle seconds, want at most 4", v)
 			}
 			if took := s.serve("a request after a quiet time"); took > 10*s.nodes[3].Replica.c.Timeout {
-				t.Errorf("it took %d ticks", took)
+				t.Errorf("the request took %d ticks, want at most ten timeouts", took)
 			}
 		})
 	}
@@ -170,7 +170,7 @@ func TestSection7_2_ACrashLeavesNobodySuspicious(t *testing.T) {
 	}
 	for i, nd := range c.nodes[1:] {
 		if nd.view != view || !nd.normal() {
-			t.Errorf("replica %d is %s in view %d: nothing was wrong with view %d", i+1, nd.status, nd.view, view)
+			t.Errorf("replica %d is %s in view %d, although nothing was wrong with view %d", i+1, nd.status, nd.view, view)
 		}
 	}
 }
@@ -262,7 +262,7 @@ func (c *cluster) starved(t *testing.T) {
 	for at := uint64(0); c.nodes[1].done["v#1"] == 0; {
 		if c.tick > 50_000 {
 			c.dump()
-			t.Fatalf("not executed within 500 seconds, while %d other requests were", c.nodes[1].lastExec)
+			t.Fatalf("the request was not executed within 500 seconds, although %d batches were", c.nodes[1].lastExec)
 		}
 		if c.tick > at && c.tick%100 == 0 {
 			at = c.tick
@@ -318,7 +318,7 @@ func TestSection7_6_ANewViewThatCannotBeCompletedKeepsNobodyOutForLong(t *testin
 		}
 	}
 	if nd := c.nodes[3]; nd.view != 0 || c.nodes[2].view != 1 {
-		t.Fatalf("replica 3 is in view %d, the others in %d", nd.view, c.nodes[2].view)
+		t.Fatalf("replica 3 is in view %d, the others in view %d; want 0 and 1", nd.view, c.nodes[2].view)
 	}
 	c.nodes[1].stopped = true
 	begin := c.tick
@@ -327,7 +327,7 @@ func TestSection7_6_ANewViewThatCannotBeCompletedKeepsNobodyOutForLong(t *testin
 	}
 	c.settle("a request without the liar", func() bool { return c.live(4) })
 	if took := c.tick - begin; took > 4*c.nodes[0].Replica.c.Timeout {
-		t.Errorf("it took %d ticks", took)
+		t.Errorf("the request took %d ticks, want at most four timeouts", took)
 	}
 }
 
@@ -348,11 +348,12 @@ func TestSection4_1_5_ALostRelayCostsNoView(t *testing.T) {
 		c.ticks(1)
 		if c.tick > 10_000 {
 			c.dump()
-			t.Fatal("not executed in 100 seconds")
+			t.Fatal("the request was not executed within 100 seconds")
 		}
 	}
 	if nd := c.nodes[1]; nd.view != 0 || nd.views.asked != 0 {
-		t.Errorf("view %d, asked for %d, after %d ticks, although the primary was correct", nd.view, nd.views.asked, c.tick)
+		t.Errorf("replica 1 is in view %d and has asked for view %d after %d ticks, although the primary was correct",
+			nd.view, nd.views.asked, c.tick)
 	}
 }
 

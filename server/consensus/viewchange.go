@@ -74,8 +74,7 @@ func (r *Replica) countOwnViewChange(w uint64) {
 	}
 }
 
-// onViewChange handles a view change. Its sender signed it and the transport verified it,
-// so any peer may deliver it.
+// onViewChange handles a view change. It is signed and the transport has verified it, so any peer may deliver it.
 func (r *Replica) onViewChange(from message.ReplicaID, m *message.ViewChange) {
 	if !r.hasVote(m.Replica) || m.Replica == r.c.Self {
 		r.reject(from, FromSelf, m.NewView)

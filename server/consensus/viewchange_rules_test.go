@@ -45,7 +45,7 @@ func TestSection7_2_NoProgressForTheTimeoutIsSuspicious(t *testing.T) {
 	l.wantNone(l.ticks(199), "view-change")
 	l.want(l.ticks(1), "persist k", "send all: view-change v1 by=2 h=0", "event view change to 1: no_progress")
 	if l.status != message.Changing || l.view != 0 {
-		t.Fatalf("%s, view %d", l.status, l.view)
+		t.Fatalf("the replica is %s in view %d, want it to be changing from view 0", l.status, l.view)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestSection7_2_TheNewViewTimerWaitsForAQuorum(t *testing.T) {
 	l.wantNone(l.ticks(int(timeout)-1), "new_view_late")
 	l.want(l.ticks(1), "send all: view-change v2 by=2", "new_view_late")
 	if l.timeout() != 800 {
-		t.Fatalf("timeout %d ticks, want 800", l.timeout())
+		t.Fatalf("the timeout is %d ticks, want 800", l.timeout())
 	}
 }
 
@@ -119,7 +119,7 @@ func TestSection7_2_TheTimeoutFallsAgainAndIsBounded(t *testing.T) {
 	l.views.backoff = 2
 	for _, want := range []uint64{800, 400, 200, 200} {
 		if got := l.timeout(); got != want {
-			t.Fatalf("timeout %d, want %d", got, want)
+			t.Fatalf("the timeout is %d, want %d", got, want)
 		}
 		l.lastExec += batchesPerDecrease
 		l.decreaseTimeout()
@@ -164,7 +164,8 @@ func TestSection7_3_PreparedBatchesAreChosenAndGapsAreNull(t *testing.T) {
 	l.want(out, "event view 1", "send all: prepare v1 n1 "+l.nullDigest(1).String())
 	l.wantNone(out, "prepare v1 n2") // The body is missing.
 	if s := l.slot(2); l.view != 1 || l.maxS != 2 || s.digest != d || s.missingBody != d {
-		t.Fatalf("view %d, top %d, slot 2: %+v", l.view, l.maxS, s)
+		t.Fatalf("got view %d, maxS %d and slot 2 %+v; want view 1, maxS 2 and the chosen digest without its body",
+			l.view, l.maxS, s)
 	}
 	l.want(l.hear(1, &message.PrePrepare{View: 1, Batch: l.batch(2, "b", 1)}), "below_top")
 	l.want(l.ticks(20), "fetch-body ["+d.String()+"]")
@@ -185,7 +186,7 @@ func TestSection7_6_ANewViewThatDoesNotFollowIsSuspicious(t *testing.T) {
 		edit(l, m)
 		l.want(l.hear(1, m), "rejected from 1: bad_new_view", "send all: view-change v2 by=3")
 		if l.view != 0 {
-			t.Fatalf("%s: view %d", name, l.view)
+			t.Fatalf("%s: the view is %d, want 0", name, l.view)
 		}
 	}
 }
@@ -206,7 +207,7 @@ func TestSection7_6_NewViewsThatNobodyMaySend(t *testing.T) {
 	m.Replica = 0
 	l.wantNone(l.hear(0, m), "event view")
 	if l.status != message.Normal || l.view != 0 {
-		t.Fatalf("%s in view %d", l.status, l.view)
+		t.Fatalf("the replica is %s in view %d, want normal in view 0", l.status, l.view)
 	}
 }
 
@@ -227,7 +228,7 @@ func TestSection7_6_AReplicaInALowerViewIsBroughtAlong(t *testing.T) {
 		l.hear(from, l.viewChange(from, 1, nil))
 	}
 	if !l.normal() || l.view != 1 || !l.isPrimary() {
-		t.Fatalf("%s in view %d", l.status, l.view)
+		t.Fatalf("the replica is %s in view %d, want it to be the primary of view 1", l.status, l.view)
 	}
 	out := l.hear(3, &message.Status{Status: message.Normal})
 	l.want(out, "send 3: new-view v1", "send 3: view-change v1 by=0", "send 3: view-change v1 by=1")
@@ -247,7 +248,7 @@ func TestSection7_6_AHigherViewThatWasAskedForIsNotLeft(t *testing.T) {
 		l.hear(i, vc)
 	}
 	if l.view != 0 || l.views.asked != 2 {
-		t.Fatalf("view %d, asked for %d", l.view, l.views.asked)
+		t.Fatalf("the replica is in view %d and has asked for view %d, want 0 and 2", l.view, l.views.asked)
 	}
 }
 

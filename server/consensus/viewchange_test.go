@@ -51,7 +51,7 @@ func (w *watcher) sent(from int, m message.Message) {
 		}
 	case *message.NewView:
 		if d, ok := w.newViews[m.View]; ok && d != m.DecisionDigest {
-			w.t.Fatalf("I10: two new views %d", m.View)
+			w.t.Fatalf("I10: two new views for view %d have different decisions", m.View)
 		}
 		w.newViews[m.View] = m.DecisionDigest
 	}
@@ -63,7 +63,7 @@ func (w *watcher) once(rule string, said map[voteKey]crypto.Digest, v voteKey, d
 			v.from, v.view, v.n, w.asked[v.from])
 	}
 	if old, ok := said[v]; ok && old != d {
-		w.t.Fatalf("%s: replica %d said %s and %s at %d in view %d", rule, v.from, old, d, v.n, v.view)
+		w.t.Fatalf("%s: replica %d sent both %s and %s for batch %d in view %d", rule, v.from, old, d, v.n, v.view)
 	}
 	said[v] = d
 }
@@ -74,7 +74,7 @@ func (c *cluster) settle(what string, f func() bool) {
 	for step := 0; !f(); step++ {
 		if step > 300_000 {
 			c.dump()
-			c.t.Fatalf("%s: not reached", what)
+			c.t.Fatalf("gave up waiting for %s", what)
 		}
 		if len(c.queue) > 0 {
 			c.deliver(0)
@@ -117,17 +117,17 @@ func TestSection7_AStoppedPrimaryIsReplaced(t *testing.T) {
 		c.watch = newWatcher(t)
 		c.request(1, Source{}, "a", 1)
 		c.request(0, Source{}, "a", 1)
-		c.settle("first request", func() bool { return c.live(1) })
+		c.settle("the first request", func() bool { return c.live(1) })
 		for f := range protocol.MaxFaulty(n) { // Stop one primary after another.
 			c.nodes[f].stopped = true
 			for i := range c.nodes {
 				c.request(i, Source{Retry: true}, "a", uint64(2+f))
 			}
-			c.settle(fmt.Sprint("request after primary ", f), func() bool { return c.live(2 + f) })
+			c.settle(fmt.Sprint("the request after stopping primary ", f), func() bool { return c.live(2 + f) })
 		}
 		for _, nd := range c.nodes[protocol.MaxFaulty(n):] {
 			if nd.view != uint64(protocol.MaxFaulty(n)) || nd.status != message.Normal {
-				t.Fatalf("n %d: view %d, %s", n, nd.view, nd.status)
+				t.Fatalf("n %d: a replica is in view %d with status %s, want normal in view f", n, nd.view, nd.status)
 			}
 		}
 	}
@@ -142,7 +142,7 @@ func TestSection7_2_ADrainingPrimaryHandsOver(t *testing.T) {
 	before := c.tick
 	c.settle("view 1", func() bool { return c.nodes[0].view == 1 && c.nodes[3].view == 1 && c.live(1) })
 	if c.tick-before > 100 {
-		t.Fatalf("it took %d ticks", c.tick-before)
+		t.Fatalf("the handover took %d ticks, want at most 100", c.tick-before)
 	}
 	for _, nd := range c.nodes {
 		if nd.views.backoff != 0 {
@@ -158,9 +158,10 @@ func TestSection7_2_OneReplicaCannotForceAViewChange(t *testing.T) {
 		c.request(0, Source{}, "a", i)
 		c.request(1, Source{}, "a", i)
 	}
-	c.settle("requests", func() bool { return c.live(20) })
+	c.settle("the requests", func() bool { return c.live(20) })
 	if c.nodes[0].view != 0 || c.nodes[3].status != message.Changing {
-		t.Fatalf("view %d, replica 3 is %s", c.nodes[0].view, c.nodes[3].status)
+		t.Fatalf("the view is %d and replica 3 is %s, want view 0 with replica 3 changing",
+			c.nodes[0].view, c.nodes[3].status)
 	}
 }
 
@@ -192,7 +193,7 @@ func runViewChanges(t *testing.T, seed uint64, n int) {
 	for step := 0; ; step++ {
 		if step > 400_000 {
 			c.dump()
-			t.Fatalf("not finished after %d steps, with loss %.2f", step, loss)
+			t.Fatalf("the run did not finish within %d steps, at a loss rate of %.2f", step, loss)
 		}
 		if step >= until {
 			clear(cut)
@@ -242,7 +243,7 @@ func TestSection8_8_ALostVoteCostsLittle(t *testing.T) {
 		before := c.tick
 		c.settle(kind, func() bool { return c.live(1) })
 		if late := c.tick - before; late > 2*c.nodes[0].Replica.c.RetryFirst {
-			t.Errorf("without any %s: %d ticks", kind, late)
+			t.Errorf("losing every %s delayed the request by %d ticks, want at most two retry intervals", kind, late)
 		}
 	}
 }

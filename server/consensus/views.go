@@ -22,7 +22,7 @@ type views struct {
 	// lastFetched is the signer of the new view whose missing view changes were last requested.
 	lastFetched int
 
-	last    *message.NewView      // last installed the current view. It is nil in the first view of an epoch.
+	last    *message.NewView      // last is the new view that began the current view, or nil in an epoch's first view.
 	lastSet []*message.ViewChange // lastSet holds the view changes that last names.
 
 	backoff          uint   // backoff is the number of times that the initial timeout is doubled.

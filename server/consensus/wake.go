@@ -1,7 +1,7 @@
 package consensus
 
 // This file makes sure that the application's timers fire (docs/protocol.md section 4.12). Any batch whose time has
-// reached a timer fires it, so the core only has to see to it that there is such a batch.
+// reached a timer fires it, so the core only has to ensure that such a batch is proposed.
 
 // wake is what the core knows about the application's timers.
 type wake struct {
@@ -33,8 +33,8 @@ func (r *Replica) watchWake() {
 	w.overdue = overdue
 }
 
-// checkWake applies the fairness timer to an overdue timer. The progress timer alone is not enough, because a faulty
-// primary could satisfy it with batches whose time it holds back.
+// checkWake applies the fairness check to an application timer that is overdue. The progress timer alone is not
+// enough, because a faulty primary could satisfy it with batches whose timestamps are too early to fire the timer.
 func (r *Replica) checkWake() {
 	since := max(r.wake.since, r.timers.servingSince) + r.timers.paused
 	if r.wake.overdue && r.normal() && !r.isPrimary() && r.tick >= since+fairFactor*r.timeout() {

@@ -6,7 +6,7 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A faulty primary can keep the progress timer quiet with batches that it proposed, or dated, before a timer was due.
+// A faulty primary can satisfy the progress timer with batches whose timestamps are from before a timer was due.
 func TestSection4_12_BatchesThatFireNoTimersDoNotExcuseThePrimary(t *testing.T) {
 	for _, fires := range []bool{false, true} {
 		l := newLab(t, 4, 1, func(c *Config) { c.MaxDriftUS, c.Interval, c.Window = TickUS, 32, 64 })
@@ -17,7 +17,7 @@ func TestSection4_12_BatchesThatFireNoTimersDoNotExcuseThePrimary(t *testing.T) 
 			lines = append(lines, l.ticks(int(l.Replica.c.Timeout)/2)...)
 		}
 		if got := has(lines, "send all: view-change v1"); got == fires {
-			t.Errorf("the batches fire timers: %t; the primary is suspected: %t", fires, got)
+			t.Errorf("got fired=%t and suspected=%t, want the primary to be suspected only if no timers fire", fires, got)
 		}
 	}
 }

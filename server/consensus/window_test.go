@@ -60,6 +60,6 @@ func TestSection6_6_AFullWindowOpensSoon(t *testing.T) {
 		}
 	}
 	if took := c.tick - begin; took > 2*c.nodes[1].Replica.c.Timeout {
-		t.Errorf("it took %d ticks", took)
+		t.Errorf("the request took %d ticks, want at most two timeouts", took)
 	}
 }
