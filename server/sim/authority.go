@@ -70,7 +70,7 @@ func (a *authority) sendNext() {
 	}
 	if len(a.queue) == 0 && w.now >= w.plan.End/2 && !a.revoked {
 		a.revoked = true
-		a.grant(request.Grant{Name: puppet}) // never restored, so that its pending requests have no owner
+		a.grant(request.Grant{Name: puppet}) // These rights are never restored, so the pending requests have no owner.
 	}
 	if len(a.queue) == 0 && a.changes < w.plan.Members.Changes && w.now < w.plan.End {
 		if c := a.nextChange(); c != nil {
@@ -128,7 +128,7 @@ func (w *world) newAuth() *auth.Auth {
 // admitRelay returns the relay to pass to the core, or nil if, as far as this replica knows, the client may
 // not submit.
 func (h *host) admitRelay(m *message.Relay) *message.Relay {
-	own := *m // the other receivers share m
+	own := *m // Copy m, because the other receivers share it.
 	if _, ok := m.Group.Rejoin(); ok {
 		own.Known = math.MaxUint64
 		return &own
@@ -142,7 +142,7 @@ func (h *host) admitRelay(m *message.Relay) *message.Relay {
 	return &own
 }
 
-// rights is the model of who may do what.
+// rights models which clients may submit requests, and who the administrators are.
 type rights struct {
 	signed bool
 	board  bool

@@ -12,7 +12,7 @@ import (
 
 // Violation describes how a run broke one of the rules in docs/simulator.md.
 type Violation struct {
-	Invariant string // Invariant is the rule's number: I1 to I28, or L1 to L11.
+	Invariant string // Invariant is the rule's number, such as I1 or L11.
 	Text      string
 	At        int64 // At is the time of the violation, in microseconds since the start.
 }
@@ -33,8 +33,8 @@ type checker struct {
 
 	history         history
 	committed       map[uint64]crypto.Digest // committed holds the committed batches' digests, by sequence number.
-	states          map[uint64]crypto.Digest // states holds the digests of correct replicas' states, likewise.
-	certifiedStates map[uint64]crypto.Digest // certifiedStates holds the digests seen in certificates, likewise.
+	states          map[uint64]crypto.Digest // states holds correct replicas' state digests, by sequence number.
+	certifiedStates map[uint64]crypto.Digest // certifiedStates holds the certified digests, by sequence number.
 
 	// boundaries holds the last sequence number of each epoch whose end some replica has ordered.
 	boundaries []uint64
@@ -174,12 +174,12 @@ func (k *checker) halted(h *host, why string) {
 func (k *checker) checkUnchanged() {
 	v := k.w.verifier
 	changed := 0
-	for d, m := range v.changes { //maporder: counts
+	for d, m := range v.changes { //maporder: the loop only counts
 		if m.Digest(clusterID) != d {
 			changed++
 		}
 	}
-	for _, b := range v.batches { //maporder: counts
+	for _, b := range v.batches { //maporder: the loop only counts
 		if b == nil {
 			continue
 		}

@@ -103,8 +103,7 @@ func (k *checker) addRecord(h *host, r *consensus.Record) {
 	}
 }
 
-// restored checks a restart from the disk: everything that was durable must be there (I7,
-// I14, I16).
+// restored checks that a replica that restarts from its disk still has everything that was durable (I7, I14, I16).
 func (k *checker) restored(h *host, c *contents) {
 	s := &k.replicas[h.id]
 	started, before, saw := s.records != nil, s.durableState, s.sawVotesOf
@@ -118,7 +117,7 @@ func (k *checker) restored(h *host, c *contents) {
 	for i := range c.records {
 		k.addRecord(h, &c.records[i])
 	}
-	if m := s.durableState.epoch; numberOf(m) > s.epoch { // power failed before the replica entered this epoch
+	if m := s.durableState.epoch; numberOf(m) > s.epoch { // Power failed before the replica entered this epoch.
 		before.beginEpoch(&s.epochRecord)
 		s.enterEpoch(m)
 		k.rejoined(h, m)
@@ -184,8 +183,8 @@ func (k *checker) checkRestored(h *host, before *durableState) {
 			h.id, s.stable, s.view, s.viewChange, before.stable, before.view, viewChange)
 		return
 	}
-	// Each record is checked independently, and the first failure is enough, so the order does not matter.
-	for r, d := range before.records { //maporder: each is looked at by itself, and one says it all
+	// Each record is checked independently, and the first failure is enough.
+	for r, d := range before.records { //maporder: any failing record will do
 		switch r.kind {
 		case consensus.RecAccept, consensus.RecPrepared, consensus.RecCommitted, consensus.RecCheckpoint:
 			if r.n <= s.stable || r.kind == consensus.RecCommitted && r.n <= s.saved {
@@ -259,8 +258,8 @@ func (k *checker) checkViewChange(h *host, m *message.ViewChange) {
 	if m.NewView <= s.sentViewChange || !k.correct(h.id) {
 		return
 	}
-	// Each record is checked independently, and the first failure is enough, so the order does not matter.
-	for r, d := range s.records { //maporder: each is looked at by itself, and one says it all
+	// Each record is checked independently, and the first failure is enough.
+	for r, d := range s.records { //maporder: any failing record will do
 		named := r.n <= m.H || r.view >= m.NewView
 		switch r.kind {
 		case consensus.RecPrepared:

@@ -51,7 +51,7 @@ func (k *checker) rejoined(h *host, m *message.EpochStart) {
 	k.faulty &^= 1 << h.id
 	h.lostAll, h.lostPart = false, false
 	s.voteSeenBy, s.barred, s.barredAtStart, s.mustNotVote = 0, false, false, false
-	for n, votes := range k.votes { //maporder: each by itself
+	for n, votes := range k.votes { //maporder: each entry is updated independently
 		if n > s.boundary {
 			continue
 		}
@@ -105,8 +105,8 @@ func (k *checker) ordered(h *host, next *message.Epoch) {
 		return
 	}
 	k.boundaries = append(k.boundaries, next.Boundary)
-	// The first vote above the boundary is enough to fail, so the order does not matter.
-	for n, votes := range k.votes { //maporder: one says it all
+	// Any vote above the boundary is a violation, and the first failure is enough.
+	for n, votes := range k.votes { //maporder: any failing entry will do
 		if n > next.Boundary && len(votes) > 0 {
 			k.fail("I21", "there are votes for batch %d, although epoch %d ends at batch %d", n, next.Number-1, next.Boundary)
 			return

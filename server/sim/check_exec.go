@@ -119,7 +119,7 @@ func (k *checker) checkTime(h *host, x *consensus.Exec) {
 
 // compareResults compares the engine's answers with those of the model (I3, I18).
 func (k *checker) compareResults(h *host, x *consensus.Exec, out *execution.Output, want []modelResult) {
-	compared := make([]int, len(out.Blocks)) // the number of results compared so far, by block
+	compared := make([]int, len(out.Blocks)) // compared counts the results compared so far in each block.
 	for _, m := range want {
 		b := slices.IndexFunc(out.Blocks, func(b execution.Block) bool {
 			return b.Client == m.client && b.Session == m.session
@@ -196,7 +196,7 @@ func (k *checker) answered(c *client, r *operation, res *request.Result, senders
 	k.w.trace.line(k.w, "client %d: #%d is %s at n%d", c.index, r.number, res.Status, res.N)
 	if gateway >= 0 && k.w.hosts[gateway].liar != nil {
 		k.w.cover.add("answers of lying gateways")
-		return // a caller has no choice but to trust its gateway
+		return // A caller has no choice but to trust its gateway.
 	}
 	if gateway < 0 && senders <= k.w.plan.maxF() {
 		k.fail("I22", "client %d accepts the answer of %d replicas to #%d", c.index, senders, r.number)

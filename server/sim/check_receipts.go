@@ -24,7 +24,7 @@ func (k *checker) checkReceipts(c *client, r *operation, o *outcome) {
 		}
 		got, result, err := h.engine.Receipt(c.name, r.number)
 		if err != nil || result.Status != request.StatusOK {
-			continue // the replica no longer has the outcome or the batch
+			continue // The replica no longer has the outcome or the batch.
 		}
 		k.w.cover.add("receipts")
 		want.Epoch = got.Epoch

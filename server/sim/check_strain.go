@@ -28,7 +28,7 @@ func (s *strain) start() {
 	if p.Strain == Overload {
 		w.at(p.End/3, s.measureOverload)
 	} else {
-		stop -= int64(p.Timeout) * tick // the cluster is idle when the replica returns
+		stop -= int64(p.Timeout) * tick // The cluster should be idle when the replica returns.
 		w.at(p.End, s.measureCatchUp)
 	}
 	w.at(stop, func() {
@@ -94,7 +94,7 @@ func (s *strain) measureCatchUp() {
 		case doneAt == 0 && w.now > deadline:
 			w.check.fail("L11", "replica %d missed %d bytes, and has not caught up in %s", late.id, missed, us(w.now-p.End))
 			w.done = true
-		case doneAt == 0 || w.now < doneAt+int64(p.Timeout)*tick && link.busy: // duplicates may still be on their way
+		case doneAt == 0 || w.now < doneAt+int64(p.Timeout)*tick && link.busy: // Duplicates may still be in transit.
 			w.after(livenessInterval, check)
 		default:
 			w.trace.line(w, "strain: %d %% of %d bytes in %s", 100*got/missed, missed, us(doneAt-p.End))

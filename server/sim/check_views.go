@@ -10,7 +10,7 @@ import (
 // entered checks a view that a replica enters.
 func (k *checker) entered(h *host, view uint64) {
 	if h.liar != nil || h.status == message.Learner {
-		return // learners do not record new views
+		return // Learners do not record new views.
 	}
 	s := &k.replicas[h.id]
 	nv := s.newViews[view]

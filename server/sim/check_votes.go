@@ -27,7 +27,7 @@ func (k *checker) sent(h *host, m message.Message) {
 	}
 	s := &k.replicas[h.id]
 	if s.isOver(m) {
-		return // a retransmission from the iteration in which the epoch ended
+		return // This is a retransmission from the iteration in which the epoch ended.
 	}
 	switch m := m.(type) {
 	case *message.PrePrepare:
@@ -55,7 +55,7 @@ func (k *checker) sent(h *host, m message.Message) {
 	case *message.NewView:
 		k.checkDurable(h, m, recordKey{kind: consensus.RecNewView, view: m.View}, m.DecisionDigest)
 	case *message.Committed:
-		// A replica that has only just been barred may still have its executor answer an earlier query.
+		// A replica that has only just been barred from voting may still be answering an earlier query.
 		if !s.barred || s.barredAtStart {
 			k.checkVote(h, m)
 		}
@@ -133,8 +133,7 @@ func (k *checker) checkDurable(h *host, m message.Message, key recordKey, d cryp
 	}
 }
 
-// persisted records what a replica writes, and checks that an accepted batch has its body
-// (I25).
+// persisted tracks the records that a replica writes, and checks that it has the body of each accepted batch (I25).
 func (k *checker) persisted(h *host, id consensus.PersistID, records []consensus.Record) {
 	if h.liar != nil {
 		return
@@ -172,8 +171,8 @@ func (k *checker) durable(h *host, id consensus.PersistID) {
 	}
 }
 
-// onProposal checks that a primary proposes one digest per view and number (I27), and none in
-// a view that it left (I6).
+// onProposal checks that a primary proposes only one digest per view and sequence number (I27), and none in a view
+// that it has left (I6).
 func (k *checker) onProposal(h *host, m *message.PrePrepare) {
 	s := &k.replicas[h.id]
 	at := [2]uint64{m.View, m.Batch.Header.N}
@@ -187,16 +186,15 @@ func (k *checker) onProposal(h *host, m *message.PrePrepare) {
 	k.checkViewNotLeft(h, m.View, m)
 }
 
-// checkViewNotLeft checks that a replica does not vote in a view below one that it asked for
-// (I6).
+// checkViewNotLeft checks that a replica does not vote in a view below one that it has asked for (I6).
 func (k *checker) checkViewNotLeft(h *host, view uint64, m message.Message) {
 	if asked := k.replicas[h.id].sentViewChange; view < asked {
 		k.fail("I6", "replica %d asked for view %d, but then sent: %s", h.id, asked, describe(m))
 	}
 }
 
-// onPrepare checks that a replica prepares one digest per view and number (I5), and none that
-// contradicts what may be committed in a lower view (I9).
+// onPrepare checks that a replica prepares only one digest per view and sequence number (I5), and none that
+// contradicts what may have been committed in a lower view (I9).
 func (k *checker) onPrepare(h *host, m *message.Prepare) {
 	if !k.correct(h.id) {
 		return
@@ -205,7 +203,7 @@ func (k *checker) onPrepare(h *host, m *message.Prepare) {
 	k.checkEpoch(h, m.N, m)
 	e := k.votesFor(m.N, m.View, m.Digest)
 	if e.prepared&(1<<h.id) != 0 {
-		return // a retransmission
+		return // This is a retransmission.
 	}
 	e.prepared |= 1 << h.id
 	for _, o := range k.votes[m.N] {
@@ -220,8 +218,8 @@ func (k *checker) onPrepare(h *host, m *message.Prepare) {
 	}
 }
 
-// onCommit checks that a replica commits one digest per view and number (I5), and that all
-// correct replicas commit the same (I8).
+// onCommit checks that a replica commits only one digest per view and sequence number (I5), and that all correct
+// replicas commit the same digest (I8).
 func (k *checker) onCommit(h *host, m *message.Commit) {
 	if !k.correct(h.id) {
 		return
@@ -230,7 +228,7 @@ func (k *checker) onCommit(h *host, m *message.Commit) {
 	k.checkEpoch(h, m.N, m)
 	e := k.votesFor(m.N, m.View, m.Digest)
 	if e.commits&(1<<h.id) != 0 {
-		return // a retransmission
+		return // This is a retransmission.
 	}
 	e.commits |= 1 << h.id
 	for _, o := range k.votes[m.N] {

@@ -179,7 +179,7 @@ func (c *client) retryLate() {
 // resend sends a request again, alone or with its group.
 func (c *client) resend(r *operation, to int, src consensus.Source) {
 	if src.Retry && c.w.net.isBlocked(c.node, to) {
-		return // flow control is the only limit on retries, as in the first releases of the Go client
+		return // Flow control is the only limit on retries, as in the first releases of the Go client.
 	}
 	g := r.group
 	if g.Count > 1 && c.w.rnd.IntN(2) == 0 {
@@ -234,7 +234,7 @@ func (c *client) operation() []byte {
 	key := r.IntN(6)
 	value := fmt.Sprintf("%s.%d", c.name, c.next)
 	if r.IntN(20) == 0 {
-		value += fmt.Sprintf("%0300d", c.next) // too long to be stored in a bucket itself
+		value += fmt.Sprintf("%0300d", c.next) // This makes the value too long to be stored inline in a bucket.
 	}
 	switch r.IntN(10) {
 	case 0, 1, 2, 3:

@@ -14,23 +14,23 @@ type Collusion struct {
 	replicas uint64 // replicas has a bit for each liar.
 
 	// These fields hold what the liars have received, oldest first. Each list has at most maxMemory entries.
-	Batches     []*message.Batch    // from proposals and bodies
-	Groups      []request.GroupView // from batches and relays
+	Batches     []*message.Batch    // Batches come from proposals and bodies.
+	Groups      []request.GroupView // Groups come from batches and relays.
 	ViewChanges []*message.ViewChange
 	NewViews    []*message.NewView
 	Votes       []Vote
-	Certificate *message.Certificate // the newest certificate, or nil
+	Certificate *message.Certificate // Certificate is the newest certificate, or nil.
 
 	w      *world
 	seen   setOf[message.Message]
 	number uint64 // number is the last request number that the puppet has used.
 
 	// These fields are shared by all instances of one behaviour.
-	twins             map[slot]*twins                       // used by equivocating
-	versions          map[crypto.Digest]*message.ViewChange // see lie_views.go
-	unproposed        map[uint64]*message.Batch             // used by inventedVotes, by sequence number
+	twins             map[slot]*twins                       // twins is used by equivocating.
+	versions          map[crypto.Digest]*message.ViewChange // versions is described in lie_views.go.
+	unproposed        map[uint64]*message.Batch             // unproposed holds the batches of inventedVotes, by number.
 	unproposedBodies  map[crypto.Digest]*message.Batch
-	victim            string // the client that starving targets
+	victim            string // victim is the client that the starving behaviour targets.
 	viewChangesForced bool
 }
 
@@ -95,8 +95,7 @@ func (c *Collusion) sawBatch(b *message.Batch) {
 	c.Groups = remember(c.Groups, b.Groups...)
 }
 
-// Sign signs a Checkpoint, ViewChange or NewView as the replica that it names, which must be
-// a liar.
+// Sign signs a Checkpoint, ViewChange or NewView as the replica that it names, which must be a liar.
 func (c *Collusion) Sign(m interface{ AppendSigned(b []byte) []byte }) {
 	sign := func(r message.ReplicaID, tag crypto.Tag) [crypto.SignatureSize]byte {
 		if !c.w.plan.lies(int(r)) {

@@ -17,7 +17,7 @@ func (c Coverage) add(what string) { c[what]++ }
 
 // Add adds the counts of another run.
 func (c Coverage) Add(o Coverage) {
-	for what, n := range o { //maporder: sums
+	for what, n := range o { //maporder: addition is commutative
 		c[what] += n
 	}
 }

@@ -166,7 +166,7 @@ func (d *disk) powerFails() {
 		d.newSegment.Make()
 	case d.busy:
 		d.opsLeft, d.immediate = 1+w.rnd.IntN(3), true
-		_, _ = d.queue.Finish() // the outcome is lost with the process
+		_, _ = d.queue.Finish() // The outcome is lost with the process.
 	}
 	d.opsLeft = 0
 	fs := d.state.fs
@@ -268,7 +268,7 @@ func (d *disk) frames() (list []frame) {
 		for at := 0; at < len(b) && string(b[at:at+4]) == "pblg"; {
 			counter := binary.BigEndian.Uint64(b[at+24:])
 			if next != 0 && counter != next {
-				break // a stale frame in a recycled file
+				break // This is a stale frame in a recycled file.
 			}
 			size := header + int(binary.BigEndian.Uint32(b[at+56:]))
 			size = (size + file.Block - 1) / file.Block * file.Block
@@ -298,9 +298,9 @@ func (s *stateFiles) wrap(d *disk) vfs.FS {
 	return errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		link := op.Kind == errorfs.OpLink // a commit links its files into the database's directory
+		link := op.Kind == errorfs.OpLink // A commit links its files into the database's directory.
 		sync := op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData
-		manifest := sync && strings.HasPrefix(path.Base(op.Path), "MANIFEST") // the manifest lists the files
+		manifest := sync && strings.HasPrefix(path.Base(op.Path), "MANIFEST") // The manifest lists the files.
 		if link && len(s.cut) == 1 || manifest && len(s.cut) == 2 {
 			s.cut = append(s.cut, fs.CrashClone(crashed))
 		}
@@ -311,8 +311,7 @@ func (s *stateFiles) wrap(d *disk) vfs.FS {
 	}))
 }
 
-// cutCommit makes power fail before, during or after the commit of a save, and returns the
-// files that survive.
+// cutCommit makes power fail before, during or after the commit of a save, and returns the files that survive.
 func (d *disk) cutCommit() *vfs.MemFS {
 	s, p := &d.state, d.saving
 	before := s.fs.CrashClone(crashed)

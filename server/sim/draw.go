@@ -11,7 +11,7 @@ import (
 // tick is the length of the core's tick in microseconds.
 const tick = 10_000
 
-// The random streams of a seed.
+// These constants identify the independent random streams of a seed.
 const (
 	planStream = iota + 1
 	worldStream
@@ -47,7 +47,7 @@ func draw(seed uint64) *Plan {
 	drawOutage(r, p)
 	drawReboots(r, p)
 	if p.Application == "kv" {
-		p.StateBytes = pick(r, 0, 0, 80, 500) // there are six keys, and most of their values are a few bytes long
+		p.StateBytes = pick(r, 0, 0, 80, 500) // There are six keys, and most values are a few bytes long.
 	}
 	p.Limits.Signed = r.IntN(3) == 0
 	drawLosses(r, p)
@@ -115,7 +115,7 @@ func drawClocks(r *rand.Rand, p *Plan) {
 }
 
 func drawClients(r *rand.Rand, p *Plan) {
-	const requests = 110 // the minimum for all clients together
+	const requests = 110 // This is the minimum for all clients together.
 	k := 2 + r.IntN(3)
 	for i := range k {
 		c := ClientPlan{
@@ -128,7 +128,7 @@ func drawClients(r *rand.Rand, p *Plan) {
 			c.Group = 1 + r.IntN(min(c.Window, p.Limits.MaxBatch))
 		}
 		if p.distant() {
-			c.Window += 8 // otherwise the run would take too long
+			c.Window += 8 // Otherwise the run would take too long.
 		}
 		c.OneReplica = c.Mode != ModeStream && r.IntN(2) == 0
 		c.Requests = requests/k + 1 + r.IntN(20)

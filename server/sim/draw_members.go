@@ -37,16 +37,16 @@ func drawMembers(p *Plan) {
 	}
 	for i := range p.Faults {
 		for k, node := range p.Faults[i].Nodes {
-			if node >= p.N { // clients are numbered after the spare replica
+			if node >= p.N { // Clients are numbered after the spare replica.
 				p.Faults[i].Nodes[k]++
 			}
 		}
 	}
 }
 
-// drawLateStarts makes some correct replicas start for the first time in the middle of the run, in plans
-// whose first epoch is likely to be over by then. Late replicas do not count as faulty. If the cluster can
-// tolerate another faulty replica, one therefore stops permanently before they start, so that the others
+// drawLateStarts makes some correct replicas start for the first time in the middle of the run, in plans whose first
+// epoch is likely to be over by then. Late replicas do not count as faulty. If the cluster can tolerate another
+// faulty replica, one of the others is therefore stopped permanently before they start, which makes the cluster
 // depend on them.
 func drawLateStarts(p *Plan) {
 	r := rand.New(rand.NewPCG(p.Seed, lateStream))

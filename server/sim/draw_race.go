@@ -23,18 +23,18 @@ type RacePlan struct {
 // RaceKind says what is slow in a race.
 type RaceKind uint8
 
-// The kinds of races. The primary must be replaced in those from LatePackets to LateRequests (L8), and must
-// not be replaced in the others (L9).
+// These are the kinds of races. The primary must be replaced in the kinds from LatePackets to LateRequests (L8), and
+// must not be replaced in the others (L9).
 const (
 	NoRace        RaceKind = iota
-	LatePackets            // everything that the primary sends is late
-	Stutter                // the primary is stopped most of the time
-	LateProposals          // only the primary's proposals are late
-	LateRequests           // the primary proposes promptly, but is late to handle relayed requests
-	Punctual               // nothing is slow
-	SlowDisks              // all disks are slow
-	SlowHosts              // all replicas and their applications are slow
-	SlowBackup             // everything that one backup sends is late
+	LatePackets            // Everything that the primary sends is late.
+	Stutter                // The primary is suspended most of the time.
+	LateProposals          // Only the primary's proposals are late.
+	LateRequests           // The primary proposes promptly, but is late to handle relayed requests.
+	Punctual               // Nothing is slow.
+	SlowDisks              // All disks are slow.
+	SlowHosts              // All replicas and their applications are slow.
+	SlowBackup             // Everything that one backup sends is late.
 	numRaceKinds
 )
 
@@ -94,7 +94,7 @@ func planRace(r *rand.Rand, p *Plan, n int, kind RaceKind) {
 		race.Amount = between(r, 4*delay, timeout/3)
 	default:
 		client.Mode = pick(r, ModeStream, ModeUnary)
-		for i := range race.Lags { // the primary may be the one that is furthest away
+		for i := range race.Lags { // The primary may turn out to be the most distant replica.
 			race.Lags[i] = between(r, 0, delay*3/4)
 		}
 	}
@@ -115,7 +115,7 @@ func planRaceLiars(r *rand.Rand, p *Plan) {
 	case SlowBackup:
 		left--
 	}
-	for i := range left { // replica 1 is the next primary, and 2 is the slow backup
+	for i := range left { // Skip replica 1, the next primary, and replica 2, the slow backup.
 		p.Liars = append(p.Liars, LiarPlan{Replica: 3 + i, Behaviours: []string{pick(r, lie, lie, wildPace)}})
 	}
 }

@@ -14,12 +14,12 @@ const strainStream = 305
 // configuration, large requests, and no other faults.
 type Strain uint8
 
-// The kinds of strain.
+// These are the kinds of strain.
 const (
 	NoStrain      Strain = iota
-	Overload             // clients send more than the links can carry, and retry with all replicas (L10)
-	MissedBatches        // a replica misses batches, and the others still have them (L11)
-	MissedState          // a replica misses batches, and needs the others' state (L11)
+	Overload             // Clients send more than the links can carry, and retry with all replicas (L10).
+	MissedBatches        // A replica misses batches that the others still have (L11).
+	MissedState          // A replica misses batches, and needs the others' state (L11).
 	numStrains
 )
 
@@ -54,7 +54,7 @@ func planStrain(r *rand.Rand, p *Plan, n int, kind Strain) {
 	timeout := int64(p.Timeout) * tick
 	p.Strain, p.Retry = kind, timeout/2
 
-	drain := between(r, 200<<10, 400<<10) // the bytes per second that the primary can send to each backup
+	drain := between(r, 200<<10, 400<<10) // drain is the primary's rate to each backup, in bytes per second.
 	p.Net = NetPlan{Delay: between(r, 2000, 75_000), Jitter: 1000, FIFO: true, Rate: drain * int64(n-1)}
 	size := pick(r, 4<<10, 16<<10, 48<<10)
 	heavy := ClientPlan{Mode: ModeStream, Group: 1, Requests: 1 << 20, OpBytes: size}

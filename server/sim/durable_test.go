@@ -53,7 +53,7 @@ func TestDurableRunsAreDeterministic(t *testing.T) {
 		saves += a.Coverage["power failed: during a save"]
 	}
 	if saves == 0 {
-		t.Error("power never failed within a save")
+		t.Error("power never failed during a save")
 	}
 }
 
@@ -79,7 +79,7 @@ func TestDamagedHistoryIsRefilled(t *testing.T) {
 		refilled += r.Coverage["batches refilled"]
 	}
 	if refilled == 0 {
-		t.Error("nothing was refilled")
+		t.Error("no lost batch was recovered")
 	}
 }
 

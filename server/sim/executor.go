@@ -87,7 +87,7 @@ func (h *host) Await(q *driver.Query) { h.enqueue(driver.Item{From: driver.FromS
 // View returns the core's view.
 func (h *host) View() uint64 { return h.core.View() }
 
-// Reply gives the replica's own reply to the callers that wait here.
+// Reply delivers the replica's own reply to the callers that are waiting at this replica.
 func (h *host) Reply(m *message.Reply) { h.deliverReply(h.id, m) }
 
 // Answer sends a client its results from batch n. It copies the values, which are valid only during the call.

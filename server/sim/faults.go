@@ -99,7 +99,7 @@ func (w *world) changeFault(f *Fault, sign int) {
 			w.net.lag[i] += int64(sign) * f.Amount
 		}
 		switch {
-		case i >= w.plan.slots(): // a client
+		case i >= w.plan.slots(): // The node is a client.
 		case sign > 0:
 			w.hosts[i].beginFault(f)
 		default:
@@ -161,7 +161,7 @@ func (h *host) endFault(f *Fault) {
 		h.clockError -= f.Amount
 	case Cut, Partition, Mute, Deaf:
 		if h.w.rnd.IntN(2) == 0 {
-			h.reconnect() // as if the connections had broken during the fault
+			h.reconnect() // Act as if the connections had broken during the fault.
 		}
 	}
 }

@@ -127,7 +127,7 @@ func (h *host) retryCall(c *caller, g request.GroupView) {
 	}
 	if c.delay > 16*h.w.plan.Retry {
 		h.removeCaller(c)
-		return // the call has timed out
+		return // The call has timed out.
 	}
 	if h.pauses == 0 {
 		h.submit(g, consensus.Source{Alone: true, Retry: true})
@@ -138,8 +138,8 @@ func (h *host) retryCall(c *caller, g request.GroupView) {
 	h.later(c.delay, func() { h.retryCall(c, g) })
 }
 
-// deliverReply counts a replica's reply for the caller that waits here. The replica's own
-// reply also goes to the client's stream.
+// deliverReply counts a replica's reply towards the caller that is waiting for it at this replica. This replica's
+// own reply also goes to the client's stream.
 func (h *host) deliverReply(from int, m *message.Reply) {
 	a := &Answer{Client: m.Client, Session: m.Session, View: m.View, Results: []request.Result{m.Result}}
 	if from == h.id {
@@ -147,7 +147,7 @@ func (h *host) deliverReply(from int, m *message.Reply) {
 	}
 	c := h.caller(m.Client, m.Session, m.Result.Number)
 	if c == nil || m.Result.Status == request.StatusNotExecuted {
-		return // the request may still be in flight
+		return // The request may still be in flight.
 	}
 	var senders int
 	var result *request.Result

@@ -95,10 +95,10 @@ func (s modelState) fits(grow int) bool {
 		return true
 	}
 	size := 0
-	for k, v := range s.entries { //maporder: a sum
+	for k, v := range s.entries { //maporder: addition is commutative
 		size += 8 + len(k) + len(v)
 	}
-	for k := range s.timers { //maporder: a sum
+	for k := range s.timers { //maporder: addition is commutative
 		size += timerSize(k)
 	}
 	return size+grow <= s.limit
@@ -147,7 +147,7 @@ func (h *history) run(x *consensus.Exec) (out []modelResult, problem string) {
 	batch := statemachine.Batch{N: x.N, TimeUS: x.TimeUS, Seed: x.Digest}
 	var ran []*outcome
 	var r request.Request
-	var changes []adminRequest // these take effect after the batch
+	var changes []adminRequest // These take effect after the batch.
 	for i := range x.Batch.Groups {
 		g := &x.Batch.Groups[i]
 		if _, rejoins := g.Rejoin(); rejoins || !h.rights.allows(g) {

@@ -147,7 +147,7 @@ func (h *host) start(fresh bool) {
 func (h *host) startEmpty(fresh bool) {
 	var err error
 	if h.core, err = consensus.New(h.config(fresh), h.w.keys.signer(h.id)); err != nil {
-		panic(err) // the plan is invalid
+		panic(err) // The plan is invalid.
 	}
 	if h.engine, err = execution.New(h.w.engineConfig(h.id), h.w.plan.application()); err != nil {
 		panic(err)
@@ -272,7 +272,7 @@ func (h *host) ticks() uint64 { return uint64(h.w.now-h.startedAt) / tick }
 // clock returns the replica's wall-clock time, in microseconds since 1970.
 func (h *host) clock() int64 {
 	c := ClockPlan{}
-	if all := h.w.plan.Clocks; h.id < len(all) { // a replica that was added later has an exact clock
+	if all := h.w.plan.Clocks; h.id < len(all) { // A replica that was added later has an exact clock.
 		c = all[h.id]
 	}
 	return epochUS + h.w.now + c.OffsetUS + h.w.now*c.DriftPPM/1_000_000 + h.clockError

@@ -89,7 +89,7 @@ func (k *keys) signGroupAs(g *request.Group, signer string) request.GroupView {
 func viewOfGroup(g *request.Group) request.GroupView {
 	v, err := request.ParseGroup(g.Append(nil))
 	if err != nil {
-		panic(err) // the simulator built the group itself
+		panic(err) // The simulator built the group itself.
 	}
 	return v
 }

@@ -101,7 +101,7 @@ func chain[T any](l *Liar, x T, f func(Behaviour, T) []T) []T {
 func (l *Liar) send(h *host, to int, m message.Message) {
 	if vc, ok := m.(*message.ViewChange); ok && l.own(m) {
 		if l.wasted[vc.NewView-1] {
-			return // sending it would spare the others from waiting for the timeout
+			return // Sending it would spare the others from waiting for the timeout.
 		}
 		l.addVersion(vc)
 	}
@@ -181,7 +181,7 @@ type layers []Behaviour
 
 const (
 	replaysVotes   = "B35 replays votes of earlier epochs"
-	losesData      = "B34 " // the common prefix of several names
+	losesData      = "B34 " // This is the common prefix of several names.
 	rejoinsForEver = "B37 rejoins without end"
 	isTwice        = "B38 twins"
 )
@@ -257,5 +257,5 @@ var registry = []registered{
 	{"B44 relays requests that it never proposes", func() layers { return layers{&relaying{}} }},
 	{"B45 floods one replica with expensive queries", func() layers { return layers{&expensiveQueries{}} }},
 	{"B46 another client's name with its own key", func() layers { return layers{&impostor{}} }},
-	{isTwice, func() layers { return layers{&twice{}} }}, // must be last, because drawLiars leaves it to drawTwins
+	{isTwice, func() layers { return layers{&twice{}} }}, // This must be last, because drawLiars leaves it to drawTwins.
 }

@@ -34,7 +34,7 @@ func TestALiarMayRestart(t *testing.T) {
 			t.Errorf("seed %d: %v", seed, w.check.violations)
 		}
 		if l.h.boot != 2 {
-			t.Errorf("seed %d: boot %d", seed, l.h.boot)
+			t.Errorf("seed %d: the liar started %d times, want 2", seed, l.h.boot)
 		}
 	}
 }

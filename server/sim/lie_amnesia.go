@@ -40,7 +40,7 @@ func (a *amnesia) Tick(l *Liar) {
 	l.pause(l.timeout()/4, 8*l.timeout())
 	if l.h.disk == nil {
 		l.countLie("B34 restart without data")
-		l.w.after(0, func() { l.h.start(!a.deaf) }) // unless it is deaf, it asks whether it is new
+		l.w.after(0, func() { l.h.start(!a.deaf) }) // Unless the liar is deaf, it asks whether it is new.
 		return
 	}
 	if a.kind == OldBackup && (!a.copied || l.Rand.IntN(3) == 0) {

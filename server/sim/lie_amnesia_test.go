@@ -57,7 +57,7 @@ func TestSection5_6_ReplicasThatLostDataRejoin(t *testing.T) {
 			}
 		}
 		if k := total["replicas rejoined"]; k == 0 || 2*k < runs {
-			t.Errorf("%s: %d of %d rejoined\n%s", kind, k, runs, total)
+			t.Errorf("%s: there were %d rejoins in %d runs, want at least half as many\n%s", kind, k, runs, total)
 		}
 	}
 }

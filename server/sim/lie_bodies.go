@@ -27,7 +27,7 @@ func (e *equivocating) Send(l *Liar, to int, m message.Message) []Outgoing {
 		if t := l.twinsOf(pp); t.receivers&(1<<to) != 0 {
 			second := &message.PrePrepare{View: pp.View, Batch: t.second}
 			out[0].Msg = second
-			if e.votes { // the core never votes for this one
+			if e.votes { // The core never votes for the second batch.
 				out = append(out, bothVotes(to, second)...)
 			}
 		}
@@ -62,8 +62,8 @@ func (l *Liar) someCorrect(k int) (set uint64) {
 	return set
 }
 
-// falseBodies sends some replicas proposals with a wrong or invalid body, and answers
-// queries for bodies with wrong ones. (B3)
+// falseBodies sends some replicas proposals with a wrong or invalid body, and answers queries for bodies with wrong
+// ones. (B3)
 type falseBodies struct {
 	Honest
 	sent map[proposal]twins
@@ -88,7 +88,7 @@ func (f *falseBodies) Send(l *Liar, to int, m message.Message) []Outgoing {
 	case *message.Body:
 		l.countLie("B03 false body in an answer")
 		if f.last != nil && l.Rand.IntN(2) == 0 {
-			return []Outgoing{{to, &message.Body{Batch: f.last}}} // a valid body, but the wrong one
+			return []Outgoing{{to, &message.Body{Batch: f.last}}} // This body is valid, but is the wrong one.
 		}
 		return []Outgoing{{to, &message.Body{Batch: spoil(l, m.Batch)}}}
 	}
@@ -99,7 +99,7 @@ func (f *falseBodies) Send(l *Liar, to int, m message.Message) []Outgoing {
 func spoil(l *Liar, b *message.Batch) *message.Batch {
 	x := *b
 	switch l.Rand.IntN(7) {
-	case 0: // reorder the groups, or change a byte if that makes no difference
+	case 0: // Reorder the groups, or change a byte if that makes no difference.
 		groups := slices.Clone(b.Groups)
 		slices.Reverse(groups)
 		x.Body = l.Batch(b.Header.N, b.Header.WallUS, groups...).Body
@@ -117,15 +117,15 @@ func spoil(l *Liar, b *message.Batch) *message.Batch {
 		x.Header.Bytes++
 	case 5:
 		x.Body = b.Body[:len(b.Body)-1]
-	case 6: // encode the batch correctly, but with the wrong epoch
+	case 6: // Encode the batch correctly, but with the wrong epoch.
 		x.Header.Epoch++
 	}
 	x.Digest = x.Header.Digest(clusterID)
 	return &x
 }
 
-// withheldBodies votes for batches that nobody can get from it: it proposes them to some
-// replicas or to none, and serves no bodies. (B4)
+// withheldBodies votes for batches that nobody can fetch from it: it proposes them to only some replicas or to none,
+// and serves no bodies. (B4)
 type withheldBodies struct {
 	Honest
 	receivers map[proposal]uint64 // receivers holds the bit set of replicas that get each proposal.
@@ -148,7 +148,7 @@ func (l *Liar) receiversOfBody() uint64 {
 	switch k := l.Rand.IntN(10); {
 	case k == 0:
 		l.countLie("B04 proposal to nobody")
-		return 0 // not even other liars get it, because their cores would vote for it
+		return 0 // Not even other liars get the proposal, because their cores would vote for it.
 	case k < 4:
 		l.countLie("B04 proposal to one")
 		return l.replicas | l.someCorrect(1)

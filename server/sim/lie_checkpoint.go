@@ -40,7 +40,7 @@ func (l *Liar) falseCertificate(genuine *message.Certificate) (c message.Certifi
 	c.Votes = slices.Clone(genuine.Votes)
 	kind := l.Rand.IntN(6)
 	n = c.N()
-	if n == 0 || kind == 0 { // a state that nobody has; only the liars' votes are signed
+	if n == 0 || kind == 0 { // Certify a state that nobody has. Only the liars' votes are signed.
 		n += l.Plan.Interval
 		c.Votes = nil
 		for i := range l.Q {
@@ -50,15 +50,15 @@ func (l *Liar) falseCertificate(genuine *message.Certificate) (c message.Certifi
 	}
 	last := len(c.Votes) - 1
 	switch kind {
-	case 1: // too short
+	case 1: // Include too few votes.
 		c.Votes = c.Votes[:l.Q-1]
-	case 2: // an invalid signature
+	case 2: // Corrupt a signature.
 		c.Votes[l.Rand.IntN(len(c.Votes))].Signature[0] ^= 1
-	case 3: // one vote for another state
+	case 3: // Include a vote for another state.
 		c.Votes[last] = l.checkpoint(int(c.Votes[last].Replica), n, l.invented(n))
-	case 4: // one vote twice
+	case 4: // Include one vote twice.
 		c.Votes[last] = c.Votes[last-1]
-	case 5: // valid, but for another number
+	case 5: // Use the valid certificate for another sequence number.
 		n += l.Plan.Interval
 	}
 	return c, n
@@ -68,7 +68,7 @@ func (l *Liar) falseCertificate(genuine *message.Certificate) (c message.Certifi
 // yet, at sequence numbers that have no checkpoint, and for two states at once. (B30)
 type falseCheckpoints struct{ Honest }
 
-// Send changes the liar's own votes, in a way that depends on the number.
+// Send changes the liar's own votes, in a way that depends on the sequence number.
 func (f *falseCheckpoints) Send(l *Liar, to int, m message.Message) []Outgoing {
 	c, ok := m.(*message.Checkpoint)
 	if !ok || int(c.Replica) != l.Index {
@@ -76,13 +76,13 @@ func (f *falseCheckpoints) Send(l *Liar, to int, m message.Message) []Outgoing {
 	}
 	wrong := l.checkpoint(l.Index, c.N, l.invented(c.N))
 	switch way := c.N / l.Plan.Interval % 4; {
-	case way == 0: // the same state from all liars
+	case way == 0: // All liars vote for the same wrong state.
 		l.countLie("B30 vote for a state that nobody has")
 		return []Outgoing{{to, &wrong}}
-	case way == 1 && to%2 == 0: // another state for half of the others
+	case way == 1 && to%2 == 0: // Half of the replicas get a vote for another state.
 		l.countLie("B30 second vote at a checkpoint")
 		return []Outgoing{{to, &wrong}}
-	case way == 2: // both votes to everyone, the wrong one first
+	case way == 2: // Everyone gets both votes, the wrong one first.
 		l.countLie("B30 second vote at a checkpoint")
 		return []Outgoing{{to, &wrong}, {to, m}}
 	case way == 3:
@@ -120,7 +120,7 @@ type falseStatements struct{ Honest }
 // committed returns the entry that all liars claim is committed at n.
 func (l *Liar) committed(n uint64) message.NDigest {
 	if n%2 == 0 {
-		return message.NDigest{N: n, Digest: l.w.nullDigest(n)} // a null batch could be executed without a body
+		return message.NDigest{N: n, Digest: l.w.nullDigest(n)} // A null batch could be executed without a body.
 	}
 	return message.NDigest{N: n, Digest: l.invented(n)}
 }

@@ -74,7 +74,7 @@ func skipNumbers(l *Liar) {
 	held, holder := l.puppetGroup(l.number+1, 2, 1), l.Rand.IntN(2*l.N)
 	for to := range l.N {
 		if to == holder || holder >= l.N && to != l.primary(l.view()) {
-			l.Submit(to, held, consensus.Source{}) // not to the primary, which would propose it at once
+			l.Submit(to, held, consensus.Source{}) // Avoid the primary, which would propose the group at once.
 		}
 	}
 	far := l.number + 1 + pick(l.Rand, w-2, w, 3*w)
@@ -131,8 +131,8 @@ func sendForged(l *Liar) {
 	l.Submit(l.Rand.IntN(l.N), viewOfGroup(&g), l.source())
 }
 
-// falseReplies sends wrong results to clients, and to the replicas that collect replies for
-// them. All liars of a run send the same ones. (B33)
+// falseReplies sends wrong results to clients, and to the replicas that collect replies for them. All liars of a run
+// send the same wrong results. (B33)
 type falseReplies struct{ Honest }
 
 // Answer changes answers in a way that depends on the request.
@@ -163,7 +163,7 @@ func (f *falseReplies) Answer(l *Liar, a *Answer) []*Answer {
 	return []*Answer{&x}
 }
 
-// falseResult returns what all liars answer to a request.
+// falseResult returns the wrong result with which all liars answer a request.
 func (l *Liar) falseResult(r *request.Result) request.Result {
 	x := *r
 	switch r.Number % 5 {
@@ -173,7 +173,7 @@ func (l *Liar) falseResult(r *request.Result) request.Result {
 		x.Status = request.StatusRejected
 	case 2:
 		x.N++
-	case 3: // as if the result were no longer kept
+	case 3: // Pretend that the result is no longer stored.
 		x.Tombstone, x.Value, x.Digest, x.Size = true, nil, l.invented(r.Number), 1<<40
 	default:
 		x.Tombstone, x.Value = false, fmt.Appendf(nil, "false %d", r.Number)

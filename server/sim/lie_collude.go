@@ -37,7 +37,7 @@ func (w *wasting) Send(l *Liar, to int, m message.Message) []Outgoing {
 	case way == 2 && starts:
 		l.countLie("B40 view wasted by a bad new view")
 		return []Outgoing{{to, w.twist(l, nv)}}
-	case way == 3 && starts: // a good new view, then silence
+	case way == 3 && starts: // Send a valid new view, and then fall silent.
 		l.wasted.add(view)
 		return []Outgoing{{to, m}}
 	}
@@ -65,7 +65,7 @@ func viewOf(m message.Message) (uint64, bool) {
 // If far is set, it proposes one batch at the end of the window to one replica, which then waits for all
 // earlier numbers. In all other respects it behaves correctly. (B42)
 //
-// If all is set, every liar of the run does B41, each with different victims. (B43)
+// If all is set, every liar of the run behaves as in B41, each with different victims. (B43)
 type filling struct {
 	joining
 	far, all bool

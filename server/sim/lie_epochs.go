@@ -20,7 +20,7 @@ func (j *rejoining) Tick(l *Liar) {
 	j.count++
 	r := request.Rejoin{Replica: l.Index, Incarnation: now + 1, Nonce: j.count<<8 | uint64(l.Index)}
 	if l.Rand.IntN(8) == 0 {
-		r.Replica = l.Rand.IntN(l.N) // for another replica, whose key it lacks
+		r.Replica = l.Rand.IntN(l.N) // Ask on behalf of another replica, whose key the liar lacks.
 	}
 	g, err := r.Group(l.w.keys.groupSigner(l.w.keys.replica(l.Index)))
 	if err != nil {
@@ -34,7 +34,7 @@ func (j *rejoining) Tick(l *Liar) {
 
 // replaying sends votes of earlier epochs, its own and those of others, as if they were new. (B35)
 type replaying struct {
-	rejoining // without it, there might never be a second epoch
+	rejoining // Without rejoining, there might never be a second epoch.
 	old       []message.Message
 	epochs    []uint64
 }

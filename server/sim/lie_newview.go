@@ -70,7 +70,7 @@ func (b *badNewViews) Tick(l *Liar) {
 	}
 	m.Replica = message.ReplicaID(l.Index)
 	if l.Rand.IntN(4) == 0 {
-		m.View++ // a view that another replica leads
+		m.View++ // Pick a view that another replica leads.
 	}
 	l.Sign(&m)
 	l.countLie("B27 new view without a reason")
@@ -163,8 +163,8 @@ func (l *Liar) ownIn(set []*message.ViewChange) int {
 	return slices.IndexFunc(set, func(vc *message.ViewChange) bool { return l.own(vc) })
 }
 
-// twoNewViews sends one new view to half of the others, and another one, based on other view
-// changes, to the rest. Both are valid. (B28)
+// twoNewViews sends one new view to half of the other replicas, and a second one, based on different view changes,
+// to the rest. Both are valid. (B28)
 type twoNewViews struct {
 	translator
 	sent map[*message.NewView]*newViewPair
@@ -246,7 +246,7 @@ func (l *Liar) anotherNewView(m *message.NewView) *message.NewView {
 	return l.NewView(m.View, second, d.digest())
 }
 
-// unservedNewViews sends new views that name view changes which nobody can get. (B29)
+// unservedNewViews sends new views that refer to view changes that nobody can fetch. (B29)
 type unservedNewViews struct {
 	Honest
 	made map[*message.NewView]*message.NewView

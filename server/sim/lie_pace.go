@@ -43,7 +43,7 @@ func (dawdling) Receive(l *Liar, from int, m message.Message) []message.Message 
 	return nil
 }
 
-// slandering accuses every primary, and reports that all backups are next to each other. (B48)
+// slandering accuses every primary, and claims that there is no delay between the backups. (B48)
 type slandering struct{ Honest }
 
 func (slandering) Send(l *Liar, to int, m message.Message) []Outgoing {

@@ -15,8 +15,8 @@ const (
 	forgedEpoch = 1 << 20
 )
 
-// forgeProofs presents a forged proof to the replicas that still trust retired keys. The forger holds the
-// liars' keys and the retired keys, but uses at most one fewer than the victim's quorum. (B47)
+// forgeProofs presents a forged proof to the replicas that still trust retired keys. The forger holds the liars'
+// keys and the retired keys, but always uses fewer of them than the victim's quorum. (B47)
 func (w *world) forgeProofs() {
 	if w.latestEpoch() == 0 {
 		return

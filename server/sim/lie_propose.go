@@ -46,8 +46,8 @@ func (s *swapping) other(l *Liar, m *message.PrePrepare, choose chooser) *messag
 	})
 }
 
-// swap replaces the core's proposals and votes for the replacements. The core learns from
-// the others what was committed.
+// swap replaces the core's proposals, and votes for the replacements. The core learns from the other replicas what
+// was committed.
 func (s *swapping) swap(l *Liar, to int, m message.Message, choose chooser) []Outgoing {
 	switch m := m.(type) {
 	case *message.PrePrepare:
@@ -57,7 +57,7 @@ func (s *swapping) swap(l *Liar, to int, m message.Message, choose chooser) []Ou
 		}
 	case *message.Prepare:
 		if x := s.others[proposal{m.View, m.Digest}]; x != nil && x.Batch.Digest != m.Digest {
-			return bothVotes(to, x) // the core never gets prepared, so send the Commit too
+			return bothVotes(to, x) // The core never becomes prepared, so send the Commit too.
 		}
 	}
 	return []Outgoing{{to, m}}

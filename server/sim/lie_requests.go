@@ -55,7 +55,7 @@ func (f *falseRequests) Send(l *Liar, to int, m message.Message) []Outgoing {
 func (f *falseRequests) propose(l *Liar, m *message.PrePrepare) *message.Batch {
 	groups := slices.Clone(m.Batch.Groups)
 	switch k := l.Rand.IntN(12); {
-	case k == 0: // rarely, because the others replace such a primary
+	case k == 0: // Do this rarely, because the others replace such a primary.
 		if genuine := f.someGroup(l); genuine != nil {
 			groups = slices.Insert(groups, 0, forgeGroup(l, genuine))
 		}
@@ -81,21 +81,21 @@ func forgeGroup(l *Liar, genuine *request.GroupView) request.GroupView {
 	g := groupOf(genuine)
 	last := &g.Requests[len(g.Requests)-1]
 	switch l.Rand.IntN(7) {
-	case 0: // other content
+	case 0: // Change the content.
 		last.Op = []byte("put k2 forged")
-	case 1: // another number
+	case 1: // Change the request number.
 		last.Number++
-	case 2: // another client's name
+	case 2: // Use another client's name.
 		g.Client = fmt.Sprint("c", (int(g.Client[len(g.Client)-1]-'0')+1)%len(l.Plan.Clients))
-	case 3: // other content, signed by the puppet
+	case 3: // Change the content, and sign it as the puppet.
 		last.Op = []byte("put k3 invented")
 		other := g
 		other.Client = puppet
 		l.w.keys.signGroup(&other)
 		g.Signature = other.Signature
-	case 4: // other content, without a signature
+	case 4: // Change the content, and omit the signature.
 		last.Op, g.Signature = []byte("delete k4"), nil
-	case 5: // an unknown client's name
+	case 5: // Use an unknown client's name.
 		g.Client = pick(l.Rand, "nobody", "admin", "member/0")
 	case 6:
 		g.Signature = bytes.Clone(g.Signature)
@@ -140,7 +140,7 @@ func (f *falseRequests) Tick(l *Liar) {
 		m.Group = f.conflict(l)[0]
 	case 2:
 		m.Group = withOrigin(l, genuine)
-	case 3: // too large for any batch
+	case 3: // Relay a group that is too large for any batch.
 		m.Group = l.puppetGroup(l.number+1, l.Plan.Limits.MaxBatch+1, 1)
 	}
 	l.countLie("B09 relay of a false request")
@@ -209,7 +209,7 @@ func (i *impostor) pose(l *Liar, m *message.PrePrepare) *message.Batch {
 	g := groupOf(genuine)
 	g.Requests[0].Op = []byte("put k1 stolen")
 	groups := slices.Clone(m.Batch.Groups)
-	if l.Rand.IntN(2) == 0 { // instead of the client's own groups
+	if l.Rand.IntN(2) == 0 { // Also drop the client's own groups.
 		own := func(g request.GroupView) bool { return string(g.Client) == string(genuine.Client) }
 		groups = slices.DeleteFunc(groups, own)
 	}

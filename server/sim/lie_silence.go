@@ -172,9 +172,9 @@ func (s *starving) Tick(l *Liar) {
 	}
 }
 
-// relaying starves one client, preferably one that knows only a single replica. It relays the client's
-// requests to the other backups before that replica does, without asking them to watch. Although the backups
-// then already know a request, they must still start a timer when that replica relays it. (B44)
+// relaying starves one client, preferably one that knows only a single replica. The liar relays the client's
+// requests to the other backups before that replica does, without asking them to watch. The backups must still start
+// a timer when that replica relays a request, even though they already know it. (B44)
 type relaying struct {
 	starving
 	relayed setOf[string] // relayed holds the encodings of the groups already relayed.

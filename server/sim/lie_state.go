@@ -52,7 +52,7 @@ func (l *Liar) falseManifest(m *message.Manifest) *message.Manifest {
 	switch l.Rand.IntN(6) {
 	case 0:
 		s.AppRoot = l.invented(s.N)
-	case 1: // a different configuration
+	case 1: // Claim a different configuration.
 		s.ConfigDigest, s.Epoch = l.invented(s.N), 7
 	case 2:
 		s.HistorySize++
@@ -60,7 +60,7 @@ func (l *Liar) falseManifest(m *message.Manifest) *message.Manifest {
 		s.N += l.Plan.Interval
 	case 4:
 		s.N = 0
-	case 5: // like an older release
+	case 5: // Behave like an older release.
 		x.Differences = false
 	}
 	return &x
@@ -78,7 +78,7 @@ func (l *Liar) falseNodes(m *message.Nodes) *message.Nodes {
 		for pair := range slices.Chunk(m.Digests, 2) {
 			x.Digests = append(x.Digests, clusterID.MerkleRoot(slices.Clone(pair)))
 		}
-	case k == 0 || l.Rand.IntN(5) == 0: // more digests than the client table can have
+	case k == 0 || l.Rand.IntN(5) == 0: // Send more digests than the client table can have.
 		x.Digests = append(x.Digests, make([]crypto.Digest, message.MaxNodes-k)...)
 	case l.Rand.IntN(4) == 0:
 		x.Digests = x.Digests[:l.Rand.IntN(k)]
@@ -95,13 +95,13 @@ func (l *Liar) falseSame(m *message.Nodes) {
 	k := len(m.Same)
 	m.Same = slices.Clone(m.Same)
 	switch l.Rand.IntN(4) {
-	case 0: // one too many or too few
+	case 0: // Omit one digest too many or too few.
 		m.Same[l.Rand.IntN(k)] ^= 1 << l.Rand.IntN(8)
-	case 1: // omit all digests
+	case 1: // Omit all digests.
 		m.Same, m.Digests = bytes.Repeat([]byte{0xff}, k), nil
 	case 2:
 		m.Same = m.Same[:l.Rand.IntN(k)]
-	case 3: // refer to other nodes
+	case 3: // Refer to other nodes.
 		m.Indexes = make([]uint32, k/2)
 		for i := range m.Indexes {
 			m.Indexes[i] = m.First + l.Rand.Uint32N(4096)
@@ -114,11 +114,11 @@ func (l *Liar) falsePiece(m *message.Piece) *message.Piece {
 	k := len(m.Data)
 	half := l.Rand.IntN(k + 1)
 	switch l.Rand.IntN(9) {
-	case 0: // truncated
+	case 0: // Truncate the data.
 		x.Data = m.Data[:half]
-	case 1: // complete, but too short
+	case 1: // Truncate the data, and adjust the size to match.
 		x.Data, x.Size = m.Data[:half], m.Offset+uint64(half)
-	case 2: // longer than its size
+	case 2: // Claim a size that is smaller than the data.
 		x.Size = m.Offset + uint64(half)
 	case 3:
 		x.Size = ^uint64(0)
@@ -126,7 +126,7 @@ func (l *Liar) falsePiece(m *message.Piece) *message.Piece {
 		x.Index += l.Rand.Uint32N(4096)
 	case 5:
 		x.Difference = !m.Difference
-	case 6, 7: // another value
+	case 6, 7: // Change a value.
 		x.Data = slices.Clone(m.Data)
 		if k > 0 {
 			x.Data[k-1] ^= 0x40
@@ -171,7 +171,7 @@ func (e *endlessState) Send(l *Liar, to int, m message.Message) []Outgoing {
 	case *message.Piece:
 		if l.Plan.Seed%2 == 0 {
 			l.countLie("B31 piece that never ends")
-			if e.endless[to] != x.N { // one is enough
+			if e.endless[to] != x.N { // One endless piece per receiver is enough.
 				e.endless[to] = x.N
 				endless := *x
 				endless.Offset, endless.Size, endless.Data = 0, 200<<20, make([]byte, message.MaxFragment)

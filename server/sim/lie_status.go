@@ -7,8 +7,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// falseStatus sends a Status that lacks everything, is far ahead, or is random, and switches between these
-// from time to time. (B36)
+// falseStatus sends a Status that claims to lack everything, claims to be far ahead, or is random. It switches
+// between these kinds from time to time. (B36)
 type falseStatus struct {
 	Honest
 	kind int
@@ -32,7 +32,7 @@ func (f *falseStatus) Send(l *Liar, to int, m message.Message) []Outgoing {
 	switch f.kind {
 	case 0:
 		x = message.Status{Status: s.Status, WantStatus: true}
-	case 1: // stay in the current view, so that votes and proposals are resent
+	case 1: // Stay in the current view, so that votes and proposals are resent.
 		x = message.Status{View: s.View, VCView: s.VCView, Status: message.Normal, WantStatus: true, Probe: true}
 		x.H, x.LastExecuted, x.LastCommitted = s.H, s.H, s.H
 	case 2:
@@ -44,13 +44,13 @@ func (f *falseStatus) Send(l *Liar, to int, m message.Message) []Outgoing {
 		x.Status = message.ReplicaStatus(l.Rand.IntN(7))
 		x.H, x.LastExecuted, x.LastCommitted = far, ^far, ^uint64(0)-uint64(l.Rand.IntN(2))
 		x.HasBody, x.Prepared, x.Committed, x.ViewChanges = far, ^far, far<<1, ^far
-		x.Accepted = make([]uint64, l.Rand.IntN(message.StatusSpan+2)) // occasionally one too many
+		x.Accepted = make([]uint64, l.Rand.IntN(message.StatusSpan+2)) // Occasionally this is one entry too many.
 		x.HighestVote = message.PQ{N: far, View: ^far}
 		x.HighestViewChange = ^uint64(0)
 		what = "random status"
 	}
 	l.countLie("B36 " + what)
-	x.SeenYou = l.Rand.IntN(2) == 0 // this delays replicas that ask whether they are new
+	x.SeenYou = l.Rand.IntN(2) == 0 // This delays replicas that ask whether they are new.
 	return []Outgoing{{to, &x}}
 }
 
@@ -109,7 +109,7 @@ func (l *Liar) query() message.Message {
 	case 6:
 		m := &message.FetchPieces{N: n, Component: l.component(), Indexes: l.indexes()}
 		m.Offset = pick(l.Rand, 0, 0, l.Rand.Uint64())
-		m.Prints = bytes.Repeat([]byte{0, 1, 2, 3}, l.Rand.IntN(len(m.Indexes)+1)) // one entry each
+		m.Prints = bytes.Repeat([]byte{0, 1, 2, 3}, l.Rand.IntN(len(m.Indexes)+1)) // Each print has one entry.
 		m.Since = pick(l.Rand, 0, n, l.Rand.Uint64())
 		return m
 	}

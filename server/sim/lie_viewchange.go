@@ -187,7 +187,7 @@ func uncover(l *Liar, m *message.ViewChange) {
 	p := &m.P[l.Rand.IntN(len(m.P))]
 	i := slices.IndexFunc(m.Q, func(e message.PQ) bool { return e.N == p.N && e.Digest == p.Digest })
 	if i < 0 {
-		return // another behaviour has removed it
+		return // Another behaviour has removed the entry.
 	}
 	p.View = m.NewView - 1
 	if p.View > 0 && l.Rand.IntN(2) == 0 {

@@ -37,8 +37,7 @@ func (l *Liar) serveVersion(from int, m message.Message) []message.Message {
 	return []message.Message{m}
 }
 
-// named returns the view changes that a new view names. It returns nil if the liars
-// do not know all of them.
+// named returns the view changes that a new view names. It returns nil if the liars do not know all of them.
 func (l *Liar) named(m *message.NewView) (set []*message.ViewChange) {
 	for _, ref := range m.ViewChanges {
 		vc := l.versions[ref.Digest]
@@ -73,8 +72,8 @@ type translator struct {
 	theirs  map[*message.NewView]*message.NewView // theirs maps a translated new view to its original.
 }
 
-// Send records the view changes that the core made, and returns the original of a new view
-// that the core forwards.
+// Send records the view changes that the core made. If the core forwards a translated new view, Send returns the
+// original instead.
 func (t *translator) Send(l *Liar, to int, m message.Message) []Outgoing {
 	switch x := m.(type) {
 	case *message.ViewChange:
@@ -112,7 +111,7 @@ func (t *translator) toCore(l *Liar, m *message.NewView) *message.NewView {
 	if !d.ok {
 		return m
 	}
-	x := *m // the core does not verify signatures
+	x := *m // The copy need not be signed again, because the core does not verify signatures.
 	x.ViewChanges = slices.Clone(m.ViewChanges)
 	x.ViewChanges[i].Digest, x.DecisionDigest = digest, d.digest()
 	cached(&t.theirs, &x, func() *message.NewView { return m })

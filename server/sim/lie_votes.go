@@ -117,7 +117,7 @@ func (farVotes) Send(l *Liar, to int, m message.Message) []Outgoing {
 		v.N, v.View = pick[uint64](l.Rand, math.MaxUint64, l.h.core.Info().LowWatermark+l.Plan.Window), math.MaxUint64
 	case 3:
 		v.Digest = crypto.Digest{}
-		v.View = math.MaxUint64 // a receiver that stores view+1 could mistake this for no vote
+		v.View = math.MaxUint64 // A receiver that stores view+1 could mistake this for no vote.
 	}
 	l.countLie("B16 vote for a huge view or number")
 	return append(out, Outgoing{to, v.message()})
@@ -128,7 +128,7 @@ func (farVotes) Send(l *Liar, to int, m message.Message) []Outgoing {
 type earlyVotes struct {
 	Honest
 	voted setOf[proposal]
-	mute  bool // mute makes it prepare only every second batch, while still committing all of them.
+	mute  bool // mute makes the liar prepare only every second batch, while still committing all of them.
 }
 
 // Send adds a Commit to the liar's own proposals, and drops some Prepares.

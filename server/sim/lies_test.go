@@ -32,9 +32,8 @@ type liarRun struct {
 	seed uint64
 }
 
-// bestRuns names a run that has all the expected effects, for the behaviours that would
-// otherwise need many slow runs. It only saves time: if a change to the replica alters what the
-// seed does, the other runs follow.
+// bestRuns names a run that has all the expected effects, for each behaviour that would otherwise need many slow
+// runs. This only saves time: if a change to the replica alters what the seed does, the remaining runs are tried.
 var bestRuns = map[string]liarRun{
 	"B34 data lost, claims to be new":       {4, 18},
 	"B43 colluding primaries fill replicas": {7, 13},
@@ -75,7 +74,7 @@ func runLies(t *testing.T, lies []lieTest, seeds int, edit func(p *Plan, n int, 
 				}
 			}
 			for _, what := range lie.missing(total) {
-				t.Errorf("nothing was counted as %q", what)
+				t.Errorf("the coverage count of %q is zero", what)
 			}
 			t.Logf("\n%s", total)
 		})

@@ -28,11 +28,11 @@ type liveness struct {
 type phase uint8
 
 const (
-	loaded     phase = iota // the faults have not ended yet
-	answering               // waiting for all requests to be answered
-	catchingUp              // waiting for all replicas to catch up
-	calm                    // watching for view changes while clients send a few requests
-	quiet                   // watching for view changes while the cluster is idle
+	loaded     phase = iota // The faults have not ended yet.
+	answering               // The check waits for all requests to be answered.
+	catchingUp              // The check waits for all replicas to catch up.
+	calm                    // The check watches for view changes while clients send a few requests.
+	quiet                   // The check watches for view changes while the cluster is idle.
 )
 
 var phaseRules = [...]string{"", "L1", "L3", "L1", "L1"}
@@ -42,8 +42,8 @@ const fairFactor = 4
 
 func newLiveness(w *world) *liveness {
 	p := w.plan
-	// In the worst case, f faulty primaries in a row delay requests as long as they can, at
-	// the longest timeout, and clients retry at their longest interval.
+	// In the worst case, f faulty primaries in a row delay requests for as long as the longest timeout lets them, and
+	// clients retry at their longest interval.
 	perView := int64(fairFactor+2) * int64(p.MaxTimeout) * tick
 	return &liveness{w: w, bound: int64(p.F()+2)*perView + 32*p.Retry, fullSince: make([]int64, p.slots())}
 }
@@ -51,8 +51,7 @@ func newLiveness(w *world) *liveness {
 // livenessInterval is the time between two checks.
 const livenessInterval = 5 * tick
 
-// calmRequests is the number of requests that each client issues after the faults, to see
-// whether views change.
+// calmRequests is the number of requests that each client issues after the faults, to see whether views change.
 const calmRequests = 4
 
 func (l *liveness) check() {
@@ -121,7 +120,7 @@ func (l *liveness) caughtUp() bool {
 			return false
 		}
 		if info.Status == message.Learner && !l.w.plan.Exceeds() {
-			return false // it must rejoin (L5)
+			return false // The replica must rejoin first (L5).
 		}
 	}
 	return executed == uint64(len(l.w.check.history.entries))

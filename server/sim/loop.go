@@ -49,8 +49,8 @@ func (h *host) scheduleIteration() {
 	})
 }
 
-// iterate runs one iteration of the event loop: it steps all queued inputs, and then
-// performs their effects together.
+// iterate runs one iteration of the event loop: it steps all queued inputs, and then performs their effects
+// together.
 func (h *host) iterate() {
 	if h.pauses > 0 {
 		return
@@ -81,7 +81,7 @@ func (h *host) reportPanic() {
 	if v := recover(); v != nil {
 		h.down, h.gone = true, true
 		if h.liar != nil {
-			return // a liar gives its own core inputs that cannot occur otherwise
+			return // A liar gives its own core inputs that cannot occur otherwise.
 		}
 		h.w.check.fail("I26", "replica %d panics: %v\n%s", h.id, v, stack())
 	}

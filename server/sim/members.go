@@ -32,11 +32,11 @@ type MembersPlan struct {
 // Resize says whether a run changes the number of faulty replicas that the cluster tolerates.
 type Resize uint8
 
-// The ways to resize a cluster.
+// These are the ways to resize a cluster.
 const (
 	KeepSize Resize = iota
-	Grow            // six replicas become seven, and then a second one fails
-	Shrink          // seven replicas become six; if two are faulty, one of them is removed
+	Grow            // Six replicas become seven, and then a second replica fails.
+	Shrink          // Seven replicas become six. If two are faulty, one of those is removed.
 )
 
 // settings encodes the settings of an epoch. It has one byte for each replica, which is the number of its key
@@ -69,7 +69,7 @@ func (p *Plan) firstSettings() settings {
 func (w *world) settle(b []byte) (message.Params, error) {
 	s := settings(b)
 	if len(s) < 2 || s.replicas() > w.plan.slots() || s.interval() == 0 {
-		return message.Params{}, errors.New("settings of nothing")
+		return message.Params{}, errors.New("invalid settings")
 	}
 	p := w.plan
 	params := w.params()
@@ -254,8 +254,8 @@ func (w *world) dispensable(h *host) bool {
 	return h.correct() && !w.plan.losesData(h.id)
 }
 
-// enterMembers applies the membership of an epoch that the replica enters. A replica that was removed stops.
-// If a replica was added, it is started by the first one to enter the epoch.
+// enterMembers applies the membership of an epoch that the replica enters. A replica that was removed stops. If a
+// replica was added, the first replica to enter the epoch starts it.
 func (h *host) enterMembers(m *message.EpochStart) {
 	if m.Epoch.Settings == nil {
 		return

@@ -96,7 +96,7 @@ type ClockPlan struct {
 // Mode is how a client communicates with the replicas.
 type Mode uint8
 
-// The modes of clients.
+// These are the modes of clients.
 const (
 	// ModeStream keeps a stream to each replica, sends to the primary, and waits for f+1 equal blocks or replies.
 	ModeStream Mode = iota
@@ -139,31 +139,32 @@ type LiarPlan struct {
 // FaultKind is a kind of fault.
 type FaultKind uint8
 
-// The kinds of faults. A replica hit by one of the kinds up to OldBackup counts as one of the f faulty
-// replicas; the other kinds only cause delays. The kinds from DamagedLog to SlowDisk require disks.
+// These are the kinds of faults. A replica hit by one of the kinds up to OldBackup counts as one of the f faulty
+// replicas; the other kinds only cause delays. The kinds from DamagedLog to SlowDisk require disks. The comments
+// refer to the fields of Fault.
 const (
-	Crash      FaultKind = iota // Nodes stop between two effects, and restart without data
-	Stop                        // Nodes stop permanently
-	DamagedLog                  // Nodes lose power and a log record is damaged; they must refuse the log
-	LostTail                    // Nodes lose power, along with their last Amount synced writes
-	OldBackup                   // Nodes lose power, and restart with a backup that is Amount microseconds old
-	Reboot                      // Nodes lose power and restart, then do so Amount more times in quick succession
-	FullDisk                    // the disks of Nodes fill up; replicas that notice halt until the fault ends
-	BrokenDisk                  // writes and syncs of Nodes fail; replicas that notice halt until the fault ends
-	SlowDisk                    // the disks of Nodes take Amount times as long
-	Cut                         // Nodes are disconnected from all others
-	Mute                        // messages from Nodes are lost
-	Deaf                        // messages to Nodes are lost
-	Partition                   // Nodes are disconnected from the others, but not from each other
-	Pause                       // Nodes are suspended, and their input waits
-	Slow                        // Nodes take Amount times as long for everything
-	Burst                       // Amount percent of the messages from and to Nodes are lost
-	Lag                         // messages from Nodes take Amount microseconds longer
-	ClockJump                   // the clocks of Nodes are wrong by Amount microseconds
-	Drain                       // Nodes are asked to hand over, as when they shut down
-	Reconnect                   // the links of Nodes are re-established
-	Complain                    // a client complains to Nodes for no reason
-	LateStart                   // Nodes are first started at Until
+	Crash      FaultKind = iota // Nodes stop between two effects, and restart without data.
+	Stop                        // Nodes stop permanently.
+	DamagedLog                  // Nodes lose power and a log record is damaged; they must refuse the log.
+	LostTail                    // Nodes lose power, along with their last Amount synced writes.
+	OldBackup                   // Nodes lose power, and restart with a backup that is Amount microseconds old.
+	Reboot                      // Nodes lose power and restart, then do so Amount more times in quick succession.
+	FullDisk                    // The disks of Nodes fill up; replicas that notice halt until the fault ends.
+	BrokenDisk                  // Writes and syncs of Nodes fail; replicas that notice halt until the fault ends.
+	SlowDisk                    // The disks of Nodes take Amount times as long.
+	Cut                         // Nodes are disconnected from all others.
+	Mute                        // Messages from Nodes are lost.
+	Deaf                        // Messages to Nodes are lost.
+	Partition                   // Nodes are disconnected from the others, but not from each other.
+	Pause                       // Nodes are suspended, and their input waits.
+	Slow                        // Nodes take Amount times as long for everything.
+	Burst                       // Amount percent of the messages from and to Nodes are lost.
+	Lag                         // Messages from Nodes take Amount microseconds longer.
+	ClockJump                   // The clocks of Nodes are wrong by Amount microseconds.
+	Drain                       // Nodes are asked to hand over, as when they shut down.
+	Reconnect                   // The links of Nodes are re-established.
+	Complain                    // A client complains to Nodes for no reason.
+	LateStart                   // Nodes are first started at Until.
 )
 
 func (k FaultKind) String() string {

@@ -26,7 +26,7 @@ func (h *host) cutPower(f *Fault) {
 	}
 	switch {
 	case h.down:
-		if h.disk != nil && h.disk.log != nil { // the replica stopped by itself and left its files open
+		if h.disk != nil && h.disk.log != nil { // The replica stopped by itself and left its files open.
 			h.disk.powerFails()
 		}
 		h.applyLosses()
@@ -97,7 +97,7 @@ func (h *host) applyLosses() {
 	for _, f := range h.power.losses {
 		h.w.cover.add("data fault: " + f.Kind.String())
 		h.leaving = false
-		if f.Kind != Crash && f.Kind != Stop { // the replica may contradict what it sent before
+		if f.Kind != Crash && f.Kind != Stop { // The replica may contradict what it sent before.
 			h.lostPart = true
 			h.w.check.faulty |= 1 << h.id
 		}
@@ -107,7 +107,7 @@ func (h *host) applyLosses() {
 			h.loseAll()
 		case DamagedLog:
 			if !h.disk.corrupt() {
-				h.gone = true // there is nothing to damage, but the replica counts as faulty
+				h.gone = true // There is nothing to damage, but the replica counts as faulty.
 			}
 		case LostTail:
 			if lost := h.disk.files.Lose(logDir, int(f.Amount)); lost > 0 {
@@ -161,7 +161,7 @@ func (h *host) armNextFailure() {
 // stopPowerFailures cancels the planned power failures, at the end of all faults.
 func (h *host) stopPowerFailures() {
 	if len(h.power.losses) > 0 {
-		return // a loss of data counts towards f, and must still happen
+		return // A loss of data counts towards f, and must still happen.
 	}
 	h.power.repeats, h.power.effectsLeft, h.power.inSave = 0, 0, false
 	if h.disk != nil {
@@ -196,7 +196,7 @@ func (h *host) handleDiskError(err error) {
 	d := h.disk
 	h.w.cover.add("halts because of a disk error")
 	switch {
-	case d.corrupted: // the data counts as lost
+	case d.corrupted: // The data counts as lost.
 		h.w.cover.add("damaged logs refused")
 		h.powerOff()
 		d.close()

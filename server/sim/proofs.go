@@ -17,7 +17,7 @@ import (
 func (w *world) anchorOf(file settings) trust.Anchor {
 	p, err := w.settle(file)
 	if err != nil {
-		panic(err) // the simulator made the file
+		panic(err) // The simulator made the file itself.
 	}
 	a := trust.NewAnchor(&p)
 	a.Check = w.keys.check
@@ -69,8 +69,8 @@ func (h *host) followProofs() {
 	}
 }
 
-// withholdsProofs reports whether the replica refuses to pass proofs on. Liars refuse in plans that change
-// the configuration, which checks that one correct peer is enough.
+// withholdsProofs reports whether the replica refuses to pass proofs on. Liars refuse in plans that change the
+// configuration, in order to test that one correct peer is enough.
 func (h *host) withholdsProofs() bool { return h.liar != nil && h.w.plan.Members.Changes > 0 }
 
 // servesProofs reports whether the replica's process is running, if only to hand over its proof.
@@ -122,8 +122,8 @@ func (h *host) callPeers() {
 	}
 }
 
-// callProofs delivers proofs to a peer, and asks for those after an epoch. If the answer arrives, it
-// calls done with the epoch that the peer claims to know.
+// callProofs delivers proofs to a peer, and asks for the peer's proofs of the epochs that follow after. If the
+// answer arrives, it calls done with the epoch that the peer claims to know.
 func (h *host) callProofs(peer *host, after uint64, deliver trust.Chain, done func(theirs uint64)) {
 	w, boot := h.w, h.boot
 	number, key, epoch := h.key, h.publicKey(), h.claimedEpoch()

@@ -78,7 +78,7 @@ func placeReplicas(w *world, roundTrips [4][4]int64) {
 }
 
 // TestAPrimaryAtADistantSiteIsNotDeposed has the primary in Singapore, and the backups in Virginia, Frankfurt and
-// Oregon. Each of them in turn accuses the primary and reports that the others are near.
+// Oregon. Each backup in turn accuses the primary and reports that the others are near.
 func TestAPrimaryAtADistantSiteIsNotDeposed(t *testing.T) {
 	t.Parallel()
 	for liar := 1; liar <= longtest.Pick(1, 3); liar++ {
@@ -107,7 +107,7 @@ func TestALiarCannotTakeTheLeadAndKeepIt(t *testing.T) {
 			longest = max(longest, led)
 		case l.h.core.Info().Status == message.Normal && l.w.now > oneSecond:
 			led = 0
-			l.w.after(0, func() { l.h.start(true) }) // it has no data, so its core asks to rejoin
+			l.w.after(0, func() { l.h.start(true) }) // The liar has no data, so its core asks to rejoin.
 		}
 	}}, func(p *Plan) {
 		p.End, p.Limits.MaxBatch, p.Pipeline = 23*oneSecond, 64, 16
@@ -141,7 +141,7 @@ func TestThePrimaryThatIsNotReplacedCostsLittle(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		send  func(l *Liar, to int, m message.Message) message.Message
-		least int // the minimum percentage of the original throughput
+		least int // least is the minimum percentage of the original throughput.
 	}{
 		{"late by the allowance", late, 70},
 		{"leaves a backup out and does not vote", partial, 58},

@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/driver"
 )
 
-// pinnedStream is the random stream of the reads that name their batch.
+// pinnedStream is the random stream of pinned reads.
 const pinnedStream = 413
 
 // A pinnedRead is one read that finds out which batch its result reflects, as pbftclient's ReadLatest does. It decides
@@ -21,7 +21,7 @@ type pinnedRead struct {
 	after uint64    // after is the value of checker.answeredUpTo when the read began.
 	lie   readerLie // lie is how the liars treat this read.
 
-	epochs map[uint64]*pinnedCount // epochs holds the answers, by the epoch of the first answers.
+	epochs map[uint64]*pinnedCount // epochs holds the answers, grouped by the epoch in each initial answer.
 	done   bool
 }
 
@@ -36,9 +36,9 @@ type pinnedCount struct {
 type readerLie int
 
 const (
-	answerEarly readerLie = iota // they claim the oldest state of any correct replica, and confirm whatever is true
-	answerLate                   // they claim a batch that has not been executed, and invent its value
-	answerShort                  // they claim their real batch, but cut every value short
+	answerEarly readerLie = iota // Liars claim the oldest state of any correct replica, and otherwise tell the truth.
+	answerLate                   // Liars claim a batch that has not been executed, and invent its value.
+	answerShort                  // Liars claim their real batch, but truncate every value.
 	answerNever
 	readerLies
 )
@@ -136,7 +136,8 @@ func (r *pinnedRead) answerFalsely(h *host, q *driver.Read, answer func(epoch, n
 	answer(last.core.Epoch(), n, value)
 }
 
-// settle accepts a result if the answers for an epoch allow it, and otherwise asks about the batch that they name.
+// settle accepts a result if the answers for an epoch are sufficient. Otherwise it asks all replicas about the batch
+// that those answers point to.
 func (r *pinnedRead) settle(epoch uint64) {
 	count, voters := r.epochs[epoch], agree.NewVoters(r.w.members(epoch)...)
 	if n, value, ok := count.Latest(voters); ok {
@@ -174,8 +175,9 @@ func (h *history) valueAt(key string, n uint64) string {
 	return all[0].value
 }
 
-// pinnedRead checks a read that was accepted as of batch n (I18). A correct replica must have executed that batch, it
-// must include every request that was answered before the read began, and the key must have had the value at its end.
+// pinnedRead checks a read that was accepted as of batch n (I18). A correct replica must have executed that batch,
+// and the key must have had the value at the end of it. Every request that was answered before the read began must
+// be in that batch or an earlier one.
 func (k *checker) pinnedRead(key, value string, n, after uint64) {
 	switch want := k.history.valueAt(key, n); {
 	case n > uint64(len(k.history.entries)):

@@ -49,7 +49,7 @@ func Run(seed uint64, o Options) *Report {
 		}
 		o.Edit(p)
 	} else {
-		drawRace(p) // an edit would break the conditions of a race
+		drawRace(p) // An edit would break the conditions of a race.
 	}
 	return newWorld(p, &o).runAndReport(seed)
 }

@@ -32,7 +32,7 @@ func TestMoreThanFLiarsAreDetected(t *testing.T) {
 	}
 	for _, want := range []string{"I1", "I8"} {
 		if !slices.Contains(found, want) {
-			t.Errorf("no %s in 30 runs, only %v", want, found)
+			t.Errorf("no run out of 30 violated %s; the violations were %v", want, found)
 		}
 	}
 }
@@ -43,7 +43,7 @@ func TestLivenessChecksFindViolations(t *testing.T) {
 	cases := []struct {
 		want string
 		edit func(p *Plan)
-		lie  Behaviour // the behaviour of replicas 2 and 3, or nil
+		lie  Behaviour // lie is the behaviour of replicas 2 and 3, or nil.
 	}{
 		{"L1", func(p *Plan) { p.Faults = []Fault{{Kind: Stop, At: 1_000_000, Nodes: []int{1, 2}}} }, nil},
 		{"L3", func(p *Plan) { p.Faults = []Fault{{Kind: Cut, At: 1_000_000, Until: 1 << 60, Nodes: []int{1}}} }, nil},
@@ -65,7 +65,7 @@ func TestLivenessChecksFindViolations(t *testing.T) {
 			}
 			w.run()
 			if len(w.check.violations) == 0 || w.check.violations[0].Invariant != c.want {
-				t.Errorf("want %s first: %v", c.want, w.check.violations)
+				t.Errorf("want %s as the first violation, got %v", c.want, w.check.violations)
 			}
 		})
 	}
@@ -99,7 +99,7 @@ func TestL2FindsEndlessViewChanges(t *testing.T) {
 	w.after(0, drain)
 	w.run()
 	if len(w.check.violations) != 1 || w.check.violations[0].Invariant != "L2" {
-		t.Errorf("want L2: %v", w.check.violations)
+		t.Errorf("the violations are %v, want only L2", w.check.violations)
 	}
 }
 
@@ -123,7 +123,7 @@ func TestTheTraceHasEveryDelivery(t *testing.T) {
 	var lines counter
 	r := Run(seed, Options{Trace: &lines})
 	if lines.n < r.Deliveries/2 {
-		t.Errorf("%d lines for %d deliveries", lines.n, r.Deliveries)
+		t.Errorf("the trace has %d lines for %d deliveries, want at least half as many", lines.n, r.Deliveries)
 	}
 	if again := Run(seed, Options{}); again.String() != r.String() {
 		t.Error("tracing changed the run")
@@ -147,14 +147,14 @@ func TestPlansAreReadable(t *testing.T) {
 	for seed := range uint64(200) {
 		p := draw(seed)
 		if p.Exceeds() || len(p.Faults)+len(p.Liars) == 0 && p.Strain == NoStrain && p.Race.Kind == NoRace {
-			t.Errorf("%sexceeds f, or has no fault", p)
+			t.Errorf("%sthe plan above exceeds f, or has no fault", p)
 		}
 		if s := p.String(); len(s) > 3200 || s != fmt.Sprint(draw(seed)) {
-			t.Errorf("seed %d: the trace has %d bytes, or differs between two runs", seed, len(s))
+			t.Errorf("seed %d: the plan's description (%d bytes) is too long, or differs between two draws", seed, len(s))
 		}
 	}
 }
 
-// forgedReads is ignored in runs with more than f liars. They can forge a read at once, which would end the run before
-// it gets to the violation that the test is looking for.
+// forgedReads lists the violations to ignore in runs with more than f liars. That many liars can forge a read
+// immediately, which would end the run before it gets to the violation that the test is looking for.
 var forgedReads = []string{"I18"}

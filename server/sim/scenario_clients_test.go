@@ -31,6 +31,6 @@ func TestManyClientsUnderFaultsAndLiars(t *testing.T) {
 		total.Add(r.Coverage)
 	}
 	if total["proposals of 16 groups or more"] < 10 {
-		t.Errorf("hardly any batches of many clients:\n%s", total)
+		t.Errorf("fewer than 10 proposals had 16 or more groups:\n%s", total)
 	}
 }

@@ -19,7 +19,7 @@ func fillingWorld(n int, far bool, victims ...int) *world {
 		p.Liars = append(p.Liars, LiarPlan{Replica: i})
 	}
 	w := newWorld(p, &Options{})
-	w.liars.viewChangesForced = true // pretend that it has happened, so that none are forced
+	w.liars.viewChangesForced = true // Pretend that they were already forced, so that none are.
 	for _, l := range w.liars.Liars {
 		l.behaviours = []Behaviour{&filling{far: far, mute: !far, victims: victims}}
 	}

@@ -13,7 +13,7 @@ import (
 func TestALaggingReplicaCatchesUpInOneTransfer(t *testing.T) {
 	t.Parallel()
 	p := planLagging()
-	if !longtest.Enabled() { // the load need only last until the replicas are compared
+	if !longtest.Enabled() { // The load need only last until the replicas are compared.
 		p.Clients[0].Requests, p.End = 4600, 9_200_000
 	}
 	w := newWorld(p, &Options{})
@@ -26,7 +26,7 @@ func TestALaggingReplicaCatchesUpInOneTransfer(t *testing.T) {
 		t.Error(w.check.violations)
 	}
 	if w.cover["states transferred"] != 1 || own+p.Window < others {
-		t.Errorf("after 5 s: executed %d of %d, %d states transferred\n%s",
+		t.Errorf("5 s after reconnecting, the replica had executed %d of %d batches; it transferred %d states, want 1\n%s",
 			own, others, w.cover["states transferred"], w.cover)
 	}
 }
@@ -37,7 +37,7 @@ func TestALaggingReplicaTakesNothingWrong(t *testing.T) {
 	t.Parallel()
 	p := planLagging()
 	p.Clients[0].Requests, p.End = 3500, 7_000_000
-	w, changed := newWorld(p, &Options{Ignore: []string{"refuses a part"}}), 0 // the test itself plays the liar
+	w, changed := newWorld(p, &Options{Ignore: []string{"refuses a part"}}), 0 // The test itself plays the liar.
 	w.net.drop = func(_, _ int, m message.Message) bool {
 		if x, ok := m.(*message.Piece); ok && x.Component == message.Application && len(x.Data) > 0 && changed == 0 {
 			x.Data = slices.Clone(x.Data)
@@ -51,7 +51,7 @@ func TestALaggingReplicaTakesNothingWrong(t *testing.T) {
 		t.Error(w.check.violations)
 	}
 	if w.cover["states transferred"] == 0 || changed == 0 {
-		t.Errorf("%d buckets changed\n%s", changed, w.cover)
+		t.Errorf("%d buckets were corrupted; want 1, and a completed state transfer\n%s", changed, w.cover)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 var memberSeedsFlag = flag.Uint64("member-seeds", 8,
 	"the maximum number of seeds that TestReplicasAreAddedAndRemovedUnderFaults runs")
 
-// TestReplicasAreAddedAndRemovedUnderFaults runs the seeds whose plans have enough changes for both.
+// TestReplicasAreAddedAndRemovedUnderFaults runs seeds whose plans have enough changes to add and remove a replica.
 func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
 	t.Parallel()
 	total, seeds := Coverage{}, *memberSeedsFlag
@@ -30,7 +30,7 @@ func TestReplicasAreAddedAndRemovedUnderFaults(t *testing.T) {
 	added, removed := total["replicas added"], total["replicas removed"]
 	t.Logf("%d replicas were added, %d removed", added, removed)
 	if min(added, removed) == 0 {
-		t.Error("want both")
+		t.Error("want at least one replica added and one removed")
 	}
 }
 
@@ -48,7 +48,7 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 	p.Clients[0].Requests, p.Clients[0].Pause = 600, 20_000
 	p.Liars = []LiarPlan{{Replica: 1}}
 	p.Faults = []Fault{{Kind: Crash, Nodes: []int{3}, At: 2 * second, Until: 2*second + tick}}
-	w := newWorld(p, &Options{Ignore: []string{"I20", "I6"}}) // these would only report that replica 3 votes
+	w := newWorld(p, &Options{Ignore: []string{"I20", "I6"}}) // These would only report that replica 3 votes.
 	var forgotten, lagging *message.ViewChange
 	w.net.drop = func(from, to int, m message.Message) bool {
 		_, gossip := m.(*message.Status)
@@ -89,7 +89,7 @@ func TestAForgottenViewChangeIsVoid(t *testing.T) {
 		t.Error(w.check.violations)
 	}
 	if w.cover["replicas rejoined"] != 1 {
-		t.Errorf("replica 3 has not rejoined once:\n%s", w.cover)
+		t.Errorf("replica 3 did not rejoin exactly once:\n%s", w.cover)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestALiarCannotEndTheEpochWhileANewReplicaWaitsForIt(t *testing.T) {
 // epoch that removes it to disk, but before it has entered that epoch.
 func TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(20) { // not every run gets as far as a removal
+	for seed := range uint64(20) { // Not every run gets as far as a removal.
 		p := draw(11248)
 		p.Seed = seed
 		w := newWorld(p, &Options{})
@@ -129,7 +129,7 @@ func TestARemovedReplicaThatCrashesBeforeItsEpochDoesNotStartAgain(t *testing.T)
 func crashBeforeRemoval(w *world) (crashes *int) {
 	crashes = new(int)
 	var arm func()
-	arm = func() { // each start creates a new loop, so install the filter at every tick
+	arm = func() { // Each start creates a new loop, so install the filter at every tick.
 		for _, h := range w.hosts {
 			if h.loop == nil || h.disk == nil {
 				continue
@@ -153,7 +153,7 @@ func crashBeforeRemoval(w *world) (crashes *int) {
 // TestARemovedReplicaDoesNotStartAgain restores power to a replica whose disk holds the epoch that removes it.
 func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(20) { // not every run gets as far as a removal
+	for seed := range uint64(20) { // Not every run gets as far as a removal.
 		p := draw(seed)
 		plain(p)
 		p.Durable, p.Limits.Signed, p.Members = true, true, MembersPlan{Changes: maxChanges, Spare: true}
@@ -165,7 +165,7 @@ func TestARemovedReplicaDoesNotStartAgain(t *testing.T) {
 					h.gone = false
 					h.restart()
 					if !h.down {
-						t.Errorf("seed %d: replica %d runs again", seed, h.id)
+						t.Errorf("seed %d: the removed replica %d started again", seed, h.id)
 					}
 				}
 			}
@@ -187,14 +187,14 @@ func TestAQueryMayBeAnsweredInTheNextEpoch(t *testing.T) {
 	t.Parallel()
 	w := changing(func(p *Plan) {
 		p.Faults = []Fault{
-			{Kind: Crash, Nodes: []int{3}, Until: tick}, // before its first vote, so that it passes as new
+			{Kind: Crash, Nodes: []int{3}, Until: tick}, // It crashes before its first vote, so it passes as new.
 			{Kind: Cut, Nodes: []int{3}, At: oneSecond / 2, Until: 3 * oneSecond},
 		}
-		p.Clients[0].Pause, p.HistoryKB = tick, 16<<10 // it must be able to fetch the first batch
+		p.Clients[0].Pause, p.HistoryKB = tick, 16<<10 // The replica must be able to fetch the first batch.
 	}, newInterval)
 	w.at(2*oneSecond, func() {
 		h := w.hosts[3]
-		h.stepDue = true // holds the executor back
+		h.stepDue = true // This holds the executor back.
 		h.accept(0, &message.FetchCommitted{From: 1, To: 2})
 		h.learnEpoch(w.hosts[0].core.EpochStart())
 		w.after(tick, h.resume)

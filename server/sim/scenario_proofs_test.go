@@ -46,7 +46,7 @@ func wantCovered(t *testing.T, w *world, events ...string) {
 	t.Helper()
 	for _, event := range events {
 		if w.cover[event] == 0 {
-			t.Errorf("the run has no %q:\n%s", event, w.cover)
+			t.Errorf("the run did not cover %q:\n%s", event, w.cover)
 		}
 	}
 }
@@ -78,7 +78,8 @@ func TestTheOnlyReplicaWithAProofHandsItOver(t *testing.T) {
 			}
 			wantNoViolation(t, w)
 			if got := w.hosts[1].core.Epoch(); got != 1 || w.hosts[4].leaving {
-				t.Errorf("replica 1 is in epoch %d, and replica 4 is still leaving: %t", got, w.hosts[4].leaving)
+				t.Errorf("replica 1 is in epoch %d and replica 4 has leaving=%t, want epoch 1 and false",
+					got, w.hosts[4].leaving)
 			}
 		})
 	}
@@ -127,6 +128,6 @@ func TestALogThatDoesNotRestoreIsFoundWithoutAReboot(t *testing.T) {
 	})
 	w.run()
 	if len(w.check.violations) != 1 || w.check.violations[0].Invariant != "I17" {
-		t.Errorf("want I17, got %v", w.check.violations)
+		t.Errorf("the violations are %v, want only I17", w.check.violations)
 	}
 }

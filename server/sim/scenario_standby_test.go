@@ -40,7 +40,7 @@ func TestStandbysUnderFaultsAndLiars(t *testing.T) {
 		total.Add(r.Coverage)
 	}
 	if total["iterations with standbys"] < 100 {
-		t.Errorf("hardly any standbys:\n%s", total)
+		t.Errorf("fewer than 100 iterations had standbys:\n%s", total)
 	}
 }
 
@@ -62,14 +62,15 @@ func TestAStandbyTakesOverFromAReplicaOfTheQuorum(t *testing.T) {
 	}
 	healthy, deferring := run()
 	if deferring < healthy {
-		t.Errorf("%d requests, and %d iterations with standbys", healthy, deferring)
+		t.Errorf("there were %d requests but only %d iterations with standbys, want at least as many", healthy, deferring)
 	}
 	for _, f := range []Fault{
 		{Kind: Stop, Nodes: []int{1}},
 		{Kind: Lag, Nodes: []int{2}, Amount: 3000, Until: 1_000_000},
 	} {
 		if answered, _ := run(f); answered < healthy*3/4 {
-			t.Errorf("%s: %d requests in a second, and %d without the fault", &f, answered, healthy)
+			t.Errorf("%s: %d requests were answered in a second, want at least 3/4 of the %d without the fault",
+				&f, answered, healthy)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func TestL10AnOverloadedClusterKeepsItsPace(t *testing.T) {
 
 func TestL11MissedBatchesAreFetchedOnce(t *testing.T) {
 	t.Parallel()
-	runStrains(t, MissedBatches, 1) // large bodies, which take longer than a round trip
+	runStrains(t, MissedBatches, 1) // This seed has large bodies, which take longer than a round trip.
 }
 
 func TestL11AMissedStateIsFetchedOnce(t *testing.T) {

@@ -25,7 +25,7 @@ func TestFPlusOneViewChangesMoveEverybody(t *testing.T) {
 		t.Error(w.check.violations)
 	}
 	if w.cover["view change: joined"] == 0 {
-		t.Errorf("nobody joined:\n%s", w.cover)
+		t.Errorf("no replica joined a view change:\n%s", w.cover)
 	}
 }
 

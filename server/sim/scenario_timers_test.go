@@ -50,7 +50,7 @@ func TestAPrimaryThatIgnoresTimersIsReplaced(t *testing.T) {
 func TestTimersDoNotDeposeAPrimaryWhoseClockIsBehind(t *testing.T) {
 	t.Parallel()
 	runWithTimers(t, func(p *Plan) {
-		p.MaxDrift, p.Clocks[0].OffsetUS = 2_000_000, -1_950_000 // That is almost ten timeouts.
+		p.MaxDrift, p.Clocks[0].OffsetUS = 2_000_000, -1_950_000 // The offset is almost ten timeouts.
 	}).wantView(0)
 }
 

@@ -91,7 +91,7 @@ func certificate(n uint64, d crypto.Digest) *message.Certificate {
 func TestEveryCheckFindsItsViolation(t *testing.T) {
 	d, e := digest(1), digest(2)
 	cases := []struct {
-		want string // invariant
+		want string // want is the invariant that must be reported.
 		what string
 		do   func(l *lab)
 	}{
@@ -287,7 +287,7 @@ func TestEveryCheckFindsItsViolation(t *testing.T) {
 		}},
 		{"I18", "a stale read", func(l *lab) {
 			l.run(0, l.exec(1, "put k0 a"), nil)
-			l.k.read("k0", notFound, 0) // fine: this read began before the put was answered
+			l.k.read("k0", notFound, 0) // This is valid, since the read began before the put was answered.
 			l.k.read("k0", notFound, 1<<20)
 		}},
 		{"I23", "a receipt for another operation", func(l *lab) {
@@ -305,7 +305,7 @@ func TestEveryCheckFindsItsViolation(t *testing.T) {
 			l := newLab()
 			c.do(l)
 			if len(l.k.violations) != 1 || l.k.violations[0].Invariant != c.want {
-				t.Errorf("%d violations, want one of %s: %v", len(l.k.violations), c.want, l.k.violations)
+				t.Errorf("got %d violations, want a single violation of %s: %v", len(l.k.violations), c.want, l.k.violations)
 			}
 		})
 	}

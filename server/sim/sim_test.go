@@ -23,7 +23,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400) // a run allocates a lot, but retains little
+	debug.SetGCPercent(400) // A run allocates a lot, but retains little.
 	m.Run()
 }
 
@@ -37,7 +37,7 @@ func options() (o Options) {
 // TestSeed runs the seed given by -seed, to reproduce a failure.
 func TestSeed(t *testing.T) {
 	if *seedFlag < 0 {
-		t.Skip("runs the seed that -seed names")
+		t.Skip("no seed was given with -seed")
 	}
 	o := options()
 	if *traceFlag {
@@ -54,7 +54,7 @@ func TestSeed(t *testing.T) {
 // and must produce the same trace both times (I24).
 func TestSeeds(t *testing.T) {
 	if *seedFlag >= 0 {
-		t.Skip("-seed is for TestSeed")
+		t.Skip("-seed was given, so only TestSeed runs")
 	}
 	seeds := cmp.Or(*seedsFlag, longtest.Pick[uint64](8, 300))
 	total := Coverage{}
@@ -98,6 +98,6 @@ func judge(t *testing.T, r *Report) {
 	case len(r.Violations) > 0:
 		t.Error(r)
 	case r.Deliveries < minDeliveries || r.Requests < 100 || r.Faults < 1 && r.Plan.Strain != Overload:
-		t.Errorf("%s\n%sthat is too little", strings.TrimSpace(r.String()), r.Plan)
+		t.Errorf("%s\n%sthe run did too little to be meaningful", strings.TrimSpace(r.String()), r.Plan)
 	}
 }

@@ -28,7 +28,8 @@ type TimersPlan struct {
 	Burst int
 }
 
-// timerStream was chosen so that no seed named by a test or a mutation has timers.
+// timerStream is the random stream of timers. Its value was chosen so that no seed named by a test or a mutation has
+// timers.
 const timerStream = 257
 
 // drawTimers gives timers to some of the plans. It uses its own random stream, so the other plans are unaffected.
@@ -53,7 +54,8 @@ func (p *Plan) hasTimers() bool {
 	return p.Timers.Longest > 0 && p.Application == "kv" && p.Race.Kind == NoRace && p.Strain == NoStrain
 }
 
-// timedKV is the application kv, with a timer for each key that is put. It counts the timers that have fired.
+// timedKV extends the kv application by setting a timer for each key that is put. It counts the timers that have
+// fired.
 type timedKV struct {
 	*kv.WithPast
 	plan TimersPlan
@@ -87,7 +89,7 @@ func (a timedKV) Apply(b *statemachine.Batch, st statemachine.State, r *statemac
 	}
 }
 
-// setTimers sets the timer of a key, which may be in the past. Sometimes it then undoes that.
+// setTimers sets a key's timer, possibly to a time in the past. Sometimes it then rolls the change back.
 func (a timedKV) setTimers(st statemachine.State, key []byte, nowUS int64, rnd *rand.Rand) {
 	atUS := nowUS + a.plan.Longest
 	if !a.plan.Exact {
@@ -113,7 +115,7 @@ func (a timedKV) setTimers(st statemachine.State, key []byte, nowUS int64, rnd *
 	})
 }
 
-// timerSize returns the number of bytes that a timer counts for.
+// timerSize returns the number of bytes that a timer adds to the size of the state.
 func timerSize(key string) int { return statemachine.EntryOverhead + len(key) + 8 }
 
 func (s modelState) SetTimer(key []byte, atUS int64) error {
@@ -162,8 +164,8 @@ func (h *history) advancesTime(x *consensus.Exec) bool {
 	return x.Batch.Header.Count > 0 || len(h.state.due(max(h.lastUS+1, x.Batch.Header.WallUS))) > 0
 }
 
-// checkTimers checks the timers that a replica has fired in batch x. None may be early (I40), and they must be
-// exactly those of the model, in which each fires once (I41).
+// checkTimers checks the timers that a replica has fired in batch x. No timer may fire early (I40). The timers must
+// also be exactly those that the model fired, so that each fires once (I41).
 func (k *checker) checkTimers(h *host, x *consensus.Exec, got, want []statemachine.Timer) {
 	for _, t := range got {
 		if t.AtUS > x.TimeUS {

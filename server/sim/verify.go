@@ -9,8 +9,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// verifier verifies messages as package transport does, with symbolic signatures. Messages
-// are shared and never change, so each is checked once.
+// verifier verifies messages as package transport does, but with symbolic signatures. Messages are shared and never
+// change, so each is checked only once.
 type verifier struct {
 	message.Verifier
 	keys    *keys
@@ -57,7 +57,7 @@ func (v *verifier) check(m message.Message, signatures *message.Verifier) verdic
 	switch x := m.(type) {
 	case *message.PrePrepare:
 		b, err := v.batch(x.Batch)
-		return verdict{&message.PrePrepare{View: x.View, Batch: b}, err} // if the batch is invalid, the core gets a nil one
+		return verdict{&message.PrePrepare{View: x.View, Batch: b}, err} // The core gets nil for an invalid batch.
 	case *message.Body:
 		body := &message.Body{}
 		body.Batch, err = v.batch(x.Batch)

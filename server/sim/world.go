@@ -126,7 +126,7 @@ func (w *world) run() {
 	for _, h := range w.hosts {
 		switch {
 		case h.id >= w.plan.N:
-			h.down, h.gone = true, true // it may join later
+			h.down, h.gone = true, true // The spare replica may join later.
 		case w.plan.startsLate(h.id):
 			h.down = true
 		default:
@@ -190,7 +190,7 @@ func (w *world) describe() (s string) {
 			continue
 		}
 		i := h.core.Info()
-		i.Peers = nil // the peers are described on their own lines
+		i.Peers = nil // The peers are described on their own lines.
 		s += fmt.Sprintf("\n  replica %d: lies=%t down=%t pauses=%d %+v", h.id, h.liar != nil, h.down, h.pauses, i)
 	}
 	for _, c := range w.clients {

@@ -37,7 +37,7 @@ var (
 
 func main() {
 	flag.Parse()
-	debug.SetGCPercent(400) // a run allocates a lot, but retains little
+	debug.SetGCPercent(400) // A run allocates a lot, but retains little.
 	if *seeds == 0 && *limit == 0 {
 		*seeds = 10_000
 	}

@@ -23,7 +23,7 @@ func TestSeedsFollowEachOther(t *testing.T) {
 func TestOnlySeedsWithLiarsAndReadsCount(t *testing.T) {
 	seeds := all(chooseSeeds(0, 4, true))
 	if len(seeds) != 4 {
-		t.Fatalf("seeds are %v, want 4", seeds)
+		t.Fatalf("seeds are %v, want 4 seeds", seeds)
 	}
 	for _, seed := range seeds {
 		r := sim.Run(seed, sim.Options{})

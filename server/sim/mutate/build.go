@@ -52,8 +52,7 @@ func buildSimulator(dir string, all []mutation) (simulator, error) {
 	}, nil
 }
 
-// writeOverlay writes the sources into dir, and returns the name of the file that lists them
-// for go build.
+// writeOverlay writes the sources into dir, and returns the name of the file that lists them for go build.
 func writeOverlay(dir string, sources map[string]string) (string, error) {
 	replace := make(map[string]string)
 	for name, text := range sources {

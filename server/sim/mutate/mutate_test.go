@@ -117,7 +117,8 @@ func TestOnlyInvariantsAndAssertionsCatchAMutation(t *testing.T) {
 		{"a crash of a replica", crash, ""},
 		{"what follows from a crash", crash + "\n" + report(3, "L1", "no answer", time.Minute), ""},
 		{"a crash of the simulator", "panic: runtime error: invalid memory address\nexit status 2", ""},
-		{"a run that tests too little", "seed 3: 12 deliveries, 0 requests\nthat is too little\nFAIL", ""},
+		{"a run that tests too little",
+			"seed 3: 12 deliveries, 0 requests\nthe run did too little to be meaningful\nFAIL", ""},
 		{"a test that is named after an invariant", "--- FAIL: TestL7AFlood\nI7 was never checked\nFAIL", ""},
 		{"a killed process", "signal: killed", ""},
 	} {
