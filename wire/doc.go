@@ -3,11 +3,12 @@
 //
 // The files are:
 //   - session.go declares the messages of a session stream as plain structs.
-//   - request.go, response.go and read.go encode and decode those messages by hand, compatibly with proto/.
+//   - request.go, response.go and read.go are hand-written codecs for those messages, compatible with proto/.
 //   - codec.go is the gRPC codec that lets such messages bypass protobuf's reflection.
 //   - options.go and gzip.go hold the gRPC options of all clients and servers.
 //   - json.go and json_*.go implement the strict JSON of the public port.
 //   - dump.go formats the entries of a dump.
+//   - follow.go encodes and formats the pages of a feed.
 //
 // This package is an implementation detail, not a supported API.
 package wire

@@ -111,7 +111,8 @@ func AppendFeedLines(b []byte, kind feed.Kind, p *feed.Page) []byte {
 	return b
 }
 
-// appendBytesFields appends data as the field name, if it is UTF-8, and in any case as the field name_base64.
+// appendBytesFields appends data as up to two JSON fields. The field <name> holds it as text, and is omitted if data is
+// not UTF-8. The field <name>_base64 is always present.
 func appendBytesFields(b []byte, name string, data []byte) []byte {
 	if utf8.Valid(data) {
 		b = appendASCII(fmt.Appendf(b, `,"%s":`, name), string(data))

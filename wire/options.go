@@ -26,8 +26,8 @@ const (
 	// to dial.
 	handshakeTimeout = 10 * time.Second
 
-	// maxHeaderBytes bounds a call's metadata. This project uses none; proxies add
-	// some.
+	// maxHeaderBytes bounds a call's metadata. This project uses metadata only for tokens, but proxies add some of their
+	// own.
 	maxHeaderBytes = 16 << 10
 
 	// reconnectFirst and reconnectMost bound the exponential backoff between attempts
@@ -54,9 +54,9 @@ type link struct {
 // clientLink is the connection between a client and a replica. The stream window is
 // smaller than the connection's, so that one call cannot block the others.
 //
-// A stream carries one window per round trip. Requests need no more than streamWindow, since client_pending_bytes
-// admits 4 MiB by default and a write takes two and a half round trips. Results and backups have no such limit, so
-// replyWindow is larger. A client can afford that because it has few streams to buffer.
+// A stream can carry at most one window of data per round trip. Requests need no more than streamWindow, since
+// client_pending_bytes admits 4 MiB by default and a write takes two and a half round trips. Results and backups have
+// no such limit, so replyWindow is larger. A client can afford that because it has few streams to buffer.
 var clientLink = link{
 	streamWindow: 2 << 20,
 	replyWindow:  8 << 20,

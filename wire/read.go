@@ -6,7 +6,8 @@ import (
 	"github.com/pbft-go/pbft/wire/protobuf"
 )
 
-// Reads and vouchers have a hand-written codec, because a client with a single stream has some in every message.
+// Reads and vouchers have a hand-written codec, because they occur in every message of a client that uses a single
+// stream.
 
 const (
 	fieldReads    = 5 // fieldReads is the field number of reads in SessionRequest and SessionResponse.

@@ -36,7 +36,7 @@ type Open struct {
 	Session   uint64
 	Digests   bool // Digests is set if one digest per batch is enough, instead of the full results.
 	Signature []byte
-	Tickets   []Ticket // Tickets come from the other replicas whose vouchers this replica should pass on.
+	Tickets   []Ticket // Tickets holds a ticket from each replica whose vouchers this replica should pass on.
 }
 
 // Ticket is a ticket that the given replica has issued to the client (docs/protocol.md 4.10).
@@ -145,7 +145,7 @@ type Block struct {
 	Results []request.Result
 }
 
-// Single answers one retransmission or query.
+// Single is the answer to one retransmitted request or one OutcomeQuery.
 type Single struct {
 	Handle  uint32
 	View    uint64
@@ -161,5 +161,5 @@ type Refusal struct {
 	First, Last uint64 // First and Last are the lowest and highest request numbers in the group.
 	Reason      pbftv1.RefusalReason
 	Message     string
-	RetryAfter  time.Duration // RetryAfter is sent in whole milliseconds. Zero means do not retry.
+	RetryAfter  time.Duration // RetryAfter is sent in whole milliseconds. Zero means that the client should not retry.
 }

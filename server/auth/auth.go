@@ -37,7 +37,7 @@ type key = [ed25519.PublicKeySize]byte
 // Speaks, Grants, Verify and Signatures may be called on it.
 type Auth struct {
 	cluster  crypto.ClusterID
-	adminIDs int // the number of client ids that the administrators share, unless each has its own quota
+	adminIDs int // the number of client ids that the administrators share, unless they have separate quotas
 
 	// mu guards the fields from admins to adminQuotas.
 	mu     sync.RWMutex
@@ -48,7 +48,7 @@ type Auth struct {
 	known  uint64                   // the last batch that is reflected in the maps
 
 	adminRules  request.AdminRules
-	adminQuotas map[string]request.Quota // each administrator's quota by request.AdminID, if they are separate
+	adminQuotas map[string]request.Quota // the administrators' separate quotas, if any, by request.AdminID
 
 	verified verified
 }
@@ -168,8 +168,8 @@ func (a *Auth) Rights(k crypto.PublicKey) (name string, r request.Rights) {
 // Admits returns nil if the signer of a group may submit it. It does not verify the signature.
 // known is the last batch that the decision reflects.
 //
-// Version 0 of the rules executes whatever a holder of the admin right submits, and it cannot be changed. Under that
-// version, this is therefore the only check that restricts such a key to grants and revocations.
+// Version 0 of the rules, which is frozen, executes whatever a holder of the admin right submits. Under that version,
+// Admits is therefore the only check that restricts such a key to grants and revocations.
 func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 	known, err = a.Speaks(g.Signer(), string(g.Client))
 	if a == nil || err != nil || string(request.NameOf(g.Client)) != request.AdminClient {
@@ -179,9 +179,9 @@ func (a *Auth) Admits(g *request.GroupView) (known uint64, err error) {
 	defer a.mu.RUnlock()
 	switch signer := key(g.Signer()); {
 	case !a.admins[signer] && !g.OnlyGrants():
-		return known, fmt.Errorf("the right admin allows %q to grant and revoke, and nothing else: "+
+		return known, fmt.Errorf("the admin right allows %q to grant and revoke, and nothing else: "+
 			"this request needs a key that is listed under admins", a.names[signer])
-	// A replica of an earlier release would ban any replica that relayed a vote.
+	// A replica that runs an earlier release would ban any peer that relayed an administrator's vote on a proposal.
 	case a.adminRules.Version == 0 && g.HasVote():
 		return known, errors.New("there are no proposals in this cluster, because its rules_version is 0")
 	}
@@ -325,7 +325,7 @@ func (a *Auth) Verify(groups []request.GroupView) error {
 }
 
 // Signatures returns the number of signatures that Verify found valid, the number that it found in its cache, and the
-// number of calls that failed on an invalid one.
+// number of calls that failed because of an invalid signature.
 func (a *Auth) Signatures() (valid, known, invalid uint64) {
 	if a == nil {
 		return 0, 0, 0

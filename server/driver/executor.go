@@ -20,7 +20,7 @@ type Outlet interface {
 	View() uint64
 	// Send sends a message to another replica.
 	Send(to int, m message.Message)
-	// Await tells the event loop which answers to pass on. It is called before the query is sent.
+	// Await tells the event loop to pass the answers to q on to the executor. It is called before q is sent.
 	Await(q *Query)
 
 	// Answer sends the results of batch n to a client's streams. The block is valid only during the call.
@@ -34,13 +34,13 @@ type Outlet interface {
 	Executed(x *consensus.Exec, out *execution.Output)
 	// Save writes a state to disk. The host calls Engine.Saved when that is done.
 	Save(p *execution.PendingSave)
-	// State is called with a checkpoint's state before the event loop gets it.
+	// State is called with a checkpoint's state before that state is passed to the event loop.
 	State(s *message.State)
 	// Installed is called when a state transfer ends, before the core is told.
 	Installed(s *execution.Installed)
 	// StateRejected reports that a peer sent an invalid part of a state.
 	StateRejected(from message.ReplicaID, why error)
-	// Dead is the same as Env.Dead.
+	// Dead reports whether the replica stopped during the last call; see Env.Dead.
 	Dead() bool
 }
 
@@ -190,7 +190,7 @@ func (x *Executor) Resend(s *consensus.Resend) (from, bytes int, answer func()) 
 	}
 }
 
-// Serve sends a peer what the core has dropped and the history still holds.
+// Serve sends a peer commit notifications and batch bodies that the core has dropped but the history still holds.
 func (x *Executor) Serve(s *consensus.Serve) {
 	if s.First > 0 {
 		if entries := x.Engine.Committed(int(s.To), s.First, s.Last, message.MaxCommitted); len(entries) > 0 {

@@ -28,11 +28,11 @@ type Item struct {
 	Bytes    int    // Bytes is the size that counts against the sender's share.
 	Work     int    // Work is the cost of a peer's messages (see the function Work).
 	Messages []message.Message
-	Input    consensus.Input // Input is stepped if there are no Messages.
+	Input    consensus.Input // Input is passed to the core if there are no Messages.
 	// Decided, if not nil, is called with the core's decision on the client's group in Input.
 	Decided func(consensus.Reason)
 	Run     func() // Run, if not nil, is called on the event loop instead of stepping the core.
-	Query   *Query // Query, if not nil, announces a query of the executor instead of stepping the core.
+	Query   *Query // Query, if not nil, announces a query that the executor has sent. The core is not stepped.
 }
 
 // These are the values of Item.From for senders that are not peers.

@@ -21,8 +21,8 @@ import (
 
 // Env is the environment that the event loop acts on. No method may block.
 type Env interface {
-	// Persist queues records for the log, and reports whether they are already durable. If they are not, the host
-	// steps InDurable once they are.
+	// Persist queues records for the log, and reports whether they are already durable. If not, the host must pass an
+	// InDurable input to the core when they become durable.
 	Persist(k consensus.PersistID, records []consensus.Record) (durable bool)
 	// Send sends a message to a replica, or to consensus.Everyone.
 	Send(to int, m message.Message)
@@ -34,15 +34,15 @@ type Env interface {
 	Execute(x *consensus.Exec)
 	Resend(s *consensus.Resend)
 	Serve(s *consensus.Serve)
-	// Answered passes on an answer to the executor's query. The host delivers it to Executor.Answered.
+	// Answered receives a peer's answer to the executor's query. The host delivers it to Executor.Answered.
 	Answered(from message.ReplicaID, m message.Message)
 
 	// BeginEpoch moves the links to the other replicas to a new epoch. Messages from the previous epoch may still
 	// arrive afterwards.
 	BeginEpoch(m *message.EpochStart)
 
-	// ReadFrom publishes the floor for reads that arrive from now on. It is called before the Commits that raise the
-	// floor are sent.
+	// ReadFrom publishes the read floor: the earliest state that may answer the reads that arrive from now on. It is
+	// called before the Commits that raise the floor are sent.
 	ReadFrom(p consensus.ReadFloor)
 	// View publishes the core's view. It is called before Note receives the events about that view.
 	View(view uint64)
@@ -59,9 +59,9 @@ type Env interface {
 	Dead() bool
 }
 
-// Loop is the event loop, and the only caller of the core's Step. In each iteration, the host passes all waiting
-// items to Take and then calls Perform. Their effects are thus performed together, with one write to the log and
-// one frame to each peer. All methods must be called from the same goroutine.
+// Loop is the event loop, and the only caller of the core's Step. In each iteration, the host passes all waiting items
+// to Take and then calls Perform. The effects of all these items are thus performed together, with one write to the log
+// and one frame to each peer. All methods must be called from the same goroutine.
 type Loop struct {
 	Core *consensus.Replica
 	Env  Env
@@ -74,8 +74,8 @@ type Loop struct {
 	out     consensus.Effects
 	held    []consensus.Send          // held holds the messages that are waiting for their records to be durable.
 	durable consensus.PersistID       // durable is the newest durable batch of records.
-	callers []func(consensus.Reason)  // callers holds the callback for each entry of out.Admitted.
-	refused map[message.ReplicaID]int // refused counts the relays that were refused for exceeding each peer's quota.
+	callers []func(consensus.Reason)  // callers holds the callback for each entry in out.Admitted.
+	refused map[message.ReplicaID]int // refused counts, by peer, the relays that were refused as over quota.
 	awaited awaited
 	standby standby
 	reads   consensus.ReadFloor // reads is the floor that was last passed to Env.ReadFrom.
@@ -87,7 +87,7 @@ type Loop struct {
 // affect a correct peer whose clients all retry at once, but such a peer relays again whatever is not executed.
 const (
 	maxRefused = 256
-	relayPause = 10 // ticks
+	relayPause = 10 // relayPause is measured in ticks.
 )
 
 // Take processes one item from the inbox. It drops items that a peer sent in another epoch.

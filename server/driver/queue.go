@@ -15,15 +15,16 @@ const (
 	queryTime = 4
 )
 
-// Queue is the executor's queue. It holds tasks, which run in order, and queries, which it takes from each replica
-// in turn. Tasks have priority, but queries are guaranteed a share of the time. A flood of queries therefore hardly
-// delays batches, and a constant load of batches does not starve queries. A Queue is not safe for concurrent use.
+// Queue is the executor's queue. It holds tasks, which run in order, and queries, which are served round-robin among
+// the replicas that sent them. Tasks have priority, but queries are guaranteed a share of the time. A flood of queries
+// therefore hardly delays batches, and a constant load of batches does not starve queries. A Queue is not safe for
+// concurrent use.
 type Queue struct {
 	tasks     []Task // tasks[first:] are waiting. The core's window bounds them, so none is refused.
 	first     int
 	done, put uint64 // done counts the tasks ever taken, and put the tasks ever queued.
 	askers    []asker
-	turn      int   // turn is the index of the asker that was considered last.
+	turn      int   // turn is the index of the most recently considered asker.
 	waiting   int   // waiting is the number of waiting queries.
 	allowed   int64 // allowed is the time that queries may still use while tasks wait, in the unit of Took.
 }
@@ -39,7 +40,7 @@ type Task struct {
 // asker holds the waiting queries of one replica in a ring buffer.
 type asker struct {
 	ring            []query // ring is allocated on the first query.
-	most, mostBytes int     // most and mostBytes are the limits on count and bytes.
+	most, mostBytes int     // most and mostBytes are the upper limits for the fields count and bytes.
 	first, count    int
 	bytes           int
 	state           int // state is the number of waiting state-transfer queries.
@@ -83,8 +84,8 @@ func (q *Queue) Put(t Task) {
 	q.put++
 }
 
-// Ask queues a query that retains the given number of request bytes. It returns false if the asking replica's share
-// is full. A single request may exceed the share of bytes.
+// Ask queues a query that retains the given number of request bytes. It returns false if the asking replica's share is
+// full. A query that is larger than the share is accepted if the replica's other waiting queries retain no bytes.
 func (q *Queue) Ask(from, bytes int, answer func()) bool {
 	return q.ask(from, query{answer: answer, bytes: bytes})
 }

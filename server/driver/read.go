@@ -7,20 +7,21 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// maxReads is the number of reads that may be waiting for their batch. Further reads have to be ordered.
+// maxReads is the number of reads that may be waiting for their batch. Any further reads are refused, and have to be
+// ordered like writes.
 const maxReads = 10_000
 
 // Read is an operation that a client wants answered without ordering (docs/protocol.md section 10).
 type Read struct {
 	From consensus.ReadFloor // From is the read floor at the time when the read arrived.
 	Op   []byte
-	// Caller is the name of the client that is reading, or "" unless this replica has established it.
+	// Caller is the name of the client that is reading, or "" if this replica has not established who that is.
 	Caller string
 	// Pinned asks for the result as of the end of batch At. Such a result never changes, so the floor does not apply.
 	Pinned bool
 	At     uint64
-	// Answer is called exactly once. The result is valid only during the call. ok is false if the operation has to be
-	// ordered.
+	// Answer is called exactly once. The result is valid only during the call. If ok is false, the read was refused, and
+	// the operation has to be ordered instead.
 	Answer func(result []byte, ok bool)
 	// WaitOnly skips the application, so that Answer only reports whether the floor was reached.
 	WaitOnly bool
@@ -72,8 +73,8 @@ func (x *Executor) answerReads() {
 	})
 }
 
-// refuseLateReads refuses the reads that have waited at least one full interval of Tick longer than the distance to
-// the other replicas explains. Their batch may never come.
+// refuseLateReads refuses the reads that have waited too long, since their batch may never come. A read may wait for
+// one full interval between calls of Tick, plus an allowance for the distance to the other replicas.
 func (x *Executor) refuseLateReads() {
 	x.reads = slices.DeleteFunc(x.reads, func(r *Read) bool {
 		if r.ticks > r.From.Wait/StateTicks {

@@ -8,10 +8,10 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// The cost of a small batch is mostly wake-ups and syncs, and a quorum is enough to order it. So while small
-// batches follow each other quickly, the replicas beyond a quorum are treated as standbys. They receive proposals
-// and votes once per tick, in a single frame, and sync them together (docs/protocol.md section 4.11). To the
-// protocol, this looks like a slow link.
+// Most of the cost of a small batch lies in wake-ups and syncs, and a quorum is enough to order it. While small batches
+// arrive in quick succession, the replicas that are not needed for a quorum are therefore treated as standbys. They
+// receive proposals and votes once per tick, in a single frame, and sync them together (docs/protocol.md section 4.11).
+// To the protocol, this looks like a slow link.
 
 const (
 	// A batch is small if it has at most smallRequests requests and smallBytes bytes.
@@ -27,19 +27,19 @@ const (
 type standby struct {
 	on       bool                         // on reports whether messages to standbys are being deferred.
 	deferred []deferredSend               // deferred holds the messages of at most two ticks.
-	prepared [protocol.MaxReplicas]uint64 // prepared holds the number of each replica's last Prepare.
+	prepared [protocol.MaxReplicas]uint64 // prepared holds the sequence number in each replica's last Prepare.
 
 	batches int  // batches is the number of batches committed in this tick.
 	large   bool // large reports whether any of them was not small.
 
 	// These fields are used only at the primary.
 	pace           int // pace is the number of batches in the last tick without standbys.
-	pause, backoff int // pause counts the ticks until the next attempt. backoff is the pause after a failure.
+	pause, backoff int // pause counts down the ticks until the next attempt. After a failure it is set to backoff.
 }
 
 type deferredSend struct {
 	consensus.Send
-	n   uint64 // n is the number whose Prepare from the receiver releases the message, or 0 if it is due.
+	n   uint64 // The message is released when the receiver has sent a Prepare for n. If n is 0, the message is due.
 	old bool   // old reports whether a tick has passed since the message was deferred.
 }
 
@@ -97,8 +97,8 @@ func (l *Loop) observe(in *consensus.Input) {
 	}
 }
 
-// release sends the deferred messages that are due, or every one if all is set. It drops votes that belong to an
-// abandoned view.
+// release sends the deferred messages that are due, or every deferred message if all is true. It drops votes that
+// belong to an abandoned view.
 func (l *Loop) release(all bool) {
 	s := &l.standby
 	s.deferred = slices.DeleteFunc(s.deferred, func(d deferredSend) bool {

@@ -54,7 +54,7 @@ func (q *Queue) Dropped() uint64 {
 	return q.dropped
 }
 
-// Flush waits until all queued lines have been written, or until the timeout most expires.
+// Flush waits until all queued lines have been written, but no longer than most.
 func (q *Queue) Flush(most time.Duration) {
 	q.mu.Lock()
 	written := q.written

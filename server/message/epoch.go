@@ -30,8 +30,8 @@ type Incarnation struct {
 	// Number is included in everything that the replica signs, and starts at 1. Zero means that the replica does not vote.
 	Number uint32
 	// Nonce is a random value that the replica chooses and keeps on its disk. It is 0 for the first incarnation. Number
-	// alone is not enough: a replica that loses its disk twice, and learns of the first loss late, would ask for the same
-	// number again.
+	// alone is not enough: a replica that loses its disk twice, and is late to learn that its first request to rejoin was
+	// granted, would ask for the same number again.
 	Nonce uint64
 	// BeganUS is the time of the batch that ordered this incarnation, in microseconds since 1970. See rules.PauseIsOver.
 	BeganUS int64
@@ -108,7 +108,8 @@ func ReadOptionalEpoch(r *crypto.Reader) (*Epoch, error) {
 }
 
 // ConfigDigest returns the digest by which a checkpoint identifies the epoch's configuration. If e is nil, the epoch
-// began with the configuration file, and the result is file, the digest of that file's agreed values.
+// began with the configuration file. In that case ConfigDigest returns its argument file, which is the digest of that
+// file's agreed values.
 func (e *Epoch) ConfigDigest(c crypto.ClusterID, file crypto.Digest) crypto.Digest {
 	if e == nil {
 		return file

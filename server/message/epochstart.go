@@ -13,7 +13,7 @@ import (
 // EpochStart proves that an epoch has begun: a quorum of the previous epoch has certified the state at the boundary,
 // and that state names the new epoch. Anyone who knows the members of the previous epoch can verify the proof.
 type EpochStart struct {
-	// Before is the previous epoch, or nil if that one began with the configuration file.
+	// Before is the previous epoch, or nil if that epoch began with the configuration file.
 	Before      *Epoch
 	Epoch       Epoch
 	State       State // State is the state at the boundary.

@@ -30,19 +30,19 @@ type ReplicaID uint16
 // Message is a pointer to one of this package's message structs.
 type Message interface{ message() }
 
-// PrePrepare proposes a batch for Header.N in View.
+// PrePrepare proposes a batch in View. The sequence number is in the batch's header.
 type PrePrepare struct {
 	View  uint64
 	Batch *Batch // Batch is nil if the proposal was invalid.
 }
 
-// Prepare is the first vote: the sender accepted Digest at N in View.
+// Prepare is the first vote. It says that the sender has accepted the batch Digest for sequence number N in View.
 type Prepare struct {
 	View, N uint64
 	Digest  crypto.Digest
 }
 
-// Commit is the second vote: the sender is prepared for Digest at N in View.
+// Commit is the second vote. It says that the sender has prepared the batch Digest for sequence number N in View.
 type Commit struct {
 	View, N uint64
 	Digest  crypto.Digest
@@ -78,7 +78,7 @@ type PQ struct {
 	View   uint64
 }
 
-// ViewChange is a vote to enter NewView, with the state of its sender's log.
+// ViewChange is a vote to enter the view NewView. It also summarises the sender's log.
 type ViewChange struct {
 	Epoch       uint64
 	Replica     ReplicaID
@@ -97,7 +97,7 @@ type ViewChangeRef struct {
 	Digest  crypto.Digest
 }
 
-// NewView starts View. It refers to the view changes that justify it.
+// NewView is the primary's announcement that View has begun. It refers to the view changes that justify the new view.
 type NewView struct {
 	Epoch          uint64
 	Replica        ReplicaID
@@ -160,12 +160,13 @@ type Status struct {
 	WantStatus bool
 	// Probe asks the primary to propose a batch, even an empty one.
 	Probe bool
-	// Rejoins is set if the sender executes requests to rejoin.
+	// Rejoins is set if the sender supports requests to rejoin.
 	Rejoins bool
 
 	// Stamp is the sender's current tick plus one. Earlier releases, which do not understand Pace either, send 0.
 	Stamp uint64
-	// Echo is the last Stamp from the receiver plus the ticks since it arrived, or 0. It measures the round trip.
+	// Echo is the last Stamp from the receiver plus the number of ticks since that Stamp arrived, or 0 if there was none.
+	// The receiver uses it to measure the round-trip time.
 	Echo uint64
 }
 
@@ -175,8 +176,8 @@ type Relay struct {
 	Watch  bool // Watch asks the receiver to forward the group to the primary and to start a timer for it.
 	Answer bool // Answer asks the receiver to POST the reply if it has already executed the request.
 
-	// Known is the last batch whose changes to client rights the receiver knew when it admitted the group. The receiver
-	// sets it; it is not sent.
+	// Known is the last batch that was reflected in the receiver's table of client rights when it admitted the group. This
+	// field is not sent: the receiver sets it.
 	Known uint64
 }
 

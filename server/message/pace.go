@@ -8,15 +8,15 @@ const MaxPadding = 256 << 10
 type Pace struct {
 	View uint64 // View is the sender's view.
 	Slow bool   // Slow reports that the sender wants the primary of View replaced.
-	// Reach is the time that the sender would allow a primary that is as far away as the other backups,
-	// in 64ths of a tick. It is 0 if the sender has not measured them.
+	// Reach is how long the sender would let a primary take if it were as far away as the other backups, in 64ths of a
+	// tick. It is 0 if the sender has not measured the distance to them.
 	Reach uint64
 
 	Ask   uint64 // Ask is a nonce that the receiver should return at once, or 0.
 	Trial uint32 // Trial is the number of bytes of Padding that the answer should have.
 
 	Echo     uint64 // Echo is the nonce that this message answers, or 0.
-	Proposed uint64 // Proposed is the last number that the sender has proposed, if it is the primary.
+	Proposed uint64 // Proposed is the last sequence number that the sender has proposed, if it is the primary.
 	Padding  []byte
 }
 

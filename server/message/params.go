@@ -7,8 +7,8 @@ import (
 )
 
 // Params holds the values that all replicas of an epoch share. They determine which messages a replica accepts and what
-// it executes. Package config reads them from pbft.yaml, and its digest covers them, so replicas notice any difference
-// when they connect.
+// it executes. Package config reads them from pbft.yaml. The configuration's digest covers them, so replicas notice any
+// difference when they connect.
 type Params struct {
 	Cluster crypto.ClusterID
 	Epoch   uint64

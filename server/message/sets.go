@@ -8,8 +8,8 @@ import (
 
 // CheckSets validates the sets P and Q of a view change (docs/protocol.md 3.7). Every entry must lie in the window and
 // belong to an earlier view, each sequence number may have at most one entry in P and perNumber entries in Q, and each
-// entry of P must be covered by one of Q. CheckSets does not verify the signature or the certificate. A view change
-// that fails these checks comes from a faulty replica and is ignored.
+// entry in P must have a matching entry in Q from the same view or a later one. CheckSets does not verify the signature
+// or the certificate. A view change that fails these checks comes from a faulty replica and is ignored.
 func (m *ViewChange) CheckSets(window uint64, perNumber int) error {
 	if m.NewView == 0 {
 		return fmt.Errorf("view change of replica %d: it asks for view 0, which needs no view change", m.Replica)
@@ -31,7 +31,7 @@ func (m *ViewChange) CheckSets(window uint64, perNumber int) error {
 	return nil
 }
 
-// checkSet validates one of the two sets. Its errors refer to the set as what.
+// checkSet validates one of the two sets. The argument what is the name of the set, for use in errors.
 func (m *ViewChange) checkSet(what string, set []PQ, window uint64, perNumber int) error {
 	at := 0 // at counts the entries with the current sequence number.
 	for i, e := range set {

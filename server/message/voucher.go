@@ -8,12 +8,12 @@ import (
 // The messages in this file serve clients that talk to a single replica (docs/protocol.md 4.10 and 10). They travel
 // from gateway to gateway, and never enter the consensus core.
 
-// Subscribe asks for a Voucher for each block of a session's results, for as long as the link stays up.
+// Subscribe asks the receiver to send a Voucher for each block of a session's results while the link stays up.
 type Subscribe struct {
 	ID      uint64 // ID is chosen by the sender.
 	Client  string
 	Session uint64
-	Ticket  voucher.Ticket // Ticket is the client's ticket from the receiver. Zero ends the subscription.
+	Ticket  voucher.Ticket // Ticket is the ticket that the receiver gave the client. Zero ends the subscription.
 }
 
 // MaxReadBytes is the maximum size of Read.Op.

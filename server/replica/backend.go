@@ -49,7 +49,7 @@ func (r *Replica) ordering() error {
 	case message.Changing:
 		p := r.loopState.Load()
 		if p == nil || p.changing.IsZero() {
-			break // the view change has just begun
+			break // The view change has only just begun.
 		}
 		if d := time.Since(p.changing); d > r.stallTimeout() {
 			return fmt.Errorf("replica %d has been changing views for %s: %s", r.o.Index, round(d), why)
@@ -100,7 +100,7 @@ func (r *Replica) connected() int {
 	return up
 }
 
-// Submit queues a client's group for the core, unless the replica's state is in doubt or its disk is low.
+// Submit queues a client's group for the core, unless the replica's state is in doubt or it is low on disk space.
 func (b backend) Submit(g request.GroupView, src consensus.Source, admitted func(consensus.Reason)) consensus.Reason {
 	if b.checkSpace() != nil || b.withheld() != nil {
 		b.events.refuse(consensus.NotReady)

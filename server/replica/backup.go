@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxBackups is the number of backups that may be read concurrently. Each one may cost a copy of the state.
+	// maxBackups is the number of backups that callers may download concurrently. Each one may cost a copy of the state.
 	maxBackups = 2
 	// checkpointWait is how long a backup waits for a stable checkpoint whose state this replica holds.
 	checkpointWait = 10 * time.Second
@@ -76,8 +76,8 @@ func (b backend) ReadBackup(ctx context.Context, n uint64, send func(part []byte
 	return b.ReadBackupAs(ctx, n, 1, send)
 }
 
-// ReadBackupAs passes the state of a stable checkpoint at n or above, together with its proof, to send, one part at a
-// time. format is the newest version of the file format that the caller can read.
+// ReadBackupAs calls send with successive parts of a backup, which holds the state of a stable checkpoint at n or above
+// and its proof. format is the newest version of the file format that the caller can read.
 func (b backend) ReadBackupAs(ctx context.Context, n uint64, format uint32, send func(part []byte) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -166,7 +166,7 @@ func (b backend) backupHeader(c certified, format uint32) (*backup.Header, error
 // certified is a checkpoint that is open for reading, together with its certificate.
 type certified struct {
 	proof *message.Certificate
-	read  *execution.Reading // nil if this replica does not hold the checkpoint's state, or not yet
+	read  *execution.Reading // read is nil while this replica does not hold the checkpoint's state.
 }
 
 // openCheckpoint waits for a stable checkpoint at n or above whose state this replica holds, and opens it. The

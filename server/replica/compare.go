@@ -24,14 +24,14 @@ type CompareOptions struct {
 	// New returns an instance of the application. If it is nil, Compare uses the built-in application that the data
 	// names. If there is no such application, it can only compare what the replicas have recorded.
 	New func() statemachine.StateMachine
-	// Runs is how often each batch is executed. Zero means 64. Compare uses fewer runs for a large state if the
-	// application keeps caches of it.
+	// Runs is the number of times that each batch is executed. Zero means 64. Compare uses fewer runs if the state is
+	// large and the application caches parts of it.
 	Runs int
 }
 
 // A Comparison is the result of Compare.
 type Comparison struct {
-	// First and Last are the lowest and the highest batch that were checked. Both are 0 if the logs hold no batches.
+	// First and Last are the first and last of the batches that were checked. Both are 0 if the logs hold no batches.
 	First, Last uint64
 	// Executed reports whether the application was available to execute the batches again.
 	Executed bool
@@ -39,8 +39,8 @@ type Comparison struct {
 	// not available, or 0 if there is none.
 	Unchecked uint64
 
-	// Batch is the first batch that differs, or 0 if none does. If the only evidence is a checkpoint, it is the batch of
-	// that checkpoint, and Difference gives the range in which the cause lies.
+	// Batch is the first batch that differs, or 0 if none does. If the only evidence is a checkpoint, Batch is the number
+	// of that checkpoint, and Difference gives the range in which the cause lies.
 	Batch uint64
 	// Key is the first key whose entry or timer differs in that batch. It is nil if no key is known to differ.
 	Key []byte
@@ -54,7 +54,7 @@ type Comparison struct {
 // Starting from each replica's saved state, Compare executes every batch in the log many times, both with instances of
 // the application that have seen the earlier batches and with instances that were just restored. It compares the
 // changes to the state, the results and the events with each other, and with what each replica has recorded: the
-// effects that an orderly stop saves, the fingerprints of its answers, and its votes for checkpoints.
+// effects that a graceful stop saves, the fingerprints of its answers, and its votes for checkpoints.
 func Compare(o CompareOptions) (result *Comparison, err error) {
 	if len(o.Dirs) == 0 {
 		return nil, errors.New("there are no data directories to compare")
@@ -181,7 +181,7 @@ func (c *comparer) replay(w *witness) (err error) {
 		return nil
 	}
 	c.checked = append(c.checked, span)
-	agreed := span.First - 1 // agreed is the last batch after which the state is known to be the replicas'.
+	agreed := span.First - 1 // agreed is the last batch after which the state is known to match that of the replicas.
 	for i := range batches {
 		x := &batches[i]
 		if c.result.Batch != 0 && x.N >= c.result.Batch {
@@ -231,7 +231,7 @@ func (c *comparer) noteChecked(n uint64) {
 	c.result.Last = max(c.result.Last, n)
 }
 
-// noteEnd records why the checker has stopped at batch n. It returns the reason if that is a failure of the check.
+// noteEnd records why the checker has stopped at batch n. If the check itself has failed, noteEnd returns that error.
 func (c *comparer) noteEnd(n uint64, reason error) error {
 	if d, ok := errors.AsType[*determinism.Difference](reason); ok {
 		c.noteChecked(n)

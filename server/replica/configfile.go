@@ -15,7 +15,7 @@ import (
 )
 
 // After the first start, the values that replicas share are owned by the data directory and the cluster. The
-// configuration file may be older or newer than those, in which case it contributes only local settings and addresses.
+// configuration file may be older or newer than both, in which case it contributes only local settings and addresses.
 // This file reads what the data directory knows, and package membership combines the sources.
 
 // resolveCluster sets r.cfg to the values that the replica's data began with, and r.known to the

@@ -13,8 +13,8 @@ import (
 )
 
 // Answers such as "this key is unknown" and "this request was not executed" can be trusted only if they come from a
-// current state. So, like reads, they wait until the replica has executed up to its read floor. If the answer were out
-// of date, at least one replica in any quorum would then know better (docs/protocol.md section 10).
+// current state. Like reads, they therefore wait until the replica has executed every batch up to its read floor. This
+// ensures that at least one replica in any quorum would contradict an outdated answer (docs/protocol.md section 10).
 
 // catchUpTimeout bounds the wait for a batch that may never be committed.
 const catchUpTimeout = 3 * time.Second
@@ -54,8 +54,8 @@ func (b backend) CatchUp(ctx context.Context) error {
 }
 
 // answerFetch sends the outcome of a request to another replica. It runs on the executor. If the query is for any
-// session (session 0) and the request has not been executed, the answer must come from a current state. If none is
-// reached in time, no answer is sent, and the other replica asks again.
+// session (session 0) and the request has not been executed, the answer must come from a current state. If the replica
+// does not catch up in time, no answer is sent, and the other replica asks again.
 func (r *Replica) answerFetch(to int, client string, session, number uint64) {
 	res, _ := r.exec.Engine.Lookup(client, session, number)
 	if session != 0 || res.Status != request.StatusNotExecuted {

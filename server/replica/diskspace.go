@@ -27,12 +27,13 @@ type diskSpace struct {
 	last atomic.Pointer[spaceCheck] // last is the latest check, or nil before the first one.
 
 	// The remaining fields belong to shouldStepDown.
-	// committed is the last committed batch at the previous check.
+
+	// committed is the last batch that had been committed at the time of the previous check.
 	committed uint64
-	// rose is the time at which a check last found that committed had increased.
+	// rose is the time of the last check that found newly committed batches.
 	rose time.Time
-	// busy is the time since which this replica, as primary, has kept committing batches on a low disk without a long
-	// pause. It is zero if that is not the case.
+	// busy is the time since which this replica, as primary, has kept committing batches, without a long pause, although
+	// it is low on disk space. It is zero if that is not the case.
 	busy time.Time
 }
 
@@ -76,8 +77,8 @@ func (d *disk) bytesToWrite(e *execution.Engine) int {
 	return e.StateBytes() + storage.EffectsFileSize(len(d.past.app.effects), d.past.app.size)
 }
 
-// updateSpace decides whether requests are accepted. Once they are refused, an eighth more free space is required to
-// accept them again, so that the decision does not flap.
+// updateSpace decides whether requests are accepted. Once they are being refused, the threshold for accepting them
+// again is an eighth higher, so that the decision does not flap.
 func (r *Replica) updateSpace(now storage.Space) {
 	was := r.checkSpace()
 	if was != nil {
@@ -112,16 +113,16 @@ func (r *Replica) lastSpace() (c spaceCheck) {
 }
 
 const (
-	// stepDownAfter is how long batches must keep being committed while the primary's disk is low before it starts a view
-	// change. By then, any other replica with a low disk is refusing its clients too.
+	// stepDownAfter is how long a primary that is low on disk space keeps committing batches before it starts a view
+	// change. By then, any other replica that is low on space is refusing its clients too.
 	stepDownAfter = 3 * time.Second
 	// maxPause is the longest gap between those batches that does not reset the clock. It allows for refused clients,
 	// which turn to all replicas after a second.
 	maxPause = 2 * time.Second
 )
 
-// shouldStepDown reports whether this replica should give up being the primary, because its disk is low and the others
-// keep relaying requests to it. It then continues as a backup for as long as it has space.
+// shouldStepDown reports whether this replica should give up being the primary, because it is low on disk space and the
+// others keep relaying requests to it. It then continues as a backup for as long as it has space.
 func (r *Replica) shouldStepDown(now time.Time) bool {
 	p := r.loopState.Load()
 	if p == nil {

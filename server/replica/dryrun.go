@@ -13,7 +13,7 @@ import (
 )
 
 // RehearseSeal is like Seal, but does its work in a temporary directory, which it deletes. The result names the
-// directory that Seal would create. It has no vote, because the replica has not committed itself to the state.
+// directory that Seal would create. Its Vote is empty, because the replica has not committed itself to the state.
 func RehearseSeal(o SealOptions) (s *Sealed, err error) {
 	dir, err := o.Config.LocateData(o.Index)
 	if err != nil {
@@ -32,7 +32,7 @@ func RehearseSeal(o SealOptions) (s *Sealed, err error) {
 }
 
 // RehearseRestore is like Restore, but does its work in a temporary directory, which it deletes. The result names the
-// directories that Restore would create, and has no votes.
+// directories that Restore would create, but contains no votes.
 func RehearseRestore(o RestoreOptions) (done *Restored, err error) {
 	var dirs []string
 	for _, i := range slices.Sorted(maps.Keys(o.KeyFiles)) {

@@ -31,7 +31,7 @@ type disk struct {
 	w     *storage.Writer
 	// lost is set once damage to the history has been logged, until all of it has been repaired.
 	lost atomic.Bool
-	// check is set when a file of the history was lost, so that the history must be scanned for missing batches.
+	// check is set when a file of the history has been lost. It triggers a scan of the history for missing batches.
 	check atomic.Bool
 
 	past past
@@ -268,7 +268,7 @@ func (d *disk) close() {
 // params returns the values that all replicas share. For the configuration of a later epoch, the result must equal that
 // of settledParams.
 func params(c *config.Config) message.Params {
-	all, _ := admins(c) // these keys and the members' were parsed when the configuration was validated
+	all, _ := admins(c) // This call and the next cannot fail, because the configuration has been validated.
 	members, _ := memberKeys(c)
 	keys := make([][ed25519.PublicKeySize]byte, len(all))
 	for i := range all {
@@ -292,7 +292,7 @@ func engineConfig(c *config.Config, index int) execution.Config {
 	return execution.Config{
 		Params: params(c), Self: message.ReplicaID(index),
 		HistoryBytes: c.HistoryBytes, ResultCache: c.ResultCache, SaveBytes: protocol.SaveBytes(c.HistoryBytes),
-		HistoryKeep: int64(c.HistoryKeep), // config.All is negative, which the engine also takes to mean all
+		HistoryKeep: int64(c.HistoryKeep), // config.All is negative, which to the engine also means "keep everything"
 	}
 }
 
@@ -314,7 +314,7 @@ func coreConfig(c *config.Config, index int) consensus.Config {
 		MaxDriftUS: c.MaxDrift.Microseconds(), Timeout: ticks(c.ViewChangeTimeout), MaxTimeout: ticks(config.MaxTimeout),
 		SyncInterval: ticks(c.SyncInterval), RetryFirst: ticks(100 * time.Millisecond),
 		StatusBudget: c.StatusBudget,
-		Reconfigure: func(settings []byte) (consensus.Config, error) { // a running replica replaces this
+		Reconfigure: func(settings []byte) (consensus.Config, error) { // A running replica overrides this function.
 			next, err := c.WithShared(settings)
 			if err != nil {
 				return consensus.Config{}, err

@@ -9,10 +9,10 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// A restart replays the log from the saved state, possibly with a different program. So a replica remembers what its
-// application has written and answered since that state, and an orderly stop saves these effects. The next start
-// applies them instead of calling the application. The saved state and the log are left as they are, and the replay
-// passes through every checkpoint, so the replica can still serve the certified state or roll back to it.
+// A restart replays the log from the saved state, possibly with a different program. A replica therefore remembers what
+// its application has written and answered since that state, and saves these effects when it stops gracefully. The next
+// start applies them instead of calling the application. The saved state and the log are left as they are, and the
+// replay passes through every checkpoint, so the replica can still serve the certified state or roll back to it.
 
 const (
 	// maxEffectSaves bounds the effects held in memory, as a multiple of the size at which they trigger an early save of

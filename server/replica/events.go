@@ -58,7 +58,7 @@ func (l *eventLog) take(e *consensus.Event) {
 	l.mu.Unlock()
 	level := eventLevel(e)
 	if e.Kind == consensus.EvStatus {
-		if e.Status == message.Learner && l.learner { // One warning is enough while it passes through epochs.
+		if e.Status == message.Learner && l.learner { // One warning is enough while a learner catches up across epochs.
 			level = slog.LevelInfo
 		}
 		l.learner = e.Status == message.Learner

@@ -20,8 +20,8 @@ import (
 )
 
 // A finisher brings a copy of a data directory to the end of its epoch, on behalf of Seal. It replays the log as a
-// starting replica would: under the configuration and versions that applied to each batch, and using the effects that
-// an orderly stop saved. Unlike a starting replica, it continues if an answer changes.
+// starting replica would: under the configuration and versions that applied to each batch, and using the effects that a
+// graceful stop saved. Unlike a starting replica, it continues if an answer changes.
 type finisher struct {
 	o      *SealOptions
 	old    *storage.Inspection
@@ -81,7 +81,7 @@ func (f *finisher) run(dir string) (err error) {
 		return fmt.Errorf("epoch is %d in the new configuration, but %d in %s: write epoch: %d",
 			next, at.Epoch, f.o.Dir, at.Epoch+1)
 	}
-	effects, _ := store.ReadEffects() // whatever a damaged file lacks is executed again and compared
+	effects, _ := store.ReadEffects() // If the file is damaged, the missing batches are executed again and compared.
 	app.load(effects, loaded.N)
 	if f.o.Replay {
 		app.effects = app.upTo(at.LowWatermark)
@@ -132,7 +132,7 @@ func (f *finisher) readLog(dir string, store *storage.Storage, loaded *execution
 		a := earlier[n]
 		if n > loaded.N && !committed[n] &&
 			y.Take(&consensus.Record{Kind: consensus.RecCommitted, N: n, View: a.View, Digest: a.Batch}) != nil {
-			break // The rest lies beyond the window of a log that has lost its end, and is reported as lacking.
+			break // The log has lost its end, and the remaining batches lie beyond its window. Sealed.Lacks counts them.
 		}
 	}
 	return y, answers.Close()

@@ -10,24 +10,25 @@ import (
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// A follower is only a position. Its goroutine waits until that batch has been executed, gets the next page from the
-// history, and sends it. Nothing is queued for it, and execution does no more for it than to publish its progress.
+// A follower is a client that follows a feed. The replica keeps nothing for a follower but its position. The follower's
+// goroutine waits until the batch at that position has been executed, reads the next page from the history, and sends
+// it. No entries are queued for followers: the executor only publishes its progress.
 
 const (
-	// Followers that are up to date all ask for the same page, so the last few pages are shared for a moment.
+	// Followers that are up to date all ask for the same page, so the most recent pages are briefly cached and shared.
 	maxSharedPages = 8
 	sharePagesFor  = time.Second
 )
 
-// feeds is what a replica's followers share. The zero value is ready for use.
+// feeds holds the state that a replica's followers share. The zero value is ready for use.
 type feeds struct {
 	mu    sync.Mutex
 	head  uint64        // head is the last batch that has been executed. Only the executor changes it.
 	moved chan struct{} // moved is closed when head changes. It is nil while nobody waits.
-	pages []*sharedPage // pages holds the pages that were asked for last, oldest first.
+	pages []*sharedPage // pages holds the most recently requested pages, oldest first.
 }
 
-// A sharedPage is a page that one follower has asked the executor for.
+// A sharedPage is a page that one follower has requested from the executor, and that other followers may reuse.
 type sharedPage struct {
 	kind  feed.Kind
 	from  feed.Position
@@ -64,7 +65,7 @@ func (f *feeds) reached(n uint64) (head uint64, moved <-chan struct{}) {
 	return 0, f.moved
 }
 
-// share returns the shared page at a position. If isNew is set, the caller must have it filled in.
+// share returns the shared page at a position. If isNew is true, the caller must arrange for the page to be filled in.
 func (f *feeds) share(kind feed.Kind, from feed.Position) (p *sharedPage, isNew bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -104,7 +105,7 @@ func (b backend) Follow(ctx context.Context, kind feed.Kind, from feed.Position,
 	}
 }
 
-// page returns the page at a position that is not beyond head.
+// page returns the page that starts at from. That position must not be beyond head, the last executed batch.
 func (b backend) page(ctx context.Context, kind feed.Kind, from feed.Position, head uint64) (*feed.Page, error) {
 	if kind == feed.Heads {
 		return &feed.Page{From: from, Next: feed.Position{Batch: head + 1}}, nil

@@ -18,7 +18,7 @@ func (b backend) Primary(ctx context.Context) (view uint64, primary int, err err
 }
 
 // CanHandOver returns an error if the replica cannot give up the view now. A primary that has asked for the next view
-// cannot vote until that view begins, so it asks only if a quorum is able to follow.
+// cannot vote until that view begins, so it hands over only if a quorum is able to follow.
 func (b backend) CanHandOver(view uint64) error {
 	state := b.loopState.Load()
 	switch {
@@ -27,7 +27,7 @@ func (b backend) CanHandOver(view uint64) error {
 	case len(state.info.Members) == 1:
 		return errors.New("the cluster has a single replica, so no other can take over")
 	case state.info.View != view || state.info.Primary != b.o.Index:
-		return fmt.Errorf("replica %d does not lead view %d: it is in view %d, whose primary is replica %d",
+		return fmt.Errorf("replica %d is not the primary of view %d: it is in view %d, whose primary is replica %d",
 			b.o.Index, view, state.info.View, state.info.Primary)
 	case state.info.Status != message.Normal && state.info.Status != message.Changing:
 		return fmt.Errorf("replica %d is %s and cannot hand over: "+
@@ -40,7 +40,7 @@ func (b backend) CanHandOver(view uint64) error {
 	return nil
 }
 
-// HandOver gives up the view if the replica still leads it, and waits for a later one.
+// HandOver gives up the view if the replica is still its primary, and waits for a later view.
 func (b backend) HandOver(ctx context.Context, view uint64) (next uint64, primary int, err error) {
 	// Only a primary acts on InDrain, and this replica will not be primary again until all others have had their turn.
 	if !b.inbox.put(driver.Item{From: driver.FromSelf, Input: consensus.Input{Kind: consensus.InDrain}}) {

@@ -43,7 +43,7 @@ func (r *Replica) publish(now time.Time, info *consensus.Info) {
 	r.loopState.Store(p)
 }
 
-// since maintains *t as the time since which a condition has held. It is zero while the condition does not hold.
+// since keeps track, in *t, of when a condition began to hold. *t is zero while the condition does not hold.
 func since(t *time.Time, now time.Time, holds bool) {
 	switch {
 	case !holds:
@@ -145,7 +145,7 @@ func lastStatus(info *consensus.Info, peer int) (s message.Status) {
 
 // A stopwatch times an operation that is in progress. One goroutine calls run, and any goroutine may call age.
 type stopwatch struct {
-	since atomic.Int64 // since is the start, in nanoseconds after epoch, or 0 if the stopwatch is not running.
+	since atomic.Int64 // since is the start time, in nanoseconds after epoch, or 0 if the stopwatch is not running.
 }
 
 // epoch is the origin of all stopwatches. It is unrelated to the cluster's epochs.
@@ -226,8 +226,8 @@ type windowClock struct {
 	last time.Time // last is the time of the previous update.
 }
 
-// update is called at every tick. It counts the time since the previous tick if requests are waiting while all numbers
-// up to the high watermark are in use, because only a stable checkpoint can then unblock them.
+// update is called at every tick. It counts the time since the previous tick if requests are waiting while all sequence
+// numbers up to the high watermark are in use, because only a stable checkpoint can then unblock them.
 func (c *windowClock) update(now time.Time, info *consensus.Info, window uint64) {
 	if !c.last.IsZero() && info.Pending > 0 && info.LastCommitted >= info.LowWatermark+window {
 		c.full += now.Sub(c.last)

@@ -6,7 +6,8 @@ import (
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// IDsFrom lists the client ids of a name for the gateway, and returns the version of the rules in force.
+// IDsFrom returns up to limit client ids that belong to the same name as first, starting at first. It also returns the
+// version of the rules in force.
 func (b backend) IDsFrom(ctx context.Context, first string, limit int) ([]string, uint64, error) {
 	type answer struct {
 		ids     []string

@@ -17,7 +17,8 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// NextKey is the suffix that is appended to the name of a replica's key file to name the file with its next key.
+// NextKey is the suffix of the file that holds a replica's next key. It is appended to the name of the current key
+// file.
 const NextKey = ".next"
 
 // A keyring holds what a replica needs in order to sign: its place in its cluster, its current key, and the files in

@@ -18,7 +18,7 @@ import (
 // leaveTimeout bounds how long a departing process waits for the members to learn of the change.
 const leaveTimeout = 10 * time.Minute
 
-// ErrLeft matches the error of Run if the replica has stopped in good order, because a change of the members has
+// ErrLeft matches the error that Run returns when the replica has stopped gracefully because a membership change has
 // given its place to another key or address.
 var ErrLeft = errors.New("the replica has left its cluster")
 
@@ -37,7 +37,7 @@ func (e *RemovedError) Error() string {
 type departure struct {
 	error
 	epoch uint64
-	final bool   // final is false if the next start will succeed.
+	final bool   // final is false if the replica has only moved, and can be started again.
 	key   string // key is the public key that the process was using.
 }
 
@@ -95,8 +95,8 @@ func (r *Replica) departureFrom(c *config.Config, epoch uint64) *departure {
 	return nil
 }
 
-// checkRetired returns the reason for a final departure if the data directory records that the proof was already handed
-// over, and nil otherwise.
+// checkRetired returns the reason for the departure d if it is final and the data directory records that the others
+// already have the proof. Otherwise it returns nil.
 func (r *Replica) checkRetired(d *departure) error {
 	if d.final && r.dir != "" && storage.Retired(r.dir, d.epoch) {
 		return d.error
@@ -131,7 +131,7 @@ func (r *Replica) finishLeaving(ctx context.Context) error {
 			r.log.Warn("cannot record that this replica has left", "err", err)
 		}
 	}
-	if r.leftBeforeStart { // Starting it was a mistake.
+	if r.leftBeforeStart { // The process should not have been started.
 		return r.departure.error
 	}
 	if _, removed := errors.AsType[*RemovedError](r.departure); removed {

@@ -29,13 +29,13 @@ import (
 //	far         proposes once, at the end of the window, to a single other replica
 //	questions   sends the others as many queries as it can
 //
-// In the lists of docs/protocol.md, these are, in order: B1 and B2; B18; B14 and B36; B11; B33; B31; B9; B11; B5; B5;
-// B36.
+// They correspond, in order, to these faults in docs/simulator.md: B1 and B2; B18; B14 and B36; B11; B33; B31; B9; B11;
+// B5; B5; B36.
 type liar struct {
 	replica *Replica
 	flooded uint64 // flooded counts the requests that "flood" has sent.
 	bait    bait
-	asked   []message.Message // asked holds the queries of "questions" that never change.
+	asked   []message.Message // asked holds the fixed queries that "questions" sends.
 	self, n int
 	cluster crypto.ClusterID
 	other   map[uint64]*message.Batch // other holds, by number, the batches that "equivocate" sent to the second half.
@@ -198,7 +198,7 @@ func (l *liar) invent(k uint64) request.GroupView {
 	}}}
 	v, err := request.ParseGroup(g.Append(nil))
 	if err != nil {
-		panic(err) // a liar that silently behaved well would make tests pass for nothing
+		panic(err) // a liar that silently behaved well would let tests pass without checking anything
 	}
 	return v
 }

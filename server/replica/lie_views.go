@@ -29,8 +29,7 @@ func orders(m message.Message) bool {
 	return false
 }
 
-// proposeToOne proposes to one replica while this one is the primary, and joins every view
-// change.
+// proposeToOne proposes to one replica while the liar is the primary, and joins every view change.
 func (l *liar) proposeToOne(in *consensus.Input) {
 	if in.Kind == consensus.InTick {
 		l.fill()
@@ -40,8 +39,8 @@ func (l *liar) proposeToOne(in *consensus.Input) {
 	}
 }
 
-// fill proposes a batch at every number of the window to the next replica only, once in each view that this replica
-// leads. The lie "far" proposes just one batch, at the last number.
+// fill sends the next replica, and no other, a proposal for every sequence number in the window. It does so once in
+// each view in which this replica is the primary. The lie "far" proposes just one batch, at the last number.
 func (l *liar) fill() {
 	info := l.replica.core.Info()
 	to := (l.self + 1) % l.n

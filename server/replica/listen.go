@@ -44,8 +44,8 @@ func (r *Replica) movedTo(known *membership.Cluster) (to membership.Replica, mov
 	if len(routes) == 0 || routes[0].Addr == r.place.Addr && routes[0].PeerAddr == r.place.PeerAddr {
 		return to, false
 	}
-	// If the replica holds the file's key and the chain has never seen that key, the file is the
-	// newer of the two, and so is its address.
+	// If the replica holds the key that the file lists, and that key appears nowhere in the chain of proofs, then the file
+	// is newer than the chain, and its address applies.
 	if _, err := r.keyFor(r.file); err == nil && !known.Knows(r.file.Nodes[r.o.Index].Key) {
 		return to, false
 	}
@@ -143,8 +143,8 @@ func inOrder(addrs []netip.Addr) []netip.Addr {
 	return slices.Compact(addrs)
 }
 
-// listenOn opens a port on each of the addresses. It skips those that this machine does not have, and fails if the
-// first one that it does have cannot be opened.
+// listenOn opens a port on each of the addresses. It skips those that this machine does not have, and fails if the port
+// cannot be opened on the first address that the machine does have.
 func listenOn(
 	addrs []netip.Addr, port int, open func(network, addr string) (net.Listener, error), log *slog.Logger,
 ) (net.Listener, error) {

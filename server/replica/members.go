@@ -172,7 +172,7 @@ func (r *Replica) enterEpoch(m *message.EpochStart, before *epochConfig) error {
 	return nil
 }
 
-// serveLinks has a transport accept and dial links in the background, until it is stopped.
+// serveLinks makes a transport accept and dial links in the background until it is stopped.
 func (r *Replica) serveLinks(t *transport.Transport) {
 	ln := r.peerPort.listener()
 	r.links.Go(func() {

@@ -18,8 +18,8 @@ import (
 	"github.com/pbft-go/pbft/server/transport"
 )
 
-// askTimeout bounds how long a scrape waits for the event loop, and again for the executor. If either does not answer
-// in time, its metrics are omitted.
+// askTimeout bounds how long a scrape waits for the event loop, and separately how long it waits for the executor. If
+// either does not answer in time, its metrics are omitted.
 const askTimeout = time.Second
 
 // metrics collects the replica's metrics. docs/metrics.md describes them, and a test checks that it is complete.

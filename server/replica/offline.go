@@ -86,7 +86,7 @@ func checkProofs(dir string, out io.Writer) error {
 	return nil
 }
 
-// checkEffects verifies the effects that the last orderly stop saved.
+// checkEffects verifies the effects that the last graceful stop saved.
 func checkEffects(i *storage.Inspection, out io.Writer) error {
 	list, err := i.ReadEffects()
 	if err != nil {
@@ -165,7 +165,7 @@ func checkContent(
 	return start, lost
 }
 
-// lostSave returns the message for a disk that has lost a saved state while the log still holds all the batches.
+// lostSave returns the warning that the disk has lost a saved state, although the log still holds all the batches.
 func lostSave(saved, now uint64) string {
 	return fmt.Sprintf("the disk has lost the state that was saved after batch %d, and has only the one after batch %d; "+
 		"the log still has the batches in between, but the disk should be checked", saved, now)

@@ -8,7 +8,7 @@ import (
 )
 
 // This file serves reads without ordering them (docs/protocol.md section 10). Reads bypass the event loop, which only
-// publishes the earliest state from which they may be answered.
+// publishes the read floor: the earliest state from which they may be answered.
 
 // ReadFrom implements driver.Env.
 func (e *env) ReadFrom(p consensus.ReadFloor) { e.readFrom.Store(&p) }

@@ -21,7 +21,7 @@ const (
 	effectWideResult = 3
 
 	effectPut     = 4 // effectPut has a key and a value.
-	effectPutTail = 5 // effectPutTail has a key, an operation's index, and the length of its tail that is the value.
+	effectPutTail = 5 // effectPutTail has a key, an operation's index and a length. The value is that operation's tail.
 	effectDelete  = 6 // effectDelete has a key.
 	effectResults = 7 // effectResults has a result, and the number of consecutive operations that return it.
 	effectEmit    = 8 // effectEmit has the topic and the data of an event.
@@ -30,7 +30,7 @@ const (
 	effectCancelTimer = 10 // effectCancelTimer has a timer's key.
 )
 
-// maxEntryOverhead is the most bytes that an entry takes in addition to its key and value.
+// maxEntryOverhead is the maximum number of bytes that an entry takes in addition to its key and value.
 const maxEntryOverhead = 1 + 3*binary.MaxVarintLen32
 
 // recordingState is a State that records the writes of one batch.
@@ -45,7 +45,7 @@ type recordingState struct {
 }
 
 // begin starts an entry of the given kind whose first field is first. It reports false, and counts the entry as
-// dropped, unless there is room for that field and for more additional bytes.
+// dropped, if there is no room for the entry. more is the size of its remaining data, in bytes.
 func (s *recordingState) begin(kind byte, first []byte, more int) bool {
 	if size := maxEntryOverhead + len(first) + more; s.dropped > 0 || len(s.buf)+size > s.room {
 		s.dropped += size
@@ -62,8 +62,8 @@ func appendSized(b, data []byte) []byte {
 // Put records the write before performing it, because key and value may alias the state.
 func (s *recordingState) Put(key, value []byte) bool {
 	end, dropped := len(s.buf), s.dropped
-	// An application that adds results as it goes is working on the first operation that has none. If value is a slice of
-	// that operation, the comparison takes constant time.
+	// An application that adds results as it goes is working on the first operation that has no result yet. If value is a
+	// slice of that operation, the comparison takes constant time.
 	op := s.results.Len()
 	if op < len(s.ops) && bytes.HasSuffix(s.ops[op].Data, value) {
 		if s.begin(effectPutTail, key, 0) {

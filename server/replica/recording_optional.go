@@ -29,7 +29,7 @@ func (s *recordingState) Limit() int {
 	return limit
 }
 
-// Atomically drops the records of whatever the state undoes.
+// Atomically implements statemachine.Undoer. If the changes that f made are undone, it discards their records too.
 func (s *recordingState) Atomically(f func() error) error {
 	outer, end, dropped, keep := s.State, len(s.buf), s.dropped, false
 	defer func() {

@@ -8,7 +8,7 @@ import (
 	"github.com/pbft-go/pbft/server/execution"
 )
 
-// Rehearse returns what an administrative operation of signer would do if it were executed now.
+// Rehearse returns what the administrative operation op, signed by signer, would do if it were executed now.
 func (b backend) Rehearse(ctx context.Context, op *request.ConfigOp, signer request.Key) (execution.Rehearsal, error) {
 	return inspectExecutor(ctx, b.exec, func(e *execution.Engine) execution.Rehearsal {
 		return e.Rehearse(op, signer, time.Now().UnixMicro())

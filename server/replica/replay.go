@@ -13,11 +13,11 @@ import (
 	"github.com/pbft-go/pbft/server/storage"
 )
 
-// A replica must give the same answers after a restart as it did before. After an orderly stop, it applies the saved
+// A replica must give the same answers after a restart as it did before. After a graceful stop, it applies the saved
 // effects (effects.go). After a crash, it has to execute the log again, and compares the results with the fingerprints
 // that it wrote to the answer log before sending each answer.
 
-// past is what a replica keeps about the batches above its saved state. It belongs to the executor.
+// past holds a replica's records of the batches above its saved state. Only the executor uses it.
 type past struct {
 	app     *recorder
 	answers *storage.AnswerLog
@@ -26,7 +26,7 @@ type past struct {
 	replied uint64 // replied is the last batch in which an earlier run answered a client.
 	written uint64 // written is the last batch in the effects file, or 0 if there is none.
 
-	// checked is set once the replay at start-up has been compared with everything on disk.
+	// checked is set once the results of the replay at start-up have been compared with all the records on disk.
 	checked bool
 	// held is a state that has not been saved yet, because nothing has confirmed that it is correct.
 	held *execution.PendingSave
@@ -36,7 +36,7 @@ type past struct {
 func (p *past) open(d *disk, n uint64) (err error) {
 	list, err := d.store.ReadEffects()
 	if err != nil {
-		d.r.log.Warn("cannot read all that the last stop saved; "+
+		d.r.log.Warn("cannot read all of the effects that were saved at the last stop; "+
 			"this replica executes the rest again and compares the results", "err", err)
 	}
 	if len(list) > 0 {
@@ -116,7 +116,8 @@ func (x *executor) replay() {
 	}
 }
 
-// executed compares the results of a batch with those of an earlier run, or records them if there are none.
+// executed compares the results of a batch with those of an earlier run, or records them if the batch has not been
+// executed before.
 func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 	p, r := &d.past, d.r
 	earlier, known := p.earlier[e.N]
@@ -146,11 +147,11 @@ func (d *disk) executed(e *consensus.Exec, blocks []execution.Block) {
 }
 
 // proceed performs the writes that were waiting for the state to be trusted. Results that are withheld are not
-// recorded; otherwise a start with the wrong program would make the right one look wrong.
+// recorded; otherwise, after one start with the wrong program, the correct program would appear to give wrong answers.
 //
 // A state replaces the one on disk only after a certificate has confirmed it, so that the replica can always roll back
-// to a certified state. The exception is a state transfer that was overtaken by the batches: the log may be gone by
-// then, and the replica cannot vote until it has saved a newer state.
+// to a certified state. The exception is a replica that began a state transfer but then caught up by executing batches:
+// its log may be gone by then, and the replica cannot vote until it has saved a newer state.
 func (d *disk) proceed() {
 	p := &d.past
 	if !p.checked || d.r.withheld() != nil {
@@ -179,7 +180,7 @@ func (d *disk) save(s *execution.PendingSave) {
 	d.proceed()
 }
 
-// saved forgets the batches up to n, which the state on disk now contains.
+// saved forgets the effects and answers of the batches up to n, which the state on disk now contains.
 func (d *disk) saved(n uint64) {
 	p := &d.past
 	p.app.release(n)
@@ -197,7 +198,7 @@ func (d *disk) saved(n uint64) {
 func (d *disk) installed(n uint64) {
 	p := &d.past
 	p.skip(n)
-	if p.held != nil { // Nothing has confirmed it, and it may be the very state that was wrong.
+	if p.held != nil { // The held state is unconfirmed, and may be the very state that was wrong.
 		d.r.exec.Engine.Abandon(p.held)
 		p.held = nil
 	}
@@ -250,8 +251,9 @@ func (d *disk) saveEffects() error {
 	return nil
 }
 
-// saveEvidence keeps all effects of a replica whose state is in doubt, so that Compare can tell where it diverged. Once
-// the doubt is gone, it removes them. A failure is only logged, because the replica itself never needs them.
+// saveEvidence keeps all effects of a replica whose state is in doubt, so that Compare can tell where it diverged. If
+// the state is not in doubt, it removes any such evidence. A failure is only logged, because the replica itself never
+// needs the evidence.
 func (d *disk) saveEvidence(inDoubt bool) {
 	var err error
 	if inDoubt {

@@ -26,8 +26,8 @@
 //   - Calls from the gateway: backend.go, read.go, current.go, receipt.go, backup.go, handover.go, proposals.go,
 //     configuration.go.
 //   - The data directory: durable.go, diskspace.go.
-//   - Giving the same answers after a restart, and none from a doubtful state: effects.go, recording.go, replay.go,
-//     withhold.go.
+//   - Giving the same answers after a restart, and withholding answers if the state is in doubt: effects.go,
+//     recording.go, replay.go, withhold.go.
 //   - Epochs: members.go, settings.go, versions.go, leave.go.
 //   - Monitoring: health.go, status.go, metrics.go, events.go, commits.go, trace.go.
 //   - Tools for stopped replicas: offline.go, compare.go, seal.go, finish.go, restore.go, restoredir.go.
@@ -58,13 +58,14 @@ import (
 	"github.com/pbft-go/pbft/server/transport"
 )
 
-// incarnation is the incarnation that every data directory's marker file records. Later ones are recorded in the log.
+// incarnation is the number that is written to the marker file of every data directory. Later incarnations are recorded
+// in the log.
 const incarnation = message.FirstIncarnation
 
 // Options configure a replica. Config and Index, the replica's position in Config.Nodes, are required.
 //
-// New does not refuse a configuration without keys whose addresses other machines can reach, as pbftd does. Call
-// Config.CheckAddresses first, unless that is intended.
+// Unlike pbftd, New accepts a configuration that has no keys even if other machines can reach its addresses. Unless you
+// intend that, call Config.CheckAddresses first.
 type Options struct {
 	Config *config.Config
 	Index  int
@@ -130,14 +131,14 @@ type Replica struct {
 	o Options
 	// file is the configuration as the operator wrote it, but with the cluster ID of the data directory.
 	file *config.Config
-	// cfg has the values that applied when the data directory was created. The method config returns the current ones,
-	// from present.
+	// cfg has the values that applied when the data directory was created. The current values are in present, and the
+	// method config returns them.
 	cfg     *config.Config
 	present atomic.Pointer[epochConfig]
 	known   *membership.Keeper // known holds the chain of proofs, and may be ahead of present.
 	place   membership.Replica // place is the address that the replica listens on.
 	dir     string             // dir is the data directory, or empty if durability is memory.
-	log     *slog.Logger       // log writes to logs, and never blocks.
+	log     *slog.Logger       // log writes to the queue in logs, and never blocks.
 	logs    *logqueue.Queue
 	auth    *auth.Auth // auth holds the clients' access rights. It is nil if they have no keys.
 
@@ -191,7 +192,7 @@ type Replica struct {
 
 // stateTrust says how far the replica's state can be trusted; see withhold.go. Any goroutine may read its atomics.
 type stateTrust struct {
-	verdict   consensus.Verdict      // verdict is the last verdict that the event loop published, and belongs to it.
+	verdict   consensus.Verdict      // verdict is the last published verdict. Only the event loop uses it.
 	disputed  atomic.Uint64          // disputed is verdict.Disputed.
 	confirmed atomic.Uint64          // confirmed is verdict.Confirmed.
 	changed   atomic.Pointer[string] // changed describes an answer that differs from an earlier run.

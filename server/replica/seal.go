@@ -34,8 +34,7 @@ type SealOptions struct {
 	// StateMachine is the application. If it is nil, Seal uses the built-in one that the old configuration names.
 	StateMachine statemachine.StateMachine
 
-	// Replay executes the batches after the last stable checkpoint again, even if an orderly stop
-	// has saved their effects.
+	// Replay executes the batches after the last stable checkpoint again, even if a graceful stop has saved their effects.
 	Replay bool
 	// Borrowed allows Dir to hold the data of another replica, which the caller then trusts.
 	Borrowed bool
@@ -52,7 +51,7 @@ type Sealed struct {
 
 	Executed  uint64 // Executed is the last batch of the old epoch that the state contains.
 	Lacks     uint64 // Lacks counts the later batches that are known to be committed but are dropped.
-	Undecided uint64 // Undecided counts accepted batches beyond those, which other replicas may have answered.
+	Undecided uint64 // Undecided counts further batches that were only accepted, but that others may have answered.
 	ChangedAt uint64 // ChangedAt is the first batch at which the replay differed from the earlier run, or 0.
 	Changed   string // Changed describes that difference.
 	Settings  string // Settings has a line for each agreed value that differs from the cluster's latest one.
@@ -61,7 +60,7 @@ type Sealed struct {
 // Seal creates the data directory with which a replica begins the next epoch. It leaves the old directory unchanged, so
 // the old epoch can continue until a quorum has sealed the same state.
 //
-// Seal succeeds even if this program gives different answers than the previous one, or if batches are missing. The
+// Seal succeeds even if this program gives different answers from the previous one, or if batches are missing. The
 // result reports both cases.
 func Seal(o SealOptions) (s *Sealed, err error) {
 	f, err := newFounder(o.Config, o.Index, o.KeyFile)

@@ -8,8 +8,8 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// Execution reads the settings of an epoch through this file. The outcome is replicated
-// state, so it must depend on package rules alone and never on package config.
+// The engine uses the functions in this file to read the settings of an epoch. The outcome is replicated state, so it
+// must depend on package rules alone and never on package config.
 
 // readSettings returns the function that reads the settings of an epoch.
 func readSettings(fixed rules.Fixed) func(settings []byte) (message.Params, error) {

@@ -44,7 +44,7 @@ func (r *Replica) handOver() {
 	}
 }
 
-// poll calls done until it returns true or the timeout most expires, and reports whether it returned true.
+// poll calls done repeatedly until it returns true, but for no longer than most. It reports whether done returned true.
 func poll(most time.Duration, done func() bool) (ok bool) {
 	for began := time.Now(); !done(); time.Sleep(pollInterval) {
 		if time.Since(began) > most {

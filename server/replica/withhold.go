@@ -12,8 +12,8 @@ import (
 )
 
 // A replica whose state may be wrong serves nothing that is derived from that state. Only the executor has the state,
-// and every way out of it checks withheld: both what the executor sends through its outlet, and what callers fetch
-// through askExecutor, AnswerReads, AnswerQuery and Follow.
+// and every path by which data leaves it calls withheld first. That covers what the executor sends through its outlet,
+// and what callers fetch through askExecutor, AnswerReads, AnswerQuery and Follow.
 
 // sealRemedy tells the operator how to recover if no quorum of replicas has the same state.
 const sealRemedy = "stop all replicas, correct the program, and continue with \"pbftd seal\" (docs/recovery.md)"
@@ -30,7 +30,7 @@ func (r *Replica) withheld() error {
 func (r *Replica) distrust() string {
 	if what := r.changed.Load(); what != nil {
 		return *what + ": the program was replaced after a crash, or the application is not deterministic. " +
-			"If a quorum of the others goes on, this replica fetches their next certified state. " +
+			"If a quorum of the others keeps running, this replica fetches their next certified state. " +
 			"Otherwise start the previous program " +
 			"and shut it down cleanly before you replace it; or, to accept the change, " + sealRemedy
 	}
@@ -39,13 +39,13 @@ func (r *Replica) distrust() string {
 	case p == nil:
 	case p.info.Diverged:
 		return "its state is not the one that a quorum certified: its memory is faulty, it runs a different program, or " +
-			"the application is not deterministic. It fetches the certified state from the others. If none of them has that, " +
+			"the application is not deterministic. It fetches the certified state from the others. If none of them has it, " +
 			"start the previous program, or " +
 			sealRemedy
 	case p.info.Split > 0:
 		return fmt.Sprintf("the replicas have different states at checkpoint %d and no quorum agrees: "+
 			"the application breaks a rule of docs/application.md, "+
-			"or more replicas are faulty than the %d that may be; %s", p.info.Split, r.config().F(), sealRemedy)
+			"or the number of faulty replicas exceeds the limit of %d; %s", p.info.Split, r.config().F(), sealRemedy)
 	case disputed > 0:
 		return fmt.Sprintf("more than %d other replicas have signed a different state at checkpoint %d, so this replica is "+
 			"waiting for a quorum to agree on one. If none does, %s",
@@ -137,7 +137,7 @@ func (g *guardedReader) ReadAt(n uint64, op []byte, st statemachine.View, b []by
 	return g.hosted.ReadAt(n, op, st, b)
 }
 
-// report logs what a read has panicked with, and returns false if it has not panicked.
+// report logs the value with which a read has panicked. It returns false if there was no panic.
 func (g *guardedReader) report(panicked any) bool {
 	if panicked == nil {
 		return false

@@ -117,8 +117,8 @@ type holder struct {
 	source netip.Prefix
 }
 
-// claim ranks a connection for eviction. A connection with a link is never evicted, and those of members weigh less
-// than those of strangers. A holder loses its oldest connection first. The caller must hold conns.mu.
+// claim ranks a connection for eviction. A connection with a link is never evicted, and a member's connections count
+// for less than a stranger's. A holder loses its oldest connection first. The caller must hold conns.mu.
 func (c *conn) claim() crowd.Claim[holder] {
 	switch {
 	case c.links > 0:

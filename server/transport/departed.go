@@ -9,8 +9,9 @@ import (
 	"github.com/pbft-go/pbft/server/message"
 )
 
-// A replica that was removed or given a new key may still be unaware of it after all the others have entered the next
-// epoch. They let it connect only in order to send it their hello, which carries the proof.
+// A replica that was removed or given a new key may still be unaware of the change after all the others have entered
+// the next epoch. The others accept its connection just long enough to send their hello, which carries the proof of
+// that epoch.
 
 // Departed describes a replica that was removed, or a key that a replica no longer has.
 type Departed struct {
@@ -22,7 +23,7 @@ type Departed struct {
 // hasDeparted reports whether a key belongs to a departed replica, and returns that replica's index.
 func (t *Transport) hasDeparted(key crypto.PublicKey) (index int, ok bool) {
 	if t.ownerOf(key) < len(t.peers) {
-		return 0, false // The key is a member's in this transport, although the keeper may already know a later epoch.
+		return 0, false // In this transport's epoch the key belongs to a member, even if the keeper knows a later epoch.
 	}
 	for i := range t.o.Departed {
 		if d := &t.o.Departed[i]; key.Equal(d.Key) {

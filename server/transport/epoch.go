@@ -77,7 +77,7 @@ func (t *Transport) newEpoch(start *message.EpochStart) (*epoch, error) {
 }
 
 // errNewEpoch closes the links of an epoch that is over.
-var errNewEpoch = status.Error(codes.Unavailable, "another epoch has begun, so the replicas reconnect")
+var errNewEpoch = status.Error(codes.Unavailable, "another epoch has begun, so the replicas are reconnecting")
 
 // SetEpoch moves to a later epoch. It closes all links without waiting for them to end.
 func (t *Transport) SetEpoch(start *message.EpochStart) error {
@@ -94,7 +94,7 @@ func (t *Transport) SetEpoch(start *message.EpochStart) error {
 	return nil
 }
 
-// sealedEpoch returns the epoch of the configuration file that a peer's data was started from, according to its hello.
+// sealedEpoch returns the epoch with which a peer's data began, according to the configuration values in its hello.
 func sealedEpoch(h *pbftv1.Hello) uint64 {
 	for _, v := range h.GetValues() {
 		if v.GetName() == "epoch" {
@@ -136,7 +136,7 @@ func (t *Transport) checkEpoch(e *epoch, h *pbftv1.Hello, from message.ReplicaID
 		return status.Errorf(codes.PermissionDenied, "replica %d claims to be in epoch %d, "+
 			"which replica %d cannot verify from epoch %d without the proofs in between", from, number(theirs), t.self, own)
 	case number(theirs) > own:
-		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d follows from epoch %d",
+		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and replica %d is catching up from epoch %d",
 			from, theirs.Number(), t.self, own)
 	case number(theirs) < own:
 		return status.Errorf(codes.Unavailable, "replica %d is in epoch %d, and this one is in epoch %d: it must follow, "+

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	logBurst = 5               // lines of one kind that may be logged in a burst
+	logBurst = 5               // number of lines of one kind that may be logged in a burst
 	logEvery = 5 * time.Second // interval between lines once the burst is used up
 )
 
@@ -16,7 +16,7 @@ const (
 type limiter struct {
 	mu     sync.Mutex
 	full   time.Time // time at which the bucket will be full again
-	hidden int       // lines suppressed since the last one
+	hidden int       // number of lines suppressed since the last one that was logged
 }
 
 // allow reports whether a line may be logged, and how many were suppressed before it.

@@ -44,7 +44,7 @@ type link struct {
 	err     error
 	started bool
 	hasBulk bool
-	wg      sync.WaitGroup // senders and readers
+	wg      sync.WaitGroup // tracks the senders and readers
 }
 
 func newLink(p *peer, remote string, e *epoch, cancel func()) *link {

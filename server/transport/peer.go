@@ -49,7 +49,7 @@ type PeerState struct {
 type peer struct {
 	t     *Transport
 	index message.ReplicaID
-	// addrs are the peer's addresses, which are dialled in turn until one yields a link.
+	// addrs holds the peer's addresses, which are dialled in turn until one yields a link.
 	addrs []string
 	// route is the index of the address in use, modulo len(addrs).
 	route atomic.Uint32

@@ -34,7 +34,7 @@ const (
 	// exchangeFirst is how long a link may be missing before proofs are exchanged. The links
 	// of a new epoch usually come up sooner.
 	exchangeFirst = 250 * time.Millisecond
-	// exchangeTimeout limits the duration of one exchange. A longer one would be pointless, because the peer closes a
+	// exchangeTimeout limits the duration of one exchange. A longer limit would be pointless, because the peer closes a
 	// connection that has had no link for this long.
 	exchangeTimeout = introduceTimeout
 )
@@ -79,7 +79,7 @@ func (s *proofService) ExchangeProofs(
 	return out, nil
 }
 
-// hear passes a peer's proofs to the keeper, and notifies the handler if they prove a later epoch.
+// hear passes a peer's proofs to the keeper (Options.Cluster), and notifies the handler if they prove a later epoch.
 func (t *Transport) hear(from crypto.PublicKey, epoch uint64, proofs trust.Chain) {
 	t.o.Cluster.Hear(from, epoch, proofs)
 	t.followKeeper()

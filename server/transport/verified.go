@@ -14,7 +14,7 @@ import (
 
 // Verifying one signature costs as much as reading hundreds of votes, and a certificate holds a quorum of signatures.
 // Valid signatures are therefore cached, whichever message they reappear in, and new ones are rate-limited per peer. A
-// peer that sends more of them than a correct peer ever needs to is read more slowly.
+// peer that sends more of them than a correct peer ever needs to is throttled.
 const (
 	// maxVerified is the number of signatures cached per peer, which is enough for every replica's view change and its
 	// votes for a few checkpoints. A peer can evict only its own entries, oldest first.
@@ -22,8 +22,8 @@ const (
 	// workBurst is the size of a peer's token bucket, in signatures. It allows the peer to forward the view changes of all
 	// replicas, each with a different certificate.
 	workBurst = protocol.MaxReplicas * (protocol.MaxReplicas + 1)
-	// The bucket is refilled at workPerSecond signatures per second, plus one for each checkpoint that a cluster would
-	// take at batchesPerSecond, which is more than any cluster can order.
+	// The bucket is refilled at workPerSecond signatures per second, plus one signature for each checkpoint that a cluster
+	// would take if it ordered batchesPerSecond batches per second. No real cluster is that fast.
 	workPerSecond    = 64
 	batchesPerSecond = 20_000
 )

@@ -81,7 +81,8 @@ func (o *open) busiest() (owner string) {
 	return owner
 }
 
-// silent picks the connection that owner must give up: the longest-idle one from the address where it has the most.
+// silent picks the connection that owner must give up: the longest-idle one from the address that has the most of the
+// owner's connections.
 func (o *open) silent(owner string) *conn {
 	c, _ := crowd.Choose(maps.Keys(o.conns), func(c *conn) crowd.Claim[netip.Prefix] {
 		if c.owner != owner {

@@ -62,8 +62,8 @@ func (w *waiting) add(c net.Conn) *entry {
 }
 
 // makeRoom reports whether source may have one more connection, closing another one if necessary. A source at its limit
-// displaces only those of its connections that have stalled. Otherwise handshakes that are queued for their turn would
-// each be closed before it came, and none of the source's clients would ever connect.
+// displaces only those of its connections that have stalled. Otherwise each queued handshake would be closed before its
+// turn came, and none of the source's clients would ever connect.
 func (w *waiting) makeRoom(source netip.Prefix) bool {
 	sourceFull := w.sources[source] >= w.maxSource
 	if !sourceFull && len(w.order) < w.max {
@@ -86,8 +86,8 @@ func (w *waiting) makeRoom(source netip.Prefix) bool {
 	return true
 }
 
-// settle marks e as classified, so that it is no longer closed to make room for others. It returns false if that has
-// already happened.
+// settle marks e as classified, so that it is no longer closed to make room for others. It returns false if e has
+// already been closed.
 func (w *waiting) settle(e *entry) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

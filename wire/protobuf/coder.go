@@ -244,8 +244,8 @@ func Has[T comparable](c *Coder, num int, v *T) bool {
 	return c.Found(num) && (c.decoding || *v != *new(T))
 }
 
-// HasMessage is like Has, but for an embedded message. The occurrences of a message are merged, so any one that is
-// not empty counts, and not only the last.
+// HasMessage is like Has, but for an embedded message. The occurrences of a message are merged, so the field is present
+// if any occurrence is non-empty, not only if the last one is.
 func HasMessage[T comparable](c *Coder, num int, m *T) (found bool) {
 	if !c.decoding {
 		return *m != *new(T)

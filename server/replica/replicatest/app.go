@@ -92,7 +92,7 @@ func (c *Cluster) Client(name string) *pbftclient.Client {
 // AdminClient returns the client that has the administrator's key, if clients need keys.
 func (c *Cluster) AdminClient() *pbftclient.Client { return c.Client(request.AdminClient) }
 
-// keyOf returns the key that has been granted a name. It creates and grants one if there is none.
+// keyOf returns the key to which a name has been granted. If there is none, it creates a key and grants the name to it.
 func (c *Cluster) keyOf(name string) ed25519.PrivateKey {
 	c.t.Helper()
 	if name == request.AdminClient {
@@ -118,7 +118,7 @@ func (c *Cluster) keyOf(name string) ed25519.PrivateKey {
 	return key
 }
 
-// patience is the time after which a cluster that has not done what it was asked to is considered stuck.
+// patience is how long a test waits for the cluster before it considers the cluster stuck.
 const patience = 2 * time.Minute
 
 // administer makes an administrator's request, and fails the test unless it takes effect.
@@ -140,7 +140,7 @@ func (c *Cluster) await(what string, done func() bool) {
 	c.t.Helper()
 	for deadline := time.Now().Add(patience); !done(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			c.t.Fatalf("gave up after waiting %v until %s", patience, what)
+			c.t.Fatalf("timed out after %v while waiting until %s", patience, what)
 		}
 	}
 }

@@ -6,9 +6,9 @@
 // ([Cluster.Upgrade], [Cluster.SetAppVersion]). [CheckDeterminism] and [Cluster.CheckDeterminism] find the first batch
 // and key at which an application would make its replicas diverge.
 //
-// [Start] and its variants run the built-in applications. Unless the test sets them, durability is then memory, even
-// for [StartOn], and view_change_timeout has its largest value, so that a slow or paused machine does not cost the
-// primary its view. A cluster that starts on existing data keeps the default view_change_timeout, because it begins
+// [Start] and its variants run the built-in applications, with two defaults that a test can override. Durability is
+// memory, even for [StartOn]. view_change_timeout has its largest value, so that a slow or paused machine does not
+// cause a view change. A cluster that starts on existing data keeps the usual view_change_timeout, because it begins
 // with a view change and the next primary may have lost its data. In all clusters, max_drift defaults to an hour.
 package replicatest
 
@@ -304,7 +304,7 @@ func (c *Cluster) StopReplica(i int) {
 	n.stop()
 	<-n.done
 	if n.err != nil {
-		c.t.Errorf("replica %d stopped with %v", i, n.err)
+		c.t.Errorf("replica %d stopped with an error: %v", i, n.err)
 		n.err = nil // Report it only once.
 	}
 }

@@ -29,7 +29,7 @@ func Batch(client string, ops ...string) statemachine.Batch {
 // differ, the test fails with the first batch and key that differ.
 //
 // If the application is a [statemachine.Reader], each operation is also tried as a read after its batch. The test fails
-// if Read gives another result than Apply would.
+// if Read and Apply would give different results.
 //
 // Fields that a batch leaves zero are filled in: N counts from 1, TimeUS starts at one second after the Unix epoch and
 // advances by a second, Seed follows from N, and Version stays as it was in the previous batch. Timers is always set to
@@ -75,9 +75,10 @@ func CheckDeterminism(t testing.TB, newApp func() statemachine.StateMachine, bat
 	return results
 }
 
-// CheckDeterminism stops the cluster, and checks the batches in its data directories as [replica.Compare] does. If
-// they do not always have the same outcome, the test fails with the first batch and key that differ. It uses the
-// application that a replica was last started with. The cluster's durability must be disk, as it is after [StartApp].
+// CheckDeterminism stops the cluster, and checks the batches in its data directories as [replica.Compare] does. If they
+// do not always have the same outcome, the test fails with the first batch and key that differ. It uses the application
+// that was most recently passed to [StartApp] or [Cluster.Upgrade]. The cluster's durability must be disk, as it is
+// after [StartApp].
 //
 // Batches before the last saved state are not checked, and [Cluster.SetAppVersion] causes a save. The test fails if
 // that leaves no batch to check.
