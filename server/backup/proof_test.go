@@ -127,7 +127,7 @@ func TestAnOrderedChangeCounts(t *testing.T) {
 	}
 	h.Format, h.Next = 1, nil
 	if w := h.Warnings(); len(w) != 1 || !strings.Contains(w[0], "format 1 does not record it") {
-		t.Errorf("in format 1, the warnings are %q", w)
+		t.Errorf("in format 1, got the warnings %q, want one about the next epoch", w)
 	}
 }
 
@@ -153,8 +153,8 @@ func TestTheChainAndTheNextEpochCannotBeChanged(t *testing.T) {
 		name, want string
 		edit       func(*Header)
 	}{
-		{"without the next epoch", "its next epoch is not", func(h *Header) { h.Next = nil }},
-		{"with other next settings", "its next epoch is not", func(h *Header) { h.Next.Settings = h.Epoch.Settings }},
+		{"without the next epoch", "its next epoch does not match", func(h *Header) { h.Next = nil }},
+		{"with other next settings", "its next epoch does not match", func(h *Header) { h.Next.Settings = h.Epoch.Settings }},
 		{"without the chain", "2 are needed", func(h *Header) { h.Chain = nil }},
 		{"with a gap", "2 are needed", func(h *Header) { h.Chain = h.Chain[2:] }},
 		{"with a bad signature", "2 are needed", func(h *Header) { h.Chain[1].Certificate.Votes[0].Signature[0]++ }},

@@ -99,17 +99,17 @@ func inconsistent() map[string]consensus.Record {
 	surplus := prepared(4, 2)
 	surplus.Certificate = certificate(4)
 	return map[string]consensus.Record{
-		"at 7 holds batch":              otherN,
-		"at 6 holds batch":              otherDigest,
+		"number 7, holds batch":         otherN,
+		"number 6, holds batch":         otherDigest,
 		"record of view 5 holds a view": view,
-		"record of view 5 with 3":       wrongView,
-		"its certificate proves 8, but h is 9": {
+		"record of view 5 has 3":        wrongView,
+		"its certificate is for checkpoint 8, but its low watermark is 9": {
 			Kind: consensus.RecViewChange, View: 4, Msg: unproven,
 		},
-		"with 2 view changes holds":                             missing,
+		"has 2 view changes, but":                               missing,
 		"is not the one that it names for replica 2":            stranger,
 		"record of " + digest(8).String() + " at checkpoint 16": otherVote,
-		"holds a certificate of 8":                              otherProof,
+		"holds a certificate for 8":                             otherProof,
 		"do not agree, or are not in order":                     disorder,
 		"record of kind 10 with batch false":                    noBody,
 		"record of kind 2 with batch false":                     surplus,
@@ -124,7 +124,7 @@ func inconsistent() map[string]consensus.Record {
 func TestARecordThatContradictsItselfIsNeitherWrittenNorRead(t *testing.T) {
 	for want, r := range inconsistent() {
 		if err := check(&r, testCluster); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("check says %v, want %q", err, want)
+			t.Errorf("check returned %v, want an error with %q", err, want)
 		}
 		if _, err := decode(appendRecords(nil, []consensus.Record{r})); err == nil {
 			t.Errorf("%q: the record was accepted", want)
@@ -138,7 +138,7 @@ func TestABatchAboveTheLimitsIsRefused(t *testing.T) {
 	d := decoder{Reader: crypto.NewReader(payload), o: &o}
 	err := d.records(func(*consensus.Record) error { return nil })
 	if err == nil || !strings.Contains(err.Error(), "the limit of 1000") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error about the limit", err)
 	}
 }
 
@@ -155,7 +155,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		if again := appendRecords(nil, records); string(again) != string(payload) {
-			t.Errorf("read %x, wrote %x", payload, again)
+			t.Errorf("decoded %x, but encoded it again as %x", payload, again)
 		}
 	})
 }
